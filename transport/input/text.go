@@ -160,3 +160,12 @@ func withoutLastCommas(s string) string {
 	}
 	return string(b)
 }
+
+// Clip shortens text of unknown origin for an error.
+func Clip(s string) string {
+	const most = 96
+	if len(s) > most {
+		return s[:most] + "…"
+	}
+	return s
+}

@@ -3,6 +3,7 @@ package vl1
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -17,18 +18,11 @@ var ErrAddress = errors.New("not a ZeroTier address (ten hexadecimal digits)")
 
 // ParseAddress reads the ten hexadecimal digits of an address, in either case.
 func ParseAddress(s string) (Address, error) {
-	if len(s) != 2*AddressLen {
+	a, err := strconv.ParseUint(s, 16, 8*AddressLen)
+	if err != nil || len(s) != 2*AddressLen {
 		return 0, fmt.Errorf("%q: %w", s, ErrAddress)
 	}
-	var a Address
-	for i := range len(s) {
-		d, ok := hexDigit(s[i])
-		if !ok {
-			return 0, fmt.Errorf("%q: %w", s, ErrAddress)
-		}
-		a = a<<4 | Address(d)
-	}
-	return a, nil
+	return Address(a), nil
 }
 
 // ParseAddressRange returns the first and the last address that begin with some digits.
@@ -39,18 +33,6 @@ func ParseAddressRange(prefix string) (first, last Address, err error) {
 		}
 	}
 	return 0, 0, fmt.Errorf("%q is not the beginning of an address (up to ten hexadecimal digits)", prefix)
-}
-
-func hexDigit(c byte) (byte, bool) {
-	switch {
-	case '0' <= c && c <= '9':
-		return c - '0', true
-	case 'a' <= c && c <= 'f':
-		return c - 'a' + 10, true
-	case 'A' <= c && c <= 'F':
-		return c - 'A' + 10, true
-	}
-	return 0, false
 }
 
 // AddressFrom reads the five big-endian bytes at the start of b. It panics if b is shorter.
@@ -77,11 +59,7 @@ func (a Address) Reserved() bool { return a == 0 || a>>32 == 0xff || a>>40 != 0 
 func (a Address) String() string               { return fmt.Sprintf("%010x", uint64(a)) }
 func (a Address) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-func (a *Address) UnmarshalText(b []byte) error {
-	v, err := ParseAddress(string(b))
-	if err != nil {
-		return err
-	}
-	*a = v
-	return nil
+func (a *Address) UnmarshalText(b []byte) (err error) {
+	*a, err = ParseAddress(string(b))
+	return err
 }

@@ -17,12 +17,16 @@ func Armor(p Packet, k *Key, s Suite) {
 		armorMAC(p, k)
 	case SuiteSalsa:
 		p[offFlags] = p[offFlags]&^maskSuite | flagExtended | byte(s)<<shiftSuite
-		armorSalsa(p, k)
+		var s packetStream
+		s.begin(p, k, len(p)-offVerb)
+		s.crypt(p[offVerb:])
+		binary.LittleEndian.PutUint64(p[offMAC:], s.mac(p))
 	case SuiteAES:
 		p[offFlags] = p[offFlags]&^(flagExtended|maskSuite) | byte(s)<<shiftSuite
-		NewAESKeys(k).armor(p)
+		head := authenticatedHeader(p)
+		deriveAESKeys(k).seal(p, &head)
 	default:
-		panic("vl1: armor with " + s.String())
+		panic("vl1: armor with an unknown suite")
 	}
 }
 
@@ -30,13 +34,21 @@ func Armor(p Packet, k *Key, s Suite) {
 // trusted paths and unknown suites. After ErrMAC in suites 0 and 1 the packet is unchanged. Remove extended armor first. Suites 0
 // and 1 do not allocate.
 func Dearmor(p Packet, k *Key) error {
+	var s packetStream
 	switch p.Suite() {
 	case SuitePoly1305:
-		return checkMAC(p, k)
+		s.begin(p, k, 0)
+		return s.verify(p)
 	case SuiteSalsa:
-		return dearmorSalsa(p, k)
+		s.begin(p, k, len(p)-offVerb)
+		if err := s.verify(p); err != nil {
+			return err
+		}
+		s.crypt(p[offVerb:])
+		return nil
 	case SuiteAES:
-		return NewAESKeys(k).dearmor(p)
+		head := authenticatedHeader(p)
+		return deriveAESKeys(k).open(p, &head)
 	}
 	return ErrSuite
 }
@@ -95,27 +107,4 @@ func armorMAC(p Packet, k *Key) {
 	var s packetStream
 	s.begin(p, k, 0)
 	binary.LittleEndian.PutUint64(p[offMAC:], s.mac(p))
-}
-
-func checkMAC(p Packet, k *Key) error {
-	var s packetStream
-	s.begin(p, k, 0)
-	return s.verify(p)
-}
-
-func armorSalsa(p Packet, k *Key) {
-	var s packetStream
-	s.begin(p, k, len(p)-offVerb)
-	s.crypt(p[offVerb:])
-	binary.LittleEndian.PutUint64(p[offMAC:], s.mac(p))
-}
-
-func dearmorSalsa(p Packet, k *Key) error {
-	var s packetStream
-	s.begin(p, k, len(p)-offVerb)
-	if err := s.verify(p); err != nil {
-		return err
-	}
-	s.crypt(p[offVerb:])
-	return nil
 }

@@ -113,7 +113,7 @@ func TestPacketVectors(t *testing.T) {
 		p.SetHops(v.Hops)
 		vl1.Armor(p, k, v.Suite)
 		if !bytes.Equal(p, v.Armored) {
-			t.Errorf("%d: suite %d, %s: armored\n%x, want\n%x", i, v.Suite, v.Verb, []byte(p), []byte(v.Armored))
+			t.Errorf("%d: suite %d, %d: armored\n%x, want\n%x", i, v.Suite, v.Verb, []byte(p), []byte(v.Armored))
 			continue
 		}
 		checkPacket(t, i, v, p, k)
@@ -124,7 +124,7 @@ func TestPacketVectors(t *testing.T) {
 func checkPacket(t *testing.T, i int, v packetVector, p vl1.Packet, k *vl1.Key) {
 	t.Helper()
 	if p.Hops() != v.Hops || p.Suite() != v.Suite || p.Extended() || p.Fragmented() {
-		t.Errorf("%d: header: hops %d, suite %s", i, p.Hops(), p.Suite())
+		t.Errorf("%d: header: hops %d, suite %d", i, p.Hops(), p.Suite())
 	}
 	if err := vl1.Dearmor(p, k); err != nil {
 		t.Errorf("%d: %v", i, err)
@@ -199,14 +199,14 @@ func TestEveryBitCounts(t *testing.T) {
 			err := vl1.Dearmor(p, &k)
 			switch {
 			case hops != (err == nil):
-				t.Errorf("%s: bit %d of byte %d: %v", suite, bit%8, bit/8, err)
+				t.Errorf("%d: bit %d of byte %d: %v", suite, bit%8, bit/8, err)
 			case err != nil && !errors.Is(err, vl1.ErrMAC) && !errors.Is(err, vl1.ErrSuite):
-				t.Errorf("%s: error %v", suite, err)
+				t.Errorf("%d: error %v", suite, err)
 			}
 		}
 		for n := vl1.HeaderLen; n < len(good); n++ {
 			if vl1.Dearmor(bytes.Clone(good[:n]), &k) == nil {
-				t.Errorf("%s: accepted after %d bytes", suite, n)
+				t.Errorf("%d: accepted after %d bytes", suite, n)
 			}
 		}
 	}
@@ -222,7 +222,7 @@ func TestHopsAreFree(t *testing.T) {
 				vl1.Armor(p, &k, suite)
 				p.SetHops(hops)
 				if err := vl1.Dearmor(p, &k); err != nil || p.Hops() != hops || p.Verb() != vl1.VerbNop {
-					t.Errorf("%s, hops %d then %d: %v", suite, armorHops, hops, err)
+					t.Errorf("%d, hops %d then %d: %v", suite, armorHops, hops, err)
 				}
 			}
 		}
@@ -237,24 +237,6 @@ func TestDearmorRefusesSuites(t *testing.T) {
 		if err := vl1.Dearmor(p, &k); !errors.Is(err, vl1.ErrSuite) {
 			t.Errorf("suite %d: %v", suite, err)
 		}
-	}
-	if err := vl1.NewAESKeys(&k).Dearmor(vl1.NewPacket(nil, 7, 1, 2, 0)); !errors.Is(err, vl1.ErrSuite) {
-		t.Errorf("AES keys took suite 0: %v", err)
-	}
-}
-
-func TestAESKeysKept(t *testing.T) {
-	a, b, k := pair(t)
-	keys := vl1.NewAESKeys(&k)
-	p := append(vl1.NewPacket(nil, 99, b.Address, a.Address, vl1.VerbEcho), "payload"...)
-	q := bytes.Clone(p)
-	keys.Armor(p)
-	vl1.Armor(q, &k, vl1.SuiteAES)
-	if !bytes.Equal(p, q) {
-		t.Error("kept and fresh keys armor differently")
-	}
-	if err := keys.Dearmor(p); err != nil || string(p.Payload()) != "payload" {
-		t.Errorf("%v, payload %q", err, p.Payload())
 	}
 }
 

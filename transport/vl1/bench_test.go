@@ -101,7 +101,7 @@ func BenchmarkSign(b *testing.B) {
 func BenchmarkArmor(b *testing.B) {
 	x, y, k := pair(b)
 	for _, suite := range benchSuites {
-		b.Run(fmt.Sprintf("%s/200B", suite), func(b *testing.B) {
+		b.Run(fmt.Sprintf("%d/200B", suite), func(b *testing.B) {
 			p := vl1.NewPacket(make([]byte, 200), 1, y.Address, x.Address, vl1.VerbEcho)[:200]
 			b.ReportAllocs()
 			for b.Loop() {
@@ -114,7 +114,7 @@ func BenchmarkArmor(b *testing.B) {
 func BenchmarkDearmor(b *testing.B) {
 	x, y, k := pair(b)
 	for _, suite := range benchSuites {
-		b.Run(fmt.Sprintf("%s/200B", suite), func(b *testing.B) {
+		b.Run(fmt.Sprintf("%d/200B", suite), func(b *testing.B) {
 			good := vl1.NewPacket(make([]byte, 200), 1, y.Address, x.Address, vl1.VerbEcho)[:200]
 			vl1.Armor(good, &k, suite)
 			p := bytes.Clone(good)
@@ -126,21 +126,6 @@ func BenchmarkDearmor(b *testing.B) {
 				}
 			}
 		})
-	}
-}
-
-func BenchmarkDearmorKeptAESKeys(b *testing.B) {
-	x, y, k := pair(b)
-	keys := vl1.NewAESKeys(&k)
-	good := vl1.NewPacket(make([]byte, 200), 1, y.Address, x.Address, vl1.VerbEcho)[:200]
-	keys.Armor(good)
-	p := bytes.Clone(good)
-	b.ReportAllocs()
-	for b.Loop() {
-		copy(p, good)
-		if err := keys.Dearmor(p); err != nil {
-			b.Fatal(err)
-		}
 	}
 }
 

@@ -1,9 +1,5 @@
-// Package vl1 is the wire protocol of ZeroTier's virtual layer 1 as a root server and its clients
-// speak it: identities, packets, their armor (authentication and encryption), fragments, the
-// messages inside, and worlds (planet and moons).
-//
-// In go bytes of datagrams and text of identities; out come typed values, and the way back. A root
-// handles a datagram like this:
+// Package vl1 is the wire protocol of ZeroTier's virtual layer 1, as a root server and its clients speak it. It is pure: it has no I/O, no
+// clock and no goroutines. A root handles a datagram like this:
 //
 //	IsFragment → Fragment, Assembler      one piece of a packet larger than a datagram
 //	ParsePacket                           header accessors; relaying needs no more than that
@@ -15,17 +11,13 @@
 //
 // and answers with NewPacket, Append…, [Packet.SetFragmented] if needed, Armor, Split.
 //
-// The package is pure: no I/O, no clock, no goroutines, no state but what callers hold, randomness
-// only where keys are generated. Functions may be called from any goroutine; a [Hasher] and an
-// [Assembler] each belong to one goroutine at a time. Packets alias their buffers: Armor, Dearmor
-// and the Append functions work in place. What Decode functions return aliases the packet where the
-// type says so (slices), and is a copy otherwise.
+// Any goroutine may call the functions. A [Hasher] and an [Assembler] belong to one goroutine at a time. Packets alias their buffers: Armor,
+// Dearmor and the Append functions work in place.
 //
-// Invariants: no function panics on foreign bytes that came through ParsePacket, IsFragment or a
-// Decode function; nothing on the path of a HELLO, its answer, or suites 0 and 1 allocates; secrets
-// leave only through the methods named SecretString.
+// No function panics on bytes that came through ParsePacket, IsFragment or a Decode function. A HELLO, its answer, and packets in suites 0
+// and 1 allocate nothing. Secrets leave only through the methods named SecretString.
 //
-// All integers on the wire are big-endian. Byte tables stand beside the constants of each format.
+// All integers on the wire are big-endian.
 package vl1
 
 import "errors"

@@ -19,8 +19,6 @@ const (
 	endpointOther = 0x03
 	endpointV4    = 0x04
 	endpointV6    = 0x06
-
-	maxEndpointLen = 19
 )
 
 // AppendEndpoint appends an endpoint; the zero AddrPort means none. An IPv4 address in IPv6 form is written as IPv6, so unmap

@@ -157,7 +157,7 @@ func FuzzWorld(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if len(w.Roots) > vl1.MaxRoots || n > vl1.MaxWorldLen {
+		if len(w.Roots) > vl1.MaxRoots || n > 178+vl1.MaxRoots*(vl1.IdentityLen+1+vl1.MaxEndpoints*19)+2+0xffff {
 			t.Fatalf("%d roots, %d bytes", len(w.Roots), n)
 		}
 		if !bytes.Equal(w.AppendBinary(nil), b[:n]) {

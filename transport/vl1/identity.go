@@ -119,11 +119,7 @@ func (id Identity) String() string { return id.Address.String() + ":0:" + id.Key
 func (id Identity) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // UnmarshalText implements [encoding.TextUnmarshaler]; see [ParseIdentity].
-func (id *Identity) UnmarshalText(b []byte) error {
-	v, err := ParseIdentity(string(b))
-	if err != nil {
-		return err
-	}
-	*id = v
-	return nil
+func (id *Identity) UnmarshalText(b []byte) (err error) {
+	*id, err = ParseIdentity(string(b))
+	return err
 }

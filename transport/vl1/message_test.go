@@ -115,7 +115,7 @@ func TestHelloForms(t *testing.T) {
 		}
 		var got vl1.Hello
 		if err := vl1.DecodeHello(q, &k, &got); err != nil || got != want {
-			t.Errorf("in suite %s: %v, %+v", suite, err, got)
+			t.Errorf("in suite %d: %v, %+v", suite, err, got)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func TestMessages(t *testing.T) {
 				return nil, err
 			}
 			if verb != inRe || id != 99 {
-				t.Errorf("OK(%s): answers %s %d", inRe, verb, id)
+				t.Errorf("OK(%d): answers %d %d", inRe, verb, id)
 			}
 			return decode(body)
 		}
@@ -296,21 +296,7 @@ func TestRendezvousRefused(t *testing.T) {
 }
 
 func TestNames(t *testing.T) {
-	seen := map[string]bool{}
-	for v := range vl1.Verb(vl1.NumVerbs) {
-		if s := v.String(); s == "" || seen[s] {
-			t.Errorf("verb %d has the name %q", v, s)
-		} else {
-			seen[s] = true
-		}
-	}
 	for got, want := range map[string]string{
-		vl1.VerbHello.String():                "HELLO",
-		vl1.Verb(0x1f).String():               "VERB_0x1f",
-		vl1.SuiteAES.String():                 "aes-gmac-siv",
-		vl1.Suite(6).String():                 "suite-6",
-		vl1.ErrorIdentityCollision.String():   "identity collision",
-		vl1.ErrorCode(0x77).String():          "error 0x77",
 		vl1.WorldPlanet.String():              "planet",
 		vl1.WorldType(9).String():             "world type 9",
 		vl1.Address(0xab).String():            "00000000ab",

@@ -2,8 +2,8 @@ package vl1
 
 import "encoding/binary"
 
-// groupLen is the size of a group on the wire: network ID (8), MAC (6), ADI (4).
-const groupLen = 18
+// GroupLen is the size of a group on the wire: network ID (8), MAC (6), ADI (4).
+const GroupLen = 18
 
 // Group is a multicast group of a network: a MAC address and, for ARP, the IPv4 address asked for.
 type Group struct {
@@ -12,7 +12,8 @@ type Group struct {
 	ADI     uint32
 }
 
-func (g *Group) append(b []byte) []byte {
+// Append appends the group as it is on the wire.
+func (g *Group) Append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, g.Network)
 	b = append(b, g.MAC[:]...)
 	return binary.BigEndian.AppendUint32(b, g.ADI)
@@ -21,11 +22,11 @@ func (g *Group) append(b []byte) []byte {
 // GroupList is a list of groups inside a packet. It aliases the packet.
 type GroupList []byte
 
-func (l GroupList) Len() int { return len(l) / groupLen }
+func (l GroupList) Len() int { return len(l) / GroupLen }
 
 // At returns group i.
 func (l GroupList) At(i int) Group {
-	b := l[i*groupLen : (i+1)*groupLen]
+	b := l[i*GroupLen : (i+1)*GroupLen]
 	return Group{
 		Network: binary.BigEndian.Uint64(b),
 		MAC:     [6]byte(b[8:14]),
@@ -36,7 +37,7 @@ func (l GroupList) At(i int) Group {
 // AppendMulticastLike appends groups that the sender subscribes to.
 func AppendMulticastLike(p Packet, groups ...Group) Packet {
 	for i := range groups {
-		p = groups[i].append(p)
+		p = groups[i].Append(p)
 	}
 	return p
 }
@@ -113,12 +114,9 @@ type OKGather struct {
 	Members AddressList // aliases the packet
 }
 
-// MaxOKGatherMembers is the number of addresses that fit into an answer of one datagram.
-const MaxOKGatherMembers = (MTU - 61) / AddressLen
-
 // AppendOKGather appends the answer to the MULTICAST_GATHER with the given packet ID.
 func AppendOKGather(p Packet, gatherID uint64, g Group, total uint32, members []Address) Packet {
-	p = g.append(AppendOK(p, VerbMulticastGather, gatherID))
+	p = g.Append(AppendOK(p, VerbMulticastGather, gatherID))
 	p = binary.BigEndian.AppendUint32(p, total)
 	p = binary.BigEndian.AppendUint16(p, uint16(len(members)))
 	for _, a := range members {
@@ -137,7 +135,7 @@ func DecodeOKGather(body []byte) (OKGather, error) {
 		return OKGather{}, ErrShort
 	}
 	return OKGather{
-		Group:   GroupList(body[:groupLen]).At(0),
+		Group:   GroupList(body[:GroupLen]).At(0),
 		Total:   binary.BigEndian.Uint32(body[18:]),
 		Members: AddressList(body[24 : 24+n]),
 	}, nil

@@ -2,7 +2,6 @@ package vl1
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
 	"net/netip"
 )
@@ -168,26 +167,6 @@ const (
 	ErrorUnwantedMulticast   ErrorCode = 0x08
 	ErrorNeedsAuthentication ErrorCode = 0x09
 )
-
-var errorTexts = [...]string{
-	ErrorInvalidRequest:      "invalid request",
-	ErrorBadProtocol:         "bad protocol version",
-	ErrorNotFound:            "object not found",
-	ErrorIdentityCollision:   "identity collision",
-	ErrorUnsupported:         "unsupported operation",
-	ErrorNeedMembership:      "need membership certificate",
-	ErrorAccessDenied:        "network access denied",
-	ErrorUnwantedMulticast:   "unwanted multicast",
-	ErrorNeedsAuthentication: "network authentication required",
-}
-
-// String returns what the code means.
-func (c ErrorCode) String() string {
-	if int(c) < len(errorTexts) && c != 0 {
-		return errorTexts[c]
-	}
-	return fmt.Sprintf("error 0x%02x", byte(c))
-}
 
 // ErrorMessage refuses a request.
 //

@@ -9,7 +9,6 @@ const (
 	MTU         = 1432  // largest datagram a root sends; larger packets are split
 	MaxPacket   = 10024 // largest packet, assembled and decompressed: MaxPieces * MTU
 	MaxPieces   = 7     // largest number of datagrams a packet may come in
-	MaxHops     = 7     // largest hop count the header can hold
 )
 
 // Header of a packet. Hops are the only bits that change on the way.

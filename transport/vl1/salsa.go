@@ -55,39 +55,15 @@ func (s *salsa12) block(out *[salsaBlockLen]byte, n uint64) {
 	x8, x9, x10, x11 := c8, c9, s[10], s[11]
 	x12, x13, x14, x15 := s[12], s[13], s[14], s[15]
 	for range 6 { // a column round and a row round each
-		x4 ^= bits.RotateLeft32(x0+x12, 7)
-		x9 ^= bits.RotateLeft32(x5+x1, 7)
-		x14 ^= bits.RotateLeft32(x10+x6, 7)
-		x3 ^= bits.RotateLeft32(x15+x11, 7)
-		x8 ^= bits.RotateLeft32(x4+x0, 9)
-		x13 ^= bits.RotateLeft32(x9+x5, 9)
-		x2 ^= bits.RotateLeft32(x14+x10, 9)
-		x7 ^= bits.RotateLeft32(x3+x15, 9)
-		x12 ^= bits.RotateLeft32(x8+x4, 13)
-		x1 ^= bits.RotateLeft32(x13+x9, 13)
-		x6 ^= bits.RotateLeft32(x2+x14, 13)
-		x11 ^= bits.RotateLeft32(x7+x3, 13)
-		x0 ^= bits.RotateLeft32(x12+x8, 18)
-		x5 ^= bits.RotateLeft32(x1+x13, 18)
-		x10 ^= bits.RotateLeft32(x6+x2, 18)
-		x15 ^= bits.RotateLeft32(x11+x7, 18)
+		x0, x4, x8, x12 = quarterRound(x0, x4, x8, x12)
+		x5, x9, x13, x1 = quarterRound(x5, x9, x13, x1)
+		x10, x14, x2, x6 = quarterRound(x10, x14, x2, x6)
+		x15, x3, x7, x11 = quarterRound(x15, x3, x7, x11)
 
-		x1 ^= bits.RotateLeft32(x0+x3, 7)
-		x6 ^= bits.RotateLeft32(x5+x4, 7)
-		x11 ^= bits.RotateLeft32(x10+x9, 7)
-		x12 ^= bits.RotateLeft32(x15+x14, 7)
-		x2 ^= bits.RotateLeft32(x1+x0, 9)
-		x7 ^= bits.RotateLeft32(x6+x5, 9)
-		x8 ^= bits.RotateLeft32(x11+x10, 9)
-		x13 ^= bits.RotateLeft32(x12+x15, 9)
-		x3 ^= bits.RotateLeft32(x2+x1, 13)
-		x4 ^= bits.RotateLeft32(x7+x6, 13)
-		x9 ^= bits.RotateLeft32(x8+x11, 13)
-		x14 ^= bits.RotateLeft32(x13+x12, 13)
-		x0 ^= bits.RotateLeft32(x3+x2, 18)
-		x5 ^= bits.RotateLeft32(x4+x7, 18)
-		x10 ^= bits.RotateLeft32(x9+x8, 18)
-		x15 ^= bits.RotateLeft32(x14+x13, 18)
+		x0, x1, x2, x3 = quarterRound(x0, x1, x2, x3)
+		x5, x6, x7, x4 = quarterRound(x5, x6, x7, x4)
+		x10, x11, x8, x9 = quarterRound(x10, x11, x8, x9)
+		x15, x12, x13, x14 = quarterRound(x15, x12, x13, x14)
 	}
 	binary.LittleEndian.PutUint32(out[0:], x0+s[0])
 	binary.LittleEndian.PutUint32(out[4:], x1+s[1])
@@ -105,4 +81,12 @@ func (s *salsa12) block(out *[salsaBlockLen]byte, n uint64) {
 	binary.LittleEndian.PutUint32(out[52:], x13+s[13])
 	binary.LittleEndian.PutUint32(out[56:], x14+s[14])
 	binary.LittleEndian.PutUint32(out[60:], x15+s[15])
+}
+
+func quarterRound(a, b, c, d uint32) (uint32, uint32, uint32, uint32) {
+	b ^= bits.RotateLeft32(a+d, 7)
+	c ^= bits.RotateLeft32(b+a, 9)
+	d ^= bits.RotateLeft32(c+b, 13)
+	a ^= bits.RotateLeft32(d+c, 18)
+	return a, b, c, d
 }

@@ -9,21 +9,18 @@ import (
 	"encoding/binary"
 )
 
-// AESKeys holds the keys of suite 3, derived from a shared key: GMAC for authentication and AES for encryption. Deriving them takes
-// microseconds, and they take about 1.5 KB; Armor and Dearmor derive them for each packet. It is immutable, and any goroutine may
-// use it.
-type AESKeys struct {
+// aesKeys are the keys of suite 3: GMAC for authentication and AES for encryption.
+type aesKeys struct {
 	gmac  cipher.AEAD
 	block cipher.Block
 }
 
-// NewAESKeys derives the keys of suite 3.
-func NewAESKeys(k *Key) *AESKeys {
+func deriveAESKeys(k *Key) *aesKeys {
 	k0, k1 := deriveLabel(k, '0'), deriveLabel(k, '1')
 	return newAESKeys((*[32]byte)(k0[:]), (*[32]byte)(k1[:]))
 }
 
-func newAESKeys(k0, k1 *[32]byte) *AESKeys {
+func newAESKeys(k0, k1 *[32]byte) *aesKeys {
 	b0, err := aes.NewCipher(k0[:])
 	if err != nil {
 		panic(err) // the key size is constant
@@ -36,7 +33,7 @@ func newAESKeys(k0, k1 *[32]byte) *AESKeys {
 	if err != nil {
 		panic(err) // AES has the block size that GCM needs
 	}
-	return &AESKeys{gmac: gmac, block: b1}
+	return &aesKeys{gmac: gmac, block: b1}
 }
 
 // deriveLabel is the key derivation of NIST SP 800-108 in counter mode with HMAC-SHA-384, counter 0,
@@ -54,30 +51,6 @@ func deriveLabel(k *Key, label byte) (out [48]byte) {
 	return out
 }
 
-// Armor is [Armor] with suite 3.
-func (a *AESKeys) Armor(p Packet) {
-	p[offFlags] = p[offFlags]&^(flagExtended|maskSuite) | byte(SuiteAES)<<shiftSuite
-	a.armor(p)
-}
-
-// Dearmor is [Dearmor] for packets in suite 3; others are refused with ErrSuite.
-func (a *AESKeys) Dearmor(p Packet) error {
-	if p.Suite() != SuiteAES {
-		return ErrSuite
-	}
-	return a.dearmor(p)
-}
-
-func (a *AESKeys) armor(p Packet) {
-	head := authenticatedHeader(p)
-	a.seal(p, &head)
-}
-
-func (a *AESKeys) dearmor(p Packet) error {
-	head := authenticatedHeader(p)
-	return a.open(p, &head)
-}
-
 // authenticatedHeader returns the part of the header that the MAC covers.
 func authenticatedHeader(p Packet) (head [16]byte) {
 	copy(head[:], p[offDest:offMAC])
@@ -87,7 +60,7 @@ func authenticatedHeader(p Packet) (head [16]byte) {
 
 // seal computes a MAC over header and plain text. It encrypts the MAC and the packet ID to one block, which replaces both, and uses
 // that block as the initial counter to encrypt the rest.
-func (a *AESKeys) seal(p Packet, head *[16]byte) {
+func (a *aesKeys) seal(p Packet, head *[16]byte) {
 	var iv [16]byte
 	copy(iv[:8], p[:8])
 	binary.LittleEndian.PutUint64(iv[8:], a.mac(p, head, (*[8]byte)(iv[:8])))
@@ -98,7 +71,7 @@ func (a *AESKeys) seal(p Packet, head *[16]byte) {
 }
 
 // open reverses seal, except that the packet ID stays as it was on the wire.
-func (a *AESKeys) open(p Packet, head *[16]byte) error {
+func (a *aesKeys) open(p Packet, head *[16]byte) error {
 	var iv [16]byte
 	copy(iv[:8], p[:8])
 	copy(iv[8:], p[offMAC:offVerb])
@@ -113,14 +86,14 @@ func (a *AESKeys) open(p Packet, head *[16]byte) error {
 }
 
 // crypt applies the key stream whose initial counter is the block of packet ID and MAC.
-func (a *AESKeys) crypt(p Packet, counter [16]byte) {
+func (a *aesKeys) crypt(p Packet, counter [16]byte) {
 	counter[12] &= 0x7f // leaves room for 2^31 blocks before the 32-bit counter wraps
 	cipher.NewCTR(a.block, counter[:]).XORKeyStream(p[offVerb:], p[offVerb:])
 }
 
 // mac returns the two halves of the GMAC tag combined by XOR. It assembles the covered bytes in place: the 16 bytes before the verb
 // temporarily hold head.
-func (a *AESKeys) mac(p Packet, head *[16]byte, id *[8]byte) uint64 {
+func (a *aesKeys) mac(p Packet, head *[16]byte, id *[8]byte) uint64 {
 	const from = offVerb - len(head)
 	saved := [16]byte(p[from:offVerb])
 	copy(p[from:], head[:])

@@ -75,12 +75,3 @@ const (
 	SuiteNone     Suite = 2 // trusted path, without cryptography: always refused
 	SuiteAES      Suite = 3 // AES-GMAC-SIV, for peers with protocol >= 12
 )
-
-// String returns the suite's name.
-func (s Suite) String() string {
-	names := [...]string{"poly1305", "salsa20-12-poly1305", "none", "aes-gmac-siv"}
-	if int(s) < len(names) {
-		return names[s]
-	}
-	return fmt.Sprintf("suite-%d", byte(s))
-}

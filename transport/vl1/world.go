@@ -11,7 +11,6 @@ import (
 const (
 	MaxRoots     = 4
 	MaxEndpoints = 32 // of one root
-	MaxWorldLen  = 178 + MaxRoots*(IdentityLen+1+MaxEndpoints*maxEndpointLen) + 2 + 0xffff
 )
 
 // World IDs in public use. A private planet must not have one of them.

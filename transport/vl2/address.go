@@ -62,6 +62,14 @@ func (n NetworkID) SixPlane(device vl1.Address) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(b), 40)
 }
 
+// Primary returns the address that stands for all those of a device: with [NetworkID.SixPlane] it can use a whole /80.
+func (n NetworkID) Primary(ip netip.Addr) netip.Addr {
+	if device, ok := n.AddressOf(ip); ok && ip.As16()[0] == 0xfc {
+		return n.SixPlane(device).Addr()
+	}
+	return ip
+}
+
 // MAC returns the hardware address of a device in the network.
 func (n NetworkID) MAC(device vl1.Address) net.HardwareAddr {
 	first := byte(n)&0xfe | 0x02 // locally administered, not multicast
@@ -75,4 +83,21 @@ func (n NetworkID) MAC(device vl1.Address) net.HardwareAddr {
 		mac[i] ^= byte(n >> (8 * i))
 	}
 	return mac
+}
+
+// AddressOf returns the device that a private IPv6 address follows from, see [NetworkID.RFC4193] and [NetworkID.SixPlane].
+func (n NetworkID) AddressOf(ip netip.Addr) (device vl1.Address, ok bool) {
+	if !ip.Is6() {
+		return 0, false
+	}
+	b := ip.As16()
+	switch b[0] {
+	case 0xfd:
+		device = vl1.AddressFrom(b[11:])
+		return device, n.RFC4193(device).Addr() == ip
+	case 0xfc:
+		device = vl1.AddressFrom(b[5:])
+		return device, n.SixPlane(device).Addr().As16() == [16]byte(append(b[:10:10], 0, 0, 0, 0, 0, 1))
+	}
+	return 0, false
 }

@@ -19,8 +19,6 @@ const (
 	MinMTU         = 1280
 	MaxMTU         = 10_000
 	DefaultMTU     = 2800
-	// MaxConfig is the size, in bytes, that a configuration should not exceed: clients take little more.
-	MaxConfig = 400_000
 )
 
 // ConfigFlags change how clients treat a network.
@@ -35,12 +33,8 @@ const (
 // Specialist is a device with a special role: its address in the low 40 bits, roles above.
 type Specialist uint64
 
-// Roles of a specialist.
-const (
-	Bridge     Specialist = 0x020000000000
-	Anchor     Specialist = 0x040000000000
-	Replicator Specialist = 0x080000000000
-)
+// Bridge is the role of a device that connects a network to others.
+const Bridge Specialist = 0x020000000000
 
 // Route tells devices where an IP range is.
 type Route struct {

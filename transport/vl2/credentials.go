@@ -169,9 +169,6 @@ type Revocation struct {
 	Spread    bool  // devices pass it on to all others that they know
 }
 
-// RevocationLen is the size of a revocation.
-const RevocationLen = 152
-
 // AppendRevocation appends a signed revocation:
 //
 //	0   4   0

@@ -36,8 +36,8 @@ func Evaluate(rules []Rule, f *Frame, inbound bool) Verdict {
 	for i := range rules {
 		r := &rules[i]
 		if !r.IsAction() {
-			matches := f.matches(r, inbound)
-			if r.Or {
+			matches, concerned := f.match(r, inbound)
+			if matches = concerned && matches != r.Not; r.Or {
 				state = state || matches
 			} else {
 				state = state && matches
@@ -57,12 +57,7 @@ func Evaluate(rules []Rule, f *Frame, inbound bool) Verdict {
 	return Verdict{ActionBreak, -1}
 }
 
-// matches evaluates one match. Some are false for frames that they are not about, also with a not.
-func (f *Frame) matches(r *Rule, inbound bool) bool {
-	matches, concerned := f.match(r, inbound)
-	return concerned && matches != r.Not
-}
-
+// match evaluates one match. Some are false for frames that they are not about, also with a not.
 func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 	in := func(n uint64) bool { return n >= r.From && n <= r.To }
 	isIP := f.Source.IsValid() && f.Dest.IsValid()

@@ -103,10 +103,52 @@ func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, 
 // AppendRevocations appends the payload of a NETWORK_CREDENTIALS packet that holds revocations and nothing else. A device reads
 // one such packet a second; 9 fit into a datagram.
 func AppendRevocations(b []byte, revocations [][]byte) []byte {
-	b = append(b, 0, 0, 0, 0, 0) // no certificates of membership, capabilities, tags
+	return appendCredentials(b, nil, revocations)
+}
+
+// Credentials are what a member of a network shows to others, each in the form that its Append function writes.
+type Credentials struct {
+	Membership                     []byte
+	Capabilities, Tags, Ownerships [][]byte
+}
+
+// Len is the number of bytes that they add to a packet.
+func (c *Credentials) Len() int {
+	n := len(c.Membership)
+	for _, list := range [][][]byte{c.Capabilities, c.Tags, c.Ownerships} {
+		for _, b := range list {
+			n += len(b)
+		}
+	}
+	return n
+}
+
+// AppendCredentials appends the payload of a NETWORK_CREDENTIALS packet with the credentials of one member in several networks. A device
+// reads one such packet a second.
+func AppendCredentials(b []byte, all []*Credentials) []byte { return appendCredentials(b, all, nil) }
+
+// appendCredentials appends memberships up to a zero byte, then four lists with their lengths.
+func appendCredentials(b []byte, all []*Credentials, revocations [][]byte) []byte {
+	for _, c := range all {
+		b = append(b, c.Membership...)
+	}
+	b = append(b, 0)
+	appendLists := func(of func(*Credentials) [][]byte) {
+		start, n := len(b), 0
+		b = append(b, 0, 0)
+		for _, c := range all {
+			for _, one := range of(c) {
+				b, n = append(b, one...), n+1
+			}
+		}
+		binary.BigEndian.PutUint16(b[start:], uint16(n))
+	}
+	appendLists(func(c *Credentials) [][]byte { return c.Capabilities })
+	appendLists(func(c *Credentials) [][]byte { return c.Tags })
 	b = binary.BigEndian.AppendUint16(b, uint16(len(revocations)))
 	for _, r := range revocations {
 		b = append(b, r...)
 	}
-	return append(b, 0, 0) // no certificates of ownership
+	appendLists(func(c *Credentials) [][]byte { return c.Ownerships })
+	return b
 }

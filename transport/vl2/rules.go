@@ -65,10 +65,10 @@ const (
 	TraitTCPReserved0   uint64 = 1 << 11
 	TraitTCPReserved1   uint64 = 1 << 10
 	TraitTCPReserved2   uint64 = 1 << 9
-	traitTCPFlags       uint64 = 1<<9 - 1 // NS, CWR, ECE, URG, ACK, PSH, RST, SYN, FIN, from the highest bit
-	traitsTCP                  = TraitTCPReserved0 | TraitTCPReserved1 | TraitTCPReserved2 | traitTCPFlags
-	ruleNot, ruleOr     byte   = 0x80, 0x40
+	// Bits 8 to 0 are the TCP flags NS, CWR, ECE, URG, ACK, PSH, RST, SYN, FIN.
 )
+
+const ruleNot, ruleOr byte = 0x80, 0x40 // beside the type
 
 // Limits of clients.
 const (

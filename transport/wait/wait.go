@@ -1,4 +1,4 @@
-// Package wait has the pause that a context can end.
+// Package wait has the pauses that a context can end.
 package wait
 
 import (
@@ -16,4 +16,14 @@ func For(ctx context.Context, d time.Duration) bool {
 	case <-t.C:
 		return true
 	}
+}
+
+// Until calls done until it returns true, with a pause between two calls. It returns false if ctx ended before that.
+func Until(ctx context.Context, pause time.Duration, done func() bool) bool {
+	for !done() {
+		if !For(ctx, pause) {
+			return false
+		}
+	}
+	return true
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Answer is what [Prober.Examine] finds out about an endpoint.
@@ -56,10 +57,8 @@ func (g *Prober) Examine(ctx context.Context, who vl1.Identity, at netip.AddrPor
 	if !c.proved {
 		return a, nil
 	}
-	select { // a member describes itself once it knows that this address is not forged
-	case <-ctx.Done():
+	if !wait.For(ctx, time.Until(answered.Add(repeat))) { // a member describes itself once it knows that this address is not forged
 		return a, ctx.Err()
-	case <-time.After(time.Until(answered.Add(repeat))):
 	}
 	began := time.Now()
 	if ok, rtt, err = c.hello(ctx, 2); err == nil && ok.Report != nil {
@@ -86,7 +85,7 @@ func (c *conversation) echoes(a *Answer) {
 			}
 		}
 		largest := 0
-		_ = c.await(began.Add(wait), func(verb vl1.Verb, id uint64, _ []byte) bool {
+		_ = c.await(began.Add(answer), func(verb vl1.Verb, id uint64, _ []byte) bool {
 			if verb != vl1.VerbEcho || sent[id] == 0 {
 				return false
 			}

@@ -6,6 +6,7 @@
 package probe
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,12 +18,16 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
 	tries  = 3
-	wait   = 700 * time.Millisecond // for each try
+	answer = 700 * time.Millisecond // for each try
 	repeat = 1100 * time.Millisecond
+
+	worldsTries = 2
+	worldsWait  = 3 * time.Second
 )
 
 // ErrSilent is returned when a root answers no HELLO.
@@ -86,6 +91,32 @@ func (g *Prober) Greet(ctx context.Context, who vl1.Identity, at netip.AddrPort)
 	return c.hello(ctx, tries)
 }
 
+// Worlds sends a HELLO with a planet, and returns the worlds that the root has instead, nil if there are none. It waits six seconds at most.
+func (g *Prober) Worlds(ctx context.Context, who vl1.Identity, at netip.AddrPort, ours *vl1.World) (worlds []byte, err error) {
+	c, err := g.open(ctx, who, at)
+	if err != nil {
+		return nil, err
+	}
+	defer c.close()
+	c.proves = true // a root sends them only to an address that is not forged
+	for range worldsTries {
+		if _, err := c.greet(&vl1.Hello{HasPlanet: true, PlanetID: ours.ID, PlanetTimestamp: ours.Timestamp}); err != nil {
+			return nil, err
+		}
+		_ = c.await(time.Now().Add(worldsWait), func(verb vl1.Verb, _ uint64, body []byte) bool {
+			var ok vl1.OKHello
+			if verb == vl1.VerbHello && vl1.DecodeOKHello(body, &ok) == nil {
+				worlds = bytes.Clone(ok.Worlds)
+			}
+			return len(worlds) > 0
+		})
+		if len(worlds) > 0 {
+			return worlds, nil
+		}
+	}
+	return nil, ctx.Err()
+}
+
 // conversation is the exchange of packets with one endpoint.
 type conversation struct {
 	conn net.Conn
@@ -95,6 +126,7 @@ type conversation struct {
 	at   netip.AddrPort
 	key  vl1.Key
 	buf  [vl1.MaxPacket]byte
+	rest *vl1.Assembler // of packets that came in several datagrams
 
 	proves bool // answer the ECHO by which rootd checks an address
 	proved bool // it was answered
@@ -105,7 +137,7 @@ func (g *Prober) open(ctx context.Context, who vl1.Identity, at netip.AddrPort) 
 	if err != nil {
 		return nil, err
 	}
-	c := &conversation{self: self, root: who, at: at}
+	c := &conversation{self: self, root: who, at: at, rest: vl1.NewAssembler(4, 4)}
 	if c.key, err = self.Agree(&who.Key); err != nil {
 		return nil, err
 	}
@@ -129,12 +161,11 @@ func (c *conversation) hello(ctx context.Context, tries int) (ok vl1.OKHello, rt
 	refused := ErrSilent
 	for range tries {
 		began := time.Now()
-		h := vl1.Hello{Protocol: 11, Clock: uint64(began.UnixMilli()), Identity: c.self.Identity, SentTo: c.at}
-		hello := vl1.AppendHello(c.packet(vl1.VerbHello), &h, &c.key)
-		if err := c.send(hello, vl1.SuitePoly1305); err != nil {
+		hello, err := c.greet(&vl1.Hello{})
+		if err != nil {
 			return ok, 0, err
 		}
-		err := c.await(began.Add(wait), func(verb vl1.Verb, id uint64, body []byte) bool {
+		err = c.await(began.Add(answer), func(verb vl1.Verb, id uint64, body []byte) bool {
 			return verb == vl1.VerbHello && id == hello.ID() && vl1.DecodeOKHello(body, &ok) == nil
 		})
 		if err == nil {
@@ -143,13 +174,18 @@ func (c *conversation) hello(ctx context.Context, tries int) (ok vl1.OKHello, rt
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			refused = fmt.Errorf("rejected: %w", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, time.Until(began.Add(repeat))) { // a root answers one HELLO a second
 			return ok, 0, ctx.Err()
-		case <-time.After(time.Until(began.Add(repeat))): // a root answers one HELLO a second
 		}
 	}
 	return ok, 0, refused
+}
+
+// greet completes and sends a HELLO.
+func (c *conversation) greet(h *vl1.Hello) (vl1.Packet, error) {
+	h.Protocol, h.Clock, h.Identity, h.SentTo = 11, uint64(time.Now().UnixMilli()), c.self.Identity, c.at
+	p := vl1.AppendHello(c.packet(vl1.VerbHello), h, &c.key)
+	return p, c.send(p, vl1.SuitePoly1305)
 }
 
 func (c *conversation) packet(v vl1.Verb) vl1.Packet {
@@ -172,9 +208,14 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 		if err != nil {
 			return err
 		}
-		p, err := vl1.ParsePacket(c.buf[:n])
-		if err != nil || vl1.Dearmor(p, &c.key) != nil {
+		p := c.whole(c.buf[:n])
+		if p == nil || vl1.Dearmor(p, &c.key) != nil {
 			continue
+		}
+		if p.Compressed() {
+			if p, err = vl1.Decompress(p, make([]byte, vl1.MaxPacket)); err != nil {
+				continue
+			}
 		}
 		switch p.Verb() {
 		case vl1.VerbEcho:
@@ -191,4 +232,23 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 			}
 		}
 	}
+}
+
+// whole returns the packet that a datagram is or completes, or nil.
+func (c *conversation) whole(b []byte) vl1.Packet {
+	now := time.Now().UnixMilli()
+	if len(b) < vl1.MinDatagram {
+		return nil
+	}
+	if vl1.IsFragment(b) {
+		return c.rest.Fragment(vl1.Fragment(b), c.at.Addr(), now)
+	}
+	p, err := vl1.ParsePacket(b)
+	switch {
+	case err != nil:
+		return nil
+	case p.Fragmented():
+		return c.rest.Head(p, c.at.Addr(), now)
+	}
+	return p
 }
