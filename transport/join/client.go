@@ -184,10 +184,11 @@ func (o *Options) hello() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(helloJSON{
-		Token: o.Token.ID, Secret: o.Token.secret.Reveal(), CSR: csr, Name: o.Name, Address: o.Address, Endpoints: o.Endpoints,
-		Version: o.Version, Feature: o.Feature, Clock: o.Now().UnixMilli(), Probe: o.Probe, DryRun: o.DryRun, Force: o.Force,
-	})
+	a := Application{
+		Token: o.Token.ID, CSR: csr, Name: o.Name, Address: o.Address, Endpoints: o.Endpoints, Version: o.Version, Feature: o.Feature,
+		Probe: o.Probe, DryRun: o.DryRun, Force: o.Force,
+	}
+	return json.Marshal(helloJSON{a, o.Token.secret.Reveal(), o.Now().UnixMilli()})
 }
 
 // errOffer is wrapped by errors about an inconsistent offer.
@@ -219,7 +220,7 @@ func (o *Options) take(r *Result, ca *pki.Bundle, body []byte) error {
 	if !r.Keys.Bundle.Has(ca.Fingerprints()[0]) {
 		return bad("CA bundle", errors.New("it does not trust the CA in the token"))
 	}
-	if !offer.Authority.Empty() {
+	if len(offer.Authority.Reveal()) > 0 {
 		if r.Authority, err = pki.ParseAuthority(offer.Authority.Reveal()); err != nil {
 			return bad("CA key", err)
 		}
@@ -234,7 +235,7 @@ func (o *Options) take(r *Result, ca *pki.Bundle, body []byte) error {
 	if err != nil || n != len(offer.Planet) || !w.Verify(&w.UpdateKey) {
 		return bad("planet", errors.New("it is damaged, or not signed by its own key"))
 	}
-	if !offer.PlanetKey.Empty() {
+	if len(offer.PlanetKey.Reveal()) > 0 {
 		if r.PlanetKey, err = vl1.ParseSigningKey(string(bytes.TrimSpace(offer.PlanetKey.Reveal()))); err != nil {
 			return bad("planet key", errors.New("it is damaged"))
 		}

@@ -1,6 +1,7 @@
 package join
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -10,27 +11,29 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Request is the request of a machine, as the [Admitter] gets it. Its JSON form lets a follower forward it to the leader.
-type Request struct {
-	Token      TokenID  `json:"token"`
-	SecretHash [32]byte `json:"secret_hash"` // SHA-256 of the received secret
-	CSR        []byte   `json:"csr"`         // certificate request (DER) with a verified signature
-	KeyHash    [32]byte `json:"key_hash"`    // SHA-256 of the public key (PKIX form)
-
+// Application is what a machine wants.
+type Application struct {
+	Token     TokenID          `json:"token"`
+	CSR       []byte           `json:"csr"` // certificate request (DER)
 	Name      string           `json:"name"`
 	Address   string           `json:"address"`   // host:port for other members
 	Endpoints []netip.AddrPort `json:"endpoints"` // public addresses for clients; may be empty
 	Version   string           `json:"version"`   // of its software
 	Feature   uint16           `json:"feature"`   // its highest feature level
-	Clock     time.Time        `json:"clock"`     // its clock when it sent the request
-
 	// Probe is the identity that answers HELLOs at the endpoints during the exchange (see [Responder]), or nil.
 	Probe *vl1.Identity `json:"probe,omitempty"`
 	// DryRun: change nothing. Force: ignore forceable problems.
 	DryRun bool `json:"dry_run,omitempty"`
 	Force  bool `json:"force,omitempty"`
-	// From is the source address of the connection.
-	From netip.AddrPort `json:"from"`
+}
+
+// Request is the request of a machine, as the [Admitter] gets it. Its JSON form lets a follower forward it to the leader.
+type Request struct {
+	Application
+	SecretHash [32]byte       `json:"secret_hash"` // SHA-256 of the received secret
+	KeyHash    [32]byte       `json:"key_hash"`    // SHA-256 of the public key (PKIX form), whose owner signed the CSR
+	Clock      time.Time      `json:"clock"`       // clock of the machine when it sent the request
+	From       netip.AddrPort `json:"from"`        // source address of the connection
 }
 
 // MarshalText writes a token ID as text, in JSON too.
@@ -91,56 +94,52 @@ func (p *Plan) Blocker(force bool) *Refusal {
 	return nil
 }
 
+// Hidden is a secret in an [Offer].
+type Hidden = pki.Hidden[[]byte]
+
+// Hide returns a hidden copy of the secret.
+func Hide(secret []byte) Hidden { return pki.Hide(bytes.Clone(secret)) }
+
 // Offer contains everything that makes the machine a member, including the cluster's secrets.
 type Offer struct {
-	Member      pki.MemberID
-	Cluster     pki.ClusterID
-	ClusterName string
-	Chain       []byte   // its certificate and that of the CA (PEM)
-	Bundle      []byte   // the trusted CAs (PEM)
-	Planet      []byte   // the signed planet
-	Members     []Member // the other members
-	Identity    Hidden   // of the root, with its secret (text)
-	Authority   Hidden   // the CA with its key (PEM); may be empty
-	PlanetKey   Hidden   // the planet's signing key (text); empty: the cluster does not have it
+	Member      pki.MemberID  `json:"member"`
+	Cluster     pki.ClusterID `json:"-"`
+	ClusterName string        `json:"cluster_name"`
+	Chain       []byte        `json:"chain"`   // its certificate and that of the CA (PEM)
+	Bundle      []byte        `json:"bundle"`  // the trusted CAs (PEM)
+	Planet      []byte        `json:"planet"`  // the signed planet
+	Members     []Member      `json:"members"` // the other members
+	Identity    Hidden        `json:"-"`       // of the root, with its secret (text)
+	Authority   Hidden        `json:"-"`       // the CA with its key (PEM); may be empty
+	PlanetKey   Hidden        `json:"-"`       // the planet's signing key (text); empty: the cluster does not have it
 }
 
 // offerJSON is the encoded form of an Offer.
 type offerJSON struct {
-	Member      pki.MemberID `json:"member"`
-	Cluster     string       `json:"cluster"`
-	ClusterName string       `json:"cluster_name"`
-	Chain       []byte       `json:"chain"`
-	Bundle      []byte       `json:"bundle"`
-	Planet      []byte       `json:"planet"`
-	Members     []Member     `json:"members"`
-	Identity    []byte       `json:"identity"`
-	Authority   []byte       `json:"authority,omitempty"`
-	PlanetKey   []byte       `json:"planet_key,omitempty"`
+	*Offer
+	Cluster   string `json:"cluster"`
+	Identity  []byte `json:"identity"`
+	Authority []byte `json:"authority,omitempty"`
+	PlanetKey []byte `json:"planet_key,omitempty"`
 }
 
 // Encode returns the offer with its secrets in plain text, for an encrypted connection. [DecodeOffer] reads it.
 func (o *Offer) Encode() ([]byte, error) {
-	return json.Marshal(offerJSON{
-		Member: o.Member, Cluster: o.Cluster.String(), ClusterName: o.ClusterName, Chain: o.Chain, Bundle: o.Bundle, Planet: o.Planet,
-		Members: o.Members, Identity: o.Identity.Reveal(), Authority: o.Authority.Reveal(), PlanetKey: o.PlanetKey.Reveal(),
-	})
+	return json.Marshal(offerJSON{o, o.Cluster.String(), o.Identity.Reveal(), o.Authority.Reveal(), o.PlanetKey.Reveal()})
 }
 
 // DecodeOffer reads the result of [Offer.Encode]. Its errors do not quote it.
 func DecodeOffer(b []byte) (*Offer, error) {
-	var j offerJSON
+	j := offerJSON{Offer: &Offer{}}
 	if json.Unmarshal(b, &j) != nil {
 		return nil, fmt.Errorf("offer: not readable")
 	}
-	cluster, err := pki.ParseClusterID(j.Cluster)
-	if err != nil {
+	var err error
+	if j.Offer.Cluster, err = pki.ParseClusterID(j.Cluster); err != nil {
 		return nil, fmt.Errorf("offer: %w", err)
 	}
-	return &Offer{
-		Member: j.Member, Cluster: cluster, ClusterName: j.ClusterName, Chain: j.Chain, Bundle: j.Bundle, Planet: j.Planet, Members: j.Members,
-		Identity: Hide(j.Identity), Authority: Hide(j.Authority), PlanetKey: Hide(j.PlanetKey),
-	}, nil
+	j.Offer.Identity, j.Offer.Authority, j.Offer.PlanetKey = Hide(j.Identity), Hide(j.Authority), Hide(j.PlanetKey)
+	return j.Offer, nil
 }
 
 // String returns a description without secrets.

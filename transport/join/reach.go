@@ -2,10 +2,9 @@ package join
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -134,14 +133,8 @@ func (r *Responder) reply(in []byte, from netip.AddrPort, out []byte) (vl1.Packe
 	if vl1.DecodeHello(p, &key, &h) != nil {
 		return nil, false
 	}
-	ok := vl1.NewPacket(out, randomID(), sender.Address, r.id.Address, vl1.VerbOK)
+	ok := vl1.NewPacket(out, rand.Uint64(), sender.Address, r.id.Address, vl1.VerbOK)
 	ok = vl1.AppendOKHello(ok, p.ID(), &vl1.OKHello{Clock: h.Clock, Protocol: probeProtocol, SeenAt: from})
 	vl1.Armor(ok, &key, vl1.SuiteSalsa)
 	return ok, true
-}
-
-func randomID() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return binary.BigEndian.Uint64(b[:])
 }

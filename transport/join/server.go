@@ -2,9 +2,7 @@ package join
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/sha256"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,7 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -160,16 +160,13 @@ func (s *Server) request(k kind, body []byte, from net.Addr) (*Request, *Refusal
 	if err != nil {
 		return bad("%v", err)
 	}
-	r := &Request{
-		Token: h.Token, SecretHash: sha256.Sum256(h.Secret), CSR: h.CSR, Name: h.Name, Address: h.Address, Endpoints: h.Endpoints,
-		Version: h.Version, Feature: h.Feature, Clock: h.clock(), Probe: h.Probe, DryRun: h.DryRun, Force: h.Force,
-	}
+	r := &Request{Application: h.Application, SecretHash: sha256.Sum256(h.Secret), Clock: time.UnixMilli(h.Clock).UTC()}
 	r.From, _ = netip.ParseAddrPort(from.String()) // tests use other addresses
-	if r.KeyHash, err = keyHash(h.CSR); err != nil {
-		return bad("certificate request: %v", err)
+	if r.KeyHash, err = pki.RequestKeyHash(h.CSR); err != nil {
+		return bad("%v", err)
 	}
 	if !ValidName(h.Name) {
-		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q cannot be one", clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
+		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q cannot be one", input.Clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
 	}
 	if err := CheckAddress(h.Address); err != nil {
 		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Way: "name the one at which the other members reach this machine: --address HOST:PORT"}
@@ -199,21 +196,6 @@ func ValidName(s string) bool {
 	return s != "" && len(s) <= 63
 }
 
-// keyHash returns the hash of the key in a certificate request, and verifies its signature.
-func keyHash(csr []byte) ([32]byte, error) {
-	req, err := x509.ParseCertificateRequest(csr)
-	if err != nil {
-		return [32]byte{}, err
-	}
-	if _, ok := req.PublicKey.(ed25519.PublicKey); !ok {
-		return [32]byte{}, errors.New("want an Ed25519 key")
-	}
-	if err := req.CheckSignature(); err != nil {
-		return [32]byte{}, errors.New("its sender does not have the private key")
-	}
-	return sha256.Sum256(req.RawSubjectPublicKeyInfo), nil
-}
-
 // clock returns a refusal if the clocks differ too much.
 func (s *Server) clock(theirs, ours time.Time) *Refusal {
 	skew := theirs.Sub(ours)
@@ -236,12 +218,12 @@ func (s *Server) version(r *Request) *Refusal {
 	switch {
 	case r.Feature < used:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too old: it knows feature level %d, the cluster uses %d", clip(r.Version), r.Feature, used),
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too old: it knows feature level %d, the cluster uses %d", input.Clip(r.Version), r.Feature, used),
 			Way: "install the version of the other members on this machine",
 		}
 	case r.Feature > known+1:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it knows feature level %d, the members %d; one level more is the most", clip(r.Version), r.Feature, known),
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it knows feature level %d, the members %d; one level more is the most", input.Clip(r.Version), r.Feature, known),
 			Way: "upgrade the members first, or install their version on this machine",
 		}
 	}

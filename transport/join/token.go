@@ -44,13 +44,11 @@ func (t TokenID) String() string { return hex.EncodeToString(t[:]) }
 
 // ParseTokenID reads 16 hexadecimal digits.
 func ParseTokenID(s string) (t TokenID, err error) {
-	if len(s) != 2*len(t) {
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(t) {
 		return t, fmt.Errorf("token ID: want %d hexadecimal digits", 2*len(t))
 	}
-	if _, err := hex.Decode(t[:], []byte(s)); err != nil {
-		return TokenID{}, fmt.Errorf("token ID: want %d hexadecimal digits", 2*len(t))
-	}
-	return t, nil
+	return TokenID(b), nil
 }
 
 // Token lets one machine join one cluster until it expires.
@@ -156,23 +154,23 @@ const usualPort = 9995
 func CheckAddress(a string) error {
 	host, port, err := net.SplitHostPort(a)
 	if why := input.Unbracketed(a, usualPort); err != nil && why != "" {
-		return fmt.Errorf("address %q %s", clip(a), why)
+		return fmt.Errorf("address %q %s", input.Clip(a), why)
 	}
 	if err != nil || len(a) > 255 {
-		return fmt.Errorf("address %q: want HOST:PORT", clip(a))
+		return fmt.Errorf("address %q: want HOST:PORT", input.Clip(a))
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || strconv.FormatUint(n, 10) != port {
-		return fmt.Errorf("address %q: want a port from 1 to 65535", clip(a))
+		return fmt.Errorf("address %q: want a port from 1 to 65535", input.Clip(a))
 	}
 	if host == "" || net.JoinHostPort(host, port) != a {
-		return fmt.Errorf("address %q: want HOST:PORT", clip(a))
+		return fmt.Errorf("address %q: want HOST:PORT", input.Clip(a))
 	}
 	if ip := net.ParseIP(host); ip != nil && (ip.IsUnspecified() || ip.IsMulticast()) {
-		return fmt.Errorf("address %q: other machines cannot dial it", clip(a))
+		return fmt.Errorf("address %q: other machines cannot dial it", input.Clip(a))
 	}
 	for _, r := range host {
 		if r <= ' ' || r >= 0x7f || strings.ContainsRune("/\\\"'`<>#?@", r) {
-			return fmt.Errorf("address %q: want HOST:PORT", clip(a))
+			return fmt.Errorf("address %q: want HOST:PORT", input.Clip(a))
 		}
 	}
 	return nil
@@ -204,13 +202,4 @@ func (t *Token) String() string {
 func tokenChecksum(body []byte) [checksumLen]byte {
 	sum := sha256.Sum256(append([]byte(TokenPrefix), body...))
 	return [checksumLen]byte(sum[:])
-}
-
-// clip shortens text of unknown origin for an error.
-func clip(s string) string {
-	const most = 96
-	if len(s) > most {
-		return s[:most] + "…"
-	}
-	return s
 }

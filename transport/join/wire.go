@@ -6,10 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
-	"time"
-
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // kind is the first byte of a frame.
@@ -32,18 +28,9 @@ const (
 
 // helloJSON is the body of a hello.
 type helloJSON struct {
-	Token     TokenID          `json:"token"`
-	Secret    []byte           `json:"secret"`
-	CSR       []byte           `json:"csr"`
-	Name      string           `json:"name"`
-	Address   string           `json:"address"`
-	Endpoints []netip.AddrPort `json:"endpoints"`
-	Version   string           `json:"version"`
-	Feature   uint16           `json:"feature"`
-	Clock     int64            `json:"clock_ms"` // since 1970
-	Probe     *vl1.Identity    `json:"probe,omitempty"`
-	DryRun    bool             `json:"dry_run,omitempty"`
-	Force     bool             `json:"force,omitempty"`
+	Application
+	Secret []byte `json:"secret"`
+	Clock  int64  `json:"clock_ms"` // since 1970
 }
 
 // noteJSON is the body of a note.
@@ -105,8 +92,6 @@ func parseHello(body []byte) (*helloJSON, error) {
 	}
 	return &h, nil
 }
-
-func (h *helloJSON) clock() time.Time { return time.UnixMilli(h.Clock).UTC() }
 
 // clean removes characters from received text that a terminal would interpret.
 func clean(s string) string {

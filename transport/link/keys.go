@@ -12,25 +12,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// Two members agree on keys by an offer and an answer of 64 bytes each. These travel over a channel that authenticates
-// both sides, so they carry no signature.
-//
-//	offset  length  field
-//	0       4       "RDL" and the version, 1
-//	4       1       1 offer, 2 answer
-//	5       3       zero
-//	8       2       member that sends this
-//	10      2       member that receives this
-//	12      8       epoch of the sender: random, new at each start of the process
-//	20      4       generation: higher than that of any session the sender knows. The answer decides
-//	24      4       index that the sender wants to see in the datagrams of this session
-//	28      4       zero
-//	32      32      X25519 public key, used for this exchange only
+// Two members agree on keys by an offer and an answer, see [hello]. These travel over a channel that authenticates both sides, so they
+// carry no signature.
 //
 // The keys are HKDF-SHA256 of the X25519 result, with the salt "rootd link 1" and offer + answer as info: 32 bytes for
 // the direction from offerer to answerer, then 32 for the other. The info binds both members, epochs and indexes.
@@ -64,26 +53,22 @@ var (
 	errTooMany = errors.New("too many offers: the member offers keys in a loop")
 )
 
-// hello is an offer or an answer.
+// hello is an offer or an answer as it is sent, 64 bytes, big-endian.
 type hello struct {
-	what       byte
-	from, to   uint16
-	epoch      uint64
-	generation uint32
-	index      uint32
-	public     [32]byte
+	Magic      [4]byte // "RDL" and the version, 1
+	What       byte    // 1 offer, 2 answer
+	_          [3]byte
+	From, To   uint16 // members
+	Epoch      uint64 // of the sender: random, new at each start of the process
+	Generation uint32 // higher than that of any session the sender knows. The answer decides
+	Index      uint32 // that the sender wants to see in the datagrams of this session
+	_          [4]byte
+	Public     [32]byte // X25519 key, used for this exchange only
 }
 
 func (h *hello) encode() []byte {
-	b := make([]byte, helloLen)
-	copy(b, helloMagic)
-	b[4] = h.what
-	binary.BigEndian.PutUint16(b[8:], h.from)
-	binary.BigEndian.PutUint16(b[10:], h.to)
-	binary.BigEndian.PutUint64(b[12:], h.epoch)
-	binary.BigEndian.PutUint32(b[20:], h.generation)
-	binary.BigEndian.PutUint32(b[24:], h.index)
-	copy(b[32:], h.public[:])
+	h.Magic = [4]byte([]byte(helloMagic))
+	b, _ := binary.Append(nil, binary.BigEndian, h) // its size is fixed
 	return b
 }
 
@@ -97,13 +82,8 @@ func parseHello(b []byte, what byte) (h hello, err error) {
 	case b[4] != what:
 		return h, fmt.Errorf("kind %d, want %d", b[4], what)
 	}
-	h = hello{
-		what: what,
-		from: binary.BigEndian.Uint16(b[8:]), to: binary.BigEndian.Uint16(b[10:]),
-		epoch:      binary.BigEndian.Uint64(b[12:]),
-		generation: binary.BigEndian.Uint32(b[20:]),
-		index:      binary.BigEndian.Uint32(b[24:]),
-		public:     [32]byte(b[32:]),
+	if _, err := binary.Decode(b, binary.BigEndian, &h); err != nil {
+		return h, err
 	}
 	if !bytes.Equal(h.encode(), b) {
 		return h, errors.New("reserved bytes are not zero")
@@ -117,10 +97,10 @@ func parseAnswer(b []byte, offer *hello) (hello, error) {
 	switch {
 	case err != nil:
 		return h, fmt.Errorf("answer: %w", err)
-	case h.from != offer.to || h.to != offer.from:
-		return h, fmt.Errorf("answer: it is from member %d to member %d", h.from, h.to)
-	case h.generation < offer.generation:
-		return h, fmt.Errorf("answer: generation %d after an offer of %d", h.generation, offer.generation)
+	case h.From != offer.To || h.To != offer.From:
+		return h, fmt.Errorf("answer: it is from member %d to member %d", h.From, h.To)
+	case h.Generation < offer.Generation:
+		return h, fmt.Errorf("answer: its key generation %d is older than the offered %d", h.Generation, offer.Generation)
 	}
 	return h, nil
 }
@@ -158,12 +138,6 @@ func newAEAD(key []byte) (cipher.AEAD, error) {
 		return nil, err
 	}
 	return cipher.NewGCM(block)
-}
-
-func random64() uint64 {
-	var b [8]byte
-	rand.Read(b[:]) //nolint:errcheck // it never fails
-	return binary.BigEndian.Uint64(b[:])
 }
 
 // session is a pair of keys shared with a member, one for each direction. Senders take counters and encrypt; readers
@@ -298,7 +272,7 @@ func (k *keyring) reserve() (index uint32, ok bool) {
 		k.hint = (k.hint + 1) % keyringSlots
 		if !k.reserved[k.hint] {
 			k.reserved[k.hint] = true
-			return uint32(random64())&^(keyringSlots-1) | k.hint, true
+			return uint32(mathrand.Uint64())&^(keyringSlots-1) | k.hint, true
 		}
 	}
 	return 0, false
@@ -318,7 +292,7 @@ func (k *keyring) release(index uint32) {
 func (l *Link) HandleOffer(from uint16, offer []byte) (answer []byte, err error) {
 	answer, err = l.handleOffer(from, offer)
 	if err != nil {
-		l.tally.add(countRefusedOffers, 1)
+		add(&l.tally.RefusedOffers, 1)
 		return nil, fmt.Errorf("link: offer of member %d: %w", from, err)
 	}
 	return answer, nil
@@ -334,10 +308,10 @@ func (l *Link) handleOffer(from uint16, offer []byte) ([]byte, error) {
 		return nil, err
 	}
 	switch {
-	case h.from != from || h.to != l.o.Self:
-		return nil, fmt.Errorf("it is from member %d to member %d", h.from, h.to)
-	case h.generation >= maxGeneration:
-		return nil, fmt.Errorf("generation %d is out of range", h.generation)
+	case h.From != from || h.To != l.o.Self:
+		return nil, fmt.Errorf("it is from member %d to member %d", h.From, h.To)
+	case h.Generation >= maxGeneration:
+		return nil, fmt.Errorf("generation %d is out of range", h.Generation)
 	}
 	if !l.mayOffer(m) {
 		return nil, errTooMany
@@ -346,17 +320,17 @@ func (l *Link) handleOffer(from uint16, offer []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	secret, err := agree(own, h.public)
+	secret, err := agree(own, h.Public)
 	if err != nil {
 		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	reply := hello{what: helloAnswer, from: l.o.Self, to: from, epoch: l.epoch, public: [32]byte(own.PublicKey().Bytes())}
-	if reply.generation = h.generation; h.epoch == m.epoch { // else all its earlier sessions are void
-		reply.generation = max(h.generation, m.generation+1)
+	reply := hello{What: helloAnswer, From: l.o.Self, To: from, Epoch: l.epoch, Public: [32]byte(own.PublicKey().Bytes())}
+	if reply.Generation = h.Generation; h.Epoch == m.epoch { // else all its earlier sessions are void
+		reply.Generation = max(h.Generation, m.generation+1)
 	}
-	if reply.index, err = l.reserve(m); err != nil {
+	if reply.Index, err = l.reserve(m); err != nil {
 		return nil, err
 	}
 	answer := reply.encode()
@@ -399,17 +373,17 @@ func (l *Link) reserve(m *member) (uint32, error) {
 func (l *Link) establish(m *member, other, own *hello, secret, offer, answer []byte, offerer uint16) error {
 	there, back, err := deriveKeys(secret, offer, answer)
 	if err != nil {
-		l.keys.release(own.index)
+		l.keys.release(own.Index)
 		return err
 	}
 	s := &session{
-		member: m, offerer: offerer, created: l.now(), local: own.index, remote: other.index,
-		generation: max(own.generation, other.generation), seal: there, open: back, limit: 2 * l.o.RotatePackets,
+		member: m, offerer: offerer, created: l.now(), local: own.Index, remote: other.Index,
+		generation: max(own.Generation, other.Generation), seal: there, open: back, limit: 2 * l.o.RotatePackets,
 	}
 	if offerer != l.o.Self {
 		s.seal, s.open = back, there
 	}
-	l.install(s, other.epoch)
+	l.install(s, other.Epoch)
 	return nil
 }
 
@@ -437,7 +411,7 @@ func (l *Link) install(s *session, epoch uint64) {
 	m.sessions = append(m.sessions, s)
 	l.keys.put(s)
 	l.choose(m)
-	l.tally.add(countAgreed, 1)
+	add(&l.tally.Agreed, 1)
 }
 
 // confirm records that the other side has the keys of a session. From now on it may be used, and the other side will
@@ -523,7 +497,7 @@ func (l *Link) exchange(ctx context.Context, m *member) {
 	case err == nil && failures > 0:
 		l.log.Info("keys agreed again", "member", m.String(), "duration", time.Duration(l.now()-began))
 	case err != nil:
-		l.tally.add(countFailedExchanges, 1)
+		add(&l.tally.FailedExchanges, 1)
 		if failures == 0 { // log the first failure only
 			l.log.Warn("key exchange failed", "member", m.String(), "error", err, "retry_in", wait)
 		}
@@ -551,7 +525,7 @@ func (l *Link) exchanged(m *member, err error) (failures int, wait time.Duration
 // retryAfter returns the pause after one failure and the given number before it.
 func retryAfter(failures int) time.Duration {
 	wait := min(firstRetry<<min(failures, 8), maxRetry)
-	return wait + time.Duration(random64()%uint64(wait/4))
+	return wait + mathrand.N(wait/4)
 }
 
 // offer makes one exchange.
@@ -560,10 +534,10 @@ func (l *Link) offer(ctx context.Context, m *member) error {
 	if err != nil {
 		return err
 	}
-	h := hello{what: helloOffer, from: l.o.Self, to: m.id, epoch: l.epoch, public: [32]byte(own.PublicKey().Bytes())}
+	h := hello{What: helloOffer, From: l.o.Self, To: m.id, Epoch: l.epoch, Public: [32]byte(own.PublicKey().Bytes())}
 	l.mu.Lock()
-	h.generation = m.generation + 1
-	h.index, err = l.reserve(m)
+	h.Generation = m.generation + 1
+	h.Index, err = l.reserve(m)
 	l.mu.Unlock()
 	if err != nil {
 		return err
@@ -578,7 +552,7 @@ func (l *Link) offer(ctx context.Context, m *member) error {
 		reply, err = parseAnswer(answer, &h)
 	}
 	if err == nil {
-		secret, err = agree(own, reply.public)
+		secret, err = agree(own, reply.Public)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -590,7 +564,7 @@ func (l *Link) offer(ctx context.Context, m *member) error {
 		err = errRemoved
 	}
 	if err != nil {
-		l.keys.release(h.index)
+		l.keys.release(h.Index)
 		return err
 	}
 	return l.establish(m, &reply, &h, secret, offer, answer, l.o.Self)

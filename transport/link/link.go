@@ -26,10 +26,12 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"strconv"
 	"sync"
@@ -135,7 +137,7 @@ func New(o Options) (*Link, error) {
 	if err := o.complete(); err != nil {
 		return nil, fmt.Errorf("link: %w", err)
 	}
-	l := &Link{o: o, log: o.Logger, start: time.Now(), epoch: random64(), wake: make(chan struct{}, 1)}
+	l := &Link{o: o, log: o.Logger, start: time.Now(), epoch: rand.Uint64(), wake: make(chan struct{}, 1)}
 	for _, c := range o.Conns {
 		is4 := c.LocalAddr().Addr().Is4()
 		if l.portOf(is4) < 0 {
@@ -148,13 +150,13 @@ func New(o Options) (*Link, error) {
 
 // complete sets defaults and validates the rest.
 func (o *Options) complete() error {
-	setDefault(&o.Name, strconv.Itoa(int(o.Self)))
-	setDefault(&o.Batch, 32)
-	setDefault(&o.ProbeInterval, time.Second)
-	setDefault(&o.OfferInterval, time.Second)
-	setDefault(&o.RotateAfter, 10*time.Minute)
-	setDefault(&o.RotatePackets, 1<<26)
-	setDefault(&o.Overlap, 30*time.Second)
+	o.Name = cmp.Or(o.Name, strconv.Itoa(int(o.Self)))
+	o.Batch = cmp.Or(o.Batch, 32)
+	o.ProbeInterval = cmp.Or(o.ProbeInterval, time.Second)
+	o.OfferInterval = cmp.Or(o.OfferInterval, time.Second)
+	o.RotateAfter = cmp.Or(o.RotateAfter, 10*time.Minute)
+	o.RotatePackets = cmp.Or(o.RotatePackets, 1<<26)
+	o.Overlap = cmp.Or(o.Overlap, 30*time.Second)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -175,13 +177,6 @@ func (o *Options) complete() error {
 		return errors.New("a negative size or time")
 	}
 	return nil
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }
 
 // Run moves datagrams and keeps keys and measurements fresh until ctx ends or a socket fails. Then it closes the sockets

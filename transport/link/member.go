@@ -97,7 +97,8 @@ func (l *Link) SetMembers(members []Member) error {
 		}
 		entry := old.get(m.ID)
 		if entry == nil {
-			entry = l.newMember(m.ID)
+			entry = &member{link: l, id: m.ID, turned: l.now()}
+			entry.doubt.Store(true)
 		}
 		if m.Name == "" {
 			m.Name = strconv.Itoa(int(m.ID))
@@ -124,12 +125,6 @@ func (l *Link) SetMembers(members []Member) error {
 }
 
 func (m *member) String() string { return *m.name.Load() }
-
-func (l *Link) newMember(id uint16) *member {
-	entry := &member{link: l, id: id, turned: l.now()}
-	entry.doubt.Store(true)
-	return entry
-}
 
 func (l *Link) checkMembers(members []Member) error {
 	if len(members) > maxMembers {
@@ -234,7 +229,7 @@ func (m *member) steer(now int64) {
 		}
 		if best != at {
 			m.route.Store(best)
-			l.tally.add(countReroutes, 1)
+			add(&l.tally.Reroutes, 1)
 		}
 	}
 	var detour *stream

@@ -64,33 +64,33 @@ func (r *reader) deliver() {
 // datagram authenticates a datagram before anything else. One that is refused changes a counter only.
 func (r *reader) datagram(b []byte, from netip.AddrPort) {
 	if len(b) <= overhead {
-		r.tally.add(countShort, 1)
+		add(&r.tally.Short, 1)
 		return
 	}
 	index, counter, ok := parseHeader(b)
 	if !ok {
-		r.tally.add(countVersion, 1)
+		add(&r.tally.Version, 1)
 		return
 	}
 	k := r.link.keys.find(index)
 	if k == nil {
-		r.tally.add(countUnknownKey, 1)
+		add(&r.tally.UnknownKey, 1)
 		return
 	}
 	if r.now >= k.until.Load() {
-		r.tally.add(countExpired, 1)
+		add(&r.tally.Expired, 1)
 		return
 	}
 	content, err := k.decrypt(b, counter, &r.nonce)
 	if err != nil {
-		r.tally.add(countForged, 1)
+		add(&r.tally.Forged, 1)
 		return
 	}
 	if !k.fresh(counter) {
-		r.tally.add(countReplayed, 1)
+		add(&r.tally.Replayed, 1)
 		return
 	}
-	r.tally.add(countReceived, 1)
+	add(&r.tally.Received, 1)
 	m := k.member
 	m.received.Add(1)
 	if m.heardUDP.Load() != r.now {
@@ -101,7 +101,7 @@ func (r *reader) datagram(b []byte, from netip.AddrPort) {
 		r.link.confirm(k, r.now)
 	}
 	if !r.content(k, counter, content, from) {
-		r.tally.add(countMalformed, 1)
+		add(&r.tally.Malformed, 1)
 	}
 }
 
@@ -153,7 +153,7 @@ func (r *reader) piece(k *session, counter uint64, b []byte) bool {
 	}
 	packet, lost := r.pieces.add(&p, r.turn)
 	if lost {
-		r.tally.add(countIncomplete, 1)
+		add(&r.tally.Incomplete, 1)
 	}
 	if packet != nil {
 		r.inbound = append(r.inbound, r.tally.inbound(k.member, p.peer, packet))
@@ -174,7 +174,7 @@ func (l *Link) message(m *member, b []byte, now int64, t *tally) (in Inbound, ok
 		if len(b) < notificationLen {
 			return in, false
 		}
-		t.add(countNotified, 1)
+		add(&t.Notified, 1)
 		l.o.Notified(m.id, b[1], b[notificationLen:])
 	case typeEcho:
 		if len(b) != probeLen {
@@ -199,8 +199,8 @@ func (l *Link) message(m *member, b []byte, now int64, t *tally) (in Inbound, ok
 
 // inbound counts a packet that is handed over.
 func (t *tally) inbound(m *member, peer uint64, payload []byte) Inbound {
-	t.add(countInbound, 1)
-	t.add(countInboundBytes, uint64(len(payload)))
+	add(&t.Inbound, 1)
+	add(&t.InboundBytes, len(payload))
 	return Inbound{Member: m.id, Peer: peer, Payload: payload}
 }
 

@@ -53,13 +53,13 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 		return err
 	}
 	if len(payload) > MaxPayload {
-		s.tally.add(countTooLong, 1)
+		add(&s.tally.TooLong, 1)
 		return ErrTooLong
 	}
 	if to := m.detour.Load(); to != nil {
 		s.frame(to, relayHead(peer), relayLen, payload)
 		s.tally.relayed(len(payload))
-		s.tally.add(countByTCP, 1)
+		add(&s.tally.ByTCP, 1)
 		return nil
 	}
 	k, at, err := s.wayTo(m, m.route.Load())
@@ -83,7 +83,7 @@ func (s *Sender) Notify(member uint16, kind byte, body []byte) error {
 		return err
 	}
 	if len(body) > MaxBody {
-		s.tally.add(countTooLong, 1)
+		add(&s.tally.TooLong, 1)
 		return ErrTooLong
 	}
 	h, to, at := head{typeNotification, kind}, m.detour.Load(), m.route.Load()
@@ -113,8 +113,8 @@ func (s *Sender) Flush() {
 
 func (s *Sender) flush(o *outbox) {
 	sent, _ := o.to.Write(o.batch[:o.n]) // errors are counted as unsent datagrams
-	s.tally.add(countSent, uint64(sent))
-	s.tally.add(countUnsent, uint64(o.n-sent))
+	add(&s.tally.Sent, sent)
+	add(&s.tally.Unsent, o.n-sent)
 	o.n = 0
 }
 
@@ -122,7 +122,7 @@ func (s *Sender) flush(o *outbox) {
 func (s *Sender) member(id uint16) (*member, error) {
 	m := s.link.members.Load().get(id)
 	if m == nil {
-		s.tally.add(countUnknownMember, 1)
+		add(&s.tally.UnknownMember, 1)
 		return nil, ErrUnknownMember
 	}
 	return m, nil
@@ -133,10 +133,10 @@ func (s *Sender) wayTo(m *member, at *path) (*session, *path, error) {
 	k := m.sending.Load()
 	switch {
 	case k == nil:
-		s.tally.add(countNoKey, 1)
+		add(&s.tally.NoKey, 1)
 		return nil, nil, ErrNoKey
 	case at == nil:
-		s.tally.add(countNoRoute, 1)
+		add(&s.tally.NoRoute, 1)
 		return nil, nil, ErrNoRoute
 	}
 	return k, at, nil
@@ -167,7 +167,7 @@ func (s *Sender) finish(k *session, at *path, b []byte, n int, counter uint64, w
 func (s *Sender) datagram(k *session, at *path, h head, n int, body []byte) error {
 	counter, ok := k.take(1)
 	if !ok {
-		s.tally.add(countNoKey, 1)
+		add(&s.tally.NoKey, 1)
 		return ErrNoKey
 	}
 	b := s.buffer(at)
@@ -184,7 +184,7 @@ func (s *Sender) sendPieces(k *session, at *path, peer uint64, payload []byte) e
 	size := pieceSize(len(payload), count)
 	counter, ok := k.take(uint64(count))
 	if !ok {
-		s.tally.add(countNoKey, 1)
+		add(&s.tally.NoKey, 1)
 		return ErrNoKey
 	}
 	rest := payload
@@ -200,7 +200,7 @@ func (s *Sender) sendPieces(k *session, at *path, peer uint64, payload []byte) e
 		s.finish(k, at, b, headerLen+pieceLen+n, counter+uint64(no), false)
 	}
 	s.tally.relayed(len(payload))
-	s.tally.add(countSplit, 1)
+	add(&s.tally.Split, 1)
 	return nil
 }
 
@@ -232,7 +232,7 @@ func (s *Sender) frame(to *stream, h head, n int, body []byte) {
 // handOver gives the frames to their stream.
 func (s *Sender) handOver() {
 	if len(s.frames) > 0 {
-		s.tally.add(countTCPDropped, uint64(s.stream.queue.put(s.frames)))
+		add(&s.tally.TCPDropped, s.stream.queue.put(s.frames))
 	}
 	s.stream, s.frames = nil, s.frames[:0]
 }

@@ -5,52 +5,23 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-)
 
-// Counters.
-const (
-	countSent = iota
-	countUnsent
-	countRelayed
-	countRelayedBytes
-	countSplit
-	countByTCP
-	countTCPDropped
-	countUnknownMember
-	countNoKey
-	countNoRoute
-	countTooLong
-	countReceived
-	countInbound
-	countInboundBytes
-	countNotified
-	countShort
-	countVersion
-	countUnknownKey
-	countExpired
-	countForged
-	countReplayed
-	countMalformed
-	countIncomplete
-	countAgreed
-	countFailedExchanges
-	countRefusedOffers
-	countReroutes
-	numCounts
+	"github.com/rootd/rootd/transport/count"
 )
 
 // tally holds the counters of one goroutine. Any goroutine may read them.
 type tally struct {
-	_ [64]byte // keeps the counters on their own cache lines
-	n [numCounts]atomic.Uint64
+	_ [64]byte         // keeps the counters on their own cache lines
+	_ [0]atomic.Uint64 // aligns the counters on 32-bit systems
+	Counters
 	_ [64]byte
 }
 
-func (t *tally) add(what int, n uint64) { t.n[what].Add(n) }
+func add(counter *uint64, n int) { atomic.AddUint64(counter, uint64(n)) }
 
 func (t *tally) relayed(bytes int) {
-	t.add(countRelayed, 1)
-	t.add(countRelayedBytes, uint64(bytes))
+	add(&t.Relayed, 1)
+	add(&t.RelayedBytes, bytes)
 }
 
 // register adds a tally to the statistics.
@@ -60,10 +31,14 @@ func (l *Link) register(t *tally) {
 	l.tallies = append(l.tallies, t)
 }
 
-// Stats is the state of a link at one moment. Counters start at New.
+// Stats is the state of a link at one moment.
 type Stats struct {
 	Members []MemberStats // by ID
+	Counters
+}
 
+// Counters start at New.
+type Counters struct {
 	Sent   uint64 // datagrams that the system accepted
 	Unsent uint64 // datagrams that it rejected
 
@@ -180,18 +155,12 @@ func (l *Link) Problems() (all []string) {
 
 // Stats returns the state of the link.
 func (l *Link) Stats() Stats {
-	n := l.counts()
-	s := Stats{
-		Sent: n[countSent], Unsent: n[countUnsent],
-		Relayed: n[countRelayed], RelayedBytes: n[countRelayedBytes], Split: n[countSplit],
-		ByTCP: n[countByTCP], TCPDropped: n[countTCPDropped],
-		UnknownMember: n[countUnknownMember], NoKey: n[countNoKey], NoRoute: n[countNoRoute], TooLong: n[countTooLong],
-		Received: n[countReceived], Inbound: n[countInbound], InboundBytes: n[countInboundBytes], Notified: n[countNotified],
-		Short: n[countShort], Version: n[countVersion], UnknownKey: n[countUnknownKey], Expired: n[countExpired],
-		Forged: n[countForged], Replayed: n[countReplayed], Malformed: n[countMalformed], Incomplete: n[countIncomplete],
-		Agreed: n[countAgreed], FailedExchanges: n[countFailedExchanges], RefusedOffers: n[countRefusedOffers],
-		Reroutes: n[countReroutes],
+	var s Stats
+	l.tallyMu.Lock()
+	for _, t := range append(slices.Clip(l.tallies), &l.tally) {
+		count.Sum(&s.Counters, &t.Counters)
 	}
+	l.tallyMu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -199,17 +168,6 @@ func (l *Link) Stats() Stats {
 		s.Members = append(s.Members, m.stats(now))
 	}
 	return s
-}
-
-func (l *Link) counts() (n [numCounts]uint64) {
-	l.tallyMu.Lock()
-	defer l.tallyMu.Unlock()
-	for _, t := range append(slices.Clip(l.tallies), &l.tally) {
-		for i := range n {
-			n[i] += t.n[i].Load()
-		}
-	}
-	return n
 }
 
 // stats returns the state of one member. The link is locked.

@@ -223,7 +223,7 @@ func (s *stream) read() error {
 			in, ok := s.frame(rest[frameLen:frameLen+size], now)
 			rest = rest[frameLen+size:]
 			if !ok {
-				l.tally.add(countMalformed, 1) // perhaps a type of a later version
+				add(&l.tally.Malformed, 1) // perhaps a type of a later version
 			}
 			if in.Member == 0 {
 				continue

@@ -69,7 +69,6 @@ const (
 	// MaxBody is the length in bytes of the longest notification.
 	MaxBody = 1400
 
-	maxPieces = 15
 	bufferLen = 1536 // holds the largest datagram, and keeps each on its own cache lines
 )
 

@@ -3,6 +3,7 @@ package mux
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -120,44 +121,41 @@ func (m *Mux) dialAs(ctx context.Context, p Proto, address string, verify func(t
 // DialJoin connects to a member from a machine that is not a member yet. It verifies the CA's fingerprint before it sends anything,
 // and returns the CA as a bundle. The caller owns the connection.
 func DialJoin(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, pin pki.Fingerprint) (*Conn, *pki.Bundle, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // does not extend an earlier deadline
-	defer cancel()
-	raw, err := dial(ctx, address)
-	if err != nil {
-		return nil, nil, &DialError{Address: address, Err: err}
-	}
-	c := &Conn{raw: raw, proto: Join, onClose: func() {}}
 	var ca *pki.Bundle
-	c.netConn = client(raw, &tls.Config{
-		VerifyConnection: func(s tls.ConnectionState) (err error) {
-			c.peer, ca, err = pki.VerifyPinned(pin, s.PeerCertificates, time.Now())
-			return err
-		},
-	}, Join)
-	if err := c.begin(ctx); err != nil {
-		c.cut()
-		return nil, nil, &DialError{Address: address, Err: err}
-	}
-	return c, ca, nil
+	c, err := dialAlone(ctx, dial, address, Join, nil, func(chain []*x509.Certificate) (peer pki.Peer, err error) {
+		peer, ca, err = pki.VerifyPinned(pin, chain, time.Now())
+		return peer, err
+	})
+	return c, ca, err
 }
 
 // DialAdmin connects to the admin API of a member as an operator. The member must belong to the cluster of the pass. The caller owns
 // the connection.
 func DialAdmin(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, pass *pki.Pass) (*Conn, error) {
+	return dialAlone(ctx, dial, address, Admin, []tls.Certificate{*pass.TLS()}, func(chain []*x509.Certificate) (pki.Peer, error) {
+		return pass.VerifyMember(chain, time.Now())
+	})
+}
+
+// dialAlone connects to a member without a [Mux].
+func dialAlone(
+	ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, p Proto,
+	own []tls.Certificate, verify func([]*x509.Certificate) (pki.Peer, error),
+) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // does not extend an earlier deadline
 	defer cancel()
 	raw, err := dial(ctx, address)
 	if err != nil {
 		return nil, &DialError{Address: address, Err: err}
 	}
-	c := &Conn{raw: raw, proto: Admin, onClose: func() {}}
+	c := &Conn{raw: raw, proto: p, onClose: func() {}}
 	c.netConn = client(raw, &tls.Config{
-		Certificates: []tls.Certificate{*pass.TLS()},
+		Certificates: own,
 		VerifyConnection: func(s tls.ConnectionState) (err error) {
-			c.peer, err = pass.VerifyMember(s.PeerCertificates, time.Now())
+			c.peer, err = verify(s.PeerCertificates)
 			return err
 		},
-	}, Admin)
+	}, p)
 	if err := c.begin(ctx); err != nil {
 		c.cut()
 		return nil, &DialError{Address: address, Err: err}

@@ -2,7 +2,7 @@
 // selects the protocol:
 //
 //	ALPN            client certificate   server
-//	rootd-raft/1    required             transport/stream
+//	rootd-raft/1    required             fsm/replica
 //	rootd-rpc/1     required             transport/rpc
 //	rootd-admin/1   required             transport/admin
 //	rootd-join/1    not requested        transport/join; the client verifies the CA's fingerprint
@@ -20,19 +20,11 @@
 //	byte 1     length n of the reason, only with a refusal
 //	byte 2…    n bytes: the reason in UTF-8; then the server closes the connection
 //
-// # Limits for unknown clients
+// # Limits, removal, expiry
 //
-// The number of handshakes is limited, in total and per source address, and each has a timeout. Connections beyond the limit are
-// closed unread. The number of connections without a client certificate is limited too.
+// The number of handshakes, and of connections without a client certificate, is limited in total and per source address. Each handshake
+// uses the current keys of the keychain. A connection is registered before its peer is verified, so [Mux.Recheck] and [Mux.CloseMember]
+// find every connection whose peer must not be there any more.
 //
-// # Removal, expiry and rotation
-//
-// Each handshake uses the current keys of the keychain. [Mux.Recheck], which Run calls every minute, closes connections whose peer
-// would now be refused. [Mux.CloseMember] closes those of one member immediately. A connection is registered before its peer is
-// verified, so none can escape.
-//
-// # Concurrency
-//
-// Any goroutine may call the methods. [Mux.Run] owns the goroutines for handshakes. Mux.mu guards the list of connections and is
-// never held during I/O. Listener and dialer are options; [Network] implements both in memory for tests in virtual time.
+// Any goroutine may call the methods. Mux.mu guards the list of connections and is never held during I/O.
 package mux

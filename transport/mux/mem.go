@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -17,19 +18,15 @@ import (
 // direction. Data sent into a cut link waits until the link heals. After 15 seconds the connection breaks at both ends, as with the
 // TCP settings of this package.
 //
-// It starts no goroutines and uses only package time, so it works in a testing/synctest bubble. One mutex guards everything.
+// It starts no goroutines and uses only package time, so it works in a testing/synctest bubble.
 type Network struct {
-	mu        sync.Mutex // guards all following fields and the pipes of all connections
+	mu        sync.Mutex // guards everything, also in the connections
 	listeners map[netip.AddrPort]*memListener
 	conns     map[*memConn]struct{}
 	delay     func(from, to netip.Addr) time.Duration
-	cuts      map[link]uint64 // number of the cut
-	cutCount  uint64
-	healed    chan struct{} // closed and replaced when a link heals
-	port      uint16        // last automatically chosen port
+	cuts      map[link]time.Time // when they began
+	port      uint16             // last automatically chosen port
 }
-
-const firstPort = 32769 // of automatically chosen ports
 
 type link struct{ from, to netip.Addr }
 
@@ -39,9 +36,7 @@ func NewNetwork() *Network {
 		listeners: map[netip.AddrPort]*memListener{},
 		conns:     map[*memConn]struct{}{},
 		delay:     func(_, _ netip.Addr) time.Duration { return 0 },
-		cuts:      map[link]uint64{},
-		healed:    make(chan struct{}),
-		port:      firstPort,
+		cuts:      map[link]time.Time{},
 	}
 }
 
@@ -72,27 +67,16 @@ func Lossy(seed uint64, share float64, base func(from, to netip.Addr) time.Durat
 func (n *Network) Cut(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := link{from, to}
+	l, began := link{from, to}, time.Now()
 	if _, ok := n.cuts[l]; ok {
 		return
 	}
-	n.cutCount++
-	cut := n.cutCount
-	n.cuts[l] = cut
-	var stuck []*memConn
-	for c := range n.conns {
-		if c.between(l) {
-			stuck = append(stuck, c)
-		}
-	}
+	n.cuts[l] = began
 	time.AfterFunc(userTimeout, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if n.cuts[l] != cut { // healed meanwhile, and possibly cut again
-			return
-		}
-		for _, c := range stuck {
-			c.fail(syscall.ETIMEDOUT)
+		if n.cuts[l].Equal(began) { // else it healed, and was possibly cut again
+			n.fail(syscall.ETIMEDOUT, func(c *memConn) bool { return c.between(from, to) })
 		}
 	})
 }
@@ -101,16 +85,10 @@ func (n *Network) Cut(from, to netip.Addr) {
 func (n *Network) Heal(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	l := link{from, to}
-	if _, ok := n.cuts[l]; !ok {
-		return
-	}
-	delete(n.cuts, l)
-	close(n.healed)
-	n.healed = make(chan struct{})
+	delete(n.cuts, link{from, to})
 	for c := range n.conns {
-		if c.remote.Addr() == from && c.local.Addr() == to {
-			c.release(time.Now().Add(n.delay(from, to)))
+		if c.between(from, to) {
+			c.changed.Broadcast()
 		}
 	}
 }
@@ -120,14 +98,20 @@ func (n *Network) Heal(from, to netip.Addr) {
 func (n *Network) Reset(host netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for c := range n.conns {
-		if c.local.Addr() == host || c.remote.Addr() == host {
-			c.fail(syscall.ECONNRESET)
-		}
-	}
+	n.fail(syscall.ECONNRESET, func(c *memConn) bool { return c.local.Addr() == host || c.remote.Addr() == host })
 	for at, l := range n.listeners {
 		if at.Addr() == host {
 			l.end()
+		}
+	}
+}
+
+// fail breaks connections at both ends. The network is locked.
+func (n *Network) fail(err error, which func(*memConn) bool) {
+	for c := range n.conns {
+		if which(c) && c.broken == nil {
+			c.broken, c.other.broken = err, err
+			c.changed.Broadcast()
 		}
 	}
 }
@@ -148,12 +132,11 @@ func (h *Host) Listen(port uint16) (net.Listener, error) {
 	if port == 0 {
 		port = n.freePort()
 	}
-	at := netip.AddrPortFrom(h.addr, port)
-	if n.listeners[at] != nil {
-		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: net.TCPAddrFromAddrPort(at), Err: syscall.EADDRINUSE}
+	l := &memListener{net: n, at: netip.AddrPortFrom(h.addr, port), queue: make(chan *memConn, 128)}
+	if n.listeners[l.at] != nil {
+		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: l.Addr(), Err: syscall.EADDRINUSE}
 	}
-	l := &memListener{net: n, at: at, queue: make(chan *memConn, 128), done: make(chan struct{})}
-	n.listeners[at] = l
+	n.listeners[l.at] = l
 	return l, nil
 }
 
@@ -163,52 +146,48 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
-	fail := func(err error) (net.Conn, error) {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
-	}
-	n := h.net
-	for waited := false; ; waited = true {
-		n.mu.Lock()
-		_, out := n.cuts[link{h.addr, to.Addr()}]
-		_, back := n.cuts[link{to.Addr(), h.addr}]
-		healed, rtt := n.healed, n.delay(h.addr, to.Addr())+n.delay(to.Addr(), h.addr)
-		if !out && !back && (waited || rtt == 0) {
-			c, err := n.connect(h.addr, to)
-			n.mu.Unlock()
-			if err != nil {
-				return fail(err)
-			}
-			return c, nil
-		}
-		n.mu.Unlock()
-		var arrived <-chan time.Time
-		if !out && !back {
-			healed, arrived = nil, time.After(rtt)
-		}
+	h.net.mu.Lock()
+	wait := h.net.delay(h.addr, to.Addr()) + h.net.delay(to.Addr(), h.addr)
+	h.net.mu.Unlock()
+	for {
 		select {
 		case <-ctx.Done():
-			return fail(ctx.Err())
-		case <-healed:
-		case <-arrived:
+			err = ctx.Err()
+		case <-time.After(wait):
+			var c *memConn
+			if c, err = h.net.connect(h.addr, to); c != nil {
+				return c, nil
+			}
 		}
+		if err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(to), Err: err}
+		}
+		wait = time.Second // the link is cut: TCP tries again
 	}
 }
 
 func (n *Network) freePort() uint16 {
-	n.port = max(n.port+1, firstPort)
+	n.port = max(n.port+1, 32768)
 	return n.port
 }
 
-// connect creates a connection to a listener. The network is locked.
+// connect creates a connection to a listener. It returns neither a connection nor an error if the link is cut.
 func (n *Network) connect(from netip.Addr, to netip.AddrPort) (*memConn, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, out := n.cuts[link{from, to.Addr()}]
+	_, back := n.cuts[link{to.Addr(), from}]
+	if out || back {
+		return nil, nil
+	}
 	l := n.listeners[to]
 	if l == nil || len(l.queue) == cap(l.queue) {
 		return nil, syscall.ECONNREFUSED
 	}
-	at := netip.AddrPortFrom(from, n.freePort())
-	up, down, changed := new(pipe), new(pipe), sync.NewCond(&n.mu)
-	a := &memConn{net: n, local: at, remote: to, in: down, out: up, changed: changed}
-	b := &memConn{net: n, local: to, remote: at, in: up, out: down, changed: changed}
+	at, changed := netip.AddrPortFrom(from, n.freePort()), sync.NewCond(&n.mu)
+	a := &memConn{net: n, local: at, remote: to, changed: changed}
+	b := &memConn{net: n, local: to, remote: at, changed: changed, other: a}
+	a.other = b
 	n.conns[a], n.conns[b] = struct{}{}, struct{}{}
 	l.queue <- b
 	return a, nil
@@ -218,38 +197,31 @@ type memListener struct {
 	net   *Network
 	at    netip.AddrPort
 	queue chan *memConn
-	done  chan struct{} // closed when it is not in the network any more
 }
 
 // end closes the port. The network is locked.
 func (l *memListener) end() {
 	if l.net.listeners[l.at] == l {
 		delete(l.net.listeners, l.at)
-		close(l.done)
+		close(l.queue)
 	}
 }
 
 func (l *memListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.queue:
+	if c, ok := <-l.queue; ok {
 		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
 	}
+	return nil, net.ErrClosed
 }
 
 func (l *memListener) Close() error {
 	l.net.mu.Lock()
 	l.end()
 	l.net.mu.Unlock()
-	for {
-		select {
-		case c := <-l.queue:
-			_ = c.Close()
-		default:
-			return nil
-		}
+	for c := range l.queue {
+		_ = c.Close()
 	}
+	return nil
 }
 
 func (l *memListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
@@ -257,43 +229,100 @@ func (l *memListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
 // pipeSize is the number of bytes under way in one direction before a write blocks.
 const pipeSize = 256 << 10
 
-// pipe is one direction of a connection.
-type pipe struct {
-	segments []segment
-	size     int       // bytes in segments
-	last     time.Time // arrival of the last segment
-	err      error     // set if the connection broke
-}
-
+// segment is a part of a stream.
 type segment struct {
-	data []byte // nil: end of the stream
-	at   time.Time
-	held bool // by a cut; arrives when the link heals
+	data     []byte // empty: the stream ends here
+	sent, at time.Time
 }
 
 // memConn is one end of a connection in memory.
 type memConn struct {
 	net           *Network
 	local, remote netip.AddrPort
+	other         *memConn
+	changed       *sync.Cond // of both ends
 
-	// The network's mutex guards the following fields.
-
-	in, out         *pipe
-	changed         *sync.Cond // of both ends
-	readBy, writeBy time.Time  // deadlines; zero: none
+	in              []segment // not read yet
+	size            int       // bytes in these
+	readBy, writeBy time.Time // deadlines; zero: none
+	broken          error
 	closed          bool
+}
+
+// between reports whether the connection uses a link, for data or acknowledgements.
+func (c *memConn) between(from, to netip.Addr) bool {
+	a, b := c.local.Addr(), c.remote.Addr()
+	return a == from && b == to || a == to && b == from
 }
 
 func (c *memConn) Read(b []byte) (int, error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	for {
-		n, next, err := c.read(b)
-		if n > 0 || err != nil || len(b) == 0 {
+		if err := c.usable(c.readBy); err != nil || len(b) == 0 {
+			return 0, err
+		}
+		cut, isCut := c.net.cuts[link{c.remote.Addr(), c.local.Addr()}]
+		switch {
+		case len(c.in) == 0, isCut && !c.in[0].sent.Before(cut):
+			c.await(c.readBy)
+		case c.in[0].at.After(time.Now()):
+			c.await(c.readBy, c.in[0].at)
+		case len(c.in[0].data) == 0:
+			return 0, io.EOF
+		default:
+			n := copy(b, c.in[0].data)
+			if c.in[0].data = c.in[0].data[n:]; len(c.in[0].data) == 0 {
+				c.in = c.in[1:]
+			}
+			c.size -= n
+			c.changed.Broadcast() // there is room for a writer
+			return n, nil
+		}
+	}
+}
+
+// Write sends data and blocks while too much is under way.
+func (c *memConn) Write(b []byte) (n int, err error) {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	for n < len(b) {
+		if err := c.usable(c.writeBy); err != nil {
 			return n, err
 		}
-		c.await(next, c.readBy)
+		if c.other.closed {
+			return n, syscall.EPIPE
+		}
+		if k := min(len(b)-n, pipeSize-c.other.size); k > 0 {
+			c.send(b[n : n+k])
+			n += k
+		} else {
+			c.await(c.writeBy)
+		}
 	}
+	return n, nil
+}
+
+func (c *memConn) send(data []byte) {
+	now, to := time.Now(), c.other
+	at := now.Add(c.net.delay(c.local.Addr(), c.remote.Addr()))
+	if n := len(to.in); n > 0 && to.in[n-1].at.After(at) {
+		at = to.in[n-1].at
+	}
+	to.in = append(to.in, segment{slices.Clone(data), now, at})
+	to.size += len(data)
+	c.changed.Broadcast()
+}
+
+// usable returns why the connection cannot be used with a deadline.
+func (c *memConn) usable(by time.Time) error {
+	switch {
+	case c.closed:
+		return net.ErrClosed
+	case !by.IsZero() && !time.Now().Before(by):
+		return os.ErrDeadlineExceeded
+	}
+	return c.broken
 }
 
 // await returns when the connection changes, or at one of the times that are not zero.
@@ -310,83 +339,6 @@ func (c *memConn) await(times ...time.Time) {
 	c.changed.Wait()
 }
 
-// usable returns why one direction cannot be used.
-func (c *memConn) usable(p *pipe, by time.Time) error {
-	switch {
-	case c.closed:
-		return net.ErrClosed
-	case !by.IsZero() && !time.Now().Before(by):
-		return os.ErrDeadlineExceeded
-	}
-	return p.err
-}
-
-// read returns available data, or the time when more arrives; zero: unknown.
-func (c *memConn) read(b []byte) (n int, next time.Time, err error) {
-	p := c.in
-	if err := c.usable(p, c.readBy); err != nil {
-		return 0, next, err
-	}
-	for n < len(b) && len(p.segments) > 0 {
-		s := &p.segments[0]
-		switch {
-		case s.held, s.data == nil && n > 0:
-			return n, next, nil
-		case s.at.After(time.Now()):
-			return n, s.at, nil
-		case s.data == nil:
-			return 0, next, io.EOF
-		}
-		k := copy(b[n:], s.data)
-		n, p.size = n+k, p.size-k
-		if s.data = s.data[k:]; len(s.data) == 0 {
-			p.segments = p.segments[1:]
-		}
-		c.changed.Broadcast() // there is room for a writer
-	}
-	return n, next, nil
-}
-
-// Write sends data and blocks while too much is under way.
-func (c *memConn) Write(b []byte) (n int, err error) {
-	c.net.mu.Lock()
-	defer c.net.mu.Unlock()
-	for {
-		if err := c.usable(c.out, c.writeBy); err != nil {
-			return n, err
-		}
-		if k := min(len(b)-n, pipeSize-c.out.size); k > 0 {
-			c.send(append([]byte(nil), b[n:n+k]...))
-			n += k
-		}
-		if n == len(b) {
-			return n, nil
-		}
-		c.await(c.writeBy)
-	}
-}
-
-func (c *memConn) send(data []byte) {
-	from, to, p := c.local.Addr(), c.remote.Addr(), c.out
-	if at := time.Now().Add(c.net.delay(from, to)); at.After(p.last) {
-		p.last = at
-	}
-	_, cut := c.net.cuts[link{from, to}]
-	p.segments = append(p.segments, segment{data, p.last, cut})
-	p.size += len(data)
-	c.changed.Broadcast()
-}
-
-// release lets held data arrive.
-func (c *memConn) release(at time.Time) {
-	for i := range c.in.segments {
-		if s := &c.in.segments[i]; s.held {
-			s.held, s.at, c.in.last = false, at, at
-		}
-	}
-	c.changed.Broadcast()
-}
-
 // Close sends the end of the stream. Later writes of the other side fail.
 func (c *memConn) Close() error {
 	c.net.mu.Lock()
@@ -397,26 +349,7 @@ func (c *memConn) Close() error {
 	c.closed = true
 	delete(c.net.conns, c)
 	c.send(nil)
-	if c.in.err == nil {
-		c.in.err = syscall.EPIPE // for the writer at the other end
-	}
 	return nil
-}
-
-// fail breaks the connection at both ends.
-func (c *memConn) fail(err error) {
-	for _, p := range []*pipe{c.in, c.out} {
-		if p.err == nil {
-			p.err = err
-		}
-	}
-	c.changed.Broadcast()
-}
-
-// between reports whether the connection uses the link, for data or acknowledgements.
-func (c *memConn) between(l link) bool {
-	a, b := c.local.Addr(), c.remote.Addr()
-	return a == l.from && b == l.to || a == l.to && b == l.from
 }
 
 func (c *memConn) LocalAddr() net.Addr                { return net.TCPAddrFromAddrPort(c.local) }

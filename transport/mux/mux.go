@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Options are the options of a [Mux]. The first five are required; for the others 0 means the default.
@@ -111,15 +112,8 @@ func (m *Mux) Run(ctx context.Context) error {
 		_ = m.o.Listener.Close()
 	})
 	wg.Go(func() {
-		tick := time.NewTicker(recheckEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				m.Recheck()
-			}
+		for wait.For(ctx, recheckEvery) {
+			m.Recheck()
 		}
 	})
 	const pauseMin, pauseMax = 5 * time.Millisecond, time.Second
@@ -138,10 +132,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			if pause == pauseMin {
 				m.o.Logger.Warn("connection not accepted", "error", err)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(pause):
-			}
+			wait.For(ctx, pause)
 			pause = min(2*pause, pauseMax)
 			continue
 		}

@@ -7,7 +7,6 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"fmt"
-	"math/big"
 	"net/url"
 	"slices"
 	"time"
@@ -33,15 +32,10 @@ func NewAuthority(cluster ClusterID, name string, now time.Time) (*Authority, er
 	if err != nil {
 		return nil, fmt.Errorf("make CA key: %w", err)
 	}
-	serial, err := newSerial()
-	if err != nil {
-		return nil, err
-	}
 	if cluster == (ClusterID{}) {
 		return nil, errors.New("make CA: no cluster ID")
 	}
 	template := &x509.Certificate{
-		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: "rootd CA " + name},
 		NotBefore:             now.Add(-Backdate).UTC().Truncate(time.Second),
 		NotAfter:              now.Add(AuthorityLife).UTC().Truncate(time.Second),
@@ -59,7 +53,7 @@ func NewAuthority(cluster ClusterID, name string, now time.Time) (*Authority, er
 	if err != nil {
 		return nil, fmt.Errorf("make CA certificate: %w", err)
 	}
-	return &Authority{cert: cert, cluster: cluster, key: newSecret(key)}, nil
+	return &Authority{cert: cert, cluster: cluster, key: Hide(key)}, nil
 }
 
 // ParseAuthority reads the result of [Authority.PEM].
@@ -79,12 +73,12 @@ func ParseAuthority(b []byte) (*Authority, error) {
 	if !key.Public().(ed25519.PublicKey).Equal(certs[0].PublicKey) {
 		return nil, &Error{Err: ErrBroken, Why: what + ": the private key is not that of the certificate"}
 	}
-	return &Authority{cert: certs[0], cluster: cluster, key: newSecret(key)}, nil
+	return &Authority{cert: certs[0], cluster: cluster, key: Hide(key)}, nil
 }
 
 // PEM returns the certificate and the private key.
 func (a *Authority) PEM() ([]byte, error) {
-	key, err := a.key.pem()
+	key, err := keyPEM(a.key)
 	if err != nil {
 		return nil, err
 	}
@@ -100,6 +94,18 @@ func (a *Authority) Fingerprint() Fingerprint { return FingerprintOf(a.cert) }
 // String returns a description without the key.
 func (a *Authority) String() string {
 	return fmt.Sprintf("CA %s of cluster %v", a.Fingerprint().Short(), a.cluster)
+}
+
+// Issue makes a certificate for the key of a member. chain is what [Authority.Sign] returns.
+func (a *Authority) Issue(k *Key, m Member, now time.Time) (c *Credential, chain []byte, err error) {
+	request, err := NewRequest(k)
+	if err == nil {
+		chain, err = a.Sign(request, m, now, 0)
+	}
+	if err == nil {
+		c, err = NewCredential(k, chain)
+	}
+	return c, chain, err
 }
 
 // Sign signs a certificate for the member and the key in the request (DER, from [NewRequest]). It returns the certificate and that
@@ -140,12 +146,7 @@ func (a *Authority) sign(request []byte, s subject, usages []x509.ExtKeyUsage, n
 			Hint: "check this machine's clock; else rotate the CA",
 		}
 	}
-	serial, err := newSerial()
-	if err != nil {
-		return nil, err
-	}
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: s.name},
 		NotBefore:             now.Add(-Backdate).UTC().Truncate(time.Second),
 		NotAfter:              end.UTC().Truncate(time.Second),
@@ -153,7 +154,7 @@ func (a *Authority) sign(request []byte, s subject, usages []x509.ExtKeyUsage, n
 		ExtKeyUsage:           usages,
 		BasicConstraintsValid: true,
 		URIs:                  []*url.URL{s.uri},
-	}, a.cert, key, a.key.reveal())
+	}, a.cert, key, a.key.Reveal())
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate of %s: %w", s.who, err)
 	}
@@ -204,15 +205,6 @@ func checkCA(cert *x509.Certificate) (ClusterID, error) {
 		return ClusterID{}, broken(err.Error())
 	}
 	return cluster, nil
-}
-
-func newSerial() (*big.Int, error) {
-	b := make([]byte, 16)
-	if _, err := rand.Read(b); err != nil {
-		return nil, fmt.Errorf("make serial number: %w", err)
-	}
-	b[0] = b[0]&0x7f | 0x40 // positive and of constant length
-	return new(big.Int).SetBytes(b), nil
 }
 
 func stamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }

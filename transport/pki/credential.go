@@ -20,7 +20,7 @@ func NewKey() (*Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make member key: %w", err)
 	}
-	return &Key{newSecret(key)}, nil
+	return &Key{Hide(key)}, nil
 }
 
 // ParseKey reads the result of [Key.PEM].
@@ -32,17 +32,17 @@ func ParseKey(b []byte) (*Key, error) {
 	if key == nil || len(certs) != 0 {
 		return nil, &Error{Err: ErrBroken, Why: "member key: want one private key and nothing else"}
 	}
-	return &Key{newSecret(key)}, nil
+	return &Key{Hide(key)}, nil
 }
 
-func (k *Key) PEM() ([]byte, error) { return k.key.pem() }
+func (k *Key) PEM() ([]byte, error) { return keyPEM(k.key) }
 
 // String hides the key.
 func (k *Key) String() string { return "hidden" }
 
 // NewRequest returns a request (DER) for a certificate of the key, for [Authority.Sign].
 func NewRequest(k *Key) ([]byte, error) {
-	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, k.key.reveal())
+	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, k.key.Reveal())
 	if err != nil {
 		return nil, fmt.Errorf("make certificate request: %w", err)
 	}
@@ -66,22 +66,6 @@ func NewCredential(k *Key, chain []byte) (*Credential, error) {
 	if key != nil {
 		return nil, &Error{Err: ErrBroken, Why: "member certificate: holds a private key"}
 	}
-	return newCredential(k, certs)
-}
-
-// ParseCredential reads the result of [Credential.PEM].
-func ParseCredential(b []byte) (*Credential, error) {
-	certs, key, err := parsePEM("member certificate", b)
-	if err != nil {
-		return nil, err
-	}
-	if key == nil {
-		return nil, &Error{Err: ErrBroken, Why: "member certificate: its private key is missing"}
-	}
-	return newCredential(&Key{newSecret(key)}, certs)
-}
-
-func newCredential(k *Key, certs []*x509.Certificate) (*Credential, error) {
 	broken := func(why string) (*Credential, error) {
 		return nil, &Error{Err: ErrBroken, Why: "member certificate: " + why, Hint: "put the file back from a backup, or join again"}
 	}
@@ -100,20 +84,11 @@ func newCredential(k *Key, certs []*x509.Certificate) (*Credential, error) {
 	if cluster != self.Cluster || leaf.CheckSignatureFrom(ca) != nil {
 		return broken("not signed by the CA that comes with it")
 	}
-	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.reveal().Public()) {
+	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.Reveal().Public()) {
 		return broken("it is for another private key")
 	}
 	self.CA = FingerprintOf(ca)
 	return &Credential{key: k, leaf: leaf, ca: ca, self: self}, nil
-}
-
-// PEM returns key, certificate and CA certificate in one file, so that they always belong together.
-func (c *Credential) PEM() ([]byte, error) {
-	b, err := c.key.PEM()
-	if err != nil {
-		return nil, err
-	}
-	return append(append(b, certificatePEM(c.leaf)...), certificatePEM(c.ca)...), nil
 }
 
 // Self returns how other members see this one.
@@ -121,8 +96,6 @@ func (c *Credential) Self() Peer { return c.self }
 
 // Key returns the private key, for renewals.
 func (c *Credential) Key() *Key { return c.key }
-
-func (c *Credential) NotBefore() time.Time { return c.leaf.NotBefore }
 
 // RenewAt returns when two thirds of the certificate's lifetime are over.
 func (c *Credential) RenewAt() time.Time {
@@ -132,7 +105,5 @@ func (c *Credential) RenewAt() time.Time {
 // TLS returns the credential for package tls. The chain includes the CA's certificate, because joining machines verify its
 // fingerprint.
 func (c *Credential) TLS() *tls.Certificate {
-	return &tls.Certificate{Certificate: [][]byte{c.leaf.Raw, c.ca.Raw}, PrivateKey: c.key.key.reveal(), Leaf: c.leaf}
+	return &tls.Certificate{Certificate: [][]byte{c.leaf.Raw, c.ca.Raw}, PrivateKey: c.key.key.Reveal(), Leaf: c.leaf}
 }
-
-func (c *Credential) String() string { return "certificate of " + c.self.String() }

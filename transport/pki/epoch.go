@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // Epoch is a generation of a cluster. The first one is zero; each restore from an archive or from the last member starts another.
@@ -36,6 +38,13 @@ func (e Epoch) Next(now time.Time) Epoch {
 // Compare compares two epochs like [cmp.Compare]: the newer one is greater.
 func (e Epoch) Compare(o Epoch) int { return bytes.Compare(e.ID[:], o.ID[:]) }
 
+// Began returns when the epoch began, by the clock of the machine that restored the cluster, in ms since 1970; 0 for the first epoch.
+func (e Epoch) Began() int64 {
+	var b [8]byte
+	copy(b[3:], e.ID[:5])
+	return 1000 * int64(binary.BigEndian.Uint64(b[:]))
+}
+
 // String returns "0", or the number, a dot and 16 hexadecimal digits.
 func (e Epoch) String() string {
 	if e == (Epoch{}) {
@@ -53,7 +62,7 @@ func ParseEpoch(s string) (e Epoch, err error) {
 		_, err = hex.Decode(e.ID[:], []byte(id))
 	}
 	if err != nil || e.String() != s {
-		return Epoch{}, fmt.Errorf("epoch %q: want 0, or a number, a dot and 16 lower-case hexadecimal digits", clip(s))
+		return Epoch{}, fmt.Errorf("epoch %q: want 0, or a number, a dot and 16 lower-case hexadecimal digits", input.Clip(s))
 	}
 	return e, nil
 }

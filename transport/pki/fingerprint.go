@@ -7,6 +7,8 @@ import (
 	"encoding/hex"
 	"fmt"
 	"strings"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // Fingerprint is the SHA-256 of a CA's certificate (DER).
@@ -26,7 +28,7 @@ func ParseFingerprint(s string) (f Fingerprint, err error) {
 			return f, nil
 		}
 	}
-	return Fingerprint{}, fmt.Errorf("fingerprint %q: want %s and %d hexadecimal digits", clip(s), fingerprintPrefix, 2*len(f))
+	return Fingerprint{}, fmt.Errorf("fingerprint %q: want %s and %d hexadecimal digits", input.Clip(s), fingerprintPrefix, 2*len(f))
 }
 
 // String returns "sha256:" and 64 hexadecimal digits.

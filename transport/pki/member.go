@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // ClusterID identifies a cluster permanently: 16 random bytes.
@@ -17,13 +19,11 @@ type ClusterID [16]byte
 
 // ParseClusterID reads 32 hexadecimal digits.
 func ParseClusterID(s string) (c ClusterID, err error) {
-	if len(s) != 2*len(c) || s != strings.ToLower(s) {
-		return c, fmt.Errorf("cluster ID %q: want %d lower-case hexadecimal digits", clip(s), 2*len(c))
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(c) || s != strings.ToLower(s) {
+		return c, fmt.Errorf("cluster ID %q: want %d lower-case hexadecimal digits", input.Clip(s), 2*len(c))
 	}
-	if _, err := hex.Decode(c[:], []byte(s)); err != nil {
-		return ClusterID{}, fmt.Errorf("cluster ID %q: want %d lower-case hexadecimal digits", clip(s), 2*len(c))
-	}
-	return c, nil
+	return ClusterID(b), nil
 }
 
 func (c ClusterID) String() string { return hex.EncodeToString(c[:]) }
@@ -35,7 +35,7 @@ type MemberID uint16
 func ParseMemberID(s string) (MemberID, error) {
 	n, err := strconv.ParseUint(s, 10, 16)
 	if err != nil || n == 0 || strconv.FormatUint(n, 10) != s {
-		return 0, fmt.Errorf("member ID %q: want a number from 1 to 65535", clip(s))
+		return 0, fmt.Errorf("member ID %q: want a number from 1 to 65535", input.Clip(s))
 	}
 	return MemberID(n), nil
 }
@@ -82,11 +82,11 @@ func (m Member) check() error {
 	case m.Cluster == ClusterID{}:
 		return errors.New("no cluster ID")
 	case m.Name == "" || len(m.Name) > maxName:
-		return fmt.Errorf("member name %q: want 1 to %d bytes", clip(m.Name), maxName)
+		return fmt.Errorf("member name %q: want 1 to %d bytes", input.Clip(m.Name), maxName)
 	}
 	for _, r := range m.Name {
 		if r <= ' ' || r >= 0x7f {
-			return fmt.Errorf("member name %q: want printable ASCII without spaces", clip(m.Name))
+			return fmt.Errorf("member name %q: want printable ASCII without spaces", input.Clip(m.Name))
 		}
 	}
 	return nil
@@ -104,7 +104,7 @@ func ParseMemberURI(u *url.URL) (m Member, err error) {
 	}
 	id, ok := strings.CutPrefix(path, memberPath)
 	if !ok {
-		return Member{}, fmt.Errorf("%q is not the URI of a member", clip(u.String()))
+		return Member{}, fmt.Errorf("%q is not the URI of a member", input.Clip(u.String()))
 	}
 	if m.Cluster, err = ParseClusterID(u.Host); err != nil {
 		return Member{}, err
@@ -113,7 +113,7 @@ func ParseMemberURI(u *url.URL) (m Member, err error) {
 		return Member{}, err
 	}
 	if u.String() != m.URI().String() { // refuses other spellings, users, ports, queries and fragments
-		return Member{}, fmt.Errorf("%q is not the URI of a member", clip(u.String()))
+		return Member{}, fmt.Errorf("%q is not the URI of a member", input.Clip(u.String()))
 	}
 	return m, nil
 }
@@ -165,13 +165,4 @@ func clusterOf(ca *x509.Certificate) (ClusterID, error) {
 		return ClusterID{}, errors.New("certificate does not name a cluster")
 	}
 	return ParseClusterID(ca.URIs[0].Host)
-}
-
-// clip shortens text from others for an error.
-func clip(s string) string {
-	const most = 96
-	if len(s) > most {
-		return s[:most] + "…"
-	}
-	return s
 }

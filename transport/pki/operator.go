@@ -10,6 +10,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // OperatorLife is the default lifetime of an operator's certificate, OperatorLifeMax the longest.
@@ -28,7 +30,7 @@ func operatorURI(c ClusterID, name string) *url.URL {
 // CheckOperatorName returns an error if the name is invalid.
 func CheckOperatorName(name string) error {
 	if name == "" || len(name) > maxName || strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-@") != "" {
-		return fmt.Errorf("operator name %q: want 1 to %d letters, digits, and . _ - @", clip(name), maxName)
+		return fmt.Errorf("operator name %q: want 1 to %d letters, digits, and . _ - @", input.Clip(name), maxName)
 	}
 	return nil
 }
@@ -119,7 +121,7 @@ func ParsePass(b []byte) (*Pass, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newPass(&Key{newSecret(key)}, certs[0], cas)
+	return newPass(&Key{Hide(key)}, certs[0], cas)
 }
 
 func newPass(k *Key, leaf *x509.Certificate, cas *Bundle) (*Pass, error) {
@@ -130,7 +132,7 @@ func newPass(k *Key, leaf *x509.Certificate, cas *Bundle) (*Pass, error) {
 	if err != nil {
 		return broken(err.Error())
 	}
-	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.reveal().Public()) {
+	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.Reveal().Public()) {
 		return broken("it is for another private key")
 	}
 	if self.Cluster != cas.cluster {
@@ -148,16 +150,9 @@ func (p *Pass) PEM() ([]byte, error) {
 	return append(append(b, certificatePEM(p.leaf)...), p.bundle.PEM()...), nil
 }
 
-func (p *Pass) Name() string        { return p.self.Operator }
-func (p *Pass) Cluster() ClusterID  { return p.self.Cluster }
-func (p *Pass) NotAfter() time.Time { return p.leaf.NotAfter }
-
-// String returns a description without the key.
-func (p *Pass) String() string { return "certificate of " + p.self.String() }
-
 // TLS returns the pass for package tls.
 func (p *Pass) TLS() *tls.Certificate {
-	return &tls.Certificate{Certificate: [][]byte{p.leaf.Raw}, PrivateKey: p.key.key.reveal(), Leaf: p.leaf}
+	return &tls.Certificate{Certificate: [][]byte{p.leaf.Raw}, PrivateKey: p.key.key.Reveal(), Leaf: p.leaf}
 }
 
 // VerifyMember verifies the member that an operator connects to.

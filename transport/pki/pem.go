@@ -13,7 +13,6 @@ import (
 const (
 	pemKey         = "PRIVATE KEY" // PKCS #8
 	pemCertificate = "CERTIFICATE"
-	pemRequest     = "CERTIFICATE REQUEST"
 
 	maxPEM          = 64 << 10 // largest file in bytes
 	maxCertificates = 8        // in one file
@@ -63,7 +62,7 @@ func parsePEM(what string, b []byte) (certs []*x509.Certificate, key ed25519.Pri
 				return nil, nil, broken("private key in block %d is no Ed25519 key", n)
 			}
 		default:
-			return nil, nil, broken("block %d is a %q", n, clip(block.Type))
+			return nil, nil, broken("block %d is a %q", n, input.Clip(block.Type))
 		}
 	}
 	return certs, key, nil

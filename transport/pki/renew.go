@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"time"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // RenewerOptions are the options of a [Renewer]. All are required.
@@ -40,25 +42,20 @@ func NewRenewer(o RenewerOptions) (*Renewer, error) {
 
 // Run renews until the context ends, and returns nil then. After a failure it waits longer each time, unless the certificate has expired.
 func (r *Renewer) Run(ctx context.Context) error {
-	timer := time.NewTimer(renewRetryMax)
-	defer timer.Stop()
 	retry := time.Duration(0)
 	var logged time.Time // when the last failure was
 	for {
 		old := r.o.Keychain.Load().Credential
-		wait := retry
+		pause := retry
 		if retry == 0 {
-			wait = max(0, time.Until(old.RenewAt()))
+			pause = max(0, time.Until(old.RenewAt()))
 		}
-		wait += rand.N(wait/10 + 1)
+		pause += rand.N(pause/10 + 1)
 		if retry > 0 { // no later than the expiry
-			wait = min(wait, max(time.Until(old.self.NotAfter), renewExpired))
+			pause = min(pause, max(time.Until(old.self.NotAfter), renewExpired))
 		}
-		timer.Reset(wait)
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return nil
-		case <-timer.C:
 		}
 		old = r.o.Keychain.Load().Credential // a rotation of the CA may have replaced it
 		err := r.renew(ctx)

@@ -9,27 +9,36 @@ import (
 	"log/slog"
 )
 
-// secret is a private key that fmt, loggers and encoders cannot print, because a function returns it and reflection does not call
-// functions.
-type secret struct {
-	reveal func() ed25519.PrivateKey
+// Hidden is a secret that fmt, loggers and encoders cannot print, because a function returns it and reflection does not call
+// functions. The zero value holds none.
+type Hidden[T any] struct {
+	reveal func() T
 }
 
-func newSecret(key ed25519.PrivateKey) secret {
-	return secret{func() ed25519.PrivateKey { return key }}
+// Hide returns the hidden secret. The caller must not change it afterwards.
+func Hide[T any](secret T) Hidden[T] { return Hidden[T]{func() T { return secret }} }
+
+// Reveal returns the secret. The caller must not change it.
+func (h Hidden[T]) Reveal() (secret T) {
+	if h.reveal != nil {
+		secret = h.reveal()
+	}
+	return secret
 }
 
 // Format prints "hidden" for every verb.
-func (secret) Format(w fmt.State, _ rune) { _, _ = io.WriteString(w, "hidden") }
+func (Hidden[T]) Format(w fmt.State, _ rune) { _, _ = io.WriteString(w, "hidden") }
 
 // LogValue is "hidden".
-func (secret) LogValue() slog.Value { return slog.StringValue("hidden") }
+func (Hidden[T]) LogValue() slog.Value { return slog.StringValue("hidden") }
 
 // MarshalText is "hidden", in JSON too.
-func (secret) MarshalText() ([]byte, error) { return []byte("hidden"), nil }
+func (Hidden[T]) MarshalText() ([]byte, error) { return []byte("hidden"), nil }
 
-func (s secret) pem() ([]byte, error) {
-	der, err := x509.MarshalPKCS8PrivateKey(s.reveal())
+type secret = Hidden[ed25519.PrivateKey]
+
+func keyPEM(key secret) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key.Reveal())
 	if err != nil {
 		return nil, fmt.Errorf("encode private key: %w", err)
 	}

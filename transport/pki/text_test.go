@@ -87,21 +87,13 @@ func FuzzPEM(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	c := credential(f, ca, 3, start, 0)
-	own, err := c.PEM()
-	if err != nil {
-		f.Fatal(err)
-	}
 	public := bundle(f, ca).PEM()
-	for _, b := range [][]byte{secret, own, public, append(public, public...), append([]byte("text\n"), public...), append(public, "text"...), public[:len(public)-20]} {
+	for _, b := range [][]byte{secret, public, append(public, public...), append([]byte("text\n"), public...), append(public, "text"...), public[:len(public)-20]} {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if a, err := pki.ParseAuthority(b); err == nil && a.Cluster() == (pki.ClusterID{}) {
 			t.Error("CA of no cluster")
-		}
-		if c, err := pki.ParseCredential(b); err == nil && c.Self().ID == 0 {
-			t.Error("certificate of nobody")
 		}
 		if got, err := pki.ParseBundle(b); err == nil && len(got.Fingerprints()) == 0 {
 			t.Error("empty bundle")

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // VerifierOptions are the options of a [Verifier]. All are required.
@@ -110,7 +112,7 @@ func verifyAs(b *Bundle, chain []*x509.Certificate, now time.Time, read func(*x5
 	leaf := chain[0]
 	ca := b.issuer(leaf)
 	if ca == nil {
-		return Peer{}, untrusted(fmt.Sprintf("certificate of %q is not signed by the CA of cluster %v", clip(leaf.Subject.CommonName), b.cluster))
+		return Peer{}, untrusted(fmt.Sprintf("certificate of %q is not signed by the CA of cluster %v", input.Clip(leaf.Subject.CommonName), b.cluster))
 	}
 	p, err := read(leaf)
 	if err != nil {

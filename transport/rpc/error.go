@@ -17,8 +17,7 @@ const (
 	CodeDeadline    Code = "deadline"     // the deadline passed before the handler returned
 	CodeTooLarge    Code = "too_large"    // the answer is too large for a frame
 	CodeRefused     Code = "refused"      // refused in the present state
-	CodeNotFound    Code = "not_found"
-	CodeUnavailable Code = "unavailable" // temporarily impossible, for example without a leader
+	CodeUnavailable Code = "unavailable"  // temporarily impossible, for example without a leader
 )
 
 // Error is the error of a handler, as the caller receives it. Text beyond 4096 bytes is cut off.

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -40,19 +41,23 @@ type Server struct {
 	handlers map[string]Handler
 	expired  map[string]Handler // for members whose certificate may have expired
 	streams  map[string]StreamHandler
-	running  chan struct{} // limits calls in progress
-	flowing  chan struct{} // limits streams in progress
-	count    serverCounters
+	running  chan struct{}    // limits calls in progress
+	flowing  chan struct{}    // limits streams in progress
+	_        [0]atomic.Uint64 // aligns the counters on 32-bit systems
+	count    Counters
 }
 
-type serverCounters struct{ conns, calls, streams, refused, failed atomic.Uint64 }
-
-// ServerMetrics has the counters since the start.
+// ServerMetrics has the counters and the number of calls in progress.
 type ServerMetrics struct {
+	Counters
+	InFlight int
+}
+
+// Counters are those since the start.
+type Counters struct {
 	Conns, Calls, Streams uint64
 	Busy                  uint64 // calls and streams refused because there were too many
 	Failed                uint64 // failed handlers
-	InFlight              int    // calls in progress
 }
 
 // NewServer returns a server without handlers.
@@ -88,12 +93,7 @@ func (s *Server) mustBeNew(name string) {
 }
 
 // Metrics returns the current values.
-func (s *Server) Metrics() ServerMetrics {
-	return ServerMetrics{
-		Conns: s.count.conns.Load(), Calls: s.count.calls.Load(), Streams: s.count.streams.Load(),
-		Busy: s.count.refused.Load(), Failed: s.count.failed.Load(), InFlight: len(s.running),
-	}
-}
+func (s *Server) Metrics() ServerMetrics { return ServerMetrics{count.Load(&s.count), len(s.running)} }
 
 // Run serves the connections of a listener of [mux.RPC] until ctx ends or the listener is closed. Then it waits for all handlers,
 // closes the listener and returns nil.
@@ -104,7 +104,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener) error {
 			_ = c.Close()
 			return
 		}
-		s.count.conns.Add(1)
+		atomic.AddUint64(&s.count.Conns, 1)
 		s.serve(ctx, c, from)
 	})
 }
@@ -192,11 +192,11 @@ func (n *session) call(ctx context.Context, f frame) error {
 		return fmt.Errorf("call %d is in progress already", f.call)
 	}
 	if full || !take(n.s.running) {
-		n.s.count.refused.Add(1)
+		atomic.AddUint64(&n.s.count.Busy, 1)
 		n.reply(f.call, nil, &Error{Code: CodeBusy, Text: "too many calls in progress"})
 		return nil
 	}
-	n.s.count.calls.Add(1)
+	atomic.AddUint64(&n.s.count.Calls, 1)
 	ctx, cancel := withLeft(ctx, q.left)
 	n.mu.Lock()
 	n.calls[f.call] = cancel
@@ -220,7 +220,7 @@ func (n *session) reply(call uint32, answer []byte, err error) {
 		err = &Error{Code: CodeTooLarge, Text: fmt.Sprintf("answer of %d bytes, at most %d", len(answer), n.s.o.MaxBody)}
 	}
 	if err != nil {
-		n.s.count.failed.Add(1)
+		atomic.AddUint64(&n.s.count.Failed, 1)
 		b = appendFrame(nil, kindError, call, errorOf(err).encode())
 	} else {
 		b = appendFrame(nil, kindAnswer, call, answer)
@@ -253,10 +253,10 @@ func (n *session) stream(ctx context.Context, r *bufio.Reader, f frame) error {
 	case h == nil:
 		err = n.s.unknown(q.name)
 	case !take(n.s.flowing):
-		n.s.count.refused.Add(1)
+		atomic.AddUint64(&n.s.count.Busy, 1)
 		err = &Error{Code: CodeBusy, Text: "too many streams in progress"}
 	default:
-		n.s.count.streams.Add(1)
+		atomic.AddUint64(&n.s.count.Streams, 1)
 		err = h(ctx, n.from, q.body, w)
 		<-n.s.flowing
 	}
@@ -265,7 +265,7 @@ func (n *session) stream(ctx context.Context, r *bufio.Reader, f frame) error {
 	}
 	last := appendFrame(nil, kindEnd, f.call)
 	if err != nil {
-		n.s.count.failed.Add(1)
+		atomic.AddUint64(&n.s.count.Failed, 1)
 		last = appendFrame(nil, kindError, f.call, errorOf(err).encode())
 	}
 	_ = n.conn.SetWriteDeadline(time.Now().Add(writeTimeout))

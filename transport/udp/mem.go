@@ -2,9 +2,11 @@ package udp
 
 import (
 	"errors"
-	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/netip"
+	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -34,7 +36,6 @@ type Network struct {
 	socks map[netip.AddrPort][]*memConn
 	fate  FateFunc
 	cuts  map[[2]netip.Addr]struct{} // both directions of every cut pair
-	seq   uint64                     // number of datagrams so far; orders those of one moment
 	port  uint16                     // last port chosen for port 0
 }
 
@@ -50,7 +51,6 @@ func NewNetwork() *Network {
 	return &Network{
 		socks: make(map[netip.AddrPort][]*memConn),
 		cuts:  make(map[[2]netip.Addr]struct{}),
-		port:  memFirstPort,
 	}
 }
 
@@ -106,11 +106,7 @@ func (n *Network) Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if addr.Port() == 0 {
-		free, err := n.freePort(addr.Addr())
-		if err != nil {
-			return nil, listenError(addr, err)
-		}
-		addr = free
+		addr = n.freePort(addr.Addr())
 	}
 	for _, other := range n.socks[addr] {
 		if !o.ReusePort || !other.reusePort {
@@ -130,16 +126,13 @@ func (n *Network) Listen(addr netip.AddrPort, o Options) (Conn, error) {
 }
 
 // freePort returns an unused port of a. The network is locked.
-func (n *Network) freePort(a netip.Addr) (netip.AddrPort, error) {
-	for range 1 << 15 {
-		if n.port++; n.port < memFirstPort {
-			n.port = memFirstPort
-		}
+func (n *Network) freePort(a netip.Addr) netip.AddrPort {
+	for {
+		n.port = max(n.port+1, memFirstPort)
 		if ap := netip.AddrPortFrom(a, n.port); len(n.socks[ap]) == 0 {
-			return ap, nil
+			return ap
 		}
 	}
-	return netip.AddrPort{}, fmt.Errorf("no free port on %v", a)
 }
 
 // send accepts one datagram. It returns false if the datagram is invalid, not if it is lost later. The network is locked.
@@ -160,8 +153,7 @@ func (n *Network) send(from, to netip.AddrPort, payload []byte) bool {
 	}
 	c := socks[spread(from, len(socks))]
 	for range 1 + f.Extra {
-		n.seq++
-		c.push(flight{at: time.Now().Add(f.Delay), seq: n.seq, from: from, payload: append([]byte(nil), payload...)})
+		c.push(flight{at: time.Now().Add(f.Delay), from: from, payload: slices.Clone(payload)})
 	}
 	return true
 }
@@ -173,4 +165,170 @@ func spread(from netip.AddrPort, n int) int {
 		h = (h ^ uint64(b)) * 0x100000001b3
 	}
 	return int((h ^ h>>32) % uint64(n))
+}
+
+// memConn is a socket of a Network.
+type memConn struct {
+	net       *Network
+	local     netip.AddrPort
+	reusePort bool
+	noWait    bool
+	limit     int           // datagrams in queue
+	wake      chan struct{} // makes a waiting reader try again
+	done      chan struct{} // closed by Close
+
+	// Guarded by net.mu.
+	queue    []flight // by arrival
+	deadline time.Time
+	closed   bool
+	stats    Stats
+}
+
+var (
+	_ Conn       = (*memConn)(nil)
+	_ Sender     = (*memSender)(nil)
+	_ ListenFunc = (*Network)(nil).Listen
+)
+
+// push queues a datagram if there is room, behind those that arrive no later. The network is locked.
+func (c *memConn) push(f flight) {
+	if len(c.queue) >= c.limit {
+		c.stats.Overflowed++
+		return
+	}
+	i := len(c.queue)
+	for i > 0 && c.queue[i-1].at.After(f.at) {
+		i--
+	}
+	c.queue = slices.Insert(c.queue, i, f)
+	c.wakeReader()
+}
+
+func (c *memConn) wakeReader() {
+	select {
+	case c.wake <- struct{}{}:
+	default: // it tries again anyway
+	}
+}
+
+func (c *memConn) Read(batch []Message) (int, error) {
+	if len(batch) == 0 {
+		return 0, nil
+	}
+	for {
+		n, next, err := c.take(batch)
+		if n > 0 || err != nil || c.noWait {
+			return n, err
+		}
+		if err := c.wait(next); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// take moves datagrams that have arrived to batch. If there are none, it returns when to try again; the zero time means:
+// when woken.
+func (c *memConn) take(batch []Message) (n int, next time.Time, err error) {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	now := time.Now()
+	switch {
+	case c.closed:
+		return 0, next, net.ErrClosed
+	case !c.deadline.IsZero() && !now.Before(c.deadline):
+		return 0, next, os.ErrDeadlineExceeded
+	}
+	for n < min(len(batch), len(c.queue)) && !c.queue[n].at.After(now) {
+		f, m := &c.queue[n], &batch[n]
+		m.N, m.Addr, m.Local = copy(m.Buf, f.payload), f.from, c.local.Addr()
+		if m.N < len(f.payload) {
+			c.stats.Truncated++
+			m.N = 0
+		}
+		n++
+	}
+	c.queue = slices.Delete(c.queue, 0, n)
+	next = c.deadline
+	if len(c.queue) > 0 && (next.IsZero() || c.queue[0].at.Before(next)) {
+		next = c.queue[0].at
+	}
+	return n, next, nil
+}
+
+// wait returns when a reader should try again.
+func (c *memConn) wait(until time.Time) error {
+	var expired <-chan time.Time
+	if !until.IsZero() {
+		t := time.NewTimer(time.Until(until))
+		defer t.Stop()
+		expired = t.C
+	}
+	select {
+	case <-c.wake:
+	case <-expired:
+	case <-c.done:
+		return net.ErrClosed
+	}
+	return nil
+}
+
+func (c *memConn) SetReadDeadline(t time.Time) error {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	if c.closed {
+		return net.ErrClosed
+	}
+	c.deadline = t
+	c.wakeReader()
+	return nil
+}
+
+func (c *memConn) LocalAddr() netip.AddrPort { return c.local }
+
+func (c *memConn) Stats() Stats {
+	c.net.mu.Lock()
+	defer c.net.mu.Unlock()
+	return c.stats
+}
+
+func (c *memConn) Close() error {
+	n := c.net
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if c.closed {
+		return net.ErrClosed
+	}
+	c.closed, c.queue = true, nil
+	close(c.done)
+	n.socks[c.local] = slices.DeleteFunc(n.socks[c.local], func(other *memConn) bool { return other == c })
+	return nil
+}
+
+func (c *memConn) NewSender(int) Sender { return (*memSender)(c) }
+
+// memSender sends at once and has no state.
+type memSender memConn
+
+func (s *memSender) Write(batch []Message) (sent int, err error) {
+	s.net.mu.Lock()
+	defer s.net.mu.Unlock()
+	if s.closed {
+		return 0, net.ErrClosed
+	}
+	for i := range batch {
+		m := &batch[i]
+		if s.net.send(s.local, plainAddr(m.Addr), m.Buf[:m.N]) {
+			sent++
+		} else {
+			s.stats.Rejected++
+		}
+	}
+	return sent, nil
+}
+
+// flight is a datagram between Write and Read.
+type flight struct {
+	at      time.Time // of arrival
+	from    netip.AddrPort
+	payload []byte
 }
