@@ -61,13 +61,9 @@ func BenchmarkRelayedFrame(b *testing.B) {
 
 func newBenchSwarm(b testing.TB, clients int, fresh uint32) *benchSwarm {
 	b.Helper()
-	src := rand.NewPCG(1, 1)
-	ids := make([]*vl1.SecretIdentity, clients+1)
-	for i := range ids {
-		var err error
-		if ids[i], err = client.Synthetic(src); err != nil {
-			b.Fatal(err)
-		}
+	ids, err := client.Synthetics(rand.NewPCG(1, 1), clients+1)
+	if err != nil {
+		b.Fatal(err)
 	}
 	root := netip.MustParseAddrPort("127.0.0.1:9993")
 	planet := &vl1.World{Type: vl1.WorldPlanet, ID: 1, Timestamp: 1, Roots: []vl1.Root{{

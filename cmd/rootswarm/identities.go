@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -9,33 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 
+	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/transport/vl1"
 	"golang.org/x/sync/errgroup"
 )
-
-// readIdentities reads at most n secret identities, one a line; empty lines and those that begin with # are skipped.
-func readIdentities(r io.Reader, n int) ([]*vl1.SecretIdentity, error) {
-	var ids []*vl1.SecretIdentity
-	seen := make(map[vl1.Address]bool, n)
-	sc := bufio.NewScanner(r)
-	for line := 1; len(ids) < n && sc.Scan(); line++ {
-		text := strings.TrimSpace(sc.Text())
-		if text == "" || text[0] == '#' {
-			continue
-		}
-		id, err := vl1.ParseSecretIdentity(text)
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", line, err)
-		}
-		if !seen[id.Address] {
-			seen[id.Address] = true
-			ids = append(ids, id)
-		}
-	}
-	return ids, sc.Err()
-}
 
 // loadIdentities returns n identities: from the file, and from new ones if the file is the cache.
 func loadIdentities(file string, n int, progress io.Writer) ([]*vl1.SecretIdentity, error) {
@@ -51,7 +28,7 @@ func loadIdentities(file string, n int, progress io.Writer) ([]*vl1.SecretIdenti
 	f, err := os.Open(file)
 	switch {
 	case err == nil:
-		ids, err = readIdentities(f, n)
+		ids, err = client.ReadIdentities(f, n)
 		f.Close()
 		if err != nil {
 			return nil, fmt.Errorf("read identities %s: %w", file, err)

@@ -125,13 +125,5 @@ func (c *config) loadOrMake(progress io.Writer) ([]*vl1.SecretIdentity, error) {
 	if !c.synthetic {
 		return loadIdentities(c.identities, c.clients, progress)
 	}
-	src := rand.NewPCG(c.seed, 0)
-	ids := make([]*vl1.SecretIdentity, c.clients)
-	for i := range ids {
-		var err error
-		if ids[i], err = client.Synthetic(src); err != nil {
-			return nil, err
-		}
-	}
-	return ids, nil
+	return client.Synthetics(rand.NewPCG(c.seed, 0), c.clients)
 }

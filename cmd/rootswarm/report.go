@@ -9,19 +9,26 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
 // startMeter returns a function for the CPU seconds of the swarm and of the root since now; the root's are 0 if its process cannot be
 // seen.
 func startMeter(pid int) func() (own, root float64) {
-	ownBefore := ownCPU()
-	rootBefore, _ := processCPU(pid)
+	ownBefore, rootBefore := cpuSeconds(os.Getpid()), cpuSeconds(pid)
 	return func() (own, root float64) {
-		if now, ok := processCPU(pid); ok && pid > 0 {
+		if now := cpuSeconds(pid); now > 0 {
 			root = now - rootBefore
 		}
-		return ownCPU() - ownBefore, root
+		return cpuSeconds(os.Getpid()) - ownBefore, root
 	}
+}
+
+// cpuSeconds returns the CPU time of a process, or 0 if it is unknown.
+func cpuSeconds(pid int) float64 {
+	d, _ := procs.CPU(pid)
+	return d.Seconds()
 }
 
 // startProfile begins a CPU profile, if a file is named, and returns what ends it.

@@ -20,6 +20,7 @@ type Member struct {
 	UDP     netip.AddrPort // for clients
 	HTTP    netip.AddrPort // metrics and health
 	Cluster netip.AddrPort // for other members
+	TCP     string         // for clients without UDP; "": no flag, because the first release has none
 	Args    []string       // further flags, which override the others
 	Tee     io.Writer      // receives a copy of the output; may be nil
 
@@ -46,7 +47,10 @@ func NewMemberAt(binary, dataDir string, host netip.Addr) (*Member, error) {
 			ports = append(ports, p)
 		}
 	}
-	return &Member{Binary: binary, DataDir: dataDir, UDP: ports[0], HTTP: ports[1], Cluster: ports[2]}, nil
+	return &Member{
+		Binary: binary, DataDir: dataDir, UDP: ports[0], HTTP: ports[1], Cluster: ports[2],
+		TCP: "off", // its default port is the same for all members
+	}, nil
 }
 
 // Start starts the member without waiting: see [Member.WaitReady].
@@ -54,16 +58,18 @@ func (m *Member) Start() error {
 	if m.Running() {
 		return ErrRunning
 	}
-	args := append([]string{
+	args := []string{
 		"-data-dir", m.DataDir,
 		"-listen", m.UDP.String(),
 		"-endpoints", m.UDP.String(),
 		"-http-listen", m.HTTP.String(),
 		"-cluster-listen", m.Cluster.String(),
 		"-peers-drain-at-stop", "0s",
-		"-tcp-listen", "off", // its default port is the same for all members
-	}, m.Args...)
-	p, err := Start(Command{Path: m.Binary, Args: args, Tee: m.Tee})
+	}
+	if m.TCP != "" {
+		args = append(args, "-tcp-listen", m.TCP)
+	}
+	p, err := Start(Command{Path: m.Binary, Args: append(args, m.Args...), Tee: m.Tee})
 	if err != nil {
 		return err
 	}

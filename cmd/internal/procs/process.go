@@ -1,3 +1,15 @@
+// Package procs starts and kills real processes: members of a root and tools. Tests and the demo use it to do what an operator or a
+// failing machine does.
+//
+// A [Command] becomes a running [Process] in its own process group, so a Ctrl-C at the terminal does not reach it. A [Member] is a
+// rootd with a data directory, ports and a health endpoint.
+//
+// Guarantees:
+//   - No process outlives its starter. On Linux the kernel enforces this; elsewhere the starter must call [Process.Kill].
+//   - When [Process.Kill] or [Process.Stop] returns, the process is gone and its output is complete.
+//   - Only the end of the output is kept, so memory is limited.
+//
+// Any goroutine may call the methods of a Process. A Member belongs to one goroutine.
 package procs
 
 import (
@@ -5,10 +17,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strconv"
+	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -122,4 +138,108 @@ func (p *Process) Stop(grace time.Duration) error {
 		return fmt.Errorf("%s ended with %v; it said:\n%s", p.name, p.cmd.ProcessState, p.Output())
 	}
 	return nil
+}
+
+// tail keeps the end of the written data and forwards everything to copy.
+type tail struct {
+	copy io.Writer // may be nil; set before the first write
+
+	mu  sync.Mutex // guards buf
+	buf []byte
+}
+
+// Write never fails, so that the process does not notice a closed output.
+func (t *tail) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.buf = append(t.buf, b...)
+	if over := len(t.buf) - keptOutput; over > keptOutput { // moves the data rarely, not at every write
+		t.buf = append(t.buf[:0], t.buf[over:]...)
+	}
+	if t.copy != nil {
+		_, _ = t.copy.Write(b)
+	}
+	return len(b), nil
+}
+
+// String returns the end of the output. If it was cut off, it begins at the start of a line.
+func (t *tail) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.buf) <= keptOutput {
+		return string(t.buf)
+	}
+	_, lines, _ := strings.Cut(string(t.buf[len(t.buf)-keptOutput:]), "\n")
+	return lines
+}
+
+const pollInterval = 10 * time.Millisecond
+
+// WaitReady waits until a GET of url returns 200. It fails when the process or the context ends, with the output of the process.
+func (p *Process) WaitReady(ctx context.Context, url string) error {
+	client := http.Client{Timeout: time.Second}
+	defer client.CloseIdleConnections()
+	return p.poll(ctx, "become ready at "+url, func() (bool, error) {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
+		if err != nil {
+			return false, err
+		}
+		resp, err := client.Do(req)
+		if err != nil {
+			return false, nil // not listening yet
+		}
+		resp.Body.Close()
+		return resp.StatusCode == http.StatusOK, nil
+	})
+}
+
+// WaitOutput waits until the process has written the text. It fails like [Process.WaitReady].
+func (p *Process) WaitOutput(ctx context.Context, text string) error {
+	return p.poll(ctx, fmt.Sprintf("say %q", text), func() (bool, error) { return strings.Contains(p.Output(), text), nil })
+}
+
+// poll calls met until it returns true or an error, or until the process or the context ends.
+func (p *Process) poll(ctx context.Context, what string, met func() (bool, error)) error {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	for ended := false; ; {
+		ok, err := met()
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s did not %s: %w", p.name, what, err)
+		case ok:
+			return nil
+		case ended:
+			return fmt.Errorf("%s did not %s: it ended (%v); it said:\n%s", p.name, what, p.cmd.ProcessState, p.Output())
+		}
+		select {
+		case <-tick.C:
+		case <-p.done:
+			ended = true // check once more: the last output may contain the text
+		case <-ctx.Done():
+			return fmt.Errorf("%s did not %s: %w; it said:\n%s", p.name, what, ctx.Err(), p.Output())
+		}
+	}
+}
+
+// CPU returns the CPU time of all threads of a process. Only Linux has it.
+func CPU(pid int) (sum time.Duration, err error) {
+	dir := fmt.Sprintf("/proc/%d/task", pid)
+	tasks, err := os.ReadDir(dir)
+	if err != nil {
+		return 0, fmt.Errorf("the process is gone: %w", err)
+	}
+	for _, t := range tasks {
+		b, err := os.ReadFile(filepath.Join(dir, t.Name(), "schedstat"))
+		if err != nil {
+			continue // the thread has just ended
+		}
+		text, _, _ := strings.Cut(string(b), " ")
+		n, err := strconv.ParseInt(text, 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("%s/%s/schedstat: %w", dir, t.Name(), err)
+		}
+		sum += time.Duration(n)
+	}
+	return sum, nil
 }

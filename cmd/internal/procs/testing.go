@@ -1,6 +1,11 @@
 package procs
 
-import "context"
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+)
 
 // TB is the part of [testing.TB] that this package needs.
 type TB interface {
@@ -47,4 +52,15 @@ func MemberTest(t TB, binary string, args ...string) *Member {
 		}
 	})
 	return m
+}
+
+// Build compiles the commands into the directory. Each is named after the last element of its package path. Relative package paths
+// are allowed, and flags of go build before them.
+func Build(ctx context.Context, dir string, packages ...string) error {
+	args := append([]string{"build", "-o", dir + string(os.PathSeparator)}, packages...)
+	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("build %v: %w\n%s", packages, err, out)
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -93,22 +94,13 @@ func Parse(text string) (*Fleet, error) {
 }
 
 func (p Pace) withDefaults() Pace {
-	set := func(d *time.Duration, def time.Duration) {
-		if *d == 0 {
-			*d = def
-		}
-	}
-	set(&p.Settle, 20*time.Second)
-	set(&p.Bake, 10*time.Minute)
-	set(&p.Patience, 3*time.Minute)
-	set(&p.Drain, 2*time.Minute)
-	if p.MaxLostPeers == 0 {
-		p.MaxLostPeers = 0.05
-	}
-	if p.MaxElections == 0 {
-		p.MaxElections = 1
-	}
-	set(&p.MaxSlower, 20*time.Millisecond)
+	p.Settle = cmp.Or(p.Settle, 20*time.Second)
+	p.Bake = cmp.Or(p.Bake, 10*time.Minute)
+	p.Patience = cmp.Or(p.Patience, 3*time.Minute)
+	p.Drain = cmp.Or(p.Drain, 2*time.Minute)
+	p.MaxLostPeers = cmp.Or(p.MaxLostPeers, 0.05)
+	p.MaxElections = cmp.Or(p.MaxElections, 1)
+	p.MaxSlower = cmp.Or(p.MaxSlower, 20*time.Millisecond)
 	return p
 }
 

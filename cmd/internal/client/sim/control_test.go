@@ -13,19 +13,22 @@ func (m *Member) Push(s *Session, hops uint8, paths ...vl1.DirectPath) {
 
 // Redirect sends a client to other endpoints.
 func (m *Member) Redirect(s *Session, hops uint8, to ...netip.AddrPort) {
+	m.Push(s, hops, redirects(to)...)
+}
+
+func redirects(to []netip.AddrPort) []vl1.DirectPath {
 	paths := make([]vl1.DirectPath, len(to))
 	for i, ap := range to {
 		paths[i] = vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: ap}
 	}
-	m.Push(s, hops, paths...)
+	return paths
 }
 
 // RedirectVia makes another member, of this or another root, deliver a redirect of this root with hops 1: s is the
 // client's session there.
-func (m *Member) RedirectVia(via *Member, s *Session, to netip.AddrPort) {
+func (m *Member) RedirectVia(via *Member, s *Session, to ...netip.AddrPort) {
 	p := m.Root.peers[s.Peer.Identity.Address]
-	pkt := vl1.AppendPushDirectPaths(m.packet(p, vl1.VerbPushDirectPaths),
-		vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
+	pkt := vl1.AppendPushDirectPaths(m.packet(p, vl1.VerbPushDirectPaths), redirects(to)...)
 	vl1.Armor(pkt, &p.key, vl1.SuiteSalsa)
 	pkt.SetHops(1)
 	via.Send(s.Local, s.Client, pkt)

@@ -50,6 +50,28 @@ func crossRows() []row {
 				return "both of priority 3, then only the new one, of priority 5"
 			})
 		}},
+		{"4.12", "the dead path had priority 11, and the redirect names the dead member first", "a self-redirect of the new member erases the dead path", func(t *testing.T) string {
+			return each(t, all, func(t *testing.T, f string) string {
+				w := newWorld(t, setting{family: f, v4only: true})
+				w.seconds(10)
+				dead := w.member(w.uses())
+				x := w.others()[0]
+				for range 5 {
+					dead.Redirect(w.session(dead), 1, dead.Endpoints[0])
+					w.seconds(10)
+				}
+				if got := w.table(w.alice); !strings.HasPrefix(got, dead.Name+":11") {
+					t.Errorf("%s: table %s", f, got)
+				}
+				dead.Silent = true
+				x.RedirectVia(w.b, w.session(w.b), dead.Endpoints[0], x.Endpoints[0])
+				w.seconds(1)
+				x.Redirect(w.session(x), 1, x.Endpoints[0])
+				w.seconds(1)
+				expect(t, f, w.table(w.alice), x.Name+":5")
+				return "only the new path, of priority 5"
+			})
+		}},
 		{"4.12", "after the self-redirect", "the client stays", func(t *testing.T) string {
 			return each(t, all, func(t *testing.T, f string) string {
 				w := newWorld(t, setting{family: f, v4only: true})

@@ -1,12 +1,15 @@
 package client
 
 import (
+	"bufio"
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"strings"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -31,4 +34,38 @@ func Synthetic(src rand.Source) (*vl1.SecretIdentity, error) {
 	text := fmt.Sprintf("%v:0:%s%s:%s", addr, hex.EncodeToString(dh.PublicKey().Bytes()),
 		hex.EncodeToString(sign.Public().(ed25519.PublicKey)), hex.EncodeToString(raw[8:72]))
 	return vl1.ParseSecretIdentity(text)
+}
+
+// Synthetics makes n of them.
+func Synthetics(src rand.Source, n int) ([]*vl1.SecretIdentity, error) {
+	ids := make([]*vl1.SecretIdentity, n)
+	for i := range ids {
+		var err error
+		if ids[i], err = Synthetic(src); err != nil {
+			return nil, err
+		}
+	}
+	return ids, nil
+}
+
+// ReadIdentities reads at most n secret identities, one a line; empty lines and those that begin with # are skipped.
+func ReadIdentities(r io.Reader, n int) ([]*vl1.SecretIdentity, error) {
+	var ids []*vl1.SecretIdentity
+	seen := make(map[vl1.Address]bool, n)
+	sc := bufio.NewScanner(r)
+	for line := 1; len(ids) < n && sc.Scan(); line++ {
+		text := strings.TrimSpace(sc.Text())
+		if text == "" || text[0] == '#' {
+			continue
+		}
+		id, err := vl1.ParseSecretIdentity(text)
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", line, err)
+		}
+		if !seen[id.Address] {
+			seen[id.Address] = true
+			ids = append(ids, id)
+		}
+	}
+	return ids, sc.Err()
 }

@@ -4,7 +4,13 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"syscall"
 )
+
+// ownGroup gives a process a group of its own. The kernel kills it when the thread that started it ends.
+func ownGroup() *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+}
 
 // reserved keeps the listeners below, which end with the process.
 var reserved sync.Map
