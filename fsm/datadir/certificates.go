@@ -63,30 +63,6 @@ func (d *Dir) writeAuthority(name string, a *pki.Authority) error {
 	return put(d.Path, name, b, 0o600)
 }
 
-// upgrade makes the certificates that a directory from a version without clusters lacks. Its member is the first one.
-func (d *Dir) upgrade() error {
-	m := d.Meta
-	m.Member = firstMember
-	if err := checkCertificates(d.Path, &m); err != nil {
-		return err
-	}
-	if err := createCertificates(d.Path, &m); err != nil {
-		return err
-	}
-	var err error
-	if d.Authority, err = readAuthority(d.Path, m.cluster()); err != nil {
-		return err
-	}
-	if d.Keys, err = readKeys(d.Path, &m); err != nil {
-		return err
-	}
-	if err := m.write(d.Path); err != nil { // last: after an interruption the next start repeats the upgrade
-		return err
-	}
-	d.Meta = m
-	return nil
-}
-
 // createCertificates makes the authority, the node key and its certificate, unless they exist.
 func createCertificates(path string, m *Meta) error {
 	now := time.Now() // not the planet's timestamp: other members check certificates by their clocks
@@ -122,11 +98,7 @@ func createCertificates(path string, m *Meta) error {
 	if exists(filepath.Join(path, FileNode)) {
 		return nil
 	}
-	request, err := pki.NewRequest(key)
-	if err != nil {
-		return err
-	}
-	chain, err := a.Sign(request, pki.Member{Cluster: m.cluster(), ID: m.Member, Name: m.Name}, now, 0)
+	_, chain, err := a.Issue(key, pki.Member{Cluster: m.cluster(), ID: m.Member, Name: m.Name}, now)
 	if err != nil {
 		return err
 	}
@@ -148,7 +120,6 @@ func checkCertificates(path string, m *Meta) error {
 	return err
 }
 
-// nodeKey returns the existing key, or makes and stores a new one.
 func nodeKey(path string) (*pki.Key, error) {
 	k, err := readNodeKey(path)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -200,7 +171,6 @@ func readAuthorityFile(file string, cluster pki.ClusterID) (*pki.Authority, erro
 	return a, nil
 }
 
-// readKeys reads and checks the certificate of this member and the trusted authorities.
 func readKeys(path string, m *Meta) (pki.Keys, error) {
 	const way = "restore it from a backup, or remove this member and join again in a new directory"
 	var k pki.Keys
@@ -226,7 +196,6 @@ func readKeys(path string, m *Meta) (pki.Keys, error) {
 	return k, checkKeys(path, m, k)
 }
 
-// checkKeys refuses keys that do not match each other or this member.
 func checkKeys(path string, m *Meta, k pki.Keys) error {
 	file := filepath.Join(path, FileNode)
 	if _, err := pki.NewKeychain(k); err != nil {
@@ -248,7 +217,6 @@ func writeKeys(path string, k pki.Keys) error {
 	return put(path, FileNode, chainPEM(k.Credential), 0o644)
 }
 
-// broken adds the file and a hint to an error of package pki.
 func broken(file string, err error, way string) error {
 	return &Error{Path: file, Err: ErrBroken, Why: err.Error(), Way: way}
 }

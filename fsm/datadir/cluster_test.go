@@ -1,7 +1,6 @@
 package datadir_test
 
 import (
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -24,25 +23,6 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// old turns a directory into one that a version without clusters made.
-func old(t *testing.T, path string) {
-	t.Helper()
-	for _, name := range []string{"ca.pem", "ca.key", "node.pem", "node.key"} {
-		if err := os.Remove(filepath.Join(path, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	var m map[string]any
-	file := filepath.Join(path, "rootd.json")
-	if err := json.Unmarshal(must(os.ReadFile(file)), &m); err != nil {
-		t.Fatal(err)
-	}
-	delete(m, "member")
-	if err := os.WriteFile(file, must(json.Marshal(m)), 0o644); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestFirstMember(t *testing.T) {
 	o := options(t)
 	o.Cluster = "alice"
@@ -59,9 +39,6 @@ func TestFirstMember(t *testing.T) {
 	if left := time.Until(self.NotAfter); left < pki.MemberLife-time.Hour {
 		t.Errorf("the certificate is good for %v, whatever the planet's time", left)
 	}
-	if err := d.SetAddress("192.0.2.1:9995"); err != nil {
-		t.Fatal(err)
-	}
 
 	// A renewal, and a CA that is rotated.
 	next := must(pki.NewAuthority(self.Cluster, "next", time.Now()))
@@ -72,7 +49,7 @@ func TestFirstMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := must(datadir.Read(path))
-	if again.Keys.Credential.Self().Serial != keys.Credential.Self().Serial || len(again.Keys.Bundle.Fingerprints()) != 2 || again.Authority.Fingerprint() != next.Fingerprint() || again.Meta.Address != "192.0.2.1:9995" {
+	if again.Keys.Credential.Self().Serial != keys.Credential.Self().Serial || len(again.Keys.Bundle.Fingerprints()) != 2 || again.Authority.Fingerprint() != next.Fingerprint() {
 		t.Errorf("read back %v, %v, %+v", again.Keys.Credential, again.Authority, again.Meta)
 	}
 
@@ -94,67 +71,6 @@ func TestFirstMember(t *testing.T) {
 		}
 	}
 	if diff := cmp.Diff(before, files(t, path)); diff != "" {
-		t.Errorf("refused, but changed:\n%s", diff)
-	}
-}
-
-// TestUpgrade: a directory of a version without clusters becomes that of a first member when it is opened, and not before;
-// interrupted at any step, the next Open goes on.
-func TestUpgrade(t *testing.T) {
-	whole := create(t, options(t))
-	steps := []string{"ca.key", "ca.pem", "node.key", "node.pem"}
-	for n := range len(steps) + 1 {
-		path := create(t, options(t))
-		old(t, path)
-		cluster := must(datadir.Read(path)).Meta.Cluster
-		if n > 0 { // files of an interrupted upgrade: they are of this cluster
-			d := must(datadir.Open(path))
-			_ = d.Close()
-			kept := map[string][]byte{}
-			for _, name := range steps[:n] {
-				kept[name] = must(os.ReadFile(filepath.Join(path, name)))
-			}
-			old(t, path)
-			for name, b := range kept {
-				if err := os.WriteFile(filepath.Join(path, name), b, 0o600); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-		before := files(t, path)
-		if d := must(datadir.Read(path)); d.Meta.Member != 0 || d.Keys.Credential != nil {
-			t.Errorf("Read of an old directory: %+v", d.Meta)
-		}
-		if diff := cmp.Diff(before, files(t, path)); diff != "" {
-			t.Errorf("Read changed it:\n%s", diff)
-		}
-		d, err := datadir.Open(path)
-		if err != nil {
-			t.Fatalf("after %d steps: %v", n, err)
-		}
-		if d.Meta.Member != 1 || d.Meta.Cluster != cluster || d.Keys.Credential.Self().ID != 1 || d.Authority == nil || d.Meta.Format != 1 {
-			t.Errorf("after %d steps: %+v", n, d.Meta)
-		}
-		_ = d.Close()
-		if again := must(datadir.Read(path)); again.Keys.Credential.Self().Serial != d.Keys.Credential.Self().Serial {
-			t.Error("read back another certificate")
-		}
-	}
-
-	// With files of another cluster it is refused, and left.
-	path := create(t, options(t))
-	old(t, path)
-	if err := os.WriteFile(filepath.Join(path, "ca.key"), must(os.ReadFile(filepath.Join(whole, "ca.key"))), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	before := files(t, path)
-	if _, err := datadir.Open(path); !errors.Is(err, datadir.ErrBroken) || !strings.Contains(err.Error(), "ca.key: belongs to cluster") {
-		t.Errorf("with the CA of another cluster: %v", err)
-	}
-	after := files(t, path)
-	delete(before, "/lock")
-	delete(after, "/lock")
-	if diff := cmp.Diff(before, after); diff != "" {
 		t.Errorf("refused, but changed:\n%s", diff)
 	}
 }

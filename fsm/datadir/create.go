@@ -172,19 +172,15 @@ func (o *Options) fits(path string) error {
 
 // create writes the missing files, rootd.json last. Each file is durable before it writes the next one.
 func create(path string, o Options) (err error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return fmt.Errorf("create data directory: %w", Explain(path, err))
-	}
-	l, err := acquire(path)
+	var found state
+	l, err := prepare(path, func() (err error) { found, err = inspect(path); return err })
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, l.release()) }()
-	if s, err := inspect(path); err != nil || s == stateReady {
-		return err // another process has completed it
+	if found == stateReady {
+		return nil // another process has completed it
 	}
-	removeTemp(path)
-
 	id, err := createIdentity(path, o.Identity)
 	if err != nil {
 		return err
@@ -206,10 +202,9 @@ func create(path string, o Options) (err error) {
 	if err := createCertificates(path, &m); err != nil {
 		return err
 	}
-	return m.create(path)
+	return writeJSON(add, path, FileMeta, m, 0o644)
 }
 
-// createIdentity returns the existing identity, else the given one, else a new one.
 func createIdentity(dir string, given *vl1.SecretIdentity) (*vl1.SecretIdentity, error) {
 	path := filepath.Join(dir, FileSecret)
 	id := given

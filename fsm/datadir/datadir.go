@@ -24,8 +24,8 @@
 //
 // [Create] makes missing files and never replaces an identity, a planet or a key. [BeginJoin] and [Joining.Finish] do the
 // same for a machine that joins a cluster, [BeginRestore] for a cluster that starts from an archive. After an interruption
-// at any moment, the same call continues. [Open] takes the lock until [Dir.Close], and adds the certificates that a
-// directory of an older version lacks. [Read] takes no lock and changes nothing. A refusal leaves the directory as it was.
+// at any moment, the same call continues. [Open] takes the lock until [Dir.Close].
+// [Read] takes no lock and changes nothing. A refusal leaves the directory as it was.
 //
 // One goroutine at a time may use a [Dir] or [Joining]; another one may call [Dir.SaveKeys]. An error that an operator can
 // fix is an [*Error].
@@ -76,11 +76,10 @@ const (
 
 // Formats of a directory, in rootd.json.
 const (
-	formatFounded = 1 // made by init: versions without clusters may open it
-	formatJoined  = 2 // made by join: such a version must not open it, because it would start a cluster of its own
+	formatFounded = 1 // made by init
+	formatJoined  = 2 // made by join
 
-	// Format is the highest format that this version supports.
-	Format = formatJoined
+	Format = formatJoined // the highest format that this version supports
 )
 
 // Kinds of errors that an [Error] wraps.
@@ -105,8 +104,7 @@ type Error struct {
 func (e *Error) Error() string { return e.Path + ": " + e.Why }
 
 // Hint returns what the operator can do, "" if nothing is known.
-func (e *Error) Hint() string { return e.Way }
-
+func (e *Error) Hint() string  { return e.Way }
 func (e *Error) Unwrap() error { return e.Err }
 
 // Meta is the content of rootd.json.
@@ -117,7 +115,7 @@ type Meta struct {
 	Created time.Time `json:"created"`
 
 	ClusterName string           `json:"cluster_name,omitempty"` // for people; "" = the first member's name
-	Member      pki.MemberID     `json:"member,omitempty"`       // in the cluster; 0 = made by a version without clusters
+	Member      pki.MemberID     `json:"member,omitempty"`       // in the cluster
 	Address     string           `json:"address,omitempty"`      // host:port at which other members dial this one; "" = not known yet
 	Joined      bool             `json:"joined,omitempty"`       // made by join: this member must never start a log of its own
 	Grown       bool             `json:"grown,omitempty"`        // the cluster has had several members
@@ -147,7 +145,7 @@ const clusterIDLen = 32
 
 func (m *Meta) complete() bool {
 	_, err := hex.DecodeString(m.Cluster)
-	return m.Format >= 1 && m.Name != "" && len(m.Cluster) == clusterIDLen && err == nil && m.Joined == (m.Format == formatJoined) && (!m.Joined || m.Member != 0)
+	return m.Format >= 1 && m.Name != "" && len(m.Cluster) == clusterIDLen && err == nil && m.Joined == (m.Format == formatJoined) && m.Member != 0
 }
 
 func (m *Meta) cluster() pki.ClusterID { return m.ClusterID() }
@@ -160,11 +158,7 @@ func (m *Meta) ClusterLabel() string {
 	return m.Name
 }
 
-// create writes rootd.json, which must not exist.
-func (m *Meta) create(path string) error { return addJSON(path, FileMeta, m, 0o644) }
-
-// write replaces rootd.json.
-func (m *Meta) write(path string) error { return putJSON(path, FileMeta, m, 0o644) }
+func (m *Meta) write(path string) error { return writeJSON(put, path, FileMeta, m, 0o644) }
 
 // Dir is a data directory whose files were read and checked.
 type Dir struct {
@@ -174,7 +168,7 @@ type Dir struct {
 	Planet     *vl1.World
 	PlanetRaw  []byte          // the planet's file
 	SigningKey *vl1.SigningKey // nil: not in this directory
-	Keys       pki.Keys        // certificate and trusted authorities; zero after Read of a directory from a version without clusters
+	Keys       pki.Keys        // certificate and trusted authorities
 	Authority  *pki.Authority  // nil: not in this directory
 	Next       *pki.Authority  // replaces Authority during a rotation; nil: no rotation
 	Created    bool            // by this call of Create
@@ -192,20 +186,6 @@ func (d *Dir) SetContacts(all []Contact) error {
 	m := d.Meta
 	m.Grown, m.Contacts = true, all
 	return m.write(d.Path)
-}
-
-// SetAddress stores where other members dial this one.
-func (d *Dir) SetAddress(address string) error {
-	if d.Meta.Address == address {
-		return nil
-	}
-	m := d.Meta
-	m.Address = address
-	if err := m.write(d.Path); err != nil {
-		return err
-	}
-	d.Meta = m
-	return nil
 }
 
 // LogIsGone reports whether a member of a cluster with several members has lost its log.
@@ -251,11 +231,7 @@ func open(path string) (*Dir, error) {
 	if err := finishRecovery(path); err != nil {
 		return nil, err
 	}
-	d, err := Read(path) // again, under the lock
-	if err == nil && d.Meta.Member == 0 {
-		err = d.upgrade()
-	}
-	return d, err
+	return Read(path) // again, under the lock
 }
 
 // Close releases the lock.
@@ -412,9 +388,7 @@ func Read(path string) (*Dir, error) {
 	if d.Next, err = readAuthorityFile(filepath.Join(path, FileCANext), d.Meta.cluster()); err != nil {
 		return nil, err
 	}
-	if d.Meta.Member != 0 {
-		d.Keys, err = readKeys(path, &d.Meta)
-	}
+	d.Keys, err = readKeys(path, &d.Meta)
 	return d, err
 }
 
@@ -576,4 +550,42 @@ func missingFile(path string, err error, hint string) error {
 		return e
 	}
 	return Explain(path, err)
+}
+
+// Moon is a signed world that clients orbit beside their planet.
+type Moon struct {
+	ID, Timestamp uint64
+	Raw           []byte // as signed
+}
+
+// Moons reads those that this root serves: files moons.d/*.moon in the format of clients. A damaged file is an error.
+func (d *Dir) Moons() ([]Moon, error) {
+	files, err := filepath.Glob(filepath.Join(d.Path, "moons.d", "*.moon"))
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(files)
+	var moons []Moon
+	for _, f := range files {
+		file, err := os.ReadFile(f)
+		if err != nil {
+			return nil, err
+		}
+		raw := input.Bytes(file)
+		w, n, err := vl1.DecodeWorld(raw)
+		switch {
+		case err != nil:
+		case n != len(raw):
+			err = fmt.Errorf("%d bytes too many", len(raw)-n)
+		case w.Type != vl1.WorldMoon:
+			err = fmt.Errorf("is a %v", w.Type)
+		case w.Check() != nil:
+			err = w.Check()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("moon %s: %w", f, err)
+		}
+		moons = append(moons, Moon{ID: w.ID, Timestamp: w.Timestamp, Raw: raw})
+	}
+	return moons, nil
 }

@@ -31,7 +31,7 @@ func WriteFile(path string, data []byte, mode fs.FileMode) error {
 		_ = os.Remove(tmp)
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return SyncDir(filepath.Dir(path))
 }
 
 // CreateFile is like [WriteFile], but never replaces a file: it fails with [fs.ErrExist] if there is one.
@@ -47,7 +47,7 @@ func CreateFile(path string, data []byte, mode fs.FileMode) error {
 		}
 		return err
 	}
-	return syncDir(filepath.Dir(path))
+	return SyncDir(filepath.Dir(path))
 }
 
 // put replaces a file of a data directory.
@@ -66,15 +66,7 @@ func add(dir, name string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// addJSON and putJSON write v.
-func addJSON(dir, name string, v any, mode fs.FileMode) error {
-	return writeJSON(add, dir, name, v, mode)
-}
-
-func putJSON(dir, name string, v any, mode fs.FileMode) error {
-	return writeJSON(put, dir, name, v, mode)
-}
-
+// writeJSON writes v, with put or add.
 func writeJSON(write func(string, string, []byte, fs.FileMode) error, dir, name string, v any, mode fs.FileMode) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -243,6 +235,25 @@ func checkRaft(path string) error {
 	})
 }
 
+// prepare makes the directory if it is missing, and takes its lock. It calls check before, and again under the lock.
+func prepare(path string, check func() error) (*lock, error) {
+	if err := check(); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, fmt.Errorf("create data directory: %w", Explain(path, err))
+	}
+	l, err := acquire(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := check(); err != nil {
+		return nil, errors.Join(err, l.release())
+	}
+	removeTemp(path)
+	return l, nil
+}
+
 // lock is an exclusive lock on a data directory. The process holds it until Close, or until it ends.
 type lock struct{ f *os.File }
 
@@ -255,7 +266,7 @@ func acquire(dir string) (*lock, error) {
 		return nil, Explain(path, err)
 	}
 	giveToOwner(f, dir)
-	held, err := tryLock(f)
+	held, err := TryLock(f)
 	if err != nil {
 		_ = f.Close()
 		return nil, fmt.Errorf("lock %s: %w", path, err)

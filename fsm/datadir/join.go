@@ -106,15 +106,13 @@ func FindJoin(path string, ca pki.Fingerprint) (*JoinFound, error) {
 // lock, writes join.json, which keeps rootd from making a root there, and makes the node key. It refuses the directory of a
 // member of that cluster with [fs.ErrExist].
 func BeginJoin(path string, ca pki.Fingerprint, now time.Time) (_ *Joining, err error) {
-	if found, err := FindJoin(path, ca); err != nil {
-		return nil, err
-	} else if found.Dir != nil {
-		return nil, alreadyMember(path, found.Dir)
-	}
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("create data directory: %w", Explain(path, err))
-	}
-	l, err := acquire(path)
+	var found *JoinFound
+	l, err := prepare(path, func() error {
+		if found, err = FindJoin(path, ca); err == nil && found.Dir != nil {
+			return alreadyMember(path, found.Dir)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -123,16 +121,8 @@ func BeginJoin(path string, ca pki.Fingerprint, now time.Time) (_ *Joining, err 
 			err = errors.Join(err, l.release())
 		}
 	}()
-	found, err := FindJoin(path, ca) // again, under the lock
-	if err != nil {
-		return nil, err
-	}
-	if found.Dir != nil {
-		return nil, alreadyMember(path, found.Dir)
-	}
-	removeTemp(path)
 	if !exists(filepath.Join(path, FileJoin)) {
-		if err := addJSON(path, FileJoin, intent{CA: ca.String(), Begun: now.UTC().Truncate(time.Second)}, 0o644); err != nil {
+		if err := writeJSON(add, path, FileJoin, intent{CA: ca.String(), Begun: now.UTC().Truncate(time.Second)}, 0o644); err != nil {
 			return nil, err
 		}
 	}
@@ -188,7 +178,7 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 		Former: o.Former,
 	}
 	giveAllToOwner(j.Path) // before rootd.json, which makes the directory complete
-	if err := m.create(j.Path); err != nil {
+	if err := writeJSON(add, j.Path, FileMeta, m, 0o644); err != nil {
 		return nil, err
 	}
 	_ = os.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
@@ -211,7 +201,7 @@ func (j *Joining) check(o *Joined) error {
 	}
 	self := o.Keys.Credential.Self()
 	if o.Authority != nil && o.Authority.Cluster() != self.Cluster {
-		return fmt.Errorf("join: the authority is %v, the certificate is of cluster %v", o.Authority, self.Cluster)
+		return fmt.Errorf("join: the CA key belongs to cluster %v, but the certificate to cluster %v", o.Authority.Cluster(), self.Cluster)
 	}
 	if mine, theirs := keyText(j.Key), keyText(o.Keys.Credential.Key()); !bytes.Equal(mine, theirs) {
 		return errors.New("join: the certificate is for another key than " + FileNodeKey)
@@ -289,7 +279,6 @@ func alreadyMember(path string, d *Dir) error {
 	}
 }
 
-// keyText is the key as PEM, for comparisons.
 func keyText(k *pki.Key) []byte {
 	b, err := k.PEM()
 	if err != nil {
@@ -298,7 +287,6 @@ func keyText(k *pki.Key) []byte {
 	return b
 }
 
-// chainPEM is the certificate and the one of its authority.
 func chainPEM(c *pki.Credential) []byte {
 	var out []byte
 	for _, der := range c.TLS().Certificate {

@@ -211,3 +211,10 @@ func TestCheckWritable(t *testing.T) {
 		}
 	}
 }
+
+// Some file systems cannot make a directory durable. They are used all the same.
+func TestSyncOfADirectoryThatCannot(t *testing.T) {
+	if err := datadir.SyncDir("/proc"); err != nil {
+		t.Error(err)
+	}
+}

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tryLock reports whether this process has the lock; false if another one has it.
-func tryLock(f *os.File) (bool, error) {
+// TryLock locks a file until it is closed, and reports whether this process has the lock; false if another one has it.
+func TryLock(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
 		return false, nil
@@ -23,10 +23,8 @@ func tryLock(f *os.File) (bool, error) {
 	return err == nil, err
 }
 
-// currentUser is the name of the user that runs this process.
 func currentUser() string { return userName(os.Geteuid()) }
 
-// ownerName is the name of the owner of a file.
 func ownerName(path string) string {
 	fi, err := os.Stat(path)
 	if err != nil {
@@ -44,8 +42,7 @@ func userName(id int) string {
 
 // OpenToOthers reports whether users other than its owner may open a file.
 func OpenToOthers(fi fs.FileInfo) bool { return fi.Mode().Perm()&0o077 != 0 }
-
-func mayRead(path string) error { return access(path, unix.R_OK) }
+func mayRead(path string) error        { return access(path, unix.R_OK) }
 
 func mayWrite(path string) error {
 	mode := uint32(unix.R_OK | unix.W_OK)
@@ -114,13 +111,14 @@ func giveAllToOwner(path string) {
 	})
 }
 
-func syncDir(path string) error {
+// SyncDir makes new and renamed files of a directory durable.
+func SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	if err := d.Sync(); err != nil {
+	if err := d.Sync(); err != nil && !errors.Is(err, unix.EINVAL) { // some network file systems cannot do it
 		return fmt.Errorf("sync directory %s: %w", path, err)
 	}
 	return nil

@@ -10,7 +10,8 @@ import (
 // No member runs on Windows. There, rootctl only reads and writes single files, such as planets and identities. The permissions of the
 // directory decide who may open them.
 
-func tryLock(*os.File) (bool, error) { return false, errors.ErrUnsupported }
+// TryLock returns [errors.ErrUnsupported].
+func TryLock(*os.File) (bool, error) { return false, errors.ErrUnsupported }
 
 func currentUser() string {
 	if u, err := user.Current(); err == nil {
@@ -32,10 +33,9 @@ func mayRead(path string) error {
 	return f.Close()
 }
 
-func mayWrite(path string) error { return mayRead(path) }
-
+func mayWrite(path string) error   { return mayRead(path) }
 func giveToOwner(*os.File, string) {}
+func giveAllToOwner(string)        {}
 
-func giveAllToOwner(string) {}
-
-func syncDir(string) error { return nil } // the system has no such call
+// SyncDir does nothing: the system has no such call.
+func SyncDir(string) error { return nil }

@@ -107,7 +107,6 @@ func (p *pool[B]) put(a *arena, b *B) {
 	}
 }
 
-// size returns the size of a block in bytes.
 func (p *pool[B]) size() int64 {
 	var b B
 	return int64(unsafe.Sizeof(b))

@@ -171,7 +171,6 @@ func (c *Cursor) find(a vl1.Address) {
 	}
 }
 
-// hold copies the words of the current peer, one by one.
 func (c *Cursor) hold() {
 	for j := 1; j < placeWord; j++ {
 		x := c.at[j].Load()
@@ -293,9 +292,6 @@ func (c *Cursor) Insert(key *vl1.PublicKey) error {
 		return (&Record{Address: a}).check()
 	}
 	t.reap()
-	if t.peers.Load() >= t.maxPeers {
-		return ErrFull
-	}
 	w := *c.now.slot()
 	var e entry
 	e.packKey(key)

@@ -45,9 +45,9 @@ func TestCursor(t *testing.T) {
 
 // What cannot be stored is refused as by Put.
 func TestCursorRefuses(t *testing.T) {
-	tab := newTable(t, table.Options{MaxPeers: 1})
+	tab := newTable(t, table.Options{})
 	put(t, tab, full)
-	as := []vl1.Address{0, address(5), full.Address}
+	as := []vl1.Address{0, full.Address}
 	next := func() (r table.Record, err error) {
 		var c table.Cursor
 		tab.Visit(&c, as, false)
@@ -59,11 +59,8 @@ func TestCursorRefuses(t *testing.T) {
 	if _, err := next(); !errors.Is(err, table.ErrRecord) {
 		t.Error("a reserved address was stored")
 	}
-	if _, err := next(); !errors.Is(err, table.ErrFull) {
-		t.Error("a full table took another peer")
-	}
 	if r, err := next(); err != nil || r != full {
-		t.Errorf("a full table did not take a change, or lost %+v", r)
+		t.Errorf("the table did not take a change, or lost %+v", r)
 	}
 	if err := tab.Close(); err != nil {
 		t.Fatal(err)

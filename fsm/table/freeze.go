@@ -15,7 +15,6 @@ type Frozen struct {
 	t     *Table
 	dir   *directory
 	epoch uint64
-	peers int
 }
 
 // Freeze returns the current state of the table. It takes the same short time for any size. Only the writer may call it. Several can
@@ -30,7 +29,7 @@ func (t *Table) Freeze() *Frozen {
 	t.epoch++
 	t.frozen = append(t.frozen, t.epoch)
 	t.active.Store(int32(len(t.frozen)))
-	return &Frozen{t: t, dir: t.dir.Load(), epoch: t.epoch, peers: t.Len()}
+	return &Frozen{t: t, dir: t.dir.Load(), epoch: t.epoch}
 }
 
 // Release frees the state. Do not call Range during or after it. A second Release does nothing.
@@ -50,8 +49,6 @@ func (f *Frozen) Release() {
 		ref.seg.saves.CompareAndSwap(ref.set, nil) // fails if the writer has begun another set, which replaces this one
 	}
 }
-
-func (f *Frozen) Len() int { return f.peers }
 
 // Range calls yield for every record of the freeze, in ascending order of [Hash], until it returns false. Tables with the same
 // records give the same sequence. The record is reused for the next call.

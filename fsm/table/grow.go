@@ -21,8 +21,7 @@ const (
 	// entry with a thousand new peers triggers at most three replacements.
 	restBetween = 300
 
-	// maxDepth limits the directory to 2^28 segments, whatever the addresses are.
-	maxDepth = 28
+	maxDepth = 28 // limits the directory to 2^28 segments, whatever the addresses are
 )
 
 var errTooDeep = errors.New("too many peers in one range of hashes")
@@ -78,12 +77,6 @@ func (t *Table) free(s *segment) {
 	}
 }
 
-// count adds the segment to the statistics, or removes it.
-func (t *Table) count(s *segment, sign int64) {
-	t.stats.segments.Add(sign)
-	t.stats.slots.Add(sign * int64(s.slots))
-}
-
 // makeRoom rebuilds or splits s until the segment for hash h can take another key, and returns that segment.
 func (t *Table) makeRoom(s *segment, h uint64) (*segment, error) {
 	for s.full() {
@@ -128,17 +121,17 @@ func (t *Table) replace(s *segment) error {
 		grown = d.copy(depth, t.epoch)
 	}
 	grown.put(low)
-	t.count(low, 1)
+	t.stats.slots.Add(int64(low.slots))
 	if split {
 		grown.put(high)
-		t.count(high, 1)
+		t.stats.slots.Add(int64(high.slots))
 		t.stats.splits.Add(1)
 	} else {
 		t.stats.rebuilds.Add(1)
 	}
 	t.dir.Store(grown)
 	t.moves++
-	t.count(s, -1)
+	t.stats.slots.Add(-int64(s.slots))
 	if t.held(s.born) {
 		t.limbo = append(t.limbo, s)
 	} else {

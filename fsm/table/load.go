@@ -12,23 +12,18 @@ type Loader struct {
 	seg  *segment // locked segment, or nil
 	late []words  // slots of peers whose home was taken
 	n    int64    // stored peers that the table does not count yet
-	full bool
 }
 
 func (t *Table) Loader() *Loader { return &Loader{t: t} }
 
-// Put stores a record. A second record of the same peer is ignored, which [Table.Len] shows. Errors are those of [Table.Put], but
-// ErrFull can come a few hundred peers late.
+// Put stores a record. A second record of the same peer is ignored, which [Table.Len] shows. Errors are those of [Table.Put].
 func (l *Loader) Put(r *Record) error {
 	if err := r.check(); err != nil {
 		return err
 	}
 	h := Hash(r.Address)
 	for {
-		s, err := l.hold(h)
-		if err != nil {
-			return err
-		}
+		s := l.hold(h)
 		if _, _, known := s.hot.search(s.home(h), s.slots, r.Address); known {
 			return nil
 		}
@@ -59,7 +54,6 @@ func (l *Loader) Put(r *Record) error {
 	}
 }
 
-// settle stores the peers whose home was taken.
 func (l *Loader) settle() {
 	before := l.seg.live
 	settle(l.late, func(uint64) *segment { return l.seg })
@@ -68,20 +62,17 @@ func (l *Loader) settle() {
 }
 
 // hold locks and returns the segment for hash h.
-func (l *Loader) hold(h uint64) (*segment, error) {
+func (l *Loader) hold(h uint64) *segment {
 	if l.seg != nil && l.seg.has(h) {
-		return l.seg, nil
+		return l.seg
 	}
 	l.Rest()
-	if l.full {
-		return nil, ErrFull
-	}
 	for {
 		s := l.t.dir.Load().segment(h)
 		s.loading.Lock()
 		if l.t.dir.Load().segment(h) == s {
 			l.seg = s
-			return s, nil
+			return s
 		}
 		s.loading.Unlock() // another loader has replaced it
 		runtime.Gosched()
@@ -106,6 +97,6 @@ func (l *Loader) Rest() {
 	l.settle()
 	l.seg.loading.Unlock()
 	l.seg = nil
-	l.full = l.t.peers.Add(l.n) > l.t.maxPeers
+	l.t.peers.Add(l.n)
 	l.n = 0
 }

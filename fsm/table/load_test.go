@@ -73,21 +73,11 @@ func TestLoaders(t *testing.T) {
 }
 
 func TestLoaderRefuses(t *testing.T) {
-	tab := newTable(t, table.Options{OnHeap: true, MaxPeers: 1000})
+	tab := newTable(t, table.Options{OnHeap: true})
 	l := tab.Loader()
 	defer l.Rest()
 	r := full
 	if r.Address = 0; !errors.Is(l.Put(&r), table.ErrRecord) {
 		t.Error("stored a record without an address")
 	}
-	for i := range 100_000 {
-		r.Address = address(i)
-		switch err := l.Put(&r); {
-		case errors.Is(err, table.ErrFull):
-			return
-		case err != nil:
-			t.Fatal(err)
-		}
-	}
-	t.Error("stored more than the table may hold")
 }

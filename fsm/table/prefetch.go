@@ -26,7 +26,6 @@ func (t *Table) Prefetch(as []vl1.Address) {
 // one of these slots, and lines of the same page arrive at about the same time.
 const few = 4
 
-// prefetchNearest prefetches a home and its nearest neighbours.
 func (d *directory) prefetchNearest(h uint64) {
 	l := d.lane(h)
 	at, ok := l.home(h)
@@ -80,14 +79,12 @@ func (d *directory) prefetchHops(h uint64, a vl1.Address, lines *prefetch.Lines)
 	}
 }
 
-// prefetchNext prefetches the place of the next new entry.
 func (s *segment) prefetchNext(lines *prefetch.Lines) {
 	if b := s.cold[s.used/blockUnits].Load(); b != nil {
 		lines.Add(unsafe.Pointer(b.word(uint32(s.used) % blockUnits * unitWords)))
 	}
 }
 
-// prefetchEntry prefetches an entry.
 func (s *segment) prefetchEntry(p placement, lines *prefetch.Lines) {
 	b, at := s.entryAt(p)
 	if b == nil {

@@ -1,6 +1,7 @@
 package table
 
 import (
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"unsafe"
@@ -35,9 +36,7 @@ func (b *block) slot(i uint32) *slot {
 }
 
 func addressOf(w0 uint64) vl1.Address { return vl1.Address(w0 >> addressShift) }
-
-// word0 returns word 0 of a slot without hops.
-func word0(a vl1.Address) uint64 { return uint64(a) << addressShift }
+func word0(a vl1.Address) uint64      { return uint64(a) << addressShift }
 
 // next returns word 0 with the address a and a sequence that is n higher.
 func next(w0 uint64, a vl1.Address, n uint64) uint64 {
@@ -143,3 +142,203 @@ func (s *segment) has(h uint64) bool { return (h^s.prefix)>>(64-s.depth) == 0 }
 
 // end returns the first hash after the segment's range, or zero.
 func (s *segment) end() uint64 { return s.prefix + 1<<(64-s.depth) }
+
+// A directory maps the first bits of a hash to a segment and its lane. Readers load the current directory atomically. The writer
+// replaces segments in place, but first copies a directory that a [Frozen] may use.
+type directory struct {
+	shift uint8 // 64 - depth
+	born  uint64
+	lanes []lane
+	segs  []atomic.Pointer[segment]
+}
+
+// A lane is the fast way from a hash to the slots of a segment. All lanes lie in one array that stays in the second-level cache, so
+// a lookup waits only for the slot itself.
+//
+// To change a lane, the writer stores the segment in the directory, makes the change counter in shape odd, stores the blocks, makes
+// the counter even, and only then reuses the old blocks. A reader that finds the same even counter before and after has read the
+// current segment. Otherwise it uses the segment itself, without waiting.
+type lane struct {
+	shape atomic.Uint64 // count of changes (48), depth of the segment (8), blocks (8)
+	hot   slotBlocks
+}
+
+const (
+	laneChange   = 1 << 16 // one change, in shape
+	laneChanging = laneChange
+)
+
+// laneDepth and laneSlots unpack the shape of a lane.
+func laneDepth(shape uint64) uint8  { return uint8(shape >> 8) }
+func laneSlots(shape uint64) uint32 { return uint32(shape&0xff) << blockShift }
+
+// set makes l lead to s. Unused block pointers keep their old value, so that a late reader still finds a block.
+func (l *lane) set(s *segment) {
+	count := l.shape.Load() &^ (laneChange - 1)
+	l.shape.Store(count + laneChange)
+	blocks := s.slots >> blockShift
+	for i := range blocks {
+		l.hot[i].Store(s.hot[i].Load())
+	}
+	l.shape.Store(count + 2*laneChange | uint64(s.depth)<<8 | uint64(blocks))
+}
+
+func newDirectory(depth uint8, born uint64) *directory {
+	n := 1 << depth
+	return &directory{shift: 64 - depth, born: born, lanes: make([]lane, n), segs: make([]atomic.Pointer[segment], n)}
+}
+
+func (d *directory) segment(h uint64) *segment { return d.segs[h>>d.shift].Load() }
+func (d *directory) lane(h uint64) *lane       { return &d.lanes[h>>d.shift] }
+
+func (d *directory) set(i int, s *segment) {
+	d.segs[i].Store(s)
+	d.lanes[i].set(s)
+}
+
+// put stores s at all places of its range.
+func (d *directory) put(s *segment) {
+	first := int(s.prefix >> d.shift)
+	for i := range 1 << (64 - d.shift - s.depth) {
+		d.set(first+i, s)
+	}
+}
+
+// copy returns a directory with the same segments and at least the same depth.
+func (d *directory) copy(depth uint8, born uint64) *directory {
+	c := newDirectory(depth, born)
+	wider := d.shift - c.shift
+	for i := range c.segs {
+		c.set(i, d.segs[i>>wider].Load())
+	}
+	return c
+}
+
+// Hops are eight bits in word 0 of a home slot that locate the peers that could not be stored at home. Bit k-1 is set if one is in
+// neighbour k, the last bit if one is farther away. So a lookup reads one or two slots; linear probing would read more than two, and
+// seven for an unknown peer. The writer sets a bit after it has filled the slot, and never clears it while the segment is in the
+// directory.
+type hops uint8
+
+const (
+	neighbours = 7               // slots with a bit of their own
+	farHop     = 1 << neighbours // set for all others
+
+	hopShift = seqBits // in word 0
+	hopMask  = 0xff << hopShift
+)
+
+// The neighbours of a home lie in the same 64 slots, which are one 4 KiB page, so reading them costs no extra TLB miss. They are
+// spread over the page. If they were the next slots, as in hopscotch hashing, a run of full homes would compete for the same
+// neighbours.
+const (
+	vicinity = 64 // slots, a power of two that divides blockSlots
+
+	// nearest is the number of neighbours that are prefetched together with a home, and among which clear makes room. More lines
+	// would take longer to arrive.
+	nearest = 3
+
+	// distances has the distance of each neighbour from the home within the vicinity: byte k for neighbour k.
+	distances uint64 = 1<<8 | 5<<16 | 18<<24 | 27<<32 | 39<<40 | 48<<48 | 58<<56
+)
+
+// neighbour returns the slot of neighbour k of a home; 0 is the home itself.
+func neighbour(home, k uint32) uint32 {
+	return home&^(vicinity-1) | (home+uint32(distances>>(8*k&63)))&(vicinity-1)
+}
+
+func hopsOf(w0 uint64) hops { return hops(w0 >> hopShift) }
+
+// hopTo returns the bit for a peer in slot i, which is not its home.
+func hopTo(home, i uint32) hops {
+	if (home^i)/vicinity != 0 {
+		return farHop
+	}
+	return hopAfter[(i-home)%vicinity]
+}
+
+// hopAfter returns the bit for a distance within the vicinity.
+var hopAfter = func() (bit [vicinity]hops) {
+	for i := range bit {
+		bit[i] = farHop
+	}
+	for k := uint32(1); k <= neighbours; k++ {
+		bit[neighbour(0, k)] = 1 << (k - 1)
+	}
+	return bit
+}()
+
+// first returns the neighbour of the lowest bit and the remaining bits. The lowest bit must exist and must not be farHop.
+func (h hops) first() (k uint32, rest hops) {
+	return uint32(bits.TrailingZeros8(uint8(h))) + 1, h & (h - 1)
+}
+
+// near reports whether there are neighbours to check before a walk.
+func (h hops) near() bool { return h&^farHop != 0 }
+
+// addHop records in a peer's home that the peer is in slot i.
+func (s *segment) addHop(home, i uint32) {
+	sl := s.slot(home)
+	store(&sl[0], sl[0].Load()|uint64(hopTo(home, i))<<hopShift)
+}
+
+// dropHop removes that record if slot i is a neighbour. The bit for distant peers stays, because they share it. The segment must not
+// have readers.
+func (s *segment) dropHop(home, i uint32) {
+	sl := s.slot(home)
+	fill(&sl[0], sl[0].Load()&^(uint64(hopTo(home, i)&^farHop)<<hopShift))
+}
+
+// slotBlocks are the slots of a segment.
+type slotBlocks [maxBlocks]atomic.Pointer[block]
+
+func (b *slotBlocks) slot(i uint32) *slot { return b[i>>blockShift].Load().slot(i) }
+
+// search returns the slot of a peer and its word 0. It always terminates, even if the segment was replaced and its slots were
+// overwritten. slots is the number of slots, not 0.
+func (b *slotBlocks) search(home, slots uint32, a vl1.Address) (i uint32, w0 uint64, found bool) {
+	w0 = b.slot(home)[0].Load()
+	if addressOf(w0) == a {
+		return home, w0, true
+	}
+	return b.searchOn(home, slots, hopsOf(w0), a)
+}
+
+// searchOn continues search for a peer that is not at home, with the hops of the home.
+func (b *slotBlocks) searchOn(home, slots uint32, h hops, a vl1.Address) (i uint32, w0 uint64, found bool) {
+	far := h&farHop != 0
+	vicinity := b[home>>blockShift].Load()
+	for h.near() {
+		var k uint32
+		k, h = h.first()
+		i = neighbour(home, k)
+		if w0 = vicinity.slot(i)[0].Load(); addressOf(w0) == a {
+			return i, w0, true
+		}
+	}
+	if !far {
+		return 0, 0, false
+	}
+	i = walk(home, slots)
+	for range slots {
+		switch w0 = b.slot(i)[0].Load(); addressOf(w0) {
+		case a:
+			return i, w0, true
+		case 0:
+			return 0, 0, false
+		}
+		i = after(i, 1, slots)
+	}
+	return 0, 0, false
+}
+
+// walk returns where to look for a peer that is in no neighbour of its home. From there the search goes from slot to slot.
+func walk(home, slots uint32) uint32 { return after(home, 2, slots) } // the next one is a neighbour
+
+// after returns the slot n places after slot i, wrapping around.
+func after(i, n, slots uint32) uint32 {
+	if i += n; i >= slots {
+		i -= slots
+	}
+	return i
+}

@@ -2,7 +2,6 @@ package table
 
 import (
 	"errors"
-	"math"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -10,17 +9,12 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-var (
-	// ErrFull is returned by [Table.Put] for a new peer when the table has reached its limit. Known peers can still change.
-	ErrFull = errors.New("peer table is full: raise its limit on peers, or let idle ones expire sooner")
-	// ErrClosed is returned by [Table.Put] after [Table.Close].
-	ErrClosed = errors.New("peer table is closed")
-)
+// ErrClosed is returned by [Table.Put] after [Table.Close].
+var ErrClosed = errors.New("peer table is closed")
 
-// Options of a table. The zero value is a small table that grows without a limit.
+// Options of a table. The zero value is a small table. It grows without a limit: the setting max_peers has one.
 type Options struct {
 	Capacity  int  // number of peers to make room for at once; loading that many needs no rebuild
-	MaxPeers  int  // limit on peers; 0: none
 	HugePages bool // ask the system for 2 MiB pages: faster reads, slower first touches
 	OnHeap    bool // use the Go heap, which the race detector can see, instead of mapped memory
 }
@@ -41,17 +35,16 @@ type Table struct {
 	undo undo
 
 	peers atomic.Int64 // the writer adds, anyone loads; the same for stats
-	stats struct{ segments, slots, splits, rebuilds atomic.Int64 }
+	stats struct{ slots, splits, rebuilds atomic.Int64 }
 
 	// The following fields belong to the writer.
-	mem      *arena
-	maxPeers int64
-	epoch    uint64     // number of freezes
-	moves    uint64     // changes of the directory
-	late     []words    // scratch space of copyInto
-	rested   int        // entries stored since the last replacement of a segment
-	limbo    []*segment // replaced segments that a Frozen may still read
-	closed   bool
+	mem    *arena
+	epoch  uint64     // number of freezes
+	moves  uint64     // changes of the directory
+	late   []words    // scratch space of copyInto
+	rested int        // entries stored since the last replacement of a segment
+	limbo  []*segment // replaced segments that a Frozen may still read
+	closed bool
 
 	growing sync.Mutex // held by the [Loader] that replaces a segment
 
@@ -64,10 +57,7 @@ type Table struct {
 
 // New returns an empty table.
 func New(o Options) (*Table, error) {
-	t := &Table{mem: newArena(o), maxPeers: math.MaxInt64}
-	if o.MaxPeers > 0 {
-		t.maxPeers = int64(o.MaxPeers)
-	}
+	t := &Table{mem: newArena(o)}
 	depth, blocks := geometry(o.Capacity)
 	d := newDirectory(depth, 0)
 	for i := range d.segs {
@@ -76,7 +66,7 @@ func New(o Options) (*Table, error) {
 			return nil, err
 		}
 		d.set(i, s)
-		t.count(s, 1)
+		t.stats.slots.Add(int64(s.slots))
 	}
 	t.dir.Store(d)
 	return t, nil
@@ -235,14 +225,12 @@ func (t *Table) Len() int { return int(t.peers.Load()) }
 // Stats describes a table.
 type Stats struct {
 	Peers    int
-	Segments int
 	Slots    int     // room for peers; the table grows before all slots are taken
 	Load     float64 // Peers / Slots
 	Bytes    int64   // memory in use for peers
 	Unused   int64   // memory from the system that is not in use
 	Splits   int64   // segments split in two since the table was made
 	Rebuilds int64   // segments rebuilt to grow or to drop deleted peers
-	Frozen   int     // unreleased freezes
 }
 
 // Stats returns statistics. They are exact only while the writer is idle.
@@ -253,11 +241,9 @@ func (t *Table) Stats() Stats {
 	}
 	st := Stats{
 		Peers:    t.Len(),
-		Segments: int(t.stats.segments.Load()),
 		Slots:    int(t.stats.slots.Load()),
 		Splits:   t.stats.splits.Load(),
 		Rebuilds: t.stats.rebuilds.Load(),
-		Frozen:   int(t.active.Load()),
 	}
 	if m != nil {
 		st.Unused = m.unused.Load()
@@ -277,8 +263,42 @@ func (t *Table) Close() error {
 	t.dir.Store(d)
 	t.moves++
 	t.peers.Store(0)
-	t.stats.segments.Store(0)
 	t.stats.slots.Store(0)
 	t.mem, t.limbo, t.closed = nil, nil, true
 	return nil
+}
+
+// Scan calls yield for at least n peers, if there are that many left, and returns the cursor for the next call. Start with cursor 0;
+// done is true at the end. It stops only between segments, so it can yield up to 6,000 peers more.
+//
+// Any goroutine may call it while the table changes. Peers that are in the table during the whole scan are seen at least once,
+// others perhaps. The order is unspecified, and the record is reused for the next call. The writer may change or delete peers in
+// yield.
+func (t *Table) Scan(cursor uint64, n int, yield func(*Record)) (next uint64, done bool) {
+	return t.ScanRange(0, 1<<40-1, cursor, n, yield)
+}
+
+// ScanRange is Scan for the peers with addresses from first to last. It passes over the others quickly.
+func (t *Table) ScanRange(first, last vl1.Address, cursor uint64, n int, yield func(*Record)) (next uint64, done bool) {
+	var r Record
+	for seen := 0; ; {
+		s := t.dir.Load().segment(cursor)
+		for i := range s.slots {
+			a := addressOf(s.slot(i)[0].Load())
+			if a >= first && a <= last && a != 0 && a != dead && Hash(a) >= cursor && t.Lookup(a, &r) {
+				yield(&r)
+				seen++
+			}
+		}
+		runtime.KeepAlive(s)
+		if t.dir.Load().segment(cursor) != s {
+			return cursor, false // replaced meanwhile: the slots may already belong to another segment
+		}
+		if cursor = s.end(); cursor == 0 {
+			return 0, true
+		}
+		if seen >= n {
+			return cursor, false
+		}
+	}
 }

@@ -151,31 +151,6 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-func TestFull(t *testing.T) {
-	tab := newTable(t, table.Options{MaxPeers: 100})
-	r := full
-	for i := range 100 {
-		r.Address = address(i)
-		put(t, tab, r)
-	}
-	r.Address = address(100)
-	if err := tab.Put(&r); !errors.Is(err, table.ErrFull) {
-		t.Fatalf("Put of peer 101: %v, want ErrFull", err)
-	}
-	r.Address = address(5)
-	r.LastSeen++
-	r.Key = key(9)
-	put(t, tab, r)
-	if !tab.Delete(address(7)) {
-		t.Fatal("Delete of a known peer found nothing")
-	}
-	r.Address = address(100)
-	put(t, tab, r)
-	if tab.Len() != 100 {
-		t.Errorf("Len is %d, want 100", tab.Len())
-	}
-}
-
 // set makes r of the peer at hand: all but the key of a known one is replaced, and an unknown one is inserted.
 func set(c *table.Cursor, known bool, r *table.Record) error {
 	r.Words(c.Words())

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Put inserts a record or replaces the one of the same peer. The error is [ErrFull] or [ErrClosed], wraps [ErrRecord], or reports
+// Put inserts a record or replaces the one of the same peer. The error is [ErrClosed], wraps [ErrRecord], or reports
 // that the system is out of memory. After an error the table is unchanged.
 func (t *Table) Put(r *Record) error {
 	if err := r.check(); err != nil {
@@ -21,9 +21,6 @@ func (t *Table) Put(r *Record) error {
 	h := Hash(r.Address)
 	s := t.dir.Load().segment(h)
 	i, known := s.find(h, r.Address)
-	if !known && t.peers.Load() >= t.maxPeers {
-		return ErrFull
-	}
 	var w words
 	var e, held entry
 	r.pack(&w)
@@ -71,22 +68,6 @@ func (t *Table) keep(w *words, s *segment, i uint32) {
 	t.save(s, i)
 	sl := s.slot(i)
 	t.overwrite(sl, w, sl.differs(w))
-}
-
-// Delete removes a peer and reports whether the table had it. The next rebuild of the segment frees its memory.
-func (t *Table) Delete(a vl1.Address) bool {
-	if a.Reserved() || t.closed {
-		return false
-	}
-	t.reap()
-	h := Hash(a)
-	s := t.dir.Load().segment(h)
-	i, known := s.find(h, a)
-	if !known {
-		return false
-	}
-	t.remove(s, i)
-	return true
 }
 
 // remove deletes the peer in slot i of s.

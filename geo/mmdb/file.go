@@ -35,22 +35,16 @@ type File struct {
 	db   atomic.Pointer[DB] // nil until there is one
 	look chan struct{}
 
-	mu      sync.Mutex // guards the following fields
-	seen    stamp      // the version that was read last, good or not
-	refused error      // why that version is not in use, or nil
+	mu      sync.Mutex  // guards the following fields
+	seen    fs.FileInfo // of the version that was read last, good or not
+	refused error       // why that version is not in use, or nil
 }
 
 var _ geo.Locator = (*File)(nil)
 
-// stamp identifies a version of a file.
-type stamp struct {
-	size  int64
-	mtime time.Time
-	file  fs.FileInfo // detects a replaced file
-}
-
-func (s stamp) same(o stamp) bool {
-	return s.file != nil && o.file != nil && s.size == o.size && s.mtime.Equal(o.mtime) && os.SameFile(s.file, o.file)
+// unchanged reports whether both describe the same version of a file.
+func unchanged(a, b fs.FileInfo) bool {
+	return a != nil && b != nil && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && os.SameFile(a, b)
 }
 
 // NewFile returns a File that has not read anything yet.
@@ -92,9 +86,12 @@ func (f *File) Reload() {
 
 // check reads the file if it has changed.
 func (f *File) check(force bool) {
-	now, err := stampOf(f.opts.Path)
+	now, err := os.Stat(f.opts.Path)
+	if err != nil {
+		now, err = nil, fmt.Errorf("open geo database: %w", err)
+	}
 	f.mu.Lock()
-	known := f.seen.same(now) || err != nil && f.refused != nil
+	known := unchanged(f.seen, now) || err != nil && f.refused != nil
 	f.mu.Unlock()
 	if known && !force {
 		return
@@ -119,14 +116,6 @@ func (f *File) check(force bool) {
 			f.opts.Changed()
 		}
 	}
-}
-
-func stampOf(path string) (stamp, error) {
-	fi, err := os.Stat(path)
-	if err != nil {
-		return stamp{}, fmt.Errorf("open geo database: %w", err)
-	}
-	return stamp{fi.Size(), fi.ModTime(), fi}, nil
 }
 
 // Open reads and verifies a file.

@@ -30,50 +30,73 @@ type survey struct {
 
 // survey computes the costs of all candidates and the present member.
 func (t *Table) survey(p *Peer, s *survey) {
-	if t.hasMeasurements(p) {
-		t.surveyMeasured(p, s)
-		return
+	measured := t.hasMeasurements(p)
+	t.surveyBy(measured, p, s)
+	if measured && s.best == 0 && p.Unit == (geo.Unit{}) { // no measured member is eligible; spread the peer over the others
+		*s = survey{scattered: true}
+		t.surveyBy(false, p, s)
 	}
-	t.surveyDistance(p, s)
 }
 
 func (t *Table) hasMeasurements(p *Peer) bool { return t.measured && len(p.RTT)+len(p.Wide) > 0 }
 
-// surveyDistance is survey for a peer without measurements in its area, the usual case.
-func (t *Table) surveyDistance(p *Peer, s *survey) {
-	at := vector(&p.Unit)
-	placed := p.Unit != geo.Unit{}
-	barred := t.barredFor(p)
+// surveyBy is survey with the measurements in the peer's area, or by distance only.
+func (t *Table) surveyBy(measured bool, p *Peer, s *survey) {
+	at, placed, barred := vector(&p.Unit), p.Unit != geo.Unit{}, t.barredFor(p)
 	l := &t.v4
 	if p.V6 {
 		l = &t.v6
 	}
-	s.unmeasured = true
-	if l.plain && placed {
-		t.surveyPlain(p, s, l, &at, barred)
-	} else {
-		best := int64(1) << 62
-		for i := range l.candidates {
-			c := &l.candidates[i]
-			cost := c.cost(t.distance(c, &at, p, placed))
-			if c.id == p.Current {
-				s.setCurrent(c, cost, 0, placed && c.placed)
-			}
-			if cost < best && c.planet <= p.Planet && c.id != barred {
-				best, s.best, s.settling = cost, c.id, c.settling
+	access := int64(-1) // expensive, and not needed if every candidate was measured
+	estimate := func(c *candidate) int64 {
+		if access < 0 {
+			if access = 0; measured {
+				access = t.access(p, &at, placed)
 			}
 		}
-		s.cost = best
+		return access + t.distance(c, &at, p, placed)
+	}
+	var all measurements
+	if measured {
+		all = t.measurements(p)
+	}
+	s.unmeasured = !measured
+	if l.plain && placed && !measured {
+		t.surveyPlain(p, s, l, &at, barred)
+	} else {
+		best, bestKnown, m := int64(1)<<62, false, all
+		for i := range l.candidates {
+			c := &l.candidates[i]
+			rtt, dev, known := m.of(c.id)
+			if !known {
+				rtt = estimate(c)
+			}
+			cost := c.cost(rtt)
+			if c.id == p.Current {
+				s.setCurrent(c, cost, dev, known || placed && c.placed)
+				s.unmeasured = !known
+			}
+			if cost < best && c.planet <= p.Planet && c.id != barred && (placed || known || !measured) {
+				best, s.best, s.settling, s.dev, bestKnown = cost, c.id, c.settling, dev, known
+			}
+		}
+		if s.best != 0 {
+			s.cost, s.unmeasured = best, s.unmeasured || !bestKnown
+		}
 	}
 	if !s.attached && p.Current != 0 {
-		if m := t.find(p.Current); m != nil {
-			s.setCurrent(&m.candidate, m.cost(t.distance(&m.candidate, &at, p, placed)), 0, placed && m.placed)
-			s.leaves = m.leaves()
+		if x := t.find(p.Current); x != nil {
+			rtt, dev, known := all.of(x.id)
+			if !known {
+				rtt = estimate(&x.candidate)
+			}
+			s.setCurrent(&x.candidate, x.cost(rtt), dev, known || placed && x.placed)
+			s.unmeasured, s.leaves = !known, x.leaves()
 		}
 	}
 }
 
-// surveyPlain is surveyDistance for candidates that differ only in their position. The nearest one is the best.
+// surveyPlain is surveyBy for candidates that differ only in their position. The nearest one is the best.
 func (t *Table) surveyPlain(p *Peer, s *survey, l *list, at *[3]int32, barred uint16) {
 	least := ^uint64(0)
 	for i := range l.candidates {
@@ -90,62 +113,6 @@ func (t *Table) surveyPlain(p *Peer, s *survey, l *list, at *[3]int32, barred ui
 	}
 }
 
-// surveyMeasured is survey for a peer with measurements in its area.
-func (t *Table) surveyMeasured(p *Peer, s *survey) {
-	at := vector(&p.Unit)
-	placed := p.Unit != geo.Unit{}
-	barred := t.barredFor(p)
-	access := int64(-1) // expensive, and not needed if every candidate was measured
-	estimate := func(c *candidate) int64 {
-		if access < 0 {
-			access = t.access(p, &at, placed)
-		}
-		return access + t.distance(c, &at, p, placed)
-	}
-	l := &t.v4
-	if p.V6 {
-		l = &t.v6
-	}
-	best := int64(1) << 62
-	bestMeasured := false
-	m := t.measurements(p)
-	for i := range l.candidates {
-		c := &l.candidates[i]
-		rtt, dev, measured := m.of(c.id)
-		if !measured {
-			rtt = estimate(c)
-		}
-		cost := c.cost(rtt)
-		if c.id == p.Current {
-			s.setCurrent(c, cost, dev, measured || placed && c.placed)
-			s.unmeasured = !measured
-		}
-		if cost < best && c.planet <= p.Planet && c.id != barred && (placed || measured) {
-			best, s.best, s.settling, s.dev, bestMeasured = cost, c.id, c.settling, dev, measured
-		}
-	}
-	if !s.attached && p.Current != 0 {
-		if x := t.find(p.Current); x != nil {
-			again := t.measurements(p)
-			rtt, dev, measured := again.of(x.id)
-			if !measured {
-				rtt = estimate(&x.candidate)
-			}
-			s.setCurrent(&x.candidate, x.cost(rtt), dev, measured || placed && x.placed)
-			s.unmeasured, s.leaves = !measured, x.leaves()
-		}
-	}
-	if s.best == 0 && !placed { // no measured member is eligible; spread the peer over the others
-		*s = survey{scattered: true}
-		t.surveyDistance(p, s)
-		return
-	}
-	if s.best != 0 {
-		s.cost = best
-		s.unmeasured = s.unmeasured || !bestMeasured
-	}
-}
-
 func (s *survey) setCurrent(c *candidate, cost, dev int64, known bool) {
 	s.attached, s.current, s.currDev, s.busy, s.known = true, cost, dev, c.extra > 0, known
 }
@@ -154,7 +121,7 @@ func (m *member) leaves() bool { return !m.Up || m.Draining }
 
 // barredFor returns the member that is excluded after a failed handoff, or 0. The present member is never excluded.
 func (t *Table) barredFor(p *Peer) uint16 {
-	if p.Fails != 0 && p.Failed != p.Current && t.bars(p, p.Failed) {
+	if p.Fails != 0 && p.Failed != p.Current && p.moved(t.bar(p)) {
 		return p.Failed
 	}
 	return 0

@@ -49,7 +49,7 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 		if d.Reason = MoveDrain; p.gated() {
 			d.Reason = StayPushGate
 		}
-	case s.current-s.cost < t.need(p, s).total:
+	case s.current-s.cost < t.need(p, s).Total:
 		d.Reason = StayMargin
 	default:
 		d.Reason = t.free(p, s)
@@ -81,29 +81,24 @@ func (t *Table) free(p *Peer, s *survey) Reason {
 	return MoveCost
 }
 
-// need returns the required gain of a move in µs: the greatest of the terms, and up to a quarter more. That addition differs between
-// peers, so that not all peers of a city move in the same second.
-type need struct {
-	margin, percent, deviation, radius, back, spread, total int64
-}
-
 // firstMargin is the required gain of a peer's first move, in µs. It is small, because the peer is at a random member. It does not
 // apply if only one of the two members was measured.
 const firstMargin = 200
 
-func (t *Table) need(p *Peer, s *survey) need {
-	n := need{margin: t.margin, percent: s.current * t.percent / 100, deviation: 3 * max(s.dev, s.currDev)}
+// need returns the required gain of a move.
+func (t *Table) need(p *Peer, s *survey) Need {
+	n := Need{Margin: t.margin, Percent: s.current * t.percent / 100, Deviation: 3 * max(s.dev, s.currDev)}
 	if p.At == 0 && (!s.unmeasured || !t.hasMeasurements(p)) {
-		n.margin, n.percent = firstMargin, 0
+		n.Margin, n.Percent = firstMargin, 0
 	}
 	if s.unmeasured {
-		n.radius = 2 * int64(p.RadiusKm) * t.perKm
+		n.Radius = 2 * int64(p.RadiusKm) * t.perKm
 	}
 	if p.From != 0 && p.From == s.best && p.moved(returning) {
-		n.back = returnMargin * n.margin
+		n.Back = returnMargin * n.Margin
 	}
-	n.total = max(n.margin, n.percent, n.deviation, n.radius, n.back)
-	n.spread = n.total * int64(p.Spread) >> 10
-	n.total += n.spread
+	n.Total = max(n.Margin, n.Percent, n.Deviation, n.Radius, n.Back)
+	n.Spread = n.Total * int64(p.Spread) >> 10
+	n.Total += n.Spread
 	return n
 }

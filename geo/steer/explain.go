@@ -20,7 +20,8 @@ type Explanation struct {
 	BarredFor time.Duration
 }
 
-// Need is the required gain in µs. Total is the greatest of the terms, plus Spread.
+// Need is the required gain of a move in µs: the greatest of the terms, and up to a quarter more, Spread. That differs between peers, so that
+// not all peers of a city move in the same second.
 type Need struct {
 	Margin, Percent, Deviation, Radius, Back, Spread, Total int64
 }
@@ -68,8 +69,7 @@ func (t *Table) Explain(p *Peer) Explanation {
 	t.survey(p, &s)
 	x := Explanation{Decision: t.judge(p, &s), MovesLeft: int(max(0, t.budget-int64(p.Moves)))}
 	if s.attached {
-		n := t.need(p, &s)
-		x.Need = Need{Margin: n.margin, Percent: n.percent, Deviation: n.deviation, Radius: n.radius, Back: n.back, Spread: n.spread, Total: n.total}
+		x.Need = t.need(p, &s)
 		if s.best != 0 {
 			x.Gain = s.current - s.cost
 		}

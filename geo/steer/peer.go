@@ -109,10 +109,5 @@ func (t *Table) rest(p *Peer) int64 {
 	return t.dwell << min(again, 6)
 }
 
-// bars reports whether a member is excluded because the last handoff to it failed.
-func (t *Table) bars(p *Peer, id uint16) bool {
-	return p.Fails != 0 && p.Failed == id && p.moved(t.bar(p))
-}
-
 // bar returns how long the target of the last failed handoff is excluded. It grows with each consecutive failure.
 func (t *Table) bar(p *Peer) int64 { return t.barred << min(max(p.Fails, 1)-1, 7) }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // State is a state to save. Release must be called.
@@ -107,19 +109,12 @@ func (a *Agent) Run(ctx context.Context) error {
 }
 
 func (a *Agent) schedule(ctx context.Context) {
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
 	var due time.Time // zero: unknown
 	retry := a.firstRetry()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for wait.For(ctx, checkEvery) {
 		if !a.o.Leads() {
 			due, retry, a.pending = time.Time{}, a.firstRetry(), nil // another member makes the backups
-			a.setProblem("")
+			a.note(func(s *Status) { s.Problem = "" })
 			continue
 		}
 		var err error
@@ -151,7 +146,6 @@ func (a *Agent) schedule(ctx context.Context) {
 	}
 }
 
-// firstRetry returns the time from a failure to the next attempt.
 func (a *Agent) firstRetry() time.Duration { return min(firstRetry, a.o.Every) }
 
 var errNotLeading = errors.New("this member does not lead any more")
@@ -162,16 +156,9 @@ func (a *Agent) whileLeading(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		tick := time.NewTicker(checkEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-leading.Done():
-				return
-			case <-tick.C:
-				if !a.o.Leads() {
-					stop(errNotLeading)
-				}
+		for wait.For(leading, checkEvery) {
+			if !a.o.Leads() {
+				stop(errNotLeading)
 			}
 		}
 	}()
@@ -187,29 +174,23 @@ func (a *Agent) whileLeading(ctx context.Context) error {
 func (a *Agent) fail(err error) {
 	problem := datadir.Describe(err)
 	a.o.Logger.Error("backup failed", "store", a.o.Store.String(), "error", problem)
-	a.setProblem(problem)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.status.Failures++
+	a.note(func(s *Status) {
+		s.Problem = problem
+		s.Failures++
+	})
 }
 
-func (a *Agent) setProblem(why string) {
+func (a *Agent) note(change func(*Status)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.status.Problem = why
-}
-
-func (a *Agent) setAsked(at time.Time) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.asked = at
+	change(&a.status)
 }
 
 // next returns when the next backup is due, by the archives in the store.
 func (a *Agent) next(ctx context.Context) (time.Time, error) {
-	a.setAsked(a.o.Now())
+	a.note(func(*Status) { a.asked = a.o.Now() })
 	all, err := Backups(ctx, a.o.Store, a.o.Cluster)
-	a.setAsked(time.Time{})
+	a.note(func(*Status) { a.asked = time.Time{} })
 	now := a.o.Now()
 	for _, b := range all {
 		// An archive of the future was dated by a wrong clock.
@@ -244,10 +225,10 @@ func (a *Agent) Once(ctx context.Context) error {
 	a.pending = nil
 	took := a.o.Now().Sub(p.began)
 	a.o.Logger.Info("backup made", "store", a.o.Store.String(), "file", p.name, "index", p.Meta.Index, "peers", p.Meta.Counts.Peers, "bytes", p.Bytes, "duration", took)
-	a.mu.Lock()
-	a.status.Backups++
-	a.status.Bytes, a.status.Took, a.status.Problem = p.Bytes, took, ""
-	a.mu.Unlock()
+	a.note(func(s *Status) {
+		s.Backups++
+		s.Bytes, s.Took, s.Problem = p.Bytes, took, ""
+	})
 	if err := a.prune(ctx, p.name); err != nil && ctx.Err() == nil {
 		return &pruneError{err}
 	}
@@ -366,9 +347,57 @@ func (a *Agent) prune(ctx context.Context, good string) error {
 			continue
 		}
 		a.o.Logger.Info("backup removed", "store", a.o.Store.String(), "file", b.Name)
-		a.mu.Lock()
-		a.status.Removed++
-		a.mu.Unlock()
+		a.note(func(s *Status) { s.Removed++ })
 	}
 	return errors.Join(errs...)
+}
+
+// Keep says which archives stay: the Last newest, and the newest of each of so many hours, days, weeks and months that have one.
+// Weeks begin on Monday, and all periods are those of UTC.
+type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
+
+// choose reports which archives stay. The one named good always does.
+//
+// The rules are applied twice, and what either keeps stays. By log index, because a clock that was wrong has dated archives wrongly: those of
+// the future would push out all that follow, and those of the past would go at once. By date, because a cluster that was restored from an old
+// archive counts its log from there. Both choose the same unless one of these has happened.
+func (k Keep) choose(all []Backup, good string) []bool {
+	keep := make([]bool, len(all))
+	order := make([]int, len(all))
+	var now time.Time
+	for i, b := range all {
+		order[i] = i
+		if b.Name == good {
+			keep[i], now = true, b.Taken
+		}
+	}
+	slices.SortStableFunc(order, func(x, y int) int { return cmp.Compare(all[y].Index, all[x].Index) })
+	k.mark(keep, all, order)
+	order = slices.DeleteFunc(order, func(i int) bool { return all[i].Taken.After(now) })
+	slices.SortStableFunc(order, func(x, y int) int { return all[y].Taken.Compare(all[x].Taken) })
+	k.mark(keep, all, order)
+	return keep
+}
+
+// mark applies the rules to archives in an order, the newest first.
+func (k Keep) mark(keep []bool, all []Backup, order []int) {
+	for _, i := range order[:min(len(order), max(1, k.Last))] {
+		keep[i] = true
+	}
+	for _, rule := range []struct {
+		n      int
+		period func(time.Time) string
+	}{
+		{k.Hourly, func(t time.Time) string { return t.Format("2006-01-02T15") }},
+		{k.Daily, func(t time.Time) string { return t.Format(time.DateOnly) }},
+		{k.Weekly, func(t time.Time) string { y, w := t.ISOWeek(); return fmt.Sprint(y, " ", w) }},
+		{k.Monthly, func(t time.Time) string { return t.Format("2006-01") }},
+	} {
+		seen := map[string]bool{}
+		for _, i := range order {
+			if p := rule.period(all[i].Taken.UTC()); len(seen) < rule.n && !seen[p] {
+				keep[i], seen[p] = true, true
+			}
+		}
+	}
 }

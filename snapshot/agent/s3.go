@@ -18,6 +18,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/input"
 )
@@ -98,7 +99,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Write also prolongs the read that waits for the answer.
+// Write also extends the deadline of the read that waits for the answer.
 func (c *conn) Write(b []byte) (int, error) {
 	if err := c.SetDeadline(time.Now().Add(c.silence)); err != nil {
 		return 0, err
@@ -149,7 +150,6 @@ func (s *S3) removePartial(ctx context.Context, name string) {
 
 func (s *S3) key(name string) string { return path.Join(s.o.Prefix, name) }
 
-// prefix returns the beginning of all keys.
 func (s *S3) prefix() string {
 	if s.o.Prefix == "" {
 		return ""
@@ -218,6 +218,21 @@ func (s *S3) explain(err error) error {
 		return fmt.Errorf("%s: %w", s, err)
 	}
 	return fmt.Errorf("%s: %w (%s)", s, err, hint)
+}
+
+// ReadCredentials takes the keys from a file. Without a name it does nothing.
+func (o *S3Options) ReadCredentials(file string) error {
+	if file == "" {
+		return nil
+	}
+	b, err := datadir.ReadSecret(file)
+	if err != nil {
+		return err
+	}
+	if o.AccessKey, o.SecretKey, err = ParseCredentials(b); err != nil {
+		return fmt.Errorf("%s: %w", file, err)
+	}
+	return nil
 }
 
 // ParseCredentials reads a file of two lines: access key, secret key. Its errors do not quote the file.

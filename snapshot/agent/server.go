@@ -199,7 +199,6 @@ func (s *Server) describe(f *fsm.Frozen) snapshot.Meta {
 	return meta
 }
 
-// state gives the agent the state to save.
 func (s *Server) state(ctx context.Context) (*State, error) {
 	if err := s.cluster.Replica.Barrier(ctx); err != nil {
 		return nil, err
@@ -247,7 +246,6 @@ func (s *Server) NoteBackup(ctx context.Context, b admin.Backup) (*admin.Backups
 	return s.Backups(ctx)
 }
 
-// backupOf returns the log's entry for a backup.
 func backupOf(b admin.Backup) (*fsm.Backup, error) {
 	c := &fsm.Backup{Index: b.Index, Taken: b.Taken.UnixMilli(), Where: b.Where}
 	if b.Identity {

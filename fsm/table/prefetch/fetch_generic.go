@@ -5,5 +5,4 @@ package prefetch
 import "unsafe"
 
 func four(_, _, _, _ unsafe.Pointer) {}
-
-func fetch(*uintptr, int) {}
+func fetch(*uintptr, int)            {}
