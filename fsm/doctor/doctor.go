@@ -67,6 +67,7 @@ type Endpoint struct {
 type Report struct {
 	Findings  []Finding  `json:"findings"` // the worst first, causes before consequences
 	Endpoints []Endpoint `json:"endpoints"`
+	Express   string     `json:"express,omitempty"` // the state of relay.express on the member
 }
 
 // Worst returns the highest severity, "" without findings.
@@ -93,7 +94,7 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 	case o.Member != nil:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
-		found, all := examineMember(ctx, o.Member)
+		found, all := examineMember(ctx, o.Member, r)
 		if members = all; members != nil {
 			if consequences = found; o.Machine.DataDir != "" {
 				consequences = append(consequences, o.Machine.examineMemory()...)

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Member answers for a cluster; [admin.Client] does.
+// Member is the part of [admin.Client] that reports the state of a cluster.
 type Member interface {
 	Status(ctx context.Context) (*admin.Status, error)
 	Members(ctx context.Context) (*admin.Members, error)
@@ -21,8 +21,8 @@ const (
 	logsOnDisk = 2       // a snapshot is written while the log grows
 )
 
-// examineMember returns what the member and its cluster report. Without an answer, members is nil.
-func examineMember(ctx context.Context, m Member) (found []Finding, members *admin.Members) {
+// examineMember returns what the member and its cluster report. Without an answer, members is nil. It adds to r what is not a finding.
+func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, members *admin.Members) {
 	status, err := m.Status(ctx)
 	var backups *admin.Backups
 	if err == nil {
@@ -38,6 +38,7 @@ func examineMember(ctx context.Context, m Member) (found []Finding, members *adm
 		}
 		return []Finding{f}, nil
 	}
+	r.Express = status.Express
 	for _, p := range admin.Problems(status, members, backups) {
 		f := Finding{Kind: p.ID, Severity: Warning, Text: p.Text, Fix: p.Command}
 		if p.Bad {

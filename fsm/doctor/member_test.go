@@ -59,7 +59,7 @@ func TestMember(t *testing.T) {
 			return admin.Member{Name: name, Status: admin.StatusUp, Health: &admin.Health{DiskFree: 50 << 30}}
 		}
 		m := &member{
-			status:  admin.Status{Name: "m1", Ready: true},
+			status:  admin.Status{Name: "m1", Ready: true, Express: "on eth0 (native)"},
 			members: admin.Members{Leader: "m1", Quorum: true, Members: []admin.Member{up("m1"), up("m2")}},
 			backups: admin.Backups{Last: &admin.Backup{}, PlanetKey: "ab", KeySafe: true},
 		}
@@ -69,6 +69,8 @@ func TestMember(t *testing.T) {
 		switch {
 		case err != nil:
 			t.Errorf("%q: %v", kind, err)
+		case r.Express != m.status.Express:
+			t.Errorf("%q: relay.express is %q", kind, r.Express)
 		case kind == "" && len(r.Findings) > 0, kind != "" && (len(r.Findings) != 1 || r.Findings[0].Kind != kind || !strings.HasSuffix(r.Findings[0].Text, ".")):
 			t.Errorf("%q: found %+v", kind, r.Findings)
 		}

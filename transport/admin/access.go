@@ -56,9 +56,7 @@ var (
 	changeAccess = declare("PATCH /v1/access", "change access", "Change it, or preview the change", AccessEditor.ChangeAccess).limit(maxAccess)
 )
 
-func (c *Client) Access(ctx context.Context) (*Access, error) {
-	return showAccess.do(ctx, c, &none{})
-}
+func (c *Client) Access(ctx context.Context) (*Access, error) { return showAccess.do(ctx, c, &none{}) }
 
 func (c *Client) ChangeAccess(ctx context.Context, change *AccessChange) (*AccessEffect, error) {
 	return changeAccess.do(ctx, c, change)

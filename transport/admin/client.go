@@ -40,9 +40,7 @@ func (c *Client) Close()                                      { c.http.CloseIdle
 func (c *Client) Status(ctx context.Context) (*Status, error) { return status.do(ctx, c, &none{}) }
 
 // Peer implements [Source]. It returns [ErrNotFound] for an unknown peer.
-func (c *Client) Peer(ctx context.Context, a vl1.Address) (*Peer, error) {
-	return peer.do(ctx, c, &peerName{a})
-}
+func (c *Client) Peer(ctx context.Context, a vl1.Address) (*Peer, error) { return peer.do(ctx, c, &a) }
 
 func (c *Client) Planet(ctx context.Context) (*Planet, error) { return planet.do(ctx, c, &none{}) }
 

@@ -65,10 +65,6 @@ type forced struct {
 	Force  bool   `query:"force"`
 }
 
-type named struct {
-	Member string `path:"member"`
-}
-
 type removal struct {
 	Member string `path:"member"`
 	RemoveOptions
@@ -96,12 +92,9 @@ var (
 		func(s Membership, ctx context.Context, q *forced) (*Member, error) {
 			return s.DemoteMember(ctx, q.Member, q.Force)
 		})
-	auto = declare("POST /v1/members/{member}/auto", "member {member}", "Let the cluster decide whether a member votes",
-		func(s Membership, ctx context.Context, q *named) (*Member, error) { return s.LeaveVote(ctx, q.Member) })
-	readmit = declare("POST /v1/members/{member}/readmit", "readmit member {member}", "Let a member that lost its log start with an empty one",
-		func(s Membership, ctx context.Context, q *named) (*Member, error) {
-			return s.ReadmitMember(ctx, q.Member)
-		})
+	auto    = value("POST /v1/members/{member}/auto", "member {member}", "Let the cluster decide whether a member votes", Membership.LeaveVote)
+	readmit = value("POST /v1/members/{member}/readmit", "readmit member {member}", "Let a member that lost its log start with an empty one",
+		Membership.ReadmitMember)
 	prefer = declare("PUT /v1/leader/preference", "prefer leaders", "Name the members that should lead, the best first",
 		func(s Membership, ctx context.Context, q *preference) (*Members, error) {
 			return s.PreferLeaders(ctx, q.Members)
@@ -119,15 +112,10 @@ var (
 			}
 			return s.CreateToken(ctx, *q)
 		})
-	revokeToken = declare("DELETE /v1/tokens/{id}", "revoke token {id}", "Revoke a join token",
-		func(s Tokens, ctx context.Context, q *tokenName) (*Token, error) { return s.RevokeToken(ctx, q.ID) })
+	revokeToken = value("DELETE /v1/tokens/{id}", "revoke token {id}", "Revoke a join token", Tokens.RevokeToken)
 
 	adoption = plain("GET /v1/planet/adoption", "planet adoption", "How many peers have which planet", Rollout.Adoption)
 )
-
-type tokenName struct {
-	ID string `path:"id"`
-}
 
 var _ Cluster = (*Client)(nil)
 
@@ -146,11 +134,11 @@ func (c *Client) DemoteMember(ctx context.Context, member string, force bool) (*
 }
 
 func (c *Client) LeaveVote(ctx context.Context, member string) (*Member, error) {
-	return auto.do(ctx, c, &named{member})
+	return auto.do(ctx, c, &member)
 }
 
 func (c *Client) ReadmitMember(ctx context.Context, member string) (*Member, error) {
-	return readmit.do(ctx, c, &named{member})
+	return readmit.do(ctx, c, &member)
 }
 
 func (c *Client) PreferLeaders(ctx context.Context, members []string) (*Members, error) {
@@ -162,13 +150,12 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) (*Member, er
 }
 
 func (c *Client) Tokens(ctx context.Context) ([]Token, error) { return tokens.do(ctx, c, &none{}) }
-
 func (c *Client) CreateToken(ctx context.Context, r TokenRequest) (*NewToken, error) {
 	return createToken.do(ctx, c, &r)
 }
 
 func (c *Client) RevokeToken(ctx context.Context, id string) (*Token, error) {
-	return revokeToken.do(ctx, c, &tokenName{id})
+	return revokeToken.do(ctx, c, &id)
 }
 
 func (c *Client) Adoption(ctx context.Context) (*Adoption, error) {
@@ -371,3 +358,270 @@ type NextPlanet struct {
 }
 
 func (n *NextPlanet) Changed() bool { return len(n.Added)+len(n.Removed) > 0 }
+
+// maxSettings is the size limit in bytes of a change of several settings.
+const maxSettings = 256 << 10
+
+// SettingsEditor is implemented by a [Source] that can change several settings together.
+type SettingsEditor interface {
+	// ChangeSettings changes all of them or none, and returns the differences.
+	ChangeSettings(ctx context.Context, set []SettingValue) ([]SettingChange, error)
+	// SettingsHistory returns the last changes, the oldest first.
+	SettingsHistory(ctx context.Context) ([]SettingChange, error)
+}
+
+// SettingValue is the new value of a setting. An empty value restores the default.
+type SettingValue struct {
+	Key   string `json:"key"`
+	Value string `json:"value"`
+}
+
+// SettingChange is the change of one setting. An empty value means the default.
+type SettingChange struct {
+	Time time.Time `json:"time,omitzero"`
+	Key  string    `json:"key"`
+	Old  string    `json:"old"`
+	New  string    `json:"new"`
+	By   string    `json:"by"` // the member that took the change, and the operator if there was one
+}
+
+type settingValues struct {
+	Settings []SettingValue `json:"settings"`
+}
+
+type settingText struct {
+	Key   string `path:"key"`
+	Value string `body:"the value as text; empty restores the default"`
+}
+
+var (
+	settings   = plain("GET /v1/settings", "list settings", "The cluster's settings", Settings.Settings).in("settings")
+	setSetting = declare("PUT /v1/settings/{key}", "set {key}", "Change one setting",
+		func(s Settings, ctx context.Context, q *settingText) (*Setting, error) {
+			return s.SetSetting(ctx, q.Key, q.Value)
+		})
+	changeSettings = declare("PATCH /v1/settings", "change settings", "Change several settings, or none of them",
+		func(s SettingsEditor, ctx context.Context, q *settingValues) ([]SettingChange, error) {
+			return s.ChangeSettings(ctx, q.Settings)
+		}).in("changes").limit(maxSettings)
+	settingsHistory = plain("GET /v1/settings/history", "history of settings", "The last hundred changes, the oldest first", SettingsEditor.SettingsHistory).in("changes")
+)
+
+func (c *Client) Settings(ctx context.Context) ([]Setting, error) {
+	return settings.do(ctx, c, &none{})
+}
+
+func (c *Client) SetSetting(ctx context.Context, key, value string) (*Setting, error) {
+	return setSetting.do(ctx, c, &settingText{key, value})
+}
+
+func (c *Client) ChangeSettings(ctx context.Context, set []SettingValue) ([]SettingChange, error) {
+	return changeSettings.do(ctx, c, &settingValues{set})
+}
+
+func (c *Client) SettingsHistory(ctx context.Context) ([]SettingChange, error) {
+	return settingsHistory.do(ctx, c, &none{})
+}
+
+// Operations is implemented by a [Source] that records upgrades and other operations on the whole cluster in the log.
+type Operations interface {
+	Operation(ctx context.Context) (*Operation, error)
+	// Operate records a step. It fails with status 409 during another operation.
+	Operate(ctx context.Context, s OperationStep) (*Operation, error)
+	// Active counts the attached peers of each member that is up, by its name. Peers that are silent do not count.
+	Active(ctx context.Context) (map[string]int, error)
+}
+
+// Operation is the last operation on the whole cluster, with the history of all operations.
+type Operation struct {
+	ID      string          `json:"id"` // 16 hexadecimal digits; "" = there was none yet
+	Kind    string          `json:"kind,omitempty"`
+	By      string          `json:"by,omitempty"`
+	Began   time.Time       `json:"began,omitzero"`
+	Last    time.Time       `json:"last,omitzero"` // time of the last step
+	Running bool            `json:"running"`       // it has not ended; its tool may have been killed
+	History []OperationLine `json:"history"`       // of all operations, the oldest first
+}
+
+// OperationLine is one recorded step.
+type OperationLine struct {
+	ID   string    `json:"id"`
+	At   time.Time `json:"at"`
+	Text string    `json:"text"`
+}
+
+// OperationStep is one step to record.
+type OperationStep struct {
+	ID    string `json:"id"`
+	Phase string `json:"phase"` // "begin", "step", "end"
+	Kind  string `json:"kind,omitempty"`
+	By    string `json:"by,omitempty"`
+	Text  string `json:"text"`
+}
+
+// Phases of an operation.
+const (
+	PhaseBegin = "begin"
+	PhaseStep  = "step"
+	PhaseEnd   = "end"
+)
+
+var (
+	operation = plain("GET /v1/operation", "operation", "The last operation on the whole cluster, and the history", Operations.Operation)
+	operate   = value("POST /v1/operation", "take a step of an operation", "Record a step of an operation", Operations.Operate)
+	active    = plain("GET /v1/active", "count active peers", "Active peers of each member that is up, by its name", Operations.Active)
+)
+
+func (c *Client) Operation(ctx context.Context) (*Operation, error) {
+	return operation.do(ctx, c, &none{})
+}
+
+func (c *Client) Operate(ctx context.Context, s OperationStep) (*Operation, error) {
+	return operate.do(ctx, c, &s)
+}
+
+func (c *Client) Active(ctx context.Context) (map[string]int, error) {
+	return active.do(ctx, c, &none{})
+}
+
+// Drains is implemented by a [Source] whose members hand off their peers before maintenance.
+type Drains interface {
+	// Drain returns the progress of a drain. With plan it also computes where each peer would go, which takes longer.
+	Drain(ctx context.Context, member string, plan bool) (*Drain, error)
+	// SetDrain starts or ends a drain. It succeeds if there is nothing to change.
+	SetDrain(ctx context.Context, member string, on bool, o DrainOptions) (*Drain, error)
+}
+
+// DrainOptions apply to the start of a drain.
+type DrainOptions struct {
+	Operation string `query:"operation"` // ID of the [Operation] that it belongs to; without it, a drain is refused during an operation
+	Alone     bool   `query:"alone"`     // even if no other root of the planet can serve the clients, or an operation is under way
+}
+
+// States of a drain.
+const (
+	DrainNone     = ""
+	DrainDraining = "draining" // until an operator ends it
+	DrainStopping = "stopping" // until the member is up again
+)
+
+// Drain is the progress of the drain of a member.
+type Drain struct {
+	Member   string    `json:"member"`
+	ID       uint16    `json:"id"`
+	State    string    `json:"state"`
+	Since    time.Time `json:"since,omitzero"`
+	Attached int       `json:"attached"` // peers that are attached to it in the log
+	Active   int       `json:"active"`   // attached peers that still send to it; -1 = the member does not answer
+	// Open lists the members that can take its peers.
+	Open []string     `json:"open"`
+	Plan []DrainShare `json:"plan,omitzero"`
+}
+
+// DrainShare counts the peers that would go to one other member. A peer counts once for each address family.
+type DrainShare struct {
+	Target    string  `json:"target"` // "" = they stay: no member can take them
+	Peers     int     `json:"peers"`
+	Known     int     `json:"known"` // peers with a known latency
+	BeforeMS  float64 `json:"before_ms"`
+	AfterMS   float64 `json:"after_ms"`
+	LongestMS float64 `json:"longest_ms"`
+}
+
+type drainQuestion struct {
+	Member string `path:"member"`
+	Plan   bool   `query:"plan"`
+}
+
+type drainOrder struct {
+	Member string `path:"member"`
+	DrainOptions
+}
+
+var (
+	drain = declare("GET /v1/members/{member}/drain", "drain of member {member}", "Progress of a drain; with plan, where the peers would go",
+		func(s Drains, ctx context.Context, q *drainQuestion) (*Drain, error) {
+			return s.Drain(ctx, q.Member, q.Plan)
+		})
+	drainOn = declare("PUT /v1/members/{member}/drain", "drain of member {member}", "Start to hand off all peers of a member",
+		func(s Drains, ctx context.Context, q *drainOrder) (*Drain, error) {
+			return s.SetDrain(ctx, q.Member, true, q.DrainOptions)
+		})
+	drainOff = declare("DELETE /v1/members/{member}/drain", "drain of member {member}", "End a drain",
+		func(s Drains, ctx context.Context, q *drainOrder) (*Drain, error) {
+			return s.SetDrain(ctx, q.Member, false, q.DrainOptions)
+		})
+)
+
+func (c *Client) Drain(ctx context.Context, member string, plan bool) (*Drain, error) {
+	return drain.do(ctx, c, &drainQuestion{member, plan})
+}
+
+func (c *Client) SetDrain(ctx context.Context, member string, on bool, o DrainOptions) (*Drain, error) {
+	if on {
+		return drainOn.do(ctx, c, &drainOrder{member, o})
+	}
+	return drainOff.do(ctx, c, &drainOrder{member, o})
+}
+
+// CA is implemented by a [Source] that shows and replaces the certificate authority of its cluster.
+type CA interface {
+	CAStatus(ctx context.Context) (*CAStatus, error)
+	// RotateCA takes the next step of a rotation on all members. Call it until no step is left. After an interruption it
+	// continues where it stopped.
+	RotateCA(ctx context.Context, o RotateOptions) (*CAStatus, error)
+}
+
+// RotateOptions choose what a step may do.
+type RotateOptions struct {
+	Begin bool `json:"begin"` // begin a rotation if none is under way
+	Force bool `json:"force"` // even if the CA has just been made
+}
+
+// The next step of a rotation.
+const (
+	CAStepNone   = ""       // no rotation is under way
+	CAStepTrust  = "trust"  // all members trust the new CA too
+	CAStepRenew  = "renew"  // all members renew their certificates with it
+	CAStepForget = "forget" // all members stop trusting the old one
+)
+
+// CAStatus lists the CAs of the cluster, and which of them each member uses.
+type CAStatus struct {
+	Step    string     `json:"step"`           // next step of a rotation; "" = none is under way
+	Next    string     `json:"next,omitempty"` // fingerprint of the new CA
+	CAs     []CAInfo   `json:"cas"`            // the oldest first
+	Members []CAMember `json:"members"`
+}
+
+// CAInfo is a CA that at least one member trusts.
+type CAInfo struct {
+	Fingerprint string    `json:"fingerprint"`
+	Made        time.Time `json:"made"`
+	Expires     time.Time `json:"expires"`
+}
+
+// CAMember lists the CAs that one member uses, by fingerprint.
+type CAMember struct {
+	Name        string    `json:"name"`
+	Certificate string    `json:"certificate"` // of the CA that signed its certificate
+	Expires     time.Time `json:"expires,omitzero"`
+	Trusts      []string  `json:"trusts,omitzero"`
+	Signs       string    `json:"signs,omitempty"` // of the CA whose key it keeps; "" = none
+	Error       string    `json:"error,omitempty"` // it did not answer
+}
+
+var (
+	caStatus = plain("GET /v1/ca", "CA", "The cluster's certificate authorities, and who trusts them", CA.CAStatus)
+	caRotate = value("POST /v1/ca/rotate", "rotate the CA", "Take the next step of a rotation", CA.RotateCA)
+
+	_ CA = (*Client)(nil)
+)
+
+func (c *Client) CAStatus(ctx context.Context) (*CAStatus, error) {
+	return caStatus.do(ctx, c, &none{})
+}
+
+func (c *Client) RotateCA(ctx context.Context, o RotateOptions) (*CAStatus, error) {
+	return caRotate.do(ctx, c, &o)
+}

@@ -3,8 +3,10 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -51,6 +53,9 @@ type NetworkSettings struct {
 	RulesSource    string              `json:"rules_source,omitempty"` // the text that they were made from
 	Tags           []NetworkTag        `json:"tags"`
 	Capabilities   []NetworkCapability `json:"capabilities"`
+	Services       []NetworkService    `json:"services"`
+	Records        []string            `json:"records"`               // of its DNS beside devices and services, as in a zone file
+	Resolvers      []netip.AddrPort    `json:"resolvers"`             // DNS servers that answer for names outside of the network; none: nobody does
 	TraceTarget    vl1.Address         `json:"trace_target,omitzero"` // gets traces of the devices, for debugging
 	TraceLevel     uint32              `json:"trace_level,omitempty"`
 	Extra          json.RawMessage     `json:"extra,omitempty"` // an object: what front ends stored with the network
@@ -109,6 +114,8 @@ type NetworkCapability struct {
 type Change struct {
 	Set []string      `json:"set"`
 	ID  vl2.NetworkID `json:"id,omitzero"` // of a new network; zero: a free one is chosen
+	// Revision is that of the network for which the change was made. It is refused for another one. Zero: any.
+	Revision uint64 `json:"revision,omitempty"`
 	NetworkSettings
 }
 
@@ -116,7 +123,8 @@ type Change struct {
 type Device struct {
 	Address vl1.Address `json:"address"`
 	DeviceSettings
-	IPs          []netip.Prefix `json:"ips"` // what it really has: needs a route, and the authorization
+	IPs          []netip.Prefix `json:"ips"`                // what it really has: needs a route, and the authorization
+	DNSName      string         `json:"dns_name,omitempty"` // if a service of the network answers for names
 	Identity     string         `json:"identity,omitempty"`
 	Created      time.Time      `json:"created"`
 	AuthorizedAt time.Time      `json:"authorized_at,omitzero"`
@@ -167,27 +175,17 @@ type DeviceChanges struct {
 // maxNetworkChange is the size limit in bytes of a change.
 const maxNetworkChange = 8 << 20
 
-type networkName struct {
-	ID vl2.NetworkID `path:"id"`
-}
-
 type deviceFilter struct {
 	ID     vl2.NetworkID `path:"id"`
 	Prefix string        `query:"prefix"`
 }
 
 var (
-	networks    = plain("GET /v1/networks", "list networks", "The virtual networks", Networks.Networks).in("networks")
-	showNetwork = declare("GET /v1/networks/{id}", "network {id}", "One network",
-		func(s Networks, ctx context.Context, q *networkName) (*Network, error) {
-			return s.ShowNetwork(ctx, q.ID)
-		})
+	networks      = plain("GET /v1/networks", "list networks", "The virtual networks", Networks.Networks).in("networks")
+	showNetwork   = value("GET /v1/networks/{id}", "network {id}", "One network", Networks.ShowNetwork)
 	createNetwork = declare("POST /v1/networks", "create network", "Create a network", Networks.CreateNetwork).limit(maxNetworkChange)
 	changeNetwork = declare("PATCH /v1/networks", "change network", "Change some settings of a network", Networks.ChangeNetwork).limit(maxNetworkChange)
-	deleteNetwork = declare("DELETE /v1/networks/{id}", "delete network {id}", "Delete a network with its devices",
-		func(s Networks, ctx context.Context, q *networkName) (*Network, error) {
-			return s.DeleteNetwork(ctx, q.ID)
-		})
+	deleteNetwork = value("DELETE /v1/networks/{id}", "delete network {id}", "Delete a network with its devices", Networks.DeleteNetwork)
 	changeDevices = declare("PATCH /v1/networks/devices", "change devices", "Change, add or remove devices of a network, all or none",
 		Networks.ChangeDevices).in("devices").limit(maxNetworkChange)
 	networkDevices = stream("GET /v1/networks/{id}/devices", "list devices", "Devices of a network",
@@ -217,7 +215,7 @@ func (c *Client) Networks(ctx context.Context) ([]Network, error) {
 }
 
 func (c *Client) ShowNetwork(ctx context.Context, id vl2.NetworkID) (*Network, error) {
-	return showNetwork.do(ctx, c, &networkName{id})
+	return showNetwork.do(ctx, c, &id)
 }
 
 func (c *Client) CreateNetwork(ctx context.Context, change *Change) (*Network, error) {
@@ -229,7 +227,7 @@ func (c *Client) ChangeNetwork(ctx context.Context, change *Change) (*Network, e
 }
 
 func (c *Client) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*Network, error) {
-	return deleteNetwork.do(ctx, c, &networkName{id})
+	return deleteNetwork.do(ctx, c, &id)
 }
 
 func (c *Client) ChangeDevices(ctx context.Context, changes *DeviceChanges) ([]Device, error) {
@@ -247,4 +245,88 @@ func (c *Client) Devices(ctx context.Context, id vl2.NetworkID, prefix string, y
 		}
 		return yield(l.Device)
 	})
+}
+
+// Controllers is implemented by a [Source] that serves the networks of further identities beside the root's own.
+type Controllers interface {
+	Controllers(ctx context.Context) ([]NetworkController, error)
+	// AddController takes over an identity. It fails while another machine uses it.
+	AddController(ctx context.Context, c *NewController) (*NetworkController, error)
+	RemoveController(ctx context.Context, a vl1.Address) (*NetworkController, error)
+}
+
+// NetworkController is an identity whose networks the cluster serves.
+type NetworkController struct {
+	Address  vl1.Address `json:"address"` // the first ten digits of its networks' IDs
+	Identity string      `json:"identity"`
+	Root     bool        `json:"root"`           // it is the root itself
+	Added    time.Time   `json:"added,omitzero"` // missing for the root
+	Networks int         `json:"networks"`
+	Problem  string      `json:"problem,omitempty"` // why the member does not serve it
+}
+
+// NewController is an identity to take over.
+type NewController struct {
+	Identity string `json:"identity"`          // with the secret key, as in identity.secret
+	DryRun   bool   `json:"dry_run,omitempty"` // only check whether it can be taken over
+}
+
+var (
+	controllers      = plain("GET /v1/controllers", "list controllers", "Identities whose networks the cluster serves", Controllers.Controllers).in("controllers")
+	addController    = declare("POST /v1/controllers", "take over controller", "Serve the networks of an identity", Controllers.AddController)
+	removeController = value("DELETE /v1/controllers/{address}", "remove controller {address}", "Stop to serve an identity that has no networks",
+		Controllers.RemoveController)
+)
+
+func (c *Client) Controllers(ctx context.Context) ([]NetworkController, error) {
+	return controllers.do(ctx, c, &none{})
+}
+
+func (c *Client) AddController(ctx context.Context, n *NewController) (*NetworkController, error) {
+	return addController.do(ctx, c, n)
+}
+
+func (c *Client) RemoveController(ctx context.Context, a vl1.Address) (*NetworkController, error) {
+	return removeController.do(ctx, c, &a)
+}
+
+// Adopted is a network with its devices, as another controller had it.
+type Adopted struct {
+	Change
+	Devices  []DeviceChange `json:"devices"`
+	Warnings []string       `json:"-"` // what is different here
+}
+
+// Create creates the network with its devices. If it fails half-way, it removes the network, so that the next try begins again.
+func (a *Adopted) Create(ctx context.Context, to Networks) error {
+	if _, err := to.CreateNetwork(ctx, &a.Change); err != nil {
+		return err
+	}
+	for part := range slices.Chunk(a.Devices, MaxImport) {
+		if _, err := to.ChangeDevices(ctx, &DeviceChanges{Network: a.ID, Devices: part}); err != nil {
+			_, left := to.DeleteNetwork(context.WithoutCancel(ctx), a.ID)
+			return errors.Join(err, left)
+		}
+	}
+	return nil
+}
+
+// Introduce puts the identities of all devices into the log, so that the root understands their next request. Otherwise they would have to
+// say HELLO first, which they do every few minutes only. The other controller has checked them.
+func Introduce(ctx context.Context, all []Adopted, to Importer) error {
+	var ids []vl1.Identity
+	seen := map[vl1.Address]bool{}
+	for i := range all {
+		for _, d := range all[i].Devices {
+			if id, err := vl1.ParseIdentity(d.Identity); err == nil && !seen[d.Address] {
+				ids, seen[d.Address] = append(ids, id), true
+			}
+		}
+	}
+	for part := range slices.Chunk(ids, MaxImport) {
+		if _, err := to.ImportPeers(ctx, part); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -36,6 +36,9 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	for _, text := range s.Problems {
 		all = append(all, Problem{ID: "member", Bad: !s.Ready || m.Leader == "", Text: Sentence(text), Member: s.Name})
 	}
+	for _, text := range s.Targets {
+		all = append(all, Problem{ID: "target", Text: Sentence(text), Member: s.Name})
+	}
 	switch {
 	case b.Last == nil:
 		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all members are lost, every device must be changed by hand.", Command: "rootctl snapshot save /backup/rootd.archive --passphrase-file FILE"})

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"os"
 	"reflect"
 	"slices"
@@ -11,6 +12,9 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 )
+
+// Handler returns the routes, for the tests in package admin_test.
+func (s *Server) Handler() http.Handler { return s.mux }
 
 // TestReference compares the table of docs/admin-api.md with the routes; UPDATE_DOCS=1 rewrites it.
 func TestReference(t *testing.T) {
@@ -42,7 +46,7 @@ func reference() string {
 		body := ""
 		if r.isBody() {
 			body = "`" + typeName(r.request) + "`"
-		} else {
+		} else if r.request.Kind() == reflect.Struct {
 			for _, f := range reflect.VisibleFields(r.request) {
 				if name := f.Tag.Get("query"); name != "" {
 					value := strings.ToUpper(name)

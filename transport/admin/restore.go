@@ -2,12 +2,7 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
-	"net/http"
-	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -63,24 +58,14 @@ type NetworksRestoration struct {
 	StayOut int `json:"stay_out"`
 }
 
-// restorePatience is the longest pause of a client that sends an archive.
-const restorePatience = time.Minute
-
 type restoreRequest struct {
 	RestoreOptions
 	Archive io.Reader `body:"an archive"`
 }
 
-var restore = stream("PUT /v1/restore", "restore", "Restore the peers and settings of an archive", "`Restoration`",
-	func(s *Server, to Restores, q *restoreRequest, w http.ResponseWriter, r *http.Request) error {
-		in := &patientReader{r: r.Body, rc: http.NewResponseController(w)}
-		v, err := to.Restore(r.Context(), in, q.RestoreOptions)
-		if err != nil {
-			_, _ = io.Copy(io.Discard, in) // a client reads the answer once it has sent everything
-			return err
-		}
-		s.write(w, "restore", v)
-		return nil
+var restore = declare("PUT /v1/restore", "restore", "Restore the peers and settings of an archive",
+	func(s Restores, ctx context.Context, q *restoreRequest) (*Restoration, error) {
+		return s.Restore(ctx, q.Archive, q.RestoreOptions)
 	})
 
 type restoreNetworksRequest struct {
@@ -89,56 +74,20 @@ type restoreNetworksRequest struct {
 }
 
 // The route is not that of restore: an older rootd would not know the options, and restore everything.
-var restoreNetworks = stream("PUT /v1/restore/networks", "restore networks", "Restore virtual networks of an archive alone; with dry_run, return what would change", "`NetworksRestoration`",
-	func(s *Server, to Restores, q *restoreNetworksRequest, w http.ResponseWriter, r *http.Request) error {
-		in := &patientReader{r: r.Body, rc: http.NewResponseController(w)}
-		v, err := to.RestoreNetworks(r.Context(), in, q.NetworksRestoreOptions)
-		if err != nil {
-			_, _ = io.Copy(io.Discard, in)
-			return err
-		}
-		s.write(w, "restore networks", v)
-		return nil
+var restoreNetworks = declare("PUT /v1/restore/networks", "restore networks",
+	"Restore virtual networks of an archive alone; with dry_run, return what would change",
+	func(s Restores, ctx context.Context, q *restoreNetworksRequest) (*NetworksRestoration, error) {
+		return s.RestoreNetworks(ctx, q.Archive, q.NetworksRestoreOptions)
 	})
-
-// patientReader gives each read its own deadline.
-type patientReader struct {
-	r  io.Reader
-	rc *http.ResponseController
-}
-
-func (p *patientReader) Read(b []byte) (int, error) {
-	if err := p.rc.SetReadDeadline(time.Now().Add(restorePatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return 0, err
-	}
-	return p.r.Read(b)
-}
 
 var _ Restores = (*Client)(nil)
 
 func (c *Client) Restore(ctx context.Context, archive io.Reader, o RestoreOptions) (*Restoration, error) {
-	body, err := restore.open(ctx, c, &restoreRequest{o, archive})
-	if err != nil {
-		return nil, err
-	}
-	return restored[Restoration](body)
+	return restore.do(ctx, c, &restoreRequest{o, archive})
 }
 
 func (c *Client) RestoreNetworks(ctx context.Context, archive io.Reader, o NetworksRestoreOptions) (*NetworksRestoration, error) {
-	body, err := restoreNetworks.open(ctx, c, &restoreNetworksRequest{o, archive})
-	if err != nil {
-		return nil, err
-	}
-	return restored[NetworksRestoration](body)
-}
-
-func restored[T any](body io.ReadCloser) (*T, error) {
-	defer body.Close()
-	v := new(T)
-	if err := json.NewDecoder(body).Decode(v); err != nil {
-		return nil, &Error{What: "restore", Why: fmt.Sprintf("answer not understood: %v", err), Hint: "rootd may have stopped: see rootctl status for the contents that it has, and run the same command again"}
-	}
-	return v, nil
+	return restoreNetworks.do(ctx, c, &restoreNetworksRequest{o, archive})
 }
 
 // NetworksDiff is what differs in virtual networks between two states of a cluster. Devices that only wait for authorization do not count.

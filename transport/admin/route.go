@@ -5,14 +5,17 @@ import (
 	"context"
 	"encoding"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/input"
 )
@@ -20,7 +23,7 @@ import (
 // A route is declared once, as a package variable beside the interface that answers it: [declare] gives the server its handler,
 // the client its call and docs/admin-api.md its row. Q is the request. Its fields are parts of the URL, with the tags path:"NAME"
 // and query:"NAME", and at most one is the body, with the tag body:"...", which describes it. A Q whose fields have json tags is
-// the body itself. A is the answer, in JSON.
+// the body itself. A Q that is not a struct is the variable in the path. A is the answer, in JSON.
 type call[Q, A any] struct{ *route }
 
 // route is what does not depend on the types of a [call].
@@ -31,6 +34,7 @@ type route struct {
 	answer       string                         // Markdown
 	list         string                         // the answer is an object with this one field, so that others can be added
 	most         int64                          // bytes of the body
+	long         bool                           // the body is an archive, which may take any time
 	handler      func(*Server) http.HandlerFunc // nil if the source does not answer this route
 }
 
@@ -56,6 +60,9 @@ func declare[S, Q, A any](pattern, what, help string, answer func(S, context.Con
 			}
 			v, err := answer(source, req.Context(), q)
 			if err != nil {
+				if r.long { // a client reads the answer once it has sent everything
+					_, _ = io.Copy(io.Discard, patientReader{req.Body, http.NewResponseController(w)})
+				}
 				s.fail(w, errorFor(r.title(req.PathValue), err))
 				return
 			}
@@ -76,6 +83,11 @@ type none struct{}
 // plain is [declare] for a method without parameters.
 func plain[S, A any](pattern, what, help string, answer func(S, context.Context) (A, error)) call[none, A] {
 	return declare(pattern, what, help, func(s S, ctx context.Context, _ *none) (A, error) { return answer(s, ctx) })
+}
+
+// value is [declare] for a method that takes its only parameter by value.
+func value[S, Q, A any](pattern, what, help string, answer func(S, context.Context, Q) (A, error)) call[Q, A] {
+	return declare(pattern, what, help, func(s S, ctx context.Context, q *Q) (A, error) { return answer(s, ctx, *q) })
 }
 
 // stream adds a route whose body or answer is too large for memory. It writes the answer itself, and returns an error if there is
@@ -104,6 +116,9 @@ func stream[S, Q any](pattern, what, help, answer string, serve func(*Server, S,
 func newRoute[Q any](pattern, what, help, answer string) *route {
 	method, path, _ := strings.Cut(pattern, " ")
 	r := &route{method: method, path: path, what: what, help: help, request: reflect.TypeFor[Q](), answer: answer, most: maxSmall}
+	if r.request.Kind() == reflect.Struct {
+		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
+	}
 	routes = append(routes, r)
 	return r
 }
@@ -123,7 +138,7 @@ func (c call[Q, A]) limit(n int64) call[Q, A] {
 // do asks a server for the answer.
 func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (A, error) {
 	var v A
-	if to.Timeout > 0 {
+	if to.Timeout > 0 && !c.long {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
@@ -185,6 +200,13 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 		}
 		return nil
 	}
+	if v.Kind() != reflect.Struct {
+		name := variable.FindStringSubmatch(r.path)[1]
+		if err := parse(v, req.PathValue(name)); err != nil {
+			return refuse(fmt.Sprintf("%s %q %v", name, req.PathValue(name), err))
+		}
+		return nil
+	}
 	query := req.URL.Query()
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		name, text := f.Tag.Get("query"), ""
@@ -194,7 +216,10 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 			text = req.PathValue(name)
 		case name != "":
 			text = query.Get(name)
-		case f.Tag.Get("body") != "" && f.Type.Kind() != reflect.Interface: // an io.Reader is read by the route itself
+		case f.Type == reflect.TypeFor[io.Reader](): // the source reads it
+			field.Set(reflect.ValueOf(patientReader{req.Body, http.NewResponseController(w)}))
+			continue
+		case f.Tag.Get("body") != "":
 			b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.most))
 			if err != nil {
 				return refuse(err.Error())
@@ -212,6 +237,22 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 		}
 	}
 	return nil
+}
+
+// patience is the longest pause of the other side of a long body.
+const patience = time.Minute
+
+// patientReader gives each read its own deadline.
+type patientReader struct {
+	r  io.Reader
+	rc *http.ResponseController
+}
+
+func (p patientReader) Read(b []byte) (int, error) {
+	if err := p.rc.SetReadDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+		return 0, err
+	}
+	return p.r.Read(b)
 }
 
 // parse sets a field from a part of the URL.
@@ -253,6 +294,9 @@ func (r *route) write(q any) (string, io.Reader) {
 	var body io.Reader
 	path, query := r.path, url.Values{}
 	v := reflect.ValueOf(q).Elem()
+	if v.Kind() != reflect.Struct {
+		return variable.ReplaceAllLiteralString(path, url.PathEscape(fmt.Sprint(v.Interface()))), nil
+	}
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		field := v.FieldByIndex(f.Index)
 		if f.Tag.Get("body") != "" {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -203,12 +204,7 @@ func (p *rulePlaces) capabilities(f *vl2.Frame, from *Device, inbound bool) (vl2
 	return vl2.ActionBreak, ""
 }
 
-func orID(name string, id uint32) string {
-	if name == "" {
-		return fmt.Sprint(id)
-	}
-	return name
-}
+func orID(name string, id uint32) string { return cmp.Or(name, fmt.Sprint(id)) }
 
 func (p *rulePlaces) text(v vl2.Verdict) string {
 	if v.Rule < 0 {

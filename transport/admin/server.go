@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -56,9 +59,6 @@ func NewServer(source Source, log *slog.Logger) *Server {
 	return s
 }
 
-// Handler returns the routes, for tests and for other listeners.
-func (s *Server) Handler() http.Handler { return s.mux }
-
 // Listen opens the socket with mode 0600. A socket left by a dead process is replaced, one that answers is not.
 func Listen(path string) (net.Listener, error) {
 	fi, err := os.Lstat(path)
@@ -86,22 +86,31 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 }
 
 func (s *Server) serve(ctx context.Context, l net.Listener, h http.Handler, conn func(context.Context, net.Conn) context.Context) error {
-	srv := &http.Server{
+	return Serve(ctx, "the admin API", &http.Server{
 		Handler:           h,
 		ConnContext:       conn,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       time.Minute,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
+	}, l)
+}
+
+// Serve serves HTTP at the listeners until ctx ends. Then it gives open requests two seconds, closes the listeners and returns nil.
+func Serve(ctx context.Context, what string, srv *http.Server, listeners ...net.Listener) error {
+	served := make(chan error, len(listeners))
+	var all sync.WaitGroup
+	defer all.Wait()
+	for _, l := range listeners {
+		all.Go(func() { served <- srv.Serve(l) })
 	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(l) }()
 	select {
 	case err := <-served:
+		_ = srv.Close()
 		if ctx.Err() != nil && errors.Is(err, net.ErrClosed) {
 			return nil // the owner of the listener closed it first
 		}
-		return fmt.Errorf("serve the admin API: %w", err)
+		return fmt.Errorf("serve %s: %w", what, err)
 	case <-ctx.Done():
 	}
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
@@ -109,14 +118,7 @@ func (s *Server) serve(ctx context.Context, l net.Listener, h http.Handler, conn
 	if srv.Shutdown(grace) != nil {
 		_ = srv.Close() // a client that still reads a list notices that it was cut short
 	}
-	if err := <-served; !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-		return fmt.Errorf("serve the admin API: %w", err)
-	}
 	return nil
-}
-
-type peerName struct {
-	Address vl1.Address `path:"address"`
 }
 
 type worldFile struct {
@@ -124,10 +126,9 @@ type worldFile struct {
 }
 
 var (
-	status = plain("GET /v1/status", "status", "One screen about the member", Source.Status)
-	peers  = stream("GET /v1/peers", "list peers", "Peers that the log knows", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
-	peer   = declare("GET /v1/peers/{address}", "peer {address}", "One peer, and its paths",
-		func(s Source, ctx context.Context, q *peerName) (*Peer, error) { return s.Peer(ctx, q.Address) })
+	status        = plain("GET /v1/status", "status", "One screen about the member", Source.Status)
+	peers         = stream("GET /v1/peers", "list peers", "Peers that the log knows", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
+	peer          = value("GET /v1/peers/{address}", "peer {address}", "One peer, and its paths", Source.Peer)
 	planet        = plain("GET /v1/planet", "planet", "The current planet", Source.Planet)
 	publishPlanet = declare("PUT /v1/planet", "publish planet", "Publish a signed planet to all clients",
 		func(s Source, ctx context.Context, q *worldFile) (*Planet, error) {
@@ -187,4 +188,54 @@ func (s *Server) fail(w http.ResponseWriter, e *Error) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(e.Status)
 	_ = json.NewEncoder(w).Encode(e) // the client may have disconnected
+}
+
+// listenPrivate creates the socket in a private directory, restricts its mode and moves it into place, so that no other user can
+// connect in between.
+func listenPrivate(path string) (net.Listener, error) {
+	dir, err := privateDir(filepath.Dir(path))
+	if err != nil {
+		return nil, fmt.Errorf("open admin socket: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	tmp := filepath.Join(dir, "s")
+	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: tmp, Net: "unix"})
+	if err != nil {
+		return nil, fmt.Errorf("open admin socket %s: %w", path, err)
+	}
+	l.SetUnlinkOnClose(false) // listener.Close removes it under its final name
+	if err = os.Chmod(tmp, 0o600); err == nil {
+		err = os.Rename(tmp, path)
+	}
+	if err != nil {
+		_ = l.Close()
+		return nil, fmt.Errorf("open admin socket: %w", err)
+	}
+	return &listener{UnixListener: l, path: path}, nil
+}
+
+// privateDir creates a directory with a short name. The path of a socket has at most 107 bytes, and the temporary path must not
+// be longer than the final one.
+func privateDir(parent string) (string, error) {
+	for try := 0; ; try++ {
+		dir := filepath.Join(parent, fmt.Sprintf(".%04x", rand.N(1<<16)))
+		if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) || try == 100 {
+			return dir, err
+		}
+	}
+}
+
+// listener removes its socket when it closes.
+type listener struct {
+	*net.UnixListener
+	path string
+}
+
+// Close stops listening and removes the socket.
+func (l *listener) Close() error {
+	err := l.UnixListener.Close()
+	if err == nil {
+		_ = os.Remove(l.path) // the next start replaces a socket that is left
+	}
+	return err
 }

@@ -48,9 +48,6 @@ type Backups struct {
 	Time      time.Time `json:"time"`     // the log's
 }
 
-// snapshotPatience is the deadline for each write. A state that a client does not read occupies memory.
-const snapshotPatience = time.Minute
-
 type snapshotRequest struct {
 	Stale bool `query:"stale"`
 }
@@ -67,11 +64,10 @@ var (
 			return err
 		})
 	backups    = plain("GET /v1/backups", "list backups", "The backups that the log has recorded", Snapshots.Backups)
-	noteBackup = declare("POST /v1/backups", "note backup", "Record a verified backup in the log",
-		func(s Snapshots, ctx context.Context, b *Backup) (*Backups, error) { return s.NoteBackup(ctx, *b) })
+	noteBackup = value("POST /v1/backups", "note backup", "Record a verified backup in the log", Snapshots.NoteBackup)
 )
 
-// patientWriter gives each write its own deadline.
+// patientWriter gives each write its own deadline. A state that a client does not read occupies memory.
 type patientWriter struct {
 	w     http.ResponseWriter
 	rc    *http.ResponseController
@@ -83,7 +79,7 @@ func (p *patientWriter) Write(b []byte) (int, error) {
 		p.w.Header().Set("Content-Type", "application/octet-stream")
 		p.begun = true
 	}
-	if err := p.rc.SetWriteDeadline(time.Now().Add(snapshotPatience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := p.rc.SetWriteDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	return p.w.Write(b)

@@ -35,6 +35,7 @@ type Status struct {
 
 	Ready    bool     `json:"ready"`             // serves clients
 	Problems []string `json:"problems,omitzero"` // for the operator to fix, one sentence each
+	Targets  []string `json:"targets,omitzero"`  // of services, which this member does not reach; no reason to stop an upgrade
 	Warnings []string `json:"warnings,omitzero"` // what the machine or the configuration lacked at the start, one sentence each
 
 	Cluster   ClusterStatus    `json:"cluster"`
@@ -42,6 +43,7 @@ type Status struct {
 	Peers     PeersStatus      `json:"peers"`
 	Planet    *PlanetSummary   `json:"planet,omitempty"` // nil = none in the log yet
 	Listen    []ListenStatus   `json:"listen"`
+	Express   string           `json:"express,omitempty"` // where relays pass the XDP program; "" = nowhere
 	Rates     Rates            `json:"rates"`
 	Totals    Totals           `json:"totals"`
 	Memory    uint64           `json:"memory_bytes"` // resident, 0 = unknown

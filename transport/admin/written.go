@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -9,6 +10,18 @@ import (
 )
 
 // What operators write, in a command or a form, is read here: routes, pools, DNS, subnets and tags. Errors say how to write it.
+
+// ReadAll reads each text of a list. Empty ones are left out. The error has all mistakes.
+func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err error) {
+	for _, text := range texts {
+		if text == "" {
+			continue
+		}
+		v, wrong := read(text)
+		all, err = append(all, v), errors.Join(err, wrong)
+	}
+	return all, err
+}
 
 // String returns "10.20.0.0/16", or "192.168.1.0/24 via 10.20.0.5".
 func (r NetworkRoute) String() string {

@@ -47,7 +47,7 @@ type Source interface {
 	Members(id vl2.NetworkID, first, last vl1.Address) iter.Seq[*Device]
 	// Revisions yields all devices of a network with the number that rises with each of their changes.
 	Revisions(id vl2.NetworkID) iter.Seq2[vl1.Address, uint64]
-	// Holder returns the device of a network that has an IP address.
+	// Holder returns the device of a network that has an IP address; 0: a service has it.
 	Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool)
 	// Online returns the devices that are connected to any member, or the one that is named if it is. What other members know may be some
 	// seconds old.
@@ -176,29 +176,14 @@ func (s *Server) allowed(r *http.Request) bool {
 
 // Run serves the listeners until ctx ends. Then it gives open requests two seconds and returns nil.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
-	srv := &http.Server{
+	limited := make([]net.Listener, len(listeners))
+	for i, l := range listeners {
+		limited[i] = netutil.LimitListener(l, maxConns)
+	}
+	return admin.Serve(ctx, "the controller's HTTP API", &http.Server{
 		Handler: s, ReadTimeout: readWithin, WriteTimeout: writeWithin, IdleTimeout: idleFor, MaxHeaderBytes: maxHeader,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
-	}
-	served := make(chan error, len(listeners))
-	for _, l := range listeners {
-		go func() { served <- srv.Serve(netutil.LimitListener(l, maxConns)) }()
-	}
-	select {
-	case err := <-served:
-		_ = srv.Close()
-		if ctx.Err() != nil && errors.Is(err, net.ErrClosed) {
-			return nil // the owner of the listener closed it first
-		}
-		return fmt.Errorf("serve the controller's HTTP API: %w", err)
-	case <-ctx.Done():
-	}
-	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
-	defer cancel()
-	if srv.Shutdown(grace) != nil {
-		_ = srv.Close() // slow clients notice that the answer was cut short
-	}
-	return nil
+	}, limited...)
 }
 
 // failure is an answer that is not 200.
@@ -663,7 +648,11 @@ func (s *Server) unheld(id vl2.NetworkID, a vl1.Address, ips []netip.Addr) []net
 	free := ips[:0]
 	for _, ip := range ips {
 		if other, held := s.source.Holder(id, ip); held && other != a {
-			s.log.Warn("address of a front end left out", "peer", a.String(), "reason", fmt.Sprintf("device %s of network %s has %s", other, id, ip))
+			holder := "device " + other.String()
+			if other == 0 {
+				holder = "a service"
+			}
+			s.log.Warn("address of a front end left out", "peer", a.String(), "reason", fmt.Sprintf("%s of network %s has %s", holder, id, ip))
 			continue
 		}
 		free = append(free, ip)

@@ -1,0 +1,234 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// NetworkService is what every member offers at addresses of a network.
+type NetworkService struct {
+	Name      string           `json:"name"`           // a label of a DNS name
+	Addresses []netip.Addr     `json:"addresses"`      // none, in a change: those that it has, or free ones
+	DNS       bool             `json:"dns"`            // it answers DNS queries about the network
+	Proxy     bool             `json:"proxy_protocol"` // connections to targets begin with a PROXY header, which names the device
+	Forwards  []ServiceForward `json:"forwards"`
+	Down      []string         `json:"down,omitempty"` // targets that do not answer the member which was asked
+}
+
+// ServiceForward says where connections to a port go.
+type ServiceForward struct {
+	Protocol string `json:"protocol"` // tcp or udp
+	Port     uint16 `json:"port"`
+	To       string `json:"to"`               // IP address or host name, and port, as members reach it
+	Member   string `json:"member,omitempty"` // the only one that uses it; none: all that have none of their own
+}
+
+// Service returns a service of the network by its name.
+func (n *Network) Service(name string) (*NetworkService, bool) {
+	for i := range n.Services {
+		if n.Services[i].Name == name {
+			return &n.Services[i], true
+		}
+	}
+	return nil, false
+}
+
+// ServiceDevice returns what the rules of the network see of a service: the root at its addresses, with the tags that all devices have.
+func (n *Network) ServiceDevice(name string, root vl1.Address) (*Device, bool) {
+	s, ok := n.Service(name)
+	if !ok {
+		return nil, false
+	}
+	d := &Device{Address: root, DeviceSettings: DeviceSettings{Name: name, Authorized: true}}
+	for _, ip := range s.Addresses {
+		d.IPs = append(d.IPs, netip.PrefixFrom(ip, ip.BitLen()))
+	}
+	return d, true
+}
+
+// ForwardText returns what operators write for the forwards of a service, those of TCP and UDP together.
+func (s *NetworkService) ForwardText() (all []string) {
+	for i, f := range s.Forwards {
+		other := f
+		if other.Protocol = "tcp"; f.Protocol == "tcp" {
+			other.Protocol = "udp"
+		}
+		protocol := "/" + f.Protocol
+		if j := slices.Index(s.Forwards, other); j >= 0 {
+			if j < i {
+				continue
+			}
+			protocol = ""
+		}
+		text := f.To + protocol
+		if !strings.HasSuffix(f.To, fmt.Sprintf(":%d", f.Port)) {
+			text = fmt.Sprintf("%d=%s", f.Port, text)
+		}
+		if f.Member != "" {
+			text += "@" + f.Member
+		}
+		all = append(all, text)
+	}
+	return all
+}
+
+// ServiceText says where a service of the network leads.
+func (n *Network) ServiceText(s *NetworkService) string {
+	parts := s.ForwardText()
+	if s.DNS {
+		names := []string{"names in " + n.DNS.Domain}
+		if len(n.Resolvers) > 0 {
+			names[0] += ", others from"
+		}
+		for _, r := range n.Resolvers {
+			names = append(names, r.String())
+		}
+		parts = append(names, parts...)
+	}
+	if s.Proxy {
+		parts = append(parts, "(PROXY protocol)")
+	}
+	for _, to := range s.Down {
+		parts = append(parts, "(this member does not reach "+to+")")
+	}
+	return strings.Join(parts, " ")
+}
+
+// ParseForward reads [PORT=]ADDRESS:PORT[/tcp|/udp][@MEMBER]. Without a protocol it returns both.
+func ParseForward(text string) ([]ServiceForward, error) {
+	refuse := func(format string, args ...any) ([]ServiceForward, error) {
+		return nil, fmt.Errorf("%s: %s", text, fmt.Sprintf(format, args...))
+	}
+	rest, member, at := strings.Cut(strings.TrimSpace(text), "@")
+	member, last, ok := strings.Cut(member, "/")
+	if ok {
+		rest += "/" + last
+	}
+	if at && member == "" {
+		return refuse("the name of a member is missing after @")
+	}
+	if scheme, host, ok := strings.Cut(rest, "://"); ok {
+		return refuse("write an address and a port, such as %s, without %s://", withoutScheme(scheme, host), scheme)
+	}
+	rest, protocol, _ := strings.Cut(rest, "/")
+	if protocol = strings.ToLower(protocol); protocol != "" && protocol != "tcp" && protocol != "udp" {
+		return refuse("the protocol is tcp or udp, not %s", protocol)
+	}
+	front, target, own := strings.Cut(rest, "=")
+	if !own {
+		target = rest
+	}
+	to, port, err := parseTarget(target)
+	if err != nil {
+		return refuse("%s", err)
+	}
+	f := ServiceForward{Port: port, To: to, Member: member}
+	if own {
+		if f.Port, err = parsePort(front); err != nil {
+			if m, port, ok := strings.Cut(front, ":"); ok {
+				return refuse("write the member at the end: %s=%s@%s", port, target, m)
+			}
+			return refuse("%s", err)
+		}
+	}
+	var all []ServiceForward
+	for _, p := range []string{"tcp", "udp"} {
+		if protocol == "" || protocol == p {
+			f.Protocol = p
+			all = append(all, f)
+		}
+	}
+	return all, nil
+}
+
+// withoutScheme returns the address and port that a URL means.
+func withoutScheme(scheme, rest string) string {
+	host, _, _ := strings.Cut(rest, "/")
+	port := map[bool]string{true: ":80", false: ":443"}[scheme == "http"]
+	for _, text := range []string{host, host + port} {
+		if to, _, err := parseTarget(text); err == nil {
+			return to
+		}
+	}
+	return "10.0.0.5" + port
+}
+
+func parsePort(text string) (uint16, error) {
+	n, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || n == 0 {
+		return 0, fmt.Errorf("%q is not a port from 1 to 65535", text)
+	}
+	return uint16(n), nil
+}
+
+// parseTarget reads an IP address or a host name, with a port. Its errors are for the mistakes that people make.
+func parseTarget(text string) (to string, port uint16, err error) {
+	fail := func(format string, args ...any) (string, uint16, error) { return "", 0, fmt.Errorf(format, args...) }
+	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
+		if i := strings.LastIndexByte(text, ':'); i > 0 && text[0] != '[' {
+			if _, err := netip.ParseAddr(text[:i]); err == nil {
+				return fail("write an IPv6 address in brackets: [%s]:%s", text[:i], text[i+1:])
+			}
+		}
+		return fail("the port is missing, as in %s", netip.AddrPortFrom(ip, 443))
+	}
+	if _, err := parsePort(text); err == nil {
+		return fail("the address is missing: write 127.0.0.1:%s for a program on every member", text)
+	}
+	i := strings.LastIndexByte(text, ':')
+	if i < 0 && isHost(text) {
+		return fail("the port is missing, as in %s:443", text)
+	}
+	if i < 0 {
+		return fail("%q is not an address with a port, such as 10.0.0.5:443", text)
+	}
+	host := text[:i]
+	if port, err = parsePort(text[i+1:]); err != nil {
+		return "", 0, err
+	}
+	if host == "" || host == "*" {
+		return fail("the address is missing: write 127.0.0.1:%d for a program on every member", port)
+	}
+	if a, err := netip.ParseAddrPort(text); err == nil {
+		if a.Addr().IsUnspecified() || a.Addr().IsMulticast() {
+			return fail("%s is not the address of a machine", a.Addr())
+		}
+		return a.String(), port, nil
+	}
+	if first, rest, ok := strings.Cut(text, ":"); ok && strings.Contains(rest, ":") {
+		if _, _, err := parseTarget(rest); err == nil {
+			return fail("write %s=%s", first, rest)
+		}
+	}
+	if !isHost(host) {
+		return fail("%q is neither an IP address nor the name of a host", host)
+	}
+	return strings.ToLower(host) + fmt.Sprintf(":%d", port), port, nil
+}
+
+// isHost reports whether a text is the name of a host. What ends in a number is a mistyped IP address.
+func isHost(s string) bool {
+	return strings.Trim(s[strings.LastIndexByte(s, '.')+1:], "0123456789") != "" &&
+		!strings.ContainsFunc(s, func(r rune) bool {
+			return r > unicode.MaxASCII || r != '-' && r != '.' && r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
+		})
+}
+
+// ParseResolver reads the address of a DNS server, with or without a port.
+func ParseResolver(text string) (netip.AddrPort, error) {
+	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
+		return netip.AddrPortFrom(ip, 53), nil
+	}
+	a, err := netip.ParseAddrPort(text)
+	if err != nil || a.Port() == 0 {
+		return a, errors.New(strconv.Quote(text) + " is not the IP address of a DNS server, such as 9.9.9.9")
+	}
+	return a, nil
+}
