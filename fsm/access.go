@@ -77,10 +77,8 @@ func CheckAccessNote(s string) error {
 }
 
 const (
-	// MaxAccessRules is the largest number of rules.
-	MaxAccessRules = 50_000
-	// MaxAccessEntry is the largest number of rules in one entry.
-	MaxAccessEntry = 1000
+	MaxAccessRules = 50_000 // the largest number of rules
+	MaxAccessEntry = 1000   // the largest number of rules in one entry
 
 	maxAccessBlock = 1 + MaxAccessRules*(vl1.AddressLen+1+8+1+maxText)
 )
@@ -125,8 +123,7 @@ func (r *AccessRule) wire(w *wire) {
 	w.need(r.Verdict != AccessForget || r.Since == 0 && r.Note == "", "a rule that is removed has a time or a note")
 }
 
-// setAccess applies a SetAccess.
-func (f *FSM) setAccess(c *SetAccess) error {
+func (c *SetAccess) apply(f *FSM) error {
 	if c.Restore == (RestoreID{}) {
 		next, err := f.st.Access.with(c, f.st.Time)
 		f.st.Access = next
@@ -154,7 +151,7 @@ func (a *Access) with(c *SetAccess, now int64) (Access, error) {
 		i, known := findRule(old, r.Address)
 		next.Rules = append(next.Rules, old[:i]...)
 		if old = old[i:]; known {
-			next.sum.minus(old[0].hash())
+			next.sum.minus(hashWire(old[0].wire))
 			old = old[1:]
 		}
 		if r.Verdict == AccessForget {
@@ -163,7 +160,7 @@ func (a *Access) with(c *SetAccess, now int64) (Access, error) {
 		if r.Since == 0 || r.Since > now {
 			r.Since = now
 		}
-		next.sum.plus(r.hash())
+		next.sum.plus(hashWire(r.wire))
 		next.Rules = append(next.Rules, r)
 	}
 	next.Rules = append(next.Rules, old...)
@@ -177,13 +174,6 @@ func (a *Access) with(c *SetAccess, now int64) (Access, error) {
 // restrict finds out whether anybody can be refused.
 func (a *Access) restrict() {
 	a.restricts = a.Mode != AccessEverybody || slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return r.Verdict == AccessDeny })
-}
-
-// hash returns the hash of the encoded rule, padded with zeroes to blocks of 16 bytes.
-func (r *AccessRule) hash() (uint64, uint64) {
-	w := wire{put: true}
-	r.wire(&w)
-	return hashBlocks(append(w.b, make([]byte, 15)...))
 }
 
 // Empty reports whether nothing was ever set, or everything was reset.
@@ -288,17 +278,16 @@ func (a *Access) write(w io.Writer) error {
 	return endBlock(w, b.b)
 }
 
-// readAccess reads that block.
-func (sr *snapshotReader) readAccess(a *Access, b []byte) error {
+func (a *Access) read(b []byte) error {
 	w := wire{b: b}
-	w.need(sr.version >= networksFrom && a.Empty(), fmt.Sprintf("access rules, in a snapshot of version %d or twice", sr.version))
+	w.need(a.Empty(), "access rules are there twice")
 	a.Mode.wire(&w)
 	for len(w.b) > 0 {
 		var r AccessRule
 		r.wire(&w)
 		w.need(r.Verdict != AccessForget, "access rule without a verdict")
 		a.Rules = append(a.Rules, r)
-		a.sum.plus(r.hash())
+		a.sum.plus(hashWire(r.wire))
 	}
 	ascending(&w, a.Rules, func(r *AccessRule) vl1.Address { return r.Address })
 	w.need(len(a.Rules) <= MaxAccessRules && !a.Empty(), "too many access rules, or none")

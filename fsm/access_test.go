@@ -27,7 +27,7 @@ func mode(m fsm.AccessMode, rules ...fsm.AccessRule) *fsm.SetAccess {
 // accessible returns a machine that takes access rules.
 func accessible(t *testing.T) *machine {
 	t.Helper()
-	m := latest(t, 10)
+	m := filled(t, 10)
 	m.must(&fsm.Set{Key: "feature_level", Value: "3"})
 	return m
 }
@@ -35,7 +35,7 @@ func accessible(t *testing.T) *machine {
 // TestAccess: rules come before the mode, devices of networks are admitted and refused with the entry that changes them, and roots and
 // controllers are never refused.
 func TestAccess(t *testing.T) {
-	m := latest(t, 10)
+	m := filled(t, 10)
 	if err := m.View().State().CheckLevel(entry(t, mode(fsm.AccessList), began)); !errors.Is(err, fsm.ErrFeature) || !strings.Contains(err.Error(), "rootctl upgrade finalize") {
 		t.Errorf("with level 2: %v", err)
 	}

@@ -22,7 +22,6 @@ var (
 	ErrHalted = errors.New("this member has stopped applying the log")
 )
 
-// apply applies one entry to f.st.
 func (f *FSM) apply(data []byte) Response {
 	e, err := f.dec.decode(data)
 	switch {
@@ -35,82 +34,28 @@ func (f *FSM) apply(data []byte) Response {
 	}
 	before := f.st.Time
 	f.st.Time = max(before, e.Time)
-	f.expireNetworks(before)
-	resp := f.command(e.Command)
+	const minute = 60_000
+	if before/minute != f.st.Time/minute && !f.st.Networks.Empty() {
+		f.nets.Expire(f.at, f.st.Time)
+	}
+	_, first := e.Command.(*Bootstrap)
+	f.resp = Response{}
+	if !first && !f.st.Cluster.Bootstrapped() {
+		f.resp.Err = ErrNotBootstrapped
+	} else {
+		f.resp.Err = e.Command.apply(f)
+	}
+	f.st.Networks = f.nets.Set()
 	switch {
 	case f.st.Halted != "":
 		return Response{Err: fmt.Errorf("%w: %s", ErrHalted, f.st.Halted)}
-	case resp.Err != nil:
+	case f.resp.Err != nil:
 		f.st.Counters.Refused++
 	}
-	return resp
+	return f.resp
 }
 
-func (f *FSM) command(c Command) Response {
-	if b, ok := c.(*Bootstrap); ok {
-		return Response{Err: f.bootstrap(b)}
-	}
-	if !f.st.Cluster.Bootstrapped() {
-		return Response{Err: ErrNotBootstrapped}
-	}
-	switch c := c.(type) {
-	case *MemberUp:
-		epoch, err := f.memberUp(c)
-		return Response{Epoch: epoch, Err: err}
-	case *MemberJoin:
-		id, err := f.memberJoin(c)
-		return Response{Member: id, Err: err}
-	case *MemberRemove:
-		return Response{Err: f.memberRemove(c)}
-	case *MemberDown:
-		return Response{Err: f.memberDown(c)}
-	case *Health:
-		f.health(c)
-	case *TokenCreate:
-		return Response{Err: f.tokenCreate(c)}
-	case *TokenRevoke:
-		return Response{Err: f.tokenRevoke(c)}
-	case *RoundTrips:
-		return Response{Err: f.roundTrips(c)}
-	case *NewEpoch:
-		return Response{Err: f.newEpoch(c)}
-	case *Backup:
-		f.backup(c)
-	case *SetOperator:
-		return Response{Err: f.setOperator(c)}
-	case *Restore:
-		return Response{Err: f.restoreStep(c)}
-	case *RestoreNetworks:
-		return Response{Err: f.restoreNetworks(c)}
-	case *Operate:
-		return Response{Err: f.operate(c)}
-	case *Audit:
-		f.audit(c)
-	case *SetAccess:
-		return Response{Err: f.setAccess(c)}
-	case *MemberSet:
-		return Response{Err: f.memberSet(c)}
-	case Changes:
-		f.changes(c)
-	case Handoffs:
-		f.handoffs(c)
-	case *KeepAlive:
-		f.keepAlive(c)
-	case *Expire:
-		f.expire(c)
-	case *PublishPlanet:
-		return Response{Err: f.planet(c.World)}
-	case *Set:
-		return Response{Err: f.set([]KeyValue{{c.Key, c.Value}})}
-	case *SetMany:
-		return Response{Err: f.setMany(c)}
-	case *Network, Devices, Asked, *Controller:
-		return Response{Err: f.changeNetworks(c)}
-	}
-	return Response{}
-}
-
-func (f *FSM) bootstrap(c *Bootstrap) error {
+func (c *Bootstrap) apply(f *FSM) error {
 	if f.st.Cluster.Bootstrapped() {
 		return ErrBootstrapped
 	}
@@ -118,7 +63,8 @@ func (f *FSM) bootstrap(c *Bootstrap) error {
 	return nil
 }
 
-func (f *FSM) planet(raw []byte) error {
+func (c *PublishPlanet) apply(f *FSM) error {
+	raw := c.World
 	w, n, err := vl1.DecodeWorld(raw)
 	switch {
 	case err != nil:
@@ -138,8 +84,8 @@ func (f *FSM) planet(raw []byte) error {
 	members := slices.Clone(f.st.Members)
 	for i := range members {
 		m := &members[i]
-		v4, _ := f.st.publishedIn(before, m, false)
-		v6, _ := f.st.publishedIn(before, m, true)
+		v4, _ := f.st.publishedOn(before, m, false, 0)
+		v6, _ := f.st.publishedOn(before, m, true, 0)
 		f.st.published(m, v4, v6)
 	}
 	f.st.Members = members
@@ -151,7 +97,7 @@ func (f *FSM) seen() uint32 { return secondsSinceEpoch(f.st.Time) }
 // secondsSinceEpoch converts ms since 1970 to seconds since table.Epoch.
 func secondsSinceEpoch(ms int64) uint32 { return uint32(max(0, ms/1000-epochUnix)) }
 
-func (f *FSM) changes(cs Changes) {
+func (cs Changes) apply(f *FSM) error {
 	seen := f.seen()
 	f.as = f.as[:0]
 	keys := 0
@@ -166,6 +112,7 @@ func (f *FSM) changes(cs Changes) {
 	for i := range cs {
 		f.change(&at, &cs[i], seen)
 	}
+	return nil
 }
 
 // change applies one change of a peer. The first identity of an address wins. An attachment counts only in its member's current
@@ -246,7 +193,6 @@ func (f *FSM) attach(at *table.Cursor, c *Change, seen uint32) {
 	}
 }
 
-// update stores the changed record of the current, known peer.
 func (f *FSM) update(at *table.Cursor) {
 	changed, err := at.Store()
 	if err != nil {
@@ -261,7 +207,7 @@ func (f *FSM) noMemory(a vl1.Address, err error) {
 	f.st.Halted = fmt.Sprintf("store peer %s: %v", a, err)
 }
 
-func (f *FSM) keepAlive(c *KeepAlive) {
+func (c *KeepAlive) apply(f *FSM) error {
 	seen := f.seen()
 	var at table.Cursor
 	f.st.peers.Visit(&at, c.Addresses, false)
@@ -271,9 +217,10 @@ func (f *FSM) keepAlive(c *KeepAlive) {
 			f.update(&at)
 		}
 	}
+	return nil
 }
 
-func (f *FSM) expire(c *Expire) {
+func (c *Expire) apply(f *FSM) error {
 	var at table.Cursor
 	f.st.peers.Visit(&at, c.Addresses, true)
 	for range c.Addresses {
@@ -289,4 +236,5 @@ func (f *FSM) expire(c *Expire) {
 			f.st.Counters.Expired++
 		}
 	}
+	return nil
 }

@@ -126,7 +126,7 @@ func TestSettings(t *testing.T) {
 	} {
 		r := m.do(&fsm.Set{Key: c.key, Value: c.value})
 		s := m.View().State().Settings
-		if got, _ := s.Value(c.key); (r.Err == nil) != c.ok || got != c.want {
+		if got := valueOf(&s, c.key); (r.Err == nil) != c.ok || got != c.want {
 			t.Errorf("%s = %q: got %q, error %v", c.key, c.value, got, r.Err)
 		}
 	}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -28,10 +27,8 @@ type AuditLog struct {
 }
 
 const (
-	// MaxAudit is the number of records that the log remembers.
-	MaxAudit = 1000
-	// MaxAuditEntry is the largest number of records in one entry.
-	MaxAuditEntry = 100
+	MaxAudit      = 1000 // the number of records that the log remembers
+	MaxAuditEntry = 100  // the largest number of records in one entry
 
 	// auditRepeat is how long, in ms, the same record by the same author counts as a repetition: a tool does something in many steps.
 	auditRepeat = 60_000
@@ -79,7 +76,7 @@ func NewAuditRecord(ms int64, by, member, what string) AuditRecord {
 }
 
 // audit adds records in the order of their times. Repetitions are left out, so an entry may be proposed twice.
-func (f *FSM) audit(c *Audit) {
+func (c *Audit) apply(f *FSM) error {
 	next := AuditLog{slices.Clone(f.st.Audit.Records), f.st.Audit.sum}
 	for _, r := range c.Records {
 		if r.Time == 0 || r.Time > f.st.Time {
@@ -88,6 +85,7 @@ func (f *FSM) audit(c *Audit) {
 		next.add(r)
 	}
 	f.st.Audit = next
+	return nil
 }
 
 func (a *AuditLog) add(r AuditRecord) {
@@ -106,22 +104,14 @@ func (a *AuditLog) add(r AuditRecord) {
 		if at == 0 {
 			return // older than all
 		}
-		a.sum.minus(a.Records[0].hash())
+		a.sum.minus(hashWire(a.Records[0].wire))
 		a.Records = slices.Delete(a.Records, 0, 1)
 		at--
 	}
-	a.sum.plus(r.hash())
+	a.sum.plus(hashWire(r.wire))
 	a.Records = slices.Insert(a.Records, at, r)
 }
 
-// hash returns the hash of the encoded record, padded with zeroes to blocks of 16 bytes.
-func (r *AuditRecord) hash() (uint64, uint64) {
-	w := wire{put: true}
-	r.wire(&w)
-	return hashBlocks(append(w.b, make([]byte, 15)...))
-}
-
-// write writes the records as a block of a snapshot.
 func (a *AuditLog) write(w io.Writer) error {
 	if len(a.Records) == 0 {
 		return nil
@@ -133,15 +123,14 @@ func (a *AuditLog) write(w io.Writer) error {
 	return endBlock(w, b.b)
 }
 
-// readAudit reads that block.
-func (sr *snapshotReader) readAudit(a *AuditLog, b []byte) error {
+func (a *AuditLog) read(b []byte) error {
 	w := wire{b: b}
-	w.need(sr.version >= networksFrom && len(a.Records) == 0, fmt.Sprintf("records of changes, in a snapshot of version %d or twice", sr.version))
+	w.need(len(a.Records) == 0, "records of changes are there twice")
 	for len(w.b) > 0 {
 		var r AuditRecord
 		r.wire(&w)
 		a.Records = append(a.Records, r)
-		a.sum.plus(r.hash())
+		a.sum.plus(hashWire(r.wire))
 	}
 	w.need(len(a.Records) <= MaxAudit && slices.IsSortedFunc(a.Records, func(a, b AuditRecord) int { return cmp.Compare(a.Time, b.Time) }), "too many records of changes, or out of order")
 	return w.end()

@@ -17,7 +17,7 @@ func by(name, what string) *fsm.Audit {
 
 // TestAudit: the log remembers who changed what, in snapshots, too; and not for ever.
 func TestAudit(t *testing.T) {
-	m := latest(t, 10)
+	m := filled(t, 10)
 	if err := m.View().State().CheckLevel(entry(t, by("ann", "x"), began)); !errors.Is(err, fsm.ErrFeature) {
 		t.Errorf("with level 2: %v", err)
 	}

@@ -32,7 +32,7 @@ type Backups struct {
 
 func (*Backup) Kind() Kind { return KindBackup }
 
-func (f *FSM) backup(c *Backup) {
+func (c *Backup) apply(f *FSM) error {
 	b, next := *c, &f.st.Backups
 	b.Taken = min(b.Taken, f.st.Time) // so that a wrong clock cannot hide later backups
 	if b.Taken >= next.Last.Taken {
@@ -41,6 +41,7 @@ func (f *FSM) backup(c *Backup) {
 	if b.Holds&HoldsPlanetKey != 0 && b.Taken >= next.Key.Taken {
 		next.Key = b
 	}
+	return nil
 }
 
 func (c *Backup) payload(w *wire) {

@@ -1,13 +1,21 @@
 package fsm
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -23,18 +31,14 @@ import (
 // There is exactly one encoding of each command: anything else is refused, so that an entry can be compared, hashed
 // and stored as bytes.
 const (
-	// EntryVersion is the version of the entry format that [AppendEntry] writes.
-	EntryVersion = 1
+	EntryVersion = 1 // the version of the entry format that [AppendEntry] writes
 
 	entryHeader  = 10
 	entryTrailer = 4
 
-	// MaxChanges is the largest number of changes in one entry.
-	MaxChanges = 1000
-	// MaxAddresses is the largest number of addresses in one keep-alive or expiry entry.
-	MaxAddresses = 10_000
-	// MaxEntry is the largest size of an entry in bytes.
-	MaxEntry = 128 << 10
+	MaxChanges   = 1000      // the largest number of changes in one entry
+	MaxAddresses = 10_000    // the largest number of addresses in one keep-alive or expiry entry
+	MaxEntry     = 128 << 10 // the largest size of an entry in bytes
 )
 
 var (
@@ -167,8 +171,7 @@ const maxTime = (epochUnix + 1<<32 - 1) * 1000
 // epochUnix is table.Epoch in seconds since 1970.
 const epochUnix = 1_577_836_800
 
-func crc(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
-
+func crc(b []byte) uint32              { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 func memberID(v uint16) table.MemberID { return table.MemberID(v) }
 
 func (c *Bootstrap) payload(w *wire) {
@@ -219,4 +222,448 @@ func (c *PublishPlanet) payload(w *wire) {
 func (c *Set) payload(w *wire) {
 	w.text(&c.Key, 1)
 	w.text(&c.Value, 0)
+}
+
+// groups are changes of peers in an entry, 1 to [MaxChanges]. Those that follow each other and are by the same member in the same
+// epoch have these once: member (2), epoch (2), number of changes (2), the changes.
+func groups[T any](w *wire, all *[]T, by func(*T) (*table.MemberID, *uint16), each func(*T)) {
+	if n := len(*all); w.put && (n == 0 || n > MaxChanges) {
+		w.fail(fmt.Sprintf("%d changes, not 1 to %d", n, MaxChanges))
+	}
+	for at := 0; w.err == nil && (at == 0 || w.put && at < len(*all) || !w.put && len(w.b) > 0); {
+		var member table.MemberID
+		var epoch uint16
+		n := 0
+		if w.put {
+			m, e := by(&(*all)[at])
+			member, epoch = *m, *e
+			for at+n < len(*all) {
+				if m, e := by(&(*all)[at+n]); *m != member || *e != epoch {
+					break
+				}
+				n++
+			}
+		}
+		num(w, 2, &member)
+		num(w, 2, &epoch)
+		num(w, 2, &n)
+		if !w.put {
+			if w.err == nil && at > 0 {
+				m, e := by(&(*all)[at-1])
+				w.need(*m != member || *e != epoch, "group split in two")
+			}
+			w.need(n > 0 && at+n <= MaxChanges, "wrong number of changes")
+		}
+		for end := at + n; at < end && w.err == nil; at++ {
+			if !w.put {
+				*all = append(*all, *new(T))
+				m, e := by(&(*all)[at])
+				*m, *e = member, epoch
+			}
+			each(&(*all)[at])
+		}
+	}
+}
+
+// The parts of a change, one bit each. An endpoint change costs 14 bytes (IPv4) or 26 (IPv6), a new peer 81 to 106.
+const (
+	changeKey = 1 << iota
+	changeV4
+	changeV6
+	changeSoftware
+	changePlanet
+	changePosition
+
+	changeFlags = 1<<iota - 1
+)
+
+func (cs Changes) payload(w *wire) { cs.wire(w) }
+
+func (cs *Changes) wire(w *wire) {
+	groups(w, (*[]Change)(cs), func(c *Change) (*table.MemberID, *uint16) { return &c.Member, &c.Epoch }, func(c *Change) { c.wire(w) })
+}
+
+func (c *Change) wire(w *wire) {
+	if !w.put && c.readUsual(w) {
+		return
+	}
+	flags := c.flags()
+	num(w, 1, &flags)
+	w.need(flags&^changeFlags == 0, "unknown flags of a change")
+	w.address(&c.Address)
+	if !w.put {
+		c.HasKey, c.HasPosition = flags&changeKey != 0, flags&changePosition != 0
+	}
+	if c.HasKey {
+		w.bytes(c.Key[:])
+	} else {
+		w.bytes(c.Key[:2])
+	}
+	if flags&changeV4 != 0 {
+		w.endpoint(&c.V4, false)
+	}
+	if flags&changeV6 != 0 {
+		w.endpoint(&c.V6, true)
+	}
+	if flags&changeSoftware != 0 {
+		num(w, 1, &c.Protocol)
+		num(w, 1, &c.Major)
+		num(w, 1, &c.Minor)
+		num(w, 2, &c.Revision)
+	}
+	if flags&changePlanet != 0 {
+		num(w, 6, &c.Planet)
+	}
+	if c.HasPosition {
+		w.unit(&c.Position)
+		num(w, 1, &c.Radius)
+	}
+	if w.err == nil {
+		w.need(c.flags() == flags, "a part of a change is empty")
+		w.fail(c.check())
+	}
+}
+
+// readUsual decodes the most frequent change directly, which is much faster: a known peer is at another IPv4 endpoint. It returns
+// false for all others.
+func (c *Change) readUsual(w *wire) bool {
+	const size = 14
+	if len(w.b) < size || w.b[0] != changeV4 || c.Member == 0 || c.Epoch == 0 {
+		return false
+	}
+	b := w.b[:size]
+	port := binary.BigEndian.Uint16(b[12:])
+	if c.Address = vl1.AddressFrom(b[1:]); c.Address.Reserved() || port == 0 {
+		return false
+	}
+	c.Key[0], c.Key[1] = b[6], b[7]
+	c.V4 = netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[8:])), port)
+	w.b = w.b[size:]
+	return true
+}
+
+func (c *Change) flags() (f byte) {
+	if c.HasKey {
+		f |= changeKey
+	}
+	if c.V4.IsValid() {
+		f |= changeV4
+	}
+	if c.V6.IsValid() {
+		f |= changeV6
+	}
+	if c.Protocol != 0 {
+		f |= changeSoftware
+	}
+	if c.Planet != 0 {
+		f |= changePlanet
+	}
+	if c.HasPosition {
+		f |= changePosition
+	}
+	return f
+}
+
+// check returns what is wrong with a change, or "".
+func (c *Change) check() string {
+	v4, v6 := c.V4.IsValid(), c.V6.IsValid()
+	switch {
+	case (c.Member == 0) != (c.Epoch == 0):
+		return "member without epoch, or epoch without member"
+	case c.Member == 0 && (v4 || v6):
+		return "endpoint without a member"
+	case v4 && !c.V4.Addr().Is4():
+		return "not an IPv4 endpoint: " + c.V4.String()
+	case v6 && !c.V6.Addr().Is6():
+		return "not an IPv6 endpoint: " + c.V6.String()
+	case c.Planet>>48 != 0:
+		return "planet timestamp over 48 bits"
+	case !c.HasPosition && (c.Position.Known() || c.Radius != 0), c.Radius >= geo.RadiusClasses, !c.Position.Known() && c.Radius != 0:
+		return "radius of no position"
+	case c.Protocol == 0 && (c.Major|c.Minor != 0 || c.Revision != 0):
+		return "software version without a protocol"
+	}
+	return ""
+}
+
+// wire encodes or decodes, so that one description serves both directions and is the documentation of the format: each call is a
+// field, in order, and names its size in bytes. All numbers are big-endian. There is exactly one encoding of each value. What cannot
+// be decoded cannot be encoded either.
+//
+// Encoding only reads the values, because the state that it encodes has other readers.
+type wire struct {
+	b    []byte // what was written, or what is left to read
+	put  bool   // encode
+	kind Kind   // of the entry
+	err  error  // the first mistake; then all reads return zero
+}
+
+// fail records a mistake, unless it is "".
+func (w *wire) fail(what string) {
+	if what != "" && w.err == nil {
+		w.refuse(fmt.Errorf("%w: %s", ErrMalformed, what))
+	}
+}
+
+func (w *wire) refuse(err error) {
+	if w.err = err; !w.put {
+		w.b = nil
+	}
+}
+
+func (w *wire) need(ok bool, otherwise string) {
+	if !ok {
+		w.fail(otherwise)
+	}
+}
+
+// end returns the first mistake. Unread bytes are a mistake too.
+func (w *wire) end() error {
+	if !w.put && len(w.b) > 0 {
+		w.fail(strconv.Itoa(len(w.b)) + " bytes too many")
+	}
+	return w.err
+}
+
+// take reads n bytes, or returns nil.
+func (w *wire) take(n int) []byte {
+	if len(w.b) < n {
+		w.fail("too short")
+		return nil
+	}
+	b := w.b[:n:n]
+	w.b = w.b[n:]
+	return b
+}
+
+// num is a number of size bytes.
+func num[T ~int | ~int16 | ~int64 | ~uint8 | ~uint16 | ~uint32 | ~uint64](w *wire, size int, p *T) {
+	if w.put {
+		for i := size - 1; i >= 0; i-- {
+			w.b = append(w.b, byte(uint64(*p)>>(8*i)))
+		}
+		return
+	}
+	var v uint64
+	for _, c := range w.take(size) {
+		v = v<<8 | uint64(c)
+	}
+	*p = T(v)
+}
+
+// list is the number of elements, in size bytes, then the elements.
+func list[T any](w *wire, size int, s *[]T, least, most int, each func(*T)) {
+	n := len(*s)
+	num(w, size, &n)
+	if n < least || n > most {
+		w.fail(fmt.Sprintf("%d elements, not %d to %d", n, least, most))
+		return
+	}
+	if !w.put {
+		*s = slices.Grow(*s, min(n, len(w.b)))
+	}
+	for i := 0; i < n && w.err == nil; i++ {
+		if !w.put {
+			*s = append(*s, *new(T))
+		}
+		each(&(*s)[i])
+	}
+}
+
+func ascending[T any, K cmp.Ordered](w *wire, s []T, key func(*T) K) {
+	for i := 1; i < len(s); i++ {
+		w.need(key(&s[i-1]) < key(&s[i]), "elements out of order")
+	}
+}
+
+func (w *wire) bytes(p []byte) {
+	if w.put {
+		w.b = append(w.b, p...)
+	} else {
+		copy(p, w.take(len(p)))
+	}
+}
+
+// id is 8 random bytes, not zero.
+func (w *wire) id(p *[8]byte) {
+	w.bytes(p[:])
+	w.need(*p != [8]byte{}, "ID is zero")
+}
+
+func (w *wire) flag(p *bool) {
+	var v byte
+	if w.put && *p {
+		v = 1
+	}
+	if num(w, 1, &v); !w.put {
+		*p = v == 1
+	}
+	w.need(v <= 1, "a flag is neither 0 nor 1")
+}
+
+// time is ms since 1970.
+func (w *wire) time(p *int64) {
+	num(w, 8, p)
+	w.need(*p >= 0 && *p <= maxTime, "time out of range")
+}
+
+func (w *wire) member(p *table.MemberID) {
+	num(w, 2, p)
+	w.need(*p != 0, "member 0")
+}
+
+func (w *wire) epoch(p *uint16) {
+	num(w, 2, p)
+	w.need(*p != 0, "epoch 0")
+}
+
+func (w *wire) address(p *vl1.Address) {
+	if num(w, vl1.AddressLen, p); p.Reserved() {
+		w.fail("address " + p.String() + " is reserved")
+	}
+}
+
+// uvarint is a base-128 number in its shortest form.
+func (w *wire) uvarint(p *uint64) {
+	if w.put {
+		w.b = binary.AppendUvarint(w.b, *p)
+		return
+	}
+	v, n := binary.Uvarint(w.b)
+	if n <= 0 || n > 1 && w.b[n-1] == 0 {
+		w.fail("number cut off, or not in its shortest form")
+		n = 0
+	}
+	*p, w.b = v, w.b[n:]
+}
+
+// string is its length in size bytes, then that many bytes.
+func (w *wire) string(size int, p *string) {
+	n := len(*p)
+	if num(w, size, &n); w.put {
+		w.b = append(w.b, *p...)
+	} else {
+		*p = string(w.take(n))
+	}
+}
+
+// maxText is the longest name, version, key or value, in bytes.
+const maxText = 64
+
+// text is a length byte and printable UTF-8 of least to 64 bytes.
+func (w *wire) text(p *string, least int) {
+	w.string(1, p)
+	w.fail(checkText(*p, least))
+}
+
+func checkText(s string, least int) string {
+	switch {
+	case len(s) < least:
+		return "empty text"
+	case len(s) > maxText:
+		return fmt.Sprintf("text of %d bytes, at most %d", len(s), maxText)
+	case !utf8.ValidString(s):
+		return "text is not UTF-8"
+	}
+	for _, c := range s {
+		if !unicode.IsPrint(c) {
+			return fmt.Sprintf("character %U in a text", c)
+		}
+	}
+	return ""
+}
+
+// settings are pairs of texts, ascending by key. The values have at least that many bytes.
+func (w *wire) settings(p *[]KeyValue, min, max, least int) {
+	list(w, 2, p, min, max, func(kv *KeyValue) {
+		w.text(&kv.Key, 1)
+		w.text(&kv.Value, least)
+	})
+	ascending(w, *p, func(kv *KeyValue) string { return kv.Key })
+}
+
+// hostPort is a length byte and host:port in printable ASCII, an IPv6 host in brackets, the port 1 to 65535 without leading zeroes.
+// Length 0: none.
+func (w *wire) hostPort(p *string) {
+	w.string(1, p)
+	w.fail(checkAddress(*p))
+}
+
+func checkAddress(s string) string {
+	if s == "" {
+		return ""
+	}
+	at := strings.LastIndexByte(s, ':')
+	if len(s) > 255 || at <= 0 {
+		return "address is not host:port"
+	}
+	host, port := s[:at], s[at+1:]
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || strconv.FormatUint(n, 10) != port {
+		return "address with a wrong port"
+	}
+	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
+		host = host[1 : len(host)-1]
+	} else if strings.Contains(host, ":") {
+		return "address with an IPv6 host that is not in brackets"
+	}
+	if host == "" || strings.ContainsFunc(host, func(c rune) bool { return c <= ' ' || c >= 0x7f || c == '[' || c == ']' }) {
+		return "address with a wrong host"
+	}
+	return ""
+}
+
+// endpoint is 4 or 16 bytes of IP address, then the port.
+func (w *wire) endpoint(p *netip.AddrPort, v6 bool) {
+	switch {
+	case w.put && p.Addr().Is4():
+		ip := p.Addr().As4()
+		w.b = binary.BigEndian.AppendUint16(append(w.b, ip[:]...), p.Port())
+	case w.put:
+		ip := p.Addr().As16()
+		w.b = binary.BigEndian.AppendUint16(append(w.b, ip[:]...), p.Port())
+	case v6:
+		if b := w.take(18); b != nil {
+			*p = netip.AddrPortFrom(netip.AddrFrom16([16]byte(b)), binary.BigEndian.Uint16(b[16:]))
+		}
+	default:
+		if b := w.take(6); b != nil {
+			*p = netip.AddrPortFrom(netip.AddrFrom4([4]byte(b)), binary.BigEndian.Uint16(b[4:]))
+		}
+	}
+	w.fail(checkEndpoint(*p))
+}
+
+func checkEndpoint(ap netip.AddrPort) string {
+	switch {
+	case !ap.IsValid():
+		return "endpoint without an address"
+	case ap.Port() == 0:
+		return "endpoint with port 0"
+	case ap.Addr().Is4In6():
+		return "IPv4 endpoint in IPv6 form"
+	case ap.Addr().Zone() != "":
+		return "endpoint with a zone"
+	}
+	return ""
+}
+
+// endpoints are at most 32, each with its family (4 or 6) before it.
+func (w *wire) endpoints(p *[]netip.AddrPort) {
+	list(w, 1, p, 0, 32, func(ep *netip.AddrPort) {
+		family := byte(6)
+		if ep.Addr().Is4() {
+			family = 4
+		}
+		num(w, 1, &family)
+		w.need(family == 4 || family == 6, "endpoint of unknown family")
+		w.endpoint(ep, family == 6)
+	})
+}
+
+// unit is a position: three components of a unit vector; zero: unknown.
+func (w *wire) unit(p *geo.Unit) {
+	for i := range p {
+		num(w, 2, &p[i])
+	}
+	w.need(p.Valid(), "position is not a unit vector")
 }

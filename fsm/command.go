@@ -38,8 +38,7 @@ type Change struct {
 	// Protocol, Major, Minor and Revision replace the software version, unless Protocol is 0.
 	Protocol, Major, Minor uint8
 	Revision               uint16
-	// Planet replaces the timestamp (ms, 48 bits) of the peer's planet, unless it is 0.
-	Planet uint64
+	Planet                 uint64 // replaces the timestamp (ms, 48 bits) of the peer's planet, unless it is 0
 	// Position replaces the location of the peer if HasPosition is true. Radius is the class of its error ([geo.RadiusClass]). The
 	// zero Unit removes the location.
 	Position    geo.Unit
@@ -55,15 +54,14 @@ type Kind uint8
 
 // The kinds of entries. A new kind gets the next number. Numbers are never reused.
 const (
-	KindBootstrap Kind = 1
-	KindMemberUp  Kind = 2
-	KindChanges   Kind = 3
-	KindKeepAlive Kind = 4
-	KindExpire    Kind = 5
-	KindPlanet    Kind = 6
-	KindSetting   Kind = 7
-	// KindMemberUp2 is a [MemberUp] with a cluster address, a key, a feature level or a location.
-	KindMemberUp2    Kind = 8
+	KindBootstrap    Kind = 1
+	KindMemberUp     Kind = 2
+	KindChanges      Kind = 3
+	KindKeepAlive    Kind = 4
+	KindExpire       Kind = 5
+	KindPlanet       Kind = 6
+	KindSetting      Kind = 7
+	KindMemberUp2    Kind = 8 // a [MemberUp] with a cluster address, a key, a feature level or a location
 	KindTokenCreate  Kind = 9
 	KindTokenRevoke  Kind = 10
 	KindMemberJoin   Kind = 11
@@ -144,6 +142,8 @@ type Command interface {
 	// Kind returns the number of the command's type in the log.
 	Kind() Kind
 	payload(w *wire)
+	// apply changes f.st. An error refuses the entry, which then has changed nothing.
+	apply(f *FSM) error
 }
 
 // Bootstrap is the first command of every log. A second one is refused with [ErrBootstrapped].
@@ -174,14 +174,9 @@ type PublishPlanet struct{ World []byte }
 // Set changes one setting of the cluster. Keys and values are checked against [SettingKeys].
 type Set struct{ Key, Value string }
 
-func (*Bootstrap) Kind() Kind { return KindBootstrap }
-
-func (Changes) Kind() Kind { return KindChanges }
-
-func (*KeepAlive) Kind() Kind { return KindKeepAlive }
-
-func (*Expire) Kind() Kind { return KindExpire }
-
+func (*Bootstrap) Kind() Kind     { return KindBootstrap }
+func (Changes) Kind() Kind        { return KindChanges }
+func (*KeepAlive) Kind() Kind     { return KindKeepAlive }
+func (*Expire) Kind() Kind        { return KindExpire }
 func (*PublishPlanet) Kind() Kind { return KindPlanet }
-
-func (*Set) Kind() Kind { return KindSetting }
+func (*Set) Kind() Kind           { return KindSetting }

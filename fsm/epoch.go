@@ -1,44 +1,22 @@
 package fsm
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/pki"
 )
 
 // ErrEpochOld is returned for a [NewEpoch] that is not newer than the present one.
 var ErrEpochOld = errors.New("the epoch is not newer than the cluster's")
 
-// Epoch identifies a generation of the cluster. It is zero until the cluster is restored for the first time. Members of different
-// epochs refuse each other: see package pki, which has the same type.
-type Epoch struct {
-	Number uint32  // number of restores, for display
-	ID     [8]byte // start time and random bits; newer epochs have greater IDs
-}
-
-// String returns "0", or the number, a dot and 16 hexadecimal digits.
-func (e Epoch) String() string {
-	if e == (Epoch{}) {
-		return "0"
-	}
-	return strconv.FormatUint(uint64(e.Number), 10) + "." + hex.EncodeToString(e.ID[:])
-}
-
-// Began returns when the epoch began, by the clock of the machine that restored the cluster, in ms since 1970; 0 for the first
-// epoch.
-func (e Epoch) Began() int64 {
-	var b [8]byte
-	copy(b[3:], e.ID[:5])
-	return 1000 * int64(binary.BigEndian.Uint64(b[:]))
-}
+// Epoch identifies a generation of the cluster. It is zero until the cluster is restored for the first time.
+type Epoch = pki.Epoch
 
 // NewEpoch starts a new epoch of a cluster that is restored on new machines or from its last member. It is never proposed to a
 // running cluster: the restore applies it to the state before the first start.
@@ -58,12 +36,12 @@ type NewEpoch struct {
 
 func (*NewEpoch) Kind() Kind { return KindNewEpoch }
 
-func (f *FSM) newEpoch(c *NewEpoch) error {
+func (c *NewEpoch) apply(f *FSM) error {
 	st := &f.st
 	m := Member{ID: c.ID, Status: StatusJoining, Joined: st.Time}
 	held, again := st.Member(c.ID)
 	switch {
-	case bytes.Compare(c.Epoch.ID[:], st.Cluster.Epoch.ID[:]) <= 0 || c.Epoch.Number <= st.Cluster.Epoch.Number:
+	case c.Epoch.Compare(st.Cluster.Epoch) <= 0 || c.Epoch.Number <= st.Cluster.Epoch.Number:
 		return fmt.Errorf("%w: %v, after %v", ErrEpochOld, c.Epoch, st.Cluster.Epoch)
 	case st.IsRemoved(c.ID) || st.IsRevoked(c.KeyHash):
 		return ErrMemberRemoved
@@ -98,7 +76,7 @@ func (f *FSM) newEpoch(c *NewEpoch) error {
 }
 
 func (c *NewEpoch) payload(w *wire) {
-	c.Epoch.wire(w)
+	w.generation(&c.Epoch)
 	w.need(c.Epoch.Number != 0 && c.Epoch.ID != [8]byte{}, "epoch 0 is the first")
 	w.member(&c.ID)
 	w.keyHash(&c.KeyHash)
@@ -109,7 +87,7 @@ func (c *NewEpoch) payload(w *wire) {
 	w.endpoints(&c.Endpoints)
 }
 
-func (e *Epoch) wire(w *wire) {
+func (w *wire) generation(e *Epoch) {
 	num(w, 4, &e.Number)
 	w.bytes(e.ID[:])
 }
@@ -136,7 +114,7 @@ func (s *State) Contents() Hash {
 		b = append(b, make([]byte, 72)...)
 	}
 	w := wire{b: b, put: true}
-	s.Settings.wire(&w, 2)
+	s.Settings.wire(&w)
 	if n, _ := s.Networks.Len(); n > 0 {
 		w.b = s.Networks.AppendContents(w.b)
 	}

@@ -53,8 +53,8 @@ func (s *State) CheckLevel(entry []byte) error {
 func (s *State) checkKeys(kvs []KeyValue) error {
 	var refusals []error
 	for _, kv := range kvs {
-		if level := settingLevel(kv.Key); level > s.Feature() {
-			refusals = append(refusals, s.tooEarly("setting "+kv.Key, level))
+		if k, _ := FindSetting(kv.Key); k.Level > s.Feature() {
+			refusals = append(refusals, s.tooEarly("setting "+kv.Key, k.Level))
 		}
 	}
 	return errors.Join(refusals...)
@@ -69,28 +69,15 @@ func (s *State) tooEarly(what string, level uint16) error {
 	return fmt.Errorf("%w: %s needs %d, the cluster uses %d: rootctl upgrade finalize%s", ErrFeature, what, level, s.Feature(), first)
 }
 
-// settingLevel returns the level of a setting, or 0 for unknown settings.
-func settingLevel(key string) uint16 {
-	for _, k := range SettingKeys() {
-		if k.Key == key {
-			return k.Level
-		}
-	}
-	return 1
-}
-
 func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 
-// format returns the version of the snapshots to write: the latest that all software with the current feature level can read. Until
-// the level is raised, members may still run the previous version or return to it.
+// format returns the version of the snapshots to write. Until the feature level is raised, members may still run the previous version or
+// return to it.
 func (s *State) format() uint16 {
-	switch {
-	case !s.Networks.Empty() || len(s.Audit.Records) > 0 || !s.Access.Empty():
-		return networksFrom
-	case s.Feature() < 2:
-		return hashesFrom - 1
+	if s.Networks.Empty() && len(s.Audit.Records) == 0 && s.Access.Empty() {
+		return snapshotVersion
 	}
-	return hashesFrom
+	return networksVersion
 }
 
 // Understood returns the highest feature level that every member understands, and one member that understands no more. It returns

@@ -34,19 +34,16 @@ import (
 // Options are what an FSM needs.
 type Options struct {
 	Logger *slog.Logger  // nil: no logging
-	Table  table.Options // options of the peer table. Limit peers with the setting max_peers, not here: members must not differ
+	Table  table.Options // options of the peer table
 }
 
 // Response is the result of applying an entry, returned by raft.ApplyFuture.Response.
 type Response struct {
 	// Err is why the entry was refused. All members refuse it for the same reason.
-	Err error
-	// Epoch is the new epoch, after a [MemberUp].
-	Epoch uint16
-	// Index is the index of the entry, set by the replica that appended it.
-	Index uint64
-	// Member is the ID of the new member, after a [MemberJoin].
-	Member table.MemberID
+	Err    error
+	Epoch  uint16         // the new epoch, after a [MemberUp]
+	Index  uint64         // the index of the entry, set by the replica that appended it
+	Member table.MemberID // the ID of the new member, after a [MemberJoin]
 }
 
 // FSM is the state machine.
@@ -59,13 +56,13 @@ type FSM struct {
 	mu sync.Mutex
 
 	// The following fields belong to the goroutine that applies entries. It changes st under mu.
-	st  State // the next state to publish
-	dec decoder
-	rec table.Record  // scratch
-	as  []vl1.Address // addresses in the current entry
-	// staged is the restore in progress, or nil.
-	staged *staged
-	at     uint64 // index of the current entry
+	st     State // the next state to publish
+	dec    decoder
+	rec    table.Record  // scratch
+	as     []vl1.Address // addresses in the current entry
+	staged *staged       // the restore in progress, or nil
+	at     uint64        // index of the current entry
+	resp   Response      // to the current entry
 	nets   *network.Writer
 
 	hashes     hashRing
@@ -97,10 +94,7 @@ func (f *FSM) View() *View { return &f.view }
 // Hash returns the hash of the current state. Equal states have equal hashes. Compare hashes at the same index.
 func (f *FSM) Hash() Hash { return f.view.State().Hash() }
 
-// HashAt returns the state hash at an index, if it is one of the last multiples of [HashInterval]. Any goroutine.
-func (f *FSM) HashAt(index uint64) (Hash, bool) { return f.hashes.at(index) }
-
-// Hashes returns the hashes available to [FSM.HashAt], ascending by index. Any goroutine.
+// Hashes returns the state hashes at the last multiples of [HashInterval], ascending by index. Any goroutine.
 func (f *FSM) Hashes() []IndexedHash { return f.hashes.list() }
 
 // Apply implements [raft.FSM]. The result is a [Response].
@@ -129,7 +123,6 @@ func (f *FSM) StoreConfiguration(index uint64, c raft.Configuration) {
 	}
 }
 
-// applyLog applies one Raft entry to f.st.
 func (f *FSM) applyLog(l *raft.Log) Response {
 	switch {
 	case f.st.Halted != "":
@@ -156,12 +149,7 @@ func (f *FSM) applyLog(l *raft.Log) Response {
 }
 
 func (f *FSM) configure(index uint64, c raft.Configuration) {
-	servers := make([]Server, len(c.Servers))
-	for i, s := range c.Servers {
-		servers[i] = Server{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter}
-	}
-	f.st.Voters = Configuration{Index: index, Servers: servers}
-	f.st.Index = index
+	f.st.Voters, f.st.Index = ConfigurationOf(index, c), index
 }
 
 // publish makes f.st visible to readers. Its slices and pointers are never changed afterwards, only replaced.

@@ -25,11 +25,9 @@ type HandoffStep uint8
 // The steps. A successful handoff has no final step: the [Change] that attaches the peer to the target ends it.
 const (
 	// HandoffBegin allows From to send the peer to Target, once the entry is applied.
-	HandoffBegin HandoffStep = 1
-	// HandoffFailed ends a handoff: the target did not see the peer, and From has taken it back.
-	HandoffFailed HandoffStep = 2
-	// HandoffCancelled ends a handoff for which nothing was sent.
-	HandoffCancelled HandoffStep = 3
+	HandoffBegin     HandoffStep = 1
+	HandoffFailed    HandoffStep = 2 // ends a handoff: the target did not see the peer, and From has taken it back
+	HandoffCancelled HandoffStep = 3 // ends a handoff for which nothing was sent
 	// HandoffLevel is not a handoff. It allows From to send self-redirects until the peer's path has the same priority as the path
 	// of the other family. Otherwise the client would forget the lower one.
 	HandoffLevel HandoffStep = 4
@@ -41,17 +39,15 @@ const (
 const (
 	// RescuePins is the least number of self-redirects after a failover. They raise the path above one from an earlier failover that
 	// the log does not know about.
-	RescuePins = 3
-	// RescuePushes is the most redirects through another root that a peer can have had before it arrived.
-	RescuePushes = 3
+	RescuePins   = 3
+	RescuePushes = 3 // the most redirects through another root that a peer can have had before it arrived
 	// PushesTaken is the number of consecutive pushes that clients accept. Clients before 1.2.6 accept fewer.
 	PushesTaken = gatePushes
 )
 
 // Times of handoffs in seconds of log time, and limits of clients.
 const (
-	// HandoffVoid is the age at which an unfinished handoff no longer counts, because its member has crashed.
-	HandoffVoid = 30
+	HandoffVoid = 30 // the age at which an unfinished handoff no longer counts, because its member has crashed
 
 	gateOpens    = 35 // clients ignore more than eight pushes in a row; a row ends after 30 s without a push
 	gatePushes   = 8
@@ -223,7 +219,7 @@ func epochOf(r *table.Record, v6 bool) uint16 {
 	return r.V4Epoch
 }
 
-func (f *FSM) handoffs(hs Handoffs) {
+func (hs Handoffs) apply(f *FSM) error {
 	now := f.seen()
 	f.as = f.as[:0]
 	for i := range hs {
@@ -244,9 +240,10 @@ func (f *FSM) handoffs(hs Handoffs) {
 		}
 		at.Words().SetHandoff(&r.Handoff)
 		if f.update(&at); f.st.Halted != "" {
-			return
+			return nil
 		}
 	}
+	return nil
 }
 
 // handoff applies one step to the handoff of r. It returns false if the step does not fit the present state.

@@ -27,17 +27,12 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //
 // With virtual networks, an audit log or access rules the digit is 5, and what [network.Set.AppendHash] appends follows, then the sum over
 // the audit log (16), then the mode of access (1) and the sum over its rules (16), each only if there are any.
-func (s *State) Hash() Hash { return s.hash(max(hashesFrom, s.format()), &s.sum) }
-
-// hash returns the hash for a snapshot version: the last digit of the text, and the sum of that version.
-func (s *State) hash(version uint16, peers *sum) Hash {
-	b := append([]byte("rootd state "), '0'+byte(version))
-	b = peers.append(b)
+func (s *State) Hash() Hash {
+	b := append([]byte("rootd state "), '0'+byte(s.format()))
+	b = s.sum.append(b)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.Peers))
-	if version >= rttsFrom {
-		b = appendRTTs(b, &s.RTTs)
-	}
-	b = appendMeta(b, s, version)
+	b = binary.BigEndian.AppendUint64(s.RTTs.sum.append(b), uint64(s.RTTs.n))
+	b = appendMeta(b, s)
 	if !s.Networks.Empty() {
 		b = s.Networks.AppendHash(b)
 	}
@@ -87,6 +82,13 @@ func hashBlocks(b []byte) (uint64, uint64) {
 		a, c = hashBlock(a, c, binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:]))
 	}
 	return hashEnd(a, c)
+}
+
+// hashWire hashes what is encoded, padded with zeroes to blocks.
+func hashWire(encode func(*wire)) (uint64, uint64) {
+	w := wire{put: true}
+	encode(&w)
+	return hashBlocks(append(w.b, make([]byte, 15)...))
 }
 
 func hashBlock(a, c, w0, w1 uint64) (uint64, uint64) {
@@ -195,26 +197,8 @@ func encodedWords(b *[recordSize]byte, w *table.Words) {
 	w[10] = u32(h+20)<<32 | uint64(b[h+14])<<24 | uint64(b[h+8])<<16 | uint64(b[h+11])<<8 | uint64(b[h+15])
 }
 
-// hashesFrom is the snapshot version since which the hash of a record is this sum. The previous version is otherwise the same and
-// still written: see State.format.
-const hashesFrom = 4
-
-// hashEncodedOnce returns the hash of a record in older versions: over its first 123 bytes, padded with zeroes to eight blocks, and
-// over the 24 bytes of its handoff, padded to two blocks, unless they are zero or missing.
-func hashEncodedOnce(b []byte) (uint64, uint64) {
-	var blocks [160]byte
-	n := 128
-	copy(blocks[:], b[:handoffAt])
-	if len(b) >= recordSize && [handoffSize]byte(b[handoffAt:]) != [handoffSize]byte{} {
-		copy(blocks[n:], b[handoffAt:recordSize])
-		n = len(blocks)
-	}
-	return hashBlocks(blocks[:n])
-}
-
 const (
-	// HashInterval is the number of log indexes between two state hashes that members compare.
-	HashInterval = 256
+	HashInterval = 256 // the number of log indexes between two state hashes that members compare
 
 	hashesKept = 64
 )
@@ -247,17 +231,6 @@ func (r *hashRing) pass(s *State, index uint64) {
 		r.hashes = slices.Delete(r.hashes, 0, 1)
 	}
 	r.hashes = append(r.hashes, IndexedHash{at, s.Hash()})
-}
-
-func (r *hashRing) at(index uint64) (Hash, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, h := range r.hashes {
-		if h.Index == index {
-			return h.Hash, true
-		}
-	}
-	return Hash{}, false
 }
 
 func (r *hashRing) list() []IndexedHash {

@@ -43,7 +43,7 @@ func TestHashesAtIndexes(t *testing.T) {
 			t.Errorf("hash at %d", h.Index)
 		}
 		for _, f := range []*fsm.FSM{two.FSM, three} {
-			if got, ok := f.HashAt(h.Index); ok && got != h.Hash || !ok && f == two.FSM {
+			if got, ok := hashAt(f, h.Index); ok && got != h.Hash || !ok && f == two.FSM {
 				t.Errorf("hash at %d: %v, %v, want %v", h.Index, got, ok, h.Hash)
 			}
 		}
@@ -51,7 +51,7 @@ func TestHashesAtIndexes(t *testing.T) {
 	if n := len(three.Hashes()); n < 30 {
 		t.Errorf("the restored one knows %d hashes", n)
 	}
-	if _, ok := one.HashAt(1); ok {
+	if _, ok := hashAt(one.FSM, 1); ok {
 		t.Error("a hash at index 1")
 	}
 }
@@ -63,7 +63,17 @@ func TestHashAtTheLastEntryBeforeAMultiple(t *testing.T) {
 	}
 	want := m.Hash()
 	m.must(&fsm.MemberUp{ID: 1, Name: "ams"})
-	if got, ok := m.HashAt(fsm.HashInterval); !ok || got != want {
+	if got, ok := hashAt(m.FSM, fsm.HashInterval); !ok || got != want {
 		t.Errorf("hash %v, %v, want %v", got, ok, want)
 	}
+}
+
+// hashAt returns the state hash at an index, if it is still known.
+func hashAt(f *fsm.FSM, index uint64) (fsm.Hash, bool) {
+	for _, h := range f.Hashes() {
+		if h.Index == index {
+			return h.Hash, true
+		}
+	}
+	return fsm.Hash{}, false
 }

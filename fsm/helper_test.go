@@ -2,6 +2,7 @@ package fsm_test
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -369,4 +370,10 @@ func examples() []fsm.Command {
 		operation(3, fsm.OperationBegin),
 		operation(3, fsm.OperationEnd),
 	}
+}
+
+// valueOf returns a setting as text, its default if it was never set.
+func valueOf(s *fsm.Settings, key string) string {
+	k, _ := fsm.FindSetting(key)
+	return cmp.Or(s.ExplicitValue(key), k.Default)
 }

@@ -131,7 +131,7 @@ func (s *State) checkFree(self table.MemberID, c *MemberJoin) error {
 	return nil
 }
 
-func (f *FSM) tokenCreate(c *TokenCreate) error {
+func (c *TokenCreate) apply(f *FSM) error {
 	tokens := slices.DeleteFunc(slices.Clone(f.st.Tokens), func(t Token) bool { return f.st.Time-t.Expires > tokenKeep })
 	i, ok := tokenIndex(tokens, c.ID)
 	switch {
@@ -149,7 +149,7 @@ func (f *FSM) tokenCreate(c *TokenCreate) error {
 	return nil
 }
 
-func (f *FSM) tokenRevoke(c *TokenRevoke) error {
+func (c *TokenRevoke) apply(f *FSM) error {
 	i, ok := tokenIndex(f.st.Tokens, c.ID)
 	if !ok {
 		return ErrTokenUnknown
@@ -158,10 +158,13 @@ func (f *FSM) tokenRevoke(c *TokenRevoke) error {
 	return nil
 }
 
-func (f *FSM) memberJoin(c *MemberJoin) (table.MemberID, error) {
+func (c *MemberJoin) apply(f *FSM) error {
 	again, err := f.st.CheckJoin(c, f.st.Time)
+	if again != nil {
+		f.resp.Member = again.ID
+	}
 	if err != nil || again != nil && again.Status != StatusJoining {
-		return idOf(again), err
+		return err
 	}
 	m := Member{
 		ID: c.ID, Name: c.Name, Address: c.Address, Endpoints: c.Endpoints, KeyHash: c.KeyHash,
@@ -175,14 +178,8 @@ func (f *FSM) memberJoin(c *MemberJoin) (table.MemberID, error) {
 		t.Used, t.Member, t.KeyHash = f.st.Time, c.ID, c.KeyHash
 	}
 	f.setMember(&m)
-	return m.ID, nil
-}
-
-func idOf(m *Member) table.MemberID {
-	if m == nil {
-		return 0
-	}
-	return m.ID
+	f.resp.Member = m.ID
+	return nil
 }
 
 // tokenIndex returns the position of id in the ascending tokens, or where to insert it.

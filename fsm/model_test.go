@@ -203,7 +203,7 @@ func compare(t *rapid.T, m *model, f *fsm.FSM) {
 	if st.Peers != len(m.peers) || st.Time != m.time {
 		t.Fatalf("%d peers at %d, model has %d at %d", st.Peers, st.Time, len(m.peers), m.time)
 	}
-	if got, _ := st.Settings.Value("geo/10.0.0.0/8"); got != m.place {
+	if got := st.Settings.ExplicitValue("geo/10.0.0.0/8"); got != m.place {
 		t.Fatalf("10.0.0.0/8 is at %q, model has %q", got, m.place)
 	}
 	m.compareMembers(t, st)

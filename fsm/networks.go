@@ -7,10 +7,6 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// networksFrom is the first snapshot version with virtual networks and the audit log. It is written only if there are any; then all members can
-// read it, because the entries need a higher feature level.
-const networksFrom = 5
-
 // The commands for virtual networks. Package network applies them.
 type (
 	// Network creates, changes or deletes a network.
@@ -23,73 +19,40 @@ type (
 	Controller struct{ network.ControllerChange }
 )
 
-func (*Network) Kind() Kind { return KindNetwork }
+func (*Network) Kind() Kind           { return KindNetwork }
+func (Devices) Kind() Kind            { return KindDevices }
+func (Asked) Kind() Kind              { return KindAsked }
+func (*Controller) Kind() Kind        { return KindController }
+func (c *Network) payload(w *wire)    { networkWire(w, &c.Change) }
+func (c Devices) payload(w *wire)     { c.wire(w) }
+func (c *Devices) wire(w *wire)       { networkWire(w, &c.DeviceChanges) }
+func (c Asked) payload(w *wire)       { c.wire(w) }
+func (c *Asked) wire(w *wire)         { networkWire(w, &c.AskedDevices) }
+func (c *Controller) payload(w *wire) { networkWire(w, &c.ControllerChange) }
 
-func (Devices) Kind() Kind { return KindDevices }
-
-func (Asked) Kind() Kind { return KindAsked }
-
-func (*Controller) Kind() Kind { return KindController }
-
-func (c *Network) payload(w *wire) {
-	networkWire(w, c.Append, network.ReadNetworkChange, func(v *network.Change) { c.Change = *v })
-}
-
-func (c Devices) payload(w *wire) { c.wire(w) }
-
-func (c *Devices) wire(w *wire) {
-	networkWire(w, c.Append, network.ReadDeviceChanges, func(v network.DeviceChanges) { c.DeviceChanges = v })
-}
-
-func (c Asked) payload(w *wire) { c.wire(w) }
-
-func (c *Asked) wire(w *wire) {
-	networkWire(w, c.Append, network.ReadAskedDevices, func(v network.AskedDevices) { c.AskedDevices = v })
-}
-
-func (c *Controller) payload(w *wire) {
-	networkWire(w, c.Append, network.ReadControllerChange, func(v *network.ControllerChange) { c.ControllerChange = *v })
-}
-
-// networkWire encodes or decodes a payload by the functions of package network.
-func networkWire[T any](w *wire, put func([]byte) ([]byte, error), get func([]byte) (T, error), keep func(T)) {
+// networkWire encodes or decodes a payload of package network.
+func networkWire(w *wire, c network.Command) {
 	var err error
 	if w.put {
-		w.b, err = put(w.b)
+		w.b, err = network.Append(w.b, c)
 	} else {
-		var v T
-		if v, err = get(w.take(len(w.b))); err == nil {
-			keep(v)
-		}
+		err = network.Read(w.take(len(w.b)), c)
 	}
 	if err != nil {
 		w.refuse(fmt.Errorf("%w: %w", ErrMalformed, err))
 	}
 }
 
-// changeNetworks applies a command for virtual networks.
-func (f *FSM) changeNetworks(c Command) (err error) {
-	switch c := c.(type) {
-	case *Network:
-		err = f.nets.Network(f.at, f.st.Time, &c.Change)
-	case Devices:
-		err = f.nets.Devices(f.at, f.st.Time, c.DeviceChanges)
-	case Asked:
-		f.nets.Asked(f.at, f.st.Time, c.AskedDevices)
-	case *Controller:
-		err = f.nets.Controller(f.at, f.st.Time, &c.ControllerChange)
-	}
-	f.st.Networks = f.nets.Set()
-	return err
+func (c *Network) apply(f *FSM) error { return f.nets.Network(f.at, f.st.Time, &c.Change) }
+func (c Devices) apply(f *FSM) error  { return f.nets.Devices(f.at, f.st.Time, c.DeviceChanges) }
+
+func (c Asked) apply(f *FSM) error {
+	f.nets.Asked(f.at, f.st.Time, c.AskedDevices)
+	return nil
 }
 
-// expireNetworks removes expired data once per minute of log time.
-func (f *FSM) expireNetworks(before int64) {
-	const minute = 60_000
-	if before/minute != f.st.Time/minute && !f.st.Networks.Empty() {
-		f.nets.Expire(f.at, f.st.Time)
-		f.st.Networks = f.nets.Set()
-	}
+func (c *Controller) apply(f *FSM) error {
+	return f.nets.Controller(f.at, f.st.Time, &c.ControllerChange)
 }
 
 // maxNetsBlock is the largest size of a block of networks. A block ends after wantNetsBlock bytes.
@@ -118,11 +81,7 @@ func (s *Frozen) writeNetworks(w io.Writer) error {
 	return endBlock(w, b)
 }
 
-// networks reads a block of networks.
 func (sr *snapshotReader) networks(b []byte) error {
-	if sr.version < networksFrom {
-		return fmt.Errorf("%w: virtual networks in a snapshot of version %d", ErrMalformed, sr.version)
-	}
 	if sr.nets == nil {
 		sr.nets = network.NewWriter(nil)
 	}

@@ -35,7 +35,7 @@ func authorize(as ...vl1.Address) fsm.Devices {
 
 // TestNetworksInSnapshots: snapshots have the version that older members read until there is a network, and then everything is in them.
 func TestNetworksInSnapshots(t *testing.T) {
-	m := latest(t, 10)
+	m := filled(t, 10)
 	if err := m.View().State().CheckLevel(entry(t, createLAN(), began)); !errors.Is(err, fsm.ErrFeature) || !strings.Contains(err.Error(), "rootctl upgrade finalize") {
 		t.Errorf("a network with level 2: %v", err)
 	}

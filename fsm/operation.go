@@ -61,7 +61,7 @@ const (
 
 func (*Operate) Kind() Kind { return KindOperate }
 
-func (f *FSM) operate(c *Operate) error {
+func (c *Operate) apply(f *FSM) error {
 	o := f.st.Operation
 	switch {
 	case c.Phase == OperationBegin && o.Running() && o.ID != c.ID:

@@ -39,7 +39,7 @@ func operatorIndex(all []Operator, key KeyHash) (int, bool) {
 	return slices.BinarySearchFunc(all, key, func(o Operator, key KeyHash) int { return bytes.Compare(o.KeyHash[:], key[:]) })
 }
 
-func (f *FSM) setOperator(c *SetOperator) error {
+func (c *SetOperator) apply(f *FSM) error {
 	i, ok := operatorIndex(f.st.Operators, c.KeyHash)
 	if c.Expires <= f.st.Time {
 		if ok {

@@ -3,14 +3,17 @@ package fsm
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net/netip"
 	"runtime"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -19,7 +22,7 @@ import (
 //
 //	offset size
 //	0      8    "rootdfsm"
-//	8      2    version of the format: 5 with virtual networks, an audit log or access rules, 4 without, 3 below feature level 2; 1 to 3 are still read
+//	8      2    version of the format: 5 with virtual networks, an audit log or access rules, else 4
 //	10     8    index of the last entry applied
 //	18     8    number of peers
 //	26     4    CRC-32C of all bytes before it
@@ -36,8 +39,9 @@ import (
 // [State.meta]; that of 'N' is whole records of package network, in its order; that of 'A' is the records of [AuditLog]; that of 'U' is in [Access.write]. The payload of 'E' is the number of peers (8) and the state hash (32): what was read must have it.
 const (
 	snapshotMagic   = "rootdfsm"
-	snapshotVersion = networksFrom // the latest
 	snapshotHeader  = 30
+	snapshotVersion = 4
+	networksVersion = 5 // with virtual networks, an audit log or access rules, which need a higher feature level: all members can read it
 
 	blockMeta   = 'M'
 	blockPeers  = 'P'
@@ -94,19 +98,9 @@ func (s *Frozen) Size() int64 { return int64(s.state.Peers)*recordSize + 1<<10 }
 // State returns the frozen state. It has the number of peers, but not the peers.
 func (s *Frozen) State() *State { return &s.state }
 
-// Format returns the version of the format that Write uses. It depends on the feature level of the cluster.
+// Format returns the version of the format that Write uses.
 func (s *Frozen) Format() int { return int(s.state.format()) }
-
-// Hash returns the state hash that Write puts at the end. For older formats it takes as long as Write.
-func (s *Frozen) Hash() Hash {
-	if s.state.format() >= hashesFrom {
-		return s.state.Hash()
-	}
-	hash, _ := s.write(io.Discard) // Write reports the same error
-	return hash
-}
-
-func (s *Frozen) Release() { s.peers.Release() }
+func (s *Frozen) Release()    { s.peers.Release() }
 
 // Persist implements [raft.FSMSnapshot]. It runs concurrently with Apply.
 func (s *Frozen) Persist(sink raft.SnapshotSink) error {
@@ -119,46 +113,28 @@ func (s *Frozen) Persist(sink raft.SnapshotSink) error {
 
 // Write writes the snapshot for [FSM.Restore] and [NewReader]. It runs concurrently with Apply.
 func (s *Frozen) Write(w io.Writer) error {
-	_, err := s.write(w)
-	return err
-}
-
-// write also returns the state hash.
-func (s *Frozen) write(w io.Writer) (hash Hash, err error) {
 	version := s.state.format()
 	b := append(make([]byte, 0, snapshotHeader), snapshotMagic...)
 	b = binary.BigEndian.AppendUint16(b, version)
 	b = binary.BigEndian.AppendUint64(b, s.state.Index)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.state.Peers))
 	b = binary.BigEndian.AppendUint32(b, crc(b))
-	if _, err := w.Write(b); err != nil {
-		return hash, err
+	_, err := w.Write(b)
+	if err == nil {
+		err = endBlock(w, appendMeta(startBlock(nil, blockMeta), &s.state))
 	}
-	buf := appendMeta(startBlock(nil, blockMeta), &s.state, version)
-	if err := endBlock(w, buf); err != nil {
-		return hash, err
+	for _, write := range [...]func(io.Writer) error{s.writeRTTs, s.writeNetworks, s.state.Audit.write, s.state.Access.write} {
+		if err != nil {
+			return err
+		}
+		err = write(w)
 	}
-	if err := s.writeRTTs(w); err != nil {
-		return hash, err
-	}
-	if version >= networksFrom {
-		if err := s.writeNetworks(w); err != nil {
-			return hash, err
-		}
-		if err := s.state.Audit.write(w); err != nil {
-			return hash, err
-		}
-		if err := s.state.Access.write(w); err != nil {
-			return hash, err
-		}
+	if err != nil {
+		return err
 	}
 	buf, n := startBlock(make([]byte, 0, blockHeader+blockRecords*recordSize+blockTrailer), blockPeers), 0
-	var once sum
 	s.peers.Range(func(r *table.Record) bool {
 		buf = appendRecord(buf, r)
-		if version < hashesFrom {
-			once.plus(hashEncodedOnce(buf[len(buf)-recordSize:]))
-		}
 		if n++; n%yieldRecords == 0 {
 			runtime.Gosched()
 		}
@@ -170,40 +146,35 @@ func (s *Frozen) write(w io.Writer) (hash Hash, err error) {
 	})
 	switch {
 	case err != nil:
-		return hash, err
+		return err
 	case n != s.state.Peers:
-		return hash, fmt.Errorf("the peer table has %d peers, expected %d", n, s.state.Peers)
+		return fmt.Errorf("the peer table has %d peers, expected %d", n, s.state.Peers)
 	case n%blockRecords != 0:
 		if err := endBlock(w, buf); err != nil {
-			return hash, err
+			return err
 		}
 	}
-	if version >= hashesFrom {
-		hash = s.state.Hash()
-	} else {
-		hash = s.state.hash(version, &once)
-	}
 	buf = binary.BigEndian.AppendUint64(startBlock(buf[:0], blockEnd), uint64(n))
-	return hash, endBlock(w, append(buf, hash[:]...))
+	hash := s.state.Hash()
+	return endBlock(w, append(buf, hash[:]...))
 }
 
 func startBlock(b []byte, kind byte) []byte { return append(b, kind, 0, 0, 0, 0) }
 
-// endBlock completes the block in b and writes it.
 func endBlock(w io.Writer, b []byte) error {
 	binary.BigEndian.PutUint32(b[1:], uint32(len(b)-blockHeader))
 	_, err := w.Write(binary.BigEndian.AppendUint32(b, crc(b)))
 	return err
 }
 
-func appendMeta(b []byte, s *State, version uint16) []byte {
+func appendMeta(b []byte, s *State) []byte {
 	w := wire{b: b, put: true}
-	s.meta(&w, version)
+	s.meta(&w)
 	return w.b
 }
 
-// meta is everything that a state holds besides its index and peers, in a version of the snapshot. It fills the zero state.
-func (s *State) meta(w *wire, version uint16) {
+// meta is everything that a state holds besides its index and peers. It fills the zero state.
+func (s *State) meta(w *wire) {
 	w.time(&s.Time)
 	bootstrapped := s.Cluster.Bootstrapped()
 	if w.flag(&bootstrapped); bootstrapped {
@@ -222,11 +193,7 @@ func (s *State) meta(w *wire, version uint16) {
 	})
 	ascending(w, s.Members, func(m *Member) table.MemberID { return m.ID })
 	s.planet(w)
-	if version < epochFrom {
-		s.Settings.wire(w, 1)
-	} else {
-		s.Settings.wire(w, 2)
-	}
+	s.Settings.wire(w)
 	for _, n := range s.Counters.list() {
 		num(w, 8, n)
 	}
@@ -239,23 +206,10 @@ func (s *State) meta(w *wire, version uint16) {
 		w.string(2, &srv.ID)
 		w.string(2, &srv.Address)
 	})
-	if version > 1 {
-		s.cluster(w)
-	}
-	if version >= epochFrom {
-		s.recent(w)
-	}
-	if w.put {
-		return
-	}
-	for i := range s.Members { // so that the state equals one built from the log
+	s.cluster(w)
+	s.recent(w)
+	for i := range s.Members {
 		m := &s.Members[i]
-		if version == 1 {
-			m.Status = StatusUp
-		}
-		if version < epochFrom {
-			s.published(m, netip.AddrPort{}, netip.AddrPort{})
-		}
 		w.need(m.Status >= StatusJoining && m.Status <= StatusDown, "member with an unknown status")
 		w.need((m.Status == StatusJoining) == (m.Epoch == 0), "member that is joining in an epoch, or up without one")
 	}
@@ -280,10 +234,10 @@ func (s *State) planet(w *wire) {
 	s.Planet = &Planet{World: world, Raw: []byte(raw), Fingerprint: sha256.Sum256([]byte(raw))}
 }
 
-// wire has the settings that are not at their default. Versions before epochFrom have one byte for their number.
-func (s *Settings) wire(w *wire, size int) {
+// wire has the settings that are not at their default.
+func (s *Settings) wire(w *wire) {
 	n := len(s.explicit)
-	num(w, size, &n)
+	num(w, 2, &n)
 	if w.put {
 		for _, kv := range s.explicit {
 			w.string(1, &kv.Key)
@@ -304,7 +258,7 @@ func (s *Settings) wire(w *wire, size int) {
 	}
 }
 
-// list returns the counters of the first version in the order of the snapshot. For later ones see handoffs.
+// list returns the first counters, in the order of the snapshot. For the others see handoffs.
 func (c *Counters) list() [9]*uint64 {
 	return [...]*uint64{
 		&c.Changes, &c.Created, &c.Expired, &c.Spared, &c.Collisions,
@@ -312,7 +266,7 @@ func (c *Counters) list() [9]*uint64 {
 	}
 }
 
-// cluster is the rest of the meta block since version 2.
+// cluster is the second part of the meta block.
 func (s *State) cluster(w *wire) {
 	for i := range s.Members {
 		m := &s.Members[i]
@@ -352,12 +306,9 @@ func (s *State) cluster(w *wire) {
 	ascending(w, s.Tokens, func(t *Token) string { return string(t.ID[:]) })
 }
 
-// epochFrom is the first snapshot version with the epoch of the cluster, and with the rest of what recent has.
-const epochFrom = 3
-
-// recent is the rest of the meta block since version 3.
+// recent is the rest of the meta block.
 func (s *State) recent(w *wire) {
-	s.Cluster.Epoch.wire(w)
+	w.generation(&s.Cluster.Epoch)
 	w.time(&s.Cluster.Restored)
 	w.need(s.Cluster.Bootstrapped() || s.Cluster.Epoch == Epoch{} && s.Cluster.Restored == 0, "epoch of no cluster")
 	for i := range s.Members {
@@ -460,11 +411,10 @@ func readHandoff(b *[handoffSize]byte, h *table.Handoff) (why string) {
 //	114    2    revision
 //	116    6    position: three signed 16-bit components of a unit vector
 //	122    1    flags, at most table.MaxFlags
-//	123    24   handoff, since version 3 of the snapshot: see putHandoff
+//	123    24   handoff: see putHandoff
 const (
-	recordSize  = handoffAt + handoffSize
-	handoffAt   = 123 // also the size of a record before version 3
-	handoffFrom = 3   // the first version with it
+	recordSize = handoffAt + handoffSize
+	handoffAt  = 123
 )
 
 func appendRecord(b []byte, r *table.Record) []byte {
@@ -505,17 +455,8 @@ func putRecord(b *[recordSize]byte, r *table.Record) {
 	putHandoff((*[handoffSize]byte)(b[handoffAt:]), &r.Handoff)
 }
 
-// recordSizeOf returns the size of a record in a snapshot version.
-func recordSizeOf(version uint16) int {
-	if version < handoffFrom {
-		return handoffAt
-	}
-	return recordSize
-}
-
-// readRecord reads a record, with its handoff if b has one. It returns what is wrong with it, or "".
-func readRecord(b []byte, r *table.Record) (why string) {
-	f := (*[handoffAt]byte)(b)
+// readRecord reads a record. It returns what is wrong with it, or "".
+func readRecord(f *[recordSize]byte, r *table.Record) (why string) {
 	*r = table.Record{Address: vl1.AddressFrom(f[:]), Key: vl1.PublicKey(f[5:69])}
 	if r.Address.Reserved() {
 		return "address " + r.Address.String() + " is reserved"
@@ -543,8 +484,354 @@ func readRecord(b []byte, r *table.Record) (why string) {
 	if r.Flags = f[122]; r.Flags > table.MaxFlags {
 		return fmt.Sprintf("flags of %s are %#x", r.Address, r.Flags)
 	}
-	if len(b) >= recordSize {
-		return readHandoff((*[handoffSize]byte)(b[handoffAt:]), &r.Handoff)
+	return readHandoff((*[handoffSize]byte)(f[handoffAt:]), &r.Handoff)
+}
+
+// Restore implements [raft.FSM]. It checks every block, the counts and the state hash, and then replaces the state at once. After an
+// error the old state stays. The error wraps [ErrDamaged], [ErrTooNew] or [ErrMalformed].
+func (f *FSM) Restore(rc io.ReadCloser) error {
+	st, err := readSnapshot(rc, f.opts.Table)
+	if cerr := rc.Close(); err == nil && cerr != nil {
+		_ = st.peers.Close()
+		err = cerr
 	}
-	return ""
+	if err != nil {
+		return fmt.Errorf("restore snapshot: %w", err)
+	}
+	// The old table is not closed, because readers may still use it. Its memory is released after the last reader.
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.st = *st
+	f.nets = network.NewWriter(st.Networks)
+	f.staged = nil // the snapshot is newer
+	f.restoredAt.Store(0)
+	f.publish()
+	return nil
+}
+
+func readSnapshot(r io.Reader, o table.Options) (*State, error) {
+	s := new(State)
+	sr := snapshotReader{r: r}
+	peers, err := sr.header(s)
+	if err != nil {
+		return nil, err
+	}
+	o.Capacity = max(o.Capacity, peers)
+	if s.peers, err = table.New(o); err != nil {
+		return nil, fmt.Errorf("make peer table: %w", err)
+	}
+	err = sr.meta(s)
+	if err == nil {
+		err = s.fill(&sr)
+	}
+	if err == nil {
+		err = sr.finish(s, peers, s.peers.Len())
+	}
+	if err != nil {
+		_ = s.peers.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// snapshotReader reads a snapshot block by block. Its memory is limited by the largest block.
+type snapshotReader struct {
+	r       io.Reader
+	version uint16
+	n       int             // number of blocks read
+	buf     []byte          // the last block
+	nets    *network.Writer // content of network blocks, or nil
+	end     []byte          // payload of the end block
+}
+
+func (sr *snapshotReader) header(s *State) (peers int, err error) {
+	var b [snapshotHeader]byte
+	if _, err := io.ReadFull(sr.r, b[:]); err != nil {
+		return 0, cutOff("header", err)
+	}
+	body := b[:snapshotHeader-4]
+	switch {
+	case string(body[:8]) != snapshotMagic:
+		return 0, fmt.Errorf("%w: not a snapshot of rootd", ErrDamaged)
+	case crc(body) != binary.BigEndian.Uint32(b[len(body):]):
+		return 0, fmt.Errorf("%w: checksum of the header does not match", ErrDamaged)
+	}
+	switch sr.version = binary.BigEndian.Uint16(b[8:]); {
+	case sr.version > networksVersion:
+		return 0, fmt.Errorf("snapshot of version %d: %w", sr.version, ErrTooNew)
+	case sr.version < snapshotVersion:
+		return 0, fmt.Errorf("%w: snapshot of version %d, from before the first release", ErrMalformed, sr.version)
+	}
+	s.Index = binary.BigEndian.Uint64(b[10:])
+	n := binary.BigEndian.Uint64(b[18:])
+	if n > 1<<40 {
+		return 0, fmt.Errorf("%w: %d peers", ErrMalformed, n)
+	}
+	return int(n), nil
+}
+
+// A block as it was read. It is not verified before payload has checked its checksum.
+type block struct {
+	kind   byte
+	number int
+	b      []byte // header, payload, checksum
+}
+
+func (b block) payload() ([]byte, error) {
+	body := b.b[:len(b.b)-blockTrailer]
+	if crc(body) != binary.BigEndian.Uint32(b.b[len(body):]) {
+		return nil, fmt.Errorf("%w: checksum of block %d does not match", ErrDamaged, b.number)
+	}
+	return body[blockHeader:], nil
+}
+
+// block reads the next block, into sr.buf.
+func (sr *snapshotReader) block() (block, error) {
+	var h [blockHeader]byte
+	if _, err := io.ReadFull(sr.r, h[:]); err != nil {
+		return block{}, cutOff(fmt.Sprintf("block %d", sr.n), err)
+	}
+	kind, size := h[0], int(binary.BigEndian.Uint32(h[1:]))
+	most := map[byte]int{blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock, blockAccess: maxAccessBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize}[kind]
+	if most == 0 || size == 0 || size > most {
+		return block{}, fmt.Errorf("%w: block %d has type %#02x and %d bytes", ErrDamaged, sr.n, kind, size)
+	}
+	if need := blockHeader + size + blockTrailer; cap(sr.buf) < need {
+		sr.buf = make([]byte, need)
+	}
+	b := sr.buf[:blockHeader+size+blockTrailer]
+	copy(b, h[:])
+	if _, err := io.ReadFull(sr.r, b[blockHeader:]); err != nil {
+		return block{}, cutOff(fmt.Sprintf("block %d", sr.n), err)
+	}
+	sr.n++
+	return block{kind, sr.n - 1, b}, nil
+}
+
+func (sr *snapshotReader) meta(s *State) error {
+	bl, err := sr.block()
+	if err != nil {
+		return err
+	}
+	b, err := bl.payload()
+	switch {
+	case err != nil:
+		return err
+	case bl.kind != blockMeta:
+		return fmt.Errorf("%w: meta block missing", ErrMalformed)
+	}
+	w := wire{b: b}
+	s.meta(&w)
+	if err := w.end(); err != nil {
+		return fmt.Errorf("meta block: %w", err)
+	}
+	return nil
+}
+
+// body reads all other blocks. It passes blocks of peers on without checking them, and keeps the end block for finish.
+func (sr *snapshotReader) body(s *State, peers func(block) error) error {
+	for {
+		bl, err := sr.block()
+		if err != nil {
+			return err
+		}
+		if bl.kind == blockPeers {
+			if err := peers(bl); err != nil {
+				return err
+			}
+			continue
+		}
+		b, err := bl.payload()
+		if err != nil {
+			return err
+		}
+		switch bl.kind {
+		case blockMeta:
+			err = fmt.Errorf("%w: meta block repeated", ErrMalformed)
+		case blockRTTs:
+			err = readRTTs(s, b)
+		case blockNets:
+			err = sr.networks(b)
+		case blockAudit:
+			err = s.Audit.read(b)
+		case blockAccess:
+			err = s.Access.read(b)
+		case blockEnd:
+			if sr.nets != nil {
+				s.Networks = sr.nets.Set()
+			}
+			sr.end = b
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("block %d: %w", bl.number, err)
+		}
+	}
+}
+
+// readPeers verifies and reads a block of peers. It adds the records to s, and calls yield for each.
+func readPeers(bl block, s *sum, yield func(*table.Record) error) (n int, err error) {
+	b, err := bl.payload()
+	if err != nil {
+		return 0, err
+	}
+	if len(b)%recordSize != 0 {
+		return 0, fmt.Errorf("block %d: %w: %d bytes are not whole records", bl.number, ErrMalformed, len(b))
+	}
+	var rec table.Record
+	for ; len(b) > 0; b = b[recordSize:] {
+		encoded := (*[recordSize]byte)(b)
+		if why := readRecord(encoded, &rec); why != "" {
+			return n, fmt.Errorf("block %d: %w: %s", bl.number, ErrMalformed, why)
+		}
+		s.addEncoded(encoded)
+		if err := yield(&rec); err != nil {
+			return n, err
+		}
+		if n++; n%yieldRecords == 0 {
+			runtime.Gosched()
+		}
+	}
+	return n, nil
+}
+
+// filler is a goroutine that stores the peers of a snapshot in the table.
+type filler struct {
+	peers *table.Loader
+	sum   sum
+	n     int
+}
+
+// fill stores the peers of a snapshot in the table, which has no readers yet. This goroutine reads blocks; one goroutine per
+// processor checks, hashes and stores them.
+func (s *State) fill(sr *snapshotReader) error {
+	var (
+		fillers = make([]filler, runtime.GOMAXPROCS(0))
+		full    = make(chan block)
+		empty   = make(chan []byte, len(fillers)+1) // one for each goroutine
+		failed  = make(chan error, len(fillers))
+		running sync.WaitGroup
+	)
+	for i := range fillers {
+		f := &fillers[i]
+		f.peers = s.peers.Loader()
+		empty <- nil
+		running.Go(func() {
+			defer f.peers.Rest()
+			for bl := range full {
+				n, err := readPeers(bl, &f.sum, f.put)
+				if f.n += n; err != nil {
+					failed <- err
+					return
+				}
+				empty <- bl.b
+			}
+		})
+	}
+	err := sr.body(s, func(bl block) error {
+		select {
+		case full <- bl:
+			sr.buf = nil
+		case err := <-failed:
+			return err
+		}
+		select {
+		case sr.buf = <-empty:
+			return nil
+		case err := <-failed:
+			return err
+		}
+	})
+	close(full)
+	running.Wait()
+	if len(failed) > 0 && err == nil {
+		err = <-failed
+	}
+	for i := range fillers {
+		s.sum.merge(&fillers[i].sum)
+		s.Peers += fillers[i].n
+	}
+	return err
+}
+
+func (f *filler) put(r *table.Record) error {
+	if err := f.peers.Put(r); err != nil {
+		return fmt.Errorf("store peer %s: %w", r.Address, err)
+	}
+	return nil
+}
+
+// finish compares the state, including the number of different peers, with the header and the end block.
+func (sr *snapshotReader) finish(s *State, peers, different int) error {
+	b := sr.end
+	var extra [1]byte
+	if n, err := io.ReadFull(sr.r, extra[:]); n != 0 || err != io.EOF {
+		return fmt.Errorf("%w: bytes after the end block", ErrDamaged)
+	}
+	if len(b) != endSize {
+		return fmt.Errorf("%w: end block of %d bytes", ErrMalformed, len(b))
+	}
+	counted := binary.BigEndian.Uint64(b)
+	if s.Peers != peers || counted != uint64(peers) || different != peers {
+		return fmt.Errorf("%w: header says %d peers, end %d, found %d (%d different)", ErrDamaged, peers, counted, s.Peers, different)
+	}
+	if got, want := s.Hash(), Hash(b[8:]); got != want {
+		return fmt.Errorf("%w: state hash is %s, expected %s", ErrDamaged, got, want)
+	}
+	return nil
+}
+
+func cutOff(what string, err error) error {
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("%w: cut off in %s", ErrDamaged, what)
+	}
+	return fmt.Errorf("read %s: %w", what, err)
+}
+
+// Reader reads a snapshot in one pass, without a peer table: to look at it, check it, compare it. Memory is bounded by
+// one block and the virtual networks. For one goroutine.
+type Reader struct {
+	sr    snapshotReader
+	s     State
+	peers int // number of peers in the header
+	done  bool
+}
+
+// NewReader reads the beginning of a snapshot, up to its peers. Errors wrap [ErrDamaged], [ErrTooNew] or [ErrMalformed].
+func NewReader(r io.Reader) (*Reader, error) {
+	rd := &Reader{sr: snapshotReader{r: r}}
+	var err error
+	if rd.peers, err = rd.sr.header(&rd.s); err == nil {
+		err = rd.sr.meta(&rd.s)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read snapshot: %w", err)
+	}
+	return rd, nil
+}
+
+// State returns the state without its peers. It is verified only after Peers has returned nil.
+func (r *Reader) State() *State { return &r.s }
+func (r *Reader) Format() int   { return int(r.sr.version) }
+
+// Peers calls yield for each peer, in the order of [table.Hash] if it was written by [Frozen.Write], and stops when yield
+// fails. A nil error means that all checksums, counts and the state hash were right, and that nothing follows. The record is used
+// again for the next call. Only once.
+func (r *Reader) Peers(yield func(*table.Record) error) error {
+	if r.done {
+		return fmt.Errorf("read snapshot: its peers were read before")
+	}
+	r.done = true
+	err := r.sr.body(&r.s, func(bl block) error {
+		n, err := readPeers(bl, &r.s.sum, yield)
+		r.s.Peers += n
+		return err
+	})
+	if err == nil {
+		err = r.sr.finish(&r.s, r.peers, r.s.Peers)
+	}
+	if err != nil {
+		return fmt.Errorf("read snapshot: %w", err)
+	}
+	return nil
 }

@@ -22,12 +22,12 @@ func TestOneFormOfARecord(t *testing.T) {
 		b[138] &= 3 // the family of a handoff
 		var r table.Record
 		if b[122] > table.MaxFlags {
-			if readRecord(b, &r) == "" {
+			if readRecord((*[recordSize]byte)(b), &r) == "" {
 				t.Fatalf("a record with flags %#x was read", b[122])
 			}
 			b[122] &= table.MaxFlags
 		}
-		if readRecord(b, &r) != "" {
+		if readRecord((*[recordSize]byte)(b), &r) != "" {
 			return
 		}
 		if again := appendRecord(nil, &r); !bytes.Equal(again, b) {

@@ -29,13 +29,6 @@ func filled(t testing.TB, n int) *machine {
 	return m
 }
 
-// latest is filled, and writes the latest format.
-func latest(t testing.TB, n int) *machine {
-	m := filled(t, n)
-	m.must(&fsm.Set{Key: "feature_level", Value: "2"})
-	return m
-}
-
 // newPeers makes n peers known from the i-th on.
 func newPeers(i, n int) fsm.Changes {
 	cs := make(fsm.Changes, n)
@@ -80,6 +73,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 		refused("one bit flipped", b, fsm.ErrDamaged)
 	}
 	refused("bytes after the end", append(bytes.Clone(good), 0), fsm.ErrDamaged)
+	damaged(t, snapshotOf(t, populated(t).FSM))
 
 	newer := bytes.Clone(good)
 	newer[9] = 6
@@ -113,17 +107,13 @@ func populated(t testing.TB) *machine {
 	return m
 }
 
-// What the first version of rootd wrote means today what it meant then.
-func TestVersion1(t *testing.T) {
+// Entries of the log mean today what they meant at the beginning.
+func TestOldLog(t *testing.T) {
 	text, err := os.ReadFile("testdata/log-v1.hex")
 	if err != nil {
 		t.Fatal(err)
 	}
-	snap, err := os.ReadFile("testdata/snapshot-v1.bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	replayed, restored := newFSM(t), newFSM(t)
+	replayed := newFSM(t)
 	index := uint64(0)
 	for line := range strings.FieldsSeq(string(text)) {
 		data, err := hex.DecodeString(line)
@@ -144,70 +134,8 @@ func TestVersion1(t *testing.T) {
 		index++
 		replayed.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: data})
 	}
-	replayed.StoreConfiguration(index+1, raft.Configuration{Servers: []raft.Server{{ID: "1", Address: "1"}}})
-	if err := restore(restored, snap); err != nil {
-		t.Fatal(err)
-	}
-	if replayed.Hash() != restored.Hash() || restored.View().State().Peers != 2 {
-		t.Error("the snapshot means something else than the log")
-	}
-	if mem, ok := restored.View().State().Member(1); !ok || mem.Status != fsm.StatusUp || mem.Epoch != 2 {
+	if mem, ok := replayed.View().State().Member(1); !ok || mem.Status != fsm.StatusUp || mem.Epoch != 2 || replayed.View().State().Peers != 2 {
 		t.Errorf("%+v", mem)
-	}
-	damaged(t, snap)
-}
-
-// A snapshot of version 3, of the state that today's machine has after the same commands, is read although records were hashed otherwise,
-// and written, byte by byte, until the cluster uses the level that has another.
-func TestVersion3(t *testing.T) {
-	snap, err := os.ReadFile("testdata/snapshot-v3.bin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := moving(t)
-	m.step(fsm.HandoffBegin, true, 1, 2)
-	m.must(newPeers(0, 3))
-	restored := newFSM(t)
-	if err := restore(restored, snap); err != nil {
-		t.Fatal(err)
-	}
-	if restored.Hash() != m.Hash() {
-		t.Error("the snapshot means something else than the commands")
-	}
-	rd, err := fsm.NewReader(bytes.NewReader(snap))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := rd.Peers(func(*table.Record) error { return nil }); err != nil {
-		t.Fatal(err)
-	}
-	const want = "bb2696498bcd69da2234666a326dc56194f589635ad3412fae294ca22228cce5"
-	if got := rd.Hash().String(); rd.Format() != 3 || got != want || rd.State().Hash() != m.Hash() {
-		t.Errorf("version %d, hash %s, want %s", rd.Format(), got, want)
-	}
-	damaged(t, snap)
-
-	hash := func(m *fsm.FSM) string {
-		f, err := m.Freeze()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Release()
-		return f.Hash().String()
-	}
-	if again := snapshotOf(t, restored); !bytes.Equal(again, snap) || formatOf(t, restored) != 3 || hash(restored) != want {
-		t.Errorf("version %d, hash %s: written otherwise", formatOf(t, restored), hash(restored))
-	}
-	m.must(&fsm.MemberUp{ID: 1, Name: "m1", Feature: 2})
-	for id := table.MemberID(2); id <= 3; id++ {
-		j := join(id)
-		m.must(&fsm.MemberUp{ID: id, Name: j.Name, Address: j.Address, Endpoints: j.Endpoints, KeyHash: j.KeyHash, Feature: 2})
-	}
-	m.must(&fsm.Set{Key: "feature_level", Value: "2"})
-	if b := snapshotOf(t, m.FSM); b[9] != 4 || formatOf(t, m.FSM) != 4 || hash(m.FSM) != m.Hash().String() {
-		t.Errorf("version %d, hash %s with level 2", b[9], hash(m.FSM))
-	} else if err := restore(restored, b); err != nil || restored.Hash() != m.Hash() {
-		t.Errorf("%v: hash %s, want %s", err, restored.Hash(), m.Hash())
 	}
 }
 
@@ -237,15 +165,6 @@ func FuzzRestore(f *testing.F) {
 	f.Add(snapshotOf(f, filled(f, 3).FSM))
 	f.Add(snapshotOf(f, newFSM(f)))
 	f.Add(snapshotOf(f, populated(f).FSM))
-	old, err := os.ReadFile("testdata/snapshot-v1.bin")
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(old)
-	if old, err = os.ReadFile("testdata/snapshot-v3.bin"); err != nil {
-		f.Fatal(err)
-	}
-	f.Add(old)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= 30 {
 			binary.BigEndian.PutUint64(b[18:], binary.BigEndian.Uint64(b[18:])%100)

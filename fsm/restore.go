@@ -22,18 +22,15 @@ type RestoreID = [8]byte
 // right. Other entries between these steps act on the present state. Abandon gives up, and so do a new Begin and a minute without a
 // step. Members, tokens, planet and everything else stay. A restored attachment is valid if its member is still in the same epoch.
 type Restore struct {
-	ID   RestoreID
-	Step RestoreStep
-	// Peers is the number of peers, for Begin and End.
-	Peers uint64
+	ID    RestoreID
+	Step  RestoreStep
+	Peers uint64 // the number of peers, for Begin and End
 	// Settings has the settings that are not at their default, ascending by key, for Begin. The feature level stays as it is.
 	Settings []KeyValue
 	// Seq numbers the parts from 0. Repeating a part changes nothing.
-	Seq uint32
-	// Records has the peers of a Part: 1 to MaxRestoreRecords.
-	Records []table.Record
-	// Sum is the sum over all peers, for End: [State.PeersSum].
-	Sum [16]byte
+	Seq     uint32
+	Records []table.Record // has the peers of a Part: 1 to MaxRestoreRecords
+	Sum     [16]byte       // the sum over all peers, for End: [State.PeersSum]
 }
 
 // RestoreNetworks is one step of restoring the networks of an archive: see [network.Writer.Restore]. Part and End belong to the [Restore]
@@ -42,11 +39,9 @@ type RestoreNetworks struct {
 	ID   RestoreID
 	Step RestoreStep // any but RestoreAbandon
 	// Seq numbers the parts from 0, and each must follow the one before. Repeating a part changes nothing. For End it is their number.
-	Seq uint32
-	// Data has records of a snapshot ([network.Set.Records]), cut anywhere into parts of 1 to MaxRestoreData bytes.
-	Data []byte
-	// Readmit is for End: devices that were shut out since the archive are in their networks again.
-	Readmit bool
+	Seq     uint32
+	Data    []byte // has records of a snapshot ([network.Set.Records]), cut anywhere into parts of 1 to MaxRestoreData bytes
+	Readmit bool   // for End: devices that were shut out since the archive are in their networks again
 }
 
 // RestoreStep is the kind of a step. The numbers are part of the log format.
@@ -61,14 +56,11 @@ const (
 )
 
 const (
-	// MaxRestoreRecords is the largest number of peers in one part.
-	MaxRestoreRecords = 800
-	// MaxRestoreData is the largest number of bytes in one part with networks.
-	MaxRestoreData = 120_000
+	MaxRestoreRecords = 800     // the largest number of peers in one part
+	MaxRestoreData    = 120_000 // the largest number of bytes in one part with networks
 
 	maxRestoreParts = 1 << 20
-	// restorePatience is how long a restore may pause before it is given up, in ms of log time.
-	restorePatience = 60_000
+	restorePatience = 60_000 // how long a restore may pause before it is given up, in ms of log time
 )
 
 // staged is a restore in progress. It belongs to the goroutine that applies the log. No snapshot is taken meanwhile, so it is never
@@ -90,8 +82,7 @@ type staged struct {
 	access *Access // nil: stays as it is
 }
 
-func (*Restore) Kind() Kind { return KindRestore }
-
+func (*Restore) Kind() Kind         { return KindRestore }
 func (*RestoreNetworks) Kind() Kind { return KindRestoreNetworks }
 
 // PeersSum returns the sum over all peers. It is equal for equal peers, whatever their order.
@@ -106,7 +97,7 @@ func (f *FSM) RestoredAt() uint64 { return f.restoredAt.Load() }
 
 var errGivenUp = fmt.Errorf("%w: it was given up, or another one has begun", ErrRestoring)
 
-func (f *FSM) restoreStep(c *Restore) error {
+func (c *Restore) apply(f *FSM) error {
 	s := f.staged
 	switch {
 	case c.Step != RestoreBegin && (s == nil || s.id != c.ID):
@@ -210,7 +201,7 @@ func (f *FSM) restored() {
 	f.restoredAt.Store(f.at)
 }
 
-func (f *FSM) restoreNetworks(c *RestoreNetworks) error {
+func (c *RestoreNetworks) apply(f *FSM) error {
 	if c.Step == RestoreBegin {
 		f.dropStaged()
 		f.staged = &staged{id: c.ID, at: f.st.Time}
@@ -251,7 +242,6 @@ func (f *FSM) restoreNetworks(c *RestoreNetworks) error {
 	return nil
 }
 
-// replaceNetworks puts the networks of the restore in progress in place.
 func (f *FSM) replaceNetworks() error {
 	s := f.staged
 	err := fmt.Errorf("%w: the networks have not arrived", ErrRestoring)
@@ -262,7 +252,6 @@ func (f *FSM) replaceNetworks() error {
 		f.dropStaged()
 		return err
 	}
-	f.st.Networks = f.nets.Set()
 	return nil
 }
 
@@ -296,7 +285,7 @@ func (c *Restore) payload(w *wire) {
 			if w.put {
 				w.b = appendRecord(w.b, r)
 			} else if b := w.take(recordSize); b != nil {
-				w.fail(readRecord(b, r))
+				w.fail(readRecord((*[recordSize]byte)(b), r))
 			}
 		})
 	case RestoreEnd:

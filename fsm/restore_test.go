@@ -178,7 +178,7 @@ func networkSteps(s *fsm.State, id byte, size int) (out []fsm.Command) {
 
 // TestRestoreNetworks: networks come back with the peers at the same entry, or alone; or nothing changes.
 func TestRestoreNetworks(t *testing.T) {
-	m := latest(t, 10)
+	m := filled(t, 10)
 	m.must(&fsm.Set{Key: "feature_level", Value: "3"})
 	m.must(createLAN())
 	m.must(authorize(1, 2, 3))

@@ -99,19 +99,9 @@ func (s *rttShard) of(a geo.Area) []geo.RTT {
 	return s.rows[from:to:to]
 }
 
-// rttPlace returns the shard of an area.
 func rttPlace(a geo.Area) (page, shard int) {
 	h := fold(uint64(a)^hashA, hashB)
 	return int(h >> 58), int(h >> 52 & (rttFan - 1))
-}
-
-// put returns t with the given rows, all by one member at one time.
-func (t RTTs) put(rows []RoundTrip, member uint16, at uint32) RTTs {
-	for i := range rows {
-		r := &rows[i]
-		t.set(r.Area, geo.RTT{Member: member, N: r.N, Micros: r.Micros, Dev: r.Dev, At: at})
-	}
-	return t
 }
 
 // set changes one row of t. It copies what it changes, because earlier values share it.
@@ -132,16 +122,16 @@ func (t *RTTs) set(a geo.Area, r geo.RTT) {
 	k, found := s.find(a, r.Member)
 	switch {
 	case found:
-		t.sum.removeRTT(a, &s.rows[k])
+		t.sum.minus(hashRTT(a, &s.rows[k]))
 		s.rows[k] = r
 	default:
 		s.areas, s.rows = slices.Insert(s.areas, k, a), slices.Insert(s.rows, k, r)
 		t.n++
 	}
-	t.sum.addRTT(a, &r)
+	t.sum.plus(hashRTT(a, &r))
 	if len(s.rows) > rttShardOf {
 		k := s.oldest()
-		t.sum.removeRTT(s.areas[k], &s.rows[k])
+		t.sum.minus(hashRTT(s.areas[k], &s.rows[k]))
 		s.areas, s.rows = slices.Delete(s.areas, k, k+1), slices.Delete(s.rows, k, k+1)
 		t.n--
 	}
@@ -166,7 +156,6 @@ func (s *rttShard) oldest() int {
 	return k
 }
 
-// only returns t without the rows of former members.
 func (t RTTs) only(members []Member) RTTs {
 	var next RTTs
 	for a, rows := range t.All() {
@@ -197,14 +186,6 @@ func appendRTT(b []byte, a geo.Area, r *geo.RTT) []byte {
 	b = binary.BigEndian.AppendUint32(b, r.Micros)
 	b = binary.BigEndian.AppendUint32(b, r.Dev)
 	return binary.BigEndian.AppendUint32(b, r.At)
-}
-
-func (s *sum) addRTT(a geo.Area, r *geo.RTT) {
-	s.plus(hashRTT(a, r))
-}
-
-func (s *sum) removeRTT(a geo.Area, r *geo.RTT) {
-	s.minus(hashRTT(a, r))
 }
 
 // hashRTT hashes a row, padded with zeroes to two blocks: see hashBlocks.
@@ -249,18 +230,17 @@ func (c *RoundTrips) payload(w *wire) {
 	ascending(w, c.Rows, func(r *RoundTrip) geo.Area { return r.Area })
 }
 
-func (f *FSM) roundTrips(c *RoundTrips) error {
+func (c *RoundTrips) apply(f *FSM) error {
 	if m, ok := f.st.Member(c.Member); !ok || m.Status != StatusUp || m.Epoch != c.Epoch {
 		return fmt.Errorf("%w: %d of member %d", ErrEpoch, c.Epoch, c.Member)
 	}
-	f.st.RTTs = f.st.RTTs.put(c.Rows, uint16(c.Member), f.seen())
+	for _, r := range c.Rows {
+		f.st.RTTs.set(r.Area, geo.RTT{Member: uint16(c.Member), N: r.N, Micros: r.Micros, Dev: r.Dev, At: f.seen()})
+	}
 	return nil
 }
 
-// rttsFrom is the first snapshot version with measured round trips: blocks 'R' of 1 to 8192 rows of 24 bytes, in the order of
-// [RTTs.All] (see appendRTT).
-const rttsFrom = 3
-
+// writeRTTs writes blocks 'R' of 1 to 8192 rows, in the order of [RTTs.All].
 func (s *Frozen) writeRTTs(w io.Writer) error {
 	buf, n := startBlock(nil, blockRTTs), 0
 	for a, rows := range s.state.RTTs.All() {
@@ -300,9 +280,4 @@ func readRTTs(s *State, b []byte) error {
 		s.RTTs.set(a, r)
 	}
 	return nil
-}
-
-// appendRTTs appends the part of the state hash for measured round trips: the sum over all rows (16) and their number (8).
-func appendRTTs(b []byte, t *RTTs) []byte {
-	return binary.BigEndian.AppendUint64(t.sum.append(b), uint64(t.n))
 }

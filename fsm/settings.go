@@ -43,11 +43,9 @@ type SettingKey struct {
 	Key     string
 	Default string
 	Help    string
-	assign  assign
+	// assign parses a value into its field and returns its canonical text. An empty value is the default.
+	assign func(s *Settings, value string) (string, error)
 }
-
-// assign parses a value into its field and returns its canonical text. An empty value is the default.
-type assign func(s *Settings, key, value string) (string, error)
 
 // ErrSetting is wrapped by refusals of a [Set].
 var ErrSetting = errors.New("setting refused")
@@ -55,7 +53,7 @@ var ErrSetting = errors.New("setting refused")
 // DefaultSettings are in force before anything is set.
 func DefaultSettings() (s Settings) {
 	for _, k := range SettingKeys() {
-		_, _ = k.assign(&s, k.Key, "")
+		_, _ = k.assign(&s, "")
 	}
 	return s
 }
@@ -64,111 +62,60 @@ func DefaultSettings() (s Settings) {
 func SettingKeys() []SettingKey {
 	const day = 24 * time.Hour
 	keys := []SettingKey{
-		{
-			1, "feature_level", "", "features that the cluster uses; rootctl upgrade finalize raises it (1 to 65535, never lowered)",
-			number(func(s *Settings) *int { return &s.FeatureLevel }, 1, 1, 65_535),
-		},
-		{
-			1, "feature_raise_after", "", "raise the feature level automatically once all members support a higher one for this long (0s to 2160h; 0s: never)",
-			duration(func(s *Settings) *time.Duration { return &s.FeatureRaiseAfter }, 0, 0, 90*day),
-		},
-		{
-			3, "guest_relay_rate", "", "KiB per second relayed to a device that has no network of this cluster and no access rule (0 to 1048576; 0: as for others)",
-			number(func(s *Settings) *int { return &s.GuestRelayRate }, 0, 0, 1<<20),
-		},
-		{
-			1, "keep_alive", "", "shortest time between two log entries that only confirm a peer (10m to 72h)",
-			duration(func(s *Settings) *time.Duration { return &s.KeepAlive }, 6*time.Hour, 10*time.Minute, 3*day),
-		},
-		{
-			1, "max_peers", "", "peers that the cluster remembers; new ones beyond are refused (1 to 1000000000)",
-			number(func(s *Settings) *int { return &s.MaxPeers }, 50_000_000, 1, 1_000_000_000),
-		},
-		{
-			1, "member_down_after", "", "silence after which a member is declared down (5s to 1h)",
-			duration(func(s *Settings) *time.Duration { return &s.MemberDownAfter }, 30*time.Second, 5*time.Second, time.Hour),
-		},
-		{
-			1, "member_lost_after", "", "silence towards most other members after which a member is declared down (1s to 1m; 0s: off)",
-			duration(func(s *Settings) *time.Duration { return &s.MemberLostAfter }, 3*time.Second, 0, time.Minute),
-		},
-		{
-			1, "member_suspect_after", "", "silence after which a member is suspect (2s to 10m)",
-			duration(func(s *Settings) *time.Duration { return &s.MemberSuspectAfter }, 10*time.Second, 2*time.Second, 10*time.Minute),
-		},
-		{
-			1, "peer_expiry", "", "time after which a silent peer is forgotten (1h to 87600h)",
-			duration(func(s *Settings) *time.Duration { return &s.PeerExpiry }, 30*day, time.Hour, 3650*day),
-		},
-		{
-			1, "planet_auto", "", "publish a new planet when the members' endpoints change, if the leader has the signing key (on, off)",
-			onOff(func(s *Settings) *bool { return &s.PlanetAuto }),
-		},
-		{
-			1, "rescue_rate", "", "peers of dead members that one member redirects to itself per second (0 to 100000; 0: none)",
-			number(func(s *Settings) *int { return &s.RescueRate }, 2000, 0, 100_000),
-		},
-		{1, "steering", "", "hand peers off to better members: on, off (drains only), shadow (count only)", assignMode},
-		{
-			1, "steering_dwell", "", "shortest time between two moves of a peer; doubles with each move (1m to 24h)",
-			duration(func(s *Settings) *time.Duration { return &s.Steering.Dwell }, 10*time.Minute, time.Minute, day),
-		},
-		{
-			1, "steering_hold_down", "", "time to exclude a member after a failed handoff; doubles with each failure (1m to 24h)",
-			duration(func(s *Settings) *time.Duration { return &s.Steering.HoldDown }, 10*time.Minute, time.Minute, day),
-		},
-		{
-			1, "steering_inflation", "", "expected round trip, in percent of light in fibre over the distance (100 to 400)",
-			number(func(s *Settings) *int { return &s.Steering.Inflation }, 170, 100, 400),
-		},
-		{
-			1, "steering_load_from", "", "load in percent from which a member costs more (10 to 99)",
-			number(func(s *Settings) *int { return &s.Steering.LoadFrom }, 70, 10, 99),
-		},
-		{
-			1, "steering_load_full", "", "load in percent from which a member takes no more peers (20 to 100)",
-			number(func(s *Settings) *int { return &s.Steering.LoadFull }, 95, 20, 100),
-		},
-		{
-			1, "steering_load_penalty", "", "extra cost of a member at steering_load_full (0s to 1s)",
-			duration(func(s *Settings) *time.Duration { return &s.Steering.LoadPenalty }, 50*time.Millisecond, 0, time.Second),
-		},
-		{
-			1, "steering_margin", "", "least gain of a move, in round-trip time (1ms to 1s)",
-			duration(func(s *Settings) *time.Duration { return &s.Steering.Margin }, 10*time.Millisecond, time.Millisecond, time.Second),
-		},
-		{
-			1, "steering_margin_percent", "", "least gain of a move, in percent of the present cost (0 to 90)",
-			number(func(s *Settings) *int { return &s.Steering.MarginPercent }, 5, 0, 90),
-		},
-		{
-			1, "steering_measured", "", "use measured round trips, not only distances: on, off",
-			onOff(func(s *Settings) *bool { return &s.Steering.Measured }),
-		},
-		{
-			1, "steering_moves_per_hour", "", "moves of one peer (1 to 20)",
-			number(func(s *Settings) *int { return &s.Steering.MovesPerHour }, 4, 1, 20),
-		},
-		{
-			1, "steering_moves_per_second", "", "handoffs that one member starts per second (1 to 100000)",
-			number(func(s *Settings) *int { return &s.Steering.MovesPerSecond }, 200, 1, 100_000),
-		},
-		{
-			1, "steering_probes", "", "let other members measure a peer when the choice is close: on, off",
-			onOff(func(s *Settings) *bool { return &s.Steering.Probes }),
-		},
-		{
-			1, "steering_rtt_age", "", "time for which a measured round trip counts (1h to 720h)",
-			duration(func(s *Settings) *time.Duration { return &s.Steering.RTTAge }, 7*day, time.Hour, 30*day),
-		},
-		{1, "steering_shadow", "", `other rules to compare with, such as "margin=20ms dwell=5m"; empty: none`, assignShadow},
-		{
-			1, "voters", "", "members that vote; the others are standbys (1 to 9)",
-			number(func(s *Settings) *int { return &s.Voters }, 5, 1, 9),
-		},
+		number(1, "feature_level", "features that the cluster uses; rootctl upgrade finalize raises it (1 to 65535, never lowered)",
+			func(s *Settings) *int { return &s.FeatureLevel }, 1, 1, 65_535),
+		duration(1, "feature_raise_after",
+			"raise the feature level automatically once all members support a higher one for this long (0s to 2160h; 0s: never)",
+			func(s *Settings) *time.Duration { return &s.FeatureRaiseAfter }, 0, 0, 90*day),
+		number(3, "guest_relay_rate",
+			"KiB per second relayed to a device that has no network of this cluster and no access rule (0 to 1048576; 0: as for others)",
+			func(s *Settings) *int { return &s.GuestRelayRate }, 0, 0, 1<<20),
+		duration(1, "keep_alive", "shortest time between two log entries that only confirm a peer (10m to 72h)",
+			func(s *Settings) *time.Duration { return &s.KeepAlive }, 6*time.Hour, 10*time.Minute, 3*day),
+		number(1, "max_peers", "peers that the cluster remembers; new ones beyond are refused (1 to 1000000000)",
+			func(s *Settings) *int { return &s.MaxPeers }, 50_000_000, 1, 1_000_000_000),
+		duration(1, "member_down_after", "silence after which a member is declared down (5s to 1h)",
+			func(s *Settings) *time.Duration { return &s.MemberDownAfter }, 30*time.Second, 5*time.Second, time.Hour),
+		duration(1, "member_lost_after", "silence towards most other members after which a member is declared down (1s to 1m; 0s: off)",
+			func(s *Settings) *time.Duration { return &s.MemberLostAfter }, 3*time.Second, 0, time.Minute),
+		duration(1, "member_suspect_after", "silence after which a member is suspect (2s to 10m)",
+			func(s *Settings) *time.Duration { return &s.MemberSuspectAfter }, 10*time.Second, 2*time.Second, 10*time.Minute),
+		duration(1, "peer_expiry", "time after which a silent peer is forgotten (1h to 87600h)",
+			func(s *Settings) *time.Duration { return &s.PeerExpiry }, 30*day, time.Hour, 3650*day),
+		onOff(1, "planet_auto", "publish a new planet when the members' endpoints change, if the leader has the signing key (on, off)",
+			func(s *Settings) *bool { return &s.PlanetAuto }),
+		number(1, "rescue_rate", "peers of dead members that one member redirects to itself per second (0 to 100000; 0: none)",
+			func(s *Settings) *int { return &s.RescueRate }, 2000, 0, 100_000),
+		text(1, "steering", "hand peers off to better members: on, off (drains only), shadow (count only)", assignMode),
+		duration(1, "steering_dwell", "shortest time between two moves of a peer; doubles with each move (1m to 24h)",
+			func(s *Settings) *time.Duration { return &s.Steering.Dwell }, 10*time.Minute, time.Minute, day),
+		duration(1, "steering_hold_down", "time to exclude a member after a failed handoff; doubles with each failure (1m to 24h)",
+			func(s *Settings) *time.Duration { return &s.Steering.HoldDown }, 10*time.Minute, time.Minute, day),
+		number(1, "steering_inflation", "expected round trip, in percent of light in fibre over the distance (100 to 400)",
+			func(s *Settings) *int { return &s.Steering.Inflation }, 170, 100, 400),
+		number(1, "steering_load_from", "load in percent from which a member costs more (10 to 99)",
+			func(s *Settings) *int { return &s.Steering.LoadFrom }, 70, 10, 99),
+		number(1, "steering_load_full", "load in percent from which a member takes no more peers (20 to 100)",
+			func(s *Settings) *int { return &s.Steering.LoadFull }, 95, 20, 100),
+		duration(1, "steering_load_penalty", "extra cost of a member at steering_load_full (0s to 1s)",
+			func(s *Settings) *time.Duration { return &s.Steering.LoadPenalty }, 50*time.Millisecond, 0, time.Second),
+		duration(1, "steering_margin", "least gain of a move, in round-trip time (1ms to 1s)",
+			func(s *Settings) *time.Duration { return &s.Steering.Margin }, 10*time.Millisecond, time.Millisecond, time.Second),
+		number(1, "steering_margin_percent", "least gain of a move, in percent of the present cost (0 to 90)",
+			func(s *Settings) *int { return &s.Steering.MarginPercent }, 5, 0, 90),
+		onOff(1, "steering_measured", "use measured round trips, not only distances: on, off", func(s *Settings) *bool { return &s.Steering.Measured }),
+		number(1, "steering_moves_per_hour", "moves of one peer (1 to 20)", func(s *Settings) *int { return &s.Steering.MovesPerHour }, 4, 1, 20),
+		number(1, "steering_moves_per_second", "handoffs that one member starts per second (1 to 100000)",
+			func(s *Settings) *int { return &s.Steering.MovesPerSecond }, 200, 1, 100_000),
+		onOff(1, "steering_probes", "let other members measure a peer when the choice is close: on, off",
+			func(s *Settings) *bool { return &s.Steering.Probes }),
+		duration(1, "steering_rtt_age", "time for which a measured round trip counts (1h to 720h)",
+			func(s *Settings) *time.Duration { return &s.Steering.RTTAge }, 7*day, time.Hour, 30*day),
+		text(1, "steering_shadow", `other rules to compare with, such as "margin=20ms dwell=5m"; empty: none`, assignShadow),
+		number(1, "voters", "members that vote; the others are standbys (1 to 9)", func(s *Settings) *int { return &s.Voters }, 5, 1, 9),
 	}
 	for i := range keys {
-		keys[i].Default, _ = keys[i].assign(new(Settings), keys[i].Key, "")
+		keys[i].Default, _ = keys[i].assign(new(Settings), "")
 	}
 	return keys
 }
@@ -176,17 +123,12 @@ func SettingKeys() []SettingKey {
 // Explicit returns the settings that were set, ascending by key. The caller must not change them.
 func (s *Settings) Explicit() []KeyValue { return s.explicit }
 
-// Value returns a setting as text, its default if it was never set.
-func (s *Settings) Value(key string) (string, bool) {
+// ExplicitValue returns a setting that was set, "" if it was not.
+func (s *Settings) ExplicitValue(key string) string {
 	if i, ok := s.find(key); ok {
-		return s.explicit[i].Value, true
+		return s.explicit[i].Value
 	}
-	for _, k := range SettingKeys() {
-		if k.Key == key {
-			return k.Default, true
-		}
-	}
-	return "", false
+	return ""
 }
 
 // With returns the settings with one of them replaced, or an error wrapping [ErrSetting] that names the key, the
@@ -195,7 +137,7 @@ func (s Settings) With(key, value string) (Settings, error) {
 	next := s
 	text, err := next.assign(key, value)
 	if err != nil {
-		return s, err
+		return s, fmt.Errorf("%w: %w", ErrSetting, err)
 	}
 	next.explicit = slices.Clone(s.explicit)
 	i, found := next.find(key)
@@ -213,15 +155,29 @@ func (s Settings) With(key, value string) (Settings, error) {
 
 // assign parses value into the field that key stands for and returns its canonical text.
 func (s *Settings) assign(key, value string) (string, error) {
+	k, ok := FindSetting(key)
+	if !ok {
+		return "", fmt.Errorf("unknown key %q", key)
+	}
+	text, err := k.assign(s, value)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", key, err)
+	}
+	return text, nil
+}
+
+// FindSetting describes one setting, or the place of a prefix.
+func FindSetting(key string) (SettingKey, bool) {
 	if strings.HasPrefix(key, GeoPrefix) {
-		return s.assignGeo(key, value)
+		return text(1, key, "where these addresses are: latitude,longitude[,radius in km][ city[, country]]",
+			func(s *Settings, value string) (string, error) { return s.assignGeo(key, value) }), true
 	}
-	for _, k := range SettingKeys() {
-		if k.Key == key {
-			return k.assign(s, key, value)
-		}
+	keys := SettingKeys()
+	i := slices.IndexFunc(keys, func(k SettingKey) bool { return k.Key == key })
+	if i < 0 {
+		return SettingKey{}, false
 	}
-	return "", fmt.Errorf("%w: unknown key %q", ErrSetting, key)
+	return keys[i], true
 }
 
 // check says whether the settings fit each other. Only a [Set] asks: a snapshot is taken as it is.
@@ -235,50 +191,48 @@ func (s *Settings) check() error {
 	return s.Steering.check()
 }
 
-func duration(at func(*Settings) *time.Duration, def, least, most time.Duration) assign {
-	return func(s *Settings, key, value string) (string, error) {
-		v, err := def, error(nil)
-		if value != "" {
-			v, err = time.ParseDuration(value)
-		}
+func text(level uint16, key, help string, assign func(s *Settings, value string) (string, error)) SettingKey {
+	return SettingKey{Level: level, Key: key, Help: help, assign: assign}
+}
+
+func duration(level uint16, key, help string, at func(*Settings) *time.Duration, def, least, most time.Duration) SettingKey {
+	return text(level, key, help, func(s *Settings, value string) (string, error) {
+		v, err := time.ParseDuration(cmp.Or(value, def.String()))
 		switch {
 		case err != nil:
-			return "", fmt.Errorf("%w: %s: %q is not a duration such as 36h", ErrSetting, key, value)
+			return "", fmt.Errorf("%q is not a duration such as 36h", value)
 		case v < least || v > most:
-			return "", fmt.Errorf("%w: %s: %s is not between %s and %s", ErrSetting, key, v, least, most)
+			return "", fmt.Errorf("%s is not between %s and %s", v, least, most)
 		}
 		*at(s) = v
 		return v.String(), nil
-	}
+	})
 }
 
-func number(at func(*Settings) *int, def, least, most int) assign {
-	return func(s *Settings, key, value string) (string, error) {
-		v, err := def, error(nil)
-		if value != "" {
-			v, err = strconv.Atoi(value)
-		}
+func number(level uint16, key, help string, at func(*Settings) *int, def, least, most int) SettingKey {
+	return text(level, key, help, func(s *Settings, value string) (string, error) {
+		v, err := strconv.Atoi(cmp.Or(value, strconv.Itoa(def)))
 		switch {
 		case err != nil:
-			return "", fmt.Errorf("%w: %s: %q is not a number", ErrSetting, key, value)
+			return "", fmt.Errorf("%q is not a number", value)
 		case v < least || v > most:
-			return "", fmt.Errorf("%w: %s: %d is not between %d and %d", ErrSetting, key, v, least, most)
+			return "", fmt.Errorf("%d is not between %d and %d", v, least, most)
 		}
 		*at(s) = v
 		return strconv.Itoa(v), nil
-	}
+	})
 }
 
 // onOff is a setting that is on by default.
-func onOff(at func(*Settings) *bool) assign {
-	return func(s *Settings, key, value string) (string, error) {
+func onOff(level uint16, key, help string, at func(*Settings) *bool) SettingKey {
+	return text(level, key, help, func(s *Settings, value string) (string, error) {
 		value = cmp.Or(value, "on")
 		if value != "on" && value != "off" {
-			return "", fmt.Errorf("%w: %s: %q is not on or off", ErrSetting, key, value)
+			return "", fmt.Errorf("%q is not on or off", value)
 		}
 		*at(s) = value == "on"
 		return value, nil
-	}
+	})
 }
 
 func (s *Settings) find(key string) (int, bool) {
@@ -345,7 +299,8 @@ func (s Settings) try(kv KeyValue, refusals []error) (Settings, []error) {
 	return next, refusals
 }
 
-// set changes settings.
+func (c *Set) apply(f *FSM) error { return f.set([]KeyValue{{c.Key, c.Value}}) }
+
 func (f *FSM) set(kvs []KeyValue) error {
 	if err := f.st.checkKeys(kvs); err != nil {
 		return err
@@ -360,28 +315,19 @@ func (f *FSM) set(kvs []KeyValue) error {
 	return err
 }
 
-// setMany changes settings for somebody, and remembers what changed.
-func (f *FSM) setMany(c *SetMany) error {
+func (c *SetMany) apply(f *FSM) error {
 	before := f.st.Settings
 	if err := f.set(c.Settings); err != nil {
 		return err
 	}
 	history := append([]SettingChange(nil), f.st.History...)
 	for _, kv := range c.Settings {
-		if was, is := before.explicitValue(kv.Key), f.st.Settings.explicitValue(kv.Key); was != is {
+		if was, is := before.ExplicitValue(kv.Key), f.st.Settings.ExplicitValue(kv.Key); was != is {
 			history = append(history, SettingChange{f.st.Time, kv.Key, was, is, c.By})
 		}
 	}
 	f.st.History = history[max(0, len(history)-maxHistory):]
 	return nil
-}
-
-// explicitValue returns a setting that was set, "" if it was not.
-func (s *Settings) explicitValue(key string) string {
-	if i, ok := s.find(key); ok {
-		return s.explicit[i].Value
-	}
-	return ""
 }
 
 func (c *SettingChange) wire(w *wire) {
@@ -457,20 +403,20 @@ func (s *Settings) GeoSame(o *Settings) bool {
 func (s *Settings) assignGeo(key, value string) (string, error) {
 	prefix, err := geo.ParsePrefix(strings.TrimPrefix(key, GeoPrefix))
 	if err != nil {
-		return "", fmt.Errorf("%w: %s: %w", ErrSetting, key, err)
+		return "", err
 	}
 	if canonical := GeoPrefix + prefix.String(); canonical != key {
-		return "", fmt.Errorf("%w: %s: write %s", ErrSetting, key, canonical)
+		return "", fmt.Errorf("write %s", canonical)
 	}
 	if value == "" {
 		return "", nil
 	}
 	if _, held := s.find(key); !held && len(s.geo()) >= MaxGeoOverrides {
-		return "", fmt.Errorf("%w: %s: there are %d places of prefixes already, no more are kept", ErrSetting, key, MaxGeoOverrides)
+		return "", fmt.Errorf("there are %d places of prefixes already, no more are kept", MaxGeoOverrides)
 	}
 	place, err := logPlace(value)
 	if err != nil {
-		return "", fmt.Errorf("%w: %s: %w", ErrSetting, key, err)
+		return "", err
 	}
 	return place.Text(), nil
 }
@@ -535,34 +481,34 @@ const (
 
 func (m SteeringMode) String() string { return [...]string{"on", "shadow", "off"}[m] }
 
-func assignMode(s *Settings, key, value string) (string, error) {
+func assignMode(s *Settings, value string) (string, error) {
 	for m := SteeringOn; m <= SteeringOff; m++ {
 		if m.String() == cmp.Or(value, "on") {
 			s.Steering.Mode = m
 			return m.String(), nil
 		}
 	}
-	return "", fmt.Errorf("%w: %s: %q is not on, off or shadow", ErrSetting, key, value)
+	return "", fmt.Errorf("%q is not on, off or shadow", value)
 }
 
-func assignShadow(s *Settings, _, value string) (string, error) {
+func assignShadow(s *Settings, value string) (string, error) {
 	var pairs []string
 	next := *s
 	for pair := range strings.FieldsSeq(value) {
 		key, v, ok := strings.Cut(pair, "=")
 		if !ok || v == "" || key == "shadow" {
-			return "", fmt.Errorf("%w: steering_shadow: %q is not of the form margin=20ms", ErrSetting, pair)
+			return "", fmt.Errorf("%q is not of the form margin=20ms", pair)
 		}
 		text, err := next.assign("steering_"+key, v)
 		if err != nil {
-			return "", fmt.Errorf("steering_shadow: %w", err)
+			return "", err
 		}
 		pairs = append(pairs, key+"="+text)
 	}
 	slices.Sort(pairs)
 	text := strings.Join(pairs, " ")
 	if len(text) > maxText || text == "" && value != "" {
-		return "", fmt.Errorf("%w: steering_shadow: %q is not one or more of margin=20ms, of at most %d characters together", ErrSetting, value, maxText)
+		return "", fmt.Errorf("%q is not one or more of margin=20ms, of at most %d characters together", value, maxText)
 	}
 	s.Steering.Shadow = text
 	return text, nil

@@ -19,7 +19,7 @@ func TestPlacesOfPrefixesAreSettings(t *testing.T) {
 	m.must(&fsm.Set{Key: "geo/2001:db8::/32", Value: "-33.87,151.21"})
 	m.must(&fsm.Set{Key: "voters", Value: "3"})
 	s := m.View().State().Settings
-	if got, _ := s.Value("geo/10.0.0.0/8"); got != "52.37,4.89,25 Amsterdam, NL" {
+	if got := s.ExplicitValue("geo/10.0.0.0/8"); got != "52.37,4.89,25 Amsterdam, NL" {
 		t.Errorf("kept as %q", got)
 	}
 	list := s.GeoOverrides()
@@ -59,7 +59,7 @@ func TestPlacesInTheLogAreReadAsEver(t *testing.T) {
 		key := fmt.Sprintf("geo/10.%d.0.0/16", i)
 		m.must(&fsm.Set{Key: key, Value: c.written})
 		s := m.View().State().Settings
-		if kept, _ := s.Value(key); kept != c.kept {
+		if kept := valueOf(&s, key); kept != c.kept {
 			t.Errorf("%q is kept as %q, expected %q", c.written, kept, c.kept)
 		}
 		if at := s.GeoOverrides()[i].Place.Unit.String(); at != c.position {
@@ -218,7 +218,7 @@ func TestSteeringSettings(t *testing.T) {
 			t.Errorf("%s = %q: %v", c.key, c.value, r.Err)
 		}
 		st := m.View().State().Settings
-		if text, _ := st.Value(c.key); r.Err == nil && text != c.text {
+		if text := valueOf(&st, c.key); r.Err == nil && text != c.text {
 			t.Errorf("%s = %q, expected %q", c.key, text, c.text)
 		}
 	}
@@ -254,7 +254,7 @@ func TestSettingKeys(t *testing.T) {
 		if err != nil {
 			t.Errorf("default of %s: %v", k.Key, err)
 		}
-		if text, _ := s.Value(k.Key); text != k.Default {
+		if text := valueOf(&s, k.Key); text != k.Default {
 			t.Errorf("default of %s is %q, written %q", k.Key, k.Default, text)
 		}
 		d := fsm.DefaultSettings()

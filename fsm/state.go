@@ -3,7 +3,10 @@ package fsm
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"sync/atomic"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
@@ -13,16 +16,14 @@ import (
 // State is the result of the log up to one index. A *State and everything it points to is immutable. The exception is the peer table
 // behind [State.Peer], which is live: it may already have changes of later entries.
 type State struct {
-	Index   uint64 // last applied entry
-	Time    int64  // ms since 1970: log time, the latest leader time up to Index
-	Cluster ClusterInfo
-	Members []Member  // ascending by ID
-	Removed []Removed // former members, ascending by ID
-	Tokens  []Token   // ascending by ID
-	// Operators are the remote users of the admin API, ascending by key.
-	Operators []Operator
-	// HealthTime is the time of the last [Health] entry in ms since 1970.
-	HealthTime int64
+	Index      uint64 // last applied entry
+	Time       int64  // ms since 1970: log time, the latest leader time up to Index
+	Cluster    ClusterInfo
+	Members    []Member   // ascending by ID
+	Removed    []Removed  // former members, ascending by ID
+	Tokens     []Token    // ascending by ID
+	Operators  []Operator // the remote users of the admin API, ascending by key
+	HealthTime int64      // the time of the last [Health] entry in ms since 1970
 	Backups    Backups
 	Planet     *Planet // nil until one is published
 	Settings   Settings
@@ -60,10 +61,9 @@ func (c *ClusterInfo) Bootstrapped() bool { return c.Created != 0 }
 
 // Planet is the signed planet of the cluster.
 type Planet struct {
-	World *vl1.World
-	Raw   []byte // the signed bytes
-	// Fingerprint is the SHA-256 of Raw.
-	Fingerprint [sha256.Size]byte
+	World       *vl1.World
+	Raw         []byte            // the signed bytes
+	Fingerprint [sha256.Size]byte // the SHA-256 of Raw
 }
 
 func (p *Planet) FingerprintString() string { return hex.EncodeToString(p.Fingerprint[:]) }
@@ -72,6 +72,21 @@ func (p *Planet) FingerprintString() string { return hex.EncodeToString(p.Finger
 type Configuration struct {
 	Index   uint64
 	Servers []Server // in the order of the log entry
+}
+
+// ConfigurationOf returns Raft's configuration in the form of the state.
+func ConfigurationOf(index uint64, c raft.Configuration) Configuration {
+	servers := make([]Server, len(c.Servers))
+	for i, s := range c.Servers {
+		servers[i] = Server{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter}
+	}
+	return Configuration{Index: index, Servers: servers}
+}
+
+// OnlyVoter reports whether a server is the only one that votes.
+func (c *Configuration) OnlyVoter(id string) bool {
+	voters := slices.DeleteFunc(slices.Clone(c.Servers), func(s Server) bool { return !s.Voter })
+	return len(voters) == 1 && voters[0].ID == id
 }
 
 // Server is a Raft server.
@@ -143,7 +158,6 @@ func (s *State) AttachedIn(w *table.Words, v6 bool) (table.MemberID, bool) {
 	return id, s.current(id, epoch)
 }
 
-// current reports whether the member is in that epoch.
 func (s *State) current(id table.MemberID, epoch uint16) bool {
 	m, ok := s.Member(id)
 	return ok && m.Epoch == epoch

@@ -236,7 +236,7 @@ func TestOtherToolsReadIt(t *testing.T) {
 	if err := r.Peers(func(*table.Record) error { return nil }); err != nil {
 		t.Error(err)
 	}
-	if r.Hash() != c.Hash() {
+	if r.State().Hash() != c.Hash() {
 		t.Error("another state came out")
 	}
 }

@@ -132,7 +132,6 @@ func newPuller(a *Archive) *puller {
 	return p
 }
 
-// next returns the next peer, nil at the end.
 func (p *puller) next() *table.Record {
 	r, ok := p.pull()
 	if !ok {

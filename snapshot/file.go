@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/fsm/datadir"
 )
 
 // An archive that is being written has the name .NAME.partial.
@@ -53,8 +54,11 @@ func Create(path string) (*File, error) {
 // lockPartial locks f, which was opened under the name partial. The process that held the lock before may have renamed the file since it was
 // opened: then f is a finished archive, and must not be changed.
 func lockPartial(f *os.File, partial string) error {
-	if err := lock(f); err != nil {
+	// Without locks, two that write the same archive at once find it damaged when they verify it.
+	if mine, err := datadir.TryLock(f); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
+	} else if err == nil && !mine {
+		return ErrBusy
 	}
 	mine, err := f.Stat()
 	if err != nil {
@@ -131,7 +135,7 @@ func (f *File) Commit() error {
 	}
 	err := f.f.Close()
 	f.f = nil
-	if serr := syncDir(filepath.Dir(f.path)); err == nil {
+	if serr := datadir.SyncDir(filepath.Dir(f.path)); err == nil {
 		err = serr
 	}
 	return err
@@ -150,18 +154,6 @@ func (f *File) Abandon() {
 	_ = os.Remove(f.partial) // the lock is held, so the file is ours
 	_ = f.f.Close()
 	f.f = nil
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, fs.ErrInvalid) {
-		return fmt.Errorf("sync directory %s: %w", path, err)
-	}
-	return nil
 }
 
 // Read opens the archive in a file. Close closes the file.

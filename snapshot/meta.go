@@ -96,15 +96,15 @@ func KeyFingerprint(k vl1.PublicKey) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Describe fills in what a state says of itself. The caller adds who, when and in which term. While the cluster writes an older format than
-// the latest, it reads all peers.
+// Describe fills in what a state says of itself. The caller adds who, when and in which term.
 func Describe(f *fsm.Frozen) Meta {
-	m := describe(f.State())
-	m.StateFormat, m.StateHash = f.Format(), f.Hash().String()
+	st := f.State()
+	m := describe(st)
+	m.StateFormat, m.StateHash = f.Format(), st.Hash().String()
 	return m
 }
 
-// describe is Describe without what depends on the format.
+// describe is Describe without what depends on the peers.
 func describe(st *fsm.State) Meta {
 	c := &st.Cluster
 	m := Meta{
@@ -136,7 +136,6 @@ func describe(st *fsm.State) Meta {
 	return m
 }
 
-// encode returns the bytes of the first entry.
 func (m *Meta) encode() ([]byte, error) {
 	b, err := json.MarshalIndent(m, "", "  ")
 	if err == nil && len(b) > maxMeta {

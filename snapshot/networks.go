@@ -75,7 +75,6 @@ func settled(d *network.Device) *network.Device {
 	return d
 }
 
-// room reports whether one more can be listed.
 func (c *comparison) room(listed int) bool {
 	if c.limit == 0 || listed < c.limit {
 		return true
@@ -171,6 +170,9 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.add(fmt.Sprint(a.Capabilities) != fmt.Sprint(b.Capabilities), "capabilities", join(a.Capabilities, capabilityText), join(b.Capabilities, capabilityText))
 	c.add(fmt.Sprint(a.Tags) != fmt.Sprint(b.Tags), "tags", join(a.Tags, tagText), join(b.Tags, tagText))
 	c.add(a.RulesSource != b.RulesSource && bytes.Equal(a.Rules, b.Rules), "text of the rules", "", "")
+	c.add(fmt.Sprint(a.Services) != fmt.Sprint(b.Services), "services", join(a.Services, serviceText), join(b.Services, serviceText))
+	text("DNS records", strings.Join(a.Records, "; "), strings.Join(b.Records, "; "))
+	text("DNS servers for other names", strings.Join(a.Resolvers, " "), strings.Join(b.Resolvers, " "))
 	c.add(a.TraceTarget != b.TraceTarget || a.TraceLevel != b.TraceLevel, "trace", traceText(a), traceText(b))
 	c.add(!bytes.Equal(a.Extra, b.Extra), "fields of other programs", string(a.Extra), string(b.Extra))
 	return c
@@ -210,6 +212,10 @@ func deviceChanges(a, b *network.Device) (c changes) {
 	c.add(a.HasKey && b.HasKey && a.Key != b.Key, "identity", "", "")
 	c.add(!bytes.Equal(a.Extra, b.Extra), "fields of other programs", string(a.Extra), string(b.Extra))
 	return c
+}
+
+func serviceText(s network.Service) string {
+	return s.Name + " at " + strings.ReplaceAll(join(s.Addresses, netip.Addr.String), ",", "")
 }
 
 func join[T any](all []T, text func(T) string) string {
@@ -253,9 +259,8 @@ func rulesText(b []byte) string {
 
 func capabilityText(c network.Capability) string { return nameOr(c.Name, c.ID) }
 func tagText(t network.Tag) string               { return nameOr(t.Name, t.ID) }
-
-func number(n uint32) string        { return strconv.FormatUint(uint64(n), 10) }
-func tagValueText(t vl2.Tag) string { return fmt.Sprintf("%d=%d", t.ID, t.Value) }
+func number(n uint32) string                     { return strconv.FormatUint(uint64(n), 10) }
+func tagValueText(t vl2.Tag) string              { return fmt.Sprintf("%d=%d", t.ID, t.Value) }
 
 func nameOr(name string, id uint32) string {
 	if name != "" {

@@ -215,7 +215,7 @@ func (a *Archive) Peers(state func(*fsm.State) error, yield func(*table.Record) 
 	said := describe(st)
 	switch {
 	case said.Cluster.ID != m.Cluster.ID, said.Cluster.Root != m.Cluster.Root, said.Index != m.Index, said.Counts != m.Counts,
-		r.Hash().String() != m.StateHash, r.Format() != m.StateFormat:
+		st.Hash().String() != m.StateHash, r.Format() != m.StateFormat:
 		return damaged("its state is not the one that %s names", entryMeta)
 	}
 	return nil

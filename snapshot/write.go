@@ -173,7 +173,6 @@ func (c *chunker) take() *chunk {
 	}
 }
 
-// flush sends the present chunk on its way.
 func (c *chunker) flush() error {
 	k := c.now
 	if k == nil {

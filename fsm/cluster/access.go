@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -148,27 +147,15 @@ func (e *AccessEditor) allRelaying(ctx context.Context, state *fsm.State) (all [
 	ctx, cancel := context.WithTimeout(ctx, relayingWithin)
 	defer cancel()
 	all = e.relaying()
-	var mu sync.Mutex // guards all and unasked
-	var wg sync.WaitGroup
-	for i := range state.Members {
-		m := &state.Members[i]
-		if m.ID == e.id || m.Status != fsm.StatusUp {
-			continue
+	for _, r := range callRelaying.askOthers(ctx, e.calls, state, 0, None{}) {
+		if r.err != nil {
+			e.logger.Debug("member did not tell which devices relay", "member", r.member.Name, "error", r.err)
+			unasked = append(unasked, r.member.Name)
 		}
-		wg.Go(func() {
-			b, err := callRelaying.Ask(ctx, e.calls, m.ID, None{})
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				e.logger.Debug("member did not tell which devices relay", "member", m.Name, "error", err)
-				unasked = append(unasked, m.Name)
-			}
-			for ; len(b) >= vl1.AddressLen; b = b[vl1.AddressLen:] {
-				all = append(all, vl1.AddressFrom(b))
-			}
-		})
+		for b := r.answer; len(b) >= vl1.AddressLen; b = b[vl1.AddressLen:] {
+			all = append(all, vl1.AddressFrom(b))
+		}
 	}
-	wg.Wait()
 	slices.Sort(all)
 	slices.Sort(unasked)
 	return slices.Compact(all), unasked

@@ -87,7 +87,6 @@ func (a *Auditor) store() {
 	}
 }
 
-// run moves records that are kept here into the log as soon as it takes them.
 func (a *Auditor) run(ctx context.Context) error {
 	for wait.For(ctx, auditAgain) {
 		a.move(ctx)

@@ -39,8 +39,7 @@ const (
 	callRenew Call[[]byte, renewal]      = "renew/1" // a certificate request
 	callCA    Call[caRequest, *caReport] = "ca/1"    // one step of a rotation
 
-	// stepTimeout is how long one member may take for one step.
-	stepTimeout = 20 * time.Second
+	stepTimeout = 20 * time.Second // how long one member may take for one step
 	// freshCA is the age below which a CA is not replaced without force: an operator may run the command again although the rotation is
 	// complete.
 	freshCA = 24 * time.Hour
@@ -120,15 +119,8 @@ func (a *Authority) renewAtStart(now time.Time) error {
 	if a.signer() == nil || now.Before(k.Credential.RenewAt()) {
 		return nil
 	}
-	request, err := pki.NewRequest(k.Credential.Key())
-	if err != nil {
-		return err
-	}
-	chain, err := a.signer().Sign(request, k.Credential.Self().Member, now, 0)
-	if err != nil {
-		return err
-	}
-	if k.Credential, err = pki.NewCredential(k.Credential.Key(), chain); err != nil {
+	var err error
+	if k.Credential, _, err = a.signer().Issue(k.Credential.Key(), k.Credential.Self().Member, now); err != nil {
 		return err
 	}
 	if !k.Bundle.Has(k.Credential.Self().CA) {
@@ -195,7 +187,6 @@ func (a *Authority) Problem(now time.Time) string {
 	return ""
 }
 
-// save stores keys that the renewer is about to use.
 func (a *Authority) save(k pki.Keys) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -302,7 +293,7 @@ func (a *Authority) keepNext(r *caRequest, next pki.Fingerprint) error {
 }
 
 // signedBy returns a certificate of the new CA for this member: signed here, or by the member that asks for the step.
-func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caRequest, next pki.Fingerprint) (*pki.Credential, error) {
+func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caRequest, next pki.Fingerprint) (_ *pki.Credential, err error) {
 	old := a.keychain.Load().Credential
 	if err := a.keepNext(r, next); err != nil {
 		return nil, err
@@ -316,20 +307,16 @@ func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caReques
 	if old.Self().CA == next {
 		return old, nil
 	}
-	request, err := pki.NewRequest(old.Key())
-	if err != nil {
-		return nil, err
-	}
-	var signed renewal
+	var k *pki.Credential
 	if ca := a.signer(); ca != nil {
-		signed.Chain, err = ca.Sign(request, old.Self().Member, time.Now(), 0)
+		k, _, err = ca.Issue(old.Key(), old.Self().Member, time.Now())
+	} else if request, rerr := pki.NewRequest(old.Key()); rerr != nil {
+		return nil, rerr
+	} else if signed, rerr := callRenew.Ask(ctx, a.calls, table.MemberID(from), request); rerr != nil {
+		return nil, rerr
 	} else {
-		signed, err = callRenew.Ask(ctx, a.calls, table.MemberID(from), request)
+		k, err = pki.NewCredential(old.Key(), signed.Chain)
 	}
-	if err != nil {
-		return nil, err
-	}
-	k, err := pki.NewCredential(old.Key(), signed.Chain)
 	if err == nil && k.Self().CA != next {
 		err = fmt.Errorf("the new certificate is signed by CA %s", k.Self().CA.Short())
 	}
@@ -349,7 +336,6 @@ func (a *Authority) survey(ctx context.Context) *caSurvey {
 	return v
 }
 
-// askAll has members take a step, all at the same time.
 func (a *Authority) askAll(ctx context.Context, members []fsm.Member, r *caRequest) ([]*caReport, []error) {
 	reports, errs := make([]*caReport, len(members)), make([]error, len(members))
 	var wg sync.WaitGroup

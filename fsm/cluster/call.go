@@ -6,13 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
+	"sync"
+	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Call is a call between members: its name on the wire, with the types of question and answer. The name ends in the version of its
@@ -40,6 +42,42 @@ func (c Call[Q, A]) AskLeader(ctx context.Context, calls *Calls, question Q) (an
 		return answer, err
 	}
 	return c.Ask(ctx, calls, leader, question)
+}
+
+// duringElection repeats a question for the leader for a while, as long as retry says that the error comes from an election: that takes a
+// few seconds, and a cluster that grows from one member to two has no leader for a moment.
+func duringElection[A any](ctx context.Context, pause time.Duration, retry func(error) bool, ask func() (A, error)) (A, error) {
+	for until := time.Now().Add(replica.LeaderWithin); ; {
+		answer, err := ask()
+		if time.Now().After(until) || !retry(err) || !wait.For(ctx, pause) {
+			return answer, err
+		}
+	}
+}
+
+// reply is what a member answered.
+type reply[A any] struct {
+	member *fsm.Member
+	answer A
+	err    error
+}
+
+// askOthers calls all other members that are up, but one, at the same time.
+func (c Call[Q, A]) askOthers(ctx context.Context, calls *Calls, state *fsm.State, but table.MemberID, question Q) (all []reply[A]) {
+	if calls == nil {
+		return nil
+	}
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID != calls.self && m.ID != but && m.Status == fsm.StatusUp {
+			all = append(all, reply[A]{member: m})
+		}
+	}
+	var wg sync.WaitGroup
+	for i := range all {
+		wg.Go(func() { all[i].answer, all[i].err = c.Ask(ctx, calls, all[i].member.ID, question) })
+	}
+	wg.Wait()
+	return all
 }
 
 // Handle answers the call. It belongs before [Cluster.Run]. An error that is an [rpc.Error] reaches the caller as it is.
@@ -116,7 +154,6 @@ type Calls struct {
 // errAlone is returned for calls of a root that has no cluster port.
 var errAlone = errors.New("this member has no cluster port (cluster.listen is off)")
 
-// target looks up where a member listens.
 func (c *Calls) target(id table.MemberID) (rpc.Target, error) {
 	if c == nil {
 		return rpc.Target{}, errAlone
@@ -134,14 +171,14 @@ func (c *Calls) leader() (table.MemberID, error) {
 		return 0, errAlone
 	}
 	text, _ := c.log.replica.Leader()
-	id, err := strconv.ParseUint(text, 10, 16)
-	if err != nil {
+	switch id := fsm.ServerMember(text); id {
+	case 0:
 		return 0, fmt.Errorf("%w: no leader is known", replica.ErrNotLeader)
-	}
-	if table.MemberID(id) == c.self {
+	case c.self:
 		return 0, fmt.Errorf("%w: leadership is changing", replica.ErrNotLeader)
+	default:
+		return id, nil
 	}
-	return table.MemberID(id), nil
 }
 
 // StreamFromLeader calls the leader, whose answer is a stream. The stream ends when it is closed, or with ctx.
@@ -168,7 +205,6 @@ func (c *Calls) HandleStream(name string, f func(ctx context.Context, w io.Write
 	}
 }
 
-// stats asks a server of Raft's configuration how its replica is.
 func (c *Calls) stats(ctx context.Context, id, address string) (replica.ServerStats, error) {
 	member, err := pki.ParseMemberID(id)
 	if err != nil {

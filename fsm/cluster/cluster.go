@@ -122,7 +122,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table}); err != nil {
 		return nil, err
 	}
-	c.self = self{id: max(1, table.MemberID(o.Dir.Meta.Member)), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
+	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger}
 	c.self.log = c.Log
 	var transport raft.Transport
@@ -203,7 +203,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	n.Link, err = link.New(link.Options{
 		Self: uint16(c.self.id), Name: c.self.name, Conns: []udp.Conn{o.Ports.udp}, Logger: c.self.logger,
 		Exchange: func(ctx context.Context, member uint16, offer []byte) ([]byte, error) {
-			if c.Presence.yielded() {
+			if c.Presence.is(&c.Presence.yields) {
 				return nil, errors.New("another machine runs as this member")
 			}
 			return callLink.Ask(ctx, c.Calls, table.MemberID(member), offer)
@@ -279,15 +279,15 @@ func (c *Cluster) Problems() []string {
 	return all
 }
 
-// makeParts gives each part what it needs.
 func (c *Cluster) makeParts() {
 	o, s := &c.o, c.self
-	p := &prober{hello: o.Prober, dial: o.Platform.DialUDP, has: sameFamily(o.Listen)}
+	p := &prober{hello: o.Prober, own: o.Listen}
 	lost := new(lostLogs)
 	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
-	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity, prober: p}
+	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
+	c.Roots.client.Become(o.Dir.Identity)
 	c.Membership = &Membership{self: s, dir: o.Dir, incarnation: c.Incarnation, lost: lost, roots: c.Roots, operations: c.Operations}
 	c.Locator = &Locator{self: s, o: o.Places, members: c.Membership, reload: o.Platform.Reload, changed: func() { c.Proposer.Relocate() }}
 	c.Locator.open()
@@ -366,25 +366,18 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 		return g.Wait()
 	}
 	n := c.Network
-	calls, err := n.Mux.Listen(mux.RPC)
-	if err != nil {
-		return err
+	var listeners [4]net.Listener
+	for i, service := range [...]mux.Proto{mux.RPC, mux.Join, mux.Admin, mux.Link} {
+		l, err := n.Mux.Listen(service)
+		if err != nil {
+			return err
+		}
+		listeners[i] = l
 	}
-	joins, err := n.Mux.Listen(mux.Join)
-	if err != nil {
-		return err
-	}
-	operators, err := n.Mux.Listen(mux.Admin)
-	if err != nil {
-		return err
-	}
+	calls, joins, operators, streams := listeners[0], listeners[1], listeners[2], listeners[3]
 	admission, err := join.NewServer(join.ServerOptions{
 		Admitter: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel }, Now: time.Now, Logger: c.self.logger,
 	})
-	if err != nil {
-		return err
-	}
-	streams, err := n.Mux.Listen(mux.Link)
 	if err != nil {
 		return err
 	}
@@ -440,3 +433,41 @@ func (c *Cluster) Name() string { return c.self.name }
 
 // View returns what the log says.
 func (c *Cluster) View() *fsm.View { return c.self.view }
+
+var _ admin.Importer = (*Cluster)(nil)
+
+// ImportPeers implements [admin.Importer]: the log learns the identities, attached to no member.
+func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.Imported, error) {
+	epoch := c.Epoch()
+	if epoch == 0 {
+		return nil, fmt.Errorf("%w: this member is not up yet", admin.ErrUnavailable)
+	}
+	st := c.View().State()
+	var r admin.Imported
+	cs := make(fsm.Changes, 0, len(ids))
+	var rec table.Record
+	for i := range ids {
+		switch id := &ids[i]; {
+		case id.Address == st.Cluster.Root.Address:
+			r.Collisions = append(r.Collisions, id.Address)
+		case !st.Peer(id.Address, &rec):
+			cs = append(cs, fsm.Change{Address: id.Address, Key: id.Key, HasKey: true, Member: c.ID(), Epoch: epoch})
+		case rec.Key == id.Key:
+			r.Known++
+		default:
+			r.Collisions = append(r.Collisions, id.Address)
+		}
+	}
+	if free := st.Settings.MaxPeers - st.Peers; len(cs) > free {
+		return nil, fmt.Errorf("%w: %d peers more than the setting max_peers allows (rootctl config set max_peers)", admin.ErrRefused, len(cs)-free)
+	}
+	for chunk := range slices.Chunk(cs, fsm.MaxChanges) {
+		if _, err := c.Propose(ctx, chunk); errors.Is(err, replica.ErrRefused) {
+			return nil, fmt.Errorf("%w: %w", admin.ErrRefused, err)
+		} else if err != nil {
+			return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+		}
+	}
+	r.Created = len(cs)
+	return &r, nil
+}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -19,6 +18,8 @@ const (
 	detectEvery = 250 * time.Millisecond
 	// heardSlack is how much later than others one member may have heard a member last: the link probes once a second.
 	heardSlack = time.Second
+	// missedAfter is how long a member may take to start after this one.
+	missedAfter = 10 * time.Second
 )
 
 type heardQuestion struct {
@@ -66,7 +67,7 @@ func (d *detector) run(ctx context.Context) error {
 			if d.began[o.ID].epoch != o.Epoch {
 				d.began[o.ID] = seen{o.Epoch, time.Now()}
 			}
-			if after > 0 && time.Since(d.began[o.ID].since) > after && d.log.IsLeader() && d.silent(o.ID, after) {
+			if after > 0 && time.Since(d.began[o.ID].since) > after && d.log.IsLeader() && d.silent(state, o, after) {
 				d.declareDown(ctx, state, o, after)
 			}
 		}
@@ -74,39 +75,28 @@ func (d *detector) run(ctx context.Context) error {
 	return nil
 }
 
-// silent reports whether nothing has come from a member for so long. A member that was never heard is left to the supervisor, which
-// waits for its reports.
-func (d *detector) silent(id table.MemberID, after time.Duration) bool {
-	silence, ever := d.link.Silence(uint16(id))
-	return ever && silence >= after
+// silent reports whether nothing has come from a member for so long. If all members were down, one of them may not come back, and this
+// process never hears it. Then its reports in the log count, too: the link may be blocked.
+func (d *detector) silent(state *fsm.State, o *fsm.Member, after time.Duration) bool {
+	silence, ever := d.link.Silence(uint16(o.ID))
+	if !ever {
+		return time.Since(d.began[o.ID].since) > missedAfter && state.Silence(o) > missedAfter
+	}
+	return silence >= after
 }
 
 // declareDown asks the other members, and declares the silent one down if most hear nothing of it.
 func (d *detector) declareDown(ctx context.Context, state *fsm.State, o *fsm.Member, after time.Duration) {
 	asking, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	var (
-		mu        sync.Mutex // guards witnesses
-		witnesses = []table.MemberID{d.id}
-		wg        sync.WaitGroup
-		up        = 1
-	)
-	for i := range state.Members {
-		other := state.Members[i].ID
-		if other == o.ID || other == d.id || state.Members[i].Status != fsm.StatusUp {
-			continue
+	witnesses := []table.MemberID{d.id}
+	others := callHeard.askOthers(asking, d.calls, state, o.ID, heardQuestion{uint16(o.ID)})
+	for _, r := range others {
+		if a := r.answer; r.err == nil && (!a.Ever || a.Silence >= after-heardSlack) {
+			witnesses = append(witnesses, r.member.ID)
 		}
-		up++
-		wg.Go(func() {
-			a, err := callHeard.Ask(asking, d.calls, other, heardQuestion{uint16(o.ID)})
-			if err == nil && (!a.Ever || a.Silence >= after-heardSlack) {
-				mu.Lock()
-				defer mu.Unlock()
-				witnesses = append(witnesses, other)
-			}
-		})
 	}
-	wg.Wait()
+	up := len(others) + 1
 	if len(witnesses) <= up/2 {
 		return
 	}

@@ -24,10 +24,8 @@ import (
 // because what it knows of peers only grows older.
 
 const (
-	// meetLimit is how long a member that starts waits for the others to answer before it serves without them.
-	meetLimit = time.Second
-	// notifyEvery is how often members of the previous epoch are looked for.
-	notifyEvery = 15 * time.Second
+	meetLimit   = time.Second      // how long a member that starts waits for the others to answer before it serves without them
+	notifyEvery = 15 * time.Second // how often members of the previous epoch are looked for
 )
 
 // removedHint is how a removed member comes back.
@@ -61,7 +59,6 @@ func (e *expulsion) superseded(p pki.Peer) {
 	e.note(fmt.Errorf("%w: this member is of epoch %v of the cluster; %v is of epoch %v, in which this one is not a member", datadir.ErrSuperseded, own, p, p.Epoch))
 }
 
-// run ends with an error when this member's part in the cluster is over.
 func (e *expulsion) run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -95,7 +92,7 @@ func (e *expulsion) end(err error) error {
 // checkEpoch refuses a log of another epoch than the certificate.
 func (e *expulsion) checkEpoch(s *fsm.State) error {
 	own := e.keychain.Load().Credential.Self().Epoch
-	if s.Cluster.Bootstrapped() && pki.Epoch(s.Cluster.Epoch) != own {
+	if s.Cluster.Bootstrapped() && s.Cluster.Epoch != own {
 		return &Hinted{
 			fmt.Errorf("the log in %s is of epoch %v of the cluster, the certificate of %v", e.dir.RaftDir(), s.Cluster.Epoch, own),
 			"one of the two was replaced: put the right pair back from a backup, or join again in a new directory",

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
@@ -150,7 +149,6 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 	h.probes[o.ID] = p
 }
 
-// keep drops the probes of all but these members.
 func (h *health) keep(members []fsm.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -158,12 +156,5 @@ func (h *health) keep(members []fsm.Member) {
 		if !slices.ContainsFunc(members, func(o fsm.Member) bool { return o.ID == id }) {
 			delete(h.probes, id)
 		}
-	}
-}
-
-// sameFamily returns a test for endpoints of the families that some addresses have.
-func sameFamily(as []netip.AddrPort) func(netip.AddrPort) bool {
-	return func(e netip.AddrPort) bool {
-		return slices.ContainsFunc(as, func(a netip.AddrPort) bool { return a.Addr().Is4() == e.Addr().Is4() })
 	}
 }

@@ -113,13 +113,8 @@ func (i *Incarnation) announce(ctx context.Context) error {
 	}
 	if !i.dir.Meta.Founds() {
 		// The leader may be known before its log is here: an empty one proves nothing.
-		for {
-			if _, ok := i.view.State().Member(i.id); ok {
-				break
-			}
-			if !wait.For(ctx, 50*time.Millisecond) {
-				return ctx.Err()
-			}
+		if !wait.Until(ctx, 50*time.Millisecond, func() bool { _, ok := i.view.State().Member(i.id); return ok }) {
+			return ctx.Err()
 		}
 	}
 	state := i.view.State()
@@ -164,7 +159,6 @@ func (i *Incarnation) begin(ctx context.Context) error {
 	return nil
 }
 
-// up is the entry that begins an epoch.
 func (i *Incarnation) up() *fsm.MemberUp {
 	up := &fsm.MemberUp{ID: i.id, Name: i.name, Endpoints: i.Endpoints(), Version: build.Current().Version}
 	if i.keyHash != nil {

@@ -68,22 +68,37 @@ func (j *JoinHandler) handleCalls() {
 }
 
 func (j *JoinHandler) Check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
-	if j.log.IsLeader() {
-		return j.check(ctx, r, note)
-	}
-	plan, err := callCheck.AskLeader(ctx, j.calls, *r)
-	return plan, unwrapRefusal(err)
+	return untilAvailable(ctx, note, func() (*join.Plan, error) {
+		if j.log.IsLeader() {
+			return j.check(ctx, r, note)
+		}
+		plan, err := callCheck.AskLeader(ctx, j.calls, *r)
+		return plan, unwrapRefusal(err)
+	})
 }
 
 func (j *JoinHandler) Admit(ctx context.Context, r *join.Request) (*join.Offer, error) {
-	if j.log.IsLeader() {
-		return j.admit(ctx, r)
-	}
-	b, err := callAdmit.AskLeader(ctx, j.calls, *r)
-	if err != nil {
-		return nil, unwrapRefusal(err)
-	}
-	return join.DecodeOffer(b)
+	return untilAvailable(ctx, func(string) {}, func() (*join.Offer, error) {
+		if j.log.IsLeader() {
+			return j.admit(ctx, r)
+		}
+		b, err := callAdmit.AskLeader(ctx, j.calls, *r)
+		if err != nil {
+			return nil, unwrapRefusal(err)
+		}
+		return join.DecodeOffer(b)
+	})
+}
+
+// untilAvailable asks again if the leader could not be asked, because machines often join one right after the other.
+func untilAvailable[A any](ctx context.Context, note func(string), ask func() (A, error)) (A, error) {
+	return duringElection(ctx, time.Second, func(err error) bool {
+		if !errors.Is(err, &join.Refusal{Code: join.CodeUnavailable}) {
+			return false
+		}
+		note(err.Error() + "; trying again")
+		return true
+	}, ask)
 }
 
 // wrapRefusal makes a refusal an error that crosses the wire between members; other errors stay as they are.
@@ -190,7 +205,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 		return nil, refusalOf(fsm.ErrMemberRemoved) // meanwhile
 	}
 	id := pki.MemberID(o.ID)
-	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: pki.Epoch(s.Cluster.Epoch), ID: id, Name: o.Name}, time.Now(), 0)
+	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, time.Now(), 0)
 	if err != nil {
 		return nil, err
 	}

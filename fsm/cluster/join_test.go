@@ -3,8 +3,11 @@ package cluster
 import (
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
@@ -15,7 +18,7 @@ import (
 func TestDiffers(t *testing.T) {
 	e1, e2 := netip.MustParseAddrPort("192.0.2.1:9993"), netip.MustParseAddrPort("[2001:db8::1]:9993")
 	member := fsm.Member{ID: 3, Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e1, e2}, KeyHash: fsm.KeyHash{7}, Status: fsm.StatusDown}
-	same := join.Request{Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e2, e1}, KeyHash: fsm.KeyHash{7}}
+	same := join.Request{Application: join.Application{Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e2, e1}}, KeyHash: fsm.KeyHash{7}}
 	for name, row := range map[string]struct {
 		change func(*join.Request, *fsm.Member)
 		code   join.Code
@@ -59,5 +62,37 @@ func TestNoTokenForAnAddressThatNobodyCanDial(t *testing.T) {
 				t.Errorf("%s: %+v, want a hint with %s", what, err, want)
 			}
 		}
+	}
+}
+
+// Machines that join while there is no leader wait for one, but not forever. What another attempt cannot change they hear at once.
+func TestJoinDuringElection(t *testing.T) {
+	for name, row := range map[string]struct {
+		refusals []*join.Refusal
+		asked    int
+		within   time.Duration
+		code     join.Code
+	}{
+		"leader":          {nil, 1, 0, ""},
+		"soon a leader":   {[]*join.Refusal{{Code: join.CodeUnavailable}, {Code: join.CodeUnavailable}}, 3, 2 * time.Second, ""},
+		"never a leader":  {slices.Repeat([]*join.Refusal{{Code: join.CodeUnavailable}}, 100), 17, 16 * time.Second, join.CodeUnavailable},
+		"a used token":    {[]*join.Refusal{{Code: join.CodeTokenUsed}}, 1, 0, join.CodeTokenUsed},
+		"leader, refuses": {[]*join.Refusal{{Code: join.CodeUnavailable}, {Code: join.CodeName}}, 2, time.Second, join.CodeName},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began, asked, notes := time.Now(), 0, 0
+			_, err := untilAvailable(t.Context(), func(string) { notes++ }, func() (*join.Plan, error) {
+				if asked++; asked <= len(row.refusals) {
+					return nil, row.refusals[asked-1]
+				}
+				return &join.Plan{}, nil
+			})
+			if refusal, _ := errors.AsType[*join.Refusal](err); (refusal == nil) != (row.code == "") || refusal != nil && refusal.Code != row.code {
+				t.Errorf("%s: %+v, want %q", name, refusal, row.code)
+			}
+			if took := time.Since(began); asked != row.asked || notes != asked-1 || took != row.within {
+				t.Errorf("%s: asked %d times, %d notes, %v; want %d times in %v", name, asked, notes, took, row.asked, row.within)
+			}
+		})
 	}
 }

@@ -50,8 +50,7 @@ const (
 	callLocate Call[string, admin.GeoPlace] = "geo/1" // an IP address
 
 	locateTimeout = 5 * time.Second
-	// settingsEvery is the time between two looks at the places in the cluster's settings.
-	settingsEvery = time.Second
+	settingsEvery = time.Second // the time between two looks at the places in the cluster's settings
 
 	// Sources of a place, beside the name of a database.
 	fromConfig   = "configuration"

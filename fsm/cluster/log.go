@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -102,12 +101,7 @@ func (l *Log) handleApply(ctx context.Context, _ pki.Peer, entry []byte) (applie
 func (l *Log) WaitLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin/3)
 	defer cancel()
-	for l.replica.Stats().LeaderID == "" {
-		if !wait.For(ctx, 100*time.Millisecond) {
-			return false
-		}
-	}
-	return true
+	return wait.Until(ctx, 100*time.Millisecond, func() bool { return l.replica.Stats().LeaderID != "" })
 }
 
 // catchUpWithin is how long [Log.CatchUp] waits.
@@ -135,13 +129,4 @@ func noQuorum(what string) error {
 		Status: 503, What: what, Why: "no quorum: most of the voters are down or unreachable, and --force cannot help",
 		Hint: "start voters until most of them run; if they are lost for good: rootctl recover, on the last survivor",
 	}
-}
-
-// serverID returns the member behind an ID of Raft's configuration; 0: none.
-func serverID(text string) table.MemberID {
-	id, err := strconv.ParseUint(text, 10, 16)
-	if err != nil {
-		return 0
-	}
-	return table.MemberID(id)
 }

@@ -127,7 +127,6 @@ func (m *Membership) Find(what, text string) (*fsm.State, *fsm.Member, error) {
 	return nil, nil, fmt.Errorf("%s: member %s: %w", what, text, admin.ErrNotFound)
 }
 
-// get describes a member as the log has it now.
 func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 	state := m.view.State()
 	o, ok := state.Member(id)
@@ -148,15 +147,15 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if !m.log.WaitLeader(ctx) {
 		return nil, noQuorum(what)
 	}
-	votes, others, up := quorumWithout(state, gone.ID)
+	voter, others, up := quorumWithout(state, gone.ID)
 	removal.VotersLeft, removal.VotersNeeded = up, others/2+1
 	if st := state.StatusOf(gone.ID); st == fsm.StatusUp || st == fsm.StatusSuspect {
 		removal.Problems = append(removal.Problems, fmt.Sprintf("it is %v and serves clients: stop it first", st))
 	}
-	if votes && up < removal.VotersNeeded {
+	if voter && up < removal.VotersNeeded {
 		removal.Problems = append(removal.Problems, fmt.Sprintf("only %d of the %d voters that would be left are up, %d are needed for a quorum", up, others, removal.VotersNeeded))
 	}
-	if others == 0 && votes {
+	if others == 0 && voter {
 		return nil, admin.Refuse(what, "it is the only voter", "a cluster needs one; stop rootd and keep its data directory instead")
 	}
 	outage := m.roots.Serve(ctx, what, o.Alone)
@@ -179,11 +178,9 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 		return nil, err
 	}
 	// Raft follows the log within seconds. Until then a quorum counts the member: if the leader died now, there might be none.
-	for end := time.Now().Add(followWithin); time.Now().Before(end); {
-		if votes, _, _ := quorumWithout(m.view.State(), gone.ID); !votes || !wait.For(ctx, 50*time.Millisecond) {
-			break
-		}
-	}
+	following, cancel := context.WithTimeout(ctx, followWithin)
+	defer cancel()
+	wait.Until(following, 50*time.Millisecond, func() bool { return !votes(m.view.State(), gone.ID) })
 	removal.Done = true
 	return removal, nil
 }
@@ -194,7 +191,7 @@ const followWithin = 10 * time.Second
 // quorumWithout counts the voters beside a member, and those of them that are up. votes: the member is a voter.
 func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int) {
 	for _, v := range s.Voters.Servers {
-		switch voter := serverID(v.ID); {
+		switch voter := fsm.ServerMember(v.ID); {
 		case !v.Voter:
 		case voter == id:
 			votes = true

@@ -114,7 +114,6 @@ type Receiver interface {
 	Message(from uint16, kind byte, body []byte)
 }
 
-// delivered hands packets that came over the link to the packet path.
 func (n *Network) delivered(batch []link.Inbound) {
 	n.receiver.Begin()
 	defer n.receiver.End()
@@ -145,7 +144,6 @@ func noClusterPort(what string) error {
 	return admin.Refuse(what, errAlone.Error(), "set cluster.listen and restart rootd")
 }
 
-// addresses lists where members can be dialed, this one first.
 func (n *Network) addresses(s *fsm.State, most int) []string {
 	all := []string{n.Address()}
 	for i := range s.Members {

@@ -110,7 +110,6 @@ func (p *Publisher) next(s *fsm.State, held *vl1.World) (*admin.NextPlanet, erro
 	return admin.Next(held, p.dir.Identity.Identity, p.members.all(s), time.Now())
 }
 
-// sameRoots compares two planets without their timestamps.
 func sameRoots(a, b *vl1.World) bool {
 	x, y := *a, *b
 	x.Timestamp, y.Timestamp = 0, 0

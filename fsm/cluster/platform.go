@@ -44,18 +44,15 @@ func ThisMachine() *Platform {
 		DialUDP: func(to netip.AddrPort) (net.Conn, error) {
 			return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 		},
-		ListenTCP: mux.ListenTCP, DialTCP: mux.DialTCP, ListenAdmin: admin.Listen, Usage: usageOfProcess,
-		Reload: hangups,
+		ListenTCP: mux.ListenTCP, DialTCP: mux.DialTCP, ListenAdmin: admin.Listen,
+		Usage: func() Usage { return Usage{cpuTime(), residentBytes()} },
+		Reload: func() (<-chan os.Signal, func()) {
+			c := make(chan os.Signal, 1)
+			signal.Notify(c, syscall.SIGHUP)
+			return c, func() { signal.Stop(c) }
+		},
 	}
 }
-
-func hangups() (<-chan os.Signal, func()) {
-	c := make(chan os.Signal, 1)
-	signal.Notify(c, syscall.SIGHUP)
-	return c, func() { signal.Stop(c) }
-}
-
-func usageOfProcess() Usage { return Usage{cpuTime(), residentBytes()} }
 
 // residentBytes returns the memory of the process, 0 where the system does not report it.
 func residentBytes() uint64 {

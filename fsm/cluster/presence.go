@@ -79,16 +79,12 @@ const (
 	callRun      Call[None, runReport]      = "run/1"
 
 	presenceEvery = time.Second
-	// strangerWait is how long a member that starts waits for members that do not answer.
-	strangerWait = 2 * time.Second
+	strangerWait  = 2 * time.Second // how long a member that starts waits for members that do not answer
 	// alertAfter is how long a member may be without a leader before it looks for other ways to the cluster, and reports why.
-	alertAfter = 5 * time.Second
-	// copyFor is how long a second run is reported after it answered last.
-	copyFor = 10 * time.Second
-	// rememberEvery is the time between two writes of what is remembered.
-	rememberEvery = 10 * time.Second
-	// fileMembers has what is remembered, in the data directory.
-	fileMembers = "members.json"
+	alertAfter    = 5 * time.Second
+	copyFor       = 10 * time.Second // how long a second run is reported after it answered last
+	rememberEvery = 10 * time.Second // the time between two writes of what is remembered
+	fileMembers   = "members.json"   // has what is remembered, in the data directory
 )
 
 // presence is what a member reports of itself.
@@ -151,7 +147,6 @@ func (p *Presence) addressOf(s *fsm.State, id table.MemberID) (string, bool) {
 	return m.Address, true
 }
 
-// found notes where a member answered.
 func (p *Presence) found(id table.MemberID, address string) {
 	logged := ""
 	if m, ok := p.view.State().Member(id); ok {
@@ -176,7 +171,6 @@ func (p *Presence) acquaintance(id table.MemberID) *acquaintance {
 	return k
 }
 
-// meet answers another member, and remembers it.
 func (p *Presence) meet(ctx context.Context, id table.MemberID, q *presence) remembered {
 	p.mu.Lock()
 	k := *p.acquaintance(id)
@@ -251,7 +245,6 @@ func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence,
 	return a, adopt
 }
 
-// keep does this member's part until ctx ends.
 func (p *Presence) keep(ctx context.Context) error {
 	began, led := time.Now(), time.Now()
 	for {
@@ -397,7 +390,7 @@ func (p *Presence) ask(ctx context.Context, o *other, q *presence) {
 // knock puts this member's new address into the log of a cluster that does not find it: any version of the leader accepts that.
 func (p *Presence) knock(ctx context.Context, others []*other) {
 	me, ok := p.view.State().Member(p.id)
-	if !ok || me.Address == p.network.Address() || !p.isActive() {
+	if !ok || me.Address == p.network.Address() || !p.is(&p.active) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
@@ -455,7 +448,7 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 	confirmed = me.Confirmed
 	p.mu.Unlock()
 	stale := confirmed > last
-	mayLag := stale && (p.lags() || p.readmission.voteless(ctx, others))
+	mayLag := stale && (p.is(&p.mayLag) || p.readmission.voteless(ctx, others))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -491,23 +484,11 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 	}
 }
 
-func (p *Presence) lags() bool {
+// is reads a field that mu guards.
+func (p *Presence) is(field *bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mayLag
-}
-
-func (p *Presence) isActive() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.active
-}
-
-// yielded reports whether another machine is this member now.
-func (p *Presence) yielded() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.yields
+	return *field
 }
 
 // Problems returns what is wrong with the addresses and the data directories of the members, and what to do.
@@ -543,8 +524,7 @@ type memory struct {
 	Members map[table.MemberID]*acquaintance `json:"members"`
 }
 
-func (p *Presence) path() string { return filepath.Join(p.dir.Path, fileMembers) }
-
+func (p *Presence) path() string  { return filepath.Join(p.dir.Path, fileMembers) }
 func (p *Presence) epoch() string { return p.network.keychain.Load().Credential.Self().Epoch.String() }
 
 // read reads what was remembered. Without it members are found by the log, so a damaged file is no reason not to start.

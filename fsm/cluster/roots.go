@@ -3,10 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -29,7 +26,8 @@ import (
 // that takes something away from this cluster.
 type OtherRoots struct {
 	self
-	identity *vl1.SecretIdentity
+	identity vl1.Identity  // of this root
+	client   *probe.Prober // speaks to them as this root
 	prober   *prober
 	heard    func(vl1.Address) (planet uint64, from []netip.AddrPort) // of a peer, by the packet path
 	seen     atomic.Pointer[[]join.Probe]                             // what their endpoints answered last
@@ -40,8 +38,6 @@ const (
 	rootsRetry = 2 * time.Second  // while none of them answers
 
 	exchangeEvery = time.Minute
-	exchangeWait  = 3 * time.Second
-	exchangeTries = 2
 	placesMost    = 4 // where a root is looked for
 )
 
@@ -80,7 +76,7 @@ func (r *OtherRoots) probe(ctx context.Context) (all []otherRoot) {
 		return nil
 	}
 	for _, o := range p.World.Roots {
-		if o.Identity != r.identity.Identity {
+		if o.Identity != r.identity {
 			all = append(all, otherRoot{o.Identity, r.prober.probe(ctx, o.Identity, r.prober.reachable(o.Endpoints))})
 		}
 	}
@@ -160,7 +156,6 @@ func (r *OtherRoots) exchangePlanets(ctx context.Context) error {
 	return nil
 }
 
-// best returns the endpoint of a root that answers best.
 func (r *OtherRoots) best(o *vl1.Root) []netip.AddrPort {
 	all := r.Answering()
 	if i := slices.IndexFunc(all, func(e netip.AddrPort) bool { return slices.Contains(o.Endpoints, e) }); i >= 0 {
@@ -200,7 +195,10 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 		o := &held.World.Roots[i]
 		for _, at := range where(o) {
 			ours := r.view.State().Planet.World // the root before may have had a newer one
-			raw, err := r.newerPlanet(ctx, o.Identity, at, ours)
+			raw, err := r.client.Worlds(ctx, o.Identity, at, ours)
+			if err == nil && raw != nil {
+				raw, err = newer(ours, raw)
+			}
 			if err == nil && raw != nil {
 				_, err = r.log.Propose(ctx, &fsm.PublishPlanet{World: raw})
 			}
@@ -217,36 +215,6 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 	}
 }
 
-// newerPlanet sends a HELLO to a root, and returns the newer planet that it answers with, or nil.
-func (r *OtherRoots) newerPlanet(ctx context.Context, root vl1.Identity, at netip.AddrPort, ours *vl1.World) ([]byte, error) {
-	key, err := r.identity.Agree(&root.Key)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := r.prober.dial(at)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
-	defer stop()
-	c := planetClient{conn: conn, self: r.identity, root: root, key: &key, assembler: vl1.NewAssembler(4, 4)}
-	for range exchangeTries {
-		if err := c.hello(at, ours); err != nil {
-			return nil, err
-		}
-		_ = conn.SetReadDeadline(time.Now().Add(exchangeWait))
-		raw, err := c.worlds()
-		if err == nil {
-			return newer(ours, raw)
-		}
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
-		}
-	}
-	return nil, nil
-}
-
 // newer returns the planet at the start of raw if it replaces ours.
 func newer(ours *vl1.World, raw []byte) ([]byte, error) {
 	w, size, err := vl1.DecodeWorld(raw)
@@ -259,97 +227,16 @@ func newer(ours *vl1.World, raw []byte) ([]byte, error) {
 	return raw[:size], nil
 }
 
-// planetClient speaks to another root as a client does, to get its planet.
-type planetClient struct {
-	conn      net.Conn
-	self      *vl1.SecretIdentity
-	root      vl1.Identity
-	key       *vl1.Key
-	assembler *vl1.Assembler
-}
-
-func (c *planetClient) hello(at netip.AddrPort, ours *vl1.World) error {
-	h := vl1.Hello{
-		Protocol: 11, Clock: uint64(time.Now().UnixMilli()), Identity: c.self.Identity, SentTo: at,
-		HasPlanet: true, PlanetID: ours.ID, PlanetTimestamp: ours.Timestamp,
-	}
-	p := vl1.AppendHello(c.packet(vl1.VerbHello), &h, c.key)
-	vl1.Armor(p, c.key, vl1.SuitePoly1305)
-	if _, err := c.conn.Write(p); err != nil {
-		return fmt.Errorf("send HELLO to %v: %w", at, err)
-	}
-	return nil
-}
-
-func (c *planetClient) packet(v vl1.Verb) vl1.Packet {
-	return vl1.NewPacket(nil, rand.Uint64(), c.root.Address, c.self.Address, v)
-}
-
-// worlds waits for an OK(HELLO) with worlds. A root sends them only to a client that answers its ECHO.
-func (c *planetClient) worlds() ([]byte, error) {
-	buf := make([]byte, 2*vl1.MaxPacket)
-	for {
-		n, err := c.conn.Read(buf)
-		if err != nil {
-			return nil, err
-		}
-		p := c.whole(buf[:n])
-		if len(p) < vl1.HeaderLen || p.Source() != c.root.Address || vl1.Dearmor(p, c.key) != nil {
-			continue
-		}
-		if p.Compressed() {
-			if p, err = vl1.Decompress(p, make([]byte, vl1.MaxPacket)); err != nil {
-				continue
-			}
-		}
-		switch p.Verb() {
-		case vl1.VerbEcho:
-			ok := vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload())
-			vl1.Armor(ok, c.key, vl1.SuiteSalsa)
-			if _, err := c.conn.Write(ok); err != nil && !errors.Is(err, net.ErrClosed) {
-				return nil, err
-			}
-		case vl1.VerbOK:
-			if verb, _, body, err := vl1.DecodeOK(p); err == nil && verb == vl1.VerbHello {
-				var m vl1.OKHello
-				if vl1.DecodeOKHello(body, &m) == nil && len(m.Worlds) > 0 {
-					return m.Worlds, nil
-				}
-			}
-		}
-	}
-}
-
-// whole returns the packet that a datagram is or completes, or nil.
-func (c *planetClient) whole(b []byte) vl1.Packet {
-	from, _ := netip.ParseAddrPort(c.conn.RemoteAddr().String())
-	now := time.Now().UnixMilli()
-	switch {
-	case len(b) < vl1.MinDatagram:
-		return nil
-	case vl1.IsFragment(b):
-		return c.assembler.Fragment(vl1.Fragment(b), from.Addr(), now)
-	}
-	p, err := vl1.ParsePacket(b)
-	if err != nil {
-		return nil
-	}
-	if p.Fragmented() {
-		return c.assembler.Head(p, from.Addr(), now)
-	}
-	return p
-}
-
 // prober sends HELLOs to many endpoints at the same time.
 type prober struct {
 	hello *probe.Prober
-	dial  func(to netip.AddrPort) (net.Conn, error)
-	has   func(netip.AddrPort) bool // this member serves the family of an endpoint
+	own   []netip.AddrPort // where this member serves clients
 }
 
-// reachable returns the endpoints whose family this member has.
 func (p *prober) reachable(all []netip.AddrPort) []netip.AddrPort {
-	return slices.DeleteFunc(slices.Clone(all), func(e netip.AddrPort) bool { return !p.has(e) })
+	return slices.DeleteFunc(slices.Clone(all), func(e netip.AddrPort) bool {
+		return !slices.ContainsFunc(p.own, func(o netip.AddrPort) bool { return o.Addr().Is4() == e.Addr().Is4() })
+	})
 }
 
 // probe waits at each endpoint for an answer that only the owner of the identity can give.

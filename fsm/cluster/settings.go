@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (e *SettingsEditor) Settings(context.Context) ([]admin.Setting, error) {
 		all = append(all, describeSetting(&settings, k))
 	}
 	for _, kv := range settings.Explicit() {
-		if k, ok := geoKey(kv.Key); ok {
+		if k, _ := fsm.FindSetting(kv.Key); strings.HasPrefix(kv.Key, fsm.GeoPrefix) {
 			all = append(all, describeSetting(&settings, k))
 		}
 	}
@@ -44,32 +45,18 @@ func (e *SettingsEditor) Settings(context.Context) ([]admin.Setting, error) {
 	return all, nil
 }
 
-// settingKey returns the description of a setting, including the settings for single prefixes.
-func settingKey(key string) (fsm.SettingKey, bool) {
-	keys := fsm.SettingKeys()
-	if i := slices.IndexFunc(keys, func(k fsm.SettingKey) bool { return k.Key == key }); i >= 0 {
-		return keys[i], true
-	}
-	return geoKey(key)
-}
-
-func geoKey(key string) (fsm.SettingKey, bool) {
-	return fsm.SettingKey{Level: 1, Key: key, Help: "where these addresses are: latitude,longitude[,radius in km][ city[, country]]"}, strings.HasPrefix(key, fsm.GeoPrefix)
-}
-
 func describeSetting(settings *fsm.Settings, k fsm.SettingKey) admin.Setting {
-	v, _ := settings.Value(k.Key)
-	set := slices.ContainsFunc(settings.Explicit(), func(e fsm.KeyValue) bool { return e.Key == k.Key })
+	v := settings.ExplicitValue(k.Key)
 	help := k.Help
 	if int(k.Level) > settings.FeatureLevel {
 		help += fmt.Sprintf("; needs feature level %d: rootctl upgrade finalize", k.Level)
 	}
-	return admin.Setting{Key: k.Key, Value: v, Default: k.Default, Explicit: set, Help: help}
+	return admin.Setting{Key: k.Key, Value: cmp.Or(v, k.Default), Default: k.Default, Explicit: v != "", Help: help}
 }
 
 func (e *SettingsEditor) SetSetting(ctx context.Context, key, value string) (*admin.Setting, error) {
 	const what = "set setting"
-	k, ok := settingKey(key)
+	k, ok := fsm.FindSetting(key)
 	if !ok {
 		return nil, admin.Refuse(what, fmt.Sprintf("there is no setting %q", key), "rootctl config list shows them")
 	}
@@ -118,20 +105,11 @@ func (e *SettingsEditor) ChangeSettings(ctx context.Context, set []admin.Setting
 	after := e.view.State().Settings
 	changes := []admin.SettingChange{}
 	for _, kv := range c.Settings {
-		if was, is := explicit(&before, kv.Key), explicit(&after, kv.Key); was != is {
+		if was, is := before.ExplicitValue(kv.Key), after.ExplicitValue(kv.Key); was != is {
 			changes = append(changes, admin.SettingChange{Key: kv.Key, Old: was, New: is, By: c.By})
 		}
 	}
 	return changes, nil
-}
-
-func explicit(s *fsm.Settings, key string) string {
-	for _, kv := range s.Explicit() {
-		if kv.Key == key {
-			return kv.Value
-		}
-	}
-	return ""
 }
 
 // by names the author of a change: this member, or an operator on another machine.

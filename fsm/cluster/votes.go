@@ -36,10 +36,8 @@ const (
 	changeTransfer changeKind = "transfer" // of leadership; member 0: to the one that fits best
 	changeReadmit  changeKind = "readmit"  // of a member whose log is gone: takes its vote
 
-	// topPriority is that of the first preferred leader; the following ones get less.
-	topPriority = 100
-	// handOverWithin is how long a member that stops tries to hand the leadership over.
-	handOverWithin = 5 * time.Second
+	topPriority    = 100             // that of the first preferred leader; the following ones get less
+	handOverWithin = 5 * time.Second // how long a member that stops tries to hand the leadership over
 )
 
 type changeRequest struct {
@@ -60,18 +58,14 @@ func (v *Votes) handleCalls() {
 // change changes Raft's configuration wherever the leader is. During an election it tries for a while, but not for a transfer: the
 // next leader need not hand over.
 func (v *Votes) change(ctx context.Context, kind changeKind, id table.MemberID) error {
-	for until := time.Now().Add(replica.LeaderWithin); ; {
-		r := changeRequest{kind, id}
-		var err error
+	r := changeRequest{kind, id}
+	_, err := duringElection(ctx, 100*time.Millisecond, func(err error) bool { return notLeader(err) && kind != changeTransfer }, func() (None, error) {
 		if v.calls == nil || v.log.IsLeader() {
-			err = v.changeHere(ctx, r)
-		} else {
-			_, err = callChange.AskLeader(ctx, v.calls, r)
+			return None{}, v.changeHere(ctx, r)
 		}
-		if !notLeader(err) || kind == changeTransfer || time.Now().After(until) || !wait.For(ctx, 100*time.Millisecond) {
-			return err
-		}
-	}
+		return callChange.AskLeader(ctx, v.calls, r)
+	})
+	return err
 }
 
 // notLeader reports whether a change failed because the member that was to make it does not lead.
@@ -143,7 +137,7 @@ func (v *Votes) DemoteMember(ctx context.Context, name string, force bool) (*adm
 	if err := v.set(ctx, what, o.ID, fsm.VoteStandby); err != nil {
 		return nil, err
 	}
-	if serverID(v.log.replica.Stats().LeaderID) == o.ID {
+	if fsm.ServerMember(v.log.replica.Stats().LeaderID) == o.ID {
 		if _, err := v.TransferLeadership(ctx, ""); err != nil {
 			return nil, err
 		}
@@ -219,21 +213,21 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 		id = o.ID
 	}
 	before := v.log.replica.Stats().LeaderID
-	if id != 0 && serverID(before) == id {
+	if id != 0 && fsm.ServerMember(before) == id {
 		return v.members.get(id)
 	}
 	// A leader that leads no longer has handed over: another command, or the cluster itself, was faster.
 	if err := v.change(ctx, changeTransfer, id); err != nil && (to != "" || before == "" || !notLeader(err)) {
 		return nil, unavailable(what, err)
 	}
-	for {
-		if now := v.log.replica.Stats().LeaderID; now != "" && now != before {
-			return v.members.get(serverID(now))
-		}
-		if !wait.For(ctx, 50*time.Millisecond) {
-			return nil, unavailable(what, ctx.Err())
-		}
+	var now string
+	if !wait.Until(ctx, 50*time.Millisecond, func() bool {
+		now = v.log.replica.Stats().LeaderID
+		return now != "" && now != before
+	}) {
+		return nil, unavailable(what, ctx.Err())
 	}
+	return v.members.get(fsm.ServerMember(now))
 }
 
 // HandOver hands the leadership to a voter that is up before this member stops, which spares the cluster an election.

@@ -72,7 +72,7 @@ func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bo
 // without one would cost that again. It stays true until an address is released or the network changes: then the network gets a new one.
 type fullPools struct{ v4, v6 atomic.Bool }
 
-// fullPool returns what is known of the pools of a family.
+// fullPool returns the flag that the pools of a family have no free address.
 func (s *Set) fullPool(n *Network, v4 bool) *atomic.Bool {
 	e, ok := s.Network(n.ID)
 	switch {
@@ -85,17 +85,11 @@ func (s *Set) fullPool(n *Network, v4 bool) *atomic.Bool {
 }
 
 func maxAddr(a, b netip.Addr) netip.Addr {
-	if a.Less(b) {
-		return b
-	}
-	return a
+	return slices.MaxFunc([]netip.Addr{a, b}, netip.Addr.Compare)
 }
 
 func minAddr(a, b netip.Addr) netip.Addr {
-	if a.Less(b) {
-		return a
-	}
-	return b
+	return slices.MinFunc([]netip.Addr{a, b}, netip.Addr.Compare)
 }
 
 // candidate returns the address of a pool that is a device's own if nobody has it.
@@ -160,7 +154,6 @@ func routedParts(n *Network, p Pool) (parts []addrRange) {
 	return merged
 }
 
-// lastOf returns the last address of a prefix.
 func lastOf(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for i := p.Bits(); i < 8*len(b); i++ {

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -10,7 +9,22 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// The commands that log entries hold. Each has one encoding; what Append refuses, Read refuses, too.
+// Command is the payload of a log entry. Each has one encoding.
+type Command interface{ code(w *wire) }
+
+// Append appends a payload. It refuses what [Read] refuses.
+func Append(b []byte, c Command) ([]byte, error) {
+	w := wire{b: b, put: true}
+	c.code(&w)
+	return w.b, w.end()
+}
+
+// Read reads a payload.
+func Read(b []byte, c Command) error {
+	w := wire{b: b}
+	c.code(&w)
+	return w.end()
+}
 
 // Op says what a [Change] does. The numbers are part of the log format.
 type Op uint8
@@ -26,31 +40,30 @@ const (
 //
 //	1  operation
 //	8  network ID
-//	.. fields (fields.go); none if it is deleted
+//	.. fields (fields.go); none if it is deleted. The revision is that of the network for which the change was made: it is refused for another
 type Change struct {
 	Op  Op
 	Set Fields  // those of To that count
 	To  Network // its ID names the network
 }
 
-// Append appends the payload of an entry.
-func (c *Change) Append(b []byte) ([]byte, error) {
-	if c.Op > NetworkDelete || c.Set&^networkSettable != 0 || c.Op == NetworkDelete && c.Set != 0 {
-		return b, fmt.Errorf("%w: impossible change of a network", ErrMalformed)
+func (c *Change) code(w *wire) {
+	octet(w, &c.Op)
+	w.network(&c.To.ID)
+	if !w.put {
+		c.Set = networkSettable
 	}
-	b = binary.BigEndian.AppendUint64(append(b, byte(c.Op)), uint64(c.To.ID))
-	return appendFields(b, networkFields, &c.To, c.Set, true), nil
+	c.Set = fields(w, networkFields, &c.To, c.Set, true)
+	if c.Op > NetworkDelete || c.Set&^networkSettable != 0 || c.Op == NetworkDelete && c.Set != 0 {
+		w.fail("impossible change of a network")
+	}
 }
 
-// ReadNetworkChange reads the payload of an entry.
-func ReadNetworkChange(b []byte) (*Change, error) {
-	r := &reader{b: b}
-	c := &Change{Op: Op(r.byte())}
-	c.To.ID = vl2.NetworkID(r.uint64())
-	if c.Set = readFields(r, networkFields, &c.To, networkSettable); c.Op > NetworkDelete || c.Op == NetworkDelete && c.Set != 0 {
-		r.fail("unknown operation on a network")
-	}
-	return c, r.end()
+// With returns the network as a change makes it.
+func (n *Network) With(c *Change) *Network {
+	next := *n
+	copyFields(networkFields, &next, &c.To, c.Set&^NetworkRevision)
+	return &next
 }
 
 // Network applies a change of a network.
@@ -73,8 +86,14 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	if known {
 		*next = *old.Network
 	}
-	copyFields(networkFields, next, &c.To, c.Set)
+	if c.Set&NetworkRevision != 0 && c.To.Revision != next.Revision {
+		return fmt.Errorf("network %s: %w", id, ErrChanged)
+	}
+	next = next.With(c)
 	if err := next.check(); err != nil {
+		return err
+	}
+	if err := w.checkAddresses(next, old); err != nil {
 		return err
 	}
 	if known && string(appendNetwork(nil, next)) == string(appendNetwork(nil, old.Network)) {
@@ -105,65 +124,31 @@ const MaxDeviceChanges = 1000
 //	.. size of the fields, base-128, and the fields (fields.go)
 type DeviceChanges []DeviceChange
 
-// Append appends the payload of an entry.
-func (cs DeviceChanges) Append(b []byte) ([]byte, error) {
-	if len(cs) == 0 || len(cs) > MaxDeviceChanges {
-		return b, fmt.Errorf("%w: %d changes of devices, not 1 to %d", ErrMalformed, len(cs), MaxDeviceChanges)
-	}
-	b = binary.BigEndian.AppendUint16(b, uint16(len(cs)))
-	var fields []byte
-	for i := range cs {
-		c := &cs[i]
+func (cs *DeviceChanges) code(w *wire) {
+	several(w, (*[]DeviceChange)(cs), func(w *wire, c *DeviceChange) {
+		w.flag(&c.Forget)
+		w.network(&c.To.Network)
+		w.address(&c.To.Address)
+		if !w.put {
+			c.Set = deviceSettable
+		}
+		w.sized(func() { c.Set = fields(w, deviceFields, &c.To, c.Set, true) })
 		if c.Set&^deviceSettable != 0 || c.Forget && c.Set != 0 {
-			return b, fmt.Errorf("%w: impossible change of a device", ErrMalformed)
+			w.fail("impossible change of a device")
 		}
-		b = appendDeviceID(append(b, flag(c.Forget)), c.To.Network, c.To.Address)
-		fields = appendFields(fields[:0], deviceFields, &c.To, c.Set, true)
-		b = append(binary.AppendUvarint(b, uint64(len(fields))), fields...)
-	}
-	return b, nil
+	})
 }
 
-func appendDeviceID(b []byte, id vl2.NetworkID, a vl1.Address) []byte {
-	return a.Append(binary.BigEndian.AppendUint64(b, uint64(id)))
-}
-
-// ReadDeviceChanges reads the payload of an entry.
-func ReadDeviceChanges(b []byte) (DeviceChanges, error) {
-	r := &reader{b: b}
-	n := r.count()
-	cs := make(DeviceChanges, 0, n)
-	for range n {
-		c := DeviceChange{Forget: r.flag()}
-		c.To.Network, c.To.Address = vl2.NetworkID(r.uint64()), r.address()
-		fields := reader{b: r.take(r.uvarint())}
-		c.Set = readFields(&fields, deviceFields, &c.To, deviceSettable)
-		if fields.bad != "" {
-			r.fail(fields.bad)
-		}
-		if c.Forget && c.Set != 0 {
-			r.fail("forgets a device and sets something")
-		}
-		if r.bad != "" {
-			break
-		}
-		cs = append(cs, c)
+// several is the number of elements of an entry (2), and the elements.
+func several[E any](w *wire, l *[]E, each func(*wire, *E)) {
+	n := len(*l)
+	size := [2]byte{byte(n >> 8), byte(n)}
+	w.bytes(size[:])
+	if n = int(size[0])<<8 | int(size[1]); n == 0 || n > MaxDeviceChanges {
+		w.fail("wrong number of devices")
+		return
 	}
-	return cs, r.end()
-}
-
-// count reads the number of changes in an entry, each of which has 14 bytes or more.
-func (r *reader) count() int {
-	b := r.take(2)
-	if b == nil {
-		return 0
-	}
-	n := int(binary.BigEndian.Uint16(b))
-	if n == 0 || n > MaxDeviceChanges || 13*n > len(r.b) {
-		r.fail("wrong number of devices")
-		return 0
-	}
-	return n
+	elements(w, l, uint64(n), each)
 }
 
 // Devices applies changes that operators made.
@@ -248,29 +233,12 @@ type Asked struct {
 //	64 public key
 type AskedDevices []Asked
 
-// Append appends the payload of an entry.
-func (as AskedDevices) Append(b []byte) ([]byte, error) {
-	if len(as) == 0 || len(as) > MaxDeviceChanges {
-		return b, fmt.Errorf("%w: %d devices that asked, not 1 to %d", ErrMalformed, len(as), MaxDeviceChanges)
-	}
-	b = binary.BigEndian.AppendUint16(b, uint16(len(as)))
-	for i := range as {
-		b = appendDeviceID(b, as[i].Network, as[i].Device.Address)
-		b = append(b, as[i].Device.Key[:]...)
-	}
-	return b, nil
-}
-
-// ReadAskedDevices reads the payload of an entry.
-func ReadAskedDevices(b []byte) (AskedDevices, error) {
-	r := &reader{b: b}
-	n := r.count()
-	as := make(AskedDevices, n)
-	for i := range as {
-		as[i].Network, as[i].Device.Address = vl2.NetworkID(r.uint64()), r.address()
-		copy(as[i].Device.Key[:], r.take(vl1.PublicKeyLen))
-	}
-	return as, r.end()
+func (as *AskedDevices) code(w *wire) {
+	several(w, (*[]Asked)(as), func(w *wire, a *Asked) {
+		w.network(&a.Network)
+		w.address(&a.Device.Address)
+		w.bytes(a.Device.Key[:])
+	})
 }
 
 // Asked applies what members report.
@@ -353,25 +321,12 @@ type ControllerChange struct {
 	Sealed   []byte
 }
 
-// Append appends the payload of an entry.
-func (c *ControllerChange) Append(b []byte) ([]byte, error) {
-	if n := len(c.Sealed); n != 0 && n != sealedLen {
-		return b, fmt.Errorf("%w: sealed secret of %d bytes", ErrMalformed, n)
+func (c *ControllerChange) code(w *wire) {
+	w.address(&c.Identity.Address)
+	w.bytes(c.Identity.Key[:])
+	if w.raw(&c.Sealed); len(c.Sealed) != 0 && len(c.Sealed) != sealedLen {
+		w.fail("sealed secret of a wrong size")
 	}
-	b = append(c.Identity.Address.Append(b), c.Identity.Key[:]...)
-	return append(b, c.Sealed...), nil
-}
-
-// ReadControllerChange reads the payload of an entry.
-func ReadControllerChange(b []byte) (*ControllerChange, error) {
-	r := &reader{b: b}
-	c := &ControllerChange{}
-	c.Identity.Address = r.address()
-	copy(c.Identity.Key[:], r.take(vl1.PublicKeyLen))
-	if c.Sealed = nilIfEmpty(r.rest()); c.Sealed != nil && len(c.Sealed) != sealedLen {
-		r.fail("sealed secret of a wrong size")
-	}
-	return c, r.end()
 }
 
 // Controller applies a change of the identities that the cluster serves. One that has networks stays.

@@ -21,12 +21,12 @@ func TestSealedController(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	entry, err := (&network.ControllerChange{Identity: hosted.Identity, Sealed: sealed}).Append(nil)
+	entry, err := network.Append(nil, &network.ControllerChange{Identity: hosted.Identity, Sealed: sealed})
 	if err != nil {
 		t.Fatal(err)
 	}
-	change, err := network.ReadControllerChange(entry)
-	if err != nil {
+	var change network.ControllerChange
+	if err := network.Read(entry, &change); err != nil {
 		t.Fatal(err)
 	}
 	c := network.Controller{Identity: change.Identity, Sealed: change.Sealed}

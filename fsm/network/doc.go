@@ -3,8 +3,7 @@
 //
 // Read the files in this order:
 //
-//	network.go      a network and its settings
-//	device.go       a device in a network
+//	network.go      a network, its settings, and a device in it
 //	controller.go   identities that the cluster serves beside its own
 //	set.go          all of it at one index: immutable, read without a lock
 //	writer.go       how log entries change it

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -25,10 +24,9 @@ var ErrMalformed = errors.New("malformed")
 //
 // The number of a field is its place in the tables below, counted from 0, and never changes. A new field needs a new feature level: older
 // members refuse it.
-type field[T any] struct {
-	put func(b []byte, v *T) []byte // appends the value; nothing: the default
-	get func(r *reader, v *T)       // reads it; nothing: the default
-}
+//
+// A field encodes or decodes its value. The default is no bytes.
+type field[T any] func(w *wire, v *T)
 
 // Fields is a set of fields: bit n stands for the field with number n.
 type Fields uint64
@@ -52,7 +50,17 @@ const (
 	NetworkTrace
 	NetworkExtra
 
-	networkSettable = 1<<iota - 1
+	firstFields = 1<<iota - 1
+)
+
+// Fields that came later.
+const (
+	NetworkRevision  Fields = 1 << 17 // of which a [Change] was made
+	NetworkServices  Fields = 1 << (iota + 18)
+	NetworkRecords          // of the DNS beside devices and services
+	NetworkResolvers        // that answer for other names
+
+	networkSettable = firstFields | NetworkRevision | NetworkServices | NetworkRecords | NetworkResolvers
 )
 
 // Fields of a device that operators set.
@@ -71,138 +79,95 @@ const (
 )
 
 var networkFields = []field[Network]{
-	textField(func(n *Network) *string { return &n.Name }),
-	boolField(func(n *Network) *bool { return &n.Public }),
-	boolField(func(n *Network) *bool { return &n.NoBroadcast }),
-	uintField(func(n *Network) *uint16 { return &n.MTU }),
-	uintField(func(n *Network) *uint32 { return &n.MulticastLimit }),
-	{putAssign, getAssign},
-	listField(func(n *Network) *[]vl2.Route { return &n.Routes }, putRoute, getRoute),
-	listField(func(n *Network) *[]Pool { return &n.Pools }, putPool, getPool),
-	bytesField(func(n *Network) *[]byte { return &n.Rules }),
-	listField(func(n *Network) *[]Capability { return &n.Capabilities }, putCapability, getCapability),
-	listField(func(n *Network) *[]Tag { return &n.Tags }, putTag, getTag),
-	{putDNS, getDNS},
-	uintField(func(n *Network) *time.Duration { return &n.Window }),
-	textField(func(n *Network) *string { return &n.RulesSource }),
-	{putTrace, getTrace},
-	jsonField(func(n *Network) *[]byte { return &n.Extra }),
+	func(w *wire, n *Network) { w.text(&n.Name) },
+	func(w *wire, n *Network) { w.on(&n.Public) },
+	func(w *wire, n *Network) { w.on(&n.NoBroadcast) },
+	func(w *wire, n *Network) { number(w, &n.MTU) },
+	func(w *wire, n *Network) { number(w, &n.MulticastLimit) },
+	(*wire).assign,
+	func(w *wire, n *Network) { list(w, &n.Routes, (*wire).route) },
+	func(w *wire, n *Network) { list(w, &n.Pools, (*wire).pool) },
+	func(w *wire, n *Network) { w.raw(&n.Rules) },
+	func(w *wire, n *Network) { list(w, &n.Capabilities, (*wire).capability) },
+	func(w *wire, n *Network) { list(w, &n.Tags, (*wire).tag) },
+	(*wire).dns,
+	func(w *wire, n *Network) { number(w, &n.Window) },
+	func(w *wire, n *Network) { w.text(&n.RulesSource) },
+	(*wire).trace,
+	func(w *wire, n *Network) { w.object(&n.Extra) },
 
 	// What follows is in snapshots only.
-	uintField(func(n *Network) *int64 { return &n.Created }),
-	uintField(func(n *Network) *uint64 { return &n.Revision }),
-	uintField(func(n *Network) *uint64 { return &n.Changed }),
+	func(w *wire, n *Network) { number(w, &n.Created) },
+	func(w *wire, n *Network) { number(w, &n.Revision) },
+	func(w *wire, n *Network) { number(w, &n.Changed) },
+
+	// Operators set these, too.
+	func(w *wire, n *Network) { list(w, &n.Services, (*wire).service) },
+	func(w *wire, n *Network) { list(w, &n.Records, (*wire).string) },
+	func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) },
 }
 
 var deviceFields = []field[Device]{
-	boolField(func(d *Device) *bool { return &d.Authorized }),
-	boolField(func(d *Device) *bool { return &d.Bridge }),
-	boolField(func(d *Device) *bool { return &d.NoAutoAssign }),
-	textField(func(d *Device) *string { return &d.Name }),
-	listField(func(d *Device) *[]netip.Addr { return &d.Addresses }, putIP, getIP),
-	listField(func(d *Device) *[]vl2.Tag { return &d.Tags }, putTagValue, getTagValue),
-	listField(func(d *Device) *[]uint32 { return &d.Capabilities }, putID, getID),
-	jsonField(func(d *Device) *[]byte { return &d.Extra }),
-	{putKey, getKey},
+	func(w *wire, d *Device) { w.on(&d.Authorized) },
+	func(w *wire, d *Device) { w.on(&d.Bridge) },
+	func(w *wire, d *Device) { w.on(&d.NoAutoAssign) },
+	func(w *wire, d *Device) { w.text(&d.Name) },
+	func(w *wire, d *Device) { list(w, &d.Addresses, (*wire).ip) },
+	func(w *wire, d *Device) {
+		list(w, &d.Tags, func(w *wire, t *vl2.Tag) { uvarint(w, &t.ID); uvarint(w, &t.Value) })
+	},
+	func(w *wire, d *Device) { list(w, &d.Capabilities, uvarint[uint32]) },
+	func(w *wire, d *Device) { w.object(&d.Extra) },
+	(*wire).key,
 
 	// What follows is in snapshots only.
-	uintField(func(d *Device) *int64 { return &d.Created }),
-	uintField(func(d *Device) *uint64 { return &d.Revision }),
-	uintField(func(d *Device) *uint64 { return &d.Changed }),
-	boolField(func(d *Device) *bool { return &d.Edited }),
-	uintField(func(d *Device) *int64 { return &d.AuthorizedAt }),
-	uintField(func(d *Device) *int64 { return &d.DeauthorizedAt }),
-	uintField(func(d *Device) *int64 { return &d.Seen }),
-	uintField(func(d *Device) *int64 { return &d.VoidUntil }),
+	func(w *wire, d *Device) { number(w, &d.Created) },
+	func(w *wire, d *Device) { number(w, &d.Revision) },
+	func(w *wire, d *Device) { number(w, &d.Changed) },
+	func(w *wire, d *Device) { w.on(&d.Edited) },
+	func(w *wire, d *Device) { number(w, &d.AuthorizedAt) },
+	func(w *wire, d *Device) { number(w, &d.DeauthorizedAt) },
+	func(w *wire, d *Device) { number(w, &d.Seen) },
+	func(w *wire, d *Device) { number(w, &d.VoidUntil) },
 }
 
-// appendFields appends the fields of v that are in the set. With all, those with their default value, too.
-func appendFields[T any](b []byte, table []field[T], v *T, set Fields, all bool) []byte {
-	for i := range table {
-		if set&(1<<i) == 0 {
-			continue
+// fields encodes the fields of v that are in the set, or decodes those that there are, which must be in the set, and returns them. With
+// all, those with their default value are encoded, too.
+func fields[T any](w *wire, table []field[T], v *T, set Fields, all bool) (found Fields) {
+	if w.put {
+		for i := range table {
+			if set&(1<<i) == 0 {
+				continue
+			}
+			at := len(w.b)
+			w.b = append(w.b, byte(i))
+			if w.sized(func() { table[i](w, v) }); !all && len(w.b) == at+2 {
+				w.b = w.b[:at]
+			}
 		}
-		at := len(b)
-		b = append(b, byte(i), 0) // most values have less than 128 bytes
-		b = table[i].put(b, v)
-		switch n := len(b) - at - 2; {
-		case n == 0 && !all:
-			b = b[:at]
-		case n < 0x80:
-			b[at+1] = byte(n)
-		default:
-			var size [binary.MaxVarintLen64]byte
-			k := binary.PutUvarint(size[:], uint64(n))
-			b = slices.Insert(b, at+2, size[1:k]...)
-			b[at+1] = size[0]
+		return set
+	}
+	for len(w.b) > 0 {
+		var i byte
+		if octet(w, &i); int(i) >= len(table) || set&(1<<i) == 0 || found>>i != 0 {
+			w.fail(fmt.Sprintf("field %d is unknown or out of order", i))
+			break
+		}
+		found |= 1 << i
+		if w.sized(func() { table[i](w, v) }); w.bad != "" {
+			w.bad = fmt.Sprintf("field %d: %s", i, w.bad)
 		}
 	}
-	return b
+	return found
 }
 
-// readFields reads fields into v and returns which there were. Only those that are allowed may be there.
-func readFields[T any](r *reader, table []field[T], v *T, allowed Fields) (set Fields) {
-	for len(r.b) > 0 {
-		i := int(r.byte())
-		if i >= len(table) || allowed&(1<<i) == 0 || set>>i != 0 {
-			r.fail(fmt.Sprintf("field %d is unknown or out of order", i))
-			return set
-		}
-		set |= 1 << i
-		value := reader{b: r.take(r.uvarint())}
-		if table[i].get(&value, v); len(value.b) > 0 {
-			value.fail("bytes too many")
-		}
-		if value.bad != "" {
-			r.fail(fmt.Sprintf("field %d: %s", i, value.bad))
-		}
-	}
-	return set
-}
-
-// copyFields copies the fields of a set. What they point to is shared.
 func copyFields[T any](table []field[T], to, from *T, set Fields) {
-	var b []byte
 	for i := range table {
 		if set&(1<<i) != 0 {
-			b = table[i].put(b[:0], from)
-			table[i].get(&reader{b: slices.Clone(b)}, to)
+			w := &wire{put: true}
+			table[i](w, from)
+			table[i](&wire{b: w.b}, to)
 		}
-	}
-}
-
-func textField[T any](at func(*T) *string) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte { return append(b, *at(v)...) },
-		func(r *reader, v *T) { *at(v) = string(r.rest()) },
-	}
-}
-
-func bytesField[T any](at func(*T) *[]byte) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte { return append(b, *at(v)...) },
-		func(r *reader, v *T) { *at(v) = nilIfEmpty(r.rest()) },
-	}
-}
-
-func nilIfEmpty(b []byte) []byte {
-	if len(b) == 0 {
-		return nil
-	}
-	return slices.Clone(b)
-}
-
-// jsonField holds an object in the form that [CanonicalExtra] gives it.
-func jsonField[T any](at func(*T) *[]byte) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte { return append(b, *at(v)...) },
-		func(r *reader, v *T) {
-			b := nilIfEmpty(r.rest())
-			if canonical, err := CanonicalExtra(b); err != nil || !bytes.Equal(b, canonical) {
-				r.fail("not a JSON object in its shortest form")
-			}
-			*at(v) = b
-		},
 	}
 }
 
@@ -223,316 +188,338 @@ func CanonicalExtra(b []byte) ([]byte, error) {
 	return json.Marshal(m)
 }
 
-func boolField[T any](at func(*T) *bool) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte {
-			if *at(v) {
-				return append(b, 1)
-			}
-			return b
-		},
-		func(r *reader, v *T) {
-			*at(v) = len(r.b) > 0
-			if *at(v) && r.byte() != 1 {
-				r.fail("neither true nor missing")
-			}
-		},
-	}
-}
-
-func uintField[T any, N ~int64 | ~uint16 | ~uint32 | ~uint64](at func(*T) *N) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte {
-			if *at(v) == 0 {
-				return b
-			}
-			return binary.AppendUvarint(b, uint64(*at(v)))
-		},
-		func(r *reader, v *T) {
-			*at(v) = 0
-			if len(r.b) == 0 {
-				return
-			}
-			n := r.uvarint()
-			if *at(v) = N(n); n == 0 || uint64(*at(v)) != n || *at(v) < 0 {
-				r.fail("number out of range")
-			}
-		},
-	}
-}
-
-func listField[T, E any](at func(*T) *[]E, put func([]byte, *E) []byte, get func(*reader, *E)) field[T] {
-	return field[T]{
-		func(b []byte, v *T) []byte {
-			for i := range *at(v) {
-				b = put(b, &(*at(v))[i])
-			}
-			return b
-		},
-		func(r *reader, v *T) {
-			var l []E
-			for len(r.b) > 0 {
-				var e E
-				get(r, &e)
-				l = append(l, e)
-			}
-			*at(v) = slices.Clip(l)
-		},
-	}
-}
-
-func putAssign(b []byte, n *Network) []byte {
-	v := byte(0)
-	for i, on := range [...]bool{n.AssignV4, n.AssignV6, n.RFC4193, n.SixPlane} {
-		if on {
+func (w *wire) assign(n *Network) {
+	kinds, v := [...]*bool{&n.AssignV4, &n.AssignV6, &n.RFC4193, &n.SixPlane}, byte(0)
+	for i, on := range kinds {
+		if w.put && *on {
 			v |= 1 << i
 		}
 	}
-	if v == 0 {
-		return b
-	}
-	return append(b, v)
-}
-
-func getAssign(r *reader, n *Network) {
-	v := byte(0)
-	if len(r.b) > 0 {
-		if v = r.byte(); v == 0 || v > 15 {
-			r.fail("unknown kind of assignment")
+	if !w.none(v == 0) {
+		if octet(w, &v); v == 0 || v > 15 {
+			w.fail("unknown kind of assignment")
 		}
 	}
-	n.AssignV4, n.AssignV6, n.RFC4193, n.SixPlane = v&1 != 0, v&2 != 0, v&4 != 0, v&8 != 0
+	for i, on := range kinds {
+		if !w.put {
+			*on = v>>i&1 != 0
+		}
+	}
 }
 
-func putDNS(b []byte, n *Network) []byte {
-	if n.DNSDomain == "" && len(n.DNSServers) == 0 {
-		return b
+func (w *wire) dns(n *Network) {
+	if !w.put {
+		n.DNSDomain, n.DNSServers = "", nil
 	}
-	b = putString(b, n.DNSDomain)
-	for i := range n.DNSServers {
-		b = putIP(b, &n.DNSServers[i])
-	}
-	return b
-}
-
-func getDNS(r *reader, n *Network) {
-	if n.DNSDomain, n.DNSServers = "", nil; len(r.b) == 0 {
+	if w.none(n.DNSDomain == "" && len(n.DNSServers) == 0) {
 		return
 	}
-	n.DNSDomain = r.string()
-	for len(r.b) > 0 {
-		var a netip.Addr
-		getIP(r, &a)
-		n.DNSServers = append(n.DNSServers, a)
-	}
-	if n.DNSDomain == "" && len(n.DNSServers) == 0 {
-		r.fail("empty DNS")
+	w.string(&n.DNSDomain)
+	if list(w, &n.DNSServers, (*wire).ip); n.DNSDomain == "" && len(n.DNSServers) == 0 {
+		w.fail("empty DNS")
 	}
 }
 
-func putTrace(b []byte, n *Network) []byte {
-	if n.TraceTarget == 0 && n.TraceLevel == 0 {
-		return b
+func (w *wire) trace(n *Network) {
+	if !w.put {
+		n.TraceTarget, n.TraceLevel = 0, 0
 	}
-	return binary.AppendUvarint(n.TraceTarget.Append(b), uint64(n.TraceLevel))
-}
-
-func getTrace(r *reader, n *Network) {
-	if n.TraceTarget, n.TraceLevel = 0, 0; len(r.b) == 0 {
+	if w.none(n.TraceTarget == 0 && n.TraceLevel == 0) {
 		return
 	}
-	n.TraceTarget, n.TraceLevel = r.address(), r.uint32()
-	if n.TraceTarget == 0 && n.TraceLevel == 0 {
-		r.fail("empty trace")
+	w.address(&n.TraceTarget)
+	if uvarint(w, &n.TraceLevel); n.TraceTarget == 0 && n.TraceLevel == 0 {
+		w.fail("empty trace")
 	}
 }
 
-func putRoute(b []byte, v *vl2.Route) []byte {
-	b = append(putIP(b, new(v.Target.Addr())), byte(v.Target.Bits()))
-	b = putIP(b, &v.Via)
-	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(v.Flags)), uint64(v.Metric))
-}
-
-func getRoute(r *reader, v *vl2.Route) {
-	var a netip.Addr
-	getIP(r, &a)
-	v.Target = netip.PrefixFrom(a, int(r.byte()))
-	getIP(r, &v.Via)
-	v.Flags, v.Metric = r.uint16(), r.uint16()
-}
-
-func putPool(b []byte, v *Pool) []byte { return putIP(putIP(b, &v.First), &v.Last) }
-
-func getPool(r *reader, v *Pool) {
-	getIP(r, &v.First)
-	getIP(r, &v.Last)
-}
-
-func putCapability(b []byte, v *Capability) []byte {
-	b = binary.AppendUvarint(b, uint64(v.ID))
-	b = append(b, flag(v.Default))
-	return putString(putString(b, v.Name), string(v.Rules))
-}
-
-func getCapability(r *reader, v *Capability) {
-	v.ID, v.Default, v.Name = r.uint32(), r.flag(), r.string()
-	v.Rules = nilIfEmpty([]byte(r.string()))
-}
-
-func putTag(b []byte, v *Tag) []byte {
-	b = binary.AppendUvarint(b, uint64(v.ID))
-	b = append(b, flag(v.HasDefault))
-	b = putString(binary.AppendUvarint(b, uint64(v.Default)), v.Name)
-	b = binary.AppendUvarint(b, uint64(len(v.Values)))
-	for i := range v.Values {
-		b = append(binary.AppendUvarint(b, uint64(v.Values[i].Value)), flag(v.Values[i].Flag))
-		b = putString(b, v.Values[i].Name)
+func (w *wire) route(r *vl2.Route) {
+	target, bits := r.Target.Addr(), byte(r.Target.Bits())
+	w.ip(&target)
+	if octet(w, &bits); !w.put {
+		r.Target = netip.PrefixFrom(target, int(bits))
 	}
-	return b
+	w.ip(&r.Via)
+	uvarint(w, &r.Flags)
+	uvarint(w, &r.Metric)
 }
 
-func getTag(r *reader, v *Tag) {
-	v.ID, v.HasDefault, v.Default, v.Name = r.uint32(), r.flag(), r.uint32(), r.string()
-	for n := r.uvarint(); n > 0 && r.bad == ""; n-- {
-		v.Values = append(v.Values, TagValue{r.uint32(), r.flag(), r.string()})
+func (w *wire) pool(p *Pool) {
+	w.ip(&p.First)
+	w.ip(&p.Last)
+}
+
+func (w *wire) capability(c *Capability) {
+	uvarint(w, &c.ID)
+	w.flag(&c.Default)
+	w.string(&c.Name)
+	w.sized(func() { w.raw(&c.Rules) })
+}
+
+func (w *wire) tag(t *Tag) {
+	uvarint(w, &t.ID)
+	w.flag(&t.HasDefault)
+	uvarint(w, &t.Default)
+	w.string(&t.Name)
+	counted(w, &t.Values, func(w *wire, v *TagValue) {
+		uvarint(w, &v.Value)
+		w.flag(&v.Flag)
+		w.string(&v.Name)
+	})
+}
+
+func (w *wire) service(s *Service) {
+	w.string(&s.Name)
+	counted(w, &s.Addresses, (*wire).ip)
+	w.flag(&s.Names)
+	w.flag(&s.Proxy)
+	counted(w, &s.Forwards, func(w *wire, f *Forward) {
+		octet(w, &f.Protocol)
+		uvarint(w, &f.Port)
+		uvarint(w, &f.Member)
+		w.string(&f.To)
+	})
+}
+
+func (w *wire) key(d *Device) {
+	if !w.put {
+		d.Key, d.HasKey = vl1.PublicKey{}, len(w.b) > 0
 	}
-}
-
-func putTagValue(b []byte, v *vl2.Tag) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(b, uint64(v.ID)), uint64(v.Value))
-}
-
-func getTagValue(r *reader, v *vl2.Tag) { v.ID, v.Value = r.uint32(), r.uint32() }
-
-func putID(b []byte, v *uint32) []byte { return binary.AppendUvarint(b, uint64(*v)) }
-func getID(r *reader, v *uint32)       { *v = r.uint32() }
-
-func putKey(b []byte, d *Device) []byte {
-	if !d.HasKey {
-		return b
-	}
-	return append(b, d.Key[:]...)
-}
-
-func getKey(r *reader, d *Device) {
-	if d.Key, d.HasKey = (vl1.PublicKey{}), len(r.b) > 0; d.HasKey {
-		copy(d.Key[:], r.take(vl1.PublicKeyLen))
+	if d.HasKey {
+		w.bytes(d.Key[:])
 	}
 }
 
-// putIP appends the number of bytes of an address, 0 if there is none, and the bytes.
-func putIP(b []byte, a *netip.Addr) []byte {
-	s := a.AsSlice()
-	return append(append(b, byte(len(s))), s...)
+// wire encodes or decodes, so that one description serves both directions. Encoding only reads the values, because a [Set] has other
+// readers. The first mistake sticks, and nothing is read after it.
+type wire struct {
+	b   []byte // what was written, or what is left to read
+	put bool   // encode
+	bad string // the first mistake
 }
 
-func getIP(r *reader, a *netip.Addr) {
-	n := uint64(r.byte())
-	if *a = (netip.Addr{}); n == 0 {
-		return
+func (w *wire) fail(what string) {
+	if w.bad == "" {
+		w.bad = what
 	}
-	var ok bool
-	if *a, ok = netip.AddrFromSlice(r.take(n)); !ok || a.Is4In6() {
-		r.fail("not an IP address")
-	}
-}
-
-func putString(b []byte, s string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-func flag(on bool) byte {
-	if on {
-		return 1
-	}
-	return 0
-}
-
-// reader takes bytes apart. The first mistake sticks, and everything read after it is zero.
-type reader struct {
-	b   []byte
-	bad string
-}
-
-func (r *reader) fail(what string) {
-	if r.bad == "" {
-		r.bad, r.b = what, nil
+	if !w.put {
+		w.b = nil
 	}
 }
 
-func (r *reader) end() error {
-	if len(r.b) > 0 {
-		r.fail("bytes too many")
+func (w *wire) end() error {
+	if !w.put && len(w.b) > 0 {
+		w.fail("bytes too many")
 	}
-	if r.bad != "" {
-		return fmt.Errorf("%w: %s", ErrMalformed, r.bad)
+	if w.bad != "" {
+		return fmt.Errorf("%w: %s", ErrMalformed, w.bad)
 	}
 	return nil
 }
 
-func (r *reader) take(n uint64) []byte {
-	if uint64(len(r.b)) < n {
-		r.fail("too short")
+func (w *wire) take(n uint64) []byte {
+	if uint64(len(w.b)) < n {
+		w.fail("too short")
 		return nil
 	}
-	b := r.b[:n:n]
-	r.b = r.b[n:]
+	b := w.b[:n:n]
+	w.b = w.b[n:]
 	return b
 }
 
-func (r *reader) rest() []byte { return r.take(uint64(len(r.b))) }
+// none reports whether a field has its default value, for which there are no bytes.
+func (w *wire) none(isDefault bool) bool { return w.put && isDefault || !w.put && len(w.b) == 0 }
 
-func (r *reader) byte() byte {
-	if b := r.take(1); b != nil {
-		return b[0]
+// sized is the size, base-128, of what f encodes or decodes, and that.
+func (w *wire) sized(f func()) {
+	if !w.put {
+		var size uint64
+		uvarint(w, &size)
+		value := w.take(size)
+		rest := w.b
+		w.b = value
+		if f(); len(w.b) > 0 {
+			w.fail("bytes too many")
+		}
+		if w.bad == "" {
+			w.b = rest
+		}
+		return
 	}
-	return 0
+	at := len(w.b)
+	w.b = append(w.b, 0) // most values have less than 128 bytes
+	f()
+	n := len(w.b) - at - 1
+	if n < 0x80 {
+		w.b[at] = byte(n)
+		return
+	}
+	size := binary.AppendUvarint(nil, uint64(n))
+	w.b[at] = size[0]
+	w.b = slices.Insert(w.b, at+1, size[1:]...)
 }
 
-func (r *reader) flag() bool {
-	b := r.byte()
-	if b > 1 {
-		r.fail("flag is neither 0 nor 1")
+func (w *wire) bytes(p []byte) {
+	if w.put {
+		w.b = append(w.b, p...)
+	} else {
+		copy(p, w.take(uint64(len(p))))
 	}
-	return b == 1
 }
 
-// uvarint reads a base-128 number in its shortest form.
-func (r *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(r.b)
-	if n <= 0 || n > 1 && r.b[n-1] == 0 {
-		r.fail("bad number")
-		return 0
+func octet[N ~uint8](w *wire, p *N) {
+	if w.put {
+		w.b = append(w.b, byte(*p))
+	} else if b := w.take(1); b != nil {
+		*p = N(b[0])
 	}
-	r.b = r.b[n:]
-	return v
 }
 
-func (r *reader) uint32() uint32 { return uint32(r.most(1<<32 - 1)) }
-func (r *reader) uint16() uint16 { return uint16(r.most(1<<16 - 1)) }
-
-// most reads a base-128 number up to a limit.
-func (r *reader) most(limit uint64) uint64 {
-	n := r.uvarint()
-	if n > limit {
-		r.fail("number too large")
-		return 0
+func (w *wire) flag(p *bool) {
+	v := byte(0)
+	if w.put && *p {
+		v = 1
 	}
-	return n
+	if octet(w, &v); v > 1 {
+		w.fail("flag is neither 0 nor 1")
+	}
+	if !w.put {
+		*p = v == 1
+	}
 }
 
-func (r *reader) uint64() uint64 {
-	if b := r.take(8); b != nil {
-		return binary.BigEndian.Uint64(b)
+// uvarint is a base-128 number in its shortest form.
+func uvarint[N ~int64 | ~uint16 | ~uint32 | ~uint64](w *wire, p *N) {
+	if w.put {
+		w.b = binary.AppendUvarint(w.b, uint64(*p))
+		return
 	}
-	return 0
+	v, n := binary.Uvarint(w.b)
+	if n <= 0 || n > 1 && w.b[n-1] == 0 || uint64(N(v)) != v || N(v) < 0 {
+		w.fail("bad number")
+		return
+	}
+	*p, w.b = N(v), w.b[n:]
 }
 
-func (r *reader) address() vl1.Address {
-	if b := r.take(vl1.AddressLen); b != nil {
-		return vl1.AddressFrom(b)
+func (w *wire) address(p *vl1.Address) {
+	if w.put {
+		w.b = p.Append(w.b)
+	} else if b := w.take(vl1.AddressLen); b != nil {
+		*p = vl1.AddressFrom(b)
 	}
-	return 0
 }
 
-func (r *reader) string() string { return string(r.take(r.uvarint())) }
+func (w *wire) network(p *vl2.NetworkID) {
+	if w.put {
+		w.b = binary.BigEndian.AppendUint64(w.b, uint64(*p))
+	} else if b := w.take(8); b != nil {
+		*p = vl2.NetworkID(binary.BigEndian.Uint64(b))
+	}
+}
+
+// ip is the number of bytes of an address, 0 if there is none, and the bytes.
+func (w *wire) ip(p *netip.Addr) {
+	b := p.AsSlice()
+	n := byte(len(b))
+	if octet(w, &n); w.put {
+		w.b = append(w.b, b...)
+		return
+	}
+	if *p = (netip.Addr{}); n == 0 {
+		return
+	}
+	var ok bool
+	if *p, ok = netip.AddrFromSlice(w.take(uint64(n))); !ok || p.Is4In6() {
+		w.fail("not an IP address")
+	}
+}
+
+func (w *wire) string(p *string) { w.sized(func() { w.text(p) }) }
+
+// The following are whole values of fields.
+
+func (w *wire) text(p *string) {
+	if w.put {
+		w.b = append(w.b, *p...)
+	} else {
+		*p = string(w.take(uint64(len(w.b))))
+	}
+}
+
+func (w *wire) raw(p *[]byte) {
+	if w.put {
+		w.b = append(w.b, *p...)
+	} else if *p = nil; len(w.b) > 0 {
+		*p = slices.Clone(w.take(uint64(len(w.b))))
+	}
+}
+
+// object is an object in the form that [CanonicalExtra] gives it.
+func (w *wire) object(p *[]byte) {
+	if w.raw(p); !w.put {
+		if canonical, err := CanonicalExtra(*p); err != nil || !bytes.Equal(*p, canonical) {
+			w.fail("not a JSON object in its shortest form")
+		}
+	}
+}
+
+func (w *wire) on(p *bool) {
+	v := byte(1)
+	none := w.none(!*p)
+	if !none {
+		if octet(w, &v); v != 1 {
+			w.fail("neither true nor missing")
+		}
+	}
+	if !w.put {
+		*p = !none
+	}
+}
+
+func number[N ~int64 | ~uint16 | ~uint32 | ~uint64](w *wire, p *N) {
+	if !w.put {
+		*p = 0
+	}
+	if w.none(*p == 0) {
+		return
+	}
+	if uvarint(w, p); *p == 0 {
+		w.fail("number out of range")
+	}
+}
+
+// list is a row of elements to the end of the value.
+func list[E any](w *wire, l *[]E, each func(*wire, *E)) {
+	if w.put {
+		for i := range *l {
+			each(w, &(*l)[i])
+		}
+		return
+	}
+	var all []E
+	for len(w.b) > 0 {
+		all = append(all, *new(E))
+		each(w, &all[len(all)-1])
+	}
+	*l = slices.Clip(all)
+}
+
+// counted is the number of elements, base-128, and the elements.
+func counted[E any](w *wire, l *[]E, each func(*wire, *E)) {
+	n := uint64(len(*l))
+	uvarint(w, &n)
+	elements(w, l, n, each)
+}
+
+func elements[E any](w *wire, l *[]E, n uint64, each func(*wire, *E)) {
+	if !w.put {
+		*l = nil
+	}
+	for i := uint64(0); i < n && w.bad == ""; i++ {
+		if !w.put {
+			*l = append(*l, *new(E))
+		}
+		each(w, &(*l)[i])
+	}
+}

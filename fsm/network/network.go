@@ -17,6 +17,8 @@ var (
 	ErrUnknown = errors.New("not found")
 	// ErrExists is wrapped when a network that should be created is there.
 	ErrExists = errors.New("already exists")
+	// ErrChanged is wrapped when a change was made for an earlier revision of a network.
+	ErrChanged = errors.New("it was changed meanwhile")
 	// ErrInvalid is wrapped when a value cannot be taken.
 	ErrInvalid = errors.New("invalid")
 )
@@ -54,10 +56,12 @@ type Network struct {
 	DNSServers                            []netip.Addr
 	Window                                time.Duration // in which two certificates must be issued; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
+	Services                              []Service
+	Records                               []string // of the DNS beside devices and services, as in a zone file
+	Resolvers                             []string // IP addresses and ports of DNS servers that answer for other names; none: nobody does
 	TraceTarget                           vl1.Address
 	TraceLevel                            uint32
-	// Extra is a JSON object of fields that other programs stored with the network; nil: none.
-	Extra []byte
+	Extra                                 []byte // a JSON object of fields that other programs stored with the network; nil: none
 }
 
 // Windows in which the certificates of two devices must be issued to agree.
@@ -140,15 +144,14 @@ func (n *Network) Subnet(a netip.Addr) (p netip.Prefix, ok bool) {
 	return p, ok
 }
 
-// check reports why clients or the log could not take the network.
 func (n *Network) check() error {
 	refuse := func(what, format string, args ...any) error {
 		return fmt.Errorf("%w %s: %s", ErrInvalid, what, fmt.Sprintf(format, args...))
 	}
-	if err := checkText("name", n.Name); err != nil {
+	if err := checkText("name", n.Name, maxText); err != nil {
 		return err
 	}
-	if err := checkText("DNS domain", n.DNSDomain); err != nil {
+	if err := checkText("DNS domain", n.DNSDomain, maxText); err != nil {
 		return err
 	}
 	switch {
@@ -189,6 +192,9 @@ func (n *Network) check() error {
 			return refuse("tag", "%d is there twice, or out of order", n.Tags[i].ID)
 		}
 	}
+	if err := n.checkServices(); err != nil {
+		return err
+	}
 	return n.checkRules()
 }
 
@@ -222,9 +228,9 @@ func (n *Network) checkRules() error {
 }
 
 // checkText refuses what terminals and clients could not show.
-func checkText(what, s string) error {
-	if len(s) > maxText || !utf8.ValidString(s) {
-		return fmt.Errorf("%w %s: %d bytes, at most %d of UTF-8", ErrInvalid, what, len(s), maxText)
+func checkText(what, s string, most int) error {
+	if len(s) > most || !utf8.ValidString(s) {
+		return fmt.Errorf("%w %s: %d bytes, at most %d of UTF-8", ErrInvalid, what, len(s), most)
 	}
 	for _, c := range s {
 		if unicode.IsControl(c) {
@@ -232,4 +238,55 @@ func checkText(what, s string) error {
 		}
 	}
 	return nil
+}
+
+// Device is a ZeroTier node in a network: one that was authorized, or that asked to be. Immutable once it is in a [Set].
+type Device struct {
+	Network  vl2.NetworkID
+	Address  vl1.Address
+	Created  int64  // ms since 1970
+	Revision uint64 // rises with each change
+	Changed  uint64 // index of the log entry that changed it last
+
+	// Key is the device's public key if HasKey: it is taken from the first node that proves the address, and no other is accepted
+	// until the device is forgotten.
+	Key    vl1.PublicKey
+	HasKey bool
+
+	Authorized   bool
+	Bridge       bool // it may send and receive frames for other MACs
+	NoAutoAssign bool // it gets no addresses but those that were set
+	Edited       bool // an operator set something: it is never forgotten by itself
+	Name         string
+	Addresses    []netip.Addr // assigned or set
+	Tags         []vl2.Tag    // ascending by ID
+	Capabilities []uint32     // ascending
+
+	AuthorizedAt   int64 // ms since 1970 of the last change; 0: never
+	DeauthorizedAt int64
+	Seen           int64 // ms since 1970: when a device that waits for authorization was last noted in the log
+	// VoidUntil is the time, in ms, up to which certificates of the device are void: it was shut out. A new one must be later.
+	VoidUntil int64
+	Extra     []byte // a JSON object of fields that other programs stored with the device; nil: none
+}
+
+// maxDeviceAddresses leaves room for the two that are computed.
+const maxDeviceAddresses = vl2.MaxAddresses - 2
+
+// Pending reports whether the device waits for its authorization and nobody has touched it: such devices are forgotten
+// after a while.
+func (d *Device) Pending() bool { return !d.Authorized && !d.Edited }
+
+func (d *Device) check() error {
+	switch {
+	case d.Address.Reserved():
+		return fmt.Errorf("%w device %s: this address is reserved", ErrInvalid, d.Address)
+	case len(d.Addresses) > maxDeviceAddresses:
+		return fmt.Errorf("%w device %s: %d IP addresses, at most %d", ErrInvalid, d.Address, len(d.Addresses), maxDeviceAddresses)
+	case len(d.Tags) > vl2.MaxTags || len(d.Capabilities) > vl2.MaxCapabilities:
+		return fmt.Errorf("%w device %s: too many tags or capabilities", ErrInvalid, d.Address)
+	case len(d.Extra) > maxExtra:
+		return fmt.Errorf("%w device %s: fields of other programs have %d bytes, at most %d", ErrInvalid, d.Address, len(d.Extra), maxExtra)
+	}
+	return checkText("name of device "+d.Address.String(), d.Name, maxText)
 }

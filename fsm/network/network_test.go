@@ -186,7 +186,7 @@ func TestAnotherKeyIsRefused(t *testing.T) {
 func step(t *rapid.T, w *network.Writer, index uint64, now int64, earlier *network.Set) {
 	id := home + vl2.NetworkID(rapid.IntRange(0, 2).Draw(t, "network"))
 	device := func() vl1.Address { return vl1.Address(rapid.IntRange(1, 12).Draw(t, "device")) }
-	switch rapid.IntRange(0, 6).Draw(t, "what") {
+	switch rapid.IntRange(0, 7).Draw(t, "what") {
 	case 0:
 		_ = lan(w, id, "10.1.0.0/28", "10.1.0.1", "10.1.0.9")
 	case 1:
@@ -212,6 +212,12 @@ func step(t *rapid.T, w *network.Writer, index uint64, now int64, earlier *netwo
 		before := w.Set()
 		_ = w.Restore(index, now, earlier, rapid.Bool().Draw(t, "readmit"))
 		checkRestored(t, before, earlier, w.Set())
+	case 7:
+		to := network.Network{ID: id}
+		for i := range rapid.IntRange(0, 2).Draw(t, "services") {
+			to.Services = append(to.Services, network.Service{Name: fmt.Sprint("s", i), Names: true, Addresses: []netip.Addr{netip.AddrFrom4([4]byte{10, 1, 0, byte(rapid.IntRange(1, 12).Draw(t, "ip"))})}})
+		}
+		_ = w.Network(index, now, &network.Change{Set: network.NetworkServices, To: to})
 	}
 }
 
@@ -269,6 +275,14 @@ func checkSet(t *rapid.T, s *network.Set) {
 	admitted := map[vl1.Address]bool{}
 	for n := range s.Networks() {
 		held := map[netip.Addr]vl1.Address{}
+		for i := range n.Services {
+			for _, ip := range n.Services[i].Addresses {
+				held[ip] = 0
+				if h, ok := s.Holder(n.ID, ip); !ok || h != 0 {
+					t.Fatalf("%s belongs to %s, %v, not to a service", ip, h, ok)
+				}
+			}
+		}
 		var devices, authorized, pending int
 		var bridges []vl1.Address
 		for d := range s.Devices(n.ID) {

@@ -4,10 +4,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"slices"
-
-	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 // In a snapshot a [Set] is a row of records: first one for everything that is small, then the networks, ascending by ID, then
@@ -23,53 +19,57 @@ const (
 )
 
 func appendNetwork(b []byte, n *Network) []byte {
-	return appendFields(binary.BigEndian.AppendUint64(b, uint64(n.ID)), networkFields, n, 1<<len(networkFields)-1, false)
+	w := wire{b: b, put: true}
+	w.networkRecord(n)
+	return w.b
+}
+
+func (w *wire) networkRecord(n *Network) {
+	w.network(&n.ID)
+	fields(w, networkFields, n, 1<<len(networkFields)-1, false)
 }
 
 func appendDevice(b []byte, d *Device) []byte {
-	return appendFields(appendDeviceID(b, d.Network, d.Address), deviceFields, d, 1<<len(deviceFields)-1, false)
+	w := wire{b: b, put: true}
+	w.deviceRecord(d)
+	return w.b
 }
 
-func (s *Set) appendRest(b []byte) []byte {
-	for _, c := range s.counters.list() {
-		b = binary.AppendUvarint(b, *c)
-	}
-	b = binary.AppendUvarint(b, s.changed)
-	b = binary.AppendUvarint(b, uint64(len(s.controllers)))
-	for i := range s.controllers {
-		c := &s.controllers[i]
-		b = append(c.Identity.Address.Append(b), c.Identity.Key[:]...)
-		b = append(binary.AppendUvarint(b, uint64(c.Added)), c.Sealed...)
-	}
-	b = binary.AppendUvarint(b, uint64(len(s.revocations)))
-	for i := range s.revocations {
-		r := &s.revocations[i]
-		b = appendDeviceID(binary.AppendUvarint(b, r.Index), r.Network, r.Device)
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.Time)), uint64(r.Threshold))
-	}
-	return b
+func (w *wire) deviceRecord(d *Device) {
+	w.network(&d.Network)
+	w.address(&d.Address)
+	fields(w, deviceFields, d, 1<<len(deviceFields)-1, false)
 }
 
-func (s *Set) readRest(r *reader) {
+func (w *wire) rest(s *Set) {
 	for _, c := range s.counters.list() {
-		*c = r.uvarint()
+		uvarint(w, c)
 	}
-	s.changed = r.uvarint()
-	for n := r.most(MaxControllers); n > 0 && r.bad == ""; n-- {
-		var c Controller
-		c.Identity.Address = r.address()
-		copy(c.Identity.Key[:], r.take(vl1.PublicKeyLen))
-		c.Added, c.Sealed = int64(r.uvarint()), slices.Clone(r.take(sealedLen))
-		if k := len(s.controllers); k > 0 && c.Identity.Address <= s.controllers[k-1].Identity.Address {
-			r.fail("controllers out of order")
+	uvarint(w, &s.changed)
+	counted(w, &s.controllers, func(w *wire, c *Controller) {
+		w.address(&c.Identity.Address)
+		w.bytes(c.Identity.Key[:])
+		uvarint(w, &c.Added)
+		if !w.put {
+			c.Sealed = make([]byte, sealedLen)
 		}
-		s.controllers = append(s.controllers, c)
+		w.bytes(c.Sealed)
+	})
+	if len(s.controllers) > MaxControllers {
+		w.fail("too many controllers")
 	}
-	for n := r.uvarint(); n > 0 && r.bad == ""; n-- {
-		s.revocations = append(s.revocations, Revocation{
-			Index: r.uvarint(), Network: vl2.NetworkID(r.uint64()), Device: r.address(), Time: int64(r.uvarint()), Threshold: int64(r.uvarint()),
-		})
+	for i := 1; i < len(s.controllers); i++ {
+		if s.controllers[i].Identity.Address <= s.controllers[i-1].Identity.Address {
+			w.fail("controllers out of order")
+		}
 	}
+	counted(w, &s.revocations, func(w *wire, r *Revocation) {
+		uvarint(w, &r.Index)
+		w.network(&r.Network)
+		w.address(&r.Device)
+		uvarint(w, &r.Time)
+		uvarint(w, &r.Threshold)
+	})
 }
 
 func (c *Counters) list() [5]*uint64 {
@@ -78,26 +78,23 @@ func (c *Counters) list() [5]*uint64 {
 
 // Records yields all records of a snapshot. The bytes are used again for the next one.
 func (s *Set) Records(yield func(record []byte) error) error {
-	var b, body []byte
-	give := func(kind byte) error {
-		b = append(binary.AppendUvarint(append(b[:0], kind), uint64(len(body))), body...)
-		return yield(b)
+	s = s.get()
+	w := &wire{put: true}
+	give := func(kind byte, body func()) error {
+		w.b = append(w.b[:0], kind)
+		w.sized(body)
+		return yield(w.b)
 	}
-	body = s.appendRest(body)
-	if err := give(recordRest); err != nil {
-		return err
-	}
+	err := give(recordRest, func() { w.rest(s) })
 	for e := range s.Networks() {
-		body = appendNetwork(body[:0], e.Network)
-		if err := give(recordNetwork); err != nil {
+		if err != nil {
 			return err
 		}
+		err = give(recordNetwork, func() { w.networkRecord(e.Network) })
 	}
-	var err error
-	if s.devices != nil {
+	if err == nil {
 		s.devices.Ascend(func(i deviceItem) bool {
-			body = appendDevice(body[:0], i.Device)
-			err = give(recordDevice)
+			err = give(recordDevice, func() { w.deviceRecord(i.Device) })
 			return err == nil
 		})
 	}
@@ -106,16 +103,11 @@ func (s *Set) Records(yield func(record []byte) error) error {
 
 // Load reads records as [Set.Records] yields them, in their order. b holds whole ones.
 func (w *Writer) Load(b []byte) error {
-	r := &reader{b: b}
+	r := &wire{b: b}
 	for len(r.b) > 0 {
-		kind := r.byte()
-		v := reader{b: r.take(r.uvarint())}
-		if r.bad != "" {
-			break
-		}
-		if err := w.load(kind, &v); err != nil {
-			return err
-		}
+		var kind byte
+		octet(r, &kind)
+		r.sized(func() { w.load(kind, r) })
 	}
 	return r.end()
 }
@@ -159,77 +151,74 @@ func (l *Loader) Set() (*Set, error) {
 	return l.w.Set(), nil
 }
 
-func (w *Writer) load(kind byte, r *reader) error {
+func (w *Writer) load(kind byte, r *wire) {
 	changed := w.s.changed
 	switch kind {
 	case recordRest:
-		w.s.readRest(r)
+		r.rest(&w.s)
 		w.published = nil
-		return r.end()
+		return
 	case recordNetwork:
-		n := &Network{ID: vl2.NetworkID(r.uint64())}
-		readFields(r, networkFields, n, 1<<len(networkFields)-1)
-		if err := r.end(); err != nil {
-			return fmt.Errorf("network %s: %w", n.ID, err)
+		n := new(Network)
+		if r.networkRecord(n); r.bad == "" {
+			w.putNetwork(n)
 		}
-		w.putNetwork(n)
 	case recordDevice:
-		d := &Device{Network: vl2.NetworkID(r.uint64()), Address: r.address()}
-		readFields(r, deviceFields, d, 1<<len(deviceFields)-1)
-		if err := r.end(); err != nil {
-			return fmt.Errorf("device %s in network %s: %w", d.Address, d.Network, err)
-		}
+		d := new(Device)
+		r.deviceRecord(d)
 		if w.own == nil || w.own.ID != d.Network { // else it was there a moment ago
 			if _, ok := w.s.Network(d.Network); !ok {
-				return fmt.Errorf("%w: device %s in network %s, which is not there", ErrMalformed, d.Address, d.Network)
+				r.fail(fmt.Sprintf("device %s in network %s, which is not there", d.Address, d.Network))
 			}
 		}
-		w.putDevice(d)
+		if r.bad == "" {
+			w.putDevice(d)
+		}
 	default:
-		return fmt.Errorf("%w: record of kind %d", ErrMalformed, kind)
+		r.fail(fmt.Sprintf("record of kind %d", kind))
 	}
 	w.s.changed = changed
-	return nil
 }
 
 // sum is the sum of the hashes of all networks and devices, in two lanes modulo 2^64: it depends neither on their order nor on how
 // they came about, and a change costs two hashes.
 type sum [2]uint64
 
-func (s *sum) add(kind byte, n *Network, d *Device) {
-	x, y := recordHash(kind, n, d)
-	s[0] += x
-	s[1] += y
+func (s *sum) add(h sum) {
+	s[0] += h[0]
+	s[1] += h[1]
 }
 
-func (s *sum) remove(kind byte, n *Network, d *Device) {
-	x, y := recordHash(kind, n, d)
-	s[0] -= x
-	s[1] -= y
+func (s *sum) remove(h sum) {
+	s[0] -= h[0]
+	s[1] -= h[1]
 }
 
-func recordHash(kind byte, n *Network, d *Device) (uint64, uint64) {
-	var b []byte
-	if n != nil {
-		b = appendNetwork(append(make([]byte, 0, 512), kind), n)
-	} else {
-		b = appendDevice(append(make([]byte, 0, 192), kind), d) // fits nearly all; a restore has a million
-	}
-	h := sha256.Sum256(b)
-	return binary.BigEndian.Uint64(h[:]), binary.BigEndian.Uint64(h[8:])
+func (n *Network) hash() sum {
+	return hashOf(appendNetwork(append(make([]byte, 0, 512), recordNetwork), n))
+}
+
+// hash needs no second buffer for nearly all devices: a restore has a million.
+func (d *Device) hash() sum {
+	return hashOf(appendDevice(append(make([]byte, 0, 192), recordDevice), d))
+}
+
+func hashOf(record []byte) sum {
+	h := sha256.Sum256(record)
+	return sum{binary.BigEndian.Uint64(h[:]), binary.BigEndian.Uint64(h[8:])}
 }
 
 // AppendHash appends what a state hash covers of the Set: the sums over networks and devices (16), their numbers (8, 8), and the record
 // of everything that is small.
 func (s *Set) AppendHash(b []byte) []byte {
-	if s == nil {
-		s = &Set{}
-	}
+	s = s.get()
 	networks, devices := s.Len()
 	for _, v := range [...]uint64{s.sum[0], s.sum[1], uint64(networks), uint64(devices)} {
 		b = binary.BigEndian.AppendUint64(b, v)
 	}
-	return s.appendRest(b)
+	w := wire{b: b, put: true}
+	w.rest(s)
+	return w.b
 }
 
 // AppendContents appends 16 bytes that are equal for equal networks and devices. Devices that wait for authorization do not count, because

@@ -111,66 +111,47 @@ func byOrder(a, b orderItem) bool {
 	return cmp.Or(cmp.Compare(a.network, b.network), cmp.Compare(a.order, b.order), cmp.Compare(a.in, b.in), cmp.Compare(a.device, b.device)) < 0
 }
 
+// nothing is what the zero value and nil stand for.
+var nothing = NewWriter(nil).Set()
+
+func (s *Set) get() *Set {
+	if s == nil || s.networks == nil {
+		return nothing
+	}
+	return s
+}
+
 // Empty reports whether there is nothing about networks.
 func (s *Set) Empty() bool {
-	return s == nil || s.networks == nil || s.networks.Len() == 0 && len(s.controllers) == 0 && len(s.revocations) == 0 && s.counters == (Counters{})
+	s = s.get()
+	return s.networks.Len() == 0 && len(s.controllers) == 0 && len(s.revocations) == 0 && s.counters == (Counters{})
 }
 
 // Changed returns the index of the last log entry that changed anything here.
-func (s *Set) Changed() uint64 {
-	if s == nil {
-		return 0
-	}
-	return s.changed
-}
+func (s *Set) Changed() uint64 { return s.get().changed }
 
 // ChangedAt returns the time of that entry, in ms since 1970; 0: unknown.
-func (s *Set) ChangedAt() int64 {
-	if s == nil {
-		return 0
-	}
-	return s.at
-}
+func (s *Set) ChangedAt() int64 { return s.get().at }
 
 // Counters returns what entries did so far.
-func (s *Set) Counters() Counters {
-	if s == nil {
-		return Counters{}
-	}
-	return s.counters
-}
+func (s *Set) Counters() Counters { return s.get().counters }
 
 // Len returns the number of networks and of devices in them.
-func (s *Set) Len() (networks, devices int) {
-	if s == nil || s.networks == nil {
-		return 0, 0
-	}
-	return s.networks.Len(), s.devices.Len()
-}
+func (s *Set) Len() (networks, devices int) { return s.get().networks.Len(), s.get().devices.Len() }
 
 // Network returns a network.
 func (s *Set) Network(id vl2.NetworkID) (*Entry, bool) {
-	if s == nil || s.networks == nil {
-		return nil, false
-	}
-	return s.networks.Get(&Entry{Network: &Network{ID: id}})
+	return s.get().networks.Get(&Entry{Network: &Network{ID: id}})
 }
 
 // Networks yields all networks, ascending by ID.
 func (s *Set) Networks() iter.Seq[*Entry] {
-	return func(yield func(*Entry) bool) {
-		if s != nil && s.networks != nil {
-			s.networks.Ascend(yield)
-		}
-	}
+	return func(yield func(*Entry) bool) { s.get().networks.Ascend(yield) }
 }
 
 // Device returns a device in a network.
 func (s *Set) Device(id vl2.NetworkID, a vl1.Address) (*Device, bool) {
-	if s == nil || s.devices == nil {
-		return nil, false
-	}
-	item, ok := s.devices.Get(deviceItem{network: id, address: a})
+	item, ok := s.get().devices.Get(deviceItem{network: id, address: a})
 	return item.Device, ok
 }
 
@@ -178,17 +159,10 @@ func (s *Set) Device(id vl2.NetworkID, a vl1.Address) (*Device, bool) {
 type Admissions struct{ *byte }
 
 // Admissions returns the value of this Set.
-func (s *Set) Admissions() Admissions {
-	if s == nil {
-		return Admissions{}
-	}
-	return s.admissions
-}
+func (s *Set) Admissions() Admissions { return s.get().admissions }
 
 // Authorizes reports whether a device is authorized in any network.
-func (s *Set) Authorizes(a vl1.Address) bool {
-	return s != nil && s.admitted != nil && s.admitted.Has(admission{device: a})
-}
+func (s *Set) Authorizes(a vl1.Address) bool { return s.get().admitted.Has(admission{device: a}) }
 
 // Devices yields the devices of a network, ascending by address.
 func (s *Set) Devices(id vl2.NetworkID) iter.Seq[*Device] { return s.DevicesFrom(id, 0) }
@@ -196,10 +170,7 @@ func (s *Set) Devices(id vl2.NetworkID) iter.Seq[*Device] { return s.DevicesFrom
 // DevicesFrom yields those whose address is a or greater.
 func (s *Set) DevicesFrom(id vl2.NetworkID, a vl1.Address) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
-		if s == nil || s.devices == nil {
-			return
-		}
-		s.devices.AscendGreaterOrEqual(deviceItem{network: id, address: a}, func(i deviceItem) bool {
+		s.get().devices.AscendGreaterOrEqual(deviceItem{network: id, address: a}, func(i deviceItem) bool {
 			return i.network == id && yield(i.Device)
 		})
 	}
@@ -208,10 +179,7 @@ func (s *Set) DevicesFrom(id vl2.NetworkID, a vl1.Address) iter.Seq[*Device] {
 // Waiting yields the devices of a network that nobody has decided about. Those that asked longest ago come first.
 func (s *Set) Waiting(id vl2.NetworkID) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
-		if s == nil || s.waiting == nil {
-			return
-		}
-		s.waiting.AscendGreaterOrEqual(orderItem{network: id}, func(i orderItem) bool {
+		s.get().waiting.AscendGreaterOrEqual(orderItem{network: id}, func(i orderItem) bool {
 			d, ok := s.Device(id, i.device)
 			return i.network == id && (!ok || yield(d))
 		})
@@ -221,32 +189,21 @@ func (s *Set) Waiting(id vl2.NetworkID) iter.Seq[*Device] {
 // ChangedDevices yields the devices that entries after index changed and that are still there, in that order.
 func (s *Set) ChangedDevices(index uint64) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
-		if s == nil || s.changes == nil {
-			return
-		}
-		s.changes.AscendGreaterOrEqual(orderItem{order: index + 1}, func(i orderItem) bool {
+		s.get().changes.AscendGreaterOrEqual(orderItem{order: index + 1}, func(i orderItem) bool {
 			d, ok := s.Device(i.in, i.device)
 			return !ok || yield(d)
 		})
 	}
 }
 
-// Holder returns the device of a network that has an IP address.
+// Holder returns the device of a network that has an IP address; 0: a service has it.
 func (s *Set) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) {
-	if s == nil || s.holders == nil {
-		return 0, false
-	}
-	item, ok := s.holders.Get(holderItem{network: id, ip: ip.As16()})
+	item, ok := s.get().holders.Get(holderItem{network: id, ip: ip.As16()})
 	return item.device, ok
 }
 
 // Controllers returns the identities that the cluster serves beside its own, ascending by address. The caller must not change them.
-func (s *Set) Controllers() []Controller {
-	if s == nil {
-		return nil
-	}
-	return s.controllers
-}
+func (s *Set) Controllers() []Controller { return s.get().controllers }
 
 // Controller returns one of them.
 func (s *Set) Controller(a vl1.Address) (*Controller, bool) {
@@ -271,17 +228,7 @@ func (s *Set) controls(a vl1.Address) (yes bool) {
 
 // Revocations returns those of the last hours, ascending by index, that entries after index made. The caller must not change them.
 func (s *Set) Revocations(index uint64) []Revocation {
-	if s == nil {
-		return nil
-	}
-	r := s.revocations
-	lo, hi := 0, len(r)
-	for lo < hi {
-		if mid := (lo + hi) / 2; r[mid].Index <= index {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	return r[lo:]
+	r := s.get().revocations
+	i, _ := slices.BinarySearchFunc(r, index+1, func(r Revocation, index uint64) int { return cmp.Compare(r.Index, index) })
+	return r[i:]
 }

@@ -17,10 +17,8 @@ const (
 	MaxWaiting = 1000
 	// MaxWaitingAll is how many may wait in all networks together. Beyond that a network takes a new one only in the place of another.
 	MaxWaitingAll = 200_000
-	// WaitingExpiry is how long a device that no longer asks stays known, in ms.
-	WaitingExpiry = 7 * 24 * 3_600_000
-	// SeenEvery is how old Seen of a waiting device must be for members to refresh it, in ms.
-	SeenEvery = 24 * 3_600_000
+	WaitingExpiry = 7 * 24 * 3_600_000 // how long a device that no longer asks stays known, in ms
+	SeenEvery     = 24 * 3_600_000     // how old Seen of a waiting device must be for members to refresh it, in ms
 
 	// clockSkew is how far the clocks of members may be apart, in ms: certificates that one of them issued a moment ago may have a
 	// time in another's future, and must be void, too.
@@ -43,28 +41,20 @@ type Writer struct {
 
 // NewWriter returns a writer that goes on from a Set.
 func NewWriter(from *Set) *Writer {
-	w := &Writer{s: Set{admissions: Admissions{new(byte)}}}
-	if from != nil {
-		w.s = from.clone()
+	if from != nil && from.networks != nil {
+		return &Writer{s: from.clone()}
 	}
-	if w.s.networks == nil {
-		w.s.networks = btree.NewG(degree, byNetwork)
-		w.s.devices = btree.NewG(degree, byDevice)
-		w.s.holders = btree.NewG(degree, byIP)
-		w.s.changes = btree.NewG(degree, byOrder)
-		w.s.waiting = btree.NewG(degree, byOrder)
-		w.s.admitted = btree.NewG(degree, byAddress)
-	}
-	return w
+	return &Writer{s: Set{
+		admissions: Admissions{new(byte)}, networks: btree.NewG(degree, byNetwork), devices: btree.NewG(degree, byDevice), holders: btree.NewG(degree, byIP),
+		changes: btree.NewG(degree, byOrder), waiting: btree.NewG(degree, byOrder), admitted: btree.NewG(degree, byAddress),
+	}}
 }
 
 // clone returns a copy that can be changed while s is read. The trees share their nodes until they are written.
 func (s *Set) clone() Set {
 	c := *s
-	if s.networks != nil {
-		c.networks, c.devices, c.holders = s.networks.Clone(), s.devices.Clone(), s.holders.Clone()
-		c.changes, c.waiting, c.admitted = s.changes.Clone(), s.waiting.Clone(), s.admitted.Clone()
-	}
+	c.networks, c.devices, c.holders = s.networks.Clone(), s.devices.Clone(), s.holders.Clone()
+	c.changes, c.waiting, c.admitted = s.changes.Clone(), s.waiting.Clone(), s.admitted.Clone()
 	return c
 }
 
@@ -83,10 +73,8 @@ func (w *Writer) share() Set {
 	return w.s.clone()
 }
 
-// begin starts the application of an entry.
 func (w *Writer) begin(index uint64, now int64) { w.index, w.now = index, now }
-
-func (w *Writer) touch() { w.published, w.s.changed, w.s.at = nil, w.index, w.now }
+func (w *Writer) touch()                        { w.published, w.s.changed, w.s.at = nil, w.index, w.now }
 
 func (w *Writer) setControllers(all []Controller) {
 	w.s.controllers, w.s.admissions = all, Admissions{new(byte)}
@@ -97,15 +85,36 @@ func (w *Writer) setControllers(all []Controller) {
 func (w *Writer) putNetwork(n *Network) {
 	e := &Entry{Network: n}
 	if old, ok := w.s.Network(n.ID); ok {
-		w.s.sum.remove(recordNetwork, old.Network, nil)
+		w.s.sum.remove(old.Network.hash())
+		w.unlinkServices(old.Network)
 		*e = *old
 		e.Network = n
 	}
+	for i := range n.Services {
+		for _, ip := range n.Services[i].Addresses {
+			w.s.holders.ReplaceOrInsert(holderItem{n.ID, ip.As16(), cluster})
+		}
+	}
 	e.full = &fullPools{}
-	w.s.sum.add(recordNetwork, n, nil)
+	w.s.sum.add(n.hash())
 	w.s.networks.ReplaceOrInsert(e)
 	w.own = e
 	w.touch()
+}
+
+func (w *Writer) unlinkServices(n *Network) {
+	for i := range n.Services {
+		for _, ip := range n.Services[i].Addresses {
+			w.free(n.ID, ip, cluster)
+		}
+	}
+}
+
+// free takes an address from its holder, unless it went to another one in the same entry: a restore can exchange those of services and devices.
+func (w *Writer) free(id vl2.NetworkID, ip netip.Addr, from vl1.Address) {
+	if item, ok := w.s.holders.Delete(holderItem{network: id, ip: ip.As16()}); ok && item.device != from {
+		w.s.holders.ReplaceOrInsert(item)
+	}
 }
 
 func (w *Writer) deleteNetwork(id vl2.NetworkID) {
@@ -113,7 +122,8 @@ func (w *Writer) deleteNetwork(id vl2.NetworkID) {
 		w.drop(d)
 	}
 	if e, ok := w.s.Network(id); ok {
-		w.s.sum.remove(recordNetwork, e.Network, nil)
+		w.s.sum.remove(e.Network.hash())
+		w.unlinkServices(e.Network)
 		w.s.networks.Delete(e)
 	}
 	w.own = nil
@@ -135,7 +145,6 @@ func (w *Writer) putDevice(d *Device) {
 	w.touch()
 }
 
-// drop removes a device.
 func (w *Writer) drop(d *Device) {
 	w.unlink(d)
 	w.s.devices.Delete(deviceItem{network: d.Network, address: d.Address})
@@ -147,25 +156,27 @@ func (w *Writer) drop(d *Device) {
 }
 
 func (w *Writer) link(d *Device) {
-	w.s.sum.add(recordDevice, nil, d)
+	h := d.hash()
+	w.s.sum.add(h)
 	for _, ip := range d.Addresses {
 		w.s.holders.ReplaceOrInsert(holderItem{d.Network, ip.As16(), d.Address})
 	}
 	w.s.changes.ReplaceOrInsert(orderItem{order: d.Changed, in: d.Network, device: d.Address})
 	if d.Pending() {
-		w.s.waits.add(recordDevice, nil, d)
+		w.s.waits.add(h)
 		w.s.waiting.ReplaceOrInsert(waitingItem(d))
 	}
 }
 
 func (w *Writer) unlink(d *Device) {
-	w.s.sum.remove(recordDevice, nil, d)
+	h := d.hash()
+	w.s.sum.remove(h)
 	for _, ip := range d.Addresses {
-		w.s.holders.Delete(holderItem{network: d.Network, ip: ip.As16()})
+		w.free(d.Network, ip, d.Address)
 	}
 	w.s.changes.Delete(orderItem{order: d.Changed, in: d.Network, device: d.Address})
 	if d.Pending() {
-		w.s.waits.remove(recordDevice, nil, d)
+		w.s.waits.remove(h)
 		w.s.waiting.Delete(waitingItem(d))
 	}
 }
@@ -275,7 +286,6 @@ func (w *Writer) change(id vl2.NetworkID, a vl1.Address) (next *Device, known bo
 	return next, false
 }
 
-// store stores a device that was prepared by change, if anything about it changed.
 func (w *Writer) store(d *Device) {
 	if old, ok := w.s.Device(d.Network, d.Address); ok && sameDevice(old, d) {
 		return
@@ -335,10 +345,16 @@ func (w *Writer) Expire(index uint64, now int64) {
 	}
 }
 
-// holder refuses addresses that belong to another device of the network.
+// holder refuses addresses that belong to a service or another device of the network.
 func (w *Writer) holder(d *Device, ips []netip.Addr) error {
 	for i, ip := range ips {
-		if h, ok := w.s.Holder(d.Network, ip); ok && h != d.Address {
+		h, ok := w.s.Holder(d.Network, ip)
+		if ok && h == cluster {
+			n, _ := w.s.Network(d.Network)
+			s, _ := n.Service(ip)
+			return fmt.Errorf("%w address %s: service %s of network %s has it", ErrInvalid, ip, s.Name, d.Network)
+		}
+		if ok && h != d.Address {
 			return fmt.Errorf("%w address %s: device %s of network %s has it", ErrInvalid, ip, h, d.Network)
 		}
 		if slices.Contains(ips[:i], ip) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,72 +22,64 @@ type ServerStats struct {
 	LastIndex   uint64        // of the last entry of its log
 }
 
-// ServerStatus is the state of a server, as the leader sees it.
-type ServerStatus struct {
-	ID, Address string
-	Voter       bool
-	Leader      bool
-	Healthy     bool
-	Since       time.Time // of the last change of Healthy
-	Stats       ServerStats
+// serverStatus is the state of a server, as the leader sees it.
+type serverStatus struct {
+	id      string
+	voter   bool
+	healthy bool
+	since   time.Time // of the last change of healthy
 }
 
 const (
-	// maxTrailing is how many entries a healthy server may lag behind.
-	maxTrailing = 4096
-	// lostContact is the least time without a message of the leader after which a server is unhealthy.
-	lostContact = 10 * time.Second
+	maxTrailing = 4096             // how many entries a healthy server may lag behind
+	lostContact = 10 * time.Second // the least time without a message of the leader after which a server is unhealthy
 )
 
 // pilot runs raft-autopilot while this member leads. It promotes servers that have been healthy for a while, until there are as many
 // voters as the setting wants. It replaces voters that have been lost for long with standbys. It never removes servers.
 type pilot struct {
 	opts MembershipOptions
-	auto *autopilot.Autopilot
-	runs bool // belongs to the goroutine of Membership.Run
+	auto atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
+	node *raft.Raft                          // that it works for; belongs to the goroutine of Membership.Run
 }
 
 var (
 	_ autopilot.ApplicationIntegration = (*pilot)(nil)
-	_ autopilot.Promoter               = (*promoter)(nil)
+	_ autopilot.Promoter               = (*pilot)(nil)
 )
 
-func newPilot(o MembershipOptions) *pilot {
-	p := &pilot{opts: o}
-	p.auto = autopilot.New(&handle{o.Replica}, p,
-		autopilot.WithPromoter(&promoter{opts: o}), autopilot.WithLogger(newHCLog(o.Logger)),
-		autopilot.WithUpdateInterval(o.Interval), autopilot.WithReconcileInterval(o.Reconcile))
-	return p
-}
-
+// start starts autopilot, also again after a restart of Raft.
 func (p *pilot) start(ctx context.Context) {
-	if !p.runs {
-		p.runs = true
-		p.auto.Start(ctx)
+	node := p.opts.Replica.node()
+	if node == p.node {
+		return
+	}
+	p.stop()
+	if p.node = node; node != nil {
+		auto := autopilot.New(node, p, autopilot.WithPromoter(p), autopilot.WithLogger(newHCLog(p.opts.Logger)),
+			autopilot.WithUpdateInterval(p.opts.Interval), autopilot.WithReconcileInterval(p.opts.Reconcile))
+		p.auto.Store(auto)
+		auto.Start(ctx)
 	}
 }
 
-// stop stops it and waits for its end.
 func (p *pilot) stop() {
-	if p.runs {
-		p.runs = false
-		<-p.auto.Stop()
+	if auto := p.auto.Swap(nil); auto != nil {
+		<-auto.Stop()
 	}
+	p.node = nil
 }
 
-func (p *pilot) status() []ServerStatus {
-	st := p.auto.GetState()
-	if st == nil || len(st.Servers) == 0 {
+// status returns the state of all servers, ascending by ID; nil at a member that does not lead.
+func (p *pilot) status() (out []serverStatus) {
+	auto := p.auto.Load()
+	if auto == nil {
 		return nil
 	}
-	out := make([]ServerStatus, 0, len(st.Servers))
-	for id, s := range st.Servers {
-		out = append(out, ServerStatus{
-			ID: string(id), Address: string(s.Server.Address), Voter: s.HasVotingRights(), Leader: s.State == autopilot.RaftLeader,
-			Healthy: s.Health.Healthy, Since: s.Health.StableSince, Stats: ServerStats(s.Stats),
-		})
+	for id, s := range auto.GetState().Servers {
+		out = append(out, serverStatus{string(id), s.HasVotingRights(), s.Health.Healthy, s.Health.StableSince})
 	}
-	slices.SortFunc(out, func(a, b ServerStatus) int { return compareIDs(a.ID, b.ID) })
+	slices.SortFunc(out, func(a, b serverStatus) int { return compareIDs(a.id, b.id) })
 	return out
 }
 
@@ -97,11 +90,11 @@ func (p *pilot) better(self string, after time.Duration) (to string, unfit bool)
 	unfit = !mine.leads()
 	var best desired
 	for _, s := range p.status() {
-		w := p.opts.desired(s.ID)
+		w := p.opts.desired(s.id)
 		switch {
-		case s.ID == self, !s.Voter, !s.Healthy, !w.leads(), !unfit && w.priority <= mine.priority, !unfit && time.Since(s.Since) < after:
+		case s.id == self, !s.voter, !s.healthy, !w.leads(), !unfit && w.priority <= mine.priority, !unfit && time.Since(s.since) < after:
 		case to == "", w.priority > best.priority:
-			to, best = s.ID, w
+			to, best = s.id, w
 		}
 	}
 	return to, unfit
@@ -157,10 +150,8 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 	return out
 }
 
-// promoter decides which servers vote: a pure function of the settings and of autopilot's state.
-type promoter struct{ opts MembershipOptions }
-
-func (p *promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
+// CalculatePromotionsAndDemotions implements [autopilot.Promoter]: a pure function of the settings and of autopilot's state.
+func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
 	now := time.Now()
 	limit := p.opts.View.State().Settings.Voters
 	var voters, standbys []*autopilot.ServerState
@@ -211,7 +202,7 @@ func (p *promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autop
 }
 
 // replaceable reports whether more than n voters can make room for servers that must vote.
-func (p *promoter) replaceable(voters []*autopilot.ServerState, n int, now time.Time) bool {
+func (p *pilot) replaceable(voters []*autopilot.ServerState, n int, now time.Time) bool {
 	for _, x := range voters {
 		if p.desired(x).vote == fsm.VoteAuto && !p.lost(x, now) && x.State != autopilot.RaftLeader {
 			n--
@@ -220,20 +211,20 @@ func (p *promoter) replaceable(voters []*autopilot.ServerState, n int, now time.
 	return n < 0
 }
 
-func (p *promoter) lost(x *autopilot.ServerState, now time.Time) bool {
+func (p *pilot) lost(x *autopilot.ServerState, now time.Time) bool {
 	return !x.Health.Healthy && now.Sub(x.Health.StableSince) >= p.opts.LostAfter
 }
 
-func (p *promoter) unwanted(x *autopilot.ServerState) bool {
+func (p *pilot) unwanted(x *autopilot.ServerState) bool {
 	return p.desired(x).vote == fsm.VoteStandby
 }
 
-func (p *promoter) desired(x *autopilot.ServerState) desired {
+func (p *pilot) desired(x *autopilot.ServerState) desired {
 	return p.opts.desired(string(x.Server.ID))
 }
 
 // sort sorts by preference: servers that must vote, then by priority, then by ID.
-func (p *promoter) sort(servers []*autopilot.ServerState) {
+func (p *pilot) sort(servers []*autopilot.ServerState) {
 	slices.SortFunc(servers, func(a, b *autopilot.ServerState) int {
 		v, w := p.desired(a), p.desired(b)
 		return cmp.Or(cmp.Compare(bit(w.vote == fsm.VoteAlways), bit(v.vote == fsm.VoteAlways)), cmp.Compare(w.priority, v.priority),
@@ -241,18 +232,18 @@ func (p *promoter) sort(servers []*autopilot.ServerState) {
 	})
 }
 
-func (*promoter) GetServerExt(*autopilot.Config, *autopilot.ServerState) any { return nil }
-func (*promoter) GetStateExt(*autopilot.Config, *autopilot.State) any        { return nil }
+func (*pilot) GetServerExt(*autopilot.Config, *autopilot.ServerState) any { return nil }
+func (*pilot) GetStateExt(*autopilot.Config, *autopilot.State) any        { return nil }
 
-func (*promoter) GetNodeTypes(*autopilot.Config, *autopilot.State) map[raft.ServerID]autopilot.NodeType {
+func (*pilot) GetNodeTypes(*autopilot.Config, *autopilot.State) map[raft.ServerID]autopilot.NodeType {
 	return nil
 }
 
-func (*promoter) FilterFailedServerRemovals(*autopilot.Config, *autopilot.State, *autopilot.FailedServers) *autopilot.FailedServers {
+func (*pilot) FilterFailedServerRemovals(*autopilot.Config, *autopilot.State, *autopilot.FailedServers) *autopilot.FailedServers {
 	return &autopilot.FailedServers{}
 }
 
-func (*promoter) IsPotentialVoter(autopilot.NodeType) bool { return true }
+func (*pilot) IsPotentialVoter(autopilot.NodeType) bool { return true }
 
 func bit(b bool) int {
 	if b {
@@ -286,80 +277,4 @@ func (r *Replica) ServerStats() ServerStats {
 		s.LastContact = time.Since(node.LastContact())
 	}
 	return s
-}
-
-// handle is what autopilot uses as Raft. It stays valid when Raft restarts.
-type handle struct{ r *Replica }
-
-var _ autopilot.Raft = (*handle)(nil)
-
-// failed is the future of a request that could not begin.
-type failed struct{ err error }
-
-func (f failed) Error() error                    { return f.err }
-func (failed) Index() uint64                     { return 0 }
-func (failed) Configuration() raft.Configuration { return raft.Configuration{} }
-
-// request makes a request to Raft, if it runs.
-func (h *handle) request(begin func(*raft.Raft) raft.IndexFuture) raft.IndexFuture {
-	if node := h.r.node(); node != nil {
-		return begin(node)
-	}
-	return failed{ErrNotRunning}
-}
-
-func (h *handle) AddNonvoter(id raft.ServerID, a raft.ServerAddress, prev uint64, timeout time.Duration) raft.IndexFuture {
-	return h.request(func(node *raft.Raft) raft.IndexFuture { return node.AddNonvoter(id, a, prev, timeout) })
-}
-
-func (h *handle) AddVoter(id raft.ServerID, a raft.ServerAddress, prev uint64, timeout time.Duration) raft.IndexFuture {
-	return h.request(func(node *raft.Raft) raft.IndexFuture { return node.AddVoter(id, a, prev, timeout) })
-}
-
-func (h *handle) DemoteVoter(id raft.ServerID, prev uint64, timeout time.Duration) raft.IndexFuture {
-	return h.request(func(node *raft.Raft) raft.IndexFuture { return node.DemoteVoter(id, prev, timeout) })
-}
-
-func (h *handle) RemoveServer(id raft.ServerID, prev uint64, timeout time.Duration) raft.IndexFuture {
-	return h.request(func(node *raft.Raft) raft.IndexFuture { return node.RemoveServer(id, prev, timeout) })
-}
-
-func (h *handle) LeadershipTransferToServer(id raft.ServerID, a raft.ServerAddress) raft.Future {
-	if node := h.r.node(); node != nil {
-		return node.LeadershipTransferToServer(id, a)
-	}
-	return failed{ErrNotRunning}
-}
-
-func (h *handle) GetConfiguration() raft.ConfigurationFuture {
-	if node := h.r.node(); node != nil {
-		return node.GetConfiguration()
-	}
-	return failed{ErrNotRunning}
-}
-
-func (h *handle) LastIndex() uint64 {
-	if node := h.r.node(); node != nil {
-		return node.LastIndex()
-	}
-	return 0
-}
-
-func (h *handle) Leader() raft.ServerAddress {
-	_, addr := h.r.Leader()
-	return raft.ServerAddress(addr)
-}
-
-func (h *handle) Stats() map[string]string {
-	if node := h.r.node(); node != nil {
-		return node.Stats()
-	}
-	return nil
-}
-
-func (h *handle) State() raft.RaftState {
-	if node := h.r.node(); node != nil {
-		return node.State()
-	}
-	return raft.Shutdown
 }

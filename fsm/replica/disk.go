@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // ErrDisk is wrapped when the log cannot be written: the disk is full, fails or does not answer.
@@ -146,15 +148,8 @@ func (d *disk) trouble() error {
 
 // watch keeps the state current until ctx ends.
 func (d *disk) watch(ctx context.Context) {
-	tick := time.NewTicker(diskInterval)
-	defer tick.Stop()
 	var said time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for wait.For(ctx, diskInterval) {
 		old, err := d.state(), d.trouble()
 		if err != nil && time.Since(said) >= diskReminder {
 			d.log.Error("cannot write the log; clients are still served", "error", err)

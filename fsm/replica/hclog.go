@@ -31,7 +31,6 @@ func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-// attrs converts hclog's arguments to slog's.
 func attrs(args []any) []any {
 	out := make([]any, 0, len(args))
 	for i := 0; i+1 < len(args); i += 2 {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // ErrNoTransfer is returned when no other member took over.
@@ -88,8 +90,6 @@ func (r *Replica) transfer(ctx context.Context, s raft.Server) error {
 	if !r.answers(ctx, s.ID) && r.IsLeader() {
 		return errSilent
 	}
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
 	for begun, overtaken := false, false; ; {
 		if !begun {
 			_, err := ask(ctx, r, nothing, func(node *raft.Raft) raft.Future { return node.LeadershipTransferToServer(s.ID, s.Address) })
@@ -106,32 +106,19 @@ func (r *Replica) transfer(ctx context.Context, s raft.Server) error {
 			}
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 5*time.Millisecond) {
 			return fmt.Errorf("no new leader seen: %w", ctx.Err())
-		case <-tick.C:
 		}
 	}
 }
 
-// answers reports whether a server answers the heartbeats of this leader. It waits for the next one if the last answer is too old.
+// answers reports whether a server answers the heartbeats of this member while it leads. It waits for the next one if the last answer is too old.
 func (r *Replica) answers(ctx context.Context, id raft.ServerID) bool {
 	timing := r.now.Load()
 	ctx, cancel := context.WithTimeout(ctx, timing.Lease)
 	defer cancel()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for due := time.Now().Add(-timing.Heartbeat * 3 / 10); r.transport.lastAnswer(id).Before(due); { // they come every tenth or two
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
-			if !r.IsLeader() {
-				return false
-			}
-		}
-	}
-	return true
+	due := time.Now().Add(-timing.Heartbeat * 3 / 10) // they come every tenth or two
+	return wait.Until(ctx, 5*time.Millisecond, func() bool { return !r.transport.lastAnswer(id).Before(due) || !r.IsLeader() })
 }
 
 // clearLeaderGauges resets the metrics that Raft sets only at the leader. A former leader would keep their last values.

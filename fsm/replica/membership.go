@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // ErrQuorum is returned for a removal after which the cluster would have no quorum.
@@ -61,20 +62,13 @@ func NewMembership(o MembershipOptions) *Membership {
 	setDefault(&o.StableAfter, 10*time.Second)
 	setDefault(&o.LostAfter, 2*time.Minute)
 	setDefault(&o.PreferAfter, 10*time.Minute)
-	return &Membership{opts: o, log: o.Logger, pilot: newPilot(o)}
+	return &Membership{opts: o, log: o.Logger, pilot: &pilot{opts: o}}
 }
 
 // Run works whenever this member leads, until ctx ends. It returns nil.
 func (m *Membership) Run(ctx context.Context) error {
-	tick := time.NewTicker(m.opts.Interval)
-	defer tick.Stop()
 	defer m.pilot.stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for wait.For(ctx, m.opts.Interval) {
 		if !m.opts.Replica.IsLeader() {
 			m.leads = time.Time{}
 			m.pilot.stop()
@@ -89,9 +83,9 @@ func (m *Membership) Run(ctx context.Context) error {
 		m.pilot.start(ctx)
 		m.prefer(ctx)
 	}
+	return nil
 }
 
-// follow changes Raft's configuration where it differs from the log.
 func (m *Membership) follow(ctx context.Context) error {
 	r, st := m.opts.Replica, m.opts.View.State()
 	servers, err := r.Servers()
@@ -117,7 +111,7 @@ func (m *Membership) follow(ctx context.Context) error {
 		errs = append(errs, err)
 	}
 	for _, s := range servers {
-		if id, err := strconv.ParseUint(string(s.ID), 10, 16); err == nil && st.IsRemoved(table.MemberID(id)) {
+		if st.IsRemoved(fsm.ServerMember(string(s.ID))) {
 			errs = append(errs, m.remove(ctx, string(s.ID)))
 		}
 	}
@@ -140,12 +134,12 @@ func (m *Membership) remove(ctx context.Context, id string) error {
 
 // prefer hands the leadership to a better member: after a long quiet time, or at once if this member should not lead at all.
 func (m *Membership) prefer(ctx context.Context) {
-	wait := m.opts.PreferAfter
-	better, unfit := m.pilot.better(m.opts.Replica.opts.ID, wait)
+	after := m.opts.PreferAfter
+	better, unfit := m.pilot.better(m.opts.Replica.opts.ID, after)
 	if unfit {
-		wait = retryUnfit
+		after = retryUnfit
 	}
-	if better == "" || time.Since(m.asked) < wait || !unfit && time.Since(m.leads) < wait {
+	if better == "" || time.Since(m.asked) < after || !unfit && time.Since(m.leads) < after {
 		return
 	}
 	m.asked = time.Now()
@@ -156,9 +150,6 @@ func (m *Membership) prefer(ctx context.Context) {
 	}
 }
 
-// Status returns the state of all servers, ascending by ID. It returns nil at a member that does not lead.
-func (m *Membership) Status() []ServerStatus { return m.pilot.status() }
-
 // CheckRemove returns [ErrQuorum] if the cluster would have no quorum without a member. It works at the leader only.
 func (m *Membership) CheckRemove(id string) error {
 	status := m.pilot.status()
@@ -167,9 +158,9 @@ func (m *Membership) CheckRemove(id string) error {
 	}
 	voters, healthy := 0, 0
 	for _, s := range status {
-		if s.Voter && s.ID != id {
+		if s.voter && s.id != id {
 			voters++
-			if s.Healthy {
+			if s.healthy {
 				healthy++
 			}
 		}
@@ -180,7 +171,6 @@ func (m *Membership) CheckRemove(id string) error {
 	return nil
 }
 
-// serverID is the ID of a member in Raft.
 func serverID(id table.MemberID) string { return strconv.Itoa(int(id)) }
 
 // desired is what operators set for a server.
@@ -190,16 +180,10 @@ type desired struct {
 	drains   bool
 }
 
-// leads reports whether the server may lead.
 func (d desired) leads() bool { return d.vote != fsm.VoteStandby && !d.drains }
 
-// desired returns what operators set for a server.
 func (o *MembershipOptions) desired(server string) desired {
-	id, err := strconv.ParseUint(server, 10, 16)
-	if err != nil {
-		return desired{}
-	}
-	m, ok := o.View.State().Member(table.MemberID(id))
+	m, ok := o.View.State().Member(fsm.ServerMember(server))
 	if !ok {
 		return desired{}
 	}
@@ -215,29 +199,12 @@ var (
 
 // Servers returns Raft's latest configuration, which may not be committed yet. It works at any member.
 func (r *Replica) Servers() ([]raft.Server, error) {
-	now := r.run.Load()
-	if now == nil {
+	node := r.node()
+	if node == nil {
 		return nil, ErrNotRunning
 	}
-	f := now.node.GetConfiguration()
-	if err := f.Error(); err != nil { // this does not wait
-		return nil, err
-	}
-	return f.Configuration().Servers, nil
-}
-
-// server returns the server with the ID, and the number of voters.
-func (r *Replica) server(id string) (s raft.Server, voters int, ok bool, err error) {
-	servers, err := r.Servers()
-	for _, x := range servers {
-		if x.ID == raft.ServerID(id) {
-			s, ok = x, true
-		}
-		if x.Suffrage == raft.Voter {
-			voters++
-		}
-	}
-	return s, voters, ok, err
+	f := node.GetConfiguration() // this does not wait
+	return f.Configuration().Servers, f.Error()
 }
 
 // The following four methods change Raft's configuration at the leader, and return when a quorum has it. A change that is not necessary
@@ -245,86 +212,88 @@ func (r *Replica) server(id string) (s raft.Server, voters int, ok bool, err err
 
 // AddNonvoter adds a server that receives the log without a vote. A server that exists keeps its vote, and gets the new address.
 func (r *Replica) AddNonvoter(ctx context.Context, id, addr string) error {
-	s, _, ok, err := r.server(id)
-	if err != nil {
-		return fmt.Errorf("add server %s: %w", id, err)
-	}
-	voter := ok && s.Suffrage == raft.Voter
-	if ok && s.Address == raft.ServerAddress(addr) {
-		return nil
-	}
-	return r.reconfigure(ctx, "add", id, func(node *raft.Raft) raft.IndexFuture {
-		if voter {
-			return node.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
+	at := raft.ServerAddress(addr)
+	return r.reconfigure(ctx, "add", id, func(s *raft.Server, _ int) (bool, error) {
+		return s != nil && s.Address == at, nil
+	}, func(node *raft.Raft, s *raft.Server) raft.IndexFuture {
+		if s != nil && s.Suffrage == raft.Voter {
+			return node.AddVoter(s.ID, at, 0, enqueueTimeout)
 		}
-		return node.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, enqueueTimeout)
-	}, func(s raft.Server, ok bool) bool { return ok && s.Address == raft.ServerAddress(addr) })
+		return node.AddNonvoter(raft.ServerID(id), at, 0, enqueueTimeout)
+	})
 }
 
 // Promote gives a server a vote. Errors: [ErrNoServer].
 func (r *Replica) Promote(ctx context.Context, id string) error {
-	s, _, ok, err := r.server(id)
-	switch {
-	case err == nil && !ok:
-		err = ErrNoServer
-	case err == nil && s.Suffrage == raft.Voter:
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("promote server %s: %w", id, err)
-	}
-	return r.reconfigure(ctx, "promote", id, func(node *raft.Raft) raft.IndexFuture {
+	return r.reconfigure(ctx, "promote", id, func(s *raft.Server, _ int) (bool, error) {
+		if s == nil {
+			return false, ErrNoServer
+		}
+		return s.Suffrage == raft.Voter, nil
+	}, func(node *raft.Raft, s *raft.Server) raft.IndexFuture {
 		return node.AddVoter(s.ID, s.Address, 0, enqueueTimeout)
-	}, func(s raft.Server, ok bool) bool { return ok && s.Suffrage == raft.Voter })
+	})
 }
 
 // Demote takes away a server's vote. A leader may demote itself, and then steps down. Errors: [ErrNoServer], [ErrLastVoter].
 func (r *Replica) Demote(ctx context.Context, id string) error {
-	s, voters, ok, err := r.server(id)
-	switch {
-	case err == nil && !ok:
-		err = ErrNoServer
-	case err == nil && s.Suffrage != raft.Voter:
-		return nil
-	case err == nil && voters == 1:
-		err = ErrLastVoter
-	}
-	if err != nil {
-		return fmt.Errorf("demote server %s: %w", id, err)
-	}
-	return r.reconfigure(ctx, "demote", id, func(node *raft.Raft) raft.IndexFuture {
+	return r.reconfigure(ctx, "demote", id, func(s *raft.Server, voters int) (bool, error) {
+		switch {
+		case s == nil:
+			return false, ErrNoServer
+		case s.Suffrage == raft.Voter && voters == 1:
+			return false, ErrLastVoter
+		}
+		return s.Suffrage != raft.Voter, nil
+	}, func(node *raft.Raft, s *raft.Server) raft.IndexFuture {
 		return node.DemoteVoter(s.ID, 0, enqueueTimeout)
-	}, func(s raft.Server, ok bool) bool { return ok && s.Suffrage != raft.Voter })
+	})
 }
 
 // Remove removes a server. Errors: [ErrLastVoter].
 func (r *Replica) Remove(ctx context.Context, id string) error {
-	s, voters, ok, err := r.server(id)
-	switch {
-	case err == nil && !ok:
-		return nil
-	case err == nil && voters == 1 && s.Suffrage == raft.Voter:
-		err = ErrLastVoter
-	}
-	if err != nil {
-		return fmt.Errorf("remove server %s: %w", id, err)
-	}
-	return r.reconfigure(ctx, "remove", id, func(node *raft.Raft) raft.IndexFuture {
+	return r.reconfigure(ctx, "remove", id, func(s *raft.Server, voters int) (bool, error) {
+		if s != nil && s.Suffrage == raft.Voter && voters == 1 {
+			return false, ErrLastVoter
+		}
+		return s == nil, nil
+	}, func(node *raft.Raft, s *raft.Server) raft.IndexFuture {
 		return node.RemoveServer(s.ID, 0, enqueueTimeout)
-	}, func(_ raft.Server, ok bool) bool { return !ok })
+	})
 }
 
-// reconfigure changes the configuration, and verifies the result: another change may have undone it.
-func (r *Replica) reconfigure(ctx context.Context, what, id string, change func(*raft.Raft) raft.IndexFuture, done func(s raft.Server, ok bool) bool) error {
-	if _, err := ask(ctx, r, theLog, change); err != nil {
-		return fmt.Errorf("%s server %s: %w", what, id, err)
+// reconfigure changes a server, nil if there is none, unless it is as it should be. done reports that, or why it cannot be changed. It
+// is called again after the change: another one may have undone it.
+func (r *Replica) reconfigure(ctx context.Context, what, id string, done func(s *raft.Server, voters int) (bool, error),
+	change func(*raft.Raft, *raft.Server) raft.IndexFuture,
+) error {
+	look := func() (s *raft.Server, is bool, err error) {
+		servers, err := r.Servers()
+		if err != nil {
+			return nil, false, err
+		}
+		voters := 0
+		for i := range servers {
+			if servers[i].ID == raft.ServerID(id) {
+				s = &servers[i]
+			}
+			if servers[i].Suffrage == raft.Voter {
+				voters++
+			}
+		}
+		is, err = done(s, voters)
+		return s, is, err
 	}
-	s, _, ok, err := r.server(id)
-	switch {
-	case err != nil:
-		return fmt.Errorf("%s server %s: verify: %w", what, id, err)
-	case !done(s, ok):
-		return fmt.Errorf("%s server %s: another change came in between; retry", what, id)
+	s, is, err := look()
+	if err == nil && !is {
+		if _, err = ask(ctx, r, theLog, func(node *raft.Raft) raft.IndexFuture { return change(node, s) }); err == nil {
+			if _, is, err = look(); err == nil && !is {
+				err = errors.New("another change came in between; retry")
+			}
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s server %s: %w", what, id, err)
 	}
 	return nil
 }

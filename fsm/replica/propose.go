@@ -9,16 +9,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
-	// enqueueTimeout is how long a request waits for Raft's main loop when ctx sets no nearer deadline.
-	enqueueTimeout = 10 * time.Second
+	enqueueTimeout = 10 * time.Second // how long a request waits for Raft's main loop when ctx sets no nearer deadline
 	// LeaderWithin is how long a command waits for a leader. An election takes a few seconds, and a cluster that grows from one member
 	// to two has none for a moment.
 	LeaderWithin = 15 * time.Second
-	// proposeAgain is the pause between two attempts.
-	proposeAgain = 100 * time.Millisecond
+	proposeAgain = 100 * time.Millisecond // the pause between two attempts
 )
 
 // ErrRefused is wrapped when the log has the command, and the state machine refused it at every member: another attempt does not help.
@@ -43,10 +42,8 @@ func (r *Replica) Propose(ctx context.Context, c fsm.Command) (fsm.Response, err
 		case errors.Is(err, ErrDisk) && r.onlyVoter(), time.Now().After(until):
 			return resp, fmt.Errorf("log %v: %w", c.Kind(), err)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, proposeAgain) {
 			return resp, fmt.Errorf("log %v: %w", c.Kind(), err)
-		case <-time.After(proposeAgain):
 		}
 	}
 }
@@ -84,12 +81,8 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(min(timeout, time.Until(d)), time.Millisecond)
 	}
-	f, err := ask(ctx, r, theLog, func(node *raft.Raft) raft.ApplyFuture {
-		r.count.proposed.Add(1)
-		return node.Apply(entry, timeout)
-	})
+	f, err := ask(ctx, r, theLog, func(node *raft.Raft) raft.ApplyFuture { return node.Apply(entry, timeout) })
 	if err != nil {
-		r.count.failed.Add(1)
 		return fsm.Response{}, err
 	}
 	resp, _ := f.Response().(fsm.Response)
@@ -157,7 +150,6 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 	}
 }
 
-// rename wraps Raft's errors in those of this package.
 func rename(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
@@ -171,17 +163,8 @@ func rename(err error) error {
 // WaitApplied waits until the view shows the entry with the index. [fsm.Response] has the index of a command.
 func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
 	view := r.opts.FSM.View()
-	if view.State().Index >= index {
-		return nil
-	}
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for view.State().Index < index {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for entry %d: %w", index, ctx.Err())
-		case <-tick.C:
-		}
+	if !wait.Until(ctx, 2*time.Millisecond, func() bool { return view.State().Index >= index }) {
+		return fmt.Errorf("wait for entry %d: %w", index, ctx.Err())
 	}
 	return nil
 }
@@ -189,27 +172,18 @@ func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
 // WaitReady waits until there is a leader and this member has applied all entries that it knows to be committed. The view can be read before
 // that.
 func (r *Replica) WaitReady(ctx context.Context) error {
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		if now := r.run.Load(); now != nil {
-			_, leader := now.node.LeaderWithID()
-			commit := now.node.CommitIndex()
-			if leader != "" && commit > 0 && now.node.AppliedIndex() >= commit {
-				if now.node.State() != raft.Leader {
-					return nil
-				}
-				if err := r.Barrier(ctx); err == nil {
-					return nil
-				}
-			}
+	if !wait.Until(ctx, 5*time.Millisecond, func() bool {
+		node := r.node()
+		if node == nil {
+			return false
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for a leader: %w", ctx.Err())
-		case <-tick.C:
-		}
+		_, leader := node.LeaderWithID()
+		commit := node.CommitIndex()
+		return leader != "" && commit > 0 && node.AppliedIndex() >= commit && (node.State() != raft.Leader || r.Barrier(ctx) == nil)
+	}) {
+		return fmt.Errorf("wait for a leader: %w", ctx.Err())
 	}
+	return nil
 }
 
 // IsLeader reports whether this member leads, as far as it knows. A member that cannot write its log does not lead, unless it is the only

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Proposer turns many sightings of peers into few log entries.
@@ -25,7 +26,7 @@ import (
 // offered is lost to a failed entry or to a time without a leader. Only when [ProposerOptions.MaxPending] peers wait are new facts dropped:
 // a peer that is still there is seen again.
 //
-// A change of a peer's endpoint also has the peer's position (locate.go). At the leader, the proposer expires old peers (expire.go).
+// A change of a peer's endpoint also has the peer's position. At the leader, the proposer expires old peers.
 //
 // Any goroutine may call Offer, Relocate and Metrics. The rest belongs to the goroutine of Run, which starts one goroutine for each entry.
 type Proposer struct {
@@ -71,13 +72,10 @@ type ProposerOptions struct {
 	MaxPending int           // peers waiting to be proposed, and as many facts in the inbox; 200,000
 
 	KeepAliveDelay time.Duration // how long the first keep-alive of an entry waits for others; 5 s
-	ApplyTimeout   time.Duration // how long one entry may take before it is tried again; 10 s
-	FlushTimeout   time.Duration // how long Run proposes what is left after its context has ended; 2 s
 
 	// ExpiryInterval is the time between two walks of the leader over all peers; 1 h. The first one comes that long
 	// after the member became the leader: after a long time without a cluster, peers need time to show up.
 	ExpiryInterval time.Duration
-	ExpirySlice    int // peers that a walk reads before it pauses for 10 ms; 50,000
 }
 
 func (o ProposerOptions) withDefaults() ProposerOptions {
@@ -86,10 +84,7 @@ func (o ProposerOptions) withDefaults() ProposerOptions {
 	setDefault(&o.InFlight, 4)
 	setDefault(&o.MaxPending, 200_000)
 	setDefault(&o.KeepAliveDelay, 5*time.Second)
-	setDefault(&o.ApplyTimeout, 10*time.Second)
-	setDefault(&o.FlushTimeout, 2*time.Second)
 	setDefault(&o.ExpiryInterval, time.Hour)
-	setDefault(&o.ExpirySlice, 50_000)
 	setDefault(&o.RelocateRate, 1000)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -108,6 +103,10 @@ type landing struct {
 const (
 	firstBackoff = 50 * time.Millisecond
 	lastBackoff  = 2 * time.Second
+
+	applyTimeout = 10 * time.Second // how long one entry may take before it is tried again
+	flushTimeout = 2 * time.Second  // how long Run proposes what is left after its context has ended
+	expirySlice  = 50_000           // peers that a walk reads before it pauses
 )
 
 // NewProposer returns a proposer.
@@ -145,7 +144,6 @@ func (p *Proposer) Offer(seen []fsm.Sighting) {
 			keep = append(keep, offered{a, f})
 		}
 	}
-	p.count.offered.Add(uint64(len(seen)))
 	if len(keep) > 0 && !p.inbox.push(keep, p.opts.MaxPending) {
 		p.count.dropped.Add(uint64(len(keep)))
 	}
@@ -182,7 +180,7 @@ func (p *Proposer) Run(ctx context.Context) error {
 
 // flush proposes what is left until an entry fails or the time is over.
 func (p *Proposer) flush(flying context.Context, wg *sync.WaitGroup) {
-	timeout := time.NewTimer(p.opts.FlushTimeout)
+	timeout := time.NewTimer(flushTimeout)
 	defer timeout.Stop()
 	for {
 		p.collect()
@@ -225,7 +223,6 @@ func (p *Proposer) nap() time.Duration {
 	return next
 }
 
-// collect merges the inbox into what is pending.
 func (p *Proposer) collect() {
 	for parcel := p.inbox.take(); parcel != nil; parcel = parcel.next {
 		for i := range parcel.facts {
@@ -237,7 +234,6 @@ func (p *Proposer) collect() {
 // add merges one fact, the newest about its peer.
 func (p *Proposer) add(a vl1.Address, f *fact) {
 	if old, ok := p.pending[a]; ok {
-		p.count.merged.Add(1)
 		old.merge(f)
 		return
 	}
@@ -253,10 +249,7 @@ func (p *Proposer) add(a vl1.Address, f *fact) {
 
 // launch sends entries while changes are due and entries are free. If all is set, everything is due.
 func (p *Proposer) launch(ctx context.Context, wg *sync.WaitGroup, all bool) {
-	defer func() { // here, because what was pending may turn out to be known: then no entry lands
-		p.count.pending.Store(int64(len(p.pending)))
-		p.count.pendingAlive.Store(int64(len(p.alive)))
-	}()
+	defer func() { p.count.pending.Store(uint64(len(p.pending))) }() // what was pending may turn out to be known: then no entry lands
 	now := time.Now()
 	if now.Before(p.retryAt) && !all {
 		return
@@ -281,7 +274,6 @@ func (p *Proposer) launch(ctx context.Context, wg *sync.WaitGroup, all bool) {
 			break
 		}
 		as := p.aliveBatch()
-		p.count.keepAlives.Add(uint64(len(as)))
 		p.fly(ctx, wg, &fsm.KeepAlive{Addresses: as}, landing{alive: as})
 	}
 }
@@ -327,7 +319,6 @@ func (p *Proposer) addAlive(a vl1.Address) {
 	p.alive[a] = struct{}{}
 }
 
-// aliveBatch takes the addresses of one keep-alive entry.
 func (p *Proposer) aliveBatch() []vl1.Address {
 	as := make([]vl1.Address, 0, min(len(p.alive), fsm.MaxAddresses))
 	for a := range p.alive {
@@ -352,7 +343,7 @@ func (p *Proposer) fly(ctx context.Context, wg *sync.WaitGroup, c fsm.Command, l
 }
 
 func (p *Proposer) propose(ctx context.Context, c fsm.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, p.opts.ApplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	_, err := p.opts.Log.ProposeOnce(ctx, c)
 	return err
@@ -569,60 +560,213 @@ func (in *inbox) take() *parcel {
 
 // proposerCounters may be added to by any goroutine.
 type proposerCounters struct {
-	verdicts                     [verdicts]atomic.Uint64
-	offered, dropped, merged     atomic.Uint64
-	entries, failed              atomic.Uint64
-	changes, keepAlives, expired atomic.Uint64
-	located                      atomic.Uint64
-	pending, pendingAlive        atomic.Int64
+	verdicts                                                     [verdicts]atomic.Uint64
+	dropped, entries, failed, changes, expired, located, pending atomic.Uint64
 }
 
 // ProposerMetrics are what a proposer did since it was made.
 type ProposerMetrics struct {
-	Offered     uint64 // sightings offered
-	Known       uint64 // of them: the log had it
-	Changed     uint64 // of them: a change
-	KeepAlive   uint64 // of them: a keep-alive was due
-	Deferred    uint64 // of them: only the endpoint changed, too soon
-	Collisions  uint64 // of them: another identity holds the address
-	Unvalidated uint64 // of them: unknown peer, identity not validated
-	Full        uint64 // of them: unknown peer, and the log takes no more peers
-
-	Merged  uint64 // changes merged into one that waited for the same peer
-	Dropped uint64 // changes dropped because too many waited
-
-	Entries    uint64 // proposed, without expiry
-	Failed     uint64 // of them, not applied: proposed again
-	Changes    uint64 // in entries, including those that failed
-	KeepAlives uint64 // addresses in entries, the same
-	Expired    uint64 // addresses in expiry entries
-	Located    uint64 // changes with a new position
-
-	Pending      int // peers with changes waiting
-	PendingAlive int // peers with a keep-alive waiting
+	Deferred    uint64 // sightings of which only the endpoint was news, too soon
+	Collisions  uint64 // sightings of another identity than the one that holds the address
+	Unvalidated uint64 // sightings of unknown peers whose identity is not validated
+	Dropped     uint64 // changes dropped because too many waited
+	Entries     uint64 // proposed, without expiry
+	Failed      uint64 // of them, not applied: proposed again
+	Changes     uint64 // in entries, including those that failed
+	Expired     uint64 // addresses in expiry entries
+	Located     uint64 // changes with a new position
+	Pending     int    // peers with changes waiting
 }
 
 // Metrics returns a snapshot of the counters.
 func (p *Proposer) Metrics() ProposerMetrics {
 	c := &p.count
 	return ProposerMetrics{
-		Offered:      c.offered.Load(),
-		Known:        c.verdicts[known].Load(),
-		Changed:      c.verdicts[change].Load(),
-		KeepAlive:    c.verdicts[keepAlive].Load(),
-		Deferred:     c.verdicts[deferred].Load(),
-		Collisions:   c.verdicts[collision].Load(),
-		Unvalidated:  c.verdicts[unvalidated].Load(),
-		Full:         c.verdicts[full].Load(),
-		Merged:       c.merged.Load(),
-		Dropped:      c.dropped.Load(),
-		Entries:      c.entries.Load(),
-		Failed:       c.failed.Load(),
-		Changes:      c.changes.Load(),
-		KeepAlives:   c.keepAlives.Load(),
-		Expired:      c.expired.Load(),
-		Located:      c.located.Load(),
-		Pending:      int(c.pending.Load()),
-		PendingAlive: int(c.pendingAlive.Load()),
+		Deferred: c.verdicts[deferred].Load(), Collisions: c.verdicts[collision].Load(), Unvalidated: c.verdicts[unvalidated].Load(),
+		Dropped: c.dropped.Load(), Entries: c.entries.Load(), Failed: c.failed.Load(), Changes: c.changes.Load(), Expired: c.expired.Load(),
+		Located: c.located.Load(), Pending: int(c.pending.Load()),
 	}
+}
+
+// expirePause is the pause between two slices of a walk.
+const expirePause = 10 * time.Millisecond
+
+// expire walks over all peers at every interval while this member leads.
+func (p *Proposer) expire(ctx context.Context) {
+	led := time.Duration(0)
+	step := max(p.opts.ExpiryInterval/60, time.Millisecond)
+	for wait.For(ctx, step) {
+		if !p.opts.Log.IsLeader() {
+			led = 0
+			continue
+		}
+		if led += step; led < p.opts.ExpiryInterval {
+			continue
+		}
+		led = 0
+		began := time.Now()
+		n, err := p.walk(ctx)
+		if err != nil && ctx.Err() == nil {
+			p.log.Warn("expiry walk ended early", "error", err, "expired", n)
+		} else if n > 0 {
+			p.log.Info("peers expired", "peers", n, "duration", time.Since(began))
+		}
+	}
+}
+
+// walk proposes the expiry of every peer that the log has not heard of for too long, by the time in the log.
+func (p *Proposer) walk(ctx context.Context) (proposed int, err error) {
+	st := p.opts.View.State()
+	cutoff := st.Time/1000 - table.Epoch.Unix() - int64(st.Settings.PeerExpiry/time.Second)
+	if c := st.Cluster; c.Restored != 0 && st.Time-c.Restored < st.Settings.PeerExpiry.Milliseconds() {
+		return 0, nil // no peer could send a sign of life while there was no cluster
+	}
+	if cutoff <= 0 {
+		return 0, nil
+	}
+	var cursor uint64
+	var old []vl1.Address
+	for done := false; !done; {
+		cursor, done = st.Table().Scan(cursor, expirySlice, func(r *table.Record) {
+			if int64(r.LastSeen) < cutoff {
+				old = append(old, r.Address)
+			}
+		})
+		if len(old) >= fsm.MaxAddresses || done {
+			slices.Sort(old)
+			old = slices.Compact(old) // a growing table may show a peer twice
+			for chunk := range slices.Chunk(old, fsm.MaxAddresses) {
+				if err := p.propose(ctx, &fsm.Expire{Cutoff: uint32(cutoff), Addresses: chunk}); err != nil {
+					return proposed, err
+				}
+				proposed += len(chunk)
+				p.count.expired.Add(uint64(len(chunk)))
+			}
+			old = old[:0]
+		}
+		if !wait.For(ctx, expirePause) {
+			return proposed, ctx.Err()
+		}
+	}
+	return proposed, nil
+}
+
+const (
+	relocatePause = 100 * time.Millisecond // between two parts of a walk
+	relocateSlice = 5000                   // peers of one part
+	relocateAgain = 15 * time.Second       // by then the log has the peers that were located before the walk
+)
+
+// Relocate locates all peers of this member again, because the places of the [geo.Locator] changed. It returns at once. New positions go
+// into the log at [ProposerOptions.RelocateRate]. Any goroutine may call it.
+func (p *Proposer) Relocate() {
+	select {
+	case p.moved <- struct{}{}:
+	default: // another walk is about to begin
+	}
+}
+
+// relocate walks over the peers after [Proposer.Relocate], and again a while later: changes with old places may reach the log after the
+// first walk has passed their peers.
+func (p *Proposer) relocate(ctx context.Context) {
+	again := time.NewTimer(relocateAgain)
+	again.Stop()
+	defer again.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-p.moved:
+			again.Reset(relocateAgain)
+		case <-again.C:
+		}
+		began := time.Now()
+		if n := p.relocateAll(ctx); n > 0 && ctx.Err() == nil {
+			p.log.Info("peers relocated", "peers", n, "duration", time.Since(began))
+		}
+	}
+}
+
+func (p *Proposer) relocateAll(ctx context.Context) (moved int) {
+	part := max(1, p.opts.RelocateRate/int(time.Second/relocatePause))
+	var cursor uint64
+	var facts []offered
+	for done := false; !done || len(facts) > 0; {
+		if len(facts) == 0 {
+			facts = nil // the inbox keeps the old slice
+			st := p.opts.View.State()
+			cursor, done = st.Table().Scan(cursor, relocateSlice, func(r *table.Record) {
+				if f, ok := p.displaced(st, r); ok {
+					facts = append(facts, f)
+				}
+			})
+		}
+		n := min(part, len(facts))
+		if n > 0 && p.inbox.push(facts[:n:n], p.opts.MaxPending) {
+			moved += n
+			facts = facts[n:]
+		}
+		if !wait.For(ctx, relocatePause) {
+			break
+		}
+	}
+	return moved
+}
+
+func (p *Proposer) displaced(st *fsm.State, r *table.Record) (offered, bool) {
+	id, attached := st.Attached(r, false)
+	if !attached {
+		id, attached = st.Attached(r, true)
+	}
+	if !attached || id != p.opts.Member {
+		return offered{}, false
+	}
+	if at, ok := p.locate(r, &fsm.Change{}); !ok || !news(r, at) {
+		return offered{}, false
+	}
+	m, _ := st.Member(id)
+	return offered{r.Address, fact{key: r.Key, member: id, epoch: m.Epoch, relocate: true}}, true
+}
+
+// locate returns where a peer is after a change: by its IPv4 address, and by its IPv6 address only if that fails. Otherwise a peer with
+// both would move back and forth.
+func (p *Proposer) locate(r *table.Record, c *fsm.Change) (geo.Place, bool) {
+	v4, v6 := r.V4, r.V6
+	if c.V4.IsValid() {
+		v4 = c.V4
+	}
+	if c.V6.IsValid() {
+		v6 = c.V6
+	}
+	if v4.IsValid() {
+		if at, ok := p.opts.Locator.Locate(v4.Addr()); ok {
+			return at, true
+		}
+	}
+	if v6.IsValid() {
+		return p.opts.Locator.Locate(v6.Addr())
+	}
+	return geo.Place{}, false
+}
+
+func news(r *table.Record, at geo.Place) bool {
+	return geo.Moved(geo.Unit(r.Position), at.Unit, at.RadiusKm)
+}
+
+// place adds the peer's position to a change if the log has another one. It does so when the endpoint changes, and when a walk found
+// that the peer moved.
+func (p *Proposer) place(rec *table.Record, found bool, a vl1.Address, f *fact, v verdict, c *fsm.Change) verdict {
+	elsewhere := v == change && (c.V4.IsValid() || c.V6.IsValid())
+	if p.opts.Locator == nil || !elsewhere && !(f.relocate && v <= deferred) {
+		return v
+	}
+	if !found {
+		rec = &table.Record{Address: a}
+	}
+	if at, ok := p.locate(rec, c); ok && news(rec, at) {
+		c.HasPosition, c.Position, c.Radius = true, at.Unit, geo.RadiusClass(at.RadiusKm)
+		p.count.located.Add(1)
+		return change
+	}
+	return v
 }

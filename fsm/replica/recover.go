@@ -26,7 +26,7 @@ type recovered struct {
 // recoverState restores the newest snapshot and applies the log up to the last entry that is known to be committed. It needs no other
 // member.
 //
-// The only voter commits an entry by writing it, so its whole log is committed. Otherwise the log itself has the index (commitlog.go).
+// The only voter commits an entry by writing it, so its whole log is committed. Otherwise the log itself has the index (commitLog).
 func recoverState(s *stores, o Options) (recovered, error) {
 	var rec recovered
 	conf, err := restoreNewest(s, o, &rec)
@@ -53,7 +53,8 @@ func recoverState(s *stores, o Options) (recovered, error) {
 	if err := re.run(tail, last, false); err != nil {
 		return rec, err
 	}
-	rec.sole = soleVoter(re.conf, o.ID)
+	servers := fsm.ConfigurationOf(0, re.conf)
+	rec.sole = servers.OnlyVoter(o.ID)
 	if rec.sole {
 		if err := re.run(tail, last, true); err != nil {
 			return rec, err
@@ -121,17 +122,4 @@ func (r *replay) run(first, last uint64, apply bool) error {
 	}
 	flush()
 	return nil
-}
-
-// soleVoter reports whether id is the only voter.
-func soleVoter(c raft.Configuration, id string) bool {
-	voters := 0
-	me := false
-	for _, s := range c.Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			me = me || s.ID == raft.ServerID(id)
-		}
-	}
-	return me && voters == 1
 }

@@ -31,6 +31,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,7 +39,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 var (
@@ -58,8 +59,7 @@ type Options struct {
 	Transport raft.Transport // with pre-vote; Run closes it at its end
 	Logger    *slog.Logger   // nil: none
 
-	// Bootstrap makes this member the only voter of a new cluster if the directory is empty.
-	Bootstrap bool
+	Bootstrap bool // makes this member the only voter of a new cluster if the directory is empty
 	// Voters are the voters that Bootstrap sets instead. All of them must start with the same.
 	Voters []raft.Server
 
@@ -176,7 +176,6 @@ func setDefault[T int | uint64 | time.Duration](v *T, def T) {
 	}
 }
 
-// config is Raft's configuration.
 func (r *Replica) config(t Timing) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.opts.ID)
@@ -208,8 +207,7 @@ const (
 )
 
 const (
-	// expelledAfter is how long a removed member waits for a leader before it stops.
-	expelledAfter = 30 * time.Second
+	expelledAfter = 30 * time.Second // how long a removed member waits for a leader before it stops
 	// settleWithin is how long the shutdown of Raft waits for running calls. Raft would never answer some of the others.
 	settleWithin = time.Second
 	// shutdownWithin is how long the shutdown may take. Only a disk that hangs needs more.
@@ -244,7 +242,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		go func() { defer close(noted); r.noteCommits(noting, node) }() // it writes, so it hangs if the disk hangs
 		why := r.watch(ctx, node, t)
 		stopNoting()
-		r.shutdown(now)
+		r.shutdown(ctx, now)
 		if why == retimed {
 			select {
 			case <-now.ended:
@@ -271,14 +269,12 @@ func (r *Replica) Run(ctx context.Context) error {
 }
 
 // shutdown refuses new calls, waits a moment for running ones, and shuts Raft down.
-func (r *Replica) shutdown(now *run) {
+func (r *Replica) shutdown(ctx context.Context, now *run) {
 	r.run.Store(nil)
 	close(now.ending)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(settleWithin); now.calls.Load() > 0 && time.Now().Before(end); {
-		<-tick.C
-	}
+	settling, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleWithin)
+	defer cancel()
+	wait.Until(settling, time.Millisecond, func() bool { return now.calls.Load() == 0 })
 	ending := now.node.Shutdown()
 	go func() {
 		_ = ending.Error()
@@ -287,7 +283,6 @@ func (r *Replica) shutdown(now *run) {
 	}()
 }
 
-// node returns Raft, or nil if it does not run.
 func (r *Replica) node() *raft.Raft {
 	if now := r.run.Load(); now != nil {
 		return now.node
@@ -300,15 +295,8 @@ func (r *Replica) Trouble() error { return r.stores.disk.state().err }
 
 // noteCommits stores the commit index while the log is idle, and measures the log.
 func (r *Replica) noteCommits(ctx context.Context, node *raft.Raft) {
-	tick := time.NewTicker(noteInterval)
-	defer tick.Stop()
-	for last := uint64(0); ; {
-		r.stores.measure()
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	r.stores.measure()
+	for last := uint64(0); wait.For(ctx, noteInterval); r.stores.measure() {
 		commit := node.CommitIndex()
 		if commit == last {
 			if err := r.stores.log.note(commit); err != nil {
@@ -321,17 +309,10 @@ func (r *Replica) noteCommits(ctx context.Context, node *raft.Raft) {
 
 // watch waits for the end of ctx or of Raft, and updates the timing.
 func (r *Replica) watch(ctx context.Context, node *raft.Raft, running Timing) ending {
-	tick := time.NewTicker(noteInterval)
-	defer tick.Stop()
 	var lease leaseChange
 	began := time.Now()
 	led := false
-	for {
-		select {
-		case <-ctx.Done():
-			return stopped
-		case <-tick.C:
-		}
+	for wait.For(ctx, noteInterval) {
 		if node.State() == raft.Shutdown || r.expelled(node, began) {
 			return removed
 		}
@@ -344,13 +325,13 @@ func (r *Replica) watch(ctx context.Context, node *raft.Raft, running Timing) en
 			return retimed
 		}
 	}
+	return stopped
 }
 
 // expelled reports whether the log has this member as removed, and it has not heard from a leader for a while. Raft does not notify a server
 // of its removal. Until the leader is silent, the removal may still need its vote.
 func (r *Replica) expelled(node *raft.Raft, began time.Time) bool {
-	id, err := strconv.ParseUint(r.opts.ID, 10, 16)
-	if err != nil || !r.opts.FSM.View().State().IsRemoved(table.MemberID(id)) || node.State() == raft.Leader {
+	if !r.opts.FSM.View().State().IsRemoved(fsm.ServerMember(r.opts.ID)) || node.State() == raft.Leader {
 		return false
 	}
 	heard := node.LastContact()
@@ -358,4 +339,73 @@ func (r *Replica) expelled(node *raft.Raft, began time.Time) bool {
 		heard = began
 	}
 	return time.Since(heard) >= expelledAfter
+}
+
+// counters may be added to by any goroutine.
+type counters struct {
+	bytes, replayed, restarts atomic.Uint64
+}
+
+// Stats is the state of a replica.
+type Stats struct {
+	Running       bool   // also while the disk is full or hangs, and while Raft restarts: a watchdog may rely on it
+	State         string // "follower", "candidate", "leader", "shutdown"; "stopped" if not running
+	LeaderID      string
+	Term          uint64
+	LastIndex     uint64 // of the log on this disk
+	CommitIndex   uint64
+	AppliedIndex  uint64 // as Raft counts
+	SnapshotIndex uint64 // of the last entry that a snapshot holds
+	ViewIndex     uint64 // as the view shows
+	NotedIndex    uint64 // the commit index on the disk
+	LastContact   time.Duration
+	LogBytes      int64  // size of raft.db
+	FreelistBytes int64  // of it, in the free list
+	DiskFree      uint64 // bytes that the log may still take; 0: the system does not report it
+	LogWrites     uint64 // transactions since the start
+	ProposedBytes uint64 // of all entries that this member proposed, here or at another leader
+	Replayed      uint64 // entries replayed when the replica was opened
+
+	Timing       Timing        // that Raft should use
+	Restarts     uint64        // of Raft, for new timeouts
+	WorstWrite   time.Duration // longest write to the log since the start
+	PendingWrite time.Duration // how long the oldest running write has taken so far
+	Trouble      error         // why the log cannot be written, or nil
+}
+
+// Stats returns the state of the replica. It never waits for the disk.
+func (r *Replica) Stats() Stats {
+	s := Stats{
+		Running:    r.running.Load(),
+		State:      "stopped",
+		ViewIndex:  r.opts.FSM.View().State().Index,
+		NotedIndex: r.stores.log.persisted(),
+
+		ProposedBytes: r.count.bytes.Load(),
+		Replayed:      r.count.replayed.Load(),
+		LogWrites:     r.stores.log.writes.Load(),
+
+		Restarts: r.count.restarts.Load(),
+		LogBytes: r.stores.size.Load(),
+		DiskFree: r.stores.free.Load(),
+		Trouble:  r.Trouble(),
+	}
+	s.PendingWrite, s.WorstWrite = r.stores.disk.pending()
+	if t := r.now.Load(); t != nil {
+		s.Timing = *t
+	}
+	node := r.node()
+	if node == nil {
+		return s
+	}
+	s.FreelistBytes = int64(r.stores.bolt.Stats().FreelistInuse)
+	s.State = strings.ToLower(node.State().String())
+	s.Term = node.CurrentTerm()
+	s.LastIndex, s.CommitIndex, s.AppliedIndex = node.LastIndex(), node.CommitIndex(), node.AppliedIndex()
+	s.SnapshotIndex, _ = strconv.ParseUint(node.Stats()["last_snapshot_index"], 10, 64) // Raft has no other way to get it
+	s.LeaderID, _ = r.Leader()
+	if at := node.LastContact(); !at.IsZero() {
+		s.LastContact = time.Since(at)
+	}
+	return s
 }

@@ -15,29 +15,12 @@ import (
 
 // Survey is the content of a replica's directory.
 type Survey struct {
-	Snapshot  uint64   // index of the newest snapshot; 0: none
-	Committed uint64   // index of the last entry that is known to be committed
-	First     uint64   // of the first entry of the log; 0: it is empty
-	Last      uint64   // of the last entry; those after Committed may be committed or not
-	Term      uint64   // the greatest that this member has seen
-	Servers   []Server // of the last configuration
-}
-
-// Server is a server in a configuration.
-type Server struct {
-	ID, Address string
-	Voter       bool
-}
-
-// Quorum is how many servers must agree.
-func (s *Survey) Quorum() int {
-	voters := 0
-	for _, x := range s.Servers {
-		if x.Voter {
-			voters++
-		}
-	}
-	return voters/2 + 1
+	Snapshot  uint64       // index of the newest snapshot; 0: none
+	Committed uint64       // index of the last entry that is known to be committed
+	First     uint64       // of the first entry of the log; 0: it is empty
+	Last      uint64       // of the last entry; those after Committed may be committed or not
+	Term      uint64       // the greatest that this member has seen
+	Servers   []fsm.Server // of the last configuration
 }
 
 // Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs Dir, FSM and
@@ -71,9 +54,7 @@ func Examine(o Options) (*Survey, error) {
 	if s.Term, err = st.disk.GetUint64([]byte("CurrentTerm")); err != nil {
 		return nil, fmt.Errorf("read term from %s: %w", st.path, err)
 	}
-	for _, x := range o.FSM.View().State().Voters.Servers {
-		s.Servers = append(s.Servers, Server(x))
-	}
+	s.Servers = o.FSM.View().State().Voters.Servers
 	return s, nil
 }
 

@@ -92,7 +92,7 @@ func TestExamine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if f.View().State().Peers != 22 || s.Last <= s.Committed || s.Term == 0 || len(s.Servers) != 2 || s.Quorum() != 2 {
+	if f.View().State().Peers != 22 || s.Last <= s.Committed || s.Term == 0 || len(s.Servers) != 2 {
 		t.Errorf("%d peers, %+v", f.View().State().Peers, s)
 	}
 	for name, b := range tree(t, dir) {

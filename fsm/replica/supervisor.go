@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // SupervisorOptions are what a supervisor needs. Zero durations mean the default.
@@ -23,10 +24,6 @@ type SupervisorOptions struct {
 
 	// Interval is the time between two health entries. 5 s. Members should report at least twice as often.
 	Interval time.Duration
-	// AloneInterval is the interval of a member without others. 1 min.
-	AloneInterval time.Duration
-	// ApplyTimeout is how long one entry may take. 10 s.
-	ApplyTimeout time.Duration
 }
 
 // Supervisor watches the members, at the leader. It puts their reports into the log, many in one entry. It declares members down that have
@@ -52,8 +49,6 @@ type received struct {
 // NewSupervisor returns a supervisor.
 func NewSupervisor(o SupervisorOptions) *Supervisor {
 	setDefault(&o.Interval, 5*time.Second)
-	setDefault(&o.AloneInterval, time.Minute)
-	setDefault(&o.ApplyTimeout, 10*time.Second)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -71,15 +66,8 @@ func (s *Supervisor) Report(h fsm.HealthReport) {
 
 // Run supervises whenever this member leads, until ctx ends. It returns nil.
 func (s *Supervisor) Run(ctx context.Context) error {
-	tick := time.NewTicker(s.opts.Interval)
-	defer tick.Stop()
 	var leads, last time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for wait.For(ctx, s.opts.Interval) {
 		now := time.Now()
 		switch {
 		case !s.opts.Log.IsLeader():
@@ -88,7 +76,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		case leads.IsZero():
 			leads = now
 		}
-		if len(s.opts.View.State().Members) < 2 && now.Sub(last) < s.opts.AloneInterval {
+		if len(s.opts.View.State().Members) < 2 && now.Sub(last) < time.Minute { // nobody waits for its reports
 			continue
 		}
 		last = now
@@ -102,9 +90,9 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			s.declare(ctx)
 		}
 	}
+	return nil
 }
 
-// collect puts the new reports into the log.
 func (s *Supervisor) collect(ctx context.Context) error {
 	if s.opts.Self != nil {
 		if h, ok := s.opts.Self(); ok {
@@ -170,7 +158,7 @@ func (s *Supervisor) declare(ctx context.Context) {
 }
 
 func (s *Supervisor) propose(ctx context.Context, c fsm.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, s.opts.ApplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	_, err := s.opts.Log.ProposeOnce(ctx, c)
 	return err

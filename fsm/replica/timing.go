@@ -36,7 +36,6 @@ func TimingFor(rtt time.Duration) Timing {
 	return Timing{h, h, h / 2, 250 * ms}
 }
 
-// aloneTiming is for the only member.
 func aloneTiming() Timing {
 	return Timing{150 * time.Millisecond, 150 * time.Millisecond, 100 * time.Millisecond, 50 * time.Millisecond}
 }
@@ -113,11 +112,10 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 	return true
 }
 
-// timing returns the right timing for now.
 func (r *Replica) timing() Timing {
 	t := aloneTiming()
 	st := r.opts.FSM.View().State()
-	if !r.alone() {
+	if !r.onlyVoter() || len(st.Voters.Servers) > 1 {
 		t = r.pacer.next(st.WorstRTT(), time.Now())
 	}
 	return Timing{
@@ -139,21 +137,4 @@ func (r *Replica) startTiming() Timing {
 	return t
 }
 
-// alone reports whether there is no other server in the configuration.
-func (r *Replica) alone() bool {
-	servers := r.opts.FSM.View().State().Voters.Servers
-	return r.onlyVoter() && len(servers) <= 1
-}
-
-// onlyVoter reports whether this member is the only voter.
-func (r *Replica) onlyVoter() bool {
-	servers := r.opts.FSM.View().State().Voters.Servers
-	voters, me := 0, false
-	for _, s := range servers {
-		if s.Voter {
-			voters++
-			me = me || s.ID == r.opts.ID
-		}
-	}
-	return voters == 1 && me
-}
+func (r *Replica) onlyVoter() bool { return r.opts.FSM.View().State().Voters.OnlyVoter(r.opts.ID) }

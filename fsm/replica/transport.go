@@ -50,7 +50,6 @@ func newTransport(t raft.Transport, r *Replica) *transport {
 	return &transport{Transport: t, replica: r, heard: map[raft.ServerID]time.Time{}}
 }
 
-// close closes the underlying transport, if it can be closed.
 func (t *transport) close() {
 	if c, ok := t.Transport.(raft.WithClose); ok {
 		_ = c.Close() // Raft has ended
@@ -87,7 +86,6 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	return err
 }
 
-// lastAnswer returns when a server last answered a message of this leader.
 func (t *transport) lastAnswer(id raft.ServerID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()

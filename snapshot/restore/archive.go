@@ -85,7 +85,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	if err := a.checkSecrets(st); err != nil {
 		return nil, err
 	}
-	a.before = pki.Epoch(st.Cluster.Epoch)
+	a.before = st.Cluster.Epoch
 	a.self = member{id: uint16(st.NextMemberID()), name: o.Name, address: o.Address, endpoints: o.Endpoints}
 	if a.self.id == 0 {
 		return nil, errors.New("all 65,535 member IDs have been used")
@@ -137,8 +137,8 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	}
 	took := time.Since(began)
 	meta := in.Meta()
-	if err := a.sameHash(meta); err != nil {
-		return nil, 0, err
+	if got := a.fsm.Hash().String(); got != meta.StateHash {
+		return nil, 0, named(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, its metadata say %.12s", snapshot.ErrDamaged, got, meta.StateHash))
 	}
 	if !a.fsm.View().State().Cluster.Bootstrapped() {
 		return nil, 0, named(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
@@ -156,23 +156,6 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	}
 	a.secrets = *s
 	return meta, took, nil
-}
-
-// sameHash compares the hash of the state with the one in the metadata. It can do so only if this version would write the state in the same
-// format. The state's own hash was checked while it was read.
-func (a *Archive) sameHash(meta *snapshot.Meta) error {
-	frozen, err := a.fsm.Freeze()
-	if err != nil {
-		return err
-	}
-	defer frozen.Release()
-	if frozen.Format() != meta.StateFormat {
-		return nil
-	}
-	if got := frozen.Hash().String(); got != meta.StateHash {
-		return named(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, its metadata say %.12s", snapshot.ErrDamaged, got, meta.StateHash))
-	}
-	return nil
 }
 
 // checkSecrets replaces secrets in the archive with those given in files, and refuses missing ones and those of another root.

@@ -125,11 +125,10 @@ type member struct {
 	endpoints []netip.AddrPort
 }
 
-// epoch returns the log entry that begins the new epoch.
 func (m *member) epoch(e pki.Epoch, key fsm.KeyHash) *fsm.NewEpoch {
 	b := build.Current()
 	return &fsm.NewEpoch{
-		Epoch: fsm.Epoch(e), ID: memberID(m.id), Name: m.name, Address: m.address, Endpoints: m.endpoints, KeyHash: key, Version: b.Version, Feature: uint16(b.FeatureLevel),
+		Epoch: e, ID: memberID(m.id), Name: m.name, Address: m.address, Endpoints: m.endpoints, KeyHash: key, Version: b.Version, Feature: uint16(b.FeatureLevel),
 	}
 }
 
@@ -146,18 +145,8 @@ func (m *member) planet(st *fsm.State, key *vl1.SigningKey, now time.Time) (raw 
 	return next.World.AppendBinary(nil), next, nil
 }
 
-// sign makes the member's certificate for an epoch.
 func (m *member) sign(a *pki.Authority, e pki.Epoch, key *pki.Key, now time.Time) (*pki.Credential, []byte, error) {
-	request, err := pki.NewRequest(key)
-	if err != nil {
-		return nil, nil, err
-	}
-	chain, err := a.Sign(request, pki.Member{Cluster: a.Cluster(), Epoch: e, ID: pki.MemberID(m.id), Name: m.name}, now, 0)
-	if err != nil {
-		return nil, nil, err
-	}
-	c, err := pki.NewCredential(key, chain)
-	return c, chain, err
+	return a.Issue(key, pki.Member{Cluster: a.Cluster(), Epoch: e, ID: pki.MemberID(m.id), Name: m.name}, now)
 }
 
 // Planet describes how the planet changes.

@@ -20,7 +20,6 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -171,7 +170,7 @@ func started(t testing.TB, path string) (*datadir.Dir, *fsm.State) {
 		t.Fatal(err)
 	}
 	st := f.View().State()
-	if pki.Epoch(st.Cluster.Epoch) != d.Keys.Credential.Self().Epoch {
+	if st.Cluster.Epoch != d.Keys.Credential.Self().Epoch {
 		t.Errorf("epoch %v in the log, %v in the certificate", st.Cluster.Epoch, d.Keys.Credential.Self().Epoch)
 	}
 	return d, st

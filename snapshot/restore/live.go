@@ -38,10 +38,8 @@ type Live struct {
 var _ admin.Restores = (*Live)(nil)
 
 const (
-	// liveParts is how many parts are proposed at the same time.
-	liveParts = 16
-	// votersTimeout is how long a restore waits for all voters to apply it.
-	votersTimeout = time.Minute
+	liveParts     = 16          // how many parts are proposed at the same time
+	votersTimeout = time.Minute // how long a restore waits for all voters to apply it
 
 	whatRestore = "restore"
 
@@ -151,7 +149,6 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	return done, nil
 }
 
-// chosen returns the networks whose IDs are in a list, all if it is empty.
 func chosen(all *network.Set, list string) (*network.Set, error) {
 	wanted := map[vl2.NetworkID]bool{}
 	for text := range strings.SplitSeq(list, ",") {
@@ -194,8 +191,7 @@ func (l *Live) mayBegin(force bool) error {
 }
 
 func isUp(st *fsm.State, server string) bool {
-	id, err := strconv.ParseUint(server, 10, 16)
-	return err == nil && st.StatusOf(table.MemberID(id)) == fsm.StatusUp
+	return st.StatusOf(fsm.ServerMember(server)) == fsm.StatusUp
 }
 
 func refusal(err error) error {
@@ -236,16 +232,12 @@ func (l *Live) waitVoters(ctx context.Context, index uint64) (have, lack []strin
 	}
 }
 
-// progressOf asks a member how far it is with a restore.
 func (l *Live) progressOf(ctx context.Context, server string, index uint64) progress {
-	id, err := strconv.ParseUint(server, 10, 16)
-	if err != nil {
-		return missing
-	}
-	if table.MemberID(id) == l.cluster.ID() {
+	id := fsm.ServerMember(server)
+	if id == l.cluster.ID() {
 		return l.progress(index)
 	}
-	is, err := callRestored.Ask(ctx, l.cluster.Calls, table.MemberID(id), strconv.FormatUint(index, 10))
+	is, err := callRestored.Ask(ctx, l.cluster.Calls, id, strconv.FormatUint(index, 10))
 	if err != nil {
 		return missing
 	}
@@ -412,7 +404,6 @@ func keepDenied(archived, now []fsm.AccessRule) []fsm.AccessRule {
 	return slices.CompactFunc(all, func(a, b fsm.AccessRule) bool { return a.Address == b.Address }) // the first one stays
 }
 
-// own refuses an archive of another cluster.
 func (u *upload) own(st *fsm.State) error {
 	own := u.cluster.View().State()
 	if st.Cluster.ID != own.Cluster.ID || st.Cluster.Root != own.Cluster.Root {

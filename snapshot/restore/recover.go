@@ -85,10 +85,7 @@ func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*w
 	refuse := func(why, way string) (*work, error) {
 		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Way: way}
 	}
-	switch {
-	case d.Meta.Member == 0:
-		return refuse("was made by a version without clusters", "start rootd once: it makes the certificate")
-	case d.Authority == nil:
+	if d.Authority == nil {
 		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old members that theirs is over")
 	}
 	s, err := replica.Examine(replica.Options{Dir: d.RaftDir(), FSM: f, Logger: o.Logger})
@@ -110,7 +107,7 @@ func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*w
 	case len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
 		return refuse("is already the only member of its cluster", "start rootd: there is nothing to recover")
 	}
-	w := &work{before: pki.Epoch(st.Cluster.Epoch), survey: s, self: member{id: uint16(m.ID), name: m.Name, address: m.Address, endpoints: m.Endpoints}}
+	w := &work{before: st.Cluster.Epoch, survey: s, self: member{id: uint16(m.ID), name: m.Name, address: m.Address, endpoints: m.Endpoints}}
 	w.plan = &Recovery{
 		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(), Name: m.Name, Member: uint16(m.ID),
 		Epoch: w.before.String(), Committed: s.Committed, Last: s.Last, Time: time.UnixMilli(st.Time).UTC(), Peers: st.Peers, Contents: st.Contents().String(),
