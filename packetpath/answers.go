@@ -1,10 +1,9 @@
 package packetpath
 
 import (
-	"encoding/binary"
-
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const (
@@ -40,7 +39,7 @@ func (w *worker) whois(s *session, p vl1.Packet, from origin) {
 	}
 }
 
-// identity returns the identity of an address: this root, a hosted one, or any peer of the cluster.
+// identity returns the identity of an address: this root, a hosted one, any peer of the cluster, or another root of the planet.
 func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 	r := w.root
 	if a == r.self.Address {
@@ -56,7 +55,7 @@ func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 	if r.view.Peer(a, &rec) {
 		return vl1.Identity{Address: a, Key: rec.Key}, true
 	}
-	return vl1.Identity{}, false
+	return w.otherRoot(a)
 }
 
 // echo sends the payload back.
@@ -85,13 +84,8 @@ func (w *worker) refuseConfig(s *session, p vl1.Packet, from origin, code vl1.Er
 		w.inc(EchoLimited)
 		return
 	}
-	var network [8]byte
-	binary.BigEndian.PutUint64(network[:], request.Network)
-	m := vl1.ErrorMessage{
-		InRe: vl1.VerbNetworkConfigRequest, InReID: p.ID(), Code: code,
-		Payload: network[:],
-	}
-	if w.answer(from, s, vl1.AppendError(w.packet(s.id.Address, vl1.VerbError), &m)) {
+	m := refusal(vl2.NetworkID(request.Network), p.ID(), code)
+	if w.answer(from, s, vl1.AppendError(w.packet(s.id.Address, vl1.VerbError), m)) {
 		w.inc(ConfigRefused)
 	}
 }

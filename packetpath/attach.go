@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -194,16 +195,34 @@ func (w *worker) sight(s *session, at *path) {
 
 // isRoot reports whether the planet lists an identity as a root. Other roots send HELLO to compare planets. They are not clients.
 func (w *worker) isRoot(id vl1.Identity) bool {
-	p := w.root.view.State().Planet
-	if p == nil {
-		return false
+	root, ok := w.otherRoot(id.Address)
+	return ok && root == id
+}
+
+// isRootAt reports whether the planet lists an identity as a root with an endpoint.
+func (w *worker) isRootAt(id vl1.Identity, at netip.AddrPort) bool {
+	r := w.planetRoot(id.Address)
+	return r != nil && r.Identity == id && slices.Contains(r.Endpoints, at)
+}
+
+// otherRoot returns the identity of a root in the planet.
+func (w *worker) otherRoot(a vl1.Address) (vl1.Identity, bool) {
+	if r := w.planetRoot(a); r != nil {
+		return r.Identity, true
 	}
-	for i := range p.World.Roots {
-		if p.World.Roots[i].Identity == id {
-			return true
+	return vl1.Identity{}, false
+}
+
+// planetRoot returns the root with an address, nil if the planet has none.
+func (w *worker) planetRoot(a vl1.Address) *vl1.Root {
+	if p := w.root.view.State().Planet; p != nil {
+		for i := range p.World.Roots {
+			if r := &p.World.Roots[i]; r.Identity.Address == a {
+				return r
+			}
 		}
 	}
-	return false
+	return nil
 }
 
 const (
@@ -268,17 +287,17 @@ func (s *session) settled() bool {
 
 // claim asks the member that has a peer to release it.
 func (w *worker) claim(s *session, at *path, member table.MemberID, kind byte) {
-	if w.now-s.claimed.Load() > claimEvery {
-		s.claimed.Store(w.now)
+	if s.claimed.since(w.now) > claimEvery {
+		s.claimed.set(w.now)
 		w.notify(member, kind, familyMessage(s.id.Address, at))
 	}
 }
 
-// keeps handles a packet that shows which path an old client prefers. Old clients send HELLO to all members at random, but ECHO only on
+// keeps handles a packet that shows which path a client prefers. Old clients send HELLO to all members at random, but ECHO only on
 // paths that they keep, and other requests and relayed packets on the best of these. So the log can follow a client that moved by itself.
 func (w *worker) keeps(s *session, at *path) {
 	before := at.kept.Swap(w.now)
-	if w.link == nil || w.now-before < keptEvery || s.settled() {
+	if w.link == nil || w.now-before < keptEvery {
 		return
 	}
 	state := w.root.view.State()
@@ -287,7 +306,11 @@ func (w *worker) keeps(s *session, at *path) {
 		return
 	}
 	if member, ok := state.AttachedIn(&words, !at.addr.Addr().Is4()); ok && member != w.root.member && w.arrives(s, state, at) == notSent {
-		w.claim(s, at, member, kindKept)
+		if s.settled() {
+			w.take(s, at) // it has paths to two members, and uses this one
+		} else {
+			w.claim(s, at, member, kindKept)
+		}
 	}
 }
 
@@ -296,7 +319,7 @@ func (w *worker) keeps(s *session, at *path) {
 func (s *session) keeping(v vl1.Verb) bool {
 	switch v {
 	case vl1.VerbEcho:
-		return !s.placesItself()
+		return !s.placesItself() && !s.settled()
 	case vl1.VerbWhois, vl1.VerbMulticastLike, vl1.VerbMulticastGather, vl1.VerbNetworkConfigRequest:
 		return true
 	}

@@ -15,6 +15,8 @@
 //	limits.go     rate limits                        steering.go   compiles and explains the steering rules
 //	stats.go      counters                           measure.go    round trips
 //	maintain.go   what sessions need periodically    tcp.go        clients whose UDP is blocked
+//	frames.go     what devices send to services      express.go    relays that the kernel takes over
+//	rates.go      averages for the status
 //
 // # Goroutines
 //

@@ -57,6 +57,7 @@ type Failover struct {
 	pushing      [len(pushTimes)]fifo           // by the number of pushes so far, less one
 	pinning      fifo
 	patient      fifo // wait until the client accepts pushes again
+	late         fifo // another member may take them first
 	settling     fifo
 	steps        []fsm.Handoff
 	budget       float64 // pushes that may be sent now
@@ -90,6 +91,7 @@ type lost struct {
 	of     *FailoverReport
 	seen   uint32 // as in [table.Record]
 	v4, v6 bool   // families that it had at that member
+	late   bool   // another member should take it, but this one was its standby, too
 }
 
 // strandedPeer is a lost peer that got a push, or is about to.
@@ -99,11 +101,9 @@ type strandedPeer struct {
 	due    int64 // ms, of the next step
 	last   int64 // ms, of the last push; 0: none yet
 	row    int8  // pushes in a row
-	pins   int8  // self-redirects needed
 	pinned int8
-	prio   uint8 // priority of the path to the failed member in the log; the new path must get a higher one
-	stuck  bool  // no other root answered when the push was due
-	blind  bool  // its planet lists none of the members that may take it
+	stuck  bool // no other root answered when the push was due
+	blind  bool // its planet lists none of the members that may take it
 }
 
 // fifo holds stranded peers in the order in which they are due.
@@ -166,7 +166,7 @@ func (c *Failover) Run(ctx context.Context) {
 
 // abandon drops all stranded peers. The cluster declared this member down, so others take them.
 func (c *Failover) abandon() {
-	c.waiting, c.pinning, c.patient, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
+	c.waiting, c.pinning, c.patient, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
 	c.deaths, c.successors = nil, nil
 }
 
@@ -198,11 +198,13 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	found := 0
 	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
 		cursor, done = state.Table().Scan(cursor, recordsPerScan, func(r *table.Record) {
-			o := c.strandedPeer(state, r)
+			o, at := c.strandedPeer(state, r)
 			if o.of == nil || r.LastSeen < oldest || mine[r.Address] {
 				return
 			}
-			if c.w.root.successorFor(state, r, o.v4, o.v6) == c.w.root.member {
+			root := c.w.root
+			o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, 0) != root.member
+			if at == root.member || at == 0 && (!o.late || root.standsFor(r.Address) != nil) {
 				o.of.Peers++
 				c.waiting = append(c.waiting, o.lost)
 				found++
@@ -226,7 +228,7 @@ func (c *Failover) mine() map[vl1.Address]bool {
 	for i := range c.waiting {
 		all[c.waiting[i].peer] = true
 	}
-	for _, q := range append(c.pushing[:], c.pinning, c.patient, c.settling) {
+	for _, q := range append(c.pushing[:], c.pinning, c.patient, c.late, c.settling) {
 		for i := range q.all {
 			all[q.all[i].peer] = true
 		}
@@ -234,9 +236,10 @@ func (c *Failover) mine() map[vl1.Address]bool {
 	return all
 }
 
-// strandedPeer returns a peer of a member that failed lately. The field of is nil if a member that is up has the peer in any family.
-func (c *Failover) strandedPeer(state *fsm.State, r *table.Record) strandedPeer {
-	o := strandedPeer{lost: lost{peer: r.Address, seen: r.LastSeen}}
+// strandedPeer returns a peer of a member that failed lately, and the member that has its other address family, 0: none. The field of is nil if
+// no such member had the peer.
+func (c *Failover) strandedPeer(state *fsm.State, r *table.Record) (o strandedPeer, at table.MemberID) {
+	o = strandedPeer{lost: lost{peer: r.Address, seen: r.LastSeen}}
 	for _, d := range c.deaths {
 		if d.Dead == restored || c.w.now-d.At > failoverGiveUp {
 			continue
@@ -249,11 +252,11 @@ func (c *Failover) strandedPeer(state *fsm.State, r *table.Record) strandedPeer 
 		}
 	}
 	if o.of != nil {
-		if _, ok := attachedAnywhere(state, r); ok {
-			o.of = nil // a redirect would remove the path that works
+		if other, ok := attachedAnywhere(state, r); ok {
+			at = other
 		}
 	}
-	return o
+	return o, at
 }
 
 func attachedAnywhere(state *fsm.State, r *table.Record) (at table.MemberID, ok bool) {
@@ -264,8 +267,9 @@ func attachedAnywhere(state *fsm.State, r *table.Record) (at table.MemberID, ok 
 }
 
 // successorFor returns the member that takes a stranded peer. All members compute the same: the best one by the steering rules, or by a
-// hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up.
-func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool) (best table.MemberID) {
+// hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. without is a member
+// that is up, and does not count.
+func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) (best table.MemberID) {
 	var p steer.Peer
 	steerRecord(&p, state, rec, !v4)
 	e := r.rulesOf(state).table.Explain(&p)
@@ -273,7 +277,7 @@ func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool) (b
 	for i := range e.Members {
 		t := &e.Members[i]
 		m, ok := state.Member(table.MemberID(t.Member))
-		if !ok || m.Status != fsm.StatusUp || m.Draining() || !(v4 && listed(state, m, rec, false) || v6 && listed(state, m, rec, true)) {
+		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() || !(v4 && listed(state, m, rec, false) || v6 && listed(state, m, rec, true)) {
 			continue
 		}
 		h := mix(uint64(rec.Address) ^ uint64(m.ID)<<48)
@@ -316,6 +320,13 @@ func (c *Failover) work() {
 			c.pin(o)
 		}
 	}
+	for o, ok := c.late.pop(c.w.now); ok; o, ok = c.late.pop(c.w.now) {
+		if at, ok := c.settledAt(&o); ok {
+			c.found(&o, at)
+		} else {
+			c.push(o, 0, via)
+		}
+	}
 	for o, ok := c.settling.pop(c.w.now); ok; o, ok = c.settling.pop(c.w.now) {
 		c.settle(c.w.root.view.State(), o)
 	}
@@ -331,6 +342,14 @@ func (c *Failover) work() {
 		}
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
+			if at == c.w.root.member {
+				c.secure(o)
+			}
+			continue
+		}
+		if o.of.Dead != restored && len(via) == 0 && c.w.root.keepWarm != 0 && (o.late || c.near(&o, 0) == nil) {
+			o.due = c.w.now + pushTimes[1]
+			c.late.push(o)
 			continue
 		}
 		c.push(o, 0, via)
@@ -418,7 +437,9 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		c.found(&o, 0)
 		return
 	}
-	word := try == 0
+	near := c.near(&o, try)
+	alone := len(via) == 0 && near == nil
+	word := try == 0 || alone && try < 3 // the NAT may still be open from the time before this member restarted
 	if o.of.Dead == restored {
 		to, listed := c.successors.of(rec.Planet, o.v4, o.v6)
 		if to != w.root.member {
@@ -428,7 +449,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		o.blind = !listed
 		word = listed && (try == 0 || try == 2 || try == 3) // the packet may get lost while all peers arrive at once, and clients before 1.6.3 wait until the old path is silent
 	}
-	if o.stuck = len(via) == 0; o.stuck && !word && try > 0 {
+	if o.stuck = alone; o.stuck && !word && try > 0 {
 		c.wait(o, try)
 		return
 	}
@@ -439,7 +460,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 	}
 	c.budget--
 	if c.mayPush(&o, &rec) {
-		if c.carry(&o, try, via, &key) {
+		if c.carry(&o, try, near, via, &key) {
 			if o.last == 0 {
 				o.of.Pushed++
 			}
@@ -481,29 +502,71 @@ func (c *Failover) mayPush(o *strandedPeer, rec *table.Record) bool {
 	if o.row == 0 {
 		o.row = int8(fsm.PushesTaken - fsm.PushRoom(rec, c.w.root.view.State().Seconds()))
 	}
-	o.prio = max(rec.Handoff.Prio(false), rec.Handoff.Prio(true))
 	return o.row+1+fsm.RescuePins <= fsm.PushesTaken
 }
 
-// carry sends a redirect.
-func (c *Failover) carry(o *strandedPeer, try int, via []netip.AddrPort, key *vl1.Key) bool {
-	w := c.w
-	if s := w.root.sessions.get(o.peer); s != nil && try == 0 {
-		if at := s.route(w.now); at != nil && w.now-at.heard.Load() < heardHere {
-			p := w.redirectTo(o.peer, [2]bool{o.v4, o.v6}, at)
-			if p != nil {
-				p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-				w.seal(at.origin, s, p)
-			}
-			return p != nil
+// near returns a path on which a packet of this member reaches the peer now, or nil.
+func (c *Failover) near(o *strandedPeer, try int) *path {
+	if s := c.w.root.sessions.get(o.peer); s != nil && try == 0 {
+		if at := s.route(c.w.now); at != nil && c.w.now-at.heard.Load() < heardHere {
+			return at
 		}
+	}
+	return c.w.root.standsFor(o.peer)
+}
+
+// secure makes a peer that has one address family here forget its path to the failed member. Without that, the client prefers it until it was
+// silent for 19 s.
+func (c *Failover) secure(o strandedPeer) {
+	w := c.w
+	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
+	self, ok := state.Member(w.root.member)
+	var rec table.Record
+	if s == nil || !ok || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
+		return
+	}
+	at := s.freshest(!o.v6, w.now)
+	if at == nil {
+		return
+	}
+	if to, ok := endpointFor(state, self, !o.v6, w.root.arrivedBy(at)); ok {
+		c.budget--
+		c.hold(s, at, to, nil)
+	}
+}
+
+// gone returns the endpoints of the failed member that the peer may have used.
+func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
+	state := c.w.root.view.State()
+	m, ok := state.Member(o.of.Dead)
+	for i, had := range [2]bool{o.v4, o.v6} {
+		if ok && had {
+			if ep, ok := state.PublishedEndpoint(m, i == 1); ok {
+				all = append(all, ep)
+			}
+		}
+	}
+	return all
+}
+
+// carry sends a redirect: on the path near if there is one, or else through another root.
+func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrPort, key *vl1.Key) bool {
+	w := c.w
+	if near != nil {
+		v6 := !near.addr.Addr().Is4()
+		p := w.redirectTo(o.peer, [2]bool{!v6, v6}, near, c.gone(o)) // on this path, a second endpoint would make the peer drop the first one
+		if p != nil {
+			p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
+			w.sealWith(near.origin, key, vl1.SuiteSalsa, p)
+		}
+		return p != nil
 	}
 	if len(via) == 0 {
 		return false
 	}
 	to := via[try%len(via)]
 	port, ok := w.root.portFor(to)
-	p := w.redirectTo(o.peer, [2]bool{o.v4, o.v6}, nil)
+	p := w.redirectTo(o.peer, [2]bool{o.v4, o.v6}, nil, c.gone(o))
 	if !ok || p == nil {
 		return false
 	}
@@ -538,24 +601,39 @@ func (c *Failover) pin(o strandedPeer) {
 			continue
 		}
 		s.main[index(v6)].Store(at) // the next ones must use the same socket of the client: on another one the priority starts from the lowest again
-		p := w.packet(o.peer, vl1.VerbPushDirectPaths)
-		p = vl1.AppendPushDirectPaths(p, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
-		p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-		w.seal(at.origin, s, p)
+		var gone []netip.AddrPort
+		if o.pinned == 0 {
+			gone = c.gone(&o) // the peer may have come by a direct packet, not by a redirect
+		}
+		c.hold(s, at, to, gone)
 		o.last = w.now
 		o.row++
-		w.inc(RescuePins)
-	}
-	if o.pinned == 0 {
-		o.pins = max(fsm.RescuePins, int8((o.prio-min(o.prio, 1))/2))
 	}
 	o.due = w.now + pinAgain
-	if o.pinned++; o.pinned < o.pins {
+	if o.pinned++; o.pinned < fsm.RescuePins {
 		c.pinning.push(o)
 	} else {
 		o.since = w.now
 		c.settling.push(o)
 	}
+}
+
+// hold redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client forgets those with a lower
+// one. After a redirect to one of the endpoints in gone, the path starts again with priority 3.
+func (c *Failover) hold(s *session, at *path, to netip.AddrPort, gone []netip.AddrPort) {
+	var space [4]vl1.DirectPath
+	paths := space[:0]
+	for _, ep := range gone {
+		paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: ep})
+	}
+	here := vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to}
+	if paths = append(paths, here); len(gone) > 0 {
+		paths = append(paths, here)
+	}
+	p := vl1.AppendPushDirectPaths(c.w.packet(s.id.Address, vl1.VerbPushDirectPaths), paths...)
+	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
+	c.w.seal(at.origin, s, p)
+	c.w.inc(RescuePins)
 }
 
 // settle waits until the log has the peer here. Then it reports the priority of the path and the number of pushes, which the next handoff

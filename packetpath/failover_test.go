@@ -23,6 +23,18 @@ var otherRoot = netip.MustParseAddrPort("10.0.9.9:9993")
 // rescuers starts a failover at each member. The planet lists all members. It returns the socket of the other root.
 func (l *lab) rescuers() udp.Conn {
 	l.Helper()
+	other, err := l.net.Listen(otherRoot, udp.Options{})
+	if err != nil {
+		l.Fatal(err)
+	}
+	l.Cleanup(func() { _ = other.Close() })
+	l.rescue([]netip.AddrPort{otherRoot})
+	return other
+}
+
+// rescue starts a failover at each member, which reaches clients through other roots.
+func (l *lab) rescue(via []netip.AddrPort) {
+	l.Helper()
 	var endpoints []netip.AddrPort
 	for _, n := range l.nodes {
 		endpoints = append(endpoints, n.v4, n.v6)
@@ -33,21 +45,15 @@ func (l *lab) rescuers() udp.Conn {
 	}
 	w.Sign(l.signs)
 	l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
-	other, err := l.net.Listen(otherRoot, udp.Options{})
-	if err != nil {
-		l.Fatal(err)
-	}
-	l.Cleanup(func() { _ = other.Close() })
 	for _, n := range l.nodes {
 		ctx, cancel := context.WithCancel(context.Background())
-		r := n.root.NewFailover(func() []netip.AddrPort { return []netip.AddrPort{otherRoot} })
+		r := n.root.NewFailover(func() []netip.AddrPort { return via })
 		done := make(chan struct{})
 		go func() { defer close(done); r.Run(ctx) }()
 		l.Cleanup(func() { cancel(); <-done })
 		l.saviours = append(l.saviours, r)
 	}
 	time.Sleep(time.Second) // all of them see all members up
-	return other
 }
 
 // rescues adds up the reports of all members about the last failure.
@@ -92,17 +98,17 @@ func (c *client) relayed(other udp.Conn, within time.Duration) (p vl1.Packet, fr
 	return p, batch[0].Addr
 }
 
-// push returns the only endpoint of a redirect.
+// push returns the endpoint of a redirect that counts: the last one.
 func (c *client) push(p vl1.Packet) netip.AddrPort {
 	c.Helper()
 	if p == nil {
 		c.Fatal("no redirect")
 	}
 	paths, err := vl1.DecodePushDirectPaths(p, nil)
-	if err != nil || len(paths) != 1 || paths[0].Flags != vl1.PathRedirect {
+	if err != nil || len(paths) == 0 || slices.ContainsFunc(paths, func(p vl1.DirectPath) bool { return p.Flags != vl1.PathRedirect }) {
 		c.Fatalf("%v: %+v", err, paths)
 	}
-	return paths[0].Endpoint
+	return paths[len(paths)-1].Endpoint
 }
 
 // lines collects the steps of handoffs that members propose.
@@ -148,6 +154,9 @@ func TestPeersOfADeadMemberAreRescued(t *testing.T) {
 				l.lose(1)
 				p, from := c.relayed(other, time.Second)
 				to := c.push(p)
+				if paths, _ := vl1.DecodePushDirectPaths(p, nil); paths[0].Endpoint != c.rootAddr() {
+					t.Errorf("the redirect names %v first, not the dead member", paths[0].Endpoint)
+				}
 				var saviour *node
 				for _, n := range l.nodes[1:] {
 					if to == n.v4 || to == n.v6 {

@@ -35,12 +35,7 @@ const (
 )
 
 // family returns the index of an address family in the arrays of a session.
-func family(a netip.Addr) int {
-	if a.Is4() {
-		return 0
-	}
-	return 1
-}
+func family(a netip.Addr) int { return index(!a.Is4()) }
 
 func index(v6 bool) int {
 	if v6 {
@@ -261,8 +256,8 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 		w.like(s, p)
 	case vl1.VerbHello:
 		l := &s.leaving[family(at.addr.Addr())]
-		if l.arrived.Load() && w.now-s.claimed.Load() > mutedClaims {
-			s.claimed.Store(w.now)
+		if l.arrived.Load() && s.claimed.since(w.now) > mutedClaims {
+			s.claimed.set(w.now)
 			w.notify(table.MemberID(l.to.Load()), kindClaim, familyMessage(s.id.Address, at))
 		}
 	}
@@ -405,10 +400,6 @@ type move struct {
 	next       int64 // ms, of the next self-redirect
 	asked      int64 // ms, last proposal of how it ended
 	nops       int
-}
-
-func (r *Root) newHandoffManager(sink HandoffSink) *handoffManager {
-	return &handoffManager{w: r.newWorker(0), sink: sink, moves: map[moveKey]*move{}}
 }
 
 func (c *handoffManager) run(ctx context.Context) {
@@ -693,6 +684,7 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 	l.arrived.Store(false)
 	l.origin.Store(&m.origin)
 	l.to.Store(uint32(m.target))
+	w.revoke(m.s.id.Address)
 	w.inc(HandoffsSent)
 	if protocol := m.s.protocol(); protocol != 0 && protocol <= introduces {
 		m.introduced, m.pushes = true, 0 // the client stays here unless the target answers
@@ -752,6 +744,7 @@ func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (ove
 	case ok && id == m.target:
 		if at := m.s.family(m.v6).Load(); at != nil {
 			m.s.forget(m.v6)
+			c.w.revoke(m.s.id.Address)
 		}
 	case ok && id == c.w.root.member && rec.Handoff.Target != m.target:
 		l.until.Store(0)

@@ -45,7 +45,7 @@ const (
 	// minutes of silence.
 	oldPaths = 600_000
 	// greetEvery is the pause in ms between two HELLO to another root. It is shorter than most NATs and roots remember.
-	greetEvery = 20_000
+	greetEvery = 15_000
 )
 
 // Host replaces the identities that this root hosts. Any goroutine may call it.
@@ -132,37 +132,47 @@ func (w *worker) forgetContacts() {
 	})
 }
 
-// greetRoots makes hosted identities known to the other roots of the planet: devices may send packets for them there. Every member does so at
-// every endpoint, so any of them can die. The HELLO names no planet, so rootd does not take the identity for a client, which it would hand
-// off, and a version whose clients use one path.
+// greetRoots makes the controllers of networks known to the other roots of the planet: the root itself, and hosted identities. Devices may send
+// packets for them there. Every member does so at every endpoint, so any of them can die. The HELLO names no planet, so rootd does not take the
+// identity for a client, which it would hand off, and a version whose clients use one path.
 func (w *worker) greetRoots() {
-	r := w.root
-	h, planet := r.hosting.Load(), r.view.State().Planet
-	if h == nil || planet == nil || r.fenced.Load() {
+	r, state := w.root, w.root.view.State()
+	if state.Planet == nil || r.fenced.Load() {
 		return
 	}
-	major, minor, revision := byte(settled>>24), byte(settled>>16), uint16(settled)
-	for i := range planet.World.Roots {
-		other := &planet.World.Roots[i]
+	var hosted map[vl1.Address]Hosted
+	if h := r.hosting.Load(); h != nil {
+		hosted = h.ids
+	}
+	for i := range state.Planet.World.Roots {
+		other := &state.Planet.World.Roots[i]
 		if other.Identity == r.self.Identity {
 			continue
 		}
-		for a := range h.ids {
-			c := w.contactOf(a, other.Identity)
-			if c == nil {
-				continue
-			}
-			c.root.Store(true)
-			for _, to := range other.Endpoints {
-				port, ok := r.portFor(to)
-				if !ok {
-					continue
-				}
-				hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.now), Identity: c.hosted.Identity, SentTo: to}
-				p := vl1.AppendHello(w.packetFrom(a, other.Identity.Address, vl1.VerbHello), &hello, &c.key)
-				w.sealWith(origin{addr: to, port: port}, &c.key, vl1.SuitePoly1305, p)
+		if !state.Networks.Empty() {
+			if key, err := r.self.Agree(&other.Identity.Key); err == nil {
+				w.greet(&r.self.Identity, &key, other)
 			}
 		}
+		for a := range hosted {
+			if c := w.contactOf(a, other.Identity); c != nil {
+				c.root.Store(true)
+				w.greet(&c.hosted.Identity, &c.key, other)
+			}
+		}
+	}
+}
+
+func (w *worker) greet(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
+	major, minor, revision := byte(settled>>24), byte(settled>>16), uint16(settled)
+	for _, to := range other.Endpoints {
+		port, ok := w.root.portFor(to)
+		if !ok {
+			continue
+		}
+		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.now), Identity: *id, SentTo: to}
+		p := vl1.AppendHello(w.packetFrom(id.Address, other.Identity.Address, vl1.VerbHello), &hello, key)
+		w.sealWith(origin{addr: to, port: port}, key, vl1.SuitePoly1305, p)
 	}
 }
 

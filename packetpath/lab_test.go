@@ -43,6 +43,7 @@ type lab struct {
 	saviours []*packetpath.Failover
 
 	controller func() packetpath.NetworkController // of each member; nil: none
+	services   packetpath.NetworkServices          // nil: none
 
 	ahead time.Duration // of the time in the log
 
@@ -122,6 +123,9 @@ func (n *node) start(change func(*packetpath.Options)) {
 	n.root = packetpath.New(o)
 	if n.controller != nil {
 		n.root.SetController(n.controller())
+	}
+	if n.services != nil {
+		n.root.SetServices(n.services)
 	}
 	n.links = n.root.NewReceiver()
 	ctx, cancel := context.WithCancel(context.Background())

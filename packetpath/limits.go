@@ -90,6 +90,9 @@ func (b *Bucket) Take(now int64, n int, rate float64, burst int) bool {
 	return false
 }
 
+// giveBack returns tokens that were taken and not used.
+func (b *Bucket) giveBack(n int, rate float64) { b.fullAt.Add(-int64(float64(n) * 1e9 / rate)) }
+
 // touch records that something was taken at the time now, for a caller without a limit.
 func (b *Bucket) touch(now int64) {
 	if now *= 1e6; b.fullAt.Load() < now {

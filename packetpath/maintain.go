@@ -29,6 +29,7 @@ func (w *worker) maintain(ctx context.Context) {
 		case <-tick.C:
 		}
 		w.begin()
+		w.keepLane()
 		w.readmit()
 		w.collectRTTs(book)
 		for range shardsPerTick {
@@ -54,13 +55,17 @@ func (w *worker) maintain(ctx context.Context) {
 
 // visit does what is due for one session.
 func (w *worker) visit(s *session, book *rttBook) {
+	route := s.best.Load()
 	w.add(PathsEvicted, s.expire(w.now))
 	w.dropClosed(s)
+	w.rerouted(s, route)
 	if w.now-s.heard.Load() > sessionExpiry || w.disowned(s) {
 		w.root.sessions.remove(s)
 		w.root.access.forget(s)
+		w.revoke(s.id.Address)
 		return
 	}
+	w.checkLane(s)
 	if w.refuses(s.id.Address) {
 		if w.guard.MayAskController(s.id.Address) {
 			w.keepWarm(s) // it may be authorized at any time, and is reachable then
@@ -68,6 +73,8 @@ func (w *worker) visit(s *session, book *rttBook) {
 		return
 	}
 	w.keepWarm(s)
+	w.keepStanding(s)
+	w.askStandby(s, book)
 	w.measure(s, book)
 	w.askProbe(s, book)
 	w.updatePlanet(s, book)

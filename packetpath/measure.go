@@ -15,10 +15,10 @@ import (
 )
 
 // This member measures round trips with the ECHO that it sends anyway, to confirm paths and to keep them open. Peers that need neither get
-// one ECHO now and then. Each worker writes its samples into a ring. The maintenance loop collects them by network area, and proposes rows
+// one ECHO now and then. The maintenance loop collects the samples by network area, and proposes rows
 // for the log where the values changed.
 const (
-	rttRingSize  = 256
+	rttQueue     = 4096           // samples that wait for the maintenance loop
 	rttAreas     = 32_768         // areas in the book; the one without a sample for longest is replaced
 	rttEvery     = 600_000        // ms without an ECHO after which a peer gets one
 	rttPerTick   = 10             // such ECHO per tick of the maintenance loop: 100 a second
@@ -38,48 +38,25 @@ type rttSample struct {
 	ms   int64
 }
 
-// rttRing passes samples from the worker that owns it to the maintenance loop. If it is full, it drops them.
-type rttRing struct {
-	samples [rttRingSize]rttSample
-	head    atomic.Uint32 // next to write; the worker stores it after the sample
-	tail    atomic.Uint32 // next to read; the maintenance loop stores it after the read
-}
-
-func (r *rttRing) push(s rttSample) bool {
-	head := r.head.Load()
-	if head-r.tail.Load() == rttRingSize {
-		return false
-	}
-	r.samples[head%rttRingSize] = s
-	r.head.Store(head + 1)
-	return true
-}
-
-func (r *rttRing) drain(take func(rttSample)) {
-	head := r.head.Load()
-	for tail := r.tail.Load(); tail != head; tail++ {
-		take(r.samples[tail%rttRingSize])
-	}
-	r.tail.Store(head)
-}
-
 // measured records the round trip of an ECHO.
 func (w *worker) measured(addr netip.Addr, ms int64) {
-	if w.rtts.push(rttSample{addr, ms}) {
+	select {
+	case w.root.samples <- rttSample{addr, ms}:
 		w.inc(RTTSamples)
-	} else {
+	default:
 		w.inc(RTTSamplesDropped)
 	}
 }
 
 // rttBook holds the round trips by area, and the budgets of one tick. The maintenance loop owns it.
 type rttBook struct {
-	areas   map[geo.Area]*rttEntry
-	offered int64            // ms
-	echoes  int              // ECHO that may be sent in this tick
-	probes  int              // probes that may be requested in this tick
-	planets int              // planets that may be sent without a HELLO in this tick
-	probed  map[probed]int64 // ms
+	areas    map[geo.Area]*rttEntry
+	offered  int64            // ms
+	echoes   int              // ECHO that may be sent in this tick
+	probes   int              // probes that may be requested in this tick
+	planets  int              // planets that may be sent without a HELLO in this tick
+	standbys int              // messages to standbys that may be sent in this tick
+	probed   map[probed]int64 // ms
 }
 
 // rttEntry is the smoothed round trip of one area, computed as in TCP.
@@ -154,14 +131,11 @@ func (e *rttEntry) news(r *geo.RTT, ageSeconds, now uint32) bool {
 	return off > max(rttNewsLeast, int64(r.Micros)/5) || dev > 2*had || 4*dev < had || now-r.At > ageSeconds/2
 }
 
-// collectRTTs moves the samples of all rings into the book.
+// collectRTTs moves the samples of all workers into the book.
 func (w *worker) collectRTTs(b *rttBook) {
-	b.echoes, b.probes, b.planets = rttPerTick, probePerTick, planetsPerTick
-	w.root.counting.Lock()
-	rings := w.root.rings
-	w.root.counting.Unlock()
-	for _, r := range rings {
-		r.drain(func(s rttSample) { b.add(s, w.now) })
+	b.echoes, b.probes, b.planets, b.standbys = rttPerTick, probePerTick, planetsPerTick, standbyPerTick
+	for range len(w.root.samples) {
+		b.add(<-w.root.samples, w.now)
 	}
 }
 
@@ -270,7 +244,7 @@ type expected struct {
 func (w *worker) askProbe(s *session, b *rttBook) {
 	r := w.root
 	state := r.view.State()
-	if rules := &state.Settings.Steering; b.probes == 0 || r.link == nil || !rules.Probes || !rules.Measured || state.RTTs.Len() == 0 || w.now-s.asked.Load() < probePeerEvery {
+	if rules := &state.Settings.Steering; b.probes == 0 || r.link == nil || !rules.Probes || !rules.Measured || state.RTTs.Len() == 0 || s.asked.since(w.now) < probePeerEvery {
 		return
 	}
 	at := s.route(w.now)
@@ -282,7 +256,7 @@ func (w *worker) askProbe(s *session, b *rttBook) {
 	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
 		return
 	}
-	s.asked.Store(w.now)
+	s.asked.set(w.now)
 	var p steer.Peer
 	steerRecord(&p, state, &rec, v6)
 	candidate := table.MemberID(r.rulesOf(state).table.Probe(&p))

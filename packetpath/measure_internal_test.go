@@ -4,38 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/rootd/rootd/geo"
 )
-
-// TestRTTRing: samples come out in order, and a full ring drops new ones.
-func TestRTTRing(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
-		var r rttRing
-		var in, out int64
-		for range rapid.IntRange(1, 20).Draw(rt, "steps") {
-			for range rapid.IntRange(0, 200).Draw(rt, "pushes") {
-				if ok := r.push(rttSample{ms: in}); ok != (in-out < rttRingSize) {
-					rt.Fatalf("%d in it, pushed: %v", in-out, ok)
-				} else if ok {
-					in++
-				}
-			}
-			if rapid.Bool().Draw(rt, "drain") {
-				r.drain(func(s rttSample) {
-					if s.ms != out {
-						rt.Fatalf("got %d, expected %d", s.ms, out)
-					}
-					out++
-				})
-				if in != out {
-					rt.Fatalf("%d left", in-out)
-				}
-			}
-		}
-	})
-}
 
 // TestRTTBook: the estimate follows the samples and stays within their range, and the book has a limited size.
 func TestRTTBook(t *testing.T) {

@@ -105,7 +105,8 @@ func TestProbe(t *testing.T) {
 			n := l.nodes[i]
 			l.apply(&fsm.MemberUp{ID: n.id, Name: "m", Endpoints: []netip.AddrPort{n.v4, n.v6}, Version: "test", Position: at})
 		}
-		l.apply(&fsm.Set{Key: "steering", Value: "off"}) // the peer must stay
+		l.apply(&fsm.Set{Key: "steering", Value: "off"})  // the peer must stay
+		l.apply(&fsm.Set{Key: "rescue_rate", Value: "0"}) // without a standby
 		c := &probedClient{client: l.clientAt(0, 1, "10.9.9.9:9993"), near: near}
 		c.hello(nil)
 		c.live(5 * time.Second)
@@ -139,6 +140,7 @@ type probedClient struct {
 	*client
 	near                                netip.AddrPort
 	echoes, answers, direct, rendezvous int
+	redirects                           []netip.AddrPort
 }
 
 // live handles packets for a while.
@@ -169,6 +171,8 @@ func (c *probedClient) live(d time.Duration) {
 			}
 			c.rendezvous++
 			c.sendTo(r.Endpoint, c.packet(vl1.VerbEcho))
+		case vl1.VerbPushDirectPaths:
+			c.redirects = append(c.redirects, c.push(p))
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (w *worker) likeAtHome(peer vl1.Address, g *vl1.Group) (here bool) {
 			continue
 		}
 		var space [32]byte
-		w.notify(m, kindLike, appendGroup(peer.Append(space[:0]), g))
+		w.notify(m, kindLike, g.Append(peer.Append(space[:0])))
 	}
 	return here
 }
@@ -119,8 +119,9 @@ func (w *worker) likedAtMember(b []byte) {
 		return
 	}
 	peer := vl1.AddressFrom(b)
-	for b = b[vl1.AddressLen:]; len(b) >= groupLen; b = b[groupLen:] {
-		w.root.groups.Like(peer, decodeGroup(b), w.now)
+	groups := vl1.GroupList(b[vl1.AddressLen:])
+	for i := range groups.Len() {
+		w.root.groups.Like(peer, groups.At(i), w.now)
 	}
 }
 
@@ -137,15 +138,15 @@ func (w *worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group,
 		}
 		var space [64]byte
 		b := binary.BigEndian.AppendUint64(asker.Append(space[:0]), requestID)
-		w.notify(m, kindGather, binary.BigEndian.AppendUint16(appendGroup(b, g), uint16(limit)))
+		w.notify(m, kindGather, binary.BigEndian.AppendUint16(g.Append(b), uint16(limit)))
 	}
 }
 
 func (w *worker) gatherForMember(from uint16, b []byte) {
-	if len(b) != vl1.AddressLen+8+groupLen+2 {
+	if len(b) != vl1.AddressLen+8+vl1.GroupLen+2 {
 		return
 	}
-	g := decodeGroup(b[13:])
+	g := vl1.GroupList(b[13:]).At(0)
 	var space [maxGathered]vl1.Address
 	limit := min(int(binary.BigEndian.Uint16(b[31:])), w.root.limits.GatherMax, len(space))
 	total, members := w.root.groups.Gather(g, vl1.AddressFrom(b), limit, w.now, w.random.Uint64(), space[:0])
@@ -153,7 +154,7 @@ func (w *worker) gatherForMember(from uint16, b []byte) {
 		return
 	}
 	var body [1400]byte
-	reply := append(body[:0], b[:13+groupLen]...)
+	reply := append(body[:0], b[:13+vl1.GroupLen]...)
 	reply = binary.BigEndian.AppendUint32(reply, uint32(total))
 	for _, m := range members {
 		reply = m.Append(reply)
@@ -162,7 +163,7 @@ func (w *worker) gatherForMember(from uint16, b []byte) {
 }
 
 func (w *worker) gatheredAtMember(b []byte) {
-	const head = vl1.AddressLen + 8 + groupLen + 4
+	const head = vl1.AddressLen + 8 + vl1.GroupLen + 4
 	if len(b) < head {
 		return
 	}
@@ -180,22 +181,9 @@ func (w *worker) gatheredAtMember(b []byte) {
 		members = append(members, vl1.AddressFrom(m))
 	}
 	p := w.packet(s.id.Address, vl1.VerbOK)
-	p = vl1.AppendOKGather(p, binary.BigEndian.Uint64(b[5:]), decodeGroup(b[13:]), binary.BigEndian.Uint32(b[31:]), members)
+	p = vl1.AppendOKGather(p, binary.BigEndian.Uint64(b[5:]), vl1.GroupList(b[13:]).At(0), binary.BigEndian.Uint32(b[31:]), members)
 	w.seal(at.origin, s, p)
 	w.inc(GatherAnswered)
-}
-
-func appendGroup(b []byte, g *vl1.Group) []byte {
-	b = binary.BigEndian.AppendUint64(b, g.Network)
-	b = append(b, g.MAC[:]...)
-	return binary.BigEndian.AppendUint32(b, g.ADI)
-}
-
-func decodeGroup(b []byte) (g vl1.Group) {
-	g.Network = binary.BigEndian.Uint64(b)
-	copy(g.MAC[:], b[8:])
-	g.ADI = binary.BigEndian.Uint32(b[14:])
-	return g
 }
 
 const (

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -66,12 +68,15 @@ func (w *worker) ask(p vl1.Packet, q *NetworkRequest) {
 	w.root.controller.Asked(q)
 }
 
-// Messenger sends a controller's packets to devices that this member serves. It belongs to one goroutine. What it sends leaves
+// Messenger sends packets of controllers and services to devices. It belongs to one goroutine. What it sends leaves
 // with Flush at the latest.
-type Messenger struct{ w *worker }
+type Messenger struct {
+	w      *worker
+	agreed map[vl1.Address]*contact // see agree
+}
 
 // NewMessenger returns a messenger.
-func (r *Root) NewMessenger() *Messenger { return &Messenger{r.newWorker(0)} }
+func (r *Root) NewMessenger() *Messenger { return &Messenger{w: r.newWorker(0)} }
 
 // Flush sends what waits.
 func (m *Messenger) Flush() { m.w.end() }
@@ -123,6 +128,16 @@ func (r *Root) Reaches(device vl1.Address) bool {
 	return s != nil && s.route(r.clock()) != nil
 }
 
+// showEvery is the pause, in ms, between two NETWORK_CREDENTIALS. Devices read one a second of a sender, for all networks together, and drop the others.
+const showEvery = 1100
+
+// Shown reports whether a device got credentials or revocations from the root a moment ago, so that it would not read more. Any goroutine may
+// call it.
+func (r *Root) Shown(device vl1.Address) bool {
+	s := r.sessions.get(device)
+	return s != nil && s.shown(r.clock())
+}
+
 // Push sends a packet of a controller to a device that did not ask. It returns false if the device is not attached here.
 func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload []byte) bool {
 	return m.push(controller, device, func() vl1.Packet { return append(m.w.packetFrom(controller, device, verb), payload...) })
@@ -161,7 +176,11 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 		return false
 	}
 	if controller == w.root.self.Address {
-		return m.send(s, at.origin, packet())
+		p := packet()
+		if p.Verb() == vl1.VerbNetworkCredentials {
+			s.told.Store(uint32(w.now))
+		}
+		return m.send(s, at.origin, p)
 	}
 	c := w.contactOf(controller, s.id)
 	if c == nil || w.root.fenced.Load() {
@@ -172,17 +191,28 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 	return true
 }
 
-// resolver returns the device that an IPv4 address belongs to, where a group stands for the question who has it. The log knows that
-// before the device has subscribed, which it does up to five seconds after it got the address.
+// resolver returns the device that an IP address belongs to, where a group stands for the question who has it. The log knows that before the
+// device has subscribed, which it does up to five seconds after it got the address. For IPv6, only the root is found so.
 func (w *worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
-	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
-		return 0, false
-	}
 	nets, id := w.root.view.State().Networks, vl2.NetworkID(g.Network)
+	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
+		return w.root.self.Address, w.root.services != nil && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
+	}
 	a, ok := nets.Holder(id, netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)}))
 	if !ok || a == asks {
 		return 0, false
 	}
+	if a == 0 { // a service has it
+		return w.root.self.Address, w.root.services != nil
+	}
 	d, ok := nets.Device(id, a)
 	return a, ok && d.Authorized
+}
+
+// solicits reports whether a service has an IPv6 address with these last bytes. The group for questions about an address has them.
+func solicits(nets *network.Set, id vl2.NetworkID, last [3]byte) bool {
+	n, ok := nets.Network(id)
+	return ok && slices.ContainsFunc(n.Services, func(s network.Service) bool {
+		return slices.ContainsFunc(s.Addresses, func(a netip.Addr) bool { return a.Is6() && [3]byte(a.AsSlice()[13:]) == last })
+	})
 }

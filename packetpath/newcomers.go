@@ -35,6 +35,9 @@ func (w *worker) offload(p vl1.Packet, from origin) {
 	r := w.root
 	var words table.Words
 	known := r.sessions.get(p.Source()) != nil || r.view.PeerHot(p.Source(), &words)
+	if !known {
+		_, known = w.otherRoot(p.Source())
+	}
 	if known && !w.contested(p) {
 		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) { // anybody can send packets with the address of a known peer
 			w.inc(KnownLimited)
@@ -111,7 +114,6 @@ func (w *worker) newPeer(p vl1.Packet, from origin) {
 		}
 	}
 	var id vl1.Identity
-	var rec table.Record
 	if p.Suite() == vl1.SuitePoly1305 {
 		protocol, said, err := vl1.PeekHello(p)
 		switch {
@@ -123,8 +125,8 @@ func (w *worker) newPeer(p vl1.Packet, from origin) {
 			return
 		}
 		id = said
-	} else if r.view.Peer(p.Source(), &rec) {
-		id = vl1.Identity{Address: p.Source(), Key: rec.Key}
+	} else if have, ok := w.identity(p.Source()); ok {
+		id = have
 	} else {
 		w.inc(UnknownPeer)
 		return

@@ -84,7 +84,7 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 	}
 	b.planets--
 	s.worlds.Store(w.now)
-	s.nudged.Store(w.now)
+	s.nudged.set(w.now)
 	w.inc(WorldsSent)
 	w.budget = unlimited
 	w.sendWorlds(s, at, s.request.Swap(0), p.Raw)
@@ -94,12 +94,12 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 func (w *worker) nudge(s *session, at *path, b *rttBook) {
 	state := w.root.view.State()
 	self, ok := state.Member(w.root.member)
-	if !ok || w.now-s.nudged.Load() < nudgeEvery {
+	if !ok || s.nudged.since(w.now) < nudgeEvery {
 		return
 	}
 	if where, ok := endpointFor(state, self, !at.addr.Addr().Is4() && !at.tcp, w.root.arrivedBy(at)); ok {
 		b.planets--
-		s.nudged.Store(w.now)
+		s.nudged.set(w.now)
 		w.rendezvous(s, at, w.root.self.Address, where)
 	}
 }

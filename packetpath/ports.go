@@ -91,15 +91,19 @@ func (w *worker) portFits(state *fsm.State, at *path, to table.MemberID) bool {
 	return ok && there.Port() == port
 }
 
-// redirectTo returns a packet that makes a peer use this member. at is the path of the peer here; nil: none, so its port is unknown.
-func (w *worker) redirectTo(peer vl1.Address, families [2]bool, at *path) vl1.Packet {
+// redirectTo returns a packet that makes a peer use this member. at is the path of the peer here; nil: none, so its port is unknown. The packet
+// names the endpoints in gone first: that gives the paths to them a low priority, whatever they had, so that [Failover.pin] removes them.
+func (w *worker) redirectTo(peer vl1.Address, families [2]bool, at *path, gone []netip.AddrPort) vl1.Packet {
 	state := w.root.view.State()
 	self, ok := state.Member(w.root.member)
 	if !ok {
 		return nil
 	}
-	var space [2 * mostPorts]vl1.DirectPath
+	var space [2 + 2*mostPorts]vl1.DirectPath
 	paths := space[:0]
+	for _, ep := range gone {
+		paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: ep})
+	}
 	for i, had := range families {
 		switch v6 := i == 1; {
 		case !had:
@@ -113,7 +117,7 @@ func (w *worker) redirectTo(peer vl1.Address, families [2]bool, at *path) vl1.Pa
 			}
 		}
 	}
-	if len(paths) == 0 {
+	if len(paths) == len(gone) {
 		return nil
 	}
 	return vl1.AppendPushDirectPaths(w.packet(peer, vl1.VerbPushDirectPaths), paths...)

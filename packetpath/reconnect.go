@@ -14,6 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // A root that restarts has lost its sessions. Its clients do not notice that, and may send nothing for minutes. So the root sends them a
@@ -309,15 +310,8 @@ func (w *worker) validateKnown(ctx context.Context, known []KnownPeer) {
 	for i := range known {
 		missing[i] = known[i].Identity.Address
 	}
-	tick := time.NewTicker(validateTick)
-	defer tick.Stop()
 	w.begin()
-	for until := w.now + reconnectFor; len(missing) > 0 && w.now < until; w.begin() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for until := w.now + reconnectFor; len(missing) > 0 && w.now < until && wait.For(ctx, validateTick); w.begin() {
 		missing = slices.DeleteFunc(missing, func(a vl1.Address) bool {
 			s := w.root.sessions.get(a)
 			if s == nil || ctx.Err() != nil {

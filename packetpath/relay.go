@@ -16,15 +16,14 @@ const (
 
 // relayHead relays a packet or its first fragment, and introduces the sender and the receiver to each other.
 func (w *worker) relayHead(p vl1.Packet, from origin) {
-	first := p.Hops() == 0
-	if s := w.relay(p, headHops, from); s != nil && first {
+	first, mark := p.Hops() == 0, w.mark(p.Dest())
+	switch s := w.relay(p, headHops, from); {
+	case s == nil || !first:
+	case w.strangers(p.Source(), s.id.Address):
 		w.introduce(p.Source(), s, from)
+	case w.root.lane != nil:
+		w.express(p, s, from, mark)
 	}
-}
-
-// relayFragment relays a further fragment of a packet.
-func (w *worker) relayFragment(f vl1.Fragment, from origin) {
-	w.relay(f, fragmentHops, from)
 }
 
 // relay sends b to its destination, whose address is in bytes 8 to 12 of packets and fragments. It changes only the hop count. It returns
@@ -88,7 +87,7 @@ func (w *worker) relayAcross(dest vl1.Address, to table.MemberID, b []byte, hopB
 		w.inc(RelayLimited)
 		return
 	}
-	if w.handOver(to, dest, b) && hopByte == headHops && b[hopByte]&7 == 0 {
+	if w.handOver(to, dest, b) && hopByte == headHops && b[hopByte]&7 == 0 && w.strangers(vl1.Packet(b).Source(), dest) {
 		w.introduceAcross(vl1.Packet(b).Source(), dest, to, from)
 	}
 }
@@ -132,14 +131,17 @@ func (w *worker) introduce(source vl1.Address, d *session, from origin) {
 	}
 }
 
-// mayIntroduce returns the session of the sender of a relayed packet if an introduction is due. The packet must come from a confirmed path
+// strangers reports whether the introduction of two peers is due.
+func (w *worker) strangers(source, dest vl1.Address) bool {
+	interval := w.root.limits.IntroductionInterval.Milliseconds()
+	return interval != 0 && w.root.pairs.Stale(source, dest, w.now, interval)
+}
+
+// mayIntroduce returns the session of the sender of a relayed packet if it may be introduced now. The packet must come from a confirmed path
 // of the sender, because a source address alone proves nothing.
 func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 	r := w.root
 	interval := r.limits.IntroductionInterval.Milliseconds()
-	if interval == 0 || !r.pairs.Stale(source, dest, w.now, interval) {
-		return nil
-	}
 	s := r.sessions.get(source)
 	if s == nil {
 		return nil
@@ -201,6 +203,7 @@ type LinkSender interface {
 //	ready      peer 5 | family: the answer to probe
 //	arrived    peer 5 | family: the peer that you sent is here
 //	kept       peer 5 | family: your peer keeps a path to this member; release it if it keeps none to you
+//	standby    peer 5 | family: you are the standby of my peer; the answer is ready if the NAT is not open
 //	follow     peer 5 | family: this member has this family of the peer; check whether the other one should follow
 //	main       peer 5 | endpoint: where the member that sent the peer used to reach it
 const (
@@ -216,12 +219,10 @@ const (
 	kindProbeReady byte = 10
 	kindKept       byte = 11
 	kindFollow     byte = 12
+	kindStandby    byte = 13
 )
 
-const (
-	groupLen      = 18
-	introduceBack = 1
-)
+const introduceBack = 1 // a flag
 
 // Receiver handles what other members send. Any goroutine may call it, between Begin and End.
 type Receiver struct {
@@ -244,11 +245,15 @@ func (c *Receiver) End() {
 	c.mu.Unlock()
 }
 
-// Deliver sends a datagram to a peer that is attached here. It never forwards it to a third member. The relay counts as one hop, and it is
+// Deliver sends a datagram to a peer that is attached here; what is for peer 0 goes to the services. It never forwards it to a third member. The relay counts as one hop, and it is
 // counted here.
 func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	w := c.w
 	w.inc(LinkReceived)
+	if peer == 0 && w.root.services != nil && !w.root.fenced.Load() {
+		w.root.services.FromMember(b)
+		return
+	}
 	if w.root.fenced.Load() || len(b) < vl1.MinDatagram || vl1.AddressFrom(b[8:]) != peer {
 		w.inc(LinkNoRoute)
 		return
@@ -284,6 +289,9 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 	if w.root.fenced.Load() {
 		return
 	}
+	if kind >= kindClaim && kind != kindStandby && len(body) >= vl1.AddressLen {
+		w.revoke(vl1.AddressFrom(body)) // the peer may be on the way to another member
+	}
 	switch kind {
 	case kindIntroduce:
 		w.introducedByMember(from, body)
@@ -305,6 +313,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.probeForMember(from, body)
 	case kindProbeReady:
 		w.readyAtMember(from, body)
+	case kindStandby:
+		w.standForMember(from, body)
 	case kindMain:
 		w.mainPath(body)
 	case kindArrived:

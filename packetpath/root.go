@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/express"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -27,7 +28,7 @@ type Version struct {
 	Revision     uint16
 }
 
-// Options of a Root. Link, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons and TCP are optional.
+// Options of a Root. Link, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
 type Options struct {
 	Sockets  *Sockets
 	Member   table.MemberID    // ID of this member in the log
@@ -45,8 +46,9 @@ type Options struct {
 	AES      bool          // encrypt with AES-GMAC-SIV for clients that allow it; it is always accepted
 	// RoundTrips takes measured round trips for the log. It must not block, and may drop them.
 	RoundTrips func([]fsm.RoundTrip)
-	Moons      []Moon // sent to clients that have an older version
-	TCP        TCP    // clients whose UDP is blocked; nil: none. [Root.Run] closes it
+	Moons      []Moon         // sent to clients that have an older version
+	TCP        TCP            // clients whose UDP is blocked; nil: none. [Root.Run] closes it
+	Lane       *express.Table // relays packets in the kernel; nil: none
 }
 
 // Moon is a signed world that clients orbit beside their planet.
@@ -58,7 +60,8 @@ type Moon struct {
 // Root is the packet path of one member.
 type Root struct {
 	sockets  *Sockets
-	tcp      TCP // nil: none
+	tcp      TCP            // nil: none
+	lane     *express.Table // nil: none
 	member   table.MemberID
 	link     func() LinkSender
 	fenced   atomic.Bool
@@ -75,6 +78,7 @@ type Root struct {
 
 	roundTrips func([]fsm.RoundTrip)
 	controller NetworkController       // nil: none
+	services   NetworkServices         // nil: none
 	hosting    atomic.Pointer[hosting] // nil: no identity beside the root's own
 
 	handoffs HandoffSink
@@ -99,9 +103,9 @@ type Root struct {
 	sources   *EndpointLimiter
 	configs   *EndpointLimiter // requests for configurations of networks
 
-	counting sync.Mutex // guards counters and rings: the slices, not their elements
+	counting sync.Mutex // guards counters: the slice, not its elements
 	counters []*counters
-	rings    []*rttRing
+	samples  chan rttSample
 
 	assembling sync.Mutex // guards assembler
 	assembler  *vl1.Assembler
@@ -114,8 +118,10 @@ func New(o Options) *Root {
 		sockets: o.Sockets, tcp: o.TCP, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink, groups: o.Groups, limits: o.Limits, version: o.Version,
 		keepWarm: o.KeepWarm, hashing: o.Hashing, aes: o.AES, roundTrips: o.RoundTrips,
 		started: now, startedMS: now.UnixMilli(),
+		lane:      o.Lane,
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
+		samples:   make(chan rttSample, rttQueue),
 		pairs:     NewPairTable(pairSlots),
 		newPeers:  NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
 		rekeys:    NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
@@ -181,7 +187,7 @@ func (r *Root) Run(ctx context.Context) error {
 		})
 	}
 	if r.hints != nil {
-		c := r.newHandoffManager(r.handoffs)
+		c := &handoffManager{w: r.newWorker(0), sink: r.handoffs, moves: map[moveKey]*move{}}
 		wg.Go(func() { c.run(ctx) })
 	}
 	maintenance := r.newWorker(0)
@@ -189,8 +195,16 @@ func (r *Root) Run(ctx context.Context) error {
 	if r.controller != nil {
 		wg.Go(func() { r.controller.Serve(ctx, r) })
 	}
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		if r.services != nil {
+			r.services.Serve(ctx, r)
+		}
+	}()
 
 	<-ctx.Done()
+	<-served              // the services still send what resets connections
 	_ = r.sockets.Close() // ends the readers
 	if r.tcp != nil {
 		_ = r.tcp.Close()
@@ -203,7 +217,12 @@ func (r *Root) Run(ctx context.Context) error {
 }
 
 // Fence stops or resumes all answers to clients. A member that the cluster declared down must be silent, because others take its peers.
-func (r *Root) Fence(on bool) { r.fenced.Store(on) }
+func (r *Root) Fence(on bool) {
+	r.fenced.Store(on)
+	if r.lane != nil {
+		r.lane.RevokeAll()
+	}
+}
 
 // clock returns milliseconds since 1970. It never goes back.
 func (r *Root) clock() int64 { return r.startedMS + time.Since(r.started).Milliseconds() }

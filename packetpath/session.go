@@ -81,21 +81,24 @@ type session struct {
 	worlds  atomic.Int64 // ms, last time that a world was sent
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
-	nudged  atomic.Int64  // ms, last time that it was made to send a request
+	nudged  stamp         // last time that it was made to send a request
+	claimed stamp         // last claim
 
 	hellos  Bucket
 	whois   Bucket
 	echoes  Bucket
 	gathers Bucket
-	meets   Bucket          // introductions because of packets of this peer
-	claimed atomic.Int64    // ms, last claim
-	awaited [2]atomic.Int64 // ms, by family: until then this member takes the peer if it proves that it receives
-	waits   atomic.Bool     // the handoff manager checks it again and again
-	spoke   atomic.Int64    // ms, last event for which the manager should do that
-	leaving [2]leaving      // by family
+	meets   Bucket                  // introductions because of packets of this peer
+	awaited [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
+	waits   atomic.Bool             // the handoff manager checks it again and again
+	told    atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.Shown
+	spoke   atomic.Int64            // ms, last event for which the manager should do that
+	leaving [2]leaving              // by family
+	standby atomic.Pointer[standby] // nil: this member is not the standby of the peer
 
 	// The maintenance loop reads these in every visit.
-	asked      atomic.Int64  // ms, last decision whether another member should measure it
+	asked      stamp         // last decision whether another member should measure it
+	stood      stamp         // last message to its standby
 	checked    atomic.Int64  // ms, last check that the address still belongs to this identity
 	considered atomic.Int64  // ms, next decision whether another member should serve it
 	planet     atomic.Uint64 // ms, timestamp of its planet; 0: unknown
@@ -106,12 +109,18 @@ type session struct {
 	replay ReplayWindow
 }
 
-func (s *session) bestFor(a netip.Addr) *atomic.Pointer[path] {
-	if a.Is4() {
-		return &s.v4
-	}
-	return &s.v6
-}
+// stamp is a time with a precision of a second. A session has many.
+type stamp struct{ s atomic.Uint32 } // since 1970
+
+func (t *stamp) set(now int64) { t.s.Store(uint32(now / 1000)) }
+
+// since returns the ms since then.
+func (t *stamp) since(now int64) int64 { return now - int64(t.s.Load())*1000 }
+
+func (s *session) bestFor(a netip.Addr) *atomic.Pointer[path] { return s.family(!a.Is4()) }
+
+// shown reports whether the peer got credentials of the root a moment ago.
+func (s *session) shown(now int64) bool { return uint32(now)-s.told.Load() < showEvery }
 
 func (s *session) protocol() byte { return byte(s.version.Load() >> 32) }
 

@@ -39,6 +39,9 @@ func (r *Root) Stats() Stats {
 			s.Sockets = append(s.Sockets, SocketStats{l.addr, c.Stats()})
 		}
 	}
+	if r.lane != nil {
+		s.addLane(r.lane)
+	}
 	r.counting.Lock()
 	defer r.counting.Unlock()
 	for _, c := range r.counters {
@@ -138,6 +141,7 @@ const (
 	Junk
 	Relayed
 	RelayedBytes
+	RelayExpress
 	RelayNoRoute
 	RelayHopLimit
 	RelayLimited
@@ -239,6 +243,7 @@ var CounterDefs = [numCounters]CounterDef{
 	Junk:                 {"junk_packets", "Datagrams too short or malformed to be a ZeroTier packet."},
 	Relayed:              {"relayed_packets", "Packets and fragments relayed between peers."},
 	RelayedBytes:         {"relayed_bytes", "Bytes relayed between peers."},
+	RelayExpress:         {"relay_express_packets", "Relayed packets that the XDP program forwarded, see relay.express."},
 	RelayNoRoute:         {"relay_no_route_packets", "Packets not relayed because the destination is unknown or has no live path."},
 	RelayHopLimit:        {"relay_hop_limit_packets", "Packets not relayed because they reached the hop limit."},
 	RelayLimited:         {"relay_limited_packets", "Packets not relayed because their source or destination exceeded relay.source_rate or relay.destination_rate."},

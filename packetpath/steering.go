@@ -259,7 +259,9 @@ func (r *Root) Staying() (n int) {
 				return
 			}
 			for _, v6 := range [2]bool{false, true} {
-				if id, ok := state.AttachedIn(&words, v6); ok && id == r.member && s.movable(v6, now) && !s.leaving[index(v6)].arrived.Load() {
+				l := &s.leaving[index(v6)]
+				left := l.arrived.Load() && now < l.until.Load() // later, it is a peer that came back
+				if id, ok := state.AttachedIn(&words, v6); ok && id == r.member && s.movable(v6, now) && !left {
 					n++
 					return
 				}

@@ -42,7 +42,6 @@ type worker struct {
 	random   *mathrand.ChaCha8
 	link     LinkSender // nil: the root has no other members
 	sights   []fsm.Sighting
-	rtts     *rttRing
 	ahead    ahead
 	steering []toSteer
 	hints    []*session   // peers that another member should serve
@@ -58,6 +57,8 @@ type worker struct {
 	budget    int       // bytes that may go back to the sender of the current packet while its path is not confirmed
 	engine    bool      // this worker may run expensive steps: it does not read from a socket
 	hasher    *vl1.Hasher
+	version   uint32 // of the express lane, at the start of this batch
+	barred    barred // only in the maintenance loop
 }
 
 // outbox holds the datagrams that leave next through one socket.
@@ -77,7 +78,6 @@ func (r *Root) newWorker(group int) *worker {
 		plain:    make([]byte, vl1.MaxPacket),
 		random:   mathrand.NewChaCha8(seed),
 		sights:   make([]fsm.Sighting, 0, 4*batchSize),
-		rtts:     &rttRing{},
 		steering: make([]toSteer, 0, 4*batchSize),
 		hints:    make([]*session, 0, 4*batchSize),
 		waiting:  make([]*session, 0, 4*batchSize),
@@ -97,7 +97,6 @@ func (r *Root) newWorker(group int) *worker {
 	r.counting.Lock()
 	defer r.counting.Unlock()
 	r.counters = append(r.counters, w.counters)
-	r.rings = append(r.rings, w.rtts)
 	return w
 }
 
@@ -143,6 +142,9 @@ func (w *worker) read(conn udp.Conn, port int) error {
 // begin starts a batch. It reads the clock once.
 func (w *worker) begin() {
 	w.now = w.root.clock()
+	if w.root.lane != nil {
+		w.version = w.root.lane.Version()
+	}
 	w.look()
 }
 
@@ -288,7 +290,7 @@ func (w *worker) datagram(b []byte, from origin) {
 	if vl1.IsFragment(b) {
 		f := vl1.Fragment(b)
 		if to := f.Dest(); to != w.root.self.Address && !w.root.hosts(to) {
-			w.relayFragment(f, from)
+			w.relay(f, fragmentHops, from)
 			return
 		}
 		w.inc(FragmentsReceived)
@@ -391,6 +393,9 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 	if w.root.expected.Load() != nil && w.probing(s, p, from) {
 		return
 	}
+	if sb := s.standby.Load(); sb != nil && w.standing(s, sb, p, from) {
+		return
+	}
 	var at *path
 	if p.Hops() == 0 {
 		if at = w.heard(s, from, id); at == nil {
@@ -421,7 +426,9 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 
 // heard records a direct packet. It lifts the limit on replies if the path is confirmed.
 func (w *worker) heard(s *session, from origin, id uint64) *path {
+	route := s.best.Load()
 	at, evicted := s.heardFrom(from, id, w.now)
+	w.rerouted(s, route)
 	if evicted {
 		w.inc(PathsEvicted)
 	}
@@ -429,7 +436,7 @@ func (w *worker) heard(s *session, from origin, id uint64) *path {
 		w.inc(Replayed)
 		return nil
 	}
-	if at.confirmed.Load() {
+	if at.confirmed.Load() || w.isRootAt(s.id, from.addr) { // two roots would wait for each other's proof
 		w.budget = unlimited
 	}
 	return at
@@ -453,6 +460,8 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	case vl1.VerbNetworkConfigRequest:
 		w.networkConfig(s, p, from)
 	case vl1.VerbNop:
+	case vl1.VerbFrame, vl1.VerbExtFrame, vl1.VerbMulticastFrame, vl1.VerbNetworkCredentials, vl1.VerbError:
+		w.toServices(s, at, p, from)
 	default:
 		w.inc(Ignored)
 	}
@@ -489,11 +498,16 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 		return
 	}
 	news := inRe == vl1.VerbHello && w.helloAnswered(s, body)
+	route := s.best.Load()
 	rtt, fresh := s.confirm(from, id, w.now)
+	w.rerouted(s, route)
 	if rtt != 0 && !from.tcp {
 		w.measured(from.addr.Addr(), rtt)
 	}
 	if fresh {
+		if w.isRootAt(s.id, from.addr) { // relays go there, not to sockets that the other root uses for a moment
+			s.main[family(from.addr.Addr())].Store(at)
+		}
 		w.inc(PathsConfirmed)
 		w.budget = unlimited
 		w.steerLater(s, at, true)

@@ -25,7 +25,6 @@ const (
 	drainTimeout = 2 * time.Second
 )
 
-// Drain implements [admin.Drains].
 func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Drain, error) {
 	state, o, err := s.cluster.Find("drain of a member", name)
 	if err != nil {
@@ -100,7 +99,6 @@ func openTo(state *fsm.State, from table.MemberID) (names []string) {
 	return names
 }
 
-// SetDrain implements [admin.Drains].
 func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admin.DrainOptions) (*admin.Drain, error) {
 	what, want := "undrain member", fsm.DrainNone
 	if on {
@@ -165,9 +163,13 @@ func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 		}
 		select {
 		case <-tick.C:
+			if len(openTo(s.cluster.View().State(), id)) > 0 {
+				continue
+			}
 		case <-ctx.Done():
-			s.log.Warn("stopping before all peers were handed off", "peers", left, "duration", time.Since(began))
-			return
 		}
+		// All members may stop at the same time. The sooner they do, the sooner they are back.
+		s.log.Warn("stopping before all peers were handed off", "peers", left, "duration", time.Since(began))
+		return
 	}
 }

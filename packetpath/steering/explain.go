@@ -22,7 +22,6 @@ import (
 // rttLimit is how many round trips are listed if the caller sets no limit.
 const rttLimit = 1000
 
-// Explain implements [admin.Steering].
 func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explanations, error) {
 	what := "explain " + who
 	var q packetpath.Question
@@ -128,7 +127,6 @@ func logTime(s uint32) time.Time {
 	return table.Epoch.Add(time.Duration(s) * time.Second)
 }
 
-// RoundTrips implements [admin.Steering].
 func (s *Steering) RoundTrips(_ context.Context, f admin.RTTFilter) (*admin.RoundTrips, error) {
 	var only table.MemberID
 	state := s.cluster.View().State()

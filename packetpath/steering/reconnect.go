@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const epochPoll = 20 * time.Millisecond
@@ -23,12 +24,8 @@ func (s *Steering) reconnect(ctx context.Context) {
 		s.log.Error("cannot read the clients of the root that was taken over; they return when they send their next HELLO", "error", err)
 	}
 	// Other members may serve the peers of this one by now. The log is complete here once it has this incarnation.
-	for s.cluster.Epoch() == 0 {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(epochPoll):
-		}
+	if !wait.Until(ctx, epochPoll, func() bool { return s.cluster.Epoch() != 0 }) {
+		return
 	}
 	answered, err := s.root.Reconnect(ctx, known)
 	if err != nil {

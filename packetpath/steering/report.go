@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -49,7 +50,6 @@ func (r *Reporter) OfferRoundTrips(rows []fsm.RoundTrip) {
 	}
 }
 
-// OfferHandoffs implements [packetpath.HandoffSink].
 func (r *Reporter) OfferHandoffs(steps []fsm.Handoff) {
 	r.mu.Lock()
 	for _, h := range steps {
@@ -86,10 +86,8 @@ func (r *Reporter) Run(ctx context.Context) error {
 			return nil
 		case <-r.wake:
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, handoffDelay) {
 			return nil
-		case <-time.After(handoffDelay):
 		}
 		for steps := r.take(); len(steps) > 0; steps = r.take() {
 			select {

@@ -4,12 +4,13 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// buffers are for records that wait.
+// buffers hold queued records, so that an idle connection needs none.
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // conn is the connection of a client.
@@ -39,7 +40,7 @@ func (c *conn) serve() {
 	defer r.remove(c)
 	defer func() { _ = c.stream.Close() }()
 	if err := c.read(); err != nil {
-		r.invalid.Add(1)
+		atomic.AddUint64(&r.counters.Invalid, 1)
 	}
 	if c.others != nil {
 		_ = c.others.Close()
@@ -115,9 +116,9 @@ func (c *conn) split(b *chunk, n int) (next *chunk, rest int, err error) {
 // packet passes a packet on, or drops it.
 func (c *conn) packet(b *chunk, rec record) {
 	r := c.relay
-	r.received.Add(1)
+	atomic.AddUint64(&r.counters.Received, 1)
 	if !c.host.packets.Take(time.Since(r.start).Milliseconds(), 1, r.o.Limits.PacketRate, int(r.o.Limits.PacketRate)) {
-		r.limited.Add(1)
+		atomic.AddUint64(&r.counters.Limited, 1)
 		return
 	}
 	if planet := r.o.Planet(); planet != c.planet || rec.to != c.to {
@@ -129,7 +130,7 @@ func (c *conn) packet(b *chunk, rec record) {
 	case elsewhere:
 		c.forward(rec)
 	default:
-		r.foreign.Add(1) // clients also try the addresses of their peers
+		atomic.AddUint64(&r.counters.Foreign, 1) // clients also try the addresses of their peers
 	}
 }
 
@@ -146,7 +147,7 @@ func (c *conn) forward(rec record) {
 		r.ending.Go(func() { c.answers(socket) })
 	}
 	if _, err := c.others.WriteToUDPAddrPort(rec.packet, rec.to); err == nil {
-		r.forwarded.Add(1)
+		atomic.AddUint64(&r.counters.Forwarded, 1)
 	}
 }
 
@@ -172,7 +173,7 @@ func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 	size := int64(recordHead + addressLen + len(packet))
 	if own, all := c.host.queued.Add(size), r.queued.Add(size); own > int64(r.o.Limits.Queue) || all > maxQueued {
 		c.release(size)
-		r.full.Add(1)
+		atomic.AddUint64(&r.counters.Full, 1)
 		return false
 	}
 	c.mu.Lock()
@@ -181,7 +182,7 @@ func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 	}
 	c.out = appendPacket(c.out, from, packet)
 	c.mu.Unlock()
-	r.sent.Add(1)
+	atomic.AddUint64(&r.counters.Sent, 1)
 	return true
 }
 

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -55,19 +56,24 @@ const (
 	maxQueued    = 256 << 20   // bytes that wait for all clients together
 )
 
-// Stats are counters since the start.
+// Stats are the counters and the present number of connections.
 type Stats struct {
-	Connections int    // open now
-	Accepted    uint64 // connections
-	Refused     uint64 // connections beyond the limits
-	Invalid     uint64 // connections that ended because no ZeroTier client uses them
-	Received    uint64 // packets from clients
-	Sent        uint64 // packets to clients
-	Forwarded   uint64 // packets from clients to other roots
-	Foreign     uint64 // packets for addresses that are not in the planet
-	Limited     uint64 // packets beyond the rate
-	Full        uint64 // packets for clients that read too slowly
-	Closed      uint64 // packets for connections that have ended
+	Connections int
+	Counters
+}
+
+// Counters are those since the start.
+type Counters struct {
+	Accepted  uint64 // connections
+	Refused   uint64 // connections beyond the limits
+	Invalid   uint64 // connections that ended because no ZeroTier client uses them
+	Received  uint64 // packets from clients
+	Sent      uint64 // packets to clients
+	Forwarded uint64 // packets from clients to other roots
+	Foreign   uint64 // packets for addresses that are not in the planet
+	Limited   uint64 // packets beyond the rate
+	Full      uint64 // packets for clients that read too slowly
+	Closed    uint64 // packets for connections that have ended
 }
 
 // Relay is a [packetpath.TCP].
@@ -85,7 +91,8 @@ type Relay struct {
 	conns  map[netip.AddrPort]*conn
 	hosts  map[netip.Addr]*host
 
-	accepted, refused, invalid, received, sent, forwarded, foreign, limited, full, gone atomic.Uint64
+	_        [0]atomic.Uint64 // aligns the counters on 32-bit systems
+	counters Counters
 }
 
 var (
@@ -153,7 +160,7 @@ func (r *Relay) accept(l net.Listener) {
 		}
 		failing = false
 		if c := r.add(c); c != nil {
-			r.accepted.Add(1)
+			atomic.AddUint64(&r.counters.Accepted, 1)
 			go c.serve()
 		}
 	}
@@ -179,7 +186,7 @@ func (r *Relay) add(stream net.Conn) *conn {
 		h = &host{addr: key}
 	}
 	if r.closed || h.conns >= r.o.Limits.Connections || len(r.conns) >= r.o.Most {
-		r.refused.Add(1)
+		atomic.AddUint64(&r.counters.Refused, 1)
 		_ = stream.Close()
 		return nil
 	}
@@ -210,10 +217,8 @@ func (r *Relay) find(client netip.AddrPort) *conn {
 	return r.conns[client]
 }
 
-// Open implements [packetpath.TCP].
 func (r *Relay) Open(client netip.AddrPort) bool { return r.find(client) != nil }
 
-// Read implements [udp.Conn].
 func (r *Relay) Read(batch []udp.Message) (n int, err error) {
 	for n < len(batch) {
 		if r.reading == nil {
@@ -244,7 +249,6 @@ func (r *Relay) Read(batch []udp.Message) (n int, err error) {
 	return n, nil
 }
 
-// NewSender implements [udp.Conn].
 func (r *Relay) NewSender(int) udp.Sender { return r }
 
 // Write implements [udp.Sender]. It never waits for a client.
@@ -257,7 +261,7 @@ func (r *Relay) Write(batch []udp.Message) (sent int, err error) {
 				c.wake()
 			}
 			if c = r.find(m.Addr); c == nil {
-				r.gone.Add(1)
+				atomic.AddUint64(&r.counters.Closed, 1)
 				continue
 			}
 		}
@@ -284,11 +288,7 @@ func (r *Relay) Stats() udp.Stats { return udp.Stats{} }
 func (r *Relay) Counters() Stats {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return Stats{
-		Connections: len(r.conns), Accepted: r.accepted.Load(), Refused: r.refused.Load(), Invalid: r.invalid.Load(),
-		Received: r.received.Load(), Sent: r.sent.Load(), Forwarded: r.forwarded.Load(), Foreign: r.foreign.Load(),
-		Limited: r.limited.Load(), Full: r.full.Load(), Closed: r.gone.Load(),
-	}
+	return Stats{len(r.conns), count.Load(&r.counters)}
 }
 
 // Close ends all connections.

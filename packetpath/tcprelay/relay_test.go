@@ -205,9 +205,7 @@ func TestOtherRoots(t *testing.T) {
 	if got, from := c.next(); string(got) != "an answer of Bob" || from != at {
 		t.Errorf("got %q from %v", got, from)
 	}
-	if s := r.Counters(); s.Forwarded != 1 {
-		t.Errorf("counters: %+v", s)
-	}
+	await(t, "the packet is not counted", func() bool { return r.Counters().Forwarded == 1 })
 }
 
 // TestSlowReader: packets for a client that does not read are dropped, and the others get theirs.

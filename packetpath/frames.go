@@ -1,0 +1,110 @@
+package packetpath
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// NetworkServices answer what devices send to the root as to a member of their networks: frames, credentials, and errors about them.
+type NetworkServices interface {
+	// Received takes an authentic packet. Workers call it, so it must not block, and must keep nothing of the payload.
+	Received(device vl1.Identity, way Way, verb vl1.Verb, payload []byte)
+	// FromMember takes what another member sent with [Messenger.Member]. It must not block, and must keep nothing of b.
+	FromMember(b []byte)
+	// Serve runs the services until ctx ends. Packets that it sends until it returns still leave.
+	Serve(ctx context.Context, root *Root)
+}
+
+// SetServices makes the root a member of networks. It belongs before [Root.Run], which runs the services, too.
+func (r *Root) SetServices(s NetworkServices) { r.services = s }
+
+// Way is where a packet came from. It leads back to a device that reaches this root only through another one.
+type Way struct {
+	from    origin
+	relayed bool
+}
+
+func (w *worker) toServices(s *session, at *path, p vl1.Packet, from origin) {
+	if w.root.services == nil || at != nil && !at.confirmed.Load() {
+		w.inc(Ignored)
+		return
+	}
+	w.root.services.Received(s.id, Way{from, at == nil}, p.Verb(), p.Payload())
+}
+
+// Tell sends a packet of the root to a device: on its path, through the member that has it, or else back the way that it used last. It
+// returns false if there is none, or if the device would not read credentials now.
+func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload []byte) bool {
+	w := m.w
+	w.begin()
+	if w.root.fenced.Load() {
+		return false
+	}
+	s := w.root.sessions.get(device.Address)
+	if to, other := w.elsewhere(device.Address, s); other {
+		c := contact{device: *device}
+		if s != nil && s.id == *device {
+			c.key = s.key
+		} else if !m.agree(&c) {
+			return false
+		}
+		return w.tellAcross(&c, s, to, append(w.packet(device.Address, verb), payload...))
+	}
+	if s == nil {
+		return false
+	}
+	if verb == vl1.VerbNetworkCredentials {
+		if s.shown(w.now) {
+			return false
+		}
+		s.told.Store(uint32(w.now))
+	}
+	if at := s.route(w.now); at != nil {
+		return w.seal(at.origin, s, append(w.packet(device.Address, verb), payload...)) != 0
+	}
+	return way.relayed && w.fromRoot(way.from) && w.seal(way.from, s, append(w.packet(device.Address, verb), payload...)) != 0
+}
+
+// fromRoot reports whether another root of the planet has an endpoint. Only such a one relays: anybody can send a recorded packet again.
+func (w *worker) fromRoot(at origin) bool {
+	planet := w.root.view.State().Planet
+	if planet == nil {
+		return false
+	}
+	for i := range planet.World.Roots {
+		r := &planet.World.Roots[i]
+		if r.Identity != w.root.self.Identity && slices.ContainsFunc(r.Endpoints, func(e netip.AddrPort) bool { return e.Addr() == at.addr.Addr() }) {
+			return true
+		}
+	}
+	return false
+}
+
+// maxAgreed bounds the keys that a messenger remembers of devices which other members have.
+const maxAgreed = 4096
+
+// agree sets the key that the root shares with a device which this member has no session of.
+func (m *Messenger) agree(c *contact) bool {
+	if a, ok := m.agreed[c.device.Address]; ok && a.device == c.device {
+		c.key = a.key
+		return true
+	}
+	var err error
+	if c.key, err = m.w.root.self.Agree(&c.device.Key); err != nil {
+		return false
+	}
+	if m.agreed == nil || len(m.agreed) >= maxAgreed {
+		m.agreed = map[vl1.Address]*contact{}
+	}
+	m.agreed[c.device.Address] = &contact{device: c.device, key: c.key}
+	return true
+}
+
+// Member sends up to 10 KiB to the services of another member. It may get lost.
+func (m *Messenger) Member(to table.MemberID, b []byte) bool {
+	return m.w.link != nil && m.w.link.Send(uint16(to), 0, b) == nil
+}

@@ -1,0 +1,109 @@
+package packetpath_test
+
+import (
+	"context"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// member is a service that notes the way of the last packet.
+type member struct{ way chan packetpath.Way }
+
+func (m member) Received(_ vl1.Identity, way packetpath.Way, _ vl1.Verb, _ []byte) { m.way <- way }
+func (m member) FromMember([]byte)                                                 {}
+func (m member) Serve(ctx context.Context, _ *packetpath.Root)                     { <-ctx.Done() }
+
+// TestTellThroughAnotherRoot: a device that reaches the root only through another one is answered there. Nobody else gets the answer by sending
+// its packet again.
+func TestTellThroughAnotherRoot(t *testing.T) {
+	inServices(t, func(l *lab) {
+		other := netip.MustParseAddrPort("10.0.0.200:9993")
+		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 5000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
+			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: identity(l, 5).Identity, Endpoints: []netip.AddrPort{other}},
+		}}
+		w.Sign(l.signs)
+		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		l.know(identity(l, 1).Identity)
+		c := l.client(1, other.String())
+		for _, from := range []*client{c, c.from("10.0.0.66:9993")} {
+			p := append(from.packet(vl1.VerbFrame), "0123456789"...)
+			vl1.Armor(p, &from.key, vl1.SuiteSalsa)
+			p.SetHops(1)
+			from.raw(p)
+			out := l.root.NewMessenger()
+			told := out.Tell(&c.id.Identity, <-l.services.(member).way, vl1.VerbFrame, []byte("0123456789"))
+			out.Flush()
+			if answer := from.next(); told != (from == c) || (answer != nil) != told {
+				t.Errorf("from %v: told %v, answer %v", from.addr, told, answer)
+			}
+		}
+	})
+}
+
+// TestCredentialsOneASecond: a device gets no credentials that it would not read.
+func TestCredentialsOneASecond(t *testing.T) {
+	inServices(t, func(l *lab) {
+		c := l.client(1, "10.0.1.1:9993").attach()
+		out := l.root.NewMessenger()
+		tell := func() bool { return out.Tell(&c.id.Identity, packetpath.Way{}, vl1.VerbNetworkCredentials, []byte{0}) }
+		if !out.Push(l.self.Address, c.id.Address, vl1.VerbNetworkCredentials, []byte{0}) || !l.root.Shown(c.id.Address) || tell() {
+			t.Error("services do not wait for the controller")
+		}
+		time.Sleep(1200 * time.Millisecond)
+		if l.root.Shown(c.id.Address) || !tell() || !l.root.Shown(c.id.Address) {
+			t.Error("the controller does not wait for services")
+		}
+	})
+}
+
+func inServices(t *testing.T, f func(*lab)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 365 * 24 * time.Hour)
+		l := &lab{T: t, net: udp.NewNetwork(), self: identity(t, 0), services: member{make(chan packetpath.Way, 1)}}
+		l.start(1, nil)
+		f(l)
+	})
+}
+
+// TestRootIsKnownToOtherRoots: a device without a path to the controller of its network sends packets for it to another root. That root needs a path.
+func TestRootIsKnownToOtherRoots(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		bob := l.client(6, "192.0.2.6:9993")
+		w := &vl1.World{
+			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
+			Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: bob.id.Identity, Endpoints: []netip.AddrPort{bob.addr}}},
+		}
+		w.Sign(l.signs)
+		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		time.Sleep(25 * time.Second)
+		if b, _ := bob.datagram(); b != nil {
+			t.Fatalf("a root without networks sends %x", b)
+		}
+		l.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: vl2.MakeNetworkID(l.self.Address, 1)}}})
+		time.Sleep(25 * time.Second)
+		b, from := bob.datagram()
+		if p := vl1.Packet(b); p == nil || p.Verb() != vl1.VerbHello || p.Source() != l.self.Address || from != rootV4 {
+			t.Fatalf("no HELLO from the root: %x from %v", b, from)
+		}
+		bob.ok(vl1.VerbEcho, bob.send(bob.packet(vl1.VerbEcho))) // so it can confirm the path, like that of a client
+		bob.silence()                                            // it answers an ECHO
+
+		// What a device sends to the other root goes to its endpoint, though it also used another socket.
+		bob.from("192.0.2.6:40000").attach()
+		c := l.client(1, "10.0.1.1:9993").attach()
+		c.raw(frame(c, bob, 0))
+		if b, _ := bob.datagram(); len(b) == 0 || vl1.Packet(b).Source() != c.id.Address {
+			t.Errorf("the other root got %x", b)
+		}
+	})
+}

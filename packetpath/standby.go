@@ -1,0 +1,175 @@
+package packetpath
+
+import (
+	"sync/atomic"
+
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// A NAT lets in only what comes from where its client has sent something. So when a member fails, the others reach its clients through another
+// root of the planet. Without another root, each client has a standby: the member that takes it in that case keeps the NAT open for itself, and
+// can redirect the client at once.
+//
+//	member                      standby                    client
+//	  ├── standby ───────────────►│ every half minute
+//	  │◄────────────── probeReady ─┤ unless the NAT is open
+//	  ├── RENDEZVOUS: the root is at the standby ─────────►│
+//	  │                           │◄──────────────── ECHO ──┤ it opens the NAT
+//	  │                           ├── ECHO, hops 1 ────────►│ after each peers.keep_warm of silence
+//	  │                           │◄────────────────── OK ──┤
+//
+// As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
+// all the time.
+const (
+	standbyEvery   = 30_000  // ms between two messages to the standby of a peer
+	standbyFor     = 100_000 // ms after the last one until the standby forgets the peer
+	standbyPerTick = 200     // messages per tick of the maintenance loop: 2000 a second
+	standbyPatient = 2       // unanswered ECHO after which the NAT counts as closed
+)
+
+// standby is what the standby of a peer holds. Its session has no path, so nothing else sends to the peer from here.
+type standby struct {
+	until atomic.Int64         // ms
+	at    atomic.Pointer[path] // where the peer answers; nil: it has sent nothing yet
+}
+
+// askStandby notifies the standby of a peer now and then.
+func (w *worker) askStandby(s *session, b *rttBook) {
+	r := w.root
+	if b.standbys == 0 || r.link == nil || r.keepWarm == 0 || s.stood.since(w.now) < standbyEvery || !s.settled() || !s.answersEcho() {
+		return
+	}
+	state := r.view.State()
+	at := s.route(w.now)
+	if len(state.Members) < 2 || state.Planet == nil || len(state.Planet.World.Roots) > 1 || state.Settings.RescueRate == 0 || at == nil || at.tcp {
+		return
+	}
+	var rec table.Record
+	if !state.PeerKeyless(s.id.Address, &rec) {
+		return
+	}
+	v6 := !at.addr.Addr().Is4()
+	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
+		return
+	}
+	if other, ok := state.Attached(&rec, !v6); ok && other != r.member {
+		return // that member reaches the peer
+	}
+	s.stood.set(w.now)
+	if to := r.successorFor(state, &rec, !v6, v6, r.member); to != 0 {
+		b.standbys--
+		w.notify(to, kindStandby, familyMessage(s.id.Address, at))
+	}
+}
+
+// standForMember makes this member the standby of a peer of another one.
+func (w *worker) standForMember(from uint16, b []byte) {
+	if len(b) != vl1.AddressLen+1 || w.root.keepWarm == 0 {
+		return
+	}
+	r, peer := w.root, vl1.AddressFrom(b)
+	s := r.sessions.get(peer)
+	if s == nil {
+		id, ok := w.identity(peer)
+		if !ok || r.sessions.len() >= r.limits.MaxSessions/2 { // the others are for peers that come here
+			return
+		}
+		key, err := r.self.Agree(&id.Key)
+		if err != nil {
+			return
+		}
+		s = &session{id: id, key: key}
+		s.heard.Store(w.now)
+		if s = r.sessions.insert(s); s == nil {
+			return
+		}
+	}
+	sb := s.standby.Load()
+	if sb == nil {
+		sb = &standby{}
+	}
+	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
+	s.standby.Store(sb)
+	if sb.at.Load() == nil && s.freshest(b[vl1.AddressLen] != 4, w.now) == nil { // the answer to its ECHO would make it come back
+		w.notify(table.MemberID(from), kindProbeReady, b)
+	}
+}
+
+// uses reports whether a peer has sent something on a path of this family lately.
+func (s *session) uses(from origin, now int64) bool {
+	at := s.bestFor(from.addr.Addr()).Load()
+	return at != nil && now-at.heard.Load() < freshEnough
+}
+
+// standing handles an authentic packet of a peer that this member is the standby of, and reports whether the packet means only that. Any other
+// packet means that the peer comes here.
+func (w *worker) standing(s *session, sb *standby, p vl1.Packet, from origin) bool {
+	if p.Hops() != 0 {
+		return false
+	}
+	at := sb.at.Load()
+	same := at != nil && at.origin == from
+	switch p.Verb() {
+	case vl1.VerbEcho:
+		if s.uses(from, w.now) {
+			return false
+		}
+		if !same {
+			at = &path{origin: from}
+			sb.at.Store(at)
+		}
+	case vl1.VerbOK:
+		inRe, id, _, err := vl1.DecodeOK(p)
+		if !same || err != nil || inRe != vl1.VerbEcho {
+			return false
+		}
+		if id == 0 || !at.echoID.CompareAndSwap(id, 0) {
+			return s.find(from) == nil // late or repeated, unless it answers an ECHO on a real path
+		}
+		at.missed.Store(0)
+	case vl1.VerbPushDirectPaths: // clients send their addresses with other answers now and then
+		return same
+	default:
+		s.standby.Store(nil)
+		return false
+	}
+	s.heard.Store(w.now)
+	at.heard.Store(w.now)
+	return true
+}
+
+// keepStanding keeps the NAT of a peer open that this member is the standby of.
+func (w *worker) keepStanding(s *session) {
+	sb := s.standby.Load()
+	if sb == nil {
+		return
+	}
+	if w.now > sb.until.Load() {
+		s.standby.Store(nil)
+		return
+	}
+	at := sb.at.Load()
+	switch {
+	case at == nil || s.away(at.addr.Addr(), w.now):
+	case at.missed.Load() >= standbyPatient:
+		sb.at.Store(nil)
+	case w.cold(at):
+		at.missed.Add(1)
+		w.inc(KeepWarmSent)
+		p := w.question(s)
+		p.SetHops(1)
+		at.echoed.Store(w.now)
+		at.echoID.Store(w.seal(at.origin, s, p))
+	}
+}
+
+// standsFor returns the path to a peer that this member is the standby of, or nil.
+func (r *Root) standsFor(a vl1.Address) *path {
+	if s := r.sessions.get(a); s != nil {
+		if sb := s.standby.Load(); sb != nil {
+			return sb.at.Load()
+		}
+	}
+	return nil
+}

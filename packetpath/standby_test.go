@@ -1,0 +1,106 @@
+package packetpath_test
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// behindNAT lets packets to the address in only for 30 s after a packet from it to their sender.
+func (l *lab) behindNAT(a netip.AddrPort) {
+	var mu sync.Mutex // guards open
+	open := map[netip.AddrPort]time.Time{}
+	l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udp.Fate {
+		mu.Lock()
+		defer mu.Unlock()
+		if from == a {
+			open[to] = time.Now()
+		}
+		return udp.Fate{Drop: to == a && time.Since(open[from]) > 30*time.Second}
+	})
+}
+
+// Without another root in the planet, a client behind a NAT is at its standby as soon as the log has declared its member down. Until then it has
+// learnt no path to the standby, which never answers it.
+func TestAStandbyTakesAClientBehindANAT(t *testing.T) {
+	warm := func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }
+	inCluster(t, 3, warm, func(l *lab) {
+		l.rescue(nil)
+		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000")}
+		l.behindNAT(c.addr)
+		c.hello(nil)
+		c.live(5 * time.Minute)
+		if c.rendezvous != 1 || c.redirects != nil {
+			t.Fatalf("%d times sent to a standby, redirected to %v", c.rendezvous, c.redirects)
+		}
+		for _, n := range l.nodes[1:] {
+			if p, ok := n.root.Peer(c.id.Address); ok && len(p.Paths) != 0 {
+				t.Errorf("a standby has learnt %+v", p.Paths)
+			}
+		}
+		l.nodes[0].stop()
+		l.lose(1)
+		c.live(time.Second)
+		if len(c.redirects) == 0 {
+			t.Fatal("no redirect")
+		}
+		i := slices.IndexFunc(l.nodes, func(n *node) bool { return n.v4 == c.redirects[0] })
+		if i < 1 {
+			t.Fatalf("redirected to %v", c.redirects[0])
+		}
+		c.at = l.nodes[i]
+		c.hello(nil)
+		c.live(5 * time.Second)
+		if p, ok := c.at.root.Peer(c.id.Address); !ok || len(p.Paths) != 1 || !p.Paths[0].Confirmed {
+			t.Errorf("its new member has %+v", p.Paths)
+		}
+		if n := len(c.redirects); n <= fsm.RescuePins || len(slices.Compact(c.redirects)) != 1 {
+			t.Errorf("redirected to %v: want one that moves it, and %d that secure the path", c.redirects, fsm.RescuePins)
+		}
+	})
+}
+
+// An answer that arrives twice does not mean that the client comes to its standby.
+func TestAStandbyIgnoresARepeatedAnswer(t *testing.T) {
+	inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+		l.rescue(nil)
+		standby := l.nodes[1]
+		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000"), near: standby.v4}
+		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) (f udp.Fate) {
+			if to == standby.v4 {
+				f.Extra = 1
+			}
+			return f
+		})
+		c.hello(nil)
+		c.live(3 * time.Minute)
+		if c.echoes == 0 || c.direct != 0 {
+			t.Errorf("the standby sent %d ECHO that keep the NAT open, and %d packets from which the client learns a path", c.echoes, c.direct)
+		}
+	})
+}
+
+// A client may reach one member by IPv4 and another one by IPv6. When one of them fails, the other makes the client forget the path to it.
+func TestAClientForgetsADeadMemberAtOnceIfAnotherHasItsOtherFamily(t *testing.T) {
+	inCluster(t, 3, nil, func(l *lab) {
+		l.rescue(nil)
+		l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		c := l.clientAt(1, 1, "[2001:db8::7]:40000").attach()
+		l.nodes[0].stop()
+		l.lose(1)
+		p := c.next()
+		for p != nil && p.Verb() != vl1.VerbPushDirectPaths {
+			p = c.next()
+		}
+		if to := c.push(p); to != c.at.v6 {
+			t.Errorf("redirected to %v", to)
+		}
+	})
+}
