@@ -1,0 +1,312 @@
+package names
+
+import (
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"github.com/miekg/dns"
+
+	"github.com/rootd/rootd/fsm/network"
+)
+
+const (
+	// ttl is how long devices may keep an answer, in seconds. Addresses hardly ever change, but names move between devices, and nobody
+	// waits longer than a minute for that. A device that uses a name all day asks once a minute, which is cheap.
+	ttl = 60
+	// ttlNone is that for names which do not exist. People try a name again as soon as they have set it.
+	ttlNone = 5
+	// maxChain is how many aliases an answer follows.
+	maxChain = 8
+)
+
+// found is what there is of a name.
+type found struct {
+	rrs    []dns.RR // of the type that was asked for, or an alias; the caller sets their names
+	exists bool
+	zone   string // that the name belongs to; "": not ours
+}
+
+// reply returns the answer to a query, and the name that is left to find elsewhere.
+func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
+	r = new(dns.Msg).SetReply(q)
+	r.Compress = true
+	if o := q.IsEdns0(); o != nil {
+		r.SetEdns0(maxPacket, o.Do())
+		if o.Version() != 0 {
+			r.Rcode = dns.RcodeBadVers
+			return r, ""
+		}
+	}
+	c, asked := &z.names.counters, q.Question[0]
+	set, ix := z.current()
+	if ix.network == nil || asked.Qclass != dns.ClassINET || asked.Qtype == dns.TypeAXFR || asked.Qtype == dns.TypeIXFR {
+		atomic.AddUint64(&c.Refused, 1)
+		r.Rcode = dns.RcodeRefused
+		return r, ""
+	}
+	outside := z.resolve(set, ix, r)
+	if r.RecursionAvailable = len(ix.resolvers) > 0; r.RecursionAvailable && outside != "" {
+		return r, outside
+	}
+	switch {
+	case outside == asked.Name:
+		r.Rcode = dns.RcodeRefused
+		atomic.AddUint64(&c.Refused, 1)
+	case r.Rcode == dns.RcodeNameError:
+		atomic.AddUint64(&c.NXDomain, 1)
+	default:
+		atomic.AddUint64(&c.Answered, 1)
+	}
+	return r, ""
+}
+
+// resolve adds to a reply what the network has of the name in its question. It returns the name that is left to find elsewhere: the one in the
+// question, or the target of an alias.
+func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string) {
+	asked := r.Question[0]
+	owner := asked.Name // some devices compare the case
+	for range maxChain {
+		f := z.find(set, ix, canonical(owner), asked.Qtype)
+		if f.zone == "" {
+			return owner
+		}
+		r.Authoritative = true
+		if asked.Qtype == dns.TypeANY && f.exists && len(f.rrs) == 0 {
+			f.rrs = []dns.RR{&dns.HINFO{Hdr: header(dns.TypeHINFO, ttl), Cpu: "RFC8482"}} // ask for a type
+		}
+		for _, rr := range f.rrs {
+			rr.Header().Name = owner
+		}
+		r.Answer = append(r.Answer, f.rrs...)
+		if len(f.rrs) == 0 {
+			soa := ix.soa(ttlNone)
+			soa.Header().Name = f.zone
+			r.Ns = []dns.RR{soa}
+			if !f.exists {
+				r.Rcode = dns.RcodeNameError
+			}
+			return ""
+		}
+		alias, ok := f.rrs[0].(*dns.CNAME)
+		if !ok || asked.Qtype == dns.TypeCNAME || asked.Qtype == dns.TypeANY {
+			return ""
+		}
+		owner = alias.Target
+	}
+	r.Answer, r.Rcode = nil, dns.RcodeServerFailure // the aliases lead in a circle
+	return ""
+}
+
+// find returns what the network has of a name. The name is canonical.
+func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found {
+	if rest, ok := strings.CutSuffix(name, ix.domain); ok && (rest == "" || strings.HasSuffix(rest, ".")) {
+		f := z.local(set, ix, strings.TrimSuffix(rest, "."), kind)
+		f.zone = ix.domain
+		return f
+	}
+	if p, more, ok := reversed(name); ok {
+		return z.reverse(set, ix, name, kind, p, more)
+	}
+	// Programs that do not append the domain ask for the name alone. So do phones, which send all queries here. The names of all top-level
+	// domains have no addresses, and so nothing is hidden.
+	if strings.Count(name, ".") == 1 && (kind == dns.TypeA || kind == dns.TypeAAAA) {
+		if f := z.own(set, ix, strings.TrimSuffix(name, "."), kind); f.exists {
+			f.zone = name
+			return f
+		}
+	}
+	return found{}
+}
+
+// local returns what there is of a name in the domain, without the domain.
+func (z *zone) local(set *network.Set, ix *index, rel string, kind uint16) found {
+	f := z.own(set, ix, rel, kind)
+	if f.exists || !ix.wildcards {
+		return f
+	}
+	// A wildcard stands for all names under its parent, but for those that exist and what is under them.
+	for name, more := rel, true; more; {
+		child := name
+		if _, name, more = strings.Cut(name, "."); !more {
+			name = ""
+		}
+		parent := ix.domain
+		if more {
+			parent = name + "." + parent
+		}
+		if rrs, ok := ix.records["*."+parent]; ok {
+			if child != rel && z.own(set, ix, child, dns.TypeNone).exists {
+				return f
+			}
+			return found{rrs: pick(rrs, kind), exists: true}
+		}
+	}
+	return f
+}
+
+// own returns what there is of exactly this name.
+func (z *zone) own(set *network.Set, ix *index, rel string, kind uint16) (f found) {
+	if rel == "" {
+		f = found{rrs: ix.authority(kind), exists: true}
+		if len(f.rrs) == 0 {
+			f.rrs = pick(ix.records[ix.domain], kind)
+		}
+		return f
+	}
+	if len(ix.records) > 0 {
+		rrs, ok := ix.records[rel+"."+ix.domain]
+		if f = (found{rrs: pick(rrs, kind), exists: ok}); len(f.rrs) > 0 {
+			return f
+		}
+	}
+	host := hostOf(rel)
+	if host == "" {
+		return f
+	}
+	if s := ix.services[host]; s != nil {
+		return found{rrs: addresses(kind, s.Addresses), exists: true}
+	}
+	if d := z.device(set, ix, host); d != nil {
+		f.exists = true
+		if kind == dns.TypeA || kind == dns.TypeAAAA {
+			ps := ix.network.Addresses(d)
+			ips := make([]netip.Addr, len(ps))
+			for i, p := range ps {
+				ips[i] = p.Addr()
+			}
+			f.rrs = addresses(kind, ips)
+		}
+		return f
+	}
+	f.exists = f.exists || z.named(set, ix, host, true) != nil
+	return f
+}
+
+// hostOf returns the name of a device that a query means; "" if it cannot be one.
+func hostOf(rel string) string {
+	if isLabel(rel) {
+		return rel
+	}
+	labels := strings.Split(rel, ".")
+	for i, l := range labels {
+		if labels[i] = label(l); labels[i] == "" || l[0] == '_' {
+			return ""
+		}
+	}
+	return strings.Join(labels, ".")
+}
+
+// reverse returns what there is of a reverse name.
+func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p netip.Prefix, more bool) (f found) {
+	top, ours := authority(ix.network, p)
+	if rrs, ok := ix.records[name]; ok {
+		if !ours {
+			top = p
+		}
+		return found{rrs: pick(rrs, kind), exists: true, zone: reverseName(top)}
+	}
+	if p.IsSingleIP() && !more {
+		d, s := z.holder(set, ix.network, p.Addr())
+		target := ""
+		switch {
+		case s != nil:
+			target = label(s.Name)
+		case d != nil:
+			target = z.nameOf(set, ix, d)
+		}
+		if target != "" {
+			f.exists = true
+			if kind == dns.TypePTR {
+				f.rrs = []dns.RR{&dns.PTR{Hdr: header(kind, ttl), Ptr: target + "." + ix.domain}}
+			}
+			if !ours {
+				top = p
+			}
+			f.zone = reverseName(top)
+			return f
+		}
+	}
+	if !ours {
+		return f
+	}
+	f.zone = reverseName(top)
+	f.exists = !more && !p.IsSingleIP()
+	if p == top && !more {
+		f.rrs = ix.authority(kind)
+	}
+	return f
+}
+
+// authority returns the records that each zone has.
+func (ix *index) authority(kind uint16) []dns.RR {
+	switch kind {
+	case dns.TypeSOA:
+		return []dns.RR{ix.soa(ttl)}
+	case dns.TypeNS:
+		return []dns.RR{&dns.NS{Hdr: header(kind, ttl), Ns: ix.server}}
+	}
+	return nil
+}
+
+func (ix *index) soa(ttl uint32) dns.RR {
+	return &dns.SOA{
+		Hdr: header(dns.TypeSOA, ttl), Ns: ix.server, Mbox: "hostmaster." + ix.domain,
+		Serial: uint32(ix.at), Refresh: 3600, Retry: 600, Expire: 86400, Minttl: ttlNone,
+	}
+}
+
+func header(kind uint16, ttl uint32) dns.RR_Header {
+	return dns.RR_Header{Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
+}
+
+// addresses returns those of the family that was asked for.
+func addresses(kind uint16, ips []netip.Addr) (rrs []dns.RR) {
+	for _, ip := range ips {
+		switch {
+		case kind == dns.TypeA && ip.Is4():
+			rrs = append(rrs, &dns.A{Hdr: header(kind, ttl), A: ip.AsSlice()})
+		case kind == dns.TypeAAAA && ip.Is6():
+			rrs = append(rrs, &dns.AAAA{Hdr: header(kind, ttl), AAAA: ip.AsSlice()})
+		}
+	}
+	return rrs
+}
+
+// canonical returns a name in lower case. Labels with other characters than host names have are treated like the names of devices.
+func canonical(name string) string {
+	odd := func(r rune) bool { return r == '\\' || r >= utf8.RuneSelf }
+	if !strings.ContainsFunc(name, odd) {
+		return strings.ToLower(name)
+	}
+	labels := dns.SplitDomainName(name)
+	for i, l := range labels {
+		if strings.ContainsFunc(l, odd) {
+			l = label(unescape(l))
+		}
+		if labels[i] = strings.ToLower(l); l == "" {
+			labels[i] = "_" // no device has this name
+		}
+	}
+	return strings.Join(labels, ".") + "."
+}
+
+// unescape returns the bytes of a label that miekg/dns wrote as text.
+func unescape(l string) string {
+	b := make([]byte, 0, len(l))
+	for i := 0; i < len(l); i++ {
+		if l[i] != '\\' || i+1 == len(l) {
+			b = append(b, l[i])
+			continue
+		}
+		if i+3 < len(l) && l[i+1] >= '0' && l[i+1] <= '9' {
+			b = append(b, (l[i+1]-'0')*100+(l[i+2]-'0')*10+l[i+3]-'0')
+			i += 3
+			continue
+		}
+		i++
+		b = append(b, l[i])
+	}
+	return string(b)
+}

@@ -1,0 +1,217 @@
+package names
+
+import (
+	"cmp"
+	"hash/maphash"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/btree"
+	"github.com/miekg/dns"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// zone is a network whose names are served.
+type zone struct {
+	id    vl2.NetworkID
+	names *Names
+	index atomic.Pointer[index]
+	// stale is set by a query that met many devices which do not have the name any more.
+	stale    atomic.Bool
+	resolver atomic.Uint32 // that answered last
+	built    sync.Once
+
+	// What follows belongs to the holder of Names.mu.
+	users   int
+	used    time.Time // by the last one
+	tree    *btree.BTreeG[item]
+	changed bool // since it was published
+	whole   int  // items after all devices were read
+}
+
+// index finds what has a name, at one index of the log. It never changes.
+type index struct {
+	at        uint64
+	network   *network.Network // nil: it does not exist
+	domain    string           // with a final dot
+	server    string           // name of the service that answers
+	services  map[string]*network.Service
+	resolvers []netip.AddrPort
+	records   map[string][]dns.RR // by name; nothing: there are names under it
+	wildcards bool                // some records have wildcards
+	devices   *btree.BTreeG[item]
+}
+
+// item is a device that had a name when it changed last. Readers check it in the present Set. So nobody must remove the items of devices that
+// were renamed or removed at once. Devices with the same name are in the order in which they came.
+type item struct {
+	hash    uint64
+	created int64
+	device  vl1.Address
+}
+
+func byHash(a, b item) bool {
+	return cmp.Or(cmp.Compare(a.hash, b.hash), cmp.Compare(a.created, b.created), cmp.Compare(a.device, b.device)) < 0
+}
+
+const degree = 16
+
+var seed = maphash.MakeSeed()
+
+// hashOf returns the hash of a name, or of there being names under it.
+func hashOf(name string, under bool) uint64 {
+	h := maphash.String(seed, name)
+	if under {
+		h ^= 1
+	}
+	return h
+}
+
+// current returns the state of networks and an index that is at least as new.
+func (z *zone) current() (*network.Set, *index) {
+	set, ix := z.names.view.State().Networks, z.index.Load()
+	if set.Changed() <= ix.at && !z.stale.Load() {
+		return set, ix
+	}
+	return z.names.follow(z)
+}
+
+// follow brings an index up to date. It reads only devices that changed.
+func (n *Names) follow(z *zone) (*network.Set, *index) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	set := n.view.State().Networks
+	if set.Changed() > n.at {
+		for d := range set.ChangedDevices(n.at) {
+			if z := n.zones[d.Network]; z != nil && z.tree != nil {
+				z.add(d, z.index.Load().domain)
+			}
+		}
+		n.at = set.Changed()
+	}
+	next := *z.index.Load()
+	next.at = n.at
+	domain := next.domain
+	if e, ok := set.Network(z.id); !ok {
+		next = index{at: n.at}
+	} else if next.network != e.Network {
+		next.configure(e.Network, n.log)
+	}
+	// Names can end in the domain, so another one changes them.
+	if z.tree == nil || next.domain != domain || z.tree.Len() > 2*z.whole+1000 || z.stale.Load() {
+		z.stale.Store(false)
+		z.tree = btree.NewG(degree, byHash)
+		for d := range set.Devices(z.id) {
+			z.add(d, next.domain)
+		}
+		z.whole, z.changed = z.tree.Len(), true
+	}
+	if z.changed {
+		next.devices, z.changed = z.tree.Clone(), false
+	}
+	z.index.Store(&next)
+	return set, &next
+}
+
+// add notes the name of a device.
+func (z *zone) add(d *network.Device, domain string) {
+	if !d.Authorized || d.Name == "" {
+		return
+	}
+	name := hostName(d.Name, strings.TrimSuffix(domain, "."))
+	if name == "" {
+		return
+	}
+	z.tree.ReplaceOrInsert(item{hashOf(name, false), d.Created, d.Address})
+	for {
+		_, parent, ok := strings.Cut(name, ".")
+		if !ok {
+			break
+		}
+		name = parent
+		z.tree.ReplaceOrInsert(item{hashOf(name, true), d.Created, d.Address})
+	}
+	z.changed = true
+}
+
+// configure takes over the settings of a network.
+func (ix *index) configure(n *network.Network, log *slog.Logger) {
+	ix.network, ix.domain = n, Domain(n)+"."
+	ix.services, ix.server = map[string]*network.Service{}, ""
+	for i := range n.Services {
+		s := &n.Services[i]
+		l := label(s.Name)
+		ix.services[l] = s
+		if s.Names && ix.server == "" {
+			ix.server = l + "." + ix.domain
+		}
+	}
+	if ix.server == "" {
+		ix.server = ix.domain
+	}
+	ix.records, ix.resolvers, ix.wildcards = records(n, ix.domain, log), resolvers(n), false
+	for name := range ix.records {
+		ix.wildcards = ix.wildcards || name[0] == '*'
+	}
+}
+
+// tooMany is how many devices without the name a query meets before the index is built again.
+const tooMany = 100
+
+// named returns the first device that has a name, relative to the domain, or that has a name under it.
+func (z *zone) named(set *network.Set, ix *index, name string, under bool) (found *network.Device) {
+	if ix.devices == nil {
+		return nil
+	}
+	h, met := hashOf(name, under), 0
+	domain := strings.TrimSuffix(ix.domain, ".")
+	ix.devices.AscendGreaterOrEqual(item{hash: h}, func(i item) bool {
+		if i.hash != h {
+			return false
+		}
+		d, ok := set.Device(z.id, i.device)
+		if ok && d.Authorized && d.Created == i.created {
+			if own := hostName(d.Name, domain); own == name && !under || under && strings.HasSuffix(own, "."+name) {
+				found = d
+				return false
+			}
+		}
+		met++
+		return true
+	})
+	if met > tooMany {
+		z.stale.Store(true)
+	}
+	return found
+}
+
+// device returns the device that a name stands for, relative to the domain.
+func (z *zone) device(set *network.Set, ix *index, name string) *network.Device {
+	if a, ok := addressOf(name); ok {
+		if d, ok := set.Device(z.id, a); ok && d.Authorized {
+			return d
+		}
+	}
+	return z.named(set, ix, name, false)
+}
+
+// nameOf returns the name of a device, relative to the domain: its own, unless that leads elsewhere.
+func (z *zone) nameOf(set *network.Set, ix *index, d *network.Device) string {
+	name := hostName(d.Name, strings.TrimSuffix(ix.domain, "."))
+	elsewhere := func(rr dns.RR) bool {
+		t := rr.Header().Rrtype
+		return t == dns.TypeA || t == dns.TypeAAAA || t == dns.TypeCNAME
+	}
+	if name != "" && ix.services[name] == nil && !slices.ContainsFunc(ix.records[name+"."+ix.domain], elsewhere) && z.device(set, ix, name) == d {
+		return name
+	}
+	return d.Address.String()
+}

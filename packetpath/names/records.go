@@ -1,0 +1,124 @@
+package names
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/miekg/dns"
+
+	"github.com/rootd/rootd/fsm/network"
+)
+
+// ParseRecord reads a line of a zone file whose origin is the domain of a network. Its name is in the domain, or it gives a name to an address.
+func ParseRecord(domain, line string) (dns.RR, error) {
+	refuse := func(format string, args ...any) (dns.RR, error) {
+		return nil, fmt.Errorf("record %q: %s", line, fmt.Sprintf(format, args...))
+	}
+	text := strings.TrimSpace(line)
+	if strings.HasPrefix(text, "$") {
+		return refuse("commands like $ORIGIN are not possible")
+	}
+	origin := dns.Fqdn(domain)
+	p := dns.NewZoneParser(strings.NewReader(text), origin, "")
+	p.SetDefaultTTL(ttl)
+	rr, ok := p.Next()
+	if !ok {
+		const example = `write it as in a zone file, for example "www CNAME laptop" or "@ MX 10 mail"`
+		if err := p.Err(); err != nil {
+			why, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), "dns: "), " at line:")
+			return refuse("%s: %s", why, example)
+		}
+		return refuse("nothing is in it: %s", example)
+	}
+	if _, ok := p.Next(); ok || p.Err() != nil {
+		return refuse("there is something after it")
+	}
+	h := rr.Header()
+	kind := dns.TypeToString[h.Rrtype]
+	for _, name := range []*string{&h.Name, target(rr)} {
+		*name = canonical(*name)
+		if odd := strings.Trim(*name, "abcdefghijklmnopqrstuvwxyz0123456789-_.*"); odd != "" {
+			return refuse("%s is not a name: %q is in it", strings.TrimSuffix(*name, "."+origin), odd)
+		}
+	}
+	_, _, reverse := reversed(h.Name)
+	switch h.Rrtype {
+	case dns.TypeSOA, dns.TypeNS, dns.TypeDNAME, dns.TypeDS, dns.TypeDNSKEY, dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeOPT, dns.TypeTSIG, dns.TypeTKEY, dns.TypeANY, dns.TypeNULL:
+		return refuse("type %s is not possible here", kind)
+	case dns.TypeCNAME:
+		if h.Name == origin {
+			return refuse("the domain itself cannot be an alias: use A or AAAA")
+		}
+	}
+	switch {
+	case h.Class != dns.ClassINET:
+		return refuse("only class IN is possible")
+	case reverse && h.Rrtype != dns.TypePTR:
+		return refuse("an address can only have PTR records")
+	case !reverse && !dns.IsSubDomain(origin, h.Name):
+		return refuse("%s is not in the domain %s", h.Name, origin)
+	case strings.Contains(strings.TrimPrefix(h.Name, "*."), "*"):
+		return refuse("* is only possible as the first label")
+	}
+	if _, err := dns.PackRR(rr, make([]byte, dns.MaxMsgSize), 0, nil, false); err != nil {
+		return refuse("%v", err)
+	}
+	return rr, nil
+}
+
+// target returns the name that a record leads to.
+func target(rr dns.RR) *string {
+	switch rr := rr.(type) {
+	case *dns.CNAME:
+		return &rr.Target
+	case *dns.PTR:
+		return &rr.Ptr
+	case *dns.MX:
+		return &rr.Mx
+	case *dns.SRV:
+		return &rr.Target
+	}
+	return new(string)
+}
+
+// records returns the operator's records of a network by name. Names above them exist, too, and have no records.
+func records(n *network.Network, domain string, log *slog.Logger) map[string][]dns.RR {
+	all := make(map[string][]dns.RR, len(n.Records))
+	for _, line := range n.Records {
+		rr, err := ParseRecord(domain, line)
+		if err != nil {
+			log.Warn("DNS record left out", "error", fmt.Errorf("network %s: %w", n.ID, err))
+			continue
+		}
+		name := rr.Header().Name
+		all[name] = append(all[name], rr)
+		for {
+			_, parent, ok := strings.Cut(name, ".")
+			if !ok || parent == domain || !dns.IsSubDomain(domain, parent) {
+				break
+			}
+			name = parent
+			if _, ok := all[name]; !ok {
+				all[name] = nil
+			}
+		}
+	}
+	return all
+}
+
+// pick returns copies of the records for a query: those of its type, or an alias.
+func pick(rrs []dns.RR, kind uint16) (picked []dns.RR) {
+	for _, rr := range rrs {
+		if t := rr.Header().Rrtype; t == dns.TypeCNAME {
+			picked = []dns.RR{rr}
+			break
+		} else if t == kind {
+			picked = append(picked, rr)
+		}
+	}
+	for i, rr := range picked {
+		picked[i] = dns.Copy(rr)
+	}
+	return picked
+}

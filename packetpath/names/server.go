@@ -1,0 +1,166 @@
+package names
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/rootd/rootd/transport/wait"
+)
+
+const (
+	// maxPacket is the size that answers over UDP have at most: no path is too narrow for it.
+	maxPacket = 1232
+	// idle is how long a connection may be silent.
+	idle = 10 * time.Second
+	// headerLen is the size of the smallest message.
+	headerLen = 12
+)
+
+// server is one call of Serve.
+type server struct {
+	*zone
+	ctx     context.Context
+	running sync.WaitGroup
+}
+
+// packets answers queries over UDP. Those about the network are answered at once, because another goroutine would cost more than the answer.
+func (s *server) packets(c net.PacketConn) {
+	defer c.Close()
+	defer context.AfterFunc(s.ctx, func() { c.Close() })()
+	buf := make([]byte, maxPacket)
+	for {
+		n, from, err := c.ReadFrom(buf)
+		if err != nil {
+			if s.ended(err) {
+				return
+			}
+			continue
+		}
+		s.answer(buf[:n], addressOfPeer(from), false, func(b []byte) {
+			_, _ = c.WriteTo(b, from) // the device asks again
+		})
+	}
+}
+
+// connections answers queries over TCP.
+func (s *server) connections(l net.Listener) {
+	defer l.Close()
+	defer context.AfterFunc(s.ctx, func() { l.Close() })()
+	for {
+		c, err := l.Accept()
+		if err != nil {
+			if s.ended(err) {
+				return
+			}
+			continue
+		}
+		from := addressOfPeer(c.RemoteAddr())
+		release, ok := s.names.connect(s.id, from)
+		if !ok {
+			c.Close()
+			continue
+		}
+		s.running.Go(func() {
+			defer release()
+			defer c.Close()
+			defer context.AfterFunc(s.ctx, func() { c.Close() })()
+			conn := &dns.Conn{Conn: c}
+			for {
+				_ = c.SetDeadline(time.Now().Add(idle + s.names.patience))
+				b, err := conn.ReadMsgHeader(nil)
+				if err != nil || !s.answer(b, from, true, func(b []byte) { _, err = conn.Write(b) }) || err != nil {
+					return
+				}
+			}
+		})
+	}
+}
+
+// ended reports whether an error is the end of a socket. After others it waits a moment.
+func (s *server) ended(err error) bool {
+	if s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
+		return true
+	}
+	return !wait.For(s.ctx, 10*time.Millisecond)
+}
+
+// answer sends the answer to a message, now or later. It returns false if the device must not go on. The caller may use b again.
+func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) bool {
+	c, q := &s.names.counters, new(dns.Msg)
+	client := s.names.client(s.id, from)
+	if !client.allow(1) {
+		atomic.AddUint64(&c.Limited, 1)
+		return false
+	}
+	if len(b) < headerLen || b[2]>>7 == 1 { // not a query. An answer to that could go around forever
+		atomic.AddUint64(&c.Malformed, 1)
+		return true
+	}
+	defer s.recover(q)
+	reply := func(r *dns.Msg) {
+		if !tcp {
+			size := dns.MinMsgSize
+			if o := q.IsEdns0(); o != nil {
+				size = min(int(o.UDPSize()), maxPacket)
+			}
+			r.Truncate(size)
+		}
+		if b, err := r.Pack(); err == nil {
+			send(b)
+		}
+	}
+	err := q.Unpack(b)
+	switch {
+	case q.Opcode != dns.OpcodeQuery:
+		reply(problem(q, dns.RcodeNotImplemented))
+		return true
+	case err != nil || len(q.Question) != 1:
+		atomic.AddUint64(&c.Malformed, 1)
+		reply(problem(q, dns.RcodeFormatError))
+		return true
+	}
+	if strings.Contains(q.Question[0].Name, `\`) && !client.allow(oddName) {
+		atomic.AddUint64(&c.Limited, 1)
+		return false
+	}
+	r, elsewhere := s.reply(q)
+	switch {
+	case elsewhere == "":
+		reply(r)
+	case tcp:
+		s.forward(s.ctx, q, r, elsewhere, from, tcp)
+		reply(r)
+	default:
+		s.running.Go(func() {
+			defer s.recover(q)
+			s.forward(s.ctx, q, r, elsewhere, from, tcp)
+			reply(r)
+		})
+	}
+	return true
+}
+
+// recover ends a panic: one query must not end a root that others need.
+func (s *server) recover(q *dns.Msg) {
+	if p := recover(); p != nil {
+		atomic.AddUint64(&s.names.counters.Failed, 1)
+		s.names.log.Error("DNS query failed", "error", fmt.Sprintf("network %s: %v\n%v\n%s", s.id, p, q.Question, debug.Stack()))
+	}
+}
+
+// problem returns an answer without content.
+func problem(q *dns.Msg, code int) *dns.Msg {
+	r := new(dns.Msg)
+	r.Id, r.Response, r.Opcode, r.RecursionDesired, r.Rcode = q.Id, true, q.Opcode, q.RecursionDesired, code
+	return r
+}
