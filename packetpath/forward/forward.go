@@ -1,0 +1,191 @@
+// Package forward connects devices of virtual networks to targets that the members reach: TCP connections and UDP packets to the ports of a
+// service. It checks the targets. It neither has the IP stack of the services nor the packet path.
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pires/go-proxyproto"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+var (
+	// ErrNoTarget is returned for a port that this member has no target for.
+	ErrNoTarget = errors.New("no target for this member")
+	// ErrFull is returned for a device that has too much open, or if all devices together have.
+	ErrFull = errors.New("too many connections")
+	errLoop = errors.New("the target is the address of a service on the same network: set the address that the members reach it at")
+)
+
+// Port is a port of a service that devices connect to.
+type Port struct {
+	Network  vl2.NetworkID
+	Service  string
+	Protocol uint8 // [network.TCP] or [network.UDP]
+	Port     uint16
+}
+
+// Forwarder connects devices to the targets of one member.
+type Forwarder struct {
+	member uint16
+	nets   func() *network.Set
+	log    *slog.Logger
+	pace   pace
+
+	connections, flows *table           // of TCP and of UDP
+	_                  [0]atomic.Uint64 // aligns the counters on 32-bit systems
+	counters           Counters
+
+	mu     sync.Mutex // guards checks
+	checks map[Port]*check
+}
+
+// New returns the Forwarder of a member.
+func New(member uint16, view *fsm.View, log *slog.Logger) *Forwarder {
+	most := mostOpen()
+	return &Forwarder{
+		member: member, nets: func() *network.Set { return view.State().Networks }, log: log, pace: usualPace, checks: map[Port]*check{},
+		connections: newTable(tcpPerDevice, most, tcpSpare), flows: newTable(udpPerDevice, most, udpSpare),
+	}
+}
+
+// Run checks the targets of all services and closes what is idle for too long, until ctx ends.
+func (f *Forwarder) Run(ctx context.Context) error {
+	var checks sync.WaitGroup
+	defer checks.Wait()
+	tick := time.NewTicker(f.pace.follow)
+	defer tick.Stop()
+	var seen *network.Set
+	for {
+		if nets := f.nets(); nets != seen {
+			seen = nets
+			f.follow(ctx, nets, &checks)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case now := <-tick.C:
+			f.connections.sweep(now)
+			f.flows.sweep(now)
+		}
+	}
+}
+
+// target is where a port leads to at this member.
+type target struct {
+	to      string
+	proxy   bool
+	network *network.Network
+	aside   bool // see [Beside]
+}
+
+func (f *Forwarder) target(p Port) (t target, ok bool) {
+	n, ok := f.nets().Network(p.Network)
+	if !ok {
+		return t, false
+	}
+	s, ok := n.ServiceNamed(p.Service)
+	if !ok {
+		return t, false
+	}
+	to, ok := Target(s, p.Protocol, p.Port, f.member)
+	return target{to: to, proxy: s.Proxy, network: n.Network}, ok
+}
+
+// Target returns the target that a service has for a member, else the one for all.
+func Target(s *network.Service, protocol uint8, port, member uint16) (to string, ok bool) {
+	for i := range s.Forwards {
+		switch w := &s.Forwards[i]; {
+		case w.Protocol != protocol || w.Port != port:
+		case w.Member == member:
+			return w.To, true
+		case w.Member == 0:
+			to, ok = w.To, true
+		}
+	}
+	return to, ok
+}
+
+// Beside reports whether a port of UDP stands beside one of TCP with the same target. Most programs use only TCP, so it is no reason for a
+// complaint if the target refuses UDP.
+func Beside(s *network.Service, protocol uint8, port, member uint16) bool {
+	udp, ok := Target(s, network.UDP, port, member)
+	tcp, both := Target(s, network.TCP, port, member)
+	return protocol == network.UDP && ok && both && udp == tcp
+}
+
+// resolve returns the addresses of a target.
+func (t *target) resolve(ctx context.Context) ([]netip.AddrPort, error) {
+	host, service, err := net.SplitHostPort(t.to)
+	if err != nil {
+		return nil, err
+	}
+	port, err := strconv.ParseUint(service, 10, 16)
+	if err != nil {
+		return nil, fmt.Errorf("port %q is not a number up to 65535", service)
+	}
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	var all []netip.AddrPort
+	for _, ip := range ips {
+		if ip = ip.Unmap(); t.loops(ip) {
+			err = errLoop
+			continue
+		}
+		all = append(all, netip.AddrPortFrom(ip, uint16(port)))
+	}
+	if len(all) == 0 {
+		return nil, err
+	}
+	return all, nil
+}
+
+// loops reports whether a connection to the address may come back through the network, if this machine has joined it.
+func (t *target) loops(ip netip.Addr) bool {
+	_, ok := t.network.Service(ip.WithZone(""))
+	return ok
+}
+
+// addresses returns those that the last check found, or else looks them up.
+func (f *Forwarder) addresses(ctx context.Context, p Port, t *target) ([]netip.AddrPort, *check, error) {
+	c := f.check(p, t.to)
+	if c != nil {
+		if all := c.addresses.Load(); all != nil {
+			return *all, c, nil
+		}
+	}
+	all, err := t.resolve(ctx)
+	return all, c, err
+}
+
+// dial connects to the first address that answers.
+func dial(ctx context.Context, d *net.Dialer, all []netip.AddrPort) (c net.Conn, at int, err error) {
+	for i, addr := range all {
+		one, cancel := context.WithTimeout(ctx, d.Timeout/time.Duration(len(all)-i))
+		c, err = d.DialContext(one, "tcp", addr.String())
+		cancel()
+		if err == nil {
+			return c, i, nil
+		}
+	}
+	return nil, 0, err
+}
+
+// header is what a target that wants to know the device reads first.
+func header(device, service net.Addr) *proxyproto.Header {
+	return proxyproto.HeaderProxyFromAddrs(2, device, service)
+}

@@ -1,0 +1,27 @@
+package forward
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+)
+
+// TestDiscreetChecks: a program does not see that its port is checked. If the machine is busy, it may see some.
+func TestDiscreetChecks(t *testing.T) {
+	const checks = 50
+	l := listen(t)
+	for range checks {
+		if _, err := answersTCP(t.Context(), []netip.AddrPort{netip.MustParseAddrPort(l.Addr().String())}, time.Minute); err != nil {
+			t.Fatal(err)
+		}
+	}
+	seen := 0
+	_ = l.SetDeadline(time.Now().Add(100 * time.Millisecond))
+	for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+		_ = c.Close()
+		seen++
+	}
+	if seen == checks {
+		t.Errorf("the program saw all %d checks", checks)
+	}
+}

@@ -1,0 +1,149 @@
+package forward
+
+import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// What one device may have open.
+const (
+	tcpPerDevice = 1024
+	udpPerDevice = 1024
+)
+
+// A connection or flow that was silent for this long gives way to another one when there are too many.
+const (
+	tcpSpare = 10 * time.Minute
+	udpSpare = 2 * time.Second
+)
+
+// table bounds what is open, of each device and of all together.
+type table struct {
+	perDevice, most int
+	spare           time.Duration
+
+	mu      sync.Mutex // guards the following fields
+	devices map[owner]map[*open]struct{}
+	n       int
+	cleared time.Time // when it last looked for room among all
+}
+
+// owner is a device, as a service sees it.
+type owner struct {
+	network vl2.NetworkID
+	ip      netip.Addr
+}
+
+// open is a connection or a flow.
+type open struct {
+	owner
+	close func()
+	used  atomic.Int64 // ms since 1970
+	idle  atomic.Int64 // the silence after which it is closed; 0: never
+}
+
+func newTable(perDevice, most int, spare time.Duration) *table {
+	return &table{perDevice: perDevice, most: most, spare: spare, devices: map[owner]map[*open]struct{}{}}
+}
+
+func (o *open) touch() { o.used.Store(time.Now().UnixMilli()) }
+
+func (o *open) silence(now time.Time) time.Duration {
+	return time.Duration(now.UnixMilli()-o.used.Load()) * time.Millisecond
+}
+
+// add notes something open. It returns false if there is no room, and closes what was silent for longest if that makes some.
+func (t *table) add(of owner, closer func()) (*open, bool) {
+	of.ip = of.network.Primary(of.ip)
+	o := &open{owner: of, close: closer}
+	o.touch()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	mine := t.devices[of]
+	if len(mine) >= t.perDevice && !t.clear(mine, 1) {
+		return nil, false
+	}
+	if t.n >= t.most {
+		now := time.Now()
+		if now.Sub(t.cleared) < time.Second {
+			return nil, false
+		}
+		t.cleared = now
+		all := make(map[*open]struct{}, t.n)
+		for _, d := range t.devices {
+			for o := range d {
+				all[o] = struct{}{}
+			}
+		}
+		if !t.clear(all, 1+t.most/64) {
+			return nil, false
+		}
+	}
+	if mine = t.devices[of]; mine == nil {
+		mine = map[*open]struct{}{}
+		t.devices[of] = mine
+	}
+	mine[o] = struct{}{}
+	t.n++
+	return o, true
+}
+
+// clear closes up to n that were silent for longest, and returns false if none was silent for long enough.
+func (t *table) clear(from map[*open]struct{}, n int) bool {
+	now := time.Now()
+	var old []*open
+	for o := range from {
+		if o.silence(now) >= t.spare {
+			old = append(old, o)
+		}
+	}
+	slices.SortFunc(old, func(a, b *open) int { return cmp.Compare(a.used.Load(), b.used.Load()) })
+	old = old[:min(n, len(old))]
+	for _, o := range old {
+		o.close()
+		t.forget(o)
+	}
+	return len(old) > 0
+}
+
+func (t *table) forget(o *open) {
+	mine := t.devices[o.owner]
+	if _, ok := mine[o]; !ok {
+		return
+	}
+	t.n--
+	if delete(mine, o); len(mine) == 0 {
+		delete(t.devices, o.owner)
+	}
+}
+
+func (t *table) remove(o *open) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.forget(o)
+}
+
+func (t *table) len() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.n
+}
+
+// sweep closes what was silent for too long.
+func (t *table) sweep(now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, mine := range t.devices {
+		for o := range mine {
+			if idle := time.Duration(o.idle.Load()); idle > 0 && o.silence(now) > idle {
+				o.close()
+			}
+		}
+	}
+}

@@ -1,0 +1,36 @@
+//go:build unix
+
+package forward
+
+import (
+	"cmp"
+	"errors"
+	"syscall"
+)
+
+// mostOpen returns how many connections there may be, and how many UDP flows. Each needs a file of the process, and most files are for
+// everything else.
+func mostOpen() int {
+	var files syscall.Rlimit
+	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
+		return 1000
+	}
+	return int(min(files.Cur/8, 1<<14))
+}
+
+// receive waits for a packet. It takes a buffer only when there is one, because most flows rest.
+func receive(socket syscall.RawConn) (b *[largeBuffer]byte, n int, err error) {
+	closed := socket.Read(func(fd uintptr) bool {
+		b = buffers.Get().(*[largeBuffer]byte)
+		for {
+			if n, err = syscall.Read(int(fd), b[:]); !errors.Is(err, syscall.EINTR) {
+				break
+			}
+		}
+		if err != nil {
+			buffers.Put(b)
+		}
+		return !errors.Is(err, syscall.EAGAIN)
+	})
+	return b, n, cmp.Or(closed, err)
+}
