@@ -38,7 +38,7 @@ func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error)
 	if err := st.Peers(func(*table.Record) error { return nil }); err != nil {
 		return m, nil, err
 	}
-	if got := st.Hash().String(); got != m.StateHash {
+	if got := st.State().Hash().String(); got != m.StateHash {
 		err = fmt.Errorf("state hash is %s, announced was %s", got, m.StateHash)
 	}
 	return m, st.State(), err
@@ -107,7 +107,12 @@ func (b binaries) drill(t *testing.T, m *procs.Member) {
 		t.Fatal(err)
 	}
 	b.ctl(t, m, "snapshot", "save", file, "--passphrase-file", phrase)
-	p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "drill", file, "--passphrase-file", phrase, "--rootd", b.rootd(), "--dir", room, "--members", "2"}})
+	released := filepath.Join(dir, "rootd") // a drill also runs the first release, which has fewer flags
+	script := "#!/bin/sh\ncase \" $* \" in *' -tcp-listen '*) echo unknown flag; exit 2;; esac\nexec '" + b.rootd() + "' \"$@\"\n"
+	if err := os.WriteFile(released, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
+		t.Fatal(err)
+	}
+	p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "drill", file, "--passphrase-file", phrase, "--rootd", released, "--dir", room, "--members", "2"}})
 	code, err := p.Wait(longDeadline(t))
 	switch said := p.Output(); {
 	case err == nil && code != 0 && strings.Contains(said, "make a network"):

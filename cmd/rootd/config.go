@@ -1,14 +1,28 @@
 package main
 
 import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
 	"log/slog"
 	"net/netip"
+	"os"
 	"path/filepath"
+	"reflect"
 	"runtime"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Config holds all settings. A setting is a field with tags: its key in the file, its default, its limits and its help text. The
@@ -137,6 +151,7 @@ type RelayConfig struct {
 	IntroductionInterval time.Duration  `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same peers. 0s: never send one."`
 	IntroductionRate     float64        `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
 	IntroductionBurst    int            `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
+	Express              string         `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
 }
 
 // MulticastConfig limits the state of multicast groups.
@@ -197,4 +212,305 @@ func (c *Config) ValidationWorkers() int {
 		return c.Limits.ValidationWorkers
 	}
 	return max(1, runtime.GOMAXPROCS(0)/2)
+}
+
+// allSettings returns the settings of [Config] in the order of the documentation.
+var allSettings = sync.OnceValue(func() []*settings.Setting {
+	return settings.Of(reflect.TypeFor[Config](), "Name and addresses of this member.")
+})
+
+// Invocation is the parsed command line.
+type Invocation struct {
+	Config  Config
+	File    string // configuration file, "" if none was named
+	Check   bool   // only check the configuration
+	Version bool   // only print the version
+}
+
+// ParseArgs reads the command line and the configuration file: defaults, then the file, then flags. It reports all mistakes together
+// in a [settings.Mistakes]. For -help it writes the help to usage and returns [flag.ErrHelp].
+func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
+	inv := &Invocation{Config: DefaultConfig()}
+	l := settings.NewLoader(allSettings(), &inv.Config)
+
+	flags := flag.NewFlagSet("rootd", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.StringVar(&inv.File, "config", "", "")
+	flags.BoolVar(&inv.Check, "check", false, "")
+	flags.BoolVar(&inv.Version, "version", false, "")
+	var given []func() // applied after the file
+	for _, s := range allSettings() {
+		set := func(text string) error { given = append(given, func() { l.Flag(s, text) }); return nil }
+		if _, isBool := s.Value(&inv.Config).(*bool); isBool {
+			flags.BoolFunc(s.Flag(), s.Help, set)
+		} else {
+			flags.Func(s.Flag(), s.Help, set)
+		}
+	}
+	err := missingValue(flags, args)
+	if err == nil {
+		err = flags.Parse(args)
+	}
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		writeUsage(usage)
+		return nil, flag.ErrHelp
+	case err != nil:
+		return nil, fmt.Errorf("%w (rootd -help lists the flags)", err)
+	case flags.NArg() > 0:
+		return nil, fmt.Errorf("unexpected argument %q: settings are flags, rootd -help lists them", flags.Arg(0))
+	}
+
+	if inv.File != "" {
+		if err := l.File(inv.File); err != nil {
+			return nil, err
+		}
+	}
+	for _, set := range given {
+		set()
+	}
+	if err := l.Check(inv.Config.rules); err != nil {
+		return nil, err
+	}
+	return inv, nil
+}
+
+// missingValue refuses a flag that would take the next flag for its value.
+func missingValue(flags *flag.FlagSet, args []string) error {
+	known := func(arg string) *flag.Flag {
+		name, ok := strings.CutPrefix(arg, "-")
+		if !ok {
+			return nil
+		}
+		return flags.Lookup(strings.TrimPrefix(name, "-"))
+	}
+	for i := 0; i+1 < len(args); i++ {
+		f := known(args[i])
+		if f == nil {
+			continue
+		}
+		if b, ok := f.Value.(interface{ IsBoolFlag() bool }); ok && b.IsBoolFlag() {
+			continue
+		}
+		i++
+		if next, _, _ := strings.Cut(args[i], "="); known(next) != nil {
+			return fmt.Errorf("-%s has no value: the flag %s follows it", f.Name, next)
+		}
+	}
+	return nil
+}
+
+// writeUsage writes the text of rootd -help.
+func writeUsage(w io.Writer) {
+	c := DefaultConfig()
+	var b strings.Builder
+	b.WriteString(`rootd is a ZeroTier root server.
+
+Usage: rootd [-config FILE] [flags]
+
+  -config FILE
+	Read settings from a TOML file. Flags override the file.
+  -check
+	Check the configuration, print mistakes and warnings, and exit.
+  -version
+	Print the version and exit.
+
+With an empty data directory, rootd creates an identity, a planet and its signing key.
+
+Settings (with their key in the file):
+
+`)
+	for _, s := range allSettings() {
+		p := s.Value(&c)
+		fmt.Fprintf(&b, "  -%s %s\n\t%s\n\t[%s", s.Flag(), settings.Kind(p), s.Help, s.Key)
+		if v := settings.Text(p); v != "" {
+			fmt.Fprintf(&b, ", default %s", v)
+		}
+		b.WriteString("]\n")
+	}
+	_, _ = io.WriteString(w, b.String()) // the terminal may be closed
+}
+
+// maxSocketPath is the longest path of a unix socket on Linux, in bytes.
+const maxSocketPath = 107
+
+// rules calls complain for each setting that breaks a rule other than its limits. An empty text is no complaint.
+func (c *Config) rules(complain func(key, what string)) {
+	if c.DataDir == "" {
+		complain("data_dir", "must not be empty")
+	}
+	if c.Name != "" && !join.ValidName(c.Name) {
+		complain("name", fmt.Sprintf("%q is not a member name: use up to 63 letters, digits, dots and dashes, beginning with a letter or digit", c.Name))
+	}
+	complain("listen", listenList(c.Listen))
+	complain("endpoints", endpointList(c.Endpoints))
+	if c.Position != "" {
+		if _, err := geo.ParsePoint(c.Position); err != nil {
+			complain("position", err.Error())
+		}
+	}
+	if c.Cluster.Address != "" {
+		if err := join.CheckAddress(c.Cluster.Address); err != nil {
+			complain("cluster.address", err.Error())
+		}
+	}
+	for _, a := range splitPeers(c.Cluster.Peers) {
+		if err := join.CheckAddress(a); err != nil {
+			complain("cluster.peers", err.Error())
+		}
+	}
+	if p := c.AdminSocket(); len(p) > maxSocketPath {
+		complain("admin.socket", fmt.Sprintf("%s has %d bytes, but the path of a unix socket has at most %d: set a shorter one", p, len(p), maxSocketPath))
+	}
+	if (c.Console.Certificate == "") != (c.Console.Key == "") {
+		complain("console.certificate", "needs console.key, and the other way round")
+	}
+	if slices.Contains(datadir.BuiltinWorlds[:], c.Planet.WorldID) {
+		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that clients are built with: use another one, or none for a random one", c.Planet.WorldID))
+	}
+	complain(c.Backup.check())
+}
+
+// MemberName returns the configured name, or one from the host name.
+func (c *Config) MemberName() string {
+	if c.Name != "" {
+		return c.Name
+	}
+	host, err := os.Hostname()
+	if err == nil && join.ValidName(host) {
+		return host
+	}
+	return "m1"
+}
+
+// splitPeers returns the addresses in a list with commas, spaces or both.
+func splitPeers(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+func listenList(list []netip.AddrPort) string {
+	if len(list) == 0 {
+		return `needs at least one address, such as "0.0.0.0:9993"`
+	}
+	for i, ap := range list {
+		if ap.Port() != 0 && slices.Contains(list[:i], ap) {
+			return fmt.Sprintf("%s is there twice", ap)
+		}
+		if ap.Addr().IsMulticast() {
+			return fmt.Sprintf("%s is a multicast address", ap)
+		}
+	}
+	return ""
+}
+
+func endpointList(list []netip.AddrPort) string {
+	if len(list) > vl1.MaxEndpoints {
+		return fmt.Sprintf("%d endpoints: a planet holds at most %d per root, keep the best", len(list), vl1.MaxEndpoints)
+	}
+	for i, ap := range list {
+		switch a := ap.Addr(); {
+		case slices.Contains(list[:i], ap):
+			return fmt.Sprintf("%s is there twice", ap)
+		case ap.Port() == 0:
+			return fmt.Sprintf("%s has port 0: name the port that clients send to", ap)
+		case a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():
+			return fmt.Sprintf("%s cannot be reached by clients: name a public address", ap)
+		}
+	}
+	return ""
+}
+
+// Warnings returns what is allowed but probably unintended, one sentence each.
+func (c *Config) Warnings() []string {
+	return append(datadir.EndpointWarnings(c.Endpoints), c.risks()...)
+}
+
+// risks returns what is allowed, but makes the root less safe.
+func (c *Config) risks() (ws []string) {
+	if a := c.HTTP.Listen; a.IsValid() && !a.Addr().IsLoopback() && !a.Addr().IsPrivate() {
+		ws = append(ws, fmt.Sprintf("metrics are served on %s without a password: keep it behind a firewall", a))
+	}
+	for _, a := range c.Frontends.Listen {
+		if !a.Addr().IsLoopback() {
+			ws = append(ws, fmt.Sprintf("the API for front ends listens on %s, and its token is sent without encryption: keep it in a network that you trust", a))
+		}
+	}
+	if w := c.Backup.warning(); w != "" {
+		ws = append(ws, w)
+	}
+	return ws
+}
+
+const (
+	s3Scheme = "s3://"
+	outgoing = "backup.tmp" // in the data directory: archives that are being uploaded
+)
+
+// options opens the store that is configured, if there is one.
+func (c *BackupConfig) options(dataDir string) (o agent.ServerOptions, err error) {
+	if c.Store == "" {
+		return o, nil
+	}
+	if o.Store, err = c.open(filepath.Join(dataDir, outgoing)); err != nil {
+		return o, err
+	}
+	if c.Recipients != "" {
+		if o.Seal, err = snapshot.SealTo(c.recipients()...); err != nil {
+			return o, err
+		}
+	}
+	o.Every, o.MaxAge = c.Every, c.MaxAge
+	o.Keep = agent.Keep{Last: c.KeepLast, Hourly: c.KeepHourly, Daily: c.KeepDaily, Weekly: c.KeepWeekly, Monthly: c.KeepMonthly}
+	return o, nil
+}
+
+// open opens the configured store.
+func (c *BackupConfig) open(scratch string) (agent.Store, error) {
+	o := agent.S3Options{Endpoint: c.S3Endpoint, Region: c.S3Region, Scratch: scratch}
+	if err := o.ReadCredentials(c.S3Credentials); err != nil {
+		return nil, err
+	}
+	return agent.Open(c.Store, o)
+}
+
+// recipients splits the list of recipients.
+func (c *BackupConfig) recipients() []string {
+	return strings.FieldsFunc(c.Recipients, func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+// check returns what is wrong with the section as a whole.
+func (c *BackupConfig) check() (key, what string) {
+	if c.Store == "" {
+		return "", ""
+	}
+	if c.Recipients != "" {
+		if _, err := snapshot.SealTo(c.recipients()...); err != nil {
+			return "backup.recipients", err.Error()
+		}
+	}
+	if c.MaxAge != 0 && c.MaxAge < c.Every {
+		return "backup.max_age", fmt.Sprintf("%v is less than backup.every, %v: every backup would be too late", c.MaxAge, c.Every)
+	}
+	where, isS3 := strings.CutPrefix(c.Store, s3Scheme)
+	switch bucket, _, _ := strings.Cut(where, "/"); {
+	case !isS3 && !filepath.IsAbs(c.Store):
+		return "backup.store", fmt.Sprintf("%q is neither an absolute path nor s3://BUCKET/PREFIX", c.Store)
+	case isS3 && bucket == "":
+		return "backup.store", "names no bucket: s3://BUCKET/PREFIX"
+	case isS3 && c.S3Endpoint == "":
+		return "backup.s3_endpoint", "must be set for a store that begins with s3://, such as https://s3.eu-central-1.amazonaws.com"
+	case isS3:
+		if _, err := agent.NewS3(agent.S3Options{Endpoint: c.S3Endpoint, Bucket: bucket}); err != nil {
+			return "backup.s3_endpoint", err.Error()
+		}
+	}
+	return "", ""
+}
+
+// warning returns what is allowed but probably unintended, or "".
+func (c *BackupConfig) warning() string {
+	if c.Store != "" && c.Recipients == "" {
+		return "backups hold no secrets: the root's identity and the planet's signing key are not in them. Name who may open them in backup.recipients"
+	}
+	return ""
 }

@@ -359,6 +359,22 @@ func TestDrainedMemberIsEmpty(t *testing.T) {
 	})
 }
 
+// A drain waits for a client that left the member and came back.
+func TestDrainCountsReturnedClients(t *testing.T) {
+	withRoots(t, 2, func(r *roots) {
+		s, from := r.homed("1.14", true, false)
+		defer s.explain()
+		for _, to := range []table.MemberID{r.other(from).id, from} {
+			r.target.Store(uint32(to))
+			r.until("attached", 10*time.Minute, func() bool {
+				rec := s.record()
+				return rec.V4Member == to && s.at() == to
+			})
+		}
+		r.until("counted", time.Minute, func() bool { return r.nodes[from-1].root.Staying() == 1 })
+	})
+}
+
 // Whatever happened before, a client is not sent more than eight pushes in a row.
 func TestPushesOfAFlappingTarget(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {

@@ -43,6 +43,11 @@ var tales = map[string]tale{
 			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
 				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},
 		}},
+		{"docs/services.md", []step{
+			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
+			{at: "ping laptop", not: "needs a system resolver on the device"},
+			{at: "sudo rootctl network service add home files", replace: []string{"@ams1", "@fra1"}},
+		}},
 		{"docs/testing.md", []step{
 			{at: "bin/rootd", before: "pkill -x rootd; while pgrep -x rootd; do sleep 0.1; done"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},

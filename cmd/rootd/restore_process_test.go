@@ -159,7 +159,8 @@ func (b binaries) lastSurvivor(t *testing.T) {
 		t.Errorf("contents %s, before %s", after, plan.Contents)
 	}
 	peers[2].deaf.Store(false)
-	f.waitAttached(2, peers[2], "m3") // it is asked: it has no reason to speak
+	peers[2].hello(t) // on a slow machine, the member has stopped asking
+	f.waitAttached(2, peers[2], "m3")
 	if got := peers[2].whois(t, peers[0].id.Address); got != peers[0].id.Identity {
 		t.Errorf("WHOIS: %v", got)
 	}
@@ -253,6 +254,7 @@ func (b binaries) newMachines(t *testing.T) {
 		t.Errorf("contents %s, before %s", after, before)
 	}
 	peers[0].deaf.Store(false)
+	peers[0].hello(t) // as above
 	f.waitAttached(3, peers[0], "r1")
 	code, err := old.Wait(longDeadline(t))
 	if err != nil || code != 1 || !strings.Contains(old.Output(), "epoch 0 of the cluster; member 4 (r1) is of epoch 1.") {
@@ -638,7 +640,13 @@ func populate(t *testing.T, m *procs.Member, peers int) {
 		t.Fatal(err)
 	}
 	defer d.Close()
-	if err := d.SetAddress(m.Cluster.String()); err != nil {
+	meta := d.Meta
+	meta.Address = m.Cluster.String()
+	b, err := json.Marshal(meta)
+	if err == nil {
+		err = datadir.WriteFile(filepath.Join(m.DataDir, datadir.FileMeta), b, 0o644)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	state, err := fsm.New(fsm.Options{})

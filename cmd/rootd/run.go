@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,6 +22,10 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/packetpath/steering"
 	"github.com/rootd/rootd/packetpath/tcprelay"
 	"github.com/rootd/rootd/snapshot/agent"
@@ -58,9 +63,15 @@ type member struct {
 	steering *steering.Steering
 	backups  *agent.Server
 	restores *restore.Live
+	express  *express.Lane // nil: none
 	networks *controller.Controller
+	services *services.Services
+	forwards *forward.Forwarder
+	names    *names.Names
 	logins   *console.Logins
-	rates    rates
+	rates    packetpath.Rates
+
+	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
 
 // run is the life cycle of rootd. It first opens everything that can fail, sockets before files, so that a failed start does not
@@ -216,9 +227,9 @@ To use it, paste into a terminal of each device what this prints: rootctl planet
 // wire connects the packet path with the cluster.
 func (m *member) wire() error {
 	cfg, c := m.cfg, m.cluster
-	moons, err := readMoons(m.dir.Path)
+	moons, err := m.dir.Moons()
 	if err != nil {
-		return err
+		return &cluster.Hinted{Err: err, Text: "look at it with rootctl planet inspect, or move it away"}
 	}
 	m.reporter = steering.NewReporter(c.Log, c.ID(), c.Epoch, m.log)
 	o := packetpath.Options{
@@ -238,7 +249,10 @@ func (m *member) wire() error {
 			IntroductionBurst: cfg.Relay.IntroductionBurst,
 			MaxSessions:       cfg.Peers.MaxSessions,
 		},
-		Version: parseSoftwareVersion(build.Current().Version), KeepWarm: cfg.Peers.KeepWarm, AES: cfg.Crypto.AES, Moons: moons,
+		Version: parseSoftwareVersion(build.Current().Version), KeepWarm: cfg.Peers.KeepWarm, AES: cfg.Crypto.AES,
+	}
+	for _, v := range moons {
+		o.Moons = append(o.Moons, packetpath.Moon(v))
 	}
 	if c.Network != nil {
 		o.Handoffs = m.reporter
@@ -250,10 +264,20 @@ func (m *member) wire() error {
 	if m.tcp != nil {
 		o.TCP = m.tcp
 	}
+	o.Lane = m.openExpress()
 	m.root = packetpath.New(o)
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
 	m.root.SetController(m.networks)
+	m.forwards = forward.New(uint16(c.ID()), c.View(), m.log)
+	m.names = names.New(c.View(), m.log)
+	m.networks.SetNames(m.names)
+	m.networks.SetForwards(m.forwards, uint16(c.ID()))
+	m.services = services.New(services.Options{
+		Member: c.ID(), Self: m.dir.Identity.Identity, View: c.View(), Controller: m.networks,
+		Names: m.names, Forwarder: m.forwards, Log: m.log,
+	})
+	m.root.SetServices(m.services)
 	c.Attach(m.root, m.root.NewReceiver())
 	return nil
 }
@@ -276,11 +300,17 @@ func (m *member) serve(ctx context.Context) error {
 		return err
 	}
 	answers := m.answers()
-	frontends := controller.NewFrontEnds(answers.Controller, m.root, m.sockets.Addrs())
+	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
 	g.Go(func() error {
 		defer stopProposing()
 		return m.root.Run(greeting)
 	})
+	if m.express != nil {
+		g.Go(func() error {
+			m.runExpress(greeting)
+			return nil
+		})
+	}
 	g.Go(func() error { return m.reporter.Run(proposing) })
 	g.Go(func() error {
 		defer stopLogging()
@@ -296,6 +326,7 @@ func (m *member) serve(ctx context.Context) error {
 	})
 	g.Go(func() error { return m.cluster.Run(asking, answers) })
 	g.Go(func() error { return m.steering.Run(asking) })
+	g.Go(func() error { return m.forwards.Run(asking) })
 	g.Go(func() error { return m.backups.Run(serving) })
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})
@@ -309,7 +340,10 @@ func (m *member) serve(ctx context.Context) error {
 		g.Go(func() error { return m.spare.run(serving) })
 		g.Go(func() error { return watchAddresses(serving, m.cfg.Listen, m.log) })
 	}
-	g.Go(func() error { return m.rates.run(serving, m.root, m.cluster.Replica) })
+	g.Go(func() error {
+		m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex })
+		return nil
+	})
 	g.Go(func() error { return admin.NewServer(answers, m.log).Run(asking, m.admin) })
 	answered := make(chan struct{})
 	g.Go(func() error {

@@ -71,30 +71,3 @@ func (a answers) Planet(ctx context.Context) (*admin.Planet, error) {
 	}
 	return p, err
 }
-
-func tcpMetrics() []memberMetric {
-	var all []memberMetric
-	add := func(name, kind, help string, labels []string, read func(*tcprelay.Stats) []sample) {
-		all = append(all, memberMetric{metricDef{name, kind, help, labels}, func(m *member) []sample {
-			var s tcprelay.Stats
-			if m.tcp != nil {
-				s = m.tcp.Counters()
-			}
-			return read(&s)
-		}})
-	}
-	add("tcp_connections", gauge, "TCP connections of clients whose UDP is blocked.", nil, func(s *tcprelay.Stats) []sample {
-		return one(float64(s.Connections))
-	})
-	add("tcp_connections_total", counter, "TCP connections: accepted, refused because there were too many (refused), or ended because no ZeroTier client uses them (invalid).",
-		[]string{"result"}, func(s *tcprelay.Stats) []sample {
-			return list(value("accepted", s.Accepted), value("refused", s.Refused), value("invalid", s.Invalid))
-		})
-	add("tcp_packets_total", counter, "Packets on TCP connections: received from clients, and of these passed to other roots of the planet (forwarded), dropped because they are for other addresses (foreign) "+
-		"or because of tcp.packet_rate (limited); sent to clients, or dropped because of tcp.queue (full) or because the connection had ended (closed).",
-		[]string{"what"}, func(s *tcprelay.Stats) []sample {
-			return list(value("received", s.Received), value("forwarded", s.Forwarded), value("foreign", s.Foreign), value("limited", s.Limited),
-				value("sent", s.Sent), value("full", s.Full), value("closed", s.Closed))
-		})
-	return all
-}

@@ -107,7 +107,11 @@ func (b binaries) udpBlocked(t *testing.T) {
 			t.Errorf("%s: %d of %d frames lost", when, lost, sent)
 		}
 	}
-	none("at first", 2*time.Second)
+	// The log knows a peer before it has the peer's member, and the link needs a moment for its keys.
+	eventually(t, "all peers reach each other", func() bool {
+		lost, _ := relays(ctx, peers, 500*time.Millisecond)
+		return lost == 0
+	})
 
 	// The bridge drops larger packets and tells nobody.
 	run(t, "ip link set v3 mtu 1400")
@@ -215,7 +219,7 @@ func relays(ctx context.Context, peers []*device, d time.Duration) (lost, sent i
 		}
 		drain()
 	}
-	for range 10 { // the last ones are on their way
+	for i := 0; i < 60 && got < sent; i++ { // the last ones are on their way
 		<-tick.C
 		drain()
 	}

@@ -37,6 +37,7 @@ func TestUnit(t *testing.T) {
 	s := boot(t, files)
 	s.install(t, "sudo apt install", "sudo rootctl status")
 	t.Run("installed", s.installed)
+	t.Run("relays in the driver", s.loadsExpress)
 	t.Run("backups", s.backsUp)
 	t.Run("silent store", s.stopsWithSilentStore)
 	t.Run("address that comes later", s.waitsForAddress)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/wait"
@@ -29,6 +30,45 @@ func TestOneThatStandsStillIsNotFar(t *testing.T) {
 			if got := h.running().cluster.Replica.Stats().Timing.Heartbeat; got > 2*time.Second {
 				t.Errorf("%s waits %v for a heartbeat", h.name, got)
 			}
+		}
+	})
+}
+
+// After a power cut, one member does not come back. The others notice that before its clients have given up.
+func TestAMemberThatDoesNotComeBackIsDown(t *testing.T) {
+	inWorld(t, 1, 3, nil, func(w *world) {
+		time.Sleep(time.Minute)
+		for _, h := range w.hosts {
+			h.kill()
+		}
+		time.Sleep(time.Minute)
+		w.hosts[0].start()
+		w.hosts[1].start()
+		w.until("the third member is down", 25*time.Second, func() bool {
+			s := w.hosts[0].running().cluster.View().State()
+			m, ok := s.Member(3)
+			return ok && m.Status == fsm.StatusDown
+		})
+		w.hosts[2].start()
+		w.settle()
+	})
+}
+
+// Members that stop at the same time have nobody to hand their clients to, and are back sooner if they do not wait for that.
+func TestMembersThatStopTogetherDoNotWait(t *testing.T) {
+	inWorld(t, 1, 3, nil, func(w *world) {
+		for _, h := range w.hosts {
+			w.device(h, false).ask(askHello, nil)
+		}
+		time.Sleep(2 * time.Second)
+		began := time.Now()
+		var wg sync.WaitGroup
+		for _, h := range w.hosts {
+			wg.Go(h.stop)
+		}
+		wg.Wait()
+		if d := time.Since(began); d > 8*time.Second {
+			t.Errorf("they took %v", d)
 		}
 	})
 }

@@ -91,7 +91,10 @@ func (g *visitor) note(_ *client.Client, n client.Notice) {
 	defer g.mu.Unlock()
 	switch n.Kind {
 	case client.Redirected, client.PushRefused, client.EndpointRefused:
-		g.pushes = append(g.pushes, push{time.Now(), n.Peer, n.At, n.Kind != client.Redirected})
+		now := time.Now()
+		if last := len(g.pushes) - 1; last < 0 || g.pushes[last].root != n.Peer || !g.pushes[last].at.Equal(now) { // else another endpoint in one packet
+			g.pushes = append(g.pushes, push{now, n.Peer, n.At, n.Kind != client.Redirected})
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +26,7 @@ var networkSettings = map[string]network.Fields{
 	"multicast_limit": network.NetworkMulticastLimit, "assign": network.NetworkAssign, "routes": network.NetworkRoutes, "pools": network.NetworkPools,
 	"dns": network.NetworkDNS, "rules": network.NetworkRules, "rules_source": network.NetworkRulesSource, "tags": network.NetworkTags,
 	"capabilities": network.NetworkCapabilities, "trace": network.NetworkTrace, "extra": network.NetworkExtra,
+	"services": network.NetworkServices, "records": network.NetworkRecords, "resolvers": network.NetworkResolvers,
 }
 
 // deviceSettings are the same of [admin.DeviceChange].
@@ -44,11 +47,10 @@ func fieldsOf(table map[string]network.Fields, names []string) (set network.Fiel
 	return set, nil
 }
 
-// Networks implements [admin.Networks].
 func (c *Controller) Networks(context.Context) ([]admin.Network, error) {
-	list := []admin.Network{}
-	for n := range c.view.State().Networks.Networks() {
-		list = append(list, describe(n))
+	list, state := []admin.Network{}, c.view.State()
+	for n := range state.Networks.Networks() {
+		list = append(list, c.describe(state, n))
 	}
 	return list, nil
 }
@@ -57,17 +59,16 @@ func notFound(id vl2.NetworkID) error {
 	return &admin.Error{Status: 404, Why: fmt.Sprintf("there is no network %s", id), Hint: "rootctl network list shows them"}
 }
 
-// ShowNetwork implements [admin.Networks].
 func (c *Controller) ShowNetwork(_ context.Context, id vl2.NetworkID) (*admin.Network, error) {
-	n, ok := c.view.State().Networks.Network(id)
+	state := c.view.State()
+	n, ok := state.Networks.Network(id)
 	if !ok {
 		return nil, notFound(id)
 	}
-	a := describe(n)
+	a := c.describe(state, n)
 	return &a, nil
 }
 
-// CreateNetwork implements [admin.Networks].
 func (c *Controller) CreateNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
 	const what = "create network"
 	to, set, err := record(change)
@@ -85,14 +86,17 @@ func (c *Controller) CreateNetwork(ctx context.Context, change *admin.Change) (*
 				continue
 			}
 		}
-		if _, err := c.log.Change(ctx, what, &fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: set, To: *to}}); err != nil {
+		q := network.Change{Op: network.NetworkCreate, Set: set, To: *to}
+		if err := c.complete(&network.Network{ID: to.ID}, &q, change.Services); err != nil {
+			return nil, admin.Refuse(what, err.Error(), "")
+		}
+		if _, err := c.log.Change(ctx, what, &fsm.Network{Change: q}); err != nil {
 			return nil, err
 		}
 		return c.ShowNetwork(ctx, to.ID)
 	}
 }
 
-// ChangeNetwork implements [admin.Networks].
 func (c *Controller) ChangeNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
 	if n, ok := c.view.State().Networks.Network(change.ID); ok && slices.Contains(change.Set, "routes") && !slices.Contains(change.Set, "pools") {
 		change = poolsFollow(change, n.Pools)
@@ -127,19 +131,34 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change) (*
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
-	id := to.ID
-	if _, ok := c.view.State().Networks.Network(id); !ok {
-		return nil, notFound(id)
-	}
-	if set != 0 {
-		if _, err := c.log.Change(ctx, what, &fsm.Network{Change: network.Change{Set: set, To: *to}}); err != nil {
-			return nil, err
+	id, tried := to.ID, []byte(nil)
+	for refused := error(nil); ; {
+		n, ok := c.view.State().Networks.Network(id)
+		if !ok {
+			return nil, notFound(id)
+		}
+		if set == 0 {
+			break
+		}
+		q := network.Change{Set: set, To: *to}
+		if err := c.complete(n.Network, &q, change.Services); err != nil {
+			return nil, admin.Refuse(what, err.Error(), "")
+		}
+		// What was chosen for a service may have gone to another one, or to a device, meanwhile. Then the choice is another one now.
+		b, err := network.Append(nil, &q)
+		if err != nil || bytes.Equal(b, tried) {
+			return nil, cmp.Or(err, refused)
+		}
+		if _, refused = c.log.Change(ctx, what, &fsm.Network{Change: q}); refused == nil {
+			break
+		}
+		if tried = b; !errors.Is(refused, admin.ErrRefused) {
+			return nil, refused
 		}
 	}
 	return c.ShowNetwork(ctx, id)
 }
 
-// DeleteNetwork implements [admin.Networks].
 func (c *Controller) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin.Network, error) {
 	was, err := c.ShowNetwork(ctx, id)
 	if err != nil {
@@ -149,7 +168,6 @@ func (c *Controller) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admi
 	return was, err
 }
 
-// Devices implements [admin.Networks].
 func (c *Controller) Devices(ctx context.Context, id vl2.NetworkID, prefix string, yield func(*admin.Device) error) error {
 	first, last, err := vl1.ParseAddressRange(prefix)
 	if err != nil {
@@ -165,7 +183,7 @@ func (c *Controller) Devices(ctx context.Context, id vl2.NetworkID, prefix strin
 		if d.Address > last || ctx.Err() != nil {
 			break
 		}
-		a := describeDevice(n, d, seen)
+		a := c.describeDevice(n, d, seen)
 		if err := yield(&a); err != nil {
 			return err
 		}
@@ -173,7 +191,6 @@ func (c *Controller) Devices(ctx context.Context, id vl2.NetworkID, prefix strin
 	return ctx.Err()
 }
 
-// ChangeDevices implements [admin.Networks].
 func (c *Controller) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
 	const what = "change devices"
 	id, changes := q.Network, q.Devices
@@ -240,14 +257,14 @@ func (c *Controller) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) 
 	seen := c.seen(ctx, n, first, last)
 	for i := range cs {
 		if d, ok := nets.Device(id, cs[i].To.Address); ok {
-			list = append(list, describeDevice(n, d, seen))
+			list = append(list, c.describeDevice(n, d, seen))
 		}
 	}
 	return list, nil
 }
 
 // describeDevice returns a device as operators see it.
-func describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]sighting) admin.Device {
+func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]sighting) admin.Device {
 	a := admin.Device{
 		Address: d.Address, Created: time.UnixMilli(d.Created).UTC(), Revision: d.Revision, Waiting: d.Pending(),
 		DeviceSettings: admin.DeviceSettings{
@@ -257,6 +274,9 @@ func describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]si
 	}
 	if d.Authorized {
 		a.IPs = n.Addresses(d)
+	}
+	if c.names != nil {
+		a.DNSName = c.names.Name(d.Network, d.Address)
 	}
 	for _, t := range d.Tags {
 		a.Tags = append(a.Tags, admin.DeviceTag(t))
@@ -285,7 +305,7 @@ func orEmpty[T any](s []T) []T {
 }
 
 // describe returns a network as operators see it.
-func describe(n *network.Entry) admin.Network {
+func (c *Controller) describe(state *fsm.State, n *network.Entry) admin.Network {
 	a := admin.Network{
 		ID: n.ID, Created: time.UnixMilli(n.Created).UTC(), Revision: n.Revision, Devices: n.Devices, Authorized: n.Authorized, Waiting: n.Pending,
 		NetworkSettings: admin.NetworkSettings{
@@ -293,6 +313,7 @@ func describe(n *network.Entry) admin.Network {
 			Assign: admin.Assign{IPv4: n.AssignV4, IPv6: n.AssignV6, RFC4193: n.RFC4193, SixPlane: n.SixPlane},
 			Routes: []admin.NetworkRoute{}, Pools: []admin.AddressPool{}, DNS: admin.DNS{Domain: n.DNSDomain, Servers: n.DNSServers},
 			RulesSource: n.RulesSource, Tags: []admin.NetworkTag{}, Capabilities: []admin.NetworkCapability{}, Rules: rules(n.Rules),
+			Services: c.describeServices(state, n.Network), Records: orEmpty(n.Records), Resolvers: []netip.AddrPort{},
 			TraceTarget: n.TraceTarget, TraceLevel: n.TraceLevel, Extra: n.Extra,
 		},
 	}
@@ -301,6 +322,11 @@ func describe(n *network.Entry) admin.Network {
 	}
 	for _, p := range n.Pools {
 		a.Pools = append(a.Pools, admin.AddressPool(p))
+	}
+	for _, text := range n.Resolvers {
+		if r, err := netip.ParseAddrPort(text); err == nil {
+			a.Resolvers = append(a.Resolvers, r)
+		}
 	}
 	for i := range n.Tags {
 		t := &n.Tags[i]
@@ -335,7 +361,13 @@ func record(c *admin.Change) (*network.Network, network.Fields, error) {
 		ID: c.ID, Name: c.Name, Public: c.Public, NoBroadcast: !c.Broadcast, MTU: c.MTU, MulticastLimit: c.MulticastLimit,
 		AssignV4: c.Assign.IPv4, AssignV6: c.Assign.IPv6, RFC4193: c.Assign.RFC4193, SixPlane: c.Assign.SixPlane,
 		DNSDomain: c.DNS.Domain, DNSServers: c.DNS.Servers, RulesSource: c.RulesSource, Rules: vl2.AppendRules(nil, c.Rules),
-		TraceTarget: c.TraceTarget, TraceLevel: c.TraceLevel,
+		TraceTarget: c.TraceTarget, TraceLevel: c.TraceLevel, Revision: c.Revision, Records: c.Records,
+	}
+	if c.Revision != 0 {
+		set |= network.NetworkRevision
+	}
+	for _, r := range c.Resolvers {
+		n.Resolvers = append(n.Resolvers, r.String())
 	}
 	if n.Extra, err = network.CanonicalExtra(c.Extra); err != nil {
 		return nil, 0, err
@@ -367,14 +399,9 @@ func record(c *admin.Change) (*network.Network, network.Fields, error) {
 	slices.SortFunc(n.Tags, func(a, b network.Tag) int { return int(int64(a.ID) - int64(b.ID)) })
 	slices.SortFunc(n.Capabilities, func(a, b network.Capability) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, r := range n.Routes {
-		err = errors.Join(err, checkRoute(r))
+		if !r.Target.IsValid() {
+			err = errors.New("a route has no target such as 10.1.0.0/16")
+		}
 	}
 	return n, set, err
-}
-
-func checkRoute(r vl2.Route) error {
-	if !r.Target.IsValid() {
-		return errors.New("a route has no target such as 10.1.0.0/16")
-	}
-	return nil
 }

@@ -81,7 +81,6 @@ type again struct {
 	missing bool // there was none for something
 }
 
-// Sign implements [vl2.Signer].
 func (a *again) Sign(msg []byte) (sig vl1.Signature) {
 	h := sha512.Sum512(msg)
 	for i := range a.made {
@@ -99,7 +98,6 @@ type first struct {
 	made []vl1.Signature
 }
 
-// Sign implements [vl2.Signer].
 func (f *first) Sign(msg []byte) vl1.Signature {
 	sig := f.Signer.Sign(msg)
 	f.made = append(f.made, sig)

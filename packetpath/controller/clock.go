@@ -18,7 +18,17 @@ type clock struct {
 	log               int64 // the log's time when it was last looked at
 	began             time.Time
 	current, previous int64 // least differences of this minute and of the one before
+	steady            int64 // the difference has been about this since steadySince
+	steadySince       time.Time
 }
+
+// A member that catches up applies old entries, which look like a wrong clock. But their age shrinks fast. So a large difference counts only
+// once it is steady.
+const (
+	largeDifference = 30_000 // ms
+	steadyWithin    = 1500   // ms
+	steadyFor       = 3 * time.Second
+)
 
 // observe learns from the log's time. It is called soon after entries were applied.
 func (c *clock) observe(log int64, now time.Time) {
@@ -30,10 +40,17 @@ func (c *clock) observe(log int64, now time.Time) {
 		c.began, c.current, c.previous = now, math.MaxInt64, math.MaxInt64
 		return
 	}
+	difference := now.UnixMilli() - log
+	if max(difference-c.steady, c.steady-difference) > steadyWithin {
+		c.steady, c.steadySince = difference, now
+	}
+	if difference-c.ahead.Load() > largeDifference && now.Sub(c.steadySince) < steadyFor {
+		return
+	}
 	if now.Sub(c.began) > time.Minute {
 		c.began, c.previous, c.current = now, c.current, math.MaxInt64
 	}
-	c.current = min(c.current, now.UnixMilli()-log)
+	c.current = min(c.current, difference)
 	c.ahead.Store(min(c.current, c.previous))
 }
 

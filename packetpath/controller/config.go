@@ -3,6 +3,7 @@ package controller
 import (
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
@@ -42,7 +43,8 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
 	} else {
-		c.Tags, c.Capabilities = credentials(n.Network, d, &issue, signer)
+		tags, capabilities := credentials(n.Network, d, &issue, signer)
+		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}
 	for id := uint32(1); len(addresses) > 0 && id <= vl2.MaxOwnerships; id++ {
 		ips := owned(addresses[:min(len(addresses), vl2.MaxThings)])
@@ -53,7 +55,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 }
 
 // credentials returns the tags and capabilities of a device: its own, and those that all devices of the network have.
-func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer vl2.Signer) (tags, capabilities []byte) {
+func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer vl2.Signer) (tags, capabilities [][]byte) {
 	own := slices.Clone(d.Tags)
 	for i := range n.Tags {
 		t := &n.Tags[i]
@@ -63,7 +65,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 	}
 	slices.SortFunc(own, func(a, b vl2.Tag) int { return int(int64(a.ID) - int64(b.ID)) })
 	for _, t := range own[:min(len(own), vl2.MaxTags)] {
-		tags = vl2.AppendTag(tags, issue, t, signer)
+		tags = append(tags, vl2.AppendTag(nil, issue, t, signer))
 	}
 	for i := range n.Capabilities { // ascending by ID: see [network.Network]
 		c := &n.Capabilities[i]
@@ -74,7 +76,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 		if err != nil {
 			continue // the log takes no such rules
 		}
-		capabilities = vl2.AppendCapability(capabilities, issue, &vl2.Capability{ID: c.ID, Rules: c.Rules, Count: len(rules)}, signer)
+		capabilities = append(capabilities, vl2.AppendCapability(nil, issue, &vl2.Capability{ID: c.ID, Rules: c.Rules, Count: len(rules)}, signer))
 	}
 	return tags, capabilities
 }
@@ -85,4 +87,21 @@ func owned(ps []netip.Prefix) []netip.Addr {
 		ips[i] = p.Addr()
 	}
 	return ips
+}
+
+// Credentials returns what the root shows to the devices of a network, so that they take frames from it as from a member: with the tags and
+// capabilities that all devices have, and as the owner of the given addresses. It returns nil if the cluster is not the network's controller.
+func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *vl2.Credentials, issued int64) {
+	signer := c.signer(n.ID)
+	if signer == nil {
+		return nil, 0
+	}
+	issue := vl2.Issue{Network: n.ID, Time: c.clock.now(time.Now()), Device: c.self.Address}
+	m := vl2.Membership{Network: n.ID, Issued: issue.Time, MaxDelta: n.EffectiveWindow().Milliseconds(), Device: c.self.Identity}
+	creds = &vl2.Credentials{Membership: vl2.AppendMembership(nil, &m, signer)}
+	creds.Tags, creds.Capabilities = credentials(n, &network.Device{}, &issue, signer)
+	for part := range slices.Chunk(ips, vl2.MaxThings) {
+		creds.Ownerships = append(creds.Ownerships, vl2.AppendOwnership(nil, &issue, uint32(len(creds.Ownerships)+1), part, signer))
+	}
+	return creds, issue.Time
 }

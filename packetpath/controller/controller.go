@@ -36,6 +36,8 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -59,7 +61,10 @@ type Controller struct {
 	hosted atomic.Pointer[identities]
 	root   atomic.Pointer[packetpath.Root] // nil before Serve
 
-	cluster *cluster.Cluster // nil: tests
+	cluster  *cluster.Cluster   // nil: tests
+	names    *names.Names       // nil: none
+	forwards *forward.Forwarder // of this member; nil: none
+	member   uint16             // that it is for
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // of devices that are authorized
@@ -92,7 +97,7 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 	c := newController(self, cl.View(), cl.Log, out)
 	c.cluster = cl
 	callSeen.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, id string) ([]byte, error) { return c.seenHere(id) })
-	c.handleRuns()
+	callRuns.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 	return c
 }
 
@@ -105,7 +110,14 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 	}
 }
 
-// Asked implements [packetpath.NetworkController].
+// SetNames makes the controller show the DNS names of devices. It belongs before [packetpath.Root.Run].
+func (c *Controller) SetNames(n *names.Names) { c.names = n }
+
+// SetForwards makes it show which targets of services do not answer this member. It belongs before [packetpath.Root.Run], too.
+func (c *Controller) SetForwards(f *forward.Forwarder, member uint16) {
+	c.forwards, c.member = f, member
+}
+
 func (c *Controller) Asked(q *packetpath.NetworkRequest) {
 	queue := c.others
 	if d, ok := c.view.State().Networks.Device(q.Network, q.Device.Address); ok && d.Authorized {
@@ -114,11 +126,10 @@ func (c *Controller) Asked(q *packetpath.NetworkRequest) {
 	select {
 	case queue <- q:
 	default:
-		c.counters.dropped.Add(1)
+		atomic.AddUint64(&c.counters.Dropped, 1)
 	}
 }
 
-// Serve implements [packetpath.NetworkController].
 func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	c.root.Store(root)
 	var wg sync.WaitGroup
@@ -175,13 +186,13 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	nets, now := w.view.State().Networks, time.Now().UnixMilli()
 	signer := w.signer(q.Network)
 	if signer == nil || q.Controller != signer.Address {
-		w.counters.foreign.Add(1)
+		atomic.AddUint64(&w.counters.Foreign, 1)
 		w.out.Refuse(q, vl1.ErrorUnsupported)
 		return
 	}
 	n, ok := nets.Network(q.Network)
 	if !ok {
-		w.counters.notFound.Add(1)
+		atomic.AddUint64(&w.counters.NotFound, 1)
 		w.out.Refuse(q, vl1.ErrorNotFound)
 		return
 	}
@@ -194,12 +205,12 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	switch {
 	case d == nil && n.Public: // a moment later the log has it, and it gets its configuration unasked
 	case d == nil || !d.Authorized || d.HasKey && d.Key != q.Device.Key:
-		w.counters.denied.Add(1)
+		atomic.AddUint64(&w.counters.Denied, 1)
 		w.out.Refuse(q, vl1.ErrorAccessDenied)
 	default:
 		to := &recipient{id: q.Device, record: d, plain: !q.RulesEngine}
 		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
-		w.counters.answered.Add(1)
+		atomic.AddUint64(&w.counters.Answered, 1)
 		w.remind(nets, q)
 	}
 }
@@ -213,7 +224,7 @@ func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.Net
 		default:
 		}
 	}
-	c.counters.unlogged.Add(1)
+	atomic.AddUint64(&c.counters.Unlogged, 1)
 }
 
 // admit bounds what devices that the log does not know can make it write.

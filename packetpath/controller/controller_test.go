@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -81,6 +82,19 @@ func TestDefaultsReachDevices(t *testing.T) {
 	to.plain = true
 	if c = configuration(n, to, to.time, self); len(c.Text("TAG")) > 0 || c.Text("R") != "\x01\x00" {
 		t.Error("software without rules gets some")
+	}
+}
+
+// TestClockWhileCatchingUp: a member that was away applies old entries. Their age does not date its certificates back.
+func TestClockWhileCatchingUp(t *testing.T) {
+	now := time.UnixMilli(1_700_000_000_000)
+	var c clock
+	for age := 2 * time.Hour; age > time.Hour; age -= time.Minute {
+		now = now.Add(100 * time.Millisecond)
+		c.observe(now.Add(-age).UnixMilli(), now)
+	}
+	if behind := now.Sub(time.UnixMilli(c.now(now))); behind != 0 {
+		t.Errorf("certificates are dated back by %v", behind)
 	}
 }
 
@@ -189,7 +203,7 @@ func TestNoMulticast(t *testing.T) {
 		if set != nil {
 			want = 0
 		}
-		if told, shown := configuration(e, to, to.time, self).Uint("ml"), describe(e).MulticastLimit; told != uint64(want) || shown != want {
+		if told, shown := configuration(e, to, to.time, self).Uint("ml"), new(Controller).describe(&fsm.State{}, e).MulticastLimit; told != uint64(want) || shown != want {
 			t.Errorf("settings %q: devices are told %d, operators %d, want %d", set, told, shown, want)
 		}
 	}

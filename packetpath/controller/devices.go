@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +28,7 @@ type device struct {
 	version atomic.Uint64
 	plain   atomic.Bool // it has no rules engine
 	in      atomic.Bool // it was authorized when it asked
+	android atomic.Bool
 
 	certificates atomic.Pointer[certificates] // nil: none
 }
@@ -117,7 +120,24 @@ func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d.asked.Store(now)
 	d.version.Store(uint64(q.Major)<<32 | uint64(q.Minor)<<16 | uint64(q.Patch))
 	d.plain.Store(!q.RulesEngine)
+	d.android.Store(strings.HasPrefix(q.System, "android/"))
 	return d
+}
+
+// Androids returns the authorized devices of a network that run Android and ask this member.
+func (c *Controller) Androids(id vl2.NetworkID) (list []vl1.Address) {
+	n := c.devices.of(id)
+	if n == nil {
+		return nil
+	}
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	for a, d := range n.m {
+		if d.android.Load() && d.in.Load() && time.Now().UnixMilli()-d.asked.Load() < onlineFor {
+			list = append(list, a)
+		}
+	}
+	return list
 }
 
 // expire forgets devices that have been silent for long, and returns how many authorized ones ask.
@@ -149,16 +169,18 @@ type sighting struct {
 	asked   int64 // ms since 1970
 	version uint64
 	member  string
+
+	roundTrip time.Duration // 0: unknown, or the question was about one network
 }
 
-// callSeen returns the devices of a network that ask a member: address (5), when it asked last in ms (8), version (8) of each. The
-// question is "NETWORK FIRST LAST", with the first and the last address that count.
+// callSeen returns the devices of a network that ask a member: address (5), when it asked last in ms (8), version (8), round trip in ms (2) of
+// each. The question is "NETWORK FIRST LAST", with the first and the last address that count. Network 0 stands for all of them.
 const callSeen cluster.Call[string, []byte] = "devices/1"
 
 const (
-	seenSize = vl1.AddressLen + 16
-	// maxSeen is the most devices in an answer. Askers divide the addresses so that wantSeen are in each.
-	maxSeen  = 48_000
+	seenSize = vl1.AddressLen + 18
+	// maxSeen is the most devices in an answer, which has up to 1 MiB. Askers divide the addresses so that wantSeen are in each.
+	maxSeen  = 1 << 20 / seenSize
 	wantSeen = 32_000
 	// seenWithin is how long operators wait for an answer of another member.
 	seenWithin = time.Second
@@ -175,26 +197,43 @@ func (c *Controller) seenHere(question string) (b []byte, err error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
-	n := c.devices.of(network)
-	if n == nil {
-		return nil, nil
+	among := []*networkDevices{c.devices.of(network)}
+	if network == 0 {
+		among = c.devices.all()
 	}
-	n.mu.RLock()
-	defer n.mu.RUnlock()
+	all := map[vl1.Address]sighting{}
 	add := func(a vl1.Address, d *device) {
-		if d != nil && d.asked.Load() != 0 && len(b) < maxSeen*seenSize {
-			b = binary.BigEndian.AppendUint64(a.Append(b), uint64(d.asked.Load()))
-			b = binary.BigEndian.AppendUint64(b, d.version.Load())
+		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].asked && len(all) < maxSeen {
+			all[a] = sighting{asked: asked, version: d.version.Load()}
 		}
 	}
-	if first == last {
-		add(first, n.m[first])
-		return b, nil
-	}
-	for a, d := range n.m {
-		if a >= first && a <= last {
-			add(a, d)
+	for _, n := range among {
+		if n == nil {
+			continue // none has asked
 		}
+		n.mu.RLock()
+		if d := n.m[first]; first == last && d != nil {
+			add(first, d)
+		} else if first < last {
+			for a, d := range n.m {
+				add(a, d)
+			}
+		}
+		n.mu.RUnlock()
+	}
+	root := c.root.Load()
+	for a, s := range all {
+		if network == 0 && root != nil {
+			info, _ := root.Peer(a)
+			for _, p := range info.Paths {
+				if p.Preferred {
+					s.roundTrip = p.RTT
+				}
+			}
+		}
+		b = binary.BigEndian.AppendUint64(a.Append(b), uint64(s.asked))
+		b = binary.BigEndian.AppendUint64(b, s.version)
+		b = binary.BigEndian.AppendUint16(b, uint16(min(s.roundTrip.Milliseconds(), math.MaxUint16)))
 	}
 	return b, nil
 }
@@ -207,7 +246,8 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 		mu.Lock()
 		defer mu.Unlock()
 		for ; len(b) >= seenSize; b = b[seenSize:] {
-			s := sighting{int64(binary.BigEndian.Uint64(b[vl1.AddressLen:])), binary.BigEndian.Uint64(b[vl1.AddressLen+8:]), member}
+			asked, version, ms := binary.BigEndian.Uint64(b[5:]), binary.BigEndian.Uint64(b[13:]), binary.BigEndian.Uint16(b[21:])
+			s := sighting{int64(asked), version, member, time.Duration(ms) * time.Millisecond}
 			if a := vl1.AddressFrom(b); s.asked > all[a].asked {
 				all[a] = s
 			}

@@ -53,7 +53,7 @@ func (c *Controller) FindDevices(ctx context.Context, q *admin.DeviceQuery) (*ad
 		}
 		seen := c.seen(ctx, in, hits[0].d.Address, hits[n-1].d.Address)
 		for _, f := range hits[:n] {
-			a.Devices = append(a.Devices, admin.FoundDevice{Network: in.ID, NetworkName: in.Name, Device: describeDevice(in, f.d, seen)})
+			a.Devices = append(a.Devices, admin.FoundDevice{Network: in.ID, NetworkName: in.Name, Device: c.describeDevice(in, f.d, seen)})
 		}
 		hits = hits[n:]
 	}

@@ -71,11 +71,14 @@ type follower struct {
 	*Controller
 	ctx         context.Context
 	root        *packetpath.Root
-	old         *network.Set         // what devices were told of
-	revoked     uint64               // index of the log up to which revocations are in the next field, or were sent
-	round       time.Time            // of the last round of them
-	revocations []network.Revocation // that wait for a round
+	old         *network.Set             // what devices were told of
+	revoked     uint64                   // index of the log up to which revocations are in the next field, or were sent
+	round       time.Time                // of the last round of them
+	revocations []network.Revocation     // that wait for a round
+	late        map[recipientOf][][]byte // signed revocations for devices that would not read them yet
 }
+
+type recipientOf struct{ controller, device vl1.Address }
 
 func (f *follower) send(p push) {
 	if !f.root.Reaches(p.device) {
@@ -140,17 +143,28 @@ func (f *follower) revoke(now time.Time) {
 			signed[revocations[i].Network] = append(signed[revocations[i].Network], r)
 		}
 	}
-	type recipient struct{ controller, device vl1.Address }
-	to := map[recipient][][]byte{}
+	to := f.late
+	if to == nil {
+		to = map[recipientOf][][]byte{}
+	}
 	for id, rs := range signed {
 		for d := range f.old.Devices(id) {
 			if d.Authorized && f.root.Reaches(d.Address) {
-				r := recipient{id.Controller(), d.Address}
+				r := recipientOf{id.Controller(), d.Address}
 				to[r] = append(to[r], rs...)
 			}
 		}
 	}
+	f.late = nil
 	for r, rs := range to {
+		rs = rs[max(0, len(rs)-maxRevocations):]
+		if r.controller == f.self.Address && f.root.Shown(r.device) {
+			if f.late == nil {
+				f.late = map[recipientOf][][]byte{}
+			}
+			f.late[r] = rs
+			continue
+		}
 		f.send(push{network: vl2.MakeNetworkID(r.controller, 0), device: r.device, revocations: vl2.AppendRevocations(nil, rs)})
 	}
 }
@@ -192,14 +206,14 @@ func (w *worker) push(p *push) {
 		return
 	}
 	if p.revocations != nil {
-		w.sent(w.out.Push(signer.Address, p.device, vl1.VerbNetworkCredentials, p.revocations), &w.counters.revoked, p)
+		w.sent(w.out.Push(signer.Address, p.device, vl1.VerbNetworkCredentials, p.revocations), &w.counters.Revoked, p)
 		return
 	}
 	if p.deleted {
 		w.empty(p, signer)
 	}
 	if p.refuse != 0 {
-		w.sent(w.out.PushRefusal(p.device, p.network, p.refuse), &w.counters.shutOut, p)
+		w.sent(w.out.PushRefusal(p.device, p.network, p.refuse), &w.counters.ShutOut, p)
 		return
 	}
 	nets := w.view.State().Networks
@@ -222,15 +236,15 @@ func (w *worker) push(p *push) {
 	to := &recipient{id: id, record: d, plain: seen.plain.Load()}
 	sent := true
 	chunks(n.ID, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) { sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent })
-	w.sent(sent, &w.counters.pushed, p)
+	w.sent(sent, &w.counters.Pushed, p)
 }
 
 // sent counts a push that left, and how long after the log entry it did.
-func (w *worker) sent(ok bool, count *atomic.Uint64, p *push) {
+func (w *worker) sent(ok bool, counter *uint64, p *push) {
 	if !ok {
 		return
 	}
-	count.Add(1)
+	atomic.AddUint64(counter, 1)
 	if p.since != 0 {
 		w.counters.delay(w.clock.now(time.Now()) - p.since)
 	}

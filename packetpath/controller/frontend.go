@@ -2,10 +2,8 @@ package controller
 
 import (
 	"context"
-	"encoding/binary"
 	"iter"
 	"maps"
-	"math"
 	"net/netip"
 	"slices"
 	"sync"
@@ -13,12 +11,10 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
-	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/controllerapi"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -26,48 +22,29 @@ import (
 // FrontEnds answers the HTTP API for front ends.
 type FrontEnds struct {
 	*Controller
-	root   *packetpath.Root
 	listen []netip.AddrPort
 
 	mu         sync.Mutex // guards the following fields
-	online     map[vl1.Address]connection
+	online     map[vl1.Address]sighting
 	asked      time.Time     // when online was last asked for
 	refreshing chan struct{} // closed when that ends; nil: it has
 }
 
 var _ controllerapi.Source = (*FrontEnds)(nil)
 
-// connection is what a member reports of a device that asks it for networks.
-type connection struct {
-	asked     int64 // ms since 1970
-	roundTrip time.Duration
-}
-
-// callConnected returns the devices that ask a member for networks, ascending from an address: address (5), when it asked last in ms (8), its
-// round trip in ms (2) of each.
-const callConnected cluster.Call[string, []byte] = "devices/connected/1"
-
 const (
-	connectedSize = vl1.AddressLen + 10
-	maxConnected  = 50_000 // in one answer
 	// connectedEvery is how old the answers of other members may be.
 	connectedEvery = 2 * time.Second
 	connectedWait  = 300 * time.Millisecond
 )
 
-// NewFrontEnds belongs before [cluster.Cluster.Run]. The addresses are those on which the root listens.
-func NewFrontEnds(c *Controller, root *packetpath.Root, listen []netip.AddrPort) *FrontEnds {
-	f := &FrontEnds{Controller: c, root: root, listen: listen}
-	callConnected.Handle(c.cluster.Calls, func(_ context.Context, _ pki.Peer, from string) ([]byte, error) {
-		first, err := vl1.ParseAddress(from)
-		return f.connectedHere(first), err
-	})
-	return f
+// NewFrontEnds takes the addresses on which the root listens.
+func NewFrontEnds(c *Controller, listen []netip.AddrPort) *FrontEnds {
+	return &FrontEnds{Controller: c, listen: listen}
 }
 
 // The changes are those of the admin API, with a record of who made them.
 
-// CreateNetwork implements [admin.Networks].
 func (f *FrontEnds) CreateNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
 	n, err := f.Controller.CreateNetwork(ctx, q)
 	f.record(ctx, err, "create network", q.Detail())
@@ -83,14 +60,12 @@ func (f *FrontEnds) ChangeNetwork(ctx context.Context, q *admin.Change) (*admin.
 	return n, err
 }
 
-// DeleteNetwork implements [admin.Networks].
 func (f *FrontEnds) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin.Network, error) {
 	n, err := f.Controller.DeleteNetwork(ctx, id)
 	f.record(ctx, err, "delete network", id.String())
 	return n, err
 }
 
-// ChangeDevices implements [admin.Networks].
 func (f *FrontEnds) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
 	all, err := f.Controller.ChangeDevices(ctx, q)
 	f.record(ctx, err, "change devices", q.Detail())
@@ -103,7 +78,6 @@ func (f *FrontEnds) record(ctx context.Context, err error, what, detail string) 
 	}
 }
 
-// Describe implements [controllerapi.Source].
 func (f *FrontEnds) Describe() (*controllerapi.Controller, error) {
 	state := f.view.State()
 	c := &controllerapi.Controller{Identity: f.self.Identity, Software: "rootd " + build.Current().Version, Listen: f.listen}
@@ -121,7 +95,6 @@ func (f *FrontEnds) Describe() (*controllerapi.Controller, error) {
 	return c, nil
 }
 
-// Members implements [controllerapi.Source].
 func (f *FrontEnds) Members(id vl2.NetworkID, first, last vl1.Address) iter.Seq[*controllerapi.Device] {
 	return func(yield func(*controllerapi.Device) bool) {
 		state := f.view.State()
@@ -133,7 +106,7 @@ func (f *FrontEnds) Members(id vl2.NetworkID, first, last vl1.Address) iter.Seq[
 			if d.Address > last {
 				return
 			}
-			a := &controllerapi.Device{Device: describeDevice(n, d, nil), ByNetwork: d.Authorized && !d.Edited, Software: softwareOf(state, d.Address, &table.Record{})}
+			a := &controllerapi.Device{Device: f.describeDevice(n, d, nil), ByNetwork: d.Authorized && !d.Edited, Software: softwareOf(state, d.Address, &table.Record{})}
 			if d.DeauthorizedAt != 0 {
 				a.DeauthorizedAt = time.UnixMilli(d.DeauthorizedAt)
 			}
@@ -144,7 +117,6 @@ func (f *FrontEnds) Members(id vl2.NetworkID, first, last vl1.Address) iter.Seq[
 	}
 }
 
-// Revisions implements [controllerapi.Source].
 func (f *FrontEnds) Revisions(id vl2.NetworkID) iter.Seq2[vl1.Address, uint64] {
 	return func(yield func(vl1.Address, uint64) bool) {
 		for d := range f.view.State().Networks.Devices(id) {
@@ -163,12 +135,10 @@ func softwareOf(state *fsm.State, a vl1.Address, r *table.Record) (s controllera
 	return s
 }
 
-// Holder implements [controllerapi.Source].
 func (f *FrontEnds) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) {
 	return f.view.State().Networks.Holder(id, ip)
 }
 
-// Online implements [controllerapi.Source].
 func (f *FrontEnds) Online(ctx context.Context, only vl1.Address) []controllerapi.Peer {
 	online, state, now := f.connected(ctx), f.view.State(), time.Now().UnixMilli()
 	addresses := []vl1.Address{only}
@@ -194,7 +164,7 @@ func (f *FrontEnds) Online(ctx context.Context, only vl1.Address) []controllerap
 }
 
 // connected returns the devices of all members. One request asks the other members, and all wait a moment for their answers.
-func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]connection {
+func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]sighting {
 	f.mu.Lock()
 	done := f.refreshing
 	if done == nil && time.Since(f.asked) > connectedEvery {
@@ -220,71 +190,13 @@ func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]connection {
 func (f *FrontEnds) refresh(ctx context.Context, done chan struct{}) {
 	ctx, cancel := context.WithTimeout(ctx, seenWithin)
 	defer cancel()
-	all := map[vl1.Address]connection{}
-	var mu sync.Mutex // guards all
-	collect := func(ask func(first vl1.Address) ([]byte, error)) {
-		for first, more := vl1.Address(0), true; more; {
-			b, err := ask(first)
-			if err != nil {
-				return
-			}
-			more = len(b) >= maxConnected*connectedSize
-			mu.Lock()
-			for ; len(b) >= connectedSize; b = b[connectedSize:] {
-				a, rest := vl1.AddressFrom(b), b[vl1.AddressLen:]
-				c := connection{int64(binary.BigEndian.Uint64(rest)), time.Duration(binary.BigEndian.Uint16(rest[8:])) * time.Millisecond}
-				if c.asked > all[a].asked {
-					all[a] = c
-				}
-				first = a + 1
-			}
-			mu.Unlock()
-		}
+	everywhere := network.Entry{Network: &network.Network{}}
+	for n := range f.view.State().Networks.Networks() {
+		everywhere.Devices += n.Devices
 	}
-	var wg sync.WaitGroup
-	state := f.view.State()
-	for i := range state.Members {
-		if m := &state.Members[i]; m.ID != f.cluster.ID() && m.Status == fsm.StatusUp {
-			wg.Go(func() {
-				collect(func(first vl1.Address) ([]byte, error) {
-					return callConnected.Ask(ctx, f.cluster.Calls, m.ID, first.String())
-				})
-			})
-		}
-	}
-	collect(func(first vl1.Address) ([]byte, error) { return f.connectedHere(first), nil })
-	wg.Wait()
+	all := f.seen(ctx, &everywhere, 0, 1<<40-1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.online, f.refreshing = all, nil
 	close(done)
-}
-
-func (f *FrontEnds) connectedHere(first vl1.Address) []byte {
-	last := map[vl1.Address]int64{} // a device may be in several networks
-	now := time.Now().UnixMilli()
-	for _, n := range f.devices.all() {
-		n.mu.RLock()
-		for a, d := range n.m {
-			if asked := d.asked.Load(); a >= first && now-asked < onlineFor {
-				last[a] = max(last[a], asked)
-			}
-		}
-		n.mu.RUnlock()
-	}
-	addresses := slices.Sorted(maps.Keys(last))
-	var b []byte
-	for _, a := range addresses[:min(len(addresses), maxConnected)] {
-		var roundTrip time.Duration
-		if info, ok := f.root.Peer(a); ok {
-			for _, p := range info.Paths {
-				if p.Preferred {
-					roundTrip = p.RTT
-				}
-			}
-		}
-		b = binary.BigEndian.AppendUint64(a.Append(b), uint64(last[a]))
-		b = binary.BigEndian.AppendUint16(b, uint16(min(roundTrip.Milliseconds(), math.MaxUint16)))
-	}
-	return b
 }

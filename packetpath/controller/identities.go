@@ -13,9 +13,9 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // identities are the controllers in the log, beside the root's own identity, with their secrets. It never changes.
@@ -89,7 +89,6 @@ func (c *Controller) describeController(k *network.Controller) admin.NetworkCont
 	return a
 }
 
-// AddController implements [admin.Controllers].
 func (c *Controller) AddController(ctx context.Context, q *admin.NewController) (*admin.NetworkController, error) {
 	const what = "take over controller"
 	id, err := vl1.ParseSecretIdentity(q.Identity)
@@ -159,7 +158,6 @@ func notHosted(a vl1.Address) error {
 	return &admin.Error{Status: 404, Why: fmt.Sprintf("there is no controller %s", a), Hint: "rootctl network controller list shows them"}
 }
 
-// RemoveController implements [admin.Controllers].
 func (c *Controller) RemoveController(ctx context.Context, a vl1.Address) (*admin.NetworkController, error) {
 	const what = "remove controller"
 	known, ok := c.view.State().Networks.Controller(a)
@@ -224,8 +222,6 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 	ctx, cancel := context.WithTimeout(ctx, runsWithin)
 	defer cancel()
 	before, _ := root.Peer(a)
-	tick := time.NewTicker(runsWithin / 30)
-	defer tick.Stop()
 	for i := 0; ; i++ {
 		if i%10 == 0 {
 			select {
@@ -234,10 +230,8 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 				return ""
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, runsWithin/30) {
 			return ""
-		case <-tick.C:
 		}
 		if now, _ := root.Peer(a); now.LastHeard.After(before.LastHeard) {
 			for _, at := range now.Paths {
@@ -247,10 +241,6 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 			}
 		}
 	}
-}
-
-func (c *Controller) handleRuns() {
-	callRuns.Handle(c.cluster.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 }
 
 // controls reports whether the cluster is the controller with an address.

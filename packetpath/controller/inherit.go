@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // FileNetworks is a file in a data directory. rootctl init writes it when it takes over a root that was also a controller: the networks and
@@ -46,10 +47,8 @@ func (c *Controller) inherit(ctx context.Context) {
 				c.out.Warn("the networks of the root that was taken over are not here yet", "error", err)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, every) {
 			return
-		case <-time.After(every):
 		}
 	}
 	if err := os.Remove(file); err != nil {

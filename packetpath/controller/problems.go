@@ -1,6 +1,10 @@
 package controller
 
-import "fmt"
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
 
 // Problems returns what is wrong with networks, for the operator to fix, one sentence each.
 func (c *Controller) Problems() (all []string) {
@@ -10,6 +14,12 @@ func (c *Controller) Problems() (all []string) {
 	const most = 3
 	nets, more := c.view.State().Networks, 0
 	for n := range nets.Networks() {
+		for i := range n.Services {
+			s := &n.Services[i]
+			if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 && len(all) <= most {
+				all = append(all, fmt.Sprintf("network %s (%s): no route covers %s of service %s: see rootctl network set --help", n.ID, n.Name, s.Addresses[lost], s.Name))
+			}
+		}
 		devices, why := nets.Unassigned(n)
 		switch {
 		case devices == 0:

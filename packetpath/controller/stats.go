@@ -3,22 +3,28 @@ package controller
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/rootd/rootd/transport/count"
 )
 
 // Stats is what the controller did since it started.
 type Stats struct {
-	Online int // authorized devices that ask this member; counted once a minute
-
-	Answered  uint64 // requests: with a configuration
-	Denied    uint64 // the device is not authorized
-	NotFound  uint64 // there is no such network
-	Foreign   uint64 // the network belongs to another controller
-	Dropped   uint64 // without an answer, because too many waited
-	Unlogged  uint64 // new devices that were not reported to the log, because too many asked
-	Pushed    uint64 // configurations that no device had asked for
-	ShutOut   uint64 // devices told that they have no place in a network any more
-	Revoked   uint64 // packets with revocations
+	Online    int    // authorized devices that ask this member; counted once a minute
 	PushDelay Delays // from the log entry to the push
+	Counters
+}
+
+// Counters are those since the start.
+type Counters struct {
+	Answered uint64 // requests: with a configuration
+	Denied   uint64 // the device is not authorized
+	NotFound uint64 // there is no such network
+	Foreign  uint64 // the network belongs to another controller
+	Dropped  uint64 // without an answer, because too many waited
+	Unlogged uint64 // new devices that were not reported to the log, because too many asked
+	Pushed   uint64 // configurations that no device had asked for
+	ShutOut  uint64 // devices told that they have no place in a network any more
+	Revoked  uint64 // packets with revocations
 }
 
 // Delays counts durations up to each of [DelayBounds].
@@ -32,11 +38,8 @@ type Delays struct {
 var DelayBounds = [...]float64{0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}
 
 type counters struct {
-	online                              atomic.Int64
-	answered, denied, notFound, foreign atomic.Uint64
-	dropped, unlogged                   atomic.Uint64
-	pushed, shutOut, revoked            atomic.Uint64
-
+	Counters
+	online     atomic.Int64
 	delays     [len(DelayBounds) + 1]atomic.Uint64 // by the first bound that holds; the last: none does
 	delaySumMS atomic.Int64
 }
@@ -55,11 +58,7 @@ func (c *counters) delay(ms int64) {
 // Stats returns what the controller did.
 func (c *Controller) Stats() Stats {
 	n := &c.counters
-	s := Stats{
-		Online: int(n.online.Load()), Answered: n.answered.Load(), Denied: n.denied.Load(), NotFound: n.notFound.Load(), Foreign: n.foreign.Load(),
-		Dropped: n.dropped.Load(), Unlogged: n.unlogged.Load(), Pushed: n.pushed.Load(), ShutOut: n.shutOut.Load(), Revoked: n.revoked.Load(),
-		PushDelay: Delays{Sum: time.Duration(n.delaySumMS.Load()) * time.Millisecond},
-	}
+	s := Stats{Online: int(n.online.Load()), Counters: count.Load(&n.Counters), PushDelay: Delays{Sum: time.Duration(n.delaySumMS.Load()) * time.Millisecond}}
 	d := &s.PushDelay
 	for i := range n.delays {
 		if d.Count += n.delays[i].Load(); i < len(d.Within) {

@@ -35,6 +35,7 @@ mount --bind "$dir/units" "$system/usr/lib/systemd/system"
 mount -t tmpfs tmpfs "$system/etc/systemd"
 mkdir -p "$system/etc/systemd/system/rootd.service.d"
 printf '[Service]\nStandardOutput=append:/run/rootd.log\nStandardError=append:/run/rootd.log\n' >"$system/etc/systemd/system/rootd.service.d/log.conf"
+rm -rf "$system"/{etc,var/lib}/rootd # this machine may have a root of its own
 cp -r "$files" "$system/release"
 cp testdata/bin/* "$system/usr/local/bin/"
 # Packages may restart services, which images of containers forbid, and make no index of all man pages, which takes a minute.

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/express"
+)
+
+const expressConversations = 1 << 16 // 8 MiB
+
+// openExpress loads the XDP program for relays. Without it, all relays pass the sockets.
+func (m *member) openExpress() *express.Table {
+	if m.cfg.Relay.Express == "off" || m.spare == nil {
+		return nil
+	}
+	l, err := express.Open(express.Options{Logger: m.log, Listen: m.sockets.Addrs(), Conversations: expressConversations, Native: m.cfg.Relay.Express == "native"})
+	if err != nil {
+		m.withoutExpress(err)
+		return nil
+	}
+	m.express = l
+	return l.Table
+}
+
+func (m *member) runExpress(ctx context.Context) {
+	if err := m.express.Run(ctx); err != nil {
+		m.withoutExpress(err)
+	}
+}
+
+func (m *member) withoutExpress(err error) {
+	reason := fmt.Sprintf("relay.express does not work, and all relays pass the sockets: %v", err)
+	m.notExpress.Store(&reason)
+	m.log.Warn("configuration", "reason", reason)
+}
+
+// expressState returns for rootctl status where relays pass the XDP program, and why not elsewhere.
+func (m *member) expressState() (works string, warnings []string) {
+	const failed = "does not work: see rootctl doctor"
+	if reason := m.notExpress.Load(); reason != nil {
+		return failed, []string{*reason}
+	}
+	if m.express == nil {
+		return "", nil
+	}
+	var on []string
+	for _, i := range m.express.Interfaces() {
+		if i.Mode == "" {
+			warnings = append(warnings, fmt.Sprintf("relay.express does not work on %s: %s", i.Name, i.Reason))
+		} else {
+			on = append(on, fmt.Sprintf("%s (%s)", i.Name, i.Mode))
+		}
+	}
+	if len(on) == 0 && len(warnings) > 0 {
+		return failed, warnings
+	}
+	if len(on) == 0 {
+		return "waits for relays", warnings
+	}
+	c := m.root.Stats().Counters
+	return fmt.Sprintf("on %s, %d of %d relayed packets", strings.Join(on, ", "), c[packetpath.RelayExpress], c[packetpath.Relayed]), warnings
+}

@@ -1,0 +1,231 @@
+package controller
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// describeServices returns the services of a network as operators see them.
+func (c *Controller) describeServices(state *fsm.State, n *network.Network) []admin.NetworkService {
+	all, out := []admin.NetworkService{}, map[forward.Port]bool{}
+	if c.forwards != nil && len(n.Services) > 0 {
+		out = c.forwards.Out()
+	}
+	for i := range n.Services {
+		s := &n.Services[i]
+		a := admin.NetworkService{Name: s.Name, Addresses: s.Addresses, DNS: s.Names, Proxy: s.Proxy, Forwards: []admin.ServiceForward{}}
+		for _, f := range s.Forwards {
+			protocol := "tcp"
+			if f.Protocol == network.UDP {
+				protocol = "udp"
+			}
+			a.Forwards = append(a.Forwards, admin.ServiceForward{Protocol: protocol, Port: f.Port, To: f.To, Member: state.MemberName(table.MemberID(f.Member))})
+			if out[forward.Port{Network: n.ID, Service: s.Name, Protocol: f.Protocol, Port: f.Port}] && c.uses(s, &f) && !slices.Contains(a.Down, f.To) {
+				a.Down = append(a.Down, f.To)
+			}
+		}
+		all = append(all, a)
+	}
+	return all
+}
+
+// uses reports whether this member forwards a port as f says, and would complain if the target did not answer.
+func (c *Controller) uses(s *network.Service, f *network.Forward) bool {
+	to, ok := forward.Target(s, f.Protocol, f.Port, c.member)
+	return ok && to == f.To && !forward.Beside(s, f.Protocol, f.Port, c.member)
+}
+
+// complete fills in what operators leave to the cluster when they change the network n: the addresses of services, and the DNS settings that
+// follow from a service which answers queries. The change is then for this revision of the network only.
+func (c *Controller) complete(n *network.Network, q *network.Change, services []admin.NetworkService) (err error) {
+	if q.Set&network.NetworkRecords != 0 {
+		if err := checkRecords(n, q.To.Records); err != nil {
+			return err
+		}
+	}
+	if q.Set&network.NetworkServices != 0 {
+		if q.To.Services, err = c.services(n, services); err != nil {
+			return err
+		}
+	} else if q.Set&(network.NetworkRoutes|network.NetworkPools|network.NetworkAssign) == 0 || len(n.Services) == 0 {
+		return nil
+	}
+	next := n.With(q)
+	next.Services = slices.Clone(next.Services)
+	for i := range next.Services {
+		if err := c.place(n, next, &next.Services[i]); err != nil {
+			return err
+		}
+	}
+	q.To.Services = next.Services
+	q.Set |= network.NetworkServices
+	if next.DNSDomain == n.DNSDomain && slices.Equal(next.DNSServers, n.DNSServers) { // many programs send all settings with one change
+		followDNS(n, next)
+		q.To.DNSDomain, q.To.DNSServers = next.DNSDomain, next.DNSServers
+		q.Set |= network.NetworkDNS
+	}
+	if q.Set&network.NetworkRevision == 0 && q.Op == network.NetworkSet {
+		q.To.Revision = n.Revision
+		q.Set |= network.NetworkRevision
+	}
+	return nil
+}
+
+// checkRecords refuses new records that the network's DNS server could not read.
+func checkRecords(n *network.Network, lines []string) error {
+	known := map[string]string{}
+	for _, line := range lines {
+		r, err := names.ParseRecord(names.Domain(n), line)
+		if err != nil && !slices.Contains(n.Records, line) {
+			return err
+		}
+		if err != nil {
+			continue
+		}
+		r.Header().Ttl = 0
+		if other, ok := known[r.String()]; ok {
+			return fmt.Errorf("record %q is there already: %q", line, other)
+		}
+		known[r.String()] = line
+	}
+	return nil
+}
+
+// services returns services as the log has them. Those without addresses keep the ones that they have.
+func (c *Controller) services(n *network.Network, all []admin.NetworkService) ([]network.Service, error) {
+	state, list := c.view.State(), make([]network.Service, 0, len(all))
+	for i := range all {
+		a := &all[i]
+		s := network.Service{Name: a.Name, Addresses: a.Addresses, Names: a.DNS, Proxy: a.Proxy}
+		if len(a.Addresses) == 0 {
+			if old, ok := n.ServiceNamed(a.Name); ok {
+				s.Addresses = old.Addresses
+			}
+		}
+		for _, f := range a.Forwards {
+			to := network.Forward{Port: f.Port, To: f.To}
+			switch f.Protocol {
+			case "tcp":
+				to.Protocol = network.TCP
+			case "udp":
+				to.Protocol = network.UDP
+			default:
+				return nil, fmt.Errorf("protocol %q of service %s is neither tcp nor udp", f.Protocol, a.Name)
+			}
+			var ok bool
+			if to.Member, ok = memberOf(state, n, f.Member); !ok {
+				return nil, fmt.Errorf("there is no member %s", f.Member)
+			}
+			s.Forwards = append(s.Forwards, to)
+		}
+		list = append(list, s)
+	}
+	slices.SortFunc(list, func(a, b network.Service) int { return strings.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+// memberOf returns the member with a name or an ID; 0: all. One that was removed is still known if a service of the network names it.
+func memberOf(state *fsm.State, n *network.Network, text string) (uint16, bool) {
+	if text == "" {
+		return 0, true
+	}
+	for i := range state.Members {
+		if m := &state.Members[i]; m.Name == text || strconv.Itoa(int(m.ID)) == text {
+			return uint16(m.ID), true
+		}
+	}
+	for i := range n.Services {
+		for _, f := range n.Services[i].Forwards {
+			if f.Member != 0 && strconv.Itoa(int(f.Member)) == text {
+				return f.Member, true
+			}
+		}
+	}
+	return 0, false
+}
+
+// place gives a service of next free addresses if it has none, or in the place of those that it had in n and that routes no longer cover.
+func (c *Controller) place(n, next *network.Network, s *network.Service) error {
+	lost := func(ip netip.Addr) bool {
+		_, had := n.Service(ip)
+		return had && !next.Reaches(ip)
+	}
+	if len(s.Addresses) > 0 && !slices.ContainsFunc(s.Addresses, lost) {
+		return nil
+	}
+	free := c.view.State().Networks.FreeAddresses(next, c.self.Address)
+	if len(s.Addresses) == 0 {
+		if s.Addresses = free; len(free) == 0 {
+			return fmt.Errorf("there is no free address for service %s: the network needs a route, and pools that are not used up", s.Name)
+		}
+		return nil
+	}
+	var addresses []netip.Addr
+	for _, ip := range s.Addresses {
+		to := slices.IndexFunc(free, func(f netip.Addr) bool { return f.Is4() == ip.Is4() })
+		_, routed := n.Subnet(ip)
+		switch {
+		case !lost(ip):
+		case to >= 0:
+			ip = free[to]
+			free = slices.Delete(free, to, to+1)
+		case !routed && n.Reaches(ip) && len(s.Addresses) > 1:
+			continue // it followed from the root's address, which this network no longer uses. Routes may come back, and are waited for
+		}
+		addresses = append(addresses, ip)
+	}
+	s.Addresses = addresses
+	return nil
+}
+
+// followDNS changes the DNS settings of next as its services differ from those of n: devices learn of a first DNS server, follow it when it moves,
+// and forget it when it is gone. What an operator set stays.
+func followDNS(n, next *network.Network) {
+	var servers []netip.Addr
+	gone := false
+	for _, ip := range next.DNSServers {
+		s, was := n.Service(ip)
+		if _, is := next.Service(ip); !was || is || !s.Names {
+			servers = append(servers, ip)
+			continue
+		}
+		gone = true
+		if now, ok := next.ServiceNamed(s.Name); ok && now.Names {
+			for _, to := range now.Addresses {
+				if !slices.Contains(s.Addresses, to) && !slices.Contains(servers, to) {
+					servers = append(servers, to)
+				}
+			}
+		}
+	}
+	servers = servers[:min(len(servers), vl2.MaxDNSServers)]
+	if len(servers) == 0 {
+		for i := range next.Services {
+			s := &next.Services[i]
+			if _, was := n.ServiceNamed(s.Name); s.Names && (gone || !was) {
+				servers = s.Addresses[:min(len(s.Addresses), vl2.MaxDNSServers)]
+				break
+			}
+		}
+	}
+	next.DNSServers = servers
+	domain := *next
+	domain.DNSDomain = ""
+	switch d := names.Domain(&domain); {
+	case len(servers) > 0 && next.DNSDomain == "":
+		next.DNSDomain = d
+	case len(servers) == 0 && gone && next.DNSDomain == d:
+		next.DNSDomain = ""
+	}
+}

@@ -1,0 +1,81 @@
+package services
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// ZeroTier's app for Android keeps its own table of neighbours. It drops a packet to an address that is not in it, and only then asks: the first
+// query after a pause of two minutes is lost. Any answer fills the table, so such devices get one before they ask.
+const (
+	announceEvery = 100 * time.Second
+	announceTick  = time.Second // a new device waits no longer
+)
+
+type announced struct {
+	network vl2.NetworkID
+	device  vl1.Address
+}
+
+// announce does so until ctx ends.
+func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
+	tick := time.NewTicker(announceTick)
+	defer tick.Stop()
+	told := map[announced]time.Time{}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		nodes := s.nodes.Load()
+		if nodes == nil {
+			continue
+		}
+		for id, n := range *nodes {
+			for _, a := range s.Controller.Androids(id) {
+				if k := (announced{id, a}); time.Since(told[k]) > announceEvery && n.announceTo(a, out) {
+					told[k] = time.Now()
+				}
+			}
+		}
+		for k, at := range told {
+			if time.Since(at) > 2*announceEvery {
+				delete(told, k)
+			}
+		}
+		out.Flush()
+	}
+}
+
+// announceTo sends a device the addresses of all services.
+func (n *node) announceTo(a vl1.Address, out *packetpath.Messenger) bool {
+	d, ok := n.View.State().Networks.Device(n.id, a)
+	if !ok || !d.Authorized || !d.HasKey {
+		return false
+	}
+	c, sent := n.conf.Load(), false
+	tell := func(etherType uint16, b []byte) {
+		if !c.pass(n.Self.Address, n.mac, flow{device: d, owned: true}, etherType, b) {
+			return
+		}
+		p := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(n.id)), etherType)
+		sent = out.Tell(&vl1.Identity{Address: a, Key: d.Key}, packetpath.Way{}, vl1.VerbFrame, append(p, b...)) || sent
+	}
+	for _, own := range c.Addresses(d) {
+		for ip := range c.owned {
+			switch {
+			case ip.Is4() && own.Addr().Is4():
+				tell(etherARP, appendARP(n.mac, ip.As4(), append(n.id.MAC(a), own.Addr().AsSlice()...)))
+			case ip.Is6() && own.Contains(ip):
+				tell(etherIPv6, appendAdvertisement(n.mac, ip, own.Addr()))
+			}
+		}
+	}
+	return sent
+}

@@ -1,0 +1,59 @@
+package services
+
+import (
+	"net/netip"
+	"sync"
+
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// bridged are machines behind devices that bridge another network into this one. Nobody gave them their addresses, so the first that uses
+// an address has it until it is silent for a while.
+type bridged struct {
+	mu  sync.Mutex // guards all
+	all map[netip.Addr]machine
+}
+
+type machine struct {
+	device vl1.Address // that bridges
+	mac    mac
+	heard  int64 // ms
+}
+
+const maxBridged = 4096 // of one network
+
+// takes reports whether a machine behind a device may use an IP address, and notes it.
+func (b *bridged) takes(ip netip.Addr, by vl1.Address, from mac, now int64) bool {
+	if from[0]&1 != 0 || ip.IsUnspecified() {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	have, ok := b.all[ip]
+	if ok && have.device != by && now-have.heard < forgetAfter {
+		return false
+	}
+	if !ok && len(b.all) >= maxBridged {
+		for a, m := range b.all {
+			if now-m.heard >= forgetAfter {
+				delete(b.all, a)
+			}
+		}
+		if len(b.all) >= maxBridged {
+			return false
+		}
+	}
+	if b.all == nil {
+		b.all = map[netip.Addr]machine{}
+	}
+	b.all[ip] = machine{by, from, now}
+	return true
+}
+
+// at returns the machine that has an IP address.
+func (b *bridged) at(ip netip.Addr) (machine, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	m, ok := b.all[ip]
+	return m, ok
+}

@@ -1,0 +1,373 @@
+package services
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gvisor.dev/gvisor/pkg/buffer"
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/link/channel"
+	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
+	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/icmp"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// node is the cluster as a member of one network: an IP stack that has the addresses of the services.
+type node struct {
+	*Services
+	id   vl2.NetworkID
+	mac  mac
+	conf atomic.Pointer[conf]
+
+	runs  atomic.Bool // the stack is there
+	stack *stack.Stack
+	link  *link
+
+	mu        sync.Mutex          // guards the start, the end, and the following fields
+	addresses map[netip.Addr]bool // those that the stack has
+	sockets   map[socket]func()   // what listens, and how to end it
+
+	ctx     context.Context // of what listens; it ends when the node is closed
+	stop    context.CancelFunc
+	wg      sync.WaitGroup
+	bridged bridged
+	ports   ports
+
+	signing sync.Mutex // one signs, the others wait
+	shown   atomic.Pointer[shown]
+}
+
+// conf is what follows from one revision of a network. It never changes.
+type conf struct {
+	*network.Network
+	owned  map[netip.Addr]bool // addresses of services
+	wanted map[socket]bool     // what should listen
+	rules  rules
+}
+
+// maxMTU is the largest packet that fits into one datagram as a FRAME. With a larger one, two datagrams must arrive for one packet.
+const maxMTU = vl1.MTU - vl1.HeaderLen - frameHeader
+
+// frameHeader is the size of network and EtherType in a FRAME.
+const frameHeader = 10
+
+const nic = 1
+
+// Buffers of a connection, in bytes. They limit the throughput to one buffer in a round trip, and grow only when they are used.
+const (
+	receiveBuffer       = 256 << 10
+	sendBuffer          = 64 << 10 // full if a device does not read
+	maxConnectionBuffer = 2 << 20
+	allSendBuffers      = 64 << 20  // beyond that, they grow less
+	datagramBuffer      = 512 << 10 // of a UDP port
+)
+
+// newNode returns the node of a network. It ends with close, not with ctx: connections are reset before what serves them ends.
+func newNode(ctx context.Context, s *Services, n *network.Entry) *node {
+	v := &node{
+		Services: s, id: n.ID, mac: mac(n.ID.MAC(s.Self.Address)), addresses: map[netip.Addr]bool{}, sockets: map[socket]func(){},
+	}
+	v.ctx, v.stop = context.WithCancel(context.WithoutCancel(ctx))
+	return v
+}
+
+// start makes the IP stack, unless the node is closed. A stack takes 60 KB and a millisecond, so a member has none for networks whose devices
+// other members serve.
+func (n *node) start() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ctx.Err() != nil || n.runs.Load() {
+		return
+	}
+	n.stack = stack.New(stack.Options{
+		// Nobody else has the addresses, so the stack does not look for duplicates.
+		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, ipv6.NewProtocolWithOptions(ipv6.Options{DADConfigs: stack.DADConfigurations{}})},
+		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4, icmp.NewProtocol6},
+	})
+	n.link = &link{Endpoint: channel.New(0, maxMTU, ""), node: n}
+	sack, recovery, control := tcpip.TCPSACKEnabled(true), tcpip.TCPRecovery(0), tcpip.CongestionControlOption("reno") // its other choices stall at times
+	in, out := tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: receiveBuffer, Max: maxConnectionBuffer}, sendBuffers(n.open.Load())
+	for _, o := range []tcpip.SettableTransportProtocolOption{&sack, &recovery, &control, &in, &out} {
+		check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, o))
+	}
+	check(n.stack.SetOption(tcpip.ReceiveBufferSizeOption{Min: 4 << 10, Default: datagramBuffer, Max: datagramBuffer}))
+	check(n.stack.CreateNIC(nic, n.link))
+	n.stack.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(n.stack, receiveBuffer, maxOpening, n.connect).HandlePacket)
+	n.stack.SetRouteTable([]tcpip.Route{{Destination: ipv4Any, NIC: nic}, {Destination: ipv6Any, NIC: nic}})
+	n.apply(n.conf.Load())
+	n.runs.Store(true)
+}
+
+func check(err tcpip.Error) {
+	if err != nil {
+		panic(fmt.Sprintf("the IP stack refuses its settings: %s", err)) // they are always the same
+	}
+}
+
+// sendBuffers returns how large the buffers may be while so many connections are open.
+func sendBuffers(open int64) tcpip.TCPSendBufferSizeRangeOption {
+	return tcpip.TCPSendBufferSizeRangeOption{Min: 4 << 10, Default: sendBuffer, Max: int(min(max(allSendBuffers/max(open, 1), sendBuffer), maxConnectionBuffer))}
+}
+
+// opened counts a connection that began, or with -1 one that ended.
+func (n *node) opened(change int64) {
+	out := sendBuffers(n.open.Add(change))
+	check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, &out))
+}
+
+var ipv4Any, ipv6Any = subnet("0.0.0.0/0"), subnet("::/0")
+
+func subnet(s string) tcpip.Subnet {
+	p := netip.MustParsePrefix(s)
+	return tcpip.AddressWithPrefix{Address: address(p.Addr()), PrefixLen: p.Bits()}.Subnet()
+}
+
+func address(a netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(a.AsSlice()) }
+
+func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
+	if a.Is4() {
+		return ipv4.ProtocolNumber
+	}
+	return ipv6.ProtocolNumber
+}
+
+// update makes the node what a network says.
+func (n *node) update(e *network.Entry) {
+	if old := n.conf.Load(); old != nil && old.Network == e.Network {
+		return
+	}
+	c := &conf{Network: e.Network, owned: map[netip.Addr]bool{}, wanted: map[socket]bool{}, rules: newRules(e.Network)}
+	for i := range e.Services {
+		s := &e.Services[i]
+		for _, ip := range n.addressesOf(e.Network, s) {
+			c.owned[ip] = true
+			for _, w := range socketsOf(s, ip) {
+				c.wanted[w] = true
+			}
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.conf.Store(c)
+	if n.runs.Load() {
+		n.apply(c)
+	}
+}
+
+// apply makes the stack what a network says.
+func (n *node) apply(c *conf) {
+	ended := map[netip.AddrPort]bool{}
+	for s, end := range n.sockets {
+		if !c.wanted[s] {
+			end()
+			delete(n.sockets, s)
+			if s.protocol != network.UDP {
+				ended[netip.AddrPortFrom(s.at, s.port)] = true
+			}
+		}
+	}
+	if len(ended) > 0 {
+		n.reset(ended)
+	}
+	for ip := range n.addresses {
+		if !c.owned[ip] {
+			n.stack.RemoveAddress(nic, address(ip))
+			delete(n.addresses, ip)
+		}
+	}
+	n.stack.SetNICMTU(nic, uint32(min(maxMTU, int(c.EffectiveMTU()))))
+	for ip := range c.owned {
+		if !n.addresses[ip] {
+			a := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: address(ip).WithPrefix()}
+			if err := n.stack.AddProtocolAddress(nic, a, stack.AddressProperties{}); err != nil {
+				n.Log.Error("an address of a service is not served", "error", fmt.Errorf("%s in network %s: %s", ip, n.id, err))
+				continue
+			}
+			n.addresses[ip] = true
+		}
+	}
+	for s := range c.wanted {
+		if n.sockets[s] == nil {
+			n.listen(s)
+		}
+	}
+}
+
+// reset ends the connections to ports. After that, their addresses can go, and another service can have the ports.
+func (n *node) reset(ports map[netip.AddrPort]bool) {
+	for _, e := range n.stack.RegisteredEndpoints() {
+		if e, ok := e.(*tcp.Endpoint); ok {
+			if id := e.Info().(*stack.TransportEndpointInfo).ID; ports[netip.AddrPortFrom(addrOf(id.LocalAddress), id.LocalPort)] {
+				e.Abort()
+			}
+		}
+	}
+}
+
+// addressesOf returns the addresses of a service. Names are also answered at those that follow from the root's own address: devices find
+// these without asking anybody.
+func (n *node) addressesOf(e *network.Network, s *network.Service) []netip.Addr {
+	ips := slices.Clone(s.Addresses)
+	if s.Names && e.RFC4193 {
+		ips = append(ips, e.ID.RFC4193(n.Self.Address).Addr())
+	}
+	if s.Names && e.SixPlane {
+		ips = append(ips, e.ID.SixPlane(n.Self.Address).Addr())
+	}
+	return ips
+}
+
+// owns reports whether a service has an address.
+func (c *conf) owns(ip netip.Addr) bool { return c.owned[ip] }
+
+// close resets all connections, and returns when nothing listens any more.
+func (n *node) close() {
+	n.mu.Lock()
+	n.stop() // first: then a socket that closes is no error
+	runs := n.runs.Load()
+	n.mu.Unlock()
+	if !runs {
+		return
+	}
+	n.stack.Close()
+	for _, end := range n.sockets {
+		end()
+	}
+	ended := make(chan struct{})
+	go func() {
+		n.wg.Wait()
+		close(ended)
+	}()
+	for again := time.NewTicker(10 * time.Millisecond); ; {
+		select {
+		case <-ended:
+			again.Stop()
+			n.stack.Wait()
+			return
+		case <-again.C: // a connection that began meanwhile would wait for its device for two minutes
+			for _, e := range n.stack.RegisteredEndpoints() {
+				e.Abort()
+			}
+		}
+	}
+}
+
+// into gives an IP packet of a device to the stack. It takes over the buffer.
+func (n *node) into(protocol tcpip.NetworkProtocolNumber, ip *buffer.View) {
+	if !n.runs.Load() {
+		if n.start(); !n.runs.Load() {
+			ip.Release()
+			return
+		}
+	}
+	p := stack.NewPacketBuffer(stack.PacketBufferOptions{Payload: buffer.MakeWithView(ip)})
+	n.link.InjectInbound(protocol, p)
+	p.DecRef()
+}
+
+// link is where packets leave a stack.
+type link struct {
+	*channel.Endpoint
+	node *node
+}
+
+// WritePackets implements [stack.LinkWriter].
+func (l *link) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
+	n := l.node
+	set := n.View.State().Networks
+	for _, p := range list.AsSlice() {
+		if to, _, ok := n.find(set, destination(p)); ok {
+			n.send(n, to, p)
+		} else {
+			n.counters.inc(SendUnknown)
+		}
+	}
+	return list.Len(), nil
+}
+
+func destination(p *stack.PacketBuffer) netip.Addr {
+	h := p.NetworkHeader().Slice()
+	switch {
+	case p.NetworkProtocolNumber == ipv4.ProtocolNumber && len(h) >= 20:
+		return netip.AddrFrom4([4]byte(h[16:]))
+	case p.NetworkProtocolNumber == ipv6.ProtocolNumber && len(h) >= ipv6Header:
+		return netip.AddrFrom16([16]byte(h[24:]))
+	}
+	return netip.Addr{}
+}
+
+// find returns the device that gets packets for an IP address, and if it only bridges them, the MAC of their recipient.
+func (n *node) find(set *network.Set, ip netip.Addr) (device vl1.Address, behind mac, ok bool) {
+	if device, ok = holder(set, n.conf.Load().Network, ip); ok {
+		return device, mac{}, true
+	}
+	m, ok := n.bridged.at(ip)
+	return m.device, m.mac, ok
+}
+
+// holder returns the device that may use an IP address in a network: the one that has it, or a gateway to it.
+func holder(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
+	if a, ok := set.Holder(n.ID, ip); ok {
+		return a, a != 0
+	}
+	if n.RFC4193 || n.SixPlane {
+		if a, ok := n.ID.AddressOf(ip); ok {
+			return a, true
+		}
+	}
+	var via netip.Addr
+	bits := -1
+	for i := range n.Routes {
+		if r := &n.Routes[i]; r.Target.Bits() > bits && r.Target.Contains(ip) {
+			via, bits = r.Via, r.Target.Bits()
+		}
+	}
+	if !via.IsValid() {
+		return 0, false
+	}
+	a, ok := set.Holder(n.ID, via)
+	return a, ok && a != 0
+}
+
+// shown is what the root shows to devices.
+type shown struct {
+	conf   *conf
+	made   time.Time
+	issued int64 // ms; 0: the cluster is not the network's controller
+	*vl2.Credentials
+}
+
+// credentials returns those that the root shows now. Devices take only what was issued within the network's window of their own.
+func (n *node) credentials() *shown {
+	c := n.conf.Load()
+	fresh := func(s *shown) bool { return s != nil && s.conf == c && time.Since(s.made) < c.EffectiveWindow()/4 }
+	if s := n.shown.Load(); fresh(s) {
+		return s
+	}
+	n.signing.Lock()
+	defer n.signing.Unlock()
+	if s := n.shown.Load(); fresh(s) {
+		return s
+	}
+	ips := make([]netip.Addr, 0, len(c.owned))
+	for ip := range c.owned {
+		ips = append(ips, ip)
+	}
+	slices.SortFunc(ips, netip.Addr.Compare)
+	s := &shown{conf: c, made: time.Now()}
+	s.Credentials, s.issued = n.Controller.Credentials(c.Network, ips)
+	n.shown.Store(s)
+	return s
+}

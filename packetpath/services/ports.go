@@ -1,0 +1,221 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/adapters/gonet"
+	"gvisor.dev/gvisor/pkg/tcpip/transport/tcp"
+	"gvisor.dev/gvisor/pkg/waiter"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/forward"
+)
+
+const dnsPort = 53
+
+// socket is a port of a service at one of its addresses.
+type socket struct {
+	service  string
+	at       netip.Addr
+	protocol uint8 // 0: names, on both
+	port     uint16
+}
+
+// socketsOf returns what a service listens on at an address.
+func socketsOf(s *network.Service, ip netip.Addr) (all []socket) {
+	if s.Names {
+		all = append(all, socket{s.Name, ip, 0, dnsPort})
+	}
+	for i := range s.Forwards {
+		f := &s.Forwards[i]
+		if !s.Names || f.Port != dnsPort {
+			all = append(all, socket{s.Name, ip, f.Protocol, f.Port})
+		}
+	}
+	return all
+}
+
+// listen starts what serves a socket.
+func (n *node) listen(s socket) {
+	ctx, stop := context.WithCancel(n.ctx)
+	end, err := func() (func(), error) {
+		at := tcpip.FullAddress{NIC: nic, Addr: address(s.at), Port: s.port}
+		var pc *gonet.UDPConn
+		var l *listener
+		var err error
+		if s.protocol != network.TCP {
+			if pc, err = gonet.DialUDP(n.stack, &at, nil, protocolOf(s.at)); err != nil {
+				return nil, err
+			}
+		}
+		if s.protocol == 0 {
+			accepts, err := gonet.ListenTCP(n.stack, at, protocolOf(s.at))
+			if err != nil {
+				if pc != nil {
+					_ = pc.Close()
+				}
+				return nil, err
+			}
+			l = &listener{accepts, n}
+		}
+		switch {
+		case s.protocol == network.TCP && n.Forwarder != nil:
+			n.ports.open(s, ctx)
+		case s.protocol == network.UDP && n.Forwarder != nil:
+			n.wg.Go(func() {
+				n.Forwarder.UDP(ctx, forward.Port{Network: n.id, Service: s.service, Protocol: network.UDP, Port: s.port}, pc)
+			})
+		case s.protocol == 0 && n.Names != nil:
+			n.wg.Go(func() { n.Names.Serve(ctx, n.id, pc, l) })
+		}
+		return func() {
+			n.ports.close(s)
+			stop()
+			if pc != nil {
+				_ = pc.Close()
+			}
+			if l != nil {
+				_ = l.Close()
+			}
+		}, nil
+	}()
+	if err != nil {
+		stop()
+		n.Log.Error("a port of a service is not served", "error", fmt.Errorf("%s in network %s: %w", s.service, n.id, err))
+		return
+	}
+	n.sockets[s] = end
+}
+
+// connect connects a device to the target of a port. The device gets its answer when the target has answered.
+func (n *node) connect(r *tcp.ForwarderRequest) {
+	id := r.ID()
+	device := addrOf(id.RemoteAddress)
+	p := n.conf.Load().port(&tuple{network: n.id, protocol: network.TCP, service: netip.AddrPortFrom(addrOf(id.LocalAddress), id.LocalPort)})
+	ctx := n.ports.enter(socket{p.Service, addrOf(id.LocalAddress), network.TCP, id.LocalPort}, &n.wg)
+	if ctx == nil {
+		r.Complete(true)
+		return
+	}
+	defer n.wg.Done()
+	accepted := false
+	err := n.Forwarder.TCP(ctx, p, device, func() (forward.Conn, error) {
+		queue := &waiter.Queue{}
+		e, err := r.CreateEndpoint(queue)
+		if err != nil {
+			return nil, errors.New(err.String())
+		}
+		accepted = true
+		n.opened(1)
+		r.Complete(false)
+		return accept(queue, e), nil
+	})
+	switch {
+	case accepted:
+		n.opened(-1)
+	case err != nil:
+		r.Complete(true)
+	}
+}
+
+// ports are the forwarded TCP ports. Nothing listens on them: a target that refuses should refuse the device, too.
+type ports struct {
+	mu  sync.Mutex // guards the following field
+	all map[socket]context.Context
+}
+
+func (p *ports) open(s socket, ctx context.Context) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.all == nil {
+		p.all = map[socket]context.Context{}
+	}
+	p.all[s] = ctx
+}
+
+func (p *ports) close(s socket) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.all, s)
+}
+
+// enter returns the context of connections to a port after adding one to wg, or nil if the port is closed.
+func (p *ports) enter(s socket, wg *sync.WaitGroup) context.Context {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ctx := p.all[s]
+	if ctx != nil {
+		wg.Add(1)
+	}
+	return ctx
+}
+
+// maxOpening bounds the connections to targets that have not answered yet.
+const maxOpening = 4096
+
+// accepted is a connection to a target. It can be reset.
+type accepted struct {
+	*gonet.TCPConn
+	end tcpip.Endpoint
+}
+
+func accept(queue *waiter.Queue, e tcpip.Endpoint) *accepted {
+	// As in Linux: a device that sleeps for an hour keeps its connections.
+	idle, interval := tcpip.KeepaliveIdleOption(2*time.Hour), tcpip.KeepaliveIntervalOption(75*time.Second)
+	_ = e.SetSockOpt(&idle)
+	_ = e.SetSockOpt(&interval)
+	e.SocketOptions().SetKeepAlive(true)
+	return &accepted{gonet.NewTCPConn(queue, e), e}
+}
+
+// SetLinger implements [forward.Conn].
+func (c *accepted) SetLinger(sec int) error {
+	c.end.SocketOptions().SetLinger(tcpip.LingerOption{Enabled: sec >= 0, Timeout: time.Duration(max(0, sec)) * time.Second})
+	return nil
+}
+
+func addrOf(a tcpip.Address) netip.Addr {
+	ip, _ := netip.AddrFromSlice(a.AsSlice())
+	return ip
+}
+
+// listener counts its connections.
+type listener struct {
+	*gonet.TCPListener
+	node *node
+}
+
+// Accept implements [net.Listener].
+func (l *listener) Accept() (net.Conn, error) {
+	c, err := l.TCPListener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	l.node.opened(1)
+	return &connection{c.(*gonet.TCPConn), sync.OnceFunc(func() { l.node.opened(-1) })}, nil
+}
+
+// Close implements [net.Listener]. It ends Accept, too.
+func (l *listener) Close() error {
+	l.Shutdown()
+	return l.TCPListener.Close()
+}
+
+// connection counts as open until it is closed.
+type connection struct {
+	*gonet.TCPConn
+	release func()
+}
+
+// Close implements [net.Conn].
+func (c *connection) Close() error {
+	c.release()
+	return c.TCPConn.Close()
+}

@@ -1,0 +1,224 @@
+// Package services makes the cluster a member of its virtual networks, so that it can offer something at addresses in them. Devices talk
+// to the root as to any other member, and the cluster member that they are attached to answers.
+//
+//	services.go     which networks have services, and the queues between the packet path and the IP stacks
+//	courier.go      packets from and to devices: who may send what, and what the root shows them before
+//	frame.go        frames, ARP and neighbour discovery
+//	rules.go        the rules of a network
+//	bridge.go       machines behind devices that bridge
+//	node.go         the IP stack of one network
+//	ports.go        what listens in it
+//	announce.go     addresses of services for devices that would lose a packet before they ask
+//	stats.go        what is counted
+//
+// Without a service in any network, no packet is handled here, and nothing runs but a look at the log once a second.
+package services
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"log/slog"
+	"net"
+	"net/netip"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"gvisor.dev/gvisor/pkg/buffer"
+	"gvisor.dev/gvisor/pkg/tcpip/stack"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Options of [Services]. Names and Forwarder are optional.
+type Options struct {
+	Self       vl1.Identity
+	Member     table.MemberID
+	View       *fsm.View
+	Controller Controller
+	Names      Names
+	Forwarder  Forwarder
+	Log        *slog.Logger
+}
+
+// Controller issues the certificates of networks, and knows their devices.
+type Controller interface {
+	// Credentials returns what the root shows to devices of a network as the owner of addresses, and when that was issued, in ms; nil: the
+	// cluster is not the network's controller.
+	Credentials(n *network.Network, ips []netip.Addr) (c *vl2.Credentials, issued int64)
+	// Androids returns devices with Android that this member serves.
+	Androids(id vl2.NetworkID) []vl1.Address
+}
+
+// Names answers DNS queries about a network until ctx ends, then closes both.
+type Names interface {
+	Serve(ctx context.Context, id vl2.NetworkID, udp net.PacketConn, tcp net.Listener)
+}
+
+// Forwarder connects devices with the targets of services.
+type Forwarder interface {
+	// TCP takes over a connection to a port of a service.
+	TCP(ctx context.Context, p forward.Port, device netip.Addr, accept func() (forward.Conn, error)) error
+	// UDP serves a port of the named service until ctx ends, then closes c.
+	UDP(ctx context.Context, p forward.Port, c net.PacketConn)
+	// Healthy reports whether this member has a target of its own that answers.
+	Healthy(p forward.Port) bool
+	// Out returns the ports whose target does not answer.
+	Out() map[forward.Port]bool
+}
+
+// Services implements [packetpath.NetworkServices].
+type Services struct {
+	Options
+	counters counters
+	nodes    atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
+	couriers []*courier                              // set before nodes, and never changed after that
+	reaches  func(vl1.Address) bool                  // whether a device is attached to this member; set before couriers
+	outs     outs
+	flows    atomic.Int64 // of all couriers
+	open     atomic.Int64 // connections of devices
+}
+
+var _ packetpath.NetworkServices = (*Services)(nil)
+
+// New returns services that start with [Services.Serve].
+func New(o Options) *Services { return &Services{Options: o} }
+
+// Received implements [packetpath.NetworkServices].
+func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Verb, payload []byte) {
+	nodes := s.nodes.Load()
+	if nodes == nil {
+		return
+	}
+	id, ok := networkOf(verb, payload)
+	if !ok {
+		return
+	}
+	if _, ok := (*nodes)[id]; !ok && verb != vl1.VerbNetworkCredentials {
+		return
+	}
+	s.courier(device.Address).take(received{device: device, way: way, verb: verb, payload: buffer.NewViewWithData(payload)})
+}
+
+// FromMember implements [packetpath.NetworkServices].
+func (s *Services) FromMember(b []byte) {
+	if s.nodes.Load() == nil || len(b) < flowHeader || b[0] != flowVersion {
+		return
+	}
+	if b[1] == kindOut {
+		s.outs.hear(table.MemberID(binary.BigEndian.Uint16(b[2:])), &reader{b: b, at: flowHeader})
+		return
+	}
+	select {
+	case s.courier(vl1.AddressFrom(b[6:])).heard <- bytes.Clone(b):
+	default:
+		s.counters.inc(ReceiveDropped)
+	}
+}
+
+// courier returns the one that handles all packets of a device.
+func (s *Services) courier(device vl1.Address) *courier {
+	return s.couriers[uint64(device)*0x9e3779b97f4a7c15>>32%uint64(len(s.couriers))]
+}
+
+const (
+	followEvery = 100 * time.Millisecond
+	restEvery   = time.Second // while there are no services
+)
+
+// Serve implements [packetpath.NetworkServices].
+func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
+	var (
+		wg     sync.WaitGroup
+		seen   *network.Set
+		every  = restEvery
+		tick   = time.NewTicker(every)
+		ending = make(chan struct{})
+	)
+	defer tick.Stop()
+	s.reaches = root.Reaches
+	for {
+		if set := s.View.State().Networks; set != seen {
+			seen = set
+			if s.follow(ctx, set, func() {
+				for range max(1, runtime.GOMAXPROCS(0)/2) {
+					s.couriers = append(s.couriers, newCourier(s, root.NewMessenger()))
+				}
+				for _, c := range s.couriers {
+					wg.Go(func() { c.run(ending) })
+				}
+				out := root.NewMessenger()
+				wg.Go(func() { s.announce(ctx, out) })
+			}) && every == restEvery {
+				every = followEvery
+				tick.Reset(every)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			if nodes := s.nodes.Load(); nodes != nil {
+				var closing sync.WaitGroup
+				for _, n := range *nodes {
+					closing.Go(n.close)
+				}
+				closing.Wait()
+			}
+			close(ending) // the couriers still deliver what resets connections
+			wg.Wait()
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+// follow makes the nodes what the log says. It calls start before the first one, and reports whether there are any.
+func (s *Services) follow(ctx context.Context, set *network.Set, start func()) bool {
+	var old map[vl2.NetworkID]*node
+	if p := s.nodes.Load(); p != nil {
+		old = *p
+	}
+	next := make(map[vl2.NetworkID]*node, len(old))
+	same := true
+	for n := range set.Networks() {
+		if len(n.Services) == 0 {
+			continue
+		}
+		if s.couriers == nil {
+			start()
+		}
+		have := old[n.ID]
+		if have == nil {
+			have, same = newNode(ctx, s, n), false
+		}
+		have.update(n)
+		next[n.ID] = have
+	}
+	if same && len(next) == len(old) {
+		return len(old) > 0
+	}
+	if s.nodes.Store(&next); len(next) == 0 {
+		s.nodes.Store(nil)
+	}
+	for id, n := range old {
+		if next[id] == nil {
+			n.close()
+		}
+	}
+	return len(next) > 0
+}
+
+// send gives a packet of an IP stack to the courier of the device that has its destination.
+func (s *Services) send(n *node, to vl1.Address, p *stack.PacketBuffer) {
+	if !s.courier(to).post(leaving{node: n, to: to, packet: p.IncRef()}) {
+		p.DecRef()
+		s.counters.inc(SendDropped)
+	}
+}
