@@ -27,11 +27,9 @@ func newAccess(e *env) *cobra.Command {
 			if len(a.Rules) == 0 {
 				return
 			}
-			t := newTable(e.stdout, "ADDRESS", "RULE", "SINCE", "NOTE")
-			for _, r := range a.Rules {
-				t.row(r.Address.String(), r.Verdict, stamp(r.Since), r.Note)
+			for r, row := range rows(e, a.Rules, "ADDRESS", "RULE", "SINCE", "NOTE") {
+				row(r.Address.String(), r.Verdict, stamp(r.Since), r.Note)
 			}
-			t.flush()
 		})
 	}
 	return c

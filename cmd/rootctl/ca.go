@@ -31,29 +31,25 @@ func newCAStatus(e *env) *cobra.Command {
 }
 
 func (e *env) printCA(st *admin.CAStatus) {
-	t := newTable(e.stdout, "CA", "MADE", "EXPIRES", "")
-	for _, ca := range st.CAs {
+	for ca, row := range rows(e, st.CAs, "CA", "MADE", "EXPIRES", "") {
 		note := ""
 		if ca.Fingerprint == st.Next {
 			note = "next"
 		}
-		t.row(shortCA(ca.Fingerprint), stamp(ca.Made), stamp(ca.Expires), note)
+		row(shortCA(ca.Fingerprint), stamp(ca.Made), stamp(ca.Expires), note)
 	}
-	t.flush()
 	e.printf("\n")
-	t = newTable(e.stdout, "MEMBER", "CERTIFICATE BY", "EXPIRES", "TRUSTS", "SIGNS WITH")
-	for _, m := range st.Members {
+	for m, row := range rows(e, st.Members, "MEMBER", "CERTIFICATE BY", "EXPIRES", "TRUSTS", "SIGNS WITH") {
 		if m.Error != "" {
-			t.row(m.Name, "-", "-", "-", "-")
+			row(m.Name, "-", "-", "-", "-")
 			continue
 		}
 		var trusts []string
 		for _, f := range m.Trusts {
 			trusts = append(trusts, shortCA(f))
 		}
-		t.row(m.Name, shortCA(m.Certificate), stamp(m.Expires), strings.Join(trusts, " "), orDash(shortCA(m.Signs)))
+		row(m.Name, shortCA(m.Certificate), stamp(m.Expires), strings.Join(trusts, " "), orDash(shortCA(m.Signs)))
 	}
-	t.flush()
 	for _, m := range st.Members {
 		if m.Error != "" {
 			e.note("! %s", m.Error)
@@ -100,8 +96,7 @@ func newCARotate(e *env) *cobra.Command {
 }
 
 func caRotate(ctx context.Context, e *env, force, yes bool) error {
-	c := e.client()
-	defer c.Close()
+	c := e.rootd()
 	c.Timeout = max(e.timeout, 2*time.Minute) // a step waits for all members
 	st, err := c.CAStatus(ctx)
 	if err != nil {

@@ -93,14 +93,23 @@ func TestWindows(t *testing.T) {
 func TestCommandReference(t *testing.T) {
 	const path, marker = "../../docs/rootctl.md", "<!-- generated from cmd/rootctl -->\n"
 	var table strings.Builder
-	table.WriteString("| command | |\n|---|---|\n")
-	var walk func(c *cobra.Command)
-	walk = func(c *cobra.Command) {
+	table.WriteString("| command | | with |\n|---|---|---|\n")
+	var walk func(c *cobra.Command) (below []string)
+	walk = func(c *cobra.Command) (below []string) {
 		for _, child := range c.Commands() {
-			walk(child)
+			names := walk(child)
+			if child.Hidden {
+				continue
+			}
+			if !child.HasSubCommands() || child.Example != "" {
+				names = append(names, "")
+			}
+			for _, n := range names {
+				below = append(below, strings.TrimSpace(child.Name()+" "+n))
+			}
 		}
 		if c.HasSubCommands() && c.Example == "" || c.Hidden {
-			return
+			return below
 		}
 		if c.Short == "" || !strings.Contains(c.Example, c.CommandPath()) {
 			t.Errorf("%s: no description or no example", c.CommandPath())
@@ -110,10 +119,13 @@ func TestCommandReference(t *testing.T) {
 				t.Errorf("%s: example %q is not indented by two spaces", c.CommandPath(), line)
 			}
 		}
-		_, args, _ := strings.Cut(c.Use, " ")
-		fmt.Fprintf(&table, "| `%s` | %s |\n", strings.ReplaceAll(strings.TrimSpace(strings.TrimPrefix(c.CommandPath(), "rootctl ")+" "+args), "|", "\\|"), c.Short)
+		return below
 	}
-	walk(newRoot(&env{getenv: func(string) string { return "" }}))
+	for _, c := range newRoot(&env{getenv: func(string) string { return "" }}).Commands() {
+		if !c.Hidden {
+			fmt.Fprintf(&table, "| `%s` | %s | %s |\n", c.Name(), c.Short, strings.Join(walk(c), ", "))
+		}
+	}
 	old, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

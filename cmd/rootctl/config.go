@@ -2,10 +2,13 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,11 +32,9 @@ func newConfigList(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := e.rootd().Settings(cmd.Context())
 			return e.print(list, err, func() {
-				t := newTable(e.stdout, "KEY", "VALUE", "DEFAULT", "MEANING")
-				for _, s := range list {
-					t.row(s.Key, s.Value, s.Default, s.Help)
+				for s, row := range rows(e, list, "KEY", "VALUE", "DEFAULT", "MEANING") {
+					row(s.Key, s.Value, s.Default, s.Help)
 				}
-				t.flush()
 			})
 		},
 	}
@@ -204,18 +205,10 @@ func (e *env) edited(ctx context.Context, text string) (string, error) {
 		return "", err
 	}
 	_, err = f.WriteString(text)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil {
+	if err = errors.Join(err, f.Close()); err != nil {
 		return "", err
 	}
-	editor := "vi"
-	for _, name := range []string{"EDITOR", "VISUAL"} {
-		if v := e.getenv(name); v != "" {
-			editor = v
-		}
-	}
+	editor := cmp.Or(e.getenv("VISUAL"), e.getenv("EDITOR"), "vi")
 	c := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", f.Name()) // an editor may have arguments
 	c.Stdin, c.Stdout, c.Stderr = e.stdin, e.stdout, e.stderr
 	if err := c.Run(); err != nil {
@@ -233,20 +226,13 @@ func newConfigHistory(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := e.rootd().SettingsHistory(cmd.Context())
 			return e.print(list, err, func() {
-				t := newTable(e.stdout, "TIME", "BY", "KEY", "BEFORE", "AFTER")
-				for i := range list {
-					c := &list[len(list)-1-i]
-					t.row(c.Time.UTC().Format(time.DateTime), orDash(c.By), c.Key, orDefault(c.Old), orDefault(c.New))
+				slices.Reverse(list)
+				for c, row := range rows(e, list, "TIME", "BY", "KEY", "BEFORE", "AFTER") {
+					row(c.Time.UTC().Format(time.DateTime), orDash(c.By), c.Key, orDefault(c.Old), orDefault(c.New))
 				}
-				t.flush()
 			})
 		},
 	}
 }
 
-func orDefault(value string) string {
-	if value == "" {
-		return "default"
-	}
-	return value
-}
+func orDefault(value string) string { return cmp.Or(value, "default") }

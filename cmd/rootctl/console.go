@@ -1,7 +1,7 @@
 package main
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -17,30 +17,18 @@ func newConsole(e *env) *cobra.Command {
 		Long: "console prints a link to the web console of this member. It logs in once, within ten minutes: whoever has it first has the access.\n\n" +
 			"ROLE is look, networks (change networks and their devices) or everything.",
 		Example: "  rootctl console\n  rootctl console --name ann --role networks",
-		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if q.Name == "" {
-				for _, v := range []string{"SUDO_USER", "USER"} {
-					if q.Name == "" {
-						q.Name = e.getenv(v)
-					}
+			q.Name = cmp.Or(q.Name, e.getenv("SUDO_USER"), e.getenv("USER"))
+			link, err := e.rootd().OpenConsole(cmd.Context(), q)
+			return e.print(link, err, func() {
+				e.printf("%s\n", link.URL)
+				if link.Loopback {
+					e.note("from another machine, first: ssh -L %[1]d:127.0.0.1:%[1]d THIS-MACHINE", link.Port)
 				}
-			}
-			link, err := ask(cmd.Context(), e, func(ctx context.Context, c *admin.Client) (*admin.ConsoleLink, error) { return c.OpenConsole(ctx, q) })
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(link)
-			}
-			e.printf("%s\n", link.URL)
-			if link.Loopback {
-				e.note("from another machine, first: ssh -L %[1]d:127.0.0.1:%[1]d THIS-MACHINE", link.Port)
-			}
-			if link.Fingerprint != "" {
-				e.note("the browser will warn: nobody vouches for the certificate. Its SHA-256 fingerprint is %s", link.Fingerprint)
-			}
-			return nil
+				if link.Fingerprint != "" {
+					e.note("the browser will warn: nobody vouches for the certificate. Its SHA-256 fingerprint is %s", link.Fingerprint)
+				}
+			})
 		},
 	}
 	c.Flags().StringVar(&q.Name, "name", "", "name that is recorded with each change (default: yours on this machine)")

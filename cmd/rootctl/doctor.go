@@ -90,12 +90,14 @@ func (e *env) printDoctor(r *doctor.Report) {
 			e.printf("  fix: %s\n", f.Fix)
 		}
 	}
+	if r.Express != "" {
+		e.printf("relay.express: %s\n", r.Express)
+	}
 	if len(r.Endpoints) == 0 {
 		return
 	}
 	e.printf("\n")
-	t := newTable(e.stdout, "ROOT", "ENDPOINT", "ANSWER", "MEMBER", "VERSION", "PLANET")
-	for _, at := range r.Endpoints {
+	for at, row := range rows(e, r.Endpoints, "ROOT", "ENDPOINT", "ANSWER", "MEMBER", "VERSION", "PLANET") {
 		answer, planet := at.Error, ""
 		if at.Answers {
 			answer = fmt.Sprintf("%.3g ms", at.RTTMillis)
@@ -103,7 +105,6 @@ func (e *env) printDoctor(r *doctor.Report) {
 		if at.Planet != 0 {
 			planet = time.UnixMilli(int64(at.Planet)).UTC().Format("2006-01-02 15:04:05Z")
 		}
-		t.row(at.Root.String(), at.Endpoint.String(), answer, orDash(at.Member), orDash(at.Version), orDash(planet))
+		row(at.Root.String(), at.Endpoint.String(), answer, orDash(at.Member), orDash(at.Version), orDash(planet))
 	}
-	t.flush()
 }

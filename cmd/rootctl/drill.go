@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
@@ -178,30 +180,24 @@ type drilled struct {
 }
 
 type drill struct {
-	e     *env
-	o     drillOptions
-	dir   string
-	line  *statusLine
-	out   drilled
-	began time.Time
-	procs []*exec.Cmd
-}
-
-func (d *drill) say(text string) {
-	if d.line.live {
-		d.line.set("drill: " + text)
-	}
+	e       *env
+	o       drillOptions
+	dir     string
+	line    *statusLine
+	out     drilled
+	began   time.Time
+	members []*procs.Member
 }
 
 func (d *drill) run(ctx context.Context, file string) error {
 	d.began = time.Now()
-	d.say("verifying the archive")
+	d.line.count("drill: verifying the archive")
 	if err := d.verify(file); err != nil {
 		return err
 	}
 	d.out.Verified = time.Since(d.began).Seconds()
 	d.out.RPO = d.e.now().Sub(d.out.Meta.Created).Seconds()
-	d.say("restoring")
+	d.line.count("drill: restoring")
 	args := []string{"init", "--from", file, "--yes"}
 	args = append(args, d.o.secretFlags()...)
 	if err := d.rootctl(ctx, 1, args...); err != nil {
@@ -213,7 +209,7 @@ func (d *drill) run(ctx context.Context, file string) error {
 	}
 	d.out.RTO = time.Since(d.began).Seconds()
 	for n := 2; n <= d.o.members; n++ {
-		d.say(fmt.Sprintf("member %d joins", n))
+		d.line.count("drill: member %d joins", n)
 		token, err := d.client(1).CreateToken(ctx, admin.TokenRequest{Note: "drill"})
 		if err != nil {
 			return err
@@ -225,7 +221,7 @@ func (d *drill) run(ctx context.Context, file string) error {
 			return err
 		}
 	}
-	d.say("comparing")
+	d.line.count("drill: comparing")
 	for n := 1; n <= d.o.members; n++ {
 		if err := d.same(ctx, n); err != nil {
 			return err
@@ -252,69 +248,51 @@ func (d *drill) verify(file string) error {
 
 func (d *drill) member(n int) string { return filepath.Join(d.dir, fmt.Sprint("m", n)) }
 
-func (d *drill) address(n, port int) string { return fmt.Sprintf("127.0.0.1:%d", port+n) }
+func (d *drill) address(n, port int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port+n))
+}
 
 // Ports of the members in the network namespace, plus the number of the member.
 const (
 	drillUDP     = 20000
 	drillCluster = 21000
+	drillHTTP    = 22000
 )
 
 func (d *drill) client(n int) *admin.Client {
 	return admin.NewClient(filepath.Join(d.member(n), "admin.sock"))
 }
 
+const thisProgram = "/proc/self/exe" // even if an upgrade has replaced the file
+
 // rootctl runs this program for member n.
 func (d *drill) rootctl(ctx context.Context, n int, args ...string) error {
-	args = append(args, "--data-dir", d.member(n), "--name", fmt.Sprint("drill-", n), "--endpoint", d.address(n, drillUDP), "--address", d.address(n, drillCluster))
-	cmd := exec.CommandContext(ctx, selfPath(), args...)
-	cmd.Args[0] = os.Args[0]
-	dieTogether(cmd)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		d.tell(out)
-		return fmt.Errorf("rootctl %s for member %d: %w", args[0], n, err)
+	args = append(args, "--data-dir", d.member(n), "--name", fmt.Sprint("drill-", n),
+		"--endpoint", d.address(n, drillUDP).String(), "--address", d.address(n, drillCluster).String())
+	p, err := procs.Start(procs.Command{Path: thisProgram, Args: args})
+	if err != nil {
+		return err
+	}
+	defer p.Kill()
+	if code, err := p.Wait(ctx); err != nil || code != 0 {
+		d.tell(p.Output())
+		return fmt.Errorf("rootctl %s for member %d: %w", args[0], n, cmp.Or(err, fmt.Errorf("exit code %d", code)))
 	}
 	return nil
 }
 
 // start starts member n and waits until it is ready.
 func (d *drill) start(ctx context.Context, n int) error {
-	d.say(fmt.Sprintf("member %d starts", n))
-	log, err := os.Create(filepath.Join(d.dir, fmt.Sprint("m", n, ".log")))
-	if err != nil {
+	d.line.count("drill: member %d starts", n)
+	m := &procs.Member{
+		Binary: d.o.rootd, DataDir: d.member(n), UDP: d.address(n, drillUDP), Cluster: d.address(n, drillCluster), HTTP: d.address(n, drillHTTP),
+	}
+	if err := m.Start(); err != nil {
 		return err
 	}
-	defer log.Close()
-	cmd := exec.Command(d.o.rootd, "-data-dir", d.member(n), "-listen", d.address(n, drillUDP), "-endpoints", d.address(n, drillUDP),
-		"-cluster-listen", d.address(n, drillCluster), "-http-listen", "off")
-	cmd.Stdout, cmd.Stderr = log, log
-	dieTogether(cmd)
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	d.procs = append(d.procs, cmd)
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	c := d.client(n)
-	defer c.Close()
-	err = poll(ctx, func() (bool, error) {
-		select {
-		case err := <-ended:
-			out, _ := os.ReadFile(log.Name())
-			d.tell(out)
-			return false, fmt.Errorf("it ended: %w", cmp.Or(err, errEnded))
-		default:
-		}
-		st, err := c.Status(ctx)
-		return err == nil && st.Ready && st.Raft.Leader != "", nil
-	})
-	if err != nil {
-		return fmt.Errorf("start member %d: %w", n, err)
-	}
-	return nil
+	d.members = append(d.members, m)
+	return m.WaitReady(ctx)
 }
-
-var errEnded = errors.New("it was not told to")
 
 // same waits until member n has the state of the archive.
 func (d *drill) same(ctx context.Context, n int) error {
@@ -347,15 +325,15 @@ func poll(ctx context.Context, met func() (bool, error)) error {
 }
 
 func (d *drill) stop() {
-	for _, cmd := range d.procs {
-		_ = cmd.Process.Kill() // the data is temporary
+	for _, m := range d.members {
+		m.Kill() // the data is temporary
 	}
 }
 
-func (d *drill) tell(b []byte) {
+func (d *drill) tell(output string) {
 	const most = 2000
 	d.line.done()
-	d.e.note("%s", strings.TrimSpace(string(b[max(0, len(b)-most):])))
+	d.e.note("%s", strings.TrimSpace(output[max(0, len(output)-most):]))
 }
 
 func (d *drilled) print(e *env) {

@@ -12,13 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func selfPath() string { return "/proc/self/exe" }
-
-// dieTogether lets a process end with this one, however this one ends.
-func dieTogether(cmd *exec.Cmd) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-}
-
 // isolate runs the drill in another process, in a network of its own.
 func isolate(ctx context.Context, e *env, file string, o drillOptions) error {
 	args := []string{"snapshot", "drill", file, "--inside", "--rootd", o.rootd, "--members", fmt.Sprint(o.members), "--output", e.output}
@@ -26,7 +19,7 @@ func isolate(ctx context.Context, e *env, file string, o drillOptions) error {
 		args = append(args, "--dir", o.dir)
 	}
 	args = append(args, o.secretFlags()...)
-	cmd := exec.CommandContext(ctx, selfPath(), args...)
+	cmd := exec.CommandContext(ctx, thisProgram, args...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Env = append(os.Environ(), passphraseVariable+"="+o.phrase)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it cleans up

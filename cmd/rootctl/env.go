@@ -1,10 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"net"
+	"os"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -17,6 +21,8 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/pki"
 )
 
 // Exit codes.
@@ -52,34 +58,17 @@ type env struct {
 	calls *admin.Client // see rootd
 }
 
-// rootd returns a client for short calls: each ends after the timeout of the command line.
+// rootd returns the client of the rootd that the flags name.
 func (e *env) rootd() *admin.Client {
 	if e.calls == nil {
-		e.calls = e.client()
+		if e.address != "" {
+			e.calls = remoteClient(e.address, e.pass)
+		} else {
+			e.calls = admin.NewClient(cmp.Or(e.socket, filepath.Join(e.dataDir, datadir.FileSocket)))
+		}
 		e.calls.Timeout = e.timeout
 	}
 	return e.calls
-}
-
-// ask calls f with [env.rootd].
-func ask[T any](ctx context.Context, e *env, f func(context.Context, *admin.Client) (T, error)) (T, error) {
-	return f(ctx, e.rootd())
-}
-
-// client returns a client of the rootd that the flags name.
-func (e *env) client() *admin.Client {
-	if e.address != "" {
-		return remoteClient(e.address, e.pass)
-	}
-	socket := e.socket
-	if socket == "" {
-		socket = filepath.Join(e.dataDir, datadir.FileSocket)
-	}
-	return admin.NewClient(socket)
-}
-
-func (e *env) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, e.timeout)
 }
 
 // userError is an error with a way out.
@@ -225,12 +214,8 @@ func newRoot(e *env) *cobra.Command {
 	root.SetErr(e.stderr)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &userError{err: err, usage: true} })
 
-	dataDir := e.getenv("ROOTD_DATA_DIR")
-	if dataDir == "" {
-		dataDir = "/var/lib/rootd"
-	}
 	f := root.PersistentFlags()
-	f.StringVar(&e.dataDir, "data-dir", dataDir, "data directory of rootd (environment: ROOTD_DATA_DIR)")
+	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.getenv("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
 	f.StringVar(&e.socket, "socket", e.getenv("ROOTD_SOCKET"), "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
 	f.StringVar(&e.address, "address", e.getenv("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
 	f.StringVar(&e.pass, "cert", e.getenv("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
@@ -333,15 +318,67 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return usageError("unexpected argument %q", args[0])
 }
 
-// wantArgs wants one argument for each of the names; those in brackets may be missing.
+// wantArgs wants one argument for each of the names. Those in brackets may be missing, and one with dots may be repeated.
 func wantArgs(names ...string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) < len(names) && names[len(args)][0] != '[' {
-			return usageError("%s is missing", names[len(args)])
+			return usageError("%s is missing", strings.TrimSuffix(names[len(args)], "..."))
 		}
-		if len(args) > len(names) {
+		if len(args) > len(names) && !strings.Contains(names[len(names)-1], "...") {
 			return usageError("unexpected argument %q", args[len(names)])
 		}
 		return nil
+	}
+}
+
+// remoteClient returns a client of the member with the cluster port at an address, with an operator's certificate from a file.
+// What is wrong with that is said when something is asked.
+func remoteClient(address, cert string) *admin.Client {
+	pass, err := readPass(cert)
+	return admin.NewRemoteClient(address, func(ctx context.Context) (net.Conn, error) {
+		if err != nil {
+			return nil, err
+		}
+		return mux.DialAdmin(ctx, mux.DialTCP, address, pass)
+	})
+}
+
+func readPass(file string) (*pki.Pass, error) {
+	const hint = "make one on a member: rootctl operator create"
+	broken := func(why, hint string) error { return &pki.Error{Err: pki.ErrBroken, Why: why, Hint: hint} }
+	if file == "" {
+		return nil, broken("--address needs an operator's certificate: --cert FILE", hint)
+	}
+	fi, err := os.Stat(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, broken(fmt.Sprintf("--cert: there is no file %s", file), hint)
+	case err != nil:
+		return nil, broken("--cert: "+err.Error(), "")
+	case datadir.OpenToOthers(fi):
+		return nil, broken(fmt.Sprintf("--cert: %s holds a private key, but other users may open it (mode %04o)", file, fi.Mode().Perm()), "chmod 600 "+file)
+	}
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return nil, broken("--cert: "+err.Error(), "")
+	}
+	return pki.ParsePass(b)
+}
+
+// notOnWindows are the commands that need a member on this machine, or a shell.
+var notOnWindows = []string{"init", "join", "recover", "upgrade", "restart", "snapshot drill"}
+
+// refuseCommands hides commands, and makes them fail with the reason. Commands below them still work.
+func refuseCommands(root *cobra.Command, names []string, system string) {
+	for _, name := range names {
+		c, _, err := root.Find(strings.Fields(name))
+		if err != nil {
+			continue
+		}
+		c.Hidden = !c.HasSubCommands()
+		c.Args = cobra.ArbitraryArgs
+		c.RunE = func(c *cobra.Command, _ []string) error {
+			return &userError{what: c.CommandPath() + " does not work on " + system, hint: "run it on the machine of a member"}
+		}
 	}
 }

@@ -26,6 +26,9 @@ type fleetClients struct {
 }
 
 func openFleet(e *env, path string) (*fleetClients, error) {
+	if path == "" {
+		return nil, usageError("--fleet is missing")
+	}
 	f, err := rollout.Read(path)
 	if err != nil {
 		return nil, &userError{err: err, hint: "rootctl help fleet.md shows the format"}
@@ -240,9 +243,6 @@ func newFleetStatus(e *env) *cobra.Command {
 			"The exit code is 1 if a cluster has a problem: do not stop any member then.",
 		Example: "  rootctl fleet status --fleet fleet.toml\n  rootctl fleet status --fleet fleet.toml -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if path == "" {
-				return usageError("--fleet is missing")
-			}
 			c, err := openFleet(e, path)
 			if err != nil {
 				return err
@@ -302,8 +302,7 @@ func (e *env) printFleet(all []clusterStatus) {
 			e.printf("! %s\n", w)
 		}
 	}
-	t := newTable(e.stdout, "CLUSTER", "MEMBER", "STATUS", "ROLE", "VERSION", "LAG", "ANSWERS")
-	for _, s := range all {
+	for s, row := range rows(e, all, "CLUSTER", "MEMBER", "STATUS", "ROLE", "VERSION", "LAG", "ANSWERS") {
 		for _, m := range s.Members {
 			answers := "yes"
 			switch {
@@ -312,10 +311,9 @@ func (e *env) printFleet(all []clusterStatus) {
 			case m.Status != "up":
 				answers = "-"
 			}
-			t.row(s.Cluster, m.Name, m.Status, orDash(m.Role), orDash(m.Version), fmt.Sprint(m.Lag), answers)
+			row(s.Cluster, m.Name, m.Status, orDash(m.Role), orDash(m.Version), fmt.Sprint(m.Lag), answers)
 		}
 	}
-	t.flush()
 	for _, s := range all {
 		if s.Leader != "" {
 			e.printf("%s: %s peers, leader %s, feature level %d\n", s.Cluster, count(s.Peers), s.Leader, s.Level)

@@ -99,11 +99,9 @@ func (e *env) printPlanets(all []heldPlanet, wrong []string) {
 	for _, w := range wrong {
 		e.printf("! %s\n", w)
 	}
-	t := newTable(e.stdout, "CLUSTER", "ROOT", "PLANET", "VERSION", "FINGERPRINT", "ROOTS", "ENDPOINTS")
-	for _, h := range all {
-		t.row(h.cluster, h.root.Address.String(), h.planet.WorldID, fmt.Sprint(h.planet.Timestamp), h.planet.Fingerprint, fmt.Sprint(h.planet.Roots), fmt.Sprint(h.planet.Endpoints))
+	for h, row := range rows(e, all, "CLUSTER", "ROOT", "PLANET", "VERSION", "FINGERPRINT", "ROOTS", "ENDPOINTS") {
+		row(h.cluster, h.root.Address.String(), h.planet.WorldID, fmt.Sprint(h.planet.Timestamp), h.planet.Fingerprint, fmt.Sprint(h.planet.Roots), fmt.Sprint(h.planet.Endpoints))
 	}
-	t.flush()
 	if len(wrong) == 0 {
 		e.printf("\none planet, with all endpoints of all members\n")
 	}
@@ -111,9 +109,6 @@ func (e *env) printPlanets(all []heldPlanet, wrong []string) {
 
 // withPlanets opens the fleet, gets its planets, and calls f.
 func (e *env) withPlanets(ctx context.Context, path string, f func(*fleetClients, []heldPlanet) error) error {
-	if path == "" {
-		return usageError("--fleet is missing")
-	}
 	c, err := openFleet(e, path)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -84,15 +85,10 @@ func newGeoStatus(e *env) *cobra.Command {
 }
 
 func geoTable(e *env, s *admin.GeoStatus) {
-	file := s.Path
-	if file == "" {
-		file = "none (geo.database)"
-	}
-	e.fields("database here", file, "places", fmt.Sprintf("%s in this member's configuration, %s in the cluster's settings", count(s.Overrides), count(s.Settings)),
+	e.fields("database here", cmp.Or(s.Path, "none (geo.database)"), "places", fmt.Sprintf("%s in this member's configuration, %s in the cluster's settings", count(s.Overrides), count(s.Settings)),
 		"peers located", fmt.Sprintf("%s of %s", count(s.Located), count(s.Peers)))
 	e.printf("\n")
-	t := newTable(e.stdout, "MEMBER", "POSITION", "DATABASE", "BUILT", "AGE", "TYPE", "")
-	for _, m := range s.Members {
+	for m, row := range rows(e, s.Members, "MEMBER", "POSITION", "DATABASE", "BUILT", "AGE", "TYPE", "") {
 		built, age, note := "-", "-", ""
 		if !m.Built.IsZero() {
 			built, age = m.Built.UTC().Format(time.DateOnly), days(e.now().Sub(m.Built))
@@ -100,9 +96,8 @@ func geoTable(e *env, s *admin.GeoStatus) {
 		if m.Differs {
 			note = "differs"
 		}
-		t.row(m.Name, orDash(m.Position), orDash(m.Hash), built, age, orDash(m.Type), note)
+		row(m.Name, orDash(m.Position), orDash(m.Hash), built, age, orDash(m.Type), note)
 	}
-	t.flush()
 }
 
 func days(d time.Duration) string { return fmt.Sprintf("%d days", max(0, int(d.Hours()/24))) }

@@ -92,13 +92,8 @@ func newIdentityValidate(e *env) *cobra.Command {
 		Long: "validate runs the memory-hard check that ties an address to its keys (some 50 ms each), and for secret identities " +
 			"also checks that both halves of the keys belong together. Exit code 1 if any is invalid.",
 		Example: "  rootctl identity validate identity.public\n  zerotier-cli info -j | jq -r .publicIdentity | rootctl identity validate -",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return usageError("FILE or IDENTITY is missing")
-			}
-			return nil
-		},
-		RunE: func(_ *cobra.Command, args []string) error { return identityValidate(e, args) },
+		Args:    wantArgs("FILE or IDENTITY..."),
+		RunE:    func(_ *cobra.Command, args []string) error { return identityValidate(e, args) },
 	}
 }
 

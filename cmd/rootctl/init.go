@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -48,7 +49,6 @@ func newInit(e *env) *cobra.Command {
 			"  rootctl init --identity /var/lib/zerotier-one --key current.c25519\n" +
 			"  rootctl init --identity identity.secret --planet planet --key planet.key\n" +
 			"  rootctl init --from alice.rootd-snapshot --endpoint 203.0.113.9:9993 --dry-run",
-		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.from.path != "" {
 				return initializeFrom(cmd.Context(), e, o)
@@ -157,7 +157,7 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 	if opts.Name == "" {
 		opts.Name = hostName()
 	}
-	if !validName(opts.Name) {
+	if !join.ValidName(opts.Name) {
 		return opts, nil, usageError("--name %q: up to 63 letters, digits, dots and dashes, beginning with a letter or digit", opts.Name)
 	}
 	var err error
@@ -293,20 +293,10 @@ const defaultPort = 9993
 
 func hostName() string {
 	name, err := os.Hostname()
-	if err != nil || !validName(name) {
+	if err != nil || !join.ValidName(name) {
 		return "m1"
 	}
 	return name
-}
-
-func validName(s string) bool {
-	for i, r := range s {
-		alnum := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
-		if !alnum && (i == 0 || r != '.' && r != '-') {
-			return false
-		}
-	}
-	return s != "" && len(s) <= 63
 }
 
 // worldID is the way a world's ID is written everywhere.

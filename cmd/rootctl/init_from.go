@@ -92,19 +92,17 @@ func readProgress(line *statusLine) func(read, total int64) {
 }
 
 func (e *env) showFounding(f *restore.Founding) error {
-	if e.output == "json" {
-		return e.printJSON(f)
-	}
-	e.printFounding(f)
-	if !f.Done {
-		e.printf("\nNothing was changed (--dry-run).\n")
-		return nil
-	}
-	e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
-	e.printf("  1. start it:         rootd -data-dir %s\n", f.DataDir)
-	e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
-	e.printPlanetStep(3, &f.Planet)
-	return nil
+	return e.print(f, nil, func() {
+		e.printFounding(f)
+		if !f.Done {
+			e.printf("\nNothing was changed (--dry-run).\n")
+			return
+		}
+		e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
+		e.printf("  1. start it:         rootd -data-dir %s\n", f.DataDir)
+		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
+		e.printPlanetStep(3, &f.Planet)
+	})
 }
 
 func (e *env) printFounding(f *restore.Founding) {

@@ -135,7 +135,7 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 
 // place returns the endpoints of a new member. It fills in the name and the address if they are not given.
 func (e *env) place(name, address *string, given []string, second *secondPort, person bool) (endpoints []netip.AddrPort, err error) {
-	if *name = cmp.Or(*name, hostName()); !validName(*name) {
+	if *name = cmp.Or(*name, hostName()); !join.ValidName(*name) {
 		return nil, usageError("--name %q: up to 63 letters, digits, dots and dashes, beginning with a letter or digit", *name)
 	}
 	var warnings []string
@@ -377,22 +377,18 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 		"directory", e.dataDir,
 	)
 	e.printf("\nMembers:\n")
-	t := newTable(e.stdout, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS")
-	for _, m := range p.Members {
-		t.row(m.Name, m.ID.String(), orDash(m.Status), orDash(m.Version), orDash(m.Address), orDash(joinAddrs(m.Endpoints)))
+	for m, row := range rows(e, p.Members, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS") {
+		row(m.Name, m.ID.String(), orDash(m.Status), orDash(m.Version), orDash(m.Address), orDash(joinAddrs(m.Endpoints)))
 	}
-	t.flush()
 	if len(p.Probes) > 0 {
 		e.printf("\nReachability of this machine:\n")
-		t := newTable(e.stdout, "ENDPOINT", "FROM", "ANSWER")
-		for _, probe := range p.Probes {
+		for probe, row := range rows(e, p.Probes, "ENDPOINT", "FROM", "ANSWER") {
 			answer := fmt.Sprintf("yes, %.1f ms", probe.RTTMillis)
 			if !probe.OK {
 				answer = "NO: " + probe.Why
 			}
-			t.row(probe.Endpoint.String(), probe.Member, answer)
+			row(probe.Endpoint.String(), probe.Member, answer)
 		}
-		t.flush()
 	}
 	if delta != nil {
 		how := "sign and publish it afterwards: rootctl planet prepare"

@@ -57,11 +57,9 @@ func newHelp(e *env) *cobra.Command {
 				return err
 			}
 			if args[0] == "topics" {
-				t := newTable(e.stdout, "PAGE", "TITLE")
-				for _, p := range all {
-					t.row(p.name, p.title)
+				for p, row := range rows(e, all, "PAGE", "TITLE") {
+					row(p.name, p.title)
 				}
-				t.flush()
 				return nil
 			}
 			for _, p := range all {
@@ -140,6 +138,45 @@ func newMan(e *env) *cobra.Command {
 			}
 			e.printf("wrote %s to %s\n", plural(len(all), "page", "pages"), args[0])
 			return nil
+		},
+	}
+}
+
+func newVersion(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:     "version",
+		Short:   "Print the version of rootctl",
+		Example: "  rootctl version\n  rootctl version -o json",
+		RunE: func(*cobra.Command, []string) error {
+			info := build.Current()
+			return e.print(info, nil, func() { e.printf("rootctl %s\n", info) })
+		},
+	}
+}
+
+func newCompletion(e *env) *cobra.Command {
+	shells := []string{"bash", "zsh", "fish", "powershell"}
+	return &cobra.Command{
+		Use:   "completion bash|zsh|fish|powershell",
+		Short: "Generate a shell completion script",
+		Example: "  rootctl completion bash > /etc/bash_completion.d/rootctl\n" +
+			"  rootctl completion zsh > \"${fpath[1]}/_rootctl\"\n" +
+			"  rootctl completion fish > ~/.config/fish/completions/rootctl.fish",
+		Args:      wantArgs("SHELL"),
+		ValidArgs: shells,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			root := cmd.Root()
+			switch args[0] {
+			case "bash":
+				return root.GenBashCompletionV2(e.stdout, true)
+			case "zsh":
+				return root.GenZshCompletion(e.stdout)
+			case "fish":
+				return root.GenFishCompletion(e.stdout, true)
+			case "powershell":
+				return root.GenPowerShellCompletionWithDesc(e.stdout)
+			}
+			return usageError("shell %q: choose bash, zsh, fish or powershell", args[0])
 		},
 	}
 }

@@ -1,15 +1,19 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 func newMember(e *env) *cobra.Command {
@@ -34,9 +38,7 @@ func newMemberList(e *env) *cobra.Command {
 }
 
 func (e *env) printMembers(m *admin.Members) {
-	t := newTable(e.stdout, "NAME", "ID", "STATUS", "ROLE", "VERSION", "ADDRESS", "ENDPOINTS", "EPOCH", "APPLIED", "LAG", "LAST REPORT")
-	for i := range m.Members {
-		o := &m.Members[i]
+	for o, row := range rows(e, m.Members, "NAME", "ID", "STATUS", "ROLE", "VERSION", "ADDRESS", "ENDPOINTS", "EPOCH", "APPLIED", "LAG", "LAST REPORT") {
 		name, applied, lag := o.Name, "-", "-"
 		if o.ID == m.Self {
 			name += "*"
@@ -44,10 +46,9 @@ func (e *env) printMembers(m *admin.Members) {
 		if o.AppliedIndex > 0 {
 			applied, lag = count(o.AppliedIndex), count(o.Lag)
 		}
-		t.row(name, strconv.Itoa(int(o.ID)), statusText(o), orDash(o.Role), orDash(o.Version), orDash(o.Address), orDash(joinAddrs(o.Endpoints)),
+		row(name, strconv.Itoa(int(o.ID)), statusText(o), orDash(o.Role), orDash(o.Version), orDash(o.Address), orDash(joinAddrs(o.Endpoints)),
 			strconv.Itoa(int(o.Epoch)), applied, lag, ago(e.now(), o.LastReport))
 	}
-	t.flush()
 	e.printRescues(m.Rescues)
 	switch {
 	case m.Leader == "":
@@ -142,17 +143,15 @@ func (e *env) printMember(m *admin.Member) {
 		return
 	}
 	e.printf("\n")
-	t := newTable(e.stdout, "ENDPOINT", "IN PLANET", "REACHED BY OTHERS")
-	for _, ap := range m.Endpoints {
+	for ap, row := range rows(e, m.Endpoints, "ENDPOINT", "IN PLANET", "REACHED BY OTHERS") {
 		reached := "unknown"
 		for _, r := range m.Reach {
-			if r.Endpoint == ap && r.Asked {
+			if r.Endpoint == *ap && r.Asked {
 				reached = yesNo(r.OK)
 			}
 		}
-		t.row(ap.String(), yesNo(slices.Contains(m.Published, ap)), reached)
+		row(ap.String(), yesNo(slices.Contains(m.Published, *ap)), reached)
 	}
-	t.flush()
 }
 
 // stamp formats a time in UTC, or returns "" for none.
@@ -173,10 +172,8 @@ func newMemberRemove(e *env) *cobra.Command {
 			"To come back, the machine joins with a new token and an empty data directory.\n\n" +
 			"Stop its rootd first. A member that is up, or that the quorum needs, is removed only with --force. --dry-run shows the effect. " +
 			"The endpoints stay in the planet until the next one is published.",
-		Example: "  rootctl member remove ams1 --dry-run\n  rootctl member remove ams1\n  rootctl member remove 3 --force --yes",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return memberRemove(cmd.Context(), e, args[0], o, yes)
-		},
+		Example:           "  rootctl member remove ams1 --dry-run\n  rootctl member remove ams1\n  rootctl member remove 3 --force --yes",
+		RunE:              func(cmd *cobra.Command, args []string) error { return memberRemove(cmd.Context(), e, args[0], o, yes) },
 		ValidArgsFunction: complete(e.memberNames),
 	}
 	c.Flags().BoolVar(&o.Force, "force", false, "remove it even if it is up or the quorum needs it")
@@ -238,4 +235,255 @@ func (e *env) memberNames(ctx context.Context, _ string) (out []string) {
 		out = append(out, m.Members[i].Name+"\t"+m.Members[i].Status+" "+m.Members[i].Role)
 	}
 	return out
+}
+
+func newMemberPromote(e *env) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use:   "promote MEMBER",
+		Short: "Make a member a permanent voter",
+		Long: "promote makes a standby a voter until you demote it. If the setting voters allows no more, another member becomes a standby. " +
+			"Normally the cluster chooses the voters; member auto returns to that. A member that is not up is promoted only with --force.",
+		Example:           "  rootctl member promote ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return e.printRole(e.rootd().PromoteMember(cmd.Context(), args[0], force))
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "promote it even if it is not up")
+	return c
+}
+
+func newMemberDemote(e *env) *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use:   "demote MEMBER",
+		Short: "Make a member a permanent non-voter",
+		Long: "demote makes a voter a standby until you promote it or use member auto. A leader first transfers its leadership. " +
+			"demote is refused if the quorum would be lost, and needs --force if the remaining voters could not survive the loss of one.",
+		Example:           "  rootctl member demote ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return e.printRole(e.rootd().DemoteMember(cmd.Context(), args[0], force))
+		},
+	}
+	c.Flags().BoolVar(&force, "force", false, "demote it even if the rest cannot survive the loss of one")
+	return c
+}
+
+func newMemberAuto(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "auto MEMBER",
+		Short: "Let the cluster decide whether a member votes",
+		Long: "auto undoes member promote and member demote. The cluster promotes stable standbys until it has as many voters as the setting voters says, " +
+			"and replaces voters that stay down.",
+		Example:           "  rootctl member auto ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return e.printRole(e.rootd().LeaveVote(cmd.Context(), args[0]))
+		},
+	}
+}
+
+func newMemberReadmit(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "readmit MEMBER",
+		Short: "Let a member that lost its log start with an empty one",
+		Long: "A member that has lost its log (raft/ in its data directory) must not vote, because it has forgotten its earlier votes. It waits after the start. " +
+			"readmit removes its vote, lets it copy the state from the leader, and returns the vote once the member is stable. " +
+			"Its name, ID, certificate and endpoints stay the same. readmit is refused if the member is not waiting, or if most other voters are not up.",
+		Example:           "  rootctl member list\n  rootctl member readmit ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			m, err := e.rootd().ReadmitMember(cmd.Context(), args[0])
+			return e.print(m, err, func() { e.printf("member %s starts with an empty log; it votes again once it is stable\n", m.Name) })
+		},
+	}
+}
+
+func (e *env) printRole(m *admin.Member, err error) error {
+	return e.print(m, err, func() {
+		e.printf("member %s is %s now%s\n", m.Name, strings.TrimSpace("a "+orDash(m.Role)), voteWanted(m))
+	})
+}
+
+// voteWanted describes what an operator has set for a member: whether it votes, and its priority as leader.
+func voteWanted(m *admin.Member) string {
+	var s string
+	switch m.Vote {
+	case admin.VoteVoter:
+		s = ", permanent voter"
+	case admin.VoteStandby:
+		s = ", permanent non-voter"
+	case admin.VoteAuto:
+		s = ", chosen by the cluster"
+	}
+	if m.Priority > 0 {
+		s += fmt.Sprintf(", priority as leader %d", m.Priority)
+	}
+	return s
+}
+
+func newLeader(e *env) *cobra.Command {
+	return group("leader", "Transfer the Raft leadership, or set preferred leaders", "", newLeaderTransfer(e), newLeaderPrefer(e))
+}
+
+func newLeaderPrefer(e *env) *cobra.Command {
+	var none bool
+	c := &cobra.Command{
+		Use:   "prefer MEMBER... | --none",
+		Short: "Set the preferred leaders, best first",
+		Long: "prefer sets the members that should lead, for example those with short round trips to the others. The leadership moves to the first of them that is a voter and " +
+			"has been healthy for ten minutes. Other members lead only while none of these can. The list replaces the former one; --none clears it.",
+		Example: "  rootctl leader prefer fra1 ams1\n  rootctl leader prefer --none",
+		Args: func(_ *cobra.Command, args []string) error {
+			switch {
+			case none && len(args) > 0:
+				return usageError("--none and members exclude each other")
+			case !none && len(args) == 0:
+				return usageError("MEMBER is missing")
+			}
+			return nil
+		},
+		ValidArgsFunction: func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
+			return complete(e.memberNames)(cmd, nil, typed)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := e.rootd().PreferLeaders(cmd.Context(), args)
+			return e.print(all, err, func() {
+				if none {
+					e.printf("any voter may lead; %s does now\n", orDash(all.Leader))
+					return
+				}
+				e.printf("preferred leaders: %s; %s leads now\n", strings.Join(args, ", "), orDash(all.Leader))
+			})
+		},
+	}
+	c.Flags().BoolVar(&none, "none", false, "clear the list")
+	return c
+}
+
+func newLeaderTransfer(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "transfer [MEMBER]",
+		Short: "Transfer the leadership to another voter",
+		Long: "transfer makes another voter the leader. Without MEMBER it chooses the most up-to-date one. Clients are not affected. " +
+			"A leader does this automatically when it is stopped.",
+		Example:           "  rootctl leader transfer\n  rootctl leader transfer ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			m, err := e.rootd().TransferLeadership(cmd.Context(), strings.Join(args, ""))
+			return e.print(m, err, func() { e.printf("member %s is the leader now\n", m.Name) })
+		},
+	}
+}
+
+const drainPoll = 500 * time.Millisecond
+
+var errNotDrained = errors.New("the drain continues in the background")
+
+func newMemberDrain(e *env) *cobra.Command {
+	var plan, noWait, alone bool
+	var timeout time.Duration
+	c := &cobra.Command{
+		Use:   "drain MEMBER",
+		Short: "Move all clients of a member to other members",
+		Long: "drain moves each client to the member that is best for it, at the rate of the setting steering_moves_per_second, and sends no new clients here. " +
+			"It waits until all active clients have moved. Clients that are offline move when they come back. " +
+			"The member stays drained, also after a restart, until rootctl member undrain. " +
+			"drain is refused during an upgrade, and while no other root of the planet could serve the clients; --allow-outage overrides the latter.\n\n" +
+			"--plan changes nothing. It shows how many clients would move where, and how their latency would change.",
+		Example:           "  rootctl member drain ams1 --plan\n  rootctl member drain ams1 --wait 10m && systemctl restart rootd",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if plan {
+				return e.drainPlan(cmd.Context(), args[0])
+			}
+			return e.drain(cmd.Context(), args[0], timeout, noWait, alone)
+		},
+	}
+	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "return at once; the drain continues")
+	c.Flags().DurationVar(&timeout, "wait", 30*time.Minute, "longest wait; after it the command fails and the drain continues")
+	aloneFlag(c, &alone)
+	return c
+}
+
+func newMemberUndrain(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:               "undrain MEMBER",
+		Short:             "Let a drained member serve clients again",
+		Long:              "undrain ends a drain. Clients return as steering finds this member better for them.",
+		Example:           "  rootctl member undrain ams1",
+		ValidArgsFunction: complete(e.memberNames),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			d, err := e.rootd().SetDrain(cmd.Context(), args[0], false, admin.DrainOptions{})
+			return e.print(d, err, func() {
+				e.printf("member %s takes peers again; %s attached to it\n", d.Member, plural(d.Attached, "peer is", "peers are"))
+			})
+		},
+	}
+}
+
+func (e *env) drainPlan(ctx context.Context, name string) error {
+	d, err := e.rootd().Drain(ctx, name, true)
+	return e.print(d, err, func() {
+		e.printf("member %s has %s, %s\n\n", d.Member, plural(d.Attached, "peer", "peers"), activeText(d))
+		for p, row := range rows(e, d.Plan, "TO", "PEERS", "ROUND TRIP NOW", "THEN", "LONGEST") {
+			before, after, longest := "-", "-", "-"
+			if p.Known > 0 {
+				before, after, longest = ms(p.BeforeMS), ms(p.AfterMS), ms(p.LongestMS)
+			}
+			row(cmp.Or(p.Target, "(none: they stay)"), count(p.Peers), before, after, longest)
+		}
+		if len(d.Open) == 0 {
+			e.note("! no other member can take the peers: one must be up, in the planet, and not draining")
+		}
+		e.note("peers with IPv4 and IPv6 count twice; round trips are medians")
+	})
+}
+
+func activeText(d *admin.Drain) string {
+	if d.Active < 0 {
+		return "the number of active peers is unknown"
+	}
+	return fmt.Sprintf("%s active", count(d.Active))
+}
+
+func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noWait, alone bool) error {
+	d, err := e.rootd().SetDrain(ctx, name, true, admin.DrainOptions{Alone: alone})
+	if err != nil {
+		return err
+	}
+	if noWait {
+		return e.print(d, nil, func() { e.printf("member %s drains; %s\n", d.Member, activeText(d)) })
+	}
+	began, first := e.now(), d.Active
+	whole, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	line := e.newStatusLine()
+	defer line.done()
+	for d.State == admin.DrainNone || d.Active != 0 {
+		if d.State == admin.DrainNone {
+			return &userError{what: fmt.Sprintf("the drain of member %s was stopped by another operator", d.Member)}
+		}
+		line.set(fmt.Sprintf("%s: %s to go to %s, %s gone", d.Member, activeText(d), strings.Join(d.Open, ", "), count(max(0, first-d.Active))))
+		if !wait.For(whole, drainPoll) {
+			return &userError{what: fmt.Sprintf("member %s is not drained: %s", d.Member, activeText(d)), err: errNotDrained, hint: "run the same command again to keep waiting, or stop the drain with rootctl member undrain"}
+		}
+		next, err := e.rootd().Drain(whole, fmt.Sprint(d.ID), false)
+		if err == nil {
+			d = next
+		} else if whole.Err() == nil && !errors.Is(err, admin.ErrUnavailable) {
+			return err
+		}
+	}
+	line.done()
+	return e.print(d, nil, func() {
+		e.printf("member %s is drained after %s: no active peer is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
+		if d.Attached > 0 {
+			e.printf("; %s offline peers will attach elsewhere when they return", count(d.Attached))
+		}
+		e.printf("\n")
+	})
 }

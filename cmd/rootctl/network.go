@@ -19,7 +19,8 @@ func newNetwork(e *env) *cobra.Command {
 	return group("network", "Create and manage virtual networks",
 		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every member answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
-		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e), newNetworkAdopt(e), newNetworkController(e), newNetworkDevice(e), newNetworkRules(e))
+		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e), newNetworkAdopt(e), newNetworkController(e), newNetworkDevice(e), newNetworkRules(e),
+		newNetworkService(e), newNetworkRecord(e))
 }
 
 type networkCreateOptions struct {
@@ -37,7 +38,6 @@ func newNetworkCreate(e *env) *cobra.Command {
 		Long: "create makes a network whose devices get IPv4 addresses from a subnet. Without --subnet it chooses a free one in 10.0.0.0/8.\n\n" +
 			"A device joins with its ID: zerotier-cli join ID. It is let in once you authorize it.",
 		Example: "  rootctl network create home\n  rootctl network create office --subnet 10.20.0.0/16",
-		Args:    wantArgs("NAME"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkCreate(cmd.Context(), e, args[0], &o) },
 	}
 	f := c.Flags()
@@ -57,7 +57,7 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 			return &userError{err: err, usage: true}
 		}
 	}
-	all, err := e.networks(ctx)
+	all, err := e.rootd().Networks(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,25 +78,16 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 		return err
 	}
 	c.ID = id
-	n, err := ask(ctx, e, func(ctx context.Context, a *admin.Client) (*admin.Network, error) { return a.CreateNetwork(ctx, c) })
-	if err != nil {
-		return err
-	}
-	if e.output == "json" {
-		return e.printJSON(n)
-	}
-	e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(c.Routes, ", ")))
-	e.note("next: on each device, zerotier-cli join %s; then here, rootctl network device list %s", n.ID, name)
-	return nil
-}
-
-func (e *env) networks(ctx context.Context) ([]admin.Network, error) {
-	return ask(ctx, e, func(ctx context.Context, c *admin.Client) ([]admin.Network, error) { return c.Networks(ctx) })
+	n, err := e.rootd().CreateNetwork(ctx, c)
+	return e.print(n, err, func() {
+		e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(c.Routes, ", ")))
+		e.note("next: on each device, zerotier-cli join %s; then here, rootctl network device list %s", n.ID, name)
+	})
 }
 
 // findNetwork returns the network with a name, an ID, or the beginning of one.
 func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, error) {
-	all, err := e.networks(ctx)
+	all, err := e.rootd().Networks(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -119,20 +110,38 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(found)), hint: "write the name or the whole ID"}
 }
 
-func (e *env) completeNetworks(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 || cmd.Context() == nil {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	all, _ := e.networks(cmd.Context()) // completion never complains
-	var out []string
-	for i := range all {
-		for _, s := range []string{all[i].Name, all[i].ID.String()} {
-			if s != "" && strings.HasPrefix(s, typed) {
-				out = append(out, s)
-			}
+// inNetwork gives a command the network that its first argument names.
+func (e *env) inNetwork(run func(*cobra.Command, *admin.Network, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		n, err := e.findNetwork(cmd.Context(), args[0])
+		if err != nil {
+			return err
 		}
+		return run(cmd, n, args)
 	}
-	return out, cobra.ShellCompDirectiveNoFileComp
+}
+
+func (e *env) completeNetworks() cobra.CompletionFunc {
+	return e.completeIn(func(context.Context, *admin.Network) []string { return nil })
+}
+
+// completeIn offers the networks for the first argument, and then what list returns for the network that was chosen.
+func (e *env) completeIn(list func(context.Context, *admin.Network) []string) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+		return complete(func(ctx context.Context, _ string) (out []string) {
+			if len(args) > 0 {
+				if n, err := e.findNetwork(ctx, args[0]); err == nil {
+					out = list(ctx, n)
+				}
+				return out
+			}
+			all, _ := e.rootd().Networks(ctx)
+			for i := range all {
+				out = append(out, all[i].Name, all[i].ID.String())
+			}
+			return slices.DeleteFunc(out, func(s string) bool { return s == "" })
+		})(cmd, nil, typed)
+	}
 }
 
 func newNetworkList(e *env) *cobra.Command {
@@ -140,26 +149,17 @@ func newNetworkList(e *env) *cobra.Command {
 		Use:     "list",
 		Short:   "List the networks",
 		Example: "  rootctl network list\n  rootctl network list -o json",
-		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := e.networks(cmd.Context())
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(all)
-			}
-			if len(all) == 0 {
-				e.note("no networks: rootctl network create NAME makes one")
-				return nil
-			}
-			t := newTable(e.stdout, "ID", "NAME", "ACCESS", "SUBNETS", "DEVICES", "WAITING")
-			for i := range all {
-				n := &all[i]
-				t.row(n.ID.String(), orDash(n.Name), accessText(n), orDash(subnets(n)), count(n.Authorized), count(n.Waiting))
-			}
-			t.flush()
-			return nil
+			all, err := e.rootd().Networks(cmd.Context())
+			return e.print(all, err, func() {
+				if len(all) == 0 {
+					e.note("no networks: rootctl network create NAME makes one")
+					return
+				}
+				for n, row := range rows(e, all, "ID", "NAME", "ACCESS", "SUBNETS", "DEVICES", "WAITING") {
+					row(n.ID.String(), orDash(n.Name), accessText(n), orDash(subnets(n)), count(n.Authorized), count(n.Waiting))
+				}
+			})
 		},
 	}
 }
@@ -187,18 +187,10 @@ func newNetworkShow(e *env) *cobra.Command {
 		Use:               "show NETWORK",
 		Short:             "Show the settings of a network",
 		Example:           "  rootctl network show home\n  rootctl network show home -o json",
-		Args:              wantArgs("NETWORK"),
-		ValidArgsFunction: e.completeNetworks,
+		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := e.findNetwork(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(n)
-			}
-			e.showNetwork(n)
-			return nil
+			return e.print(n, err, func() { e.showNetwork(n) })
 		},
 	}
 }
@@ -231,6 +223,14 @@ func networkFields(n *admin.Network) [][2]string {
 			assign = append(assign, a.text)
 		}
 	}
+	var services []string
+	records := ""
+	if len(n.Records) > 0 {
+		records = count(len(n.Records))
+	}
+	for i := range n.Services {
+		services = append(services, n.Services[i].Name+" at "+joined(n.Services[i].Addresses, " "))
+	}
 	return [][2]string{
 		{"name", n.Name},
 		{"access", accessText(n)},
@@ -238,6 +238,9 @@ func networkFields(n *admin.Network) [][2]string {
 		{"addresses", strings.Join(assign, ", ")},
 		{"pools", joined(n.Pools, ", ")},
 		{"DNS", strings.TrimSpace(n.DNS.Domain + " " + joined(n.DNS.Servers, " "))},
+		{"services", strings.Join(services, ", ")},
+		{"DNS records", records},
+		{"DNS servers for other names", joined(n.Resolvers, " ")},
 		{"MTU", fmt.Sprint(n.MTU)},
 		{"broadcast", yesNo(n.Broadcast)},
 		{"multicast limit", fmt.Sprint(n.MulticastLimit)},
@@ -252,28 +255,19 @@ func newNetworkDelete(e *env) *cobra.Command {
 		Short:             "Delete a network",
 		Long:              "delete removes a network with all its devices and addresses. Devices that are online lose their addresses in it at once.",
 		Example:           "  rootctl network delete home",
-		Args:              wantArgs("NETWORK"),
-		ValidArgsFunction: e.completeNetworks,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := e.findNetwork(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			if !yes && n.Authorized > 0 {
 				warning := fmt.Sprintf("Network %s (%s) has %s.", n.ID, orDash(n.Name), plural(n.Authorized, "device", "devices"))
 				if err := e.confirmTyped(warning, n.ID.String()); err != nil {
 					return err
 				}
 			}
-			if n, err = ask(cmd.Context(), e, func(ctx context.Context, c *admin.Client) (*admin.Network, error) { return c.DeleteNetwork(ctx, n.ID) }); err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(n)
-			}
-			e.printf("deleted network %s (%s) with %s\n", n.ID, orDash(n.Name), plural(n.Devices, "device", "devices"))
-			return nil
-		},
+			gone, err := e.rootd().DeleteNetwork(cmd.Context(), n.ID)
+			return e.print(gone, err, func() {
+				e.printf("deleted network %s (%s) with %s\n", gone.ID, orDash(gone.Name), plural(gone.Devices, "device", "devices"))
+			})
+		}),
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	return c

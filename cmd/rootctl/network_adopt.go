@@ -64,7 +64,7 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 		}
 		e.note("warning: "+running+": stop it before you adopt its networks", dir, pid)
 	}
-	have, err := e.networks(ctx)
+	have, err := e.rootd().Networks(ctx)
 	if err != nil {
 		return err
 	}
@@ -100,20 +100,16 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 			return err
 		}
 	}
-	if e.output == "json" {
-		return e.printJSON(done)
-	}
-	t := newTable(e.stdout, "ID", "NAME", "DEVICES", "STATE")
-	for i := range done {
-		t.row(done[i].ID.String(), orDash(done[i].Name), count(done[i].Devices), done[i].State)
-	}
-	t.flush()
-	for i := range done {
-		for _, w := range done[i].Warnings {
-			e.note("warning: network %s: %s", done[i].ID, w)
+	return e.print(done, nil, func() {
+		for a, row := range rows(e, done, "ID", "NAME", "DEVICES", "STATE") {
+			row(a.ID.String(), orDash(a.Name), count(a.Devices), a.State)
 		}
-	}
-	return nil
+		for _, a := range done {
+			for _, w := range a.Warnings {
+				e.note("warning: network %s: %s", a.ID, w)
+			}
+		}
+	})
 }
 
 // runningIn returns the process of the zerotier-one that uses a home directory, 0 if none does on this machine.
@@ -280,4 +276,55 @@ func readDevices(n *admin.Adopted, dir string) error {
 		n.Devices = append(n.Devices, d)
 	}
 	return nil
+}
+
+func newNetworkController(e *env) *cobra.Command {
+	return group("controller", "List and remove the controllers that the cluster stands in for",
+		"The ID of a network begins with the address of its controller. That is the root itself, or a zerotier-one whose identity and networks were taken over: rootctl network adopt.",
+		newNetworkControllerList(e), newNetworkControllerRemove(e))
+}
+
+func newNetworkControllerList(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the controllers",
+		Example: "  rootctl network controller list\n  rootctl network controller list -o json",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := e.rootd().Controllers(cmd.Context())
+			return e.print(all, err, func() { e.showControllers(all) })
+		},
+	}
+}
+
+func (e *env) showControllers(all []admin.NetworkController) {
+	for c, row := range rows(e, all, "ADDRESS", "IDENTITY", "NETWORKS", "SINCE") {
+		whose, since := "taken over", stamp(c.Added)
+		if c.Root {
+			whose, since = "the root's", "-"
+		}
+		row(c.Address.String(), whose, count(c.Networks), since)
+	}
+	for i := range all {
+		if p := all[i].Problem; p != "" {
+			e.note("warning: the networks of %s are not served: %s", all[i].Address, p)
+		}
+	}
+}
+
+func newNetworkControllerRemove(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "remove ADDRESS",
+		Short: "Give up a controller that has no networks",
+		Long: "remove makes the cluster forget the identity of a controller that was taken over. Delete its networks first. " +
+			"Keep identity.secret if you may need its network IDs again.",
+		Example: "  rootctl network controller remove 8056c2e21c",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			a, err := vl1.ParseAddress(args[0])
+			if err != nil {
+				return &userError{err: err, usage: true}
+			}
+			c, err := e.rootd().RemoveController(cmd.Context(), a)
+			return e.print(c, err, func() { e.printf("removed controller %s\n", c.Address) })
+		},
+	}
 }

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,35 +27,31 @@ func newDeviceList(e *env) *cobra.Command {
 		Use:               "list NETWORK",
 		Short:             "List the devices of a network, and those that wait to be let in",
 		Example:           "  rootctl network device list home\n  rootctl network device list home --watch",
-		Args:              wantArgs("NETWORK"),
-		ValidArgsFunction: e.completeNetworks,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := e.findNetwork(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			if watch {
 				return watchDevices(cmd.Context(), e, n)
 			}
 			devices, err := e.devices(cmd.Context(), n, "")
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(devices)
-			}
-			if len(devices) == 0 {
-				e.note("no devices: on a device, run  zerotier-cli join %s", n.ID)
-				return nil
-			}
-			t := newTable(e.stdout, "ADDRESS", "NAME", "STATE", "IPS", "VERSION", "LAST SEEN")
-			for i := range devices {
-				d := &devices[i]
-				t.row(d.Address.String(), orDash(d.Name), deviceState(d), orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen))
-			}
-			t.flush()
-			return nil
-		},
+			return e.print(devices, err, func() {
+				if len(devices) == 0 {
+					e.note("no devices: on a device, run  zerotier-cli join %s", n.ID)
+					return
+				}
+				header := []string{"ADDRESS", "NAME", "STATE", "IPS", "VERSION", "LAST SEEN"}
+				named := slices.ContainsFunc(devices, func(d admin.Device) bool { return d.DNSName != "" })
+				if named {
+					header = append(header, "DNS NAME")
+				}
+				for d, row := range rows(e, devices, header...) {
+					cells := []string{d.Address.String(), orDash(d.Name), deviceState(d), orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen)}
+					if named {
+						cells = append(cells, orDash(d.DNSName))
+					}
+					row(cells...)
+				}
+			})
+		}),
 	}
 	c.Flags().BoolVar(&watch, "watch", false, "go on, and print each device that comes or changes")
 	return c
@@ -88,10 +86,8 @@ func watchDevices(ctx context.Context, e *env, n *admin.Network) error {
 }
 
 func (e *env) devices(ctx context.Context, n *admin.Network, prefix string) ([]admin.Device, error) {
-	c := e.client()
-	defer c.Close()
 	devices := []admin.Device{}
-	err := c.Devices(ctx, n.ID, prefix, func(d *admin.Device) error {
+	err := e.rootd().Devices(ctx, n.ID, prefix, func(d *admin.Device) error {
 		devices = append(devices, *d)
 		return nil
 	})
@@ -193,19 +189,17 @@ func (e *env) changeDevices(ctx context.Context, network string, names []string,
 		change.Address = a
 		changes = append(changes, change)
 	}
-	after, err = ask(ctx, e, func(ctx context.Context, c *admin.Client) ([]admin.Device, error) {
-		return c.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: changes})
-	})
+	after, err = e.rootd().ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: changes})
 	return before, after, err
 }
 
 func newDeviceAuthorize(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "authorize NETWORK DEVICE...",
-		Short:   "Let devices into a network",
-		Long:    "authorize lets devices in at once. A device that never asked can be authorized ahead of time, by its whole address.",
-		Example: "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop",
-		Args:    atLeastArgs("NETWORK", "DEVICE"), ValidArgsFunction: e.completeDevices,
+		Use:               "authorize NETWORK DEVICE...",
+		Short:             "Let devices into a network",
+		Long:              "authorize lets devices in at once. A device that never asked can be authorized ahead of time, by its whole address.",
+		Example:           "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop",
+		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := admin.DeviceChange{Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}
 			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], change)
@@ -222,20 +216,15 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 	}
 }
 
-func orNone(ips string) string {
-	if ips == "" {
-		return "no IP addresses"
-	}
-	return ips
-}
+func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
 
 func newDeviceDeauthorize(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "deauthorize NETWORK DEVICE...",
-		Short:   "Shut devices out of a network",
-		Long:    "deauthorize shuts devices out: all others in the network refuse them at once. They keep their name and addresses, for when they are authorized again.",
-		Example: "  rootctl network device deauthorize home laptop",
-		Args:    atLeastArgs("NETWORK", "DEVICE"), ValidArgsFunction: e.completeDevices,
+		Use:               "deauthorize NETWORK DEVICE...",
+		Short:             "Shut devices out of a network",
+		Long:              "deauthorize shuts devices out: all others in the network refuse them at once. They keep their name and addresses, for when they are authorized again.",
+		Example:           "  rootctl network device deauthorize home laptop",
+		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], admin.DeviceChange{Set: []string{"authorized"}})
 			if err != nil {
@@ -253,32 +242,25 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 
 func newDeviceName(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "name NETWORK DEVICE NAME",
-		Short:   "Name a device",
-		Example: "  rootctl network device name home 8a1b2c3d4e laptop",
-		Args:    wantArgs("NETWORK", "DEVICE", "NAME"), ValidArgsFunction: e.completeDevices,
+		Use:               "name NETWORK DEVICE NAME",
+		Short:             "Name a device",
+		Example:           "  rootctl network device name home 8a1b2c3d4e laptop",
+		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := admin.DeviceChange{Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: args[2]}}
 			_, after, err := e.changeDevices(cmd.Context(), args[0], args[1:2], change)
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(after)
-			}
-			e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name))
-			return nil
+			return e.print(after, err, func() { e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name)) })
 		},
 	}
 }
 
 func newDeviceForget(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "forget NETWORK DEVICE...",
-		Short:   "Remove devices from a network, with their names and addresses",
-		Long:    "forget shuts devices out and removes all that is known of them. A device that still asks to join waits again like a new one.",
-		Example: "  rootctl network device forget home 8a1b2c3d4e",
-		Args:    atLeastArgs("NETWORK", "DEVICE"), ValidArgsFunction: e.completeDevices,
+		Use:               "forget NETWORK DEVICE...",
+		Short:             "Remove devices from a network, with their names and addresses",
+		Long:              "forget shuts devices out and removes all that is known of them. A device that still asks to join waits again like a new one.",
+		Example:           "  rootctl network device forget home 8a1b2c3d4e",
+		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			before, _, err := e.changeDevices(cmd.Context(), args[0], args[1:], admin.DeviceChange{Forget: true})
 			if err != nil {
@@ -295,42 +277,24 @@ func newDeviceForget(e *env) *cobra.Command {
 
 // printDevices prints a line for each device that was changed.
 func (e *env) printDevices(devices []admin.Device, what func(*admin.Device) string) error {
-	if e.output == "json" {
-		return e.printJSON(devices)
-	}
-	for i := range devices {
-		d := &devices[i]
-		name := ""
-		if d.Name != "" {
-			name = " (" + d.Name + ")"
-		}
-		e.printf("%s%s %s\n", d.Address, name, what(d))
-	}
-	return nil
-}
-
-// atLeastArgs wants an argument for each of the names, and takes more of the last.
-func atLeastArgs(names ...string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) < len(names) {
-			return usageError("%s is missing", names[len(args)])
-		}
-		return nil
-	}
-}
-
-func (e *env) completeDevices(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 || cmd.Context() == nil {
-		return e.completeNetworks(cmd, args, typed)
-	}
-	var out []string
-	if n, err := e.findNetwork(cmd.Context(), args[0]); err == nil {
-		devices, _ := e.devices(cmd.Context(), n, "") // completion never complains
+	return e.print(devices, nil, func() {
 		for i := range devices {
-			if a := devices[i].Address.String(); strings.HasPrefix(a, typed) {
-				out = append(out, a+"\t"+devices[i].Name)
+			d := &devices[i]
+			name := ""
+			if d.Name != "" {
+				name = " (" + d.Name + ")"
 			}
+			e.printf("%s%s %s\n", d.Address, name, what(d))
 		}
-	}
-	return out, cobra.ShellCompDirectiveNoFileComp
+	})
+}
+
+func (e *env) completeDevices() cobra.CompletionFunc {
+	return e.completeIn(func(ctx context.Context, n *admin.Network) (out []string) {
+		devices, _ := e.devices(ctx, n, "")
+		for i := range devices {
+			out = append(out, devices[i].Address.String()+"\t"+devices[i].Name)
+		}
+		return out
+	})
 }

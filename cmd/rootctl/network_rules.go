@@ -23,19 +23,14 @@ func newRulesShow(e *env) *cobra.Command {
 		Use:               "show NETWORK",
 		Short:             "Print the rules of a network, as they were written",
 		Example:           "  rootctl network rules show home > home.rules\n  rootctl network rules show home -o json",
-		Args:              wantArgs("NETWORK"),
-		ValidArgsFunction: e.completeNetworks,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := e.findNetwork(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			if e.output != "json" && n.RulesSource != "" {
 				e.printf("%s\n", strings.TrimRight(n.RulesSource, "\n"))
 				return nil
 			}
 			return e.printJSON(admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities})
-		},
+		}),
 	}
 }
 
@@ -47,8 +42,7 @@ func newRulesSet(e *env) *cobra.Command {
 		Long: "set reads rules from a file, or from standard input if FILE is -. Devices that are online use them within a second.\n\n" +
 			"A mistake is shown with its line and column, and nothing changes.",
 		Example:           "  rootctl network rules set home home.rules\n  rootctl network rules set home home.rules --check",
-		Args:              wantArgs("NETWORK", "FILE"),
-		ValidArgsFunction: e.completeNetworks,
+		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change, err := e.readRules(args[1])
 			if err != nil {
@@ -64,17 +58,8 @@ func newRulesSet(e *env) *cobra.Command {
 				return err
 			}
 			change.ID = n.ID
-			n, err = ask(cmd.Context(), e, func(ctx context.Context, c *admin.Client) (*admin.Network, error) {
-				return c.ChangeNetwork(ctx, change)
-			})
-			if err != nil {
-				return err
-			}
-			if e.output == "json" {
-				return e.printJSON(n)
-			}
-			e.printf("network %s has %s\n", orDash(n.Name), what)
-			return nil
+			n, err = e.rootd().ChangeNetwork(cmd.Context(), change)
+			return e.print(n, err, func() { e.printf("network %s has %s\n", orDash(n.Name), what) })
 		},
 	}
 	c.Flags().BoolVar(&check, "check", false, "only look for mistakes")
@@ -103,12 +88,11 @@ func (e *env) readRules(path string) (*admin.Change, error) {
 func newRulesExplain(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain NETWORK FROM TO [PROTOCOL...]",
-		Short: "Show what passes from one device to another, and which rule decides",
+		Short: "Show what passes from one device or service to another, and which rule decides",
 		Long: "explain applies the rules of a network, and the tags and capabilities of two devices, to some frames. PROTOCOL is arp, icmp, tcp/PORT or udp/PORT; " +
 			"without one it shows common ones. A TCP frame is the one that opens a connection.",
-		Example:           "  rootctl network rules explain home laptop printer\n  rootctl network rules explain home laptop printer tcp/9100",
-		Args:              atLeastArgs("NETWORK", "FROM", "TO"),
-		ValidArgsFunction: e.completeDevices,
+		Example:           "  rootctl network rules explain home laptop printer\n  rootctl network rules explain home laptop printer tcp/9100\n  rootctl network rules explain home laptop dns udp/53",
+		ValidArgsFunction: e.completeDevices(),
 		RunE:              func(cmd *cobra.Command, args []string) error { return rulesExplain(cmd.Context(), e, args) },
 	}
 }
@@ -118,39 +102,43 @@ func rulesExplain(ctx context.Context, e *env, args []string) error {
 	if err != nil {
 		return err
 	}
-	addresses, err := e.findDevices(ctx, n, args[1:3])
-	if err != nil {
-		return err
-	}
-	var pair [2]admin.Device
-	for i, a := range addresses {
-		found, err := e.devices(ctx, n, a.String())
-		if err != nil {
+	var pair [2]*admin.Device
+	for i, name := range args[1:3] {
+		if pair[i], err = e.participant(ctx, n, name); err != nil {
 			return err
 		}
-		if len(found) == 0 || !found[0].Authorized {
-			return &userError{what: fmt.Sprintf("device %s is not in network %s", a, orDash(n.Name)), hint: "rootctl network device authorize lets it in"}
-		}
-		pair[i] = found[0]
 	}
-	list, err := n.ExplainRules(&pair[0], &pair[1], args[3:])
+	list, err := n.ExplainRules(pair[0], pair[1], args[3:])
 	if err != nil {
 		return &userError{err: err, usage: true}
 	}
-	if e.output == "json" {
-		return e.printJSON(list)
-	}
-	t := newTable(e.stdout, "FRAME", "PASSES", "DECIDED BY")
-	for _, x := range list {
-		t.row(x.Frame, yesNo(x.Passes), x.Why)
-	}
-	t.flush()
-	return nil
+	return e.print(list, nil, func() {
+		for x, row := range rows(e, list, "FRAME", "PASSES", "DECIDED BY") {
+			row(x.Frame, yesNo(x.Passes), x.Why)
+		}
+	})
 }
 
-func orID(name string, id uint32) string {
-	if name == "" {
-		return fmt.Sprint(id)
+// participant returns an authorized device, or a service, as the rules see it.
+func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*admin.Device, error) {
+	if _, ok := n.Service(name); ok {
+		s, err := e.rootd().Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		d, _ := n.ServiceDevice(name, s.Address)
+		return d, nil
 	}
-	return name
+	a, err := e.findDevices(ctx, n, []string{name})
+	if err != nil {
+		return nil, err
+	}
+	found, err := e.devices(ctx, n, a[0].String())
+	if err != nil {
+		return nil, err
+	}
+	if len(found) == 0 || !found[0].Authorized {
+		return nil, &userError{what: fmt.Sprintf("device %s is not in network %s", a[0], orDash(n.Name)), hint: "rootctl network device authorize lets it in"}
+	}
+	return &found[0], nil
 }

@@ -1,7 +1,8 @@
 package main
 
 import (
-	"context"
+	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -32,8 +33,7 @@ func newNetworkSet(e *env) *cobra.Command {
 		Example: "  rootctl network set home --name office\n" +
 			"  rootctl network set home --route 10.20.0.0/16 --route \"192.168.1.0/24 via 10.20.0.5\"\n" +
 			"  rootctl network set home --dns home.lan --dns 10.20.0.53",
-		Args:              wantArgs("NETWORK"),
-		ValidArgsFunction: e.completeNetworks,
+		ValidArgsFunction: e.completeNetworks(),
 		RunE:              func(cmd *cobra.Command, args []string) error { return networkSet(cmd, e, args[0], &o) },
 	}
 	f := c.Flags()
@@ -62,26 +62,19 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 		return err
 	}
 	c.ID = before.ID
-	after, err := ask(cmd.Context(), e, func(ctx context.Context, a *admin.Client) (*admin.Network, error) {
-		return a.ChangeNetwork(ctx, c)
-	})
-	if err != nil {
-		return err
-	}
-	if e.output == "json" {
-		return e.printJSON(after)
-	}
-	was, is, changed := networkFields(before), networkFields(after), false
-	for i := range is {
-		if was[i] != is[i] {
-			e.printf("%s: %s -> %s\n", is[i][0], orDash(was[i][1]), orDash(is[i][1]))
-			changed = true
+	after, err := e.rootd().ChangeNetwork(cmd.Context(), c)
+	return e.print(after, err, func() {
+		was, is, changed := networkFields(before), networkFields(after), false
+		for i := range is {
+			if was[i] != is[i] {
+				e.printf("%s: %s -> %s\n", is[i][0], orDash(was[i][1]), orDash(is[i][1]))
+				changed = true
+			}
 		}
-	}
-	if !changed {
-		e.printf("nothing changed\n")
-	}
-	return nil
+		if !changed {
+			e.printf("nothing changed\n")
+		}
+	})
 }
 
 func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, error) {
@@ -117,31 +110,16 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 		}
 	}
 	var err error
-	if c.Routes, err = readAll(o.routes, admin.ParseRoute); err != nil {
+	if c.Routes, err = admin.ReadAll(o.routes, admin.ParseRoute); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
-	if c.Pools, err = readAll(o.pools, admin.ParsePool); err != nil {
+	if c.Pools, err = admin.ReadAll(o.pools, admin.ParsePool); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	if c.DNS, err = admin.ParseDNS(o.dns); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	return c, nil
-}
-
-// readAll reads the values of a flag. An empty one clears the list.
-func readAll[T any](texts []string, read func(string) (T, error)) (all []T, err error) {
-	for _, text := range texts {
-		if text == "" {
-			continue
-		}
-		v, err := read(text)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, v)
-	}
-	return all, nil
 }
 
 type deviceSetOptions struct {
@@ -160,13 +138,8 @@ func newDeviceSet(e *env) *cobra.Command {
 		Long:  "set changes what its flags name. --address, --tag and --capability replace the whole list; an empty value clears it.",
 		Example: "  rootctl network device set home printer --address 10.20.0.9\n" +
 			"  rootctl network device set home laptop --tag department=sales --capability admin",
-		Args:              wantArgs("NETWORK", "DEVICE"),
-		ValidArgsFunction: e.completeDevices,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := e.findNetwork(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
+		ValidArgsFunction: e.completeDevices(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			change, err := o.change(n, cmd.Flags().Changed)
 			if err != nil {
 				return err
@@ -187,7 +160,7 @@ func newDeviceSet(e *env) *cobra.Command {
 				}
 			}
 			return nil
-		},
+		}),
 	}
 	f := c.Flags()
 	f.StringArrayVar(&o.addresses, "address", nil, "IP address of the device; can be repeated")
@@ -206,14 +179,14 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 		}
 	}
 	var err error
-	if c.Addresses, err = readAll(o.addresses, admin.ParseIP); err != nil {
+	if c.Addresses, err = admin.ReadAll(o.addresses, admin.ParseIP); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	const names = "rootctl network rules show prints the names"
-	if c.Tags, err = readAll(o.tags, n.ParseTag); err != nil {
+	if c.Tags, err = admin.ReadAll(o.tags, n.ParseTag); err != nil {
 		return nil, &userError{err: err, hint: names}
 	}
-	if c.Capabilities, err = readAll(o.capabilities, n.ParseCapability); err != nil {
+	if c.Capabilities, err = admin.ReadAll(o.capabilities, n.ParseCapability); err != nil {
 		return nil, &userError{err: err, hint: names}
 	}
 	return c, nil
@@ -228,7 +201,7 @@ func describeDevice(n *admin.Network, d *admin.Device) string {
 	for _, id := range d.Capabilities {
 		for i := range n.Capabilities {
 			if k := &n.Capabilities[i]; k.ID == id {
-				parts = append(parts, "capability "+orID(k.Name, k.ID))
+				parts = append(parts, "capability "+cmp.Or(k.Name, fmt.Sprint(k.ID)))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -54,10 +55,7 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 	if o.life < time.Minute || o.life > pki.OperatorLifeMax {
 		return usageError("--ttl %s: want 1m to %s", o.life, pki.OperatorLifeMax)
 	}
-	out := o.out
-	if out == "" {
-		out = name + ".pem"
-	}
+	out := cmp.Or(o.out, name+".pem")
 	file, err := os.OpenFile(out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return &userError{what: out + " is there already", hint: "name another file: --out"}
@@ -134,15 +132,13 @@ func newOperatorList(e *env) *cobra.Command {
 					e.note("no operators")
 					return
 				}
-				t := newTable(e.stdout, "NAME", "MAY", "EXPIRES", "KEY")
-				for _, o := range list {
+				for o, row := range rows(e, list, "NAME", "MAY", "EXPIRES", "KEY") {
 					expires := "expired"
 					if left := o.Expires.Sub(e.now()); left > 0 {
 						expires = "in " + span(left)
 					}
-					t.row(o.Name, strings.TrimPrefix(mayText(o.ReadOnly), "may "), expires, o.Key[:min(16, len(o.Key))])
+					row(o.Name, strings.TrimPrefix(mayText(o.ReadOnly), "may "), expires, o.Key[:min(16, len(o.Key))])
 				}
-				t.flush()
 			})
 		},
 	}

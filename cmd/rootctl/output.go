@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -59,6 +61,19 @@ func (t *table) row(cells ...string) {
 }
 
 func (t *table) flush() { _ = t.w.Flush() }
+
+// rows prints a table of a list. The loop gets each element, and the function that prints its row.
+func rows[T any](e *env, list []T, header ...string) iter.Seq2[*T, func(cells ...string)] {
+	return func(yield func(*T, func(...string)) bool) {
+		t := newTable(e.stdout, header...)
+		defer t.flush()
+		for i := range list {
+			if !yield(&list[i], t.row) {
+				return
+			}
+		}
+	}
+}
 
 // fields writes "label  value" lines, skipping empty values.
 func (e *env) fields(pairs ...string) {
@@ -121,12 +136,7 @@ func rate(v float64) string {
 	return count(int64(v+0.5)) + "/s"
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
+func orDash(s string) string { return cmp.Or(s, "-") }
 
 func plural(n int, one, many string) string {
 	if n == 1 {

@@ -117,8 +117,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			return
 		}
 		e.printf("\n")
-		t := newTable(e.stdout, "FAMILY", "ENDPOINT", "MEMBER", "ATTACHED", "CONFIRMED", "LIVE", "LAST RECEIVED", "RTT")
-		for _, path := range p.Paths {
+		for path, row := range rows(e, p.Paths, "FAMILY", "ENDPOINT", "MEMBER", "ATTACHED", "CONFIRMED", "LIVE", "LAST RECEIVED", "RTT") {
 			endpoint, last, rtt := "-", "-", "-"
 			if path.Endpoint.IsValid() {
 				endpoint = path.Endpoint.String()
@@ -132,9 +131,8 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			if path.RTTMillis > 0 {
 				rtt = fmt.Sprintf("%.1f ms", path.RTTMillis)
 			}
-			t.row(path.Family, endpoint, orDash(path.Member), yesNo(path.Attached), yesNo(path.Confirmed), yesNo(path.Live), last, rtt)
+			row(path.Family, endpoint, orDash(path.Member), yesNo(path.Attached), yesNo(path.Confirmed), yesNo(path.Live), last, rtt)
 		}
-		t.flush()
 	})
 }
 

@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -43,8 +41,10 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 	if err != nil {
 		return err
 	}
+	line := e.newStatusLine()
+	defer line.done()
 	if !o.unchecked {
-		if err := checkIdentities(ctx, e, ids); err != nil {
+		if err := checkIdentities(ctx, line, ids); err != nil {
 			return err
 		}
 	}
@@ -54,7 +54,7 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 	var total admin.Imported
 	done := 0
 	for batch := range slices.Chunk(ids, admin.MaxImport) {
-		r, err := importBatch(ctx, e, e.rootd(), batch)
+		r, err := e.rootd().ImportPeers(ctx, batch)
 		if err != nil {
 			return fmt.Errorf("after %d of %d identities: %w", done, len(ids), err)
 		}
@@ -62,9 +62,9 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 		total.Created += r.Created
 		total.Known += r.Known
 		total.Collisions = append(total.Collisions, r.Collisions...)
-		e.progress("%d of %d identities", done, len(ids))
+		line.count("%d of %d identities", done, len(ids))
 	}
-	e.progressDone()
+	line.done()
 	err = e.print(total, nil, func() {
 		e.printf("%s imported, %s already known\n", plural(total.Created, "peer", "peers"), count(total.Known))
 	})
@@ -77,30 +77,11 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 	return err
 }
 
-func importBatch(ctx context.Context, e *env, c *admin.Client, ids []vl1.Identity) (*admin.Imported, error) {
-	ctx, cancel := e.limit(ctx)
-	defer cancel()
-	return c.ImportPeers(ctx, ids)
-}
-
 // readImport reads all identities of a file. The first mistake ends it, with its line.
 func readImport(e *env, file string) ([]vl1.Identity, error) {
-	r := e.stdin
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		r = f
-	}
-	b, err := io.ReadAll(r)
+	all, err := e.readText(file)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", file, err)
-	}
-	all, err := input.Text(b)
-	if err != nil {
-		return nil, &userError{what: file, err: err, hint: input.Hint}
+		return nil, err
 	}
 	var ids []vl1.Identity
 	seen := make(map[vl1.Address]int)
@@ -142,7 +123,7 @@ func publicIdentity(text string) (id vl1.Identity, secret bool, err error) {
 	return s.Identity, true, nil
 }
 
-func checkIdentities(ctx context.Context, e *env, ids []vl1.Identity) error {
+func checkIdentities(ctx context.Context, line *statusLine, ids []vl1.Identity) error {
 	var done atomic.Int64
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(runtime.GOMAXPROCS(0))
@@ -157,7 +138,7 @@ func checkIdentities(ctx context.Context, e *env, ids []vl1.Identity) error {
 					return &userError{what: fmt.Sprintf("identity %v is not valid, nothing is imported", batch[i].Address), err: err, hint: "for load tests with made-up identities, use --unchecked"}
 				}
 			}
-			e.progress("%d of %d identities checked", done.Add(int64(len(batch))), len(ids))
+			line.count("%d of %d identities checked", done.Add(int64(len(batch))), len(ids))
 			return nil
 		})
 	}

@@ -96,11 +96,9 @@ func (e *env) printOthers(all []restore.Other) {
 		return
 	}
 	e.printf("\n")
-	t := newTable(e.stdout, "REMOVED", "ID", "ADDRESS", "VOTER", "ANSWERS")
-	for _, o := range all {
-		t.row(o.Name, fmt.Sprint(o.ID), orDash(o.Address), yesNo(o.Voter), yesNo(o.Alive))
+	for o, row := range rows(e, all, "REMOVED", "ID", "ADDRESS", "VOTER", "ANSWERS") {
+		row(o.Name, fmt.Sprint(o.ID), orDash(o.Address), yesNo(o.Voter), yesNo(o.Alive))
 	}
-	t.flush()
 }
 
 // printPlanetStep prints what the operator has to do for the clients.

@@ -31,6 +31,7 @@ type rolling struct {
 	clients *fleetClients
 	chosen  []rollout.Cluster
 	id      string
+	other   string   // the operation under way that --plan cannot begin beside, or ""
 	of      string   // ID of the finished upgrade that this rollback undoes, or ""
 	begun   []string // members that this operation has started with, in order, as CLUSTER/MEMBER
 	done    map[string]bool
@@ -100,7 +101,13 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 		wrong = append(wrong, p) // clients with the older planet may know only the member that is restarted
 	}
 	if o.plan {
-		return r.printPlan(plan, wrong)
+		if r.other != "" {
+			wrong = append(wrong, r.other)
+		}
+		if err := r.printPlan(plan, wrong); err != nil || len(wrong) == 0 {
+			return err
+		}
+		return exitCode(exitFailed) // it would not begin
 	}
 	if len(wrong) > 0 {
 		return &userError{what: "not begun: " + strings.Join(wrong, "; "), hint: "fix this first; --plan shows all steps"}
@@ -613,11 +620,11 @@ func (r *rolling) find(seen []*sight) error {
 		}
 	}
 	switch {
-	case r.id != "" && !r.o.resume && r.o.kind != "rollback" && !r.o.plan:
+	case r.id != "" && !r.o.resume && r.o.kind != "rollback":
 		o := seen[slices.IndexFunc(seen, func(s *sight) bool { return s.operation.Running })].operation
-		return &userError{
-			what: fmt.Sprintf("%s by %s is under way since %s, or was interrupted", o.Kind, o.By, o.Began.Local().Format(time.DateTime)),
-			hint: "--resume continues it, upgrade --rollback undoes it, --abandon ends it",
+		r.other = fmt.Sprintf("%s by %s is under way since %s, or was interrupted", o.Kind, o.By, o.Began.Local().Format(time.DateTime))
+		if !r.o.plan {
+			return &userError{what: r.other, hint: "--resume continues it, upgrade --rollback undoes it, --abandon ends it"}
 		}
 	case r.id == "" && r.o.resume:
 		return &userError{what: "no operation to resume", hint: "see rootctl upgrade history"}

@@ -276,7 +276,7 @@ func (s *fakeMember) Status(context.Context) (*admin.Status, error) {
 		Planet:  s.summary(), Endpoints: s.dir.Planet.Roots[0].Endpoints,
 		Listen: []admin.ListenStatus{{Address: netip.MustParseAddrPort("0.0.0.0:9993"), Workers: 2}},
 		Rates:  admin.Rates{Window: 10, PacketsReceived: 15000, BytesReceived: 3e6, PacketsSent: 9.5, Hellos: 0.5},
-		Memory: 64 << 20, Problems: []string{"the disk is 91 % full"},
+		Memory: 64 << 20, Problems: []string{"the disk is 91 % full"}, Targets: []string{"service web does not reach its target"},
 	}, nil
 }
 

@@ -22,7 +22,6 @@ func newSnapshotDiff(e *env) *cobra.Command {
 			"counted, not listed. Devices that wait for authorization are not compared. " +
 			"It needs no rootd and no key.",
 		Example: "  rootctl snapshot diff monday.rootd tuesday.rootd\n  rootctl snapshot diff monday.rootd tuesday.rootd --limit 0 -o json",
-		Args:    wantArgs("OLD", "NEW"),
 		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit) },
 	}
 	c.Flags().IntVar(&limit, "limit", limit, "number of peers, networks and devices to list; 0 lists all")
@@ -101,11 +100,7 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	out.Peers = peerCounts{d.Added, d.Removed, d.Changed, d.Moved, d.SeenOnly, d.Identities, d.Unchanged}
 	out.Settings, out.Other = d.Settings(), others(a.Meta(), b.Meta(), d.Old, d.New)
 	out.NetworksDiff = snapshot.CompareNetworks(d.Old.Networks, d.New.Networks, limit)
-	if e.output == "json" {
-		return e.printJSON(out)
-	}
-	out.print(e)
-	return nil
+	return e.print(out, nil, func() { out.print(e) })
 }
 
 // peerChange names what became of a peer, "" if it is not worth a line.
@@ -185,12 +180,13 @@ func (d *difference) print(e *env) {
 	}
 	e.printf("\n")
 	t := newTable(e.stdout, "PEERS", "")
-	for _, row := range []struct {
-		what string
-		n    int
-	}{{"added", c.Added}, {"removed", c.Removed}, {"changed", c.Changed}, {"  moved to another member", c.Moved}, {"  only seen at another time", c.SeenOnly}, {"  another identity", c.Identity}, {"unchanged", c.Unchanged}} {
-		t.row(row.what, count(row.n))
-	}
+	t.row("added", count(c.Added))
+	t.row("removed", count(c.Removed))
+	t.row("changed", count(c.Changed))
+	t.row("  moved to another member", count(c.Moved))
+	t.row("  only seen at another time", count(c.SeenOnly))
+	t.row("  another identity", count(c.Identity))
+	t.row("unchanged", count(c.Unchanged))
 	t.flush()
 	if len(d.Settings)+len(d.Other) > 0 {
 		e.printf("\n")
@@ -205,11 +201,9 @@ func (d *difference) print(e *env) {
 	}
 	if len(d.Listed) > 0 {
 		e.printf("\n")
-		t = newTable(e.stdout, "PEER", "")
-		for _, p := range d.Listed {
-			t.row(p.Address, p.What)
+		for p, row := range rows(e, d.Listed, "PEER", "") {
+			row(p.Address, p.What)
 		}
-		t.flush()
 		if all := c.Added + c.Removed + c.Changed - c.SeenOnly; all > len(d.Listed) {
 			e.printf("and %s more: --limit 0 lists all\n", count(all-len(d.Listed)))
 		}
@@ -229,29 +223,23 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	)
 	if len(n.Listed) > 0 {
 		e.printf("\n")
-		t := newTable(e.stdout, "NETWORK", "NAME", "WHAT", "OLD", "NEW")
-		for i := range n.Listed {
-			x := &n.Listed[i]
+		for x, row := range rows(e, n.Listed, "NETWORK", "NAME", "WHAT", "OLD", "NEW") {
 			for _, c := range x.Changes {
 				what := c.What
 				if x.What != "changed" {
 					what = x.What + ", " + what
 				}
-				t.row(x.ID.String(), orDash(x.Name), what, orDash(c.Old), orDash(c.New))
+				row(x.ID.String(), orDash(x.Name), what, orDash(c.Old), orDash(c.New))
 			}
 		}
-		t.flush()
 	}
 	if len(m.Listed) > 0 {
 		e.printf("\n")
-		t := newTable(e.stdout, "DEVICE", "NETWORK", "NAME", "WHAT", "OLD", "NEW")
-		for i := range m.Listed {
-			x := &m.Listed[i]
+		for x, row := range rows(e, m.Listed, "DEVICE", "NETWORK", "NAME", "WHAT", "OLD", "NEW") {
 			for _, c := range x.Changes {
-				t.row(x.Address.String(), cmp.Or(x.NetworkName, x.Network.String()), orDash(x.Name), c.What, orDash(c.Old), orDash(c.New))
+				row(x.Address.String(), cmp.Or(x.NetworkName, x.Network.String()), orDash(x.Name), c.What, orDash(c.Old), orDash(c.New))
 			}
 		}
-		t.flush()
 	}
 	if d.Truncated {
 		e.printf("and more: %s\n", hint)

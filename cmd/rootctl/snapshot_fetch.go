@@ -2,9 +2,11 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,7 +26,6 @@ func newSnapshotList(e *env) *cobra.Command {
 		Long: "list lists the archives in a store, the newest first: those that rootd has put there, and those that were saved by hand, under any name. A store is a directory, or " +
 			"s3://BUCKET/PREFIX of an S3-compatible server. list needs no rootd. It does not verify the archives: see fetch and verify.",
 		Example: "  rootctl snapshot list /mnt/backup/alice\n  rootctl snapshot list s3://backups/alice --s3-endpoint https://s3.example.net",
-		Args:    wantArgs("STORE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return snapshotList(cmd.Context(), e, args[0], &o) },
 	}
 	o.flags(c)
@@ -54,19 +55,15 @@ func snapshotList(ctx context.Context, e *env, where string, o *storeOptions) er
 	for _, b := range all {
 		out = append(out, listed{b.Name, store.String() + "/" + b.Name, b.Cluster, b.Taken, b.Index, b.Size})
 	}
-	if e.output == "json" {
-		return e.printJSON(out)
-	}
-	if len(out) == 0 {
-		e.note("no backups in %s", store)
-		return nil
-	}
-	t := newTable(e.stdout, "TAKEN", "CLUSTER", "INDEX", "SIZE", "ARCHIVE")
-	for _, b := range out {
-		t.row(b.Taken.UTC().Format(time.DateTime), b.Cluster, count(b.Index), bytesText(b.Bytes), b.URL)
-	}
-	t.flush()
-	return nil
+	return e.print(out, nil, func() {
+		if len(out) == 0 {
+			e.note("no backups in %s", store)
+			return
+		}
+		for b, row := range rows(e, out, "TAKEN", "CLUSTER", "INDEX", "SIZE", "ARCHIVE") {
+			row(b.Taken.UTC().Format(time.DateTime), b.Cluster, count(b.Index), bytesText(b.Bytes), b.URL)
+		}
+	})
 }
 
 // archives lists the archives in a store, and warns of files that cannot be read.
@@ -88,7 +85,6 @@ func newSnapshotFetch(e *env) *cobra.Command {
 			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is an archive of the same cluster.",
 		Example: "  rootctl snapshot fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
 			"  rootctl snapshot fetch s3://backups/alice/alice-0b1f8a2c-20261122T170501Z-i4711.rootd alice.rootd",
-		Args: wantArgs("ARCHIVE", "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return snapshotFetch(cmd.Context(), e, args[0], args[1], &o)
 		},
@@ -121,20 +117,18 @@ func snapshotFetch(ctx context.Context, e *env, where, file string, o *storeOpti
 		return err
 	}
 	out.took = time.Since(began)
-	if e.output == "json" {
-		return e.printJSON(out)
-	}
-	m := out.Meta
-	e.fields(
-		"Fetched", fmt.Sprintf("%s  %s, verified", out.File, bytesText(out.Bytes)),
-		"From", out.From,
-		"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
-		"Cluster", fmt.Sprintf("%s  %s", m.Cluster.Name, m.Cluster.ID),
-		"Peers", count(m.Counts.Peers),
-		"Secrets", secretsText(m),
-		"Took", fmt.Sprintf("%s, %s", out.took.Round(time.Millisecond), throughput(out.Bytes, out.took)),
-	)
-	return nil
+	return e.print(out, nil, func() {
+		m := out.Meta
+		e.fields(
+			"Fetched", fmt.Sprintf("%s  %s, verified", out.File, bytesText(out.Bytes)),
+			"From", out.From,
+			"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
+			"Cluster", fmt.Sprintf("%s  %s", m.Cluster.Name, m.Cluster.ID),
+			"Peers", count(m.Counts.Peers),
+			"Secrets", secretsText(m),
+			"Took", fmt.Sprintf("%s, %s", out.took.Round(time.Millisecond), throughput(out.Bytes, out.took)),
+		)
+	})
 }
 
 // locate finds the archive that a user names: by itself, or by a store whose newest archive is meant.
@@ -200,4 +194,48 @@ func (e *env) fetch(ctx context.Context, store agent.Store, name, file string, s
 		return nil, n, err
 	}
 	return a.Meta(), n, f.Commit()
+}
+
+// storeOptions say how to reach an S3-compatible store. Credentials come from a file, else from where other tools take them: the environment,
+// or the machine.
+type storeOptions struct {
+	endpoint    string
+	region      string
+	credentials string
+}
+
+func (o *storeOptions) flags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&o.endpoint, "s3-endpoint", "", "https://HOST of the store, default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, else Amazon's")
+	f.StringVar(&o.region, "s3-region", "", "region of the bucket, default AWS_REGION, AWS_DEFAULT_REGION, else the store is asked")
+	f.StringVar(&o.credentials, "s3-credentials", "", "file of two lines, access key and secret key, default AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role")
+}
+
+// open returns the store of a name: a directory or s3://BUCKET/PREFIX.
+func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
+	s := agent.S3Options{
+		Endpoint: cmp.Or(o.endpoint, e.getenv("AWS_ENDPOINT_URL_S3"), e.getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"),
+		Region:   cmp.Or(o.region, e.getenv("AWS_REGION"), e.getenv("AWS_DEFAULT_REGION")),
+	}
+	if err := s.ReadCredentials(o.credentials); err != nil {
+		return nil, err
+	}
+	store, err := agent.Open(where, s)
+	if err != nil {
+		return nil, &userError{what: where, err: err, usage: true}
+	}
+	return store, nil
+}
+
+// splitURL splits the name of a file in a store. The name is empty where there is no file to name: in s3://BUCKET.
+func splitURL(where string) (store, name string) {
+	where = strings.TrimRight(where, "/")
+	store, name = path.Split(where)
+	if store == "s3://" {
+		return where, ""
+	}
+	if store = strings.TrimRight(store, "/"); store == "" {
+		store = "."
+	}
+	return store, name
 }

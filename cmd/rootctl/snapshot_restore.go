@@ -37,7 +37,6 @@ func newSnapshotRestore(e *env) *cobra.Command {
 			"have the restored state.\n\n" +
 			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
 		Example: "  rootctl snapshot restore alice.rootd --dry-run\n  rootctl snapshot restore alice.rootd\n  rootctl snapshot restore alice.rootd --network home",
-		Args:    wantArgs("FILE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return snapshotRestore(cmd.Context(), e, args[0], o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the archive, show what would be replaced, change nothing")
@@ -70,7 +69,7 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 	if err != nil {
 		return err
 	}
-	now, err := ask(ctx, e, func(ctx context.Context, c *admin.Client) (*admin.Status, error) { return c.Status(ctx) })
+	now, err := e.rootd().Status(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,12 +89,10 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 		}
 	}
 	if o.dryRun {
-		if e.output == "json" {
-			return e.printJSON(plan)
-		}
-		e.printRestorePlan(plan)
-		e.printf("\nNothing was changed (--dry-run).\n")
-		return nil
+		return e.print(plan, nil, func() {
+			e.printRestorePlan(plan)
+			e.printf("\nNothing was changed (--dry-run).\n")
+		})
 	}
 	if !o.yes {
 		e.printRestorePlan(plan)
@@ -107,22 +104,20 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 		return err
 	}
 	plan.Done, plan.Networks = true, plan.Restoration.Networks
-	if e.output == "json" {
-		return e.printJSON(plan)
-	}
-	r := plan.Restoration
-	e.fields(
-		"restored", fmt.Sprintf("%s peers (%s before), %d settings, from log index %s on", count(r.Peers), count(r.Before), r.Settings, count(r.Index)),
-		"contents", r.Contents,
-		"voters", strings.Join(r.Voters, ", "),
-		"took", fmt.Sprintf("%.1f s", r.Seconds),
-	)
-	if o.yes && r.Networks != nil { // else they were shown before
-		e.printf("\n")
-		e.printRestoredNetworks(r.Networks)
-	}
-	e.printMissing(r.Missing)
-	return nil
+	return e.print(plan, nil, func() {
+		r := plan.Restoration
+		e.fields(
+			"restored", fmt.Sprintf("%s peers (%s before), %d settings, from log index %s on", count(r.Peers), count(r.Before), r.Settings, count(r.Index)),
+			"contents", r.Contents,
+			"voters", strings.Join(r.Voters, ", "),
+			"took", fmt.Sprintf("%.1f s", r.Seconds),
+		)
+		if o.yes && r.Networks != nil { // else they were shown before
+			e.printf("\n")
+			e.printRestoredNetworks(r.Networks)
+		}
+		e.printMissing(r.Missing)
+	})
 }
 
 func (e *env) printMissing(voters []string) {
@@ -213,9 +208,7 @@ func send[T any](e *env, file string, to func(*admin.Client, io.Reader) (T, erro
 	defer f.Close()
 	p := e.newProgress("sending", fileSize(file))
 	defer p.done()
-	c := e.client()
-	defer c.Close()
-	return to(c, io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
+	return to(e.rootd(), io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
 }
 
 func (e *env) printRestorePlan(p *restorePlan) {

@@ -17,7 +17,6 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/input"
 )
 
 type saveOptions struct {
@@ -43,7 +42,6 @@ func newSnapshotSave(e *env) *cobra.Command {
 		Example: "  rootctl snapshot save /backup/alice.rootd -r age1qe...\n" +
 			"  rootctl snapshot save alice.rootd --passphrase-file /root/passphrase\n" +
 			"  rootctl snapshot save - -r age1qe... | ssh backup 'cat > alice.rootd && rootctl snapshot verify alice.rootd'",
-		Args: wantArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error { return snapshotSave(cmd.Context(), e, args[0], o) },
 	}
 	f := c.Flags()
@@ -87,9 +85,7 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	} else {
 		out.Warnings = []string{"the archive contains no secrets: to restore it on new machines you also need identity.secret, ca.key and planet.key"}
 	}
-	client := e.client()
-	defer client.Close()
-	if err := e.saveFrom(ctx, client, file, o.stale, dir, secrets, seal, out); err != nil {
+	if err := e.saveFrom(ctx, e.rootd(), file, o.stale, dir, secrets, seal, out); err != nil {
 		return err
 	}
 	return out.print(e)
@@ -116,15 +112,20 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	}
 	p := e.newProgress("saving", head.Bytes)
 	defer p.done()
-	job := saveJob{e: e, meta: meta, secrets: secrets, seal: seal, progress: p, state: func(w io.Writer) error {
-		_, err := io.CopyBuffer(struct{ io.Writer }{io.MultiWriter(w, p)}, struct{ io.Reader }{state}, make([]byte, 1<<18))
-		return err
-	}}
+	write := func(to io.Writer) (*snapshot.Written, error) {
+		return snapshot.Write(to, meta, func(w io.Writer) error {
+			_, err := io.CopyBuffer(struct{ io.Writer }{io.MultiWriter(w, p)}, struct{ io.Reader }{state}, make([]byte, 1<<18))
+			return err
+		}, secrets, seal)
+	}
 	var written *snapshot.Written
-	if file == "-" {
-		written, err = job.toStdout()
-	} else {
-		written, err = job.toFile(file)
+	switch {
+	case file != "-":
+		written, err = e.writeArchive(file, meta.Cluster.ID, p, write)
+	case isTerminal(e.stdout):
+		err = usageError("cannot write an archive to a terminal: redirect the output, or name a file")
+	default:
+		written, err = write(e.stdout)
 	}
 	if err != nil {
 		return err
@@ -132,19 +133,15 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	p.done()
 	out.Meta, out.Bytes, out.State, out.Seconds = written.Meta, written.Bytes, written.StateBytes, time.Since(began).Seconds()
 	out.Verified = file != "-"
-	out.note(ctx, e, client)
+	out.note(ctx, client)
 	return nil
 }
 
 func (o *saveOptions) seal(e *env) (snapshot.Seal, error) {
 	if o.recipientsFile != "" {
-		b, err := os.ReadFile(o.recipientsFile)
+		text, err := e.readText(o.recipientsFile)
 		if err != nil {
 			return snapshot.Seal{}, err
-		}
-		text, err := input.Text(b)
-		if err != nil {
-			return snapshot.Seal{}, &userError{what: o.recipientsFile, err: err, hint: input.Hint}
 		}
 		for line := range strings.Lines(text) {
 			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
@@ -201,25 +198,9 @@ func missingSecrets(s *snapshot.Secrets) (warnings []string) {
 	return warnings
 }
 
-// saveJob writes one archive.
-type saveJob struct {
-	e        *env
-	meta     snapshot.Meta
-	secrets  snapshot.Secrets
-	seal     snapshot.Seal
-	state    func(io.Writer) error
-	progress *progress
-}
-
-func (j *saveJob) toStdout() (*snapshot.Written, error) {
-	if isTerminal(j.e.stdout) {
-		return nil, usageError("cannot write an archive to a terminal: redirect the output, or name a file")
-	}
-	return snapshot.Write(j.e.stdout, j.meta, j.state, j.secrets, j.seal)
-}
-
-func (j *saveJob) toFile(path string) (*snapshot.Written, error) {
-	if err := mayReplaceArchive(path, j.meta.Cluster.ID); err != nil {
+// writeArchive writes an archive to a file, and reads it back before it gets its name.
+func (e *env) writeArchive(path, cluster string, p *progress, write func(io.Writer) (*snapshot.Written, error)) (*snapshot.Written, error) {
+	if err := mayReplaceArchive(path, cluster); err != nil {
 		return nil, err
 	}
 	f, err := snapshot.Create(path)
@@ -227,12 +208,12 @@ func (j *saveJob) toFile(path string) (*snapshot.Written, error) {
 		return nil, err
 	}
 	defer f.Abandon()
-	written, err := snapshot.Write(f, j.meta, j.state, j.secrets, j.seal)
+	written, err := write(f)
 	if err != nil {
 		return nil, err
 	}
-	j.progress.done()
-	check := j.e.newProgress("verifying", written.Bytes)
+	p.done()
+	check := e.newProgress("verifying", written.Bytes)
 	defer check.done()
 	if err := f.Sync(); err != nil {
 		return nil, fmt.Errorf("write archive: %w", err)
@@ -269,7 +250,7 @@ func mayReplaceArchive(path, cluster string) error {
 }
 
 // note records the backup in the log.
-func (s *saved) note(ctx context.Context, e *env, c *admin.Client) {
+func (s *saved) note(ctx context.Context, c *admin.Client) {
 	switch {
 	case !s.Verified:
 		s.Warnings = append(s.Warnings, "an archive on standard output is not verified, and does not count as a backup: run rootctl snapshot verify where you store it")
@@ -278,8 +259,6 @@ func (s *saved) note(ctx context.Context, e *env, c *admin.Client) {
 		s.Warnings = append(s.Warnings, "the last changes may be missing, so the archive does not count as a backup")
 		return
 	}
-	ctx, cancel := e.limit(ctx)
-	defer cancel()
 	m := &s.Meta
 	_, err := c.NoteBackup(ctx, admin.Backup{
 		Taken: m.Created, Index: m.Index, Where: backupName(s.File),
@@ -307,20 +286,18 @@ func (s *saved) print(e *env) error {
 		e.note("saved index %d, %s, %s", s.Meta.Index, plural(s.Meta.Counts.Peers, "peer", "peers"), bytesText(s.Bytes))
 		return nil
 	}
-	if e.output == "json" {
-		return e.printJSON(s)
-	}
-	took := time.Duration(s.Seconds * float64(time.Second))
-	e.fields(
-		"Saved", fmt.Sprintf("%s  %s, verified", s.File, bytesText(s.Bytes)),
-		"Cluster", fmt.Sprintf("%s  %s", s.Meta.Cluster.Name, s.Meta.Cluster.ID),
-		"Index", fmt.Sprintf("%d, term %d, from %s", s.Meta.Index, s.Meta.Term, fromText(&s.Meta)),
-		"Peers", count(s.Meta.Counts.Peers),
-		"State hash", s.Meta.StateHash,
-		"Secrets", secretsText(&s.Meta),
-		"Took", fmt.Sprintf("%s, %s of state", took.Round(time.Millisecond), throughput(s.State, took)),
-	)
-	return nil
+	return e.print(s, nil, func() {
+		took := time.Duration(s.Seconds * float64(time.Second))
+		e.fields(
+			"Saved", fmt.Sprintf("%s  %s, verified", s.File, bytesText(s.Bytes)),
+			"Cluster", fmt.Sprintf("%s  %s", s.Meta.Cluster.Name, s.Meta.Cluster.ID),
+			"Index", fmt.Sprintf("%d, term %d, from %s", s.Meta.Index, s.Meta.Term, fromText(&s.Meta)),
+			"Peers", count(s.Meta.Counts.Peers),
+			"State hash", s.Meta.StateHash,
+			"Secrets", secretsText(&s.Meta),
+			"Took", fmt.Sprintf("%s, %s of state", took.Round(time.Millisecond), throughput(s.State, took)),
+		)
+	})
 }
 
 func fromText(m *snapshot.Meta) string {

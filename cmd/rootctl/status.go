@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -82,10 +83,11 @@ func (e *env) printStatus(s *admin.Status) {
 			rate(s.Rates.PacketsSent), bitRate(s.Rates.BytesSent), rate(s.Rates.Dropped)),
 		"work", fmt.Sprintf("HELLO %s, WHOIS %s, relayed %s, introductions %s, log entries %s", rate(s.Rates.Hellos), rate(s.Rates.Whois),
 			rate(s.Rates.Relayed), rate(s.Rates.Introductions), rate(s.Rates.LogEntries)),
+		"express", s.Express,
 		"memory", memory,
 		"metrics", s.Metrics,
 	)
-	for _, p := range s.Problems {
+	for _, p := range slices.Concat(s.Problems, s.Targets) {
 		e.printf("! %s\n", p)
 	}
 }

@@ -71,6 +71,13 @@ func (l *statusLine) set(text string) {
 	fmt.Fprintln(l.w, text)
 }
 
+// count shows a text that changes often, on a terminal only.
+func (l *statusLine) count(format string, a ...any) {
+	if l.live {
+		l.set(fmt.Sprintf(format, a...))
+	}
+}
+
 // done clears the line. It can be called twice, and set can be called afterwards.
 func (l *statusLine) done() {
 	l.mu.Lock()
@@ -80,15 +87,6 @@ func (l *statusLine) done() {
 		l.shown = false
 	}
 }
-
-// progress replaces the progress line on a terminal.
-func (e *env) progress(format string, a ...any) {
-	if isTerminal(e.stderr) {
-		fmt.Fprintf(e.stderr, "\r\x1b[K"+format, a...)
-	}
-}
-
-func (e *env) progressDone() { e.progress("") }
 
 const progressEvery = 200 * time.Millisecond
 

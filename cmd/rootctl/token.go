@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/join"
 )
 
 func newToken(e *env) *cobra.Command {
@@ -49,7 +50,7 @@ func tokenCreate(ctx context.Context, e *env, life time.Duration, note string) e
 			"trusts", t.CA,
 		)
 		name := "NAME"
-		if validName(note) {
+		if join.ValidName(note) {
 			name = note
 		}
 		e.printf("\nOn the new machine, with its public address (whoever has this line can become a member):\n\n"+
@@ -70,15 +71,13 @@ func newTokenList(e *env) *cobra.Command {
 					e.note("no tokens")
 					return
 				}
-				t := newTable(e.stdout, "ID", "STATE", "EXPIRES", "MEMBER", "NOTE")
-				for _, k := range list {
+				for k, row := range rows(e, list, "ID", "STATE", "EXPIRES", "MEMBER", "NOTE") {
 					expires := "-"
 					if k.State == admin.TokenOpen {
 						expires = "in " + span(k.Expires.Sub(e.now()))
 					}
-					t.row(k.ID, k.State, expires, orDash(k.Member), orDash(k.Note))
+					row(k.ID, k.State, expires, orDash(k.Member), orDash(k.Note))
 				}
-				t.flush()
 			})
 		},
 	}

@@ -25,10 +25,7 @@ func newUpgrade(e *env) *cobra.Command {
 		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e))
 	c.Example = "  rootctl upgrade --fleet fleet.toml --plan\n  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume\n  rootctl upgrade --fleet fleet.toml --rollback\n  rootctl upgrade status"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if o.fleet == "" {
-			if cmd.Flags().NFlag() > 0 {
-				return usageError("--fleet is missing")
-			}
+		if cmd.Flags().NFlag() == 0 {
 			return cmd.Help()
 		}
 		if back {
@@ -51,12 +48,7 @@ func newRestart(e *env) *cobra.Command {
 		Short:   "Restart a fleet member by member",
 		Long:    "restart works like upgrade, but runs the restart command of the fleet file. Use it to apply a new configuration.",
 		Example: "  rootctl restart --fleet fleet.toml --plan\n  rootctl restart --fleet fleet.toml --only alice",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.fleet == "" {
-				return usageError("--fleet is missing")
-			}
-			return e.roll(cmd.Context(), o)
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return e.roll(cmd.Context(), o) },
 	}
 	rollFlags(c, &o)
 	c.Flags().Bool("rolling", true, "restart one member after the other (always on)")
@@ -84,11 +76,9 @@ func newUpgradeHistory(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o, err := e.rootd().Operation(cmd.Context())
 			return e.print(o, err, func() {
-				t := newTable(e.stdout, "TIME", "OPERATION", "STEP")
-				for _, l := range o.History {
-					t.row(l.At.Local().Format(time.DateTime), l.ID, l.Text)
+				for l, row := range rows(e, o.History, "TIME", "OPERATION", "STEP") {
+					row(l.At.Local().Format(time.DateTime), l.ID, l.Text)
 				}
-				t.flush()
 				if o.Running {
 					e.note("\n%s by %s is under way, or was interrupted: its last step was %s", o.Kind, o.By, ago(e.now(), o.Last))
 				}
@@ -169,11 +159,9 @@ func newUpgradeStatus(e *env) *cobra.Command {
 			return e.print(v, err, func() {
 				e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all members", v.Understood))
 				e.printf("\n")
-				t := newTable(e.stdout, "NAME", "STATUS", "VERSION", "UNDERSTANDS")
-				for _, m := range v.Members {
-					t.row(m.Name, m.Status, orDash(m.Version), strconv.Itoa(m.Feature))
+				for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "UNDERSTANDS") {
+					row(m.Name, m.Status, orDash(m.Version), strconv.Itoa(m.Feature))
 				}
-				t.flush()
 				if v.Understood > v.Used {
 					e.note("\nall members understand level %d: rootctl upgrade finalize switches to it; you cannot go back to an older version afterwards", v.Understood)
 				}
@@ -204,20 +192,18 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 					return err
 				}
 			}
-			if e.output == "json" {
-				before := v.Used
-				v.Used = v.Understood
-				return e.printJSON(struct {
-					Before int `json:"before"`
-					*versions
-				}{before, v})
-			}
-			if v.Understood == v.Used {
-				e.printf("nothing to do: the cluster already uses feature level %d\n", v.Used)
-				return nil
-			}
-			e.printf("feature level %d -> %d\n", v.Used, v.Understood)
-			return nil
+			now := struct {
+				Before int `json:"before"`
+				*versions
+			}{v.Used, v}
+			v.Used = v.Understood
+			return e.print(now, nil, func() {
+				if now.Before == v.Used {
+					e.printf("nothing to do: the cluster already uses feature level %d\n", v.Used)
+					return
+				}
+				e.printf("feature level %d -> %d\n", now.Before, v.Used)
+			})
 		},
 	}
 }

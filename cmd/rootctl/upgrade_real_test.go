@@ -279,6 +279,9 @@ func (h *hands) stops(fleet string) {
 	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--yes", "--save", ""); code != 1 || !strings.Contains(out, "is under way since") {
 		h.Errorf("another one begins: exit code %d:\n%s", code, out)
 	}
+	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--plan"); code != 1 || !strings.Contains(out, "\n! upgrade by ") {
+		h.Errorf("a plan that could not begin: exit code %d:\n%s", code, out)
+	}
 	if _, err := h.admin(0).RemoveMember(h.ctx, "m2", admin.RemoveOptions{}); err == nil || !strings.Contains(err.Error(), "upgrade by") {
 		h.Errorf("a member is removed meanwhile: %v", err)
 	}

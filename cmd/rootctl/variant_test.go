@@ -36,9 +36,10 @@ var variants = map[variant][]edit{
 		{"fsm/note.go", "", note},
 		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 4\n\t}\n"},
 		{"fsm/command.go", "return new(Restore) }},\n", "return new(Restore) }},\n\tKindNote: {\"note\", func() Command { return new(Note) }},\n"},
-		{"fsm/apply.go", "\tcase *Restore:\n", "\tcase *Note:\n\t\treturn Response{Err: f.note(c)}\n\tcase *Restore:\n"},
-		{"fsm/settings.go", "\t\t{\n\t\t\t1, \"keep_alive\", ", "\t\t{\n\t\t\t4, \"last_note\", \"\", \"the last note in the log\",\n" +
-			"\t\t\tnumber(func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\t},\n\t\t{\n\t\t\t1, \"keep_alive\", "},
+		{
+			"fsm/settings.go", "\t\tduration(1, \"keep_alive\", ",
+			"\t\tnumber(4, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
+		},
 		{"fsm/settings.go", "\tFeatureLevel       int\n", "\tFeatureLevel int\n\tLastNote int\n"},
 
 		{"fsm/cluster/settings.go", "const raiseEvery = 10 * time.Second\n", "const raiseEvery = 500 * time.Millisecond\n"},
@@ -49,7 +50,7 @@ var variants = map[variant][]edit{
 	previous: {
 		{"fsm/build/build.go", "const FeatureLevel = 3\n", "const FeatureLevel = 2\n"},
 		{"fsm/codec.go", "; int(k) >= len(kinds) ||", "; k >= KindNetwork ||"},
-		{"fsm/persist.go", "snapshotVersion = networksFrom ", "snapshotVersion = networksFrom - 1 "},
+		{"fsm/persist.go", "networksVersion = 5 ", "networksVersion = 4 "},
 	},
 	crash: {{"cmd/rootd/main.go", "func main() {\n", "func main() {\n\tpanic(\"a bug\")\n"}},
 	deaf: {
@@ -77,7 +78,7 @@ func (*Note) Kind() Kind { return KindNote }
 
 func (c *Note) payload(w *wire) { num(w, 4, &c.N) }
 
-func (f *FSM) note(c *Note) error { return f.set([]KeyValue{{"last_note", strconv.Itoa(int(c.N))}}) }
+func (c *Note) apply(f *FSM) error { return f.set([]KeyValue{{"last_note", strconv.Itoa(int(c.N))}}) }
 `
 
 // TestVariants finds edits whose text has changed, without compiling.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -25,15 +26,24 @@ var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "
 // member is a source with one network, whose names are all the same text.
 type member struct {
 	Source
-	name string
+	name    string
+	changes []*admin.Change
 }
+
+func (m *member) Record(context.Context, string, string) {}
 
 const home = vl2.NetworkID(0x8056c2e21c000001)
 
 func (m *member) network() admin.Network {
 	return admin.Network{ID: home, Devices: 2, Authorized: 1, Waiting: 1, NetworkSettings: admin.NetworkSettings{
-		Name: m.name, RulesSource: "# " + m.name + "\naccept;", DNS: admin.DNS{Domain: m.name}, Tags: []admin.NetworkTag{{ID: 1, Name: m.name}},
+		Name: m.name, RulesSource: "# " + m.name + "\naccept;", DNS: admin.DNS{Domain: m.name}, Tags: []admin.NetworkTag{{ID: 1, Name: m.name}}, Records: []string{m.name},
+		Services: []admin.NetworkService{{Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.20.0.1")}, Forwards: []admin.ServiceForward{{Protocol: "tcp", Port: 443, To: m.name, Member: m.name}}}},
 	}}
+}
+
+func (m *member) ChangeNetwork(_ context.Context, c *admin.Change) (*admin.Network, error) {
+	m.changes = append(m.changes, c)
+	return nil, nil
 }
 
 func (m *member) device(waiting bool) admin.Device {
@@ -310,6 +320,43 @@ func TestNames(t *testing.T) {
 					t.Errorf("%s with %.20q has %s", p.path, name, bad)
 				}
 			}
+		}
+	}
+}
+
+// TestServices: forms become changes of the network, and mistakes in them are explained.
+func TestServices(t *testing.T) {
+	m := &member{name: "x"}
+	web, l := serve(t, m)
+	c := browser(t, web, l, admin.ConsoleNetworks)
+	if status, _ := ask(t, c, http.MethodPost, web.URL+"/networks/"+home.String()+"/services", url.Values{"do": {"add"}, "service": {"nas"}, "to": {"127.0.0.1:22"}}); status != http.StatusForbidden || m.changes != nil {
+		t.Errorf("somebody who may only change networks opens a program of the members: %d", status)
+	}
+	c = browser(t, web, l, admin.ConsoleEverything)
+	for _, f := range []struct {
+		form url.Values
+		want string // in the change, or with ! in the page
+	}{
+		{url.Values{"do": {"add"}, "service": {" DNS "}}, "web at [10.20.0.1], DNS false, to [443=x/tcp@x]; dns at [], DNS true, to []; [] []"},
+		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5:443/tcp 80=10.0.0.6:81/udp"}}, "nas at [], DNS false, to [10.0.0.5:443/tcp 80=10.0.0.6:81/udp]; "},
+		{url.Values{"do": {"add"}, "service": {"nas"}}, "!where members reach the service"},
+		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5"}}, "!the port is missing"},
+		{url.Values{"do": {"add"}, "service": {"web"}, "to": {"10.0.0.5:1"}}, "!there is a service web already"},
+		{url.Values{"do": {"remove web"}}, "[] []"},
+		{url.Values{"do": {"save"}, "revision": {"0"}, "records": {"a A 10.0.0.1\r\n\r\nb\tA 10.0.0.2"}, "resolvers": {"9.9.9.9"}}, "[a A 10.0.0.1 b A 10.0.0.2] [9.9.9.9:53]"},
+		{url.Values{"do": {"save"}, "revision": {"1"}}, "!somebody else changed"},
+	} {
+		m.changes = nil
+		_, body := ask(t, c, http.MethodPost, web.URL+"/networks/"+home.String()+"/services", f.form)
+		got := ""
+		if len(m.changes) == 1 {
+			for _, s := range m.changes[0].Services {
+				got += fmt.Sprintf("%s at %v, DNS %v, to %s; ", s.Name, s.Addresses, s.DNS, s.ForwardText())
+			}
+			got += fmt.Sprint(m.changes[0].Records, m.changes[0].Resolvers)
+		}
+		if want, refused := strings.CutPrefix(f.want, "!"); refused && (got != "" || !strings.Contains(body, want)) || !refused && !strings.Contains(got, want) {
+			t.Errorf("%v: %q\nwant %s", f.form, got, f.want)
 		}
 	}
 }

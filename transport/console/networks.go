@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -57,7 +58,7 @@ func wrong(err error) error {
 // networkData is what all pages of a network show.
 type networkData struct {
 	*admin.Network
-	Part    string // of the address: "", "settings", "rules"
+	Part    string // of the address: "", "settings", "services", "rules"
 	Search  string
 	Waiting []admin.FoundDevice
 	Found   *admin.FoundDevices
@@ -81,6 +82,26 @@ func (q *request) network() (*admin.Network, error) {
 		return nil, &admin.Error{Status: http.StatusNotFound, Why: err.Error()}
 	}
 	return q.ShowNetwork(q.Context(), id)
+}
+
+// inNetwork gives an action the network of the page.
+func inNetwork(run func(*request, *admin.Network) (string, error)) func(*request) (string, error) {
+	return func(q *request) (string, error) {
+		n, err := q.network()
+		if err != nil {
+			return "", err
+		}
+		return run(q, n)
+	}
+}
+
+// shownNetwork returns the network if it is as the form showed it.
+func (q *request) shownNetwork() (*admin.Network, error) {
+	n, err := q.network()
+	if err == nil && q.PostForm.Get("revision") != strconv.FormatUint(n.Revision, 10) {
+		err = admin.Refuse("", "somebody else changed this network meanwhile", "compare, and save again")
+	}
+	return n, err
 }
 
 // networkDevices is the first page of a network: its devices, those that wait before all others.
@@ -125,11 +146,7 @@ func authorize(c *admin.DeviceChange) {
 // changeDevices does the same to all devices that were chosen.
 func changeDevices(done string, change func(*admin.DeviceChange)) func(*request) (string, error) {
 	return func(q *request) (string, error) {
-		text := q.PostForm.Get("network")
-		if text == "" {
-			text = q.PathValue("id")
-		}
-		id, err := vl2.ParseNetworkID(text)
+		id, err := vl2.ParseNetworkID(cmp.Or(q.PostForm.Get("network"), q.PathValue("id")))
 		if err != nil {
 			return "", wrong(err)
 		}
@@ -165,32 +182,25 @@ func networkSettings() *page {
 		},
 		do: map[string]action{
 			"save": {networks, saveNetwork},
-			"delete": {networks, func(q *request) (string, error) {
-				n, err := q.network()
-				if err != nil {
-					return "", err
-				}
+			"delete": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 				if q.PostForm.Get("id") != n.ID.String() {
 					return "", wrong(errors.New("to delete the network, write its ID"))
 				}
-				_, err = q.DeleteNetwork(q.Context(), n.ID)
+				_, err := q.DeleteNetwork(q.Context(), n.ID)
 				q.next = "/networks"
 				return "Network " + n.Name + " deleted", err
-			}},
+			})},
 		},
 	}
 }
 
 func saveNetwork(q *request) (string, error) {
-	n, err := q.network()
+	n, err := q.shownNetwork()
 	if err != nil {
 		return "", err
 	}
 	f := q.PostForm
-	if f.Get("revision") != strconv.FormatUint(n.Revision, 10) {
-		return "", admin.Refuse("", "somebody else changed this network meanwhile", "compare, and save again")
-	}
-	c := &admin.Change{ID: n.ID, Set: []string{"name", "public", "broadcast", "mtu", "multicast_limit", "assign", "routes", "pools", "dns"}}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"name", "public", "broadcast", "mtu", "multicast_limit", "assign", "routes", "pools", "dns"}}
 	c.Name, c.Public, c.Broadcast = strings.TrimSpace(f.Get("name")), f.Has("public"), f.Has("broadcast")
 	c.Assign = admin.Assign{IPv4: f.Has("ipv4"), IPv6: f.Has("ipv6"), RFC4193: f.Has("rfc4193"), SixPlane: f.Has("6plane")}
 	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
@@ -199,20 +209,13 @@ func saveNetwork(q *request) (string, error) {
 		return "", wrong(errors.New("the largest frame and the multicast limit are numbers"))
 	}
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
-	var wrongs []error
-	for _, text := range lines(f.Get("routes")) {
-		r, err := admin.ParseRoute(text)
-		c.Routes, wrongs = append(c.Routes, r), append(wrongs, err)
-	}
-	for _, text := range lines(f.Get("pools")) {
-		p, err := admin.ParsePool(text)
-		c.Pools, wrongs = append(c.Pools, p), append(wrongs, err)
-	}
+	c.Routes, err1 = admin.ReadAll(lines(f.Get("routes")), admin.ParseRoute)
+	c.Pools, err2 = admin.ReadAll(lines(f.Get("pools")), admin.ParsePool)
 	if slices.Equal(c.Pools, n.Pools) { // then they follow the routes
 		c.Set = slices.DeleteFunc(c.Set, func(s string) bool { return s == "pools" })
 	}
 	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
-	if err := errors.Join(append(wrongs, err)...); err != nil {
+	if err := errors.Join(err1, err2, err); err != nil {
 		return "", wrong(err)
 	}
 	_, err = q.ChangeNetwork(q.Context(), c)
@@ -250,11 +253,7 @@ type line struct {
 func networkRules() *page {
 	return &page{
 		path: "/networks/{id}/rules", template: "rules.html", tab: "/networks", show: showRules,
-		do: map[string]action{"save": {networks, func(q *request) (string, error) {
-			n, err := q.network()
-			if err != nil {
-				return "", err
-			}
+		do: map[string]action{"save": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 			c, err := admin.ParseRules([]byte(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n")))
 			if err != nil {
 				return "", wrong(err)
@@ -262,7 +261,7 @@ func networkRules() *page {
 			c.ID = n.ID
 			_, err = q.ChangeNetwork(q.Context(), c)
 			return plural(len(c.Rules), "rule", "rules") + " saved. Devices that are online use them within a second", err
-		}}},
+		})}},
 	}
 }
 
@@ -286,6 +285,14 @@ func showRules(q *request) (any, error) {
 	}
 	var pair [2]*admin.Device
 	for i, text := range []string{r.From, r.To} {
+		if _, ok := n.Service(text); ok {
+			s, err := q.Status(q.Context())
+			if err != nil {
+				return nil, err
+			}
+			pair[i], _ = n.ServiceDevice(text, s.Address)
+			continue
+		}
 		found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: text, Limit: 2})
 		switch {
 		case err != nil:
@@ -333,15 +340,11 @@ func networkDevice() *page {
 			}
 			return &networkData{Network: n, Part: "device", Device: &found.Devices[0].Device}, nil
 		},
-		do: map[string]action{"save": {networks, saveDevice}},
+		do: map[string]action{"save": {networks, inNetwork(saveDevice)}},
 	}
 }
 
-func saveDevice(q *request) (string, error) {
-	n, err := q.network()
-	if err != nil {
-		return "", err
-	}
+func saveDevice(q *request, n *admin.Network) (string, error) {
 	a, err := vl1.ParseAddress(q.PathValue("address"))
 	if err != nil {
 		return "", wrong(err)
@@ -349,20 +352,11 @@ func saveDevice(q *request) (string, error) {
 	f := q.PostForm
 	c := admin.DeviceChange{Address: a, Set: []string{"name", "authorized", "bridge", "no_auto_assign", "addresses", "tags", "capabilities"}}
 	c.Name, c.Authorized, c.Bridge, c.NoAutoAssign = strings.TrimSpace(f.Get("name")), f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
-	var wrongs []error
-	for text := range strings.FieldsSeq(strings.ReplaceAll(f.Get("addresses"), ",", " ")) {
-		ip, err := admin.ParseIP(text)
-		c.Addresses, wrongs = append(c.Addresses, ip), append(wrongs, err)
-	}
-	for text := range strings.FieldsSeq(f.Get("tags")) {
-		t, err := n.ParseTag(text)
-		c.Tags, wrongs = append(c.Tags, t), append(wrongs, err)
-	}
-	for text := range strings.FieldsSeq(f.Get("capabilities")) {
-		k, err := n.ParseCapability(text)
-		c.Capabilities, wrongs = append(c.Capabilities, k), append(wrongs, err)
-	}
-	if err := errors.Join(wrongs...); err != nil {
+	var err1, err2, err3 error
+	c.Addresses, err1 = admin.ReadAll(strings.Fields(strings.ReplaceAll(f.Get("addresses"), ",", " ")), admin.ParseIP)
+	c.Tags, err2 = admin.ReadAll(strings.Fields(f.Get("tags")), n.ParseTag)
+	c.Capabilities, err3 = admin.ReadAll(strings.Fields(f.Get("capabilities")), n.ParseCapability)
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return "", wrong(err)
 	}
 	_, err = q.ChangeDevices(q.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})

@@ -2,7 +2,7 @@ package console
 
 // pages returns all pages.
 func pages() []*page {
-	return []*page{overview(), networkList(), networkDevices(), networkSettings(), networkRules(), networkDevice(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList()}
+	return []*page{overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList()}
 }
 
 // item is an entry of the menu.

@@ -28,6 +28,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -312,7 +313,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	case !ok:
 		err = &admin.Error{Status: http.StatusBadRequest, Why: "this page has no such button"}
 	case q.session.role < a.needs:
-		err = &admin.Error{Status: http.StatusForbidden, Why: "you are logged in with the role " + q.session.role.String(), Hint: "rootctl console --role " + a.needs.String() + " makes a link for more"}
+		err = q.forbidden(a.needs)
 	default:
 		done, err = a.run(q)
 	}
@@ -323,6 +324,11 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	q.session.say(done)
 	s.source.Record(r.Context(), q.session.user, done)
 	http.Redirect(w, r, cmp.Or(q.next, r.URL.RequestURI()), http.StatusSeeOther)
+}
+
+// forbidden explains that a change needs another role.
+func (q *request) forbidden(needs role) error {
+	return &admin.Error{Status: http.StatusForbidden, Why: "you are logged in with the role " + q.session.role.String(), Hint: "rootctl console --role " + needs.String() + " makes a link for more"}
 }
 
 func (s *Server) refuse(w http.ResponseWriter, q *request, p *page, why error) {
@@ -435,33 +441,12 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 		l = tls.NewListener(l, c)
 	}
 	serving, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { s.trends.watch(serving, s) })
+	defer watching.Wait()
 	defer stop()
-	srv := &http.Server{
+	return admin.Serve(ctx, "the console", &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return serving },
-	}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(l) }()
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		s.trends.watch(serving, s)
-	}()
-	var err error
-	select {
-	case err = <-served:
-	case <-ctx.Done():
-		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		if srv.Shutdown(grace) != nil {
-			_ = srv.Close()
-		}
-		err = <-served
-	}
-	stop()
-	<-watched
-	if ctx.Err() != nil || errors.Is(err, http.ErrServerClosed) {
-		return nil
-	}
-	return fmt.Errorf("serve the console: %w", err)
+	}, l)
 }

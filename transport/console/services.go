@@ -1,0 +1,67 @@
+package console
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// networkServices is the page with the services of a network, and the names that its DNS server knows beside devices.
+func networkServices() *page {
+	return &page{
+		path: "/networks/{id}/services", template: "services.html", tab: "/networks",
+		show: func(q *request) (any, error) {
+			n, err := q.network()
+			return &networkData{Network: n, Part: "services"}, err
+		},
+		do: map[string]action{"add": {networks, inNetwork(addService)}, "remove": {networks, inNetwork(removeService)}, "save": {networks, saveNames}},
+	}
+}
+
+func addService(q *request, n *admin.Network) (string, error) {
+	s := admin.NetworkService{Name: strings.ToLower(strings.TrimSpace(q.PostForm.Get("service"))), Proxy: q.PostForm.Has("proxy")}
+	forwards, err := admin.ReadAll(strings.Fields(q.PostForm.Get("to")), admin.ParseForward)
+	if err != nil {
+		return "", wrong(err)
+	}
+	s.Forwards = slices.Concat(forwards...)
+	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
+		return "", wrong(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs nothing"))
+	}
+	if len(s.Forwards) > 0 && q.session.role < everything {
+		return "", q.forbidden(everything) // it opens what only members reach, also programs on them
+	}
+	if _, ok := n.Service(s.Name); ok {
+		return "", admin.Refuse("", "there is a service "+s.Name+" already", "remove it first")
+	}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
+	c.Services = append(slices.Clone(n.Services), s)
+	_, err = q.ChangeNetwork(q.Context(), c)
+	return "Service " + s.Name + " added to " + n.Name, err
+}
+
+func removeService(q *request, n *admin.Network) (string, error) {
+	name := q.PostForm.Get("device") // what the button names
+	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
+	c.Services = slices.DeleteFunc(slices.Clone(n.Services), func(s admin.NetworkService) bool { return s.Name == name })
+	_, err := q.ChangeNetwork(q.Context(), c)
+	return "Service " + name + " removed from " + n.Name, err
+}
+
+func saveNames(q *request) (string, error) {
+	n, err := q.shownNetwork()
+	if err != nil {
+		return "", err
+	}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"records", "resolvers"}}
+	for _, line := range lines(q.PostForm.Get("records")) {
+		c.Records = append(c.Records, strings.ReplaceAll(line, "\t", " "))
+	}
+	if c.Resolvers, err = admin.ReadAll(strings.Fields(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
+		return "", wrong(err)
+	}
+	_, err = q.ChangeNetwork(q.Context(), c)
+	return "Names of " + n.Name + " saved", err
+}
