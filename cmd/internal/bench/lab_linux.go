@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	_ "embed"
 	"encoding/binary"
@@ -22,6 +21,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -30,10 +30,13 @@ import (
 var reflectorSource []byte
 
 type server struct {
-	name   string
-	at     netip.AddrPort
-	proc   *procs.Process
-	memory [2]int64 // resident bytes before and after its clients arrived
+	name    string
+	at      netip.AddrPort
+	proc    *procs.Process // nil: the wire without a server
+	memory  [2]int64       // resident bytes before and after its clients arrived
+	lenient bool           // an OK is enough to count a client as known, because some roots send no ECHO
+	wire    wire           // only with -wire
+	most    float64        // packets a second that it returned in the last warm-up
 }
 
 // lab has the servers and the load generator.
@@ -41,16 +44,34 @@ type lab struct {
 	c       *config
 	dir     string
 	root    *procs.Member
-	than    *procs.Member         // another build of rootd, or nil
-	servers []server              // the reflector, rootd, the other root
+	than    *procs.Member         // another build of rootd, or rootd without more flags; or nil
+	servers []server              // the reflector, rootd, the others
 	running []interface{ Kill() } // everything that was started
 	load    *load
-	empty   int64 // resident bytes of rootd without peers
+	empty   int64      // resident bytes of rootd without peers
+	host    netip.Addr // of the next server
+	wire    wire       // of the next server
+	conn    udp.Conn   // of the load
+	wires   *wires     // nil: over loopback
+}
+
+func (l *lab) listen() (err error) {
+	l.conn, err = udp.Listen(netip.AddrPortFrom(netip.IPv4Unspecified(), 0), udp.Options{RecvBuffer: 16 << 20, SendBuffer: 16 << 20, NoWait: true, Coalesce: true})
+	return err
 }
 
 func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error) {
 	l = &lab{c: c}
 	if l.dir, err = os.MkdirTemp("", "bench"); err != nil {
+		return nil, err
+	}
+	l.host = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	if !c.wire {
+		err = l.listen()
+	} else if l.wires, err = newWires(c); err == nil {
+		err = l.wires.at(l.listen)
+	}
+	if err != nil {
 		return nil, err
 	}
 	begun := l // an error returns nil
@@ -65,17 +86,34 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err := l.startReflector(ctx); err != nil {
 		return nil, err
 	}
-	if l.root, err = l.startRootd(ctx, c.bin, filepath.Join(l.dir, "root"), "rootd"); err != nil {
+	args := c.args
+	if c.wire {
+		args = append([]string{"-relay-express", "native"}, args...)
+	}
+	if l.root, err = l.startRootd(ctx, c.bin, filepath.Join(l.dir, "root"), "rootd", args); err != nil {
 		return nil, err
 	}
-	if c.than != "" {
+	than, name := c.than, "the other rootd"
+	if c.wire && than == "" {
+		than, name = c.bin, "rootd through sockets"
+	}
+	if than != "" {
 		dir := filepath.Join(l.dir, "than")
 		if err := l.giveIdentity(dir); err != nil {
 			return nil, err
 		}
-		if l.than, err = l.startRootd(ctx, c.than, dir, "the other rootd"); err != nil {
+		if l.than, err = l.startRootd(ctx, than, dir, name, c.args); err != nil {
 			return nil, err
 		}
+	}
+	if c.wire {
+		if err := l.plug(); err != nil {
+			return nil, err
+		}
+		if err := l.wires.attach(l.wire.server, l.wires.Bounce); err != nil {
+			return nil, err
+		}
+		l.servers = append(l.servers, server{name: "the card alone", wire: l.wire, at: netip.AddrPortFrom(l.host, 9993)})
 	}
 	if c.other != "" {
 		if err := l.startOther(); err != nil {
@@ -99,19 +137,23 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err != nil {
 		return nil, err
 	}
-	if l.load, err = newLoad(ids, root); err != nil {
+	if l.load, err = newLoad(ids, root, l.conn, l.host.As4()[0]); err != nil {
 		return nil, err
 	}
-	for k := range l.servers[rootd:] {
-		s := &l.servers[rootd+k]
+	for k := range l.servers {
+		s := &l.servers[k]
+		if k < rootd || s.proc == nil {
+			continue
+		}
 		fmt.Fprintf(stderr, "%d clients introduce themselves to %s\n", len(ids), s.name)
 		if s.memory[0], err = resident(s.proc.PID()); err != nil {
 			return nil, err
 		}
-		if err := l.load.introduce(ctx, s.at, c.other != "" && rootd+k == another); err != nil {
+		if err := l.load.introduce(ctx, s.at, s.lenient); err != nil {
 			return nil, fmt.Errorf("%s: %w%s", s.name, err, s.said())
 		}
-		l.load.closed(s.at, time.Minute, len(ids), 1, (*load).frame) // introduces the clients to each other, so that the root need not do it while it is measured
+		// Introduces the clients to each other, so that the root need not do it while it is measured.
+		l.load.closed(s.at, time.Minute, len(ids), 1, (*load).frame)
 		if err := calm(ctx, s, stderr); err != nil {
 			return nil, err
 		}
@@ -120,6 +162,14 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		}
 	}
 	return l, nil
+}
+
+// plug gives the next server a wire of its own.
+func (l *lab) plug() (err error) {
+	if l.wires != nil {
+		l.host, l.wire, err = l.wires.plug()
+	}
+	return err
 }
 
 func (l *lab) close() {
@@ -163,14 +213,17 @@ func (l *lab) startReflector(ctx context.Context) error {
 	if out, err := exec.CommandContext(ctx, l.c.cc, "-O2", "-o", binary, source).CombinedOutput(); err != nil {
 		return fmt.Errorf("compile the reflector: %w: it needs a C compiler, see -cc\n%s", err, out)
 	}
-	p, err := procs.Start(procs.Command{Path: binary})
+	if err := l.plug(); err != nil {
+		return err
+	}
+	p, err := procs.Start(procs.Command{Path: binary, Args: []string{l.host.String()}})
 	if err != nil {
 		return err
 	}
 	l.running = append(l.running, p)
 	for deadline := time.Now().Add(10 * time.Second); ; {
 		if port, err := strconv.ParseUint(strings.TrimSpace(p.Output()), 10, 16); err == nil {
-			l.servers = append(l.servers, server{name: "the reflector", at: netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port)), proc: p})
+			l.servers = append(l.servers, server{name: "the reflector", wire: l.wire, at: netip.AddrPortFrom(l.host, uint16(port)), proc: p})
 			return nil
 		}
 		if time.Now().After(deadline) {
@@ -183,10 +236,17 @@ func (l *lab) startReflector(ctx context.Context) error {
 }
 
 // startRootd starts a build of rootd. All of them have the same identity.
-func (l *lab) startRootd(ctx context.Context, bin, dir, name string) (*procs.Member, error) {
+func (l *lab) startRootd(ctx context.Context, bin, dir, name string, args []string) (*procs.Member, error) {
+	if err := l.plug(); err != nil {
+		return nil, err
+	}
 	m, err := procs.NewMember(filepath.Join(bin, "rootd"), dir)
 	if err != nil {
 		return nil, err
+	}
+	m.UDP = netip.AddrPortFrom(l.host, m.UDP.Port())
+	if help, _ := exec.CommandContext(ctx, m.Binary, "-help").CombinedOutput(); !strings.Contains(string(help), "-tcp-listen") {
+		m.TCP = "" // the first release
 	}
 	if l.c.members == 1 {
 		m.Args = append(m.Args, "-cluster-listen", "off")
@@ -194,11 +254,14 @@ func (l *lab) startRootd(ctx context.Context, bin, dir, name string) (*procs.Mem
 	if l.c.other == "" { // otherwise both servers introduce clients again equally often
 		m.Args = append(m.Args, "-relay-introduction-interval", "1h")
 	}
-	m.Args = append(m.Args, l.c.args...)
+	if l.wires != nil {
+		m.Args = append(m.Args, "-peers-keep-warm", "0s") // the clients do not answer while the generator runs
+	}
+	m.Args = append(m.Args, args...)
 	if err := l.start(ctx, m); err != nil {
 		return nil, err
 	}
-	l.servers = append(l.servers, server{name: name, at: m.UDP, proc: m.Process()})
+	l.servers = append(l.servers, server{name: name, wire: l.wire, at: m.UDP, proc: m.Process()})
 	return m, nil
 }
 
@@ -276,59 +339,6 @@ func (l *lab) rootIdentity() (vl1.Identity, error) {
 	return vl1.ParseIdentity(strings.TrimSpace(string(b)))
 }
 
-func (l *lab) round(r *result) error {
-	i := slices.IndexFunc(scenarios(), func(s scenario) bool { return s.name == r.Name })
-	s := scenarios()[i]
-	for k, srv := range l.servers {
-		time.Sleep(s.rest) //nolint:forbidigo // nothing is to be waited for
-		before, err := cpu(srv.proc.PID())
-		if err != nil {
-			return err
-		}
-		l.load.at(srv.at)
-		asked := l.load.asked
-		sent, back := s.run(l.load, srv.at, l.c.length)
-		after, err := cpu(srv.proc.PID())
-		if err != nil {
-			return err
-		}
-		if back < sent/10 {
-			return fmt.Errorf("%d of %d packets came back from %s: the machine is too busy, or -clients is too small%s", back, sent, srv.name, srv.said())
-		}
-		// The root's own keep-alive requests count as one packet each way, like a relay.
-		r.NS[k] = append(r.NS[k], float64(after-before)/float64(back+l.load.asked-asked))
-		r.Lost[k] += sent - back
-		if late := l.load.late; len(late) > 0 {
-			slices.Sort(late)
-			r.P50[k] = append(r.P50[k], float64(late[len(late)/2])/1e3)
-			r.P99[k] = append(r.P99[k], float64(late[len(late)*99/100])/1e3)
-		}
-	}
-	return nil
-}
-
-// cpu returns the CPU time of all threads of a process in ns.
-func cpu(pid int) (sum int64, err error) {
-	dir := fmt.Sprintf("/proc/%d/task", pid)
-	tasks, err := os.ReadDir(dir)
-	if err != nil {
-		return 0, fmt.Errorf("the server is gone: %w", err)
-	}
-	for _, t := range tasks {
-		b, err := os.ReadFile(filepath.Join(dir, t.Name(), "schedstat"))
-		if err != nil {
-			continue // the thread has just ended
-		}
-		text, _, _ := strings.Cut(string(b), " ")
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("%s/%s/schedstat: %w", dir, t.Name(), err)
-		}
-		sum += n
-	}
-	return sum, nil
-}
-
 // grow adds members to rootd's cluster, as an operator does. They serve no clients, but their presence makes the first member look
 // up the receiver of every packet. They run on the core of the load, not on that of the first member.
 func (l *lab) grow(ctx context.Context, stderr io.Writer) error {
@@ -361,7 +371,10 @@ func (l *lab) startOther() error {
 	if err := l.giveIdentity(dir); err != nil {
 		return err
 	}
-	at, err := procs.FreePort(netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	if err := l.plug(); err != nil {
+		return err
+	}
+	at, err := procs.FreePort(l.host)
 	if err != nil {
 		return err
 	}
@@ -371,7 +384,7 @@ func (l *lab) startOther() error {
 		return fmt.Errorf("start the other root: %w", err)
 	}
 	l.running = append(l.running, p)
-	l.servers = append(l.servers, server{name: "the other root", at: at, proc: p})
+	l.servers = append(l.servers, server{name: "the other root", wire: l.wire, at: at, proc: p, lenient: true})
 	return nil
 }
 
@@ -393,34 +406,29 @@ func (l *lab) giveIdentity(dir string) error {
 }
 
 // said returns the output of a server, for error messages.
-func (s *server) said() string { return ": it says:\n" + s.proc.Output() }
+func (s *server) said() string {
+	if s.proc == nil {
+		return ""
+	}
+	return ": it says:\n" + s.proc.Output()
+}
 
 // clients returns the identities of the clients, from the file or synthetic.
-func (l *lab) clients(src rand.Source) (ids []*vl1.SecretIdentity, err error) {
+func (l *lab) clients(src rand.Source) ([]*vl1.SecretIdentity, error) {
 	if l.c.file == "" {
-		for len(ids) < l.c.clients {
-			id, err := client.Synthetic(src)
-			if err != nil {
-				return nil, err
-			}
-			ids = append(ids, id)
-		}
-		return ids, nil
+		return client.Synthetics(src, l.c.clients)
 	}
 	f, err := os.Open(l.c.file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan() && len(ids) < l.c.clients; {
-		id, err := vl1.ParseSecretIdentity(strings.TrimSpace(lines.Text()))
-		if err != nil {
-			return nil, fmt.Errorf("%s, line %d: %w", l.c.file, len(ids)+1, err)
-		}
-		ids = append(ids, id)
+	ids, err := client.ReadIdentities(f, l.c.clients)
+	if err == nil && len(ids) < 100 {
+		err = fmt.Errorf("%d identities are too few", len(ids))
 	}
-	if len(ids) < 100 {
-		return nil, fmt.Errorf("%s: %d identities are too few", l.c.file, len(ids))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", l.c.file, err)
 	}
 	return ids, nil
 }
@@ -430,15 +438,15 @@ func (l *lab) clients(src rand.Source) (ids []*vl1.SecretIdentity, err error) {
 func calm(ctx context.Context, s *server, stderr io.Writer) error {
 	const busy = 50 * time.Millisecond
 	for since := time.Now(); ; {
-		before, err := cpu(s.proc.PID())
+		before, err := procs.CPU(s.proc.PID())
 		if err != nil {
 			return err
 		}
 		if !wait.For(ctx, time.Second) {
 			return ctx.Err()
 		}
-		after, err := cpu(s.proc.PID())
-		if err != nil || time.Duration(after-before) < busy {
+		after, err := procs.CPU(s.proc.PID())
+		if err != nil || after-before < busy {
 			return err
 		}
 		if time.Since(since) > 10*time.Minute {

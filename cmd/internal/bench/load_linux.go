@@ -35,7 +35,7 @@ type load struct {
 	frames   []byte
 	next     int // next client to send
 	current  *peer
-	late     []int64 // latencies in ns, while timed is set
+	late     []time.Duration // latencies, while timed is set
 	timed    bool
 	lenient  bool // an OK is enough to count a client as known, because some roots send no ECHO
 	answered int  // OKs from the root
@@ -52,13 +52,7 @@ type peer struct {
 	sent   int64 // ns since 1970 of the packet under way; 0: none or not measured
 }
 
-func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity) (*load, error) {
-	conn, err := udp.Listen(netip.AddrPortFrom(netip.IPv4Unspecified(), 0), udp.Options{
-		RecvBuffer: 16 << 20, SendBuffer: 16 << 20, NoWait: true, Coalesce: true,
-	})
-	if err != nil {
-		return nil, err
-	}
+func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, network byte) (*load, error) {
 	l := &load{
 		conn: conn, sender: conn.NewSender(sendBatch), root: root, rng: *rand.NewPCG(rand.Uint64(), 1),
 		byAddr: make(map[vl1.Address]*peer, len(ids)), clients: make([]peer, len(ids)),
@@ -70,7 +64,7 @@ func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity) (*load, error) {
 			return nil, err
 		}
 		n := uint32(i*257+1) & (1<<22 - 1) // like rootswarm's clients, neighbours are in different networks
-		l.clients[i] = peer{number: i, id: id, key: key, at: netip.AddrFrom4([4]byte{127, 64 | byte(n>>16), byte(n >> 8), byte(n)})}
+		l.clients[i] = peer{number: i, id: id, key: key, at: netip.AddrFrom4([4]byte{network, 64 | byte(n>>16), byte(n >> 8), byte(n)})}
 		l.byAddr[id.Address] = &l.clients[i]
 		// The root does not look into relayed packets, so their content can be random.
 		to := ids[(i+len(ids)/2)%len(ids)]
@@ -204,7 +198,7 @@ func (l *load) at(root netip.AddrPort) {
 // arrived records the latency of a client's packet or request.
 func (l *load) arrived(from vl1.Address) {
 	if p := l.byAddr[from]; p != nil && p.sent > 0 {
-		l.late = append(l.late, time.Now().UnixNano()-p.sent)
+		l.late = append(l.late, time.Duration(time.Now().UnixNano()-p.sent))
 		p.sent = 0
 	}
 }

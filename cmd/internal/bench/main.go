@@ -6,6 +6,8 @@
 // both the same packets from the same addresses, at the same rate or with the same number under way. The clients are synthetic and
 // are imported through the admin API.
 //
+// With -wire, each server is behind a virtual card (wire_linux.go), and the kernel makes the load (generator.c).
+//
 // A scenario is a kind of load. A round runs each scenario against each server; the result is the median over all rounds.
 //
 // scripts/bench builds everything and runs it. Linux only.

@@ -43,6 +43,7 @@ type config struct {
 	only    *regexp.Regexp
 	json    bool
 	cores   [2]int // of the servers and of the load; -1: any
+	wire    bool   // the load comes from another network namespace
 }
 
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -68,8 +69,12 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.BoolVar(&c.json, "json", false, "print JSON")
 	flags.IntVar(&c.cores[0], "server-core", 0, "core of the servers; -1: all that there are")
 	flags.IntVar(&c.cores[1], "load-core", 1, "core of the load")
+	flags.BoolVar(&c.wire, "wire", false, "compare relays in the driver (relay.express) with those through sockets, and with the virtual card alone. The CPU time includes\nthat of the kernel for arriving packets. Needs root")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	if c.wire && os.Getenv(wiredEnv) == "" {
+		return again(ctx, args, stdout, stderr)
 	}
 	switch {
 	case flags.NArg() > 0:
@@ -80,7 +85,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return fmt.Errorf("-clients %d, -peers %d: need 100 clients at least, and no fewer peers than clients", c.clients, c.peers)
 	case c.members < 1 || c.members > 5:
 		return fmt.Errorf("-members %d: 1 to 5", c.members)
-	case c.cores[0] == c.cores[1]:
+	case c.cores[0] == c.cores[1], c.wire && min(c.cores[0], c.cores[1]) < 0:
 		return errors.New("the servers and the load need a core each")
 	case c.other == "":
 	case c.than != "":
@@ -95,21 +100,27 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 
 // result has the figures of a scenario, by server and round.
 type result struct {
-	Name  string             `json:"name"`
-	Asked float64            `json:"asked,omitempty"` // the greatest acceptable ratio of rootd's time to the reflector's
-	NS    [servers][]float64 `json:"ns"`              // CPU time per returned packet
-	Lost  [servers]int       `json:"lost"`            // of all rounds
-	P50   [servers][]float64 `json:"p50_us"`          // latency, only for scenarios that measure it
-	P99   [servers][]float64 `json:"p99_us"`
+	Name  string      `json:"name"`
+	Asked float64     `json:"asked,omitempty"` // the greatest acceptable ratio of rootd's time to the reflector's
+	NS    [][]float64 `json:"ns"`              // CPU time per returned packet
+	Back  [][]float64 `json:"returned"`        // packets
+	Lost  []int       `json:"lost"`            // of all rounds
+	P50   [][]float64 `json:"p50_us"`          // latency, only for scenarios that measure it
+	P99   [][]float64 `json:"p99_us"`
+
+	scenario scenario
 }
 
-// The servers, in the order of their turns.
+// The first servers, in the order of their turns.
 const (
 	reflector = iota
 	rootd
-	another
-	servers
 )
+
+// grown returns lists for n servers.
+func grown(lists [][]float64, n int) [][]float64 {
+	return append(lists, make([][]float64, n-len(lists))...)
+}
 
 func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 	l, err := newLab(ctx, c, stderr)
@@ -118,9 +129,13 @@ func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	defer l.close()
 	var results []*result
-	for _, s := range scenarios() {
+	scenarios := loopbackScenarios()
+	if c.wire {
+		scenarios = wireScenarios()
+	}
+	for _, s := range scenarios {
 		if c.only.MatchString(s.name) {
-			results = append(results, &result{Name: s.name, Asked: s.asked})
+			results = append(results, &result{Name: s.name, Asked: s.asked, scenario: s})
 		}
 	}
 	for round := range c.rounds {
@@ -158,14 +173,26 @@ func (c *config) print(stdout io.Writer, l *lab, results []*result) error {
 			if r.Asked > 0 && k == reflector {
 				asked = fmt.Sprintf("%.2f", r.Asked)
 			}
-			fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.2f\t%.2f-%.2f\t%s\t%d, %d\t%s\t%s\n", r.Name, median(r.NS[k]), median(r.NS[rootd]), median(ratios),
+			fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.3f\t%.2f-%.2f\t%s\t%d, %d\t%s\t%s\n", r.Name, median(r.NS[k]), median(r.NS[rootd]), median(ratios),
 				slices.Min(ratios), slices.Max(ratios), asked, r.Lost[k], r.Lost[rootd], r.latency(k), r.latency(rootd))
+		}
+		fmt.Fprintln(w)
+	}
+	if c.wire {
+		fmt.Fprintln(w, "SCENARIO\tSERVER\tPACKETS/S")
+		for _, r := range results {
+			for k, s := range l.servers {
+				fmt.Fprintf(w, "%s\t%s\t%.0f\n", r.Name, s.name, median(r.Back[k])/c.length.Seconds())
+			}
 		}
 		fmt.Fprintln(w)
 	}
 	fmt.Fprintf(w, "rootd holds %.1f MB for 100,000 peers in its log; %.1f MB without any\n\n", float64(l.servers[rootd].memory[0]-l.empty)/float64(c.peers)/10, float64(l.empty)/1e6)
 	fmt.Fprintln(w, "MEMORY\tBEFORE THE CLIENTS\tWITH THEM\tA CLIENT\tAT THE END")
 	for _, s := range l.servers[rootd:] {
+		if s.proc == nil {
+			continue
+		}
 		end, _ := resident(s.proc.PID())
 		fmt.Fprintf(w, "%s\t%.1f MB\t%.1f MB\t%.0f bytes\t%.1f MB\n", s.name, float64(s.memory[0])/1e6, float64(s.memory[1])/1e6,
 			float64(s.memory[1]-s.memory[0])/float64(len(l.load.clients)), float64(end)/1e6)

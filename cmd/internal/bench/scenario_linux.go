@@ -13,46 +13,59 @@ type scenario struct {
 	asked float64 // the greatest acceptable ratio; 0: no limit
 	// rest is how long clients must be silent before the run, because a root answers each only at intervals.
 	rest time.Duration
-	// run loads a server for some time. It returns the number of packets sent and returned.
-	run func(l *load, at netip.AddrPort, d time.Duration) (sent, back int)
+	run  func(l *lab, s *server) (outcome, error)
+}
+
+// outcome is what the load saw in one run.
+type outcome struct {
+	sent, back int
+	late       []time.Duration // latencies, if the packets came at a fixed rate
 }
 
 const (
-	window    = 1024 // packets under way in a closed loop, so that the server is never idle
-	lightRate = 10_000
-	halfRate  = 60_000
+	window    = 1024                    // packets under way in a closed loop, so that the server is never idle
 	burst     = 32                      // consecutive packets of one client
 	turnEvery = 1200 * time.Millisecond // a root answers the HELLO of a client once a second
 )
 
-func scenarios() []scenario {
+// loopbackScenarios come from a socket.
+func loopbackScenarios() []scenario {
+	relay := func(row int) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.closed(s.at, l.c.length, 0, row, (*load).frame), nil
+		}
+	}
+	rate := func(perSecond int) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.open(s.at, l.c.length, perSecond, (*load).timedFrame), nil
+		}
+	}
+	// once sends one packet from every client.
+	once := func(build func(*load, *peer, []byte) []byte) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.closed(s.at, time.Minute, len(l.load.clients), 1, build), nil
+		}
+	}
 	return []scenario{
-		{"relay, unrelated packets", 1.20, 0, func(l *load, at netip.AddrPort, d time.Duration) (int, int) {
-			return l.closed(at, d, 0, 1, (*load).frame)
-		}},
-		{"relay, bursts of 32 of a flow", 0.50, 0, func(l *load, at netip.AddrPort, d time.Duration) (int, int) {
-			return l.closed(at, d, 0, burst, (*load).frame)
-		}},
-		{"relay, 10,000/s", 1.20, 0, func(l *load, at netip.AddrPort, d time.Duration) (int, int) {
-			return l.open(at, d, lightRate, (*load).timedFrame)
-		}},
-		{"relay, 60,000/s", 1.50, 0, func(l *load, at netip.AddrPort, d time.Duration) (int, int) {
-			return l.open(at, d, halfRate, (*load).timedFrame)
-		}},
-		{"relay, first packet of a pair", 0, 0, func(l *load, at netip.AddrPort, _ time.Duration) (int, int) {
-			return l.closed(at, time.Minute, len(l.clients), 1, (*load).strange)
-		}},
-		exchange("HELLO", (*load).hello),
-		exchange("ECHO", func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) }),
-		exchange("WHOIS", func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) }),
+		{"relay, unrelated packets", 1.20, 0, relay(1)},
+		{"relay, bursts of 32 of a flow", 0.50, 0, relay(burst)},
+		{"relay, 10,000/s", 1.20, 0, rate(10_000)},
+		{"relay, 60,000/s", 1.50, 0, rate(60_000)},
+		{"relay, first packet of a pair", 0, 0, once((*load).strange)},
+		{"HELLO", 1.50, turnEvery, once((*load).hello)},
+		{"ECHO", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
+		{"WHOIS", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
 	}
 }
 
-// exchange sends one request from every client, with the same number under way as for relays.
-func exchange(name string, build func(*load, *peer, []byte) []byte) scenario {
-	return scenario{name, 1.50, turnEvery, func(l *load, at netip.AddrPort, _ time.Duration) (int, int) {
-		return l.closed(at, time.Minute, len(l.clients), 1, build)
-	}}
+// wireScenarios come from the generator.
+func wireScenarios() []scenario {
+	return []scenario{
+		{"relay, unrelated packets", 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 0) }},
+		{"relay, half of the maximum", 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }},
+		{"relay, bursts of 32 of a flow", 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, burst, 0) }},
+		{"relay, 10,000/s", 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 10_000) }},
+	}
 }
 
 // frame returns a packet from a client to its partner.
@@ -72,9 +85,9 @@ func (l *load) timedFrame(p *peer, _ []byte) []byte {
 
 // closed sends a packet for each one that returns, several in a row per client. It ends after the given time, or after the given
 // number of packets if that is not 0.
-func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build func(*load, *peer, []byte) []byte) (sent, back int) {
+func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build func(*load, *peer, []byte) []byte) outcome {
 	buf := make([]byte, 0, bufferSize)
-	begun, lost := l.came(), 0
+	begun, sent, lost := l.came(), 0, 0
 	for end := time.Now().Add(d); time.Now().Before(end) && (most == 0 || sent < most); {
 		for n := 0; n < 2*sendBatch && sent-lost-(l.came()-begun) < window && (most == 0 || sent < most); n += row {
 			b := build(l, l.turn(), buf)
@@ -91,13 +104,13 @@ func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build f
 		}
 	}
 	l.settle()
-	return sent, l.came() - begun
+	return outcome{sent: sent, back: l.came() - begun}
 }
 
 // open sends packets at a fixed rate.
-func (l *load) open(at netip.AddrPort, d time.Duration, perSecond int, build func(*load, *peer, []byte) []byte) (sent, back int) {
+func (l *load) open(at netip.AddrPort, d time.Duration, perSecond int, build func(*load, *peer, []byte) []byte) outcome {
 	buf := make([]byte, 0, bufferSize)
-	before := l.came()
+	before, sent := l.came(), 0
 	for begin := time.Now(); time.Since(begin) <= d; {
 		for due := int(float64(perSecond) * time.Since(begin).Seconds()); sent < due; sent++ {
 			l.post(l.turn(), at, build(l, l.current, buf))
@@ -106,7 +119,7 @@ func (l *load) open(at netip.AddrPort, d time.Duration, perSecond int, build fun
 		l.receive()
 	}
 	l.settle()
-	return sent, l.came() - before
+	return outcome{sent, l.came() - before, l.late}
 }
 
 func (l *load) came() int { return l.relayed + l.answered }

@@ -12,9 +12,9 @@ static struct sockaddr_in from[BATCH];
 static struct iovec iov[BATCH];
 static struct mmsghdr msg[BATCH];
 
-int main(void) {
+int main(int argc, char **argv) {
 	int fd = socket(AF_INET, SOCK_DGRAM, 0), size = 8 << 20;
-	struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+	struct sockaddr_in a = {.sin_family = AF_INET, .sin_addr.s_addr = inet_addr(argv[argc - 1])};
 	socklen_t len = sizeof a;
 	setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof size);
 	setsockopt(fd, SOL_SOCKET, SO_SNDBUFFORCE, &size, sizeof size);
