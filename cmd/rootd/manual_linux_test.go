@@ -124,8 +124,8 @@ var varies = []string{
 // looksLike reports whether an output is what a page shows, but for words that differ each time, and the width of columns.
 // Addresses of the machines are always the same.
 func looksLike(got, shown string) bool {
-	kinds := append([]string{`203\.0\.113\.[\d:]+`}, append(varies, `\s+`, `…|\.\.\.`)...)
-	allowed := append([]string{""}, append(varies, `\s+`, `.*`)...)
+	kinds := append([]string{`203\.0\.113\.[\d:]+`}, append(varies, `\s*(?:…|\.\.\.)`, `\s+`)...)
+	allowed := append([]string{""}, append(varies, `.*`, `\s+`)...)
 	shown = strings.TrimSpace(shown)
 	pattern, read := "", 0
 	for _, m := range regexp.MustCompile("("+strings.Join(kinds, ")|(")+")").FindAllStringSubmatchIndex(shown, -1) {
@@ -160,6 +160,32 @@ func (r *reader) types(command, answer string) (string, error) {
 	b, readErr := os.ReadFile(out.Name())
 	got := strings.ReplaceAll(string(b), "\r", "")
 	return strings.TrimPrefix(got, answer+"\n"), errors.Join(err, readErr) // a terminal shows what was typed
+}
+
+// looks matches commands that change nothing.
+var looks = regexp.MustCompile(`rootctl (\w+ )*(list|show|status)\b`)
+
+// insists types a command until it prints what the step waits for. One that only looks is also typed until it prints what the
+// page shows: a test types faster than reports reach the log.
+func (r *reader) insists(command string, s step, shown string) (got string, err error) {
+	r.Helper()
+	compare := shown != "" && looks.MatchString(command)
+	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		got, err = r.types(command, s.answers)
+		arrived := s.until == "" || err == nil && regexp.MustCompile(s.until).MatchString(got)
+		if arrived && (!compare || looksLike(r.inWordsOfPage(got), shown)) {
+			break
+		}
+	}
+	return got, err
+}
+
+// inWordsOfPage replaces this reader's IDs and addresses with those of the page.
+func (r *reader) inWordsOfPage(output string) string {
+	for i := 0; i < len(r.words); i += 2 {
+		output = strings.ReplaceAll(output, r.words[i+1], r.words[i])
+	}
+	return output
 }
 
 // reads does what a page says.
@@ -203,13 +229,7 @@ func (r *reader) reads(c chapter) {
 			continue
 		}
 		began := time.Now()
-		var got string
-		for end := began.Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-			got, err = r.types(text, s.answers)
-			if s.until == "" || time.Now().After(end) || err == nil && regexp.MustCompile(s.until).MatchString(got) {
-				break
-			}
-		}
+		got, err := r.insists(text, s, e.shown)
 		r.Logf("%s:%d %s, %.1f s: %s%s", c.page, e.line, r.on, time.Since(began).Seconds(), text, got)
 		if (err != nil) != s.fails {
 			r.Errorf("%s:%d: %s%v\n%s", c.page, e.line, text, err, got)
@@ -221,9 +241,7 @@ func (r *reader) reads(c chapter) {
 			}
 			r.words = append([]string{word, found}, r.words...)
 		}
-		for i := 0; i < len(r.words); i += 2 {
-			got = strings.ReplaceAll(got, r.words[i+1], r.words[i]) // as the page calls it
-		}
+		got = r.inWordsOfPage(got)
 		if e.shown != "" && (err != nil) == s.fails && !looksLike(got, e.shown) {
 			if e.shown = got; os.Getenv("UPDATE_DOCS") == "" {
 				r.Errorf("%s:%d: %sdoes not print what the page shows, but (UPDATE_DOCS=1 writes it there)\n%s", c.page, e.line, text, got)

@@ -18,7 +18,7 @@ const (
 	planets  = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
-// install is what a machine needs before rootctl init or join.
+// wipe makes a machine ready for another rootctl init or join.
 const wipe = "systemctl stop rootd; rm -rf /var/lib/rootd; "
 
 // tales are all pages with commands, and what a reader adds to them.
