@@ -106,10 +106,7 @@ func TestDrain(t *testing.T) {
 	}
 	d := &drains{newRealCluster(t, 3, 10*time.Minute)}
 	d.table("m1", "m2", "m3")
-	bin := t.TempDir()
-	if err := procs.Build(d.ctx, bin, "../rootswarm"); err != nil {
-		t.Fatal(err)
-	}
+	bin := procs.Build(t, "../rootswarm")
 	d.well("config", "set", "steering", "off") // nobody moves but by a drain
 	for tick := time.NewTicker(200 * time.Millisecond); ; {
 		all, err := d.admin(0).Members(d.ctx)

@@ -120,10 +120,7 @@ func TestDocumentedFleet(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	w := &written{T: t, ctx: t.Context(), bin: t.TempDir(), dir: t.TempDir(), net: freeNet(t), rootd: map[string]*procs.Process{}, token: map[string]string{}}
-	if err := procs.Build(w.ctx, w.bin, ".", "../rootd"); err != nil {
-		t.Fatal(err)
-	}
+	w := &written{T: t, ctx: t.Context(), bin: procs.Build(t, ".", "../rootd"), dir: t.TempDir(), net: freeNet(t), rootd: map[string]*procs.Process{}, token: map[string]string{}}
 	w.on(1, w.commands("on machine 1: ")...)
 	for n := 2; n <= 3; n++ {
 		for i, c := range w.commands("again on machine 1, ") {

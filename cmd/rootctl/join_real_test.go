@@ -32,10 +32,7 @@ type realCluster struct {
 
 func newRealCluster(t *testing.T, members int, limit time.Duration) *realCluster {
 	t.Helper()
-	bin := t.TempDir()
-	if err := procs.Build(t.Context(), bin, ".", "../rootd"); err != nil {
-		t.Fatal(err)
-	}
+	bin := procs.Build(t, ".", "../rootd")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	c := &realCluster{T: t, rootctl: filepath.Join(bin, "rootctl"), rootd: filepath.Join(bin, "rootd"), ctx: ctx}

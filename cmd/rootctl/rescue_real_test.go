@@ -37,10 +37,7 @@ type realFleet struct {
 
 func newRealFleet(t *testing.T, clients int, limit time.Duration) *realFleet {
 	t.Helper()
-	f := &realFleet{T: t, bin: t.TempDir(), dir: t.TempDir(), clients: clients}
-	if err := procs.Build(t.Context(), f.bin, ".", "../rootd", "../rootswarm"); err != nil {
-		t.Fatal(err)
-	}
+	f := &realFleet{T: t, bin: procs.Build(t, ".", "../rootd", "../rootswarm"), dir: t.TempDir(), clients: clients}
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	f.ctx = ctx

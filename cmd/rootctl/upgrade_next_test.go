@@ -189,8 +189,8 @@ func (h *hands) mixed(at func(int, ...string) []string, nextctl string) {
 	h.members = append(h.members, m)
 	h.table("m1", "m2", "m3", "m4")
 	h.equal("an old member has joined")
-	if !strings.Contains(m.Process().Output(), "Installed remote snapshot") {
-		h.Errorf("it did not get a snapshot:\n%s", m.Process().Output())
+	if err := m.Process().WaitOutput(h.ctx, "Installed remote snapshot"); err != nil {
+		h.Error(err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -48,6 +49,10 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 	var wg sync.WaitGroup
 	for i, m := range members {
 		name, at := m.Args[1], m.UDP.String()
+		// The first answer waits for the check of the identity, which has a low priority.
+		first, done := context.WithTimeout(ctx, time.Minute)
+		wait.Until(first, watchEvery, func() bool { return w.hello(ids[i%len(ids)], at) == nil })
+		done()
 		wg.Go(func() { w.look(ctx, ids[i%len(ids)], name, at) })
 	}
 	var once sync.Once

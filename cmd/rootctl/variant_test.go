@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
 // variant is a build of rootd from changed sources. The tool chain reads the changed files through an overlay, so the source tree is
@@ -127,12 +128,6 @@ func (h *hands) variant(v variant) (rootd, rootctl string) {
 	if err != nil {
 		h.Fatal(err)
 	}
-	dir := h.TempDir()
-	cmd := exec.CommandContext(h.ctx, "go", "build", "-overlay", v.overlay(h, root), "-o", dir+string(os.PathSeparator),
-		"-ldflags", "-X github.com/rootd/rootd/fsm/build.version="+string(v), "./cmd/rootd", "./cmd/rootctl")
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		h.Fatalf("build variant %s: %v\n%s", v, err, out)
-	}
+	dir := procs.Build(h, "-overlay="+v.overlay(h, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../rootd", ".")
 	return filepath.Join(dir, "rootd"), filepath.Join(dir, "rootctl")
 }

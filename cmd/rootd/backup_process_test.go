@@ -23,7 +23,7 @@ const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8
 func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error) {
 	f.Helper()
 	var m snapshot.Meta
-	head, r, err := f.admin(member).Snapshot(longDeadline(f.T), stale)
+	head, r, err := f.admin(member).Snapshot(deadline(f.T), stale)
 	if err != nil {
 		return m, nil, err
 	}
@@ -65,12 +65,7 @@ func (f *fleet) archived(*vl1.World, *device) {
 func (b binaries) backups(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	m := procs.MemberTest(t, b.rootd(), "-backup-store", dir, "-backup-every", "1h", "-backup-recipients", recipient, "-udp-receive-buffer", "1GiB")
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	if said := b.ctl(t, m, "status", "-o", "json"); !strings.Contains(said, "but the kernel grants only") {
 		t.Errorf("the status has no warning about a buffer that no kernel grants:\n%s", said)
 	}
@@ -113,7 +108,7 @@ func (b binaries) drill(t *testing.T, m *procs.Member) {
 		t.Fatal(err)
 	}
 	p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "drill", file, "--passphrase-file", phrase, "--rootd", released, "--dir", room, "--members", "2"}})
-	code, err := p.Wait(longDeadline(t))
+	code, err := p.Wait(deadline(t))
 	switch said := p.Output(); {
 	case err == nil && code != 0 && strings.Contains(said, "make a network"):
 		t.Logf("no drill on this machine:\n%s", said)

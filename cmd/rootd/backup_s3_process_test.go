@@ -179,10 +179,7 @@ func TestBackupsToS3(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	store, secrets := newBucket(t), t.TempDir()
 	file := func(name, text string) string {
 		t.Helper()
@@ -197,17 +194,13 @@ func TestBackupsToS3(t *testing.T) {
 		"-backup-s3-credentials", file("credentials", store.access+"\n"+store.secret+"\n"), "-backup-recipients", testRecipient,
 		"-backup-every", "1s", "-backup-max-age", "5s", "-backup-keep-last", "3", "-backup-keep-hourly", "0", "-backup-keep-daily", "0", "-backup-keep-weekly", "0", "-backup-keep-monthly", "0")
 	populate(t, m, 250_000)
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(longDeadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	f := &fleet{T: t, binary: b.rootd(), members: []*procs.Member{m}}
 
 	eventually(t, "backups are made", func() bool { return gauge(t, m, "rootd_backups_total") >= 5 })
+	eventually(t, "old ones are removed", func() bool { return len(b.stored(t, store, where)) == 3 })
 	list := b.stored(t, store, where)
-	if len(list) != 3 || list[0].Bytes < 17<<20 || !list[0].Taken.After(list[1].Taken) || store.parts.Load() < 10 {
+	if list[0].Bytes < 17<<20 || !list[0].Taken.After(list[1].Taken) || store.parts.Load() < 10 {
 		t.Fatalf("the store has %+v; %d parts came", list, store.parts.Load())
 	}
 	t.Logf("an archive of %d bytes; %d parts; the last took %v s", list[0].Bytes, store.parts.Load(), gauge(t, m, "rootd_backup_duration_seconds"))
@@ -255,7 +248,7 @@ func TestBackupsToS3(t *testing.T) {
 	b.ctl(t, n, "init", "--from", archive, "--archive-key", key, "--name", "r1", "--endpoint", n.UDP.String(), "--address", n.Cluster.String(), "--yes")
 	f.members = append(f.members, n)
 	f.start(1)
-	if err := n.WaitReady(longDeadline(t)); err != nil {
+	if err := n.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	if after := f.contents(1); after != before {
@@ -269,10 +262,7 @@ func TestSilentBackupStore(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // the system accepts connections, and nobody reads from them
 	if err != nil {
 		t.Fatal(err)
@@ -284,12 +274,7 @@ func TestSilentBackupStore(t *testing.T) {
 	}
 	m := procs.MemberTest(t, b.rootd(), "-name", "m1", "-backup-store", "s3://backups/alice", "-backup-s3-endpoint", "http://"+silent.Addr().String(),
 		"-backup-s3-credentials", credentials)
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(longDeadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	const problem = "s3://backups/alice has not answered for"
 	eventually(t, "status names the store", func() bool { return strings.Contains(strings.Join(status(t, m).Problems, "\n"), problem) })
 	r, err := http.Get(m.URL("/readyz"))

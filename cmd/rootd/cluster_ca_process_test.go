@@ -19,7 +19,7 @@ import (
 // rotated: the CA is replaced in three steps, of which none begins while a member is away; a member is killed in between, and
 // the rotation goes on from where it was. The cluster writes its log all the time.
 func (f *fleet) rotated(planet *vl1.World, _ *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	leader := f.leader(0, "")
 	victim := (leader + 1) % 3
 	ann := f.operator(leader, leader, "ann", false)
@@ -115,10 +115,7 @@ func TestExpiredCertificates(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd())
 	f.grow()
 	f.grow()
@@ -149,7 +146,7 @@ func TestExpiredCertificates(t *testing.T) {
 	})
 	f.start(0)
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	if _, err := f.admin(1).CreateToken(longDeadline(t), admin.TokenRequest{Note: "m4"}); err != nil {
+	if _, err := f.admin(1).CreateToken(deadline(t), admin.TokenRequest{Note: "m4"}); err != nil {
 		t.Error(err)
 	}
 	eventually(t, "status names no problem with certificates", func() bool {

@@ -134,10 +134,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	if *loadHellos == 0 {
 		t.Skip("a measurement: run it with -load.hellos 5000")
 	}
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd())
 	f.grow()
 	f.grow()
@@ -148,7 +145,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	for i, d := range ids {
 		known[i] = d.id.Identity
 	}
-	if _, err := f.admin(0).ImportPeers(longDeadline(t), known); err != nil {
+	if _, err := f.admin(0).ImportPeers(deadline(t), known); err != nil {
 		t.Fatal(err)
 	}
 	n := int(float64(*loadHellos) * callEvery.Seconds())

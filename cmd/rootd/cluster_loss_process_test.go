@@ -119,8 +119,8 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 	logged := time.Since(began)
 	f.waitStatus(others[0], f.name(old), admin.StatusDown)
 	lost := time.Since(began)
-	if said := f.members[now].Process().Output(); !strings.Contains(said, "member is lost") {
-		f.Errorf("the others did not find out that the leader had died; its successor said:\n%s", said)
+	if err := f.members[now].Process().WaitOutput(deadline(f.T), "member is lost"); err != nil {
+		f.Errorf("the others did not find out that the leader had died: %v", err)
 	}
 	cancel()
 	var all talk
@@ -199,7 +199,7 @@ func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 func (f *fleet) removed(*vl1.World, *device) {
 	out := (f.leader(0, "") + 1) % 3
 	in := (out + 1) % 3
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	if _, err := f.admin(in).RemoveMember(ctx, f.name(out), admin.RemoveOptions{}); err == nil {
 		f.Error("removed without force, although it is alive")
 	}

@@ -18,10 +18,7 @@ import (
 // threeMembers starts a cluster of three that all vote.
 func threeMembers(t *testing.T) *fleet {
 	t.Helper()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd())
 	f.grow()
 	f.grow()
@@ -59,9 +56,22 @@ func (f *fleet) waitAddresses(via int) time.Duration {
 func (f *fleet) problems(i int) string {
 	s, err := f.admin(i).Status(f.Context())
 	if err != nil {
-		return ""
+		return err.Error()
 	}
 	return strings.Join(s.Problems, "\n")
+}
+
+// waitWell waits until the status of a member names no problem.
+func (f *fleet) waitWell(i int) {
+	f.Helper()
+	last := ""
+	eventually(f.T, f.name(i)+" has no problem", func() bool {
+		if now := f.problems(i); now != last {
+			f.Logf("problems of %s: %s", f.name(i), now)
+			last = now
+		}
+		return last == ""
+	})
 }
 
 func (f *fleet) stop(members ...int) {
@@ -107,9 +117,7 @@ func TestNewAddresses(t *testing.T) {
 		f.start(i)
 	}
 	t.Logf("all moved: %v", f.waitAddresses(0))
-	if why := f.problems(0); why != "" {
-		t.Errorf("problems: %s", why)
-	}
+	f.waitWell(0)
 }
 
 // copyDir copies the data directory of a member, as a snapshot of a virtual machine does.
@@ -154,12 +162,12 @@ func TestOldCopy(t *testing.T) {
 	copyDir(t, f.members[1].DataDir, saved)
 	f.start(1)
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	if _, err := f.admin(0).TransferLeadership(longDeadline(t), "m1"); err != nil {
+	if _, err := f.admin(0).TransferLeadership(deadline(t), "m1"); err != nil {
 		t.Fatal(err)
 	}
 	f.members[2].Kill() // it misses the setting
 	set := func() error {
-		_, err := f.admin(0).SetSetting(longDeadline(t), "keep_alive", "5h0m0s")
+		_, err := f.admin(0).SetSetting(deadline(t), "keep_alive", "5h0m0s")
 		return err
 	}
 	if err := set(); err != nil {
@@ -186,17 +194,15 @@ func TestOldCopy(t *testing.T) {
 
 	f.start(0)
 	eventually(t, "it is readmitted", func() bool {
-		_, err := f.admin(0).ReadmitMember(longDeadline(t), "m2")
+		_, err := f.admin(0).ReadmitMember(deadline(t), "m2")
 		return err == nil
 	})
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	for i := range f.members {
-		all, err := f.admin(i).Settings(longDeadline(t))
+		f.waitWell(i)
+		all, err := f.admin(i).Settings(deadline(t))
 		if err != nil || !slices.ContainsFunc(all, func(s admin.Setting) bool { return s.Key == "keep_alive" && s.Value == "5h0m0s" }) {
 			t.Errorf("member %d has lost the setting: %v", i+1, err)
-		}
-		if why := f.problems(i); why != "" {
-			t.Errorf("problems of member %d: %s", i+1, why)
 		}
 	}
 }
@@ -222,7 +228,7 @@ func TestTwoMachinesWithOneDirectory(t *testing.T) {
 		eventually(t, fmt.Sprintf("the status of process %d names the copy", i+1), func() bool { return strings.Contains(f.problems(i), want) })
 	}
 	for range 20 { // the cluster is not disturbed
-		if _, err := f.admin(2).SetSetting(longDeadline(t), "keep_alive", "5h0m0s"); err != nil {
+		if _, err := f.admin(2).SetSetting(deadline(t), "keep_alive", "5h0m0s"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -232,7 +238,7 @@ func TestTwoMachinesWithOneDirectory(t *testing.T) {
 	f.stop(3)
 	f.members = f.members[:3]
 	for i := range f.members {
-		eventually(t, "no copy is reported any more", func() bool { return f.problems(i) == "" })
+		f.waitWell(i)
 	}
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }

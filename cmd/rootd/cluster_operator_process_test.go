@@ -52,7 +52,7 @@ func forbidden(err error) bool {
 // operators: an operator asks a member from afar, changes what the leader elsewhere has to write, and is shut out at once when it
 // is revoked; one who may only look does only that.
 func (f *fleet) operators(*vl1.World, *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	leader := f.leader(0, "")
 	there := (leader + 1) % len(f.members)
 	ann := f.operator(leader, there, "ann", false)

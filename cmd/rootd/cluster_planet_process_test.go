@@ -12,7 +12,7 @@ import (
 
 // planetByHand: a cluster that publishes by itself refuses what it would replace, and says how it is published all the same.
 func (f *fleet) planetByHand(*vl1.World, *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	dir, err := datadir.Read(f.members[0].DataDir)
 	if err != nil {
 		f.Fatal(err)

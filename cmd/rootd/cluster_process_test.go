@@ -25,7 +25,7 @@ type fleet struct {
 	prepare []func(*procs.Member) // called before a member starts for the first time
 }
 
-// first starts the first member.
+// newFleet starts the first member.
 func newFleet(t *testing.T, binary string, prepare ...func(*procs.Member)) *fleet {
 	t.Helper()
 	f := &fleet{T: t, binary: binary, prepare: prepare}
@@ -33,12 +33,7 @@ func newFleet(t *testing.T, binary string, prepare ...func(*procs.Member)) *flee
 	for _, p := range prepare {
 		p(m)
 	}
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	f.members = append(f.members, m)
 	return f
 }
@@ -52,7 +47,7 @@ func (f *fleet) admin(i int) *admin.Client {
 // grow adds a member with a token, as rootctl join does, and starts it.
 func (f *fleet) grow() *procs.Member {
 	f.Helper()
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	name := fmt.Sprint("m", len(f.members)+1)
 	made, err := f.admin(0).CreateToken(ctx, admin.TokenRequest{Note: name})
 	if err != nil {
@@ -101,19 +96,12 @@ func joinWith(ctx context.Context, m *procs.Member, name, text string) error {
 	return joined.Close()
 }
 
-func longDeadline(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
-
 // waitMembers waits until every running member sees all of them as the list says: "name status role".
 func (f *fleet) waitMembers(want ...string) {
 	f.Helper()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	for i := 0; i < len(f.members); {
 		if !f.members[i].Running() {
 			i++
@@ -148,16 +136,13 @@ func TestCluster(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd())
 	f.grow()
 	f.grow()
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	for _, s := range [][2]string{{"member_suspect_after", "4s"}, {"member_down_after", "8s"}} { // the health of members is reported every 2 s
-		if _, err := f.admin(0).SetSetting(longDeadline(t), s[0], s[1]); err != nil {
+		if _, err := f.admin(0).SetSetting(deadline(t), s[0], s[1]); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -220,7 +205,7 @@ func TestCluster(t *testing.T) {
 
 func (f *fleet) waitStatus(at int, name, want string) {
 	f.Helper()
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	for tick := time.NewTicker(200 * time.Millisecond); ; {
 		all, err := f.admin(at).Members(ctx)
 		if err == nil && slices.ContainsFunc(all.Members, func(o admin.Member) bool { return o.Name == name && o.Status == want }) {

@@ -10,7 +10,7 @@ import (
 // votes: the leader is made to stand by, so it hands over and votes no more; and it gets its vote back when that is left to
 // the cluster. That it does not get it back by itself is tested in package replica, in virtual time.
 func (f *fleet) votes(*vl1.World, *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	leader := f.leader(0, "")
 	other, third := (leader+1)%3, (leader+2)%3
 	if _, err := f.admin(other).DemoteMember(ctx, f.name(leader), false); !errors.Is(err, admin.ErrRefused) {

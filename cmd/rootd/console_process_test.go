@@ -25,10 +25,7 @@ import (
 // consoleFleet starts members that serve the web console.
 func consoleFleet(t *testing.T, members int) *fleet {
 	t.Helper()
-	dir := t.TempDir()
-	if err := procs.Build(t.Context(), dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	dir := procs.Build(t, ".")
 	// Each needs a port of its own.
 	binary := filepath.Join(dir, "with-console")
 	if err := os.WriteFile(binary, []byte("#!/bin/sh\nexec "+filepath.Join(dir, "rootd")+" \"$@\" -console-listen 127.0.0.1:0\n"), 0o700); err != nil {
@@ -67,9 +64,9 @@ func TestConsole(t *testing.T) {
 	base, _, _ := strings.Cut(link, "/login")
 	get := func(path string, form url.Values) (status int, at *url.URL, body string) {
 		t.Helper()
-		r, err := http.NewRequestWithContext(longDeadline(t), http.MethodGet, path, nil)
+		r, err := http.NewRequestWithContext(deadline(t), http.MethodGet, path, nil)
 		if form != nil {
-			r, err = http.NewRequestWithContext(longDeadline(t), http.MethodPost, path, strings.NewReader(form.Encode()))
+			r, err = http.NewRequestWithContext(deadline(t), http.MethodPost, path, strings.NewReader(form.Encode()))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -133,7 +130,7 @@ func TestConsole(t *testing.T) {
 		})
 	}
 	eventually(t, "the other member knows who did it", func() bool {
-		changes, err := f.admin(0).Changes(longDeadline(t))
+		changes, err := f.admin(0).Changes(deadline(t))
 		return err == nil && slices.ContainsFunc(changes, func(c admin.ChangeRecord) bool {
 			return c.By == "ann" && c.Member == "m2" && c.What == "Network "+hostile+" created"
 		})
@@ -172,11 +169,11 @@ func TestConsoleInBrowser(t *testing.T) {
 	}
 	f := consoleFleet(t, 3)
 	began := time.Now()
-	o := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(browser))
+	o := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(browser), chromedp.WSURLReadTimeout(2*time.Minute))
 	if os.Geteuid() == 0 {
 		o = append(o, chromedp.NoSandbox)
 	}
-	all, stop := chromedp.NewExecAllocator(longDeadline(t), o...)
+	all, stop := chromedp.NewExecAllocator(deadline(t), o...)
 	defer stop()
 	ctx, closeTab := chromedp.NewContext(all)
 	defer closeTab()

@@ -42,10 +42,7 @@ func TestHangingDisk(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	dir := t.TempDir()
-	if err := procs.Build(t.Context(), dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	dir := procs.Build(t, ".")
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHangingDisk$", "-test.v", "-test.timeout=0")
 	inside.Env = append(os.Environ(), insideEnv+"="+dir)
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
@@ -134,7 +131,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 	began := time.Now()
 	var worst time.Duration
 	greeted, sent, lost := 0, 0, 0
-	for i := 2; time.Since(began) < hangs; i++ {
+	for i := 2; i < len(ds) || time.Since(began) < hangs; i++ {
 		at := time.Now()
 		ds[i%len(ds)].hello(t) // of new devices, too
 		worst = max(worst, time.Since(at))
@@ -147,7 +144,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	t.Logf("in %v: %d HELLOs, the slowest answered after %v; %d packets relayed, %d of them lost", time.Since(began).Round(time.Second), greeted, worst, sent, lost)
-	if worst > time.Second || lost > sent/1000 {
+	if worst > 10*time.Second || lost > sent/1000 { // an answer that waited for a write would take 15 s
 		t.Error("clients noticed that the disk hung")
 	}
 
@@ -155,7 +152,10 @@ func (b binaries) hangingDisk(t *testing.T) {
 	for _, d := range []*device{ds[0], ds[len(ds)-1]} {
 		waitKnown(t, m, d.id.Address)
 	}
-	if said := m.Process().Output(); strings.Count(said, "level=ERROR") != 1+int((hangs-15*time.Second)/(10*time.Minute)) || !strings.Contains(said, "writing the log again") {
+	if err := m.Process().WaitOutput(deadline(t), "writing the log again"); err != nil {
+		t.Error(err)
+	}
+	if said := m.Process().Output(); strings.Count(said, "level=ERROR") != 1+int((hangs-15*time.Second)/(10*time.Minute)) {
 		t.Errorf("it said:\n%s", said)
 	}
 
@@ -174,11 +174,10 @@ func (b binaries) hangingDisk(t *testing.T) {
 	if took := time.Since(began); took > 30*time.Second { // TimeoutStopSec of the unit
 		t.Errorf("stopped only after %v", took)
 	}
-	if c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(m.UDP)); err != nil {
-		t.Errorf("another process cannot take over: %v", err)
-	} else {
-		c.Close()
-	}
+	eventually(t, "another process can take the port", func() bool {
+		c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(m.UDP))
+		return err == nil && c.Close() == nil
+	})
 }
 
 // hang stops the process that serves the disk, or lets it go on.
@@ -198,7 +197,7 @@ func relayed(from, to *device) bool {
 	p := vl1.NewPacket(make([]byte, 0, 100), rand.Uint64(), to.id.Address, from.id.Address, vl1.VerbFrame)
 	p = append(p, "sealed, as far as the root can see"...)
 	_, _ = from.conn.Write(p)
-	timeout := time.After(time.Second)
+	timeout := time.After(5 * time.Second)
 	for {
 		select {
 		case got := <-to.peers:

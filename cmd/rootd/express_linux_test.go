@@ -169,16 +169,6 @@ func (b binaries) express(t *testing.T) {
 	t.Logf("figure: %d frames, the program forwarded %d of the last", l.sent, forwarded(t, m))
 }
 
-func startAndWait(t *testing.T, m *procs.Member) {
-	t.Helper()
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // expressTest is a device that talks to another one.
 type expressTest struct {
 	*testing.T

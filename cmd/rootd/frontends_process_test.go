@@ -177,10 +177,7 @@ func TestFrontEnds(t *testing.T) {
 		t.Skip("starts three members")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd(), func(m *procs.Member) { m.Args = append(m.Args, "-frontends-listen", m.UDP.String()) })
 	f.grow()
 	f.grow()
@@ -216,7 +213,7 @@ func (f *fleet) frontEndSeesDevice(t *testing.T) {
 	eventually(t, "the device is online", func() bool {
 		p := at.ok("GET", "/peer/"+d.id.Address.String(), "")
 		paths, _ := p["paths"].([]any)
-		return len(paths) == 1 && p["latency"] != -1 && paths[0].(map[string]any)["preferred"] == true
+		return len(paths) == 1 && p["latency"] != -1.0 && paths[0].(map[string]any)["preferred"] == true
 	})
 }
 

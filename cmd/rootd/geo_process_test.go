@@ -10,7 +10,7 @@ import (
 // located says where the peers are, in the cluster's settings: all members know it, and the log has it of a peer that was
 // there already.
 func (f *fleet) located(_ *vl1.World, known *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	known.hello(f.T)
 	eventually(f.T, "the peer is attached", func() bool {
 		x, err := f.admin(0).Explain(ctx, known.id.Address.String(), "")

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
@@ -50,13 +49,10 @@ func TestHostedController(t *testing.T) {
 		t.Skip("starts three members")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	f := newFleet(t, b.rootd())
 	m2, m3 := f.grow(), f.grow()
-	a, ctx := f.admin(0), longDeadline(t)
+	a, ctx := f.admin(0), deadline(t)
 	planet := readPlanet(t, m2)
 	ds := devices(t, 3, planet, m2.UDP)
 	controller, old, d := ds[0].id, ds[0], ds[1]
@@ -120,7 +116,7 @@ func TestHostedController(t *testing.T) {
 		burst[p.ID()] = true
 		asks.send(p, vl1.SuiteSalsa)
 	}
-	for wait := time.After(2 * time.Second); len(burst) > 0; {
+	for wait := deadline(t).Done(); len(burst) > 0; {
 		select {
 		case p := <-asks.heard:
 			if _, to, _, err := vl1.DecodeOK(p); err == nil {
@@ -133,12 +129,7 @@ func TestHostedController(t *testing.T) {
 
 	m2.Kill()
 	served(devices(t, 2, planet, m3.UDP)[1])
-	if err := m2.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m2.WaitReady(longDeadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m2)
 	served(devices(t, 2, planet, m2.UDP)[1])
 	all, err := a.Controllers(ctx)
 	if err != nil || len(all) != 2 || !all[0].Root || all[1].Address != controller.Address || all[1].Networks != 1 || all[1].Problem != "" {

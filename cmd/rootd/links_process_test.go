@@ -23,12 +23,7 @@ func (b binaries) planetLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Args = append(m.Args, "-console-links", "127.0.0.1:0", "-tcp-listen", "127.0.0.1:0")
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	out := b.ctl(t, m, "planet", "link")
 	_, link, _ := strings.Cut(out, "https://")
 	link, _, ok := strings.Cut(link, " | sudo sh\n")

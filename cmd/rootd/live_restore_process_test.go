@@ -36,7 +36,7 @@ func (b binaries) runningCluster(t *testing.T) {
 	for _, m := range f.members {
 		waitKnown(t, m, late.id.Address)
 	}
-	if _, err := f.admin(0).SetSetting(longDeadline(t), "peer_expiry", "72h"); err != nil {
+	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "72h"); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(want, file string, args ...string) {
@@ -57,7 +57,7 @@ func (b binaries) runningCluster(t *testing.T) {
 	}
 	wrong := f.contents(0, 1, 2)
 	refused("archive is damaged", cut, "--yes")
-	if _, err := f.admin(1).Restore(longDeadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := f.admin(1).Restore(deadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("half an archive, past rootctl: %v", err)
 	}
 	refused("not a terminal", archive)
@@ -217,10 +217,7 @@ func TestLiveRestoreKilled(t *testing.T) {
 	if err != nil {
 		t.Skip("ROOTD_KILLS is not set: make kill-restore; a few kills are in TestRestore")
 	}
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	f, _ := peopled(t, b)
 	archive := filepath.Join(t.TempDir(), "alice.rootd-snapshot")
 	b.ctl(t, f.members[1], "snapshot", "save", "--no-secrets", archive)
@@ -250,7 +247,7 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 		}
 		victim := victims[round%len(victims)]
 		f.strike(victim, p)
-		_, _ = p.Wait(longDeadline(f.T)) // that it fails is fine
+		_, _ = p.Wait(deadline(f.T)) // that it fails is fine
 		for i, m := range f.members {
 			if !m.Running() {
 				f.start(i)
@@ -270,7 +267,7 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 			if is, err := f.admin(0).ShowNetwork(f.Context(), lan); err != nil || is.Authorized != devices || s.Peers.Known != want {
 				f.Fatalf("round %d, %s killed: %d of %d peers, network %+v, %v", round, victim, s.Peers.Known, want, is, err)
 			}
-			if _, err := f.admin(0).DeleteNetwork(longDeadline(f.T), lan); err != nil {
+			if _, err := f.admin(0).DeleteNetwork(deadline(f.T), lan); err != nil {
 				f.Fatal(err)
 			}
 			b.ctl(f.T, f.members[0], "snapshot", "restore", archive, "--yes", "--force")

@@ -42,10 +42,7 @@ func inNamespace(t *testing.T, tools []string, packages ...string) {
 			t.Skipf("no command %s: install iproute2 and util-linux", tool)
 		}
 	}
-	dir := t.TempDir()
-	if err := procs.Build(t.Context(), dir, packages...); err != nil {
-		t.Fatal(err)
-	}
+	dir := procs.Build(t, packages...)
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	inside.Env = append(os.Environ(), insideEnv+"="+dir)
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
@@ -88,12 +85,7 @@ func (b binaries) answersFromTheAddressAsked(t *testing.T) {
 		run(t, "ip addr add "+a+" dev lo")
 	}
 	m := procs.MemberTest(t, b.rootd(), "-listen", "0.0.0.0:9993,[::]:9993,0.0.0.0:443,[::]:443", "-endpoints", "10.91.1.1:9993")
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	planet := readPlanet(t, m)
 	for _, a := range addrs {
 		for _, port := range []uint16{9993, 443} {

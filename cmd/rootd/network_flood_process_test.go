@@ -51,25 +51,25 @@ func (b binaries) flooded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	flood := procs.StartTest(t, procs.Command{Path: b.rootswarm(), Args: append(swarm,
+	procs.StartTest(t, procs.Command{Path: b.rootswarm(), Args: append(swarm,
 		"-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-configs", "-network", n.ID.String(), "-frame-every", "1s",
-		"-ramp", "1s", "-warmup", "0s", "-duration", "3s", "-quiet")})
+		"-ramp", "1s", "-warmup", "0s", "-quiet")})
+	pace := time.NewTicker(100 * time.Millisecond)
+	defer pace.Stop()
 	answers, longest := 0, time.Duration(0)
-	for running := true; running; answers++ {
+	for full := 0; full < 20; answers++ { // until the list has been full for a while
 		began := time.Now()
 		if code, _ := d.join(t, n.ID); code != 0 {
 			t.Errorf("the device of the network gets %v", code)
 		}
 		longest = max(longest, time.Since(began))
-		select {
-		case <-flood.Done():
-			running = false
-		case <-time.After(100 * time.Millisecond):
+		if n, err = a.ShowNetwork(ctx, n.ID); err != nil {
+			t.Fatal(err)
 		}
-	}
-	n, err = a.ShowNetwork(ctx, n.ID)
-	if err != nil {
-		t.Fatal(err)
+		if n.Waiting >= network.MaxWaiting {
+			full++
+		}
+		<-pace.C
 	}
 	t.Logf("%d configurations while %d unknown devices asked, the slowest after %v; %d of them wait", answers, unknown, longest.Round(time.Millisecond), n.Waiting)
 	if n.Waiting != network.MaxWaiting || n.Authorized != 1 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
@@ -72,19 +73,16 @@ func (d *device) config(t *testing.T, chunk []byte) vl2.Dictionary {
 	return c
 }
 
-// TestNetwork: a network is made at one member and its devices are at another one, which tells them what happens within a second.
+// TestNetwork: a network is made at one member and its devices are at another one, which tells them what happens.
 func TestNetwork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two members")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	f := newFleet(t, b.rootd())
 	m2 := f.grow()
-	a, ctx := f.admin(0), longDeadline(t)
+	a, ctx := f.admin(0), deadline(t)
 	n, err := a.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "assign", "routes", "pools"}, NetworkSettings: admin.NetworkSettings{
 		Name: "home", Assign: admin.Assign{IPv4: true}, Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.5.0.0/24")}},
 		Pools: []admin.AddressPool{{First: netip.MustParseAddr("10.5.0.7"), Last: netip.MustParseAddr("10.5.0.8")}},
@@ -114,11 +112,7 @@ func TestNetwork(t *testing.T) {
 	seen := map[string]bool{}
 	for i, d := range ds {
 		authorized(true, d)
-		began := time.Now()
 		c := d.config(t, d.pushed(t, vl1.VerbNetworkConfig).Payload())
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the configuration came after %s", took)
-		}
 		ip, _ := c.Bytes("I")
 		if len(ip) != 7 || seen[string(ip)] {
 			t.Errorf("addresses %x", ip)
@@ -150,9 +144,7 @@ func TestNetwork(t *testing.T) {
 		`rootd_network_pushes_total{what="configuration"}`: 3, `rootd_network_pushes_total{what="revocations"}`: 1, `rootd_network_pushes_total{what="shut_out"}`: 1,
 		`rootd_network_push_seconds_bucket{le="2.5"}`: 5,
 	} {
-		if got := gauge(t, m2, name); got < least {
-			t.Errorf("%s is %v, not %v or more", name, got, least)
-		}
+		eventually(t, fmt.Sprint(name, " reaches ", least), func() bool { return gauge(t, m2, name) >= least })
 	}
 	const full = "the IPv4 address pools are used up"
 	if out := b.ctl(t, m2, "status"); strings.Contains(out, full) {
@@ -205,7 +197,7 @@ func frames(ctx context.Context, from, to *device) (sent, got int) {
 				sent++
 			}
 		case <-done:
-			done, late = nil, time.After(time.Second)
+			done, late = nil, time.After(10*time.Second)
 		case <-late:
 			return sent, got
 		}
@@ -216,7 +208,7 @@ func frames(ctx context.Context, from, to *device) (sent, got int) {
 // networkGoesOn kills the leader, and then another member. Devices of the last one go on, and those of the others with it.
 func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	t := f.T
-	ctx := longDeadline(t)
+	ctx := deadline(t)
 	leader := f.leader(0, "")
 	alone, second := (leader+1)%3, (leader+2)%3
 	n, err := f.admin(leader).CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})

@@ -58,10 +58,7 @@ func TestProcess(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl", "../rootswarm"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl", "../rootswarm")}
 	t.Run("starts with nothing", b.startsWithNothing)
 	t.Run("refuses", b.refuses)
 	t.Run("second on the same directory", b.second)
@@ -89,21 +86,20 @@ func (b binaries) startsWithNothing(t *testing.T) {
 			t.Errorf("%s: mode %v, %v; want %v", file, info.Mode(), err, mode)
 		}
 	}
-	said := m.Process().Output()
 	for _, want := range []string{
 		planet.Roots[0].Identity.Address.String(), // what it made
 		filepath.Join(m.DataDir, "planet"),        // what a client needs
 		"rootctl planet install",                  // and how it gets it
 	} {
-		if !strings.Contains(said, want) {
-			t.Errorf("the first start does not mention %q:\n%s", want, said)
+		if err := m.Process().WaitOutput(deadline(t), want); err != nil {
+			t.Errorf("the first start does not mention %q: %v", want, err)
 		}
 	}
 	secret, err := os.ReadFile(filepath.Join(m.DataDir, "identity.secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if private := strings.Split(strings.TrimSpace(string(secret)), ":")[3]; strings.Contains(said, private) {
+	if private := strings.Split(strings.TrimSpace(string(secret)), ":")[3]; strings.Contains(m.Process().Output(), private) {
 		t.Error("the secret is in the output")
 	}
 	devices(t, 1, planet, m.UDP)[0].hello(t)
@@ -146,12 +142,7 @@ func (b binaries) killUnderLoad(t *testing.T) {
 	}})
 	before := waitRelaying(t, m, 60)
 	m.Kill()
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	if got := asker.whois(t, known.id.Address); got != known.id.Identity {
 		t.Errorf("WHOIS %s answered with %v", known.id.Address, got)
 	}
@@ -187,12 +178,7 @@ func (b binaries) killAtBirth(t *testing.T) {
 			identity = now
 		}
 	}
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	devices(t, 1, readPlanet(t, m), m.UDP)[0].hello(t)
 }
 
@@ -213,12 +199,7 @@ func (b binaries) restart(t *testing.T) {
 		if _, err := os.Stat(m.Socket()); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("the admin socket is left behind: %v", err)
 		}
-		if err := m.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if err := m.WaitReady(deadline(t)); err != nil {
-			t.Fatal(err)
-		}
+		startAndWait(t, m)
 		waitKnown(t, m, d.id.Address)
 		d.hello(t)
 	}
@@ -262,12 +243,7 @@ func (b binaries) newPlanet(t *testing.T) {
 			t.Errorf("%d endpoints, want the old and the new", n)
 		}
 		m.Kill()
-		if err := m.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if err := m.WaitReady(deadline(t)); err != nil {
-			t.Fatal(err)
-		}
+		startAndWait(t, m)
 	}
 }
 
@@ -275,13 +251,18 @@ func (b binaries) newPlanet(t *testing.T) {
 func start(t *testing.T, binary string) *procs.Member {
 	t.Helper()
 	m := procs.MemberTest(t, binary)
+	startAndWait(t, m)
+	return m
+}
+
+func startAndWait(t *testing.T, m *procs.Member) {
+	t.Helper()
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
-	return m
 }
 
 func readPlanet(t *testing.T, m *procs.Member) *vl1.World {

@@ -34,10 +34,8 @@ func TestRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	for name, run := range map[string]func(*testing.T){"last survivor": b.lastSurvivor, "new machines": b.newMachines, "running cluster": b.runningCluster} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // most of it is waiting until members are promoted
@@ -65,7 +63,7 @@ func peopled(t *testing.T, b binaries) (*fleet, []*device) {
 			waitKnown(t, m, d.id.Address)
 		}
 	}
-	if _, err := f.admin(0).SetSetting(longDeadline(t), "peer_expiry", "48h"); err != nil {
+	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "48h"); err != nil {
 		t.Fatal(err)
 	}
 	return f, peers
@@ -106,7 +104,7 @@ func (f *fleet) fenced(i int) {
 	for n := range 2 {
 		f.start(i)
 		p := f.members[i].Process()
-		code, err := p.Wait(longDeadline(f.T))
+		code, err := p.Wait(deadline(f.T))
 		said := p.Output()
 		if err != nil || code != 1 || !strings.Contains(said, "epoch 0") || !strings.Contains(said, "hint: the cluster was restored: move this data directory away") {
 			f.Errorf("start %d of %s: exit code %d, %v; it said:\n%s", n+1, f.name(i), code, err, said)
@@ -152,7 +150,7 @@ func (b binaries) lastSurvivor(t *testing.T) {
 
 	peers[2].deaf.Store(true)
 	f.start(2)
-	if err := f.members[2].WaitReady(longDeadline(t)); err != nil {
+	if err := f.members[2].WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	if after := f.contents(2); after != plan.Contents { // nobody has spoken to it yet
@@ -175,19 +173,19 @@ func (b binaries) lastSurvivor(t *testing.T) {
 // joinAfter lets another machine join a restored cluster: it begins with the snapshot.
 func (f *fleet) joinAfter(at int) {
 	f.Helper()
-	made, err := f.admin(at).CreateToken(longDeadline(f.T), admin.TokenRequest{Note: "new"})
+	made, err := f.admin(at).CreateToken(deadline(f.T), admin.TokenRequest{Note: "new"})
 	if err != nil {
 		f.Fatal(err)
 	}
 	name := fmt.Sprint("n", len(f.members))
 	m := procs.MemberTest(f.T, f.binary, "-name", name)
-	if err := joinWith(longDeadline(f.T), m, name, made.Text); err != nil {
+	if err := joinWith(deadline(f.T), m, name, made.Text); err != nil {
 		f.Fatal(err)
 	}
 	f.members = append(f.members, m)
 	n := len(f.members) - 1
 	f.start(n)
-	if err := m.WaitReady(longDeadline(f.T)); err != nil {
+	if err := m.WaitReady(deadline(f.T)); err != nil {
 		f.Fatal(err)
 	}
 	f.contents(at, n)
@@ -246,7 +244,7 @@ func (b binaries) newMachines(t *testing.T) {
 	began := time.Now()
 	peers[0].deaf.Store(true)
 	f.start(3)
-	if err := m.WaitReady(longDeadline(t)); err != nil {
+	if err := m.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("serves after %v", time.Since(began).Round(time.Millisecond))
@@ -256,7 +254,7 @@ func (b binaries) newMachines(t *testing.T) {
 	peers[0].deaf.Store(false)
 	peers[0].hello(t) // as above
 	f.waitAttached(3, peers[0], "r1")
-	code, err := old.Wait(longDeadline(t))
+	code, err := old.Wait(deadline(t))
 	if err != nil || code != 1 || !strings.Contains(old.Output(), "epoch 0 of the cluster; member 4 (r1) is of epoch 1.") {
 		t.Errorf("the old member: exit code %d, %v; it said:\n%s", code, err, old.Output())
 	}
@@ -323,21 +321,13 @@ func TestReleasedDirectory(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, "."); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".")}
 	m := procs.MemberTest(t, b.rootd())
 	m.DataDir = filepath.Join(t.TempDir(), "data")
 	if out, err := exec.Command("tar", "-C", filepath.Dir(m.DataDir), "-xzf", "testdata/released-member.tar.gz").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(longDeadline(t)); err != nil {
-		t.Fatal(err)
-	}
+	startAndWait(t, m)
 	const contents = "e8485618bca9efbda0cad4a53431e73315b2efc4078956215b8524f4d5756ac4" // as the released version showed them
 	if st := status(t, m); st.Peers.Known != 30 || st.Cluster.Contents != contents {
 		t.Errorf("%d peers, contents %s", st.Peers.Known, st.Cluster.Contents)
@@ -358,9 +348,6 @@ const crowdPatience = 30 * time.Minute
 // swarm starts clients of several families, half of them known to send frames to each other by way of the members, and waits until all are online.
 func (f *fleet) swarm(b binaries) *crowd {
 	f.Helper()
-	if err := procs.Build(f.T.Context(), b.dir, "../rootswarm"); err != nil {
-		f.Fatal(err)
-	}
 	args := []string{"-synthetic", "-clients", "300", "-seed", "7"}
 	list, err := exec.CommandContext(deadline(f.T), b.rootswarm(), append(args, "-list")...).Output()
 	if err != nil {
@@ -493,10 +480,7 @@ func TestDiskFull(t *testing.T) {
 	} else if code, said, _ := on(64, "true"); code != 0 {
 		t.Skipf("no disk can be mounted: %s", said)
 	}
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	f := newFleet(t, b.rootd())
 	store := t.TempDir()
 	archive := filepath.Join(store, "alice-00000000-20261122T170501Z-i1.rootd")
@@ -542,16 +526,13 @@ func TestRestoreScale(t *testing.T) {
 	if err != nil {
 		t.Skip("ROOTD_RESTORE_PEERS is not set: make scale-restore")
 	}
-	b := binaries{t.TempDir()}
-	if err := procs.Build(t.Context(), b.dir, ".", "../rootctl"); err != nil {
-		t.Fatal(err)
-	}
+	b := binaries{procs.Build(t, ".", "../rootctl", "../rootswarm")}
 	f := &fleet{T: t, binary: b.rootd()}
 	old := procs.MemberTest(t, b.rootd(), "-name", "m1")
 	populate(t, old, peers)
 	f.members = append(f.members, old)
 	f.start(0)
-	if err := old.WaitReady(longDeadline(t)); err != nil {
+	if err := old.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	before := f.contents(0)
@@ -564,7 +545,7 @@ func TestRestoreScale(t *testing.T) {
 		t.Helper()
 		began := time.Now()
 		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: args})
-		if code, err := p.Wait(longDeadline(t)); err != nil || code != 0 {
+		if code, err := p.Wait(deadline(t)); err != nil || code != 0 {
 			t.Fatalf("%s: exit code %d, %v", what, code, err)
 		}
 		t.Logf("%s: %.1f s\n%s", what, time.Since(began).Seconds(), p.Output())
@@ -574,7 +555,7 @@ func TestRestoreScale(t *testing.T) {
 	if fi, err := os.Stat(archive); err == nil {
 		t.Logf("archive: %.1f bytes a peer", float64(fi.Size())/float64(peers))
 	}
-	if _, err := f.admin(0).SetSetting(longDeadline(t), "peer_expiry", "999h"); err != nil {
+	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "999h"); err != nil {
 		t.Fatal(err)
 	}
 	run("restore into the running member", "snapshot", "restore", archive, "--data-dir", old.DataDir, "--yes")
@@ -608,7 +589,7 @@ func TestRestoreScale(t *testing.T) {
 		t.Errorf("the contents of the archive are %s", saved)
 	}
 	f.start(3)
-	if err := m.WaitReady(longDeadline(t)); err != nil {
+	if err := m.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("serves %.1f s after the disaster", time.Since(disaster).Seconds())

@@ -9,7 +9,7 @@ import (
 
 // explained asks all members about a peer: they say the same, of all three members, and count what they decided.
 func (f *fleet) explained(_ *vl1.World, known *device) {
-	ctx := longDeadline(f.T)
+	ctx := deadline(f.T)
 	for i := range f.members {
 		x, err := f.admin(i).Explain(ctx, known.id.Address.String(), "")
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"strings"
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
@@ -23,14 +22,11 @@ func (b binaries) withoutUDP(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := procs.MemberTest(t, b.rootd(), "-tcp-listen", taken.Addr().String()+","+free.String())
-	if err := m.Start(); err != nil {
-		t.Fatal(err)
-	}
-	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Fatal(err)
-	}
-	if said := m.Process().Output(); !strings.Contains(said, taken.Addr().String()) || !strings.Contains(said, "set tcp.listen") {
-		t.Errorf("no warning about %v:\n%s", taken.Addr(), said)
+	startAndWait(t, m)
+	for _, warning := range []string{taken.Addr().String(), "set tcp.listen"} {
+		if err := m.Process().WaitOutput(deadline(t), warning); err != nil {
+			t.Error(err)
+		}
 	}
 	conn, err := net.Dial("tcp4", free.String())
 	if err != nil {

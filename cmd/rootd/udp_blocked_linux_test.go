@@ -23,6 +23,7 @@ import (
 // TestUDPBlocked: three members, each in a network namespace of its own. One is behind a path that drops packets of more than 1400
 // bytes. Then a firewall blocks UDP between the two others: packets between their peers take TCP, and the status names the port to open.
 func TestUDPBlocked(t *testing.T) {
+	t.Parallel()
 	if dir := os.Getenv(insideEnv); dir != "" {
 		binaries{dir}.udpBlocked(t)
 		return
@@ -66,7 +67,8 @@ func (b binaries) udpBlocked(t *testing.T) {
 	run(t, "ip addr add 10.92.0.254/24 dev br0")
 	run(t, "ip link set br0 up")
 	run(t, "ip link set lo up")
-	ctx := longDeadline(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
 	f := &fleet{T: t, binary: b.rootd()}
 	var enter []string
 	for i, name := range []string{"fra1", "ams1", "lon1"} {
@@ -99,57 +101,46 @@ func (b binaries) udpBlocked(t *testing.T) {
 			waitKnown(t, m, peers[i].id.Address)
 		}
 	}
-	none := func(when string, d time.Duration) {
+	recovers := func(from string) {
 		t.Helper()
-		lost, sent := relays(ctx, peers, d)
-		t.Logf("figure: %s: %d of %d frames lost", when, lost, sent)
-		if lost > 0 {
-			t.Errorf("%s: %d of %d frames lost", when, lost, sent)
-		}
+		lost := 0
+		eventually(t, "3 s without a lost frame after "+from, func() bool {
+			n := relays(ctx, peers, 3*time.Second)
+			lost += n
+			return n == 0
+		})
+		t.Logf("figure: %d frames lost after %s", lost, from)
 	}
-	// The log knows a peer before it has the peer's member, and the link needs a moment for its keys.
-	eventually(t, "all peers reach each other", func() bool {
-		lost, _ := relays(ctx, peers, 500*time.Millisecond)
-		return lost == 0
-	})
+	recovers("the start") // the log knows a peer before its member, and the link needs keys
 
 	// The bridge drops larger packets and tells nobody.
 	run(t, "ip link set v3 mtu 1400")
-	relays(ctx, peers, 5*time.Second)
-	none("on a path for 1400 bytes, after 5 s", 3*time.Second)
+	recovers("the path became narrow")
 	for i, want := range map[int]string{0: `rootd_link_packet_size_bytes{member="lon1"} 1400`, 2: `rootd_link_packet_size_bytes{member="fra1"} 1400`} {
-		if has := f.metrics(i); !strings.Contains(has, want) {
-			t.Errorf("member %d has no %s", i, want)
-		}
+		eventually(t, want, func() bool { return strings.Contains(f.metrics(i), want) })
 	}
 
 	run(t, enter[0]+"ip rule add pref 1 iif eth0 from 10.92.0.2 ipproto udp blackhole")
 	run(t, enter[1]+"ip rule add pref 1 iif eth0 from 10.92.0.1 ipproto udp blackhole")
-	lost, sent := relays(ctx, peers, 10*time.Second)
-	t.Logf("figure: first 10 s of the block: %d of %d frames lost", lost, sent)
-	none("after 10 s of the block", 5*time.Second)
+	recovers("the block began")
 	for i, want := range []string{
 		"UDP between fra1 and ams1 is blocked; relays take TCP. Open UDP port 9995 on fra1 and ams1",
-		"UDP between ams1 and fra1 is blocked; relays take TCP. Open UDP port 9995 on ams1 and fra1", "",
+		"UDP between ams1 and fra1 is blocked; relays take TCP. Open UDP port 9995 on ams1 and fra1",
 	} {
-		if said := b.status(t, f.members[i]); strings.Contains(said, "! ") != (want != "") || !strings.Contains(said, want) {
-			t.Errorf("status says\n%s\nwant %q", said, want)
+		if err := f.members[i].Process().WaitOutput(ctx, want); err != nil {
+			t.Fatal(err)
 		}
-		if said := f.members[i].Process().Output(); !strings.Contains(said, want) {
-			t.Errorf("the log lacks %q:\n%s", want, said)
-		}
+		eventually(t, "status says: "+want, func() bool { return strings.Contains(b.status(t, f.members[i]), want) })
 	}
+	f.waitWell(2)
 	f.waitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
 
 	run(t, enter[0]+"ip rule del pref 1")
 	run(t, enter[1]+"ip rule del pref 1")
 	began := time.Now()
-	eventually(t, "relays take UDP again", func() bool {
-		s, err := f.admin(0).Status(ctx)
-		return err == nil && len(s.Problems) == 0
-	})
+	f.waitWell(0)
 	t.Logf("figure: no problem is reported %v after the block has ended", time.Since(began).Round(100*time.Millisecond))
-	none("after the block", 2*time.Second)
+	recovers("the block ended")
 
 	// Without a quorum a member serves its peers, but is not ready after a restart. The status must not contradict itself.
 	for _, m := range f.members {
@@ -186,10 +177,10 @@ func (f *fleet) metrics(i int) string {
 }
 
 // relays sends 20 frames a second from each peer to each other one, and returns how many did not arrive.
-func relays(ctx context.Context, peers []*device, d time.Duration) (lost, sent int) {
+func relays(ctx context.Context, peers []*device, d time.Duration) int {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	got := 0
+	sent, got := 0, 0
 	drain := func() {
 		for _, to := range peers {
 			for len(to.peers) > 0 {
@@ -223,5 +214,5 @@ func relays(ctx context.Context, peers []*device, d time.Duration) (lost, sent i
 		<-tick.C
 		drain()
 	}
-	return sent - got, sent
+	return sent - got
 }

@@ -60,10 +60,7 @@ func release(t *testing.T) string {
 			t.Skipf("needs systemd, iproute2 and util-linux: %v", err)
 		}
 	}
-	release := t.TempDir()
-	if err := procs.Build(t.Context(), release, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version=0.4.0", ".", "../rootctl", "../rootswarm", "filippo.io/age/cmd/age-keygen"); err != nil {
-		t.Fatal(err)
-	}
+	release := procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version=0.4.0", ".", "../rootctl", "../rootswarm", "filippo.io/age/cmd/age-keygen")
 	for _, name := range []string{"rootd.toml", "rootd.service", "sysctl.conf"} {
 		b, err := os.ReadFile("../../scripts/" + name)
 		if err != nil {

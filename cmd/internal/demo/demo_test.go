@@ -36,10 +36,7 @@ func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
-	bin := t.TempDir()
-	if err := procs.Build(t.Context(), bin, "../../rootd", "../../rootctl", "../../rootswarm"); err != nil {
-		t.Fatal(err)
-	}
+	bin := procs.Build(t, "../../rootd", "../../rootctl", "../../rootswarm")
 	tests := []struct {
 		name string
 		args []string

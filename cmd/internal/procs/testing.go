@@ -2,9 +2,8 @@ package procs
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"os/exec"
+	"strings"
 )
 
 // TB is the part of [testing.TB] that this package needs.
@@ -54,13 +53,18 @@ func MemberTest(t TB, binary string, args ...string) *Member {
 	return m
 }
 
-// Build compiles the commands into the directory. Each is named after the last element of its package path. Relative package paths
-// are allowed, and flags of go build before them.
-func Build(ctx context.Context, dir string, packages ...string) error {
-	args := append([]string{"build", "-o", dir + string(os.PathSeparator)}, packages...)
-	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("build %v: %w\n%s", packages, err, out)
+// Build compiles commands and returns a new directory that holds them. Each is named after the last element of its package path,
+// which may be relative. Flags of go build may come first, as -flag=value.
+func Build(t TB, args ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	run := []string{"run", "-exec=cp"} // go run caches what it has linked, go build does not
+	for _, arg := range args {
+		if strings.HasPrefix(arg, "-") {
+			run = append(run, arg)
+		} else if out, err := exec.CommandContext(t.Context(), "go", append(run, arg, dir)...).CombinedOutput(); err != nil {
+			t.Fatalf("build %s: %v\n%s", arg, err, out)
+		}
 	}
-	return nil
+	return dir
 }
