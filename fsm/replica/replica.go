@@ -131,16 +131,8 @@ func (r *Replica) prepare() error {
 	if err := s.claim(r.opts.ID); err != nil {
 		return err
 	}
-	exists, err := raft.HasExistingState(s.log, s.disk, s.snapshots)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", s.path, err)
-	}
-	if !exists && r.opts.Bootstrap {
-		conf := raft.Configuration{Servers: r.opts.Voters}
-		if len(conf.Servers) == 0 {
-			conf.Servers = []raft.Server{{ID: raft.ServerID(r.opts.ID), Address: r.opts.Transport.LocalAddr()}}
-		}
-		if err := raft.BootstrapCluster(r.config(aloneTiming()), s.log, s.disk, s.snapshots, r.opts.Transport, conf); err != nil {
+	if r.opts.Bootstrap {
+		if err := r.bootstrap(); err != nil {
 			return fmt.Errorf("bootstrap %s: %w", r.opts.Dir, err)
 		}
 	}
@@ -155,6 +147,33 @@ func (r *Replica) prepare() error {
 		"peers", st.Peers, "duration", time.Since(began))
 	return nil
 }
+
+// bootstrap writes the first entry, unless the member has a log or has taken part in an election.
+func (r *Replica) bootstrap() error {
+	s := r.stores
+	// Raft stores term 1 before that entry. A kill in between leaves a term that must not count as a log.
+	hasLog, err := raft.HasExistingState(s.log, raft.NewInmemStore(), s.snapshots)
+	if err != nil || hasLog {
+		return err
+	}
+	if term, err := s.disk.GetUint64(termKey); err == nil && term == 1 {
+		if err := s.disk.SetUint64(termKey, 0); err != nil {
+			return err
+		}
+	}
+	conf := raft.Configuration{Servers: r.opts.Voters}
+	if len(conf.Servers) == 0 {
+		conf.Servers = []raft.Server{{ID: raft.ServerID(r.opts.ID), Address: r.opts.Transport.LocalAddr()}}
+	}
+	err = raft.BootstrapCluster(r.config(aloneTiming()), s.log, s.disk, s.snapshots, r.opts.Transport, conf)
+	if errors.Is(err, raft.ErrCantBootstrap) {
+		return nil
+	}
+	return err
+}
+
+// termKey is where Raft stores its term.
+var termKey = []byte("CurrentTerm")
 
 func (o Options) withDefaults() Options {
 	if o.Logger == nil {

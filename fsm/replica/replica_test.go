@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
 	"github.com/rootd/rootd/fsm"
@@ -203,4 +204,17 @@ func TestAnotherMembersLogIsRefused(t *testing.T) {
 	if _, err := replica.Open(options(dir, "b", transport("b"), newFSM(t))); !errors.Is(err, replica.ErrForeign) {
 		t.Errorf("error %v", err)
 	}
+}
+
+// A first start that is killed after Raft has stored its term, and before the first entry, must not wait for a leader for ever.
+func TestKilledDuringBootstrap(t *testing.T) {
+	dir := t.TempDir()
+	db, err := raftboltdb.NewBoltStore(filepath.Join(dir, "raft.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(db.SetUint64([]byte("CurrentTerm"), 1), db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	alone(t, dir, nil).must(t, newPeer(0))
 }

@@ -51,7 +51,7 @@ func Examine(o Options) (*Survey, error) {
 	if err := re.run(s.Committed+1, last, true); err != nil {
 		return nil, err
 	}
-	if s.Term, err = st.disk.GetUint64([]byte("CurrentTerm")); err != nil {
+	if s.Term, err = st.disk.GetUint64(termKey); err != nil {
 		return nil, fmt.Errorf("read term from %s: %w", st.path, err)
 	}
 	s.Servers = o.FSM.View().State().Voters.Servers
@@ -127,5 +127,5 @@ func (s *stores) seed(o *SeedOptions, index uint64, conf raft.Configuration) err
 	if err := state.Persist(sink); err != nil {
 		return err
 	}
-	return s.disk.SetUint64([]byte("CurrentTerm"), o.Term)
+	return s.disk.SetUint64(termKey, o.Term)
 }
