@@ -37,8 +37,8 @@ const (
 	rootsEvery = 15 * time.Second // between two probes of the other roots
 	rootsRetry = 2 * time.Second  // while none of them answers
 
-	exchangeEvery = time.Minute
-	placesMost    = 4 // where a root is looked for
+	exchangeEvery = 10 * time.Second // when both clusters change the planet, it goes there and back
+	placesMost    = 4                // where a root is looked for
 )
 
 // otherRoot is one of them, and what its endpoints answered.
@@ -145,11 +145,9 @@ func (o *otherRoot) weak() string {
 // A root that was restored on other machines has none of the endpoints that the others know. But it probes them, and its HELLO has
 // the timestamp of its newer planet: each member that gets one looks for the root where it came from.
 func (r *OtherRoots) exchangePlanets(ctx context.Context) error {
-	last := time.Now().Add(-exchangeEvery) // soon after the start, and after a change of leader
-	for wait.For(ctx, exchangeEvery/6) {
+	for wait.For(ctx, exchangeEvery) {
 		r.takePlanet(ctx, r.moved)
-		if r.log.IsLeader() && time.Since(last) >= exchangeEvery {
-			last = time.Now()
+		if r.log.IsLeader() {
 			r.takePlanet(ctx, r.best)
 		}
 	}
