@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +24,8 @@ import (
 type fleetClients struct {
 	fleet   *rollout.Fleet
 	clients map[string][]*admin.Client // by cluster, in the order of the file
-	hello   *probe.Prober
+	prober  *probe.Prober
+	greeted sync.Map // endpoints that got a HELLO of the prober
 }
 
 func openFleet(e *env, path string) (*fleetClients, error) {
@@ -33,7 +36,7 @@ func openFleet(e *env, path string) (*fleetClients, error) {
 	if err != nil {
 		return nil, &userError{err: err, hint: "rootctl help fleet.md shows the format"}
 	}
-	c := &fleetClients{fleet: f, clients: map[string][]*admin.Client{}, hello: probe.New(nil)}
+	c := &fleetClients{fleet: f, clients: map[string][]*admin.Client{}, prober: probe.New(nil)}
 	for _, o := range f.Clusters {
 		cert := cmp.Or(o.Cert, e.pass)
 		for _, at := range o.Admin {
@@ -181,7 +184,7 @@ func (c *fleetClients) greet(ctx context.Context, s *sight) {
 		}
 		for _, at := range m.Endpoints {
 			wg.Go(func() {
-				rtt, err := c.hello.Hello(ctx, s.root, at)
+				rtt, err := c.hello(ctx, s.root, at)
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
@@ -196,6 +199,18 @@ func (c *fleetClients) greet(ctx context.Context, s *sight) {
 		}
 	}
 	wg.Wait()
+}
+
+// hello returns the round trip to an endpoint. The first time it waits three times as long: the member must check the identity of the
+// prober, which has a low priority on a busy machine.
+func (c *fleetClients) hello(ctx context.Context, root vl1.Identity, at netip.AddrPort) (time.Duration, error) {
+	_, known := c.greeted.LoadOrStore(at, true)
+	for try := 1; ; try++ {
+		rtt, err := c.prober.Hello(ctx, root, at)
+		if known || try == 3 || !errors.Is(err, probe.ErrSilent) {
+			return rtt, err
+		}
+	}
 }
 
 // active returns the number of active peers that are attached to members that are up.

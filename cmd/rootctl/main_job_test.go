@@ -30,9 +30,10 @@ func TestMainJob(t *testing.T) {
 	}
 	client := probe.New(nil)
 	for _, m := range c.members {
-		if _, err := client.Hello(c.ctx, root, m.UDP); err != nil {
-			t.Errorf("%s: %v", m.Args[1], err)
-		}
+		c.eventually(m.Args[1]+" answers a new client", func() error {
+			_, err := client.Hello(c.ctx, root, m.UDP)
+			return err
+		})
 	}
 
 	c.eventually("the doctor has no complaint", func() error {

@@ -1,0 +1,36 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rootd/rootd/transport/vl1/probe"
+)
+
+// A busy member needs seconds to check a new identity. A silent one must not slow down every later look.
+func TestOnlyTheFirstHelloWaitsLong(t *testing.T) {
+	ids, err := identities()
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := &fleetClients{prober: probe.New(func(netip.AddrPort) (net.Conn, error) {
+			here, silent := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, silent) }()
+			return here, nil
+		})}
+		c.prober.Become(ids[1])
+		for _, want := range []time.Duration{10 * time.Second, 3 * time.Second} {
+			began := time.Now()
+			_, err := c.hello(t.Context(), ids[0].Identity, netip.MustParseAddrPort("127.0.0.1:9993"))
+			if took := time.Since(began).Round(time.Second); !errors.Is(err, probe.ErrSilent) || took != want {
+				t.Errorf("%v after %v, want silence for %v", err, took, want)
+			}
+		}
+	})
+}
