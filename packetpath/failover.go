@@ -31,7 +31,7 @@ const (
 	recordsPerScan = 20_000    // records between two reads of the clock
 	failoverGiveUp = 600_000   // ms after the first push
 	reportFor      = 3_600_000 // ms for which a failure is reported
-	pinAgain       = 200       // ms between two self-redirects; until the last one the client may prefer the old path
+	pinAgain       = 300       // ms between two self-redirects; two must follow the redirect through another root, however far that is
 	settleFor      = 5_000     // ms until the log shows a peer that has arrived
 	heardHere      = 20_000    // ms for which the NAT of a peer stays open after a packet from it
 	gateReopens    = 36_000    // ms after the last push; the client waits 30 s
@@ -374,7 +374,17 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	case try+1 < len(pushTimes) && c.w.now-o.since >= o.tries()[try+1]:
 		c.push(o, try+1, via)
 	default:
+		c.expect(&o)
 		c.wait(o, try)
+	}
+}
+
+// expect makes the handoff manager repeat the ECHO to a peer that has sent something, but has not confirmed its path.
+func (c *Failover) expect(o *strandedPeer) {
+	if s := c.w.root.sessions.get(o.peer); s != nil && s.spoke.Load() >= o.since {
+		for i := range s.awaited {
+			s.awaited[i].Store(s.spoke.Load() + proveFor)
+		}
 	}
 }
 

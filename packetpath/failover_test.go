@@ -201,6 +201,50 @@ func TestPeersOfADeadMemberAreRescued(t *testing.T) {
 	}
 }
 
+// A peer whose first ECHO is lost must not wait for the next redirect, which may be half a minute away.
+func TestAStrandedPeerGetsAnotherEcho(t *testing.T) {
+	inCluster(t, 2, func(o *packetpath.Options) { o.Handoffs = &lines{} }, func(l *lab) {
+		other := l.rescuers()
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		l.lose(1)
+		c.relayed(other, time.Second)
+		c.at = l.nodes[1]
+		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Drop: to == c.addr} })
+		c.hello(nil)
+		time.Sleep(500 * time.Millisecond)
+		l.net.SetFate(nil)
+		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+			c.next()
+		}
+		if n := l.sum(packetpath.Rescued); n != 1 {
+			t.Errorf("%d rescued", n)
+		}
+	})
+}
+
+// A redirect through a far root can arrive after the peer has followed the direct packet. It brings the dead path back, and it takes two
+// self-redirects to drop that again.
+func TestTwoPinsFollowASlowRedirect(t *testing.T) {
+	const detour = 350 * time.Millisecond
+	inCluster(t, 2, nil, func(l *lab) {
+		other := l.rescuers()
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		l.lose(1)
+		c.relayed(other, time.Second)
+		sent, pins := time.Now(), 0
+		c.at = l.nodes[1]
+		c.hello(nil)
+		for p := c.next(); p != nil; p = c.next() {
+			if p.Verb() == vl1.VerbPushDirectPaths && time.Since(sent) > detour {
+				pins++
+			}
+		}
+		if pins < 2 {
+			t.Errorf("%d self-redirects after %v", pins, detour)
+		}
+	})
+}
+
 // All self-redirects go to the same socket of the client. A redirect raises the priority of the path that it came on, and the paths of
 // other sockets start from the lowest.
 // It fails if pins go to whichever socket spoke last.

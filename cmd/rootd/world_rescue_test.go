@@ -42,6 +42,7 @@ func TestRescueFarAway(t *testing.T) {
 				f.come(n, families, 3, everySecond)
 				time.Sleep(calm)
 				f.set("steering", "off") // or others are pushed, too
+				time.Sleep(time.Minute)  // handoffs that have begun come to their end
 				dead := f.followers()[0]
 				l := f.lose((*host).kill, dead)
 				l.watch(max(time.Minute, *rescueAlone), true)
@@ -72,7 +73,7 @@ func (f *fleet) followers() []*host {
 
 // For how long a client that was rescued may use a dead member again.
 const (
-	untilPinned = 600 * time.Millisecond // until its new member has redirected it to itself often enough
+	untilPinned = 900 * time.Millisecond // until its new member has redirected it to itself often enough
 	untilSilent = 20 * time.Second       // until clients before 1.10.3 leave a dead path by themselves
 )
 
@@ -80,6 +81,7 @@ const (
 func (l *loss) judge(oldMayFall time.Duration) {
 	t := l.f.T
 	t.Helper()
+	var fell []string
 	for _, g := range l.visitors {
 		if _, ok := l.back[g]; !ok {
 			t.Errorf("%v (%v, NAT %v) is not back; record %+v, pushes %+v", g.c.Address(), g.c.Family(), g.nat, g.record(l.f.world), g.pushed(l.f.world, l.at))
@@ -89,16 +91,23 @@ func (l *loss) judge(oldMayFall time.Duration) {
 			mayFall = oldMayFall
 		}
 		if l.fell[g] > mayFall {
-			t.Errorf("%v (%v) fell back to a dead member for %v", g.c.Address(), g.c.Family(), l.fell[g])
+			fell = append(fell, fmt.Sprintf("%v (%v) for %v", g.c.Address(), g.c.Family(), l.fell[g]))
 		}
+	}
+	// Clients do not acknowledge a redirect. Where packets get lost, one may have to find out by itself.
+	if len(fell) == 1 && l.f.bad > 0 {
+		l.f.say("fell back to a dead member: %s", fell[0])
+	} else if len(fell) > 0 {
+		t.Errorf("fell back to a dead member: %q", fell)
 	}
 	most, refused, pushed := l.pushes(l.visitors)
 	if most > 8 || refused > 0 {
 		t.Errorf("%d pushes in half a minute, %d refused", most, refused)
 	}
-	mostOfOthers, _, disturbed := l.pushes(l.others)
-	if disturbed > 0 {
-		t.Errorf("%d clients of other members were pushed, up to %d times", disturbed, mostOfOthers)
+	for _, g := range l.others {
+		if pushes := g.pushed(l.f.world, l.at); len(pushes) > 0 {
+			t.Errorf("%v (%v) of another member was pushed after the loss at %v: %v; record %+v", g.c.Address(), g.c.Family(), l.at, pushes, g.record(l.f.world).Handoff)
+		}
 	}
 	l.f.say("%d of %d were pushed, at most %d times", pushed, len(l.visitors), most)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
@@ -44,6 +45,10 @@ type push struct {
 	root    vl1.Address
 	to      netip.AddrPort
 	refused bool
+}
+
+func (p push) String() string {
+	return fmt.Sprintf("%s to %v (refused: %v)", p.at.Format("15:04:05.000"), p.to, p.refused)
 }
 
 // visitor puts a client of a family into a city, with two sockets of IPv4.
