@@ -18,6 +18,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
@@ -38,7 +39,7 @@ func TestMain(m *testing.M) {
 //	fresh.sock                                   the rootd of the machine that joined last, which comes up step by step
 //
 // and in its environment TOKEN and TOKEN2, which admit a machine; DEAD, which dials nobody; FOREIGN, of another cluster;
-// PORT, the address of the cluster port.
+// PORT, the address of the cluster port; UDP1 .. UDP4, free ports.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -76,6 +77,13 @@ func setup(t *testing.T, env *testscript.Env) error {
 	})
 	if err != nil {
 		return err
+	}
+	for i := range 4 {
+		free, err := procs.FreePort(netip.MustParseAddr("127.0.0.1"))
+		if err != nil {
+			return err
+		}
+		env.Setenv(fmt.Sprint("UDP", i+1), fmt.Sprint(free.Port()))
 	}
 	env.Setenv("ROOTD_DATA_DIR", data)
 	env.Setenv("GORACE", "atexit_sleep_ms=10") // with the race detector, each process would wait a second at its end

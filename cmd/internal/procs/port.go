@@ -24,7 +24,7 @@ func FreePort(host netip.Addr) (netip.AddrPort, error) {
 	for range 200 {
 		port := uint16(firstPort + rand.N(lastPort-firstPort))
 		ap := netip.AddrPortFrom(host, port)
-		if isFree(ap) && reserve(port) {
+		if reserve(port) && isFree(ap) { // isFree binds the port, which must not disturb its owner
 			return ap, nil
 		}
 	}
