@@ -56,8 +56,8 @@ func (d *demo) run(ctx context.Context) (err error) {
 	}
 	d.introduce()
 
-	if err := d.startSwarm(); err != nil {
-		return err
+	if err := d.startSwarm(ctx); err != nil {
+		return unlessStopped(ctx, err)
 	}
 	defer d.swarm.Kill()
 	var steering sync.WaitGroup
@@ -81,7 +81,7 @@ func unlessStopped(ctx context.Context, err error) error {
 }
 
 // startSwarm starts the clients with the root's planet.
-func (d *demo) startSwarm() error {
+func (d *demo) startSwarm(ctx context.Context) error {
 	args := []string{
 		"-planet", filepath.Join(d.members[0].DataDir, "planet"), "-loopback", "-source", sources(),
 		"-clients", strconv.Itoa(d.clients), "-frame-every", "200ms",
@@ -100,6 +100,9 @@ func (d *demo) startSwarm() error {
 		return err
 	}
 	if file != "" {
+		if err := d.importIdentities(ctx); err != nil {
+			return err
+		}
 		args = append(args, "-identities", file)
 	}
 	d.swarm, err = procs.Start(procs.Command{Path: filepath.Join(d.bin, "rootswarm"), Args: args, Tee: d.stdout})
@@ -207,7 +210,7 @@ func (d *demo) summary() {
 }
 
 // readyMade has identities with their secrets, one per line, because creating one takes about a second. The secrets are public, so
-// only the demo may use them. //
+// only the demo may use them.
 //
 //go:embed identities.txt
 var readyMade string
@@ -219,6 +222,22 @@ func (d *demo) writeIdentities() (file string, err error) {
 	}
 	file = filepath.Join(d.dir, "identities")
 	return file, os.WriteFile(file, []byte(readyMade), 0o600)
+}
+
+// importIdentities spares the root their check, which takes longer than a short demo on a busy machine.
+func (d *demo) importIdentities(ctx context.Context) error {
+	var all []vl1.Identity
+	for _, line := range strings.Fields(readyMade)[:d.clients] {
+		id, err := vl1.ParseSecretIdentity(line)
+		if err != nil {
+			return err
+		}
+		all = append(all, id.Identity)
+	}
+	c := admin.NewClient(d.members[0].Socket())
+	defer c.Close()
+	_, err := c.ImportPeers(ctx, all)
+	return err
 }
 
 const publishTimeout = 30 * time.Second

@@ -40,25 +40,26 @@ func TestDemo(t *testing.T) {
 	tests := []struct {
 		name string
 		args []string
-		stop bool // by what Ctrl-C does
+		stop string // Ctrl-C comes when it has said this; "": never
 		want []string
 	}{
-		{"ends by itself", []string{"-duration", "15s"}, false, []string{"3 members", "metrics http://127.0.0.1:", "where chance put them: ", ": 10 of 10 clients are at the member nearest to them", "m3: 10 peers known"}},
-		{"is stopped", []string{"-members", "1"}, true, []string{"stopping", "m1: "}},
-		{"kills rootd", []string{"-members", "1", "-duration", "8s", "-kill-every", "3s"}, false, []string{"killed rootd, 1: serves again", "m1: "}},
+		{"ends by itself", []string{"-members", "1", "-duration", "5s"}, "", []string{"m1: 10 peers known"}},
+		{"steers", nil, ": 10 of 10 clients are at the member nearest to them", []string{"3 members", "metrics http://127.0.0.1:", "where chance put them: ", "stopping", "m3: 10 peers known"}},
+		{"kills rootd", []string{"-members", "1", "-kill-every", "3s"}, "killed rootd, 1: serves again", []string{"knew 10 peers, knows 10", "m1: "}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			temp := t.TempDir()
 			t.Setenv("TMPDIR", temp)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
 			table, talk := &screen{}, &screen{}
 			ended := make(chan error, 1)
 			go func() {
 				ended <- command(ctx, append([]string{"-bin", bin, "-clients", "10"}, tt.args...), table, talk)
 			}()
-			if tt.stop {
+			if tt.stop != "" {
+				waitFor(t, talk, tt.stop)
 				waitFor(t, table, "online") // the head of the table
 				cancel()
 			}
@@ -87,11 +88,11 @@ func waitFor(t *testing.T, s *screen, text string) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for timeout := time.After(30 * time.Second); !strings.Contains(s.String(), text); {
+	for timeout := time.After(2 * time.Minute); !strings.Contains(s.String(), text); {
 		select {
 		case <-tick.C:
 		case <-timeout:
-			t.Fatalf("waited in vain for %q", text)
+			t.Fatalf("waited in vain for %q in:\n%s", text, s)
 		}
 	}
 }
