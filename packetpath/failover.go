@@ -31,7 +31,7 @@ const (
 	recordsPerScan = 20_000    // records between two reads of the clock
 	failoverGiveUp = 600_000   // ms after the first push
 	reportFor      = 3_600_000 // ms for which a failure is reported
-	pinAgain       = 300       // ms between two self-redirects; two must follow the redirect through another root, however far that is
+	pinAgain       = 300       // ms between two self-redirects; two must follow the redirect through another root, which may be 350 ms late
 	settleFor      = 5_000     // ms until the log shows a peer that has arrived
 	heardHere      = 20_000    // ms for which the NAT of a peer stays open after a packet from it
 	gateReopens    = 36_000    // ms after the last push; the client waits 30 s
