@@ -79,6 +79,8 @@ linters:
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
+            - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only what the log means, its replica and what carries it know Raft
           files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go"]
           deny:

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // slow delays every datagram.
-func slow(d time.Duration) udp.FateFunc {
-	return func(_, _ netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Delay: d} }
+func slow(d time.Duration) udptest.FateFunc {
+	return func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Delay: d} }
 }
 
 func TestWhois(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -209,7 +210,7 @@ func TestAStrandedPeerGetsAnotherEcho(t *testing.T) {
 		l.lose(1)
 		c.relayed(other, time.Second)
 		c.at = l.nodes[1]
-		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Drop: to == c.addr} })
+		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Drop: to == c.addr} })
 		c.hello(nil)
 		time.Sleep(500 * time.Millisecond)
 		l.net.SetFate(nil)

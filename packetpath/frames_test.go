@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -69,7 +69,7 @@ func inServices(t *testing.T, f func(*lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour)
-		l := &lab{T: t, net: udp.NewNetwork(), self: identity(t, 0), services: member{make(chan packetpath.Way, 1)}}
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), services: member{make(chan packetpath.Way, 1)}}
 		l.start(1, nil)
 		f(l)
 	})

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -76,7 +76,7 @@ func TestHosted(t *testing.T) {
 	hosted := identity(t, 5)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour) // as inCluster
-		l := &lab{T: t, net: udp.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController {
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController {
 			return &refuser{make(chan *packetpath.NetworkRequest, 1)}
 		}}
 		l.start(2, nil)

@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -33,7 +34,7 @@ var (
 // a sighting at once.
 type lab struct {
 	*testing.T
-	net   *udp.Network
+	net   *udptest.Network
 	self  *vl1.SecretIdentity
 	signs *vl1.SigningKey
 	nodes []*node
@@ -73,7 +74,7 @@ func inCluster(t *testing.T, members int, change func(*packetpath.Options), f fu
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour) // the time of the log starts later than that of synctest
-		l := &lab{T: t, net: udp.NewNetwork(), self: identity(t, 0)}
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0)}
 		l.start(members, change)
 		f(l)
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -52,7 +53,7 @@ func TestRoundTripsAreMeasured(t *testing.T) {
 		o.RoundTrips = func(rows []fsm.RoundTrip) { entries++; apply(rows) }
 	}, func(in *lab) {
 		l = in
-		l.net.SetFate(func(_, _ netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Delay: 40 * time.Millisecond} })
+		l.net.SetFate(func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Delay: 40 * time.Millisecond} })
 		for i := range 3 {
 			c := l.client(i+1, netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), 9993).String())
 			c.attach()
@@ -85,14 +86,14 @@ func TestProbe(t *testing.T) {
 	inCluster(t, 2, func(o *packetpath.Options) { measuring(&l)(o) }, func(in *lab) {
 		l = in
 		far, near := netip.MustParseAddrPort("10.0.0.1:9993"), netip.MustParseAddrPort("10.0.0.2:9993")
-		l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udp.Fate {
+		l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 			switch {
 			case from == far || to == far:
-				return udp.Fate{Delay: 80 * time.Millisecond}
+				return udptest.Fate{Delay: 80 * time.Millisecond}
 			case from == near || to == near:
-				return udp.Fate{Delay: 15 * time.Millisecond}
+				return udptest.Fate{Delay: 15 * time.Millisecond}
 			}
-			return udp.Fate{}
+			return udptest.Fate{}
 		})
 		w := &vl1.World{
 			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -17,13 +17,13 @@ import (
 func (l *lab) behindNAT(a netip.AddrPort) {
 	var mu sync.Mutex // guards open
 	open := map[netip.AddrPort]time.Time{}
-	l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udp.Fate {
+	l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 		mu.Lock()
 		defer mu.Unlock()
 		if from == a {
 			open[to] = time.Now()
 		}
-		return udp.Fate{Drop: to == a && time.Since(open[from]) > 30*time.Second}
+		return udptest.Fate{Drop: to == a && time.Since(open[from]) > 30*time.Second}
 	})
 }
 
@@ -73,7 +73,7 @@ func TestAStandbyIgnoresARepeatedAnswer(t *testing.T) {
 		l.rescue(nil)
 		standby := l.nodes[1]
 		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000"), near: standby.v4}
-		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) (f udp.Fate) {
+		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) (f udptest.Fate) {
 			if to == standby.v4 {
 				f.Extra = 1
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -35,7 +36,7 @@ const (
 // writer and no Raft; each member applies it a little later.
 type roots struct {
 	*testing.T
-	net    *udp.Network
+	net    *udptest.Network
 	self   *vl1.SecretIdentity
 	world  *vl1.World
 	signs  *vl1.SigningKey
@@ -77,10 +78,10 @@ func withRootsOn(t *testing.T, second [3]uint16, listed int, f func(*roots)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(27 * 365 * 24 * time.Hour) // the log counts from 2020 on, bubbles begin in 2000
-		r := &roots{T: t, net: udp.NewNetwork(), seed: 7}
+		r := &roots{T: t, net: udptest.NewNetwork(), seed: 7}
 		r.identities()
 		r.self = r.ids[0]
-		r.net.SetFate(udp.Lossy(1, 0, oneWay, 0))
+		r.net.SetFate(udptest.Lossy(1, 0, oneWay, 0))
 		var err error
 		if r.signs, err = vl1.GenerateSigningKey(); err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // A client that came by the second port of its member stays there if the target has only the first one, which its network may block. If its
@@ -15,9 +15,9 @@ func TestHandoffToMemberWithoutThePort(t *testing.T) {
 	const second = 443
 	withRootsOn(t, [3]uint16{0: second}, 3, func(r *roots) {
 		blocked := func(on bool) {
-			r.net.SetFate(func(from, to netip.AddrPort, _ []byte) udp.Fate {
+			r.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 				out, in := r.owner(to) != 0 && to.Port() != second, r.owner(from) != 0 && from.Port() != second
-				return udp.Fate{Delay: oneWay, Drop: on && (out || in)}
+				return udptest.Fate{Delay: oneWay, Drop: on && (out || in)}
 			})
 		}
 		blocked(true)

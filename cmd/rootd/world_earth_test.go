@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/transport/mux"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/mux/muxtest"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // earth is where worlds are: their networks in memory. Everything on it has a place, from which latencies follow.
@@ -21,8 +21,8 @@ type earth struct {
 	begun time.Time
 	ports []uint16 // of members for clients
 	shut  uint16   // the one that the networks of all clients block; 0: none
-	udp   *udp.Network
-	tcp   *mux.Network
+	udp   *udptest.Network
+	tcp   *muxtest.Network
 
 	mu     sync.Mutex // guards the following; the networks are locked before it
 	rnd    *rand.Rand // of the network
@@ -44,7 +44,7 @@ type place struct {
 // newEarth must be called in a bubble.
 func newEarth(t testing.TB, seed uint64) *earth {
 	e := &earth{
-		seed: seed, udp: udp.NewNetwork(), tcp: mux.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
+		seed: seed, udp: udptest.NewNetwork(), tcp: muxtest.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
 		ports: []uint16{clientPort}, places: map[netip.Addr]place{}, cuts: map[[2]int]bool{}, stalls: map[int]time.Time{}, rtt: roundTrips(t),
 	}
 	e.udp.SetFate(e.fate)
@@ -73,11 +73,11 @@ func (e *earth) oneWay(from, to place) time.Duration {
 }
 
 // fate is what happens to a datagram.
-func (e *earth) fate(from, to netip.AddrPort, _ []byte) udp.Fate {
+func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	a, b := e.places[from.Addr()], e.places[to.Addr()]
-	f := udp.Fate{Delay: e.oneWay(a, b), Drop: e.cuts[[2]int{a.number, b.number}]}
+	f := udptest.Fate{Delay: e.oneWay(a, b), Drop: e.cuts[[2]int{a.number, b.number}]}
 	if a.member && b.member && a != b && e.rnd.Float64() < e.loss || a != b && e.rnd.Float64() < e.bad {
 		f.Drop = true
 	}
@@ -104,7 +104,7 @@ func (e *earth) setLoss(share float64) {
 		return e.oneWay(e.places[from], e.places[to])
 	}
 	if share > 0 {
-		base = mux.Lossy(e.seed, share, base)
+		base = muxtest.Lossy(e.seed, share, base)
 	}
 	e.tcp.SetDelay(base)
 }

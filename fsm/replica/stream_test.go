@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -59,7 +60,7 @@ func TestElection(t *testing.T) {
 // TestRotation: Raft goes on while the CA is replaced under it, and never changes its term.
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newStreams(t, mux.NewNetwork(), 3)
+		c := newStreams(t, muxtest.NewNetwork(), 3)
 		rotate(t, c)
 		for _, n := range c.nodes {
 			n.stop()
@@ -126,11 +127,11 @@ func rotate(t *testing.T, c *streams) {
 // TestVirtualTime: a cluster over the Atlantic and the Pacific, for twenty virtual minutes at 1 % loss without an election; then a partition.
 func TestVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := mux.NewNetwork()
+		net := muxtest.NewNetwork()
 		oneWay := func(a, b netip.Addr) time.Duration {
 			return map[byte]time.Duration{3: 38 * time.Millisecond, 4: 72 * time.Millisecond, 5: 35 * time.Millisecond}[a.As4()[3]+b.As4()[3]]
 		}
-		net.SetDelay(mux.Lossy(1, 0.01, oneWay))
+		net.SetDelay(muxtest.Lossy(1, 0.01, oneWay))
 		c := newStreams(t, net, 3)
 		c.elect(4 * time.Second)
 		lead := c.leader(time.Minute, c.nodes...)

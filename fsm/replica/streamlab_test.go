@@ -16,6 +16,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -23,7 +24,7 @@ import (
 type streams struct {
 	t     testing.TB
 	ca    *pki.Authority
-	net   *mux.Network // nil: loopback
+	net   *muxtest.Network // nil: loopback
 	nodes []*streamNode
 
 	mu      sync.Mutex // guards what follows
@@ -92,7 +93,7 @@ func (c *streams) credential(ca *pki.Authority, id pki.MemberID) *pki.Credential
 }
 
 // newStreams starts muxes and transports, without Raft.
-func newStreams(t testing.TB, n *mux.Network, size int) *streams {
+func newStreams(t testing.TB, n *muxtest.Network, size int) *streams {
 	t.Helper()
 	c := &streams{t: t, net: n, where: map[pki.MemberID]string{}}
 	ca, err := pki.NewAuthority(pki.ClusterID{1}, "test", time.Now())

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -65,7 +66,7 @@ func TestEndOfBusyCourier(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sockets, err := packetpath.Listen([]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:9993")}, 1, udp.NewNetwork().Listen, udp.Options{})
+	sockets, err := packetpath.Listen([]netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:9993")}, 1, udptest.NewNetwork().Listen, udp.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,6 +35,7 @@ import (
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -47,7 +48,7 @@ var rootAt = netip.MustParseAddrPort("10.0.0.1:9993")
 // lab is a root with services in a network in memory, and its log. All members apply an entry at once.
 type lab struct {
 	testing.TB
-	net      *udp.Network
+	net      *udptest.Network
 	self     *vl1.SecretIdentity
 	id       vl2.NetworkID
 	members  []*member
@@ -130,7 +131,7 @@ func newLab(t testing.TB, change func(*network.Network), options func(*services.
 // newCluster is newLab with several members.
 func newCluster(t testing.TB, members int, change func(*network.Network), options func(*services.Options)) *lab {
 	t.Helper()
-	l := &lab{TB: t, net: udp.NewNetwork(), self: identities(t)[0]}
+	l := &lab{TB: t, net: udptest.NewNetwork(), self: identities(t)[0]}
 	l.id = vl2.MakeNetworkID(l.self.Address, 1)
 	for i := range members {
 		m := &member{lab: l, id: table.MemberID(i + 1), arriving: make(chan func(*member), 1<<12), at: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 9993)}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -228,7 +229,7 @@ func TestInterrupted(t *testing.T) {
 // TestVirtualTime has the exchange on a network in memory, with long round trips, a member that hangs, and a context that ends.
 func TestVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := mux.NewNetwork()
+		network := muxtest.NewNetwork()
 		network.SetDelay(func(_, _ netip.Addr) time.Duration { return 150 * time.Millisecond })
 		c := newCluster(t)
 		a, b := network.Host(netip.MustParseAddr("10.0.0.1")), network.Host(netip.MustParseAddr("10.0.0.2"))

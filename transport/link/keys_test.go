@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/link"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // Keys change under traffic in both directions, while exchanges take their time and datagrams overtake each other.
@@ -29,7 +29,7 @@ func TestRotationLosesNothing(t *testing.T) {
 				m, a, b := pair(t, tt.options)
 				defer m.stop()
 				m.setExchange(func(uint16, uint16) (time.Duration, error) { return 120 * time.Millisecond, nil })
-				m.net.SetFate(udp.Lossy(1, 0, 80*time.Millisecond, 40*time.Millisecond))
+				m.net.SetFate(udptest.Lossy(1, 0, 80*time.Millisecond, 40*time.Millisecond))
 				first, agreed := a.of(2).Generation, a.Stats().Agreed
 				sa, sb := a.NewSender(), b.NewSender()
 				const n = 30000
@@ -71,7 +71,7 @@ func TestRestartedMember(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m, a, b := pair(t, link.Options{})
 				defer m.stop()
-				m.net.SetFate(udp.Lossy(1, 0, 50*time.Millisecond, 0))
+				m.net.SetFate(udptest.Lossy(1, 0, 50*time.Millisecond, 0))
 				m.setExchange(func(from, _ uint16) (time.Duration, error) {
 					if from == 2 && !reachable {
 						return 50 * time.Millisecond, errUnreachable
@@ -206,7 +206,7 @@ func anything(t *testing.T, seed uint64) {
 		return d, nil
 	}
 	m.exchange = trouble
-	m.net.SetFate(udp.Lossy(seed, 0.2, 10*time.Millisecond, 100*time.Millisecond))
+	m.net.SetFate(udptest.Lossy(seed, 0.2, 10*time.Millisecond, 100*time.Millisecond))
 	for id := range uint16(3) {
 		m.start(id+1, v4(id+1))
 	}
@@ -237,7 +237,7 @@ func anything(t *testing.T, seed uint64) {
 		}
 	}
 	m.setExchange(nil)
-	m.net.SetFate(udp.Lossy(seed, 0, 10*time.Millisecond, 100*time.Millisecond))
+	m.net.SetFate(udptest.Lossy(seed, 0, 10*time.Millisecond, 100*time.Millisecond))
 	m.join()
 	time.Sleep(15 * time.Second)
 	for range 20 { // through rotations

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/transport/link"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // Packets of all lengths arrive, in datagrams as large as the path carries, whatever that is.
@@ -40,23 +41,23 @@ func TestRelay(t *testing.T) {
 					headers = 28
 				}
 				tooLarge := 0
-				m.net.SetFate(func(_, _ netip.AddrPort, b []byte) udp.Fate {
+				m.net.SetFate(func(_, _ netip.AddrPort, b []byte) udptest.Fate {
 					drop := len(b)+headers > tt.mtu
 					if drop {
 						tooLarge++
 					}
-					return udp.Fate{Drop: drop}
+					return udptest.Fate{Drop: drop}
 				})
 				for id := range uint16(3) {
 					m.start(id+1, tt.listen(id+1))
 				}
 				m.join()
 				time.Sleep(4500 * time.Millisecond)
-				m.net.SetFate(func(_, _ netip.AddrPort, b []byte) udp.Fate {
+				m.net.SetFate(func(_, _ netip.AddrPort, b []byte) udptest.Fate {
 					if len(b)+headers > tt.mtu {
 						t.Errorf("%d bytes on the wire", len(b)+headers)
 					}
-					return udp.Fate{}
+					return udptest.Fate{}
 				})
 				a, b, c := m.nodes[1], m.nodes[2], m.nodes[3]
 				if st := a.of(2); st.PacketSize != tt.found || st.TCP || st.Problem != "" {
@@ -132,9 +133,9 @@ func TestBadNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := pair(t, link.Options{})
 		defer m.stop()
-		lossy := udp.Lossy(7, 0.05, 20*time.Millisecond, 30*time.Millisecond)
+		lossy := udptest.Lossy(7, 0.05, 20*time.Millisecond, 30*time.Millisecond)
 		extra := 0
-		m.net.SetFate(func(from, to netip.AddrPort, p []byte) udp.Fate {
+		m.net.SetFate(func(from, to netip.AddrPort, p []byte) udptest.Fate {
 			f := lossy(from, to, p)
 			if extra++; extra%3 == 0 {
 				f.Extra = 2
@@ -205,10 +206,10 @@ func TestRoundTrips(t *testing.T) {
 		m := newMesh(t)
 		defer m.stop()
 		oneWay := map[bool]time.Duration{true: 40 * time.Millisecond, false: 15 * time.Millisecond}
-		lossy := udp.Lossy(11, 0.1, 0, 0)
-		m.net.SetFate(func(from, to netip.AddrPort, p []byte) udp.Fate {
+		lossy := udptest.Lossy(11, 0.1, 0, 0)
+		m.net.SetFate(func(from, to netip.AddrPort, p []byte) udptest.Fate {
 			is4 := from.Addr().Is4()
-			return udp.Fate{Delay: oneWay[is4], Drop: is4 && lossy(from, to, p).Drop}
+			return udptest.Fate{Delay: oneWay[is4], Drop: is4 && lossy(from, to, p).Drop}
 		})
 		a, b := m.start(1, v4(1), v6(1)), m.start(2, v4(2), v6(2))
 		m.join()
@@ -291,7 +292,7 @@ func TestMembersRefused(t *testing.T) {
 }
 
 func TestOptionsRefused(t *testing.T) {
-	c, err := udp.NewNetwork().Listen(v4(1), udp.Options{})
+	c, err := udptest.NewNetwork().Listen(v4(1), udp.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,9 +16,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rootd/rootd/transport/link"
-	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -29,9 +30,9 @@ var errUnreachable = errors.New("unreachable")
 type mesh struct {
 	t       *testing.T
 	listen  udp.ListenFunc
-	net     *udp.Network // nil with real sockets
-	tcp     *mux.Network // nil: no streams
-	options link.Options // for all
+	net     *udptest.Network // nil with real sockets
+	tcp     *muxtest.Network // nil: no streams
+	options link.Options     // for all
 	names   map[uint16]string
 
 	mu       sync.Mutex // guards the following
@@ -58,7 +59,7 @@ type node struct {
 
 func newMesh(t *testing.T) *mesh {
 	t.Helper()
-	n := udp.NewNetwork()
+	n := udptest.NewNetwork()
 	return &mesh{t: t, listen: n.Listen, net: n, nodes: map[uint16]*node{}, dials: map[[2]uint16]int{}}
 }
 

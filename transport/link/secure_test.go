@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/transport/link"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // wire watches a network: it keeps what passes, and can stop it.
@@ -27,13 +28,13 @@ type passed struct {
 	b        []byte
 }
 
-func watch(n *udp.Network) *wire {
+func watch(n *udptest.Network) *wire {
 	w := &wire{}
-	n.SetFate(func(from, to netip.AddrPort, b []byte) udp.Fate {
+	n.SetFate(func(from, to netip.AddrPort, b []byte) udptest.Fate {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.passed = append(w.passed, passed{from, to, bytes.Clone(b)})
-		return udp.Fate{Drop: w.drop}
+		return udptest.Fate{Drop: w.drop}
 	})
 	return w
 }
@@ -49,7 +50,7 @@ func (w *wire) cut(drop bool) []passed {
 }
 
 // stranger is a socket of nobody.
-func stranger(t *testing.T, n *udp.Network) (inject func(to netip.AddrPort, b []byte), c udp.Conn) {
+func stranger(t *testing.T, n *udptest.Network) (inject func(to netip.AddrPort, b []byte), c udp.Conn) {
 	t.Helper()
 	c, err := n.Listen(netip.MustParseAddrPort("10.6.6.6:6666"), udp.Options{})
 	if err != nil {

@@ -11,16 +11,17 @@ import (
 
 	"github.com/rootd/rootd/transport/link"
 	"github.com/rootd/rootd/transport/mux"
-	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/mux/muxtest"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // streamed is a mesh of two members, named, with UDP and TCP between them, both with a delay.
 func streamed(t *testing.T) (m *mesh, a, b *node) {
 	t.Helper()
 	m = newMesh(t)
-	m.tcp = mux.NewNetwork()
+	m.tcp = muxtest.NewNetwork()
 	m.tcp.SetDelay(func(_, _ netip.Addr) time.Duration { return 40 * time.Millisecond })
-	m.net.SetFate(func(_, _ netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Delay: 30 * time.Millisecond} })
+	m.net.SetFate(func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Delay: 30 * time.Millisecond} })
 	m.names = map[uint16]string{1: "fra1", 2: "ams1"}
 	a, b = m.start(1, v4(1)), m.start(2, v4(2))
 	m.join()
@@ -65,8 +66,8 @@ func TestBlockedUDP(t *testing.T) {
 	a4, b4 := v4(1).Addr(), v4(2).Addr()
 	drop := func(f func(from, to netip.AddrPort, b []byte) bool) func(*mesh) {
 		return func(m *mesh) {
-			m.net.SetFate(func(from, to netip.AddrPort, b []byte) udp.Fate {
-				return udp.Fate{Delay: 30 * time.Millisecond, Drop: f(from, to, b)}
+			m.net.SetFate(func(from, to netip.AddrPort, b []byte) udptest.Fate {
+				return udptest.Fate{Delay: 30 * time.Millisecond, Drop: f(from, to, b)}
 			})
 		}
 	}
@@ -143,7 +144,7 @@ func TestNeverUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
 		defer m.stop()
-		m.tcp = mux.NewNetwork()
+		m.tcp = muxtest.NewNetwork()
 		m.tcp.SetDelay(func(_, _ netip.Addr) time.Duration { return 40 * time.Millisecond })
 		m.net.Cut(v4(1).Addr(), v4(2).Addr())
 		a, b := m.start(1, v4(1)), m.start(2, v4(2))
@@ -169,7 +170,7 @@ func TestOneSideConnects(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := newMesh(t)
 			defer m.stop()
-			m.tcp = mux.NewNetwork()
+			m.tcp = muxtest.NewNetwork()
 			m.refuse = func(_, to uint16) error {
 				if to == unreachable {
 					return errUnreachable
@@ -194,7 +195,7 @@ func TestOldMember(t *testing.T) {
 		defer m.stop()
 		m.names = map[uint16]string{1: "fra1", 2: "ams1"}
 		b := m.start(2, v4(2)) // without TCP
-		m.tcp = mux.NewNetwork()
+		m.tcp = muxtest.NewNetwork()
 		old := true
 		m.refuse = func(_, _ uint16) error {
 			if old {
@@ -273,7 +274,7 @@ func TestLossyUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := streamed(t)
 		defer m.stop()
-		m.net.SetFate(udp.Lossy(5, 0.6, 30*time.Millisecond, 0))
+		m.net.SetFate(udptest.Lossy(5, 0.6, 30*time.Millisecond, 0))
 		m.talk(a, b, 2*time.Minute, 200)
 		if there, back := m.talk(a, b, 2*time.Minute, 200); there+back > 24000/10 {
 			t.Errorf("%d and %d of 12000 packets lost", there, back)
@@ -288,7 +289,7 @@ func TestShrinkingPath(t *testing.T) {
 		defer m.stop()
 		time.Sleep(3 * time.Second)
 		carry := func(size int) {
-			m.net.SetFate(func(_, _ netip.AddrPort, d []byte) udp.Fate { return udp.Fate{Drop: len(d)+28 > size} })
+			m.net.SetFate(func(_, _ netip.AddrPort, d []byte) udptest.Fate { return udptest.Fate{Drop: len(d)+28 > size} })
 		}
 		carry(1400)
 		if there, _ := m.talk(a, b, 10*time.Second, 1432); there > 350 {

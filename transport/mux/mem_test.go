@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -21,7 +22,7 @@ var hostA, hostB = netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.
 // TestVirtual: TLS, greeting and all in virtual time, over a link of 100 ms each way.
 func TestVirtual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := mux.NewNetwork()
+		n := muxtest.NewNetwork()
 		n.SetDelay(func(_, _ netip.Addr) time.Duration { return 100 * time.Millisecond })
 		c := newCluster(t, alice)
 		start := func(id pki.MemberID, at netip.Addr, life time.Duration) *member {
@@ -88,7 +89,7 @@ func isTimeout(err error) bool {
 }
 
 // pair returns both ends of a plain connection from host B to host A.
-func pair(t *testing.T, n *mux.Network) (b, a net.Conn) {
+func pair(t *testing.T, n *muxtest.Network) (b, a net.Conn) {
 	t.Helper()
 	ln, err := n.Host(hostA).Listen(0)
 	if err != nil {
@@ -105,12 +106,12 @@ func pair(t *testing.T, n *mux.Network) (b, a net.Conn) {
 }
 
 func TestNetwork(t *testing.T) {
-	run := func(name string, f func(t *testing.T, n *mux.Network)) {
+	run := func(name string, f func(t *testing.T, n *muxtest.Network)) {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { f(t, mux.NewNetwork()) })
+			synctest.Test(t, func(t *testing.T) { f(t, muxtest.NewNetwork()) })
 		})
 	}
-	run("order and end", func(t *testing.T, n *mux.Network) {
+	run("order and end", func(t *testing.T, n *muxtest.Network) {
 		delay := 500 * time.Millisecond
 		n.SetDelay(func(_, _ netip.Addr) time.Duration { delay -= time.Millisecond; return delay }) // later is faster
 		b, a := pair(t, n)
@@ -134,7 +135,7 @@ func TestNetwork(t *testing.T) {
 		}
 		_ = a.Close()
 	})
-	run("a writer waits for a slow reader", func(t *testing.T, n *mux.Network) {
+	run("a writer waits for a slow reader", func(t *testing.T, n *muxtest.Network) {
 		b, a := pair(t, n)
 		_ = b.SetWriteDeadline(time.Now().Add(time.Second))
 		sent, err := b.Write(make([]byte, 1<<20))
@@ -151,7 +152,7 @@ func TestNetwork(t *testing.T) {
 		}
 		_ = a.Close()
 	})
-	run("a short cut only delays", func(t *testing.T, n *mux.Network) {
+	run("a short cut only delays", func(t *testing.T, n *muxtest.Network) {
 		b, a := pair(t, n)
 		n.Cut(hostB, hostA)
 		begin := time.Now()
@@ -167,7 +168,7 @@ func TestNetwork(t *testing.T) {
 		_ = a.Close()
 		time.Sleep(time.Minute) // the cut's timeout passes without effect
 	})
-	run("a long one breaks both ends", func(t *testing.T, n *mux.Network) {
+	run("a long one breaks both ends", func(t *testing.T, n *muxtest.Network) {
 		b, a := pair(t, n)
 		begin := time.Now()
 		n.Cut(hostB, hostA)
@@ -178,7 +179,7 @@ func TestNetwork(t *testing.T) {
 			_ = c.Close()
 		}
 	})
-	run("dial", func(t *testing.T, n *mux.Network) {
+	run("dial", func(t *testing.T, n *muxtest.Network) {
 		if _, err := n.Host(hostB).Dial(t.Context(), "10.0.0.1:1"); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("nobody listens: %v", err)
 		}
@@ -211,7 +212,7 @@ func TestNetwork(t *testing.T) {
 // TestReset: who dies takes ports and connections along, and what comes after it on that host is not disturbed by it.
 func TestReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := mux.NewNetwork()
+		n := muxtest.NewNetwork()
 		listen := func() net.Listener {
 			ln, err := n.Host(hostA).Listen(9995)
 			if err != nil {

@@ -18,8 +18,8 @@ import (
 type Options struct {
 	Keychain *pki.Keychain
 	Verifier *pki.Verifier
-	Listener net.Listener                                                // [ListenTCP], or [Host.Listen]; closed by Run
-	Dial     func(ctx context.Context, address string) (net.Conn, error) // [DialTCP], or [Host.Dial]
+	Listener net.Listener                                                // from [ListenTCP]; closed by Run
+	Dial     func(ctx context.Context, address string) (net.Conn, error) // [DialTCP], except in tests
 	Logger   *slog.Logger
 
 	// Superseded is called when a peer with a certificate of a newer epoch of the cluster connects, which means that this member's

@@ -10,7 +10,7 @@ import (
 const (
 	keepAliveEvery = 5 * time.Second
 	keepAliveTries = 3
-	userTimeout    = 15 * time.Second // closes a connection with unacknowledged data; Linux only
+	UserTimeout    = 15 * time.Second // closes a connection with unacknowledged data; Linux only
 )
 
 func keepAlive() net.KeepAliveConfig {
@@ -33,6 +33,6 @@ func DialTCP(ctx context.Context, address string) (net.Conn, error) {
 // tune sets options that need an existing connection. Errors are ignored, because the connection works without them.
 func tune(c net.Conn) {
 	if t, ok := c.(*net.TCPConn); ok {
-		setUserTimeout(t, userTimeout)
+		setUserTimeout(t, UserTimeout)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
 )
@@ -38,13 +39,13 @@ func (n *node) target() rpc.Target {
 type cluster struct {
 	t   testing.TB
 	ca  *pki.Authority
-	net *mux.Network // nil: loopback
+	net *muxtest.Network // nil: loopback
 
 	mu      sync.Mutex // guards removed
 	removed pki.MemberID
 }
 
-func newCluster(t testing.TB, n *mux.Network) *cluster {
+func newCluster(t testing.TB, n *muxtest.Network) *cluster {
 	t.Helper()
 	ca, err := pki.NewAuthority(pki.ClusterID{1}, "test", time.Now())
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
 )
@@ -94,7 +95,7 @@ func TestManyCalls(t *testing.T) {
 // TestStuck: deadlines and cancellations reach the handler, in virtual time.
 func TestStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, mux.NewNetwork())
+		c := newCluster(t, muxtest.NewNetwork())
 		ended := make(chan error, 1)
 		server := c.start(1, setup{handle: func(s *rpc.Server) {
 			echo(s)
@@ -142,7 +143,7 @@ func TestStuck(t *testing.T) {
 // TestBusy: a member with too much to do says so at once.
 func TestBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, mux.NewNetwork())
+		c := newCluster(t, muxtest.NewNetwork())
 		release := make(chan struct{})
 		var most, now atomic.Int32
 		server := c.start(1, setup{server: rpc.ServerOptions{MaxInFlight: 5, MaxInFlightPerConn: 4}, handle: func(s *rpc.Server) {
@@ -185,7 +186,7 @@ func TestBusy(t *testing.T) {
 // TestSilence: a member that vanishes is noticed, and found again.
 func TestSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := mux.NewNetwork()
+		n := muxtest.NewNetwork()
 		c := newCluster(t, n)
 		server, client := c.start(1, setup{handle: echo}), c.start(2, setup{})
 		call := func() error {
@@ -243,9 +244,9 @@ func TestStream(t *testing.T) {
 	for _, memory := range []bool{false, true} {
 		t.Run(fmt.Sprint("memory=", memory), func(t *testing.T) {
 			test := func(t *testing.T) {
-				var n *mux.Network
+				var n *muxtest.Network
 				if memory {
-					n = mux.NewNetwork()
+					n = muxtest.NewNetwork()
 				}
 				testStream(t, newCluster(t, n))
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 var (
@@ -43,20 +44,20 @@ func arrivals(t *testing.T, a, b udp.Conn, n int) (all []arrival) {
 	}
 }
 
-func inMemory(t *testing.T, o udp.Options, test func(t *testing.T, n *udp.Network, a, b udp.Conn)) {
+func inMemory(t *testing.T, o udp.Options, test func(t *testing.T, n *udptest.Network, a, b udp.Conn)) {
 	synctest.Test(t, func(t *testing.T) {
-		n := udp.NewNetwork()
+		n := udptest.NewNetwork()
 		test(t, n, listen(t, n.Listen, alice, o), listen(t, n.Listen, bob, o))
 	})
 }
 
 func TestMemoryDelay(t *testing.T) {
-	inMemory(t, udp.Options{}, func(t *testing.T, n *udp.Network, a, b udp.Conn) {
-		n.SetFate(func(from, to netip.AddrPort, p []byte) udp.Fate {
+	inMemory(t, udp.Options{}, func(t *testing.T, n *udptest.Network, a, b udp.Conn) {
+		n.SetFate(func(from, to netip.AddrPort, p []byte) udptest.Fate {
 			if from != alice || to != bob {
 				t.Errorf("asked about %v to %v", from, to)
 			}
-			return udp.Fate{Delay: time.Duration(3-binary.BigEndian.Uint32(p)) * time.Second}
+			return udptest.Fate{Delay: time.Duration(3-binary.BigEndian.Uint32(p)) * time.Second}
 		})
 		for i, got := range arrivals(t, a, b, 3) {
 			if want := (arrival{uint32(2 - i), time.Duration(i+1) * time.Second}); got != want {
@@ -69,8 +70,8 @@ func TestMemoryDelay(t *testing.T) {
 func TestMemoryLoss(t *testing.T) {
 	var runs [2][]arrival
 	for i := range runs {
-		inMemory(t, udp.Options{}, func(t *testing.T, n *udp.Network, a, b udp.Conn) {
-			n.SetFate(udp.Lossy(7, 0.25, 10*time.Millisecond, 20*time.Millisecond))
+		inMemory(t, udp.Options{}, func(t *testing.T, n *udptest.Network, a, b udp.Conn) {
+			n.SetFate(udptest.Lossy(7, 0.25, 10*time.Millisecond, 20*time.Millisecond))
 			runs[i] = arrivals(t, a, b, 1000)
 		})
 	}
@@ -96,8 +97,8 @@ func TestMemoryLoss(t *testing.T) {
 }
 
 func TestMemoryCopies(t *testing.T) {
-	inMemory(t, udp.Options{}, func(t *testing.T, n *udp.Network, a, b udp.Conn) {
-		n.SetFate(func(_, _ netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Extra: 2} })
+	inMemory(t, udp.Options{}, func(t *testing.T, n *udptest.Network, a, b udp.Conn) {
+		n.SetFate(func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Extra: 2} })
 		if got := arrivals(t, a, b, 1); len(got) != 3 {
 			t.Errorf("%d arrived, want 3", len(got))
 		}
@@ -105,8 +106,8 @@ func TestMemoryCopies(t *testing.T) {
 }
 
 func TestMemoryCut(t *testing.T) {
-	inMemory(t, udp.Options{}, func(t *testing.T, n *udp.Network, a, b udp.Conn) {
-		n.SetFate(func(_, _ netip.AddrPort, _ []byte) udp.Fate { return udp.Fate{Delay: time.Second} })
+	inMemory(t, udp.Options{}, func(t *testing.T, n *udptest.Network, a, b udp.Conn) {
+		n.SetFate(func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Delay: time.Second} })
 		send(t, a, text("under way", bob))
 		n.Cut(bob.Addr(), alice.Addr())
 		if got := arrivals(t, a, b, 5); len(got) != 1 {
@@ -127,7 +128,7 @@ func TestMemoryCut(t *testing.T) {
 
 func TestMemoryQueueIsBounded(t *testing.T) {
 	for _, c := range []struct{ buffer, want int }{{0, 1024}, {64 << 10, 32}, {1, 1}} {
-		inMemory(t, udp.Options{RecvBuffer: c.buffer}, func(t *testing.T, _ *udp.Network, a, b udp.Conn) {
+		inMemory(t, udp.Options{RecvBuffer: c.buffer}, func(t *testing.T, _ *udptest.Network, a, b udp.Conn) {
 			if got := arrivals(t, a, b, 2000); len(got) != c.want || got[0].number != 0 {
 				t.Errorf("buffer %d: %d arrived, want %d", c.buffer, len(got), c.want)
 			}
@@ -140,7 +141,7 @@ func TestMemoryQueueIsBounded(t *testing.T) {
 
 // What was sent stays as it was when it was sent, and a datagram to nobody is lost in silence.
 func TestMemoryCopiesPayload(t *testing.T) {
-	inMemory(t, udp.Options{}, func(t *testing.T, _ *udp.Network, a, b udp.Conn) {
+	inMemory(t, udp.Options{}, func(t *testing.T, _ *udptest.Network, a, b udp.Conn) {
 		m := text("before", bob)
 		send(t, a, m, text("nobody", netip.MustParseAddrPort("192.0.2.3:1")))
 		copy(m.Buf, "after!")
@@ -152,7 +153,7 @@ func TestMemoryCopiesPayload(t *testing.T) {
 
 // A reader that waits without a deadline is durably blocked: the bubble's clock can advance, and Close wakes it.
 func TestMemoryReaderInBubble(t *testing.T) {
-	inMemory(t, udp.Options{}, func(t *testing.T, _ *udp.Network, _, b udp.Conn) {
+	inMemory(t, udp.Options{}, func(t *testing.T, _ *udptest.Network, _, b udp.Conn) {
 		var err error
 		go func() { _, err = b.Read(newBatch(1, 8)) }()
 		start := time.Now()
@@ -169,7 +170,7 @@ func TestMemoryReaderInBubble(t *testing.T) {
 }
 
 func TestMemoryListen(t *testing.T) {
-	n := udp.NewNetwork()
+	n := udptest.NewNetwork()
 	for _, bad := range []string{"0.0.0.0:1", "[::]:1"} {
 		if _, err := n.Listen(netip.MustParseAddrPort(bad), udp.Options{}); err == nil {
 			t.Errorf("%s: no error", bad)

@@ -1,7 +1,7 @@
 // Package udp sends and receives datagrams in batches.
 //
 // A [Conn] is one socket. [Conn.Read] fills a batch of [Message] values, and a [Sender] sends one, each with few system
-// calls. [Listen] opens real sockets, [Network.Listen] sockets of a network in memory, for tests.
+// calls. [Listen] opens real sockets. Package udptest has sockets in memory.
 //
 // Words: a message is one datagram with its two addresses. A run is a number of messages with the same addresses and size
 // that pass the kernel as one. A batch is a slice of messages. One system call carries up to 32 messages or runs.
@@ -73,7 +73,7 @@ type Sender interface {
 	Write(batch []Message) (sent int, err error)
 }
 
-// ListenFunc opens a socket. [Listen] is one, the Listen method of a [Network] another.
+// ListenFunc opens a socket. It is [Listen], except in tests.
 type ListenFunc func(addr netip.AddrPort, o Options) (Conn, error)
 
 // Options of a socket. The zero value is a single socket with the system's default buffers.
@@ -122,8 +122,8 @@ type Stats struct {
 // ErrReusePort is returned for [Options.ReusePort] where the system cannot spread peers over sockets.
 var ErrReusePort = errors.New("several sockets on one port need Linux: use one worker")
 
-// listenError adds the address and, for known causes, what to do.
-func listenError(addr netip.AddrPort, err error) error {
+// ListenError adds the address and, for known causes, what to do.
+func ListenError(addr netip.AddrPort, err error) error {
 	switch {
 	case isInUse(err):
 		return fmt.Errorf("listen udp %v: %w: another root or zerotier-one has it; stop it or choose another port", addr, err)

@@ -57,7 +57,7 @@ func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	addr = plainAddr(addr)
 	c, err := open(addr, o)
 	if err != nil {
-		return nil, listenError(addr, err)
+		return nil, ListenError(addr, err)
 	}
 	return c, nil
 }

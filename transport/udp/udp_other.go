@@ -43,7 +43,7 @@ var (
 func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	addr = plainAddr(addr)
 	if o.ReusePort {
-		return nil, listenError(addr, ErrReusePort)
+		return nil, ListenError(addr, ErrReusePort)
 	}
 	network := "udp4"
 	if addr.Addr().Is6() {
@@ -55,7 +55,7 @@ func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 		if errors.As(err, &op) {
 			err = op.Err // else the address appears twice
 		}
-		return nil, listenError(addr, err)
+		return nil, ListenError(addr, err)
 	}
 	c := &conn{pc: pc, noWait: o.NoWait, local: plainAddr(pc.LocalAddr().(*net.UDPAddr).AddrPort())}
 	if o.RecvBuffer > 0 && pc.SetReadBuffer(o.RecvBuffer) == nil {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"go.uber.org/goleak"
 )
 
@@ -36,8 +37,8 @@ func worlds(t *testing.T, test func(t *testing.T, w world)) {
 	for _, w := range []world{
 		{"ipv4", udp.Listen, v4},
 		{"ipv6", udp.Listen, v6},
-		{"memory ipv4", udp.NewNetwork().Listen, netip.MustParseAddr("192.0.2.1")},
-		{"memory ipv6", udp.NewNetwork().Listen, netip.MustParseAddr("2001:db8::1")},
+		{"memory ipv4", udptest.NewNetwork().Listen, netip.MustParseAddr("192.0.2.1")},
+		{"memory ipv6", udptest.NewNetwork().Listen, netip.MustParseAddr("2001:db8::1")},
 	} {
 		t.Run(w.name, func(t *testing.T) { test(t, w) })
 	}

@@ -1,4 +1,5 @@
-package udp
+// Package udptest provides UDP in memory, with delay, loss and cut links, for tests in virtual time.
+package udptest
 
 import (
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/rootd/rootd/transport/udp"
 )
 
 // Fate is what a [Network] does with one datagram.
@@ -96,12 +99,12 @@ func (n *Network) Heal(a, b netip.Addr) {
 	delete(n.cuts, [2]netip.Addr{b, a})
 }
 
-// Listen opens a socket on addr, as the package's Listen does on a real network. The wildcard address is not supported,
+// Listen opens a socket on addr, as [udp.Listen] does on a real network. The wildcard address is not supported,
 // because hosts have only one address here.
-func (n *Network) Listen(addr netip.AddrPort, o Options) (Conn, error) {
+func (n *Network) Listen(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 	addr = plainAddr(addr)
 	if !addr.Addr().IsValid() || addr.Addr().IsUnspecified() {
-		return nil, listenError(addr, errors.New("the network in memory needs an address, not the wildcard"))
+		return nil, udp.ListenError(addr, errors.New("the network in memory needs an address, not the wildcard"))
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -110,19 +113,24 @@ func (n *Network) Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	}
 	for _, other := range n.socks[addr] {
 		if !o.ReusePort || !other.reusePort {
-			return nil, listenError(addr, syscall.EADDRINUSE)
+			return nil, udp.ListenError(addr, syscall.EADDRINUSE)
 		}
 	}
 	c := &memConn{
 		net: n, local: addr, reusePort: o.ReusePort, noWait: o.NoWait, limit: memQueue,
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
-		stats: Stats{RecvBuffer: o.RecvBuffer, SendBuffer: o.SendBuffer},
+		stats: udp.Stats{RecvBuffer: o.RecvBuffer, SendBuffer: o.SendBuffer},
 	}
 	if o.RecvBuffer > 0 {
 		c.limit = max(1, o.RecvBuffer/memDatagram)
 	}
 	n.socks[addr] = append(n.socks[addr], c)
 	return c, nil
+}
+
+// plainAddr writes an address as real sockets report it.
+func plainAddr(a netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
 
 // freePort returns an unused port of a. The network is locked.
@@ -181,14 +189,8 @@ type memConn struct {
 	queue    []flight // by arrival
 	deadline time.Time
 	closed   bool
-	stats    Stats
+	stats    udp.Stats
 }
-
-var (
-	_ Conn       = (*memConn)(nil)
-	_ Sender     = (*memSender)(nil)
-	_ ListenFunc = (*Network)(nil).Listen
-)
 
 // push queues a datagram if there is room, behind those that arrive no later. The network is locked.
 func (c *memConn) push(f flight) {
@@ -211,7 +213,7 @@ func (c *memConn) wakeReader() {
 	}
 }
 
-func (c *memConn) Read(batch []Message) (int, error) {
+func (c *memConn) Read(batch []udp.Message) (int, error) {
 	if len(batch) == 0 {
 		return 0, nil
 	}
@@ -228,7 +230,7 @@ func (c *memConn) Read(batch []Message) (int, error) {
 
 // take moves datagrams that have arrived to batch. If there are none, it returns when to try again; the zero time means:
 // when woken.
-func (c *memConn) take(batch []Message) (n int, next time.Time, err error) {
+func (c *memConn) take(batch []udp.Message) (n int, next time.Time, err error) {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	now := time.Now()
@@ -285,7 +287,7 @@ func (c *memConn) SetReadDeadline(t time.Time) error {
 
 func (c *memConn) LocalAddr() netip.AddrPort { return c.local }
 
-func (c *memConn) Stats() Stats {
+func (c *memConn) Stats() udp.Stats {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	return c.stats
@@ -304,12 +306,12 @@ func (c *memConn) Close() error {
 	return nil
 }
 
-func (c *memConn) NewSender(int) Sender { return (*memSender)(c) }
+func (c *memConn) NewSender(int) udp.Sender { return (*memSender)(c) }
 
 // memSender sends at once and has no state.
 type memSender memConn
 
-func (s *memSender) Write(batch []Message) (sent int, err error) {
+func (s *memSender) Write(batch []udp.Message) (sent int, err error) {
 	s.net.mu.Lock()
 	defer s.net.mu.Unlock()
 	if s.closed {

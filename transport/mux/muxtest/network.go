@@ -1,4 +1,5 @@
-package mux
+// Package muxtest provides TCP in memory, with delay and cut links, for tests in virtual time.
+package muxtest
 
 import (
 	"context"
@@ -12,11 +13,13 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/rootd/rootd/transport/mux"
 )
 
 // Network is TCP in memory, for tests: hosts with addresses, connections with latency, and links that can be cut in either
 // direction. Data sent into a cut link waits until the link heals. After 15 seconds the connection breaks at both ends, as with the
-// TCP settings of this package.
+// TCP settings of package mux.
 //
 // It starts no goroutines and uses only package time, so it works in a testing/synctest bubble.
 type Network struct {
@@ -56,7 +59,7 @@ func Lossy(seed uint64, share float64, base func(from, to netip.Addr) time.Durat
 	return func(from, to netip.Addr) time.Duration {
 		once := base(from, to)
 		d := once
-		for again := rto + 2*once; r.Float64() < share && d < userTimeout; again *= 2 {
+		for again := rto + 2*once; r.Float64() < share && d < mux.UserTimeout; again *= 2 {
 			d += again
 		}
 		return d
@@ -72,7 +75,7 @@ func (n *Network) Cut(from, to netip.Addr) {
 		return
 	}
 	n.cuts[l] = began
-	time.AfterFunc(userTimeout, func() {
+	time.AfterFunc(mux.UserTimeout, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if n.cuts[l].Equal(began) { // else it healed, and was possibly cut again
