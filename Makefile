@@ -13,6 +13,7 @@ RELAY    ?=
 BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
+RELEASE  ?= ba6ac78
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -98,6 +99,13 @@ soak-join: ## Kill rootctl join at random moments of joins to a real cluster, an
 .PHONY: soak-upgrade
 soak-upgrade: ## Kill a rolling restart of a real cluster at random moments, and resume it [KILLS=50]
 	@ROOTD_UPGRADE_KILLS=$(or $(KILLS),50) $(GO) test ./cmd/rootctl -count=1 -timeout 2h -run TestRollingRestart -v
+
+.PHONY: upgrade-from
+upgrade-from: ## Upgrade a real cluster from a release to this version and back, and count lost frames [RELEASE=ba6ac78]
+	@dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; \
+	git archive $(RELEASE) | tar -x -C "$$dir"; \
+	$(MAKE) -C "$$dir" build VERSION=$(RELEASE); \
+	ROOTD_RELEASE=$$dir/bin $(GO) test ./cmd/rootctl -count=1 -timeout 40m -run TestUpgradeFromRelease -v
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]

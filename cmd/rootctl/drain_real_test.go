@@ -97,6 +97,22 @@ func (d *drains) until(what string, met func(map[string]int) bool) map[string]in
 	}
 }
 
+// published waits until the planet names all members, and returns its file.
+func (d *drains) published() string {
+	d.Helper()
+	planet := filepath.Join(d.members[0].DataDir, "planet")
+	d.eventually("all members are in the planet", func() error {
+		listed := d.well("planet", "inspect", planet)
+		for _, m := range d.members {
+			if !strings.Contains(listed, m.UDP.String()) {
+				return errors.New(listed)
+			}
+		}
+		return nil
+	})
+	return planet
+}
+
 func total(n map[string]int) int { return n["m1"] + n["m2"] + n["m3"] }
 
 // TestDrain drains members of a real cluster, of real processes with clients, as an operator does, and does wrong.
@@ -108,25 +124,9 @@ func TestDrain(t *testing.T) {
 	d.table("m1", "m2", "m3")
 	bin := procs.Build(t, "../rootswarm")
 	d.well("config", "set", "steering", "off") // nobody moves but by a drain
-	for tick := time.NewTicker(200 * time.Millisecond); ; {
-		all, err := d.admin(0).Members(d.ctx)
-		listed := d.well("planet", "inspect", filepath.Join(d.members[0].DataDir, "planet")) // the clients' one
-		for _, m := range d.members {
-			if !strings.Contains(listed, m.UDP.String()) {
-				err = errors.New("not in the planet yet")
-			}
-		}
-		if err == nil && len(all.Members) == 3 && len(all.Members[0].Published)*len(all.Members[1].Published)*len(all.Members[2].Published) > 0 {
-			break
-		}
-		select {
-		case <-tick.C:
-		case <-d.ctx.Done():
-			t.Fatal("not published")
-		}
-	}
+	planet := d.published()
 	procs.StartTest(t, procs.Command{Path: filepath.Join(bin, "rootswarm"), Args: []string{
-		"-planet", filepath.Join(d.members[0].DataDir, "planet"), "-identities", "../internal/demo/identities.txt", "-loopback", "-quiet", "-clients", "50", "-mix", "1.14=3,1.10.6=1,1.4=1",
+		"-planet", planet, "-identities", "../internal/demo/identities.txt", "-loopback", "-quiet", "-clients", "50", "-mix", "1.14=3,1.10.6=1,1.4=1",
 		"-ramp", "1s", "-frame-every", "1s", "-relay",
 	}})
 	before := d.until("all attached", func(n map[string]int) bool { return total(n) == drained && n["m1"] > 0 && n["m2"] > 0 && n["m3"] > 0 })

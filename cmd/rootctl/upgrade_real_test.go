@@ -150,16 +150,21 @@ func (h *hands) run(killAfter time.Duration, args ...string) (code int, out stri
 
 func newHands(t *testing.T, kills int) *hands {
 	t.Helper()
-	c := newRealCluster(t, 3, time.Duration(kills)*30*time.Second+15*time.Minute)
+	return newRealCluster(t, 3, time.Duration(kills)*30*time.Second+15*time.Minute).operate()
+}
+
+// operate starts to serve the commands of a fleet file, for a cluster of three.
+func (c *realCluster) operate() *hands {
+	c.Helper()
 	c.table("m1", "m2", "m3")
 	ctx, cancel := context.WithCancel(c.ctx)
-	h := &hands{realCluster: c, dir: t.TempDir(), ctx: ctx}
+	h := &hands{realCluster: c, dir: c.TempDir(), ctx: ctx}
 	done := make(chan error)
 	go func() { done <- h.work() }()
-	t.Cleanup(func() {
+	c.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
-			t.Error(err)
+			c.Error(err)
 		}
 	})
 	return h

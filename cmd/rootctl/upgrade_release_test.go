@@ -1,0 +1,88 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/procs"
+)
+
+// releaseVariable names the directory with rootd and rootctl of a release.
+const releaseVariable = "ROOTD_RELEASE"
+
+// TestUpgradeFromRelease: the rootctl of a release upgrades three members of that release to this version and rolls them back. Meanwhile
+// clients send frames that the members must relay. No frame, peer or setting is lost.
+func TestUpgradeFromRelease(t *testing.T) {
+	release := os.Getenv(releaseVariable)
+	if release == "" {
+		t.Skip("needs the programs of a release: make upgrade-from")
+	}
+	const clients = 200
+	c := newRealCluster(t, 0, 30*time.Minute)
+	current := filepath.Join(t.TempDir(), "rootd") // adds a flag that the first release lacks
+	script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" -tcp-listen off\n", c.rootd)
+	if err := os.WriteFile(current, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
+		t.Fatal(err)
+	}
+	c.rootd, c.rootctl = filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")
+	for i := range byte(3) {
+		m := c.machine(fmt.Sprint("m", i+1))
+		m.UDP = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, i + 1, 1}), m.UDP.Port()) // clients tell members apart by IP address
+		m.TCP = ""
+		if i > 0 {
+			if out, err := c.join(m, c.token()); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
+		}
+		c.start(m)
+		c.members = append(c.members, m)
+	}
+	h, d := c.operate(), &drains{c}
+	h.builds(current, c.rootd)
+	fleet := h.fleet("3m")
+	c.voters(3)
+	d.well("config", "set", "keep_alive", "5h")
+	rootswarm := filepath.Join(procs.Build(t, "../rootswarm"), "rootswarm")
+	who := []string{"-synthetic", "-clients", strconv.Itoa(clients)}
+	ids := filepath.Join(h.dir, "identities")
+	list, err := exec.CommandContext(c.ctx, rootswarm, append(who, "-list")...).Output()
+	if err := errors.Join(err, os.WriteFile(ids, list, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	d.well("peer", "import", ids, "--unchecked", "--yes")
+
+	swarm := procs.StartTest(t, procs.Command{Path: rootswarm, Args: append(who, "-planet", d.published(), "-loopback",
+		"-mix", "1.14=3,1.10.6=1", // older ones also send to a member that is drained
+		"-relay", "-frame-every", "200ms", "-max-loss", "0", "-min-online", "1",
+	)})
+	if err := swarm.WaitOutput(c.ctx, " 10s "); err != nil { // the warm-up is over, and frames count
+		t.Fatal(err)
+	}
+	h.well(fleet)
+	kept := func(when string) {
+		t.Helper()
+		t.Logf("%s: clients %v", when, d.until(when, func(n map[string]int) bool { return total(n) == clients }))
+		for _, m := range c.members {
+			h.must(0, "5h", "config", "get", "keep_alive", "--data-dir", m.DataDir)
+		}
+		h.equal(when)
+	}
+	kept("before")
+	h.must(0, "upgrade: 3 members", "upgrade", "--fleet", fleet, "--yes", "--to", "devel", "--save", "")
+	kept("upgraded")
+	h.must(0, "rollback: 3 members", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
+	kept("rolled back")
+	if err := swarm.Stop(time.Minute); err != nil {
+		t.Fatal(err)
+	}
+	_, report, _ := strings.Cut(swarm.Output(), "\nclients")
+	t.Log("\nclients" + report)
+}
