@@ -16,7 +16,7 @@ type Access struct {
 	Mode  AccessMode
 	Rules []AccessRule // ascending by address; they take precedence over the mode
 	sum   sum          // over the rules
-	// restricts is false if nobody can be refused. This is all that packets cost a root that is open to everybody.
+	// restricts is false if no device can be refused. On an open root, packets check only this flag.
 	restricts bool
 }
 
@@ -88,8 +88,8 @@ var ErrAccess = errors.New("access not changed")
 
 // SetAccess changes who may use the root.
 type SetAccess struct {
-	// Restore is zero, or a [Restore] in progress. The changes then begin with the zero [Access], which takes effect with the end of the
-	// restore.
+	// Restore is zero, or identifies a [Restore] in progress. In a restore, the changes apply to an empty [Access], which takes effect when
+	// the restore ends.
 	Restore RestoreID
 	SetMode bool
 	Mode    AccessMode

@@ -15,7 +15,7 @@ type Backup struct {
 // Holds is a set of secrets in an archive.
 type Holds byte
 
-// The secrets there are.
+// The kinds of secrets.
 const (
 	HoldsIdentity Holds = 1 << iota
 	HoldsAuthority
@@ -58,7 +58,7 @@ func (c *Backup) wire(w *wire, least int) {
 	w.need(c.Holds&^holdsKnown == 0 && (c.Holds&HoldsPlanetKey != 0) == (c.PlanetKey != [32]byte{}), "backup of unknown secrets")
 }
 
-// wire has both backups. All zero means none.
+// wire encodes or decodes both backups. All zero means none.
 func (b *Backups) wire(w *wire) {
 	b.Last.wire(w, 0)
 	b.Key.wire(w, 0)

@@ -224,8 +224,8 @@ func (c *Set) payload(w *wire) {
 	w.text(&c.Value, 0)
 }
 
-// groups are changes of peers in an entry, 1 to [MaxChanges]. Those that follow each other and are by the same member in the same
-// epoch have these once: member (2), epoch (2), number of changes (2), the changes.
+// groups encodes or decodes 1 to [MaxChanges] changes of peers. Consecutive changes by the same member in the same epoch share a header:
+// member (2), epoch (2), number of changes (2).
 func groups[T any](w *wire, all *[]T, by func(*T) (*table.MemberID, *uint16), each func(*T)) {
 	if n := len(*all); w.put && (n == 0 || n > MaxChanges) {
 		w.fail(fmt.Sprintf("%d changes, not 1 to %d", n, MaxChanges))

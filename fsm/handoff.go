@@ -60,8 +60,7 @@ const (
 	prioMost    = 253
 )
 
-// deletesPaths is the first version whose clients forget paths of lower priority after a redirect. Older ones only prefer the
-// target.
+// deletesPaths is the first version whose clients forget paths of lower priority after a redirect. Older ones only prefer the target.
 const deletesPaths = 1<<24 | 2<<16 | 6
 
 // prefersOnly reports whether the client only prefers the target of a redirect and forgets no paths.
@@ -204,8 +203,8 @@ const (
 	RefusedSpent       Refusal = "the peer was moved so often that it would lose its path of the other address family"
 )
 
-// spent reports whether the path of the other family could not be raised in one row to the priority that this one would get.
-// Priorities never decrease while the client has a path. A draining member ignores this.
+// spent reports whether the peer was moved too often. After this handoff, one series of pushes could not raise the path of the other family
+// to the same priority. Priorities never decrease while the client has a path. A draining member ignores this.
 func (s *State) spent(r *table.Record, v6 bool, from table.MemberID) bool {
 	_, both := s.Attached(r, !v6)
 	m, ok := s.Member(from)
@@ -369,7 +368,7 @@ func (f *FSM) arrived(at *table.Cursor, v6 bool, before table.MemberID, same boo
 	w.SetHandoff(&r.Handoff)
 }
 
-// arrivedAt does this for a peer that moved or whose handoff may have ended.
+// arrivedAt is the part of arrived for a peer that moved, or whose handoff may have ended.
 func (f *FSM) arrivedAt(r *table.Record, v6 bool, member, before table.MemberID, same bool, now uint32) {
 	x := &r.Handoff
 	done := false

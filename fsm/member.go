@@ -308,7 +308,7 @@ func (s *State) publishedOn(p *Planet, m *Member, v6 bool, port uint16) (netip.A
 	return netip.AddrPort{}, false
 }
 
-// published updates that timestamp of m. The second argument has its endpoints in the previous planet.
+// published updates Planet4 and Planet6 of m. The second argument has its endpoints in the previous planet.
 func (s *State) published(m *Member, before4, before6 netip.AddrPort) {
 	for _, f := range []struct {
 		v6     bool

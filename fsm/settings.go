@@ -180,7 +180,7 @@ func FindSetting(key string) (SettingKey, bool) {
 	return keys[i], true
 }
 
-// check says whether the settings fit each other. Only a [Set] asks: a snapshot is taken as it is.
+// check returns an error if settings contradict each other. Only a [Set] is checked, never a snapshot.
 func (s *Settings) check() error {
 	if s.MemberSuspectAfter >= s.MemberDownAfter {
 		return fmt.Errorf("%w: member_suspect_after (%s) must be less than member_down_after (%s)", ErrSetting, s.MemberSuspectAfter, s.MemberDownAfter)
@@ -272,7 +272,7 @@ func (c *SetMany) payload(w *wire) {
 func (s Settings) WithAll(kvs []KeyValue) (Settings, error) {
 	next := s
 	var refusals []error
-	for _, kv := range kvs { // those that leave first: there may be no room for others before
+	for _, kv := range kvs { // removals first, to make room for additions
 		if kv.Value == "" {
 			next, refusals = next.try(kv, refusals)
 		}
@@ -469,13 +469,13 @@ type Steering struct {
 	Shadow              string
 }
 
-// SteeringMode says what becomes of decisions.
+// SteeringMode selects whether decisions are carried out.
 type SteeringMode uint8
 
 // The modes of steering.
 const (
 	SteeringOn     SteeringMode = iota
-	SteeringShadow              // decisions are counted, not carried out; drains are
+	SteeringShadow              // decisions are only counted, except for drains
 	SteeringOff                 // only drains are carried out
 )
 
@@ -514,8 +514,8 @@ func assignShadow(s *Settings, value string) (string, error) {
 	return text, nil
 }
 
-// ShadowRules returns the rules that steering_shadow describes; false if there are none. They cannot be wrong but in a
-// combination: then they are left out as well.
+// ShadowRules returns the rules that steering_shadow describes; false if there are none. It also returns false if they contradict each
+// other.
 func (s *Steering) ShadowRules() (Steering, bool) {
 	next := Settings{Steering: *s}
 	next.Steering.Shadow = ""

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// ParsePoint reads a position as people write it and as maps copy it: "52.37,4.89", "(52.37, 4.89)", "52,37 4,89",
-// "52.37° N, 4.89° E", "52°22'12"N 4°53'24"E". It refuses a text in which a comma may be a decimal comma or not.
+// ParsePoint reads a position as people write it and as maps copy it: "52.37,4.89", "(52.37, 4.89)", "52,37 4,89", "52.37° N, 4.89° E",
+// "52°22'12"N 4°53'24"E". It refuses a text with an ambiguous comma.
 func ParsePoint(s string) (Point, error) {
 	p, rest, err := readPoint(s)
 	if rest = strings.TrimFunc(rest, isBlank); err == nil && rest != "" {
@@ -129,7 +129,7 @@ func (r *reader) separator() (mark rune, spaced bool) {
 	return mark, spaced
 }
 
-// angle takes an angle: degrees, perhaps with minutes and seconds, and with a letter before or after if there may be one.
+// angle reads degrees, optional minutes and seconds, and, if allowed, a compass letter before or after them.
 func (r *reader) angle(letters bool) (a angle, ok bool) {
 	if letters {
 		a.letter = r.letter()

@@ -52,7 +52,7 @@ func (r *Root) isMoon(a vl1.Address) bool {
 	return false
 }
 
-// verdicts are the last decisions of one worker: the log needs a microsecond for one if it has many devices.
+// verdicts caches the access decisions of one worker. With many devices, a lookup in the view takes a microsecond.
 type verdicts struct {
 	of    fsm.AccessVersion
 	round uint64          // of decisions that are valid; not 0
@@ -66,7 +66,7 @@ const (
 	maxRound  = 1 << (24 - aboutBits)
 )
 
-// look finds out whether the root is the same for everybody.
+// look checks whether access rules or guest limits apply to this batch.
 func (w *worker) look() {
 	s := w.root.view.State()
 	w.guard, w.guestRate = nil, float64(s.Settings.GuestRelayRate)*1024
@@ -85,7 +85,7 @@ func (w *worker) look() {
 	}
 }
 
-// refuses reports whether a device may not use the root. For a root that is the same for everybody this is one branch.
+// refuses reports whether a device may not use the root. On an open root this costs one branch.
 func (w *worker) refuses(a vl1.Address) bool { return w.guard != nil && w.about(a)&isRefused != 0 }
 
 // relayRate returns how many bytes per second the root relays to a device; 0: no limit.
@@ -97,7 +97,7 @@ func (w *worker) relayRate(to vl1.Address) float64 {
 	return w.guestRate
 }
 
-// about returns what is known about a device. The root must not be the same for everybody.
+// about returns the cached verdict on a device. Call it only while w.guard is set.
 func (w *worker) about(a vl1.Address) uint64 {
 	slot, word := &w.known.slots[hashAddress(a)>>52], uint64(a)<<24|w.known.round<<aboutBits
 	if *slot>>aboutBits != word>>aboutBits {
@@ -192,7 +192,7 @@ func (w *worker) mayAsk(a vl1.Address) bool {
 	return false
 }
 
-// leaveAlone makes this batch neither report refused devices to the log nor hand them off.
+// leaveAlone removes refused devices from the sightings and handoff hints of this batch.
 func (w *worker) leaveAlone() {
 	w.steering = slices.DeleteFunc(w.steering, func(p toSteer) bool { return w.refuses(p.s.id.Address) })
 	w.sights = slices.DeleteFunc(w.sights, func(g fsm.Sighting) bool { return w.refuses(g.Identity.Address) })

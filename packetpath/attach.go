@@ -234,16 +234,16 @@ const (
 	stillHeard  = 30_000  // ms of silence after which a member releases a peer; its own peers send something every 14 to 25 s
 )
 
-// settled is the first release whose clients use one member of a root only. Clients of protocol 4 do so, too. All others send HELLO to all
-// members at random, so a HELLO does not mean that the client has moved. From the release placing on, these clients keep a path to each
+// settled is the first release whose clients use only one member of a root. Clients of protocol 4 do so too. All others send HELLO to
+// random members, so a HELLO does not mean that the client has moved. placing is the first release whose clients keep a path to every
 // member.
 var (
 	settled = packVersion(0, 1, 10, 3)
 	placing = packVersion(0, 1, 6, 3)
 )
 
-// place decides where the log should have a peer that sent something on a confirmed path, or through another root (at is nil). due: there
-// is news for the log in any case.
+// place decides at which member the log should have a peer. The peer sent a packet on a confirmed path, or through another root (at is
+// nil). With due, the log needs an update even if the peer has not moved.
 func (w *worker) place(s *session, at *path, due bool) {
 	if w.link == nil || at == nil {
 		if due {

@@ -8,14 +8,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Conversations between peers that already know each other, and still need the relay, may go through the express lane: see the package
-// express. The sockets decide, with each packet that they relay. What a decision depends on revokes it when it changes: the path of the
-// receiver ([worker.rerouted]), its member (handoff.go, and messages of other members), who may use the root, and the fence. Each decision reads
-// the marks of the lane first. So one that a change overtakes is never valid.
+// Relayed conversations between peers that were already introduced may use the express lane: see package express. The socket path decides
+// this for each packet that it relays. A decision is revoked when one of its inputs changes: the receiver's path ([worker.rerouted]), its
+// member, the access rules, or the fence. Each decision reads the marks of the lane first, so a concurrent change invalidates it.
 
 const (
 	firstGrant = 64 << 10 // bytes that a conversation may relay at first; later grants are three times what it has relayed
-	grantPart  = 16       // part of the bytes of a second that one grant may have
+	grantPart  = 16       // one grant is at most 1/16 of the bytes per second
 	offerOneIn = 8        // packets; most conversations are short, and a route costs as much as several relays
 )
 
@@ -33,7 +32,7 @@ func (w *worker) revoke(dest vl1.Address) {
 	}
 }
 
-// rerouted revokes what the lane has for a peer if relays to it took another path before.
+// rerouted revokes the lane's entries for a peer whose relay path has changed.
 func (w *worker) rerouted(s *session, before *path) {
 	if w.root.lane != nil && s.best.Load() != before {
 		w.root.lane.Revoke(s.id.Address)
@@ -125,7 +124,7 @@ func (w *worker) grant(s *session, from origin, spent int64) int64 {
 	return n
 }
 
-// barred is what decides who may use the root, when the maintenance loop last looked.
+// barred is the state of the access rules at the last check of the maintenance loop.
 type barred struct {
 	version fsm.AccessVersion
 	guests  int

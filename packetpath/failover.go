@@ -222,7 +222,7 @@ func (c *Failover) sortWaiting() {
 	})
 }
 
-// mine returns the peers that this member brings here already.
+// mine returns the peers whose failover to this member is in progress.
 func (c *Failover) mine() map[vl1.Address]bool {
 	all := map[vl1.Address]bool{}
 	for i := range c.waiting {
@@ -267,8 +267,8 @@ func attachedAnywhere(state *fsm.State, r *table.Record) (at table.MemberID, ok 
 }
 
 // successorFor returns the member that takes a stranded peer. All members compute the same: the best one by the steering rules, or by a
-// hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. without is a member
-// that is up, and does not count.
+// hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. The member in
+// without is excluded, although it is up.
 func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) (best table.MemberID) {
 	var p steer.Peer
 	steerRecord(&p, state, rec, !v4)
@@ -802,9 +802,9 @@ func (c *Failover) worthwhile(ctx context.Context, state *fsm.State) (since uint
 	})
 }
 
-// recentlySeen selects the peers that are probably still at their endpoints, about most of them at most. These were active within two
-// keep-alives before the latest activity of any peer. It returns the oldest activity among them, and their number. each calls its argument
-// with the last activity of each peer. end is the time after which there was no activity.
+// recentlySeen selects the peers that are probably still at their endpoints: those active within two keep-alives of the latest activity of
+// any peer. The argument most roughly limits their number. It returns the oldest activity among them, and their number. each yields the
+// last activity of each peer. No activity is later than end.
 func recentlySeen(end uint32, keepAlive time.Duration, most int, each func(func(seen uint32))) (since uint32, peers int) {
 	var byMinute [inheritAge]int // before end
 	each(func(seen uint32) {

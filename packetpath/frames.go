@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// NetworkServices answer what devices send to the root as to a member of their networks: frames, credentials, and errors about them.
+// NetworkServices handles the packets that devices send to the root inside their networks: frames, credentials, and related errors.
 type NetworkServices interface {
 	// Received takes an authentic packet. Workers call it, so it must not block, and must keep nothing of the payload.
 	Received(device vl1.Identity, way Way, verb vl1.Verb, payload []byte)
@@ -19,7 +19,7 @@ type NetworkServices interface {
 	Serve(ctx context.Context, root *Root)
 }
 
-// SetServices makes the root a member of networks. It belongs before [Root.Run], which runs the services, too.
+// SetServices makes the root a member of networks. Call it before [Root.Run], which runs the services, too.
 func (r *Root) SetServices(s NetworkServices) { r.services = s }
 
 // Way is where a packet came from. It leads back to a device that reaches this root only through another one.
@@ -69,7 +69,8 @@ func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload [
 	return way.relayed && w.fromRoot(way.from) && w.seal(way.from, s, append(w.packet(device.Address, verb), payload...)) != 0
 }
 
-// fromRoot reports whether another root of the planet has an endpoint. Only such a one relays: anybody can send a recorded packet again.
+// fromRoot reports whether an endpoint belongs to another root of the planet. Only those are trusted as relays, because anyone can replay a
+// packet.
 func (w *worker) fromRoot(at origin) bool {
 	planet := w.root.view.State().Planet
 	if planet == nil {

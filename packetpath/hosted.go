@@ -132,9 +132,9 @@ func (w *worker) forgetContacts() {
 	})
 }
 
-// greetRoots makes the controllers of networks known to the other roots of the planet: the root itself, and hosted identities. Devices may send
-// packets for them there. Every member does so at every endpoint, so any of them can die. The HELLO names no planet, so rootd does not take the
-// identity for a client, which it would hand off, and a version whose clients use one path.
+// greetRoots sends HELLOs from the root and its hosted identities to the other roots of the planet, so that those can relay requests to
+// these controllers. Every member does this at every endpoint, so no single failure matters. The HELLO has no planet, so rootd does not
+// treat the identity as a client. It announces a version whose clients use a single path.
 func (w *worker) greetRoots() {
 	r, state := w.root, w.root.view.State()
 	if state.Planet == nil || r.fenced.Load() {

@@ -19,7 +19,7 @@ type NetworkController interface {
 	Serve(ctx context.Context, root *Root)
 }
 
-// SetController makes the root a controller of networks. It belongs before [Root.Run], which runs the controller, too.
+// SetController makes the root a controller of networks. Call it before [Root.Run], which runs the controller, too.
 func (r *Root) SetController(c NetworkController) { r.controller = c }
 
 // NetworkRequest is an authentic request for the configuration of a network, in memory of its own.
@@ -153,7 +153,7 @@ func (m *Messenger) Ask(device vl1.Address) {
 	}
 }
 
-// PushRefusal tells a device that did not ask that a network has no place for it.
+// PushRefusal notifies a device, without a request, that it is not in a network.
 func (m *Messenger) PushRefusal(device vl1.Address, network vl2.NetworkID, code vl1.ErrorCode) bool {
 	controller := network.Controller()
 	return m.push(controller, device, func() vl1.Packet {
@@ -191,8 +191,8 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 	return true
 }
 
-// resolver returns the device that an IP address belongs to, where a group stands for the question who has it. The log knows that before the
-// device has subscribed, which it does up to five seconds after it got the address. For IPv6, only the root is found so.
+// resolver returns the owner of an IP address, if the group is the one for ARP or neighbour discovery of that address. The log has the
+// owner up to five seconds before the device subscribes. For IPv6, it finds only the root.
 func (w *worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	nets, id := w.root.view.State().Networks, vl2.NetworkID(g.Network)
 	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
@@ -209,7 +209,7 @@ func (w *worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	return a, ok && d.Authorized
 }
 
-// solicits reports whether a service has an IPv6 address with these last bytes. The group for questions about an address has them.
+// solicits reports whether a service has an IPv6 address that ends in these bytes, as they appear in a solicited-node group.
 func solicits(nets *network.Set, id vl2.NetworkID, last [3]byte) bool {
 	n, ok := nets.Network(id)
 	return ok && slices.ContainsFunc(n.Services, func(s network.Service) bool {

@@ -92,7 +92,7 @@ type session struct {
 	awaited [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
 	waits   atomic.Bool             // the handoff manager checks it again and again
 	told    atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.Shown
-	spoke   atomic.Int64            // ms, last event for which the manager should do that
+	spoke   atomic.Int64            // ms, last event that started these checks
 	leaving [2]leaving              // by family
 	standby atomic.Pointer[standby] // nil: this member is not the standby of the peer
 

@@ -7,9 +7,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A NAT lets in only what comes from where its client has sent something. So when a member fails, the others reach its clients through another
-// root of the planet. Without another root, each client has a standby: the member that takes it in that case keeps the NAT open for itself, and
-// can redirect the client at once.
+// A NAT admits packets only from addresses that its client has sent to. So when a member fails, the others reach its clients through
+// another root of the planet. Without another root, each client has a standby: the member that takes it in that case keeps the NAT open for
+// itself, and can redirect the client at once.
 //
 //	member                      standby                    client
 //	  ├── standby ───────────────►│ every half minute
@@ -102,8 +102,8 @@ func (s *session) uses(from origin, now int64) bool {
 	return at != nil && now-at.heard.Load() < freshEnough
 }
 
-// standing handles an authentic packet of a peer that this member is the standby of, and reports whether the packet means only that. Any other
-// packet means that the peer comes here.
+// standing handles an authentic packet at the standby of a peer. It returns true if the packet only keeps the NAT open. Any other packet
+// means that the peer is moving here.
 func (w *worker) standing(s *session, sb *standby, p vl1.Packet, from origin) bool {
 	if p.Hops() != 0 {
 		return false

@@ -50,7 +50,7 @@ type worker struct {
 	moving   bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
 	now   int64      // ms, at the start of this batch
-	guard *fsm.State // decides who may use the root; nil: it is the same for everybody, or the batch has ended
+	guard *fsm.State // decides who may use the root; nil: no rules apply, or the batch has ended
 	// guestRate is how many bytes per second are relayed to a guest, see [fsm.State.Guest]; 0: as many as to others.
 	guestRate float64
 	known     *verdicts // nil: the root was always open to everybody

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// PeerDiff is a peer that is not the same in two archives. One of Old and New is nil if it is in one alone.
+// PeerDiff is a peer that differs between two archives. Old or New is nil if that archive lacks it.
 type PeerDiff struct{ Old, New *table.Record }
 
 // Identity reports whether it is another identity with the same address.
@@ -32,7 +32,7 @@ func (d *PeerDiff) SeenOnly() bool {
 	return old == *d.New
 }
 
-// Diff is what became of the state of one archive in another.
+// Diff is the difference between the states of two archives.
 type Diff struct {
 	Same                               bool // state hash and index
 	Added, Removed, Changed, Unchanged int  // peers
@@ -40,9 +40,8 @@ type Diff struct {
 	Old, New                           *fsm.State
 }
 
-// Compare reads two archives to their ends, verifies both, and shows every peer that is not the same in both, in no order that
-// means anything. The records are used again for the next call. Nothing is proved before it returns nil. Memory does not depend on the number of peers: both must have
-// been written in the order of [table.Hash], as all are.
+// Compare verifies two archives and reports each peer that differs, in no particular order. The records are reused for the next call. The
+// results are valid only if it returns nil. It needs constant memory, because all archives have their peers in the order of [table.Hash].
 func Compare(a, b *Archive, yield func(*PeerDiff) error) (*Diff, error) {
 	old, next := newPuller(a), newPuller(b)
 	defer old.stop()
@@ -141,7 +140,7 @@ func (p *puller) next() *table.Record {
 	return &p.rec
 }
 
-// SettingDiff is a setting that is not the same; "" is one that is not set.
+// SettingDiff is a setting that differs. "" means that it is not set.
 type SettingDiff struct {
 	Key string `json:"key"`
 	Old string `json:"old"`

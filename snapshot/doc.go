@@ -1,9 +1,7 @@
-// Package snapshot is the archive: the whole state of a cluster, and the keys it cannot live without, in one file that anyone
-// can check.
+// Package snapshot reads and writes archives: the whole state of a cluster and its keys, in one file that standard tools can check.
 //
-// Flows: [Write] makes an archive of metadata, a stream of state as [fsm.Frozen.Write] gives it, and secrets; [Open] reads one.
-// Both stream: memory does not depend on the number of peers, and neither a pipe nor a standard output is a problem. What an
-// archive says is [Meta]; what is in it, besides, is State, for [fsm.FSM.Restore] or [fsm.NewReader], and [Secrets].
+// [Write] makes an archive from [Meta], the state as [fsm.Frozen.Write] writes it, and [Secrets]. [Open] reads one; pass its State to
+// [fsm.FSM.Restore] or [fsm.NewReader]. Both stream, so they work with pipes, and memory does not depend on the number of peers.
 //
 // # Format
 //
@@ -19,11 +17,10 @@
 //
 // # Invariants
 //
-// One content has one form: each byte of an archive is checked, by a SHA-256 or because it can have only one value,
-// so that a file with any other bit is refused. Unknown entries, other orders, and bytes after the end are refused. Nothing that was read is to be trusted
-// before [Archive.State] has returned [io.EOF], which it does only after everything to the end of the file was checked.
-// A file without secrets.age holds no secret, and says so. Checksums find damage, not forgery; secrets that were
-// sealed with a passphrase prove, when they are opened, that whoever made the archive knew it.
+// Each byte of an archive is checked: by a SHA-256, or because it has only one valid value. Unknown entries, a different order, and
+// trailing bytes are refused. Trust nothing before [Archive.State] has returned [io.EOF], which it does only after it has checked the whole
+// file. A file without secrets.age holds no secret. Checksums detect damage, not forgery. But secrets that open with a passphrase prove
+// that the author of the archive knew it.
 //
 // An [Archive] belongs to one goroutine at a time; Write and State use more, which end with them.
 package snapshot

@@ -54,7 +54,7 @@ func Create(path string) (*File, error) {
 // lockPartial locks f, which was opened under the name partial. The process that held the lock before may have renamed the file since it was
 // opened: then f is a finished archive, and must not be changed.
 func lockPartial(f *os.File, partial string) error {
-	// Without locks, two that write the same archive at once find it damaged when they verify it.
+	// Without locks, concurrent writers damage the archive, and verification detects that.
 	if mine, err := datadir.TryLock(f); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	} else if err == nil && !mine {

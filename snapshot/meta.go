@@ -39,7 +39,7 @@ type Meta struct {
 type Cluster struct {
 	ID      string    `json:"id"` // 32 hexadecimal digits
 	Name    string    `json:"name"`
-	Epoch   string    `json:"epoch"` // "0", or as [fsm.Epoch] is written: restores that it has been through, and which
+	Epoch   string    `json:"epoch"` // "0", or the text form of an [fsm.Epoch]
 	Created time.Time `json:"created"`
 	Root    string    `json:"root"` // public identity
 }
@@ -66,7 +66,7 @@ type Planet struct {
 
 // Sealed says which secrets are in secrets.age, and who can open it.
 type Sealed struct {
-	// Seal is how: none, recipients, passphrase.
+	// Seal is the kind of encryption: none, recipients or passphrase.
 	Seal       string   `json:"seal"`
 	Recipients []string `json:"recipients,omitzero"` // public keys of age
 
@@ -96,7 +96,7 @@ func KeyFingerprint(k vl1.PublicKey) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Describe fills in what a state says of itself. The caller adds who, when and in which term.
+// Describe fills in the fields that come from the state. The caller adds the member, the time and the term.
 func Describe(f *fsm.Frozen) Meta {
 	st := f.State()
 	m := describe(st)
@@ -147,7 +147,7 @@ func (m *Meta) encode() ([]byte, error) {
 	return append(b, '\n'), nil
 }
 
-// decodeMeta is the reverse, for this format and all before.
+// decodeMeta parses metadata of this format and all earlier ones.
 func decodeMeta(b []byte) (*Meta, error) {
 	var v struct {
 		Format   int    `json:"format"`

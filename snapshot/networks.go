@@ -253,7 +253,7 @@ func dnsText(n *network.Network) string {
 }
 
 func rulesText(b []byte) string {
-	rules, _ := vl2.DecodeRules(b) // the log takes no others
+	rules, _ := vl2.DecodeRules(b) // the log accepts only valid rules
 	return fmt.Sprintf("%d entries", len(rules))
 }
 

@@ -37,8 +37,8 @@ type Archive struct {
 	mark    string // see sums.mark
 }
 
-// Open reads the metadata of an archive. Nothing of it is proved before State has returned [io.EOF], or Verify nil. Errors wrap
-// [ErrForeign], [ErrTooNew] or [ErrDamaged].
+// Open reads the metadata of an archive. It is unverified until State returns [io.EOF], or Verify succeeds. Errors wrap [ErrForeign],
+// [ErrTooNew] or [ErrDamaged].
 func Open(r io.Reader) (*Archive, error) {
 	a := &Archive{tar: tarReader{r: source{r}}}
 	name, size, err := a.tar.next()
@@ -65,7 +65,7 @@ func Open(r io.Reader) (*Archive, error) {
 
 func (a *Archive) Meta() *Meta { return a.meta }
 
-// Sections returns the parts that there are, with what was read of each.
+// Sections returns the parts of the archive, with the sizes read so far.
 func (a *Archive) Sections() []Section {
 	var list []Section
 	for _, s := range a.sizes {
@@ -193,8 +193,8 @@ func (a *Archive) Verify() error {
 	return a.Peers(nil, nil)
 }
 
-// Peers is Verify, and shows what it sees: the state, peers apart, then each peer, in the order in which they were written. What it shows is proved only
-// when it returns nil. It stops when yield fails. Either function may be nil.
+// Peers is Verify with callbacks: first for the state without peers, then for each peer in the stored order. The data is valid only if
+// Peers returns nil. It stops when yield fails. Either function may be nil.
 func (a *Archive) Peers(state func(*fsm.State) error, yield func(*table.Record) error) error {
 	r, err := fsm.NewReader(a.State())
 	if err != nil {
@@ -221,7 +221,7 @@ func (a *Archive) Peers(state func(*fsm.State) error, yield func(*table.Record) 
 	return nil
 }
 
-// StateError says why the state could not be read: it prefers what the archive's reader said to what its reader made of it.
+// StateError returns why the state could not be read. An error of the archive takes precedence over the decoding error that it caused.
 func (a *Archive) StateError(err error) error {
 	if a.err != nil && !errors.Is(a.err, io.EOF) {
 		return a.err

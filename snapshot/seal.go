@@ -195,7 +195,7 @@ func (k Key) open(b []byte, how string) ([]byte, error) {
 	return plain, nil
 }
 
-// Secrets are what a cluster cannot live without, and cannot make again. Any of them may be missing: kept elsewhere.
+// Secrets are the keys that a cluster needs and cannot recreate. Each may be missing if the operator keeps it elsewhere.
 type Secrets struct {
 	Identity  *vl1.SecretIdentity // of the root: what clients know it by
 	Authority *pki.Authority      // makes members
@@ -231,8 +231,8 @@ func (s *Secrets) encode(mark string) ([]byte, error) {
 	return json.Marshal(f)
 }
 
-// decodeSecrets is the reverse. It checks that they are those that m names, sealed for the archive with the mark. No error
-// repeats what is in it.
+// decodeSecrets parses secrets.age after decryption. It checks that the secrets are those that m names, and that they belong to the archive
+// with the mark. Errors never quote them.
 func decodeSecrets(b []byte, m *Meta, mark string) (*Secrets, error) {
 	var f secretsFile
 	d := json.NewDecoder(bytes.NewReader(b))

@@ -46,13 +46,13 @@ func (s *sums) add(name string, content []byte) {
 	s.text.WriteString(hex.EncodeToString(sum[:]) + "  " + name + "\n")
 }
 
-// mark names everything that was added so far: secrets are sealed together with it.
+// mark returns a hash of all entries so far. It is sealed with the secrets, to bind them to this archive.
 func (s *sums) mark() string {
 	sum := sha([]byte(s.text.String()))
 	return hex.EncodeToString(sum[:])
 }
 
-// tarReader reads entries in their one form, and refuses every other.
+// tarReader reads entries, and refuses any that are not in canonical form.
 type tarReader struct {
 	r       io.Reader
 	created time.Time // of all entries; that of the first
@@ -125,7 +125,7 @@ func (t *tarReader) content(name string, size int64, limit int, buf []byte) ([]b
 	return buf, nil
 }
 
-// end reads what follows the first of two empty blocks: the second, and nothing.
+// end checks that the first empty block is followed by a second one and the end of the file.
 func (t *tarReader) end() error {
 	if _, err := io.ReadFull(t.r, t.block[:]); err != nil {
 		return cut("its last block", err)

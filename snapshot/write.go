@@ -18,9 +18,9 @@ type Written struct {
 	StateBytes int64 // of the state, before compression
 }
 
-// Write writes an archive: what m says, what state writes, and the secrets, sealed, unless the seal is that of [SealNone].
-// m.Secrets is filled in here, m.Created if it is zero. The state is compressed on several processors while it is written. After an error, what
-// was written is no archive, and is refused as such; the caller removes it.
+// Write writes an archive with the metadata m, the output of state, and the sealed secrets. The zero seal omits the secrets. It fills in
+// m.Secrets, and m.Created if that is zero. It compresses the state in parallel. After an error the output is not a valid archive, and the
+// caller removes it.
 //
 // Write does not look into the state: [Archive.Verify] on what was written does.
 func Write(w io.Writer, m Meta, state func(io.Writer) error, s Secrets, seal Seal) (*Written, error) {
@@ -112,7 +112,7 @@ func (w *writer) state(state func(io.Writer) error) (int64, error) {
 	}
 	close(c.queue)
 	if werr := <-written; werr != nil {
-		return 0, werr // it is why the state could not go on
+		return 0, werr // the cause of the error from state
 	}
 	if err != nil {
 		return 0, err

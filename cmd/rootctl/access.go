@@ -115,7 +115,7 @@ func newAccessPreview(e *env) *cobra.Command {
 	}
 }
 
-// changeAccess previews a change, asks if it refuses devices that relay now, and makes it.
+// changeAccess previews and applies a change. It prompts first if the change would refuse devices that are using relays.
 func changeAccess(ctx context.Context, e *env, c *admin.AccessChange, yes bool) error {
 	if !yes {
 		c.DryRun = true
@@ -148,7 +148,7 @@ func (e *env) printRefused(ctx context.Context, effect *admin.AccessEffect) {
 // listedRefused is how many devices a preview lists.
 const listedRefused = 20
 
-// refusedText is what a person needs to know before a change.
+// refusedText describes the devices that a change would refuse.
 func refusedText(a *admin.AccessEffect, names map[vl1.Address]string) string {
 	var b strings.Builder
 	n := len(a.Refused)

@@ -136,7 +136,7 @@ func newConfigEdit(e *env) *cobra.Command {
 	}
 }
 
-// settingsText is all settings as a person edits them.
+// settingsText formats all settings for a text editor.
 func settingsText(list []admin.Setting) string {
 	var b strings.Builder
 	b.WriteString("# Settings of the cluster: KEY = VALUE. A line with # before the key is a default.\n" +
@@ -151,7 +151,7 @@ func settingsText(list []admin.Setting) string {
 	return b.String()
 }
 
-// parseSettings reads what a person made of [settingsText].
+// parseSettings parses the edited result of [settingsText].
 func parseSettings(text string) (map[string]string, error) {
 	set := map[string]string{}
 	lines := bufio.NewScanner(strings.NewReader(text))
@@ -175,7 +175,7 @@ func parseSettings(text string) (map[string]string, error) {
 	return set, lines.Err()
 }
 
-// apply changes what the text says otherwise than the list.
+// apply changes the settings whose values in text differ from those in list.
 func (e *env) apply(ctx context.Context, list []admin.Setting, text string) ([]admin.SettingChange, error) {
 	set, err := parseSettings(text)
 	if err != nil {

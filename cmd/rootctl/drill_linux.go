@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isolate runs the drill in another process, in a network of its own.
+// isolate runs the drill in another process, in a new network namespace.
 func isolate(ctx context.Context, e *env, file string, o drillOptions) error {
 	args := []string{"snapshot", "drill", file, "--inside", "--rootd", o.rootd, "--members", fmt.Sprint(o.members), "--output", e.output}
 	if o.dir != "" {

@@ -40,7 +40,7 @@ type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 
-// env is everything a command touches outside of itself and the files it is told.
+// env holds the input, output, clock and global flags of a command, so that tests can replace them.
 type env struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
@@ -50,7 +50,7 @@ type env struct {
 	// Flags that every command has.
 	dataDir string
 	socket  string
-	address string // of a member from afar; empty: the socket
+	address string // of a remote member; empty: use the socket
 	pass    string // file with an operator's certificate
 	output  string
 	timeout time.Duration
@@ -71,11 +71,11 @@ func (e *env) rootd() *admin.Client {
 	return e.calls
 }
 
-// userError is an error with a way out.
+// userError is an error with a hint.
 type userError struct {
 	what, hint string
 	err        error // may be nil
-	usage      bool  // the command line is wrong, not the world
+	usage      bool  // the command line is wrong: exit code 2
 }
 
 func (u *userError) Error() string {
@@ -160,10 +160,10 @@ func values(root *cobra.Command, args []string) ([]string, *cobra.Command, error
 	return args, cmd, nil
 }
 
-// errToldAlready is what went wrong in a process that said so itself.
+// errToldAlready means that a child process failed and has printed the reason.
 var errToldAlready = errors.New("told already")
 
-// longHex is what a key looks like. Errors never need one, and it might be a secret given in place of something else.
+// longHex matches keys. Error messages hide them, because a user may have passed a secret by mistake.
 var longHex = regexp.MustCompile("[0-9a-fA-F]{64,}")
 
 // joinToken is a token for rootctl join, which holds a secret.
@@ -203,7 +203,7 @@ func newRoot(e *env) *cobra.Command {
 			if e.output != "table" && e.output != "json" {
 				return usageError("-o %s: choose table or json", e.output)
 			}
-			if err := cmd.ValidateFlagGroups(); err != nil { // which cobra would take for a failure
+			if err := cmd.ValidateFlagGroups(); err != nil { // cobra would report a failure, not wrong usage
 				return &userError{err: err, usage: true}
 			}
 			return nil
@@ -263,7 +263,7 @@ func newRoot(e *env) *cobra.Command {
 	return root
 }
 
-// alternatives are what may stand in place of an argument, as in FILE|-.
+// alternatives matches the "|-" in a usage such as FILE|-.
 var alternatives = regexp.MustCompile(`\|[^ \]]+`)
 
 // takeArgs lets all commands take the arguments that their usage names, unless they have a check of their own.
@@ -331,8 +331,8 @@ func wantArgs(names ...string) cobra.PositionalArgs {
 	}
 }
 
-// remoteClient returns a client of the member with the cluster port at an address, with an operator's certificate from a file.
-// What is wrong with that is said when something is asked.
+// remoteClient returns a client for the cluster port of a member. cert is the file with an operator's certificate. If that file is invalid,
+// each request returns the error.
 func remoteClient(address, cert string) *admin.Client {
 	pass, err := readPass(cert)
 	return admin.NewRemoteClient(address, func(ctx context.Context) (net.Conn, error) {

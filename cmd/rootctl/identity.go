@@ -22,7 +22,7 @@ func newIdentity(e *env) *cobra.Command {
 		newIdentityNew(e), newIdentityShow(e), newIdentityValidate(e))
 }
 
-// identityJSON is what -o json prints of an identity. The secret is never among it.
+// identityJSON is an identity in the output of -o json. It never contains the secret.
 type identityJSON struct {
 	Source   string      `json:"source"`
 	Address  vl1.Address `json:"address"`
@@ -157,7 +157,7 @@ func (e *env) readIdentity(arg string) (id vl1.Identity, secret bool, err error)
 	return id, secret, nil
 }
 
-// source names where an identity came from; of an identity given as text, the address is enough (and holds no secret).
+// source names the origin of an identity for messages. For an identity given as text it returns only the address, to hide the secret.
 func source(arg string) string {
 	if arg == "-" {
 		return "standard input"

@@ -148,7 +148,7 @@ func initialize(_ context.Context, e *env, o *initOptions) error {
 	return nil
 }
 
-// initOptions reads everything that is named and checks it, before anything is written.
+// initOptions reads and checks all input files before anything is written.
 func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []string, error) {
 	opts := datadir.Options{Name: o.name, Cluster: o.cluster, Now: e.now()}
 	if len(o.cluster) > 64 || !utf8.ValidString(o.cluster) {
@@ -259,7 +259,7 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, warnings []string)
 	}
 }
 
-// printNext prints what to do now. given: the planet is not new, so clients may have it already.
+// printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
 func (e *env) printNext(d *datadir.Dir, from *takeover, given bool) {
 	e.printf("\nNext:\n  1. start it:       systemctl enable --now rootd, or rootd -data-dir %s%s\n", d.Path, from.listen())
 	switch {
@@ -299,7 +299,7 @@ func hostName() string {
 	return name
 }
 
-// worldID is the way a world's ID is written everywhere.
+// worldID formats the ID of a world.
 func worldID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 func parseWorldID(s string) (uint64, error) {

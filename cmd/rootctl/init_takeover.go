@@ -150,8 +150,7 @@ func (t *takeover) readPeers(dir string) error {
 	return nil
 }
 
-// usePlanet returns the planet file if it names the root whose identity is taken over: then clients have it. Other zerotier-one have a planet
-// with the roots of somebody else.
+// usePlanet returns the planet file if it lists this root, because clients have that planet already. Other planets are ignored.
 func (t *takeover) usePlanet(self vl1.Identity) string {
 	if t.planet == "" {
 		return ""

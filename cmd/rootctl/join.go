@@ -30,7 +30,7 @@ import (
 
 const defaultClusterPort = 9995
 
-// tokenVariable is the environment variable that a token may be in, where a command line would be seen by others.
+// tokenVariable is the environment variable for a token. Unlike a command line, it is hidden from other users.
 const tokenVariable = "ROOTD_JOIN_TOKEN"
 
 type joinOptions struct {
@@ -111,7 +111,7 @@ func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) err
 	return e.afterJoin(ctx, o, d)
 }
 
-// readToken reads the token from where it is. No error quotes it.
+// readToken reads the join token. Errors never contain it.
 func (e *env) readToken(args []string) (*join.Token, error) {
 	text := e.getenv(tokenVariable)
 	switch {
@@ -213,7 +213,7 @@ func (e *env) exchange(ctx context.Context, o *joinOptions, token *join.Token, k
 	return e.admission(ctx, r, line)
 }
 
-// admission is the exchange in earnest.
+// admission performs the real join, as opposed to a dry run.
 func (e *env) admission(ctx context.Context, r join.Options, line *statusLine) (_ *datadir.Dir, err error) {
 	j, err := datadir.BeginJoin(e.dataDir, r.Token.CA, e.now())
 	if err != nil {
@@ -278,7 +278,7 @@ type joinResult struct {
 	State     string           `json:"state"`
 }
 
-// afterJoin starts rootd or says how, and waits for the member.
+// afterJoin starts rootd or prints how to start it. Then it waits for the member.
 func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) error {
 	table := e.output != "json"
 	if table {
@@ -346,7 +346,7 @@ type planJSON struct {
 	Possible bool              `json:"possible"`
 }
 
-// showPlan prints what would come of the join, and returns an error if it would be refused.
+// showPlan prints what the join would do, and returns an error if it would be refused.
 func (e *env) showPlan(o *joinOptions, r *join.Options, p *join.Plan) error {
 	blocker := p.Blocker(o.force)
 	delta := planDelta(e, r, p)
@@ -415,7 +415,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 	e.printf("\n")
 }
 
-// planDelta is what the planet would become with this machine in it, nil if that cannot be told.
+// planDelta returns how the join would change the planet, or nil if that is unknown.
 func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	w, _, err := vl1.DecodeWorld(p.Planet)
 	if err != nil {
@@ -451,8 +451,8 @@ const (
 	joinPollLimit = 5 * time.Second // of one question
 )
 
-// awaitMember waits until the member of the directory has caught up with the log and votes, or stands by where enough vote. It
-// returns what it saw last.
+// awaitMember waits until the member has caught up with the log and is a voter, or a standby if there are enough voters. It returns the
+// last state.
 func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.Dir) (string, error) {
 	whole, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -474,7 +474,7 @@ func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.D
 	}
 }
 
-// look asks the rootd of this machine once how far its member is. An error means that waiting is of no use.
+// look checks the progress of the local member once. An error means that further waiting is useless.
 func look(ctx context.Context, c *admin.Client, id uint16, cluster string) (state string, ready bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinPollLimit)
 	defer cancel()

@@ -171,7 +171,7 @@ func accessText(n *admin.Network) string {
 	return "private"
 }
 
-// subnets are the routes that lead to no device.
+// subnets returns the routes without a gateway.
 func subnets(n *admin.Network) string {
 	var s []string
 	for _, r := range n.Routes {
@@ -203,7 +203,7 @@ func (e *env) showNetwork(n *admin.Network) {
 	e.fields(pairs...)
 }
 
-// joined returns what operators write for a list.
+// joined formats a list as operators type it.
 func joined[T fmt.Stringer](all []T, between string) string {
 	texts := make([]string, len(all))
 	for i, v := range all {

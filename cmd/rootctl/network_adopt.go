@@ -43,7 +43,7 @@ func newNetworkAdopt(e *env) *cobra.Command {
 	return c
 }
 
-// adoption is what became of a network.
+// adoption is the result of adopting one network.
 type adoption struct {
 	ID       vl2.NetworkID `json:"id"`
 	Name     string        `json:"name"`
@@ -214,7 +214,7 @@ func readRecord(path string) (map[string]any, error) {
 
 func list(v any) []any { l, _ := v.([]any); return l }
 
-// adoptNetwork reads the record of a network as the API for front ends does, and says what rootd cannot take over.
+// adoptNetwork reads the record of a network as the API for front ends does, and reports what rootd cannot take over.
 func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
 	n := admin.Adopted{Change: *controllerapi.ReadNetwork(m, nil)}
 	n.ID = id
@@ -255,7 +255,8 @@ func readDevices(n *admin.Adopted, dir string) error {
 		d := *controllerapi.ReadDevice(m, nil)
 		d.Address, d.Identity = a, loose.String(m["identity"], "")
 		if !d.Authorized && d.Name == "" && len(d.Addresses) == 0 {
-			// It still asks the old machine, for up to four minutes. Once it is authorized, the cluster reaches it at once, because it knows it.
+			// The device keeps asking the old machine for up to four minutes. With its identity, the cluster can reach it as soon as it is
+			// authorized.
 			if waiting++; d.Identity != "" && waiting <= network.MaxWaiting {
 				n.Devices = append(n.Devices, admin.DeviceChange{Address: a, Identity: d.Identity, Waiting: true})
 			}

@@ -58,7 +58,7 @@ func recordOf(words []string) string {
 	return strings.Join(strings.Fields(line), " ")
 }
 
-// noteNames says how to make a network answer queries, if it does not.
+// noteNames prints how to turn on DNS for a network, if it is off.
 func (e *env) noteNames(n *admin.Network) {
 	if !slices.ContainsFunc(n.Services, func(s admin.NetworkService) bool { return s.DNS }) {
 		e.note("network %s has no DNS server yet: rootctl network service add %[1]s dns", nameOf(n))

@@ -132,7 +132,7 @@ func (e *env) warnInside(n *admin.Network, s *admin.NetworkService) {
 	}
 }
 
-// serviceNext says how devices use a service.
+// serviceNext describes how devices use a service.
 func (e *env) serviceNext(n *admin.Network, s *admin.NetworkService) {
 	at := s.Addresses[0]
 	e.warnInside(n, s)
@@ -192,7 +192,7 @@ func (o *serviceOptions) apply(given func(string) bool, s *admin.NetworkService,
 	return nil
 }
 
-// explain adds to a refusal where an address belongs that was given for a service.
+// explain adds a hint when the address of a service is refused.
 func (o *serviceOptions) explain(ctx context.Context, e *env, n *admin.Network, err error) error {
 	if n == nil || !errors.Is(err, admin.ErrRefused) {
 		return err
@@ -216,7 +216,7 @@ func (o *serviceOptions) explain(ctx context.Context, e *env, n *admin.Network, 
 	return err
 }
 
-// changeServices changes a network as change says. If somebody else changes it at the same time, change is called again with what became of it.
+// changeServices applies change to a network. After a concurrent update, it calls change again with the new state.
 func (e *env) changeServices(ctx context.Context, network string, change func(*admin.Network, *admin.Change) error) (before, after *admin.Network, err error) {
 	for {
 		n, err := e.findNetwork(ctx, network)
@@ -357,7 +357,7 @@ func (e *env) completeServices() cobra.CompletionFunc {
 	})
 }
 
-// nameOf returns what names a network in a command.
+// nameOf returns the argument that selects a network in a command.
 func nameOf(n *admin.Network) string {
 	if n.Name == "" || strings.ContainsFunc(n.Name, func(r rune) bool {
 		return r != '-' && r != '_' && r != '.' && !unicode.IsLetter(r) && !unicode.IsDigit(r)

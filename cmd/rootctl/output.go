@@ -20,7 +20,7 @@ func (e *env) printJSON(v any) error {
 	return enc.Encode(v)
 }
 
-// print writes the answer v of rootd: as JSON with -o json, otherwise as text does. Without an answer it returns err.
+// print writes v as JSON with -o json, and calls text otherwise. If err is not nil, it only returns err.
 func (e *env) print(v any, err error, text func()) error {
 	if err == nil && e.output == "json" {
 		return e.printJSON(v)

@@ -77,7 +77,7 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 	return err
 }
 
-// readImport reads all identities of a file. The first mistake ends it, with its line.
+// readImport reads all identities of a file. It stops at the first error and reports its line.
 func readImport(e *env, file string) ([]vl1.Identity, error) {
 	all, err := e.readText(file)
 	if err != nil {

@@ -29,7 +29,7 @@ func newPlanet(e *env) *cobra.Command {
 // current names the planet of the running rootd.
 const current = "current"
 
-// maxWorldFile is more than any world takes.
+// maxWorldFile is larger than any valid world.
 const maxWorldFile = 1 << 17
 
 func readWorld(path string) (*vl1.World, []byte, error) {
@@ -71,7 +71,7 @@ func (e *env) world(ctx context.Context, name string) (*vl1.World, []byte, error
 	return readWorld(name)
 }
 
-// currentPlanet asks rootd, and takes the data directory's file if it does not run.
+// currentPlanet gets the planet from rootd, or from the data directory if rootd is not running.
 func (e *env) currentPlanet(ctx context.Context) (*vl1.World, []byte, error) {
 	p, err := e.rootd().Planet(ctx)
 	if err == nil {
@@ -153,7 +153,7 @@ func describe(w *vl1.World, raw []byte) worldJSON {
 	return j
 }
 
-// worldWarnings says what is allowed but probably not meant.
+// worldWarnings returns what is allowed but probably unintended.
 func worldWarnings(w *vl1.World) []string {
 	var out []string
 	if w.Type == vl1.WorldPlanet && (w.ID == vl1.WorldIDEarth || w.ID == vl1.WorldIDMars) {

@@ -111,7 +111,7 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 	return nil
 }
 
-// drawn returns a QR code for a terminal: black on white whatever its colours are, two rows in a line.
+// drawn returns a QR code for a terminal. It is always black on white, with two rows of the code in each line.
 func drawn(c *qr.Code) string {
 	const margin = 2 // enough on a white frame
 	var b strings.Builder

@@ -37,7 +37,7 @@ func newPlanetInstall(e *env) *cobra.Command {
 	return c
 }
 
-// onAndroid is all that is possible there.
+// onAndroid is the text for Android, which has no install script.
 const onAndroid = `The official ZeroTier app for Android cannot use a root of your own. There are three ways around it:
 
 1. Other apps, such as ZerotierFix, import a planet from a file. Check yourself whether you trust them. Write the file, and send it to the phone:

@@ -99,7 +99,7 @@ func planetMake(ctx context.Context, e *env, o makeOptions) error {
 			out = worldID(w.ID) + ".moon"
 		}
 	}
-	// Everything that may be refused is, before a key is made.
+	// All checks come first, so that a refusal leaves no new key behind.
 	if err := mayReplace(out, w, old); err != nil {
 		return err
 	}
@@ -240,7 +240,7 @@ func (o *makeOptions) setID(w, old *vl1.World) (err error) {
 	return err
 }
 
-// sign signs w with the key the options name. Only for a world that is new a key may be made.
+// sign signs w with the key in the options. It may create a key only for a new world.
 func (e *env) sign(w, old *vl1.World, o makeOptions) error {
 	path := o.key
 	switch {
@@ -338,7 +338,7 @@ func planetSign(e *env, path, keyPath, out string) error {
 	if key.Public() != w.UpdateKey {
 		return wrongKey(keyPath, w)
 	}
-	if !w.Verify(&w.UpdateKey) { // what is signed keeps its bytes
+	if !w.Verify(&w.UpdateKey) { // a world with a valid signature stays unchanged
 		w.Sign(key)
 		raw = w.AppendBinary(nil)
 	}

@@ -64,7 +64,7 @@ func planetFrom(ctx context.Context, a *admin.Client, cluster string) (h heldPla
 	return h, err
 }
 
-// nextPlanet returns the planet that clients have, and the one that the members' endpoints call for.
+// nextPlanet returns the current planet, and the next one with the endpoints of all members.
 func (e *env) nextPlanet(ctx context.Context) (heldPlanet, *admin.NextPlanet, error) {
 	h, err := planetFrom(ctx, e.rootd(), "")
 	if err != nil {
@@ -121,7 +121,7 @@ func (e *env) printDelta(n *admin.NextPlanet) {
 	}
 }
 
-// planetHint says after a change of members what has become of the planet, and what is left to do.
+// planetHint describes the planet after a change of members, and the remaining steps.
 func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 	p, next, err := e.nextPlanet(ctx)
 	if err != nil {
@@ -147,7 +147,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 	}
 }
 
-// deltaOf is what a later planet has made of the endpoints of a root.
+// deltaOf returns how the endpoints of a root differ between two planets.
 func deltaOf(before, after *vl1.World, root vl1.Identity) *admin.NextPlanet {
 	endpoints := func(w *vl1.World) []netip.AddrPort {
 		for _, r := range w.Roots {

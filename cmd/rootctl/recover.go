@@ -45,7 +45,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	if o.dryRun {
 		return e.showRecovery(plan)
 	}
-	if !o.yes { // the plan is on the screen already when it is done
+	if !o.yes { // without --yes, the prompt has shown the plan
 		e.printRecovery(plan)
 		if err := e.confirmTyped("This removes all other members from the cluster.", plan.ClusterName); err != nil {
 			return err

@@ -31,7 +31,7 @@ type rolling struct {
 	clients *fleetClients
 	chosen  []rollout.Cluster
 	id      string
-	other   string   // the operation under way that --plan cannot begin beside, or ""
+	other   string   // a running operation that blocks this one, for --plan; or ""
 	of      string   // ID of the finished upgrade that this rollback undoes, or ""
 	begun   []string // members that this operation has started with, in order, as CLUSTER/MEMBER
 	done    map[string]bool

@@ -20,8 +20,8 @@ const offeredPort = 443
 
 // secondPort is a UDP port for clients beside the first one. Some networks block 9993.
 //
-// On a terminal, init and join offer it by themselves. Scripts get it only if they ask for it: a port that is in the planet, and that the
-// firewall of the server blocks, costs new clients time, and nobody reads there that it must be opened.
+// On a terminal, init and join offer it by default. Scripts must request it, because the advice to open the firewall would go unread. A
+// blocked port in the planet delays new clients.
 type secondPort struct {
 	text    string // the flag
 	port    uint16 // 0: none
@@ -32,7 +32,7 @@ func (s *secondPort) flag(f *pflag.FlagSet) {
 	f.StringVar(&s.text, "second-port", "", "a further UDP port for clients whose network blocks the first one, or \"none\" (default: 443 if it is free, and a person runs this on a terminal)")
 }
 
-// extend adds the port to endpoints. person: somebody reads the output.
+// extend adds the port to endpoints. person is set if the output goes to a terminal.
 func (s *secondPort) extend(endpoints []netip.AddrPort, person bool) ([]netip.AddrPort, error) {
 	switch s.text {
 	case "none":
@@ -78,12 +78,12 @@ func bindable(endpoints []netip.AddrPort, port uint16) error {
 	return nil
 }
 
-// without returns the endpoints that were there before.
+// without returns the endpoints without those of the second port.
 func (s *secondPort) without(endpoints []netip.AddrPort) []netip.AddrPort {
 	return slices.DeleteFunc(slices.Clone(endpoints), func(e netip.AddrPort) bool { return s.port != 0 && e.Port() == s.port })
 }
 
-// compared returns the endpoints that a second run of init must give again: not those of a port that is only offered, which may be in use now.
+// compared returns the endpoints that must match when init runs again. It omits an offered port, which may be in use by now.
 func (s *secondPort) compared(endpoints []netip.AddrPort) []netip.AddrPort {
 	return slices.DeleteFunc(slices.Clone(endpoints), func(e netip.AddrPort) bool {
 		return s.text == "" && e.Port() == offeredPort && slices.Contains(endpoints, netip.AddrPortFrom(e.Addr(), defaultPort))

@@ -103,7 +103,7 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	return e.print(out, nil, func() { out.print(e) })
 }
 
-// peerChange names what became of a peer, "" if it is not worth a line.
+// peerChange names the kind of change of a peer, or returns "" for a change that is not listed.
 func peerChange(d *snapshot.PeerDiff) string {
 	switch {
 	case d.Old == nil:
@@ -161,7 +161,7 @@ func planetOf(m *snapshot.Meta) string {
 	return fmt.Sprintf("%s of %s (%.16s…)", m.Planet.WorldID, time.UnixMilli(int64(m.Planet.Timestamp)).UTC().Format(time.DateTime), m.Planet.Fingerprint)
 }
 
-// memberOf is what an operator knows of a member.
+// memberOf describes a member for the output.
 func memberOf(m *fsm.Member) string {
 	if m == nil || m.ID == 0 {
 		return ""
@@ -214,7 +214,7 @@ func (d *difference) print(e *env) {
 	}
 }
 
-// printNetworksDiff prints what differs in networks and their devices. If there is more than the lists have, hint says how to see it.
+// printNetworksDiff prints what differs in networks and their devices. If the lists are truncated, it prints hint.
 func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	n, m := &d.Networks, &d.Devices
 	e.fields(

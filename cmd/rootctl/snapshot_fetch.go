@@ -131,7 +131,7 @@ func snapshotFetch(ctx context.Context, e *env, where, file string, o *storeOpti
 	})
 }
 
-// locate finds the archive that a user names: by itself, or by a store whose newest archive is meant.
+// locate finds the archive that the user named. The name of a store means its newest archive.
 func (e *env) locate(ctx context.Context, where string, o *storeOptions) (agent.Store, agent.File, error) {
 	in, name := splitURL(where)
 	parent, err := o.open(e, in)
@@ -196,8 +196,7 @@ func (e *env) fetch(ctx context.Context, store agent.Store, name, file string, s
 	return a.Meta(), n, f.Commit()
 }
 
-// storeOptions say how to reach an S3-compatible store. Credentials come from a file, else from where other tools take them: the environment,
-// or the machine.
+// storeOptions configure an S3-compatible store. Credentials come from a file, the environment, or the machine's role.
 type storeOptions struct {
 	endpoint    string
 	region      string
@@ -227,7 +226,7 @@ func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
 	return store, nil
 }
 
-// splitURL splits the name of a file in a store. The name is empty where there is no file to name: in s3://BUCKET.
+// splitURL splits the name of a file in a store. For s3://BUCKET the name is empty.
 func splitURL(where string) (store, name string) {
 	where = strings.TrimRight(where, "/")
 	store, name = path.Split(where)

@@ -324,7 +324,7 @@ func secretsText(m *snapshot.Meta) string {
 	return "none"
 }
 
-// hintOr is the hint of an error, or another where it has none.
+// hintOr returns the hint of an error, or a default.
 func hintOr(err error, other string) string {
 	if h := hintOf(err); h != "" {
 		return h

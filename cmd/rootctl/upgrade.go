@@ -135,7 +135,7 @@ func (e *env) versions(ctx context.Context) (*versions, error) {
 	return v, nil
 }
 
-// behind returns the members that understand less than others do.
+// behind returns the members that support a lower feature level than others.
 func (v *versions) behind() (names []string) {
 	highest := 0
 	for _, m := range v.Members {

@@ -26,7 +26,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// answers is the admin API: each package answers for its subject, and this one for the member as a whole.
+// answers implements the admin API. It embeds the packages that serve one subject each, and serves the routes about the whole member.
 type answers struct {
 	*cluster.Cluster
 	*steering.Steering
@@ -56,10 +56,10 @@ var _ interface {
 	admin.Links
 } = answers{}
 
-// answers joins what answers operators.
+// answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
 	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m, m.cfg.risks()}
-	if m.spare != nil { // else it shares its machine, in a test
+	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}
 	return a
@@ -106,7 +106,7 @@ func (m *member) ready() (ready bool, problems []string) {
 	if m.dir.SigningKey == nil && m.dir.Created {
 		problems = append(problems, "the planet's signing key is missing")
 	}
-	if m.spare != nil { // else it shares its machine, in a test
+	if m.spare != nil { // nil in tests, where members share a machine
 		problems = slices.Concat(problems, missingAddresses(m.cfg.Listen), m.unreached())
 	}
 	return c.Epoch() != 0 && !c.Fenced() && state.Halted == "", problems
@@ -213,7 +213,7 @@ func attachedTo(p *admin.Peer, member string) bool {
 	return false
 }
 
-// peer joins what the log says of a peer with what this member knows first-hand.
+// peer combines the record of a peer in the log with its session at this member.
 func (a answers) peer(state *fsm.State, r *table.Record) *admin.Peer {
 	p := &admin.Peer{
 		Address: r.Address, Identity: vl1.Identity{Address: r.Address, Key: r.Key}.String(),
@@ -279,7 +279,7 @@ func versionText(protocol, major, minor uint8, revision uint16) string {
 	return fmt.Sprintf("%d.%d.%d", major, minor, revision)
 }
 
-// parseSoftwareVersion returns the version that clients are told: the release's numbers, or 0.0.0.
+// parseSoftwareVersion returns the version that is sent to clients: the release's numbers, or 0.0.0.
 func parseSoftwareVersion(text string) packetpath.Version {
 	var v packetpath.Version
 	_, err := fmt.Sscanf(strings.TrimPrefix(text, "v"), "%d.%d.%d", &v.Major, &v.Minor, &v.Revision)

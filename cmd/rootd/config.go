@@ -334,7 +334,7 @@ Settings (with their key in the file):
 // maxSocketPath is the longest path of a unix socket on Linux, in bytes.
 const maxSocketPath = 107
 
-// rules calls complain for each setting that breaks a rule other than its limits. An empty text is no complaint.
+// rules calls complain for each setting that breaks a rule other than its limits. An empty text is ignored.
 func (c *Config) rules(complain func(key, what string)) {
 	if c.DataDir == "" {
 		complain("data_dir", "must not be empty")

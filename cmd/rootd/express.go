@@ -37,7 +37,7 @@ func (m *member) withoutExpress(err error) {
 	m.log.Warn("configuration", "reason", reason)
 }
 
-// expressState returns for rootctl status where relays pass the XDP program, and why not elsewhere.
+// expressState reports which interfaces use the XDP program, and why the others do not.
 func (m *member) expressState() (works string, warnings []string) {
 	const failed = "does not work: see rootctl doctor"
 	if reason := m.notExpress.Load(); reason != nil {

@@ -17,8 +17,8 @@ func newLogger(c LogConfig, w io.Writer) *slog.Logger {
 }
 
 const (
-	outputLines = 4096        // that wait for a slow reader
-	lastWords   = time.Second // that the end of rootd waits for the reader
+	outputLines = 4096        // lines that may wait for a slow reader
+	lastWords   = time.Second // how long rootd waits for the reader at exit
 )
 
 // output writes to standard error without ever waiting for it. Standard error is often a pipe: when its reader stalls or

@@ -48,7 +48,7 @@ func mainExit(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		fmt.Fprintln(stdout, "rootd", build.Current())
 		return exitOK
 	case inv.Check:
-		d, _ := datadir.Read(inv.Config.DataDir) // without one, less is found
+		d, _ := datadir.Read(inv.Config.DataDir) // without a data directory, some checks are skipped
 		for _, w := range slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems()) {
 			fmt.Fprintln(stdout, "warning:", w)
 		}

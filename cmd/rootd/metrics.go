@@ -375,7 +375,7 @@ func linkRefused(s link.Stats) []sample {
 		value("forged", s.Forged), value("replayed", s.Replayed), value("malformed", s.Malformed), value("incomplete", s.Incomplete))
 }
 
-// networkMetrics are the metrics of virtual networks. Their labels have a few fixed values: devices that nobody invited add none.
+// networkMetrics are the metrics of virtual networks. Their labels have a few fixed values: unknown devices cannot add any.
 func networkMetrics(all *metrics) {
 	add := all.add
 	here := func(name, kind, help string, labels []string, read func(*controller.Stats) []sample) {

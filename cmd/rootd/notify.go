@@ -58,8 +58,8 @@ const (
 	statusEvery = 5 * time.Second // looks at the status
 )
 
-// run reports that the service has started, and then its status for systemctl status, until ctx ends. It waits for the cluster to confirm
-// the start, so that commands that follow find a member in its place. Without a quorum it does not wait for long: the member serves anyway.
+// run reports the start of the service, and then its status, until ctx ends. It first waits until the cluster has confirmed the start, so
+// that the next commands find a ready member. Without a quorum it waits only briefly, because the member serves anyway.
 func (n *notifier) run(ctx context.Context, confirmed <-chan struct{}, status func() string) error {
 	if n.send == nil {
 		return nil

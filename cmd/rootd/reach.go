@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
-// reach is what decides whether clients and other members reach this one.
+// reach holds the addresses that decide whether clients and other members can reach this one.
 type reach struct {
 	listen    []netip.AddrPort // for clients
 	endpoints []netip.AddrPort
@@ -20,10 +20,10 @@ type reach struct {
 	machine   []netip.Addr   // addresses of its interfaces
 }
 
-// reach returns what the configuration and the data directory say. The directory may be nil.
+// reach collects these addresses from the configuration and the data directory, which may be nil.
 func (c *Config) reach(d *datadir.Dir) (r reach) {
 	r = reach{listen: c.Listen, endpoints: c.Endpoints, cluster: c.Cluster.Listen, address: c.Cluster.Address}
-	r.machine, _ = datadir.InterfaceAddrs() // without them, less is found
+	r.machine, _ = datadir.InterfaceAddrs() // without them, some checks are skipped
 	defer func() { r.listen = slices.Concat(r.listen, c.further(r.endpoints)) }()
 	if d == nil {
 		return r
@@ -45,7 +45,7 @@ func (c *Config) reach(d *datadir.Dir) (r reach) {
 	return r
 }
 
-// further returns the addresses for the ports of endpoints that listen lacks. Whoever sets listen decides alone.
+// further returns listen addresses for endpoint ports that the default lacks. It returns none if the operator has set listen.
 func (c *Config) further(endpoints []netip.AddrPort) (all []netip.AddrPort) {
 	usual := DefaultConfig().Listen
 	if !slices.Equal(c.Listen, usual) {
@@ -73,7 +73,7 @@ func (m *member) unreached() []string {
 	return r.problems()
 }
 
-// problems returns what stands between this member and others, with the setting that fixes it, one sentence each.
+// problems returns why others cannot reach this member, one sentence each, with the setting that fixes it.
 func (r reach) problems() (all []string) {
 	var why string
 	if r.listen, why = served(r.listen); why != "" {

@@ -282,9 +282,9 @@ func (m *member) wire() error {
 	return nil
 }
 
-// serve runs everything and returns when all of it has ended. The order of the end: a last service to the other members while clients
-// are still served ([member.windDown]); no more packets; what they brought about goes into the log; the end of this incarnation goes
-// into the log; the log is closed. The admin socket and the metrics stay until then.
+// serve runs all parts until they have ended. Shutdown has five steps: hand over clients and leadership ([member.windDown]), stop the
+// packet path, propose its last changes, log the end of this incarnation, close the log. The admin socket and the metrics stay up until
+// then.
 func (m *member) serve(ctx context.Context) error {
 	g, serving := errgroup.WithContext(ctx)
 	last := context.WithoutCancel(ctx)
@@ -386,7 +386,7 @@ func (m *member) serve(ctx context.Context) error {
 	return err
 }
 
-// announce puts this incarnation into the log once there is a leader. Clients are served before.
+// announce puts this incarnation into the log once there is a leader. Serving clients does not wait for this.
 func (m *member) announce(ctx context.Context) error {
 	if err := m.cluster.Announce(ctx); ctx.Err() == nil {
 		return err

@@ -25,8 +25,7 @@ func mostTCP() int {
 	return int(min(files.Cur/4, 1<<20))
 }
 
-// listenTCP starts the relay for clients whose UDP is blocked. rootd serves all others without it, so a port that a web server has is no
-// reason to stop.
+// listenTCP starts the relay for clients whose UDP is blocked. If the port is in use, rootd runs without the relay.
 func (m *member) listenTCP(ctx context.Context) {
 	c := &m.cfg.TCP
 	addrs, _ := served(c.Listen)

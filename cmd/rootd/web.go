@@ -96,7 +96,7 @@ func consoleTLS(c *ConsoleConfig, dir string) (*tls.Config, string, error) {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, hex.EncodeToString(sum[:]), nil
 }
 
-// ownCertificate makes a certificate that nobody vouches for, with its key.
+// ownCertificate makes a self-signed certificate and its key.
 func ownCertificate() ([]byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -238,8 +238,8 @@ func (a answers) PlanetLink(_ context.Context, q admin.PlanetLinkRequest) (*admi
 	return &admin.PlanetLink{URL: "https://" + a.m.linkAddress() + "/" + l.Token(end), Expires: end, Pin: l.pin}, nil
 }
 
-// listenFrontends opens the ports of the API for front ends. rootd serves clients without them. Like zerotier-one, it uses the port that it
-// has for clients: so neither takes the other's.
+// listenFrontends opens the ports of the API for front ends. rootd serves clients without them. Like zerotier-one, it uses the number of
+// its UDP port, so the two do not collide.
 func (m *member) listenFrontends(ctx context.Context) {
 	var failed []string
 	for _, a := range m.cfg.Frontends.Listen {
@@ -261,7 +261,7 @@ func (m *member) listenFrontends(ctx context.Context) {
 	}
 }
 
-// serveFrontends serves their API until ctx ends. rootd goes on without it.
+// serveFrontends serves the API for front ends until ctx ends. rootd goes on without it.
 func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnds) {
 	if len(m.frontends) == 0 {
 		return

@@ -174,7 +174,7 @@ func (c *config) setNumbers(source, network string) (err error) {
 	)...)
 }
 
-// parseSource reads a prefix, or an address as the prefix that holds nothing else.
+// parseSource parses a prefix or a single address.
 func parseSource(text string) (netip.Prefix, error) {
 	if !strings.Contains(text, "/") {
 		a, err := netip.ParseAddr(text)
@@ -220,7 +220,7 @@ func (c *config) setPlanet(file, endpoints string) error {
 	return nil
 }
 
-// parseMix reads "name=weight,...". The result has each value as often as its weight says, for the clients to take in turn.
+// parseMix parses "name=weight,...". It repeats each value according to its weight. Clients take the values in turn.
 func parseMix[T any](flag, text string, parse func(string) (T, error)) (all []T, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, weight, given := strings.Cut(strings.TrimSpace(part), "=")

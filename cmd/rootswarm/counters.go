@@ -61,8 +61,8 @@ type Report struct {
 	Rendezvous   uint64  `json:"rendezvous"`
 	Resets       uint64  `json:"resets"`
 	Planets      uint64  `json:"planets_taken"`
-	Configs      uint64  `json:"network_configs"` // of virtual networks, from their controller, and
-	Denied       uint64  `json:"network_denials"` // requests for one that it refused; both since the start
+	Configs      uint64  `json:"network_configs"` // network configurations received since the start
+	Denied       uint64  `json:"network_denials"` // requests for a configuration that were refused since the start
 	BadMAC       uint64  `json:"bad_mac"`
 	SwarmCPU     float64 `json:"swarm_cpu_seconds"`
 	RootCPU      float64 `json:"root_cpu_seconds,omitempty"` // of -pid

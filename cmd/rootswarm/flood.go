@@ -30,7 +30,7 @@ example:
 	rootswarm flood -planet planet -rate 20000 -as strangers -duration 20s
 `
 
-// floodPackets is how many different packets a flood has; a key agreement each, if their MACs are right.
+// floodPackets is the number of distinct packets in a flood. Each one with a valid MAC needs a key agreement.
 const floodPackets = 1 << 13
 
 type flood struct {
@@ -130,7 +130,7 @@ func (f *flood) forge() ([][]byte, error) {
 	return out, nil
 }
 
-// run sends until ctx or the time ends, and says how much that was.
+// run sends until ctx ends or the time is up, and reports the count.
 func (f *flood) run(ctx context.Context, stdout io.Writer) error {
 	packets, err := f.forge()
 	if err != nil {

@@ -113,7 +113,7 @@ func (s *shard) answered(m *member) {
 	}
 }
 
-// make sends a frame that says when it was sent.
+// make sends a new frame with the current time in it.
 func (s *shard) make(m *member) {
 	f := &m.flow
 	b := s.frame[:f.size]
@@ -138,7 +138,7 @@ func (s *shard) deliver(_ *client.Client, _ vl1.Address, hops uint8, b []byte) {
 		s.count.framesDirect++
 	}
 	if s.env.Repeated {
-		return // it says when the first of its kind was sent
+		return // a repeated frame has the time of the original
 	}
 	s.count.latency.add(time.Duration(s.stamp - int64(binary.BigEndian.Uint64(b[8:]))))
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// loadIdentities returns n identities: from the file, and from new ones if the file is the cache.
+// loadIdentities reads n identities from a file. If the file is the cache, it generates the missing ones.
 func loadIdentities(file string, n int, progress io.Writer) ([]*vl1.SecretIdentity, error) {
 	cache := file == ""
 	if cache {

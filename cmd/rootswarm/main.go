@@ -5,8 +5,7 @@
 //
 // # Goroutines
 //
-// The clients are split into shards. A shard owns a few sockets and all state of its clients under one mutex, taken
-// once per batch of datagrams. Each socket has a reading goroutine, each shard one for its timers. Nothing else writes.
+// The clients are split into shards. Each [shard] has one goroutine, a few sockets, and one mutex for the state of its clients.
 //
 // # Exit code
 //

@@ -12,15 +12,13 @@ import (
 
 // NATs on real sockets.
 //
-// A client behind a NAT has the address that it was dealt as the NAT's external one, and speaks from whichever of the
-// shard's ports the NAT has mapped: that is its endpoint to everybody else. What comes to it passes the NAT's filter
-// first, and is lost if no mapping lets it in. The NAT is the one of the virtual world.
+// The address of the client becomes the external address of its NAT. The client sends from the shard's port that the NAT has mapped.
+// Incoming datagrams are dropped unless a mapping admits them. Package sim has the NAT itself.
 
 // insidePort is the port of a client's first socket behind a NAT: nobody else ever sees it.
 const insidePort = 9993
 
-// portsOf is how many ports a shard needs: a client's own, some more to rebind to; a symmetric NAT needs one for each
-// flow, and a client has a few.
+// portsOf returns how many ports a shard needs: those of one client, and spare ones for rebinding. A symmetric NAT needs one per flow.
 func (c *config) portsOf() int {
 	if slices.Contains(c.nats, sim.Symmetric) {
 		return 32
@@ -74,7 +72,7 @@ func (s *shard) outward(m *member, from int, to netip.AddrPort) uint8 {
 	return s.sockOf[ext.Port()]
 }
 
-// inward returns the client's socket that a datagram reaches, which came to a socket of the shard; false if none.
+// inward maps a socket of the shard to the client's socket behind the NAT. It returns false if the NAT drops the datagram.
 func (s *shard) inward(m *member, sock uint8, from netip.AddrPort) (int, bool) {
 	if m.nat == nil {
 		for k := range int(m.locals) {

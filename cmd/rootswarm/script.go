@@ -93,8 +93,7 @@ func (s *shard) act(m *member, a action) error {
 	return nil
 }
 
-// move puts a client on other sockets of the shard, or makes its NAT forget: new ports. What still comes to the old ones
-// is lost.
+// move gives a client new ports, by changing its sockets or resetting its NAT. Datagrams to the old ports are lost.
 func (s *shard) move(m *member) {
 	if m.nat != nil {
 		m.nat.Forget()
@@ -104,7 +103,7 @@ func (s *shard) move(m *member) {
 	s.place(m)
 }
 
-// place chooses the sockets of a client: the same for all that have not moved, so that few sockets have much to do.
+// place chooses the sockets of a client. Clients that have not moved share the same ones, which keeps batches large.
 func (s *shard) place(m *member) {
 	for k := range m.socks[:m.locals] {
 		m.socks[k] = uint8((int(m.shift) + k) % len(s.conns))

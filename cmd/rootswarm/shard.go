@@ -17,9 +17,8 @@ import (
 // batch is the number of datagrams that a shard reads or writes at once.
 const batch = 64
 
-// shard runs a part of the clients on a few sockets that only they use. One goroutine does everything, in rounds: take
-// what came, let timers fire, send. Between two rounds it sleeps, and no datagram wakes it. One mutex guards all of its
-// state, for those who look at it or change it from outside; it is taken once per round.
+// shard runs some of the clients on sockets of their own. One goroutine works in rounds: receive, fire timers, send. It sleeps between
+// rounds, even if datagrams arrive. One mutex guards all state, and is taken once per round.
 type shard struct {
 	conns   []udp.Conn
 	ports   []uint16            // of conns
@@ -45,7 +44,7 @@ type shard struct {
 	retired   []client.Stats // of clients that were restarted
 	failed    error
 	due       []*member // that are about to be called
-	warmth    int       // what Client.Warm returned: a result that nobody keeps need not be computed
+	warmth    int       // result of Client.Warm, stored so that the compiler keeps the reads
 	traffic   *traffic
 	trace     *trace // nil: none
 	nextTrace int64  // ms
@@ -111,7 +110,7 @@ func (s *shard) add(m *member, start int64) {
 }
 
 func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ uint8, b []byte) {
-	if s.roots != nil && to.Addr() != s.allowed { // the last one is the next one, nearly always
+	if s.roots != nil && to.Addr() != s.allowed { // consecutive datagrams nearly always go to the same address
 		if !s.roots[to.Addr()] {
 			return // clients are blocked from each other: it would be lost on the way
 		}
@@ -157,7 +156,7 @@ func (s *shard) warm() {
 	}
 }
 
-// receive gives a datagram to the client it names, if that is the one it came to.
+// receive passes a datagram to its destination client, if it arrived at that client's address.
 func (s *shard) receive(sock uint8, m *udp.Message, to *member) {
 	s.count.received++
 	if to == nil || to.asleep > s.env.Now || m.Local != to.addr && m.Local.IsValid() {
@@ -215,8 +214,8 @@ func (s *shard) round() error {
 	return s.failed
 }
 
-// gap is how often a socket is looked at: in every round while something comes, then in fewer and fewer. Half of the
-// sockets of real clients are silent, too, but between their keep-alives.
+// gap is how often a socket is polled: in every round while it is busy, then less and less often. Half of a client's sockets carry only
+// keep-alives.
 type gap struct {
 	rounds int // until the next look
 	length int
@@ -256,7 +255,7 @@ func (s *shard) drain(k int) (any bool, err error) {
 func (s *shard) fire() {
 	for len(s.timers) > 0 && s.timers[0].due <= s.env.Now {
 		m := s.timers[0].m
-		if s.timers[0].due != m.due { // it was due earlier meanwhile
+		if s.timers[0].due != m.due { // outdated entry: the timer was moved
 			s.timers.pop()
 			continue
 		}

@@ -12,10 +12,9 @@ import (
 
 // Endpoints of clients.
 //
-// Every client has an address of its own, out of a prefix that is local to this machine as a whole: 127.0.0.0/8 is, and
-// "ip route add local PREFIX dev lo" makes any other one so. The sockets are bound to no address; each datagram says
-// which one it leaves from, or came to. So a few sockets serve any number of clients, many datagrams pass the kernel
-// with one system call, and the root still sees every client at an endpoint that nobody else has.
+// Every client has its own address from a local prefix. 127.0.0.0/8 is local, and "ip route add local PREFIX dev lo" adds others. The
+// sockets are bound to the wildcard address, and each datagram carries its local address. So a few sockets serve any number of clients in
+// batches, and the root still sees a separate endpoint for each.
 
 // socketBuffer is what a socket asks the kernel for, in bytes: thousands of clients hear through it at once.
 const socketBuffer = 8 << 20
@@ -57,8 +56,8 @@ func newOutbox(c udp.Conn) outbox {
 	return outbox{sender: c.NewSender(batch), msgs: newBatch()}
 }
 
-// bufferSize is room for a datagram. It is an odd number of cache lines: a power of two would put the beginnings of
-// all buffers, which is what packets fill, into the same few places of the cache.
+// bufferSize is the room for a datagram. It is an odd number of cache lines: with a power of two, all buffers would start in the same few
+// cache sets.
 const bufferSize = 33 * 64
 
 func newBatch() []udp.Message {
@@ -98,7 +97,7 @@ type source struct {
 // stride spreads neighbors over the /24 networks of a prefix, and is odd, so that every address has its turn.
 const stride = 257
 
-// deal returns the next address. When all had their turn it begins anew.
+// deal returns the next address, and wraps around after the last one.
 func (s *source) deal() netip.Addr {
 	free := min(s.prefix.Addr().BitLen()-s.prefix.Bits(), 31)
 	n := s.dealt.Add(1) * stride & (1<<free - 1)

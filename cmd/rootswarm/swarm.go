@@ -111,8 +111,8 @@ func (s *swarm) close() {
 	}
 }
 
-// run lets the clients live: ramp and warm-up, then the measured time, then one second for what is under way.
-// It returns the report; the context ends the measured time early.
+// run runs the clients: ramp and warm-up, then the measured time, then one second for what is under way. It returns the report; the context
+// ends the measured time early.
 func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counters)) (*Report, error) {
 	live, stop := context.WithCancel(context.Background())
 	defer stop()

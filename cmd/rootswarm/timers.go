@@ -6,9 +6,8 @@ type timer struct {
 	m   *member
 }
 
-// agenda is a heap of four kids a node. The times are in the heap itself, so that ordering touches no member: with tens of thousands
-// of them each touch is a cache miss. So a member cannot be moved in it. One that has something to do earlier is added once more, and
-// its former entry is passed over.
+// agenda is a 4-ary heap of timers. It stores the times itself, because reading them from the members would miss the cache. An entry cannot
+// be moved: an earlier timer is added as a new entry, and the old one is skipped.
 type agenda []timer
 
 const kids = 4

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	traceEvery = 100   // ms between two looks at which paths clients use: that also changes while nothing arrives
-	traceHeard = 5_000 // ms between two lines that say that a client hears who it uses
+	traceEvery = 100   // ms between two checks of the clients' paths, which can change without any packet
+	traceHeard = 5_000 // ms between two "hears" lines of a client
 )
 
 // using is the path that a client uses to a root.
@@ -27,9 +27,9 @@ type using struct {
 //
 //	TIME CLIENT FAMILY ROOT EVENT ENDPOINT VALUE
 //
-// TIME is in ms since 1970. Events: "answered" a HELLO, VALUE is the latency in ms; "redirected" it to ENDPOINT, VALUE is the
-// priority of the path; "refused", a push that came too soon after others; "uses": where packets to the root go from now on, "-"
-// if nowhere; "hears": from there, at the time VALUE, said every few seconds.
+// TIME is in ms since 1970. "answered": the root answered a HELLO, and VALUE is the latency in ms. "redirected": it sent the client to
+// ENDPOINT, and VALUE is the priority of the path. "refused": the client ignored a push that came too soon. "uses": the client now sends to
+// ENDPOINT, or nowhere ("-"). "hears": the client last received from ENDPOINT at time VALUE.
 type trace struct {
 	mu   sync.Mutex // guards what follows
 	file *os.File
@@ -54,7 +54,7 @@ func (t *trace) line(now int64, c *client.Client, root vl1.Address, event string
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_, _ = fmt.Fprintln(t.w, now, c.Address(), c.Family(), root, event, where, value) // close says what went wrong
+	_, _ = fmt.Fprintln(t.w, now, c.Address(), c.Family(), root, event, where, value) // close reports write errors
 }
 
 // flush lets others read what was written so far.
@@ -80,7 +80,7 @@ func (s *shard) noted(c *client.Client, n client.Notice) {
 	}
 }
 
-// follow writes to the trace which clients use other paths than when it was last asked.
+// follow traces the clients whose path has changed since the last call.
 func (s *shard) follow() {
 	if s.trace == nil || s.env.Now < s.nextTrace {
 		return

@@ -73,7 +73,7 @@ func (a *Auditor) propose(ctx context.Context, records []fsm.AuditRecord) error 
 	return err
 }
 
-// store writes what is kept, or removes the file if that is nothing. The caller holds mu.
+// store writes the pending records, or removes the file if there are none. The caller holds mu.
 func (a *Auditor) store() {
 	err := os.Remove(a.path)
 	if len(a.kept) > 0 {

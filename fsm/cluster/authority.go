@@ -20,14 +20,14 @@ import (
 // Authority is this member's part in the cluster's certificate authority (CA): it renews the member's certificate, signs those of
 // others if the data directory has the CA's key, and replaces the CA without an interruption.
 //
-// A rotation takes three steps, each at all members: trust the new CA as well; get a certificate of the new CA, and sign with it;
-// forget the old CA. Members report how far they are, so a rotation that was interrupted goes on from there. Each step can be
-// repeated, and is refused before the one before it.
+// A rotation takes three steps, each at all members: trust the new CA as well; get a certificate of the new CA, and sign with it; forget
+// the old CA. Members report how far they are, so a rotation that was interrupted goes on from there. Each step can be repeated, and is
+// refused until the previous step is done.
 type Authority struct {
 	self
 	dir      *datadir.Dir
 	keychain *pki.Keychain
-	recheck  func() // has all connections checked against the CAs that are trusted
+	recheck  func() // checks all connections against the trusted CAs
 
 	signs atomic.Pointer[pki.Authority] // nil: the CA's key is not kept here
 	mu    sync.Mutex                    // guards the keys in the data directory, and their order in the keychain; held over writes
@@ -69,7 +69,7 @@ type caRequest struct {
 	Key    []byte `json:"key"`    // a secret, PEM: the new CA with its key, for members that keep the present one's
 }
 
-// caReport is how far a member is.
+// caReport is the progress of a member in a rotation.
 type caReport struct {
 	Trusts  []string  `json:"trusts"`         // fingerprints
 	CA      string    `json:"ca"`             // that signed its certificate
@@ -169,7 +169,7 @@ func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bun
 	return nil, nil, errors.Join(errs...)
 }
 
-// renewalMargin is the rest of a certificate's life in which a member that could not renew it reports a problem.
+// renewalMargin is how long before its certificate expires a member reports that it cannot renew it.
 const renewalMargin = 5 * 24 * time.Hour
 
 // Problem explains that this member's certificate has expired or is about to, "" if neither.
@@ -204,7 +204,7 @@ func (a *Authority) use(k pki.Keys) error {
 	return a.keychain.Swap(k)
 }
 
-// take takes one step of a rotation that a member asks for, which may be this one, and reports.
+// take performs one step of a rotation at this member, and reports the result.
 func (a *Authority) take(ctx context.Context, from pki.MemberID, r *caRequest) (*caReport, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -360,8 +360,8 @@ func (a *Authority) askAll(ctx context.Context, members []fsm.Member, r *caReque
 	return reports, errs
 }
 
-// next returns the CA that a rotation leads to: the one whose key members keep for it, or, where all have dropped that already, the
-// one that they sign with. Empty: there is no rotation.
+// next returns the target CA of a rotation, or "" if there is no rotation. This is the CA whose key members keep as the next one. Once all
+// have dropped that copy, it is the CA that they sign with.
 func (v *caSurvey) next() string {
 	var next, signs string
 	uneven := false
@@ -472,7 +472,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 	return a.survey(ctx).status(), nil
 }
 
-// begin makes the new CA. Nothing has changed until this member has stored it, which comes first.
+// begin creates the new CA. The rotation starts only when this member has stored it.
 func (a *Authority) begin(r *caRequest, force bool) error {
 	const what = "rotate the CA"
 	if a.signer() == nil {

@@ -17,10 +17,10 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Call is a call between members: its name on the wire, with the types of question and answer. The name ends in the version of its
-// bodies; an old one stays for as long as a member of the version before may use it.
+// Call is a call between members: its name on the wire, with the types of question and answer. The name ends in the version of its bodies;
+// an old version stays as long as the previous release uses it.
 //
-// Bodies are JSON. Texts and bytes cross as they are, and [None] is an empty body.
+// Bodies are JSON. Strings and bytes are sent unchanged, and [None] is an empty body.
 type Call[Q, A any] string
 
 // None is the question or the answer of a call that needs none.
@@ -44,8 +44,8 @@ func (c Call[Q, A]) AskLeader(ctx context.Context, calls *Calls, question Q) (an
 	return c.Ask(ctx, calls, leader, question)
 }
 
-// duringElection repeats a question for the leader for a while, as long as retry says that the error comes from an election: that takes a
-// few seconds, and a cluster that grows from one member to two has no leader for a moment.
+// duringElection repeats a call to the leader for a few seconds, as long as retry returns true for its error. Elections take that long, and
+// a cluster that grows from one member to two briefly has no leader.
 func duringElection[A any](ctx context.Context, pause time.Duration, retry func(error) bool, ask func() (A, error)) (A, error) {
 	for until := time.Now().Add(replica.LeaderWithin); ; {
 		answer, err := ask()
@@ -62,7 +62,7 @@ type reply[A any] struct {
 	err    error
 }
 
-// askOthers calls all other members that are up, but one, at the same time.
+// askOthers calls the other members that are up, in parallel. It skips one given member.
 func (c Call[Q, A]) askOthers(ctx context.Context, calls *Calls, state *fsm.State, but table.MemberID, question Q) (all []reply[A]) {
 	if calls == nil {
 		return nil
@@ -80,7 +80,7 @@ func (c Call[Q, A]) askOthers(ctx context.Context, calls *Calls, state *fsm.Stat
 	return all
 }
 
-// Handle answers the call. It belongs before [Cluster.Run]. An error that is an [rpc.Error] reaches the caller as it is.
+// Handle registers the handler of the call. Call it before [Cluster.Run]. An [rpc.Error] reaches the caller unchanged.
 func (c Call[Q, A]) Handle(calls *Calls, answer func(ctx context.Context, from pki.Peer, question Q) (A, error)) {
 	if calls == nil {
 		return
@@ -140,7 +140,7 @@ func decode(b []byte, v any) error {
 	return json.Unmarshal(b, v)
 }
 
-// Calls is this member's connection to the others. A root without a cluster port has nil: nobody calls it, and its own calls fail.
+// Calls is this member's connection to the others. It is nil without a cluster port; then all calls fail.
 type Calls struct {
 	self      table.MemberID
 	view      *fsm.View

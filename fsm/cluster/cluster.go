@@ -11,7 +11,7 @@
 //   - a [Call] asks another member, or the leader, with typed questions and answers;
 //   - the [fsm.View] has what the log says.
 //
-// The types answer the admin API for their subjects, so a command of an operator is beside what it changes.
+// Each type also serves the admin API for its subject, so an operator's command is in the same file as the state that it changes.
 //
 // Any goroutine may call the exported methods. What every member must agree on is decided from the log alone.
 package cluster
@@ -54,9 +54,9 @@ type Options struct {
 	Table     table.Options    // of the peers
 	Ports     *Ports           // nil: this root is alone
 	Name      string           // of this member; "": as the log has it
-	Address   string           // host:port at which others dial this member; "": as it joined, else guessed
+	Address   string           // host:port at which others dial this member; "": the address from the join, else a guess
 	Peers     []string         // host:port of other members, if the addresses in the log are no longer right
-	Endpoints []netip.AddrPort // where clients reach this member; none: as it joined, else as the planet has it
+	Endpoints []netip.AddrPort // where clients reach this member; none: the endpoints from the join, else from the planet
 	Listen    []netip.AddrPort // of the sockets for clients: only endpoints of their families can be probed
 	Places    LocatorOptions
 	Prober    *probe.Prober
@@ -101,7 +101,7 @@ type Cluster struct {
 
 	self       self
 	o          Options
-	misnamed   string // why this member has not the name that is configured
+	misnamed   string // why the configured name is not in use
 	servers    *replica.Membership
 	supervisor *replica.Supervisor
 	health     *health
@@ -114,8 +114,8 @@ func (c *Cluster) DataDir() string { return c.o.Dir.Path }
 // newerHint is for a binary that is older than what is in the log.
 const newerHint = "install the version of the other members: once a level is in use, no older one can serve the cluster"
 
-// Open connects this member with the others and opens its log. If the log is gone, it waits until the others readmit the member. ctx
-// bounds the start; what is open stays so until [Cluster.Close].
+// Open connects this member with the others and opens its log. If the log is gone, it waits until the others readmit the member. ctx limits
+// only the start. Call [Cluster.Close] at the end.
 func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	lost := o.Dir.LogIsGone()
 	c := &Cluster{o: o}
@@ -251,8 +251,8 @@ func (c *Cluster) checkLog(ctx context.Context) error {
 	return nil
 }
 
-// nameOf returns what a member is called: as configured, else as the log has it, else as its directory was created. A name that another
-// member has is not taken, and problem explains that.
+// nameOf returns the name of this member: from the configuration, else from the log, else from the data directory. If another member has
+// the name, it is not used, and problem explains why.
 func nameOf(s *fsm.State, id table.MemberID, configured, created string) (name, problem string) {
 	name = created
 	if me, ok := s.Member(id); ok {
@@ -329,7 +329,7 @@ func (c *Cluster) makeParts() {
 
 // PacketPath is this member's service to clients, as far as the cluster needs it.
 type PacketPath interface {
-	// Fence silences it.
+	// Fence stops the answers to clients.
 	Fence(on bool)
 	// Traffic returns the peers with a session, and the packets received so far.
 	Traffic() (sessions int, received uint64)
@@ -339,7 +339,7 @@ type PacketPath interface {
 	Relaying() []vl1.Address
 }
 
-// Attach connects the packet path. It belongs between [Open] and [Cluster.Run]. r takes what other members send over the link.
+// Attach connects the packet path. Call it between [Open] and [Cluster.Run]. r takes what other members send over the link.
 func (c *Cluster) Attach(p PacketPath, r Receiver) {
 	c.silence, c.Roots.heard, c.AccessEditor.relaying = p.Fence, p.Heard, p.Relaying
 	if c.Network == nil {
@@ -352,7 +352,7 @@ func (c *Cluster) Attach(p PacketPath, r Receiver) {
 	}
 }
 
-// Run does the member's part in the cluster until ctx ends, or until the cluster has no place for it any more. answers is the admin API
+// Run does the member's part in the cluster until ctx ends, or until the member is removed or its epoch is over. answers is the admin API
 // for operators on other machines.
 func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	g, ctx := errgroup.WithContext(ctx)
@@ -431,7 +431,7 @@ func (c *Cluster) ID() table.MemberID { return c.self.id }
 // Name returns this member's name.
 func (c *Cluster) Name() string { return c.self.name }
 
-// View returns what the log says.
+// View returns the state that results from the log.
 func (c *Cluster) View() *fsm.View { return c.self.view }
 
 var _ admin.Importer = (*Cluster)(nil)

@@ -20,7 +20,7 @@ const (
 
 // hashes are the state hashes that a member remembers, one each [fsm.HashInterval] entries.
 type hashes struct {
-	Version string            `json:"version"` // of the software: another one may hash what others do not have
+	Version string            `json:"version"` // of the software: different versions may hash different fields
 	Hashes  []fsm.IndexedHash `json:"hashes"`  // ascending by index
 }
 
@@ -30,7 +30,7 @@ type Comparison struct {
 	Mine, Theirs fsm.Hash
 }
 
-// Differs reports whether the same log made another state here.
+// Differs reports whether the same log led to a different state here.
 func (c *Comparison) Differs() bool { return c != nil && c.Mine != c.Theirs }
 
 // compare compares at the last index that both have.

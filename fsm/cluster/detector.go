@@ -16,7 +16,7 @@ const (
 	callHeard Call[heardQuestion, heardAnswer] = "heard/1"
 
 	detectEvery = 250 * time.Millisecond
-	// heardSlack is how much later than others one member may have heard a member last: the link probes once a second.
+	// heardSlack is how far the times may differ at which members last heard a member. The link probes once a second.
 	heardSlack = time.Second
 	// missedAfter is how long a member may take to start after this one.
 	missedAfter = 10 * time.Second
@@ -27,7 +27,7 @@ type heardQuestion struct {
 }
 
 type heardAnswer struct {
-	Silence time.Duration `json:"silence_ns"` // since something was heard of it
+	Silence time.Duration `json:"silence_ns"` // since the last packet of that member
 	Ever    bool          `json:"ever"`
 }
 
@@ -40,7 +40,7 @@ type detector struct {
 	began map[table.MemberID]seen
 }
 
-// seen is since when this process has known an epoch of a member. What was heard in earlier ones does not count.
+// seen records when this process first saw an epoch of a member. Packets from earlier epochs do not count.
 type seen struct {
 	epoch uint16
 	since time.Time
@@ -75,8 +75,8 @@ func (d *detector) run(ctx context.Context) error {
 	return nil
 }
 
-// silent reports whether nothing has come from a member for so long. If all members were down, one of them may not come back, and this
-// process never hears it. Then its reports in the log count, too: the link may be blocked.
+// silent reports whether a member has been silent for the given time. After a restart of all members, this process may never have heard it.
+// Then its health reports in the log count too, because only the link may be blocked.
 func (d *detector) silent(state *fsm.State, o *fsm.Member, after time.Duration) bool {
 	silence, ever := d.link.Silence(uint16(o.ID))
 	if !ever {

@@ -19,9 +19,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// A member's part in the cluster ends for good in two ways: the cluster removes it, or a restore makes a new epoch of the cluster in
-// which it is not a member. A member that was off meanwhile learns either from the first other member that it meets. It then stops,
-// because what it knows of peers only grows older.
+// A membership ends for good in two ways: the cluster removes the member, or a restore starts a new epoch without it. A member that was
+// down learns this from the first member that it reaches. It then stops, because its view of the peers gets no more updates.
 
 const (
 	meetLimit   = time.Second      // how long a member that starts waits for the others to answer before it serves without them
@@ -68,7 +67,7 @@ func (e *expulsion) run(ctx context.Context) error {
 	}
 }
 
-// check is run without waiting.
+// check makes the same check as run, but returns at once.
 func (e *expulsion) check() error {
 	select {
 	case err := <-e.why:
@@ -101,8 +100,8 @@ func (e *expulsion) checkEpoch(s *fsm.State) error {
 	return nil
 }
 
-// meet connects to the other members before this one serves, to learn whether it is still one. It does not wait long: without them
-// the root serves from what it knows.
+// meet contacts the other members before this one serves, to learn whether it was removed. If they do not answer soon, it serves from its
+// own log.
 func (e *expulsion) meet(ctx context.Context, m *mux.Mux, s *fsm.State, self table.MemberID) error {
 	ctx, cancel := context.WithTimeout(ctx, meetLimit)
 	defer cancel()

@@ -23,7 +23,7 @@ const (
 	probeEvery  = 15 * time.Second // each member probes the public endpoints of every other one this often
 )
 
-// health reports how this member is to the leader, and how it reaches the public endpoints of the others.
+// health sends the leader this member's load, and the results of its probes of the other members' public endpoints.
 type health struct {
 	self
 	root        vl1.Identity // that all members serve
@@ -65,7 +65,7 @@ func (h *health) latest() (fsm.HealthReport, bool) {
 	return r, r.Epoch != 0
 }
 
-// run observes this member and, where another one leads, reports.
+// run observes this member, and reports to the leader if that is another member.
 func (h *health) run(ctx context.Context) error {
 	for {
 		h.observe()

@@ -21,8 +21,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Incarnation is this run of the member, which the log numbers with an epoch. What was attached to an earlier epoch no longer counts.
-// The member serves before it has one, from what the log said before.
+// Incarnation is this run of the member, which the log numbers with an epoch. What was attached to an earlier epoch no longer counts. Until
+// the member has an epoch, it serves from its stored log.
 //
 // An incarnation also ends when the cluster declares the member down. A member that learns this is fenced: it answers no clients
 // until it has a new epoch. A member that began without a log is fenced until it has caught up.
@@ -41,7 +41,7 @@ type Incarnation struct {
 	epoch   atomic.Uint32 // 0: none yet
 	fenced  atomic.Bool
 	behind  atomic.Bool // it began without a log, and has not caught up; fenced until then
-	leaving atomic.Bool // it is about to end, as it should
+	leaving atomic.Bool // a normal shutdown has begun
 	moved   atomic.Bool // the configuration has other endpoints than the log had
 
 	mu    sync.Mutex // guards early
@@ -60,7 +60,7 @@ func (i *Incarnation) Fenced() bool { return i.fenced.Load() }
 // Behind reports whether this member began without a log and has not caught up.
 func (i *Incarnation) Behind() bool { return i.behind.Load() }
 
-// CaughtUp refuses answers from the log while it is not complete here: other members have it.
+// CaughtUp returns an error while this member's log is incomplete, so that the caller asks another member.
 func (i *Incarnation) CaughtUp(what string) error {
 	if i.behind.Load() {
 		return fmt.Errorf("%s: %w: this member began without a log, and has not caught up yet", what, admin.ErrUnavailable)
@@ -68,7 +68,7 @@ func (i *Incarnation) CaughtUp(what string) error {
 	return nil
 }
 
-// Endpoints returns where clients reach this member: as configured, as it joined with, or, for the first member, as the planet has it.
+// Endpoints returns where clients reach this member: from the configuration, else from the join. The first member falls back to the planet.
 func (i *Incarnation) Endpoints() []netip.AddrPort {
 	if len(i.endpoints) > 0 {
 		return i.endpoints
@@ -78,7 +78,7 @@ func (i *Incarnation) Endpoints() []netip.AddrPort {
 	}
 	s := i.view.State()
 	if self, ok := s.Member(i.id); ok && len(self.Endpoints) > 0 {
-		return self.Endpoints // of the incarnation before: by now the planet names other members, too
+		return self.Endpoints // from the previous incarnation, because the planet now lists other members too
 	}
 	world := i.dir.Planet
 	if s.Planet != nil {
@@ -92,7 +92,7 @@ func (i *Incarnation) Endpoints() []netip.AddrPort {
 	return nil
 }
 
-// Announce puts this incarnation into the log, with what a new log lacks. It tries until there is a leader, and returns an error only
+// Announce puts this incarnation into the log, and bootstraps a new log first. It tries until there is a leader, and returns an error only
 // if the log refuses it.
 func (i *Incarnation) Announce(ctx context.Context) error {
 	for {
@@ -245,8 +245,8 @@ func (i *Incarnation) fence(on bool) {
 // endWithin is how long the entry of [Incarnation.End] may take. All steps of a stop must fit into what the service manager waits.
 const endWithin = 3 * time.Second
 
-// End ends this incarnation in the log, so that the others need not wait for its silence. It belongs after the packet path has ended
-// and all sightings are in the log.
+// End ends this incarnation in the log, so that the others need not wait for its silence. Call it after the packet path has ended and all
+// sightings are in the log.
 func (i *Incarnation) End(ctx context.Context) {
 	if i.calls != nil {
 		defer i.calls.presence.farewell(ctx)

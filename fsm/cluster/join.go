@@ -21,8 +21,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// JoinHandler lets machines become members: it issues the tokens, and decides about machines that come with one. The leader decides;
-// other members pass a machine's request on. A join is one entry of the log, which everything else follows.
+// JoinHandler lets machines become members: it issues the tokens, and decides about machines that come with one. The leader decides; other
+// members pass a machine's request on. A join is a single log entry. Raft's configuration and the planet follow from it.
 type JoinHandler struct {
 	self
 	dir       *datadir.Dir
@@ -139,7 +139,7 @@ func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
 	}
 }
 
-// check returns what would come of a request, at the leader.
+// check returns what a join would do. It runs at the leader.
 func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
 	s, now := j.view.State(), time.Now().UnixMilli()
 	_, again := s.MemberByKeyHash(r.KeyHash)
@@ -226,8 +226,8 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	return offer, nil
 }
 
-// differs refuses a machine that has been up as a member and asks for other values now: the log would keep the old ones, and the
-// machine store the new ones. A machine that has never been up may still change them.
+// differs refuses a repeated join with different values if the member has run before. The log would keep the old values, while the machine
+// stored the new ones. Before its first start, a machine may still change them.
 func differs(s *fsm.State, r *join.Request) *join.Refusal {
 	o, ok := s.MemberByKeyHash(r.KeyHash)
 	if !ok || o.Status == fsm.StatusJoining {
@@ -293,7 +293,7 @@ func refusalOf(err error) *join.Refusal {
 	return r
 }
 
-// probe has all members that are up probe the endpoints of a machine that joins.
+// probe asks all running members to probe the endpoints of a joining machine.
 func (j *JoinHandler) probe(ctx context.Context, s *fsm.State, q probeQuestion) []join.Probe {
 	var all []join.Probe
 	for i := range s.Members {

@@ -28,9 +28,9 @@ type Locator struct {
 	members  *Membership
 	config   *geo.Overrides
 	settings atomic.Pointer[geo.Overrides]
-	last     fsm.Settings // that settings were made of; only run uses it
+	last     fsm.Settings // the source of settings; only run uses it
 	file     *mmdb.File   // nil: no database
-	changed  func()       // has this member's peers located again
+	changed  func()       // locates this member's peers again
 	reload   func() (<-chan os.Signal, func())
 }
 
@@ -86,7 +86,7 @@ func (l *Locator) Locate(addr netip.Addr) (geo.Place, bool) {
 	return l.file.Locate(addr)
 }
 
-// run follows the file of the database and the cluster's settings. SIGHUP has the file read again.
+// run follows the file of the database and the cluster's settings. SIGHUP reloads the file.
 func (l *Locator) run(ctx context.Context, i *Incarnation) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return l.follow(ctx, i) })
@@ -250,7 +250,7 @@ func databaseOf(m *fsm.Member, self table.MemberID, own fsm.GeoDatabase) fsm.Geo
 	return m.Health.Geo
 }
 
-// usualDatabase returns the database that most members have that are up; of several the newest.
+// usualDatabase returns the most common database among the running members. The newest wins a tie.
 func usualDatabase(members []fsm.Member, self table.MemberID, own fsm.GeoDatabase) (usual fsm.GeoDatabase) {
 	counts := map[fsm.GeoDatabase]int{}
 	for i := range members {

@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Log is the cluster's log, as any member writes to it: itself while it leads, else through the leader. Any goroutine.
+// Log writes to the cluster's log: directly while this member leads, otherwise through the leader. Any goroutine may use it.
 type Log struct {
 	view    *fsm.View
 	replica *replica.Replica // set once it is open
@@ -29,7 +29,7 @@ const (
 	callStats Call[None, replica.ServerStats] = "stats/1"
 )
 
-// applied is what became of an entry at the leader.
+// applied is the result of an entry at the leader.
 type applied struct {
 	Epoch  uint16         `json:"epoch,omitempty"`
 	Member table.MemberID `json:"member,omitempty"`
@@ -48,8 +48,8 @@ func (l *Log) Propose(ctx context.Context, c fsm.Command) (fsm.Response, error) 
 	return l.replica.Propose(ctx, c)
 }
 
-// Change is [Log.Propose] for operators: its error is one for the admin API, and begins with what was to be done. After a refusal the
-// member's view has what the log refused it for.
+// Change is [Log.Propose] for the admin API. Its error begins with the attempted action. After a refusal, the local view already shows the
+// state that caused it.
 func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
 	r, err := l.Propose(ctx, c)
 	if r.Err != nil {
@@ -59,7 +59,7 @@ func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Respo
 	return r, unavailable(what, err)
 }
 
-// unavailable marks errors that pass by themselves.
+// unavailable marks temporary errors.
 func unavailable(what string, err error) error {
 	switch {
 	case err == nil:

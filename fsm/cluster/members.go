@@ -177,7 +177,8 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if _, err := m.log.Change(ctx, what, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); err != nil {
 		return nil, err
 	}
-	// Raft follows the log within seconds. Until then a quorum counts the member: if the leader died now, there might be none.
+	// Raft's configuration follows within seconds. Until then the member still counts for the quorum, which the death of the leader could
+	// break.
 	following, cancel := context.WithTimeout(ctx, followWithin)
 	defer cancel()
 	wait.Until(following, 50*time.Millisecond, func() bool { return !votes(m.view.State(), gone.ID) })
@@ -188,7 +189,7 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 // followWithin is how long the removal of a member waits for Raft.
 const followWithin = 10 * time.Second
 
-// quorumWithout counts the voters beside a member, and those of them that are up. votes: the member is a voter.
+// quorumWithout counts the other voters, and how many of them are up. votes reports whether the member itself is a voter.
 func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int) {
 	for _, v := range s.Voters.Servers {
 		switch voter := fsm.ServerMember(v.ID); {

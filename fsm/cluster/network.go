@@ -36,7 +36,7 @@ func Listen(ctx context.Context, p *Platform, at netip.AddrPort) (*Ports, error)
 	if err != nil {
 		return nil, err
 	}
-	// Of the family that was configured: what Go listens on for TCP is [::], also for 0.0.0.0.
+	// Use the configured address family: Go reports [::] for a TCP listener on 0.0.0.0.
 	c, err := p.ListenUDP(netip.AddrPortFrom(at.Addr(), l.Addr().(*net.TCPAddr).AddrPort().Port()), udp.Options{})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -67,7 +67,7 @@ func (p *Ports) guessAddress() string {
 	return at.String()
 }
 
-// Network is a member's connections to the others. A root without a cluster port has nil.
+// Network is a member's connections to the others. It is nil without a cluster port.
 type Network struct {
 	id       table.MemberID
 	fixed    bool                   // the address is configured
@@ -139,7 +139,7 @@ func (n *Network) checkAddress(what string) error {
 	return nil
 }
 
-// noClusterPort refuses what a root alone cannot do.
+// noClusterPort returns the error for commands that need a cluster port.
 func noClusterPort(what string) error {
 	return admin.Refuse(what, errAlone.Error(), "set cluster.listen and restart rootd")
 }

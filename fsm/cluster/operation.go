@@ -17,7 +17,7 @@ type Operations struct {
 	incarnation *Incarnation
 }
 
-// Operation implements [admin.Operations]. A tool decides by it what it does next, so it is as new as the leader's log, if there is one.
+// Operation implements [admin.Operations]. It first catches up with the leader, because a tool chooses its next step from the answer.
 func (o *Operations) Operation(ctx context.Context) (*admin.Operation, error) {
 	if err := o.incarnation.CaughtUp("show the operation"); err != nil {
 		return nil, err
@@ -60,8 +60,8 @@ func (o *Operations) Operate(ctx context.Context, step admin.OperationStep) (*ad
 	return o.Operation(ctx)
 }
 
-// Undisturbed refuses a change of the members while an operation runs, unless forced, or a part of it: part is the ID of
-// the operation that the change belongs to, "" for none.
+// Undisturbed refuses a membership change while an operation runs, unless the change is forced or belongs to it. part is the ID of the
+// change's operation, or "".
 func (o *Operations) Undisturbed(what, part string, force bool) error {
 	op := &o.view.State().Operation
 	if force || !op.Running() || part == hex.EncodeToString(op.ID[:]) {

@@ -22,7 +22,7 @@ import (
 
 // Publisher publishes the planet: the signed list of roots and their endpoints that clients have.
 //
-// If the cluster keeps the signing key and the setting planet_auto is on, the leader makes it what the members' endpoints call for.
+// If the cluster keeps the signing key and the setting planet_auto is on, the leader updates the planet when the members' endpoints change.
 // Otherwise an operator does the same with rootctl planet prepare, sign and publish.
 type Publisher struct {
 	self
@@ -34,8 +34,7 @@ type Publisher struct {
 
 var _ admin.Rollout = (*Publisher)(nil)
 
-// publishAfter is how long the members' endpoints must have called for the same planet before the leader signs it: a member that has
-// just come may go again.
+// publishAfter is how long the members' endpoints must be stable before the leader signs a new planet. A new member may leave again.
 const publishAfter = 5 * time.Second
 
 func (p *Publisher) run(ctx context.Context) error {
@@ -66,8 +65,7 @@ func (p *Publisher) run(ctx context.Context) error {
 	return nil
 }
 
-// Automatic reports whether the cluster signs and publishes the planet by itself, as far as this member can tell: all have the key or
-// none.
+// Automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
 func (p *Publisher) Automatic(s *fsm.State) bool {
 	key := p.dir.SigningKey
 	return key != nil && s.Settings.PlanetAuto && s.Planet != nil && len(s.Members) > 1 && s.Planet.World.UpdateKey == key.Public()
@@ -89,8 +87,8 @@ func (p *Publisher) due() *admin.NextPlanet {
 	return next
 }
 
-// unpublished explains that clients cannot find this member: the planet has none of its endpoints, and nothing will change that by
-// itself. "": they can.
+// unpublished returns a warning if the planet has no endpoint of this member and will not be updated automatically. Otherwise it returns
+// "".
 func (p *Publisher) unpublished() string {
 	s := p.view.State()
 	me, ok := s.Member(p.id)
@@ -105,7 +103,7 @@ func (p *Publisher) unpublished() string {
 	return ""
 }
 
-// next returns the planet that the members' endpoints call for in place of another.
+// next returns the successor of a planet, with the current endpoints of the members.
 func (p *Publisher) next(s *fsm.State, held *vl1.World) (*admin.NextPlanet, error) {
 	return admin.Next(held, p.dir.Identity.Identity, p.members.all(s), time.Now())
 }
@@ -140,7 +138,7 @@ func Summary(p *fsm.Planet) *admin.PlanetSummary {
 	return s
 }
 
-// PublishPlanet publishes a signed planet for an operator. It refuses one that clients would ignore, or be lost with.
+// PublishPlanet publishes a signed planet for an operator. It refuses one that clients would ignore, or that would cut them off.
 func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Planet, error) {
 	const what = "publish planet"
 	w, n, err := vl1.DecodeWorld(world)
@@ -232,7 +230,7 @@ const (
 	adoptionPoints = 60
 )
 
-// with adds a point, unless the last one is too new, and returns all of them with it. When there are too many, every second one goes.
+// with returns the curve with a new point. It stores the point unless the last one is too recent. A full curve drops every second point.
 func (c *adoptionCurve) with(planet uint64, now admin.AdoptionPoint) []admin.AdoptionPoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,8 +15,8 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// Platform is what a member takes from its machine: networks, and the usage of the process. [ThisMachine] is the real one. Tests run
-// many members on machines in memory, in virtual time; files and package time are the same there.
+// Platform is what a member takes from its machine: networks, and the usage of the process. [ThisMachine] is the real one. Tests run many
+// members on machines in memory, in virtual time. Files and package time need no replacement there.
 type Platform struct {
 	ListenUDP   udp.ListenFunc
 	DialUDP     func(to netip.AddrPort) (net.Conn, error)
@@ -24,7 +24,7 @@ type Platform struct {
 	DialTCP     func(ctx context.Context, address string) (net.Conn, error)
 	ListenAdmin func(path string) (net.Listener, error)
 	Usage       func() Usage
-	// Reload returns a channel on which operators ask to read files again, and a function that ends it; nil: they cannot.
+	// Reload returns a channel of reload requests (SIGHUP), and a function that stops them. May be nil.
 	Reload func() (<-chan os.Signal, func())
 }
 

@@ -39,8 +39,8 @@ import (
 //     Raft until the cluster has taken its vote, as after the loss of its log ([Readmission]).
 //   - Two runs that answer at the same time are two machines with one data directory. Only one of them takes part in Raft.
 //
-// A member takes part in Raft only once the others have answered, or have been silent for a moment. Members of the version before do
-// not have these calls: they are found by the addresses in the log, and remember nothing.
+// A member takes part in Raft only once the others have answered, or have been silent for a moment. Members of the previous release do not
+// have these calls: they are found by the addresses in the log, and remember nothing.
 type Presence struct {
 	self
 	dir         *datadir.Dir
@@ -49,7 +49,7 @@ type Presence struct {
 	incarnation *Incarnation
 	peers       []string      // host:port of other members, as configured
 	run         uint64        // number of this run
-	write       chan struct{} // has what is remembered written soon
+	write       chan struct{} // requests a write of the file
 
 	mu      sync.Mutex // guards the following
 	known   map[table.MemberID]*acquaintance
@@ -59,10 +59,11 @@ type Presence struct {
 	mayLag  bool                      // its log is an old copy, and the cluster has taken its vote
 	twin    string                    // where another machine runs as this member; "": none
 	yields  bool                      // that one takes part in Raft
-	problem string                    // that keeps this member out of Raft, or alone
+	problem string                    // why this member is out of Raft, or finds no others
 }
 
-// acquaintance is what this member remembers of another one, or has heard of itself. It is kept in a file, because all members may stop at once.
+// acquaintance is what this member remembers about a member, which may be itself. It is stored in a file, because all members may stop at
+// once.
 type acquaintance struct {
 	Address   string `json:"address,omitempty"`   // at which it answered last
 	Logged    string `json:"logged,omitempty"`    // its address in the log at that time
@@ -80,7 +81,7 @@ const (
 
 	presenceEvery = time.Second
 	strangerWait  = 2 * time.Second // how long a member that starts waits for members that do not answer
-	// alertAfter is how long a member may be without a leader before it looks for other ways to the cluster, and reports why.
+	// alertAfter is how long a member may be without a leader before it looks for other addresses of the cluster, and reports why.
 	alertAfter    = 5 * time.Second
 	copyFor       = 10 * time.Second // how long a second run is reported after it answered last
 	rememberEvery = 10 * time.Second // the time between two writes of what is remembered
@@ -212,7 +213,7 @@ func (p *Presence) meet(ctx context.Context, id table.MemberID, q *presence) rem
 	return a
 }
 
-// callBack calls a member where it may be, to learn which runs of it there are. adopt: the caller is the one that counts.
+// callBack calls the possible addresses of a member, to find all processes that run as it. With adopt, the caller becomes the valid one.
 func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence, k *acquaintance) (a remembered, adopt bool) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery)
 	defer cancel()
@@ -234,7 +235,7 @@ func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence,
 		case errs[i] != nil:
 		case r.Run != q.Run:
 			a.Twin = places[i]
-			// The one that takes part in Raft goes on. If neither does, all members choose the same one.
+			// The process that is already in Raft stays. If neither is, all members choose the same one.
 			if r.Active || !q.Active && r.Run < q.Run {
 				a.Yield, adopt = true, false
 			}
@@ -253,7 +254,7 @@ func (p *Presence) keep(ctx context.Context) error {
 		}
 		p.report(ctx, began, led)
 		pause := presenceEvery
-		if time.Since(began) < 2*strangerWait { // the others are to know soon what this run confirms
+		if time.Since(began) < 2*strangerWait { // report early how far this run has committed
 			pause = presenceEvery / 10
 		}
 		if !wait.For(ctx, pause) {
@@ -269,7 +270,7 @@ type other struct {
 	addresses []string
 	answer    remembered
 	answered  bool
-	older     bool // it is of the version before, which remembers nothing
+	older     bool // it runs the previous release, which lacks this call
 }
 
 // report calls all other members, and acts on what they return. began is when this run began, led when it last had a leader.
@@ -441,7 +442,7 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 	if reached != "" {
 		p.network.setAddress(reached)
 	}
-	// What one of them remembered counts for good, also when it is gone again.
+	// An index that any member remembered keeps counting, even if that member goes down.
 	p.mu.Lock()
 	me := p.acquaintance(p.id)
 	me.Confirmed = max(me.Confirmed, confirmed)
@@ -527,7 +528,7 @@ type memory struct {
 func (p *Presence) path() string  { return filepath.Join(p.dir.Path, fileMembers) }
 func (p *Presence) epoch() string { return p.network.keychain.Load().Credential.Self().Epoch.String() }
 
-// read reads what was remembered. Without it members are found by the log, so a damaged file is no reason not to start.
+// read loads the file. A damaged file does not prevent the start, because the log has addresses too.
 func (p *Presence) read() {
 	b, err := os.ReadFile(p.path())
 	var m memory
@@ -547,7 +548,7 @@ func (p *Presence) read() {
 	}
 }
 
-// remember writes what is remembered, until ctx ends. It does not run with the rest: a disk may hang.
+// remember keeps the file up to date until ctx ends. It has its own goroutine, because the disk may hang.
 func (p *Presence) remember(ctx context.Context) error {
 	tick := time.NewTicker(rememberEvery)
 	defer tick.Stop()

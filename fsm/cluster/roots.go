@@ -22,8 +22,8 @@ import (
 // OtherRoots are the other roots of the planet. Clusters share nothing, so this member treats them as any client does: it probes
 // their public endpoints, has them relay a packet to a peer, and takes a newer planet from them.
 //
-// They are there so that one root can be changed while another serves the clients: [OtherRoots.Serve] checks that before a change
-// that takes something away from this cluster.
+// One root can serve the clients while another is changed. [OtherRoots.Serve] checks this before a change that reduces this cluster's
+// capacity.
 type OtherRoots struct {
 	self
 	identity vl1.Identity  // of this root
@@ -37,11 +37,11 @@ const (
 	rootsEvery = 15 * time.Second // between two probes of the other roots
 	rootsRetry = 2 * time.Second  // while none of them answers
 
-	exchangeEvery = 10 * time.Second // when both clusters change the planet, it goes there and back
-	placesMost    = 4                // where a root is looked for
+	exchangeEvery = 10 * time.Second // concurrent changes in two clusters need two exchanges
+	placesMost    = 4                // most addresses to try for a root
 )
 
-// otherRoot is one of them, and what its endpoints answered.
+// otherRoot is another root with the results of its probes.
 type otherRoot struct {
 	identity vl1.Identity
 	probes   []join.Probe // of the endpoints whose family this member has
@@ -122,8 +122,8 @@ func canServe(what string, all []otherRoot) error {
 	return admin.Refuse(what, "no other root of the planet could serve the clients: "+strings.Join(weak, "; "), "wait until one can; --allow-outage overrides this")
 }
 
-// weak explains why the root could not serve the clients: it answers at no more than half of its endpoints. "": it could, or this
-// member has no way to find out.
+// weak returns why the root could not serve the clients: at most half of its endpoints answer. It returns "" if the root could, or if that
+// is unknown.
 func (o *otherRoot) weak() string {
 	var silent []string
 	for _, p := range o.probes {
@@ -162,7 +162,8 @@ func (r *OtherRoots) best(o *vl1.Root) []netip.AddrPort {
 	return nil
 }
 
-// moved returns where a root may be that sent this member a HELLO with a newer planet, and that answers at no known endpoint.
+// moved returns the likely addresses of a root that has moved: it sent a HELLO with a newer planet, but none of its known endpoints
+// answers.
 func (r *OtherRoots) moved(o *vl1.Root) []netip.AddrPort {
 	planet, from := r.heard(o.Identity.Address)
 	if planet <= r.view.State().Planet.World.Timestamp || len(r.best(o)) > 0 {
@@ -183,7 +184,7 @@ func placesOf(from []netip.AddrPort, o *vl1.Root) (all []netip.AddrPort) {
 	return all
 }
 
-// takePlanet asks each other root, where it may be, for a newer planet, and publishes it.
+// takePlanet asks each other root for a newer planet, and publishes it.
 func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []netip.AddrPort) {
 	held := r.view.State().Planet
 	if held == nil {

@@ -147,7 +147,7 @@ func (e *SettingsEditor) raiseFeatureLevel(ctx context.Context) error {
 	return nil
 }
 
-// raiseDue is a function of the log alone: what counts is how long ago, in its time, the last member started.
+// raiseDue depends only on the log: it measures the log time since the last start of a member.
 func raiseDue(s *fsm.State) (level uint16, due bool) {
 	after := s.Settings.FeatureRaiseAfter
 	level, _ = s.Understood()

@@ -68,7 +68,7 @@ func (v *Votes) change(ctx context.Context, kind changeKind, id table.MemberID) 
 	return err
 }
 
-// notLeader reports whether a change failed because the member that was to make it does not lead.
+// notLeader reports whether a change failed because it was sent to a member that is not the leader.
 func notLeader(err error) bool {
 	return errors.Is(err, replica.ErrNotLeader) || rpc.CodeOf(err) == rpc.CodeUnavailable
 }
@@ -216,7 +216,7 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 	if id != 0 && fsm.ServerMember(before) == id {
 		return v.members.get(id)
 	}
-	// A leader that leads no longer has handed over: another command, or the cluster itself, was faster.
+	// The leadership has moved already: another command, or the cluster itself, was faster.
 	if err := v.change(ctx, changeTransfer, id); err != nil && (to != "" || before == "" || !notLeader(err)) {
 		return nil, unavailable(what, err)
 	}

@@ -114,8 +114,8 @@ func removeTemp(path string) {
 	}
 }
 
-// exists reports whether there is a file. A file that this process may not look at exists: to take it for missing
-// would replace an identity, or begin a second log.
+// exists reports whether there is a file. A permission error counts as yes: otherwise rootd could replace an identity, or begin a second
+// log.
 func exists(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)

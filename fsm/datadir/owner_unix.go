@@ -59,8 +59,8 @@ func access(path string, mode uint32) error {
 	return nil
 }
 
-// giveToOwner gives a new file to the owner of its directory. rootctl often runs as root, and rootd as a user of its
-// own, which could not open the file. Where the system does not allow it the file stays as it is: the next start names it.
+// giveToOwner gives a new file to the owner of its directory. rootctl often runs as root, and rootd as a user of its own, which could not
+// open the file. If that fails, the next start reports the file.
 func giveToOwner(f *os.File, dir string) {
 	if os.Geteuid() != 0 {
 		return
@@ -71,8 +71,8 @@ func giveToOwner(f *os.File, dir string) {
 	}
 }
 
-// giveAllToOwner gives everything below a directory that belongs to root to the owner of the directory: the files of
-// the log, which other packages write, and what earlier commands left.
+// giveAllToOwner gives all files that root owns below a directory to the directory's owner. This includes the log, and files of earlier
+// commands.
 func giveAllToOwner(path string) {
 	if os.Geteuid() != 0 {
 		return
@@ -103,7 +103,7 @@ func giveAllToOwner(path string) {
 		if err != nil {
 			return nil //nolint:nilerr // the same
 		}
-		// The owner of the directory may have linked a file into it that is not in its power: such a file has two names.
+		// Skip hard links: the owner of the directory may have linked another user's file into it.
 		if now := fi.Sys().(*syscall.Stat_t); now.Uid == 0 && (fi.IsDir() || now.Nlink == 1) {
 			_ = f.Chown(int(owner.Uid), int(owner.Gid))
 		}

@@ -15,8 +15,8 @@ const FileToken = "authtoken.secret"
 
 const tokenLen = 24
 
-// Token returns the token of the HTTP API for front ends, and writes it to its file if there is none. It follows from the secret of the root,
-// so that all members have the same one and a front end can go to any of them. A file that exists counts, whoever wrote it.
+// Token returns the token of the HTTP API for front ends. An existing file takes precedence. Otherwise it derives the token from the root's
+// secret and writes the file. So all members have the same token, and a front end can use any of them.
 func (d *Dir) Token() (string, error) {
 	path := filepath.Join(d.Path, FileToken)
 	b, err := os.ReadFile(path)

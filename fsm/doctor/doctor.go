@@ -36,7 +36,7 @@ const (
 	Warning Severity = "warning" // it works, but worse than it could, or not for long
 )
 
-// Kinds are those of all findings. For scripts, they do not change.
+// Kinds lists the kinds of findings. The names are stable, for scripts.
 var Kinds = []string{
 	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "ipv4", "ipv6", "log-gone", "machine", "member",
 	"memory", "mtu", "nat", "offline", "planet", "planet-key", "port", "port-taken", "quorum", "rootd", "silent", "udp", "unreachable", "unstarted",
@@ -50,7 +50,7 @@ type Finding struct {
 	Fix      string   `json:"fix,omitempty"` // "" = the text has it
 }
 
-// Endpoint is what a HELLO to one endpoint brought.
+// Endpoint is the result of a HELLO to one endpoint.
 type Endpoint struct {
 	Root      vl1.Address    `json:"root"`
 	Endpoint  netip.AddrPort `json:"endpoint"`

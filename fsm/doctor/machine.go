@@ -80,7 +80,7 @@ func (m *Machine) examineRootd(silence []Finding) []Finding {
 	return silence
 }
 
-// examineMemory looks whether the kernel is about to end programs.
+// examineMemory checks whether the machine is running out of memory.
 func (m *Machine) examineMemory() []Finding {
 	b, err := os.ReadFile(cmp.Or(m.Memory, "/proc/meminfo"))
 	if err != nil {
@@ -102,8 +102,8 @@ func (m *Machine) examineMemory() []Finding {
 	}}
 }
 
-// examineClient looks whether the client runs, and whether it uses the planet. It returns the client's own planet, nil if that is the one of
-// ZeroTier's public roots.
+// examineClient checks whether the client runs, and whether it uses the planet. It returns the client's own planet, nil if that is the one
+// of ZeroTier's public roots.
 func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.World) {
 	port := uint64(usualPort)
 	if b, err := os.ReadFile(filepath.Join(m.Client, "zerotier-one.port")); err == nil {
@@ -136,7 +136,7 @@ func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.Wo
 	return found, own
 }
 
-// holder is who has a UDP port.
+// holder is the process that has a UDP port open.
 type holder struct {
 	held    bool
 	program string // "" = unknown

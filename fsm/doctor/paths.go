@@ -30,7 +30,7 @@ type path struct {
 	at     netip.AddrPort
 	answer probe.Answer
 	err    error // nil: the root answers
-	alive  bool  // it does not, but the machine there answers TCP
+	alive  bool  // no answer to the HELLO, but the machine answers TCP
 }
 
 // paths are those to all endpoints of a planet.
@@ -158,7 +158,7 @@ func (p *path) reason() reason {
 	return silent
 }
 
-// judge returns what stands between this machine and the roots, causes before consequences.
+// judge returns the problems between this machine and the roots, causes before consequences.
 func (p *paths) judge() (found []Finding) {
 	answered, lost := p.split(func(t *path) bool { return t.err == nil })
 	lost = slices.DeleteFunc(lost, func(t *path) bool { return slices.Contains(p.stopped, t.at.Addr()) })
@@ -296,7 +296,7 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 			return false
 		}
 		i := slices.IndexFunc(m.Reach, func(r admin.Reach) bool { return r.Endpoint == t.at })
-		// It is in the findings already, or only this network has no way there. One port of several is worth a finding.
+		// Skip it if it is reported already, or if only this network has no route. A single blocked port is still reported.
 		return m.Status != admin.StatusUp || i >= 0 && m.Reach[i].OK && passing(t, answered) == 0
 	})
 	for len(lost) > 0 {

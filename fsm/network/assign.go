@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// assign returns the addresses that a device of the network gets from the pools beside those that it has, and whether a pool
-// was used up. A device gets one address of a family, unless it has one that a route covers.
+// assign returns the additional addresses that a device gets from the pools, and whether a pool is exhausted. A device gets one address per
+// family, unless it already has one that a route covers.
 //
 // The first candidate follows from the device's own address, as in ZeroTier's controller, so that devices stay where people expect them.
 func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
@@ -68,8 +68,8 @@ func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bo
 	return netip.Addr{}, wanted
 }
 
-// fullPools says for which families the pools of a network are used up. To find that out takes a look at all their addresses, and each device
-// without one would cost that again. It stays true until an address is released or the network changes: then the network gets a new one.
+// fullPools caches for which families the pools of a network are exhausted, because finding that out means reading all addresses. The cache
+// is replaced when an address is released or the network changes.
 type fullPools struct{ v4, v6 atomic.Bool }
 
 // fullPool returns the flag that the pools of a family have no free address.
@@ -92,7 +92,7 @@ func minAddr(a, b netip.Addr) netip.Addr {
 	return slices.MinFunc([]netip.Addr{a, b}, netip.Addr.Compare)
 }
 
-// candidate returns the address of a pool that is a device's own if nobody has it.
+// candidate returns the preferred address of a device in a pool.
 func candidate(p Pool, a vl1.Address) netip.Addr {
 	if p.First.Is4() {
 		first, last := v4Number(p.First), v4Number(p.Last)
@@ -209,7 +209,7 @@ func (s *Set) Unassigned(n *Entry) (devices int, why string) {
 			continue
 		}
 		free, routed := s.free(n.Network, 0, f.v4)
-		if free.IsValid() { // whoever has none gets one with the next request
+		if free.IsValid() { // devices without an address get one with their next request
 			continue
 		}
 		lack := 0

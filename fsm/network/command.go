@@ -31,8 +31,8 @@ type Op uint8
 
 // The operations.
 const (
-	NetworkSet    Op = 0 // changes a network that is there
-	NetworkCreate Op = 1 // makes one that is not
+	NetworkSet    Op = 0 // changes an existing network
+	NetworkCreate Op = 1 // creates a new network
 	NetworkDelete Op = 2
 )
 
@@ -43,7 +43,7 @@ const (
 //	.. fields (fields.go); none if it is deleted. The revision is that of the network for which the change was made: it is refused for another
 type Change struct {
 	Op  Op
-	Set Fields  // those of To that count
+	Set Fields  // the fields of To that are applied
 	To  Network // its ID names the network
 }
 
@@ -105,7 +105,7 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	return nil
 }
 
-// DeviceChange sets fields of a device, which becomes known if it is not, or forgets it.
+// DeviceChange sets fields of a device, or removes the device. An unknown device is added.
 type DeviceChange struct {
 	Forget bool
 	Set    Fields
@@ -225,7 +225,7 @@ type Asked struct {
 	Device  vl1.Identity
 }
 
-// AskedDevices are what members report: each stands for itself. See [Set.News].
+// AskedDevices are reports of members. Each is applied independently. See [Set.News].
 //
 //	2  number of devices, 1 to 1,000; each:
 //	8  network ID
@@ -294,8 +294,8 @@ func (w *Writer) evict(id vl2.NetworkID) bool {
 	return true
 }
 
-// News reports whether a request tells the log anything: a device that it does not know, a key, an address to assign.
-// Members propose an [Asked] only then.
+// News reports whether a request would change the log: a new device, a new key, or an address to assign. Members propose an [Asked] only
+// then.
 func (s *Set) News(n *Entry, d *Device, id *vl1.Identity, now int64) bool {
 	switch {
 	case d == nil:

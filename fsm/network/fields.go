@@ -55,10 +55,10 @@ const (
 
 // Fields that came later.
 const (
-	NetworkRevision  Fields = 1 << 17 // of which a [Change] was made
+	NetworkRevision  Fields = 1 << 17 // the revision that a [Change] is based on
 	NetworkServices  Fields = 1 << (iota + 18)
-	NetworkRecords          // of the DNS beside devices and services
-	NetworkResolvers        // that answer for other names
+	NetworkRecords          // additional DNS records
+	NetworkResolvers        // upstream DNS servers
 
 	networkSettable = firstFields | NetworkRevision | NetworkServices | NetworkRecords | NetworkResolvers
 )
@@ -131,8 +131,8 @@ var deviceFields = []field[Device]{
 	func(w *wire, d *Device) { number(w, &d.VoidUntil) },
 }
 
-// fields encodes the fields of v that are in the set, or decodes those that there are, which must be in the set, and returns them. With
-// all, those with their default value are encoded, too.
+// fields encodes or decodes the fields of v that are in the set, and returns those that were present. Decoding refuses other fields. With
+// all, it also encodes default values.
 func fields[T any](w *wire, table []field[T], v *T, set Fields, all bool) (found Fields) {
 	if w.put {
 		for i := range table {
@@ -330,7 +330,7 @@ func (w *wire) take(n uint64) []byte {
 // none reports whether a field has its default value, for which there are no bytes.
 func (w *wire) none(isDefault bool) bool { return w.put && isDefault || !w.put && len(w.b) == 0 }
 
-// sized is the size, base-128, of what f encodes or decodes, and that.
+// sized encodes or decodes a value with f, after its length in base 128.
 func (w *wire) sized(f func()) {
 	if !w.put {
 		var size uint64

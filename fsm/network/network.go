@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	// ErrUnknown is wrapped when a network or a device is not there.
+	// ErrUnknown is wrapped when a network or a device does not exist.
 	ErrUnknown = errors.New("not found")
-	// ErrExists is wrapped when a network that should be created is there.
+	// ErrExists is wrapped when a network that should be created exists already.
 	ErrExists = errors.New("already exists")
 	// ErrChanged is wrapped when a change was made for an earlier revision of a network.
 	ErrChanged = errors.New("it was changed meanwhile")
-	// ErrInvalid is wrapped when a value cannot be taken.
+	// ErrInvalid is wrapped when a value is not valid.
 	ErrInvalid = errors.New("invalid")
 )
 
@@ -54,11 +54,11 @@ type Network struct {
 	Tags                                  []Tag        // ascending by ID
 	DNSDomain                             string
 	DNSServers                            []netip.Addr
-	Window                                time.Duration // in which two certificates must be issued; 0: [DefaultWindow]
+	Window                                time.Duration // largest difference between the issue times of two certificates that agree; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
 	Services                              []Service
-	Records                               []string // of the DNS beside devices and services, as in a zone file
-	Resolvers                             []string // IP addresses and ports of DNS servers that answer for other names; none: nobody does
+	Records                               []string // additional DNS records, as in a zone file
+	Resolvers                             []string // upstream DNS servers (IP address and port) for all other names; may be empty
 	TraceTarget                           vl1.Address
 	TraceLevel                            uint32
 	Extra                                 []byte // a JSON object of fields that other programs stored with the network; nil: none

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// In a snapshot a [Set] is a row of records: first one for everything that is small, then the networks, ascending by ID, then
-// the devices, ascending by network and address.
+// In a snapshot, a [Set] is a sequence of records: first one with counters, controllers and revocations; then the networks, ascending by
+// ID; then the devices, ascending by network and address.
 //
 //	1  kind of the record
 //	.. size, base-128
@@ -209,7 +209,7 @@ func hashOf(record []byte) sum {
 }
 
 // AppendHash appends what a state hash covers of the Set: the sums over networks and devices (16), their numbers (8, 8), and the record
-// of everything that is small.
+// with counters, controllers and revocations.
 func (s *Set) AppendHash(b []byte) []byte {
 	s = s.get()
 	networks, devices := s.Len()

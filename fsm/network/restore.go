@@ -88,7 +88,7 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 	}
 	for d := range from.Devices(n.ID) {
 		if d.Pending() {
-			continue // it waited then, and waits now if it still asks
+			continue // it was pending in the archive, and becomes pending again if it still asks
 		}
 		old, _ := w.s.Device(n.ID, d.Address)
 		change(old, w.restored(n, d, old, readmit || !known))

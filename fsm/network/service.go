@@ -47,7 +47,7 @@ type Forward struct {
 	To       string // IP address or host name, and port, as that member reaches them
 }
 
-// cluster is the holder of addresses that no device has, but a service.
+// cluster is the holder of the addresses of services.
 const cluster = 0
 
 // Service returns the service of a network that has an address.
@@ -201,8 +201,8 @@ func (n *Network) checkResolvers() error {
 	return nil
 }
 
-// checkAddresses refuses addresses of services that a device has, or that no device would reach. What a service had before stays: routes may
-// change, and change back.
+// checkAddresses refuses addresses of services that a device has, or that no device would reach. A service may keep its old addresses,
+// because a change of the routes may be temporary.
 func (w *Writer) checkAddresses(n *Network, before *Entry) error {
 	for i := range n.Services {
 		s := &n.Services[i]
@@ -236,8 +236,8 @@ func (n *Network) Reaches(ip netip.Addr) bool {
 	return n.RFC4193 && n.ID.RFC4193(0).Masked().Contains(ip) || n.SixPlane && n.ID.SixPlane(0).Masked().Contains(ip)
 }
 
-// FreeAddresses returns addresses for one more service of n, whose settings may differ from those in s: one of each family that devices get. Root is the identity that answers for
-// services: in networks with computed IPv6 addresses, theirs follow from it.
+// FreeAddresses returns addresses for a new service of n, one for each family in use. n may have newer settings than s. Computed IPv6
+// addresses derive from root, the identity that answers for services.
 func (s *Set) FreeAddresses(n *Network, root vl1.Address) (ips []netip.Addr) {
 	s = s.get() // n may be the first network
 	if ip := s.freeInPools(n, true); ip.IsValid() {

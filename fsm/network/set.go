@@ -34,7 +34,7 @@ type Set struct {
 	at          int64  // time of that entry, ms; 0 after the start from a snapshot, which does not hold it
 }
 
-// Entry is a network and what follows from its devices.
+// Entry is a network with the data that is derived from its devices.
 type Entry struct {
 	*Network
 	Devices, Authorized, Pending int

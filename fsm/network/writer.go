@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Limits of what devices that nobody authorized may take.
+// Limits for unauthorized devices.
 const (
 	// MaxWaiting is how many devices of one network may wait: one more, and the one that has been silent for longest is forgotten.
 	MaxWaiting = 1000
@@ -20,8 +20,8 @@ const (
 	WaitingExpiry = 7 * 24 * 3_600_000 // how long a device that no longer asks stays known, in ms
 	SeenEvery     = 24 * 3_600_000     // how old Seen of a waiting device must be for members to refresh it, in ms
 
-	// clockSkew is how far the clocks of members may be apart, in ms: certificates that one of them issued a moment ago may have a
-	// time in another's future, and must be void, too.
+	// clockSkew is how far the clocks of members may differ, in ms. A revocation must also cover certificates from a member whose clock is
+	// ahead.
 	clockSkew = 10_000
 	// revocationsFor is how long revocations are repeated to devices that come back, in ms: by then no certificate agrees any more.
 	revocationsFor = int64(MaxWindow/1e6) + clockSkew
@@ -185,7 +185,7 @@ func waitingItem(d *Device) orderItem {
 	return orderItem{network: d.Network, order: uint64(d.Seen), in: d.Network, device: d.Address}
 }
 
-// count brings up to date what a network's entry says of its devices. Either may be nil.
+// count updates the device counts of a network after a device has changed. The old or the new device may be nil.
 func (w *Writer) count(old, d *Device) {
 	was, is := numbersOf(old), numbersOf(d)
 	if was == is {

@@ -90,7 +90,7 @@ func newDisk(s store, path string, limit time.Duration, log *slog.Logger) (*disk
 // state returns whether the log can be written. It reads memory only.
 func (d *disk) state() *diskState { return d.now.Load() }
 
-// stop stops the repetition of failed writes. It belongs after the begin of Raft's shutdown.
+// stop stops the repetition of failed writes. Call it after Raft's shutdown has begun.
 func (d *disk) stop() { close(d.stopped) }
 
 // do repeats a write until it works.
@@ -239,8 +239,8 @@ func (d *disk) deleteBack(from, to uint64) error {
 	return nil
 }
 
-// bounds sets where the log begins and ends. Entries can be appended while old ones are deleted, so the one must not change the other's
-// bound: Raft would overwrite entries that it does not see. The caller holds mu.
+// bounds sets the first and last index of the log. Appends and deletions can run concurrently, so each must update only its own bound.
+// Otherwise Raft would overwrite entries that it does not see. The caller holds mu.
 func (d *disk) bounds(first, last uint64) {
 	if last < first {
 		first, last = 0, 0

@@ -117,7 +117,7 @@ func (r *Replica) answers(ctx context.Context, id raft.ServerID) bool {
 	timing := r.now.Load()
 	ctx, cancel := context.WithTimeout(ctx, timing.Lease)
 	defer cancel()
-	due := time.Now().Add(-timing.Heartbeat * 3 / 10) // they come every tenth or two
+	due := time.Now().Add(-timing.Heartbeat * 3 / 10) // heartbeats come every tenth or fifth of the timeout
 	return wait.Until(ctx, 5*time.Millisecond, func() bool { return !r.transport.lastAnswer(id).Before(due) || !r.IsLeader() })
 }
 

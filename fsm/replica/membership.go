@@ -262,8 +262,8 @@ func (r *Replica) Remove(ctx context.Context, id string) error {
 	})
 }
 
-// reconfigure changes a server, nil if there is none, unless it is as it should be. done reports that, or why it cannot be changed. It
-// is called again after the change: another one may have undone it.
+// reconfigure applies a change to a server, which is nil if it does not exist. done reports whether the server is in the wanted state
+// already, or why it cannot be changed. done runs again afterwards, because a concurrent change may have undone this one.
 func (r *Replica) reconfigure(ctx context.Context, what, id string, done func(s *raft.Server, voters int) (bool, error),
 	change func(*raft.Raft, *raft.Server) raft.IndexFuture,
 ) error {

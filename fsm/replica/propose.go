@@ -29,8 +29,8 @@ var ErrRefused = errors.New("refused")
 // While there is no leader it tries again for some seconds. So the command may be in the log twice: use it only where that is harmless,
 // else [Replica.ProposeOnce].
 //
-// Errors: [ErrRefused]; [ErrDisk] while this member alone votes and cannot write; others pass by themselves. After any error but
-// ErrRefused, the command may or may not be in the log.
+// Errors: [ErrRefused]; [ErrDisk] while this member alone votes and cannot write; all others are temporary. After any error but ErrRefused,
+// the command may or may not be in the log.
 func (r *Replica) Propose(ctx context.Context, c fsm.Command) (fsm.Response, error) {
 	for until := time.Now().Add(LeaderWithin); ; {
 		resp, err := r.ProposeOnce(ctx, c)

@@ -18,7 +18,7 @@ import (
 
 // Proposer turns many sightings of peers into few log entries.
 //
-// Most sightings repeat what the view has: they end in [Proposer.Offer]. The others are merged, one fact a peer. They are proposed when
+// Most sightings repeat what the view has: [Proposer.Offer] drops them. The others are merged, one fact a peer. They are proposed when
 // there are enough for an entry, or when the first of them has waited long enough. Several entries can be under way, but each peer is in
 // one of them at most, so they may be committed in any order.
 //
@@ -64,7 +64,7 @@ type ProposerOptions struct {
 
 	Locator      geo.Locator    // finds the position of peers; nil: none
 	Member       table.MemberID // this member
-	RelocateRate int            // peers a second that a walk may find elsewhere; 1000
+	RelocateRate int            // position updates per second after Relocate; 1000
 
 	MaxBatch   int           // changes in one entry; 1000
 	MaxDelay   time.Duration // how long the first change of an entry waits for others; 25 ms
@@ -247,7 +247,7 @@ func (p *Proposer) add(a vl1.Address, f *fact) {
 	p.pending[a] = f
 }
 
-// launch sends entries while changes are due and entries are free. If all is set, everything is due.
+// launch proposes entries while changes are due and fewer than InFlight are under way. With all, every change is due.
 func (p *Proposer) launch(ctx context.Context, wg *sync.WaitGroup, all bool) {
 	defer func() { p.count.pending.Store(uint64(len(p.pending))) }() // what was pending may turn out to be known: then no entry lands
 	now := time.Now()
@@ -383,7 +383,7 @@ const EndpointInterval = 10 * time.Minute
 // peersPerSecond is how many keep-alives a second the log of a whole cluster may take.
 const peersPerSecond = 20_000
 
-// fact is the sum of a peer's latest sightings, as far as the log may not have it.
+// fact merges the latest sightings of a peer that may not be in the log yet.
 type fact struct {
 	key                    vl1.PublicKey
 	v4, v6                 netip.AddrPort

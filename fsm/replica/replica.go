@@ -92,7 +92,7 @@ type Replica struct {
 	transport *transport
 	run       atomic.Pointer[run]
 	running   atomic.Bool            // between begin and end of Run
-	now       atomic.Pointer[Timing] // the right one for now
+	now       atomic.Pointer[Timing] // the timing that is wanted now
 	pacer     pacer                  // belongs to the goroutine of Run
 	count     counters
 	check     fsm.Checker

@@ -33,8 +33,8 @@ const (
 //	3@203.0.113.7:9995   member 3 at this address
 //	203.0.113.7:9995     any member of the cluster
 //
-// advertise is the host:port at which others dial this member. lookup returns that of another member, from memory. The result comes
-// before the address in Raft's configuration, so an address may change without a log entry.
+// advertise is the host:port at which others dial this member. lookup returns that of another member, from memory. It takes precedence over
+// the address in Raft's configuration, so an address may change without a log entry.
 func NewTransport(ctx context.Context, m *mux.Mux, advertise string, lookup func(pki.MemberID) (string, bool)) (*Transport, error) {
 	if _, _, err := net.SplitHostPort(advertise); err != nil {
 		return nil, fmt.Errorf("address %q of this member: %w", advertise, err)

@@ -22,8 +22,8 @@ func (t *Table) Prefetch(as []vl1.Address) {
 	runtime.KeepAlive(d)
 }
 
-// For up to few peers, home and nearest neighbours are prefetched together instead of one after the other. Nearly all peers are in
-// one of these slots, and lines of the same page arrive at about the same time.
+// For a small batch, home and nearest neighbours are prefetched together instead of one after the other. Nearly all peers are in one of
+// these slots, and lines of the same page arrive at about the same time.
 const few = 4
 
 func (d *directory) prefetchNearest(h uint64) {

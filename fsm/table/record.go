@@ -342,8 +342,8 @@ func (h *Handoff) Since(v6 bool) uint32 {
 //	9     failed (16), IPv4 priority (8), IPv6 priority (8), attached since, IPv4 (32)
 //	10    attached since, IPv6 (32), moves (8), pushes (8), fails (8), family of the intent (8): 1 is IPv6
 //
-// It takes two units of four words for the key, and a third one for the handoff, unless that is zero, as it is until the cluster does
-// something to the peer. Entries are immutable: a change of either takes a new one.
+// The key takes two units of four words. The handoff takes a third one, unless it is zero, as for a peer that was never moved. Entries are
+// immutable: each change allocates a new one.
 type entry [entryWords]uint64
 
 // handoffWords are words 8 to 10 of an entry.

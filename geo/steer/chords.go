@@ -2,8 +2,8 @@ package steer
 
 import "github.com/rootd/rootd/geo"
 
-// leastGeneric returns the square of the shortest chord from a place to those of the list, times 1<<32, and the index of that place,
-// the first of several. It avoids branches, because the result is unpredictable. The list must not be empty, and no length may
+// leastGeneric finds the nearest place of the list; the first one wins a tie. The result has the square of the chord in its upper 32 bits,
+// and the index in the lower ones. It avoids branches, because they would be unpredictable. The list must not be empty, and no length may
 // exceed longest.
 func (l *list) leastGeneric(from *geo.Unit) uint64 {
 	x, y, z := int64(from[0]), int64(from[1]), int64(from[2])
@@ -19,7 +19,7 @@ func (l *list) leastGeneric(from *geo.Unit) uint64 {
 // chords holds eight places, for computing the squares of the chords to all of them at once: the sum of the squares of both lengths
 // minus twice the dot product, modulo 1<<32.
 type chords struct {
-	xy, z  [lanes]uint32 // 16-bit coordinates: two, with x below, and one
+	xy, z  [lanes]uint32 // 16-bit coordinates; xy has x in its lower half
 	square [lanes]uint32 // of the length
 }
 

@@ -168,7 +168,7 @@ type measurements struct {
 	near, wide []geo.RTT
 	oldest     int64 // s; older measurements are ignored
 
-	// State of the last call of of:
+	// State of the last call of [measurements.of]:
 	samples int
 	wider   bool
 }

@@ -46,7 +46,7 @@ const (
 func FamilyOf(protocol, major, minor uint8, revision uint16) Family {
 	v := uint64(major)<<32 | uint64(minor)<<16 | uint64(revision)
 	const major1 = 1 << 32
-	switch { // newest first, because most clients are
+	switch { // newest first, because most clients are new
 	case protocol == 0:
 		return FamilyUnknown
 	case v >= major1|12<<16:

@@ -20,7 +20,7 @@ import (
 
 var _ admin.Networks = (*Controller)(nil)
 
-// networkSettings are the names of settings in [admin.Change] and the fields of the log that they are.
+// networkSettings maps the names of settings in [admin.Change] to fields of the log.
 var networkSettings = map[string]network.Fields{
 	"name": network.NetworkName, "public": network.NetworkPublic, "broadcast": network.NetworkNoBroadcast, "mtu": network.NetworkMTU,
 	"multicast_limit": network.NetworkMulticastLimit, "assign": network.NetworkAssign, "routes": network.NetworkRoutes, "pools": network.NetworkPools,
@@ -29,7 +29,7 @@ var networkSettings = map[string]network.Fields{
 	"services": network.NetworkServices, "records": network.NetworkRecords, "resolvers": network.NetworkResolvers,
 }
 
-// deviceSettings are the same of [admin.DeviceChange].
+// deviceSettings does the same for [admin.DeviceChange].
 var deviceSettings = map[string]network.Fields{
 	"name": network.DeviceName, "authorized": network.DeviceAuthorized, "bridge": network.DeviceBridge, "no_auto_assign": network.DeviceNoAutoAssign,
 	"addresses": network.DeviceAddresses, "identity": network.DeviceKey, "tags": network.DeviceTags, "capabilities": network.DeviceCapabilities,
@@ -104,8 +104,7 @@ func (c *Controller) ChangeNetwork(ctx context.Context, change *admin.Change) (*
 	return c.changeNetwork(ctx, change)
 }
 
-// poolsFollow makes the first subnet of the new routes the pool if no route covers a pool that the network has: devices would get no
-// addresses.
+// poolsFollow replaces the pools with the first subnet if the new routes cover none of them. Otherwise devices would get no addresses.
 func poolsFollow(change *admin.Change, pools []network.Pool) *admin.Change {
 	var subnet netip.Prefix
 	for _, r := range slices.Backward(change.Routes) {
@@ -144,7 +143,7 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change) (*
 		if err := c.complete(n.Network, &q, change.Services); err != nil {
 			return nil, admin.Refuse(what, err.Error(), "")
 		}
-		// What was chosen for a service may have gone to another one, or to a device, meanwhile. Then the choice is another one now.
+		// Another service or a device may have taken the chosen address meanwhile. The next attempt chooses a different one.
 		b, err := network.Append(nil, &q)
 		if err != nil || bytes.Equal(b, tried) {
 			return nil, cmp.Or(err, refused)
@@ -347,11 +346,11 @@ func (c *Controller) describe(state *fsm.State, n *network.Entry) admin.Network 
 }
 
 func rules(b []byte) []vl2.Rule {
-	r, _ := vl2.DecodeRules(b) // the log takes no others
+	r, _ := vl2.DecodeRules(b) // the log accepts only valid rules
 	return orEmpty(r)
 }
 
-// record returns what a change says, as the log has it.
+// record converts a change to the form that the log stores.
 func record(c *admin.Change) (*network.Network, network.Fields, error) {
 	set, err := fieldsOf(networkSettings, c.Set)
 	if err != nil {

@@ -12,22 +12,22 @@ import (
 // certificates are those that this member signed last for a device. A signature costs more than the rest of an answer, and devices ask
 // once a minute, so they get the same certificates again while these are fresh.
 //
-// Only the signatures are kept, and each holds the hash of what was signed. So a certificate with another content never finds one: then
-// all are made anew, with a later time.
+// Only the signatures are kept. Each contains the hash of what it signs, so a changed certificate finds no match. Then all certificates are
+// signed again, with a later time.
 type certificates struct {
 	time            int64  // of issue, ms
-	network, device uint64 // revisions that the content is of
+	network, device uint64 // revisions at the time of signing
 	signatures      []vl1.Signature
 }
 
-// Limits of the memory for them, which are signatures of 96 bytes.
+// Limits of this cache. A signature has 96 bytes.
 const (
 	maxSignatures    = 16        // of one device; it has two without tags and capabilities
 	maxAllSignatures = 2_000_000 // of all devices
 )
 
-// maxAge returns how old certificates may get: two devices accept each other only if theirs were issued within the window, and it has to
-// last for a device that reaches no member. It differs from device to device, so that not all need new ones at the same time.
+// maxAge returns how old certificates may get. Two devices accept each other only if their certificates were issued within the window, so
+// part of it is reserved for outages. The age differs between devices, to spread the renewals.
 func maxAge(n *network.Entry, device vl1.Address) int64 {
 	window := n.EffectiveWindow().Milliseconds()
 	return window/4 - window/16*int64(device%64)/64
@@ -40,7 +40,7 @@ func (d *device) usable(n *network.Entry, to *recipient) *certificates {
 	case c == nil,
 		to.time-c.time > maxAge(n, r.Address),
 		c.time <= max(r.VoidUntil, r.AuthorizedAt), // it was shut out since
-		// Two changes may have given it other certificates for a moment, and then the first ones again.
+		// A change and its reversal may have given the device other certificates in between.
 		n.Revision-c.network > 1, r.Revision-c.device > 1, n.Revision != c.network && r.Revision != c.device:
 		return nil
 	}
@@ -75,10 +75,10 @@ func (c *certificates) size() int {
 	return len(c.signatures)
 }
 
-// again signs with the signatures of certificates that were made before.
+// again is a signer that reuses cached signatures.
 type again struct {
 	made    []vl1.Signature
-	missing bool // there was none for something
+	missing bool // a signature was not in the cache
 }
 
 func (a *again) Sign(msg []byte) (sig vl1.Signature) {
@@ -92,7 +92,7 @@ func (a *again) Sign(msg []byte) (sig vl1.Signature) {
 	return sig
 }
 
-// first signs, and keeps what it signed.
+// first is a signer that caches its signatures.
 type first struct {
 	vl2.Signer
 	made []vl1.Signature
@@ -107,12 +107,12 @@ func (f *first) Sign(msg []byte) vl1.Signature {
 // askEvery is how long, in ms, a device with a configuration does not ask again.
 const askEvery = 60_000
 
-// pushed stands for the time of the configuration that a device has if it did not ask.
+// pushed replaces the time of the device's configuration in a push, where that time is unknown.
 const pushed = -1
 
 // configure returns a device's next configuration. held is the time of the one that the device says it has.
 func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, held int64, signer vl2.Signer) vl2.Dictionary {
-	// What another member gave it may be later than what is kept here.
+	// Another member may have issued newer certificates than those cached here.
 	last := held != 0 && held == seen.issued.Load()
 	if held == pushed {
 		held, last = 0, time.Now().UnixMilli()-seen.asked.Load() < askEvery // elsewhere it has not asked yet

@@ -9,7 +9,7 @@ import (
 // clock gives the time of certificates. Devices refuse a certificate that is older than the one they know, and any member may issue
 // the next one. So all members go by one clock, the leader's, whose time is in each entry of the log.
 //
-// An entry takes a moment from the leader to the others. The shortest such moment of the last minute or two counts.
+// Entries arrive with a delay, so the clock uses the smallest difference of the last one or two minutes.
 type clock struct {
 	ahead atomic.Int64 // ms by which this machine's clock is ahead of the leader's, about
 	last  atomic.Int64 // the latest time that was given, ms

@@ -18,8 +18,8 @@ type recipient struct {
 	plain  bool  // its software has no rules engine
 }
 
-// configuration returns what a device gets to know about its network, with certificates that are issued at the given time. It depends on
-// nothing but its arguments.
+// configuration returns the network configuration of a device, with certificates that are issued at the given time. It depends on nothing
+// but its arguments.
 func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Signer) vl2.Dictionary {
 	d, window := to.record, n.EffectiveWindow().Milliseconds()
 	issue := vl2.Issue{Network: n.ID, Time: issued, Device: to.id.Address}
@@ -74,7 +74,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 		}
 		rules, err := vl2.DecodeRules(c.Rules)
 		if err != nil {
-			continue // the log takes no such rules
+			continue // the log accepts only valid rules
 		}
 		capabilities = append(capabilities, vl2.AppendCapability(nil, issue, &vl2.Capability{ID: c.ID, Rules: c.Rules, Count: len(rules)}, signer))
 	}
@@ -89,8 +89,8 @@ func owned(ps []netip.Prefix) []netip.Addr {
 	return ips
 }
 
-// Credentials returns what the root shows to the devices of a network, so that they take frames from it as from a member: with the tags and
-// capabilities that all devices have, and as the owner of the given addresses. It returns nil if the cluster is not the network's controller.
+// Credentials returns the certificates that make devices accept frames from the root. They have the default tags and capabilities, and
+// prove ownership of the given addresses. It returns nil if the cluster is not the network's controller.
 func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *vl2.Credentials, issued int64) {
 	signer := c.signer(n.ID)
 	if signer == nil {

@@ -1,8 +1,8 @@
 // Package controller answers the devices of virtual networks: it gives them their configuration, signed by the network's
 // controller, and tells them when something changed.
 //
-// Every member does this from its own view of the log, without asking anybody. Only what the log does not know yet goes
-// through it: a device that asks for the first time, an address that is to be assigned.
+// Every member answers from its own view of the log. Only new facts are written to the log: the first request of a device, or an assigned
+// address.
 //
 //	controller.go  requests: who gets an answer, in which order
 //	config.go      the configuration of one device
@@ -47,7 +47,7 @@ import (
 type Log interface {
 	// Propose puts a command into the log and returns once it is applied here.
 	Propose(ctx context.Context, c fsm.Command) (fsm.Response, error)
-	// Change is Propose for operators: its errors say what was to be done.
+	// Change is Propose for the admin API: its errors name the attempted action.
 	Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error)
 }
 
@@ -68,11 +68,11 @@ type Controller struct {
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // of devices that are authorized
-	others  chan *packetpath.NetworkRequest // of all others: they never hold up the first
+	others  chan *packetpath.NetworkRequest // from all other devices, which must not delay authorized ones
 	pushes  chan push                       // to single devices
 	bulk    chan push                       // to all devices of a network
 	news    chan network.Asked
-	sources *packetpath.PrefixLimiter // devices that the log does not know, by where they ask from
+	sources *packetpath.PrefixLimiter // limits unknown devices by source prefix
 	waiting packetpath.Bucket         // of all networks whose list of waiting devices is full
 
 	devices  deviceTable
@@ -92,7 +92,7 @@ const (
 	replaceRate, replaceBurst = 5, 100
 )
 
-// New returns a controller for the networks of the root identity, and of those in the log. It belongs before [cluster.Cluster.Run].
+// New returns a controller for the networks of the root identity, and of those in the log. Call it before [cluster.Cluster.Run].
 func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Controller {
 	c := newController(self, cl.View(), cl.Log, out)
 	c.cluster = cl
@@ -110,10 +110,10 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 	}
 }
 
-// SetNames makes the controller show the DNS names of devices. It belongs before [packetpath.Root.Run].
+// SetNames makes the controller show the DNS names of devices. Call it before [packetpath.Root.Run].
 func (c *Controller) SetNames(n *names.Names) { c.names = n }
 
-// SetForwards makes it show which targets of services do not answer this member. It belongs before [packetpath.Root.Run], too.
+// SetForwards makes the controller report service targets that do not answer this member. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForwards(f *forward.Forwarder, member uint16) {
 	c.forwards, c.member = f, member
 }
@@ -203,7 +203,7 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	seen := w.devices.asked(q, now)
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
-	case d == nil && n.Public: // a moment later the log has it, and it gets its configuration unasked
+	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
 	case d == nil || !d.Authorized || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.out.Refuse(q, vl1.ErrorAccessDenied)
@@ -215,7 +215,7 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	}
 }
 
-// note reports to the log what it does not know of a device that asked, unless too many ask.
+// note queues new facts about a requesting device for the log, within the rate limits.
 func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.NetworkRequest, now int64) {
 	if c.admit(n, d, q, now) {
 		select {
@@ -227,7 +227,7 @@ func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.Net
 	atomic.AddUint64(&c.counters.Unlogged, 1)
 }
 
-// admit bounds what devices that the log does not know can make it write.
+// admit limits the log writes that unknown devices can cause.
 func (c *Controller) admit(n *network.Entry, d *network.Device, q *packetpath.NetworkRequest, now int64) bool {
 	if d != nil {
 		return true
@@ -239,7 +239,7 @@ func (c *Controller) admit(n *network.Entry, d *network.Device, q *packetpath.Ne
 func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
 	now := c.clock.now(time.Now())
 	next := max(now, d.VoidUntil+1)
-	if held <= now+maxHeld { // what the device says it has, unless it makes that up
+	if held <= now+maxHeld { // trust the time that the device reports only if it is plausible
 		next = max(next, held+1)
 	}
 	return seen.issue(next)
@@ -253,7 +253,7 @@ func chunks(id vl2.NetworkID, config vl2.Dictionary, signer *vl1.SecretIdentity,
 	vl2.Chunks(id, rand.Uint64()|1, config, signer, send)
 }
 
-// report puts into the log what it does not know of devices that asked, many at a time.
+// report proposes the queued facts about devices, in batches.
 func (c *Controller) report(ctx context.Context) {
 	const gather = 20 * time.Millisecond
 	for {

@@ -69,7 +69,7 @@ const forgetAfter = 600_000
 // maxDevices bounds the table: what does not fit is not remembered.
 const maxDevices = 2_000_000
 
-// of returns the devices of a network, nil if none has asked.
+// of returns the devices of a network, or nil if none has sent a request.
 func (t *deviceTable) of(id vl2.NetworkID) *networkDevices {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -19,7 +19,7 @@ type push struct {
 	ask         bool // only find out whether the device is there
 	network     vl2.NetworkID
 	device      vl1.Address
-	refuse      vl1.ErrorCode // not 0: the device has no place in the network any more
+	refuse      vl1.ErrorCode // not 0: the device is no longer in the network
 	deleted     bool          // the network is gone, and the device was in it
 	key         vl1.PublicKey // of the device, if deleted
 	revocations []byte        // not nil: a payload of NETWORK_CREDENTIALS; network is any of the controller
@@ -36,8 +36,8 @@ const (
 	maxRevocations = 60
 )
 
-// follow compares the networks with what they were a moment ago, and tells the devices that are attached here. Changes that come while
-// it does so are seen together afterwards.
+// follow watches the networks for changes, and notifies the devices that are attached here. Changes that arrive meanwhile are handled
+// together in the next round.
 func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	state, every := c.view.State(), restEvery
 	tick := time.NewTicker(every)
@@ -71,7 +71,7 @@ type follower struct {
 	*Controller
 	ctx         context.Context
 	root        *packetpath.Root
-	old         *network.Set             // what devices were told of
+	old         *network.Set             // the state that devices were last notified of
 	revoked     uint64                   // index of the log up to which revocations are in the next field, or were sent
 	round       time.Time                // of the last round of them
 	revocations []network.Revocation     // that wait for a round
@@ -91,7 +91,7 @@ func (f *follower) send(p push) {
 	}
 }
 
-// changes tells devices what is different.
+// changes notifies the devices that a change affects.
 func (f *follower) changes(next *network.Set) {
 	old := f.old
 	f.old = next
@@ -134,7 +134,7 @@ func (f *follower) due(now time.Time) (round []network.Revocation) {
 	return round
 }
 
-// revoke tells devices whose certificates are void, if it is time for another round.
+// revoke sends the pending revocations, if the next round is due.
 func (f *follower) revoke(now time.Time) {
 	revocations := f.due(now)
 	signed := map[vl2.NetworkID][][]byte{}
@@ -195,7 +195,7 @@ func (w *worker) remind(nets *network.Set, q *packetpath.NetworkRequest) {
 	}
 }
 
-// push sends one push. The configuration is that of now, not of when the push was queued.
+// push sends one push, with the current configuration rather than that of the time when it was queued.
 func (w *worker) push(p *push) {
 	if p.ask {
 		w.out.Ask(p.device)
@@ -250,8 +250,8 @@ func (w *worker) sent(ok bool, counter *uint64, p *push) {
 	}
 }
 
-// empty sends a configuration without addresses and routes, in which no frame passes: devices keep the last one for good, and would go on
-// with the network among themselves.
+// empty sends a configuration without addresses and routes, in which no frame passes. Otherwise devices would keep their last
+// configuration, and continue to use the deleted network.
 func (w *worker) empty(p *push, signer *vl1.SecretIdentity) {
 	n := &network.Entry{Network: &network.Network{ID: p.network, NoBroadcast: true, Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})}}
 	record := &network.Device{Network: p.network, Address: p.device}

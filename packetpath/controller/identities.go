@@ -22,7 +22,7 @@ import (
 type identities struct {
 	from   []network.Controller // what the log says
 	opened []packetpath.Hosted  // ascending by address
-	closed error                // why the others did not open
+	closed error                // why some secrets could not be decrypted
 }
 
 // signer returns the identity that signs for a network, nil if the cluster is not its controller.
@@ -138,7 +138,7 @@ func (c *Controller) AddController(ctx context.Context, q *admin.NewController) 
 	return nil, notHosted(id.Address)
 }
 
-// mayHost refuses identities that have another place.
+// mayHost refuses identities that already have another role.
 func (c *Controller) mayHost(state *fsm.State, id vl1.Identity) error {
 	const what = "take over controller"
 	if id == c.self.Identity {
@@ -174,7 +174,7 @@ func (c *Controller) RemoveController(ctx context.Context, a vl1.Address) (*admi
 	return &was, err
 }
 
-// callRuns returns where a device answers that the asked member serves, or nothing.
+// callRuns asks a member for the endpoint at which one of its devices answers. The answer may be empty.
 const callRuns cluster.Call[vl1.Address, string] = "device-runs/1"
 
 // runsWithin is how long a machine has to answer. It may be on the other side of the world.

@@ -155,7 +155,7 @@ func memberOf(state *fsm.State, n *network.Network, text string) (uint16, bool) 
 	return 0, false
 }
 
-// place gives a service of next free addresses if it has none, or in the place of those that it had in n and that routes no longer cover.
+// place assigns free addresses to a service of next if it has none, or if routes no longer cover those that it had in n.
 func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 	lost := func(ip netip.Addr) bool {
 		_, had := n.Service(ip)
@@ -181,7 +181,7 @@ func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 			ip = free[to]
 			free = slices.Delete(free, to, to+1)
 		case !routed && n.Reaches(ip) && len(s.Addresses) > 1:
-			continue // it followed from the root's address, which this network no longer uses. Routes may come back, and are waited for
+			continue // a computed address that is now turned off; others stay, because their routes may return
 		}
 		addresses = append(addresses, ip)
 	}
@@ -189,8 +189,7 @@ func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 	return nil
 }
 
-// followDNS changes the DNS settings of next as its services differ from those of n: devices learn of a first DNS server, follow it when it moves,
-// and forget it when it is gone. What an operator set stays.
+// followDNS updates the DNS settings of next when a DNS service is added, moved or removed. Values that an operator set stay.
 func followDNS(n, next *network.Network) {
 	var servers []netip.Addr
 	gone := false

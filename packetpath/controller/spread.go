@@ -22,16 +22,16 @@ func newSpreader() *spreader {
 	return &spreader{walks: map[vl2.NetworkID]*walk{}, woken: make(chan struct{}, 1)}
 }
 
-// walk is how far the devices of a network were told. If it changes meanwhile, the walk goes on, and around once more up to there.
+// walk tracks which devices of a network were notified. After another change, it continues to the end and wraps around to where it was.
 type walk struct {
 	deleted *network.Set // the last Set with the network, if that is gone
 	since   int64        // time of the change, ms
 	next    vl1.Address
-	end     vl1.Address // the first one that was told already, once the walk has turned
+	end     vl1.Address // where the walk stops after it has wrapped around
 	turned  bool
 }
 
-// turn is how many devices of a network are told before it is another one's turn.
+// turn is how many devices of one network are notified before the next network is served.
 const turn = 64
 
 // add begins a walk. deleted is the last Set with the network if that is gone.
@@ -49,7 +49,7 @@ func (s *spreader) add(id vl2.NetworkID, since int64, deleted *network.Set) {
 	}
 }
 
-// take returns the next devices of each network that still has any to tell.
+// take returns the next devices to notify, from each network.
 func (s *spreader) take(present *network.Set) (list []push) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

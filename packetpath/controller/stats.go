@@ -23,14 +23,14 @@ type Counters struct {
 	Dropped  uint64 // without an answer, because too many waited
 	Unlogged uint64 // new devices that were not reported to the log, because too many asked
 	Pushed   uint64 // configurations that no device had asked for
-	ShutOut  uint64 // devices told that they have no place in a network any more
+	ShutOut  uint64 // devices notified that they are no longer in a network
 	Revoked  uint64 // packets with revocations
 }
 
 // Delays counts durations up to each of [DelayBounds].
 type Delays struct {
 	Sum    time.Duration
-	Within [len(DelayBounds)]uint64 // each contains the one before
+	Within [len(DelayBounds)]uint64 // cumulative counts
 	Count  uint64
 }
 

@@ -121,7 +121,7 @@ func (l *Lane) Run(ctx context.Context) error {
 			if n.outdatedBy(got) {
 				n = l.startOver(conn)
 			}
-		case <-firewall: // it does not see what the program forwards, so its new rules need a packet of each conversation
+		case <-firewall: // forwarded packets bypass the firewall, so each conversation must pass the new rules once
 			l.RevokeAll()
 		case c := <-l.Offers():
 			if slot := l.Find(&c); slot.Free {
@@ -141,7 +141,8 @@ func (l *Lane) startOver(conn *netlink.Conn) *network {
 	return n
 }
 
-// route returns the route of a conversation. It is not known until the kernel has the next hop; packets through the sockets make it look.
+// route returns the route of a conversation. It is not known until the kernel has the next hop; packets through the sockets trigger that
+// lookup.
 func (l *Lane) route(n *network, c *Conversation) (r Route, known bool) {
 	in, out := n.hop(c.At.Addr(), c.Sender.Addr()), n.hop(c.From.Addr(), c.To.Addr())
 	if in == nil || out == nil {

@@ -27,7 +27,7 @@ type entry struct {
 	source         atomic.Uint64    // sender | port here << 48
 	granted, spent atomic.Uint32    // bytes; both wrap
 
-	// The packet path reads nothing of these, but expires.
+	// Of the following fields, the packet path reads only expires.
 	from, to         [16]byte
 	toMAC, fromMAC   MAC
 	fromPort, toPort uint16
@@ -138,7 +138,8 @@ type Slot struct {
 	Free  bool // it can take this decision
 }
 
-// Find returns the place of a conversation. A valid entry is never replaced. When its lease ends, the busiest conversation is the first to ask.
+// Find returns the place of a conversation. A valid entry is never replaced. When its lease ends, the busiest conversation most likely gets
+// the slot.
 func (t *Table) Find(c *Conversation) (s Slot) {
 	k := keyOf(c)
 	h := mix(mix(mix(mix(t.control.seed, k.dest), k.addrs[0]), k.addrs[1]), k.source>>48)
@@ -189,7 +190,7 @@ func (t *Table) Offer(c *Conversation) {
 // Offers returns the conversations that wait for Write.
 func (t *Table) Offers() <-chan Conversation { return t.offers }
 
-// Write writes a conversation into a free slot. It has no bytes yet: its next packet through the sockets brings them.
+// Write writes a conversation into a free slot. Its next packet through the sockets grants it a budget.
 func (s Slot) Write(c *Conversation, r Route) {
 	e, k := s.entry, keyOf(c)
 	e.seq.Add(1)

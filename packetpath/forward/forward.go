@@ -1,5 +1,5 @@
 // Package forward connects devices of virtual networks to targets that the members reach: TCP connections and UDP packets to the ports of a
-// service. It checks the targets. It neither has the IP stack of the services nor the packet path.
+// service. It checks the targets. The IP stack is in package services.
 package forward
 
 import (
@@ -24,7 +24,7 @@ import (
 var (
 	// ErrNoTarget is returned for a port that this member has no target for.
 	ErrNoTarget = errors.New("no target for this member")
-	// ErrFull is returned for a device that has too much open, or if all devices together have.
+	// ErrFull is returned when a device, or all devices together, have too many open connections.
 	ErrFull = errors.New("too many connections")
 	errLoop = errors.New("the target is the address of a service on the same network: set the address that the members reach it at")
 )
@@ -118,8 +118,8 @@ func Target(s *network.Service, protocol uint8, port, member uint16) (to string,
 	return to, ok
 }
 
-// Beside reports whether a port of UDP stands beside one of TCP with the same target. Most programs use only TCP, so it is no reason for a
-// complaint if the target refuses UDP.
+// Beside reports whether a UDP port has the same target as a TCP port. Most programs use only TCP, so it is not a problem if such a target
+// refuses UDP.
 func Beside(s *network.Service, protocol uint8, port, member uint16) bool {
 	udp, ok := Target(s, network.UDP, port, member)
 	tcp, both := Target(s, network.TCP, port, member)
@@ -185,7 +185,7 @@ func dial(ctx context.Context, d *net.Dialer, all []netip.AddrPort) (c net.Conn,
 	return nil, 0, err
 }
 
-// header is what a target that wants to know the device reads first.
+// header returns the PROXY header, which identifies the device to the target.
 func header(device, service net.Addr) *proxyproto.Header {
 	return proxyproto.HeaderProxyFromAddrs(2, device, service)
 }

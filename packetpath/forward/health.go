@@ -190,7 +190,7 @@ func (c *check) try(ctx context.Context, p *pace) error {
 	return nil
 }
 
-// answersTCP connects without a word. On Linux, the program that listens does not even notice.
+// answersTCP connects and sends nothing. On Linux, the listening program does not notice it.
 func answersTCP(ctx context.Context, all []netip.AddrPort, timeout time.Duration) (at int, err error) {
 	c, at, err := dial(ctx, &net.Dialer{Timeout: timeout, Control: holdBack, KeepAlive: -1}, all)
 	if err == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// What one device may have open.
+// Limits per device.
 const (
 	tcpPerDevice = 1024
 	udpPerDevice = 1024
@@ -23,7 +23,7 @@ const (
 	udpSpare = 2 * time.Second
 )
 
-// table bounds what is open, of each device and of all together.
+// table limits the open connections and flows, per device and in total.
 type table struct {
 	perDevice, most int
 	spare           time.Duration
@@ -58,7 +58,8 @@ func (o *open) silence(now time.Time) time.Duration {
 	return time.Duration(now.UnixMilli()-o.used.Load()) * time.Millisecond
 }
 
-// add notes something open. It returns false if there is no room, and closes what was silent for longest if that makes some.
+// add registers a connection or flow. If the table is full, it closes the one that was idle longest. It returns false if none was idle long
+// enough.
 func (t *table) add(of owner, closer func()) (*open, bool) {
 	of.ip = of.network.Primary(of.ip)
 	o := &open{owner: of, close: closer}

@@ -14,7 +14,7 @@ type Counters struct {
 	Accepted uint64 // connections
 	Begun    uint64 // UDP flows
 	Failed   uint64 // connections and flows without a target that answers
-	Full     uint64 // connections and flows of devices that had too many, or while all had
+	Full     uint64 // connections and flows refused at a limit
 	Lost     uint64 // UDP packets without a target
 
 	ToTargets, ToDevices uint64 // bytes

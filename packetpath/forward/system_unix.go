@@ -18,7 +18,7 @@ func mostOpen() int {
 	return int(min(files.Cur/8, 1<<14))
 }
 
-// receive waits for a packet. It takes a buffer only when there is one, because most flows rest.
+// receive waits for a packet. It takes a buffer only when a packet has arrived, because most flows are idle.
 func receive(socket syscall.RawConn) (b *[largeBuffer]byte, n int, err error) {
 	closed := socket.Read(func(fd uintptr) bool {
 		b = buffers.Get().(*[largeBuffer]byte)

@@ -21,8 +21,8 @@ type Conn interface {
 
 const (
 	dialTimeout = 10 * time.Second
-	// halfClosedIdle ends a connection that one side has closed, when the other side is silent. Nothing else notices there that a device is
-	// gone. A connection that is open both ways has no limit: keepalives find the dead ones, and an SSH session may rest for days.
+	// halfClosedIdle ends a half-closed connection whose other side is silent, because nothing else detects a vanished device there. Fully
+	// open connections have no limit: keepalives find dead ones, and an SSH session may be idle for days.
 	halfClosedIdle = time.Hour
 )
 
@@ -109,7 +109,7 @@ func (f *Forwarder) join(device, target Conn, o *open) {
 	_ = target.Close()
 }
 
-// Buffers of a connection: most rest most of the time, and a few carry nearly all bytes.
+// Buffer sizes. Most connections are idle, and a few carry nearly all bytes.
 const (
 	smallBuffer = 2 << 10
 	largeBuffer = 64 << 10

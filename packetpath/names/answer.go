@@ -21,7 +21,7 @@ const (
 	maxChain = 8
 )
 
-// found is what there is of a name.
+// found is the result of looking up a name.
 type found struct {
 	rrs    []dns.RR // of the type that was asked for, or an alias; the caller sets their names
 	exists bool
@@ -99,7 +99,7 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string)
 	return ""
 }
 
-// find returns what the network has of a name. The name is canonical.
+// find looks up a canonical name in the network.
 func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found {
 	if rest, ok := strings.CutSuffix(name, ix.domain); ok && (rest == "" || strings.HasSuffix(rest, ".")) {
 		f := z.local(set, ix, strings.TrimSuffix(rest, "."), kind)
@@ -109,8 +109,8 @@ func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found
 	if p, more, ok := reversed(name); ok {
 		return z.reverse(set, ix, name, kind, p, more)
 	}
-	// Programs that do not append the domain ask for the name alone. So do phones, which send all queries here. The names of all top-level
-	// domains have no addresses, and so nothing is hidden.
+	// Programs that do not append the domain ask for the name alone. So do phones, which send all queries here. Top-level domains have no
+	// addresses, so this hides no public name.
 	if strings.Count(name, ".") == 1 && (kind == dns.TypeA || kind == dns.TypeAAAA) {
 		if f := z.own(set, ix, strings.TrimSuffix(name, "."), kind); f.exists {
 			f.zone = name
@@ -120,13 +120,13 @@ func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found
 	return found{}
 }
 
-// local returns what there is of a name in the domain, without the domain.
+// local looks up a name that is relative to the domain.
 func (z *zone) local(set *network.Set, ix *index, rel string, kind uint16) found {
 	f := z.own(set, ix, rel, kind)
 	if f.exists || !ix.wildcards {
 		return f
 	}
-	// A wildcard stands for all names under its parent, but for those that exist and what is under them.
+	// A wildcard stands for all names under its parent, except existing names and their subdomains.
 	for name, more := rel, true; more; {
 		child := name
 		if _, name, more = strings.Cut(name, "."); !more {
@@ -146,7 +146,7 @@ func (z *zone) local(set *network.Set, ix *index, rel string, kind uint16) found
 	return f
 }
 
-// own returns what there is of exactly this name.
+// own looks up exactly this name, without wildcards.
 func (z *zone) own(set *network.Set, ix *index, rel string, kind uint16) (f found) {
 	if rel == "" {
 		f = found{rrs: ix.authority(kind), exists: true}
@@ -198,7 +198,7 @@ func hostOf(rel string) string {
 	return strings.Join(labels, ".")
 }
 
-// reverse returns what there is of a reverse name.
+// reverse looks up a reverse name.
 func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p netip.Prefix, more bool) (f found) {
 	top, ours := authority(ix.network, p)
 	if rrs, ok := ix.records[name]; ok {

@@ -20,7 +20,7 @@ const (
 	defaultPatience = 4500 * time.Millisecond
 	// nextAfter is how long one resolver has for its answer before the next one is asked, too.
 	nextAfter = 500 * time.Millisecond
-	// minAttempts bounds what a lost packet does if there are fewer resolvers.
+	// minAttempts is the least number of attempts, so that one lost packet does not fail a query.
 	minAttempts = 3
 
 	maxForwards       = 1000 // under way
@@ -32,7 +32,7 @@ func resolvers(n *network.Network) (all []netip.AddrPort) {
 	for _, s := range n.Resolvers {
 		to, err := netip.ParseAddrPort(s)
 		if err != nil {
-			continue // the log takes no such resolver
+			continue // the log accepts only valid resolvers
 		}
 		if _, own := n.Service(to.Addr()); !own {
 			all = append(all, to)
@@ -41,7 +41,8 @@ func resolvers(n *network.Network) (all []netip.AddrPort) {
 	return all
 }
 
-// forward completes a reply with what the resolvers of the network answer about a name. It keeps nothing: resolvers and devices do.
+// forward completes a reply with what the resolvers of the network answer about a name. It caches nothing, because resolvers and devices
+// do.
 func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from netip.Addr, tcp bool) {
 	n := z.names
 	ask := slices.DeleteFunc(slices.Clone(z.index.Load().resolvers), func(to netip.AddrPort) bool { return to.Addr() == from })
@@ -65,7 +66,7 @@ func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from net
 	m.CheckingDisabled = q.CheckingDisabled
 	opt := q.IsEdns0()
 	m.SetEdns0(maxPacket, opt != nil && opt.Do())
-	// The same question is asked once at a time. If a resolver sends it back to us, both wait for each other until one gives up, and nothing grows.
+	// Equal queries share one lookup. So a resolver that sends the query back causes a timeout, not a growing loop.
 	key := fmt.Sprint(z.id, m.Question[0], m.CheckingDisabled, m.IsEdns0().Do(), tcp, ask)
 	v, _, _ := n.asked.Do(key, func() (any, error) { return z.ask(ctx, ask, m, tcp), nil })
 	up := v.(*dns.Msg)

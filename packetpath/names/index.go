@@ -37,7 +37,7 @@ type zone struct {
 	whole   int  // items after all devices were read
 }
 
-// index finds what has a name, at one index of the log. It never changes.
+// index maps names to devices and records, at one index of the log. It is immutable.
 type index struct {
 	at        uint64
 	network   *network.Network // nil: it does not exist
@@ -45,13 +45,13 @@ type index struct {
 	server    string           // name of the service that answers
 	services  map[string]*network.Service
 	resolvers []netip.AddrPort
-	records   map[string][]dns.RR // by name; nothing: there are names under it
+	records   map[string][]dns.RR // by name; an empty list: only subdomains exist
 	wildcards bool                // some records have wildcards
 	devices   *btree.BTreeG[item]
 }
 
-// item is a device that had a name when it changed last. Readers check it in the present Set. So nobody must remove the items of devices that
-// were renamed or removed at once. Devices with the same name are in the order in which they came.
+// item is a device under the name that it had at its last change. Readers check it against the current Set, so stale items can be removed
+// later. Devices with the same name are ordered by arrival.
 type item struct {
 	hash    uint64
 	created int64
@@ -66,7 +66,7 @@ const degree = 16
 
 var seed = maphash.MakeSeed()
 
-// hashOf returns the hash of a name, or of there being names under it.
+// hashOf returns the index key of a name, or the key for its subdomains.
 func hashOf(name string, under bool) uint64 {
 	h := maphash.String(seed, name)
 	if under {
@@ -105,7 +105,7 @@ func (n *Names) follow(z *zone) (*network.Set, *index) {
 	} else if next.network != e.Network {
 		next.configure(e.Network, n.log)
 	}
-	// Names can end in the domain, so another one changes them.
+	// A device's name may end in the domain, so a new domain changes the index.
 	if z.tree == nil || next.domain != domain || z.tree.Len() > 2*z.whole+1000 || z.stale.Load() {
 		z.stale.Store(false)
 		z.tree = btree.NewG(degree, byHash)
@@ -203,7 +203,7 @@ func (z *zone) device(set *network.Set, ix *index, name string) *network.Device 
 	return z.named(set, ix, name, false)
 }
 
-// nameOf returns the name of a device, relative to the domain: its own, unless that leads elsewhere.
+// nameOf returns the name of a device, relative to the domain: its own, unless that resolves to something else.
 func (z *zone) nameOf(set *network.Set, ix *index, d *network.Device) string {
 	name := hostName(d.Name, strings.TrimSuffix(ix.domain, "."))
 	elsewhere := func(rr dns.RR) bool {

@@ -36,7 +36,7 @@ const (
 // ownSuffixes are what systems append to the names of machines.
 var ownSuffixes = []string{"local", "lan", "localdomain"}
 
-// hostName returns the DNS name of what people named s, relative to the domain of its network; "": none.
+// hostName converts a display name to a DNS name, relative to the domain of its network; "": none.
 func hostName(s, domain string) string {
 	if !strings.Contains(s, ".") {
 		return label(s)
@@ -75,7 +75,7 @@ func cutSuffixFold(s, suffix string) (string, bool) {
 	return s, false
 }
 
-// label returns the label of a DNS name that stands for s; "": none. The label of a label is the same.
+// label converts s to a DNS label; "": none. A valid label stays unchanged.
 func label(s string) string {
 	if isLabel(s) {
 		return s

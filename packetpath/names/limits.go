@@ -15,12 +15,12 @@ import (
 const (
 	queryRate            = 50_000 // per second
 	queryBurst           = 50_000
-	oddName              = 100 // queries that one counts as whose name must be translated
+	oddName              = 100 // cost, in queries, of one whose name must be translated
 	maxDeviceConnections = 20
 	maxConnections       = 1000
 )
 
-// client is what a device has under way. Very few devices share one with another.
+// client holds the limits of a device. In rare cases two devices share one.
 type client struct {
 	queries     packetpath.Bucket
 	forwards    atomic.Int32

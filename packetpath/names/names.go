@@ -49,7 +49,7 @@ type Names struct {
 	at    uint64    // index of the log that the zones follow up to
 }
 
-// Counters count queries by what became of them.
+// Counters count queries by result.
 type Counters struct {
 	Answered  uint64 // from the log, also if the name has no such record
 	NXDomain  uint64 // no such name in the network

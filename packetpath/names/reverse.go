@@ -15,7 +15,7 @@ const (
 	reverse6 = "ip6.arpa."
 )
 
-// reversed returns the addresses that a reverse name is about, and whether something stands before them. The name is in lower case.
+// reversed returns the prefix that a lower-case reverse name stands for, and whether further labels precede it.
 func reversed(name string) (p netip.Prefix, more, ok bool) {
 	rest, v4 := strings.CutSuffix(name, reverse4)
 	if !v4 {

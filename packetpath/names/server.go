@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// maxPacket is the size that answers over UDP have at most: no path is too narrow for it.
+	// maxPacket is the largest answer over UDP. It fits the MTU of any path.
 	maxPacket = 1232
 	// idle is how long a connection may be silent.
 	idle = 10 * time.Second
@@ -150,7 +150,7 @@ func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) 
 	return true
 }
 
-// recover ends a panic: one query must not end a root that others need.
+// recover stops a panic, so that one query cannot crash the root.
 func (s *server) recover(q *dns.Msg) {
 	if p := recover(); p != nil {
 		atomic.AddUint64(&s.names.counters.Failed, 1)

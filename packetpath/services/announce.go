@@ -22,7 +22,7 @@ type announced struct {
 	device  vl1.Address
 }
 
-// announce does so until ctx ends.
+// announce sends these answers until ctx ends.
 func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
 	tick := time.NewTicker(announceTick)
 	defer tick.Stop()

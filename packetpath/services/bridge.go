@@ -7,8 +7,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// bridged are machines behind devices that bridge another network into this one. Nobody gave them their addresses, so the first that uses
-// an address has it until it is silent for a while.
+// bridged are machines behind devices that bridge another network into this one. The controller does not assign their addresses. So the
+// first machine that uses an address keeps it until it falls silent.
 type bridged struct {
 	mu  sync.Mutex // guards all
 	all map[netip.Addr]machine

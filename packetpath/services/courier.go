@@ -18,7 +18,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// courier handles all packets from and to its share of the devices, in order. One goroutine owns what is below the queues.
+// courier handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
 type courier struct {
 	*Services
 	in     chan received
@@ -59,7 +59,7 @@ type device struct {
 
 const (
 	queueSize = 4096
-	maxQueued = queueSize / 2 // of one device, and those that share its number
+	maxQueued = queueSize / 2 // per device; devices with the same hash share the limit
 	// Devices read one packet of credentials a second.
 	tellEvery = 1100
 	// forgetAfter is how long, in ms, a device without packets is remembered.
@@ -187,9 +187,9 @@ func (c *courier) receive(r *received) {
 			c.counters.inc(Lacked)
 		}
 		if d := c.devices[r.device.Address]; !set.Authorizes(r.device.Address) || d != nil && c.now-d.told < tellEvery {
-			return // it gets nothing, and to look at all networks takes long
+			return // it would get no answer, and searching all networks is slow
 		}
-		// The device shows its own before its first frame, also after it has started again. Then it may have forgotten ours.
+		// A device sends its credentials before its first frame, also after a restart. So it may have forgotten those of the root.
 		if shared := c.shared(set, *nodes, &r.device, n); len(shared) > 0 {
 			d := c.know(&r.device)
 			d.way = r.way
@@ -226,7 +226,7 @@ func (c *courier) receive(r *received) {
 	}
 }
 
-// frame answers what is not for the IP stack, and reports whether the rest is.
+// frame handles frames that are not for the IP stack, and returns true for those that are.
 func (c *courier) frame(n *node, set *network.Set, record *network.Device, d *device, f *frame, b []byte) bool {
 	conf := n.conf.Load()
 	behind := f.from // the MAC of a machine behind the device; zero: it is the device itself
@@ -341,7 +341,7 @@ func (c *courier) tell(n *node, set *network.Set, record *network.Device, d *dev
 	return true
 }
 
-// shared returns the nodes of networks that a device is in. first is the first one if it is not nil and the device is in it.
+// shared returns the nodes of the networks that a device is in. If first is among them, it leads the list.
 func (c *courier) shared(set *network.Set, nodes map[vl2.NetworkID]*node, who *vl1.Identity, first *node) (list []*node) {
 	for id, n := range nodes {
 		if _, ok := member(set, id, who); !ok {

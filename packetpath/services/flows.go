@@ -23,9 +23,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// A TCP connection lives in the IP stack of one member, its owner, and a UDP flow to a target in a socket of one. The device may be handed to
-// another member at any time. That one passes the packets of the device on to the owner. Answers find the way back by themselves: see
-// [packetpath.Messenger.Tell].
+// Each TCP connection and UDP flow lives at one member, its owner. The device may be handed off at any time. Its new member then forwards
+// its packets to the owner. Replies need no such state: see [packetpath.Messenger.Tell].
 //
 //   - A member tells all others which connections of a device it owns, once they are a second old. It repeats that, so a lost message does no
 //     harm.
@@ -237,7 +236,7 @@ func (f *flows) others(yield func(*fsm.Member) bool) {
 	}
 }
 
-// choose returns the owner of a new connection: this member, or the nearest one with a target that answers if that of this member does not.
+// choose returns the owner of a new connection: this member if its target is healthy, otherwise the nearest member with a healthy target.
 func (f *flows) choose(p *forward.Port) owner {
 	best, distance := f.self(), 0.0
 	if p.Service == "" || f.Forwarder == nil || f.Forwarder.Healthy(*p) {
@@ -562,7 +561,7 @@ func (r *reader) tuple() (t tuple) {
 	return t
 }
 
-// list tells all others what this member owns of a device.
+// list announces to all members which connections of a device this member owns.
 func (f *flows) list(device vl1.Address, own []tuple) {
 	var b []byte
 	for i := range own {
@@ -631,7 +630,7 @@ func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 	n.into(protocolOf(t.service.Addr()), buffer.NewViewWithData(packet))
 }
 
-// listed notes what another member owns of a device.
+// listed records which connections of a device another member owns.
 func (f *flows) listed(device vl1.Address, of owner, r *reader) {
 	if of.member == f.Member || f.down(of) {
 		return

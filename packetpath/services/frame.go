@@ -47,7 +47,7 @@ func networkOf(verb vl1.Verb, b []byte) (id vl2.NetworkID, ok bool) {
 // Flags of frames.
 const (
 	frameHasMembership = 0x01
-	extCopy            = 0x0e // of EXT_FRAME: a rule made a copy of a frame to somebody else
+	extCopy            = 0x0e // of EXT_FRAME: a rule made a copy of a frame to another device
 	multicastLimit     = 0x02 // of MULTICAST_FRAME: fields that are there
 	multicastSource    = 0x04
 )

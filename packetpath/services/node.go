@@ -143,7 +143,7 @@ func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 	return ipv6.ProtocolNumber
 }
 
-// update makes the node what a network says.
+// update makes the node match the settings of a network.
 func (n *node) update(e *network.Entry) {
 	if old := n.conf.Load(); old != nil && old.Network == e.Network {
 		return
@@ -166,7 +166,7 @@ func (n *node) update(e *network.Entry) {
 	}
 }
 
-// apply makes the stack what a network says.
+// apply makes the IP stack match the settings of a network.
 func (n *node) apply(c *conf) {
 	ended := map[netip.AddrPort]bool{}
 	for s, end := range n.sockets {
@@ -216,8 +216,8 @@ func (n *node) reset(ports map[netip.AddrPort]bool) {
 	}
 }
 
-// addressesOf returns the addresses of a service. Names are also answered at those that follow from the root's own address: devices find
-// these without asking anybody.
+// addressesOf returns the addresses of a service. A DNS service also has the addresses that are computed from the root's ZeroTier address,
+// which devices can resolve on their own.
 func (n *node) addressesOf(e *network.Network, s *network.Service) []netip.Addr {
 	ips := slices.Clone(s.Addresses)
 	if s.Names && e.RFC4193 {
@@ -341,7 +341,7 @@ func holder(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, b
 	return a, ok && a != 0
 }
 
-// shown is what the root shows to devices.
+// shown holds the credentials that the root presents to devices.
 type shown struct {
 	conf   *conf
 	made   time.Time
@@ -349,7 +349,8 @@ type shown struct {
 	*vl2.Credentials
 }
 
-// credentials returns those that the root shows now. Devices take only what was issued within the network's window of their own.
+// credentials returns the current credentials of the root. Devices accept them only if their own were issued within the network's window of
+// these.
 func (n *node) credentials() *shown {
 	c := n.conf.Load()
 	fresh := func(s *shown) bool { return s != nil && s.conf == c && time.Since(s.made) < c.EffectiveWindow()/4 }

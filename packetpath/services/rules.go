@@ -33,7 +33,7 @@ func newRules(n *network.Network) rules {
 			r.tags[t.ID] = t.Default
 		}
 	}
-	r.all, _ = vl2.DecodeRules(n.Rules) // the log takes no others
+	r.all, _ = vl2.DecodeRules(n.Rules) // the log accepts only valid rules
 	for i := range n.Capabilities {
 		c := &n.Capabilities[i]
 		list, _ := vl2.DecodeRules(c.Rules)
@@ -53,7 +53,7 @@ func newRules(n *network.Network) rules {
 	return r
 }
 
-// flow says whose frame it is. The root has the tags that all devices have.
+// flow describes the sender and the recipient of a frame. The root has the default tags.
 type flow struct {
 	device  *network.Device
 	to      mac  // of the frame; zero: that of the recipient
@@ -95,7 +95,7 @@ func (c *conf) pass(self vl1.Address, selfMAC mac, f flow, etherType uint16, con
 			return (c.all || slices.Contains(own, c.id)) && vl2.Evaluate(c.rules, &v, f.inbound).Action == vl2.ActionAccept
 		})
 	}
-	return false // a redirect sends it to somebody else
+	return false // a redirect sends it to another device
 }
 
 func (r *rules) tagsOf(own []vl2.Tag) map[uint32]uint32 {

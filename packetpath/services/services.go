@@ -179,7 +179,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	}
 }
 
-// follow makes the nodes what the log says. It calls start before the first one, and reports whether there are any.
+// follow makes the nodes match the log. It calls start before it creates the first one, and reports whether there are any.
 func (s *Services) follow(ctx context.Context, set *network.Set, start func()) bool {
 	var old map[vl2.NetworkID]*node
 	if p := s.nodes.Load(); p != nil {

@@ -21,7 +21,7 @@ type staying struct {
 }
 
 const (
-	lookEvery    = 250 * time.Millisecond // at what is left before a stop
+	lookEvery    = 250 * time.Millisecond // between two counts of the remaining peers
 	drainTimeout = 2 * time.Second
 )
 

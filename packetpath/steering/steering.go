@@ -43,7 +43,7 @@ var (
 	_ admin.Drains   = (*Steering)(nil)
 )
 
-// New returns the control side of a packet path. It belongs before [cluster.Cluster.Run].
+// New returns the control side of a packet path. Call it before [cluster.Cluster.Run].
 func New(root *packetpath.Root, c *cluster.Cluster, dir *datadir.Dir, log *slog.Logger) *Steering {
 	s := &Steering{root: root, cluster: c, dir: dir, log: log}
 	if c.Network == nil {

@@ -31,7 +31,7 @@ import (
 type Options struct {
 	Listeners []net.Listener
 	Root      vl1.Address       // this root
-	Planet    func() *vl1.World // the planet in use, or nil; a new one has a new address
+	Planet    func() *vl1.World // the planet in use, or nil; a new planet is a new pointer
 	Limits    Limits
 	Most      int // connections of all addresses
 	Logger    *slog.Logger

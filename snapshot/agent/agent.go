@@ -24,7 +24,7 @@ type State struct {
 	Release func()
 }
 
-// Options are the needs of an [Agent]. All are required but Secrets and Seal.
+// Options configure an [Agent]. Only Secrets and Seal are optional.
 type Options struct {
 	Store   Store
 	Cluster string // ID, 32 hexadecimal digits
@@ -89,8 +89,8 @@ const (
 	slowList   = 10 * time.Second // after which a store that has not listed its files is a problem
 )
 
-// Run makes backups while this member leads, until the context ends. It does not wait for a store that does not answer then: what the
-// store has of the archive is not complete and does not count.
+// Run makes backups while this member leads, until ctx ends. At the end it does not wait for a silent store: an incomplete archive is never
+// used.
 func (a *Agent) Run(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
@@ -193,7 +193,7 @@ func (a *Agent) next(ctx context.Context) (time.Time, error) {
 	a.note(func(*Status) { a.asked = time.Time{} })
 	now := a.o.Now()
 	for _, b := range all {
-		// An archive of the future was dated by a wrong clock.
+		// A date in the future comes from a wrong clock.
 		if age := now.Sub(b.Taken); age >= 0 {
 			return now.Add(a.o.Every - age), err // by the monotonic clock: the other one may be set meanwhile
 		}
@@ -235,7 +235,7 @@ func (a *Agent) Once(ctx context.Context) error {
 	return nil
 }
 
-// pruneError reports old archives that stay although they should go. The new one is good.
+// pruneError means that old archives could not be removed. The new one is good.
 type pruneError struct{ err error }
 
 func (e *pruneError) Error() string { return "remove old backups: " + e.err.Error() }
@@ -352,15 +352,14 @@ func (a *Agent) prune(ctx context.Context, good string) error {
 	return errors.Join(errs...)
 }
 
-// Keep says which archives stay: the Last newest, and the newest of each of so many hours, days, weeks and months that have one.
-// Weeks begin on Monday, and all periods are those of UTC.
+// Keep is the retention policy: the Last newest archives, and the newest of each of the given number of hours, days, weeks and months. Only
+// periods with an archive count. Periods are in UTC, and weeks begin on Monday.
 type Keep struct{ Last, Hourly, Daily, Weekly, Monthly int }
 
 // choose reports which archives stay. The one named good always does.
 //
-// The rules are applied twice, and what either keeps stays. By log index, because a clock that was wrong has dated archives wrongly: those of
-// the future would push out all that follow, and those of the past would go at once. By date, because a cluster that was restored from an old
-// archive counts its log from there. Both choose the same unless one of these has happened.
+// The rules run twice, and an archive stays if either run keeps it. The order by log index protects against wrong clocks. The order by date
+// protects against a restore, which sets the index back. Normally both runs agree.
 func (k Keep) choose(all []Backup, good string) []bool {
 	keep := make([]bool, len(all))
 	order := make([]int, len(all))

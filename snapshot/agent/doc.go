@@ -1,7 +1,7 @@
 // Package agent makes backups on a schedule: the leader writes an archive to a [Store], reads it back from there, verifies it, records it in the
 // log, and removes old ones.
 //
-// In flow a state and secrets (functions of [Options]); out flow archives, with names that every member's agent recognizes:
+// The agent gets the state and the secrets through [Options]. It writes archives under names that every member recognizes:
 //
 //	NAME-CLUSTER-20261122T170501Z-i1234567.rootd
 //

@@ -132,8 +132,8 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 	return s.explain(err)
 }
 
-// removePartial removes uploads of the cluster whose archive is called name that a crash has left unfinished. They cost money, and no list of
-// objects shows them.
+// removePartial removes unfinished uploads that a crash has left, for the same cluster as the archive name. They cost money, and object
+// listings do not show them.
 func (s *S3) removePartial(ctx context.Context, name string) {
 	own, ok := parseName(File{name, minArchive})
 	if !ok {

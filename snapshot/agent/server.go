@@ -50,7 +50,7 @@ const (
 	storeLength = 64 // of a store's name in the log
 )
 
-// NewServer returns a server. It belongs before [cluster.Cluster.Run].
+// NewServer returns a server. Call it before [cluster.Cluster.Run].
 func NewServer(c *cluster.Cluster, dir *datadir.Dir, o ServerOptions, log *slog.Logger) *Server {
 	s := &Server{cluster: c, o: o, started: time.Now(), log: log}
 	c.Calls.HandleStream(callState, func(ctx context.Context, w io.Writer) error {
@@ -104,7 +104,7 @@ func (s *Server) Status() Status {
 	return s.agent.Status()
 }
 
-// Problem explains what is wrong with the backups, "" if nothing is: see Overdue, and before that the last failure of this member.
+// Problem returns this member's last backup failure, or else the result of Overdue.
 func (s *Server) Problem(now time.Time) string {
 	why := s.Overdue(now)
 	if problem := s.Status().Problem; why == "" && problem != "" {

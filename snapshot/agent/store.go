@@ -113,7 +113,7 @@ func sortBackups(all []Backup) {
 	})
 }
 
-// minArchive is less than any archive has. A smaller file is what is left of one, and must not count as a backup.
+// minArchive is smaller than any valid archive. A smaller file is truncated, and must not count as a backup.
 const minArchive = 2 << 10
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9.-]+-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-i([0-9]+)\.rootd$`)

@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// ArchiveOptions are the needs of [FromArchive]. Progress, Logger and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, Logger and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.

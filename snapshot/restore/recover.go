@@ -17,7 +17,7 @@ import (
 
 func memberID(id uint16) table.MemberID { return table.MemberID(id) }
 
-// MemberOptions are the needs of [FromMember]. Dir and Now are required.
+// MemberOptions configure [FromMember]. Dir and Now are required.
 type MemberOptions struct {
 	Dir    string // data directory of a stopped member
 	Force  bool   // even if the other members have a quorum

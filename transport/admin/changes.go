@@ -13,7 +13,7 @@ import (
 
 // Recorder is implemented by a [Source] that remembers who changed what. The server records each request that changed something.
 type Recorder interface {
-	// Record returns when the log has the record, or when it cannot have it soon.
+	// Record returns when the log has the record, or after a short timeout.
 	Record(ctx context.Context, by, what string)
 	// Changes returns the last ones, the latest first.
 	Changes(ctx context.Context) ([]ChangeRecord, error)

@@ -19,14 +19,14 @@ type DeviceQuery struct {
 	Network vl2.NetworkID `query:"network"` // zero: of all networks
 	Search  string        `query:"search"`  // the beginning of the address, or a part of the name
 	Waiting bool          `query:"waiting"` // only those that wait to be authorized
-	After   vl1.Address   `query:"after"`   // only addresses behind this one; for a network
+	After   vl1.Address   `query:"after"`   // only greater addresses; applies within one network
 	Limit   int           `query:"limit"`   // 0: 50
 }
 
 // FoundDevices are devices in the order of their networks and addresses.
 type FoundDevices struct {
 	Devices []FoundDevice `json:"devices"`
-	More    bool          `json:"more"` // there are others behind them
+	More    bool          `json:"more"` // further devices match
 }
 
 // FoundDevice is a device in one of its networks.

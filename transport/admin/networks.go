@@ -81,7 +81,7 @@ type AddressPool struct {
 	Last  netip.Addr `json:"last"`
 }
 
-// DNS is what devices that allow it resolve through the network.
+// DNS is the domain and the servers that devices use, if they allow managed DNS.
 type DNS struct {
 	Domain  string       `json:"domain,omitempty"`
 	Servers []netip.Addr `json:"servers,omitempty"`
@@ -110,11 +110,12 @@ type NetworkCapability struct {
 	Rules   []vl2.Rule `json:"rules"`
 }
 
-// Change changes those settings that Set names as JSON does, such as "name" or "routes". What is not named stays.
+// Change changes the settings that Set lists by their JSON names, such as "name" or "routes". All others stay.
 type Change struct {
 	Set []string      `json:"set"`
 	ID  vl2.NetworkID `json:"id,omitzero"` // of a new network; zero: a free one is chosen
-	// Revision is that of the network for which the change was made. It is refused for another one. Zero: any.
+	// Revision is the revision of the network that the change is based on. If the network has another one, the change is refused. Zero:
+	// any.
 	Revision uint64 `json:"revision,omitempty"`
 	NetworkSettings
 }
@@ -123,7 +124,7 @@ type Change struct {
 type Device struct {
 	Address vl1.Address `json:"address"`
 	DeviceSettings
-	IPs          []netip.Prefix `json:"ips"`                // what it really has: needs a route, and the authorization
+	IPs          []netip.Prefix `json:"ips"`                // addresses in effect: the device is authorized, and a route covers them
 	DNSName      string         `json:"dns_name,omitempty"` // if a service of the network answers for names
 	Identity     string         `json:"identity,omitempty"`
 	Created      time.Time      `json:"created"`
@@ -154,12 +155,12 @@ type DeviceTag struct {
 	Value uint32 `json:"value"`
 }
 
-// DeviceChange changes those settings that Set names, or forgets the device. A device that is not known becomes so.
+// DeviceChange changes the settings that Set lists, or removes the device. An unknown device is added.
 type DeviceChange struct {
 	Address vl1.Address `json:"address"`
 	Forget  bool        `json:"forget,omitempty"`
 	Set     []string    `json:"set"`
-	// Identity is the public identity that alone may use the address; without one, the first device that proves it.
+	// Identity is the only identity that may use the address. If it is empty, the first device that proves the address gets it.
 	Identity string `json:"identity,omitempty"`
 	// Waiting adds a device, with its Identity, that asked another controller and that nobody has decided about. It has no settings.
 	Waiting bool `json:"waiting,omitempty"`

@@ -57,7 +57,7 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	return all
 }
 
-// problem returns what the others see of a member. Without an ID, there is none.
+// problem returns the problem of a member as the others see it. An empty ID means none.
 func (m *Member) problem() Problem {
 	p := Problem{Member: m.Name, Heard: m.LastReport}
 	switch {

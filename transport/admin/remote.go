@@ -194,11 +194,11 @@ type PlanetLinkRequest struct {
 	Life int64 `json:"life_s"`
 }
 
-// PlanetLink is a link to a script for shells. With /windows at its end it is that for Windows, with /planet the planet itself.
+// PlanetLink is a link to the install script for shells. Append /windows for the Windows script, or /planet for the planet itself.
 type PlanetLink struct {
 	URL     string    `json:"url"` // a secret
 	Expires time.Time `json:"expires"`
-	Pin     string    `json:"pin,omitempty"` // for --pinnedpubkey of curl, if the certificate is from no authority
+	Pin     string    `json:"pin,omitempty"` // for curl's --pinnedpubkey, if the certificate is self-signed
 }
 
 var planetLink = value("POST /v1/planet/link", "make planet link", "Make a link at which devices fetch the planet", Links.PlanetLink)

@@ -73,7 +73,7 @@ type restoreNetworksRequest struct {
 	Archive io.Reader `body:"an archive"`
 }
 
-// The route is not that of restore: an older rootd would not know the options, and restore everything.
+// This is a separate route, because an older rootd would ignore the options of the restore route and restore everything.
 var restoreNetworks = declare("PUT /v1/restore/networks", "restore networks",
 	"Restore virtual networks of an archive alone; with dry_run, return what would change",
 	func(s Restores, ctx context.Context, q *restoreNetworksRequest) (*NetworksRestoration, error) {

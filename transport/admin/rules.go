@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
 
-// RuleFile is what rules are as JSON. What ZeroTier's own compiler writes has the same below "config".
+// RuleFile is the JSON form of rules. ZeroTier's own compiler writes the same fields under "config".
 type RuleFile struct {
 	Rules        []vl2.Rule          `json:"rules"`
 	Tags         []NetworkTag        `json:"tags"`
@@ -64,7 +64,7 @@ func ParseRules(b []byte) (*Change, error) {
 	return c, nil
 }
 
-// jsonPlace adds the line to an error that knows how far it came.
+// jsonPlace adds the line number to a JSON error that has an offset.
 func jsonPlace(b []byte, err error) error {
 	if s, ok := err.(*json.SyntaxError); ok { //nolint:errorlint // it comes straight from Unmarshal
 		before := b[:min(int(s.Offset), len(b))]

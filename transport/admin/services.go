@@ -15,7 +15,7 @@ import (
 // NetworkService is what every member offers at addresses of a network.
 type NetworkService struct {
 	Name      string           `json:"name"`           // a label of a DNS name
-	Addresses []netip.Addr     `json:"addresses"`      // none, in a change: those that it has, or free ones
+	Addresses []netip.Addr     `json:"addresses"`      // empty in a change: keep the current ones, or choose free ones
 	DNS       bool             `json:"dns"`            // it answers DNS queries about the network
 	Proxy     bool             `json:"proxy_protocol"` // connections to targets begin with a PROXY header, which names the device
 	Forwards  []ServiceForward `json:"forwards"`
@@ -27,7 +27,7 @@ type ServiceForward struct {
 	Protocol string `json:"protocol"` // tcp or udp
 	Port     uint16 `json:"port"`
 	To       string `json:"to"`               // IP address or host name, and port, as members reach it
-	Member   string `json:"member,omitempty"` // the only one that uses it; none: all that have none of their own
+	Member   string `json:"member,omitempty"` // the member that uses this target; empty: the default for all members
 }
 
 // Service returns a service of the network by its name.

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// What operators write, in a command or a form, is read here: routes, pools, DNS, subnets and tags. Errors say how to write it.
+// This file parses routes, pools, DNS settings, subnets and tags from commands and forms. Errors show the right syntax.
 
 // ReadAll reads each text of a list. Empty ones are left out. The error has all mistakes.
 func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err error) {
@@ -73,7 +73,7 @@ func ParseDNS(words []string) (d DNS, err error) {
 	return d, nil
 }
 
-// NewNetwork returns what creates a network whose devices get addresses from a subnet: "" chooses a free one, "none" gives them none.
+// NewNetwork returns the change that creates a network with addresses from a subnet. "" chooses a free subnet; "none" assigns no addresses.
 func NewNetwork(name, subnet string, public bool, all []Network) (*Change, error) {
 	c := &Change{Set: []string{"name", "public"}, NetworkSettings: NetworkSettings{Name: name, Public: public}}
 	for i := range all {

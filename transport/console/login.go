@@ -45,7 +45,7 @@ type Logins struct {
 	sessions map[[32]byte]*session
 }
 
-// session is a person who is logged in, or may become so.
+// session is a login, or a login link that has not been used yet.
 type session struct {
 	user    string
 	role    role

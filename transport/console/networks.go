@@ -50,7 +50,7 @@ func createNetwork(q *request) (string, error) {
 	return "Network " + name + " created", nil
 }
 
-// wrong says that a form was not filled in as it should be.
+// wrong returns the error for invalid input in a form.
 func wrong(err error) error {
 	return &admin.Error{Status: http.StatusBadRequest, Why: err.Error()}
 }
@@ -95,7 +95,7 @@ func inNetwork(run func(*request, *admin.Network) (string, error)) func(*request
 	}
 }
 
-// shownNetwork returns the network if it is as the form showed it.
+// shownNetwork returns the network, unless it has changed since the form was shown.
 func (q *request) shownNetwork() (*admin.Network, error) {
 	n, err := q.network()
 	if err == nil && q.PostForm.Get("revision") != strconv.FormatUint(n.Revision, 10) {

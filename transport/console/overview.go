@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// overview is the first page: what is wrong and how to fix it, then how the cluster is.
+// overview is the first page: what is wrong and how to fix it, then the state of the cluster.
 func overview() *page {
 	return &page{
 		path: "/{$}", template: "overview.html", title: "Overview", tab: "/", every: 2 * time.Second, show: showOverview,

@@ -1,11 +1,10 @@
 // Package console is the web console of a member: pages for people who look after a root and its networks.
 //
-// The pages call the functions of the admin API ([Source]), so nothing can be done here that rootctl does not do in the same way. Each
-// page is one file with the data that it shows and the changes that it offers, and a template in pages/. [Server] stands before all of
-// them: a request without a login reaches no page.
+// The pages call the admin API ([Source]), so they do the same as rootctl. Each page has one file with its data and actions, and a template
+// in pages/. [Server] checks the login before any page runs.
 //
-// A page that changes while people look at it has a part called "live". The browser asks for the page's own address as an event stream,
-// and gets that part again whenever it is different. Pages work without JavaScript, too; then they stand still.
+// A self-updating page has a part called "live". The browser opens the page's own URL as an event stream, and receives that part whenever
+// it changes. Without JavaScript, pages work but do not update.
 //
 // [Logins] and Server may be used from any goroutine. [Server.Run] blocks until its context ends.
 package console
@@ -43,7 +42,7 @@ type Options struct {
 	Fingerprint string         // of a certificate that browsers do not know
 	Session     time.Duration  // life of a login
 	Member      string         // name of this member
-	ID          string         // tells the cookies of members apart that one browser reaches at the same address
+	ID          string         // keeps cookies apart when a browser reaches several members at one address
 }
 
 func (o *Options) cookie() string { return "rootd-" + o.ID }
@@ -88,7 +87,7 @@ type Server struct {
 	mux    *http.ServeMux
 	cross  *http.CrossOriginProtection
 	trends trends
-	life   context.Context // of questions that outlive a page
+	life   context.Context // for background requests that outlive a page
 	end    func()
 
 	adoption cached[*admin.Adoption]
@@ -150,7 +149,7 @@ type view struct {
 	All      bool // and everything else
 }
 
-// Value returns what somebody wrote into a field of a form that was refused, else the given value.
+// Value returns the submitted value of a field if the form was refused, otherwise the given value.
 func (v *view) Value(field string, otherwise any) any {
 	if _, ok := v.Form[field]; ok {
 		return v.Form.Get(field)
@@ -166,7 +165,7 @@ func (v *view) Checked(field string, otherwise bool) bool {
 	return otherwise
 }
 
-// NewServer returns a server that has not started. What it asks in the background ends with ctx.
+// NewServer returns a server that has not started. Its background requests end with ctx.
 func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Logger) *Server {
 	s := &Server{source: source, logins: logins, log: log, mux: http.NewServeMux(), cross: http.NewCrossOriginProtection()}
 	s.life, s.end = context.WithCancel(ctx)
@@ -191,7 +190,7 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 	return s
 }
 
-// ServeHTTP lets only people who are logged in reach a page. Others get the files of the design, and a page that explains how to log in.
+// ServeHTTP lets only people who are logged in reach a page. Others get the static files, and a page that explains how to log in.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
@@ -234,7 +233,7 @@ func plain(w http.ResponseWriter, status int, text string) {
 	fmt.Fprintln(w, text)
 }
 
-// known reports whether the console is meant by a host. A name that somebody else owns could lead browsers here, with pages of theirs.
+// known reports whether a host name belongs to the console. The check prevents DNS rebinding.
 func (s *Server) known(host string) bool {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -244,7 +243,7 @@ func (s *Server) known(host string) bool {
 }
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodGet || r.Header.Get("Sec-Purpose") != "" { // somebody only looks ahead, which must not use up the link
+	if r.Method != http.MethodGet || r.Header.Get("Sec-Purpose") != "" { // a link preview must not use up the link
 		s.stranger(w, "")
 		return
 	}

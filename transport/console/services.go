@@ -31,7 +31,7 @@ func addService(q *request, n *admin.Network) (string, error) {
 		return "", wrong(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs nothing"))
 	}
 	if len(s.Forwards) > 0 && q.session.role < everything {
-		return "", q.forbidden(everything) // it opens what only members reach, also programs on them
+		return "", q.forbidden(everything) // a forward exposes what only members can reach, including their local programs
 	}
 	if _, ok := n.Service(s.Name); ok {
 		return "", admin.Refuse("", "there is a service "+s.Name+" already", "remove it first")

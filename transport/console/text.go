@@ -73,7 +73,7 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%d days", int(d.Hours()/24))
 }
 
-// count writes a number with its thousands apart.
+// count formats a number with thousands separators.
 func count[N int | uint32 | uint64](n N) string {
 	s := strconv.FormatUint(uint64(max(0, n)), 10)
 	for i := len(s) - 3; i > 0; i -= 3 {

@@ -23,7 +23,7 @@ var networkDefaults = object{
 	"authTokens": []any{nil}, "authorizationEndpoint": "", "clientId": "", "ssoEnabled": false,
 }
 
-// computed are fields that a request cannot set: they follow from others, or pass. Clients send them back with the rest of a record.
+// computed are fields that a request cannot set, because they are derived or temporary. Clients send them back with the rest of a record.
 var computed = map[string]bool{
 	"id": true, "nwid": true, "objtype": true, "creationTime": true, "revision": true, "clock": true, "lastModified": true,
 	// of networks
@@ -104,7 +104,7 @@ func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 		}
 	}
 	if was.RulesSource != "" && (slices.Contains(c.Set, "rules") || slices.Contains(c.Set, "tags") || slices.Contains(c.Set, "capabilities")) {
-		c.Set = append(c.Set, "rules_source") // the text of rootctl says something else
+		c.Set = append(c.Set, "rules_source") // the stored source text no longer matches the rules
 	}
 	if c.Extra = extra.add(was.Extra); !bytes.Equal(c.Extra, was.Extra) {
 		c.Set = append(c.Set, "extra")
@@ -166,7 +166,7 @@ func readSetting(c *admin.Change, key string, v any, was *admin.Network) (set st
 	return key, true
 }
 
-// readList reads a setting that is a list. What is no valid entry is left out.
+// readList reads a setting that is a list. It skips invalid entries.
 func readList(c *admin.Change, key string, l []any, was *admin.Network) string {
 	switch key {
 	case "routes":
@@ -314,7 +314,7 @@ func addresses(v any, most int) []netip.Addr {
 // maxText is how many bytes of a name devices and the log take.
 const maxText = 127
 
-// text reads a name: without control characters, and as long as devices take it.
+// text reads a name. It removes control characters, and truncates it to what devices accept.
 func text(v any) string {
 	s := strings.Map(func(c rune) rune {
 		if unicode.IsControl(c) {
@@ -332,7 +332,7 @@ func text(v any) string {
 // extras are fields that only front ends understand. They come back as they were.
 type extras map[string]any
 
-// maxExtras is how many bytes of them a network or a device keeps. What is more is dropped, as the original drops all of them.
+// maxExtras is how many bytes of extras a network or a device keeps. The rest is dropped; the original keeps none.
 const maxExtras = 16 << 10
 
 // add returns the fields that were there with those of a request. One that is null is removed.

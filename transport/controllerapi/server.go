@@ -6,8 +6,8 @@
 //	device.go   devices in networks, which the API calls members, and peers
 //
 // Reads are answered from the member's own view, with or without a quorum. Changes go through the log, and the member's view has them
-// before the answer is sent. Some front ends end when they get an error. So whatever the original takes is taken here, too: what has no
-// sense is left out, not refused.
+// before the answer is sent. Some front ends crash on an error. So this API accepts whatever the original accepts, and ignores invalid
+// values.
 //
 // [NewServer] starts nothing. [Server.Run] serves until its context ends. A Server may be used from any goroutine.
 package controllerapi
@@ -68,8 +68,8 @@ type Controller struct {
 const major, minor, revision = 1, 14, 1
 
 const (
-	// changeWithin is how long a change waits for a leader. ztncui and zero-ui wait for ever, and end when they get an error. Others give up
-	// after five or ten seconds, which is the same to them as an error.
+	// changeWithin is how long a change waits for a leader. ztncui and zero-ui wait for ever, and crash on an error. Others give up after
+	// five or ten seconds, which is the same to them as an error.
 	changeWithin = 9 * time.Second
 
 	maxBody     = 2 << 20
@@ -136,7 +136,7 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, nil, errNotFound) })
 
-	// Networks that the controller itself has joined. rootd is no device, so there are none.
+	// Networks that the controller itself has joined. rootd is not a device, so there are none.
 	get("/network", func(*http.Request) (any, error) { return []string{}, nil })
 	get("/network/{id}", func(*http.Request) (any, error) { return nil, errNotJoined })
 	change(http.MethodDelete, "/network/{id}", func(context.Context, *http.Request, map[string]any) (any, error) { return object{}, nil })
@@ -316,7 +316,7 @@ func parseBody(b []byte) (map[string]any, error) {
 	return m, nil
 }
 
-// merge makes changes that depend on the present state follow each other.
+// merge serializes changes that depend on the current state.
 func (s *Server) merge(ctx context.Context, change func() error) error {
 	select {
 	case s.merging <- struct{}{}:
@@ -393,8 +393,8 @@ func slashed(list []netip.AddrPort) []string {
 	return texts
 }
 
-// joinNetwork answers a front end that makes its controller a device of the network. This controller needs no place there, and the
-// answer says that it got none.
+// joinNetwork answers a front end that joins its controller to a network. rootd does not need to join, and the answer shows that it has
+// not.
 func joinNetwork(_ context.Context, r *http.Request, _ map[string]any) (any, error) {
 	id, err := networkID(r)
 	if err != nil {
@@ -637,7 +637,7 @@ func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string
 	if err != nil {
 		return nil, err
 	}
-	if d = s.one(id, a); d == nil { // zero-ui deletes and changes a device at the same time, and ends if either fails
+	if d = s.one(id, a); d == nil { // zero-ui deletes and changes a device at the same time, and crashes if either fails
 		d = &Device{Device: admin.Device{Address: a, DeviceSettings: admin.DeviceSettings{Addresses: []netip.Addr{}, Capabilities: []uint32{}}}}
 	}
 	return deviceRecord(id, d), nil
@@ -666,7 +666,7 @@ func (s *Server) deleteMember(ctx context.Context, r *http.Request, _ map[string
 		return nil, err
 	}
 	_, err = s.source.ChangeDevices(ctx, &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{{Address: a, Forget: true}}})
-	if err != nil && s.one(id, a) != nil { // else somebody else deleted it, or the first of two attempts has
+	if err != nil && s.one(id, a) != nil { // otherwise another request or an earlier attempt has deleted it
 		return nil, err
 	}
 	return deviceRecord(id, d), nil

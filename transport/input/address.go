@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// AddrPort reads an IP address with a port: "203.0.113.5:9993", "[2001:db8::5]:9993", or with a slash as ZeroTier writes it.
-// The port is the one to propose where it is missing.
+// AddrPort reads an IP address with a port: "203.0.113.5:9993", "[2001:db8::5]:9993", or with a slash as ZeroTier writes it. If the port is
+// missing, the error suggests the given one.
 func AddrPort(s string, port uint16) (netip.AddrPort, error) {
 	s = strings.TrimSpace(s)
 	text := s
@@ -32,8 +32,8 @@ func AddrPort(s string, port uint16) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
 }
 
-// Unbracketed explains what is wrong with an IP address that has no port, or one that cannot be told from it: "2001:db8::1:9993".
-// It returns "" for any other text. The port is the one to propose.
+// Unbracketed explains what is wrong with an IP address whose port is missing or ambiguous, as in "2001:db8::1:9993". It suggests the given
+// port. It returns "" for any other text.
 func Unbracketed(s string, port uint16) string {
 	a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(s, "["), "]"))
 	if err != nil {

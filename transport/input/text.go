@@ -99,7 +99,7 @@ func unquote(s string) string {
 	return s
 }
 
-// Bytes returns the binary content of a file that holds it as it is, in base64 or in hexadecimal digits.
+// Bytes returns the binary content of a file that is raw, base64 or hexadecimal.
 func Bytes(b []byte) []byte {
 	word, err := Word(b)
 	if err != nil || word == "" {

@@ -1,7 +1,7 @@
 // Package install makes what an operator runs on a device to give it the planet.
 //
-// A planet flows in, the text of a script flows out. The scripts need nothing but what the system has: the one for shells carries the planet
-// as arguments of printf, because some routers have no base64. Each script keeps the first planet of the device beside the new one.
+// The scripts need only tools that the system has: the one for shells carries the planet as arguments of printf, because some routers have
+// no base64. Each script keeps the first planet of the device beside the new one.
 package install
 
 import (

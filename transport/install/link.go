@@ -108,8 +108,7 @@ func (l *Links) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	l.log.Info("a device fetched the planet by a link", "source", r.RemoteAddr)
 }
 
-// Certificate returns a certificate for those who have none from an authority, and the pin by which curl knows its key. The key is the same
-// at all members.
+// Certificate returns a self-signed certificate, and the pin of its key for curl. The key is the same at all members.
 func (l *Links) Certificate() (*tls.Certificate, string, error) {
 	raw, err := hkdf.Key(sha256.New, []byte(l.secret), nil, "rootd planet links, TLS", 32)
 	if err != nil {

@@ -117,7 +117,7 @@ func agree(own *ecdh.PrivateKey, other [32]byte) ([]byte, error) {
 	return own.ECDH(public)
 }
 
-// deriveKeys creates the ciphers of a session: there is for datagrams from offerer to answerer.
+// deriveKeys creates the two ciphers of a session. The result "there" is for datagrams from offerer to answerer.
 func deriveKeys(secret, offer, answer []byte) (there, back cipher.AEAD, err error) {
 	keys, err := hkdf.Key(sha256.New, secret, []byte(keySalt), string(offer)+string(answer), 2*keyLen)
 	if err != nil {

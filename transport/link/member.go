@@ -64,7 +64,7 @@ type member struct {
 	failures   int   // of exchanges, in a row
 	fruitless  int   // exchanges since the last datagram came
 	nextTry    int64 // earliest next exchange, link's clock
-	offers     int64 // link's clock when its offers so far are paid for
+	offers     int64 // link's clock when its budget of offers is full again
 
 	streams      []*stream
 	dialing      bool

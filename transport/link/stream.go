@@ -80,7 +80,7 @@ func (l *Link) wantsStream(m *member, now int64) bool {
 	return now >= m.nextDial
 }
 
-// dialSoon allows to connect to a member again: to one with a lower number a little later, because it connects first.
+// dialSoon allows the next connection to a member. A member with a lower number connects first, so the dial to it waits a little longer.
 // The link is locked.
 func (m *member) dialSoon(now int64) {
 	if m.link.o.Self > m.id {

@@ -116,7 +116,7 @@ type Stats struct {
 	Cut                    uint64 // IPv4 messages larger than their path allows, sent in fragments; Linux only
 	BatchWaits             uint64 // times that Read slept to collect datagrams, see [Options.BatchWait]
 	CanSegment             bool   // the kernel accepts runs, as far as known
-	CanCoalesce            bool   // the kernel returns runs, and may
+	CanCoalesce            bool   // the kernel supports UDP_GRO, and it is enabled
 }
 
 // ErrReusePort is returned for [Options.ReusePort] where the system cannot spread peers over sockets.

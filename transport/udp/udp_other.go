@@ -16,7 +16,7 @@ import (
 // maxErrors is how many consecutive errors Read ignores before it returns.
 const maxErrors = 64
 
-// glance is how long a Read waits that must not wait.
+// glance is the short deadline of a Read with [Options.NoWait].
 const glance = 50 * time.Microsecond
 
 // msgTrunc is the flag of a truncated datagram on the BSDs and macOS. (Windows returns an error instead.)

@@ -4,14 +4,14 @@ package vl1
 
 import "golang.org/x/sys/cpu"
 
-// salsaFour writes four blocks after as many double rounds. It needs AVX2. The matrix comes as its diagonals; the number
-// of the first block is their word 8, which must not overflow.
+// salsaFour writes four blocks with the given number of double rounds. It needs AVX2. The matrix comes as its diagonals; the number of the
+// first block is their word 8, which must not overflow.
 //
 //go:noescape
 func salsaFour(out *[salsaFourLen]byte, diagonals *[16]uint32, doubleRounds int)
 
-// salsaSixteen writes so many times sixteen blocks after as many double rounds. It needs AVX-512F. The number of the first
-// block is word 8 of the matrix, which must not overflow.
+// salsaSixteen writes groups of sixteen blocks, with the given number of double rounds. It needs AVX-512F. The number of the first block is
+// word 8 of the matrix, which must not overflow.
 //
 //go:noescape
 func salsaSixteen(out *byte, matrix *[16]uint32, doubleRounds, times int)

@@ -44,7 +44,7 @@ type Route struct {
 	Metric uint16
 }
 
-// Config is what one device gets to know about its network. Credentials are signed already.
+// Config is the network configuration of one device. Its credentials are already signed.
 type Config struct {
 	Network        NetworkID
 	Device         vl1.Address
@@ -75,7 +75,7 @@ const configVersion = 7
 
 // AppendConfig appends the dictionary of a configuration.
 func AppendConfig(d Dictionary, c *Config) Dictionary {
-	const small = 700 // bytes of all that has no list, and of what is escaped in signatures
+	const small = 700 // room for the fixed fields, and for escapes in signatures
 	d = slices.Grow(d, small+len(c.Name)+len(c.Membership)+len(c.Capabilities)+len(c.Tags)+len(c.Ownerships)+24*(len(c.Specialists)+len(c.Routes)+len(c.Addresses))+len(c.Rules))
 	d = d.AppendUint("v", configVersion)
 	d = d.AppendUint("nwid", uint64(c.Network))

@@ -29,8 +29,8 @@ type Verdict struct {
 	Rule   int      // index of the action that decides; -1: none
 }
 
-// Evaluate applies rules to a frame as the sender does, or, inbound, as the receiver. It takes both devices to know each other's tags, and
-// random matches to be true.
+// Evaluate applies rules to a frame as the sender does, or, inbound, as the receiver. It assumes that both devices have each other's tags,
+// and that random matches are true.
 func Evaluate(rules []Rule, f *Frame, inbound bool) Verdict {
 	state := true
 	for i := range rules {
@@ -57,7 +57,7 @@ func Evaluate(rules []Rule, f *Frame, inbound bool) Verdict {
 	return Verdict{ActionBreak, -1}
 }
 
-// match evaluates one match. Some are false for frames that they are not about, also with a not.
+// match evaluates one match. Some are false for frames that they do not apply to, even when negated.
 func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 	in := func(n uint64) bool { return n >= r.From && n <= r.To }
 	isIP := f.Source.IsValid() && f.Dest.IsValid()

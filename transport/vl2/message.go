@@ -27,7 +27,7 @@ type Request struct {
 	Token               string // to join with, which no released client sends
 }
 
-// ErrShort is returned for a message that ends before its time.
+// ErrShort is returned for a truncated message.
 var ErrShort = errors.New("network message too short")
 
 // DecodeRequest reads the payload of a NETWORK_CONFIG_REQUEST.

@@ -85,7 +85,7 @@ var ErrRule = errors.New("bad rule")
 type Rule struct {
 	Type RuleType
 	Not  bool // matches: the opposite
-	Or   bool // matches: this or the ones before, instead of and
+	Or   bool // combine with the previous matches by OR instead of AND
 
 	Address    vl1.Address  // source, dest; target of tee, watch, redirect
 	Flags      uint32       // tee, watch, redirect

@@ -107,8 +107,8 @@ func valueField(t RuleType) string {
 	return ""
 }
 
-// UnmarshalJSON implements [json.Unmarshaler]. Numbers, booleans and texts are read as loosely as the controller's API does; a
-// type that is not known and an address that is none are errors.
+// UnmarshalJSON implements [json.Unmarshaler]. Numbers, booleans and texts are read as loosely as the controller's API does; an unknown
+// type or an invalid address is an error.
 func (r *Rule) UnmarshalJSON(b []byte) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()

@@ -31,7 +31,7 @@ const (
 	blankRate  = 200_000 // blank frames a second that the socket can send; a higher rate takes more trips
 )
 
-// blanksTo leads to the program send.
+// blanksTo is the address at which blank frames reach the BPF program "send".
 var blanksTo = netip.MustParseAddrPort("10.1.0.2:9")
 
 func newGenerator(clients int) (*generator, error) {
@@ -76,7 +76,7 @@ func (h *head) write(w wire, from, to netip.AddrPort, packet []byte) {
 	udp.SetChecksum(^checksum.Checksum(udp, header.PseudoHeaderChecksum(header.UDPProtocolNumber, source, dest, size)))
 }
 
-// run loads the server of the last aim, with row packets of each client in turn. A rate of 0 is a closed loop.
+// run sends load to the server that aim chose. Each client in turn sends row packets. A rate of 0 is a closed loop.
 func (g *generator) run(l *load, s *server, d time.Duration, row int, perSecond float64) (outcome, error) {
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // never fails
@@ -100,7 +100,7 @@ func (g *generator) run(l *load, s *server, d time.Duration, row int, perSecond 
 	}
 	for done := 0; time.Since(begin) < d; {
 		due := int(time.Since(begin).Seconds() * perSecond / trips)
-		send(min(due-done, sendBatch)) // to catch up after a pause of the load would be a burst that no client sent
+		send(min(due-done, sendBatch)) // catching up after a pause would cause an unrealistic burst
 		done = due
 	}
 	l.settle()

@@ -15,7 +15,7 @@ func (l *lab) round(r *result) error {
 	r.Lost = append(r.Lost, make([]int, n-len(r.Lost))...)
 	for k := range l.servers {
 		s := &l.servers[k]
-		time.Sleep(r.scenario.rest) //nolint:forbidigo // nothing is to be waited for
+		time.Sleep(r.scenario.rest) //nolint:forbidigo // a fixed pause, not a wait for a state
 		l.load.at(s.at)
 		if err := l.warmUp(s); err != nil {
 			return err

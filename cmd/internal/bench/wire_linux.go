@@ -52,7 +52,7 @@ type wires struct {
 // wire connects one server.
 type wire struct {
 	load, server *net.Interface
-	thread       int // of the kernel, for what arrives at the server
+	thread       int // the kernel thread that receives for the server
 }
 
 func newWires(c *config) (*wires, error) {
@@ -67,7 +67,7 @@ func newWires(c *config) (*wires, error) {
 
 func (w *wires) serve() {
 	runtime.LockOSThread()
-	if unix.Gettid() == os.Getpid() { // the namespace of this thread is that of the process, so another one must leave
+	if unix.Gettid() == os.Getpid() { // the main thread must stay in the namespace of the process
 		defer runtime.UnlockOSThread()
 		var other sync.WaitGroup
 		other.Go(w.serve)
@@ -84,7 +84,7 @@ func (w *wires) serve() {
 	}
 }
 
-// prepare gives the namespace of the load the addresses of the clients, and the way of blank frames to the generator.
+// prepare adds the addresses of the clients to the namespace of the load, and routes blank frames to the generator.
 func (w *wires) prepare() error {
 	if err := ip("link set lo up", "route add local 10.64.0.0/10 dev lo", "link add blanks type veth peer name generator",
 		"link set blanks arp off up", "link set generator up", fmt.Sprintf("route add %s dev blanks", blanksTo.Addr())); err != nil {
@@ -114,7 +114,7 @@ func (w *wires) plug() (host netip.Addr, c wire, err error) {
 		if err := ip(fmt.Sprintf("link add %s type veth peer name %s netns %d", far, near, os.Getpid()), fmt.Sprintf("addr add 10.0.%d.2/24 dev %s", n, far)); err != nil {
 			return err
 		}
-		// A card takes what a server sends without an interrupt at the expense of that server. So this end polls while packets come.
+		// On a real card, sending causes no interrupt that the server pays for. So this end polls while packets arrive.
 		if c.load, _, err = startCard(far, w.cores[1], "gro_flush_timeout=20000", "napi_defer_hard_irqs=20"); err != nil {
 			return err
 		}

@@ -52,8 +52,7 @@ type Env struct {
 	// Notice takes what happens inside a client. May be nil.
 	Notice func(c *Client, n Notice)
 
-	// Repeated says of the frame that is being delivered that it is the same, byte for byte, as the last one of its
-	// sender. See [Options.Repeats].
+	// Repeated is set if the frame being delivered equals the previous frame of its sender. See [Options.Repeats].
 	Repeated bool
 
 	build   [maxPacket]byte
@@ -139,7 +138,7 @@ type Stats struct {
 	Redirects, Resets        uint64 // obeyed
 	PlanetsTaken             uint64
 	PlanetsRefused           uint64
-	LongestSilence           int64 // ms in which a root owed an answer and gave none; includes a silence that lasts
+	LongestSilence           int64 // longest wait for an answer of a root in ms, including a wait that has not ended
 }
 
 // New makes a client that has not been started. Nothing happens before the first Tick.
@@ -174,7 +173,7 @@ func (c *Client) Stats(now int64) Stats {
 	return s
 }
 
-// asks notes that a root owes an answer, and answers that it gave one.
+// asks starts the wait for an answer of a root. The method answers ends it.
 func (c *Client) asks(now int64) {
 	if c.silent == 0 {
 		c.silent = now
@@ -241,7 +240,7 @@ func (c *Client) Tick(e *Env) {
 	}
 }
 
-// house forgets path objects without users, old reports of our surface, and peers that fell silent.
+// house removes unused paths, old reports of the external endpoint, and silent peers.
 func (c *Client) house(now int64) {
 	c.peers = slices.DeleteFunc(c.peers, func(r peerEntry) bool {
 		r.tried = r.tried[:0]

@@ -49,8 +49,7 @@ const (
 	// LearnOneSocket ignores a second port of an IP that is alive on the same socket; otherwise it takes the dead
 	// entry with that IP and socket, a free slot, or the oldest entry.
 	LearnOneSocket
-	// LearnLast keeps one path per address family: to whoever answered last, or to the endpoint that a redirect named
-	// while it lives.
+	// LearnLast keeps one path per address family: to the endpoint that answered last, or to the target of a redirect while that is alive.
 	LearnLast
 )
 

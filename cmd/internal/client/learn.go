@@ -59,7 +59,7 @@ func (r *peer) place(f *Family, p *path, now int64) int {
 	}
 }
 
-// lastAlive is how long after the last datagram a client of LearnLast holds a path for alive.
+// lastAlive is how long a path counts as alive after its last datagram, under LearnLast.
 const lastAlive = 45_000
 
 // redundant reports whether a live path already covers this one: same socket and address family, or same network.

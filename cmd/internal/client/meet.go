@@ -7,8 +7,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Meet makes a peer known without asking for it, and the endpoint, if there is one, a path to it from the first socket:
-// for benchmarks, that want to begin in the middle.
+// Meet adds a peer without a WHOIS. A valid endpoint becomes a path from the first socket. Benchmarks use it to skip the setup.
 func (c *Client) Meet(e *Env, id vl1.Identity, at netip.AddrPort) error {
 	r := c.addPeer(id)
 	if r == nil {

@@ -29,7 +29,7 @@ type peer struct {
 	key vl1.Key
 
 	id           vl1.Identity
-	lastVisit    int64 // when doPing last counted as full
+	lastVisit    int64 // time of the last full ping
 	lastWhoisAsk int64
 	lastEcho     int64
 	lastPushIn   int64

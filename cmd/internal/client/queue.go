@@ -53,7 +53,7 @@ func (c *Client) requestWhois(e *Env, a vl1.Address) {
 	c.send(e, vl1.AppendWhois(c.begin(e, up.id.Address, vl1.VerbWhois), a), true)
 }
 
-// resolved is called when an identity has become known: what waited for it goes on.
+// resolved handles the packets that waited for an identity.
 func (c *Client) resolved(e *Env, r *peer) {
 	for i := range c.whois {
 		if c.whois[i].addr == r.id.Address {

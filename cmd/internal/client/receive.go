@@ -102,7 +102,7 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 	}
 }
 
-// waitFor keeps a datagram of an unknown peer and asks who that is.
+// waitFor queues a datagram of an unknown peer and sends a WHOIS.
 func (c *Client) waitFor(e *Env, p *path, b []byte) {
 	if len(c.rxQueue) >= queueLength {
 		return
@@ -115,8 +115,7 @@ func (c *Client) waitFor(e *Env, p *path, b []byte) {
 	c.requestWhois(e, src)
 }
 
-// heard is called for every authentic packet: it is a sign of life of the peer and, with hops 0, of the path, which is
-// learned or asked to confirm itself if it is not known.
+// heard records an authentic packet: the peer is alive. With hops 0 the path is alive, too. An unknown path is learned or probed.
 func (c *Client) heard(e *Env, p *path, r *peer, hops uint8, v vl1.Verb) {
 	r.lastReceive = e.Now
 	switch v {

@@ -6,15 +6,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Repetition: what a load generator may save without being kinder than a real client.
+// Repeated frames save the load generator CPU time. The root has the same work with them.
 //
-// A root does not look into what it passes on, so to it a frame that is sent twice is two frames. [Options.Repeats] makes
-// a client keep the last frame that it sent to a peer, as it was on the wire, for [Client.Repeat] to send again: by
-// the path that a new frame would take now. The client keeps the last frame that it decrypted of each peer, too: a packet
-// that is the same byte for byte, but for the hops that a root counts, is as authentic as that one, and is not
-// decrypted again. Anything else is.
+// A root does not read what it relays, so a frame that is sent twice counts as two. With [Options.Repeats], a client keeps the last
+// encrypted frame to each peer. [Client.Repeat] sends it again on the current path. The client also keeps the last frame from each peer. A
+// packet that differs from it only in the hop count is not decrypted again.
 //
-// Everything that follows from a packet is as without: paths, timers, counters, notices.
+// A repeated frame affects paths, timers, counters and notices like a new one.
 
 // repetition is what is kept of a peer's frames.
 type repetition struct {
@@ -44,7 +42,7 @@ func (c *Client) keepSent(pkt vl1.Packet) {
 	}
 }
 
-// decrypt verifies and decrypts a packet of a peer, in place or, if it repeats the last frame, not at all.
+// decrypt verifies and decrypts a packet in place. It skips the work if the packet repeats the last frame.
 func (c *Client) decrypt(e *Env, r *peer, pkt vl1.Packet) (vl1.Packet, error) {
 	e.Repeated = false
 	if !c.repeats || len(pkt) > maxDatagram {

@@ -114,8 +114,7 @@ func (c *Client) reply(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	c.emitPacket(e, p, pkt)
 }
 
-// send sends a packet wherever packets to its destination go now, or queues it until its identity is known.
-// The packet is not armored yet; it is if send reports true: that it went out.
+// send armors and sends a packet, and returns true. If the destination is unknown, it queues the packet and returns false.
 func (c *Client) send(e *Env, pkt vl1.Packet, expect bool) bool {
 	if pkt.Dest() == c.addr {
 		return false
@@ -137,7 +136,7 @@ func (c *Client) send(e *Env, pkt vl1.Packet, expect bool) bool {
 	return false
 }
 
-// trySend sends a packet by the route of its destination, if its identity and a way are known.
+// trySend sends a packet by the route of its destination, if its identity and a path are known.
 func (c *Client) trySend(e *Env, pkt vl1.Packet, expect bool) bool {
 	r := c.peer(pkt.Dest())
 	if r == nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// surface is what one reporter, at one endpoint and over one of our sockets, said our external endpoint is.
+// surface is the client's external endpoint, as one peer reported it on one path.
 type surface struct {
 	reporter vl1.Address
 	at       int64

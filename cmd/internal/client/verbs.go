@@ -41,7 +41,7 @@ func (c *Client) onHello(e *Env, p *path, pkt vl1.Packet) {
 		Clock: h.Clock, Protocol: c.fam.Protocol, Major: c.fam.Major, Minor: c.fam.Minor, Revision: c.fam.Revision, SeenAt: p.addr,
 	}
 	if h.HasPlanet && h.PlanetID == c.planet.ID && h.PlanetTimestamp < c.planet.Timestamp {
-		ok.Worlds = c.planet.AppendBinary(nil) // whoever asks, root or not
+		ok.Worlds = c.planet.AppendBinary(nil) // for any peer, root or not
 	}
 	c.reply(e, p, r, vl1.AppendOKHello(c.begin(e, id.Address, vl1.VerbOK), pkt.ID(), &ok))
 	r.proto, r.major, r.minor, r.revision = h.Protocol, h.Major, h.Minor, h.Revision
@@ -123,11 +123,11 @@ func (c *Client) onRendezvous(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	c.heard(e, p, r, pkt.Hops(), vl1.VerbRendezvous)
 }
 
-// onPush handles PUSH_DIRECT_PATHS. Anything that the peer wrote counts, whatever way it came.
+// onPush handles PUSH_DIRECT_PATHS, whether it came directly or was relayed.
 func (c *Client) onPush(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	if r.admitPush(c.fam, e.Now) {
 		var perScope [maxScope + 1][2]int
-		list, _ := vl1.DecodePushDirectPaths(pkt, e.pushed[:0]) // what came before a mistake counts
+		list, _ := vl1.DecodePushDirectPaths(pkt, e.pushed[:0]) // entries before a malformed one are used
 		e.pushed = list
 		for _, rec := range list {
 			ap := rec.Endpoint
@@ -172,7 +172,7 @@ func (c *Client) redirect(e *Env, from *path, r *peer, ap netip.AddrPort) {
 	e.notice(c, Notice{Kind: Redirected, Peer: r.id.Address, At: ap, Value: prio})
 }
 
-// onWhois: a client that is no root answers at most ten times a second and peer, for identities it knows.
+// onWhois answers for known identities, at most ten times a second for each peer.
 func (c *Client) onWhois(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	if e.Now-r.lastWhoisAsk >= 100 {
 		r.lastWhoisAsk = e.Now

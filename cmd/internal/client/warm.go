@@ -3,10 +3,8 @@ package client
 // WarmSteps is the number of steps of [Client.Warm].
 const WarmSteps = 5
 
-// Warm reads some of what the next packet of the client is going to need, and nothing else: for callers with packets of
-// many clients at hand. What a step reads was found in the step before. So if all clients go through a step before any
-// goes through the next, the waits for memory, which are most of what a packet costs, overlap. The result is a number
-// without meaning.
+// Warm prefetches memory for the next packet of the client. Each step follows the pointers that the previous step loaded. Run one step for
+// all clients before the next, so that their cache misses overlap. The result only keeps the compiler from removing the reads.
 func (c *Client) Warm(step int) (n int) {
 	switch step {
 	case 0:

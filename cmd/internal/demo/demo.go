@@ -224,7 +224,7 @@ func (d *demo) writeIdentities() (file string, err error) {
 	return file, os.WriteFile(file, []byte(readyMade), 0o600)
 }
 
-// importIdentities spares the root their check, which takes longer than a short demo on a busy machine.
+// importIdentities adds the clients to the log in advance. On a busy machine, validating them takes longer than a short demo.
 func (d *demo) importIdentities(ctx context.Context) error {
 	var all []vl1.Identity
 	for _, line := range strings.Fields(readyMade)[:d.clients] {

@@ -2,5 +2,5 @@
 
 package procs
 
-// reserve is up to chance on other systems.
+// reserve does nothing on other systems, so two processes may choose the same port.
 func reserve(uint16) bool { return true }

@@ -58,7 +58,7 @@ func (l *Loader) mistake(where, key, what string) {
 	l.broken = append(l.broken, key)
 }
 
-// File sets what a file says. It returns an error only if the file cannot be read.
+// File loads the settings in a file. It returns an error only if the file cannot be read.
 func (l *Loader) File(path string) error {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -74,7 +74,7 @@ func (l *Loader) File(path string) error {
 	return nil
 }
 
-// Parse sets what the text of a file says.
+// Parse loads the settings in a TOML text.
 func (l *Loader) Parse(path, data string) {
 	var top map[string]toml.Primitive
 	md, err := toml.Decode(data, &top)
@@ -160,7 +160,7 @@ func (l *Loader) Flag(s *Setting, text string) {
 }
 
 // Check applies the limits and the rules to all settings that could be read, and returns all mistakes, or nil. rules calls complain for
-// each setting that breaks one; an empty text is no complaint.
+// each setting that breaks one; an empty text is ignored.
 func (l *Loader) Check(rules func(complain func(key, what string))) error {
 	complain := func(key, what string) {
 		if what == "" || slices.Contains(l.broken, key) {

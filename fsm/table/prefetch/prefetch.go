@@ -1,8 +1,8 @@
 // Package prefetch asks a processor for cache lines before they are needed, many at a time.
 //
-// Many at a time, because a prefetch does not wait for its line, but is not done until its address was translated: and where a table of
-// gigabytes is read at random, that is a cache miss too. A processor goes on for a few hundred instructions meanwhile. So prefetches
-// strewn among other work wait one after the other; one right after the other, they wait together.
+// A prefetch does not wait for its line, but it does wait for the translation of its address. In a table of gigabytes, that is a cache miss
+// too, and the processor can run only a few hundred instructions ahead. So scattered prefetches wait one after another, while consecutive
+// ones wait in parallel.
 package prefetch
 
 import "unsafe"
@@ -10,13 +10,13 @@ import "unsafe"
 // Lines collects the addresses of cache lines, and asks for them together. The zero value is ready. It is for one goroutine.
 type Lines struct {
 	n  int
-	at [Most]uintptr // of what need not stay: a prefetch of whatever is there then does no harm
+	at [Most]uintptr // not pointers: prefetching freed memory is harmless
 }
 
 // Four asks for four lines, and does not wait for them. Any addresses will do, nil too.
 func Four(a, b, c, d unsafe.Pointer) { four(a, b, c, d) }
 
-// Most is how many lines are asked for together: ten for each packet of a batch of 32. Those that are added to so many are left out.
+// Most is how many lines are asked for together: ten for each packet of a batch of 32. Further lines are ignored.
 const Most = 320
 
 // Add adds the line at an address. Any address will do, nil too.
@@ -27,7 +27,7 @@ func (l *Lines) Add(p unsafe.Pointer) {
 	}
 }
 
-// Fetch asks for the lines that were added since, and does not wait for them.
+// Fetch asks for the lines that were added since the last call, and does not wait for them.
 func (l *Lines) Fetch() {
 	fetch(&l.at[0], l.n)
 	l.n = 0

@@ -145,7 +145,7 @@ var actions = map[string]vl2.RuleType{
 	"drop": vl2.ActionDrop, "accept": vl2.ActionAccept, "break": vl2.ActionBreak, "tee": vl2.ActionTee, "watch": vl2.ActionWatch, "redirect": vl2.ActionRedirect,
 }
 
-// blocks takes words apart. A block ends with its semicolon, or with the text.
+// blocks groups words into blocks. A block ends with its semicolon, or with the text.
 func blocks(words []word) (list []block, err error) {
 	for len(words) > 0 {
 		b := block{word: words[0]}

@@ -45,8 +45,8 @@ type NAT struct {
 	Timeout int64
 	// External addresses, IPv4 and IPv6.
 	External [2]netip.Addr
-	// Ports are the external ports that it has, First the index of the one that it gives out first: then the next ones,
-	// and round again, where no mapping lives. If all are in use, the mapping that was silent longest makes room.
+	// Ports are the external ports. The NAT assigns free ones in turn, starting at index First. If all are in use, it replaces the mapping
+	// that was silent longest.
 	Ports []uint16
 	First int
 

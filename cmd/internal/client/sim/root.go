@@ -60,9 +60,9 @@ type Member struct {
 	Send func(from, to netip.AddrPort, b []byte)
 	// Seen is called for every authentic packet of a client, after it was answered. May be nil.
 	Seen func(m *Member, s *Session, pkt vl1.Packet)
-	// Silent members hear nothing and say nothing.
+	// Silent members drop all packets.
 	Silent bool
-	// Mute is asked before a client's packet is answered: true means that it is not. May be nil.
+	// Mute returns true for packets that get no answer. May be nil.
 	Mute func(a vl1.Address, v vl1.Verb) bool
 
 	sessions map[vl1.Address]*Session
