@@ -682,7 +682,7 @@ func (c *MemberDown) payload(w *wire) {
 		w.need(*id != c.ID, "a member is its own witness")
 	})
 	ascending(w, c.Witnesses, func(id *table.MemberID) table.MemberID { return *id })
-	w.need(c.Cause == DownLost || len(c.Witnesses) == 0, "witnesses of something else than a loss")
+	w.need(c.Cause == DownLost || len(c.Witnesses) == 0, "witnesses for a member that is not lost")
 }
 
 func (c *Health) payload(w *wire) {

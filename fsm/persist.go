@@ -83,7 +83,7 @@ func (f *FSM) Freeze() (*Frozen, error) {
 
 func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
 	if f.staged != nil {
-		return nil, fmt.Errorf("take snapshot: %w: one goes on, and a snapshot would not have it", ErrRestoring)
+		return nil, fmt.Errorf("take snapshot: %w: a snapshot cannot include an unfinished restore", ErrRestoring)
 	}
 	s, err := f.Freeze()
 	if err != nil {

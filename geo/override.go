@@ -29,7 +29,7 @@ func ParsePrefix(s string) (netip.Prefix, error) {
 	case p.Addr().Is4In6():
 		return netip.Prefix{}, fmt.Errorf("%q: write an IPv4 prefix as such", s)
 	case p != p.Masked():
-		return netip.Prefix{}, fmt.Errorf("%q: has bits beyond its length, %s has not", s, p.Masked())
+		return netip.Prefix{}, fmt.Errorf("%q: has bits beyond its length: write %s", s, p.Masked())
 	}
 	return p, nil
 }

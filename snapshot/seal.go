@@ -241,7 +241,7 @@ func decodeSecrets(b []byte, m *Meta, mark string) (*Secrets, error) {
 		return nil, damaged("%s: its content is not understood", entrySecrets)
 	}
 	if f.Archive != mark {
-		return nil, damaged("%s was sealed for another archive: somebody put them together", entrySecrets)
+		return nil, damaged("%s was sealed for another archive: the file combines parts of two archives", entrySecrets)
 	}
 	var s Secrets
 	var errs [3]error
@@ -255,7 +255,7 @@ func decodeSecrets(b []byte, m *Meta, mark string) (*Secrets, error) {
 		s.PlanetKey, errs[2] = vl1.ParseSigningKey(f.PlanetKey)
 	}
 	if errors.Join(errs[:]...) != nil {
-		return nil, damaged("%s: a key in it is none", entrySecrets)
+		return nil, damaged("%s: a key in it is invalid", entrySecrets)
 	}
 	held := s.describe()
 	if held.Identity != m.Secrets.Identity || held.Authority != m.Secrets.Authority || held.PlanetKey != m.Secrets.PlanetKey {

@@ -89,7 +89,7 @@ func (t *tarReader) next() (name string, size int64, err error) {
 	}
 	var want bytes.Buffer
 	if err := tar.NewWriter(&want).WriteHeader(header(h.Name, h.Size, t.created)); err != nil || !bytes.Equal(want.Bytes(), t.block[:]) {
-		return "", 0, damaged("the header of %q is not in its one form", h.Name)
+		return "", 0, damaged("the header of %q is not in canonical form", h.Name)
 	}
 	return h.Name, h.Size, nil
 }
@@ -97,7 +97,7 @@ func (t *tarReader) next() (name string, size int64, err error) {
 func foreign() error {
 	return &Error{
 		Err: ErrForeign, Why: "it does not begin with " + entryMeta,
-		Way: "name a file that rootctl snapshot save or a scheduled backup made; what Raft keeps in a data directory is none",
+		Way: "name a file that rootctl snapshot save or a scheduled backup made; Raft's snapshots in a data directory are not archives",
 	}
 }
 

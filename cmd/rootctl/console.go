@@ -26,7 +26,7 @@ func newConsole(e *env) *cobra.Command {
 					e.note("from another machine, first: ssh -L %[1]d:127.0.0.1:%[1]d THIS-MACHINE", link.Port)
 				}
 				if link.Fingerprint != "" {
-					e.note("the browser will warn: nobody vouches for the certificate. Its SHA-256 fingerprint is %s", link.Fingerprint)
+					e.note("the browser will warn: the certificate is self-signed. Its SHA-256 fingerprint is %s", link.Fingerprint)
 				}
 			})
 		},

@@ -27,7 +27,7 @@ func newDoctor(e *env) *cobra.Command {
 			"NATs, wrong clocks, packets that are too large for the network, and IPv6 that leads nowhere. On a member, or with --address, it also shows what " +
 			"is wrong with the cluster and its machines.\n\n" +
 			"Without PLANET it takes the one of the rootd or of the ZeroTier client that is installed here. It changes nothing.\n\n" +
-			"Exit codes for monitoring: 0 healthy, 3 only warnings, 4 problems. 1: it could not look.",
+			"Exit codes for monitoring: 0 healthy, 3 only warnings, 4 problems. 1: the check could not run.",
 		Example: "  sudo rootctl doctor                     # on a member, or on a device with the ZeroTier client\n" +
 			"  rootctl doctor planet                   # on any machine, with a copy of the planet file\n" +
 			"  rootctl doctor planet -o json --ignore nat,clock",
@@ -39,7 +39,7 @@ func newDoctor(e *env) *cobra.Command {
 			return map[doctor.Severity]error{"": nil, doctor.Warning: exitCode(exitWarning), doctor.Problem: exitCode(exitProblem)}[r.Worst()]
 		},
 	}
-	c.Flags().StringSliceVar(&ignore, "ignore", nil, "kinds of findings to leave out, as in brackets behind each")
+	c.Flags().StringSliceVar(&ignore, "ignore", nil, "kinds of findings to skip; each finding shows its kind in brackets")
 	_ = c.RegisterFlagCompletionFunc("ignore", cobra.FixedCompletions(doctor.Kinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

@@ -59,7 +59,7 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the archive does not hold it")
 	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the archive does not hold it")
 	f.StringVar(&o.rootd, "rootd", "", "the rootd to run, default the one beside rootctl, else the one in PATH")
-	f.StringVar(&o.dir, "dir", "", "directory for the temporary one, default that of the system; it needs room for a copy of the state for each member")
+	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each member")
 	f.IntVar(&o.members, "members", o.members, "members of the temporary cluster")
 	f.BoolVar(&o.inside, "inside", false, "")
 	_ = f.MarkHidden("inside")
@@ -160,7 +160,7 @@ func alone() error {
 	}
 	for _, i := range all {
 		if i.Flags&net.FlagLoopback == 0 && i.Flags&net.FlagUp != 0 {
-			return fmt.Errorf("drill: interface %s is up: this is not a network of its own", i.Name)
+			return fmt.Errorf("drill: interface %s is up: this is not an empty network namespace", i.Name)
 		}
 	}
 	return nil

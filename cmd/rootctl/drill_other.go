@@ -5,7 +5,7 @@ package main
 import "context"
 
 func isolate(context.Context, *env, string, drillOptions) error {
-	return &userError{what: "a drill needs a network of its own, which this system cannot make", hint: "run it on Linux; rootctl snapshot verify checks an archive anywhere"}
+	return &userError{what: "a drill needs a network namespace, which this system does not have", hint: "run it on Linux; rootctl snapshot verify checks an archive anywhere"}
 }
 
 func loopback() error { return nil }

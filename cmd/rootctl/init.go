@@ -42,7 +42,7 @@ func newInit(e *env) *cobra.Command {
 			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. init reads the identity, " +
 			"the planet, the moons, the addresses of the clients and the networks of its controller there, and changes nothing. rootd contacts these clients when it starts, so they " +
 			"have their root back within seconds. Add the signing --key of the planet, or the planet can never change.\n\n" +
-			"After a disaster, --from makes the first member of a cluster that is gone from an archive of it: same identity, planet key, peers and settings, in a " +
+			"After a disaster, --from rebuilds the first member of a lost cluster from an archive: same identity, planet key, peers and settings, in a " +
 			"new epoch. All other machines join as usual. Members of the old epoch that wake up are refused.",
 		Example: "  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
 			"  rootctl init --data-dir /srv/root --name ams --endpoint 203.0.113.1:9993\n" +
@@ -199,7 +199,7 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 			return opts, nil, err
 		}
 		if w.ID == vl1.WorldIDEarth || w.ID == vl1.WorldIDMars {
-			warnings = append(warnings, "the planet has the ID of one that clients are built with: a client that loses its planet file falls back to ZeroTier's roots")
+			warnings = append(warnings, "the planet has an ID that is built into clients: a client that loses its planet file falls back to ZeroTier's roots")
 		}
 		if opts.Key == nil {
 			warnings = append(warnings, "without its signing key (--key) this planet can be served but never changed")
@@ -309,7 +309,7 @@ func parseWorldID(s string) (uint64, error) {
 	}
 	if id == vl1.WorldIDEarth || id == vl1.WorldIDMars {
 		return 0, &userError{
-			what: "world ID " + worldID(id) + " is the one of a planet that clients are built with", usage: true,
+			what: "world ID " + worldID(id) + " belongs to a planet that is built into clients", usage: true,
 			hint: "leave it out for a random one",
 		}
 	}

@@ -155,7 +155,7 @@ func matchDevice(known []admin.Device, name string) (vl1.Address, error) {
 	}
 	switch len(found) {
 	case 0:
-		return 0, &userError{what: fmt.Sprintf("no device has the name or address %s", name), hint: "a device that never asked is named by its whole address: zerotier-cli info shows it"}
+		return 0, &userError{what: fmt.Sprintf("no device has the name or address %s", name), hint: "for a device that has not asked to join, give the whole address: zerotier-cli info shows it"}
 	case 1:
 		return found[0], nil
 	}

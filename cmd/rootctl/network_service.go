@@ -250,7 +250,7 @@ func newServiceList(e *env) *cobra.Command {
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			return e.print(n.Services, nil, func() {
 				if len(n.Services) == 0 {
-					e.note("no services: rootctl network service add %s dns makes names of the devices", nameOf(n))
+					e.note("no services: rootctl network service add %s dns gives the devices DNS names", nameOf(n))
 					return
 				}
 				for s, row := range rows(e, n.Services, "NAME", "ADDRESS", "TO") {

@@ -28,7 +28,7 @@ func newNetworkSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK",
 		Short: "Change the settings of a network",
-		Long: "set changes what its flags name, and shows what became different. Devices that are online follow within a second.\n\n" +
+		Long: "set changes what its flags name, and shows the differences. Devices that are online follow within a second.\n\n" +
 			"--route, --pool and --dns replace the whole list; an empty value clears it. If no route covers the pool any more, the first new route becomes the pool.",
 		Example: "  rootctl network set home --name office\n" +
 			"  rootctl network set home --route 10.20.0.0/16 --route \"192.168.1.0/24 via 10.20.0.5\"\n" +

@@ -97,7 +97,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 	}
 	p, err := e.rootd().Peer(ctx, a)
 	if errors.Is(err, admin.ErrNotFound) && hintOf(err) == "" {
-		return &userError{err: err, hint: "it never said HELLO to this root: does it have the planet file, and does UDP reach us? (rootctl status)"}
+		return &userError{err: err, hint: "it has not contacted this root: check its planet file, and run rootctl doctor on the device"}
 	}
 	return e.print(p, err, func() {
 		planet := planetWord(p)

@@ -157,7 +157,7 @@ func describe(w *vl1.World, raw []byte) worldJSON {
 func worldWarnings(w *vl1.World) []string {
 	var out []string
 	if w.Type == vl1.WorldPlanet && (w.ID == vl1.WorldIDEarth || w.ID == vl1.WorldIDMars) {
-		out = append(out, "the ID is the one of a planet that clients are built with")
+		out = append(out, "the ID belongs to a planet that is built into clients")
 	}
 	if len(w.Roots) == 0 {
 		out = append(out, "it names no root: clients that take it reach nobody")

@@ -23,7 +23,7 @@ import (
 func newPlanetInspect(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "inspect FILE|current|-",
-		Short:   "Show what a planet or moon says",
+		Short:   "Show the content of a planet or moon",
 		Example: "  rootctl planet inspect current\n  rootctl planet inspect /var/lib/zerotier-one/planet -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, raw, err := e.world(cmd.Context(), args[0])

@@ -37,7 +37,7 @@ func newPlanetMake(e *env) *cobra.Command {
 		Long: "make writes a signed planet or moon file. Nothing is published: see planet publish.\n\n" +
 			"A new one takes a --root for each root: its identity (a file or the text; only the public half is used) and its endpoints. " +
 			"The signing key is read from --key; if there is no such file, a key is made there. A key that is there is always reused, never replaced: " +
-			"whoever loses it must touch every client.\n\n" +
+			"if it is lost, every client needs a new planet file.\n\n" +
 			"The next version of one starts --from it and keeps its ID and key; its timestamp is newer. --add and --remove change endpoints, " +
 			"--root replaces or adds a root. With --unsigned the key may stay offline: sign the file there with planet sign.\n\n" +
 			"Endpoints are interleaved by family (IPv4, IPv6, IPv4, ...), which spreads clients evenly. At most 4 roots with 32 endpoints each.",
@@ -136,7 +136,7 @@ func (o *makeOptions) check() error {
 	case o.from == "" && o.unsigned:
 		return usageError("--unsigned needs --from: a new planet is signed by its own key")
 	case o.from != "" && (o.moon || o.id != ""):
-		return usageError("--moon and --id cannot change what --from says: clients would not take it")
+		return usageError("--moon and --id cannot be used with --from: clients would refuse the update")
 	case o.unsigned && o.key != "":
 		return usageError("--unsigned and --key exclude each other")
 	}

@@ -24,9 +24,9 @@ func newPlanetPrepare(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prepare",
 		Short: "Write the next planet from the members' endpoints, unsigned",
-		Long: "prepare writes the planet that the members' endpoints call for: those of members that have joined and been up are added, those of removed members " +
-			"go. It is not signed: planet sign does that where the key is, then planet publish hands it to the cluster. " +
-			"It says what changes, and writes nothing if nothing does.",
+		Long: "prepare writes a planet with the current endpoints of the members. New members are included once they have been up, and removed members " +
+			"are dropped. It is not signed: planet sign does that where the key is, then planet publish hands it to the cluster. " +
+			"prepare shows the changes, and writes no file if there are none.",
 		Example: "  rootctl planet prepare\n  rootctl planet prepare --out planet.new && rootctl planet sign planet.new --key planet.key && rootctl planet publish planet.new",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return planetPrepare(cmd.Context(), e, out) },
 	}
@@ -81,7 +81,7 @@ func planetPrepare(ctx context.Context, e *env, out string) error {
 	}
 	if !next.Changed() {
 		return e.print(prepareJSON{}, nil, func() {
-			e.printf("the planet is what the members' endpoints call for: nothing to prepare\n")
+			e.printf("the planet has the endpoints of all members: nothing to prepare\n")
 			e.printDelta(next)
 		})
 	}
@@ -125,7 +125,7 @@ func (e *env) printDelta(n *admin.NextPlanet) {
 func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 	p, next, err := e.nextPlanet(ctx)
 	if err != nil {
-		e.note("note: the next planet cannot be told: %v", err)
+		e.note("note: cannot compute the next planet: %v", err)
 		return
 	}
 	if before != nil && before.Timestamp < p.world.Timestamp {
@@ -134,7 +134,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 	}
 	switch {
 	case !next.Changed() && before == nil:
-		e.printf("\nplanet: it is what the members' endpoints call for\n")
+		e.printf("\nplanet: it has the endpoints of all members\n")
 	case next.Changed() && p.planet.Auto:
 		e.printf("\nplanet: the next one is signed and published by the cluster within seconds\n")
 		e.printDelta(next)
@@ -143,7 +143,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		e.printDelta(next)
 		e.note("next: rootctl planet prepare; planet sign; planet publish")
 	case before.Timestamp == p.world.Timestamp:
-		e.printf("\nplanet: version %d is what the members' endpoints call for, this machine's included\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d has the endpoints of all members, including this one\n", p.world.Timestamp)
 	}
 }
 
@@ -168,8 +168,8 @@ func newPlanetStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show how many peers carry which planet",
-		Long: "status counts the peers that the log knows by the planet they said they carry. Clients take a newer one with the answer to their next HELLO, " +
-			"so the share of the current one should near all within minutes; peers that are offline take it when they are back.\n\n" +
+		Long: "status counts the peers in the log by the version of their planet. Members send a new version to their clients, " +
+			"so nearly all have it within minutes. Offline peers get it when they return.\n\n" +
 			"Remove old endpoints only when enough carry the new planet.",
 		Example: "  rootctl planet status\n  rootctl planet status -o json | jq '.adopted / .peers'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -232,8 +232,8 @@ func newPlanetPublish(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "publish FILE|-",
 		Short: "Hand a signed planet to rootd, which hands it to clients",
-		Long: "publish puts a newer version of the planet into the log. Clients get it with the answer to their next HELLO (within about four minutes) " +
-			"and write it to their disk; nobody needs to touch them. Old endpoints must answer until clients have it: rootctl status shows how many do.",
+		Long: "publish puts a newer version of the planet into the log. Clients get it within minutes " +
+			"and store it by themselves. Old endpoints must answer until clients have it: rootctl status shows how many do.",
 		Example: "  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n  rootctl planet verify planet.new --replaces current\n  rootctl planet publish planet.new",
 		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0]) },
 	}
@@ -267,16 +267,16 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 }
 
 func newPlanetKey(e *env) *cobra.Command {
-	return group("key", "Look after the key that signs the planet",
-		"Whoever loses the key that signs the planet must touch every client. It may live on members or elsewhere; sealed in a backup it is safe.",
+	return group("key", "Manage the key that signs the planet",
+		"If the key that signs the planet is lost, every client needs a new planet file. Keep it on the members or offline, and in a backup.",
 		newPlanetKeyStatus(e))
 }
 
 func newPlanetKeyStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Say whether any backup holds the planet's signing key",
-		Long: "status says where the planet's signing key is, as far as this member and the log know: in this data directory, and in which backup. It warns until a verified backup " +
+		Short: "Show whether any backup holds the planet's signing key",
+		Long: "status shows where the planet's signing key is, as far as this member and the log know: in this data directory, and in which backup. It warns until a verified backup " +
 			"holds the key of the current planet. The exit code is 0 either way.",
 		Example: "  rootctl planet key status",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return planetKeyStatus(cmd.Context(), e) },
@@ -315,7 +315,7 @@ func planetKeyStatus(ctx context.Context, e *env) error {
 		e.note("warning: that backup holds the key of another planet, not of the current one")
 		fallthrough
 	default:
-		e.note("warning: no backup that the cluster knows of holds the key that signs the planet: if it is lost, every client must be touched")
+		e.note("warning: no backup that the cluster knows of holds the key that signs the planet: if it is lost, every client needs a new planet file")
 		e.note("hint: rootctl snapshot save FILE -r age1...%s", map[bool]string{false: " --key KEY, where the key is"}[st.Here])
 	}
 	return err

@@ -182,7 +182,7 @@ func archivedNetwork(v *verified, name string) (id string, err error) {
 		}
 	}
 	if id == "" {
-		return "", &userError{what: fmt.Sprintf("%s has no network %s", v.File, name), hint: "rootctl snapshot diff OLD NEW shows what became of networks"}
+		return "", &userError{what: fmt.Sprintf("%s has no network %s", v.File, name), hint: "rootctl snapshot diff OLD NEW shows how networks changed"}
 	}
 	return id, nil
 }

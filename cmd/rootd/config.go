@@ -363,10 +363,10 @@ func (c *Config) rules(complain func(key, what string)) {
 		complain("admin.socket", fmt.Sprintf("%s has %d bytes, but the path of a unix socket has at most %d: set a shorter one", p, len(p), maxSocketPath))
 	}
 	if (c.Console.Certificate == "") != (c.Console.Key == "") {
-		complain("console.certificate", "needs console.key, and the other way round")
+		complain("console.certificate", "must be set together with console.key")
 	}
 	if slices.Contains(datadir.BuiltinWorlds[:], c.Planet.WorldID) {
-		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that clients are built with: use another one, or none for a random one", c.Planet.WorldID))
+		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that is built into clients: use another one, or none for a random one", c.Planet.WorldID))
 	}
 	complain(c.Backup.check())
 }

@@ -108,7 +108,7 @@ func TestMistakes(t *testing.T) {
 		{"negative", "[peers]\nkeep_warm = \"-5s\"", nil, []string{`"-5s" is not a duration`}},
 		{"text for a number", "[limits]\nhello_rate = \"three\"", nil, []string{`"three" is not a number`}},
 		{"rate 0", "[limits]\nwhois_rate = 0", nil, []string{"0 is not between 0.1 and 1000000"}},
-		{"built-in world", "[planet]\nworld_id = \"08eac90a\"", nil, []string{"is the ID of a planet that clients are built with"}},
+		{"built-in world", "[planet]\nworld_id = \"08eac90a\"", nil, []string{"is the ID of a planet that is built into clients"}},
 		{"member name", `name = "my root!"`, nil, []string{`"my root!" is not a member name`}},
 		{"log format", "[log]\nformat = \"xml\"", nil, []string{`"xml" is not one of text, json`}},
 		{"log level", "[log]\nlevel = \"loud\"", nil, []string{`"loud" is not a level`}},

@@ -32,7 +32,7 @@ func (m *member) runExpress(ctx context.Context) {
 }
 
 func (m *member) withoutExpress(err error) {
-	reason := fmt.Sprintf("relay.express does not work, and all relays pass the sockets: %v", err)
+	reason := fmt.Sprintf("relay.express does not work, so all relays use the sockets: %v", err)
 	m.notExpress.Store(&reason)
 	m.log.Warn("configuration", "reason", reason)
 }

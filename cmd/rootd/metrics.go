@@ -393,8 +393,8 @@ func networkMetrics(all *metrics) {
 		}
 		return list(value("authorized", authorized), value("waiting", waiting), value("shut_out", devices-authorized-waiting))
 	})
-	add("network_log_total", counter, "What the log did with devices of networks since the cluster began: noted one that asked (asked), forgot one that waited, for another one (evicted) or after a week (expired), "+
-		"assigned an address (assigned), or had none left (exhausted).", []string{"what"}, func(m *member) []sample {
+	add("network_log_total", counter, "Device events since the cluster began: first request (asked), waiting device removed to make room (evicted) or after a week (expired), "+
+		"address assigned (assigned), no address left (exhausted).", []string{"what"}, func(m *member) []sample {
 		c := m.cluster.View().State().Networks.Counters()
 		return list(value("asked", c.Seen), value("evicted", c.Evicted), value("expired", c.Expired), value("assigned", c.Assigned), value("exhausted", c.Exhausted))
 	})
@@ -412,7 +412,7 @@ func networkMetrics(all *metrics) {
 	here("network_pushes_total", counter, "Messages to devices that a change made necessary: a configuration, that the device was shut out, or revocations of other devices.", []string{"what"}, func(s *controller.Stats) []sample {
 		return list(value("configuration", s.Pushed), value("shut_out", s.ShutOut), value("revocations", s.Revoked))
 	})
-	here("network_push_seconds", histogram, "Time from the log entry of a change until a device was told.", nil, func(s *controller.Stats) []sample {
+	here("network_push_seconds", histogram, "Time from the log entry of a change until it was pushed to a device.", nil, func(s *controller.Stats) []sample {
 		d, buckets := &s.PushDelay, map[float64]uint64{}
 		for i, n := range d.Within {
 			buckets[controller.DelayBounds[i]] = n

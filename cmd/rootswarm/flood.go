@@ -94,7 +94,7 @@ func parseFlood(args []string, stderr io.Writer) (*flood, error) {
 	case f.as != "strangers" && f.as != "noise" && f.as != "clients":
 		return nil, fmt.Errorf("-as %q: want strangers, noise or clients", f.as)
 	case f.rate < 1 || f.rate > 1_000_000 || f.clients < 1:
-		return nil, errors.New("need a -rate of 1 to 1000000 and one of the -clients at least")
+		return nil, errors.New("need a -rate of 1 to 1000000 and -clients of at least 1")
 	case !f.source.Addr().Is4() || f.source.Bits() > 24:
 		return nil, fmt.Errorf("-source %s: want an IPv4 prefix of /24 or larger", f.source)
 	}

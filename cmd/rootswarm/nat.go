@@ -31,7 +31,7 @@ func (c *config) setNATs(text string) (err error) {
 		return err
 	}
 	if runtime.GOOS != "linux" && slices.ContainsFunc(c.nats, func(k sim.NATKind) bool { return k != sim.NoNAT }) {
-		return errors.New("-nat: needs Linux, where a socket tells to which address a datagram came")
+		return errors.New("-nat: needs Linux, which reports the destination address of a datagram")
 	}
 	return check(c.natTimeout >= time.Second, "-nat-timeout %v: 1s at least", c.natTimeout)
 }

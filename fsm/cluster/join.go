@@ -358,7 +358,7 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 		life = 24 * time.Hour
 	}
 	if life < time.Minute || life > 365*24*time.Hour {
-		return nil, admin.Refuse(what, fmt.Sprintf("a life of %v is not between a minute and a year", life), "")
+		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and a year", life), "")
 	}
 	addresses := j.network.addresses(j.view.State(), tokenAddresses)
 	ca := j.network.keychain.Load().Credential.Self().CA

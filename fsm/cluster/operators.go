@@ -77,7 +77,7 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 	case ca == nil:
 		return nil, admin.Refuse(what, "this member does not keep the CA's key", "run it on a member that does (ca.key in its data directory)")
 	case life < time.Minute || life > pki.OperatorLifeMax:
-		return nil, admin.Refuse(what, fmt.Sprintf("a life of %v is not between a minute and %v", life, pki.OperatorLifeMax), "")
+		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and %v", life, pki.OperatorLifeMax), "")
 	}
 	now := time.Now()
 	chain, err := ca.SignOperator(r.Request, r.Name, now, life)

@@ -181,7 +181,7 @@ func (p *Publisher) wouldReplace(s *fsm.State, w *vl1.World) error {
 		return nil //nolint:nilerr // then the cluster publishes nothing
 	}
 	var why strings.Builder
-	why.WriteString("the cluster keeps the signing key, and would within seconds replace it by what its members' endpoints call for:")
+	why.WriteString("the cluster keeps the signing key, and would replace it within seconds to match the endpoints of its members:")
 	for _, ap := range next.Added {
 		fmt.Fprintf(&why, " +%v", ap)
 	}

@@ -174,7 +174,7 @@ func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 		}
 		return err
 	}
-	refusal := &rpc.Error{Code: rpc.CodeRefused, Text: "it votes, and has forgotten its votes: " + fmt.Sprintf(readmitHint, r.view.State().MemberName(q.Member))}
+	refusal := &rpc.Error{Code: rpc.CodeRefused, Text: "it is still a voter, but has lost the record of its votes: " + fmt.Sprintf(readmitHint, r.view.State().MemberName(q.Member))}
 	if votes(r.view.State(), q.Member) {
 		return refusal
 	}
@@ -197,7 +197,7 @@ func votes(s *fsm.State, id table.MemberID) bool {
 // takeVote takes the vote of a member whose log is gone, at the leader. It can be repeated.
 func (r *Readmission) takeVote(ctx context.Context, id table.MemberID) error {
 	if r.servers == nil || !r.lost.has(id, r.view.State()) {
-		return &rpc.Error{Code: rpc.CodeRefused, Text: "it does not report its log as gone, as it does while it runs without one"}
+		return &rpc.Error{Code: rpc.CodeRefused, Text: "it does not report its log as gone"}
 	}
 	server := pki.MemberID(id).String()
 	if err := r.servers.CheckRemove(server); err != nil {

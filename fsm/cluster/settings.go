@@ -87,7 +87,7 @@ func (e *SettingsEditor) ChangeSettings(ctx context.Context, set []admin.Setting
 		c.Settings = append(c.Settings, kv)
 	}
 	if mistakes != nil {
-		return nil, admin.Refuse(what, mistakes.Error(), "rootctl config list shows what there is")
+		return nil, admin.Refuse(what, mistakes.Error(), "rootctl config list shows all settings")
 	}
 	slices.SortFunc(c.Settings, func(a, b fsm.KeyValue) int { return strings.Compare(a.Key, b.Key) })
 	for i := range c.Settings[1:] {
@@ -97,7 +97,7 @@ func (e *SettingsEditor) ChangeSettings(ctx context.Context, set []admin.Setting
 	}
 	before := e.view.State().Settings
 	if _, err := before.WithAll(c.Settings); err != nil {
-		return nil, admin.Refuse(what, err.Error(), "rootctl config list shows what there is")
+		return nil, admin.Refuse(what, err.Error(), "rootctl config list shows all settings")
 	}
 	if _, err := e.log.Change(ctx, what, c); err != nil {
 		return nil, err

@@ -99,7 +99,7 @@ func (v *Votes) PromoteMember(ctx context.Context, name string, force bool) (*ad
 		return nil, err
 	}
 	if st := state.StatusOf(o.ID); st != fsm.StatusUp && !force {
-		return nil, admin.Refuse(what, fmt.Sprintf("member %s is %v: a voter that does not vote makes the quorum harder to reach", o.Name, st), "start it, or use --force")
+		return nil, admin.Refuse(what, fmt.Sprintf("member %s is %v: a voter that is not up makes the quorum harder to reach", o.Name, st), "start it, or use --force")
 	}
 	wanted := 1
 	for i := range state.Members {
@@ -108,7 +108,7 @@ func (v *Votes) PromoteMember(ctx context.Context, name string, force bool) (*ad
 		}
 	}
 	if most := state.Settings.Voters; wanted > most {
-		return nil, admin.Refuse(what, fmt.Sprintf("the limit of %d voters is reached", most), "rootctl config set voters, or leave another one's vote to the cluster: rootctl member auto")
+		return nil, admin.Refuse(what, fmt.Sprintf("the limit of %d voters is reached", most), "rootctl config set voters, or let the cluster demote another member: rootctl member auto")
 	}
 	if err := v.set(ctx, what, o.ID, fsm.VoteAlways); err != nil {
 		return nil, err

@@ -381,12 +381,12 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 		return nil
 	case oldest == newest:
 		return []Finding{{
-			"planet", Warning, fmt.Sprintf("This planet is of %s, the roots have one of %s.", date(p.planet.Timestamp), date(newest)),
+			"planet", Warning, fmt.Sprintf("This planet is from %s, the roots have one from %s.", date(p.planet.Timestamp), date(newest)),
 			"clients take the new one from the root within minutes. For new clients, copy it again",
 		}}
 	}
 	return []Finding{{
-		"planet", Warning, fmt.Sprintf("The members have different planets, of %s and of %s.", date(oldest), date(newest)),
+		"planet", Warning, fmt.Sprintf("The members have different planets, from %s and from %s.", date(oldest), date(newest)),
 		"wait two minutes, as after a change; then see rootctl member list for members that are cut off",
 	}}
 }

@@ -275,7 +275,7 @@ type NewController struct {
 var (
 	controllers      = plain("GET /v1/controllers", "list controllers", "Identities whose networks the cluster serves", Controllers.Controllers).in("controllers")
 	addController    = declare("POST /v1/controllers", "take over controller", "Serve the networks of an identity", Controllers.AddController)
-	removeController = value("DELETE /v1/controllers/{address}", "remove controller {address}", "Stop to serve an identity that has no networks",
+	removeController = value("DELETE /v1/controllers/{address}", "remove controller {address}", "Stop serving an identity that has no networks",
 		Controllers.RemoveController)
 )
 

@@ -65,7 +65,7 @@ func ParseDNS(words []string) (d DNS, err error) {
 		if a, err := netip.ParseAddr(w); err == nil {
 			d.Servers = append(d.Servers, a)
 		} else if d.Domain != "" && w != "" {
-			return d, fmt.Errorf("%s and %s are both domains; there is one", d.Domain, w)
+			return d, fmt.Errorf("%s and %s are both domains: a network can have only one", d.Domain, w)
 		} else if w != "" {
 			d.Domain = w
 		}

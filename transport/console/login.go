@@ -93,7 +93,7 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	defer l.mu.Unlock()
 	expire(l.links)
 	if len(l.links) >= maxLinks {
-		return nil, admin.Refuse(what, fmt.Sprintf("%d links are waiting to be used", len(l.links)), "wait ten minutes: then they are void")
+		return nil, admin.Refuse(what, fmt.Sprintf("%d links are waiting to be used", len(l.links)), "wait ten minutes until they expire")
 	}
 	l.links[sha256.Sum256([]byte(key))] = s
 	return &admin.ConsoleLink{

@@ -307,10 +307,10 @@ func parseBody(b []byte) (map[string]any, error) {
 	d.UseNumber()
 	var v any
 	if err := d.Decode(&v); err != nil {
-		return nil, fmt.Errorf("the body is no JSON: %w", err)
+		return nil, fmt.Errorf("the body is not JSON: %w", err)
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("the body is no JSON: something follows the first value")
+		return nil, errors.New("the body is not JSON: something follows the first value")
 	}
 	m, _ := v.(map[string]any)
 	return m, nil

@@ -47,7 +47,7 @@ const (
 
 	maxConns = 256
 
-	ended    = "This link has ended. rootctl planet link makes a new one."
+	ended    = "This link has expired. rootctl planet link makes a new one."
 	noPlanet = "The planet cannot be read: see the log of rootd."
 )
 

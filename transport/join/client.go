@@ -94,7 +94,7 @@ func explain(address string, err error) *Refusal {
 	case errors.Is(err, pki.ErrUntrusted), errors.Is(err, pki.ErrBroken):
 		r.Code = CodeCluster
 		r.Why = fmt.Sprintf("%s is not a member of the token's cluster; nothing secret was sent: %v", address, err)
-		r.Way = "the token is of another cluster, or older than a rotation of its CA, or somebody else answers there: make a new token, check the address"
+		r.Way = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
 	case errors.Is(err, pki.ErrExpired), errors.Is(err, pki.ErrNotYetValid):
 		r.Code = CodeClock
 		r.Way = "set this machine's clock (timedatectl set-ntp true), and check the member's"
@@ -110,7 +110,7 @@ func explain(address string, err error) *Refusal {
 			r.Way = "is rootd running there, and is its cluster port (TCP) open for this machine?"
 		} else {
 			r.Why = fmt.Sprintf("connection to %s broke off: %v", address, err)
-			r.Way = "run the same command again: it goes on where it was"
+			r.Way = "run the same command again: it continues where it stopped"
 		}
 	}
 	return r

@@ -166,7 +166,7 @@ func (s *Server) request(k kind, body []byte, from net.Addr) (*Request, *Refusal
 		return bad("%v", err)
 	}
 	if !ValidName(h.Name) {
-		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q cannot be one", input.Clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
+		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q is invalid", input.Clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
 	}
 	if err := CheckAddress(h.Address); err != nil {
 		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Way: "name the one at which the other members reach this machine: --address HOST:PORT"}
@@ -176,7 +176,7 @@ func (s *Server) request(k kind, body []byte, from net.Addr) (*Request, *Refusal
 	}
 	for i, ap := range h.Endpoints {
 		if !ap.IsValid() || ap.Port() == 0 || ap.Addr().Zone() != "" || ap.Addr().Is4In6() || slices.Contains(h.Endpoints[:i], ap) {
-			return nil, &Refusal{Code: CodeEndpoint, Why: fmt.Sprintf("endpoint %v cannot be one, or is there twice", ap)}
+			return nil, &Refusal{Code: CodeEndpoint, Why: fmt.Sprintf("endpoint %v is invalid, or listed twice", ap)}
 		}
 	}
 	if len(h.Version) > 64 {
@@ -223,7 +223,7 @@ func (s *Server) version(r *Request) *Refusal {
 		}
 	case r.Feature > known+1:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it knows feature level %d, the members %d; one level more is the most", input.Clip(r.Version), r.Feature, known),
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it knows feature level %d, the members %d; a new member may be only one level ahead", input.Clip(r.Version), r.Feature, known),
 			Way: "upgrade the members first, or install their version on this machine",
 		}
 	}

@@ -57,9 +57,9 @@ func TestBadHellos(t *testing.T) {
 		"short token ID":     {frame(1, hello(func(m map[string]any) { m["token"] = "01" })), "not readable"},
 		"no key":             {frame(1, hello(func(m map[string]any) { m["csr"] = []byte{} })), "certificate request"},
 		"key of another":     {frame(1, hello(func(m map[string]any) { b := m["csr"].([]byte); b[len(b)-1] ^= 1 })), "does not have the private key"},
-		"no name":            {frame(1, hello(func(m map[string]any) { m["name"] = "" })), "cannot be one"},
+		"no name":            {frame(1, hello(func(m map[string]any) { m["name"] = "" })), "is invalid"},
 		"long version":       {frame(1, hello(func(m map[string]any) { m["version"] = strings.Repeat("1", 65) })), "version is too long"},
-		"IPv4 in IPv6":       {frame(1, hello(func(m map[string]any) { m["endpoints"] = []string{"[::ffff:1.2.3.4]:1"} })), "cannot be one"},
+		"IPv4 in IPv6":       {frame(1, hello(func(m map[string]any) { m["endpoints"] = []string{"[::ffff:1.2.3.4]:1"} })), "is invalid"},
 		"good, but no token": {frame(1, hello(func(map[string]any) {})), "does not know this token"},
 	} {
 		said, err := talk(t, c, tc.sent)

@@ -94,7 +94,7 @@ func ParseToken(s string) (*Token, error) {
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil {
-		return refuse("it holds a character that none has: was it copied whole?")
+		return refuse("it contains an invalid character: was it copied whole?")
 	}
 	if len(b) <= offAddresses+checksumLen {
 		return refuse("it is too short: was it copied whole?")
@@ -118,7 +118,7 @@ func ParseToken(s string) (*Token, error) {
 		rest = rest[1+rest[0]:]
 	}
 	if len(rest) > 0 {
-		return refuse("there is something behind its end")
+		return refuse("it has extra data at the end")
 	}
 	if err := t.check(); err != nil {
 		return refuse(err.Error())

@@ -192,7 +192,7 @@ func checkCA(cert *x509.Certificate) (ClusterID, error) {
 		return &Error{Err: ErrBroken, Why: fmt.Sprintf("CA certificate %s: %s", FingerprintOf(cert).Short(), why)}
 	}
 	if !cert.IsCA || !cert.BasicConstraintsValid || cert.KeyUsage&x509.KeyUsageCertSign == 0 {
-		return ClusterID{}, broken("is not one of a CA")
+		return ClusterID{}, broken("is not a CA certificate")
 	}
 	if _, ok := cert.PublicKey.(ed25519.PublicKey); !ok {
 		return ClusterID{}, broken("want an Ed25519 key")

@@ -131,7 +131,7 @@ type Peer struct {
 // peerOf reads a certificate without verifying it.
 func peerOf(cert *x509.Certificate) (Peer, error) {
 	if len(cert.URIs) != 1 || len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.EmailAddresses) != 0 {
-		return Peer{}, errors.New("certificate does not name a member, and nothing else")
+		return Peer{}, errors.New("certificate must name exactly one member")
 	}
 	m, err := ParseMemberURI(cert.URIs[0])
 	if err != nil {

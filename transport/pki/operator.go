@@ -52,14 +52,14 @@ func (a *Authority) SignOperator(request []byte, name string, now time.Time, lif
 		return nil, err
 	}
 	if life <= 0 || life > OperatorLifeMax {
-		return nil, fmt.Errorf("sign certificate of operator %s: a life of %s is not between 0 and %s", name, life, OperatorLifeMax)
+		return nil, fmt.Errorf("sign certificate of operator %s: a lifetime of %s is not between 0 and %s", name, life, OperatorLifeMax)
 	}
 	return a.sign(request, subject{name, operatorURI(a.cluster, name), "operator " + name}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now, life)
 }
 
 // operatorOf reads an operator's certificate without verifying it.
 func operatorOf(cert *x509.Certificate) (Peer, error) {
-	bad := errors.New("certificate does not name an operator, and nothing else")
+	bad := errors.New("certificate must name exactly one operator")
 	if len(cert.URIs) != 1 || len(cert.DNSNames)+len(cert.IPAddresses)+len(cert.EmailAddresses) != 0 {
 		return Peer{}, bad
 	}

@@ -59,7 +59,7 @@ func parsePEM(what string, b []byte) (certs []*x509.Certificate, key ed25519.Pri
 			}
 			var ok bool
 			if key, ok = k.(ed25519.PrivateKey); !ok {
-				return nil, nil, broken("private key in block %d is no Ed25519 key", n)
+				return nil, nil, broken("private key in block %d is not an Ed25519 key", n)
 			}
 		default:
 			return nil, nil, broken("block %d is a %q", n, input.Clip(block.Type))

@@ -96,7 +96,7 @@ func VerifyPinned(pin Fingerprint, chain []*x509.Certificate, now time.Time) (Pe
 		return p, b, err
 	}
 	e := untrusted(fmt.Sprintf("the other side does not have a certificate of CA %s", pin.Short()))
-	e.Hint = "the token is of another cluster, or older than a rotation of its CA, or somebody answers who is not the cluster: make a new token, check the address"
+	e.Hint = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
 	return Peer{}, nil, e
 }
 

@@ -116,7 +116,7 @@ func (c *Caller) Call(ctx context.Context, to Target, name string, body []byte) 
 
 func (c *Caller) call(ctx context.Context, to Target, name string, body []byte) ([]byte, error) {
 	if !validName(name) {
-		return nil, errors.New("no name of a call")
+		return nil, errors.New("invalid call name")
 	}
 	if len(body) > c.o.MaxBody {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), c.o.MaxBody)
@@ -408,7 +408,7 @@ func (c *Caller) Stream(ctx context.Context, to Target, name string, body []byte
 
 func (c *Caller) stream(ctx context.Context, to Target, name string, body []byte) (_ *stream, err error) {
 	if !validName(name) {
-		return nil, errors.New("no name of a call")
+		return nil, errors.New("invalid call name")
 	}
 	if len(body) > c.o.MaxBody {
 		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), c.o.MaxBody)

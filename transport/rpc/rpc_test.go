@@ -47,7 +47,7 @@ func TestCall(t *testing.T) {
 		{"large/1", "", "", &rpc.Error{Code: rpc.CodeTooLarge}, "1048577 bytes"},
 		{"echo/2", "", "", &rpc.Error{Code: rpc.CodeUnknownCall}, `no call "echo/2" here`},
 		{"echo/1", string(big) + "x", "", rpc.ErrTooLarge, "at most 1048576"},
-		{"no name", "", "", nil, "no name of a call"},
+		{"no name", "", "", nil, "invalid call name"},
 	} {
 		answer, err := client.Call(t.Context(), server.target(), tc.name, []byte(tc.body))
 		if tc.text == "" && (err != nil || string(answer) != tc.answer) {

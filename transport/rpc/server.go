@@ -88,7 +88,7 @@ func (s *Server) HandleStream(name string, h StreamHandler) {
 
 func (s *Server) mustBeNew(name string) {
 	if !validName(name) || s.handlers[name] != nil || s.streams[name] != nil {
-		panic(fmt.Sprintf("rpc: call %q is handled already, or no name of a call", name))
+		panic(fmt.Sprintf("rpc: call %q has a handler already, or an invalid name", name))
 	}
 }
 

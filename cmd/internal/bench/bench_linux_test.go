@@ -22,14 +22,14 @@ func TestMedian(t *testing.T) {
 func TestBadFlags(t *testing.T) {
 	for _, tc := range []struct{ args, want string }{
 		{"x", "unexpected argument"},
-		{"-rounds 0", "one round at least"},
+		{"-rounds 0", "at least one round"},
 		{"-clients 5", "100 clients at least"},
 		{"-clients 500 -peers 100", "no fewer peers"},
 		{"-server-core 1", "a core each"},
 		{"-only (", "invalid value"},
-		{"-other true", "no {port}"},
-		{"-other {port}", "put exec before it"},
-		{"-other {port} -than x", "leave -than or -other away"},
+		{"-other true", "must contain {port}"},
+		{"-other {port}", "start the command with exec"},
+		{"-other {port} -than x", "omit -than or -other"},
 		{"-members 9", "1 to 5"},
 	} {
 		var out bytes.Buffer

@@ -80,7 +80,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	case flags.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case c.rounds < 1 || c.length < 100*time.Millisecond:
-		return errors.New("need one round at least, of 100ms at least")
+		return errors.New("need at least one round of at least 100ms")
 	case c.clients < 100 || c.clients > 1<<20 || c.peers < c.clients:
 		return fmt.Errorf("-clients %d, -peers %d: need 100 clients at least, and no fewer peers than clients", c.clients, c.peers)
 	case c.members < 1 || c.members > 5:
@@ -89,11 +89,11 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return errors.New("the servers and the load need a core each")
 	case c.other == "":
 	case c.than != "":
-		return errors.New("compare with another build or with another root: leave -than or -other away")
+		return errors.New("compare with another build or with another root: omit -than or -other")
 	case !strings.Contains(c.other, "{port}"):
-		return errors.New("-other: the command has no {port}: on which one does it serve?")
+		return errors.New("-other: the command must contain {port}")
 	case !strings.Contains(c.other, "exec "):
-		return errors.New("-other: the shell must become the server, to be measured and ended: put exec before it")
+		return errors.New("-other: start the command with exec, so that the server can be measured and stopped")
 	}
 	return c.run(ctx, stdout, stderr)
 }

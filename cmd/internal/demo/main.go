@@ -48,7 +48,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.IntVar(&d.size, "members", 3, "number of members of the root")
 	flags.IntVar(&d.clients, "clients", 200, "number of simulated clients")
 	flags.DurationVar(&d.duration, "duration", 0, "end after this long; 0: at Ctrl-C")
-	flags.BoolVar(&d.relay, "relay", false, "the clients cannot reach each other: all they say goes through the root")
+	flags.BoolVar(&d.relay, "relay", false, "the clients cannot reach each other: the root relays all traffic")
 	flags.DurationVar(&d.killEvery, "kill-every", 0, "kill a member this often and start it again; 0: never")
 	if err := flags.Parse(args); err != nil {
 		return err
@@ -59,7 +59,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	case d.size < 1 || d.size > 9:
 		return fmt.Errorf("-members %d: from 1 to 9", d.size)
 	case d.clients < 2:
-		return fmt.Errorf("-clients %d: at least 2, or nobody has anybody to talk to", d.clients)
+		return fmt.Errorf("-clients %d: need at least 2", d.clients)
 	case d.duration < 0 || d.duration > 0 && d.duration < minDuration:
 		return fmt.Errorf("-duration %v: at least %v, or 0 to run until Ctrl-C", d.duration, minDuration)
 	}

@@ -136,7 +136,7 @@ func (f *Fleet) check() (wrong []string) {
 		members := map[string]bool{}
 		for _, m := range c.Members {
 			if m["name"] == "" || members[m["name"]] {
-				wrong = append(wrong, name+": a member without a name, or twice")
+				wrong = append(wrong, name+": a member has no name, or is listed twice")
 			}
 			members[m["name"]] = true
 		}

@@ -45,7 +45,7 @@ func (v *View) Well() (wrong []string) {
 		}
 		switch {
 		case m.LogGone:
-			add("member %s is without its log, and waits: rootctl member readmit %s", m.Name, m.Name)
+			add("member %s has lost its log: rootctl member readmit %s", m.Name, m.Name)
 		case m.Status != admin.StatusUp:
 			add("member %s is %s", m.Name, m.Status)
 		case m.Lag > maxLag:

@@ -70,7 +70,7 @@ func TestFleetFileMistakes(t *testing.T) {
 		file + "\n[[cluster]]\nname='bob'\nadmin=['x']":               "cluster bob is there twice",
 		"[rollout]\nsettle='-1s'\n[[cluster]]\nname='a'\nadmin=['x']": "negative",
 		"[rollout]\nmax_lost_peers=2\n":                               "not between 0 and 1",
-		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a member without a name",
+		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a member has no name",
 		"[[cluster]": "fleet file",
 	} {
 		if _, err := rollout.Parse(text); !errors.Is(err, rollout.ErrFleet) || !strings.Contains(err.Error(), want) {

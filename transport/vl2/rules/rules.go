@@ -358,7 +358,7 @@ func (c *compiler) tag(b *block, p *Program) error {
 		case "enum", "flag":
 			err = t.value(w.lower() == "flag", &words[1], &words[2])
 		default:
-			err = w.errorf("%q does not belong into a tag: id, enum, flag and default do", w.text)
+			err = w.errorf("%q is not allowed in a tag: use id, enum, flag or default", w.text)
 		}
 		if err != nil {
 			return err
