@@ -34,6 +34,9 @@ const MaxTokens = 1000
 // can name the reason.
 const tokenKeep = 7 * 24 * 3600 * 1000
 
+// TokenID identifies a join token. It is not secret.
+type TokenID = [8]byte
+
 // Token is a join token in the log.
 type Token struct {
 	ID         TokenID
@@ -131,6 +134,25 @@ func (s *State) checkFree(self table.MemberID, c *MemberJoin) error {
 	return nil
 }
 
+// TokenCreate adds a join token. Adding the same one again changes nothing. Another token with the same ID is refused with
+// [ErrTokenExists].
+type TokenCreate struct {
+	ID         TokenID  // random, not zero
+	SecretHash [32]byte // SHA-256 of the secret, which is never in the log
+	Expires    int64    // ms since 1970
+	Name       string   // a note for operators, at most 64 bytes; may be empty
+}
+
+func (*TokenCreate) Kind() Kind { return KindTokenCreate }
+
+func (c *TokenCreate) payload(w *wire) {
+	w.id(&c.ID)
+	w.bytes(c.SecretHash[:])
+	w.time(&c.Expires)
+	w.need(c.Expires > 0, "token without an expiry")
+	w.text(&c.Name, 0)
+}
+
 func (c *TokenCreate) apply(f *FSM) error {
 	tokens := slices.DeleteFunc(slices.Clone(f.st.Tokens), func(t Token) bool { return f.st.Time-t.Expires > tokenKeep })
 	i, ok := tokenIndex(tokens, c.ID)
@@ -149,6 +171,13 @@ func (c *TokenCreate) apply(f *FSM) error {
 	return nil
 }
 
+// TokenRevoke removes a join token. Members that joined with it stay. An unknown token is refused with [ErrTokenUnknown].
+type TokenRevoke struct{ ID TokenID }
+
+func (*TokenRevoke) Kind() Kind { return KindTokenRevoke }
+
+func (c *TokenRevoke) payload(w *wire) { w.id(&c.ID) }
+
 func (c *TokenRevoke) apply(f *FSM) error {
 	i, ok := tokenIndex(f.st.Tokens, c.ID)
 	if !ok {
@@ -156,6 +185,34 @@ func (c *TokenRevoke) apply(f *FSM) error {
 	}
 	f.st.Tokens = slices.Delete(slices.Clone(f.st.Tokens), i, i+1)
 	return nil
+}
+
+// MemberJoin admits a new member with [StatusJoining] and epoch 0, and uses up the token. [Response.Member] is its ID.
+// [State.CheckJoin] has the rules. The same key with the same token gets the same ID again, so a new member can repeat the join
+// after a crash.
+type MemberJoin struct {
+	ID        table.MemberID   // proposed: [State.NextMemberID]; not 0
+	Name      string           // 1 to 64 bytes, unique among members
+	Address   string           // host:port for other members, unique among members
+	Endpoints []netip.AddrPort // for clients, at most 32, each unique among members
+	KeyHash   KeyHash          // not zero
+	Version   string           // of the software, at most 64 bytes
+	Feature   uint16           // highest feature level of its software
+	Token     TokenID
+}
+
+func (*MemberJoin) Kind() Kind { return KindMemberJoin }
+
+func (c *MemberJoin) payload(w *wire) {
+	w.member(&c.ID)
+	w.id(&c.Token)
+	w.keyHash(&c.KeyHash)
+	num(w, 2, &c.Feature)
+	w.text(&c.Name, 1)
+	w.hostPort(&c.Address)
+	w.need(c.Address != "", "member without an address")
+	w.text(&c.Version, 0)
+	w.endpoints(&c.Endpoints)
 }
 
 func (c *MemberJoin) apply(f *FSM) error {

@@ -325,6 +325,52 @@ func (s *State) published(m *Member, before4, before6 netip.AddrPort) {
 	}
 }
 
+func (*MemberSet) Kind() Kind { return KindMemberSet }
+
+func (c *MemberSet) payload(w *wire) {
+	w.member(&c.ID)
+	set := c.set()
+	if num(w, 1, &set); !w.put {
+		c.SetDrain, c.SetVote, c.SetPriority = set&setDrain != 0, set&setVote != 0, set&setPriority != 0
+	}
+	if c.SetDrain {
+		num(w, 1, &c.Drain)
+	}
+	if set&setWeight != 0 {
+		num(w, 2, &c.Weight)
+	}
+	if c.SetVote {
+		num(w, 1, &c.Vote)
+	}
+	if c.SetPriority {
+		num(w, 1, &c.Priority)
+	}
+	if set&setPosition != 0 {
+		w.unit(&c.Position)
+	}
+	w.need(set != 0 && set == c.set(), "nothing is set, or something unknown")
+	w.need(c.Drain <= DrainStopping && c.Vote <= VoteStandby, "unknown drain or vote")
+	w.need((c.SetDrain || c.Drain == 0) && (c.SetVote || c.Vote == 0) && (c.SetPriority || c.Priority == 0), "a value that is not set")
+}
+
+// The fields of a [MemberSet], one bit each.
+const (
+	setDrain = 1 << iota
+	setWeight
+	setVote
+	setPriority
+	setPosition
+)
+
+func (c *MemberSet) set() (set byte) {
+	for i, is := range [...]bool{c.SetDrain, c.Weight != 0, c.SetVote, c.SetPriority, c.Position.Known()} {
+		if is {
+			set |= 1 << i
+		}
+	}
+	return set
+}
+
 func (c *MemberSet) apply(f *FSM) error {
 	held, ok := f.st.Member(c.ID)
 	if !ok {
@@ -492,38 +538,9 @@ func (c *Health) apply(f *FSM) error {
 	return nil
 }
 
-// TokenID identifies a join token. It is not secret.
-type TokenID = [8]byte
-
 // KeyHash is the SHA-256 of a member's public key in PKIX form. It does not change when the certificate is renewed. The zero value
 // means none.
 type KeyHash = [32]byte
-
-// TokenCreate adds a join token. Adding the same one again changes nothing. Another token with the same ID is refused with
-// [ErrTokenExists].
-type TokenCreate struct {
-	ID         TokenID  // random, not zero
-	SecretHash [32]byte // SHA-256 of the secret, which is never in the log
-	Expires    int64    // ms since 1970
-	Name       string   // a note for operators, at most 64 bytes; may be empty
-}
-
-// TokenRevoke removes a join token. Members that joined with it stay. An unknown token is refused with [ErrTokenUnknown].
-type TokenRevoke struct{ ID TokenID }
-
-// MemberJoin admits a new member with [StatusJoining] and epoch 0, and uses up the token. [Response.Member] is its ID.
-// [State.CheckJoin] has the rules. The same key with the same token gets the same ID again, so a new member can repeat the join
-// after a crash.
-type MemberJoin struct {
-	ID        table.MemberID   // proposed: [State.NextMemberID]; not 0
-	Name      string           // 1 to 64 bytes, unique among members
-	Address   string           // host:port for other members, unique among members
-	Endpoints []netip.AddrPort // for clients, at most 32, each unique among members
-	KeyHash   KeyHash          // not zero
-	Version   string           // of the software, at most 64 bytes
-	Feature   uint16           // highest feature level of its software
-	Token     TokenID
-}
 
 // MemberUp starts a new epoch of a member. All attachments of its older epochs become stale. [Response.Epoch] is the new epoch. A
 // removed member is refused with [ErrMemberRemoved].
@@ -606,10 +623,6 @@ const (
 	DownStopped DownCause = 2 // it announced its own shutdown
 )
 
-func (*TokenCreate) Kind() Kind { return KindTokenCreate }
-func (*TokenRevoke) Kind() Kind { return KindTokenRevoke }
-func (*MemberJoin) Kind() Kind  { return KindMemberJoin }
-
 func (c *MemberUp) Kind() Kind {
 	if c.Address == "" && c.KeyHash == (KeyHash{}) && c.Feature == 0 && !c.Position.Known() {
 		return KindMemberUp
@@ -625,28 +638,6 @@ const (
 	MaxReports = 256 // the most reports in one health entry
 	MaxProbes  = 64  // the most probes in one report
 )
-
-func (c *TokenCreate) payload(w *wire) {
-	w.id(&c.ID)
-	w.bytes(c.SecretHash[:])
-	w.time(&c.Expires)
-	w.need(c.Expires > 0, "token without an expiry")
-	w.text(&c.Name, 0)
-}
-
-func (c *TokenRevoke) payload(w *wire) { w.id(&c.ID) }
-
-func (c *MemberJoin) payload(w *wire) {
-	w.member(&c.ID)
-	w.id(&c.Token)
-	w.keyHash(&c.KeyHash)
-	num(w, 2, &c.Feature)
-	w.text(&c.Name, 1)
-	w.hostPort(&c.Address)
-	w.need(c.Address != "", "member without an address")
-	w.text(&c.Version, 0)
-	w.endpoints(&c.Endpoints)
-}
 
 func (w *wire) keyHash(p *KeyHash) {
 	w.bytes(p[:])
