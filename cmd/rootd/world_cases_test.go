@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -166,6 +167,30 @@ func TestLeaderDies(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestSnapshotDuringElection: a backup that begins just after the death of the leader waits for the next one.
+func TestSnapshotDuringElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	inWorld(t, 1, 3, []int{amsterdam, frankfurt, paris}, func(w *world) {
+		old := w.leader().host
+		other := w.hosts[(slices.Index(w.hosts, old)+1)%3].running()
+		old.kill()
+		var out bytes.Buffer
+		if err := other.answers().Snapshot(w.Context(), false, &out); err != nil {
+			w.Fatal(err)
+		}
+		_, _ = out.ReadBytes('\n') // the head
+		state, err := fsm.NewReader(&out)
+		if err == nil {
+			err = state.Peers(func(*table.Record) error { return nil })
+		}
+		if err != nil {
+			w.Errorf("the state is not whole: %v", err)
+		}
+	})
 }
 
 // die kills the leader and adds up what it brought about.

@@ -44,9 +44,9 @@ func (c Call[Q, A]) AskLeader(ctx context.Context, calls *Calls, question Q) (an
 	return c.Ask(ctx, calls, leader, question)
 }
 
-// duringElection repeats a call to the leader for a few seconds, as long as retry returns true for its error. Elections take that long, and
+// DuringElection repeats a call to the leader for a few seconds, as long as retry returns true for its error. Elections take that long, and
 // a cluster that grows from one member to two briefly has no leader.
-func duringElection[A any](ctx context.Context, pause time.Duration, retry func(error) bool, ask func() (A, error)) (A, error) {
+func DuringElection[A any](ctx context.Context, pause time.Duration, retry func(error) bool, ask func() (A, error)) (A, error) {
 	for until := time.Now().Add(replica.LeaderWithin); ; {
 		answer, err := ask()
 		if time.Now().After(until) || !retry(err) || !wait.For(ctx, pause) {

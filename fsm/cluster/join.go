@@ -92,7 +92,7 @@ func (j *JoinHandler) Admit(ctx context.Context, r *join.Request) (*join.Offer, 
 
 // untilAvailable asks again if the leader could not be asked, because machines often join one right after the other.
 func untilAvailable[A any](ctx context.Context, note func(string), ask func() (A, error)) (A, error) {
-	return duringElection(ctx, time.Second, func(err error) bool {
+	return DuringElection(ctx, time.Second, func(err error) bool {
 		if !errors.Is(err, &join.Refusal{Code: join.CodeUnavailable}) {
 			return false
 		}

@@ -59,7 +59,7 @@ func (v *Votes) handleCalls() {
 // next leader need not hand over.
 func (v *Votes) change(ctx context.Context, kind changeKind, id table.MemberID) error {
 	r := changeRequest{kind, id}
-	_, err := duringElection(ctx, 100*time.Millisecond, func(err error) bool { return notLeader(err) && kind != changeTransfer }, func() (None, error) {
+	_, err := DuringElection(ctx, 100*time.Millisecond, func(err error) bool { return notLeader(err) && kind != changeTransfer }, func() (None, error) {
 		if v.calls == nil || v.log.IsLeader() {
 			return None{}, v.changeHere(ctx, r)
 		}

@@ -135,7 +135,16 @@ func (s *Server) Overdue(now time.Time) string {
 	return ""
 }
 
+// Snapshot implements [admin.Snapshots]. Like a change, it waits for the end of an election.
 func (s *Server) Snapshot(ctx context.Context, stale bool, w io.Writer) error {
+	_, err := cluster.DuringElection(ctx, 100*time.Millisecond, isNoLeader, func() (cluster.None, error) {
+		return cluster.None{}, s.send(ctx, stale, w)
+	})
+	return err
+}
+
+// send writes the leader's state, or with stale that of this member.
+func (s *Server) send(ctx context.Context, stale bool, w io.Writer) error {
 	if stale || s.cluster.Calls == nil || s.cluster.IsLeader() {
 		return s.write(ctx, stale, w)
 	}
@@ -153,6 +162,12 @@ func noLeader(err error) error {
 		Status: 503, What: "take snapshot", Why: fmt.Sprintf("no leader to take it from (%v)", err),
 		Hint: "--stale takes what this member has, which may lack what was committed last",
 	}
+}
+
+// isNoLeader reports whether err is from [noLeader]. Nothing was written then, so another attempt is safe.
+func isNoLeader(err error) bool {
+	e, ok := errors.AsType[*admin.Error](err)
+	return ok && e.Status == 503
 }
 
 // write writes this member's state. The leader first makes sure that it is the leader, and has everything that was acknowledged.
