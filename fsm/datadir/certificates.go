@@ -14,6 +14,12 @@ import (
 // firstMember is the ID of the member that founds a cluster.
 const firstMember pki.MemberID = 1
 
+const (
+	hintRejoin   = "restore it from a backup, or remove this member and join again in a new directory"
+	hintCopy     = "copy it from another member, or restore it from a backup"
+	hintReplaced = "a file was replaced: restore all files from the same backup"
+)
+
 // SaveKeys stores a new certificate for the key of this member, and the trusted authorities. It writes the authorities first:
 // after a crash between the two files, the old certificate works as long as its authority is trusted.
 func (d *Dir) SaveKeys(k pki.Keys) error {
@@ -56,17 +62,13 @@ func (d *Dir) writeAuthority(name string, a *pki.Authority) error {
 	if a.Cluster() != d.Meta.cluster() {
 		return fmt.Errorf("store %v: it belongs to another cluster than this member (%s)", a, d.Meta.Cluster)
 	}
-	b, err := a.PEM()
-	if err != nil {
-		return err
-	}
-	return put(d.Path, name, b, 0o600)
+	return writePEM(put, d.Path, name, a)
 }
 
 // createCertificates makes the authority, the node key and its certificate, unless they exist.
 func createCertificates(path string, m *Meta) error {
 	now := time.Now() // not the planet's timestamp: other members check certificates by their clocks
-	a, err := readAuthority(path, m.cluster())
+	a, err := readAuthority(path, FileCAKey, m.cluster())
 	if err != nil {
 		return err
 	}
@@ -74,11 +76,7 @@ func createCertificates(path string, m *Meta) error {
 		if a, err = pki.NewAuthority(m.cluster(), m.ClusterLabel(), now); err != nil {
 			return err
 		}
-		b, err := a.PEM()
-		if err != nil {
-			return err
-		}
-		if err := add(path, FileCAKey, b, 0o600); err != nil {
+		if err := writePEM(add, path, FileCAKey, a); err != nil {
 			return err
 		}
 	}
@@ -86,10 +84,8 @@ func createCertificates(path string, m *Meta) error {
 	if err != nil {
 		return err
 	}
-	if !exists(filepath.Join(path, FileCA)) {
-		if err := add(path, FileCA, bundle.PEM(), 0o644); err != nil {
-			return err
-		}
+	if err := addMissing(path, FileCA, bundle.PEM(), 0o644); err != nil {
+		return err
 	}
 	key, err := nodeKey(path)
 	if err != nil {
@@ -107,7 +103,7 @@ func createCertificates(path string, m *Meta) error {
 
 // checkCertificates refuses files that would make createCertificates fail. It changes nothing.
 func checkCertificates(path string, m *Meta) error {
-	if _, err := readAuthority(path, m.cluster()); err != nil {
+	if _, err := readAuthority(path, FileCAKey, m.cluster()); err != nil {
 		return err
 	}
 	if _, err := readNodeKey(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -128,11 +124,7 @@ func nodeKey(path string) (*pki.Key, error) {
 	if k, err = pki.NewKey(); err != nil {
 		return nil, err
 	}
-	b, err := k.PEM()
-	if err != nil {
-		return nil, err
-	}
-	return k, add(path, FileNodeKey, b, 0o600)
+	return k, writePEM(add, path, FileNodeKey, k)
 }
 
 // readNodeKey fails with [fs.ErrNotExist] if there is no key.
@@ -144,17 +136,14 @@ func readNodeKey(path string) (*pki.Key, error) {
 	}
 	k, err := pki.ParseKey(b)
 	if err != nil {
-		return nil, broken(file, err, "restore it from a backup, or remove this member and join again in a new directory")
+		return nil, broken(file, err, hintRejoin)
 	}
 	return k, nil
 }
 
 // readAuthority returns nil without an error if there is no key of the authority. A zero cluster means any.
-func readAuthority(path string, cluster pki.ClusterID) (*pki.Authority, error) {
-	return readAuthorityFile(filepath.Join(path, FileCAKey), cluster)
-}
-
-func readAuthorityFile(file string, cluster pki.ClusterID) (*pki.Authority, error) {
+func readAuthority(dir, name string, cluster pki.ClusterID) (*pki.Authority, error) {
+	file := filepath.Join(dir, name)
 	b, err := ReadSecret(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil //nolint:nilnil // the key is optional
@@ -166,32 +155,31 @@ func readAuthorityFile(file string, cluster pki.ClusterID) (*pki.Authority, erro
 		return nil, broken(file, err, "restore it from a backup, or copy it from another member")
 	}
 	if cluster != (pki.ClusterID{}) && a.Cluster() != cluster {
-		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this member to %v", a.Cluster(), cluster), Way: "a file was replaced: restore all files from the same backup"}
+		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this member to %v", a.Cluster(), cluster), Way: hintReplaced}
 	}
 	return a, nil
 }
 
 func readKeys(path string, m *Meta) (pki.Keys, error) {
-	const way = "restore it from a backup, or remove this member and join again in a new directory"
 	var k pki.Keys
 	file := filepath.Join(path, FileCA)
 	b, err := os.ReadFile(file)
 	if err != nil {
-		return k, missingFile(file, err, "copy it from another member, or restore it from a backup")
+		return k, missingFile(file, err, hintCopy)
 	}
 	if k.Bundle, err = pki.ParseBundle(b); err != nil {
-		return k, broken(file, err, "copy it from another member, or restore it from a backup")
+		return k, broken(file, err, hintCopy)
 	}
 	key, err := readNodeKey(path)
 	if err != nil {
-		return k, missingFile(filepath.Join(path, FileNodeKey), err, way)
+		return k, missingFile(filepath.Join(path, FileNodeKey), err, hintRejoin)
 	}
 	file = filepath.Join(path, FileNode)
 	if b, err = os.ReadFile(file); err != nil {
-		return k, missingFile(file, err, way)
+		return k, missingFile(file, err, hintRejoin)
 	}
 	if k.Credential, err = pki.NewCredential(key, b); err != nil {
-		return k, broken(file, err, way)
+		return k, broken(file, err, hintRejoin)
 	}
 	return k, checkKeys(path, m, k)
 }
@@ -204,7 +192,7 @@ func checkKeys(path string, m *Meta, k pki.Keys) error {
 	if self := k.Credential.Self(); self.Cluster != m.cluster() || self.ID != m.Member {
 		return &Error{
 			Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to %v of cluster %v, this is member %d of %s", self, self.Cluster, m.Member, m.Cluster),
-			Way: "a file was replaced: restore all files from the same backup",
+			Way: hintReplaced,
 		}
 	}
 	return nil
@@ -215,8 +203,4 @@ func writeKeys(path string, k pki.Keys) error {
 		return err
 	}
 	return put(path, FileNode, chainPEM(k.Credential), 0o644)
-}
-
-func broken(file string, err error, way string) error {
-	return &Error{Path: file, Err: ErrBroken, Why: err.Error(), Way: way}
 }

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -54,8 +55,7 @@ func Create(path string, o Options) (*Dir, error) {
 		return nil, joinUnfinished(path)
 	case stateRestoring:
 		return nil, restoreUnfinished(path)
-	}
-	if s == statePartial {
+	case statePartial:
 		if err := o.fits(path); err != nil {
 			return nil, err
 		}
@@ -163,7 +163,7 @@ func (o *Options) fits(path string) error {
 	if _, err = readKey(filepath.Join(path, FileKey), planet); err != nil {
 		return err
 	}
-	a, err := readAuthority(path, pki.ClusterID{})
+	a, err := readAuthority(path, FileCAKey, pki.ClusterID{})
 	if err != nil || a == nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func create(path string, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, l.release()) }()
+	defer func() { err = errors.Join(err, l.Close()) }()
 	if found == stateReady {
 		return nil // another process has completed it
 	}
@@ -190,7 +190,7 @@ func create(path string, o Options) (err error) {
 	}
 	var cluster pki.ClusterID
 	_, _ = rand.Read(cluster[:]) // never fails
-	if a, err := readAuthority(path, pki.ClusterID{}); err != nil {
+	if a, err := readAuthority(path, FileCAKey, pki.ClusterID{}); err != nil {
 		return err
 	} else if a != nil {
 		cluster = a.Cluster() // chosen before an interruption
@@ -205,32 +205,31 @@ func create(path string, o Options) (err error) {
 	return writeJSON(add, path, FileMeta, m, 0o644)
 }
 
-func createIdentity(dir string, given *vl1.SecretIdentity) (*vl1.SecretIdentity, error) {
-	path := filepath.Join(dir, FileSecret)
-	id := given
-	if exists(path) {
-		var err error
+// createIdentity returns the identity in the directory. If there is none, it writes id, or a new identity if id is nil.
+func createIdentity(dir string, id *vl1.SecretIdentity) (_ *vl1.SecretIdentity, err error) {
+	switch path := filepath.Join(dir, FileSecret); {
+	case exists(path):
 		if id, err = ReadIdentity(path); err != nil {
 			return nil, err
 		}
-	} else {
-		h := vl1.NewHasher()
-		var err error
-		if id == nil {
-			if id, err = h.Generate(); err != nil {
-				return nil, fmt.Errorf("generate identity: %w", err)
-			}
-		} else if err := h.Validate(&id.Identity); err != nil {
+	case id == nil:
+		if id, err = vl1.NewHasher().Generate(); err != nil {
+			return nil, fmt.Errorf("generate identity: %w", err)
+		}
+	default:
+		if err := vl1.NewHasher().Validate(&id.Identity); err != nil {
 			return nil, fmt.Errorf("identity %s: %w", id.Address, err)
 		}
-		if err := add(dir, FileSecret, []byte(id.SecretString()+"\n"), 0o600); err != nil {
-			return nil, err
-		}
 	}
-	if exists(filepath.Join(dir, FilePublic)) {
-		return id, nil
+	return id, writeIdentity(dir, id)
+}
+
+// writeIdentity writes the files of an identity, unless they exist.
+func writeIdentity(dir string, id *vl1.SecretIdentity) error {
+	if err := addMissing(dir, FileSecret, []byte(id.SecretString()+"\n"), 0o600); err != nil {
+		return err
 	}
-	return id, add(dir, FilePublic, []byte(id.Identity.String()+"\n"), 0o644)
+	return addMissing(dir, FilePublic, []byte(id.Identity.String()+"\n"), 0o644)
 }
 
 // createPlanet makes a planet and the key that signs it, unless there is a planet.
@@ -258,12 +257,8 @@ func createPlanet(dir string, o Options, id *vl1.SecretIdentity) error {
 			return err
 		}
 	}
-	worldID := o.WorldID
-	if worldID == 0 {
-		worldID = RandomWorldID()
-	}
 	w := &vl1.World{
-		Type: vl1.WorldPlanet, ID: worldID, Timestamp: uint64(o.Now.UnixMilli()), UpdateKey: key.Public(),
+		Type: vl1.WorldPlanet, ID: cmp.Or(o.WorldID, RandomWorldID()), Timestamp: uint64(o.Now.UnixMilli()), UpdateKey: key.Public(),
 		Roots: []vl1.Root{{Identity: id.Identity, Endpoints: o.Endpoints}},
 	}
 	w.Sign(key)

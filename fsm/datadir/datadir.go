@@ -33,6 +33,7 @@ package datadir
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -140,23 +141,15 @@ func (m *Meta) ClusterID() (id [16]byte) {
 	return id
 }
 
-// clusterIDLen is the length of Meta.Cluster.
-const clusterIDLen = 32
-
 func (m *Meta) complete() bool {
-	_, err := hex.DecodeString(m.Cluster)
-	return m.Format >= 1 && m.Name != "" && len(m.Cluster) == clusterIDLen && err == nil && m.Joined == (m.Format == formatJoined) && m.Member != 0
+	id, err := hex.DecodeString(m.Cluster)
+	return m.Format >= 1 && m.Name != "" && len(id) == len(pki.ClusterID{}) && err == nil && m.Joined == (m.Format == formatJoined) && m.Member != 0
 }
 
 func (m *Meta) cluster() pki.ClusterID { return m.ClusterID() }
 
 // ClusterLabel is the name of the cluster, for people.
-func (m *Meta) ClusterLabel() string {
-	if m.ClusterName != "" {
-		return m.ClusterName
-	}
-	return m.Name
-}
+func (m *Meta) ClusterLabel() string { return cmp.Or(m.ClusterName, m.Name) }
 
 func (m *Meta) write(path string) error { return writeJSON(put, path, FileMeta, m, 0o644) }
 
@@ -174,7 +167,7 @@ type Dir struct {
 	Created    bool            // by this call of Create
 	Warnings   []string        // from Create, for the operator, one sentence each
 
-	lock *lock // nil after Read
+	lock *os.File // nil after Read
 }
 
 // RaftDir is the directory of the log.
@@ -214,7 +207,7 @@ func Open(path string) (*Dir, error) {
 	giveAllToOwner(path)
 	d, err := open(path)
 	if err != nil {
-		return nil, errors.Join(err, l.release())
+		return nil, errors.Join(err, l.Close())
 	}
 	d.lock = l
 	removeTemp(path)
@@ -240,7 +233,7 @@ func (d *Dir) Close() error {
 		return nil
 	}
 	giveAllToOwner(d.Path)
-	err := d.lock.release()
+	err := d.lock.Close()
 	d.lock = nil
 	return err
 }
@@ -255,8 +248,8 @@ func (d *Dir) SetPlanet(raw []byte) error {
 	if bytes.Equal(raw, d.PlanetRaw) {
 		return nil
 	}
-	if err := WriteFile(filepath.Join(d.Path, FilePlanet), raw, 0o644); err != nil {
-		return fmt.Errorf("write planet: %w", err)
+	if err := put(d.Path, FilePlanet, raw, 0o644); err != nil {
+		return err
 	}
 	d.Planet, d.PlanetRaw = w, bytes.Clone(raw)
 	return nil
@@ -382,10 +375,10 @@ func Read(path string) (*Dir, error) {
 	if d.SigningKey, err = readKey(filepath.Join(path, FileKey), d.Planet); err != nil {
 		return nil, err
 	}
-	if d.Authority, err = readAuthority(path, d.Meta.cluster()); err != nil {
+	if d.Authority, err = readAuthority(path, FileCAKey, d.Meta.cluster()); err != nil {
 		return nil, err
 	}
-	if d.Next, err = readAuthorityFile(filepath.Join(path, FileCANext), d.Meta.cluster()); err != nil {
+	if d.Next, err = readAuthority(path, FileCANext, d.Meta.cluster()); err != nil {
 		return nil, err
 	}
 	d.Keys, err = readKeys(path, &d.Meta)
@@ -399,7 +392,7 @@ func readMeta(path string) (Meta, error) {
 		return m, Explain(path, err)
 	}
 	if err := input.JSON(b, &m); err != nil {
-		return m, unreadable(path, fmt.Errorf("damaged: %w", err), "restore it from a backup")
+		return m, broken(path, fmt.Errorf("damaged: %w", err), "restore it from a backup")
 	}
 	switch {
 	case m.Format > Format:
@@ -444,10 +437,10 @@ func ReadIdentity(path string) (*vl1.SecretIdentity, error) {
 		id, err = vl1.ParseSecretIdentity(text)
 	}
 	if err != nil {
-		return nil, unreadable(path, err, "check that this is an identity.secret; if it is damaged, restore it from a backup")
+		return nil, broken(path, err, "check that this is an identity.secret; if it is damaged, restore it from a backup")
 	}
 	if err := vl1.NewHasher().Validate(&id.Identity); err != nil {
-		return nil, &Error{Path: path, Err: ErrBroken, Why: err.Error(), Way: "clients refuse this identity: restore it from a backup, or make one with rootctl identity new"}
+		return nil, broken(path, err, "clients refuse this identity: restore it from a backup, or make one with rootctl identity new")
 	}
 	return id, nil
 }
@@ -464,7 +457,7 @@ func ReadKey(path string) (*vl1.SigningKey, error) {
 	}
 	k, err := parseKey(b)
 	if err != nil {
-		return nil, unreadable(path, err, "check that this is the signing key; if it is damaged, restore it from a backup: with a new key, every client needs a new planet file")
+		return nil, broken(path, err, "check that this is the signing key; if it is damaged, restore it from a backup: with a new key, every client needs a new planet file")
 	}
 	return k, nil
 }
@@ -493,8 +486,8 @@ func parseKey(b []byte) (*vl1.SigningKey, error) {
 	return vl1.ParseSigningKey(text)
 }
 
-// unreadable returns the refusal of a file with the wrong content. A file in an unknown encoding is not damaged.
-func unreadable(path string, err error, hint string) error {
+// broken returns the refusal of a file with the wrong content. A file in an unknown encoding is not damaged.
+func broken(path string, err error, hint string) error {
 	if errors.Is(err, input.ErrText) {
 		hint = input.Hint
 	}
@@ -517,28 +510,26 @@ func readKey(path string, planet *vl1.World) (*vl1.SigningKey, error) {
 
 // checkPlanet returns the world in raw if it is a signed planet with the root self.
 func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error) {
-	broken := func(why string) error {
-		return &Error{Path: path, Err: ErrBroken, Why: why, Way: "restore it from a client or a backup; rootctl planet inspect shows what it holds"}
-	}
 	w, n, err := vl1.DecodeWorld(raw)
 	switch {
 	case err != nil:
-		return nil, broken("damaged: " + err.Error())
+		err = fmt.Errorf("damaged: %w", err)
 	case n != len(raw):
-		return nil, broken(fmt.Sprintf("damaged: %d bytes after its end", len(raw)-n))
+		err = fmt.Errorf("damaged: %d bytes after its end", len(raw)-n)
 	case w.Check() != nil:
-		return nil, broken(w.Check().Error())
+		err = w.Check()
 	case w.Type != vl1.WorldPlanet:
-		return nil, broken("is a moon, not a planet")
+		err = errors.New("is a moon, not a planet")
 	case !w.Verify(&w.UpdateKey):
-		return nil, broken("damaged, or not signed by its own key")
+		err = errors.New("damaged, or not signed by its own key")
 	}
-	for i := range w.Roots {
-		if w.Roots[i].Identity == self {
-			return w, nil
-		}
+	if err != nil {
+		return nil, broken(path, err, "restore it from a client or a backup; rootctl planet inspect shows what it holds")
 	}
-	return nil, &Error{Path: path, Err: ErrForeign, Why: "names other roots, not " + self.Address.String(), Way: "it belongs to another identity: restore planet and identity.secret from the same backup"}
+	if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == self }) {
+		return nil, &Error{Path: path, Err: ErrForeign, Why: "names other roots, not " + self.Address.String(), Way: "it belongs to another identity: restore planet and identity.secret from the same backup"}
+	}
+	return w, nil
 }
 
 // missingFile is for files that a complete directory must have.

@@ -66,8 +66,27 @@ func add(dir, name string, data []byte, mode fs.FileMode) error {
 	return nil
 }
 
-// writeJSON writes v, with put or add.
-func writeJSON(write func(string, string, []byte, fs.FileMode) error, dir, name string, v any, mode fs.FileMode) error {
+// addMissing is add, but does nothing if the file exists.
+func addMissing(dir, name string, data []byte, mode fs.FileMode) error {
+	if exists(filepath.Join(dir, name)) {
+		return nil
+	}
+	return add(dir, name, data, mode)
+}
+
+// writeFunc is put, add or addMissing.
+type writeFunc func(dir, name string, data []byte, mode fs.FileMode) error
+
+// writePEM writes a private key or an authority.
+func writePEM(write writeFunc, dir, name string, secret interface{ PEM() ([]byte, error) }) error {
+	b, err := secret.PEM()
+	if err != nil {
+		return err
+	}
+	return write(dir, name, b, 0o600)
+}
+
+func writeJSON(write writeFunc, dir, name string, v any, mode fs.FileMode) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", name, err)
@@ -236,7 +255,7 @@ func checkRaft(path string) error {
 }
 
 // prepare makes the directory if it is missing, and takes its lock. It calls check before, and again under the lock.
-func prepare(path string, check func() error) (*lock, error) {
+func prepare(path string, check func() error) (*os.File, error) {
 	if err := check(); err != nil {
 		return nil, err
 	}
@@ -248,18 +267,15 @@ func prepare(path string, check func() error) (*lock, error) {
 		return nil, err
 	}
 	if err := check(); err != nil {
-		return nil, errors.Join(err, l.release())
+		return nil, errors.Join(err, l.Close())
 	}
 	removeTemp(path)
 	return l, nil
 }
 
-// lock is an exclusive lock on a data directory. The process holds it until Close, or until it ends.
-type lock struct{ f *os.File }
-
-// acquire takes the lock and writes the process ID into its file. The file stays when the lock is released: if it was
-// removed, two processes could lock two files of the same name.
-func acquire(dir string) (*lock, error) {
+// acquire takes the exclusive lock on a data directory and writes the process ID into its file. Closing the file releases the lock.
+// The file is never removed, because two processes could then lock two files of the same name.
+func acquire(dir string) (*os.File, error) {
 	path := filepath.Join(dir, FileLock)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -291,7 +307,5 @@ func acquire(dir string) (*lock, error) {
 		_ = f.Close()
 		return nil, fmt.Errorf("write %s: %w", path, err)
 	}
-	return &lock{f: f}, nil
+	return f, nil
 }
-
-func (l *lock) release() error { return l.f.Close() }

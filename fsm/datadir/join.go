@@ -30,7 +30,7 @@ type Joining struct {
 	Resumed bool // an earlier join was interrupted
 
 	mark string // FileJoin or FileRestore, removed at the end
-	lock *lock
+	lock *os.File
 }
 
 // Joined is what a new member gets from the cluster. See [Joining.Finish].
@@ -118,13 +118,11 @@ func BeginJoin(path string, ca pki.Fingerprint, now time.Time) (_ *Joining, err 
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, l.release())
+			err = errors.Join(err, l.Close())
 		}
 	}()
-	if !exists(filepath.Join(path, FileJoin)) {
-		if err := writeJSON(add, path, FileJoin, intent{CA: ca.String(), Begun: now.UTC().Truncate(time.Second)}, 0o644); err != nil {
-			return nil, err
-		}
+	if err := writeJSON(addMissing, path, FileJoin, intent{CA: ca.String(), Begun: now.UTC().Truncate(time.Second)}, 0o644); err != nil {
+		return nil, err
 	}
 	key, err := nodeKey(path)
 	if err != nil {
@@ -142,29 +140,16 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 	if err := writeKeys(j.Path, o.Keys); err != nil {
 		return nil, err
 	}
-	missing := func(name, text string, mode fs.FileMode) error {
-		if exists(filepath.Join(j.Path, name)) {
-			return nil
-		}
-		return add(j.Path, name, []byte(text+"\n"), mode)
-	}
 	if o.Authority != nil {
-		b, err := o.Authority.PEM()
-		if err != nil {
-			return nil, err
-		}
-		if err := put(j.Path, FileCAKey, b, 0o600); err != nil { // the authority may have been rotated since an interruption
+		if err := writePEM(put, j.Path, FileCAKey, o.Authority); err != nil { // the authority may have been rotated since an interruption
 			return nil, err
 		}
 	}
-	if err := missing(FileSecret, o.Identity.SecretString(), 0o600); err != nil {
-		return nil, err
-	}
-	if err := missing(FilePublic, o.Identity.Identity.String(), 0o644); err != nil {
+	if err := writeIdentity(j.Path, o.Identity); err != nil {
 		return nil, err
 	}
 	if o.PlanetKey != nil {
-		if err := missing(FileKey, o.PlanetKey.SecretString(), 0o600); err != nil {
+		if err := addMissing(j.Path, FileKey, []byte(o.PlanetKey.SecretString()+"\n"), 0o600); err != nil {
 			return nil, err
 		}
 	}
@@ -247,7 +232,7 @@ func (j *Joining) Close() error {
 	if j.lock == nil {
 		return nil
 	}
-	err := j.lock.release()
+	err := j.lock.Close()
 	j.lock = nil
 	return err
 }

@@ -44,15 +44,10 @@ func BeginRestore(path string, cluster pki.ClusterID, now time.Time) (_ *Joining
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, l.release())
-		}
-	}()
 	j := &Joining{Path: path, mark: FileRestore, lock: l}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, j.Undo())
+			err = errors.Join(err, j.Undo(), l.Close())
 		}
 	}()
 	if err := writeJSON(put, path, FileRestore, restoring{Cluster: cluster.String(), Begun: now.UTC().Truncate(time.Second)}, 0o644); err != nil {
