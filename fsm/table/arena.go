@@ -54,7 +54,7 @@ func newArena(o Options) *arena {
 		a.take = func(size int, _ bool) ([]block, error) { return make([]block, size/blockBytes), nil }
 		return a
 	}
-	if canTouch {
+	if runtime.GOOS == "linux" {
 		a.touch = func(b []block) {
 			touchMemory(unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(b))), len(b)*blockBytes))
 		}

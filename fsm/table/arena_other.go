@@ -2,7 +2,5 @@
 
 package table
 
-const canTouch = false
-
 func adviseHugePages([]byte) {}
 func touchMemory([]byte)     {}

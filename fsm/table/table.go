@@ -235,17 +235,13 @@ type Stats struct {
 
 // Stats returns statistics. They are exact only while the writer is idle.
 func (t *Table) Stats() Stats {
-	var m *arena
-	if s := t.dir.Load().segment(0); s != nil {
-		m = s.mem
-	}
 	st := Stats{
 		Peers:    t.Len(),
 		Slots:    int(t.stats.slots.Load()),
 		Splits:   t.stats.splits.Load(),
 		Rebuilds: t.stats.rebuilds.Load(),
 	}
-	if m != nil {
+	if m := t.dir.Load().segment(0).mem; m != nil { // nil after Close
 		st.Unused = m.unused.Load()
 		st.Bytes = m.total.Load() - st.Unused
 	}
