@@ -41,13 +41,12 @@ func ParseOverride(s string) (Override, error) {
 	if end < 0 {
 		return Override{}, fmt.Errorf("%q: not an override such as \"10.0.0.0/8 52.37,4.89 Amsterdam, NL\"", s)
 	}
-	o := Override{}
-	var err error
-	if o.Prefix, err = ParsePrefix(s[:end]); err != nil {
+	prefix, err := ParsePrefix(s[:end])
+	if err != nil {
 		return Override{}, err
 	}
-	o.Place, err = ParsePlace(s[end:])
-	return o, err
+	place, err := ParsePlace(s[end:])
+	return Override{prefix, place}, err
 }
 
 // ParseOverrides reads a list of overrides, separated by semicolons. Duplicate prefixes are an error.
@@ -83,8 +82,6 @@ type Overrides struct {
 	lengths [2][]int // of IPv4 and IPv6 prefixes, longest first
 	places  map[netip.Prefix]Place
 }
-
-var _ Locator = (*Overrides)(nil)
 
 // NewOverrides returns the overrides of a list. For duplicate prefixes the first counts. source is the source of the places.
 func NewOverrides(list []Override, source string) *Overrides {

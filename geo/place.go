@@ -34,8 +34,6 @@ type Locator interface {
 // Order tries several locators in turn. Nil ones are skipped.
 type Order []Locator
 
-var _ Locator = Order(nil)
-
 func (o Order) Locate(a netip.Addr) (Place, bool) {
 	for _, l := range o {
 		if l == nil {

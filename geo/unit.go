@@ -8,6 +8,7 @@ package geo
 import (
 	"errors"
 	"math"
+	"math/bits"
 	"strconv"
 )
 
@@ -50,9 +51,6 @@ func (u Unit) Known() bool { return u != Unit{} }
 // Point returns the position in degrees, or the zero Point if it is unknown.
 func (u Unit) Point() Point {
 	x, y, z := float64(u[0]), float64(u[1]), float64(u[2])
-	if u == (Unit{}) {
-		return Point{}
-	}
 	return Point{Lat: math.Atan2(z, math.Hypot(x, y)) * 180 / math.Pi, Lon: math.Atan2(y, x) * 180 / math.Pi}
 }
 
@@ -93,4 +91,38 @@ func Km(a, b Unit) float64 {
 func arcsine(s, s2 float64) float64 {
 	const c3, c5, c7, c9, c11, c13 = 1.0 / 6, 3.0 / 40, 15.0 / 336, 105.0 / 3456, 945.0 / 42240, 0.0236
 	return s * (1 + s2*(c3+s2*(c5+s2*(c7+s2*(c9+s2*(c11+s2*c13))))))
+}
+
+// RadiusClasses is the number of radius classes, which fit into four bits.
+const RadiusClasses = 16
+
+// DefaultRadiusKm is used if a source gives no radius.
+const DefaultRadiusKm = 50
+
+// RadiusClass returns the class of a radius: 0 for unknown (0 km or less), otherwise the smallest n, at most 15, with km ≤ 1<<n.
+func RadiusClass(km int) uint8 {
+	if km <= 0 {
+		return 0
+	}
+	return uint8(min(max(1, bits.Len(uint(km-1))), RadiusClasses-1))
+}
+
+// RadiusKm returns the largest radius of a class, 0 for class 0.
+func RadiusKm(class uint8) int {
+	if class %= RadiusClasses; class == 0 {
+		return 0
+	}
+	return 1 << class
+}
+
+// Moved reports whether a new position should replace the old one: the old one is unknown, or the distance is greater than the error
+// of the new one.
+func Moved(from, to Unit, radiusKm int) bool {
+	if from == to || !to.Known() || !from.Known() {
+		return from != to
+	}
+	if radiusKm <= 0 {
+		radiusKm = DefaultRadiusKm
+	}
+	return Km(from, to) > float64(radiusKm)
 }

@@ -45,8 +45,6 @@ type DB struct {
 	spare  sync.Pool // of *record, so that a lookup does not allocate
 }
 
-var _ geo.Locator = (*DB)(nil)
-
 // record is the part of a database record that a position needs. Missing fields keep their old values.
 type record struct {
 	Location struct {
@@ -92,17 +90,15 @@ func Parse(b []byte) (db *DB, err error) {
 
 // holdsPositions decodes all records and refuses a database without positions.
 func (db *DB) holdsPositions() error {
-	found, rec := 0, new(record)
+	found, rec := false, new(record)
 	for r := range db.reader.Networks() {
 		_, ok, err := db.read(r, rec)
 		if err != nil {
 			return fmt.Errorf("%w: the record of %s: %w", ErrDatabase, r.Prefix(), err)
 		}
-		if ok {
-			found++
-		}
+		found = found || ok
 	}
-	if found == 0 {
+	if !found {
 		return fmt.Errorf("%w: no record of this %s has a location: a City database is needed", ErrDatabase, db.Type)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package mmdb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +19,10 @@ import (
 // maxSize is the largest accepted file in bytes.
 const maxSize = 2 << 30
 
-// DefaultInterval is the time between two checks of a file.
-const DefaultInterval = 10 * time.Second
-
 // Options configure a [File].
 type Options struct {
 	Path     string
-	Interval time.Duration // between two checks; 0: [DefaultInterval]
+	Interval time.Duration // between two checks; 0: ten seconds
 	Logger   *slog.Logger  // nil: no logging
 	Changed  func()        // called after a new database is in use; may be nil
 }
@@ -40,8 +38,6 @@ type File struct {
 	refused error       // why that version is not in use, or nil
 }
 
-var _ geo.Locator = (*File)(nil)
-
 // unchanged reports whether both describe the same version of a file.
 func unchanged(a, b fs.FileInfo) bool {
 	return a != nil && b != nil && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()) && os.SameFile(a, b)
@@ -49,9 +45,7 @@ func unchanged(a, b fs.FileInfo) bool {
 
 // NewFile returns a File that has not read anything yet.
 func NewFile(o Options) *File {
-	if o.Interval == 0 {
-		o.Interval = DefaultInterval
-	}
+	o.Interval = cmp.Or(o.Interval, 10*time.Second)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}

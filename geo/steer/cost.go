@@ -43,10 +43,7 @@ func (t *Table) hasMeasurements(p *Peer) bool { return t.measured && len(p.RTT)+
 // surveyBy is survey with the measurements in the peer's area, or by distance only.
 func (t *Table) surveyBy(measured bool, p *Peer, s *survey) {
 	at, placed, barred := vector(&p.Unit), p.Unit != geo.Unit{}, t.barredFor(p)
-	l := &t.v4
-	if p.V6 {
-		l = &t.v6
-	}
+	l := t.listFor(p)
 	access := int64(-1) // expensive, and not needed if every candidate was measured
 	estimate := func(c *candidate) int64 {
 		if access < 0 {

@@ -5,10 +5,7 @@ import "github.com/rootd/rootd/geo"
 // nearest decides the usual case quickly: no measurements, no handoff in progress, and candidates that differ only in distance. It
 // returns false if [Table.judge] must decide. Both give the same result.
 func (t *Table) nearest(p *Peer) (Decision, bool) {
-	l := &t.v4
-	if p.V6 {
-		l = &t.v6
-	}
+	l := t.listFor(p)
 	square := squareOf(&p.Unit)
 	if !l.plain || p.Planet < l.planet || p.Target != 0 || p.Fails != 0 || square == 0 || square > longest || t.hasMeasurements(p) {
 		return Decision{}, false

@@ -23,10 +23,7 @@ func (t *Table) Probe(p *Peer) uint16 {
 		return 0
 	}
 	at := vector(&p.Unit)
-	l := &t.v4
-	if p.V6 {
-		l = &t.v6
-	}
+	l := t.listFor(p)
 	best, least := uint16(0), int64(1)<<62
 	m = t.measurements(p)
 	for i := range l.candidates {
