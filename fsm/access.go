@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
@@ -267,15 +266,14 @@ func (s *State) WithAccess(c *SetAccess) (*State, error) {
 }
 
 // write writes the block of a snapshot: the mode, then the rules.
-func (a *Access) write(w io.Writer) error {
+func (a *Access) write(w *wire) {
 	if a.Empty() {
-		return nil
+		return
 	}
-	b := wire{b: append(startBlock(nil, blockAccess), byte(a.Mode)), put: true}
+	a.Mode.wire(w)
 	for i := range a.Rules {
-		a.Rules[i].wire(&b)
+		a.Rules[i].wire(w)
 	}
-	return endBlock(w, b.b)
 }
 
 func (a *Access) read(b []byte) error {

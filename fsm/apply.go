@@ -86,19 +86,14 @@ func (c *PublishPlanet) apply(f *FSM) error {
 		m := &members[i]
 		v4, _ := f.st.publishedOn(before, m, false, 0)
 		v6, _ := f.st.publishedOn(before, m, true, 0)
-		f.st.published(m, v4, v6)
+		f.st.updatePlanets(m, v4, v6)
 	}
 	f.st.Members = members
 	return nil
 }
 
-func (f *FSM) seen() uint32 { return secondsSinceEpoch(f.st.Time) }
-
-// secondsSinceEpoch converts ms since 1970 to seconds since table.Epoch.
-func secondsSinceEpoch(ms int64) uint32 { return uint32(max(0, ms/1000-epochUnix)) }
-
 func (cs Changes) apply(f *FSM) error {
-	seen := f.seen()
+	seen := f.st.Seconds()
 	f.as = f.as[:0]
 	keys := 0
 	for i := range cs {
@@ -157,7 +152,7 @@ func (f *FSM) change(at *table.Cursor, c *Change, seen uint32) {
 	} else if err := at.Insert(&c.Key); err != nil {
 		f.noMemory(at.Address(), err)
 	} else {
-		f.st.sum.addPeer(at.Address(), &c.Key, w)
+		f.st.sum.plus(hashPeer(at.Address(), &c.Key, w))
 	}
 }
 
@@ -208,7 +203,7 @@ func (f *FSM) noMemory(a vl1.Address, err error) {
 }
 
 func (c *KeepAlive) apply(f *FSM) error {
-	seen := f.seen()
+	seen := f.st.Seconds()
 	var at table.Cursor
 	f.st.peers.Visit(&at, c.Addresses, false)
 	for range c.Addresses {

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"io"
 	"slices"
 	"strings"
 	"unicode"
@@ -44,13 +43,13 @@ func (c *Audit) payload(w *wire) {
 
 func (r *AuditRecord) wire(w *wire) {
 	w.time(&r.Time)
-	for _, t := range [...]struct {
-		text *string
-		most int
-	}{{&r.By, maxText}, {&r.Member, maxText}, {&r.What, 255}} {
-		w.string(1, t.text)
-		w.need(len(*t.text) <= t.most && !strings.ContainsFunc(*t.text, unicode.IsControl) && utf8.ValidString(*t.text), "not a text")
+	text := func(p *string, most int) {
+		w.string(1, p)
+		w.need(len(*p) <= most && !strings.ContainsFunc(*p, unicode.IsControl) && utf8.ValidString(*p), "not a text")
 	}
+	text(&r.By, maxText)
+	text(&r.Member, maxText)
+	text(&r.What, 255)
 }
 
 // NewAuditRecord returns a record whose texts fit into the log: they are shortened, and control characters become spaces.
@@ -112,15 +111,10 @@ func (a *AuditLog) add(r AuditRecord) {
 	a.Records = slices.Insert(a.Records, at, r)
 }
 
-func (a *AuditLog) write(w io.Writer) error {
-	if len(a.Records) == 0 {
-		return nil
-	}
-	b := wire{b: startBlock(nil, blockAudit), put: true}
+func (a *AuditLog) write(w *wire) {
 	for i := range a.Records {
-		a.Records[i].wire(&b)
+		a.Records[i].wire(w)
 	}
-	return endBlock(w, b.b)
 }
 
 func (a *AuditLog) read(b []byte) error {

@@ -31,7 +31,7 @@ import (
 // There is exactly one encoding of each command: anything else is refused, so that an entry can be compared, hashed
 // and stored as bytes.
 const (
-	EntryVersion = 1 // the version of the entry format that [AppendEntry] writes
+	EntryVersion = 1 // the version of the entry format that [Encode] writes
 
 	entryHeader  = 10
 	entryTrailer = 4
@@ -56,20 +56,17 @@ type Entry struct {
 	Command Command
 }
 
-// Encode returns the entry of a command without a time. The leader adds it with [Stamp].
-func Encode(c Command) ([]byte, error) { return AppendEntry(nil, c) }
-
-// AppendEntry appends the entry of a command to b. It returns an error for commands that [Decode] would refuse.
-func AppendEntry(b []byte, c Command) ([]byte, error) {
-	start := len(b)
-	w := wire{b: append(b, EntryVersion, byte(c.Kind()), 0, 0, 0, 0, 0, 0, 0, 0), put: true, kind: c.Kind()}
+// Encode returns the entry of a command without a time. The leader adds it with [Stamp]. Encode returns an error for commands that
+// [Decode] would refuse.
+func Encode(c Command) ([]byte, error) {
+	w := wire{b: append([]byte(nil), EntryVersion, byte(c.Kind()), 0, 0, 0, 0, 0, 0, 0, 0), put: true, kind: c.Kind()}
 	if c.payload(&w); w.err != nil {
-		return b, fmt.Errorf("encode %s entry: %w", c.Kind(), w.err)
+		return nil, fmt.Errorf("encode %s entry: %w", c.Kind(), w.err)
 	}
-	if n := len(w.b) - start + entryTrailer; n > MaxEntry {
-		return b, fmt.Errorf("encode %s entry: %w: %d bytes, at most %d", c.Kind(), ErrMalformed, n, MaxEntry)
+	if n := len(w.b) + entryTrailer; n > MaxEntry {
+		return nil, fmt.Errorf("encode %s entry: %w: %d bytes, at most %d", c.Kind(), ErrMalformed, n, MaxEntry)
 	}
-	return binary.BigEndian.AppendUint32(w.b, crc(w.b[start:])), nil
+	return binary.BigEndian.AppendUint32(w.b, crc(w.b)), nil
 }
 
 // Stamp writes the leader's time in ms since 1970 into an entry.
@@ -171,8 +168,7 @@ const maxTime = (epochUnix + 1<<32 - 1) * 1000
 // epochUnix is table.Epoch in seconds since 1970.
 const epochUnix = 1_577_836_800
 
-func crc(b []byte) uint32              { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
-func memberID(v uint16) table.MemberID { return table.MemberID(v) }
+func crc(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
 func (c *Bootstrap) payload(w *wire) {
 	w.bytes(c.ID[:])
@@ -212,10 +208,7 @@ func (w *wire) addresses(p *[]vl1.Address) {
 }
 
 func (c *PublishPlanet) payload(w *wire) {
-	if !w.put {
-		c.World = make([]byte, len(w.b))
-	}
-	w.bytes(c.World)
+	w.rest(&c.World)
 	w.need(len(c.World) > 0 && len(c.World) <= 8192, "a planet has 1 to 8192 bytes")
 }
 
@@ -482,6 +475,14 @@ func (w *wire) bytes(p []byte) {
 	} else {
 		copy(p, w.take(len(p)))
 	}
+}
+
+// rest is all remaining bytes of the payload.
+func (w *wire) rest(p *[]byte) {
+	if !w.put {
+		*p = make([]byte, len(w.b))
+	}
+	w.bytes(*p)
 }
 
 // id is 8 random bytes, not zero.

@@ -60,7 +60,7 @@ func (c *NewEpoch) apply(f *FSM) error {
 	v4, _ := st.PublishedEndpoint(&m, false)
 	v6, _ := st.PublishedEndpoint(&m, true)
 	m.Name, m.Address, m.Endpoints, m.KeyHash, m.Version, m.Feature = c.Name, c.Address, c.Endpoints, c.KeyHash, c.Version, c.Feature
-	st.published(&m, v4, v6)
+	st.updatePlanets(&m, v4, v6)
 	st.Removed = slices.Clone(st.Removed)
 	for i := range st.Members {
 		o := &st.Members[i]

@@ -94,9 +94,6 @@ func (f *FSM) View() *View { return &f.view }
 // Hash returns the hash of the current state. Equal states have equal hashes. Compare hashes at the same index.
 func (f *FSM) Hash() Hash { return f.view.State().Hash() }
 
-// Hashes returns the state hashes at the last multiples of [HashInterval], ascending by index. Any goroutine.
-func (f *FSM) Hashes() []IndexedHash { return f.hashes.list() }
-
 // Apply implements [raft.FSM]. The result is a [Response].
 func (f *FSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 

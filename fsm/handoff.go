@@ -108,12 +108,6 @@ func (s *State) HandoffUnderWay(h *table.Handoff) bool {
 	return h.Target != 0 && age(s.Seconds(), h.At) < HandoffVoid
 }
 
-// Seconds returns the log time in seconds since [table.Epoch].
-func (s *State) Seconds() uint32 { return secondsSinceEpoch(s.Time) }
-
-// RestoredSeconds returns when the cluster was restored, in the same unit.
-func (s *State) RestoredSeconds() uint32 { return secondsSinceEpoch(s.Cluster.Restored) }
-
 func age(now, at uint32) uint32 {
 	if at == 0 {
 		return 1 << 31
@@ -166,11 +160,10 @@ func held(h *table.Handoff, target table.MemberID, now uint32) bool {
 // first is refused only if something changes in between.
 func (s *State) MayHandOff(r *table.Record, v6 bool, from table.MemberID, epoch uint16, target table.MemberID) Refusal {
 	now := s.Seconds()
-	id, ok := s.Attached(r, v6)
 	m, known := s.Member(target)
 	h := &r.Handoff
-	switch attachedEpoch := epochOf(r, v6); {
-	case !ok || id != from || attachedEpoch != epoch:
+	switch {
+	case !s.attachedTo(r, v6, from, epoch):
 		return RefusedElsewhere
 	case s.HandoffUnderWay(h):
 		return RefusedUnderWay
@@ -211,15 +204,14 @@ func (s *State) spent(r *table.Record, v6 bool, from table.MemberID) bool {
 	return both && !prefersOnly(r) && r.Handoff.Prio(v6)+2 > 1+2*(gatePushes-1) && ok && !m.Draining()
 }
 
-func epochOf(r *table.Record, v6 bool) uint16 {
-	if v6 {
-		return r.V6Epoch
-	}
-	return r.V4Epoch
+// attachedTo reports whether the peer is attached to a member in a family, and whether that member is still in the epoch.
+func (s *State) attachedTo(r *table.Record, v6 bool, member table.MemberID, epoch uint16) bool {
+	id, ok := s.Attached(r, v6)
+	return ok && id == member && (v6 && r.V6Epoch == epoch || !v6 && r.V4Epoch == epoch)
 }
 
 func (hs Handoffs) apply(f *FSM) error {
-	now := f.seen()
+	now := f.st.Seconds()
 	f.as = f.as[:0]
 	for i := range hs {
 		f.as = append(f.as, hs[i].Address)
@@ -299,10 +291,8 @@ func (f *FSM) beginHandoff(r *table.Record, h *Handoff, now uint32) bool {
 // levelHandoff counts the self-redirects that raise a path to the priority of the other family's.
 func (f *FSM) levelHandoff(r *table.Record, h *Handoff, now uint32) bool {
 	x := &r.Handoff
-	id, ok := f.st.Attached(r, h.V6)
 	n := LevelRedirects(r, h.V6)
-	room, _ := gate(r, now)
-	if !ok || id != h.From || epochOf(r, h.V6) != h.Epoch || f.st.HandoffUnderWay(x) || n == 0 || n > room {
+	if !f.st.attachedTo(r, h.V6, h.From, h.Epoch) || f.st.HandoffUnderWay(x) || n == 0 || n > PushRoom(r, now) {
 		return false
 	}
 	push(r, n, now)
@@ -315,8 +305,7 @@ func (f *FSM) levelHandoff(r *table.Record, h *Handoff, now uint32) bool {
 // rescued records that a peer arrived by failover. The redirect gave its path priority 3, and each pin adds 2.
 func (f *FSM) rescued(r *table.Record, h *Handoff, now uint32) bool {
 	x := &r.Handoff
-	id, ok := f.st.Attached(r, h.V6)
-	if !ok || id != h.From || epochOf(r, h.V6) != h.Epoch || f.st.HandoffUnderWay(x) {
+	if !f.st.attachedTo(r, h.V6, h.From, h.Epoch) || f.st.HandoffUnderWay(x) {
 		return false
 	}
 	push(r, RescuePushes+RescuePins, now)

@@ -32,7 +32,9 @@ func (s *State) Hash() Hash {
 	b = s.sum.append(b)
 	b = binary.BigEndian.AppendUint64(b, uint64(s.Peers))
 	b = binary.BigEndian.AppendUint64(s.RTTs.sum.append(b), uint64(s.RTTs.n))
-	b = appendMeta(b, s)
+	w := wire{b: b, put: true}
+	s.meta(&w)
+	b = w.b
 	if !s.Networks.Empty() {
 		b = s.Networks.AppendHash(b)
 	}
@@ -58,8 +60,6 @@ func (s *sum) minus(x, y uint64) {
 	s[0] -= x
 	s[1] -= y
 }
-
-func (s *sum) merge(o *sum) { s.plus(o[0], o[1]) }
 
 func (s *sum) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, s[0])
@@ -110,9 +110,6 @@ func fold(a, b uint64) uint64 {
 
 func (s *sum) add(r *table.Record)    { s.plus(hashRecord(r)) }
 func (s *sum) remove(r *table.Record) { s.minus(hashRecord(r)) }
-
-// addPeer is add for a record in words.
-func (s *sum) addPeer(a vl1.Address, key *vl1.PublicKey, w *table.Words) { s.plus(hashPeer(a, key, w)) }
 
 // addEncoded adds a record that readRecord has accepted.
 func (s *sum) addEncoded(b *[recordSize]byte) {
@@ -233,8 +230,9 @@ func (r *hashRing) pass(s *State, index uint64) {
 	r.hashes = append(r.hashes, IndexedHash{at, s.Hash()})
 }
 
-func (r *hashRing) list() []IndexedHash {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.Clone(r.hashes)
+// Hashes returns the state hashes at the last multiples of [HashInterval], ascending by index. Any goroutine.
+func (f *FSM) Hashes() []IndexedHash {
+	f.hashes.mu.Lock()
+	defer f.hashes.mu.Unlock()
+	return slices.Clone(f.hashes.hashes)
 }

@@ -126,7 +126,7 @@ func (s *State) checkFree(self table.MemberID, c *MemberJoin) error {
 			return fmt.Errorf("%w: %s has %s", ErrMemberAddress, m.Name, c.Address)
 		}
 		for _, ep := range c.Endpoints {
-			if slices.ContainsFunc(m.Endpoints, func(other netip.AddrPort) bool { return other == ep }) {
+			if slices.Contains(m.Endpoints, ep) {
 				return fmt.Errorf("%w: %s has %s", ErrMemberEndpoint, m.Name, ep)
 			}
 		}

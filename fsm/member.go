@@ -308,21 +308,17 @@ func (s *State) publishedOn(p *Planet, m *Member, v6 bool, port uint16) (netip.A
 	return netip.AddrPort{}, false
 }
 
-// published updates Planet4 and Planet6 of m. The second argument has its endpoints in the previous planet.
-func (s *State) published(m *Member, before4, before6 netip.AddrPort) {
-	for _, f := range []struct {
-		v6     bool
-		before netip.AddrPort
-		since  *uint64
-	}{{false, before4, &m.Planet4}, {true, before6, &m.Planet6}} {
-		ep, ok := s.PublishedEndpoint(m, f.v6)
-		switch {
-		case !ok:
-			*f.since = 0
-		case ep != f.before || *f.since == 0:
-			*f.since = s.Planet.World.Timestamp
+// updatePlanets updates Planet4 and Planet6 of m. before4 and before6 are its published endpoints before the change.
+func (s *State) updatePlanets(m *Member, before4, before6 netip.AddrPort) {
+	update := func(since *uint64, v6 bool, before netip.AddrPort) {
+		if ep, ok := s.PublishedEndpoint(m, v6); !ok {
+			*since = 0
+		} else if ep != before || *since == 0 {
+			*since = s.Planet.World.Timestamp
 		}
 	}
+	update(&m.Planet4, false, before4)
+	update(&m.Planet6, true, before6)
 }
 
 func (*MemberSet) Kind() Kind { return KindMemberSet }
@@ -455,7 +451,7 @@ func (c *MemberUp) apply(f *FSM) error {
 		m.Position = c.Position
 	}
 	m.Name, m.Endpoints, m.Version, m.Feature = c.Name, c.Endpoints, c.Version, c.Feature
-	f.st.published(&m, v4, v6)
+	f.st.updatePlanets(&m, v4, v6)
 	if m.Drain == DrainStopping {
 		m.Drain, m.DrainSince = DrainNone, 0
 	}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"io"
 
 	"github.com/rootd/rootd/fsm/network"
 )
@@ -61,24 +60,16 @@ const (
 	wantNetsBlock = 256 << 10
 )
 
-func (s *Frozen) writeNetworks(w io.Writer) error {
-	if s.state.Networks.Empty() {
-		return nil
+func writeNetworks(out *blockWriter, nets *network.Set) {
+	if nets.Empty() || out.err != nil {
+		return
 	}
-	b := startBlock(nil, blockNets)
-	err := s.state.Networks.Records(func(record []byte) error {
-		b = append(b, record...)
-		if len(b) < wantNetsBlock {
-			return nil
-		}
-		err := endBlock(w, b)
-		b = startBlock(b[:0], blockNets)
-		return err
+	out.err = nets.Records(func(record []byte) error {
+		out.b = append(out.b, record...)
+		out.flushAt(blockNets, wantNetsBlock-blockHeader)
+		return out.err
 	})
-	if err != nil || len(b) == blockHeader {
-		return err
-	}
-	return endBlock(w, b)
+	out.flush(blockNets)
 }
 
 func (sr *snapshotReader) networks(b []byte) error {

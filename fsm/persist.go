@@ -113,64 +113,69 @@ func (s *Frozen) Persist(sink raft.SnapshotSink) error {
 
 // Write writes the snapshot for [FSM.Restore] and [NewReader]. It runs concurrently with Apply.
 func (s *Frozen) Write(w io.Writer) error {
-	version := s.state.format()
+	st := &s.state
 	b := append(make([]byte, 0, snapshotHeader), snapshotMagic...)
-	b = binary.BigEndian.AppendUint16(b, version)
-	b = binary.BigEndian.AppendUint64(b, s.state.Index)
-	b = binary.BigEndian.AppendUint64(b, uint64(s.state.Peers))
-	b = binary.BigEndian.AppendUint32(b, crc(b))
-	_, err := w.Write(b)
-	if err == nil {
-		err = endBlock(w, appendMeta(startBlock(nil, blockMeta), &s.state))
-	}
-	for _, write := range [...]func(io.Writer) error{s.writeRTTs, s.writeNetworks, s.state.Audit.write, s.state.Access.write} {
-		if err != nil {
-			return err
-		}
-		err = write(w)
-	}
-	if err != nil {
+	b = binary.BigEndian.AppendUint16(b, st.format())
+	b = binary.BigEndian.AppendUint64(b, st.Index)
+	b = binary.BigEndian.AppendUint64(b, uint64(st.Peers))
+	if _, err := w.Write(binary.BigEndian.AppendUint32(b, crc(b))); err != nil {
 		return err
 	}
-	buf, n := startBlock(make([]byte, 0, blockHeader+blockRecords*recordSize+blockTrailer), blockPeers), 0
+	out := &blockWriter{w: w, b: make([]byte, blockHeader, blockHeader+blockRecords*recordSize+blockTrailer)}
+	out.write(blockMeta, st.meta)
+	st.RTTs.write(out)
+	writeNetworks(out, st.Networks)
+	out.write(blockAudit, st.Audit.write)
+	out.write(blockAccess, st.Access.write)
+	n := 0
 	s.peers.Range(func(r *table.Record) bool {
-		buf = appendRecord(buf, r)
+		out.b = appendRecord(out.b, r)
+		out.flushAt(blockPeers, blockRecords*recordSize)
 		if n++; n%yieldRecords == 0 {
 			runtime.Gosched()
 		}
-		if n%blockRecords == 0 {
-			err = endBlock(w, buf)
-			buf = startBlock(buf[:0], blockPeers)
-		}
-		return err == nil
+		return out.err == nil
 	})
-	switch {
-	case err != nil:
-		return err
-	case n != s.state.Peers:
-		return fmt.Errorf("the peer table has %d peers, expected %d", n, s.state.Peers)
-	case n%blockRecords != 0:
-		if err := endBlock(w, buf); err != nil {
-			return err
-		}
+	if out.err == nil && n != st.Peers {
+		return fmt.Errorf("the peer table has %d peers, expected %d", n, st.Peers)
 	}
-	buf = binary.BigEndian.AppendUint64(startBlock(buf[:0], blockEnd), uint64(n))
-	hash := s.state.Hash()
-	return endBlock(w, append(buf, hash[:]...))
+	out.flush(blockPeers)
+	hash := st.Hash()
+	out.b = append(binary.BigEndian.AppendUint64(out.b, uint64(n)), hash[:]...)
+	out.flush(blockEnd)
+	return out.err
 }
 
-func startBlock(b []byte, kind byte) []byte { return append(b, kind, 0, 0, 0, 0) }
-
-func endBlock(w io.Writer, b []byte) error {
-	binary.BigEndian.PutUint32(b[1:], uint32(len(b)-blockHeader))
-	_, err := w.Write(binary.BigEndian.AppendUint32(b, crc(b)))
-	return err
+// blockWriter writes the blocks of a snapshot. After an error it writes nothing more.
+type blockWriter struct {
+	w   io.Writer
+	b   []byte // room for the header of a block, then its payload
+	err error
 }
 
-func appendMeta(b []byte, s *State) []byte {
-	w := wire{b: b, put: true}
-	s.meta(&w)
-	return w.b
+// flush writes the payload as one block, unless it is empty.
+func (o *blockWriter) flush(kind byte) {
+	if size := len(o.b) - blockHeader; size > 0 && o.err == nil {
+		o.b[0] = kind
+		binary.BigEndian.PutUint32(o.b[1:], uint32(size))
+		_, o.err = o.w.Write(binary.BigEndian.AppendUint32(o.b, crc(o.b)))
+	}
+	o.b = o.b[:blockHeader]
+}
+
+// flushAt flushes if the payload has at least size bytes.
+func (o *blockWriter) flushAt(kind byte, size int) {
+	if len(o.b)-blockHeader >= size {
+		o.flush(kind)
+	}
+}
+
+// write encodes a payload and flushes it.
+func (o *blockWriter) write(kind byte, payload func(*wire)) {
+	w := wire{b: o.b, put: true}
+	payload(&w)
+	o.b = w.b
+	o.flush(kind)
 }
 
 // meta is everything that a state holds besides its index and peers. It fills the zero state.
@@ -194,7 +199,8 @@ func (s *State) meta(w *wire) {
 	ascending(w, s.Members, func(m *Member) table.MemberID { return m.ID })
 	s.planet(w)
 	s.Settings.wire(w)
-	for _, n := range s.Counters.list() {
+	c := &s.Counters
+	for _, n := range [...]*uint64{&c.Changes, &c.Created, &c.Expired, &c.Spared, &c.Collisions, &c.Unknown, &c.Stale, &c.Full, &c.Refused} {
 		num(w, 8, n)
 	}
 	var reserved uint64
@@ -258,14 +264,6 @@ func (s *Settings) wire(w *wire) {
 	}
 }
 
-// list returns the first counters, in the order of the snapshot. For the others see handoffs.
-func (c *Counters) list() [9]*uint64 {
-	return [...]*uint64{
-		&c.Changes, &c.Created, &c.Expired, &c.Spared, &c.Collisions,
-		&c.Unknown, &c.Stale, &c.Full, &c.Refused,
-	}
-}
-
 // cluster is the second part of the meta block.
 func (s *State) cluster(w *wire) {
 	for i := range s.Members {
@@ -322,7 +320,8 @@ func (s *State) recent(w *wire) {
 		num(w, 8, &m.Planet6)
 		w.need(m.Drain <= DrainStopping && m.Vote <= VoteStandby, "member with an unknown drain or vote")
 	}
-	for _, n := range s.Counters.handoffs() {
+	c := &s.Counters
+	for _, n := range [...]*uint64{&c.Handoffs, &c.HandoffsRefused, &c.HandoffsDone, &c.HandoffsFailed, &c.HandoffsCancelled, &c.HandoffsVoid, &c.HandoffLevels} {
 		num(w, 8, n)
 	}
 	for i := range s.Members {
@@ -339,13 +338,6 @@ func (s *State) recent(w *wire) {
 	})
 	ascending(w, s.Operators, func(o *Operator) string { return string(o.KeyHash[:]) })
 	list(w, 2, &s.History, 0, maxHistory, func(c *SettingChange) { c.wire(w) })
-}
-
-// handoffs returns the counters of handoffs in the order of the snapshot.
-func (c *Counters) handoffs() [7]*uint64 {
-	return [...]*uint64{
-		&c.Handoffs, &c.HandoffsRefused, &c.HandoffsDone, &c.HandoffsFailed, &c.HandoffsCancelled, &c.HandoffsVoid, &c.HandoffLevels,
-	}
 }
 
 // handoffSize is the size of the state of a peer's handoffs:
@@ -381,10 +373,10 @@ func putHandoff(b *[handoffSize]byte, h *table.Handoff) {
 
 // readHandoff reads the state of a peer's handoffs. It returns what is wrong with it, or "".
 func readHandoff(b *[handoffSize]byte, h *table.Handoff) (why string) {
-	h.Target, h.From = memberID(binary.BigEndian.Uint16(b[0:])), memberID(binary.BigEndian.Uint16(b[2:]))
+	h.Target, h.From = table.MemberID(binary.BigEndian.Uint16(b[0:])), table.MemberID(binary.BigEndian.Uint16(b[2:]))
 	h.At = binary.BigEndian.Uint32(b[4:])
 	h.Pushes, h.Prio4, h.Prio6, h.Fails = b[8], b[9], b[10], b[11]
-	h.Failed, h.Moves, h.V6 = memberID(binary.BigEndian.Uint16(b[12:])), b[14], b[15] == 1
+	h.Failed, h.Moves, h.V6 = table.MemberID(binary.BigEndian.Uint16(b[12:])), b[14], b[15] == 1
 	h.Since4, h.Since6 = binary.BigEndian.Uint32(b[16:]), binary.BigEndian.Uint32(b[20:])
 	if b[15] > 1 {
 		return "family of a handoff is neither 0 nor 1"
@@ -473,8 +465,8 @@ func readRecord(f *[recordSize]byte, r *table.Record) (why string) {
 			return why
 		}
 	}
-	r.V4Member, r.V4Epoch = memberID(binary.BigEndian.Uint16(f[93:])), binary.BigEndian.Uint16(f[95:])
-	r.V6Member, r.V6Epoch = memberID(binary.BigEndian.Uint16(f[97:])), binary.BigEndian.Uint16(f[99:])
+	r.V4Member, r.V4Epoch = table.MemberID(binary.BigEndian.Uint16(f[93:])), binary.BigEndian.Uint16(f[95:])
+	r.V6Member, r.V6Epoch = table.MemberID(binary.BigEndian.Uint16(f[97:])), binary.BigEndian.Uint16(f[99:])
 	r.LastSeen = binary.BigEndian.Uint32(f[101:])
 	r.Planet = uint64(binary.BigEndian.Uint16(f[105:]))<<32 | uint64(binary.BigEndian.Uint32(f[107:]))
 	r.Protocol, r.Major, r.Minor, r.Revision = f[111], f[112], f[113], binary.BigEndian.Uint16(f[114:])
@@ -570,6 +562,12 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 	return int(n), nil
 }
 
+// maxBlock has the largest payload of each type of block.
+var maxBlock = map[byte]int{
+	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
+	blockAccess: maxAccessBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
+}
+
 // A block as it was read. It is not verified before payload has checked its checksum.
 type block struct {
 	kind   byte
@@ -592,8 +590,7 @@ func (sr *snapshotReader) block() (block, error) {
 		return block{}, cutOff(fmt.Sprintf("block %d", sr.n), err)
 	}
 	kind, size := h[0], int(binary.BigEndian.Uint32(h[1:]))
-	most := map[byte]int{blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock, blockAccess: maxAccessBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize}[kind]
-	if most == 0 || size == 0 || size > most {
+	if size == 0 || size > maxBlock[kind] {
 		return block{}, fmt.Errorf("%w: block %d has type %#02x and %d bytes", ErrDamaged, sr.n, kind, size)
 	}
 	if need := blockHeader + size + blockTrailer; cap(sr.buf) < need {
@@ -748,7 +745,7 @@ func (s *State) fill(sr *snapshotReader) error {
 		err = <-failed
 	}
 	for i := range fillers {
-		s.sum.merge(&fillers[i].sum)
+		s.sum.plus(fillers[i].sum[0], fillers[i].sum[1])
 		s.Peers += fillers[i].n
 	}
 	return err
@@ -819,7 +816,7 @@ func (r *Reader) Format() int   { return int(r.sr.version) }
 // again for the next call. Only once.
 func (r *Reader) Peers(yield func(*table.Record) error) error {
 	if r.done {
-		return fmt.Errorf("read snapshot: its peers were read before")
+		return errors.New("read snapshot: its peers were already read")
 	}
 	r.done = true
 	err := r.sr.body(&r.s, func(bl block) error {

@@ -125,11 +125,8 @@ func (f *FSM) restoreBegin(c *Restore) error {
 	}
 	next := DefaultSettings()
 	const level = "feature_level" // keeps its value in the running cluster
-	isLevel := func(kv KeyValue) bool { return kv.Key == level }
-	all := slices.DeleteFunc(slices.Clone(c.Settings), isLevel)
-	if i := slices.IndexFunc(f.st.Settings.explicit, isLevel); i >= 0 {
-		all = append(all, f.st.Settings.explicit[i])
-	}
+	all := slices.DeleteFunc(slices.Clone(c.Settings), func(kv KeyValue) bool { return kv.Key == level })
+	all = append(all, KeyValue{level, f.st.Settings.ExplicitValue(level)})
 	for _, kv := range all {
 		if next, err = next.With(kv.Key, kv.Value); err != nil {
 			return err
@@ -233,7 +230,7 @@ func (c *RestoreNetworks) apply(f *FSM) error {
 		return nil
 	}
 	if s.readmit = c.Readmit; s.peers != nil {
-		return nil
+		return nil // the networks take effect together with the peers
 	}
 	if err := f.replaceNetworks(); err != nil {
 		return err
@@ -250,9 +247,8 @@ func (f *FSM) replaceNetworks() error {
 	}
 	if err != nil {
 		f.dropStaged()
-		return err
 	}
-	return nil
+	return err
 }
 
 // dropStaged gives up the restore in progress.
@@ -304,10 +300,7 @@ func (c *RestoreNetworks) payload(w *wire) {
 	case RestoreBegin:
 	case RestorePart:
 		num(w, 4, &c.Seq)
-		if !w.put {
-			c.Data = make([]byte, len(w.b))
-		}
-		w.bytes(c.Data)
+		w.rest(&c.Data)
 		w.need(len(c.Data) > 0 && len(c.Data) <= MaxRestoreData, "part of a wrong size")
 	case RestoreEnd:
 		num(w, 4, &c.Seq)

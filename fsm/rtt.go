@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"iter"
 	"slices"
 
@@ -120,11 +119,10 @@ func (t *RTTs) set(a geo.Area, r geo.RTT) {
 		s = rttShard{slices.Clone(old.areas), slices.Clone(old.rows)}
 	}
 	k, found := s.find(a, r.Member)
-	switch {
-	case found:
+	if found {
 		t.sum.minus(hashRTT(a, &s.rows[k]))
 		s.rows[k] = r
-	default:
+	} else {
 		s.areas, s.rows = slices.Insert(s.areas, k, a), slices.Insert(s.rows, k, r)
 		t.n++
 	}
@@ -160,7 +158,7 @@ func (t RTTs) only(members []Member) RTTs {
 	var next RTTs
 	for a, rows := range t.All() {
 		for _, r := range rows {
-			if _, ok := memberIndex(members, memberID(r.Member)); ok {
+			if _, ok := memberIndex(members, table.MemberID(r.Member)); ok {
 				next.set(a, r)
 			}
 		}
@@ -235,29 +233,20 @@ func (c *RoundTrips) apply(f *FSM) error {
 		return fmt.Errorf("%w: %d of member %d", ErrEpoch, c.Epoch, c.Member)
 	}
 	for _, r := range c.Rows {
-		f.st.RTTs.set(r.Area, geo.RTT{Member: uint16(c.Member), N: r.N, Micros: r.Micros, Dev: r.Dev, At: f.seen()})
+		f.st.RTTs.set(r.Area, geo.RTT{Member: uint16(c.Member), N: r.N, Micros: r.Micros, Dev: r.Dev, At: f.st.Seconds()})
 	}
 	return nil
 }
 
-// writeRTTs writes blocks 'R' of 1 to 8192 rows, in the order of [RTTs.All].
-func (s *Frozen) writeRTTs(w io.Writer) error {
-	buf, n := startBlock(nil, blockRTTs), 0
-	for a, rows := range s.state.RTTs.All() {
+// write writes blocks 'R' of 1 to 8192 rows, in the order of [RTTs.All].
+func (t *RTTs) write(out *blockWriter) {
+	for a, rows := range t.All() {
 		for i := range rows {
-			buf = appendRTT(buf, a, &rows[i])
-			if n++; n%blockRecords == 0 {
-				if err := endBlock(w, buf); err != nil {
-					return err
-				}
-				buf = startBlock(buf[:0], blockRTTs)
-			}
+			out.b = appendRTT(out.b, a, &rows[i])
+			out.flushAt(blockRTTs, blockRecords*rttSize)
 		}
 	}
-	if n%blockRecords == 0 {
-		return nil
-	}
-	return endBlock(w, buf)
+	out.flush(blockRTTs)
 }
 
 func readRTTs(s *State, b []byte) error {
@@ -274,7 +263,7 @@ func readRTTs(s *State, b []byte) error {
 		num(&w, 4, &r.Micros)
 		num(&w, 4, &r.Dev)
 		num(&w, 4, &r.At)
-		if _, known := memberIndex(s.Members, memberID(r.Member)); !known || !a.Valid() || r.N == 0 {
+		if _, known := memberIndex(s.Members, table.MemberID(r.Member)); !known || !a.Valid() || r.N == 0 {
 			return fmt.Errorf("%w: round trip of no member, without a valid area, or without a sample", ErrMalformed)
 		}
 		s.RTTs.set(a, r)

@@ -272,14 +272,15 @@ func (c *SetMany) payload(w *wire) {
 func (s Settings) WithAll(kvs []KeyValue) (Settings, error) {
 	next := s
 	var refusals []error
-	for _, kv := range kvs { // removals first, to make room for additions
-		if kv.Value == "" {
-			next, refusals = next.try(kv, refusals)
-		}
-	}
-	for _, kv := range kvs {
-		if kv.Value != "" {
-			next, refusals = next.try(kv, refusals)
+	for _, removals := range [...]bool{true, false} { // removals first, to make room for additions
+		for _, kv := range kvs {
+			if (kv.Value == "") != removals {
+				continue
+			}
+			var err error
+			if next, err = next.With(kv.Key, kv.Value); err != nil {
+				refusals = append(refusals, err)
+			}
 		}
 	}
 	if len(refusals) == 0 {
@@ -289,14 +290,6 @@ func (s Settings) WithAll(kvs []KeyValue) (Settings, error) {
 		return s, err
 	}
 	return next, nil
-}
-
-func (s Settings) try(kv KeyValue, refusals []error) (Settings, []error) {
-	next, err := s.With(kv.Key, kv.Value)
-	if err != nil {
-		refusals = append(refusals, err)
-	}
-	return next, refusals
 }
 
 func (c *Set) apply(f *FSM) error { return f.set([]KeyValue{{c.Key, c.Value}}) }
@@ -320,7 +313,7 @@ func (c *SetMany) apply(f *FSM) error {
 	if err := f.set(c.Settings); err != nil {
 		return err
 	}
-	history := append([]SettingChange(nil), f.st.History...)
+	history := slices.Clone(f.st.History)
 	for _, kv := range c.Settings {
 		if was, is := before.ExplicitValue(kv.Key), f.st.Settings.ExplicitValue(kv.Key); was != is {
 			history = append(history, SettingChange{f.st.Time, kv.Key, was, is, c.By})
@@ -388,15 +381,7 @@ func (s *Settings) geo() []KeyValue {
 // GeoSame reports whether two settings say the same about where prefixes are. Usually they share their memory.
 func (s *Settings) GeoSame(o *Settings) bool {
 	a, b := s.geo(), o.geo()
-	if len(a) != len(b) || len(a) > 0 && &a[0] == &b[0] {
-		return len(a) == len(b)
-	}
-	for i := range a {
-		if a[i] != b[i] {
-			return false
-		}
-	}
-	return true
+	return len(a) > 0 && len(a) == len(b) && &a[0] == &b[0] || slices.Equal(a, b)
 }
 
 // assignGeo checks one of them and returns its canonical text.

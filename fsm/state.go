@@ -116,6 +116,15 @@ type Counters struct {
 	HandoffLevels     uint64 // paths raised to the priority of the other family's
 }
 
+// Seconds returns the log time in seconds since [table.Epoch].
+func (s *State) Seconds() uint32 { return secondsSinceEpoch(s.Time) }
+
+// RestoredSeconds returns when the cluster was restored, in the same unit.
+func (s *State) RestoredSeconds() uint32 { return secondsSinceEpoch(s.Cluster.Restored) }
+
+// secondsSinceEpoch converts ms since 1970 to seconds since table.Epoch.
+func secondsSinceEpoch(ms int64) uint32 { return uint32(max(0, ms/1000-epochUnix)) }
+
 // Peer fills r with the record of a peer. It does not wait or allocate. Any goroutine.
 func (s *State) Peer(a vl1.Address, r *table.Record) bool { return s.peers.Lookup(a, r) }
 

@@ -4,6 +4,7 @@
 package build
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -51,21 +52,17 @@ func describe(version string, recorded *debug.BuildInfo) Info {
 	if m := recorded.Main.Version; version == "" && i.Commit == "" && m != "(devel)" {
 		i.Version = m // go install MODULE@VERSION: there is no linker flag and no checkout
 	}
-	if i.Version = strings.TrimPrefix(i.Version, "v"); i.Version == "" {
-		i.Version = "devel"
-	}
+	i.Version = cmp.Or(strings.TrimPrefix(i.Version, "v"), "devel")
 	return i
 }
 
 // String returns one line: "1.2.3 (0123456789ab, go1.26.8, linux/amd64)".
 func (i Info) String() string {
-	s := i.Version + " ("
-	if i.Commit != "" {
-		s += i.Commit
-		if i.Modified {
-			s += "+changes"
-		}
-		s += ", "
+	commit := ""
+	if i.Commit != "" && i.Modified {
+		commit = i.Commit + "+changes, "
+	} else if i.Commit != "" {
+		commit = i.Commit + ", "
 	}
-	return s + fmt.Sprintf("%s, %s, feature level %d)", i.Go, i.Platform, i.FeatureLevel)
+	return fmt.Sprintf("%s (%s%s, %s, feature level %d)", i.Version, commit, i.Go, i.Platform, i.FeatureLevel)
 }
