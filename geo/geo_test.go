@@ -16,7 +16,7 @@ func anywhere(t *rapid.T, label string) geo.Point {
 	return geo.Point{Lat: rapid.Float64Range(-90, 90).Draw(t, label+" lat"), Lon: rapid.Float64Range(-180, 180).Draw(t, label+" lon")}
 }
 
-// haversine is the textbook's distance.
+// haversine returns the distance by the textbook formula.
 func haversine(a, b geo.Point) float64 {
 	const rad = math.Pi / 180
 	s := math.Pow(math.Sin((b.Lat-a.Lat)*rad/2), 2) + math.Cos(a.Lat*rad)*math.Cos(b.Lat*rad)*math.Pow(math.Sin((b.Lon-a.Lon)*rad/2), 2)
@@ -27,7 +27,7 @@ func TestKmIsTheGreatCircle(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := anywhere(t, "a"), anywhere(t, "b")
 		want := haversine(a, b)
-		// Rounding moves each end by at most 170 m; the nearer the antipode, the less the chord says where one is.
+		// Rounding moves each end by at most 170 m. Near the antipode, the chord gives a less exact distance.
 		tolerance := min(0.4/max(1e-3, math.Cos(want/2/geo.EarthKm)), 120)
 		if got := geo.Km(a.Unit(), b.Unit()); math.Abs(got-want) > tolerance {
 			t.Fatalf("%v to %v is %.2f km, expected %.2f", a, b, got, want)

@@ -27,7 +27,7 @@ func ParsePrefix(s string) (netip.Prefix, error) {
 	}
 	switch {
 	case p.Addr().Is4In6():
-		return netip.Prefix{}, fmt.Errorf("%q: write an IPv4 prefix as such", s)
+		return netip.Prefix{}, fmt.Errorf("%q: write an IPv4 prefix in IPv4 form", s)
 	case p != p.Masked():
 		return netip.Prefix{}, fmt.Errorf("%q: has bits beyond its length: write %s", s, p.Masked())
 	}

@@ -26,7 +26,7 @@ const (
 	areaWide6 = 4
 )
 
-// Areas returns the two areas of an address. For private addresses they say nothing about the location, but the measurements are
+// Areas returns the two areas of an address. The areas of a private address do not indicate a location, but the measurements are
 // still valid for the member that made them.
 func Areas(a netip.Addr) (near, wide Area) {
 	switch {

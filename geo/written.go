@@ -14,7 +14,7 @@ import (
 func ParsePoint(s string) (Point, error) {
 	p, rest, err := readPoint(s)
 	if rest = strings.TrimFunc(rest, isBlank); err == nil && rest != "" {
-		err = unread(rest)
+		err = trailingText(rest)
 	}
 	if err != nil {
 		return Point{}, fmt.Errorf("%q: %w", s, err)
@@ -22,8 +22,8 @@ func ParsePoint(s string) (Point, error) {
 	return p, nil
 }
 
-// unread refuses text after a position.
-func unread(rest string) error {
+// trailingText returns the error for text after a position.
+func trailingText(rest string) error {
 	return fmt.Errorf("%w: %q follows it (decimals need a point; N, S, E and W go with both numbers)", ErrPoint, rest)
 }
 
@@ -56,7 +56,7 @@ func readNumbers(s string, mark byte) (p Point, rest string, decimals int, err e
 	}
 	next := r
 	if m, _ := next.separator(); mark == '.' && open == 0 && !lettered && m != 0 && m != ' ' && m != between && digits(next.s) > 0 {
-		return p, "", 0, unread(r.s)
+		return p, "", 0, trailingText(r.s)
 	}
 	p, err = pair(first, second)
 	return p, r.s, r.decimals, err
@@ -100,7 +100,7 @@ type reader struct {
 
 func isBlank(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) } // also byte order marks and other invisible characters
 
-// blanks skips them and reports whether there were any.
+// blanks skips blanks and reports whether there were any.
 func (r *reader) blanks() bool {
 	before := len(r.s)
 	r.s = strings.TrimLeftFunc(r.s, isBlank)
@@ -118,7 +118,7 @@ func (r *reader) one(of string) rune {
 	return c
 }
 
-// separator takes what stands between two numbers: a mark, or blanks alone, which are returned as a space.
+// separator takes the text between two numbers. It returns the punctuation mark, or a space if there are only blanks.
 func (r *reader) separator() (mark rune, spaced bool) {
 	before := r.blanks()
 	mark = r.one(",;/")
@@ -136,7 +136,7 @@ func (r *reader) angle(letters bool) (a angle, ok bool) {
 	}
 	sign := r.one("-−–+")
 	a.minus = sign != 0 && sign != '+'
-	if sign != 0 && r.blanks() { // "52 - 4" holds no negative number
+	if sign != 0 && r.blanks() { // the 4 in "52 - 4" is not negative
 		return a, false
 	}
 	whole := false

@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// TestPositionsAsPeopleWriteThem: what maps, spreadsheets and encyclopedias show is read as meant.
+// TestPositionsAsPeopleWriteThem reads positions as maps, spreadsheets and encyclopedias show them.
 func TestPositionsAsPeopleWriteThem(t *testing.T) {
 	for _, c := range []struct {
 		text string
@@ -70,7 +70,7 @@ func TestPositionsAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-// TestPositionsThatMayMeanTwoThings: nothing is guessed, and the message names the cause.
+// TestPositionsThatMayMeanTwoThings checks that ambiguous positions are refused, and that the message names the cause.
 func TestPositionsThatMayMeanTwoThings(t *testing.T) {
 	for text, want := range map[string]string{
 		"52,37 4":                 "two ways",
@@ -135,7 +135,7 @@ func TestPlacesAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-// TestPositionsComeBack: every way to write a position gives it back.
+// TestPositionsComeBack checks that every notation of a position parses to that position.
 func TestPositionsComeBack(t *testing.T) {
 	direction := func(v float64, letters string) string {
 		if v < 0 {

@@ -41,8 +41,8 @@ func (i Info) Short() string { return hex.EncodeToString(i.SHA256[:8]) }
 // DB is a verified database. It is immutable.
 type DB struct {
 	Info
-	reader *maxminddb.Reader
-	spare  sync.Pool // of *record, so that a lookup does not allocate
+	reader  *maxminddb.Reader
+	records sync.Pool // of *record, so that a lookup does not allocate
 }
 
 // record is the part of a database record that a position needs. Missing fields keep their old values.
@@ -58,7 +58,7 @@ type record struct {
 func Parse(b []byte) (db *DB, err error) {
 	defer func() {
 		if r := recover(); r != nil { // the library can panic on a damaged file
-			db, err = nil, fmt.Errorf("%w: reading it ends in %v", ErrDatabase, r)
+			db, err = nil, fmt.Errorf("%w: reading it failed: %v", ErrDatabase, r)
 		}
 	}()
 	reader, err := maxminddb.OpenBytes(b)
@@ -80,7 +80,7 @@ func Parse(b []byte) (db *DB, err error) {
 		Info: Info{
 			Type: reader.Metadata.DatabaseType, Built: reader.Metadata.BuildTime().UTC(), Size: len(b), SHA256: sha256.Sum256(b),
 		},
-		spare: sync.Pool{New: func() any { return new(record) }},
+		records: sync.Pool{New: func() any { return new(record) }},
 	}
 	if err := db.holdsPositions(); err != nil {
 		return nil, err
@@ -106,9 +106,9 @@ func (db *DB) holdsPositions() error {
 
 // Locate implements [geo.Locator]. It returns no names: see [DB.City].
 func (db *DB) Locate(a netip.Addr) (geo.Place, bool) {
-	rec := db.spare.Get().(*record)
+	rec := db.records.Get().(*record)
 	p, ok, err := db.read(db.reader.Lookup(a.Unmap().WithZone("")), rec)
-	db.spare.Put(rec)
+	db.records.Put(rec)
 	return p, ok && err == nil
 }
 

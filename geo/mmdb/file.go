@@ -29,9 +29,9 @@ type Options struct {
 
 // File has the last good database of a file.
 type File struct {
-	opts Options
-	db   atomic.Pointer[DB] // nil until there is one
-	look chan struct{}
+	opts   Options
+	db     atomic.Pointer[DB] // nil until there is one
+	reload chan struct{}
 
 	mu      sync.Mutex  // guards the following fields
 	seen    fs.FileInfo // of the version that was read last, good or not
@@ -49,7 +49,7 @@ func NewFile(o Options) *File {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &File{opts: o, look: make(chan struct{}, 1)}
+	return &File{opts: o, reload: make(chan struct{}, 1)}
 }
 
 // Run reads the file at the start, after every change and after [File.Reload], until ctx ends. It returns nil.
@@ -64,7 +64,7 @@ func (f *File) Run(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 			force = false
-		case <-f.look:
+		case <-f.reload:
 			force = true
 		}
 	}
@@ -73,7 +73,7 @@ func (f *File) Run(ctx context.Context) error {
 // Reload makes Run read the file again, even if it seems unchanged.
 func (f *File) Reload() {
 	select {
-	case f.look <- struct{}{}:
+	case f.reload <- struct{}{}:
 	default:
 	}
 }

@@ -212,7 +212,7 @@ func write(t *testing.T, path string, b []byte) {
 	}
 }
 
-// eventually waits until something holds.
+// eventually waits until a condition is true.
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(10 * time.Second)
@@ -312,7 +312,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
-		for _, a := range addrs { // what was taken never panics
+		for _, a := range addrs { // a database that was accepted never panics
 			if p, ok := db.Locate(a); ok && (!p.Unit.Known() || !p.Unit.Valid()) {
 				t.Errorf("%s is at %v", a, p)
 			}

@@ -24,7 +24,7 @@ func TestArcs(t *testing.T) {
 	}
 }
 
-// TestArcIndex: whatever two vectors are, the index stays in the table.
+// TestArcIndex checks that the index stays in the table for any two vectors.
 func TestArcIndex(t *testing.T) {
 	var table arcTable
 	table.fill(17_000)

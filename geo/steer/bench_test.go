@@ -17,7 +17,7 @@ func fleet(n, load int) []steer.Member {
 	return ms
 }
 
-// spot is the i-th of many places, no two near each other by rule.
+// spot returns the i-th of many scattered places.
 func spot(i int) geo.Unit {
 	x, y, z := float64(i*7919%2003)-1001, float64(i*104729%1999)-999, float64(i*1299709%1997)-998
 	return unit(x, y, z)
@@ -54,7 +54,7 @@ func BenchmarkDecide(b *testing.B) {
 	}
 }
 
-// BenchmarkFloor is the least that a choice among six members can cost: their dot products with the peer's position.
+// BenchmarkFloor measures the minimum cost of a choice among six members: their dot products with the peer's position.
 func BenchmarkFloor(b *testing.B) {
 	type row struct {
 		at [3]int32

@@ -25,7 +25,7 @@ type chords struct {
 
 const (
 	lanes = 8
-	// longest is the greatest square of a length for which squares of chords fit into 32 bits, which is that of 32768. Unit vectors
+	// longest is the greatest square of a length for which squares of chords fit into 32 bits: 32768². Unit vectors
 	// are shorter.
 	longest = 1 << 30
 )
@@ -36,7 +36,7 @@ func squareOf(u *geo.Unit) uint32 {
 	return uint32(x*x) + uint32(y*y) + uint32(z*z)
 }
 
-// addPlace adds the i-th place. Unused places of the last eight repeat its first one.
+// addPlace adds the i-th place. Unused lanes in the last group repeat the first place of that group.
 func addPlace(to []chords, i int, u *geo.Unit) []chords {
 	first, end := i%lanes, i%lanes+1
 	if first == 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// leastSSE is leastGeneric for n times eight places, n at least 1. It needs SSE 4.1. //
+// leastSSE is leastGeneric for n times eight places, n at least 1. It needs SSE 4.1.
 //
 //go:noescape
 func leastSSE(among *chords, n int, from *geo.Unit) uint64

@@ -20,7 +20,7 @@ TEXT ·leastSSE(SB), NOSPLIT, $0-32
 	MOVQ n+8(FP), CX
 	MOVQ from+16(FP), BX
 
-	// X0: x and y, X1: z, in all lanes. One by one, as they were just written: a processor waits for what it wrote in smaller pieces.
+	// X0: x and y, X1: z, in all lanes. Load them one by one: a wide load stalls after narrow stores to the same memory.
 	PXOR   X0, X0
 	PXOR   X1, X1
 	PINSRW $0, (BX), X0
@@ -36,8 +36,8 @@ TEXT ·leastSSE(SB), NOSPLIT, $0-32
 	PMADDWL X3, X3
 	PADDL   X3, X2
 
-	MOVQ $-1, R8 // the least yet
-	XORL R9, R9  // number of the first of the eight
+	MOVQ $-1, R8 // the minimum so far
+	XORL R9, R9  // index of the first of these eight places
 
 eight:
 	SQUARES(0, X3, X4)

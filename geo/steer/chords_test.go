@@ -7,8 +7,8 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// The member at the end of the shortest chord is found, the first of several, and its square is right: one number after the other, and eight at
-// once where this processor can.
+// The search finds the member with the shortest chord (the first of several) and the right square. This holds for the generic code, and for
+// the SSE code if the processor supports it.
 func TestLeastChord(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(5, 6))
 	const far = 32767
@@ -53,7 +53,7 @@ func TestLeastChord(t *testing.T) {
 	}
 }
 
-// Vectors that are longer than those that positions are turned into, but for which the log has room, are decided for too, if in more steps.
+// The log allows vectors that are slightly longer than unit vectors. They get a decision too, by the slow path.
 func TestLongVectors(t *testing.T) {
 	long, opposite, near := geo.Unit{32700, 2100, 250}, geo.Unit{-32700, -2100, -250}, geo.Unit{32500, 4200, 400}
 	if !long.Valid() || squareOf(&long) <= longest {

@@ -118,7 +118,7 @@ func (m *member) leaves() bool { return !m.Up || m.Draining }
 
 // barredFor returns the member that is excluded after a failed handoff, or 0. The present member is never excluded.
 func (t *Table) barredFor(p *Peer) uint16 {
-	if p.Fails != 0 && p.Failed != p.Current && p.moved(t.bar(p)) {
+	if p.Fails != 0 && p.Failed != p.Current && p.moved(t.holdDown(p)) {
 		return p.Failed
 	}
 	return 0

@@ -52,7 +52,7 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 	case s.current-s.cost < t.need(p, s).Total:
 		d.Reason = StayMargin
 	default:
-		d.Reason = t.free(p, s)
+		d.Reason = t.optionalMove(p, s)
 	}
 	if d.Reason.Moves() {
 		d.Target = s.best
@@ -60,8 +60,8 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 	return d
 }
 
-// free returns the reason for a peer that could move but need not leave.
-func (t *Table) free(p *Peer, s *survey) Reason {
+// optionalMove returns the reason for a peer that could move but need not leave.
+func (t *Table) optionalMove(p *Peer, s *survey) Reason {
 	switch {
 	case p.Family == FamilyUnknown:
 		return StayVersion
@@ -71,7 +71,7 @@ func (t *Table) free(p *Peer, s *survey) Reason {
 		return StaySettling
 	case p.gated():
 		return StayPushGate
-	case p.moved(t.rest(p)):
+	case p.moved(t.dwellTime(p)):
 		return StayDwell
 	case int64(p.Moves) >= t.budget:
 		return StayBudget

@@ -1,6 +1,6 @@
 // Package steer decides at which member a peer should be: whether it stays or is handed off, and why.
 //
-// It is pure. A [Table] is compiled from the members and the settings. A [Peer] has what the log knows about a peer. The result is a
+// It is pure. A [Table] is compiled from the members and the settings. A [Peer] has the log's data about a peer. The result is a
 // [Decision], or an [Explanation] with all terms of the same calculation. There is no clock, state or I/O. Decide does not allocate
 // or lock. A Table is immutable, and any goroutine may use it.
 //
@@ -13,8 +13,8 @@
 // not explain.
 //
 // A peer moves if the gain is large enough: at least a margin, a percentage of the present cost, three deviations of the
-// measurement, and the error of the position. It must also have rested since its last move. A draining member's peers move without
-// gain or rest.
+// measurement, and the error of the position. The dwell time since its last move must also be over. The peers of a
+// draining member move regardless of gain and dwell time.
 //
 // Property tests check these guarantees:
 //

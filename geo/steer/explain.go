@@ -15,12 +15,12 @@ type Explanation struct {
 	// Rest is how long the peer stays after its last move. MovesLeft is how many moves its budget has left.
 	Rest      time.Duration
 	MovesLeft int
-	// Barred is the member excluded after a failed handoff, or 0. BarredFor is for how much longer.
+	// Barred is the member excluded after a failed handoff, or 0. BarredFor is the remaining time of the exclusion.
 	Barred    uint16
 	BarredFor time.Duration
 }
 
-// Need is the required gain of a move in µs: the greatest of the terms, and up to a quarter more, Spread. That differs between peers, so that
+// Need is the required gain of a move in µs: the greatest of the terms, plus Spread. Spread is up to a quarter and differs between peers, so that
 // not all peers of a city move in the same second.
 type Need struct {
 	Margin, Percent, Deviation, Radius, Back, Spread, Total int64
@@ -45,7 +45,7 @@ type Terms struct {
 // Exclusion is why a member cannot take a peer.
 type Exclusion uint8
 
-// Exclusions. OutNot means that it can.
+// The exclusions. OutNot means that the member can take the peer.
 const (
 	OutNot Exclusion = iota
 	OutDown
@@ -74,14 +74,14 @@ func (t *Table) Explain(p *Peer) Explanation {
 			x.Gain = s.current - s.cost
 		}
 	}
-	if rest := t.rest(p); p.moved(rest) {
+	if rest := t.dwellTime(p); p.moved(rest) {
 		x.Rest = time.Duration(rest-p.since()) * time.Second
 	}
 	if p.gated() {
 		x.Rest = max(x.Rest, time.Duration(pushGate-int64(p.Now)+int64(p.Pushed))*time.Second)
 	}
 	if x.Barred = t.barredFor(p); x.Barred != 0 {
-		x.BarredFor = time.Duration(t.bar(p)-p.since()) * time.Second
+		x.BarredFor = time.Duration(t.holdDown(p)-p.since()) * time.Second
 	}
 	at := vector(&p.Unit)
 	access := t.access(p, &at, p.Unit != geo.Unit{})

@@ -21,7 +21,7 @@ func place(lat, lon float64) geo.Unit {
 	return unit(math.Cos(la)*math.Cos(lo), math.Cos(la)*math.Sin(lo), math.Sin(la))
 }
 
-// Generators: few places and numbers, so that they meet.
+// The generators use few places and numbers, so that they often collide.
 
 func units() *rapid.Generator[geo.Unit] {
 	return rapid.Custom(func(t *rapid.T) geo.Unit {

@@ -2,7 +2,7 @@ package steer
 
 import "github.com/rootd/rootd/geo"
 
-// Peer is what the log knows about a peer in one address family.
+// Peer has the log's data about a peer in one address family.
 type Peer struct {
 	Unit     geo.Unit // location; zero: unknown
 	RadiusKm int      // possible error of the location; 0: unknown
@@ -79,8 +79,7 @@ func (f Family) placesItself() bool { return f == FamilyF3 || f == FamilyF4 }
 // pushGate is the pause between pushes to a peer. A client ignores further pushes after several within 30 s.
 const pushGate = 35
 
-// A peer returns to its previous member within returning seconds only for returnMargin times the margin, to prevent it from moving
-// back and forth.
+// For returning seconds after a move, going back needs returnMargin times the usual gain. This keeps a peer from moving back and forth.
 const (
 	returning    = 3600
 	returnMargin = 6
@@ -103,11 +102,11 @@ func (p *Peer) underWay() bool {
 	return p.Target != 0 && p.Pushed != 0 && int64(p.Now)-int64(p.Pushed) < underWay
 }
 
-// rest returns how long the peer must stay after its last move or failure: the dwell time, doubled for each further one.
-func (t *Table) rest(p *Peer) int64 {
+// dwellTime returns how long the peer must stay after its last move or failure: the dwell time, doubled for each further one.
+func (t *Table) dwellTime(p *Peer) int64 {
 	again := int64(max(p.Moves, 1)-1) + int64(p.Fails)
 	return t.dwell << min(again, 6)
 }
 
-// bar returns how long the target of the last failed handoff is excluded. It grows with each consecutive failure.
-func (t *Table) bar(p *Peer) int64 { return t.barred << min(max(p.Fails, 1)-1, 7) }
+// holdDown returns how long the target of the last failed handoff is excluded. It grows with each consecutive failure.
+func (t *Table) holdDown(p *Peer) int64 { return t.barred << min(max(p.Fails, 1)-1, 7) }

@@ -3,8 +3,8 @@ package steer
 import "github.com/rootd/rootd/geo"
 
 // Probe returns the member that should measure the peer's area next, or 0. If only the present member has measured it, another one
-// may be better than its distance suggests. A probe is worth it for an unmeasured candidate if light in straight fibre could reach
-// the peer within the present cost minus the margin; of several, the one with the least cost by distance is chosen. If no distance
+// may be better than its distance suggests. An unmeasured candidate qualifies if light in straight fibre could reach
+// the peer within the present cost minus the margin. Probe chooses the one with the least cost by distance. If no distance
 // is known, any candidate qualifies. So steering works without a database of locations.
 func (t *Table) Probe(p *Peer) uint16 {
 	if !t.measured {

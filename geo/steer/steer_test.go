@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/geo/steer"
 )
 
-// Where things are.
+// Locations for the tests.
 func ams() geo.Unit { return place(52.37, 4.89) }
 func fra() geo.Unit { return place(50.11, 8.68) }
 func nyc() geo.Unit { return place(40.71, -74.01) }
@@ -153,7 +153,7 @@ func TestFamilyOf(t *testing.T) {
 	}
 }
 
-// TestFollowed follows decisions with the same facts: the next is to stay, whatever the members, peer and measurements.
+// TestFollowed checks that after a move the next decision with the same facts is to stay, for any members, peer and measurements.
 func TestFollowed(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := steer.Compile(params().Draw(rt, "params"), members().Draw(rt, "members"))
@@ -168,13 +168,13 @@ func TestFollowed(t *testing.T) {
 		if rapid.Bool().Draw(rt, "forgotten") {
 			p.At, p.Pushed, p.Moves = 0, 0, 0
 		}
-		for i := range p.RTT { // as old as it was
+		for i := range p.RTT { // keep the age of the measurements
 			p.RTT[i].At += later
 		}
 		for i := range p.Wide {
 			p.Wide[i].At += later
 		}
-		if p.Fails > 0 { // that the failed target is left out is a fact too
+		if p.Fails > 0 { // the exclusion of the failed target must stay the same too
 			p.At, p.Fails = p.Now-1, 9
 		}
 		if again := table.Decide(&p); again.Target != 0 {
@@ -183,7 +183,7 @@ func TestFollowed(t *testing.T) {
 	})
 }
 
-// TestNeverThere checks a target against the facts.
+// TestNeverThere checks that a target is always eligible.
 func TestNeverThere(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		prm, ms := params().Draw(rt, "params"), members().Draw(rt, "members")
@@ -214,7 +214,7 @@ func TestNeverThere(t *testing.T) {
 	})
 }
 
-// TestOrder checks that neither the order of members nor anything but the arguments matters.
+// TestOrder checks that a decision depends only on its arguments, and not on the order of members.
 func TestOrder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		prm, ms := params().Draw(rt, "params"), members().Draw(rt, "members")
@@ -226,7 +226,7 @@ func TestOrder(t *testing.T) {
 	})
 }
 
-// TestDrainOnlyRemoves checks that draining a member takes it away as a target and changes nothing for who is elsewhere and stays.
+// TestDrainOnlyRemoves checks that draining a member removes it as a target, and changes nothing for peers that stay at other members.
 func TestDrainOnlyRemoves(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		prm, ms := params().Draw(rt, "params"), members().Draw(rt, "members")
@@ -294,7 +294,7 @@ func TestNoAllocations(t *testing.T) {
 	}
 }
 
-// TestProbe: whom the present member should have measure, if anybody.
+// TestProbe checks which other member, if any, should measure the peer.
 func TestProbe(t *testing.T) {
 	rtt := func(member uint16, ms uint32) geo.RTT {
 		return geo.RTT{Member: member, N: 10, Micros: ms * 1000, At: 999_000}

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// Member is what steering needs to know about a member.
+// Member has the data of a member that steering needs.
 type Member struct {
 	ID       uint16 // not 0
 	Unit     geo.Unit
@@ -32,7 +32,7 @@ type Table struct {
 	all    []member // ascending by ID
 
 	margin, percent       int64 // µs; percent of the present cost
-	dwell, budget, barred int64 // s; moves an hour; s
+	dwell, budget, barred int64 // in s, in moves per hour, in s
 	rttAge                int64 // s
 	measured              bool
 	perKm                 int64 // µs of round trip for a km
@@ -50,7 +50,7 @@ type candidate struct {
 	planet   uint64 // timestamp of the first planet with it
 }
 
-// member is any member, as the present one of a peer.
+// member is any member, even one that cannot take peers: it can still be the present member of a peer.
 type member struct {
 	candidate
 	Member

@@ -24,7 +24,7 @@ type city struct {
 	rtt  [12]float64 // ms to the columns; NaN: no sample
 }
 
-// world is the cities of the world, and at which columns the members of the two clusters stand.
+// world has the cities, and the columns of the members of the two clusters.
 type world struct {
 	cities     []city
 	alice, bob []int
@@ -81,7 +81,7 @@ func (c *city) best(columns []int) (int, bool) {
 type result struct {
 	clients, atBest, within10 int
 	excess                    []float64 // ms beyond the best member, ascending
-	moves, most, back         int       // in all, of one client, to where it was before
+	moves, most, back         int       // moves in total, the most of one client, and moves back to the previous member
 	probes                    int       // measurements by another member
 	final                     []float64 // ms to its member, client by client; the same clients in each run
 }
@@ -114,7 +114,7 @@ func (r *result) String() string {
 		r.percentile(0.5), r.percentile(0.9), r.percentile(0.99), r.percentile(1), float64(r.moves)/float64(r.clients), r.most, r.back, r.probes)
 }
 
-// nearest is what choosing by distance alone gives.
+// nearest returns the result of choosing by distance alone.
 func (w *world) nearest(columns []int) *result {
 	r := new(result)
 	for i := range w.cities {
@@ -142,8 +142,8 @@ const (
 	runMinutes     = 6 * 60
 )
 
-// run lets the clients of all cities start at a random member and obeys each decision at once, for hours in steps of a minute.
-// Once in ten minutes the present member measures each client, and with probes one other is asked to if that is worth it.
+// run starts the clients of all cities at a random member and follows each decision at once, for hours in steps of a minute.
+// Every ten minutes the present member measures each client. With probes, the member that Probe returns measures it too.
 func (w *world) run(columns []int, p steer.Params, probes bool) *result {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	var members []steer.Member
@@ -275,7 +275,7 @@ func TestTheWorld(t *testing.T) {
 	}
 }
 
-// both is how near the better of two clusters is.
+// both is the result for clients that use the better of two clusters.
 type both struct {
 	cities, allowed int
 	over            []string
@@ -285,7 +285,7 @@ func (b both) String() string {
 	return fmt.Sprintf("%d of %d cities have a member within 100 ms; of these %d have a client farther from its two: %v", b.allowed, b.cities, len(b.over), b.over)
 }
 
-// better looks at which clients have one of their two members, one of each cluster, within 100 ms.
+// better counts the cities with a member within 100 ms, and lists those with a client that is farther from both of its members.
 func (w *world) better(r [2]*result) (b both) {
 	const near = 100
 	per := areasPerCity * clientsPerArea
