@@ -40,7 +40,7 @@ func TestFirstMember(t *testing.T) {
 		t.Errorf("the certificate is good for %v, whatever the planet's time", left)
 	}
 
-	// A renewal, and a CA that is rotated.
+	// Renew the certificate and rotate the CA.
 	next := must(pki.NewAuthority(self.Cluster, "next", time.Now()))
 	bundle := must(d.Keys.Bundle.With(next.Certificate()))
 	chain := must(next.Sign(must(pki.NewRequest(d.Keys.Credential.Key())), self.Member, time.Now(), 0))
@@ -53,7 +53,7 @@ func TestFirstMember(t *testing.T) {
 		t.Errorf("read back %v, %v, %+v", again.Keys.Credential, again.Authority, again.Meta)
 	}
 
-	// What is not ours is not stored.
+	// Keys of another member or cluster are not stored.
 	before := files(t, path)
 	other := must(pki.NewAuthority(pki.ClusterID{9}, "other", time.Now()))
 	k := must(pki.NewKey())
@@ -75,7 +75,7 @@ func TestFirstMember(t *testing.T) {
 	}
 }
 
-// cluster is one to join.
+// cluster is a cluster that a test can join.
 type cluster struct {
 	ca  *pki.Authority
 	dir *datadir.Dir
@@ -86,7 +86,7 @@ func newCluster(t *testing.T) *cluster {
 	return &cluster{d.Authority, d}
 }
 
-// joined is what the cluster hands out to the key.
+// joined returns what the cluster sends to the owner of the key.
 func (c *cluster) joined(k *pki.Key) datadir.Joined {
 	m := pki.Member{Cluster: c.ca.Cluster(), ID: 7, Name: "m7"}
 	return datadir.Joined{
@@ -111,7 +111,7 @@ func TestJoin(t *testing.T) {
 	if _, err := datadir.BeginJoin(path, ca, time.Now()); !errors.Is(err, datadir.ErrInUse) {
 		t.Errorf("two joins at a time: %v", err)
 	}
-	// Nobody makes a root of it meanwhile.
+	// Meanwhile the directory cannot become a root.
 	_ = j.Close()
 	before := files(t, path)
 	for name, f := range map[string]func() (*datadir.Dir, error){
@@ -169,7 +169,7 @@ func TestJoin(t *testing.T) {
 	}
 }
 
-// TestJoinGoesOn: whatever an interrupted Finish has left, the next one completes it, with the same key.
+// TestJoinGoesOn checks that the next Finish completes any interrupted one, with the same key.
 func TestJoinGoesOn(t *testing.T) {
 	c := newCluster(t)
 	steps := []string{"join.json", "node.key", "ca.pem", "node.pem", "ca.key", "identity.secret", "identity.public", "planet.key", "planet", "rootd.json"}
@@ -187,7 +187,7 @@ func TestJoinGoesOn(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n == 0 { // not even the mark: as if nothing had happened but the lock
+		if n == 0 { // not even join.json exists, only the lock
 			if j, err := datadir.BeginJoin(path, c.ca.Fingerprint(), time.Now()); err != nil || j.Resumed {
 				t.Errorf("from the lock alone: %v", err)
 			} else {

@@ -19,10 +19,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Options are what [Create] needs for missing files.
+// Options has the values with which [Create] makes missing files.
 type Options struct {
 	Name      string              // of the member
-	Cluster   string              // name of the cluster, for people; "" = the member's
+	Cluster   string              // name of the cluster, for display; "" = the member's
 	Endpoints []netip.AddrPort    // for the planet, in this order; at least one
 	WorldID   uint64              // 0 = random
 	Identity  *vl1.SecretIdentity // nil = a new one; must be valid
@@ -41,7 +41,7 @@ func OpenOrCreate(path string, o Options) (*Dir, error) {
 }
 
 // Create makes a data directory, or completes one after an interruption, and opens it. It never replaces an identity, a
-// planet or a key. It opens a complete directory as it is, but refuses one of another identity than the one in o.
+// planet or a key. It opens a complete directory as it is, but refuses it if its identity differs from the one in o.
 func Create(path string, o Options) (*Dir, error) {
 	if err := o.check(); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func Create(path string, o Options) (*Dir, error) {
 	case stateRestoring:
 		return nil, restoreUnfinished(path)
 	case statePartial:
-		if err := o.fits(path); err != nil {
+		if err := o.checkPartial(path); err != nil {
 			return nil, err
 		}
 	}
@@ -76,7 +76,7 @@ func Create(path string, o Options) (*Dir, error) {
 	return d, nil
 }
 
-// sameAs refuses a complete directory with another identity or planet than o has.
+// sameAs refuses a complete directory whose identity or planet differs from the one in o.
 func (o *Options) sameAs(path string, d *Dir) error {
 	if o.Identity != nil && d.Identity.Identity != o.Identity.Identity {
 		return otherIdentity(path, d.Identity.Address)
@@ -126,8 +126,8 @@ func (o *Options) check() error {
 	return nil
 }
 
-// fits refuses an incomplete directory if a file is broken or belongs to another identity. It changes nothing.
-func (o *Options) fits(path string) error {
+// checkPartial refuses an incomplete directory if a file is broken or belongs to another identity. It changes nothing.
+func (o *Options) checkPartial(path string) error {
 	id, err := readIdentity(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if planet := filepath.Join(path, FilePlanet); exists(planet) {

@@ -12,7 +12,7 @@
 //	node.key          0600  the private key of this member; it never leaves this directory
 //	authtoken.secret  0600  the token of the HTTP API for front ends
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
-//	join.json         0644  a join began here and has not finished; rootd makes no root here
+//	join.json         0644  a join began here and has not finished; rootd does not create a root here
 //	restore.json      0644  the same for a restore from an archive
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it
 //	superseded.json   0644  the cluster was restored without this member, which must not serve again
@@ -87,7 +87,7 @@ const (
 var (
 	ErrMissing    = errors.New("no data directory")           // there is nothing yet: Create makes it
 	ErrInUse      = errors.New("data directory in use")       // another process has the lock
-	ErrForeign    = errors.New("not a rootd data directory")  // another program made it, or it is of another root
+	ErrForeign    = errors.New("not a rootd data directory")  // another program made it, or it belongs to another root
 	ErrBroken     = errors.New("data directory is broken")    // a file is damaged or does not match the others
 	ErrSuperseded = errors.New("epoch is over")               // the cluster was restored without this member
 	ErrPermission = errors.New("data directory: permissions") // other users can read a secret, or this process cannot read a file
@@ -97,7 +97,7 @@ var (
 type Error struct {
 	Path string
 	Why  string
-	Way  string // what to do, see Hint
+	Way  string // the hint: what the operator can do
 	Err  error  // one of the errors above
 }
 
@@ -115,14 +115,14 @@ type Meta struct {
 	Cluster string    `json:"cluster"` // random, 32 hexadecimal digits; see ClusterID
 	Created time.Time `json:"created"`
 
-	ClusterName string           `json:"cluster_name,omitempty"` // for people; "" = the first member's name
-	Member      pki.MemberID     `json:"member,omitempty"`       // in the cluster
+	ClusterName string           `json:"cluster_name,omitempty"` // for display; "" = the first member's name
+	Member      pki.MemberID     `json:"member,omitempty"`       // ID in the cluster
 	Address     string           `json:"address,omitempty"`      // host:port at which other members dial this one; "" = not known yet
 	Joined      bool             `json:"joined,omitempty"`       // made by join: this member must never start a log of its own
 	Grown       bool             `json:"grown,omitempty"`        // the cluster has had several members
 	Endpoints   []netip.AddrPort `json:"endpoints,omitempty"`    // given at the join
 	Contacts    []Contact        `json:"contacts,omitempty"`     // the other members, as last seen
-	Former      []Contact        `json:"former,omitempty"`       // members of the epoch before, if this member restored the cluster
+	Former      []Contact        `json:"former,omitempty"`       // members of the previous epoch, if this member restored the cluster
 }
 
 // Founds reports whether this member may start a new log: no other member has a log of this cluster.
@@ -148,7 +148,7 @@ func (m *Meta) complete() bool {
 
 func (m *Meta) cluster() pki.ClusterID { return m.ClusterID() }
 
-// ClusterLabel is the name of the cluster, for people.
+// ClusterLabel is the name of the cluster, for display.
 func (m *Meta) ClusterLabel() string { return cmp.Or(m.ClusterName, m.Name) }
 
 func (m *Meta) write(path string) error { return writeJSON(put, path, FileMeta, m, 0o644) }
@@ -164,8 +164,8 @@ type Dir struct {
 	Keys       pki.Keys        // certificate and trusted authorities
 	Authority  *pki.Authority  // nil: not in this directory
 	Next       *pki.Authority  // replaces Authority during a rotation; nil: no rotation
-	Created    bool            // by this call of Create
-	Warnings   []string        // from Create, for the operator, one sentence each
+	Created    bool            // true if this call of Create made the directory
+	Warnings   []string        // for the operator, one sentence each; set by the caller
 
 	lock *os.File // nil after Read
 }
@@ -186,7 +186,7 @@ func (d *Dir) LogIsGone() bool {
 	return d.Meta.Grown && !exists(filepath.Join(d.RaftDir(), fileLog))
 }
 
-// Fingerprint is the planet's: see [Fingerprint].
+// Fingerprint returns the [Fingerprint] of the planet.
 func (d *Dir) Fingerprint() string { return Fingerprint(d.PlanetRaw) }
 
 // Fingerprint identifies a signed world: the first 16 bytes of its SHA-256, hexadecimal.
@@ -486,7 +486,7 @@ func parseKey(b []byte) (*vl1.SigningKey, error) {
 	return vl1.ParseSigningKey(text)
 }
 
-// broken returns the refusal of a file with the wrong content. A file in an unknown encoding is not damaged.
+// broken returns the error for a file with wrong content. A file in an unknown encoding is not damaged, so it gets another hint.
 func broken(path string, err error, hint string) error {
 	if errors.Is(err, input.ErrText) {
 		hint = input.Hint
@@ -508,7 +508,7 @@ func readKey(path string, planet *vl1.World) (*vl1.SigningKey, error) {
 	return k, nil
 }
 
-// checkPlanet returns the world in raw if it is a signed planet with the root self.
+// checkPlanet returns the world in raw if it is a signed planet that has self as a root.
 func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error) {
 	w, n, err := vl1.DecodeWorld(raw)
 	switch {
@@ -532,7 +532,7 @@ func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error)
 	return w, nil
 }
 
-// missingFile is for files that a complete directory must have.
+// missingFile returns the error for a required file that cannot be read.
 func missingFile(path string, err error, hint string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return &Error{Path: path, Err: fmt.Errorf("%w: %w", ErrBroken, fs.ErrNotExist), Why: "is missing", Way: hint}
@@ -549,7 +549,7 @@ type Moon struct {
 	Raw           []byte // as signed
 }
 
-// Moons reads those that this root serves: files moons.d/*.moon in the format of clients. A damaged file is an error.
+// Moons reads the moons that this root serves: the files moons.d/*.moon in the format of clients. A damaged file is an error.
 func (d *Dir) Moons() ([]Moon, error) {
 	files, err := filepath.Glob(filepath.Join(d.Path, "moons.d", "*.moon"))
 	if err != nil {

@@ -84,7 +84,7 @@ func files(t testing.TB, path string) map[string]string {
 
 func TestCreate(t *testing.T) {
 	o := options(t)
-	o.Identity = nil // the whole way once
+	o.Identity = nil // generate an identity, once
 	path := filepath.Join(t.TempDir(), "a", "data")
 	d, err := datadir.OpenOrCreate(path, o)
 	if err != nil {
@@ -131,8 +131,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// TestCreateGoesOn: whatever subset of the files an interrupted Create left, the next one finishes, and keeps what
-// was there.
+// TestCreateGoesOn checks that the next Create completes any subset of files from an interrupted one, and keeps the
+// existing files.
 func TestCreateGoesOn(t *testing.T) {
 	whole := create(t, options(t))
 	steps := []string{"identity.secret", "identity.public", "planet.key", "planet", "ca.key", "ca.pem", "node.key", "node.pem"}
@@ -314,7 +314,7 @@ func TestRefused(t *testing.T) {
 			if _, err := datadir.Read(dir); err != nil {
 				t.Fatalf("the copy is not good: %v", err)
 			}
-			_ = os.Remove(filepath.Join(dir, "lock")) // a refusal must not even make this
+			_ = os.Remove(filepath.Join(dir, "lock")) // a refusal must not even create this file
 			c.damage(t, dir)
 			before := files(t, dir)
 			_, err := datadir.OpenOrCreate(dir, options(t))
@@ -442,7 +442,7 @@ func TestSetPlanet(t *testing.T) {
 	}
 }
 
-// A member of several that lost its log must not begin another one: it forgot what it voted for.
+// A member of a larger cluster that lost its log must not start a new one, because it has forgotten its votes.
 func TestLogIsGone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "m1")
 	d, err := datadir.Create(path, datadir.Options{Name: "m1", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")}, Now: time.UnixMilli(1700000000000)})
@@ -463,7 +463,7 @@ func TestLogIsGone(t *testing.T) {
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
 	}
-	check(false) // alone, it begins one
+	check(false) // a single member starts a new log
 	if err := d.SetContacts([]datadir.Contact{{Member: 2, Name: "m2", Address: "192.0.2.2:9995"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -477,7 +477,7 @@ func TestLogIsGone(t *testing.T) {
 	check(false)
 }
 
-// TestFilesAsEditorsSaveThem: a directory whose files went through another machine opens, and nothing is called damaged.
+// TestFilesAsEditorsSaveThem checks that a directory opens after editors on another system have saved its files.
 func TestFilesAsEditorsSaveThem(t *testing.T) {
 	dir := t.TempDir()
 	d, err := datadir.Create(dir, datadir.Options{Name: "m1", Identity: identity(t, 0), Endpoints: []netip.AddrPort{netip.MustParseAddrPort("203.0.113.1:9993")}, Now: time.Now()})

@@ -22,7 +22,7 @@ func InterfaceAddrs() ([]netip.Addr, error) {
 		}
 		addrs, err := i.Addrs()
 		if err != nil {
-			continue // gone since it was listed
+			continue // the interface has disappeared
 		}
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil {

@@ -14,14 +14,14 @@ import (
 	"syscall"
 )
 
-// tempPrefix begins the names of files that are being written. The next start removes what a crash leaves.
+// tempPrefix begins the names of files that are being written. After a crash, the next start removes them.
 const tempPrefix = ".tmp-"
 
 // maxFile is more than the size of any file that is read whole.
 const maxFile = 1 << 20
 
 // WriteFile replaces the file at path atomically and durably: after a crash the file has the old content or the new
-// one. Where root writes, the file gets the owner of its directory.
+// one. If the process runs as root, the file gets the owner of its directory.
 func WriteFile(path string, data []byte, mode fs.FileMode) error {
 	tmp, err := writeTemp(path, data, mode)
 	if err != nil {
@@ -169,11 +169,11 @@ func ReadSecret(path string) ([]byte, error) {
 
 // CheckWritable returns an error with a hint if this process may not write into the directory, or may not make it.
 func CheckWritable(dir string) error {
-	there := filepath.Clean(dir)
-	for !exists(there) && filepath.Dir(there) != there {
-		there = filepath.Dir(there)
+	existing := filepath.Clean(dir)
+	for !exists(existing) && filepath.Dir(existing) != existing {
+		existing = filepath.Dir(existing)
 	}
-	return Explain(dir, mayWrite(there))
+	return Explain(dir, mayWrite(existing))
 }
 
 // Describe returns the text of an error, with its hint if it has one.
@@ -194,7 +194,7 @@ func hidden(path string) bool {
 	})
 }
 
-// Explain adds a hint to an error of permissions. The path is the file or directory that the operator named.
+// Explain adds a hint to a permission error. The path is the file or directory that the operator named.
 func Explain(path string, err error) error {
 	switch {
 	case err == nil:
@@ -214,7 +214,7 @@ func Explain(path string, err error) error {
 	return err
 }
 
-// denied names the owner of a file below dir, and the command that lets this process open it.
+// denied returns a permission error for a file below dir. It names the owner, and the command that lets this process open the file.
 func denied(path, dir string) *Error {
 	me := currentUser()
 	if !exists(path) {
@@ -234,7 +234,7 @@ func denied(path, dir string) *Error {
 }
 
 // checkRaft returns an error with a hint if this process may not use a file of the log. Without the check, a log that
-// belongs to root would look like one that is gone.
+// belongs to root would look like a missing one.
 func checkRaft(path string) error {
 	if !exists(filepath.Join(path, DirRaft)) {
 		return nil

@@ -46,7 +46,7 @@ func TestWriteFile(t *testing.T) {
 	}
 }
 
-// TestKeyFormats: the same key in all the forms that operators have.
+// TestKeyFormats reads the same key in all supported formats.
 func TestKeyFormats(t *testing.T) {
 	key, err := vl1.GenerateSigningKey()
 	if err != nil {

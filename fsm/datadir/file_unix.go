@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TryLock locks a file until it is closed, and reports whether this process has the lock; false if another one has it.
+// TryLock locks a file until it is closed, and reports whether this process got the lock. It returns false if another process has it.
 func TryLock(f *os.File) (bool, error) {
 	err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
@@ -92,7 +92,7 @@ func giveAllToOwner(path string) {
 	}
 	_ = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() && !d.Type().IsRegular() || d.Name() == "lost+found" {
-			return nil //nolint:nilerr // the next start names what it may not open
+			return nil //nolint:nilerr // the next start reports files that it cannot open
 		}
 		f, err := root.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW, 0)
 		if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// intent is the content of join.json: this machine joins the cluster of this authority.
+// intent is the content of join.json: it names the authority of the cluster that this machine joins.
 type intent struct {
 	CA    string    `json:"ca"` // fingerprint of the authority
 	Begun time.Time `json:"begun"`
@@ -51,7 +51,7 @@ type Joined struct {
 
 // JoinFound is the state of a directory before a join.
 type JoinFound struct {
-	Dir *Dir     // the directory of a member of this cluster; nil: it is not
+	Dir *Dir     // set if the directory already belongs to a member of this cluster
 	Key *pki.Key // the node key of an interrupted join; nil: there is none
 }
 
@@ -153,7 +153,7 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 			return nil, err
 		}
 	}
-	if err := put(j.Path, FilePlanet, o.Planet, 0o644); err != nil { // there may be a newer one since an interruption
+	if err := put(j.Path, FilePlanet, o.Planet, 0o644); err != nil { // the planet may have changed since an interruption
 		return nil, err
 	}
 	self := o.Keys.Credential.Self()

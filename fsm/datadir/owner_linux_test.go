@@ -15,10 +15,10 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// user is the ID of a user without a name, as which rootd runs in these tests.
+// user is the ID of a user without a name. rootd runs as this user in these tests.
 const user = 61234
 
-// asUser runs do on a thread that has the rights of the user, and ends with it.
+// asUser runs do on a thread with the rights of the user. The thread ends afterwards.
 func asUser(do func()) {
 	done := make(chan struct{})
 	go func() {
@@ -135,7 +135,7 @@ func TestRootLeavesNoFiles(t *testing.T) {
 	}
 }
 
-// TestForeignFilesStay: the user of the service cannot make root give it a file that it has linked into its directory.
+// TestForeignFilesStay checks that root does not give the service's user a file that this user has linked into the directory.
 func TestForeignFilesStay(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
@@ -152,7 +152,7 @@ func TestForeignFilesStay(t *testing.T) {
 	}
 }
 
-// TestPermissionDenied: a file that rootd may not open is named with the command that fixes it. It does not count as
+// TestPermissionDenied checks that the error for an unreadable file names the command that fixes it. The file does not count as
 // missing: a member whose log belongs to root has a log.
 func TestPermissionDenied(t *testing.T) {
 	if os.Geteuid() != 0 {
@@ -186,7 +186,7 @@ func TestPermissionDenied(t *testing.T) {
 	}
 }
 
-// TestCheckWritable: a directory that cannot be written is named with what to do.
+// TestCheckWritable checks that the error for a read-only directory has a hint.
 func TestCheckWritable(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
@@ -212,7 +212,7 @@ func TestCheckWritable(t *testing.T) {
 	}
 }
 
-// Some file systems cannot make a directory durable. They are used all the same.
+// Some file systems cannot sync a directory. They are used anyway.
 func TestSyncOfADirectoryThatCannot(t *testing.T) {
 	if err := datadir.SyncDir("/proc"); err != nil {
 		t.Error(err)

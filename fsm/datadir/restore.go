@@ -112,7 +112,7 @@ func checkSuperseded(path string) error {
 		return Explain(file, err)
 	}
 	o := superseded{Why: "the cluster was restored without this member"}
-	_ = json.Unmarshal(b, &o) // the file counts even if it is damaged
+	_ = json.Unmarshal(b, &o) // the file applies even if it is damaged
 	return &Error{
 		Path: path, Err: ErrSuperseded, Why: fmt.Sprintf("must not serve since %s: %s", o.Since.Format(time.RFC3339), o.Why),
 		Way: SupersededWay,

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 )
 
-// FileToken has the token of the HTTP API for front ends. Its name is that of zerotier-one.
+// FileToken has the token of the HTTP API for front ends. zerotier-one uses the same file name.
 const FileToken = "authtoken.secret"
 
 const tokenLen = 24

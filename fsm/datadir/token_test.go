@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
-// TestToken: members of one root have the same token, and a file that exists counts.
+// TestToken checks that members of one root have the same token, and that an existing file takes precedence.
 func TestToken(t *testing.T) {
 	d, err := datadir.OpenOrCreate(t.TempDir(), datadir.Options{Name: "m1", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("203.0.113.1:9993")}, Now: time.Now()})
 	if err != nil {
