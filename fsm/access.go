@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Access says who may use the root. The zero value admits everybody. Immutable once it is in a [State].
+// Access defines who may use the root. The zero value admits everybody. It is immutable once it is in a [State].
 type Access struct {
 	Mode  AccessMode
 	Rules []AccessRule // ascending by address; they take precedence over the mode
@@ -19,7 +19,7 @@ type Access struct {
 	restricts bool
 }
 
-// AccessMode says who may use the root without a rule. The numbers are part of the log format.
+// AccessMode selects the devices that may use the root without a rule. The numbers are part of the log format.
 type AccessMode uint8
 
 // The modes.
@@ -101,14 +101,14 @@ func (c *SetAccess) payload(w *wire) {
 	w.bytes(c.Restore[:])
 	w.flag(&c.SetMode)
 	c.Mode.wire(w)
-	w.need(c.SetMode || c.Mode == 0, "mode of access that is not set")
+	w.need(c.SetMode || c.Mode == 0, "access mode without its flag")
 	list(w, 2, &c.Rules, 0, MaxAccessEntry, func(r *AccessRule) { r.wire(w) })
 	ascending(w, c.Rules, func(r *AccessRule) vl1.Address { return r.Address })
 }
 
 func (m *AccessMode) wire(w *wire) {
 	if num(w, 1, m); *m > AccessList {
-		w.fail("unknown mode of access")
+		w.fail("unknown access mode")
 		*m = 0
 	}
 }
@@ -130,7 +130,7 @@ func (c *SetAccess) apply(f *FSM) error {
 	}
 	s := f.staged
 	if s == nil || s.id != c.Restore {
-		return errGivenUp
+		return errRestoreAborted
 	}
 	s.at = f.st.Time
 	next, err := cmp.Or(s.access, new(Access)).with(c, f.st.Time)
@@ -166,12 +166,12 @@ func (a *Access) with(c *SetAccess, now int64) (Access, error) {
 	if len(next.Rules) > MaxAccessRules {
 		return *a, fmt.Errorf("%w: %d devices would be on the list, at most %d", ErrAccess, len(next.Rules), MaxAccessRules)
 	}
-	next.restrict()
+	next.updateRestricts()
 	return next, nil
 }
 
-// restrict finds out whether anybody can be refused.
-func (a *Access) restrict() {
+// updateRestricts computes whether any device can be refused.
+func (a *Access) updateRestricts() {
 	a.restricts = a.Mode != AccessEverybody || slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return r.Verdict == AccessDeny })
 }
 
@@ -201,13 +201,13 @@ func (s *State) Refuses(a vl1.Address) bool {
 		return false
 	}
 	if r, ok := s.Access.Rule(a); ok {
-		return r.Verdict == AccessDeny && !s.serves(a)
+		return r.Verdict == AccessDeny && !s.isRootOrController(a)
 	}
 	switch s.Access.Mode {
 	case AccessNetworks:
-		return !s.Networks.Authorizes(a) && !s.serves(a)
+		return !s.Networks.Authorizes(a) && !s.isRootOrController(a)
 	case AccessList:
-		return !s.serves(a)
+		return !s.isRootOrController(a)
 	}
 	return false
 }
@@ -215,10 +215,10 @@ func (s *State) Refuses(a vl1.Address) bool {
 // Guest reports whether a device may use the root only because it is open to everybody. Any goroutine.
 func (s *State) Guest(a vl1.Address) bool {
 	r, ok := s.Access.Rule(a)
-	return s.Access.Mode == AccessEverybody && !(ok && r.Verdict == AccessAllow) && !s.Networks.Authorizes(a) && !s.serves(a)
+	return s.Access.Mode == AccessEverybody && !(ok && r.Verdict == AccessAllow) && !s.Networks.Authorizes(a) && !s.isRootOrController(a)
 }
 
-// AccessVersion is comparable. States with the same version refuse the same devices, and have the same guests.
+// AccessVersion is comparable. For states with the same version, [State.Refuses] and [State.Guest] give the same results.
 type AccessVersion struct {
 	mode    AccessMode
 	sum     sum
@@ -226,7 +226,7 @@ type AccessVersion struct {
 	devices network.Admissions
 }
 
-// AccessVersion returns the version of what [State.Refuses] decides.
+// AccessVersion returns a value that changes whenever the result of [State.Refuses] can change.
 func (s *State) AccessVersion() AccessVersion {
 	return AccessVersion{s.Access.Mode, s.Access.sum, s.Planet, s.Networks.Admissions()}
 }
@@ -238,8 +238,8 @@ func (s *State) MayAskController(a vl1.Address) bool {
 	return s.Access.Mode == AccessNetworks && !(ok && r.Verdict == AccessDeny)
 }
 
-// serves reports whether an address belongs to a root of the planet, or to a controller of this cluster.
-func (s *State) serves(a vl1.Address) bool {
+// isRootOrController reports whether an address belongs to a root of the planet, or to a controller of this cluster.
+func (s *State) isRootOrController(a vl1.Address) bool {
 	if a == s.Cluster.Root.Address {
 		return true
 	}
@@ -265,7 +265,7 @@ func (s *State) WithAccess(c *SetAccess) (*State, error) {
 	return &st, nil
 }
 
-// write writes the block of a snapshot: the mode, then the rules.
+// write encodes the payload of the snapshot block: the mode, then the rules.
 func (a *Access) write(w *wire) {
 	if a.Empty() {
 		return
@@ -278,7 +278,7 @@ func (a *Access) write(w *wire) {
 
 func (a *Access) read(b []byte) error {
 	w := wire{b: b}
-	w.need(a.Empty(), "access rules are there twice")
+	w.need(a.Empty(), "second block of access rules")
 	a.Mode.wire(&w)
 	for len(w.b) > 0 {
 		var r AccessRule
@@ -289,6 +289,6 @@ func (a *Access) read(b []byte) error {
 	}
 	ascending(&w, a.Rules, func(r *AccessRule) vl1.Address { return r.Address })
 	w.need(len(a.Rules) <= MaxAccessRules && !a.Empty(), "too many access rules, or none")
-	a.restrict()
+	a.updateRestricts()
 	return w.end()
 }

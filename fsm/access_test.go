@@ -24,7 +24,7 @@ func mode(m fsm.AccessMode, rules ...fsm.AccessRule) *fsm.SetAccess {
 	return &fsm.SetAccess{SetMode: true, Mode: m, Rules: rules}
 }
 
-// accessible returns a machine that takes access rules.
+// accessible returns a machine that accepts access rules.
 func accessible(t *testing.T) *machine {
 	t.Helper()
 	m := filled(t, 10)
@@ -32,7 +32,7 @@ func accessible(t *testing.T) *machine {
 	return m
 }
 
-// TestAccess: rules come before the mode, devices of networks are admitted and refused with the entry that changes them, and roots and
+// TestAccess checks that rules take precedence over the mode. A change of a network's devices takes effect with its entry. Roots and
 // controllers are never refused.
 func TestAccess(t *testing.T) {
 	m := filled(t, 10)
@@ -79,7 +79,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestAccessInSnapshots: snapshots and archives have the rules, and a restore brings them back with its end.
+// TestAccessInSnapshots checks that snapshots and archives have the rules, and that the last step of a restore activates them.
 func TestAccessInSnapshots(t *testing.T) {
 	m := accessible(t)
 	hash, contents, snap := m.Hash(), m.View().State().Contents(), snapshotOf(t, m.FSM)

@@ -132,7 +132,7 @@ func (f *FSM) change(at *table.Cursor, c *Change, seen uint32) {
 	}
 	n.Changes++
 	w := at.Words()
-	if !c.aside() {
+	if !c.onlyPosition() {
 		w.SetLastSeen(seen) // log time never decreases
 	}
 	if c.V4.IsValid() || c.V6.IsValid() {
@@ -156,7 +156,7 @@ func (f *FSM) change(at *table.Cursor, c *Change, seen uint32) {
 	}
 }
 
-// keyBytes returns the part of the key that the change has.
+// keyBytes returns the whole key, or its first two bytes if the change has no more.
 func (c *Change) keyBytes() []byte {
 	if c.HasKey {
 		return c.Key[:]
@@ -164,8 +164,8 @@ func (c *Change) keyBytes() []byte {
 	return c.Key[:2]
 }
 
-// aside reports whether the change only sets the location of a known peer, so that it does not count as seen.
-func (c *Change) aside() bool {
+// onlyPosition reports whether the change only sets the location of a known peer, which does not count as activity of the peer.
+func (c *Change) onlyPosition() bool {
 	return c.HasPosition && !c.HasKey && !c.V4.IsValid() && !c.V6.IsValid() && c.Protocol == 0 && c.Planet == 0
 }
 

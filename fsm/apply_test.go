@@ -45,7 +45,7 @@ func TestAnotherLifeOfAMemberMakesItsAttachmentsStale(t *testing.T) {
 	if id, ok := m.View().State().Attached(&r, false); id != 1 || ok {
 		t.Errorf("still attached to the old life: %d, %v", id, ok)
 	}
-	// What the old life proposed arrives late: the peer is alive, but not there.
+	// A change from the old epoch arrives late: the peer counts as seen, but is not attached.
 	m.now += 5000
 	m.must(fsm.Changes{{Address: 5, Key: key(1), Member: 1, Epoch: 1, V4: ep2}})
 	if late := m.peer(5); late.V4 != ep1 || late.LastSeen != r.LastSeen+5 {
@@ -155,7 +155,7 @@ func TestTimeNeverGoesBack(t *testing.T) {
 	}
 }
 
-// What this binary cannot read is never skipped: it halts, serves on, and takes no snapshot that would hide it.
+// An entry that this binary cannot read is never skipped. The member halts, keeps serving, and takes no snapshot that would hide the entry.
 func TestHaltsAtWhatItCannotRead(t *testing.T) {
 	good := entry(t, &fsm.KeepAlive{Addresses: []vl1.Address{5}}, began)
 	damaged := append([]byte(nil), good...)

@@ -8,14 +8,14 @@ import (
 	"unicode/utf8"
 )
 
-// Audit records who changed what, for people. Each record follows the change itself. At most [MaxAuditEntry] records.
+// Audit adds at most [MaxAuditEntry] records to the audit log. A record is proposed after the change that it describes.
 type Audit struct{ Records []AuditRecord }
 
 // AuditRecord is a change that a person or a tool made.
 type AuditRecord struct {
 	Time   int64  // ms since 1970; 0 in an entry: the time of the entry
 	By     string // at most 64 bytes
-	Member string // that carried it out; at most 64 bytes
+	Member string // the member that made the change; at most 64 bytes
 	What   string // at most 255 bytes
 }
 
@@ -29,7 +29,7 @@ const (
 	MaxAudit      = 1000 // the number of records that the log remembers
 	MaxAuditEntry = 100  // the largest number of records in one entry
 
-	// auditRepeat is how long, in ms, the same record by the same author counts as a repetition: a tool does something in many steps.
+	// auditRepeat is how long, in ms, the same record by the same author counts as a repetition. A tool can make one change in many steps.
 	auditRepeat = 60_000
 
 	maxAuditBlock = 1 << 20
@@ -45,7 +45,7 @@ func (r *AuditRecord) wire(w *wire) {
 	w.time(&r.Time)
 	text := func(p *string, most int) {
 		w.string(1, p)
-		w.need(len(*p) <= most && !strings.ContainsFunc(*p, unicode.IsControl) && utf8.ValidString(*p), "not a text")
+		w.need(len(*p) <= most && !strings.ContainsFunc(*p, unicode.IsControl) && utf8.ValidString(*p), "invalid text")
 	}
 	text(&r.By, maxText)
 	text(&r.Member, maxText)
@@ -74,7 +74,7 @@ func NewAuditRecord(ms int64, by, member, what string) AuditRecord {
 	return AuditRecord{Time: ms, By: fit(by, maxText), Member: fit(member, maxText), What: fit(what, 255)}
 }
 
-// audit adds records in the order of their times. Repetitions are left out, so an entry may be proposed twice.
+// apply adds records in the order of their times. Repetitions are left out, so an entry may be proposed twice.
 func (c *Audit) apply(f *FSM) error {
 	next := AuditLog{slices.Clone(f.st.Audit.Records), f.st.Audit.sum}
 	for _, r := range c.Records {
@@ -101,7 +101,7 @@ func (a *AuditLog) add(r AuditRecord) {
 	}
 	if len(a.Records) == MaxAudit {
 		if at == 0 {
-			return // older than all
+			return // older than all stored records
 		}
 		a.sum.minus(hashWire(a.Records[0].wire))
 		a.Records = slices.Delete(a.Records, 0, 1)
@@ -119,13 +119,13 @@ func (a *AuditLog) write(w *wire) {
 
 func (a *AuditLog) read(b []byte) error {
 	w := wire{b: b}
-	w.need(len(a.Records) == 0, "records of changes are there twice")
+	w.need(len(a.Records) == 0, "second block of audit records")
 	for len(w.b) > 0 {
 		var r AuditRecord
 		r.wire(&w)
 		a.Records = append(a.Records, r)
 		a.sum.plus(hashWire(r.wire))
 	}
-	w.need(len(a.Records) <= MaxAudit && slices.IsSortedFunc(a.Records, func(a, b AuditRecord) int { return cmp.Compare(a.Time, b.Time) }), "too many records of changes, or out of order")
+	w.need(len(a.Records) <= MaxAudit && slices.IsSortedFunc(a.Records, func(a, b AuditRecord) int { return cmp.Compare(a.Time, b.Time) }), "audit records: too many, or out of order")
 	return w.end()
 }

@@ -15,7 +15,7 @@ func by(name, what string) *fsm.Audit {
 	return &fsm.Audit{Records: []fsm.AuditRecord{fsm.NewAuditRecord(0, name, "m1", what)}}
 }
 
-// TestAudit: the log remembers who changed what, in snapshots, too; and not for ever.
+// TestAudit checks that the audit log survives snapshots and drops its oldest records.
 func TestAudit(t *testing.T) {
 	m := filled(t, 10)
 	if err := m.View().State().CheckLevel(entry(t, by("ann", "x"), began)); !errors.Is(err, fsm.ErrFeature) {
@@ -73,7 +73,7 @@ func TestAudit(t *testing.T) {
 	same()
 }
 
-// Whatever people call things, it fits into the log.
+// Any text is shortened and cleaned so that it fits into the log.
 func TestAuditTexts(t *testing.T) {
 	for _, s := range []string{"", strings.Repeat("😀", 1000), "a\nb\x00", "\xff" + strings.Repeat("é", 200), "<script>"} {
 		if _, err := fsm.Encode(&fsm.Audit{Records: []fsm.AuditRecord{fsm.NewAuditRecord(0, s, s, s)}}); err != nil {

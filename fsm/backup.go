@@ -24,7 +24,7 @@ const (
 	holdsKnown = HoldsIdentity | HoldsAuthority | HoldsPlanetKey
 )
 
-// Backups has the relevant backups. Taken is 0 if there is none.
+// Backups has the newest backups. Taken is 0 if there is none.
 type Backups struct {
 	Last Backup // the newest
 	Key  Backup // the newest with a planet key

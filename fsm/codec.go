@@ -28,8 +28,7 @@ import (
 //	10     n    payload, by kind: see the method payload of each command
 //	10+n   4    CRC-32C of all bytes before it
 //
-// There is exactly one encoding of each command: anything else is refused, so that an entry can be compared, hashed
-// and stored as bytes.
+// Each command has exactly one encoding, and all others are refused. So an entry can be compared, hashed and stored as bytes.
 const (
 	EntryVersion = 1 // the version of the entry format that [Encode] writes
 
@@ -83,7 +82,7 @@ func Decode(b []byte) (Entry, error) {
 }
 
 // Checker checks entries like [Decode] but returns only the error. It reuses memory, because decoding every entry into new memory
-// would cost a leader more than everything else it does with it. The zero value is ready, and any goroutine may use it.
+// would be most of the leader's work for that entry. The zero value is ready, and any goroutine may use it.
 type Checker struct{ decoders sync.Pool }
 
 // Check returns the error that Decode would return.
@@ -186,7 +185,7 @@ func (c *Expire) payload(w *wire) {
 	w.addresses(&c.Addresses)
 }
 
-// addresses are their number, the first address, and for each further one its distance from the one before: 3 to 5 bytes each.
+// addresses is a count, the first address, and for each further address its distance from the previous one (3 to 5 bytes).
 func (w *wire) addresses(p *[]vl1.Address) {
 	n := len(*p)
 	if num(w, 2, &n); n == 0 || n > MaxAddresses || !w.put && n > len(w.b) {
@@ -277,7 +276,7 @@ func (cs *Changes) wire(w *wire) {
 }
 
 func (c *Change) wire(w *wire) {
-	if !w.put && c.readUsual(w) {
+	if !w.put && c.readCommon(w) {
 		return
 	}
 	flags := c.flags()
@@ -317,9 +316,9 @@ func (c *Change) wire(w *wire) {
 	}
 }
 
-// readUsual decodes the most frequent change directly, which is much faster: a known peer is at another IPv4 endpoint. It returns
-// false for all others.
-func (c *Change) readUsual(w *wire) bool {
+// readCommon is the fast path for the most frequent change, a new IPv4 endpoint of a known peer. It returns false for all other
+// changes.
+func (c *Change) readCommon(w *wire) bool {
 	const size = 14
 	if len(w.b) < size || w.b[0] != changeV4 || c.Member == 0 || c.Epoch == 0 {
 		return false
@@ -372,26 +371,26 @@ func (c *Change) check() string {
 	case c.Planet>>48 != 0:
 		return "planet timestamp over 48 bits"
 	case !c.HasPosition && (c.Position.Known() || c.Radius != 0), c.Radius >= geo.RadiusClasses, !c.Position.Known() && c.Radius != 0:
-		return "radius of no position"
+		return "invalid radius, or radius without a position"
 	case c.Protocol == 0 && (c.Major|c.Minor != 0 || c.Revision != 0):
 		return "software version without a protocol"
 	}
 	return ""
 }
 
-// wire encodes or decodes, so that one description serves both directions and is the documentation of the format: each call is a
-// field, in order, and names its size in bytes. All numbers are big-endian. There is exactly one encoding of each value. What cannot
-// be decoded cannot be encoded either.
+// wire encodes or decodes, so one function serves both directions and documents the format. Each call in such a function is one field,
+// with its size in bytes. All numbers are big-endian. Each value has exactly one encoding. A value that decoding would refuse cannot be
+// encoded either.
 //
 // Encoding only reads the values, because the state that it encodes has other readers.
 type wire struct {
 	b    []byte // what was written, or what is left to read
 	put  bool   // encode
 	kind Kind   // of the entry
-	err  error  // the first mistake; then all reads return zero
+	err  error  // the first error; after it, all reads return zero
 }
 
-// fail records a mistake, unless it is "".
+// fail records an error, unless what is "".
 func (w *wire) fail(what string) {
 	if what != "" && w.err == nil {
 		w.refuse(fmt.Errorf("%w: %s", ErrMalformed, what))
@@ -410,7 +409,7 @@ func (w *wire) need(ok bool, otherwise string) {
 	}
 }
 
-// end returns the first mistake. Unread bytes are a mistake too.
+// end returns the first error. Unread bytes are an error too.
 func (w *wire) end() error {
 	if !w.put && len(w.b) > 0 {
 		w.fail(strconv.Itoa(len(w.b)) + " bytes too many")
@@ -574,7 +573,7 @@ func checkText(s string, least int) string {
 	return ""
 }
 
-// settings are pairs of texts, ascending by key. The values have at least that many bytes.
+// settings are pairs of texts, ascending by key. Each value has least bytes or more.
 func (w *wire) settings(p *[]KeyValue, min, max, least int) {
 	list(w, 2, p, min, max, func(kv *KeyValue) {
 		w.text(&kv.Key, 1)

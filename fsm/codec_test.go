@@ -217,7 +217,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(b[:len(b)-4])
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		b := seal(body) // otherwise the checksum hides everything behind it
+		b := seal(body) // otherwise nearly all inputs would fail at the checksum
 		e, err := fsm.Decode(b)
 		if err != nil {
 			if !errors.Is(err, fsm.ErrDamaged) && !errors.Is(err, fsm.ErrTooNew) && !errors.Is(err, fsm.ErrMalformed) {
@@ -235,10 +235,10 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// report is the bytes of an empty report of a member.
+// report returns the bytes of a member's empty report.
 func report(member byte) []byte { return append([]byte{0, member, 0, 1}, make([]byte, 45)...) }
 
-// seal appends the checksum that makes an entry of any bytes.
+// seal appends a valid checksum to any bytes.
 func seal(body []byte) []byte {
 	return binary.BigEndian.AppendUint32(bytes.Clone(body), checksum(body))
 }

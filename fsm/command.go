@@ -79,7 +79,7 @@ const (
 	KindRestore    Kind = 22
 	KindSettings   Kind = 23
 
-	// The following are since feature level 3. Those for virtual networks are in package network.
+	// The following kinds need feature level 3. Package network implements those for virtual networks.
 
 	KindNetwork    Kind = 24
 	KindDevices    Kind = 25
@@ -91,7 +91,8 @@ const (
 	KindAccess          Kind = 30
 )
 
-// kinds has the name of each kind for logs and metrics, and makes its command. The decoder makes those that are values, not pointers.
+// kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
+// decoder makes them itself.
 var kinds = [...]struct {
 	name string
 	make func() Command
@@ -142,7 +143,7 @@ type Command interface {
 	// Kind returns the number of the command's type in the log.
 	Kind() Kind
 	payload(w *wire)
-	// apply changes f.st. An error refuses the entry, which then has changed nothing.
+	// apply changes f.st. If it returns an error, the entry is refused and must have changed nothing.
 	apply(f *FSM) error
 }
 

@@ -24,14 +24,14 @@ type Epoch = pki.Epoch
 // Afterwards the cluster has one member. All others are removed and their keys revoked, so their attachments are stale. Tokens are
 // deleted. Peers, settings and planet stay. If ID and key are those of a former member, it is the same member.
 type NewEpoch struct {
-	Epoch     Epoch            // newer than the present one
-	ID        table.MemberID   // of the member; not 0
-	Name      string           // like the following fields, as in [MemberJoin]
-	Address   string           //
-	Endpoints []netip.AddrPort //
-	KeyHash   KeyHash          //
-	Version   string           //
-	Feature   uint16           //
+	Epoch     Epoch          // newer than the present one
+	ID        table.MemberID // of the member; not 0
+	Name      string         // this field and the following ones are as in [MemberJoin]
+	Address   string
+	Endpoints []netip.AddrPort
+	KeyHash   KeyHash
+	Version   string
+	Feature   uint16
 }
 
 func (*NewEpoch) Kind() Kind { return KindNewEpoch }
@@ -101,6 +101,7 @@ func (w *wire) generation(e *Epoch) {
 //	72  ID of the planet (8) and the key that signs it (64); zero: none
 //	2   number of settings that were set, then for each: text: key, text: value
 //	16  if there are virtual networks: [network.Set.AppendContents]
+//	17  if access is configured: mode (1), sum over the rules (16)
 func (s *State) Contents() Hash {
 	b := s.sum.append([]byte("rootd contents 2"))
 	b = binary.BigEndian.AppendUint64(b, uint64(s.Peers))

@@ -53,7 +53,7 @@ func TestNewEpoch(t *testing.T) {
 	}
 }
 
-// The last member stays the member that it was, in its next life.
+// The last member keeps its identity and gets its next epoch.
 func TestNewEpochOfTheLastMember(t *testing.T) {
 	m := populated(t)
 	old, _ := m.View().State().Member(2)

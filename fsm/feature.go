@@ -30,7 +30,7 @@ func (s *State) CheckLevel(entry []byte) error {
 		return err
 	}
 	if k.Level() > s.Feature() {
-		return s.tooEarly(fmt.Sprintf("a %s entry", k), k.Level())
+		return s.levelTooLow(fmt.Sprintf("a %s entry", k), k.Level())
 	}
 	if k != KindSetting && k != KindSettings {
 		return nil
@@ -54,14 +54,14 @@ func (s *State) checkKeys(kvs []KeyValue) error {
 	var refusals []error
 	for _, kv := range kvs {
 		if k, _ := FindSetting(kv.Key); k.Level > s.Feature() {
-			refusals = append(refusals, s.tooEarly("setting "+kv.Key, k.Level))
+			refusals = append(refusals, s.levelTooLow("setting "+kv.Key, k.Level))
 		}
 	}
 	return errors.Join(refusals...)
 }
 
-// tooEarly returns the error for something that needs a higher level than the cluster uses, with what to do.
-func (s *State) tooEarly(what string, level uint16) error {
+// levelTooLow returns the error for something that needs a higher level than the cluster uses. The error includes the fix.
+func (s *State) levelTooLow(what string, level uint16) error {
 	first := ""
 	if understood, by := s.Understood(); by != nil && understood < level {
 		first = fmt.Sprintf(", after the upgrade of member %s (rootd %s)", by.Name, by.Version)
@@ -80,7 +80,7 @@ func (s *State) format() uint16 {
 	return networksVersion
 }
 
-// Understood returns the highest feature level that every member understands, and one member that understands no more. It returns
+// Understood returns the highest feature level that every member understands, and one member that limits it. It returns
 // nil if no member has reported its level.
 func (s *State) Understood() (level uint16, by *Member) {
 	for i := range s.Members {
@@ -101,8 +101,8 @@ func (s *State) FeatureOf(m *Member) uint16 {
 	return m.Feature
 }
 
-// raises checks a change of the feature level.
-func (s *State) raises(next *Settings) error {
+// checkRaise checks a change of the feature level.
+func (s *State) checkRaise(next *Settings) error {
 	if next.FeatureLevel < s.Settings.FeatureLevel {
 		return fmt.Errorf("%w: the cluster uses %d, which cannot be lowered to %d: entries of it may be in the log", ErrFeature, s.Settings.FeatureLevel, next.FeatureLevel)
 	}
@@ -114,8 +114,8 @@ func (s *State) raises(next *Settings) error {
 	return nil
 }
 
-// understands checks the feature level of a member that starts or joins.
-func (s *State) understands(name, version string, feature uint16) error {
+// checkMemberLevel checks the feature level of a member that starts or joins.
+func (s *State) checkMemberLevel(name, version string, feature uint16) error {
 	if used := s.Feature(); feature < used {
 		return fmt.Errorf("%w: member %s (rootd %s) understands %d, the cluster uses %d: install the version of the other members", ErrFeature, name, version, feature, used)
 	}

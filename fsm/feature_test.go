@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/fsm/build"
 )
 
-// TestLevelsOfSettings: every setting says its level, and an entry with settings is looked at before it is proposed. What a higher
-// level does is tried with a build that has one: TestNextVersion of rootctl.
+// TestLevelsOfSettings checks that every setting has a level, and that settings are checked before they are proposed. TestNextVersion of
+// rootctl tests a higher level, with a build that has one.
 func TestLevelsOfSettings(t *testing.T) {
 	st := &fsm.State{Settings: fsm.DefaultSettings()}
 	for _, k := range fsm.SettingKeys() {
@@ -33,7 +33,7 @@ func TestLevelsOfSettings(t *testing.T) {
 	}
 }
 
-// TestRootWithoutClusterPort: it reports no feature level, and still can use what its software understands.
+// A root without a cluster port reports no feature level, but can still use all features of its software.
 func TestRootWithoutClusterPort(t *testing.T) {
 	s := fsm.State{Members: []fsm.Member{{ID: 1}}}
 	if level, _ := s.Understood(); level != build.FeatureLevel {

@@ -25,7 +25,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// floor is testdata/floor.c at work: the least that this machine can do.
+// floor is a running testdata/floor.c, which measures the lowest cost that the hardware allows.
 type floor struct {
 	t   testing.TB
 	in  io.Writer
@@ -62,7 +62,7 @@ func newFloor(t testing.TB) *floor {
 	return &floor{t, in, bufio.NewScanner(out)}
 }
 
-// ask returns the numbers that a command is answered with.
+// ask sends a command and returns the numbers in the answer.
 func (f *floor) ask(format string, args ...any) (v []float64) {
 	f.t.Helper()
 	fmt.Fprintf(f.in, format+"\n", args...)
@@ -79,7 +79,7 @@ func (f *floor) ask(format string, args ...any) (v []float64) {
 	return v
 }
 
-// pairs is measurements of the same thing, of the floor and of ours, turn about.
+// pairs has alternating measurements of the same task, by the C program and by our code.
 type pairs struct{ floor, ours, ratio []float64 }
 
 func (p *pairs) add(floor, ours float64) {
@@ -97,8 +97,8 @@ func middle(v []float64) float64 {
 }
 
 // TestLookupFloor compares looking up a random peer, and deciding where it belongs, with the read of a random cache line in C:
-// `make lookups PEERS=10000000`. Both on 2 MiB pages, where the system has them. What a read takes depends on how much memory it is from, so C
-// reads from as much as the table's slots have; and once from a line for each peer, the least that any table could be.
+// `make lookups PEERS=10000000`. Both use 2 MiB pages if the system has them. The time of a read depends on the size of the memory, so C
+// uses two sizes: that of the table's slots, and one cache line per peer, which is the minimum for any table.
 func TestLookupFloor(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_LOOKUP_PEERS"))
 	if err != nil {
@@ -141,7 +141,7 @@ func compareLookups(t *testing.T, c, least *floor, d *decider, table string) {
 	t.Logf("batches of 32, ns, floor with the decision in the cache: %s", &batched)
 }
 
-// reloaded returns a table with the peers of another one, as a member has it that has restored a snapshot, and closes that one.
+// reloaded loads the peers of a table into a new one, as the restore of a snapshot does, and closes the old table.
 func reloaded(t testing.TB, from *table.Table) *table.Table {
 	t.Helper()
 	tab, err := table.New(table.Options{HugePages: true, Capacity: from.Len()})
@@ -155,7 +155,7 @@ func reloaded(t testing.TB, from *table.Table) *table.Table {
 		return err == nil
 	})
 	f.Release()
-	l.Rest()
+	l.Flush()
 	if err != nil || tab.Len() != from.Len() {
 		t.Fatalf("%d of %d peers loaded: %v", tab.Len(), from.Len(), err)
 	}
@@ -167,7 +167,7 @@ func reloaded(t testing.TB, from *table.Table) *table.Table {
 	return tab
 }
 
-// bigTable returns a table of n peers that came one after the other.
+// bigTable returns a table of n peers that were added one by one.
 func bigTable(t testing.TB, n int) *table.Table {
 	t.Helper()
 	tab, err := table.New(table.Options{HugePages: true})
@@ -207,7 +207,7 @@ func newDecider(tab *table.Table, among int) *decider {
 	return &decider{tab: tab, among: among, to: steer.Compile(steer.DefaultParams(), ms), rnd: *rand.NewPCG(3, 4)}
 }
 
-// pick returns a random peer's address, not before the last decision is known.
+// pick returns a random peer's address. It depends on the last decision, so that the processor cannot overlap the two.
 func (d *decider) pick() vl1.Address {
 	x := d.rnd.Uint64() + d.last
 	return address(int((x >> 32) * uint64(d.among) >> 32))
@@ -227,7 +227,7 @@ func (d *decider) decide(a vl1.Address, w *table.Words, p *steer.Peer) {
 	d.last = uint64(best >> 15)
 }
 
-// each decides for n peers one after the other, and returns the ns of each. With prefetch, it does as the packet path with what it has of a
+// each decides for n peers one after the other, and returns the ns per peer. With prefetch, it prefetches as the packet path does for a
 // batch.
 func (d *decider) each(n int, prefetch bool) float64 {
 	var w table.Words
@@ -244,7 +244,7 @@ func (d *decider) each(n int, prefetch bool) float64 {
 	return float64(cpuTime()-began) / float64(n)
 }
 
-// batches does it in batches of 32, prefetched.
+// batches is each for prefetched batches of 32.
 func (d *decider) batches(n int) float64 {
 	var w table.Words
 	var p steer.Peer
@@ -262,7 +262,7 @@ func (d *decider) batches(n int) float64 {
 	return float64(cpuTime()-began) / float64(n)
 }
 
-// cpuTime is what this process has used: other work on the machine is not in it.
+// cpuTime returns the CPU time of this process, which excludes other work on the machine.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
@@ -270,7 +270,7 @@ func cpuTime() time.Duration {
 }
 
 // TestRestoreFloor compares a restore with reading, checking and storing the same snapshot in C: `make restores PEERS=10000000`.
-// ROOTD_SCALE_STATE is where the snapshot stays for the next time.
+// ROOTD_SCALE_STATE names where the snapshot is kept for the next run.
 func TestRestoreFloor(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_RESTORE_FLOOR"))
 	if err != nil {

@@ -31,7 +31,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Options are what an FSM needs.
+// Options configure an [FSM].
 type Options struct {
 	Logger *slog.Logger  // nil: no logging
 	Table  table.Options // options of the peer table
@@ -62,7 +62,7 @@ type FSM struct {
 	as     []vl1.Address // addresses in the current entry
 	staged *staged       // the restore in progress, or nil
 	at     uint64        // index of the current entry
-	resp   Response      // to the current entry
+	resp   Response      // response to the current entry
 	nets   *network.Writer
 
 	hashes     hashRing
@@ -88,7 +88,7 @@ func New(o Options) (*FSM, error) {
 	return f, nil
 }
 
-// View returns the view. It never changes; its state does.
+// View returns the view. The pointer is always the same; only the state behind it changes.
 func (f *FSM) View() *View { return &f.view }
 
 // Hash returns the hash of the current state. Equal states have equal hashes. Compare hashes at the same index.
@@ -114,7 +114,7 @@ func (f *FSM) StoreConfiguration(index uint64, c raft.Configuration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if index > f.st.Index && f.st.Halted == "" {
-		f.hashes.pass(&f.st, index)
+		f.hashes.record(&f.st, index)
 		f.configure(index, c)
 		f.publish()
 	}
@@ -127,7 +127,7 @@ func (f *FSM) applyLog(l *raft.Log) Response {
 	case l.Index <= f.st.Index:
 		return Response{}
 	}
-	f.hashes.pass(&f.st, l.Index)
+	f.hashes.record(&f.st, l.Index)
 	switch l.Type {
 	case raft.LogConfiguration:
 		f.configure(l.Index, raft.DecodeConfiguration(l.Data))

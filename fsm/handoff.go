@@ -6,7 +6,7 @@ import (
 )
 
 // Handoffs has steps of handoffs, each for one peer and address family, in the order in which they were proposed; at most
-// [MaxChanges]. Each step is applied on its own. One that does not fit the present state of the peer is counted and ignored.
+// [MaxChanges]. Each step is applied on its own. A step that does not fit the present state of the peer is counted and ignored.
 type Handoffs []Handoff
 
 // Handoff is one step of a handoff, proposed by the member to which the peer is attached in the family.
@@ -47,7 +47,7 @@ const (
 
 // Times of handoffs in seconds of log time, and limits of clients.
 const (
-	HandoffVoid = 30 // the age at which an unfinished handoff no longer counts, because its member has crashed
+	HandoffVoid = 30 // the age at which an unfinished handoff expires; its member has probably crashed
 
 	gateOpens    = 35 // clients ignore more than eight pushes in a row; a row ends after 30 s without a push
 	gatePushes   = 8
@@ -57,10 +57,10 @@ const (
 	holdDown    = 60 // wait after a failed handoff; doubles with each further one
 	holdDownMax = 6 * 3600
 	holdTarget  = 5 // factor by which the failed target is avoided for longer
-	prioMost    = 253
+	maxPrio     = 253
 )
 
-// deletesPaths is the first version whose clients forget paths of lower priority after a redirect. Older ones only prefer the target.
+// deletesPaths is the first version whose clients forget paths of lower priority after a redirect. Older clients only prefer the target.
 const deletesPaths = 1<<24 | 2<<16 | 6
 
 // prefersOnly reports whether the client only prefers the target of a redirect and forgets no paths.
@@ -72,8 +72,8 @@ func prefersOnly(r *table.Record) bool {
 // protocol 4 go wherever a root sends them, and do not report their planet.
 func ChecksPlanet(protocol uint8) bool { return protocol == 0 || protocol > 4 }
 
-// SelfRedirects returns how many self-redirects a member needs to take its peer back after a handoff to a dead member: until its own
-// path ranks above the target's. At most 7 fit into one row.
+// SelfRedirects returns how many self-redirects a member needs to take its peer back after a handoff to a dead member. They raise
+// its own path above the target's. At most 7 fit into one row of pushes.
 func SelfRedirects(r *table.Record, v6 bool) int {
 	return selfRedirects(r, r.Handoff.Prio(v6))
 }
@@ -138,14 +138,14 @@ func (s *State) GateClosed(r *table.Record, v6 bool) bool {
 	return !fresh && (h.V6 == v6 || h.Fails > 0 || pushes < 1+SelfRedirects(r, v6))
 }
 
-// PushRoom returns how many pushes the peer accepts now, as far as the log knows.
+// PushRoom returns how many pushes the peer accepts now, according to the log.
 func PushRoom(r *table.Record, now uint32) int {
 	n, _ := gate(r, now)
 	return n
 }
 
-// held reports whether a handoff to the target must wait because earlier ones failed.
-func held(h *table.Handoff, target table.MemberID, now uint32) bool {
+// heldDown reports whether a handoff to the target must wait because earlier ones failed.
+func heldDown(h *table.Handoff, target table.MemberID, now uint32) bool {
 	if h.Fails == 0 {
 		return false
 	}
@@ -171,11 +171,11 @@ func (s *State) MayHandOff(r *table.Record, v6 bool, from table.MemberID, epoch 
 		return RefusedTarget
 	case m.PlanetOf(v6) == 0 || ChecksPlanet(r.Protocol) && (r.Planet == 0 || r.Planet < m.PlanetOf(v6)):
 		return RefusedUnpublished
-	case held(h, target, now):
+	case heldDown(h, target, now):
 		return RefusedHeld
 	case s.GateClosed(r, v6):
 		return RefusedGate
-	case s.spent(r, v6, from):
+	case s.movedTooOften(r, v6, from):
 		return RefusedSpent
 	}
 	return Accepted
@@ -192,13 +192,13 @@ const (
 	RefusedTarget      Refusal = "the target is not up, or draining"
 	RefusedUnpublished Refusal = "the peer's planet does not have the target"
 	RefusedHeld        Refusal = "an earlier handoff failed"
-	RefusedGate        Refusal = "the peer takes no push so soon"
+	RefusedGate        Refusal = "the peer would ignore another push so soon"
 	RefusedSpent       Refusal = "the peer was moved so often that it would lose its path of the other address family"
 )
 
-// spent reports whether the peer was moved too often. After this handoff, one series of pushes could not raise the path of the other family
+// movedTooOften reports whether the peer was moved too often. After this handoff, one series of pushes could not raise the path of the other family
 // to the same priority. Priorities never decrease while the client has a path. A draining member ignores this.
-func (s *State) spent(r *table.Record, v6 bool, from table.MemberID) bool {
+func (s *State) movedTooOften(r *table.Record, v6 bool, from table.MemberID) bool {
 	_, both := s.Attached(r, !v6)
 	m, ok := s.Member(from)
 	return both && !prefersOnly(r) && r.Handoff.Prio(v6)+2 > 1+2*(gatePushes-1) && ok && !m.Draining()
@@ -265,7 +265,7 @@ func (f *FSM) handoff(r *table.Record, h *Handoff, now uint32) bool {
 	}
 	n := selfRedirects(r, prio)
 	if !prefersOnly(r) {
-		lift(x, h.V6, uint8(1+2*n))
+		raisePrio(x, h.V6, uint8(1+2*n))
 	}
 	x.Moves = x.MovesAt(now)
 	x.At, x.Pushes = now+uint32(n), x.Pushes+uint8(n)
@@ -311,7 +311,7 @@ func (f *FSM) rescued(r *table.Record, h *Handoff, now uint32) bool {
 	push(r, RescuePushes+RescuePins, now)
 	x.At = now
 	if !prefersOnly(r) {
-		lift(x, h.V6, 3+2*RescuePins)
+		raisePrio(x, h.V6, 3+2*RescuePins)
 	}
 	return true
 }
@@ -326,9 +326,9 @@ func push(r *table.Record, n int, now uint32) {
 	x.Pushes += uint8(min(n, 255-int(x.Pushes)))
 }
 
-// lift sets the priority of a path after redirects. The client forgets a path of the other family with a lower priority; when that
+// raisePrio sets the priority of a path after redirects. The client forgets a path of the other family with a lower priority; when that
 // comes back, it has the lowest.
-func lift(x *table.Handoff, v6 bool, prio uint8) {
+func raisePrio(x *table.Handoff, v6 bool, prio uint8) {
 	setPrio(x, v6, prio)
 	if x.Prio(!v6) < prio {
 		setPrio(x, !v6, 0)
@@ -386,7 +386,7 @@ func (f *FSM) arrivedAt(r *table.Record, v6 bool, member, before table.MemberID,
 func (f *FSM) completed(r *table.Record, now uint32) {
 	x := &r.Handoff
 	if !prefersOnly(r) {
-		lift(x, x.V6, min(x.Prio(x.V6), prioMost)+2)
+		raisePrio(x, x.V6, min(x.Prio(x.V6), maxPrio)+2)
 	}
 	x.Moves = x.MovesAt(now)
 	x.Moves += min(1, 255-x.Moves)

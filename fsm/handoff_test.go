@@ -45,7 +45,7 @@ func (m *machine) seen(id table.MemberID, v4, v6 bool) {
 	m.must(fsm.Changes{c})
 }
 
-// step proposes a step of a handoff of the peer, and reports whether it was taken.
+// step proposes a step of a handoff of the peer, and reports whether it was accepted.
 func (m *machine) step(s fsm.HandoffStep, v6 bool, from, to table.MemberID) bool {
 	m.t.Helper()
 	mem, _ := m.View().State().Member(from)
@@ -131,7 +131,7 @@ func TestHandoffIsRefused(t *testing.T) {
 	}
 }
 
-// After each failure the peer is left alone for longer, the target that failed for longest; one that arrives ends that.
+// Each failure lengthens the hold-down, most of all for the target that failed. A successful handoff resets it.
 func TestHandoffsThatFail(t *testing.T) {
 	m := moving(t)
 	if !m.step(fsm.HandoffBegin, false, 1, 2) {
@@ -169,7 +169,7 @@ func TestHandoffsThatFail(t *testing.T) {
 	}
 }
 
-// A failure leaves the peer's path above the entry of the dead target: two self-redirects over a path of priority 1.
+// After a failure, the peer's path ranks above that of the dead target. A path of priority 1 needs two self-redirects.
 func TestPrioritiesAfterFailure(t *testing.T) {
 	m := moving(t)
 	for _, want := range []uint8{5, 9, 13} {
@@ -185,7 +185,7 @@ func TestPrioritiesAfterFailure(t *testing.T) {
 	}
 }
 
-// An intent that nobody ends is void after 30 s; one whose peer arrives late is done all the same.
+// An unfinished handoff expires after 30 s. If the peer arrives later, the handoff still counts as done.
 func TestHandoffLeftBehind(t *testing.T) {
 	m := moving(t)
 	m.step(fsm.HandoffBegin, false, 1, 2)
@@ -261,7 +261,7 @@ func BenchmarkApplyHandoff(b *testing.B) {
 	}
 }
 
-// The target took the peer and died at once: who sent it takes it back, and the log knows of it.
+// The target took the peer and died at once. The sender takes the peer back, and the log records that.
 func TestHandoffToMemberThatDies(t *testing.T) {
 	m := moving(t)
 	m.step(fsm.HandoffBegin, false, 1, 2)

@@ -25,8 +25,11 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //	24  sum over the measured round trips (16), their number (8)
 //	..  the meta block of a snapshot (persist.go)
 //
-// With virtual networks, an audit log or access rules the digit is 5, and what [network.Set.AppendHash] appends follows, then the sum over
-// the audit log (16), then the mode of access (1) and the sum over its rules (16), each only if there are any.
+// With virtual networks, an audit log or access rules, the digit is 5. Then these parts follow, each only if it is not empty:
+//
+//	..  networks: see [network.Set.AppendHash]
+//	16  sum over the audit log
+//	17  access mode (1), sum over the rules (16)
 func (s *State) Hash() Hash {
 	b := append([]byte("rootd state "), '0'+byte(s.format()))
 	b = s.sum.append(b)
@@ -84,7 +87,7 @@ func hashBlocks(b []byte) (uint64, uint64) {
 	return hashEnd(a, c)
 }
 
-// hashWire hashes what is encoded, padded with zeroes to blocks.
+// hashWire hashes the output of encode, padded with zeroes to whole blocks.
 func hashWire(encode func(*wire)) (uint64, uint64) {
 	w := wire{put: true}
 	encode(&w)
@@ -169,7 +172,7 @@ func hashWords(a vl1.Address, w *table.Words) (x, y uint64) {
 	return x, y
 }
 
-// hashWord hashes word i of a peer's record, which is not zero: with p and q, the halves of (address * 256 + i ^ A) * (word ^ B), it is
+// hashWord hashes word i of a peer's record, which is not zero. Let p and q be the halves of (address * 256 + i ^ A) * (word ^ B). The hash is
 // fold(q ^ C, p ^ D) and fold(p ^ A, q ^ B).
 func hashWord(a vl1.Address, i int, w uint64) (uint64, uint64) {
 	p, q := bits.Mul64((uint64(a)<<8|uint64(i))^hashA, w^hashB)
@@ -213,8 +216,8 @@ type hashRing struct {
 	hashes []IndexedHash // ascending by index; guarded by mu
 }
 
-// pass records the hash of s, the state before entry index, if a multiple lies between them.
-func (r *hashRing) pass(s *State, index uint64) {
+// record stores the hash of s, the state before entry index, if a multiple of HashInterval lies between them.
+func (r *hashRing) record(s *State, index uint64) {
 	at := (index - 1) / HashInterval * HashInterval
 	if at == 0 || at < s.Index {
 		return

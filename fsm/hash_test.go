@@ -8,14 +8,14 @@ import (
 	"github.com/rootd/rootd/fsm"
 )
 
-// Members that batch differently, one of which began with a snapshot, know the same hashes.
+// Members have the same hashes, even if they batch differently or start from a snapshot.
 func TestHashesAtIndexes(t *testing.T) {
 	one, two, three := newMachine(t), newMachine(t), newFSM(t)
 	var logs []*raft.Log
 	index := one.index
 	for range 700 {
 		if index++; index%7 == 0 {
-			index += 300 // entries of Raft's own, which no state machine sees
+			index += 300 // Raft's own entries, which the state machine does not see
 		}
 		one.now += 1000
 		logs = append(logs, &raft.Log{Index: index, Type: raft.LogCommand, Data: entry(t, &fsm.MemberUp{ID: 1, Name: "ams"}, one.now)})

@@ -95,7 +95,7 @@ func join(id table.MemberID) *fsm.MemberJoin {
 	}
 }
 
-// token is the token that join(id) uses; it lives for an hour.
+// token is the token that join(id) uses; it is valid for an hour.
 func token(id table.MemberID, now int64) *fsm.TokenCreate {
 	return &fsm.TokenCreate{ID: fsm.TokenID{byte(id)}, SecretHash: [32]byte{byte(id), 1}, Expires: now + 3_600_000}
 }
@@ -138,7 +138,7 @@ func (*memSink) ID() string      { return "test" }
 func (*memSink) Close() error    { return nil }
 func (s *memSink) Cancel() error { s.cancelled = true; return nil }
 
-// Generators: few addresses, keys and members, so that they meet.
+// The generators use few addresses, keys and members, so that they often collide.
 
 func addresses() *rapid.Generator[vl1.Address] {
 	return rapid.Custom(func(t *rapid.T) vl1.Address { return vl1.Address(rapid.Uint64Range(1, 40).Draw(t, "address")) << 8 })

@@ -75,9 +75,9 @@ func (s *State) TokenValid(id TokenID, secretHash [32]byte, now int64) error {
 	return nil
 }
 
-// CheckJoin returns the result of a join at a time in ms since 1970: nil and no error if it admits a new member; the member if the
-// same machine has already joined with the token; otherwise the reason for the refusal. The proposer has already checked the token's
-// secret.
+// CheckJoin returns the result of a join at a time in ms since 1970. For a new member that may join, it returns nil, nil. If the same
+// machine has already joined with the token, it returns that member. An error is the reason for a refusal. The proposer has already
+// checked the token's secret.
 func (s *State) CheckJoin(c *MemberJoin, now int64) (*Member, error) {
 	t, ok := s.Token(c.Token)
 	switch {
@@ -105,7 +105,7 @@ func (s *State) CheckJoin(c *MemberJoin, now int64) (*Member, error) {
 		return nil, fmt.Errorf("%w: %s", ErrMemberKey, m.Name)
 	}
 	if c.Feature != 0 {
-		if err := s.understands(c.Name, c.Version, c.Feature); err != nil {
+		if err := s.checkMemberLevel(c.Name, c.Version, c.Feature); err != nil {
 			return nil, err
 		}
 	}

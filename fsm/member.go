@@ -60,7 +60,7 @@ const (
 	StatusSuspect Status = 4 // up, but without a report for the time in member_suspect_after; never stored
 )
 
-// String returns the status as people read it.
+// String returns the status for display.
 func (s Status) String() string {
 	switch s {
 	case StatusJoining:
@@ -104,8 +104,8 @@ func (s *State) StatusOf(id table.MemberID) Status {
 	return m.Status
 }
 
-// Silence returns the time without a report of a member, up to the last [Health] entry. While there is no leader that collects
-// reports, it does not grow.
+// Silence returns the time without a report of a member, up to the last [Health] entry. The time does not grow while no
+// leader collects reports.
 func (s *State) Silence(m *Member) time.Duration {
 	return time.Duration(max(0, s.HealthTime-max(m.Up, m.LastReport))) * time.Millisecond
 }
@@ -205,7 +205,7 @@ func (s *State) MemberName(id table.MemberID) string {
 	return strconv.Itoa(int(id))
 }
 
-// ServerMember returns the member behind an ID of Raft's configuration; 0: none.
+// ServerMember returns the member ID for a server ID in Raft's configuration; 0: none.
 func ServerMember(id string) table.MemberID {
 	n, _ := strconv.ParseUint(id, 10, 16)
 	return table.MemberID(n)
@@ -279,7 +279,7 @@ func (s *State) PublishedEndpoint(m *Member, v6 bool) (netip.AddrPort, bool) {
 	return s.publishedOn(s.Planet, m, v6, 0)
 }
 
-// PublishedPort returns the same for one port. Redirects may name it although the planet lists another port of the member.
+// PublishedPort is PublishedEndpoint for one port. Redirects may name it although the planet lists another port of the member.
 func (s *State) PublishedPort(m *Member, v6 bool, port uint16) (netip.AddrPort, bool) {
 	return s.publishedOn(s.Planet, m, v6, port)
 }
@@ -344,9 +344,9 @@ func (c *MemberSet) payload(w *wire) {
 	if set&setPosition != 0 {
 		w.unit(&c.Position)
 	}
-	w.need(set != 0 && set == c.set(), "nothing is set, or something unknown")
+	w.need(set != 0 && set == c.set(), "no field is set, or an unknown one")
 	w.need(c.Drain <= DrainStopping && c.Vote <= VoteStandby, "unknown drain or vote")
-	w.need((c.SetDrain || c.Drain == 0) && (c.SetVote || c.Vote == 0) && (c.SetPriority || c.Priority == 0), "a value that is not set")
+	w.need((c.SetDrain || c.Drain == 0) && (c.SetVote || c.Vote == 0) && (c.SetPriority || c.Priority == 0), "value without its flag")
 }
 
 // The fields of a [MemberSet], one bit each.
@@ -432,7 +432,7 @@ func (c *MemberUp) apply(f *FSM) error {
 		return fmt.Errorf("%w: %d", ErrMemberUnknown, c.ID)
 	}
 	if c.Feature != 0 { // otherwise it runs alone and has no cluster port
-		if err := f.st.understands(c.Name, c.Version, c.Feature); err != nil {
+		if err := f.st.checkMemberLevel(c.Name, c.Version, c.Feature); err != nil {
 			return err
 		}
 	}
@@ -484,7 +484,7 @@ func (c *MemberRemove) apply(f *FSM) error {
 	return nil
 }
 
-// memberDown ends the epoch of a member. All its attachments become stale, and so does everything that it still proposes in this
+// apply ends the epoch of a member. All its attachments become stale, and so does everything that it still proposes in this
 // epoch.
 func (c *MemberDown) apply(f *FSM) error {
 	m, ok := f.st.Member(c.ID)
@@ -495,7 +495,7 @@ func (c *MemberDown) apply(f *FSM) error {
 		return fmt.Errorf("%w: %d of %s, which is at %d and %s", ErrEpoch, c.Epoch, m.Name, m.Epoch, m.Status)
 	case c.Cause == DownSilent && f.st.Silence(m) < f.st.Settings.MemberDownAfter:
 		return fmt.Errorf("%w: %s reported %s before the last health entry", ErrMemberAlive, m.Name, f.st.Silence(m))
-	case c.Cause == DownLost && !f.st.lostTo(m.ID, c.Witnesses):
+	case c.Cause == DownLost && !f.st.lostByMajority(m.ID, c.Witnesses):
 		return fmt.Errorf("%w: only %d others do not hear %s", ErrMemberAlive, len(c.Witnesses), m.Name)
 	}
 	down := *m
@@ -504,9 +504,9 @@ func (c *MemberDown) apply(f *FSM) error {
 	return nil
 }
 
-// lostTo reports whether the witnesses are a majority of the other members that are up.
-func (s *State) lostTo(id table.MemberID, witnesses []table.MemberID) bool {
-	up, say := 0, 0
+// lostByMajority reports whether the witnesses are a majority of the other members that are up.
+func (s *State) lostByMajority(id table.MemberID, witnesses []table.MemberID) bool {
+	up, confirm := 0, 0
 	for i := range s.Members {
 		m := &s.Members[i]
 		if m.ID == id || m.Status != StatusUp {
@@ -514,14 +514,14 @@ func (s *State) lostTo(id table.MemberID, witnesses []table.MemberID) bool {
 		}
 		up++
 		if slices.Contains(witnesses, m.ID) {
-			say++
+			confirm++
 		}
 	}
-	return say > up/2
+	return confirm > up/2
 }
 
 func (c *Health) apply(f *FSM) error {
-	f.impatience()
+	f.dropStalledRestore()
 	f.st.HealthTime = f.st.Time
 	members := slices.Clone(f.st.Members)
 	for i := range c.Reports {
@@ -650,7 +650,7 @@ func (c *MemberUp) payload(w *wire) {
 		w.bytes(c.KeyHash[:])
 		num(w, 2, &c.Feature)
 		w.unit(&c.Position)
-		w.need(c.Kind() == w.kind, "nothing about the cluster")
+		w.need(c.Kind() == w.kind, "no cluster field is set")
 	}
 }
 
@@ -696,7 +696,7 @@ func (h *HealthReport) wire(w *wire) {
 		num(w, 4, &p.Answered)
 		num(w, 4, &p.RTT)
 		w.need(p.Member != h.Member, "a member probed itself")
-		w.need(p.Answered&^p.Asked == 0, "an endpoint answered that was not asked")
+		w.need(p.Answered&^p.Asked == 0, "answer from an endpoint that was not probed")
 	})
 	ascending(w, h.Probes, func(p *Probe) table.MemberID { return p.Member })
 }

@@ -19,7 +19,7 @@ func newCluster(t testing.TB) *machine {
 	return m
 }
 
-// admit makes member id join and be up.
+// admit joins member id and starts it.
 func (m *machine) admit(id table.MemberID) {
 	m.t.Helper()
 	j := join(id)
@@ -130,7 +130,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
-	// A week after their expiry, a new token makes the old ones forgotten.
+	// A new token removes the tokens that expired more than a week ago.
 	m.now += (7*24 + 1) * 3_600_000
 	m.must(token(8, m.now))
 	if n := len(m.View().State().Tokens); n != 4 {
@@ -153,7 +153,7 @@ func TestTokensAreBounded(t *testing.T) {
 	}
 }
 
-// A member is lost when more than half of the others that are up say so, and down when it says so itself.
+// A member is lost if most other members that are up report it. It is also down if it announces its shutdown.
 func TestLostOrStopped(t *testing.T) {
 	m := newCluster(t)
 	for id := table.MemberID(2); id <= 5; id++ {
@@ -167,7 +167,7 @@ func TestLostOrStopped(t *testing.T) {
 		{fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1, 3, 77}}, fsm.ErrMemberAlive},
 		{fsm.MemberDown{ID: 2, Epoch: 2, Cause: fsm.DownLost, Witnesses: []table.MemberID{1, 3, 4}}, fsm.ErrEpoch},
 		{fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1, 3, 4}}, nil},
-		// Who is down is no witness, and is not needed as one.
+		// A member that is down does not count as a witness, and not for the majority either.
 		{fsm.MemberDown{ID: 3, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1, 2}}, fsm.ErrMemberAlive},
 		{fsm.MemberDown{ID: 3, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1, 5}}, nil},
 		{fsm.MemberDown{ID: 4, Epoch: 1, Cause: fsm.DownStopped}, nil},
@@ -184,7 +184,7 @@ func TestLostOrStopped(t *testing.T) {
 	}
 }
 
-// Silence counts only while someone listens: it is measured at the health entries.
+// Silence grows only while a leader collects reports: it is measured at the health entries.
 func TestSuspectThenDown(t *testing.T) {
 	m := newCluster(t)
 	m.admit(2)
@@ -220,7 +220,7 @@ func TestSuspectThenDown(t *testing.T) {
 	if r := m.do(down); !errors.Is(r.Err, fsm.ErrEpoch) {
 		t.Errorf("down twice: %v", r.Err)
 	}
-	// What it still says of its old life counts no more, until it is up again.
+	// Its entries from the old epoch are ignored until it is up again.
 	m.must(&fsm.Health{Reports: []fsm.HealthReport{{Member: 2, Epoch: 1}, {Member: 9, Epoch: 1}}})
 	if mem, _ := m.View().State().Member(2); mem.Status != fsm.StatusDown || mem.LastReport == m.now {
 		t.Errorf("a report of the old life counts: %+v", mem)
@@ -330,7 +330,7 @@ func TestMemberSettings(t *testing.T) {
 		key, value string
 		ok         bool
 	}{
-		{"member_down_after", "8s", false}, // not after suspect
+		{"member_down_after", "8s", false}, // not greater than member_suspect_after
 		{"member_suspect_after", "5s", true},
 		{"member_down_after", "8s", true},
 		{"member_suspect_after", "", false},
@@ -362,7 +362,7 @@ func TestWorstRTT(t *testing.T) {
 	}
 }
 
-// The feature level goes up when everybody understands it, never down, and nobody older may begin a life then.
+// The feature level can rise once all members understand it, and never falls. A member with a lower level cannot start afterwards.
 func TestFeatureLevel(t *testing.T) {
 	m := newCluster(t)
 	up := func(id table.MemberID, feature uint16) *fsm.MemberUp {

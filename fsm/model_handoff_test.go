@@ -13,7 +13,7 @@ func prio(h *table.Handoff, v6 bool) *uint8 {
 	return &h.Prio4
 }
 
-// handoff is one step as one would write it down from docs/log-format.md. The model's clients are all new enough to delete paths.
+// handoff applies one step, straight from docs/log-format.md. The model's clients are all new enough to delete paths.
 func (m *model) handoff(c fsm.Handoff, now uint32) {
 	r, ok := m.peers[c.Address]
 	if !ok {
@@ -100,7 +100,7 @@ func (m *model) handoff(c fsm.Handoff, now uint32) {
 	m.peers[c.Address] = r
 }
 
-// attachedIn reports whether a peer is attached in a family, in a life that lasts.
+// attachedIn reports whether a peer is attached in a family, in the member's current epoch.
 func (m *model) attachedIn(r table.Record, v6 bool) bool {
 	member, epoch, ok := r.V4Member, r.V4Epoch, r.V4.IsValid()
 	if v6 {
@@ -109,14 +109,14 @@ func (m *model) attachedIn(r table.Record, v6 bool) bool {
 	return ok && m.members[member].status != 0 && m.members[member].epoch == epoch
 }
 
-// forget takes the priority of the other family if it is lower.
+// forget resets the priority of the other family if it is lower.
 func (m *model) forget(h *table.Handoff, v6 bool) {
 	if *prio(h, !v6) < *prio(h, v6) {
 		*prio(h, !v6) = 0
 	}
 }
 
-// attached is what an attachment means for a handoff.
+// attached updates the handoff state after an attachment.
 func (m *model) attached(r *table.Record, before table.MemberID, epoch uint16, c fsm.Change, v6 bool, now uint32) {
 	h := &r.Handoff
 	arrived := h.Target == c.Member && h.V6 == v6

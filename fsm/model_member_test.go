@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// modelMember is what the model knows of a member.
+// modelMember is a member in the model.
 type modelMember struct {
 	epoch         uint16
 	name, address string
@@ -26,7 +26,7 @@ type modelMember struct {
 	position      geo.Unit
 }
 
-// modelToken is what the model knows of a token.
+// modelToken is a token in the model.
 type modelToken struct {
 	expires int64
 	used    table.MemberID // 0: not yet
@@ -121,7 +121,7 @@ func (m *model) over(c *fsm.MemberDown, x modelMember) bool {
 	return 2*say > up
 }
 
-// restored is what a new epoch makes of the members.
+// restored applies a new epoch to the members.
 func (m *model) restored(c *fsm.NewEpoch) {
 	x, known := m.members[c.ID]
 	if _, gone := m.removed[c.ID]; gone || byte(c.Epoch.Number) <= m.restores || m.revoked(c.KeyHash) || known && x.key != c.KeyHash {

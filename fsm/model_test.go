@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// model is the state machine as one would write it without thinking of speed.
+// model is a simple, slow version of the state machine.
 type model struct {
 	time      int64
 	peers     map[vl1.Address]table.Record
@@ -74,7 +74,7 @@ func (m *model) apply(c fsm.Command, ms int64) {
 			}
 		}
 	case *fsm.PublishPlanet:
-		if m.planet == 0 { // the generated ones are not signed: only the first is taken
+		if m.planet == 0 { // the generated planets are not signed, so only the first is accepted
 			w, _, _ := vl1.DecodeWorld(c.World)
 			m.planet = w.Timestamp
 		}
@@ -168,7 +168,7 @@ func TestModel(t *testing.T) {
 		other := newFSM(t)
 		for i := 0; i < len(logs); {
 			n := min(rapid.IntRange(1, 20).Draw(rt, "batch"), len(logs)-i)
-			back := rapid.IntRange(0, i).Draw(rt, "again") // what was applied before is skipped
+			back := rapid.IntRange(0, i).Draw(rt, "again") // entries that were already applied are skipped
 			other.ApplyBatch(logs[i-min(back, 3) : i+n])
 			if i += n; other.Hash() != hashes[i-1] {
 				rt.Fatalf("hash differs after entry %d", i)
@@ -225,7 +225,7 @@ func compare(t *rapid.T, m *model, f *fsm.FSM) {
 		t.Fatalf("operators (-model +machine):\n%s", d)
 	}
 	var want fsm.Backups
-	for _, b := range m.backups { // of equals the latest in the log
+	for _, b := range m.backups { // among equal ones, the latest in the log wins
 		if b.Taken >= want.Last.Taken {
 			want.Last = b
 		}

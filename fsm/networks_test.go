@@ -33,7 +33,7 @@ func authorize(as ...vl1.Address) fsm.Devices {
 	return fsm.Devices{DeviceChanges: cs}
 }
 
-// TestNetworksInSnapshots: snapshots have the version that older members read until there is a network, and then everything is in them.
+// TestNetworksInSnapshots checks that snapshots keep the old version until there is a network, and then contain all networks.
 func TestNetworksInSnapshots(t *testing.T) {
 	m := filled(t, 10)
 	if err := m.View().State().CheckLevel(entry(t, createLAN(), began)); !errors.Is(err, fsm.ErrFeature) || !strings.Contains(err.Error(), "rootctl upgrade finalize") {

@@ -39,12 +39,12 @@ type OperationStep struct {
 	Text string
 }
 
-// Operate is a step of an operation. The first step begins it, and is refused with [ErrOperation] while another operation runs. So
-// are steps of an operation that does not run. Beginning the same operation again changes nothing, so that its tool can resume.
+// Operate is a step of an operation. The first step begins it. [ErrOperation] refuses a first step while another operation runs,
+// and later steps of an operation that is not running. Beginning the same operation again changes nothing, so that its tool can resume.
 type Operate struct {
 	ID    OperationID
 	Phase OperationPhase
-	What  string // kind of the operation, only with the first step; By too
+	What  string // kind of the operation; What and By are only in the first step
 	By    string
 	Text  string // description of the step, at most 512 bytes
 }
@@ -94,7 +94,7 @@ func (c *Operate) payload(w *wire) {
 	w.need(len(c.Text) <= maxStep, "step of an operation too long")
 }
 
-// operation is the last operation and the history of all.
+// operation encodes or decodes the last operation and the history of all operations.
 func (s *State) operation(w *wire) {
 	o := &s.Operation
 	if w.bytes(o.ID[:]); o.ID != (OperationID{}) {

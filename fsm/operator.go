@@ -7,7 +7,7 @@ import (
 )
 
 // SetOperator allows the owner of a key to use the admin API of all members remotely. Expires 0 revokes that. Expired operators are
-// removed when another one is added; at most [MaxOperators].
+// removed when another one is added. There are at most [MaxOperators].
 type SetOperator struct {
 	KeyHash  KeyHash // not zero
 	Name     string  // 1 to 64 bytes
@@ -21,7 +21,7 @@ type Operator = SetOperator
 // MaxOperators is the largest number of operators in the log.
 const MaxOperators = 200
 
-// ErrOperatorsFull refuses another operator.
+// ErrOperatorsFull is returned if there are already [MaxOperators].
 var ErrOperatorsFull = errors.New("there are too many operators: revoke some")
 
 func (*SetOperator) Kind() Kind { return KindOperator }

@@ -30,18 +30,25 @@ import (
 // One block:
 //
 //	offset size
-//	0      1    type: 'M' meta (first, once), 'R' measured round trips, 'N' virtual networks, 'A' audit log (at most once), 'U' who may use the root (at most once), 'P' peers (any number), 'E' end (last, once)
+//	0      1    type
 //	1      4    size n of the payload
 //	5      n    payload
 //	5+n    4    CRC-32C of all bytes of the block before it
 //
-// The payload of 'P' is 1 to 8192 records of 147 bytes (see appendRecord), in any order; that of 'M' is in
-// [State.meta]; that of 'N' is whole records of package network, in its order; that of 'A' is the records of [AuditLog]; that of 'U' is in [Access.write]. The payload of 'E' is the number of peers (8) and the state hash (32): what was read must have it.
+// The types, and their payloads:
+//
+//	'M'  first, once   see [State.meta]
+//	'R'  any number    measured round trips: see rttSize
+//	'N'  any number    whole records of package network, in its order
+//	'A'  at most once  the records of [AuditLog]
+//	'U'  at most once  see [Access.write]
+//	'P'  any number    1 to 8192 peers, in any order: see recordSize
+//	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
 const (
 	snapshotMagic   = "rootdfsm"
 	snapshotHeader  = 30
 	snapshotVersion = 4
-	networksVersion = 5 // with virtual networks, an audit log or access rules, which need a higher feature level: all members can read it
+	networksVersion = 5 // with virtual networks, an audit log or access rules; their feature level ensures that all members can read it
 
 	blockMeta   = 'M'
 	blockPeers  = 'P'
@@ -178,7 +185,7 @@ func (o *blockWriter) write(kind byte, payload func(*wire)) {
 	o.flush(kind)
 }
 
-// meta is everything that a state holds besides its index and peers. It fills the zero state.
+// meta encodes or decodes the meta block: the parts of the state that have no block of their own. Decoding needs a zero state.
 func (s *State) meta(w *wire) {
 	w.time(&s.Time)
 	bootstrapped := s.Cluster.Bootstrapped()
@@ -212,8 +219,8 @@ func (s *State) meta(w *wire) {
 		w.string(2, &srv.ID)
 		w.string(2, &srv.Address)
 	})
-	s.cluster(w)
-	s.recent(w)
+	s.metaMembers(w)
+	s.metaRest(w)
 	for i := range s.Members {
 		m := &s.Members[i]
 		w.need(m.Status >= StatusJoining && m.Status <= StatusDown, "member with an unknown status")
@@ -240,7 +247,7 @@ func (s *State) planet(w *wire) {
 	s.Planet = &Planet{World: world, Raw: []byte(raw), Fingerprint: sha256.Sum256([]byte(raw))}
 }
 
-// wire has the settings that are not at their default.
+// wire encodes or decodes the settings that were set.
 func (s *Settings) wire(w *wire) {
 	n := len(s.explicit)
 	num(w, 2, &n)
@@ -264,8 +271,8 @@ func (s *Settings) wire(w *wire) {
 	}
 }
 
-// cluster is the second part of the meta block.
-func (s *State) cluster(w *wire) {
+// metaMembers is the second part of the meta block.
+func (s *State) metaMembers(w *wire) {
 	for i := range s.Members {
 		m := &s.Members[i]
 		num(w, 1, &m.Status)
@@ -304,11 +311,11 @@ func (s *State) cluster(w *wire) {
 	ascending(w, s.Tokens, func(t *Token) string { return string(t.ID[:]) })
 }
 
-// recent is the rest of the meta block.
-func (s *State) recent(w *wire) {
+// metaRest is the rest of the meta block.
+func (s *State) metaRest(w *wire) {
 	w.generation(&s.Cluster.Epoch)
 	w.time(&s.Cluster.Restored)
-	w.need(s.Cluster.Bootstrapped() || s.Cluster.Epoch == Epoch{} && s.Cluster.Restored == 0, "epoch of no cluster")
+	w.need(s.Cluster.Bootstrapped() || s.Cluster.Epoch == Epoch{} && s.Cluster.Restored == 0, "epoch without a cluster")
 	for i := range s.Members {
 		m := &s.Members[i]
 		num(w, 1, &m.Drain)
@@ -334,7 +341,7 @@ func (s *State) recent(w *wire) {
 	s.operation(w)
 	list(w, 2, &s.Operators, 0, 0xffff, func(o *Operator) {
 		o.payload(w)
-		w.need(o.Expires > 0, "operator without an end")
+		w.need(o.Expires > 0, "operator without an expiry")
 	})
 	ascending(w, s.Operators, func(o *Operator) string { return string(o.KeyHash[:]) })
 	list(w, 2, &s.History, 0, maxHistory, func(c *SettingChange) { c.wire(w) })
@@ -343,16 +350,16 @@ func (s *State) recent(w *wire) {
 // handoffSize is the size of the state of a peer's handoffs:
 //
 //	offset size
-//	0      2    target of the intent under way; 0: none
+//	0      2    target of the handoff in progress; 0: none
 //	2      2    member that sends the peer, or sent it last
-//	4      4    time of the last intent or push, seconds since 2020-01-01
+//	4      4    time of the last handoff or push, seconds since 2020-01-01
 //	8      1    pushes in a row
 //	9      1    assumed priority of the IPv4 path; 0 is 1
 //	10     1    assumed priority of the IPv6 path
 //	11     1    failed handoffs in a row
 //	12     2    target of the last one that failed
 //	14     1    moves that count
-//	15     1    1 if the intent is about IPv6, else 0
+//	15     1    1 if the handoff is for IPv6, else 0
 //	16     4    attached to its IPv4 member since, seconds since 2020-01-01; 0: unknown
 //	20     4    the same for IPv6
 const handoffSize = 24
@@ -384,7 +391,7 @@ func readHandoff(b *[handoffSize]byte, h *table.Handoff) (why string) {
 	return ""
 }
 
-// recordSize is the size of a peer's record in a snapshot. Each record has one form only.
+// recordSize is the size of a peer's record in a snapshot. Each record has exactly one encoding.
 //
 //	offset size
 //	0      5    address
@@ -539,7 +546,7 @@ type snapshotReader struct {
 func (sr *snapshotReader) header(s *State) (peers int, err error) {
 	var b [snapshotHeader]byte
 	if _, err := io.ReadFull(sr.r, b[:]); err != nil {
-		return 0, cutOff("header", err)
+		return 0, truncated("header", err)
 	}
 	body := b[:snapshotHeader-4]
 	switch {
@@ -568,7 +575,7 @@ var maxBlock = map[byte]int{
 	blockAccess: maxAccessBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
 }
 
-// A block as it was read. It is not verified before payload has checked its checksum.
+// block is a block as it was read. Its method payload verifies the checksum.
 type block struct {
 	kind   byte
 	number int
@@ -587,7 +594,7 @@ func (b block) payload() ([]byte, error) {
 func (sr *snapshotReader) block() (block, error) {
 	var h [blockHeader]byte
 	if _, err := io.ReadFull(sr.r, h[:]); err != nil {
-		return block{}, cutOff(fmt.Sprintf("block %d", sr.n), err)
+		return block{}, truncated(fmt.Sprintf("block %d", sr.n), err)
 	}
 	kind, size := h[0], int(binary.BigEndian.Uint32(h[1:]))
 	if size == 0 || size > maxBlock[kind] {
@@ -599,7 +606,7 @@ func (sr *snapshotReader) block() (block, error) {
 	b := sr.buf[:blockHeader+size+blockTrailer]
 	copy(b, h[:])
 	if _, err := io.ReadFull(sr.r, b[blockHeader:]); err != nil {
-		return block{}, cutOff(fmt.Sprintf("block %d", sr.n), err)
+		return block{}, truncated(fmt.Sprintf("block %d", sr.n), err)
 	}
 	sr.n++
 	return block{kind, sr.n - 1, b}, nil
@@ -692,8 +699,8 @@ func readPeers(bl block, s *sum, yield func(*table.Record) error) (n int, err er
 	return n, nil
 }
 
-// filler is a goroutine that stores the peers of a snapshot in the table.
-type filler struct {
+// peerLoader is a goroutine that stores the peers of a snapshot in the table.
+type peerLoader struct {
 	peers *table.Loader
 	sum   sum
 	n     int
@@ -703,18 +710,18 @@ type filler struct {
 // processor checks, hashes and stores them.
 func (s *State) fill(sr *snapshotReader) error {
 	var (
-		fillers = make([]filler, runtime.GOMAXPROCS(0))
+		loaders = make([]peerLoader, runtime.GOMAXPROCS(0))
 		full    = make(chan block)
-		empty   = make(chan []byte, len(fillers)+1) // one for each goroutine
-		failed  = make(chan error, len(fillers))
+		empty   = make(chan []byte, len(loaders)+1) // one for each goroutine
+		failed  = make(chan error, len(loaders))
 		running sync.WaitGroup
 	)
-	for i := range fillers {
-		f := &fillers[i]
+	for i := range loaders {
+		f := &loaders[i]
 		f.peers = s.peers.Loader()
 		empty <- nil
 		running.Go(func() {
-			defer f.peers.Rest()
+			defer f.peers.Flush()
 			for bl := range full {
 				n, err := readPeers(bl, &f.sum, f.put)
 				if f.n += n; err != nil {
@@ -744,21 +751,21 @@ func (s *State) fill(sr *snapshotReader) error {
 	if len(failed) > 0 && err == nil {
 		err = <-failed
 	}
-	for i := range fillers {
-		s.sum.plus(fillers[i].sum[0], fillers[i].sum[1])
-		s.Peers += fillers[i].n
+	for i := range loaders {
+		s.sum.plus(loaders[i].sum[0], loaders[i].sum[1])
+		s.Peers += loaders[i].n
 	}
 	return err
 }
 
-func (f *filler) put(r *table.Record) error {
+func (f *peerLoader) put(r *table.Record) error {
 	if err := f.peers.Put(r); err != nil {
 		return fmt.Errorf("store peer %s: %w", r.Address, err)
 	}
 	return nil
 }
 
-// finish compares the state, including the number of different peers, with the header and the end block.
+// finish compares the state, including the number of distinct peers, with the header and the end block.
 func (sr *snapshotReader) finish(s *State, peers, different int) error {
 	b := sr.end
 	var extra [1]byte
@@ -778,15 +785,15 @@ func (sr *snapshotReader) finish(s *State, peers, different int) error {
 	return nil
 }
 
-func cutOff(what string, err error) error {
+func truncated(what string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: cut off in %s", ErrDamaged, what)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
 
-// Reader reads a snapshot in one pass, without a peer table: to look at it, check it, compare it. Memory is bounded by
-// one block and the virtual networks. For one goroutine.
+// Reader reads a snapshot in one pass, without a peer table: to inspect, verify or compare it. It holds only one block and
+// the virtual networks in memory. Only one goroutine may use it.
 type Reader struct {
 	sr    snapshotReader
 	s     State
@@ -812,8 +819,8 @@ func (r *Reader) State() *State { return &r.s }
 func (r *Reader) Format() int   { return int(r.sr.version) }
 
 // Peers calls yield for each peer, in the order of [table.Hash] if it was written by [Frozen.Write], and stops when yield
-// fails. A nil error means that all checksums, counts and the state hash were right, and that nothing follows. The record is used
-// again for the next call. Only once.
+// fails. A nil error means that all checksums, counts and the state hash were right, and that nothing follows. The record is reused
+// for the next call of yield. Peers may be called only once.
 func (r *Reader) Peers(yield func(*table.Record) error) error {
 	if r.done {
 		return errors.New("read snapshot: its peers were already read")

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// Each record has one form: what is read is written as it was, so that the hash of the bytes is that of the record.
+// Each record has one encoding: reading and writing gives the same bytes. So the hash of the bytes is the hash of the record.
 func TestOneFormOfARecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := rapid.SliceOfN(rapid.Byte(), recordSize, recordSize).Draw(t, "bytes")

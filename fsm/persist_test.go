@@ -29,7 +29,7 @@ func filled(t testing.TB, n int) *machine {
 	return m
 }
 
-// newPeers makes n peers known from the i-th on.
+// newPeers adds n peers, starting with the i-th.
 func newPeers(i, n int) fsm.Changes {
 	cs := make(fsm.Changes, n)
 	for j := range cs {
@@ -80,7 +80,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	binary.BigEndian.PutUint32(newer[26:], checksum(newer[:26]))
 	refused("newer version", newer, fsm.ErrTooNew)
 
-	// A record changed by someone who also repairs the checksum of its block: the state hash tells.
+	// The state hash detects a changed record, even if the checksum of its block was repaired.
 	const peers = 30
 	meta := int(binary.BigEndian.Uint32(good[peers+1:])) + 9
 	forged := bytes.Clone(good)
@@ -95,7 +95,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	}
 }
 
-// populated returns a machine that has everything that only a cluster has.
+// populated returns a machine with all the state that only a cluster has.
 func populated(t testing.TB) *machine {
 	m := newCluster(t)
 	for id := table.MemberID(2); id <= 4; id++ {
@@ -107,7 +107,7 @@ func populated(t testing.TB) *machine {
 	return m
 }
 
-// Entries of the log mean today what they meant at the beginning.
+// The meaning of log entries never changes.
 func TestOldLog(t *testing.T) {
 	text, err := os.ReadFile("testdata/log-v1.hex")
 	if err != nil {
@@ -225,7 +225,7 @@ type fullSink struct{ memSink }
 
 func (*fullSink) Write([]byte) (int, error) { return 0, errFull }
 
-// A member that lags gets a snapshot while it serves: whoever reads finds every peer at every moment.
+// A lagging member restores a snapshot while it serves. Readers find every peer at every moment.
 func TestRestoreWhileReading(t *testing.T) {
 	const peers = 20_000
 	m := filled(t, peers)
@@ -235,7 +235,7 @@ func TestRestoreWhileReading(t *testing.T) {
 	for range 2 {
 		wg.Go(func() {
 			var r table.Record
-			st := m.View().State() // held, as a worker holds it for a batch, and longer
+			st := m.View().State() // keep the state, as a worker does for a batch, but longer
 			for i := 0; ; i = (i + 7) % peers {
 				select {
 				case <-stop:

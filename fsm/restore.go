@@ -16,11 +16,11 @@ var ErrRestoring = errors.New("restore")
 type RestoreID = [8]byte
 
 // Restore is one step of restoring peers and settings of an archive into a running cluster. The log carries the data, so all members
-// have it at the same index, whatever crashes. Nothing changes before the last step.
+// have it at the same index, even after a crash. Nothing changes before the last step.
 //
 // Begin allocates a second table, Part fills it in any order, and End replaces the present peers and settings if count and sum are
-// right. Other entries between these steps act on the present state. Abandon gives up, and so do a new Begin and a minute without a
-// step. Members, tokens, planet and everything else stay. A restored attachment is valid if its member is still in the same epoch.
+// right. Other entries between these steps act on the present state. Abandon aborts the restore, and so do a new Begin or a minute
+// without a step. Members, tokens, planet and everything else stay. A restored attachment is valid if its member is still in the same epoch.
 type Restore struct {
 	ID    RestoreID
 	Step  RestoreStep
@@ -29,7 +29,7 @@ type Restore struct {
 	Settings []KeyValue
 	// Seq numbers the parts from 0. Repeating a part changes nothing.
 	Seq     uint32
-	Records []table.Record // has the peers of a Part: 1 to MaxRestoreRecords
+	Records []table.Record // the peers of a Part: 1 to MaxRestoreRecords
 	Sum     [16]byte       // the sum over all peers, for End: [State.PeersSum]
 }
 
@@ -40,8 +40,8 @@ type RestoreNetworks struct {
 	Step RestoreStep // any but RestoreAbandon
 	// Seq numbers the parts from 0, and each must follow the one before. Repeating a part changes nothing. For End it is their number.
 	Seq     uint32
-	Data    []byte // has records of a snapshot ([network.Set.Records]), cut anywhere into parts of 1 to MaxRestoreData bytes
-	Readmit bool   // for End: devices that were shut out since the archive are in their networks again
+	Data    []byte // records of a snapshot ([network.Set.Records]), cut anywhere into parts of 1 to MaxRestoreData bytes
+	Readmit bool   // for End: also restore devices that lost their authorization after the archive was taken
 }
 
 // RestoreStep is the kind of a step. The numbers are part of the log format.
@@ -60,7 +60,7 @@ const (
 	MaxRestoreData    = 120_000 // the largest number of bytes in one part with networks
 
 	maxRestoreParts = 1 << 20
-	restorePatience = 60_000 // how long a restore may pause before it is given up, in ms of log time
+	restoreTimeout  = 60_000 // how long a restore may pause before it is aborted, in ms of log time
 )
 
 // staged is a restore in progress. It belongs to the goroutine that applies the log. No snapshot is taken meanwhile, so it is never
@@ -75,7 +75,7 @@ type staged struct {
 	seen     []uint64 // one bit for each part that was received
 
 	loader  network.Loader
-	parts   uint32       // of networks
+	parts   uint32       // number of parts with networks
 	nets    *network.Set // nil: incomplete, or there are none
 	readmit bool
 
@@ -95,13 +95,13 @@ func (f *FSM) Restoring() bool { return f.staged != nil }
 // state started from. Any goroutine.
 func (f *FSM) RestoredAt() uint64 { return f.restoredAt.Load() }
 
-var errGivenUp = fmt.Errorf("%w: it was given up, or another one has begun", ErrRestoring)
+var errRestoreAborted = fmt.Errorf("%w: it was given up, or another one has begun", ErrRestoring)
 
 func (c *Restore) apply(f *FSM) error {
 	s := f.staged
 	switch {
 	case c.Step != RestoreBegin && (s == nil || s.id != c.ID):
-		return errGivenUp
+		return errRestoreAborted
 	case (c.Step == RestorePart || c.Step == RestoreEnd) && s.peers == nil:
 		return fmt.Errorf("%w: it has no peers", ErrRestoring)
 	}
@@ -206,7 +206,7 @@ func (c *RestoreNetworks) apply(f *FSM) error {
 	}
 	s := f.staged
 	if s == nil || s.id != c.ID {
-		return errGivenUp
+		return errRestoreAborted
 	}
 	s.at = f.st.Time
 	switch {
@@ -251,7 +251,7 @@ func (f *FSM) replaceNetworks() error {
 	return err
 }
 
-// dropStaged gives up the restore in progress.
+// dropStaged aborts the restore in progress.
 func (f *FSM) dropStaged() {
 	if f.staged != nil && f.staged.peers != nil {
 		_ = f.staged.peers.Close()
@@ -259,9 +259,9 @@ func (f *FSM) dropStaged() {
 	f.staged = nil
 }
 
-// impatience gives up a restore without recent steps, because its sender is gone.
-func (f *FSM) impatience() {
-	if s := f.staged; s != nil && f.st.Time-s.at > restorePatience {
+// dropStalledRestore aborts a restore without recent steps, because its sender is gone.
+func (f *FSM) dropStalledRestore() {
+	if s := f.staged; s != nil && f.st.Time-s.at > restoreTimeout {
 		f.dropStaged()
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// steps are the entries that bring the peers and settings of m back.
+// steps returns the entries that restore the peers and settings of m.
 func steps(m *machine, id byte) []fsm.Command {
 	st := m.View().State()
 	var all []table.Record
@@ -30,7 +30,7 @@ func steps(m *machine, id byte) []fsm.Command {
 	return append(out, &fsm.Restore{ID: fsm.RestoreID{id}, Step: fsm.RestoreEnd, Peers: uint64(st.Peers), Sum: st.PeersSum()})
 }
 
-// A cluster gets back the peers and settings of a former state; what it is made of stays.
+// A restore brings back the peers and settings of a former state. The members stay.
 func TestRestoreSteps(t *testing.T) {
 	then := populated(t)
 	then.must(newPeers(0, 10))
@@ -39,7 +39,7 @@ func TestRestoreSteps(t *testing.T) {
 
 	m := populated(t)
 	m.must(newPeers(5, 100))
-	m.must(&fsm.MemberUp{ID: 1, Name: "ams"}) // another life
+	m.must(&fsm.MemberUp{ID: 1, Name: "ams"}) // a new epoch
 	members, tokens := m.View().State().Members, m.View().State().Tokens
 	before := m.Hash()
 	m.must(todo[0])
@@ -124,7 +124,7 @@ func TestRestoreStepsRefused(t *testing.T) {
 	}
 }
 
-// However a log with restores in it is cut into batches, and wherever it is replayed from a snapshot, it gives the same state.
+// A log with restores gives the same state, however it is split into batches and wherever a snapshot is restored.
 func TestRestoreStepsInAnyLog(t *testing.T) {
 	then := populated(t)
 	then.must(newPeers(0, 9))
@@ -166,7 +166,7 @@ func TestRestoreStepsInAnyLog(t *testing.T) {
 	})
 }
 
-// networkSteps are the entries that bring the networks of a state back, in parts of that many bytes.
+// networkSteps returns the entries that restore the networks of a state, in parts of the given size.
 func networkSteps(s *fsm.State, id byte, size int) (out []fsm.Command) {
 	var all []byte
 	_ = s.Networks.Records(func(b []byte) error { all = append(all, b...); return nil })
@@ -176,7 +176,7 @@ func networkSteps(s *fsm.State, id byte, size int) (out []fsm.Command) {
 	return append(out, &fsm.RestoreNetworks{ID: fsm.RestoreID{id}, Step: fsm.RestoreEnd, Seq: uint32(len(out))})
 }
 
-// TestRestoreNetworks: networks come back with the peers at the same entry, or alone; or nothing changes.
+// TestRestoreNetworks checks that networks are restored alone or in the same entry as the peers. A failed restore changes nothing.
 func TestRestoreNetworks(t *testing.T) {
 	m := filled(t, 10)
 	m.must(&fsm.Set{Key: "feature_level", Value: "3"})

@@ -196,7 +196,7 @@ func hashRTT(a geo.Area, r *geo.RTT) (uint64, uint64) {
 // MaxRoundTrips is the most rows in one [RoundTrips] entry.
 const MaxRoundTrips = 1000
 
-// RoundTrips has the round trips that a member measured to networks of peers, where they changed significantly. They replace the
+// RoundTrips has a member's measured round trips to networks of peers, only those that changed significantly. They replace the
 // member's earlier values. The time of the entry is the time of the measurements. It is refused with [ErrEpoch] if Epoch is not the
 // member's current one.
 type RoundTrips struct {
@@ -264,7 +264,7 @@ func readRTTs(s *State, b []byte) error {
 		num(&w, 4, &r.Dev)
 		num(&w, 4, &r.At)
 		if _, known := memberIndex(s.Members, table.MemberID(r.Member)); !known || !a.Valid() || r.N == 0 {
-			return fmt.Errorf("%w: round trip of no member, without a valid area, or without a sample", ErrMalformed)
+			return fmt.Errorf("%w: round trip of an unknown member, without a valid area, or without a sample", ErrMalformed)
 		}
 		s.RTTs.set(a, r)
 	}

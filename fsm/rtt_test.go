@@ -41,7 +41,7 @@ func roundTrips() *rapid.Generator[*fsm.RoundTrips] {
 	})
 }
 
-// rttKey is what the model knows a row by.
+// rttKey identifies a row in the model.
 type rttKey struct {
 	area   geo.Area
 	member uint16
@@ -75,7 +75,7 @@ func (m *model) compareRTTs(t *rapid.T, st *fsm.State) {
 	}
 }
 
-// TestRoundTripsAreBounded fills the table far beyond its end: it stays bounded, what is new is there, and what a reader
+// TestRoundTripsAreBounded adds far more rows than fit. The size stays bounded, new rows are kept, and the state that a reader
 // holds does not change.
 func TestRoundTripsAreBounded(t *testing.T) {
 	m := newMachine(t)
@@ -127,7 +127,7 @@ func TestRoundTripsAreBounded(t *testing.T) {
 	}
 }
 
-// TestShardOfRoundTrips: a shard that is full forgets what was measured longest ago.
+// TestShardOfRoundTrips checks that a full shard drops its oldest row.
 func TestShardOfRoundTrips(t *testing.T) {
 	m := newMachine(t)
 	a := area(7, false)

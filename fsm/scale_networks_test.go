@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// TestNetworksScale measures 10,000 networks with as many devices as ROOTD_SCALE_DEVICES says, a tenth of them in one network:
+// TestNetworksScale measures 10,000 networks with ROOTD_SCALE_DEVICES devices, a tenth of them in one network:
 // `make scale-networks DEVICES=1000000`.
 func TestNetworksScale(t *testing.T) {
 	devices, err := strconv.Atoi(os.Getenv("ROOTD_SCALE_DEVICES"))

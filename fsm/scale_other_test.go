@@ -4,5 +4,5 @@ package fsm_test
 
 import "time"
 
-// threadTime is not known here.
+// threadTime is not available on this system.
 func threadTime() time.Duration { return 0 }

@@ -24,15 +24,15 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// TestScale measures snapshots of as many peers as ROOTD_SCALE_PEERS says: `make scale PEERS=10000000`. All the time one goroutine
-// applies changes, as the log does, and one looks peers up, as a packet worker does; the longest of its lookups are what
+// TestScale measures snapshots of ROOTD_SCALE_PEERS peers: `make scale PEERS=10000000`. Meanwhile one goroutine
+// applies changes, as the log does. Another one looks up peers, as a packet worker does. Its longest lookup is the time that
 // a packet would have waited.
 func TestScale(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_SCALE_PEERS"))
 	if err != nil {
 		t.Skip("ROOTD_SCALE_PEERS is not set: make scale")
 	}
-	ballast := make([]byte, 64<<20) // as much as a member has besides, or the collector would run all the time
+	ballast := make([]byte, 64<<20) // the other memory of a real member; without it the collector would run all the time
 	defer runtime.KeepAlive(&ballast)
 	m := grownOften(t, peers)
 	st := m.View().State()
@@ -42,7 +42,7 @@ func TestScale(t *testing.T) {
 	runtime.GC()
 
 	live := newTraffic(m, peers)
-	live.phase(t, "nothing else", func() { <-time.After(2 * time.Second) }) // what the others are compared with
+	live.phase(t, "nothing else", func() { <-time.After(2 * time.Second) }) // the baseline
 	path := filepath.Join(t.TempDir(), "state")
 	live.phase(t, "persist, no disk", func() { live.save(t, discard{}) })
 	live.phase(t, "persist, fsync", func() { live.saveFile(t, path) })
@@ -63,7 +63,7 @@ func TestScale(t *testing.T) {
 	t.Logf("peak memory %d MiB", peakMemory()>>20)
 }
 
-// bigFSM is a state machine as rootd has it.
+// bigFSM returns a state machine with the options that rootd uses.
 func bigFSM(t testing.TB) *fsm.FSM {
 	t.Helper()
 	f, err := fsm.New(fsm.Options{Table: table.Options{HugePages: true}})
@@ -73,8 +73,8 @@ func bigFSM(t testing.TB) *fsm.FSM {
 	return f
 }
 
-// grownOften grows the same state three times. The same entries do the same work, so what an entry takes each time is ours,
-// and what it takes only once the machine's.
+// grownOften grows the same state three times. The same entries do the same work. So a delay that occurs every time comes from our code,
+// and a delay that occurs only once comes from the machine.
 func grownOften(t *testing.T, peers int) *machine {
 	t.Helper()
 	least := appliedTimes{}
@@ -96,7 +96,7 @@ func grownOften(t *testing.T, peers int) *machine {
 	}
 }
 
-// grown applies entries until there are so many peers. It returns how long each took.
+// grown applies entries until the state has the given number of peers. It returns how long each entry took.
 func grown(t *testing.T, peers int) (*machine, *appliedTimes) {
 	t.Helper()
 	m := &machine{FSM: bigFSM(t), t: t, now: began}
@@ -145,7 +145,7 @@ func (m *machine) timed(c fsm.Command) (wall, cpu time.Duration) {
 	return wall, cpu
 }
 
-// appliedTimes is what entries took. What an entry of more wall time than CPU time lost, others had: the machine's noise.
+// appliedTimes has the durations of entries. Wall time beyond the CPU time is noise from other processes.
 type appliedTimes struct{ wall, cpu []time.Duration }
 
 func (a *appliedTimes) add(wall, cpu time.Duration) {
@@ -183,11 +183,11 @@ func load(t *testing.T, f *fsm.FSM, path string) {
 	t.Logf("restored %d peers, %d MiB in %.2f s: %.2f million peers/s, %.0f MB/s", n, info.Size()>>20, d.Seconds(), float64(n)/d.Seconds()/1e6, float64(info.Size())/d.Seconds()/1e6)
 }
 
-// traffic is a log and a packet worker at work.
+// traffic simulates the log and a packet worker.
 type traffic struct {
 	m     *machine
 	peers int
-	mu    sync.Mutex // held while an entry is applied, or the state is frozen: they come from one goroutine in Raft
+	mu    sync.Mutex // held to apply an entry or to freeze the state, because Raft does both from one goroutine
 	still atomic.Bool
 	hist  atomic.Pointer[histogram]
 	done  chan struct{}
@@ -195,7 +195,7 @@ type traffic struct {
 }
 
 type histogram struct {
-	buckets [64]uint64 // by bits of ns
+	buckets [64]uint64 // indexed by the bit length of the time in ns
 	sum     time.Duration
 	worst   time.Duration
 	n       uint64
@@ -212,7 +212,7 @@ func (h *histogram) add(d time.Duration) {
 	h.worst = max(h.worst, d)
 }
 
-// quantile is an upper bound.
+// quantile returns an upper bound of the quantile.
 func (h *histogram) quantile(q float64) time.Duration {
 	seen := uint64(0)
 	for i, n := range h.buckets {
@@ -287,7 +287,7 @@ func (l *traffic) log() {
 	}
 }
 
-// phase does something, and says what packets met with meanwhile.
+// phase runs an action and reports the lookup times during it.
 func (l *traffic) phase(t *testing.T, name string, do func()) {
 	t.Helper()
 	runtime.GC()
@@ -356,7 +356,7 @@ func (*countSink) ID() string                    { return "scale" }
 func (*countSink) Close() error                  { return nil }
 func (*countSink) Cancel() error                 { return nil }
 
-// peakMemory is the most that this process ever held, in bytes; 0 where the system does not tell.
+// peakMemory returns the peak memory of this process in bytes, or 0 if the system does not report it.
 func peakMemory() uint64 {
 	b, err := os.ReadFile("/proc/self/status")
 	if err != nil {

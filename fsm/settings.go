@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// Settings are the cluster's settings: they live in the log, so that all members agree. Immutable. [SettingKeys] has the key, the
+// Settings are the cluster's settings: they are in the log, so all members agree. They are immutable. [SettingKeys] has the key, the
 // meaning and the range of each field.
 type Settings struct {
 	PeerExpiry         time.Duration
@@ -31,7 +31,7 @@ type Settings struct {
 	Voters             int
 	Steering           Steering
 
-	explicit []KeyValue // what was set, ascending by key; canonical values
+	explicit []KeyValue // the settings that were set, ascending by key, with canonical values
 }
 
 // KeyValue is one setting as text.
@@ -39,7 +39,7 @@ type KeyValue struct{ Key, Value string }
 
 // SettingKey describes a setting.
 type SettingKey struct {
-	Level   uint16 // feature level from which on it may be set: that of the release that adds it, see [State.CheckLevel]
+	Level   uint16 // feature level needed to set it, which is that of the release that adds it: see [State.CheckLevel]
 	Key     string
 	Default string
 	Help    string
@@ -50,7 +50,7 @@ type SettingKey struct {
 // ErrSetting is wrapped by refusals of a [Set].
 var ErrSetting = errors.New("setting refused")
 
-// DefaultSettings are in force before anything is set.
+// DefaultSettings returns the settings that apply before anything is set.
 func DefaultSettings() (s Settings) {
 	for _, k := range SettingKeys() {
 		_, _ = k.assign(&s, "")
@@ -58,7 +58,7 @@ func DefaultSettings() (s Settings) {
 	return s
 }
 
-// SettingKeys lists the known settings, ascending by key. Each is described here alone.
+// SettingKeys lists the known settings, ascending by key. Each setting is defined only here.
 func SettingKeys() []SettingKey {
 	const day = 24 * time.Hour
 	keys := []SettingKey{
@@ -166,7 +166,7 @@ func (s *Settings) assign(key, value string) (string, error) {
 	return text, nil
 }
 
-// FindSetting describes one setting, or the place of a prefix.
+// FindSetting returns the description of a setting. It also accepts keys that begin with [GeoPrefix].
 func FindSetting(key string) (SettingKey, bool) {
 	if strings.HasPrefix(key, GeoPrefix) {
 		return text(1, key, "where these addresses are: latitude,longitude[,radius in km][ city[, country]]",
@@ -248,7 +248,7 @@ const maxHistory = 100
 // SetMany changes settings together: all of them, or none if one is refused or if they do not fit each other. An empty
 // value restores a default. At most [MaxSettings], ascending by key.
 type SetMany struct {
-	By       string // who changes them, for people
+	By       string // the author, for display
 	Settings []KeyValue
 }
 
@@ -257,7 +257,7 @@ type SettingChange struct {
 	Time     int64 // ms since 1970
 	Key      string
 	Old, New string // "": its default
-	By       string // who changed it, for people
+	By       string // the author, for display
 }
 
 func (*SetMany) Kind() Kind { return KindSettings }
@@ -267,7 +267,7 @@ func (c *SetMany) payload(w *wire) {
 	w.settings(&c.Settings, 1, MaxSettings, 0)
 }
 
-// WithAll returns the settings with some of them replaced, or the reasons why they may not be. An empty value restores a
+// WithAll returns the settings with some of them replaced, or all reasons for a refusal. An empty value restores a
 // default.
 func (s Settings) WithAll(kvs []KeyValue) (Settings, error) {
 	next := s
@@ -300,7 +300,7 @@ func (f *FSM) set(kvs []KeyValue) error {
 	}
 	next, err := f.st.Settings.WithAll(kvs)
 	if err == nil {
-		err = f.st.raises(&next)
+		err = f.st.checkRaise(&next)
 	}
 	if err == nil {
 		f.st.Settings = next
@@ -331,11 +331,11 @@ func (c *SettingChange) wire(w *wire) {
 	w.text(&c.By, 0)
 }
 
-// GeoPrefix begins the keys of the settings that say where a prefix of addresses is, such as "geo/10.0.0.0/8". The value is a
+// GeoPrefix begins the keys of the settings that locate a prefix of addresses, such as "geo/10.0.0.0/8". The value is a
 // place as [geo.ParsePlace] reads it. There is one such setting for each prefix, and none by default.
 const GeoPrefix = "geo/"
 
-// MaxGeoOverrides is how many of them there may be.
+// MaxGeoOverrides is the largest number of settings with [GeoPrefix].
 const MaxGeoOverrides = 1000
 
 // GeoOverrides returns the places of prefixes that were set, ascending by the text of the prefix.
@@ -347,14 +347,14 @@ func (s *Settings) GeoOverrides() []geo.Override {
 		if err != nil {
 			place, err = logPlace(kv.Value)
 		}
-		if perr == nil && err == nil { // always: they were checked
+		if perr == nil && err == nil { // always true: they were checked when they were set
 			list = append(list, geo.Override{Prefix: prefix, Place: place})
 		}
 	}
 	return list
 }
 
-// ReadSetting returns a setting in the form that the log takes, from what an operator wrote. [Settings.With] reads it strictly.
+// ReadSetting converts an operator's input to the strict form that the log and [Settings.With] need.
 func ReadSetting(key, value string) (KeyValue, error) {
 	kv := KeyValue{strings.TrimSpace(key), strings.TrimSpace(value)}
 	if !strings.HasPrefix(kv.Key, GeoPrefix) || kv.Value == "" {
@@ -368,7 +368,7 @@ func ReadSetting(key, value string) (KeyValue, error) {
 	return kv, nil
 }
 
-// geo returns the explicit settings that say where prefixes are.
+// geo returns the explicit settings with [GeoPrefix].
 func (s *Settings) geo() []KeyValue {
 	from, _ := s.find(GeoPrefix)
 	to := from
@@ -378,13 +378,13 @@ func (s *Settings) geo() []KeyValue {
 	return s.explicit[from:to]
 }
 
-// GeoSame reports whether two settings say the same about where prefixes are. Usually they share their memory.
+// GeoSame reports whether two settings have the same places of prefixes. Usually they share their memory, which is quick to check.
 func (s *Settings) GeoSame(o *Settings) bool {
 	a, b := s.geo(), o.geo()
 	return len(a) > 0 && len(a) == len(b) && &a[0] == &b[0] || slices.Equal(a, b)
 }
 
-// assignGeo checks one of them and returns its canonical text.
+// assignGeo checks a setting with [GeoPrefix] and returns its canonical text.
 func (s *Settings) assignGeo(key, value string) (string, error) {
 	prefix, err := geo.ParsePrefix(strings.TrimPrefix(key, GeoPrefix))
 	if err != nil {
@@ -397,7 +397,7 @@ func (s *Settings) assignGeo(key, value string) (string, error) {
 		return "", nil
 	}
 	if _, held := s.find(key); !held && len(s.geo()) >= MaxGeoOverrides {
-		return "", fmt.Errorf("there are %d places of prefixes already, no more are kept", MaxGeoOverrides)
+		return "", fmt.Errorf("the limit of %d places of prefixes is reached", MaxGeoOverrides)
 	}
 	place, err := logPlace(value)
 	if err != nil {
@@ -407,7 +407,7 @@ func (s *Settings) assignGeo(key, value string) (string, error) {
 }
 
 // logPlace reads a place in an entry of the log: "LAT,LON[,RADIUS_KM][ CITY[, CC]]". Members of all versions must read an entry
-// alike, so this stays as it is, whatever [geo.ParsePlace] learns.
+// in the same way, so this function must not change, even if [geo.ParsePlace] does.
 func logPlace(s string) (geo.Place, error) {
 	refuse := func() (geo.Place, error) { return geo.Place{}, fmt.Errorf("%q: %w", s, geo.ErrPlace) }
 	position, label, _ := strings.Cut(strings.TrimSpace(s), " ")
@@ -439,7 +439,7 @@ func logPlace(s string) (geo.Place, error) {
 	return p, nil
 }
 
-// Steering are the rules by which peers are handed off: the settings "steering" and "steering_...". A plain value, comparable.
+// Steering are the rules by which peers are handed off: the settings "steering" and "steering_...". It is comparable.
 type Steering struct {
 	Mode                SteeringMode
 	Margin              time.Duration
@@ -493,7 +493,7 @@ func assignShadow(s *Settings, value string) (string, error) {
 	slices.Sort(pairs)
 	text := strings.Join(pairs, " ")
 	if len(text) > maxText || text == "" && value != "" {
-		return "", fmt.Errorf("%q is not one or more of margin=20ms, of at most %d characters together", value, maxText)
+		return "", fmt.Errorf("%q must be rules such as margin=20ms, with at most %d characters in total", value, maxText)
 	}
 	s.Steering.Shadow = text
 	return text, nil

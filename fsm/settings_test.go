@@ -41,10 +41,10 @@ func TestPlacesOfPrefixesAreSettings(t *testing.T) {
 	if next := m.View().State().Settings; next.GeoSame(&s) || len(next.GeoOverrides()) != 1 {
 		t.Errorf("places %v after one was removed", next.GeoOverrides())
 	}
-	m.must(&fsm.Set{Key: "geo/10.0.0.0/8"}) // again: nothing
+	m.must(&fsm.Set{Key: "geo/10.0.0.0/8"}) // a repetition changes nothing
 }
 
-// TestPlacesInTheLogAreReadAsEver: members of all versions must keep the same text for an entry. What an operator writes is read
+// TestPlacesInTheLogAreReadAsEver checks that members of all versions store the same text for an entry. An operator's input is converted
 // before it gets into the log.
 func TestPlacesInTheLogAreReadAsEver(t *testing.T) {
 	m := newMachine(t)
@@ -95,7 +95,7 @@ func TestAThousandPlacesAndNoMore(t *testing.T) {
 	if r := m.do(&fsm.Set{Key: "geo/11.0.0.0/8", Value: "1,1"}); !errors.Is(r.Err, fsm.ErrSetting) {
 		t.Errorf("one more: %v", r.Err)
 	}
-	m.must(&fsm.Set{Key: "geo/10.0.0.0/24", Value: "2,2"}) // one that is there may change
+	m.must(&fsm.Set{Key: "geo/10.0.0.0/24", Value: "2,2"}) // an existing one may change
 	again := newFSM(t)
 	if err := restore(again, snapshotOf(t, m.FSM)); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestPositionsOfMembersAndPeers(t *testing.T) {
 	here := geo.Point{Lat: 52.37, Lon: 4.89}.Unit()
 	m := newMachine(t)
 	m.must(&fsm.MemberUp{ID: 1, Name: "ams", Position: here})
-	m.must(&fsm.MemberUp{ID: 1, Name: "ams"}) // knows nothing: what is known stays
+	m.must(&fsm.MemberUp{ID: 1, Name: "ams"}) // without a position: the stored one stays
 	m.must(&fsm.Health{Reports: []fsm.HealthReport{{Member: 1, Epoch: 3, Geo: fsm.GeoDatabase{Hash: [8]byte{1}, Built: 2}}}})
 	m.must(fsm.Changes{{Address: 5, HasKey: true, Key: key(1), HasPosition: true, Position: here, Radius: 7}})
 	check := func(f *fsm.FSM) {
@@ -136,7 +136,7 @@ func TestPositionsOfMembersAndPeers(t *testing.T) {
 
 func TestSettingsChangeTogether(t *testing.T) {
 	m := newMachine(t)
-	// One by one these would not fit what is there; together they fit each other.
+	// One by one, these would conflict with the present settings. Together they are consistent.
 	m.must(&fsm.SetMany{By: "anna", Settings: []fsm.KeyValue{{Key: "member_down_after", Value: "5m"}, {Key: "member_suspect_after", Value: "2m"}}})
 	m.must(&fsm.SetMany{By: "anna", Settings: []fsm.KeyValue{{Key: "member_down_after", Value: "20s"}, {Key: "member_suspect_after", Value: "5s"}}})
 	for name, kvs := range map[string][]fsm.KeyValue{

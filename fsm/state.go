@@ -89,7 +89,7 @@ func (c *Configuration) OnlyVoter(id string) bool {
 	return len(voters) == 1 && voters[0].ID == id
 }
 
-// Server is a Raft server.
+// Server is one server in a [Configuration].
 type Server struct {
 	ID, Address string
 	Voter       bool
@@ -184,7 +184,7 @@ type View struct {
 // State returns the current state. It is never nil.
 func (v *View) State() *State { return v.state.Load() }
 
-// Peer fills r with what the log says about a peer.
+// Peer fills r with the record of a peer.
 func (v *View) Peer(a vl1.Address, r *table.Record) bool { return v.state.Load().peers.Lookup(a, r) }
 
 // PeerHot is Peer without key and handoff. It reads one cache line instead of two.

@@ -12,8 +12,8 @@ import (
 )
 
 // FeatureLevel counts the kinds of log entries and messages between members that this binary understands. A cluster
-// uses only what the lowest level among its members allows. It grows by one with each release that adds any, or writes the state in a way
-// that older software does not read: 2 has snapshots of version 4, 3 has virtual networks.
+// uses only what the lowest level among its members allows. It grows by one with each release that adds such kinds, or that
+// writes the state in a form that older software cannot read. Level 2 added snapshots of version 4, level 3 virtual networks.
 const FeatureLevel = 3
 
 // version is set by make with -ldflags "-X github.com/rootd/rootd/fsm/build.version=1.2.3". It is never
@@ -56,7 +56,7 @@ func describe(version string, recorded *debug.BuildInfo) Info {
 	return i
 }
 
-// String returns one line: "1.2.3 (0123456789ab, go1.26.8, linux/amd64)".
+// String returns one line: "1.2.3 (0123456789ab, go1.26.8, linux/amd64, feature level 3)".
 func (i Info) String() string {
 	commit := ""
 	if i.Commit != "" && i.Modified {

@@ -15,7 +15,7 @@ func TestVersion(t *testing.T) {
 		{"v0.4.0", "v0.3.9", nil, "0.4.0"},
 		{"", "v0.4.0", nil, "0.4.0"}, // go install MODULE@v0.4.0
 		{"", "v0.0.0-20261221121416-0123456789ab", nil, "0.0.0-20261221121416-0123456789ab"},
-		{"", "v0.0.0-20261221121416-0123456789ab+dirty", checkout, "devel"}, // go build: the commit stands beside it
+		{"", "v0.0.0-20261221121416-0123456789ab+dirty", checkout, "devel"}, // go build: the commit is reported separately
 		{"", "(devel)", nil, "devel"},
 		{"", "", nil, "devel"},
 	} {

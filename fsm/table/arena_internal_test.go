@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestArenaTakesAhead: whoever needs a block of a large pool does not wait for the system, which is asked for the next chunk elsewhere.
+// TestArenaTakesAhead checks that a large pool never waits for the system, because another goroutine maps the next chunk.
 // It fails if the next chunk is mapped while another goroutine touches memory.
 func TestArenaTakesAhead(t *testing.T) {
 	errNone := errors.New("no memory")
@@ -30,7 +30,7 @@ func TestArenaTakesAhead(t *testing.T) {
 		}
 	}
 	answers <- nil
-	all() // and meanwhile the second one is not given
+	all() // meanwhile the system does not deliver the second chunk
 	if len(touched) != 0 {
 		t.Fatal("touched before it was taken")
 	}
@@ -40,7 +40,7 @@ func TestArenaTakesAhead(t *testing.T) {
 	}
 	all()
 
-	answers <- errNone // the third chunk: nobody needs it yet
+	answers <- errNone // the third chunk, which is not needed yet
 	if n := <-touched; n != 0 {
 		t.Errorf("%d blocks touched of a chunk that was not given", n)
 	}
@@ -48,15 +48,15 @@ func TestArenaTakesAhead(t *testing.T) {
 	if _, _, err := a.slots.get(a); !errors.Is(err, errNone) {
 		t.Errorf("error %v, want %v", err, errNone)
 	}
-	answers <- nil // it has some again
+	answers <- nil // the system has memory again
 	if _, _, err := a.slots.get(a); err != nil {
 		t.Error(err)
 	}
-	answers <- errNone // the one that was asked for then
+	answers <- errNone // the chunk after that
 	<-touched
 }
 
-// TestSmallPoolsTakeWhatTheyNeed: huge pages, and memory that is touched before anybody needs it, are for pools that are no longer small.
+// TestSmallPoolsTakeWhatTheyNeed checks that only large pools use huge pages and touch memory in advance.
 func TestSmallPoolsTakeWhatTheyNeed(t *testing.T) {
 	var small, large, touched int
 	done := make(chan struct{}, 1)
@@ -82,7 +82,7 @@ func TestSmallPoolsTakeWhatTheyNeed(t *testing.T) {
 			t.Fatalf("%d bytes touched for a pool of %d", touched, n)
 		}
 		if a.entries.large() {
-			<-done // the first chunk that is taken ahead
+			<-done // the first chunk that is mapped in advance
 			break
 		}
 	}

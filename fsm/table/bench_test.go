@@ -141,7 +141,7 @@ func BenchmarkLookup(b *testing.B) {
 		})
 		_ = tab.Close()
 	}
-	b.Run(fmt.Sprintf("floor/peers=%d", n), func(b *testing.B) { // a read of one random cache line of as many as there are peers
+	b.Run(fmt.Sprintf("floor/peers=%d", n), func(b *testing.B) { // reads one random cache line, out of one line per peer
 		lines := make([][8]uint64, n)
 		for i := range lines {
 			lines[i][0] = 1
@@ -166,7 +166,7 @@ func BenchmarkLookup(b *testing.B) {
 	})
 }
 
-// BenchmarkGrow is a table that grows from nothing, or into the room that it asked for.
+// BenchmarkGrow fills a table, with and without a capacity set in advance.
 func BenchmarkGrow(b *testing.B) {
 	n := benchPeers(b)
 	for _, capacity := range []int{0, n} {

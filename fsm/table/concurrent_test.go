@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// version is a record of which every field follows from the address and v, so that a mixture of two is recognised.
-// The key changes with every 16th.
+// version returns a record whose fields all follow from the address and v, so that a mixture of two versions is detected.
+// The key changes with every 16th version.
 func version(a vl1.Address, v uint32) table.Record {
 	x := uint64(v) * 0x9e3779b97f4a7c15
 	r := table.Record{
@@ -30,8 +30,8 @@ func version(a vl1.Address, v uint32) table.Record {
 	return r
 }
 
-// Readers, scanners and freezes while the writer changes, adds and deletes peers and the table grows: everything that
-// they see must be whole, in the table at the time, and never older than before.
+// Lookups, scans and freezes run while the writer changes, adds and deletes peers and the table grows. Every record that
+// they see must be consistent, must be in the table at that time, and must not be older than one they saw before.
 func TestConcurrent(t *testing.T) {
 	for _, tt := range []struct {
 		name string

@@ -30,7 +30,7 @@ type Cursor struct {
 	now    Words
 }
 
-// A spot is what a cursor knows about the place of a peer.
+// A spot is the location of a peer in the table, as far as the cursor has found it.
 type spot struct {
 	hash  uint64
 	seg   *segment
@@ -41,8 +41,8 @@ type spot struct {
 }
 
 // The memory of a peer is prefetched in three steps, each when the previous one has probably arrived: the home slot; the slot of the
-// peer and the part of the segment header that leads to its entry; the entry, if it is needed. Peers take a step in groups, because
-// a processor can only look past a few instructions that wait for an address translation.
+// peer and the part of the segment header that leads to its entry; the entry, if it is needed. Each step is done for a group of
+// peers, because a processor can run only a short way ahead of an instruction that waits for an address translation.
 const (
 	group    = 16 // peers
 	steps    = 3
@@ -53,32 +53,32 @@ const (
 func (t *Table) Visit(c *Cursor, as []vl1.Address, keys bool) {
 	c.t, c.as, c.keys, c.next = t, as, keys, 0
 	for i := (1 - steps) * group; i < 0; i += group {
-		c.ask(i)
+		c.prefetchGroups(i)
 	}
 }
 
-// ask takes the next steps for the group that begins at i, whose entries are needed now, and for the two groups after it.
-func (c *Cursor) ask(i int) {
+// prefetchGroups takes the next steps for the group that begins at i, whose entries are needed now, and for the two groups after it.
+func (c *Cursor) prefetchGroups(i int) {
 	d := c.t.dir.Load()
 	for n := i + 2*group; n < min(i+3*group, len(c.as)); n++ {
-		c.askHome(n, d)
+		c.prefetchHome(n, d)
 	}
 	for n := max(0, i+group); n < min(i+2*group, len(c.as)); n++ {
-		c.askSlot(n)
+		c.prefetchSlot(n)
 	}
 	for n := max(0, i); n < min(i+group, len(c.as)); n++ {
-		c.askEntry(n)
+		c.prefetchEntry(n)
 	}
 	c.lines.Fetch()
 }
 
 func (c *Cursor) upcoming(i int) *spot { return &c.ring[i%ringSize] }
 
-// askHome finds the home slot through the lane, which stays in a cache, not through the segment.
-func (c *Cursor) askHome(i int, d *directory) {
+// prefetchHome finds the home slot through the shortcut, which stays in a cache, not through the segment.
+func (c *Cursor) prefetchHome(i int, d *directory) {
 	p := c.upcoming(i)
 	h := Hash(c.as[i])
-	s, l := d.segment(h), d.lane(h)
+	s, l := d.segment(h), d.shortcut(h)
 	p.hash, p.seg, p.moves, p.known, p.at = h, s, c.t.moves, false, nil
 	if at, ok := l.home(h); ok && !c.as[i].Reserved() { // reserved addresses mark empty slots and deleted peers
 		p.slot, p.at = at, l.hot.slot(at)
@@ -86,9 +86,9 @@ func (c *Cursor) askHome(i int, d *directory) {
 	}
 }
 
-// askSlot prefetches the slots where the peer may be if it is not at home. For a new or distant peer it prefetches the two slots
+// prefetchSlot prefetches the slots where the peer may be if it is not at home. For a new or distant peer it prefetches the two slots
 // that a new peer would get.
-func (c *Cursor) askSlot(i int) {
+func (c *Cursor) prefetchSlot(i int) {
 	p := c.upcoming(i)
 	if p.at == nil {
 		return
@@ -108,7 +108,7 @@ func (c *Cursor) askSlot(i int) {
 	if !near.near() && w0 != 0 {
 		near = 1<<0 | 1<<1
 	}
-	l := c.t.dir.Load().lane(p.hash)
+	l := c.t.dir.Load().shortcut(p.hash)
 	for near.near() {
 		var k uint32
 		k, near = near.first()
@@ -119,8 +119,8 @@ func (c *Cursor) askSlot(i int) {
 // needs reports whether to prefetch the entry at a placement.
 func (c *Cursor) needs(p placement) bool { return c.keys || p&longEntry != 0 }
 
-// askEntry prefetches the entry of a known peer if it is needed, otherwise the place of the next new entry.
-func (c *Cursor) askEntry(i int) {
+// prefetchEntry prefetches the entry of a known peer if it is needed, otherwise the place of the next new entry.
+func (c *Cursor) prefetchEntry(i int) {
 	p := c.upcoming(i)
 	if p.at == nil {
 		return
@@ -144,7 +144,7 @@ func (c *Cursor) Next() bool {
 	i := c.next
 	c.next++
 	if i%group == 0 {
-		c.ask(i)
+		c.prefetchGroups(i)
 	}
 	a := c.as[i]
 	c.spot = *c.upcoming(i)
@@ -155,7 +155,7 @@ func (c *Cursor) Next() bool {
 		c.held, c.now = Words{}, Words{}
 		return false
 	}
-	c.hold()
+	c.load()
 	return true
 }
 
@@ -171,7 +171,7 @@ func (c *Cursor) find(a vl1.Address) {
 	}
 }
 
-func (c *Cursor) hold() {
+func (c *Cursor) load() {
 	for j := 1; j < placeWord; j++ {
 		x := c.at[j].Load()
 		c.held[j], c.now[j] = x, x
@@ -195,10 +195,10 @@ func (c *Cursor) hold() {
 
 func (c *Cursor) Address() vl1.Address { return c.as[c.next-1] }
 
-// Held returns what the table has of the current peer, or zero.
+// Held returns the stored words of the current peer, or zero.
 func (c *Cursor) Held() *Words { return &c.held }
 
-// Words returns what Store or Insert will write. It starts as a copy of Held.
+// Words returns the words that Store or Insert will write. It starts as a copy of Held.
 func (c *Cursor) Words() *Words { return &c.now }
 
 // Record fills r from Words. For an unknown peer the key is empty.
@@ -242,7 +242,7 @@ func (c *Cursor) Store() (changed uint64, err error) {
 	if t.closed {
 		return 0, ErrClosed
 	}
-	t.reap()
+	t.freeRetired()
 	for j := 1; j < entryWords; j++ {
 		if c.held[j] != c.now[j] {
 			changed |= 1 << j
@@ -257,7 +257,7 @@ func (c *Cursor) Store() (changed uint64, err error) {
 		}
 		w5, w6, w7 := w[5], w[6], w[7]
 		w.seal(c.place, c.keyTag())
-		t.keep(w, c.seg, c.slot)
+		t.update(w, c.seg, c.slot)
 		w[5], w[6], w[7] = w5, w6, w7
 		return changed, nil
 	}
@@ -291,7 +291,7 @@ func (c *Cursor) Insert(key *vl1.PublicKey) error {
 	case a.Reserved():
 		return (&Record{Address: a}).check()
 	}
-	t.reap()
+	t.freeRetired()
 	w := *c.now.slot()
 	var e entry
 	e.packKey(key)

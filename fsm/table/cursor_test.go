@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Each peer has its turn, in order, also if the table grows meanwhile, and is found when it comes again.
+// The cursor visits each peer in order, even if the table grows meanwhile, and finds a peer again if it is listed twice.
 func TestCursor(t *testing.T) {
 	tab := newTable(t, table.Options{})
 	for _, n := range []int{0, 1, 5, 100, 9000} {
@@ -43,7 +43,7 @@ func TestCursor(t *testing.T) {
 	}
 }
 
-// What cannot be stored is refused as by Put.
+// A cursor refuses the same records as Put.
 func TestCursorRefuses(t *testing.T) {
 	tab := newTable(t, table.Options{})
 	put(t, tab, full)

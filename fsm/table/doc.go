@@ -2,7 +2,7 @@
 // and read for every packet without a lock.
 //
 // The state machine writes with Put, Delete and a [Cursor]. Packets read with Lookup, housekeeping with Scan, snapshots and the
-// state hash with Freeze. The package knows neither the log nor the clock.
+// state hash with Freeze. The package uses neither the log nor the clock.
 //
 // # Concurrency
 //
@@ -13,12 +13,12 @@
 //
 // # Design
 //
-//	directory ──► lane ──────► 1 to 7 blocks of slots:    64 bytes a peer, the hot part
+//	directory ──► shortcut ──► 1 to 7 blocks of slots:    64 bytes a peer, the hot part
 //	by the first   └► segment ► 1 to 22 blocks of entries: 64 bytes a peer for its key, and 32 for its handoff if it has one
 //	bits of Hash
 //
 // A slot is one cache line. The next bits of the hash select a peer's home slot. If that is taken, the peer is in one of seven
-// neighbours in the same page, and the home slot records which: see hops. The lane, which leads from the hash to the slots, stays in
+// neighbours in the same page, and the home slot records which: see hops. The shortcut, which leads from the hash to the slots, stays in
 // the cache. So a lookup costs one or two cache misses.
 //
 // The key and the state of handoffs are in separate entries, because only WHOIS, handoffs and new sessions need them. At a load of
@@ -40,7 +40,7 @@
 //     that the sequence is even and unchanged. If it is odd, the reader takes the old words from a copy that the writer left: see undo.
 //     The sequence repeats after 32,768 changes of a peer, which takes seconds; a copy takes nanoseconds.
 //   - An entry is immutable. It is written before the slot points to it. A new key or handoff gets a new entry.
-//   - A lane is consistent if its change counter is even and the same before and after reading it.
+//   - A shortcut is consistent if its change counter is even and the same before and after reading it.
 //   - A segment is current if the directory still points to it after reading. The writer removes a segment from the directory before it
 //     reuses its blocks.
 //   - A frozen page is old. The writer saves a page before its first change after a freeze. A reader that copies the page and then finds

@@ -4,7 +4,7 @@ import "github.com/rootd/rootd/transport/vl1"
 
 // Delete removes a peer and reports whether the table had it.
 func (t *Table) Delete(a vl1.Address) bool {
-	t.reap()
+	t.freeRetired()
 	var c Cursor
 	t.Visit(&c, []vl1.Address{a}, false)
 	known := c.Next()

@@ -70,7 +70,7 @@ func (f *Frozen) Range(yield func(*Record) bool) {
 			page := slots[first : first+pageSlots]
 			f.readPage(s, first, page)
 			for j := range page {
-				if a := addressOf(page[j][0]); a != 0 && a != dead {
+				if a := addressOf(page[j][0]); a != 0 && a != tombstone {
 					order = append(order, live{Hash(a), first + uint32(j)})
 				}
 			}
@@ -135,8 +135,8 @@ func (s *segment) savedPage(epoch uint64, first uint32) (p *savedPage) {
 	return p
 }
 
-// held reports whether a Frozen may refer to something made in the given epoch.
-func (t *Table) held(born uint64) bool { return born < t.epoch && t.active.Load() > 0 }
+// frozenUses reports whether a Frozen may refer to something made in the given epoch.
+func (t *Table) frozenUses(born uint64) bool { return born < t.epoch && t.active.Load() > 0 }
 
 // save saves the page of slot i of s if a Frozen may need it. The writer calls it before any change of the slot.
 func (t *Table) save(s *segment, i uint32) {

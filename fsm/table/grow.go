@@ -17,9 +17,9 @@ const (
 	limitLeast  = 0.75
 	limitSpread = 0.0625
 
-	// restBetween is the number of new peers or entries between two replacements, unless one cannot wait. It spreads the work: a log
+	// replaceInterval is the number of new peers or entries between two replacements, unless one cannot wait. It spreads the work: a log
 	// entry with a thousand new peers triggers at most three replacements.
-	restBetween = 300
+	replaceInterval = 300
 
 	maxDepth = 28 // limits the directory to 2^28 segments, whatever the addresses are
 )
@@ -117,7 +117,7 @@ func (t *Table) replace(s *segment) error {
 	d := t.dir.Load()
 	depth := max(64-d.shift, low.depth)
 	grown := d
-	if depth != 64-d.shift || t.held(d.born) {
+	if depth != 64-d.shift || t.frozenUses(d.born) {
 		grown = d.copy(depth, t.epoch)
 	}
 	grown.put(low)
@@ -132,8 +132,8 @@ func (t *Table) replace(s *segment) error {
 	t.dir.Store(grown)
 	t.moves++
 	t.stats.slots.Add(-int64(s.slots))
-	if t.held(s.born) {
-		t.limbo = append(t.limbo, s)
+	if t.frozenUses(s.born) {
+		t.retired = append(t.retired, s)
 	} else {
 		t.free(s)
 	}
@@ -145,7 +145,7 @@ func (t *Table) newHalves(s *segment) (low, high *segment, err error) {
 	bit := 63 - s.depth
 	n := 0 // peers of the upper half
 	for i := range s.slots {
-		if a := addressOf(s.slot(i)[0].Load()); a != 0 && a != dead {
+		if a := addressOf(s.slot(i)[0].Load()); a != 0 && a != tombstone {
 			n += int(Hash(a) >> bit & 1)
 		}
 	}
@@ -183,7 +183,7 @@ func (t *Table) copyInto(s, low, high *segment) error {
 		sl := s.slot(i)
 		sl.load(&w)
 		a := addressOf(w[0])
-		if a == 0 || a == dead {
+		if a == 0 || a == tombstone {
 			continue
 		}
 		h := Hash(a)
@@ -242,13 +242,13 @@ func settle(late []words, to func(hash uint64) *segment) {
 	}
 }
 
-// mostMoves is how many peers may move to make room for one near its home. In simulated restored tables, 70 of 1,000 peers end up
+// maxMoves is how many peers may move to make room for one near its home. In simulated restored tables, 70 of 1,000 peers end up
 // far from home without moves, 21 with one, 7 with two. Three would give 3 for twice the work.
-const mostMoves = 2
+const maxMoves = 2
 
-// clear frees the home slot or one of its nearest neighbours, by moving a peer near its own home, which can require further moves.
+// clear frees the home slot or one of its nearest neighbours, by moving its peer to another slot near that peer's home. This can require further moves.
 func (s *segment) clear(home uint32) (i uint32, cleared bool) {
-	for moves := 1; moves <= mostMoves; moves++ { // fewer moves leave more peers at home
+	for moves := 1; moves <= maxMoves; moves++ { // fewer moves leave more peers at home
 		for k := range uint32(nearest + 1) {
 			if i := neighbour(home, k); s.vacate(i, moves) {
 				return i, true
@@ -261,7 +261,7 @@ func (s *segment) clear(home uint32) (i uint32, cleared bool) {
 // vacate moves the peer in slot i near its home with the given number of moves, and reports whether that was possible.
 func (s *segment) vacate(i uint32, moves int) bool {
 	a := addressOf(s.slot(i)[0].Load())
-	if a == dead {
+	if a == tombstone {
 		return false
 	}
 	home := s.home(Hash(a))
@@ -278,7 +278,7 @@ func (s *segment) vacate(i uint32, moves int) bool {
 	return false
 }
 
-// move moves the peer in slot i, of that home, into an empty slot. The caller must fill slot i, because searches end at empty slots.
+// move moves the peer in slot i, which has the given home, into an empty slot. The caller must fill slot i, because searches end at empty slots.
 func (s *segment) move(i, to, home uint32) {
 	from, sl := s.slot(i), s.slot(to)
 	for j := 1; j < slotWords; j++ {
@@ -295,15 +295,15 @@ func (s *segment) move(i, to, home uint32) {
 	}
 }
 
-// reap frees a few of the segments that were kept for a Frozen, once there is none.
-func (t *Table) reap() {
+// freeRetired frees a few of the segments that were kept for a Frozen, once all are released.
+func (t *Table) freeRetired() {
 	for range 4 {
-		n := len(t.limbo)
+		n := len(t.retired)
 		if n == 0 || t.active.Load() > 0 {
 			return
 		}
-		t.free(t.limbo[n-1])
-		t.limbo[n-1] = nil
-		t.limbo = t.limbo[:n-1]
+		t.free(t.retired[n-1])
+		t.retired[n-1] = nil
+		t.retired = t.retired[:n-1]
 	}
 }

@@ -18,8 +18,8 @@ func homes(n int, slot uint32) (as []vl1.Address) {
 	return as
 }
 
-// TestHops: peers that share a home are all found, those near it by its hops, the others by the walk, round the end of the segment too; and
-// those that are not there are not, also next to deleted ones.
+// TestHops checks that all peers with the same home are found: near ones by hops, others by the walk, which wraps around the segment.
+// Unknown peers are not found, even next to deleted ones.
 func TestHops(t *testing.T) {
 	for _, at := range []uint32{100, blockSlots - 3, blockSlots - 1} {
 		tab, err := New(Options{})
@@ -71,7 +71,7 @@ func TestHops(t *testing.T) {
 	}
 }
 
-// TestNeighbours: they are others than the home and each other, in its page, and each has a bit of its own.
+// TestNeighbours checks that neighbours differ from the home and from each other, lie in its page, and each have their own bit.
 func TestNeighbours(t *testing.T) {
 	for home := range uint32(3 * vicinity) {
 		seen := map[uint32]bool{home: true}
@@ -93,8 +93,8 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// TestHopsLeadToAll: each peer is at home or where a hop of its home says, most are at home, and nearly all in a slot that is asked for with it:
-// in a table that grew as well as in one that was loaded in the order of the hash.
+// TestHopsLeadToAll checks that each peer is at home or at a hop of its home. Most are at home, and nearly all are in a prefetched slot.
+// This holds for a table that grew, and for one that was loaded in the order of the hash.
 func TestHopsLeadToAll(t *testing.T) {
 	const n = 50_000
 	as := make([]vl1.Address, n)
@@ -125,7 +125,7 @@ func TestHopsLeadToAll(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	l.Rest()
+	l.Flush()
 	checkHops(t, loaded, as, 0.6, 0.985)
 }
 
@@ -151,7 +151,7 @@ func checkHops(t *testing.T, tab *Table, as []vl1.Address, leastHome, leastNear 
 			}
 		}
 	}
-	for _, a := range as { // and no hop leads to somebody else's peer
+	for _, a := range as { // no hop leads to a peer of another home
 		s := tab.dir.Load().segment(Hash(a))
 		home := s.home(Hash(a))
 		for h := hopsOf(s.slot(home)[0].Load()); h.near(); {

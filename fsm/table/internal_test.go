@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A writer that loses its processor in the middle of a change does not hold up readers: they get what was before.
+// A writer that is descheduled in the middle of a change does not block readers: they get the old record.
 func TestStalledWriter(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -48,7 +48,7 @@ func TestStalledWriter(t *testing.T) {
 	}
 }
 
-// Nor does one that loses its processor while it replaces a segment: lookups go past the lane.
+// A writer that is descheduled while it replaces a segment does not block readers: lookups bypass the shortcut.
 func TestStalledReplacement(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -58,9 +58,9 @@ func TestStalledReplacement(t *testing.T) {
 	if err := tab.Put(&r); err != nil {
 		t.Fatal(err)
 	}
-	l := tab.dir.Load().lane(Hash(r.Address))
+	l := tab.dir.Load().shortcut(Hash(r.Address))
 	shape := l.shape.Load()
-	for name, now := range map[string]uint64{"changing": (shape + laneChange) &^ (laneChange - 1), "changing, late": shape + laneChange} {
+	for name, now := range map[string]uint64{"changing": (shape + shortcutChange) &^ (shortcutChange - 1), "changing, late": shape + shortcutChange} {
 		l.shape.Store(now)
 		var got Words
 		if !tab.LookupHot(r.Address, &got) || got.LastSeen() != 5 {
@@ -71,15 +71,15 @@ func TestStalledReplacement(t *testing.T) {
 		}
 	}
 	if _, v := l.read(Hash(r.Address), r.Address, &words{}); v != torn {
-		t.Errorf("a lane that is being changed says %v", v)
+		t.Errorf("a shortcut that is being changed says %v", v)
 	}
 	l.shape.Store(shape)
 	if _, v := l.read(Hash(r.Address), r.Address, &words{}); v != found {
-		t.Errorf("a lane says %v", v)
+		t.Errorf("a shortcut says %v", v)
 	}
 }
 
-// Sequences of 16 bits start again at zero and leave the address alone.
+// The 16-bit sequence wraps to zero without changing the address.
 func TestSequenceWraps(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -106,7 +106,7 @@ func TestSequenceWraps(t *testing.T) {
 	}
 }
 
-// Any change of a slot gives it another sequence, by which a reader notices that it copied words of two states.
+// Any change of a slot changes its sequence. So a reader notices if it copied words of two states.
 func TestSequenceChanges(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -135,7 +135,7 @@ func TestSequenceChanges(t *testing.T) {
 	}
 }
 
-// When the system gives no more memory, new peers are refused at some point, everything else goes on.
+// When the system has no more memory, new peers are refused at some point. Everything else still works.
 func TestOutOfMemory(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -198,7 +198,7 @@ func TestOutOfMemory(t *testing.T) {
 	check()
 }
 
-// Memory goes back to the system when neither the table, nor a reader, nor a Frozen leads to it; not before.
+// Memory returns to the system only when no table, reader or Frozen refers to it.
 func TestMemoryReturns(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -253,8 +253,8 @@ func TestReleaseFrees(t *testing.T) {
 	first.Release()
 	change(30_000)
 	second.Release()
-	if len(tab.saved) == 0 || len(tab.limbo) == 0 {
-		t.Fatalf("%d sets saved and %d segments kept: the test tests nothing", len(tab.saved), len(tab.limbo))
+	if len(tab.saved) == 0 || len(tab.retired) == 0 {
+		t.Fatalf("%d sets saved and %d segments kept: the test tests nothing", len(tab.saved), len(tab.retired))
 	}
 	third.Release()
 	for i := range tab.dir.Load().segs {
@@ -265,8 +265,8 @@ func TestReleaseFrees(t *testing.T) {
 	for range 50 {
 		tab.Delete(1)
 	}
-	if len(tab.limbo) != 0 || len(tab.saved) != 0 {
-		t.Errorf("%d segments and %d sets kept after the last Release", len(tab.limbo), len(tab.saved))
+	if len(tab.retired) != 0 || len(tab.saved) != 0 {
+		t.Errorf("%d segments and %d sets kept after the last Release", len(tab.retired), len(tab.saved))
 	}
 	if got, want := tab.Stats().Unused, unusedIn(&tab.mem.slots)+unusedIn(&tab.mem.entries); got != want {
 		t.Errorf("%d bytes unused by the counter, %d by the lists", got, want)
@@ -277,7 +277,7 @@ func unusedIn[B block | entryBlock](p *pool[B]) int64 {
 	return int64(len(p.fresh)+len(p.free)) * p.size()
 }
 
-// However many segments are about to be full, a thousand new peers wait for a few of them only.
+// A thousand new peers trigger only a few replacements, even if many segments are nearly full.
 func TestGrowthIsSpread(t *testing.T) {
 	tab, err := New(Options{})
 	if err != nil {
@@ -285,11 +285,11 @@ func TestGrowthIsSpread(t *testing.T) {
 	}
 	var r Record
 	replaced := func() int64 { return tab.stats.rebuilds.Load() + tab.stats.splits.Load() }
-	most, before, brimming := int64(0), int64(0), false
+	most, before, overfull := int64(0), int64(0), false
 	for i := range 300_000 {
 		r.Address = vl1.Address(i + 1)
-		if s := tab.dir.Load().segment(Hash(r.Address)); s.brimming() {
-			brimming = true
+		if s := tab.dir.Load().segment(Hash(r.Address)); s.overfull() {
+			overfull = true
 		}
 		if err := tab.Put(&r); err != nil {
 			t.Fatal(err)
@@ -298,8 +298,8 @@ func TestGrowthIsSpread(t *testing.T) {
 			most, before = max(most, replaced()-before), replaced()
 		}
 	}
-	if most > 1000/restBetween+1 || brimming {
-		t.Errorf("up to %d segments replaced within a thousand new peers; one could not wait: %v", most, brimming)
+	if most > 1000/replaceInterval+1 || overfull {
+		t.Errorf("up to %d segments replaced within a thousand new peers; one could not wait: %v", most, overfull)
 	}
 	if n := replaced(); n < 100 {
 		t.Errorf("%d segments replaced: the test tests nothing", n)

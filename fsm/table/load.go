@@ -23,7 +23,7 @@ func (l *Loader) Put(r *Record) error {
 	}
 	h := Hash(r.Address)
 	for {
-		s := l.hold(h)
+		s := l.lock(h)
 		if _, _, known := s.hot.search(s.home(h), s.slots, r.Address); known {
 			return nil
 		}
@@ -61,12 +61,12 @@ func (l *Loader) settle() {
 	l.late = l.late[:0]
 }
 
-// hold locks and returns the segment for hash h.
-func (l *Loader) hold(h uint64) *segment {
+// lock locks and returns the segment for hash h.
+func (l *Loader) lock(h uint64) *segment {
 	if l.seg != nil && l.seg.has(h) {
 		return l.seg
 	}
-	l.Rest()
+	l.Flush()
 	for {
 		s := l.t.dir.Load().segment(h)
 		s.loading.Lock()
@@ -85,12 +85,12 @@ func (l *Loader) replace() error {
 	l.t.growing.Lock()
 	err := l.t.replace(s)
 	l.t.growing.Unlock()
-	l.Rest()
+	l.Flush()
 	return err
 }
 
-// Rest unlocks the segment and counts the stored peers. Call it at the end.
-func (l *Loader) Rest() {
+// Flush places the remaining peers, unlocks the segment and updates the table's count. Call it at the end.
+func (l *Loader) Flush() {
 	if l.seg == nil {
 		return
 	}

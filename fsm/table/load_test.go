@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// Loaders at work side by side leave the table that one Put after the other leaves, whatever the order of the records and
-// however little room there was.
+// Parallel loaders build the same table as a series of Put calls, whatever the order of the records and
+// the initial capacity.
 func TestLoaders(t *testing.T) {
 	const peers, loaders = 8_000, 4
 	want := newTable(t, table.Options{OnHeap: true})
@@ -40,7 +40,7 @@ func TestLoaders(t *testing.T) {
 			for range loaders {
 				wg.Go(func() {
 					l := tab.Loader()
-					defer l.Rest()
+					defer l.Flush()
 					for b := range blocks {
 						for i := range b {
 							if err := l.Put(&b[i]); err != nil {
@@ -67,7 +67,7 @@ func TestLoaders(t *testing.T) {
 				next++
 				return !t.Failed()
 			})
-			put(t, tab, full) // and it goes on as any other
+			put(t, tab, full) // the table works normally afterwards
 		})
 	}
 }
@@ -75,7 +75,7 @@ func TestLoaders(t *testing.T) {
 func TestLoaderRefuses(t *testing.T) {
 	tab := newTable(t, table.Options{OnHeap: true})
 	l := tab.Loader()
-	defer l.Rest()
+	defer l.Flush()
 	r := full
 	if r.Address = 0; !errors.Is(l.Put(&r), table.ErrRecord) {
 		t.Error("stored a record without an address")

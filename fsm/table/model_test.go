@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// model is what a table must be: a map, and copies of it for freezes.
+// model is the reference for a table: a map, and copies of it for freezes.
 type model struct {
 	tab    *table.Table
 	want   map[vl1.Address]table.Record
@@ -177,7 +177,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// Tables with the same records give the same sequence, however they came to them.
+// Tables with the same records give the same sequence, whatever their history.
 func TestRangeOrder(t *testing.T) {
 	const n = 10_000
 	sequence := func(o table.Options, order func(i int) int, detours bool) (as []vl1.Address) {

@@ -27,7 +27,7 @@ func (t *Table) Prefetch(as []vl1.Address) {
 const few = 4
 
 func (d *directory) prefetchNearest(h uint64) {
-	l := d.lane(h)
+	l := d.shortcut(h)
 	at, ok := l.home(h)
 	if !ok {
 		return
@@ -42,7 +42,7 @@ func (d *directory) prefetchMany(as []vl1.Address) {
 	var lines prefetch.Lines
 	for _, a := range as {
 		h := Hash(a)
-		l := d.lane(h)
+		l := d.shortcut(h)
 		if at, ok := l.home(h); ok {
 			lines.Add(unsafe.Pointer(l.hot.slot(at)))
 		}
@@ -55,15 +55,15 @@ func (d *directory) prefetchMany(as []vl1.Address) {
 }
 
 // home returns the home slot of a peer for a prefetch, and false while l changes for the first time.
-func (l *lane) home(h uint64) (at uint32, ok bool) {
+func (l *shortcut) home(h uint64) (at uint32, ok bool) {
 	shape := l.shape.Load()
-	slots := laneSlots(shape)
-	return home(h, laneDepth(shape), slots), slots != 0
+	slots := shortcutSlots(shape)
+	return home(h, shortcutDepth(shape), slots), slots != 0
 }
 
 // prefetchHops reads the home, and prefetches the other slots where the peer may be.
 func (d *directory) prefetchHops(h uint64, a vl1.Address, lines *prefetch.Lines) {
-	l := d.lane(h)
+	l := d.shortcut(h)
 	at, ok := l.home(h)
 	if !ok {
 		return

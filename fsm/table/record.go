@@ -27,7 +27,7 @@ const (
 // ErrRecord is returned by [Table.Put] for a record that the table cannot hold.
 var ErrRecord = errors.New("not a record of a peer")
 
-// Record is what the log knows about one peer. It is comparable and has no pointers into the table.
+// Record is the state of one peer in the log. It is comparable and has no pointers into the table.
 type Record struct {
 	Address vl1.Address
 	Key     vl1.PublicKey
@@ -66,7 +66,7 @@ func (r *Record) check() error {
 	return nil
 }
 
-// A slot holds a record but for its key and its handoff, in eight words:
+// A slot holds a record without its key and its handoff, in eight words:
 //
 //	word  bits 63..0
 //	0     address (40), sequence (24)
@@ -77,7 +77,7 @@ func (r *Record) check() error {
 //	6     planet (48), major (8), minor (8)
 //	7     form (2), flags (6), protocol (8), position (3 x 16, the first one in the lowest bits)
 //
-// What changes together shares a word where it can: a keep-alive changes word 2 alone. The form is 0 in [Words]; in a slot, see seal.
+// Fields that change together share a word where possible: a keep-alive changes only word 2. The form is 0 in [Words]; in a slot, see seal.
 const slotWords = 8
 
 type words [slotWords]uint64
@@ -155,7 +155,7 @@ const (
 	formShift  = 62
 	forms      = 4
 
-	sealed = 1<<5 | 1<<6 | 1<<7 // has a bit for each word that seal may change
+	sealed = 1<<5 | 1<<6 | 1<<7 // one bit for each word that seal may change
 )
 
 // seal converts words 5 to 7 of a record to those of a slot.
@@ -340,7 +340,7 @@ func (h *Handoff) Since(v6 bool) uint32 {
 //	0..7  key (64 bytes)
 //	8     target (16), from (16), at (32)
 //	9     failed (16), IPv4 priority (8), IPv6 priority (8), attached since, IPv4 (32)
-//	10    attached since, IPv6 (32), moves (8), pushes (8), fails (8), family of the intent (8): 1 is IPv6
+//	10    attached since, IPv6 (32), moves (8), pushes (8), fails (8), family of the handoff (8): 1 is IPv6
 //
 // The key takes two units of four words. The handoff takes a third one, unless it is zero, as for a peer that was never moved. Entries are
 // immutable: each change allocates a new one.
@@ -358,7 +358,7 @@ const (
 
 	unitWords      = 4
 	blockUnits     = 1024 // of a block of entries
-	maxEntryBlocks = 22   // enough for three times the peers of the fullest segment, and stale entries: see segment.brimming
+	maxEntryBlocks = 22   // enough for three times the peers of the fullest segment, and stale entries: see segment.overfull
 )
 
 // An entryBlock is the unit of memory for entries: 32 KiB. All segments need their next block at about the same time, because they

@@ -13,14 +13,14 @@ const (
 	seqBits = 16
 	seqMask = 1<<seqBits - 1
 
-	addressShift = 24 // of the address in word 0: 16 bits of sequence and 8 of hops come before it
+	addressShift = 24 // of the address in word 0: 16 bits of sequence and 8 bits of hops lie below it
 
 	blockSlots = 1024 // slots of one block
 	blockShift = 10
-	maxBlocks  = 7 // slot blocks of a segment before it splits; a lane has room for this many
+	maxBlocks  = 7 // slot blocks of a segment before it splits; a shortcut has room for this many
 
-	// dead is the address in word 0 of a slot whose peer was deleted. No real address equals it, and searches continue past it.
-	dead = vl1.Address(1<<40 - 1)
+	// tombstone is the address in word 0 of a slot whose peer was deleted. No real address equals it, and searches continue past it.
+	tombstone = vl1.Address(1<<40 - 1)
 )
 
 // A slot is eight words, one cache line. See [slotWords] for the content and [segment] for who may access it.
@@ -55,7 +55,7 @@ func (s *slot) load(w *words) {
 // A segment holds the peers of one range of hashes: those that begin with the first depth bits of prefix. Slots are roughly in the
 // order of the hash, entries in the order of arrival.
 //
-// The writer of the table writes, and everyone who got the segment from the directory reads:
+// Only the writer of the table changes a segment. Any goroutine that got it from the directory may read it:
 //
 //   - hot, slots, depth, prefix, born and mem are set before the segment is published and never change.
 //   - Words of slots and entries are atomic. Word 0 makes a slot visible and is written last: see fill and store. Later changes use the
@@ -68,7 +68,7 @@ func (s *slot) load(w *words) {
 // the directory still points to the segment.
 type segment struct {
 	hot    slotBlocks
-	slots  uint32 // usable ones: a multiple of blockSlots; 0 only in a closed table
+	slots  uint32 // number of usable slots: a multiple of blockSlots; 0 only in a closed table
 	depth  uint8
 	prefix uint64
 	saves  atomic.Pointer[saveSet]
@@ -111,7 +111,7 @@ func (s *segment) empty(home uint32) uint32 {
 		return i
 	}
 	i := walk(home, s.slots)
-	for addressOf(s.slot(i)[0].Load()) != 0 { // terminates: see brimming
+	for addressOf(s.slot(i)[0].Load()) != 0 { // terminates: see overfull
 		i = after(i, 1, s.slots)
 	}
 	return i
@@ -133,8 +133,8 @@ func (s *segment) full() bool {
 	return s.filled >= s.limit || s.used-s.units >= int(s.slots)/4
 }
 
-// brimming reports whether a full segment must be replaced at once.
-func (s *segment) brimming() bool {
+// overfull reports whether a full segment must be replaced at once.
+func (s *segment) overfull() bool {
 	return s.filled >= int(s.slots)*27/32 || s.used-s.units >= int(s.slots)*3/8
 }
 
@@ -143,57 +143,57 @@ func (s *segment) has(h uint64) bool { return (h^s.prefix)>>(64-s.depth) == 0 }
 // end returns the first hash after the segment's range, or zero.
 func (s *segment) end() uint64 { return s.prefix + 1<<(64-s.depth) }
 
-// A directory maps the first bits of a hash to a segment and its lane. Readers load the current directory atomically. The writer
+// A directory maps the first bits of a hash to a segment and its shortcut. Readers load the current directory atomically. The writer
 // replaces segments in place, but first copies a directory that a [Frozen] may use.
 type directory struct {
-	shift uint8 // 64 - depth
-	born  uint64
-	lanes []lane
-	segs  []atomic.Pointer[segment]
+	shift     uint8 // 64 - depth
+	born      uint64
+	shortcuts []shortcut
+	segs      []atomic.Pointer[segment]
 }
 
-// A lane is the fast way from a hash to the slots of a segment. All lanes lie in one array that stays in the second-level cache, so
+// A shortcut leads directly from a hash to the slots of a segment. All shortcuts lie in one array that stays in the second-level cache, so
 // a lookup waits only for the slot itself.
 //
-// To change a lane, the writer stores the segment in the directory, makes the change counter in shape odd, stores the blocks, makes
+// To change a shortcut, the writer stores the segment in the directory, makes the change counter in shape odd, stores the blocks, makes
 // the counter even, and only then reuses the old blocks. A reader that finds the same even counter before and after has read the
 // current segment. Otherwise it uses the segment itself, without waiting.
-type lane struct {
+type shortcut struct {
 	shape atomic.Uint64 // count of changes (48), depth of the segment (8), blocks (8)
 	hot   slotBlocks
 }
 
 const (
-	laneChange   = 1 << 16 // one change, in shape
-	laneChanging = laneChange
+	shortcutChange   = 1 << 16 // one change, in shape
+	shortcutChanging = shortcutChange
 )
 
-// laneDepth and laneSlots unpack the shape of a lane.
-func laneDepth(shape uint64) uint8  { return uint8(shape >> 8) }
-func laneSlots(shape uint64) uint32 { return uint32(shape&0xff) << blockShift }
+// shortcutDepth and shortcutSlots unpack the shape of a shortcut.
+func shortcutDepth(shape uint64) uint8  { return uint8(shape >> 8) }
+func shortcutSlots(shape uint64) uint32 { return uint32(shape&0xff) << blockShift }
 
-// set makes l lead to s. Unused block pointers keep their old value, so that a late reader still finds a block.
-func (l *lane) set(s *segment) {
-	count := l.shape.Load() &^ (laneChange - 1)
-	l.shape.Store(count + laneChange)
+// set points l to s. Unused block pointers keep their old value, so that a late reader still finds a block.
+func (l *shortcut) set(s *segment) {
+	count := l.shape.Load() &^ (shortcutChange - 1)
+	l.shape.Store(count + shortcutChange)
 	blocks := s.slots >> blockShift
 	for i := range blocks {
 		l.hot[i].Store(s.hot[i].Load())
 	}
-	l.shape.Store(count + 2*laneChange | uint64(s.depth)<<8 | uint64(blocks))
+	l.shape.Store(count + 2*shortcutChange | uint64(s.depth)<<8 | uint64(blocks))
 }
 
 func newDirectory(depth uint8, born uint64) *directory {
 	n := 1 << depth
-	return &directory{shift: 64 - depth, born: born, lanes: make([]lane, n), segs: make([]atomic.Pointer[segment], n)}
+	return &directory{shift: 64 - depth, born: born, shortcuts: make([]shortcut, n), segs: make([]atomic.Pointer[segment], n)}
 }
 
-func (d *directory) segment(h uint64) *segment { return d.segs[h>>d.shift].Load() }
-func (d *directory) lane(h uint64) *lane       { return &d.lanes[h>>d.shift] }
+func (d *directory) segment(h uint64) *segment   { return d.segs[h>>d.shift].Load() }
+func (d *directory) shortcut(h uint64) *shortcut { return &d.shortcuts[h>>d.shift] }
 
 func (d *directory) set(i int, s *segment) {
 	d.segs[i].Store(s)
-	d.lanes[i].set(s)
+	d.shortcuts[i].set(s)
 }
 
 // put stores s at all places of its range.
@@ -257,7 +257,7 @@ func hopTo(home, i uint32) hops {
 	return hopAfter[(i-home)%vicinity]
 }
 
-// hopAfter returns the bit for a distance within the vicinity.
+// hopAfter has the bit for each distance within the vicinity.
 var hopAfter = func() (bit [vicinity]hops) {
 	for i := range bit {
 		bit[i] = farHop
@@ -282,7 +282,7 @@ func (s *segment) addHop(home, i uint32) {
 	store(&sl[0], sl[0].Load()|uint64(hopTo(home, i))<<hopShift)
 }
 
-// dropHop removes that record if slot i is a neighbour. The bit for distant peers stays, because they share it. The segment must not
+// dropHop undoes addHop if slot i is a neighbour. The bit for distant peers stays, because they share it. The segment must not
 // have readers.
 func (s *segment) dropHop(home, i uint32) {
 	sl := s.slot(home)

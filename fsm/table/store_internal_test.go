@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// What holds readers and the writer together is the order of stores: here a slot of which all words change at once, in all sizes of changes.
+// Readers depend on the order of the writer's stores. This test changes several words of one slot at once, in changes of all sizes.
 // Without the odd sequence, with undo stored after it, or with the even sequence before the words, readers find a mixture.
 func TestStoreOrder(t *testing.T) {
 	tab, err := New(Options{})
@@ -30,7 +30,7 @@ func TestStoreOrder(t *testing.T) {
 	}
 	var w words
 	version(0, &w)
-	tab.keep(&w, s, at)
+	tab.update(&w, s, at)
 
 	var stop atomic.Bool
 	var undone, reads int
@@ -58,7 +58,7 @@ func TestStoreOrder(t *testing.T) {
 		for range 1000 {
 			v++
 			version(v, &w)
-			tab.keep(&w, s, at)
+			tab.update(&w, s, at)
 		}
 	}
 	stop.Store(true)

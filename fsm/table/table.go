@@ -12,7 +12,7 @@ import (
 // ErrClosed is returned by [Table.Put] after [Table.Close].
 var ErrClosed = errors.New("peer table is closed")
 
-// Options of a table. The zero value is a small table. It grows without a limit: the setting max_peers has one.
+// Options of a table. The zero value is a small table. A table grows without a limit; the state machine enforces max_peers.
 type Options struct {
 	Capacity  int  // number of peers to make room for at once; loading that many needs no rebuild
 	HugePages bool // ask the system for 2 MiB pages: faster reads, slower first touches
@@ -38,13 +38,13 @@ type Table struct {
 	stats struct{ slots, splits, rebuilds atomic.Int64 }
 
 	// The following fields belong to the writer.
-	mem    *arena
-	epoch  uint64     // number of freezes
-	moves  uint64     // changes of the directory
-	late   []words    // scratch space of copyInto
-	rested int        // entries stored since the last replacement of a segment
-	limbo  []*segment // replaced segments that a Frozen may still read
-	closed bool
+	mem          *arena
+	epoch        uint64     // number of freezes
+	moves        uint64     // changes of the directory
+	late         []words    // scratch space of copyInto
+	sinceReplace int        // entries stored since the last replacement of a segment
+	retired      []*segment // replaced segments that a Frozen may still read
+	closed       bool
 
 	growing sync.Mutex // held by the [Loader] that replaces a segment
 
@@ -126,7 +126,7 @@ func (t *Table) readHot(a vl1.Address, w *words) (p placement, known bool) {
 	}
 	h := Hash(a)
 	d := t.dir.Load()
-	p, v := d.lane(h).read(h, a, w)
+	p, v := d.shortcut(h).read(h, a, w)
 	runtime.KeepAlive(d) // keeps the blocks mapped until here
 	if v == torn || t.dir.Load() != d {
 		var e entry
@@ -157,19 +157,19 @@ func (t *Table) read(a vl1.Address, w *words, e *entry) bool {
 }
 
 // Results of one attempt of a lookup.
-type verdict int
+type attempt int
 
 const (
-	absent verdict = iota
+	absent attempt = iota
 	found
 	torn // the slot changed during the read
 )
 
-// read is readHot through the lane l, which nearly always succeeds. The result counts only if the directory has not changed.
-func (l *lane) read(h uint64, a vl1.Address, w *words) (p placement, v verdict) {
+// read is readHot through the shortcut l, which nearly always succeeds. The result counts only if the directory has not changed.
+func (l *shortcut) read(h uint64, a vl1.Address, w *words) (p placement, v attempt) {
 	shape := l.shape.Load()
-	slots := laneSlots(shape)
-	i := home(h, laneDepth(shape), slots)
+	slots := shortcutSlots(shape)
+	i := home(h, shortcutDepth(shape), slots)
 	if slots == 0 {
 		return 0, torn
 	}
@@ -178,7 +178,7 @@ func (l *lane) read(h uint64, a vl1.Address, w *words) (p placement, v verdict) 
 	if addressOf(w0) != a {
 		var known bool
 		if i, w0, known = l.hot.searchOn(i, slots, hopsOf(w0), a); !known {
-			if shape&laneChanging != 0 || l.shape.Load() != shape {
+			if shape&shortcutChanging != 0 || l.shape.Load() != shape {
 				return 0, torn
 			}
 			return 0, absent
@@ -188,14 +188,14 @@ func (l *lane) read(h uint64, a vl1.Address, w *words) (p placement, v verdict) 
 	w5 := sl[placeWord].Load()
 	w[0], w[1], w[2], w[3], w[4] = 0, sl[1].Load(), sl[2].Load(), sl[3].Load(), sl[4].Load()
 	w[5], w[6], w[7] = unseal(w5, sl[6].Load(), sl[7].Load())
-	if sl[0].Load() != w0 || w0&1 != 0 || shape&laneChanging != 0 || l.shape.Load() != shape {
+	if sl[0].Load() != w0 || w0&1 != 0 || shape&shortcutChanging != 0 || l.shape.Load() != shape {
 		return 0, torn
 	}
 	return placement(w5), found
 }
 
 // readIn looks for a in s and copies its slot. The result counts only if s is still in the directory afterwards.
-func (t *Table) readIn(s *segment, h uint64, a vl1.Address, w *words, e *entry) verdict {
+func (t *Table) readIn(s *segment, h uint64, a vl1.Address, w *words, e *entry) attempt {
 	if s.slots == 0 {
 		return absent
 	}
@@ -260,28 +260,28 @@ func (t *Table) Close() error {
 	t.moves++
 	t.peers.Store(0)
 	t.stats.slots.Store(0)
-	t.mem, t.limbo, t.closed = nil, nil, true
+	t.mem, t.retired, t.closed = nil, nil, true
 	return nil
 }
 
 // Scan calls yield for at least n peers, if there are that many left, and returns the cursor for the next call. Start with cursor 0;
 // done is true at the end. It stops only between segments, so it can yield up to 6,000 peers more.
 //
-// Any goroutine may call it while the table changes. Peers that are in the table during the whole scan are seen at least once,
-// others perhaps. The order is unspecified, and the record is reused for the next call. The writer may change or delete peers in
+// Any goroutine may call it while the table changes. Peers that are in the table during the whole scan are seen at least once.
+// Other peers may be missed. The order is unspecified, and the record is reused for the next call. The writer may change or delete peers in
 // yield.
 func (t *Table) Scan(cursor uint64, n int, yield func(*Record)) (next uint64, done bool) {
 	return t.ScanRange(0, 1<<40-1, cursor, n, yield)
 }
 
-// ScanRange is Scan for the peers with addresses from first to last. It passes over the others quickly.
+// ScanRange is Scan for the peers with addresses from first to last. It skips the others quickly.
 func (t *Table) ScanRange(first, last vl1.Address, cursor uint64, n int, yield func(*Record)) (next uint64, done bool) {
 	var r Record
 	for seen := 0; ; {
 		s := t.dir.Load().segment(cursor)
 		for i := range s.slots {
 			a := addressOf(s.slot(i)[0].Load())
-			if a >= first && a <= last && a != 0 && a != dead && Hash(a) >= cursor && t.Lookup(a, &r) {
+			if a >= first && a <= last && a != 0 && a != tombstone && Hash(a) >= cursor && t.Lookup(a, &r) {
 				yield(&r)
 				seen++
 			}

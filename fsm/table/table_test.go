@@ -151,7 +151,7 @@ func TestRefused(t *testing.T) {
 	}
 }
 
-// set makes r of the peer at hand: all but the key of a known one is replaced, and an unknown one is inserted.
+// set writes r to the cursor's current peer. It inserts an unknown peer, and replaces all but the key of a known one.
 func set(c *table.Cursor, known bool, r *table.Record) error {
 	r.Words(c.Words())
 	if known {
@@ -200,7 +200,7 @@ func TestGrowth(t *testing.T) {
 		name string
 		table.Options
 		handoff table.Handoff
-		most    int64 // bytes a peer
+		most    int64 // bytes per peer
 	}{
 		{"from nothing", table.Options{}, table.Handoff{}, 184},
 		{"from a hint", table.Options{Capacity: 20_000}, table.Handoff{}, 184},
@@ -363,7 +363,7 @@ func TestNoAllocs(t *testing.T) {
 	}
 }
 
-// A peer's handoff changes many times without the table growing, and a freeze keeps what it was.
+// A peer's handoff changes many times without the table growing, and a freeze keeps the old value.
 func TestHandoffChanges(t *testing.T) {
 	tab := newTable(t, table.Options{})
 	const n = 1000
@@ -396,7 +396,7 @@ func TestHandoffChanges(t *testing.T) {
 			t.Fatalf("peer %d: %+v", i, r)
 		}
 	}
-	tab.Delete(address(0)) // any change gives back what the freeze held
+	tab.Delete(address(0)) // any change frees the segments that the freeze kept
 	if after := tab.Stats().Bytes; after > 2*before {
 		t.Errorf("%d bytes in use, %d before", after, before)
 	}

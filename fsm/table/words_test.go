@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Setting something in words changes that in the record and nothing else; and what is read from words is what the record has.
+// Each setter of Words changes only its own fields of the record, and each getter returns the record's value.
 func TestWordsAreTheRecord(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, o := drawWhole(t), drawWhole(t)
@@ -80,8 +80,8 @@ func drawWhole(t *rapid.T) table.Record {
 	return r
 }
 
-// A key begins with any part of its beginning, and with nothing else, whatever the software of the peer was and is: the slot has the beginning of
-// the key only beside some.
+// KeyBegins accepts every prefix of the key and nothing else, for all software versions of the peer. Only some versions leave room for
+// the tag in the slot.
 func TestCursorKeyBegins(t *testing.T) {
 	tab := newTable(t, table.Options{})
 	r := full

@@ -17,7 +17,7 @@ func (t *Table) Put(r *Record) error {
 	if t.closed {
 		return ErrClosed
 	}
-	t.reap()
+	t.freeRetired()
 	h := Hash(r.Address)
 	s := t.dir.Load().segment(h)
 	i, known := s.find(h, r.Address)
@@ -29,7 +29,7 @@ func (t *Table) Put(r *Record) error {
 		p := s.placeOf(i)
 		if s.loadEntry(p, &held); e == held {
 			w.seal(p, e.tag())
-			t.keep(&w, s, i)
+			t.update(&w, s, i)
 			return nil
 		}
 	}
@@ -38,14 +38,14 @@ func (t *Table) Put(r *Record) error {
 
 // put stores w and the entry e in slot i of s, which find returned for a. It seals w.
 func (t *Table) put(a vl1.Address, w *words, e *entry, s *segment, h uint64, i uint32, known bool) error {
-	t.rested++
-	if s.full() && (t.rested >= restBetween || s.brimming()) {
+	t.sinceReplace++
+	if s.full() && (t.sinceReplace >= replaceInterval || s.overfull()) {
 		var err error
 		if s, err = t.makeRoom(s, h); err != nil {
 			return fmt.Errorf("peer %v: %w", a, err)
 		}
 		i, _ = s.find(h, a)
-		t.rested = 0
+		t.sinceReplace = 0
 	}
 	place, err := s.addEntry(e)
 	if err != nil {
@@ -54,7 +54,7 @@ func (t *Table) put(a vl1.Address, w *words, e *entry, s *segment, h uint64, i u
 	w.seal(place, e.tag())
 	if known {
 		s.units -= s.placeOf(i).units()
-		t.keep(w, s, i)
+		t.update(w, s, i)
 		return nil
 	}
 	t.save(s, i)
@@ -63,8 +63,8 @@ func (t *Table) put(a vl1.Address, w *words, e *entry, s *segment, h uint64, i u
 	return nil
 }
 
-// keep stores words 1 to 7 of w, sealed, in slot i of s, which already holds the peer.
-func (t *Table) keep(w *words, s *segment, i uint32) {
+// update stores words 1 to 7 of w, sealed, in slot i of s, which already holds the peer.
+func (t *Table) update(w *words, s *segment, i uint32) {
 	t.save(s, i)
 	sl := s.slot(i)
 	t.overwrite(sl, w, sl.differs(w))
@@ -74,7 +74,7 @@ func (t *Table) keep(w *words, s *segment, i uint32) {
 func (t *Table) remove(s *segment, i uint32) {
 	t.save(s, i)
 	sl := s.slot(i)
-	store(&sl[0], next(sl[0].Load(), dead, 2))
+	store(&sl[0], next(sl[0].Load(), tombstone, 2))
 	s.live--
 	s.units -= s.placeOf(i).units()
 	t.peers.Add(-1)
@@ -132,7 +132,7 @@ type undo struct {
 	_       [56]byte
 }
 
-// undo restores the old words in w, a copy of a slot with an odd sequence. The sequence must still be the same afterwards.
+// load restores the old words in w, a copy of a slot with an odd sequence. The sequence must still be the same afterwards.
 func (u *undo) load(w *words) {
 	for c := u.changed.Load(); c != 0; c &= c - 1 {
 		j := bits.TrailingZeros64(c) % slotWords

@@ -4,12 +4,12 @@ package prefetch
 
 import "unsafe"
 
-// four asks for four lines.
+// four prefetches four lines.
 //
 //go:noescape
 func four(a, b, c, d unsafe.Pointer)
 
-// fetch asks for n lines, whose addresses begin at lines.
+// fetch prefetches n lines. lines points to the first of their addresses.
 //
 //go:noescape
 func fetch(lines *uintptr, n int)

@@ -1,4 +1,4 @@
-// Package prefetch asks a processor for cache lines before they are needed, many at a time.
+// Package prefetch loads cache lines before they are needed, many at a time.
 //
 // A prefetch does not wait for its line, but it does wait for the translation of its address. In a table of gigabytes, that is a cache miss
 // too, and the processor can run only a few hundred instructions ahead. So scattered prefetches wait one after another, while consecutive
@@ -7,19 +7,19 @@ package prefetch
 
 import "unsafe"
 
-// Lines collects the addresses of cache lines, and asks for them together. The zero value is ready. It is for one goroutine.
+// Lines collects the addresses of cache lines, and prefetches them together. The zero value is ready. It is for one goroutine.
 type Lines struct {
 	n  int
 	at [Most]uintptr // not pointers: prefetching freed memory is harmless
 }
 
-// Four asks for four lines, and does not wait for them. Any addresses will do, nil too.
+// Four prefetches four lines and does not wait for them. Any address is allowed, including nil.
 func Four(a, b, c, d unsafe.Pointer) { four(a, b, c, d) }
 
-// Most is how many lines are asked for together: ten for each packet of a batch of 32. Further lines are ignored.
+// Most is how many lines are prefetched together: ten for each packet of a batch of 32. Further lines are ignored.
 const Most = 320
 
-// Add adds the line at an address. Any address will do, nil too.
+// Add adds the line at an address. Any address is allowed, including nil.
 func (l *Lines) Add(p unsafe.Pointer) {
 	if l.n < Most {
 		l.at[l.n] = uintptr(p)
@@ -27,7 +27,7 @@ func (l *Lines) Add(p unsafe.Pointer) {
 	}
 }
 
-// Fetch asks for the lines that were added since the last call, and does not wait for them.
+// Fetch prefetches the lines that were added since the last call, and does not wait for them.
 func (l *Lines) Fetch() {
 	fetch(&l.at[0], l.n)
 	l.n = 0

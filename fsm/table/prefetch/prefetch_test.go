@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm/table/prefetch"
 )
 
-// Any address will do, and any number of them; and nothing is allocated.
+// Any address and any number of addresses are allowed, and nothing is allocated.
 func TestLines(t *testing.T) {
 	memory := make([]byte, 1<<16)
 	for _, n := range []int{0, 1, prefetch.Most - 1, prefetch.Most, 1000} {
@@ -28,7 +28,7 @@ func TestLines(t *testing.T) {
 	}
 }
 
-// What a line costs among 256 MiB: asked for together with 31 others, and each among other work.
+// BenchmarkLines measures the cost of a line in 256 MiB: prefetched together with 31 others, and one by one between other work.
 func BenchmarkLines(b *testing.B) {
 	memory := make([]byte, 256<<20)
 	for i := 0; i < len(memory); i += 4096 {
