@@ -173,7 +173,7 @@ func TestErrors(t *testing.T) {
 	}{
 		{errors.New("plain"), 500, nil},
 		{fmt.Errorf("planet is older: %w", admin.ErrRefused), 409, admin.ErrRefused},
-		{fmt.Errorf("no leader: %w", admin.ErrUnavailable), 503, nil},
+		{fmt.Errorf("no leader: %w", admin.ErrUnavailable), 503, admin.ErrUnavailable},
 		{fmt.Errorf("x: %w", admin.ErrNotFound), 404, admin.ErrNotFound},
 		{&admin.Error{Status: 400, Why: "bad world", Hint: "make another"}, 400, admin.ErrRefused},
 		{&admin.Error{Why: "no status"}, 500, nil},

@@ -24,13 +24,15 @@ func (e *Error) Error() string {
 	return e.What + ": " + e.Why
 }
 
-// Is makes [ErrNotFound] and [ErrRefused] match errors from a server.
+// Is makes [ErrNotFound], [ErrRefused] and [ErrUnavailable] match errors from a server.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrNotFound:
 		return e.Status == http.StatusNotFound
 	case ErrRefused:
 		return e.Status == http.StatusConflict || e.Status == http.StatusBadRequest
+	case ErrUnavailable:
+		return e.Status == http.StatusServiceUnavailable
 	}
 	return false
 }
