@@ -66,9 +66,6 @@ func (c *Client) ChangeAccess(ctx context.Context, change *AccessChange) (*Acces
 func (c *AccessChange) Detail() string {
 	const most = 5
 	var all []string
-	if c.DryRun {
-		return ""
-	}
 	if c.Mode != "" {
 		all = append(all, "open to "+cmp.Or(map[string]string{"networks": "devices of networks", "list": "the list"}[c.Mode], c.Mode))
 	}

@@ -39,10 +39,21 @@ type detailer interface {
 	Detail() string
 }
 
-// record notes a request that was carried out.
+// previewer is a request that may be a dry run, which changes nothing and is not recorded.
+type previewer interface{ preview() bool }
+
+func (q *removal) preview() bool                { return q.DryRun }
+func (q *NewController) preview() bool          { return q.DryRun }
+func (q *AccessChange) preview() bool           { return q.DryRun }
+func (q *restoreNetworksRequest) preview() bool { return q.DryRun }
+
+// record adds a successful request to the record of changes.
 func (s *Server) record(r *route, req *http.Request, q any) {
 	to, ok := s.source.(Recorder)
 	if !ok || r.method == http.MethodGet {
+		return
+	}
+	if p, ok := q.(previewer); ok && p.preview() {
 		return
 	}
 	what := r.title(req.PathValue)
@@ -140,9 +151,4 @@ func (s *OperationStep) Detail() string {
 func (q *ConsoleRequest) Detail() string { return cmp.Or(q.Name, "no name") }
 
 // Detail implements detailer.
-func (q *restoreNetworksRequest) Detail() string {
-	if q.DryRun {
-		return ""
-	}
-	return cmp.Or(q.Networks, "all of the archive")
-}
+func (q *restoreNetworksRequest) Detail() string { return cmp.Or(q.Networks, "all of the archive") }

@@ -180,6 +180,29 @@ func TestClusterRoundTrip(t *testing.T) {
 	}
 }
 
+// recorder is a Cluster and a Recorder.
+type recorder struct {
+	clusterMember
+	recorded []string
+}
+
+func (r *recorder) Record(_ context.Context, _, what string) { r.recorded = append(r.recorded, what) }
+
+func (*recorder) Changes(context.Context) ([]admin.ChangeRecord, error) { return nil, nil }
+
+func TestDryRunIsNotRecorded(t *testing.T) {
+	r := &recorder{}
+	c := serveCluster(t, r)
+	for name, dryRun := range map[string]bool{"m1": true, "m2": false} {
+		if _, err := c.RemoveMember(t.Context(), name, admin.RemoveOptions{DryRun: dryRun}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want := []string{"remove member m2"}; !slices.Equal(r.recorded, want) {
+		t.Errorf("recorded %q, want %q", r.recorded, want)
+	}
+}
+
 // TestNoCluster: a Source that is none says so.
 func TestNoCluster(t *testing.T) {
 	for i, err := range calls(t.Context(), serveCluster(t, &member{})) {
