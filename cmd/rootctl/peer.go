@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -139,7 +140,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 func members(p *admin.Peer) string {
 	var names []string
 	for _, path := range p.Paths {
-		if path.Attached && path.Member != "" && !strings.Contains(strings.Join(names, "/"), path.Member) {
+		if path.Attached && path.Member != "" && !slices.Contains(names, path.Member) {
 			names = append(names, path.Member)
 		}
 	}

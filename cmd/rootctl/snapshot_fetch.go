@@ -230,8 +230,11 @@ func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
 func splitURL(where string) (store, name string) {
 	where = strings.TrimRight(where, "/")
 	store, name = path.Split(where)
-	if store == "s3://" {
+	switch store {
+	case "s3://":
 		return where, ""
+	case "/":
+		return store, name
 	}
 	if store = strings.TrimRight(store, "/"); store == "" {
 		store = "."
