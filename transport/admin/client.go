@@ -50,34 +50,31 @@ func (c *Client) PublishPlanet(ctx context.Context, world []byte) (*Planet, erro
 
 // Peers calls yield for each peer chosen by f as it arrives, and stops when yield fails.
 func (c *Client) Peers(ctx context.Context, f PeerFilter, yield func(*Peer) error) error {
-	body, err := peers.open(ctx, c, &f)
+	return readLines(ctx, c, peers, &f, func(l *line) *Peer { return l.Peer }, yield)
+}
+
+// readLines requests a list and calls yield for each element as it arrives. It skips lines for which element returns nil.
+func readLines[Q, T any](ctx context.Context, c *Client, list call[Q, io.ReadCloser], q *Q, element func(*line) *T, yield func(*T) error) error {
+	body, err := list.open(ctx, c, q)
 	if err != nil {
 		return err
 	}
-	return lines("list peers", body, func(l *line) error {
-		if l.Peer == nil {
-			return nil
-		}
-		return yield(l.Peer)
-	})
-}
-
-// lines reads a list as it arrives, up to its end line, and closes it.
-func lines(what string, body io.ReadCloser, yield func(*line) error) error {
 	defer body.Close()
 	dec := json.NewDecoder(body)
 	for {
 		var l line
 		switch err := dec.Decode(&l); {
 		case err != nil:
-			return &Error{What: what, Why: "the list was cut short: " + err.Error(), Hint: "rootd may have stopped: see rootctl status"}
+			return &Error{What: list.what, Why: "the list was cut short: " + err.Error(), Hint: "rootd may have stopped: see rootctl status"}
 		case l.Error != nil:
 			return l.Error
 		case l.End != nil:
 			return nil
 		}
-		if err := yield(&l); err != nil {
-			return err
+		if v := element(&l); v != nil {
+			if err := yield(v); err != nil {
+				return err
+			}
 		}
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"net/netip"
 	"time"
-
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Cluster is implemented by a [Source] that is a member of a cluster. [NewServer] checks for it, and leaves out the routes of any
@@ -184,12 +182,11 @@ type Rescue struct {
 	GivenUp   int       `json:"given_up"`  // not reached, and no longer tried
 }
 
-// Roles of a member in Raft.
+// Roles of a member in Raft. A member that has never been up has the role "".
 const (
 	RoleLeader   = "leader"
 	RoleVoter    = "voter"
 	RoleNonvoter = "nonvoter" // catching up, or standby
-	RoleNone     = ""         // not a replica: it has never been up
 )
 
 // Votes that an operator can choose for a member.
@@ -331,14 +328,3 @@ type AdoptionPoint struct {
 	Peers   int       `json:"peers"`
 	Adopted int       `json:"adopted"`
 }
-
-// NextPlanet is the planet with the present endpoints of all members.
-type NextPlanet struct {
-	World    *vl1.World       `json:"-"`                 // unsigned, newer than the current one
-	Added    []netip.AddrPort `json:"added,omitzero"`    // to this root
-	Removed  []netip.AddrPort `json:"removed,omitzero"`  // from this root
-	LeftOut  []netip.AddrPort `json:"left_out,omitzero"` // did not fit
-	Unserved []string         `json:"unserved,omitzero"` // names of members without an endpoint in it
-}
-
-func (n *NextPlanet) Changed() bool { return len(n.Added)+len(n.Removed) > 0 }

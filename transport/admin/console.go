@@ -41,11 +41,6 @@ func (c *Client) OpenConsole(ctx context.Context, q ConsoleRequest) (*ConsoleLin
 	return openConsole.do(ctx, c, &q)
 }
 
-// WithCaller returns a context for what an operator does through the web console.
-func WithCaller(ctx context.Context, c Caller) context.Context {
-	return context.WithValue(ctx, callerKey{}, c)
-}
-
 // Links is implemented by a [Source] that serves the planet to devices.
 type Links interface {
 	// PlanetLink returns a link at which devices fetch the planet. All members with such links answer it.

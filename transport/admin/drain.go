@@ -49,38 +49,38 @@ type DrainShare struct {
 	LongestMS float64 `json:"longest_ms"`
 }
 
-type drainQuestion struct {
+type drainQuery struct {
 	Member string `path:"member"`
 	Plan   bool   `query:"plan"`
 }
 
-type drainOrder struct {
+type drainRequest struct {
 	Member string `path:"member"`
 	DrainOptions
 }
 
 var (
 	drain = declare("GET /v1/members/{member}/drain", "drain of member {member}", "Progress of a drain; with plan, where the peers would go",
-		func(s Drains, ctx context.Context, q *drainQuestion) (*Drain, error) {
+		func(s Drains, ctx context.Context, q *drainQuery) (*Drain, error) {
 			return s.Drain(ctx, q.Member, q.Plan)
 		})
 	drainOn = declare("PUT /v1/members/{member}/drain", "drain of member {member}", "Start to hand off all peers of a member",
-		func(s Drains, ctx context.Context, q *drainOrder) (*Drain, error) {
+		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, true, q.DrainOptions)
 		})
 	drainOff = declare("DELETE /v1/members/{member}/drain", "drain of member {member}", "End a drain",
-		func(s Drains, ctx context.Context, q *drainOrder) (*Drain, error) {
+		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, false, q.DrainOptions)
 		})
 )
 
 func (c *Client) Drain(ctx context.Context, member string, plan bool) (*Drain, error) {
-	return drain.do(ctx, c, &drainQuestion{member, plan})
+	return drain.do(ctx, c, &drainQuery{member, plan})
 }
 
 func (c *Client) SetDrain(ctx context.Context, member string, on bool, o DrainOptions) (*Drain, error) {
 	if on {
-		return drainOn.do(ctx, c, &drainOrder{member, o})
+		return drainOn.do(ctx, c, &drainRequest{member, o})
 	}
-	return drainOff.do(ctx, c, &drainOrder{member, o})
+	return drainOff.do(ctx, c, &drainRequest{member, o})
 }

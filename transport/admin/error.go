@@ -1,11 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
-
-	"github.com/rootd/rootd/transport/mux"
-	"github.com/rootd/rootd/transport/pki"
 )
 
 // Error explains a request that failed: what was requested, why it failed, and what to do.
@@ -51,9 +49,7 @@ var (
 func errorFor(what string, err error) *Error {
 	if e, ok := errors.AsType[*Error](err); ok {
 		c := *e
-		if c.What == "" {
-			c.What = what
-		}
+		c.What = cmp.Or(c.What, what)
 		if c.Status < 400 {
 			c.Status = http.StatusInternalServerError
 		}
@@ -75,17 +71,6 @@ func errorFor(what string, err error) *Error {
 func Elsewhere(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && (e.Status == 0 || e.Status == http.StatusServiceUnavailable)
-}
-
-// hintIn returns the hint in an error of another package.
-func hintIn(err error) string {
-	if e, ok := errors.AsType[*pki.Error](err); ok {
-		return e.Hint
-	}
-	if errors.Is(err, mux.ErrNotServed) {
-		return "that member may run an older version of rootd"
-	}
-	return ""
 }
 
 // Refuse returns an error with status 409. The hint may be empty.

@@ -197,17 +197,9 @@ func serveDevices(_ *Server, from Networks, q *deviceFilter, w http.ResponseWrit
 	if _, err := from.ShowNetwork(r.Context(), q.ID); err != nil {
 		return err
 	}
-	w.Header().Set("Content-Type", "application/jsonl")
-	enc, count := json.NewEncoder(w), 0
-	err := from.Devices(r.Context(), q.ID, q.Prefix, func(d *Device) error {
-		count++
-		return enc.Encode(line{Device: d})
+	writeLines(w, "list devices", 0, func(yield func(line) error) error {
+		return from.Devices(r.Context(), q.ID, q.Prefix, func(d *Device) error { return yield(line{Device: d}) })
 	})
-	last := line{End: &end{Count: count}}
-	if err != nil {
-		last = line{Error: errorFor("list devices", err)}
-	}
-	_ = enc.Encode(last) // a client that went away needs no end
 	return nil
 }
 
@@ -236,16 +228,40 @@ func (c *Client) ChangeDevices(ctx context.Context, changes *DeviceChanges) ([]D
 }
 
 func (c *Client) Devices(ctx context.Context, id vl2.NetworkID, prefix string, yield func(*Device) error) error {
-	body, err := networkDevices.open(ctx, c, &deviceFilter{id, prefix})
-	if err != nil {
-		return err
-	}
-	return lines("list devices", body, func(l *line) error {
-		if l.Device == nil {
-			return nil
-		}
-		return yield(l.Device)
-	})
+	return readLines(ctx, c, networkDevices, &deviceFilter{id, prefix}, func(l *line) *Device { return l.Device }, yield)
+}
+
+// DeviceFinder is implemented by a [Source] that finds devices without listing whole networks.
+type DeviceFinder interface {
+	FindDevices(ctx context.Context, q *DeviceQuery) (*FoundDevices, error)
+}
+
+// DeviceQuery selects devices of networks.
+type DeviceQuery struct {
+	Network vl2.NetworkID `query:"network"` // zero: of all networks
+	Search  string        `query:"search"`  // the beginning of the address, or a part of the name
+	Waiting bool          `query:"waiting"` // only those that wait to be authorized
+	After   vl1.Address   `query:"after"`   // only greater addresses; applies within one network
+	Limit   int           `query:"limit"`   // 0: 50
+}
+
+// FoundDevices are devices in the order of their networks and addresses.
+type FoundDevices struct {
+	Devices []FoundDevice `json:"devices"`
+	More    bool          `json:"more"` // further devices match
+}
+
+// FoundDevice is a device in one of its networks.
+type FoundDevice struct {
+	Network     vl2.NetworkID `json:"network"`
+	NetworkName string        `json:"network_name"`
+	Device
+}
+
+var findDevices = declare("GET /v1/devices", "find devices", "Devices of all networks, or of one, by address or name", DeviceFinder.FindDevices)
+
+func (c *Client) FindDevices(ctx context.Context, q *DeviceQuery) (*FoundDevices, error) {
+	return findDevices.do(ctx, c, q)
 }
 
 // Controllers is implemented by a [Source] that serves the networks of further identities beside the root's own.

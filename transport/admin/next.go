@@ -9,6 +9,17 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// NextPlanet is the planet with the present endpoints of all members.
+type NextPlanet struct {
+	World    *vl1.World       `json:"-"`                 // unsigned, newer than the current one
+	Added    []netip.AddrPort `json:"added,omitzero"`    // to this root
+	Removed  []netip.AddrPort `json:"removed,omitzero"`  // from this root
+	LeftOut  []netip.AddrPort `json:"left_out,omitzero"` // did not fit
+	Unserved []string         `json:"unserved,omitzero"` // names of members without an endpoint in it
+}
+
+func (n *NextPlanet) Changed() bool { return len(n.Added)+len(n.Removed) > 0 }
+
 // Next returns the planet with the present endpoints of all members that have been up. Endpoints in the held planet keep their
 // order, new ones follow, and address families are interleaved. Next is a pure function, so a member that signs by itself and an
 // operator who signs offline get the same result. Its timestamp is now, but always newer than that of the held planet.
@@ -46,7 +57,6 @@ func Next(held *vl1.World, root vl1.Identity, members []Member, now time.Time) (
 	}
 	w := *held
 	w.Roots = slices.Clone(held.Roots)
-	w.Roots[at].Endpoints = old
 	if n.Changed() {
 		w.Roots[at].Endpoints = vl1.Interleave(slices.Concat(kept, n.Added))
 	}

@@ -1,12 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/pki"
 )
 
 // Operators is implemented by a [Source] that lets people and tools use the admin API from other machines, with a certificate.
@@ -50,6 +54,11 @@ type Caller struct {
 
 type callerKey struct{}
 
+// WithCaller returns a context for the requests of an operator, from another machine or from the web console.
+func WithCaller(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, c)
+}
+
 // CallerOf returns the operator behind a request. It returns false for a request through the unix socket.
 func CallerOf(ctx context.Context) (Caller, bool) {
 	c, ok := ctx.Value(callerKey{}).(Caller)
@@ -69,18 +78,20 @@ func (s *Server) RunRemote(ctx context.Context, l net.Listener, identify func(ne
 		case !ok:
 			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "this certificate does not belong to an operator, or was revoked", Hint: "create one on a member: rootctl operator create"})
 			return
-		case caller.ReadOnly && !looks(r):
+		case caller.ReadOnly && !allowsReadOnly(r):
 			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "operator " + caller.Name + " has read-only access", Hint: "create one with write access on a member: rootctl operator create, without --read-only"})
 			return
-		case !looks(r):
+		case !allowsReadOnly(r):
 			s.log.Info("change requested by an operator", "name", caller.Name, "source", r.RemoteAddr, "request", what)
 		}
-		s.mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, caller)))
+		s.mux.ServeHTTP(w, r.WithContext(WithCaller(r.Context(), caller)))
 	}), func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) })
 }
 
-// looks reports whether a request is open to read-only operators.
-func looks(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.Path != "/v1/snapshot" }
+// allowsReadOnly reports whether a request is open to read-only operators.
+func allowsReadOnly(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.URL.Path != "/v1/snapshot"
+}
 
 var (
 	operators      = plain("GET /v1/operators", "list operators", "Who may use this API from other machines", Operators.Operators).in("operators")
@@ -122,8 +133,10 @@ func (c *Client) unreachableRemote(err error) error {
 	if u, ok := err.(*url.Error); ok { //nolint:errorlint // it is always the outermost
 		e.Why = u.Err.Error()
 	}
-	if h := hintIn(err); h != "" {
-		e.Hint = h
+	if p, ok := errors.AsType[*pki.Error](err); ok {
+		e.Hint = cmp.Or(p.Hint, e.Hint)
+	} else if errors.Is(err, mux.ErrNotServed) {
+		e.Hint = "that member may run an older version of rootd"
 	}
 	return e
 }
@@ -131,7 +144,7 @@ func (c *Client) unreachableRemote(err error) error {
 func portOf(address string) string {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Sprintf("of %s", address)
+		return "of " + address
 	}
 	return port
 }

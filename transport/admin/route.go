@@ -33,7 +33,7 @@ type route struct {
 	request      reflect.Type
 	answer       string                         // Markdown
 	list         string                         // the answer is an object with this one field, so that others can be added
-	most         int64                          // bytes of the body
+	maxBody      int64                          // bytes of the body
 	long         bool                           // the body is an archive, which may take any time
 	handler      func(*Server) http.HandlerFunc // nil if the source does not answer this route
 }
@@ -41,39 +41,28 @@ type route struct {
 // routes holds every route that was declared.
 var routes []*route
 
-// maxSmall is the most bytes that the server reads of a body, where a route does not say otherwise.
-const maxSmall = 4 << 10
+// defaultMaxBody is the most bytes that the server reads of a body, where a route does not say otherwise.
+const defaultMaxBody = 4 << 10
 
 // declare adds a route that S answers. The pattern is one of [http.ServeMux].
 func declare[S, Q, A any](pattern, what, help string, answer func(S, context.Context, *Q) (A, error)) call[Q, A] {
-	r := newRoute[Q](pattern, what, help, "`"+typeName(reflect.TypeFor[A]())+"`")
-	r.handler = func(s *Server) http.HandlerFunc {
-		source, ok := s.source.(S)
-		if !ok {
-			return nil
+	var r *route
+	r = newRoute(pattern, what, help, "`"+typeName(reflect.TypeFor[A]())+"`", func(s *Server, source S, q *Q, w http.ResponseWriter, req *http.Request) error {
+		v, err := answer(source, req.Context(), q)
+		if err != nil {
+			if r.long { // a client reads the answer only after it has sent everything
+				_, _ = io.Copy(io.Discard, deadlineReader{req.Body, http.NewResponseController(w)})
+			}
+			return err
 		}
-		return func(w http.ResponseWriter, req *http.Request) {
-			q := new(Q)
-			if bad := r.read(w, req, q); bad != nil {
-				s.fail(w, bad)
-				return
-			}
-			v, err := answer(source, req.Context(), q)
-			if err != nil {
-				if r.long { // a client reads the answer once it has sent everything
-					_, _ = io.Copy(io.Discard, patientReader{req.Body, http.NewResponseController(w)})
-				}
-				s.fail(w, errorFor(r.title(req.PathValue), err))
-				return
-			}
-			s.record(r, req, q)
-			var body any = v
-			if r.list != "" {
-				body = map[string]any{r.list: v}
-			}
-			s.write(w, r.what, body)
+		s.record(r, req, q)
+		var body any = v
+		if r.list != "" {
+			body = map[string]any{r.list: v}
 		}
-	}
+		s.write(w, r.what, body)
+		return nil
+	})
 	return call[Q, A]{r}
 }
 
@@ -90,10 +79,20 @@ func value[S, Q, A any](pattern, what, help string, answer func(S, context.Conte
 	return declare(pattern, what, help, func(s S, ctx context.Context, q *Q) (A, error) { return answer(s, ctx, *q) })
 }
 
-// stream adds a route whose body or answer is too large for memory. It writes the answer itself, and returns an error if there is
-// none yet.
-func stream[S, Q any](pattern, what, help, answer string, serve func(*Server, S, *Q, http.ResponseWriter, *http.Request) error) call[Q, io.ReadCloser] {
-	r := newRoute[Q](pattern, what, help, answer)
+// serveFunc answers the request q. It returns an error only if it has not written anything yet.
+type serveFunc[S, Q any] func(s *Server, source S, q *Q, w http.ResponseWriter, req *http.Request) error
+
+// stream adds a GET route whose answer is too large for memory.
+func stream[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q]) call[Q, io.ReadCloser] {
+	return call[Q, io.ReadCloser]{newRoute(pattern, what, help, answer, serve)}
+}
+
+func newRoute[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q]) *route {
+	method, path, _ := strings.Cut(pattern, " ")
+	r := &route{method: method, path: path, what: what, help: help, request: reflect.TypeFor[Q](), answer: answer, maxBody: defaultMaxBody}
+	if r.request.Kind() == reflect.Struct {
+		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
+	}
 	r.handler = func(s *Server) http.HandlerFunc {
 		source, ok := s.source.(S)
 		if !ok {
@@ -105,19 +104,8 @@ func stream[S, Q any](pattern, what, help, answer string, serve func(*Server, S,
 				s.fail(w, bad)
 			} else if err := serve(s, source, q, w, req); err != nil {
 				s.fail(w, errorFor(r.title(req.PathValue), err))
-			} else {
-				s.record(r, req, q)
 			}
 		}
-	}
-	return call[Q, io.ReadCloser]{r}
-}
-
-func newRoute[Q any](pattern, what, help, answer string) *route {
-	method, path, _ := strings.Cut(pattern, " ")
-	r := &route{method: method, path: path, what: what, help: help, request: reflect.TypeFor[Q](), answer: answer, most: maxSmall}
-	if r.request.Kind() == reflect.Struct {
-		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
 	}
 	routes = append(routes, r)
 	return r
@@ -131,7 +119,7 @@ func (c call[Q, A]) in(field string) call[Q, A] {
 
 // limit sets the most bytes of the body.
 func (c call[Q, A]) limit(n int64) call[Q, A] {
-	c.most = n
+	c.maxBody = n
 	return c
 }
 
@@ -191,7 +179,7 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	}
 	v := reflect.ValueOf(q).Elem()
 	if r.isBody() {
-		b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.most))
+		b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
 		if err != nil {
 			return refuse(err.Error())
 		}
@@ -217,10 +205,10 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 		case name != "":
 			text = query.Get(name)
 		case f.Type == reflect.TypeFor[io.Reader](): // the source reads it
-			field.Set(reflect.ValueOf(patientReader{req.Body, http.NewResponseController(w)}))
+			field.Set(reflect.ValueOf(deadlineReader{req.Body, http.NewResponseController(w)}))
 			continue
 		case f.Tag.Get("body") != "":
-			b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.most))
+			b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
 			if err != nil {
 				return refuse(err.Error())
 			}
@@ -239,17 +227,17 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	return nil
 }
 
-// patience is the longest pause of the other side of a long body.
-const patience = time.Minute
+// maxPause is the longest pause of the other side of a long body.
+const maxPause = time.Minute
 
-// patientReader gives each read its own deadline.
-type patientReader struct {
+// deadlineReader gives each read its own deadline.
+type deadlineReader struct {
 	r  io.Reader
 	rc *http.ResponseController
 }
 
-func (p patientReader) Read(b []byte) (int, error) {
-	if err := p.rc.SetReadDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+func (p deadlineReader) Read(b []byte) (int, error) {
+	if err := p.rc.SetReadDeadline(time.Now().Add(maxPause)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	return p.r.Read(b)

@@ -177,14 +177,14 @@ func (p *rulePlaces) judge(f *vl2.Frame, from *Device) (passes bool, why string)
 			at = "receiver"
 		}
 		v := vl2.Evaluate(p.n.Rules, f, inbound)
-		text := at + ": " + p.text(v)
+		text := p.text(v)
 		if v.Action == vl2.ActionBreak {
 			if v.Action, text = p.capabilities(f, from, inbound); text == "" {
 				text = "no rule accepts it"
 			}
-			text = at + ": " + text
 		}
-		if why = text; v.Action == vl2.ActionDrop || v.Action == vl2.ActionBreak {
+		why = at + ": " + text
+		if v.Action == vl2.ActionDrop || v.Action == vl2.ActionBreak {
 			return false, why
 		}
 	}

@@ -155,22 +155,29 @@ func servePeers(_ *Server, from Source, f *PeerFilter, w http.ResponseWriter, r 
 	if len(f.Prefix) > 2*vl1.AddressLen || strings.Trim(f.Prefix, "0123456789abcdef") != "" {
 		return &Error{Status: http.StatusBadRequest, Why: fmt.Sprintf("prefix %q is not the beginning of an address (up to ten hexadecimal digits)", f.Prefix)}
 	}
+	writeLines(w, "list peers", f.Limit, func(yield func(line) error) error {
+		return from.Peers(r.Context(), *f, func(p *Peer) error { return yield(line{Peer: p}) })
+	})
+	return nil
+}
+
+// writeLines writes the lines that list yields, up to limit (0: all). The last line has their number, or the error.
+func writeLines(w http.ResponseWriter, what string, limit int, list func(yield func(line) error) error) {
 	w.Header().Set("Content-Type", "application/jsonl")
 	enc := json.NewEncoder(w)
 	n := 0
-	err := from.Peers(r.Context(), *f, func(p *Peer) error {
-		if f.Limit > 0 && n == f.Limit {
+	err := list(func(l line) error {
+		if limit > 0 && n == limit {
 			return errLimit
 		}
 		n++
-		return enc.Encode(line{Peer: p})
+		return enc.Encode(l)
 	})
 	last := line{End: &end{Count: n}}
 	if err != nil && !errors.Is(err, errLimit) {
-		last = line{Error: errorFor("list peers", err)}
+		last = line{Error: errorFor(what, err)}
 	}
 	_ = enc.Encode(last) // the client may have disconnected
-	return nil
 }
 
 // write answers with v as JSON.

@@ -55,7 +55,7 @@ type snapshotRequest struct {
 var (
 	snapshot = stream("GET /v1/snapshot", "take snapshot", "The whole state; with stale, as this member has it", "a line `SnapshotHead`, then the state",
 		func(s *Server, from Snapshots, q *snapshotRequest, w http.ResponseWriter, r *http.Request) error {
-			out := &patientWriter{w: w, rc: http.NewResponseController(w)}
+			out := &deadlineWriter{w: w, rc: http.NewResponseController(w)}
 			err := from.Snapshot(r.Context(), q.Stale, out)
 			if err != nil && out.begun {
 				s.log.Warn("admin request failed", "request", "take snapshot", "error", err)
@@ -67,19 +67,19 @@ var (
 	noteBackup = value("POST /v1/backups", "note backup", "Record a verified backup in the log", Snapshots.NoteBackup)
 )
 
-// patientWriter gives each write its own deadline. A state that a client does not read occupies memory.
-type patientWriter struct {
+// deadlineWriter gives each write its own deadline. A state that a client does not read occupies memory.
+type deadlineWriter struct {
 	w     http.ResponseWriter
 	rc    *http.ResponseController
 	begun bool
 }
 
-func (p *patientWriter) Write(b []byte) (int, error) {
+func (p *deadlineWriter) Write(b []byte) (int, error) {
 	if !p.begun {
 		p.w.Header().Set("Content-Type", "application/octet-stream")
 		p.begun = true
 	}
-	if err := p.rc.SetWriteDeadline(time.Now().Add(patience)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := p.rc.SetWriteDeadline(time.Now().Add(maxPause)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	return p.w.Write(b)
@@ -105,8 +105,8 @@ func (c *Client) Snapshot(ctx context.Context, stale bool) (*SnapshotHead, io.Re
 }
 
 type stateBody struct {
-	r    *bufio.Reader
-	body io.Closer
+	r *bufio.Reader
+	io.Closer
 }
 
 func (s stateBody) Read(b []byte) (int, error) {
@@ -116,8 +116,6 @@ func (s stateBody) Read(b []byte) (int, error) {
 	}
 	return n, err
 }
-
-func (s stateBody) Close() error { return s.body.Close() }
 
 // NoteBackup records a verified backup in the log.
 func (c *Client) NoteBackup(ctx context.Context, b Backup) (*Backups, error) {

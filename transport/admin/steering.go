@@ -213,7 +213,7 @@ type GeoMember struct {
 	Differs  bool      `json:"differs"`        // most members have another one
 }
 
-type geoQuestion struct {
+type geoQuery struct {
 	IP     netip.Addr `path:"ip"`
 	Member string     `query:"member"`
 }
@@ -221,7 +221,7 @@ type geoQuestion struct {
 var (
 	geoStatus = plain("GET /v1/geo", "geo status", "Geo databases and positions of the members", Geo.GeoStatus)
 	geoLookup = declare("GET /v1/geo/lookup/{ip}", "locate {ip}", "Where an address is, and how the member knows",
-		func(s Geo, ctx context.Context, q *geoQuestion) (*GeoPlace, error) {
+		func(s Geo, ctx context.Context, q *geoQuery) (*GeoPlace, error) {
 			return s.GeoLookup(ctx, q.IP, q.Member)
 		})
 )
@@ -231,5 +231,5 @@ func (c *Client) GeoStatus(ctx context.Context) (*GeoStatus, error) {
 }
 
 func (c *Client) GeoLookup(ctx context.Context, ip netip.Addr, member string) (*GeoPlace, error) {
-	return geoLookup.do(ctx, c, &geoQuestion{ip, member})
+	return geoLookup.do(ctx, c, &geoQuery{ip, member})
 }
