@@ -110,7 +110,7 @@ func newAccessPreview(e *env) *cobra.Command {
 		ValidArgs: []string{"everybody", "networks", "list"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			effect, err := e.rootd().ChangeAccess(cmd.Context(), &admin.AccessChange{Mode: args[0], DryRun: true})
-			return e.print(effect, err, func() { e.printRefused(cmd.Context(), effect) })
+			return e.print(effect, err, func() { e.printf("%s", e.refusedText(cmd.Context(), effect)) })
 		},
 	}
 }
@@ -124,7 +124,7 @@ func changeAccess(ctx context.Context, e *env, c *admin.AccessChange, yes bool) 
 			return err
 		}
 		if len(plan.Refused)+len(plan.Unasked) > 0 {
-			fmt.Fprint(e.stderr, refusedText(plan, e.namesOf(ctx, plan.Refused)))
+			fmt.Fprint(e.stderr, e.refusedText(ctx, plan))
 			if err := e.confirm("Change access?"); err != nil {
 				return err
 			}
@@ -141,15 +141,12 @@ func changeAccess(ctx context.Context, e *env, c *admin.AccessChange, yes bool) 
 	})
 }
 
-func (e *env) printRefused(ctx context.Context, effect *admin.AccessEffect) {
-	e.printf("%s", refusedText(effect, e.namesOf(ctx, effect.Refused)))
-}
-
 // listedRefused is how many devices a preview lists.
 const listedRefused = 20
 
 // refusedText describes the devices that a change would refuse.
-func refusedText(a *admin.AccessEffect, names map[vl1.Address]string) string {
+func (e *env) refusedText(ctx context.Context, a *admin.AccessEffect) string {
+	names := e.namesOf(ctx, a.Refused)
 	var b strings.Builder
 	n := len(a.Refused)
 	fmt.Fprintf(&b, "%s now would be refused\n", plural(n, "device that relays", "devices that relay"))

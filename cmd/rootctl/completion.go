@@ -3,7 +3,6 @@ package main
 import "github.com/spf13/cobra"
 
 func newCompletion(e *env) *cobra.Command {
-	shells := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
 		Short: "Generate a shell completion script",
@@ -11,7 +10,7 @@ func newCompletion(e *env) *cobra.Command {
 			"  rootctl completion zsh > \"${fpath[1]}/_rootctl\"\n" +
 			"  rootctl completion fish > ~/.config/fish/completions/rootctl.fish",
 		Args:      wantArgs("SHELL"),
-		ValidArgs: shells,
+		ValidArgs: []string{"bash", "zsh", "fish", "powershell"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			root := cmd.Root()
 			switch args[0] {

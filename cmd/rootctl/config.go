@@ -52,13 +52,8 @@ func newConfigGet(e *env) *cobra.Command {
 				return err
 			}
 			for _, s := range list {
-				switch {
-				case s.Key != args[0]:
-				case e.output == "json":
-					return e.printJSON(s)
-				default:
-					e.printf("%s\n", s.Value)
-					return nil
+				if s.Key == args[0] {
+					return e.print(s, nil, func() { e.printf("%s\n", s.Value) })
 				}
 			}
 			return &userError{what: "unknown setting " + args[0], hint: "see rootctl config list"}

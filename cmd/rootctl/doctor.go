@@ -103,7 +103,7 @@ func (e *env) printDoctor(r *doctor.Report) {
 			answer = fmt.Sprintf("%.3g ms", at.RTTMillis)
 		}
 		if at.Planet != 0 {
-			planet = time.UnixMilli(int64(at.Planet)).UTC().Format("2006-01-02 15:04:05Z")
+			planet = stamp(time.UnixMilli(int64(at.Planet)))
 		}
 		row(at.Root.String(), at.Endpoint.String(), answer, orDash(at.Member), orDash(at.Version), orDash(planet))
 	}

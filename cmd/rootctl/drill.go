@@ -17,7 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
-	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
@@ -191,15 +191,15 @@ type drill struct {
 
 func (d *drill) run(ctx context.Context, file string) error {
 	d.began = time.Now()
-	d.line.count("drill: verifying the archive")
-	if err := d.verify(file); err != nil {
+	v, err := d.e.verify(file, nil)
+	if err != nil {
 		return err
 	}
+	d.out.Meta, d.out.Contents = v.Meta, v.state.Contents().String()
 	d.out.Verified = time.Since(d.began).Seconds()
 	d.out.RPO = d.e.now().Sub(d.out.Meta.Created).Seconds()
 	d.line.count("drill: restoring")
-	args := []string{"init", "--from", file, "--yes"}
-	args = append(args, d.o.secretFlags()...)
+	args := append([]string{"init", "--from", file, "--yes"}, d.o.secretFlags()...)
 	if err := d.rootctl(ctx, 1, args...); err != nil {
 		return err
 	}
@@ -231,21 +231,6 @@ func (d *drill) run(ctx context.Context, file string) error {
 	return nil
 }
 
-// verify reads the archive and the state that the restore must produce.
-func (d *drill) verify(file string) error {
-	a, closer, err := d.e.archive(file, io.Discard)
-	if err != nil {
-		return err
-	}
-	defer closer()
-	var st *fsm.State
-	if err := a.Peers(func(s *fsm.State) error { st = s; return nil }, nil); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	d.out.Meta, d.out.Contents = a.Meta(), st.Contents().String()
-	return nil
-}
-
 func (d *drill) member(n int) string { return filepath.Join(d.dir, fmt.Sprint("m", n)) }
 
 func (d *drill) address(n, port int) netip.AddrPort {
@@ -260,7 +245,7 @@ const (
 )
 
 func (d *drill) client(n int) *admin.Client {
-	return admin.NewClient(filepath.Join(d.member(n), "admin.sock"))
+	return admin.NewClient(filepath.Join(d.member(n), datadir.FileSocket))
 }
 
 const thisProgram = "/proc/self/exe" // even if an upgrade has replaced the file
@@ -275,7 +260,10 @@ func (d *drill) rootctl(ctx context.Context, n int, args ...string) error {
 	}
 	defer p.Kill()
 	if code, err := p.Wait(ctx); err != nil || code != 0 {
-		d.tell(p.Output())
+		const shown = 2000 // bytes at the end of the output
+		output := p.Output()
+		d.line.done()
+		d.e.note("%s", strings.TrimSpace(output[max(0, len(output)-shown):]))
 		return fmt.Errorf("rootctl %s for member %d: %w", args[0], n, cmp.Or(err, fmt.Errorf("exit code %d", code)))
 	}
 	return nil
@@ -328,12 +316,6 @@ func (d *drill) stop() {
 	for _, m := range d.members {
 		m.Kill() // the data is temporary
 	}
-}
-
-func (d *drill) tell(output string) {
-	const most = 2000
-	d.line.done()
-	d.e.note("%s", strings.TrimSpace(output[max(0, len(output)-most):]))
 }
 
 func (d *drilled) print(e *env) {

@@ -102,11 +102,8 @@ func run(ctx context.Context, e *env, args []string) int {
 		root.SetArgs(args)
 		cmd, err = root.ExecuteContextC(ctx)
 	}
-	switch {
-	case err == nil:
+	if err == nil {
 		return exitOK
-	case errors.Is(err, errToldAlready):
-		return exitFailed
 	}
 	if code, ok := errors.AsType[exitCode](err); ok {
 		return int(code)
@@ -159,9 +156,6 @@ func values(root *cobra.Command, args []string) ([]string, *cobra.Command, error
 	}
 	return args, cmd, nil
 }
-
-// errToldAlready means that a child process failed and has printed the reason.
-var errToldAlready = errors.New("told already")
 
 // longHex matches keys. Error messages hide them, because a user may have passed a secret by mistake.
 var longHex = regexp.MustCompile("[0-9a-fA-F]{64,}")

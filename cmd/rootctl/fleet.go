@@ -25,7 +25,8 @@ type fleetClients struct {
 	fleet   *rollout.Fleet
 	clients map[string][]*admin.Client // by cluster, in the order of the file
 	prober  *probe.Prober
-	greeted sync.Map // endpoints that got a HELLO of the prober
+	timeout time.Duration // of a call
+	greeted sync.Map      // endpoints that got a HELLO of the prober
 }
 
 func openFleet(e *env, path string) (*fleetClients, error) {
@@ -36,7 +37,7 @@ func openFleet(e *env, path string) (*fleetClients, error) {
 	if err != nil {
 		return nil, &userError{err: err, hint: "rootctl help fleet.md shows the format"}
 	}
-	c := &fleetClients{fleet: f, clients: map[string][]*admin.Client{}, prober: probe.New(nil)}
+	c := &fleetClients{fleet: f, clients: map[string][]*admin.Client{}, prober: probe.New(nil), timeout: e.timeout}
 	for _, o := range f.Clusters {
 		cert := cmp.Or(o.Cert, e.pass)
 		for _, at := range o.Admin {
@@ -60,9 +61,9 @@ func (c *fleetClients) close() {
 }
 
 // inCluster calls f with the members of a cluster in turn, until one answers that is not cut off from its leader.
-func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f func(context.Context, *admin.Client) (T, error)) (v T, err error) {
+func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f func(*admin.Client) (T, error)) (v T, err error) {
 	for _, client := range c.clients[cluster] {
-		if v, err = f(ctx, client); err == nil || ctx.Err() != nil || !admin.Elsewhere(err) {
+		if v, err = f(client); err == nil || ctx.Err() != nil || !admin.Elsewhere(err) {
 			return v, err
 		}
 	}
@@ -81,9 +82,9 @@ type sight struct {
 }
 
 // look gets the state of a cluster from a member, if possible from one that has a leader, and sends HELLOs to its endpoints.
-func (c *fleetClients) look(ctx context.Context, e *env, cluster string) (*sight, error) {
+func (c *fleetClients) look(ctx context.Context, cluster string) (*sight, error) {
 	var best *sight
-	_, err := inCluster(ctx, c, cluster, func(ctx context.Context, a *admin.Client) (*sight, error) {
+	_, err := inCluster(ctx, c, cluster, func(a *admin.Client) (*sight, error) {
 		s, quorum, err := sightOf(ctx, a, cluster)
 		if err != nil {
 			return nil, err
@@ -99,7 +100,7 @@ func (c *fleetClients) look(ctx context.Context, e *env, cluster string) (*sight
 	if best == nil {
 		return nil, err
 	}
-	problems := c.problems(ctx, e, cluster)
+	problems := c.problems(ctx, cluster)
 	for i := range best.Members {
 		m := &best.Members[i]
 		m.Problems = problems[m.Name]
@@ -154,13 +155,13 @@ func sightOf(ctx context.Context, a *admin.Client, cluster string) (*sight, bool
 
 // problems returns the problems that the members in the fleet file report, by member. Members that do not answer are skipped,
 // because the others report them.
-func (c *fleetClients) problems(ctx context.Context, e *env, cluster string) map[string][]string {
+func (c *fleetClients) problems(ctx context.Context, cluster string) map[string][]string {
 	found := map[string][]string{}
 	var mu sync.Mutex // guards found
 	var wg sync.WaitGroup
 	for _, client := range c.clients[cluster] {
 		wg.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, min(e.timeout, 3*time.Second))
+			ctx, cancel := context.WithTimeout(ctx, min(c.timeout, 3*time.Second))
 			defer cancel()
 			if s, err := client.Status(ctx); err == nil {
 				mu.Lock()
@@ -215,7 +216,7 @@ func (c *fleetClients) hello(ctx context.Context, root vl1.Identity, at netip.Ad
 
 // active returns the number of active peers that are attached to members that are up.
 func (c *fleetClients) active(ctx context.Context, s *sight) (n int, err error) {
-	all, err := inCluster(ctx, c, s.Cluster, func(ctx context.Context, a *admin.Client) (map[string]int, error) { return a.Active(ctx) })
+	all, err := inCluster(ctx, c, s.Cluster, func(a *admin.Client) (map[string]int, error) { return a.Active(ctx) })
 	for _, k := range all {
 		n += k
 	}
@@ -268,7 +269,7 @@ func newFleetStatus(e *env) *cobra.Command {
 			ill := 0
 			for _, o := range c.fleet.Clusters {
 				s := clusterStatus{Cluster: o.Name, Wrong: []string{}, Members: []memberStatus{}}
-				seen, err := c.look(cmd.Context(), e, o.Name)
+				seen, err := c.look(cmd.Context(), o.Name)
 				if err != nil {
 					s.Wrong = append(s.Wrong, err.Error())
 				} else {

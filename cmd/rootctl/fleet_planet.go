@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,19 +19,8 @@ func newFleetPlanet(e *env) *cobra.Command {
 		newFleetPlanetShow(e), newFleetPlanetPrepare(e), newFleetPlanetPublish(e))
 }
 
-func (c *fleetClients) planets(ctx context.Context) (all []heldPlanet, err error) {
-	for _, o := range c.fleet.Clusters {
-		h, err := inCluster(ctx, c, o.Name, func(ctx context.Context, a *admin.Client) (heldPlanet, error) { return planetFrom(ctx, a, o.Name) })
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, h)
-	}
-	return all, nil
-}
-
 // wrongPlanets returns what is wrong with the planets of the fleet: differences between clusters, and missing or outdated endpoints.
-func wrongPlanets(all []heldPlanet, e *env) (wrong []string) {
+func wrongPlanets(all []heldPlanet, now time.Time) (wrong []string) {
 	for i := range all {
 		h := &all[i]
 		if first := &all[0]; h.world.ID != first.world.ID || h.world.UpdateKey != first.world.UpdateKey {
@@ -39,7 +29,7 @@ func wrongPlanets(all []heldPlanet, e *env) (wrong []string) {
 		} else if h.planet.Fingerprint != first.planet.Fingerprint {
 			wrong = append(wrong, fmt.Sprintf("%s hands out version %d, %s version %d: the newer one reaches the other within two minutes", first.cluster, first.world.Timestamp, h.cluster, h.world.Timestamp))
 		}
-		next, err := admin.Next(h.world, h.root, h.members, e.now())
+		next, err := admin.Next(h.world, h.root, h.members, now)
 		if err != nil {
 			wrong = append(wrong, fmt.Sprintf("%s: %v", h.cluster, err))
 			continue
@@ -72,7 +62,7 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 		Example: "  rootctl fleet planet show --fleet fleet.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.withPlanets(cmd.Context(), path, func(_ *fleetClients, all []heldPlanet) error {
-				wrong := wrongPlanets(all, e)
+				wrong := wrongPlanets(all, e.now())
 				out := []fleetPlanet{}
 				for _, h := range all {
 					out = append(out, fleetPlanet{h.cluster, h.root.Address, h.planet.PlanetSummary})
@@ -114,9 +104,11 @@ func (e *env) withPlanets(ctx context.Context, path string, f func(*fleetClients
 		return err
 	}
 	defer c.close()
-	all, err := c.planets(ctx)
-	if err != nil {
-		return err
+	all := make([]heldPlanet, len(c.fleet.Clusters))
+	for i, o := range c.fleet.Clusters {
+		if all[i], err = inCluster(ctx, c, o.Name, func(a *admin.Client) (heldPlanet, error) { return planetFrom(ctx, a, o.Name) }); err != nil {
+			return err
+		}
 	}
 	return f(c, all)
 }
@@ -131,7 +123,7 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 		Example: "  rootctl fleet planet prepare --fleet fleet.toml --out planet.new\n  rootctl planet sign planet.new --key planet.key\n  rootctl fleet planet publish planet.new --fleet fleet.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.withPlanets(cmd.Context(), path, func(_ *fleetClients, all []heldPlanet) error {
-				held, next, err := nextFleetPlanet(all, e)
+				held, next, err := nextFleetPlanet(all, e.now())
 				if err != nil {
 					return err
 				}
@@ -157,10 +149,10 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 
 // nextFleetPlanet returns the newest planet of the fleet, and the next one with the endpoints of all members, or nil if nothing
 // changes.
-func nextFleetPlanet(all []heldPlanet, e *env) (held, next *vl1.World, err error) {
+func nextFleetPlanet(all []heldPlanet, now time.Time) (held, next *vl1.World, err error) {
 	for _, h := range all {
 		if held != nil && (h.world.ID != held.ID || h.world.UpdateKey != held.UpdateKey) {
-			return nil, nil, &userError{what: wrongPlanets(all, e)[0], hint: "make them roots of one planet first: rootctl planet make --root A --root B"}
+			return nil, nil, &userError{what: wrongPlanets(all, now)[0], hint: "make them roots of one planet first: rootctl planet make --root A --root B"}
 		}
 		if held == nil || h.world.Timestamp > held.Timestamp {
 			held = h.world
@@ -169,7 +161,7 @@ func nextFleetPlanet(all []heldPlanet, e *env) (held, next *vl1.World, err error
 	next = held
 	changed := false
 	for _, h := range all {
-		if !slices.ContainsFunc(next.Roots, func(r vl1.Root) bool { return r.Identity == h.root }) {
+		if !hasRoot(next, h.root) {
 			w := *next
 			w.Roots = append(slices.Clone(next.Roots), vl1.Root{Identity: h.root})
 			if len(w.Roots) > vl1.MaxRoots {
@@ -177,7 +169,7 @@ func nextFleetPlanet(all []heldPlanet, e *env) (held, next *vl1.World, err error
 			}
 			next, changed = &w, true
 		}
-		n, err := admin.Next(next, h.root, h.members, e.now())
+		n, err := admin.Next(next, h.root, h.members, now)
 		if err != nil {
 			return nil, nil, fmt.Errorf("cluster %s: %w", h.cluster, err)
 		}
@@ -222,7 +214,7 @@ func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPla
 	}
 	fingerprint := describe(w, raw).Fingerprint
 	for _, h := range all {
-		if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == h.root }) {
+		if !hasRoot(w, h.root) {
 			return &userError{what: fmt.Sprintf("%s does not name the root %s of cluster %s: its clients would leave it; nothing was published", name, h.root.Address, h.cluster), hint: "rootctl fleet planet prepare makes one for all"}
 		}
 		if err := h.world.ReplacedBy(w); err != nil && h.planet.Fingerprint != fingerprint {
@@ -234,7 +226,7 @@ func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPla
 			e.note("%s has it already", h.cluster)
 			continue
 		}
-		p, err := inCluster(ctx, c, h.cluster, func(ctx context.Context, a *admin.Client) (*admin.Planet, error) {
+		p, err := inCluster(ctx, c, h.cluster, func(a *admin.Client) (*admin.Planet, error) {
 			p, err := a.PublishPlanet(ctx, raw)
 			if now, lookErr := a.Planet(ctx); err != nil && lookErr == nil && now.Fingerprint == fingerprint {
 				return now, nil // it got the planet from the other cluster meanwhile

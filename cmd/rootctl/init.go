@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -56,7 +55,7 @@ func newInit(e *env) *cobra.Command {
 			if o.from.given() {
 				return usageError("--address, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes go with --from")
 			}
-			return initialize(cmd.Context(), e, &o)
+			return initialize(e, &o)
 		},
 	}
 	f := c.Flags()
@@ -92,7 +91,7 @@ type initResult struct {
 	Warnings    []string         `json:"warnings,omitzero"`
 }
 
-func initialize(_ context.Context, e *env, o *initOptions) error {
+func initialize(e *env, o *initOptions) error {
 	var from *takeover
 	if o.identity != "" {
 		var err error
@@ -123,17 +122,15 @@ func initialize(_ context.Context, e *env, o *initOptions) error {
 		}
 		warnings = append(warnings, from.warnings...)
 	}
-	own := ownEndpoints(d)
+	own := rootEndpoints(d.Planet, d.Identity.Identity)
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
-	if !d.Created && (len(o.endpoints) > 0 || o.second.text != "") && !sameEndpoints(o.second.compared(own), o.second.compared(opts.Endpoints)) {
+	if !d.Created && (len(o.endpoints) > 0 || o.second.text != "") && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
 		warnings = append(warnings, "the planet is there already and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
 	}
 	if e.output == "json" {
-		if from == nil {
-			from = &takeover{}
-		}
+		from = cmp.Or(from, &takeover{})
 		return e.printJSON(initResult{
 			DataDir: d.Path, Created: d.Created, Name: d.Meta.Name, Cluster: d.Meta.Cluster, ClusterName: d.Meta.ClusterLabel(), Address: d.Identity.Address,
 			Identity: d.Identity.Identity.String(), WorldID: worldID(d.Planet.ID), Timestamp: d.Planet.Timestamp,
@@ -154,13 +151,10 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 	if len(o.cluster) > 64 || !utf8.ValidString(o.cluster) {
 		return opts, nil, usageError("--cluster: up to 64 bytes of text")
 	}
-	if opts.Name == "" {
-		opts.Name = hostName()
-	}
-	if !join.ValidName(opts.Name) {
-		return opts, nil, usageError("--name %q: up to 63 letters, digits, dots and dashes, beginning with a letter or digit", opts.Name)
-	}
 	var err error
+	if opts.Name, err = memberName(o.name); err != nil {
+		return opts, nil, err
+	}
 	if o.worldID != "" {
 		if opts.WorldID, err = parseWorldID(o.worldID); err != nil {
 			return opts, nil, err
@@ -207,30 +201,28 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 		opts.Planet = raw
 		return opts, warnings, nil
 	}
-	if len(o.endpoints) == 0 {
-		opts.Endpoints, warnings, err = guessEndpoints()
-		for i, ep := range opts.Endpoints {
-			opts.Endpoints[i] = netip.AddrPortFrom(ep.Addr(), port)
-		}
-	} else if opts.Endpoints, err = parseEndpoints(strings.Join(o.endpoints, ",")); err == nil {
-		opts.Endpoints = vl1.Interleave(opts.Endpoints)
-		warnings = datadir.EndpointWarnings(opts.Endpoints)
-	}
-	if err != nil {
+	if opts.Endpoints, warnings, err = chooseEndpoints(o.endpoints, port); err != nil {
 		return opts, nil, err
 	}
 	opts.Endpoints, err = o.second.extend(opts.Endpoints, e.terminal())
 	return opts, warnings, err
 }
 
-func guessEndpoints() ([]netip.AddrPort, []string, error) {
+// chooseEndpoints returns the given endpoints. Without any, it guesses them from the network interfaces, with the port.
+func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, warnings []string, err error) {
+	if len(given) > 0 {
+		if endpoints, err = parseEndpoints(strings.Join(given, ",")); err != nil {
+			return nil, nil, err
+		}
+		endpoints = vl1.Interleave(endpoints)
+		return endpoints, datadir.EndpointWarnings(endpoints), nil
+	}
 	addrs, err := datadir.InterfaceAddrs()
 	if err != nil {
 		return nil, nil, err
 	}
-	listen := []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), defaultPort), netip.AddrPortFrom(netip.IPv6Unspecified(), defaultPort)}
-	endpoints, warnings := datadir.GuessEndpoints(listen, addrs)
-	if len(endpoints) == 0 {
+	listen := []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), port), netip.AddrPortFrom(netip.IPv6Unspecified(), port)}
+	if endpoints, warnings = datadir.GuessEndpoints(listen, addrs); len(endpoints) == 0 {
 		return nil, nil, &userError{what: "no address found where clients could reach this machine", hint: "name one: --endpoint ADDRESS:9993"}
 	}
 	return endpoints, warnings, nil
@@ -279,24 +271,21 @@ func (e *env) printNext(d *datadir.Dir, from *takeover, given bool) {
 	}
 }
 
-func ownEndpoints(d *datadir.Dir) []netip.AddrPort {
-	for _, r := range d.Planet.Roots {
-		if r.Identity == d.Identity.Identity {
-			return r.Endpoints
-		}
-	}
-	return nil
-}
-
 // defaultPort is the UDP port of ZeroTier.
 const defaultPort = 9993
 
-func hostName() string {
-	name, err := os.Hostname()
-	if err != nil || !join.ValidName(name) {
-		return "m1"
+// memberName checks the name of a new member. The default is the host name.
+func memberName(given string) (string, error) {
+	if given == "" {
+		if host, err := os.Hostname(); err == nil && join.ValidName(host) {
+			return host, nil
+		}
+		return "m1", nil
 	}
-	return name
+	if !join.ValidName(given) {
+		return "", usageError("--name %q: up to 63 letters, digits, dots and dashes, beginning with a letter or digit", given)
+	}
+	return given, nil
 }
 
 // worldID formats the ID of a world.

@@ -39,7 +39,7 @@ func (o *initFrom) flags(c *cobra.Command) {
 
 // given reports whether any of them is set.
 func (o *initFrom) given() bool {
-	return o.address != "" || o.ca != "" || o.unseal != keyOptions{} || o.dryRun || o.force || o.yes
+	return o.address != "" || o.ca != "" || o.unseal.given() || o.dryRun || o.force || o.yes
 }
 
 func initializeFrom(ctx context.Context, e *env, o initOptions) error {

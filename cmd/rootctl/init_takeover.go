@@ -24,7 +24,7 @@ import (
 // takeover is what init reads from the home directory of the zerotier-one that the new root replaces.
 type takeover struct {
 	identity string   // file
-	planet   string   // file; "": none
+	planet   string   // file; it may be missing
 	port     uint16   // on which it listened; 0: unknown
 	moons    []string // files
 	peers    []byte   // records as [packetpath.DecodeKnownPeers] reads them, the latest first
@@ -54,10 +54,7 @@ func readTakeover(path string) (*takeover, error) {
 	} else {
 		path = filepath.Join(dir, datadir.FileSecret)
 	}
-	t := &takeover{identity: path}
-	if planet := filepath.Join(dir, datadir.FilePlanet); exists(planet) {
-		t.planet = planet
-	}
+	t := &takeover{identity: path, planet: filepath.Join(dir, datadir.FilePlanet)}
 	if port := readNumber(filepath.Join(dir, ztPort)); port <= math.MaxUint16 {
 		t.port = uint16(port)
 	}
@@ -152,11 +149,8 @@ func (t *takeover) readPeers(dir string) error {
 
 // usePlanet returns the planet file if it lists this root, because clients have that planet already. Other planets are ignored.
 func (t *takeover) usePlanet(self vl1.Identity) string {
-	if t.planet == "" {
-		return ""
-	}
 	w, _, err := readWorld(t.planet)
-	if err != nil || !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == self }) {
+	if err != nil || !hasRoot(w, self) {
 		return ""
 	}
 	return t.planet

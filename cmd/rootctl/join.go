@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -135,17 +134,11 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 
 // place returns the endpoints of a new member. It fills in the name and the address if they are not given.
 func (e *env) place(name, address *string, given []string, second *secondPort, person bool) (endpoints []netip.AddrPort, err error) {
-	if *name = cmp.Or(*name, hostName()); !join.ValidName(*name) {
-		return nil, usageError("--name %q: up to 63 letters, digits, dots and dashes, beginning with a letter or digit", *name)
+	if *name, err = memberName(*name); err != nil {
+		return nil, err
 	}
-	var warnings []string
-	if len(given) > 0 {
-		if endpoints, err = parseEndpoints(strings.Join(given, ",")); err != nil {
-			return nil, err
-		}
-		endpoints = vl1.Interleave(endpoints)
-		warnings = datadir.EndpointWarnings(endpoints)
-	} else if endpoints, warnings, err = guessEndpoints(); err != nil {
+	endpoints, warnings, err := chooseEndpoints(given, defaultPort)
+	if err != nil {
 		return nil, err
 	}
 	if endpoints, err = second.extend(endpoints, person); err != nil {
@@ -175,11 +168,11 @@ func (e *env) exchange(ctx context.Context, o *joinOptions, token *join.Token, k
 	defer line.done()
 	r.Note = line.set
 	if !o.force {
-		close, err := answerProbes(ctx, &r)
+		stop, err := answerProbes(ctx, &r)
 		if err != nil {
 			return nil, err
 		}
-		defer close()
+		defer stop()
 	}
 	if o.dryRun || !o.yes && e.terminal() {
 		plan := r
@@ -295,7 +288,8 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 	if !running && o.start {
 		cmd := exec.CommandContext(ctx, "systemctl", "enable", "--now", "rootd")
 		if out, err := cmd.CombinedOutput(); err != nil {
-			return &userError{what: "systemctl enable --now rootd", err: fmt.Errorf("%w: %s", err, firstLine(out)), hint: "look at journalctl -u rootd; then run the same rootctl join again"}
+			firstLine, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
+			return &userError{what: "systemctl enable --now rootd", err: fmt.Errorf("%w: %s", err, firstLine), hint: "look at journalctl -u rootd; then run the same rootctl join again"}
 		}
 	} else if !running && table {
 		e.printf("\nNext: start it:  systemctl enable --now rootd    (or: rootd -data-dir %s)\n", d.Path)
@@ -324,11 +318,6 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 	e.printMembers(m)
 	e.planetHint(ctx, d.Planet)
 	return nil
-}
-
-func firstLine(b []byte) string {
-	line, _, _ := strings.Cut(strings.TrimSpace(string(b)), "\n")
-	return line
 }
 
 func (e *env) answers(ctx context.Context) bool {
@@ -427,12 +416,12 @@ func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	}
 	members := []admin.Member{}
 	for _, m := range p.Members {
+		if p.Again && m.ID == p.Member {
+			continue
+		}
 		member := admin.Member{ID: uint16(m.ID), Name: m.Name, Endpoints: m.Endpoints}
 		if m.Status != admin.StatusJoining {
 			member.Epoch = 1
-		}
-		if p.Again && m.ID == p.Member {
-			continue
 		}
 		members = append(members, member)
 	}
@@ -443,8 +432,6 @@ func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	}
 	return n
 }
-
-var errDeclined = errors.New("nothing was changed")
 
 const (
 	joinPollEvery = 300 * time.Millisecond

@@ -154,14 +154,6 @@ func (e *env) printMember(m *admin.Member) {
 	}
 }
 
-// stamp formats a time in UTC, or returns "" for none.
-func stamp(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.UTC().Format("2006-01-02 15:04:05Z")
-}
-
 func newMemberRemove(e *env) *cobra.Command {
 	var o admin.RemoveOptions
 	var yes bool
@@ -303,7 +295,7 @@ func newMemberReadmit(e *env) *cobra.Command {
 
 func (e *env) printRole(m *admin.Member, err error) error {
 	return e.print(m, err, func() {
-		e.printf("member %s is %s now%s\n", m.Name, strings.TrimSpace("a "+orDash(m.Role)), voteWanted(m))
+		e.printf("member %s is a %s now%s\n", m.Name, orDash(m.Role), voteWanted(m))
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -71,7 +72,7 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 		}
 	}
 	c, err := admin.NewNetwork(name, o.subnet, o.public, all)
-	if wrong := new(admin.Error); errors.As(err, &wrong) && wrong.Status == 400 {
+	if wrong, ok := errors.AsType[*admin.Error](err); ok && wrong.Status == http.StatusBadRequest {
 		return &userError{err: err, usage: true}
 	}
 	if err != nil {
@@ -201,15 +202,6 @@ func (e *env) showNetwork(n *admin.Network) {
 		pairs = append(pairs, f[0], f[1])
 	}
 	e.fields(pairs...)
-}
-
-// joined formats a list as operators type it.
-func joined[T fmt.Stringer](all []T, between string) string {
-	texts := make([]string, len(all))
-	for i, v := range all {
-		texts[i] = v.String()
-	}
-	return strings.Join(texts, between)
 }
 
 // networkFields are the settings of a network by name.

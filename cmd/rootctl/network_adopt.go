@@ -147,7 +147,7 @@ func takeController(ctx context.Context, e *env, dir string, all []admin.Adopted
 	if slices.ContainsFunc(known, func(c admin.NetworkController) bool { return c.Identity == id.Identity.String() }) {
 		return id.Address, nil
 	}
-	if w, _, err := readWorld(filepath.Join(dir, datadir.FilePlanet)); err == nil && !o.force && slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == id.Identity }) {
+	if w, _, err := readWorld(filepath.Join(dir, datadir.FilePlanet)); err == nil && !o.force && hasRoot(w, id.Identity) {
 		return 0, &userError{
 			what: fmt.Sprintf("%s is the controller and the root of its devices, and this cluster is another root: they would not find it", id.Address),
 			hint: "make a cluster with that identity: rootctl init --identity " + dir + "; or give the devices the planet of this cluster, then use --force",
@@ -170,7 +170,7 @@ func takeController(ctx context.Context, e *env, dir string, all []admin.Adopted
 
 // readController reads the networks that a zerotier-one stored.
 func readController(dir string) ([]admin.Adopted, error) {
-	root := filepath.Join(dir, "controller.d", "network")
+	root := filepath.Join(dir, ztNetworks)
 	files, err := os.ReadDir(root)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &userError{what: "there are no networks in " + dir, hint: "name the home directory of the zerotier-one that is the controller, such as /var/lib/zerotier-one"}
@@ -212,8 +212,6 @@ func readRecord(path string) (map[string]any, error) {
 	return m, nil
 }
 
-func list(v any) []any { l, _ := v.([]any); return l }
-
 // adoptNetwork reads the record of a network as the API for front ends does, and reports what rootd cannot take over.
 func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
 	n := admin.Adopted{Change: *controllerapi.ReadNetwork(m, nil)}
@@ -228,8 +226,8 @@ func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
 		{"tags", "tags", len(n.Tags)},
 		{"capabilities", "capabilities", len(n.Capabilities)},
 	} {
-		if all := len(list(m[part.key])); part.taken < all {
-			n.Warnings = append(n.Warnings, fmt.Sprintf("%d of %d %s left out: they are not valid", all-part.taken, all, part.what))
+		if all, _ := m[part.key].([]any); part.taken < len(all) {
+			n.Warnings = append(n.Warnings, fmt.Sprintf("%d of %d %s left out: they are not valid", len(all)-part.taken, len(all), part.what))
 		}
 	}
 	return n

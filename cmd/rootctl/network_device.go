@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -266,10 +267,7 @@ func newDeviceForget(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			gone := []admin.Device{}
-			for _, d := range before {
-				gone = append(gone, d)
-			}
+			gone := slices.SortedFunc(maps.Values(before), func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
 			return e.printDevices(gone, func(*admin.Device) string { return "forgotten" })
 		},
 	}

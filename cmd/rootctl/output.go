@@ -22,13 +22,14 @@ func (e *env) printJSON(v any) error {
 
 // print writes v as JSON with -o json, and calls text otherwise. If err is not nil, it only returns err.
 func (e *env) print(v any, err error, text func()) error {
-	if err == nil && e.output == "json" {
+	if err != nil {
+		return err
+	}
+	if e.output == "json" {
 		return e.printJSON(v)
 	}
-	if err == nil {
-		text()
-	}
-	return err
+	text()
+	return nil
 }
 
 // printf writes to standard output. Write errors are ignored, because readers such as head close the pipe.
@@ -84,6 +85,14 @@ func (e *env) fields(pairs ...string) {
 		}
 	}
 	_ = w.Flush() // see printf
+}
+
+// stamp formats a time in UTC, or returns "" for none.
+func stamp(t time.Time) string {
+	if t.IsZero() {
+		return ""
+	}
+	return t.UTC().Format("2006-01-02 15:04:05Z")
 }
 
 func ago(now, t time.Time) string {
@@ -159,10 +168,22 @@ func bitRate(bytesPerSecond float64) string {
 	}
 }
 
-func joinAddrs(aps []netip.AddrPort) string {
-	parts := make([]string, len(aps))
-	for i, ap := range aps {
-		parts[i] = ap.String()
+// joined formats a list with a separator.
+func joined[T fmt.Stringer](all []T, between string) string {
+	texts := make([]string, len(all))
+	for i, v := range all {
+		texts[i] = v.String()
 	}
-	return strings.Join(parts, " ")
+	return strings.Join(texts, between)
 }
+
+func joinAddrs(aps []netip.AddrPort) string { return joined(aps, " ") }
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
+}
+
+func ms(v float64) string { return fmt.Sprintf("%.1f ms", v) }

@@ -103,7 +103,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 	return e.print(p, err, func() {
 		planet := planetWord(p)
 		if p.Planet != 0 {
-			planet += ", of " + time.UnixMilli(int64(p.Planet)).UTC().Format("2006-01-02 15:04:05Z")
+			planet += ", of " + stamp(time.UnixMilli(int64(p.Planet)))
 		}
 		e.fields(
 			"address", p.Address.String(),
@@ -175,11 +175,4 @@ func stateWord(p *admin.Peer) string {
 		return "unconfirmed"
 	}
 	return "log"
-}
-
-func yesNo(b bool) string {
-	if b {
-		return "yes"
-	}
-	return "no"
 }

@@ -117,8 +117,19 @@ func parseEndpoint(s string) (netip.AddrPort, error) {
 	return ap, nil
 }
 
-func sameEndpoints(a, b []netip.AddrPort) bool {
-	return len(a) == len(b) && !slices.ContainsFunc(a, func(ap netip.AddrPort) bool { return !slices.Contains(b, ap) })
+// hasRoot reports whether a world names a root.
+func hasRoot(w *vl1.World, root vl1.Identity) bool {
+	return slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == root })
+}
+
+// rootEndpoints returns the endpoints of a root in a world.
+func rootEndpoints(w *vl1.World, root vl1.Identity) []netip.AddrPort {
+	for _, r := range w.Roots {
+		if r.Identity == root {
+			return r.Endpoints
+		}
+	}
+	return nil
 }
 
 type worldJSON struct {
@@ -176,7 +187,7 @@ func worldWarnings(w *vl1.World) []string {
 
 func (e *env) printWorld(j worldJSON) error {
 	return e.print(j, nil, func() {
-		signed, version := "yes, by the key that must sign updates", fmt.Sprintf("%d (%s)", j.Timestamp, j.Time.Format("2006-01-02 15:04:05Z"))
+		signed, version := "yes, by the key that must sign updates", fmt.Sprintf("%d (%s)", j.Timestamp, stamp(j.Time))
 		switch {
 		case j.Fingerprint == "":
 			signed, version = "no: a definition has no signature and no version", ""

@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 	"rsc.io/qr"
 
 	"github.com/rootd/rootd/transport/input"
@@ -93,7 +92,7 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 			content = []byte(drawn(c))
 		}
 	case "file":
-		if f, ok := e.stdout.(*os.File); ok && out == "" && term.IsTerminal(int(f.Fd())) {
+		if out == "" && isTerminal(e.stdout) {
 			return usageError("the file is binary: name it with --out, or choose --format base64")
 		}
 	}
@@ -101,8 +100,10 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 		_, err := e.stdout.Write(content)
 		return err
 	}
-	if _, err := os.Lstat(out); err == nil && mayReplace(out, w, w) != nil {
-		return mayReplace(out, w, w)
+	if _, err := os.Lstat(out); err == nil {
+		if err := mayReplace(out, w, w); err != nil {
+			return err
+		}
 	}
 	if err := writeWorld(out, content); err != nil {
 		return err
@@ -113,21 +114,13 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 
 // drawn returns a QR code for a terminal. It is always black on white, with two rows of the code in each line.
 func drawn(c *qr.Code) string {
-	const margin = 2 // enough on a white frame
+	const margin = 2                                                                                             // enough on a white frame
+	blocks := map[[2]bool]string{{true, true}: "█", {true, false}: "▀", {false, true}: "▄", {false, false}: " "} // by upper and lower pixel
 	var b strings.Builder
 	for y := -margin; y < c.Size+margin; y += 2 {
 		b.WriteString("\x1b[30;107m")
 		for x := -margin; x < c.Size+margin; x++ {
-			switch upper, lower := c.Black(x, y), c.Black(x, y+1); {
-			case upper && lower:
-				b.WriteString("█")
-			case upper:
-				b.WriteString("▀")
-			case lower:
-				b.WriteString("▄")
-			default:
-				b.WriteString(" ")
-			}
+			b.WriteString(blocks[[2]bool{c.Black(x, y), c.Black(x, y+1)}])
 		}
 		b.WriteString("\x1b[0m\n")
 	}

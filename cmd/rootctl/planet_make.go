@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,13 +113,12 @@ func planetMake(ctx context.Context, e *env, o makeOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := e.printWorld(j); err != nil || o.unsigned {
-		if err == nil {
-			e.note("\nnext: rootctl planet sign %s --key KEY, where the key is", out)
-		}
+	if err := e.printWorld(j); err != nil {
 		return err
 	}
 	switch {
+	case o.unsigned:
+		e.note("\nnext: rootctl planet sign %s --key KEY, where the key is", out)
 	case w.Type == vl1.WorldMoon:
 		e.note("\nnext: put %s into moons.d of each client, or zerotier-cli orbit %s %s", out, strings.TrimLeft(j.ID, "0"), w.Roots[0].Identity.Address)
 	case old != nil:
@@ -200,7 +200,7 @@ func changeEndpoints(w *vl1.World, flag string, args []string, change func(*vl1.
 	for _, arg := range args {
 		who, list, named := strings.Cut(arg, "=")
 		if !named {
-			who, list = "", arg
+			list = arg
 		}
 		i := 0
 		if named {
@@ -242,13 +242,9 @@ func (o *makeOptions) setID(w, old *vl1.World) (err error) {
 
 // sign signs w with the key in the options. It may create a key only for a new world.
 func (e *env) sign(w, old *vl1.World, o makeOptions) error {
-	path := o.key
-	switch {
-	case path != "":
-	case o.from == current:
+	path := cmp.Or(o.key, datadir.FileKey)
+	if o.key == "" && o.from == current {
 		path = e.defaultKey()
-	default:
-		path = datadir.FileKey
 	}
 	key, err := datadir.ReadKey(path)
 	switch {

@@ -149,18 +149,10 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 
 // deltaOf returns how the endpoints of a root differ between two planets.
 func deltaOf(before, after *vl1.World, root vl1.Identity) *admin.NextPlanet {
-	endpoints := func(w *vl1.World) []netip.AddrPort {
-		for _, r := range w.Roots {
-			if r.Identity == root {
-				return r.Endpoints
-			}
-		}
-		return nil
-	}
 	without := func(a, b []netip.AddrPort) []netip.AddrPort {
 		return slices.DeleteFunc(slices.Clone(a), func(ap netip.AddrPort) bool { return slices.Contains(b, ap) })
 	}
-	old, now := endpoints(before), endpoints(after)
+	old, now := rootEndpoints(before, root), rootEndpoints(after, root)
 	return &admin.NextPlanet{Added: without(now, old), Removed: without(old, now)}
 }
 

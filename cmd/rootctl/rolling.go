@@ -29,6 +29,7 @@ type rolling struct {
 	*env
 	o       rollOptions
 	clients *fleetClients
+	pace    rollout.Pace
 	chosen  []rollout.Cluster
 	id      string
 	other   string   // a running operation that blocks this one, for --plan; or ""
@@ -62,7 +63,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 		return err
 	}
 	defer c.close()
-	r := &rolling{env: e, o: o, clients: c, done: map[string]bool{}, runs: map[string]string{}, levels: map[string]int{}, line: e.newStatusLine()}
+	r := &rolling{env: e, o: o, clients: c, pace: c.fleet.Rollout, done: map[string]bool{}, runs: map[string]string{}, levels: map[string]int{}, line: e.newStatusLine()}
 	defer r.line.done()
 	if r.chosen, err = c.fleet.Only(o.only); err != nil {
 		return &userError{err: err, usage: true}
@@ -129,7 +130,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 
 func (r *rolling) lookAll(ctx context.Context) (seen []*sight, err error) {
 	for _, c := range r.clients.fleet.Clusters {
-		s, err := r.clients.look(ctx, r.env, c.Name)
+		s, err := r.clients.look(ctx, c.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -155,27 +156,23 @@ func (r *rolling) makePlan(seen []*sight) (*rollout.Plan, error) {
 	for _, s := range seen {
 		views = append(views, s.View)
 	}
-	p, err := rollout.Make(o, views, r.clients.fleet.Rollout.Bake)
+	p, err := rollout.Make(o, views, r.pace.Bake)
 	if err != nil {
 		return nil, &userError{err: err, hint: "compare the fleet file with rootctl fleet status"}
 	}
 	// Members that were interrupted come first. A rollback starts with the last one.
-	slices.SortStableFunc(p.Turns, func(a, b rollout.Turn) int { return cmp.Compare(r.place(b), r.place(a)) })
+	slices.SortStableFunc(p.Turns, func(a, b rollout.Turn) int { return cmp.Compare(r.startedAt(b), r.startedAt(a)) })
 	return p, nil
 }
 
-// place returns the position at which an interrupted member was started, or -1.
-func (r *rolling) place(t rollout.Turn) int {
-	if !r.interrupted(t) {
-		return -1
-	}
-	last := -1
-	for i, name := range r.begun {
-		if name == t.Cluster+"/"+t.Member {
-			last = i
+// startedAt returns the position at which an interrupted member was last started, or -1.
+func (r *rolling) startedAt(t rollout.Turn) int {
+	for i, name := range slices.Backward(r.begun) {
+		if name == t.Name() && r.interrupted(t) {
+			return i
 		}
 	}
-	return last
+	return -1
 }
 
 // unwell returns the problems that prevent a member's turn. Problems of the member itself do not count if its turn was interrupted.
@@ -200,8 +197,7 @@ func (r *rolling) unwell(seen []*sight, turn rollout.Turn) (wrong []string) {
 }
 
 func (r *rolling) interrupted(t rollout.Turn) bool {
-	name := t.Cluster + "/" + t.Member
-	return slices.Contains(r.begun, name) && (!r.done[name] || r.o.kind == "rollback")
+	return slices.Contains(r.begun, t.Name()) && (!r.done[t.Name()] || r.o.kind == "rollback")
 }
 
 func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
@@ -218,9 +214,8 @@ func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
 		t.row(fmt.Sprint(i+1), turn.Cluster, turn.Member, turn.Why, strings.Join(turn.Command, " "))
 	}
 	t.flush()
-	pace := r.clients.fleet.Rollout
 	r.printf("\nEach member is drained, then its command runs. It must be back within %s, up to date and reachable;\n"+
-		"%s later its metrics are compared. Pause between clusters: %s.\n", pace.Patience, pace.Settle, p.Bake)
+		"%s later its metrics are compared. Pause between clusters: %s.\n", r.pace.Patience, r.pace.Settle, p.Bake)
 	for _, w := range wrong {
 		r.printf("! %s\n", w)
 	}
@@ -334,7 +329,7 @@ func (r *rolling) begin(ctx context.Context, seen []*sight) error {
 
 func (r *rolling) step(ctx context.Context, cluster string, s admin.OperationStep) error {
 	s.ID = r.id
-	_, err := inCluster(ctx, r.clients, cluster, func(ctx context.Context, a *admin.Client) (*admin.Operation, error) { return a.Operate(ctx, s) })
+	_, err := inCluster(ctx, r.clients, cluster, func(a *admin.Client) (*admin.Operation, error) { return a.Operate(ctx, s) })
 	return err
 }
 
@@ -357,7 +352,7 @@ func (r *rolling) finish(ctx context.Context, seen []*sight) error {
 func (r *rolling) abandon(ctx context.Context) error {
 	ended := 0
 	for _, c := range r.clients.fleet.Clusters {
-		s, err := r.clients.look(ctx, r.env, c.Name)
+		s, err := r.clients.look(ctx, c.Name)
 		if err != nil {
 			return err
 		}
@@ -383,7 +378,7 @@ func (r *rolling) stopped(ctx context.Context, t rollout.Turn, why error) error 
 	r.line.done()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.timeout)
 	defer cancel()
-	if err := r.tell(ctx, t.Cluster, "%s%s/%s: %v", lineStop, t.Cluster, t.Member, why); err != nil {
+	if err := r.tell(ctx, t.Cluster, "%s%s: %v", lineStop, t.Name(), why); err != nil {
 		r.note("cannot record event in cluster %s: %v", t.Cluster, err)
 	}
 	ways := "--resume continues"
@@ -401,7 +396,7 @@ func (r *rolling) stopped(ctx context.Context, t rollout.Turn, why error) error 
 // turn handles one member: check all clusters, transfer the leadership, drain, run the command, wait for the member, compare the
 // metrics.
 func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
-	name := t.Cluster + "/" + t.Member
+	name := t.Name()
 	r.line.set(name + ": checking all clusters")
 	before, err := r.wellBefore(ctx, t)
 	if err != nil {
@@ -418,7 +413,7 @@ func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	leads := before.Leader == t.Member
 	if leads && len(before.Members) > 1 {
 		r.line.set(name + ": transferring the leadership")
-		if _, err := inCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Member, error) {
+		if _, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Member, error) {
 			return a.TransferLeadership(ctx, "")
 		}); err != nil {
 			return fmt.Errorf("move leadership: %w", err)
@@ -465,7 +460,7 @@ func (s *sight) member(name string) *rollout.Member {
 // wellBefore waits until all clusters are healthy and returns the state of the member's cluster.
 func (r *rolling) wellBefore(ctx context.Context, t rollout.Turn) (mine *sight, err error) {
 	var wrong []string
-	for until := time.Now().Add(r.clients.fleet.Rollout.Patience); ; {
+	for until := time.Now().Add(r.pace.Patience); ; {
 		seen, err := r.lookAll(ctx)
 		if err == nil {
 			if wrong = r.unwell(seen, t); len(wrong) == 0 {
@@ -490,8 +485,8 @@ func (r *rolling) drain(ctx context.Context, t rollout.Turn) error {
 	if err := r.setDrain(ctx, t, true); err != nil {
 		return fmt.Errorf("drain it: %w", err)
 	}
-	for until := time.Now().Add(r.clients.fleet.Rollout.Drain); time.Now().Before(until); {
-		d, err := inCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Drain, error) {
+	for until := time.Now().Add(r.pace.Drain); time.Now().Before(until); {
+		d, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Drain, error) {
 			return a.Drain(ctx, t.Member, false)
 		})
 		if err != nil {
@@ -500,7 +495,7 @@ func (r *rolling) drain(ctx context.Context, t rollout.Turn) error {
 		if d.Active <= 0 || len(d.Open) == 0 { // no peers are left, the member is down, or no other member can take them
 			return nil
 		}
-		r.line.set(fmt.Sprintf("%s/%s: draining, %s peers left", t.Cluster, t.Member, count(d.Active)))
+		r.line.set(fmt.Sprintf("%s: draining, %s peers left", t.Name(), count(d.Active)))
 		if !wait.For(ctx, time.Second) {
 			return ctx.Err()
 		}
@@ -509,7 +504,7 @@ func (r *rolling) drain(ctx context.Context, t rollout.Turn) error {
 }
 
 func (r *rolling) setDrain(ctx context.Context, t rollout.Turn, on bool) error {
-	_, err := inCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Drain, error) {
+	_, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Drain, error) {
 		return a.SetDrain(ctx, t.Member, on, admin.DrainOptions{Operation: r.id})
 	})
 	return err
@@ -518,10 +513,9 @@ func (r *rolling) setDrain(ctx context.Context, t rollout.Turn, on bool) error {
 // comesBack waits until the member has restarted, is up to date, votes again and answers at all endpoints. Only a rollback readmits
 // a member that lost its log, because the new version may have deleted it.
 func (r *rolling) comesBack(ctx context.Context, t rollout.Turn, was *rollout.Member) (*rollout.Member, error) {
-	patience := r.clients.fleet.Rollout.Patience
 	why, readmitted := "its cluster did not answer", false
-	for began := time.Now(); time.Since(began) < patience; {
-		s, err := r.clients.look(ctx, r.env, t.Cluster)
+	for began := time.Now(); time.Since(began) < r.pace.Patience; {
+		s, err := r.clients.look(ctx, t.Cluster)
 		var m *rollout.Member
 		if err == nil {
 			m = s.member(t.Member)
@@ -553,45 +547,44 @@ func (r *rolling) comesBack(ctx context.Context, t rollout.Turn, was *rollout.Me
 		default:
 			return m, nil
 		}
-		r.line.set(fmt.Sprintf("%s/%s: waiting for it: %s", t.Cluster, t.Member, why))
+		r.line.set(fmt.Sprintf("%s: waiting for it: %s", t.Name(), why))
 		if !wait.For(ctx, 500*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}
-	return nil, fmt.Errorf("it did not come back within %s: %s", patience, why)
+	return nil, fmt.Errorf("it did not come back within %s: %s", r.pace.Patience, why)
 }
 
 // readmit lets a member that lost its log start with an empty one.
 func (r *rolling) readmit(ctx context.Context, t rollout.Turn) error {
-	if _, err := inCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Member, error) {
+	if _, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Member, error) {
 		return a.ReadmitMember(ctx, t.Member)
 	}); err != nil {
 		return err
 	}
 	r.line.done()
-	r.printf("%s/%s: lost its log and starts with an empty one\n", t.Cluster, t.Member)
-	return r.tell(ctx, t.Cluster, "readmitted %s/%s, whose log was gone", t.Cluster, t.Member)
+	r.printf("%s: lost its log and starts with an empty one\n", t.Name())
+	return r.tell(ctx, t.Cluster, "readmitted %s, whose log was gone", t.Name())
 }
 
 // settles compares the cluster's metrics with those before the turn. Peers need time to return, so it retries for as long as a
 // member may take to come back.
 func (r *rolling) settles(ctx context.Context, t rollout.Turn, before *sight, leads bool) error {
-	pace := r.clients.fleet.Rollout
-	r.line.set(fmt.Sprintf("%s/%s: back; comparing metrics in %s", t.Cluster, t.Member, pace.Settle))
-	if !wait.For(ctx, pace.Settle) {
+	r.line.set(fmt.Sprintf("%s: back; comparing metrics in %s", t.Name(), r.pace.Settle))
+	if !wait.For(ctx, r.pace.Settle) {
 		return ctx.Err()
 	}
 	var why []string
-	for until := time.Now().Add(pace.Patience); ; {
-		s, err := r.clients.look(ctx, r.env, t.Cluster)
+	for until := time.Now().Add(r.pace.Patience); ; {
+		s, err := r.clients.look(ctx, t.Cluster)
 		if err == nil {
 			s.measures.Peers, err = r.clients.active(ctx, s)
 		}
 		if err != nil {
 			why = []string{err.Error()}
-		} else if why = pace.Gate(before.measures, s.measures, leads); len(why) == 0 {
+		} else if why = r.pace.Gate(before.measures, s.measures, leads); len(why) == 0 {
 			return nil
-		} else if s.measures.Term > before.measures.Term+uint64(pace.MaxElections) {
+		} else if s.measures.Term > before.measures.Term+uint64(r.pace.MaxElections) {
 			break // elections are not forgotten, so waiting does not help
 		}
 		if time.Now().After(until) || !wait.For(ctx, time.Second) {
@@ -709,11 +702,11 @@ const heldCommand = `read -r go <&3 && exec 3<&- && exec "$@"`
 
 // command runs a member's command. If it fails, the error has the end of its output.
 func (r *rolling) command(ctx context.Context, t rollout.Turn) error {
-	name := t.Cluster + "/" + t.Member
+	name := t.Name()
 	if err := r.commandEnds(ctx, name); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.clients.fleet.Rollout.Patience)
+	ctx, cancel := context.WithTimeout(ctx, r.pace.Patience)
 	defer cancel()
 	hold, word, err := os.Pipe()
 	if err != nil {
@@ -764,10 +757,7 @@ func (r *rolling) commandEnds(ctx context.Context, name string) error {
 		r.note("%s: an earlier run started its command on %s as process %d; if it is still running, it may restart the member again", name, host, pid)
 		return nil
 	}
-	for until := time.Now().Add(r.clients.fleet.Rollout.Patience); ; {
-		if !leadsSession(pid) {
-			return nil
-		}
+	for until := time.Now().Add(r.pace.Patience); leadsSession(pid); {
 		r.line.set(fmt.Sprintf("%s: waiting for the command of an earlier run, process %d", name, pid))
 		if time.Now().After(until) {
 			return fmt.Errorf("the command of an earlier run has not ended: process %d", pid)
@@ -776,6 +766,7 @@ func (r *rolling) commandEnds(ctx context.Context, name string) error {
 			return ctx.Err()
 		}
 	}
+	return nil
 }
 
 func hostname() string {

@@ -160,10 +160,7 @@ func newSnapshotInspect(e *env) *cobra.Command {
 		Example: "  rootctl snapshot inspect alice.rootd\n  rootctl snapshot inspect alice.rootd -o json",
 		RunE: func(_ *cobra.Command, args []string) error {
 			v, err := e.verify(args[0], nil)
-			if err != nil {
-				return err
-			}
-			return v.inspect(e)
+			return e.print(v, err, func() { v.print(e) })
 		},
 	}
 }
@@ -274,38 +271,36 @@ func (v *verified) networksText() string {
 	return fmt.Sprintf("%s with %s", count(v.Networks), plural(v.Devices, "device", "devices"))
 }
 
-func (v *verified) inspect(e *env) error {
-	return e.print(v, nil, func() {
-		m := v.Meta
-		planet := "none"
-		if p := m.Planet; p != nil {
-			planet = fmt.Sprintf("%s of %s, %s, %s", p.WorldID, time.UnixMilli(int64(p.Timestamp)).UTC().Format(time.DateTime), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"))
-		}
-		root := m.Cluster.Root
-		if id, err := vl1.ParseIdentity(root); err == nil {
-			root = id.Address.String()
-		}
-		e.fields(
-			"Archive", fmt.Sprintf("%s  %s, format %d, whole", v.File, bytesText(v.Bytes), m.Format),
-			"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
-			"Cluster", fmt.Sprintf("%s  %s, epoch %s", m.Cluster.Name, m.Cluster.ID, m.Cluster.Epoch),
-			"Root", root,
-			"Index", fmt.Sprintf("%d, term %d, at %s", m.Index, m.Term, m.Time.Format(time.DateTime)),
-			"State hash", m.StateHash,
-			"Peers", count(m.Counts.Peers),
-			"Networks", v.networksText(),
-			"Members", fmt.Sprintf("%d, %d of them vote; %d former", m.Counts.Members, m.Counts.Voters, m.Counts.Removed),
-			"Settings", fmt.Sprintf("%d set", m.Counts.Settings),
-			"Tokens", fmt.Sprint(m.Counts.Tokens),
-			"Planet", planet,
-			"Secrets", secretsText(m),
-		)
-		if m.Planet != nil && !m.HoldsPlanetKey() {
-			e.note("warning: the planet's signing key is not in it")
-		}
-		e.printf("\n")
-		for s, row := range rows(e, v.Sections, "SECTION", "BYTES", "PLAIN") {
-			row(s.Name, count(s.Bytes), count(s.Plain))
-		}
-	})
+func (v *verified) print(e *env) {
+	m := v.Meta
+	planet := "none"
+	if p := m.Planet; p != nil {
+		planet = fmt.Sprintf("%s of %s, %s, %s", p.WorldID, time.UnixMilli(int64(p.Timestamp)).UTC().Format(time.DateTime), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"))
+	}
+	root := m.Cluster.Root
+	if id, err := vl1.ParseIdentity(root); err == nil {
+		root = id.Address.String()
+	}
+	e.fields(
+		"Archive", fmt.Sprintf("%s  %s, format %d, whole", v.File, bytesText(v.Bytes), m.Format),
+		"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
+		"Cluster", fmt.Sprintf("%s  %s, epoch %s", m.Cluster.Name, m.Cluster.ID, m.Cluster.Epoch),
+		"Root", root,
+		"Index", fmt.Sprintf("%d, term %d, at %s", m.Index, m.Term, m.Time.Format(time.DateTime)),
+		"State hash", m.StateHash,
+		"Peers", count(m.Counts.Peers),
+		"Networks", v.networksText(),
+		"Members", fmt.Sprintf("%d, %d of them vote; %d former", m.Counts.Members, m.Counts.Voters, m.Counts.Removed),
+		"Settings", fmt.Sprintf("%d set", m.Counts.Settings),
+		"Tokens", fmt.Sprint(m.Counts.Tokens),
+		"Planet", planet,
+		"Secrets", secretsText(m),
+	)
+	if m.Planet != nil && !m.HoldsPlanetKey() {
+		e.note("warning: the planet's signing key is not in it")
+	}
+	e.printf("\n")
+	for s, row := range rows(e, v.Sections, "SECTION", "BYTES", "PLAIN") {
+		row(s.Name, count(s.Bytes), count(s.Plain))
+	}
 }

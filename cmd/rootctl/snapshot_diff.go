@@ -84,11 +84,7 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	out := difference{Old: a.Meta(), New: b.Meta(), Listed: []peerDifference{}}
 	d, err := snapshot.Compare(a, b, func(x *snapshot.PeerDiff) error {
 		if what := peerChange(x); what != "" && (limit == 0 || len(out.Listed) < limit) {
-			r := x.New
-			if r == nil {
-				r = x.Old
-			}
-			out.Listed = append(out.Listed, peerDifference{r.Address.String(), what})
+			out.Listed = append(out.Listed, peerDifference{cmp.Or(x.New, x.Old).Address.String(), what})
 		}
 		return nil
 	})
@@ -135,15 +131,15 @@ func others(a, b *snapshot.Meta, old, next *fsm.State) []otherDifference {
 	add("planet", planetOf(a), planetOf(b))
 	add("secrets", secretsText(a), secretsText(b))
 	add("tokens", fmt.Sprint(a.Counts.Tokens), fmt.Sprint(b.Counts.Tokens))
-	for _, s := range []*fsm.State{old, next} {
-		for i := range s.Members {
-			m := &s.Members[i]
-			if _, both := old.Member(m.ID); both && s == next {
-				continue // seen in the first round
-			}
-			x, _ := old.Member(m.ID)
-			y, _ := next.Member(m.ID)
-			add("member "+fmt.Sprint(m.ID), memberOf(x), memberOf(y))
+	for i := range old.Members {
+		m := &old.Members[i]
+		now, _ := next.Member(m.ID)
+		add(fmt.Sprint("member ", m.ID), memberOf(m), memberOf(now))
+	}
+	for i := range next.Members {
+		m := &next.Members[i]
+		if _, both := old.Member(m.ID); !both {
+			add(fmt.Sprint("member ", m.ID), "", memberOf(m))
 		}
 	}
 	return list

@@ -100,7 +100,10 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 			return err
 		}
 	}
-	if plan.Restoration, err = e.sendArchive(ctx, file, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit}); err != nil {
+	plan.Restoration, err = send(e, file, func(archive io.Reader) (*admin.Restoration, error) {
+		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit})
+	})
+	if err != nil {
 		return err
 	}
 	plan.Done, plan.Networks = true, plan.Restoration.Networks
@@ -187,20 +190,14 @@ func archivedNetwork(v *verified, name string) (id string, err error) {
 	return id, nil
 }
 
-func (e *env) sendArchive(ctx context.Context, file string, o admin.RestoreOptions) (*admin.Restoration, error) {
-	return send(e, file, func(c *admin.Client, archive io.Reader) (*admin.Restoration, error) {
-		return c.Restore(ctx, archive, o)
-	})
-}
-
 func (e *env) sendNetworks(ctx context.Context, file string, o admin.NetworksRestoreOptions) (*admin.NetworksRestoration, error) {
-	return send(e, file, func(c *admin.Client, archive io.Reader) (*admin.NetworksRestoration, error) {
-		return c.RestoreNetworks(ctx, archive, o)
+	return send(e, file, func(archive io.Reader) (*admin.NetworksRestoration, error) {
+		return e.rootd().RestoreNetworks(ctx, archive, o)
 	})
 }
 
 // send sends an archive to rootd.
-func send[T any](e *env, file string, to func(*admin.Client, io.Reader) (T, error)) (v T, err error) {
+func send[T any](e *env, file string, to func(io.Reader) (T, error)) (v T, err error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return v, err
@@ -208,7 +205,7 @@ func send[T any](e *env, file string, to func(*admin.Client, io.Reader) (T, erro
 	defer f.Close()
 	p := e.newProgress("sending", fileSize(file))
 	defer p.done()
-	return to(e.rootd(), io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
+	return to(io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
 }
 
 func (e *env) printRestorePlan(p *restorePlan) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -76,7 +77,7 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	var dir *datadir.Dir
 	if !o.noSecrets {
 		if dir, err = datadir.Read(e.dataDir); err != nil {
-			return &userError{what: "take the secrets", err: err, hint: hintOr(err, "name the data directory with --data-dir, or leave the secrets out with --no-secrets")}
+			return &userError{what: "take the secrets", err: err, hint: cmp.Or(hintOf(err), "name the data directory with --data-dir, or leave the secrets out with --no-secrets")}
 		}
 		if secrets, err = o.secrets(dir); err != nil {
 			return err
@@ -322,12 +323,4 @@ func secretsText(m *snapshot.Meta) string {
 		return strings.Join(list, ", ") + "; sealed with a passphrase"
 	}
 	return "none"
-}
-
-// hintOr returns the hint of an error, or a default.
-func hintOr(err error, other string) string {
-	if h := hintOf(err); h != "" {
-		return h
-	}
-	return other
 }

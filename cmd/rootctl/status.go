@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,17 +18,15 @@ func newStatus(e *env) *cobra.Command {
 		Long: "status prints the state of the running rootd on one screen, with problems and their fixes at the end.\n\n" +
 			"The exit code is 0 only if the member is ready.",
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return status(cmd.Context(), e) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s, err := e.rootd().Status(cmd.Context())
+			err = e.print(s, err, func() { e.printStatus(s) })
+			if err == nil && !s.Ready {
+				err = &userError{what: fmt.Sprintf("member %s is not ready", s.Name), err: errors.New(strings.Join(s.Problems, "; "))}
+			}
+			return err
+		},
 	}
-}
-
-func status(ctx context.Context, e *env) error {
-	s, err := e.rootd().Status(ctx)
-	err = e.print(s, err, func() { e.printStatus(s) })
-	if err == nil && !s.Ready {
-		err = &userError{what: fmt.Sprintf("member %s is not ready", s.Name), err: errors.New(strings.Join(s.Problems, "; "))}
-	}
-	return err
 }
 
 func (e *env) printStatus(s *admin.Status) {
@@ -48,7 +45,7 @@ func (e *env) printStatus(s *admin.Status) {
 	planet := "none yet"
 	if p := s.Planet; p != nil {
 		planet = fmt.Sprintf("world %s of %s, %s with %s, fingerprint %s",
-			p.WorldID, p.Time.UTC().Format("2006-01-02 15:04:05Z"), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"), p.Fingerprint)
+			p.WorldID, stamp(p.Time), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"), p.Fingerprint)
 	}
 	epoch := ""
 	if s.Cluster.Epoch != "0" && s.Cluster.Epoch != "" {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -31,7 +30,19 @@ func newRTT(e *env) *cobra.Command {
 					return err
 				}
 			}
-			return rttList(cmd.Context(), e, f)
+			r, err := e.rootd().RoundTrips(cmd.Context(), f)
+			return e.print(r, err, func() {
+				if len(r.Rows) == 0 {
+					e.note("no round trips, of %s in the log", count(r.Total))
+					return
+				}
+				for x, row := range rows(e, r.Rows, "AREA", "MEMBER", "RTT", "DEVIATION", "SAMPLES", "MEASURED") {
+					row(x.Area.String(), x.Member, ms(x.RTT), ms(x.Dev), fmt.Sprint(x.Samples), ago(e.now(), x.At))
+				}
+				if r.More {
+					e.note("the list is cut off: raise --limit or give a prefix")
+				}
+			})
 		},
 	}
 	c.Flags().StringVar(&f.Member, "member", "", "only measurements of this member")
@@ -49,22 +60,6 @@ func parseWithin(text string) (netip.Prefix, error) {
 		return p, usageError("%q is neither a prefix such as 203.0.113.0/24 nor an IP address", text)
 	}
 	return p, nil
-}
-
-func rttList(ctx context.Context, e *env, f admin.RTTFilter) error {
-	r, err := e.rootd().RoundTrips(ctx, f)
-	return e.print(r, err, func() {
-		if len(r.Rows) == 0 {
-			e.note("no round trips, of %s in the log", count(r.Total))
-			return
-		}
-		for x, row := range rows(e, r.Rows, "AREA", "MEMBER", "RTT", "DEVIATION", "SAMPLES", "MEASURED") {
-			row(x.Area.String(), x.Member, ms(x.RTT), ms(x.Dev), fmt.Sprint(x.Samples), ago(e.now(), x.At))
-		}
-		if r.More {
-			e.note("the list is cut off: raise --limit or give a prefix")
-		}
-	})
 }
 
 func newSteering(e *env) *cobra.Command {
@@ -104,25 +99,23 @@ func newExplain(e *env) *cobra.Command {
 		Short: "Show which member is best for a peer, and why",
 		Long: "explain prints the calculation that steers a peer: the cost of each member, the best one, the gain that a move needs, and the pause after the last move. " +
 			"Every member computes the same result from the same log. With an IP address, explain shows it for a new client at that address.\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
-		Example:           "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --member nyc -o json",
-		Args:              wantArgs("PEER|IP"),
-		RunE:              func(cmd *cobra.Command, args []string) error { return explain(cmd.Context(), e, args[0], member) },
+		Example: "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --member nyc -o json",
+		Args:    wantArgs("PEER|IP"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			x, err := e.rootd().Explain(cmd.Context(), args[0], member)
+			return e.print(x, err, func() {
+				for i := range x.Families {
+					if i > 0 {
+						e.printf("\n")
+					}
+					explainFamily(e, x, &x.Families[i])
+				}
+			})
+		},
 		ValidArgsFunction: complete(e.peerAddresses),
 	}
 	c.Flags().StringVar(&member, "member", "", "calculate as if the peer were attached to this member")
 	return c
-}
-
-func explain(ctx context.Context, e *env, who, member string) error {
-	x, err := e.rootd().Explain(ctx, who, member)
-	return e.print(x, err, func() {
-		for i := range x.Families {
-			if i > 0 {
-				e.printf("\n")
-			}
-			explainFamily(e, x, &x.Families[i])
-		}
-	})
 }
 
 func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
@@ -226,5 +219,3 @@ func handoffText(e *env, h *admin.HandoffHistory) string {
 	}
 	return text
 }
-
-func ms(v float64) string { return fmt.Sprintf("%.1f ms", v) }

@@ -20,13 +20,15 @@ func isTerminal(v any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
+var errDeclined = &userError{what: "nothing was changed", hint: "use --yes to skip the prompt"}
+
 func (e *env) confirm(question string) error {
 	fmt.Fprintf(e.stderr, "%s [y/N] ", question)
 	answer, err := bufio.NewReader(e.stdin).ReadString('\n')
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "y" || answer == "yes") {
 		return nil
 	}
-	return &userError{err: errDeclined, hint: "use --yes to skip the prompt"}
+	return errDeclined
 }
 
 // confirmTyped asks the operator to type a word.
@@ -39,7 +41,7 @@ func (e *env) confirmTyped(warning, word string) error {
 	if err == nil && strings.TrimSpace(answer) == word {
 		return nil
 	}
-	return &userError{err: errDeclined, hint: "use --yes to skip the prompt"}
+	return errDeclined
 }
 
 // statusLine shows the current activity on one line: replaced in place on a terminal, otherwise printed once per change. Any
@@ -107,10 +109,7 @@ func (e *env) newProgress(what string, total int64) *progress {
 // Write implements [io.Writer].
 func (p *progress) Write(b []byte) (int, error) {
 	p.n += int64(len(b))
-	if !p.line.live {
-		return len(b), nil
-	}
-	if now := time.Now(); now.Sub(p.shown) >= progressEvery {
+	if now := time.Now(); p.line.live && now.Sub(p.shown) >= progressEvery {
 		p.shown = now
 		p.line.set(p.text(now))
 	}

@@ -26,36 +26,34 @@ func newTokenCreate(e *env) *cobra.Command {
 		Long: "create prints a token for one machine. Whoever has it can become a member and receives the root's identity. " +
 			"Send it over a channel that you trust, and revoke it if it leaks.",
 		Example: "  rootctl token create\n  rootctl token create --expires 1h --note ams1\n  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return tokenCreate(cmd.Context(), e, life, note) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if life < time.Minute || life > 30*24*time.Hour {
+				return usageError("--expires %s: between 1m and 720h", life)
+			}
+			if len(note) > 64 {
+				return usageError("--note: at most 64 bytes")
+			}
+			t, err := e.rootd().CreateToken(cmd.Context(), admin.TokenRequest{Life: int64(life / time.Second), Note: note})
+			return e.print(t, err, func() {
+				e.fields(
+					"token", t.ID,
+					"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
+					"note", t.Note,
+					"dials", strings.Join(t.Addresses, " "),
+					"trusts", t.CA,
+				)
+				name := "NAME"
+				if join.ValidName(note) {
+					name = note
+				}
+				e.printf("\nOn the new machine, with its public address (whoever has this line can become a member):\n\n"+
+					"  sudo rootctl join %s --name %s --endpoint PUBLIC-IP:9993\n\n", t.Text, name)
+			})
+		},
 	}
 	c.Flags().DurationVar(&life, "expires", 24*time.Hour, "how long the token is valid")
 	c.Flags().StringVar(&note, "note", "", "a note for rootctl token list, such as the name of the new member; up to 64 bytes")
 	return c
-}
-
-func tokenCreate(ctx context.Context, e *env, life time.Duration, note string) error {
-	if life < time.Minute || life > 30*24*time.Hour {
-		return usageError("--expires %s: between 1m and 720h", life)
-	}
-	if len(note) > 64 {
-		return usageError("--note: at most 64 bytes")
-	}
-	t, err := e.rootd().CreateToken(ctx, admin.TokenRequest{Life: int64(life / time.Second), Note: note})
-	return e.print(t, err, func() {
-		e.fields(
-			"token", t.ID,
-			"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
-			"note", t.Note,
-			"dials", strings.Join(t.Addresses, " "),
-			"trusts", t.CA,
-		)
-		name := "NAME"
-		if join.ValidName(note) {
-			name = note
-		}
-		e.printf("\nOn the new machine, with its public address (whoever has this line can become a member):\n\n"+
-			"  sudo rootctl join %s --name %s --endpoint PUBLIC-IP:9993\n\n", t.Text, name)
-	})
 }
 
 func newTokenList(e *env) *cobra.Command {

@@ -30,7 +30,7 @@ type Member struct {
 // Well returns the problems of a cluster. If there are none, it can lose a member.
 func (v *View) Well() (wrong []string) {
 	add := func(format string, a ...any) {
-		wrong = append(wrong, fmt.Sprintf("%s: ", v.Cluster)+fmt.Sprintf(format, a...))
+		wrong = append(wrong, v.Cluster+": "+fmt.Sprintf(format, a...))
 	}
 	if v.Leader == "" {
 		add("there is no leader")
@@ -58,7 +58,7 @@ func (v *View) Well() (wrong []string) {
 			add("member %s: %s", m.Name, p)
 		}
 	}
-	if voters > 0 && up-1 < voters/2+1 && voters > 1 {
+	if voters > 1 && up-1 < voters/2+1 {
 		add("%d of %d voters are up: none may stop", up, voters)
 	}
 	if voters == 1 && len(v.Members) > 1 {
@@ -82,6 +82,9 @@ type Turn struct {
 	Why             string   // "nonvoter", "voter" or "leader"; a leader first transfers its leadership
 	Command         []string // to execute
 }
+
+// Name returns CLUSTER/MEMBER.
+func (t Turn) Name() string { return t.Cluster + "/" + t.Member }
 
 // Plan has all turns in order, and the pause between two clusters.
 type Plan struct {
@@ -173,9 +176,9 @@ func (p Pace) Gate(before, after Measures, leader bool) (why []string) {
 	if f := after.Failed - min(before.Failed, after.Failed); f > uint64(before.Peers/50)+5 {
 		why = append(why, fmt.Sprintf("%d handoffs failed", f))
 	}
-	for _, complaint := range after.Problems {
-		if !slices.Contains(before.Problems, complaint) {
-			why = append(why, complaint)
+	for _, problem := range after.Problems {
+		if !slices.Contains(before.Problems, problem) {
+			why = append(why, problem)
 		}
 	}
 	for _, at := range slices.Sorted(maps.Keys(after.RoundTrips)) {
