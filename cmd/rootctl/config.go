@@ -102,7 +102,7 @@ func newConfigEdit(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			path, err := e.edited(cmd.Context(), settingsText(list))
+			path, err := e.runEditor(cmd.Context(), settingsText(list))
 			if err != nil {
 				return err
 			}
@@ -114,7 +114,7 @@ func newConfigEdit(e *env) *cobra.Command {
 			if err != nil {
 				return &userError{what: path, err: err, hint: "no setting was changed; " + input.Hint}
 			}
-			changes, err := e.apply(cmd.Context(), list, text)
+			changes, err := e.applySettings(cmd.Context(), list, text)
 			if err != nil {
 				return &userError{err: err, hint: "nothing was changed; your text is in " + path}
 			}
@@ -170,8 +170,8 @@ func parseSettings(text string) (map[string]string, error) {
 	return set, lines.Err()
 }
 
-// apply changes the settings whose values in text differ from those in list.
-func (e *env) apply(ctx context.Context, list []admin.Setting, text string) ([]admin.SettingChange, error) {
+// applySettings changes the settings whose values in text differ from those in list.
+func (e *env) applySettings(ctx context.Context, list []admin.Setting, text string) ([]admin.SettingChange, error) {
 	set, err := parseSettings(text)
 	if err != nil {
 		return nil, err
@@ -193,8 +193,8 @@ func (e *env) apply(ctx context.Context, list []admin.Setting, text string) ([]a
 	return e.rootd().ChangeSettings(ctx, differ)
 }
 
-// edited lets a person edit a text and returns the file with it.
-func (e *env) edited(ctx context.Context, text string) (string, error) {
+// runEditor lets a person edit a text and returns the file with it.
+func (e *env) runEditor(ctx context.Context, text string) (string, error) {
 	f, err := os.CreateTemp("", "rootctl-config-*.txt")
 	if err != nil {
 		return "", err

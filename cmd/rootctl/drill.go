@@ -80,7 +80,7 @@ func snapshotDrill(ctx context.Context, e *env, file string, o drillOptions) err
 		}
 		return isolate(ctx, e, file, o)
 	}
-	if err := errors.Join(alone(), loopback()); err != nil {
+	if err := errors.Join(checkIsolated(), loopback()); err != nil {
 		return err
 	}
 	d := &drill{e: e, o: o, line: e.newStatusLine(), out: drilled{File: file}}
@@ -151,9 +151,9 @@ func findRootd(given string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// alone returns an error if a network interface other than loopback is up. A restored member has the identity of the real one and
+// checkIsolated returns an error if a network interface other than loopback is up. A restored member has the identity of the real one and
 // must not reach its cluster or clients.
-func alone() error {
+func checkIsolated() error {
 	all, err := net.Interfaces()
 	if err != nil {
 		return err
@@ -223,7 +223,7 @@ func (d *drill) run(ctx context.Context, file string) error {
 	}
 	d.line.count("drill: comparing")
 	for n := 1; n <= d.o.members; n++ {
-		if err := d.same(ctx, n); err != nil {
+		if err := d.awaitState(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -282,8 +282,8 @@ func (d *drill) start(ctx context.Context, n int) error {
 	return m.WaitReady(ctx)
 }
 
-// same waits until member n has the state of the archive.
-func (d *drill) same(ctx context.Context, n int) error {
+// awaitState waits until member n has the state of the archive.
+func (d *drill) awaitState(ctx context.Context, n int) error {
 	c := d.client(n)
 	defer c.Close()
 	got := ""

@@ -97,7 +97,7 @@ func usageError(format string, a ...any) error {
 // run executes one command line and returns the exit code.
 func run(ctx context.Context, e *env, args []string) int {
 	root := newRoot(e)
-	args, cmd, err := values(root, args)
+	args, cmd, err := protectValues(root, args)
 	if err == nil {
 		root.SetArgs(args)
 		cmd, err = root.ExecuteContextC(ctx)
@@ -130,9 +130,9 @@ func run(ctx context.Context, e *env, args []string) int {
 	return exitFailed
 }
 
-// values keeps flags and values apart where the parser confuses them. It refuses a flag that would take the next flag for its
+// protectValues keeps flags and values apart where the parser confuses them. It refuses a flag that would take the next flag for its
 // value, and protects an argument that begins with a negative number, such as the position -33.87,151.21.
-func values(root *cobra.Command, args []string) ([]string, *cobra.Command, error) {
+func protectValues(root *cobra.Command, args []string) ([]string, *cobra.Command, error) {
 	cmd, _, err := root.Find(args)
 	if err != nil {
 		return args, cmd, nil //nolint:nilerr // the parser reports it

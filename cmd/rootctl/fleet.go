@@ -26,7 +26,7 @@ type fleetClients struct {
 	clients map[string][]*admin.Client // by cluster, in the order of the file
 	prober  *probe.Prober
 	timeout time.Duration // of a call
-	greeted sync.Map      // endpoints that got a HELLO of the prober
+	probed  sync.Map      // endpoints that got a HELLO of the prober
 }
 
 func openFleet(e *env, path string) (*fleetClients, error) {
@@ -73,19 +73,19 @@ func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f fu
 // sight is the observed state of a cluster, for the status, for plans and for gates.
 type sight struct {
 	rollout.View
-	measures  rollout.Measures
-	rescues   []admin.Rescue
+	metrics   rollout.Metrics
+	failovers []admin.Rescue
 	operation *admin.Operation
 	root      vl1.Identity
 	peers     int
 	planet    string
 }
 
-// look gets the state of a cluster from a member, if possible from one that has a leader, and sends HELLOs to its endpoints.
-func (c *fleetClients) look(ctx context.Context, cluster string) (*sight, error) {
+// observe gets the state of a cluster from a member, if possible from one that has a leader, and sends HELLOs to its endpoints.
+func (c *fleetClients) observe(ctx context.Context, cluster string) (*sight, error) {
 	var best *sight
 	_, err := inCluster(ctx, c, cluster, func(a *admin.Client) (*sight, error) {
-		s, quorum, err := sightOf(ctx, a, cluster)
+		s, quorum, err := stateFrom(ctx, a, cluster)
 		if err != nil {
 			return nil, err
 		}
@@ -105,18 +105,18 @@ func (c *fleetClients) look(ctx context.Context, cluster string) (*sight, error)
 		m := &best.Members[i]
 		m.Problems = problems[m.Name]
 		for _, p := range m.Problems {
-			best.measures.Problems = append(best.measures.Problems, fmt.Sprintf("%s: %s", m.Name, p))
+			best.metrics.Problems = append(best.metrics.Problems, fmt.Sprintf("%s: %s", m.Name, p))
 		}
 		if m.Status == admin.StatusUp && (m.Role == admin.RoleLeader || m.Role == admin.RoleVoter) {
-			best.measures.Voters++
+			best.metrics.Voters++
 		}
 	}
-	c.greet(ctx, best)
+	c.probeEndpoints(ctx, best)
 	return best, nil
 }
 
-// sightOf returns the state of a cluster as one member reports it, and whether that member has a leader.
-func sightOf(ctx context.Context, a *admin.Client, cluster string) (*sight, bool, error) {
+// stateFrom returns the state of a cluster as one member reports it, and whether that member has a leader.
+func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*sight, bool, error) {
 	members, err := a.Members(ctx)
 	if err != nil {
 		return nil, false, err
@@ -133,7 +133,7 @@ func sightOf(ctx context.Context, a *admin.Client, cluster string) (*sight, bool
 	if err != nil {
 		return nil, false, err
 	}
-	s := &sight{View: rollout.View{Cluster: cluster, Leader: members.Leader}, rescues: members.Rescues, operation: operation, peers: status.Peers.Known}
+	s := &sight{View: rollout.View{Cluster: cluster, Leader: members.Leader}, failovers: members.Rescues, operation: operation, peers: status.Peers.Known}
 	if s.root, err = vl1.ParseIdentity(status.Identity); err != nil {
 		return nil, false, fmt.Errorf("cluster %s: root identity: %w", cluster, err)
 	}
@@ -149,7 +149,7 @@ func sightOf(ctx context.Context, a *admin.Client, cluster string) (*sight, bool
 	for _, m := range members.Members {
 		s.Members = append(s.Members, rollout.Member{Member: m})
 	}
-	s.measures.Term, s.measures.Failed = status.Raft.Term, status.Cluster.HandoffsFailed
+	s.metrics.Term, s.metrics.Failed = status.Raft.Term, status.Cluster.HandoffsFailed
 	return s, members.Quorum, nil
 }
 
@@ -174,9 +174,9 @@ func (c *fleetClients) problems(ctx context.Context, cluster string) map[string]
 	return found
 }
 
-// greet sends a HELLO to every endpoint of the members that are up.
-func (c *fleetClients) greet(ctx context.Context, s *sight) {
-	s.measures.RoundTrips = map[string]time.Duration{}
+// probeEndpoints sends a HELLO to every endpoint of the members that are up.
+func (c *fleetClients) probeEndpoints(ctx context.Context, s *sight) {
+	s.metrics.RoundTrips = map[string]time.Duration{}
 	var mu sync.Mutex // guards the results
 	var wg sync.WaitGroup
 	for i, m := range s.Members {
@@ -189,13 +189,13 @@ func (c *fleetClients) greet(ctx context.Context, s *sight) {
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
-					s.measures.Answering++
-					s.measures.RoundTrips[at.String()] = rtt
+					s.metrics.Answering++
+					s.metrics.RoundTrips[at.String()] = rtt
 					return
 				}
 				v := &s.Members[i]
-				v.Deaf = append(v.Deaf, at.String())
-				slices.Sort(v.Deaf)
+				v.Unanswered = append(v.Unanswered, at.String())
+				slices.Sort(v.Unanswered)
 			})
 		}
 	}
@@ -205,7 +205,7 @@ func (c *fleetClients) greet(ctx context.Context, s *sight) {
 // hello returns the round trip to an endpoint. The first time it waits three times as long: the member must check the identity of the
 // prober, which has a low priority on a busy machine.
 func (c *fleetClients) hello(ctx context.Context, root vl1.Identity, at netip.AddrPort) (time.Duration, error) {
-	_, known := c.greeted.LoadOrStore(at, true)
+	_, known := c.probed.LoadOrStore(at, true)
 	for try := 1; ; try++ {
 		rtt, err := c.prober.Hello(ctx, root, at)
 		if known || try == 3 || !errors.Is(err, probe.ErrSilent) {
@@ -242,12 +242,12 @@ type clusterStatus struct {
 }
 
 type memberStatus struct {
-	Name    string   `json:"name"`
-	Status  string   `json:"status"`
-	Role    string   `json:"role"`
-	Version string   `json:"version"`
-	Lag     uint64   `json:"lag"`
-	Deaf    []string `json:"deaf,omitzero"` // endpoints that did not answer a HELLO
+	Name       string   `json:"name"`
+	Status     string   `json:"status"`
+	Role       string   `json:"role"`
+	Version    string   `json:"version"`
+	Lag        uint64   `json:"lag"`
+	Unanswered []string `json:"deaf,omitzero"` // endpoints that did not answer a HELLO
 }
 
 func newFleetStatus(e *env) *cobra.Command {
@@ -266,30 +266,30 @@ func newFleetStatus(e *env) *cobra.Command {
 			defer c.close()
 			var all []clusterStatus
 			var sights []*sight
-			ill := 0
+			unhealthy := 0
 			for _, o := range c.fleet.Clusters {
 				s := clusterStatus{Cluster: o.Name, Wrong: []string{}, Members: []memberStatus{}}
-				seen, err := c.look(cmd.Context(), o.Name)
+				seen, err := c.observe(cmd.Context(), o.Name)
 				if err != nil {
 					s.Wrong = append(s.Wrong, err.Error())
 				} else {
 					sights = append(sights, seen)
-					s.Wrong = append(s.Wrong, seen.Well()...)
-					s.Leader, s.Level, s.Peers, s.Planet, s.Rescues = seen.Leader, seen.Level, seen.peers, seen.planet, seen.rescues
+					s.Wrong = append(s.Wrong, seen.Problems()...)
+					s.Leader, s.Level, s.Peers, s.Planet, s.Rescues = seen.Leader, seen.Level, seen.peers, seen.planet, seen.failovers
 					for _, m := range seen.Members {
-						s.Members = append(s.Members, memberStatus{m.Name, m.Status, m.Role, m.Version, m.Lag, m.Deaf})
+						s.Members = append(s.Members, memberStatus{m.Name, m.Status, m.Role, m.Version, m.Lag, m.Unanswered})
 					}
 				}
 				if s.Well = len(s.Wrong) == 0; !s.Well {
-					ill++
+					unhealthy++
 				}
 				all = append(all, s)
 			}
 			if err := e.print(all, nil, func() { e.printFleet(all) }); err != nil {
 				return err
 			}
-			if ill > 0 {
-				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", ill, len(all)), hint: "run rootctl status on the members named above"}
+			if unhealthy > 0 {
+				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unhealthy, len(all)), hint: "run rootctl status on the members named above"}
 			}
 			if p := differentPlanets(sights); p != "" {
 				return &userError{what: p, hint: "wait two minutes, then compare with rootctl fleet planet show"}
@@ -322,8 +322,8 @@ func (e *env) printFleet(all []clusterStatus) {
 		for _, m := range s.Members {
 			answers := "yes"
 			switch {
-			case len(m.Deaf) > 0:
-				answers = "not at " + strings.Join(m.Deaf, ", ")
+			case len(m.Unanswered) > 0:
+				answers = "not at " + strings.Join(m.Unanswered, ", ")
 			case m.Status != "up":
 				answers = "-"
 			}
@@ -334,6 +334,6 @@ func (e *env) printFleet(all []clusterStatus) {
 		if s.Leader != "" {
 			e.printf("%s: %s peers, leader %s, feature level %d\n", s.Cluster, count(s.Peers), s.Leader, s.Level)
 		}
-		e.printRescues(s.Rescues)
+		e.printFailovers(s.Rescues)
 	}
 }

@@ -209,7 +209,7 @@ func newFleetPlanetPublish(e *env) *cobra.Command {
 }
 
 func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPlanet, name string, w *vl1.World, raw []byte) error {
-	if err := refuseBad(name, w); err != nil {
+	if err := requireValid(name, w); err != nil {
 		return err
 	}
 	fingerprint := describe(w, raw).Fingerprint

@@ -43,7 +43,7 @@ func (o *initFrom) given() bool {
 }
 
 func initializeFrom(ctx context.Context, e *env, o initOptions) error {
-	endpoints, err := e.place(&o.name, &o.from.address, o.endpoints, &o.second, e.terminal() && !o.from.yes)
+	endpoints, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, &o.second, e.terminal() && !o.from.yes)
 	if err != nil {
 		return err
 	}

@@ -98,7 +98,7 @@ func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) err
 	}
 	d := found.Dir
 	if d == nil {
-		if d, err = e.exchange(ctx, o, token, found.Key); err != nil || d == nil {
+		if d, err = e.planAndJoin(ctx, o, token, found.Key); err != nil || d == nil {
 			return err
 		}
 	} else {
@@ -132,8 +132,8 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 	return t, nil
 }
 
-// place returns the endpoints of a new member. It fills in the name and the address if they are not given.
-func (e *env) place(name, address *string, given []string, second *secondPort, person bool) (endpoints []netip.AddrPort, err error) {
+// newMemberAddresses returns the endpoints of a new member. It fills in the name and the address if they are not given.
+func (e *env) newMemberAddresses(name, address *string, given []string, second *secondPort, interactive bool) (endpoints []netip.AddrPort, err error) {
 	if *name, err = memberName(*name); err != nil {
 		return nil, err
 	}
@@ -141,7 +141,7 @@ func (e *env) place(name, address *string, given []string, second *secondPort, p
 	if err != nil {
 		return nil, err
 	}
-	if endpoints, err = second.extend(endpoints, person); err != nil {
+	if endpoints, err = second.extend(endpoints, interactive); err != nil {
 		return nil, err
 	}
 	if *address == "" {
@@ -156,12 +156,12 @@ func (e *env) place(name, address *string, given []string, second *secondPort, p
 	return endpoints, nil
 }
 
-// exchange joins, and returns the directory; nil after a dry run.
-func (e *env) exchange(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
+// planAndJoin joins, and returns the directory; nil after a dry run.
+func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
 	b := build.Current()
 	r := join.Options{Token: token, Name: o.name, Address: o.address, Version: b.Version, Feature: uint16(b.FeatureLevel), DryRun: o.dryRun, Force: o.force, Now: e.now}
 	var err error
-	if r.Endpoints, err = e.place(&r.Name, &r.Address, o.endpoints, &o.second, !o.yes && e.terminal()); err != nil {
+	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, &o.second, !o.yes && e.terminal()); err != nil {
 		return nil, err
 	}
 	line := e.newStatusLine()
@@ -184,7 +184,7 @@ func (e *env) exchange(ctx context.Context, o *joinOptions, token *join.Token, k
 		}
 		res, err := join.Join(ctx, plan)
 		if err == nil {
-			if why := o.second.useless(e, &r, res.Plan); why != "" {
+			if why := o.second.whyUnusable(e, &r, res.Plan); why != "" {
 				line.done()
 				e.note("UDP port %d is not used: %s", o.second.port, why)
 				r.Endpoints = o.second.without(r.Endpoints)
@@ -203,11 +203,11 @@ func (e *env) exchange(ctx context.Context, o *joinOptions, token *join.Token, k
 			return nil, err
 		}
 	}
-	return e.admission(ctx, r, line)
+	return e.joinAndStore(ctx, r, line)
 }
 
-// admission performs the real join, as opposed to a dry run.
-func (e *env) admission(ctx context.Context, r join.Options, line *statusLine) (_ *datadir.Dir, err error) {
+// joinAndStore performs the real join, as opposed to a dry run.
+func (e *env) joinAndStore(ctx context.Context, r join.Options, line *statusLine) (_ *datadir.Dir, err error) {
 	j, err := datadir.BeginJoin(e.dataDir, r.Token.CA, e.now())
 	if err != nil {
 		return nil, err
@@ -284,7 +284,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 			"endpoints", joinAddrs(d.Meta.Endpoints),
 		)
 	}
-	running := e.answers(ctx)
+	running := e.rootdAnswers(ctx)
 	if !running && o.start {
 		cmd := exec.CommandContext(ctx, "systemctl", "enable", "--now", "rootd")
 		if out, err := cmd.CombinedOutput(); err != nil {
@@ -320,7 +320,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 	return nil
 }
 
-func (e *env) answers(ctx context.Context) bool {
+func (e *env) rootdAnswers(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	_, err := e.rootd().Status(ctx)
@@ -446,7 +446,7 @@ func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.D
 	line := e.newStatusLine()
 	defer line.done()
 	for {
-		state, ready, err := look(whole, e.rootd(), uint16(d.Meta.Member), d.Meta.Cluster)
+		state, ready, err := joinProgress(whole, e.rootd(), uint16(d.Meta.Member), d.Meta.Cluster)
 		if err != nil || ready {
 			return state, err
 		}
@@ -461,8 +461,8 @@ func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.D
 	}
 }
 
-// look checks the progress of the local member once. An error means that further waiting is useless.
-func look(ctx context.Context, c *admin.Client, id uint16, cluster string) (state string, ready bool, err error) {
+// joinProgress checks the progress of the local member once. An error means that further waiting is useless.
+func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster string) (state string, ready bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinPollLimit)
 	defer cancel()
 	m, err := c.Members(ctx)

@@ -49,7 +49,7 @@ func (e *env) printMembers(m *admin.Members) {
 		row(name, strconv.Itoa(int(o.ID)), statusText(o), orDash(o.Role), orDash(o.Version), orDash(o.Address), orDash(joinAddrs(o.Endpoints)),
 			strconv.Itoa(int(o.Epoch)), applied, lag, ago(e.now(), o.LastReport))
 	}
-	e.printRescues(m.Rescues)
+	e.printFailovers(m.Rescues)
 	switch {
 	case m.Leader == "":
 		e.note("! no leader: nothing can be changed until a majority of voters is back")
@@ -58,8 +58,8 @@ func (e *env) printMembers(m *admin.Members) {
 	}
 }
 
-// printRescues prints the failovers of the last hour.
-func (e *env) printRescues(all []admin.Rescue) {
+// printFailovers prints the failovers of the last hour.
+func (e *env) printFailovers(all []admin.Rescue) {
 	for _, r := range all {
 		what := r.Member + " died"
 		if r.Restored {
@@ -169,14 +169,14 @@ func newMemberRemove(e *env) *cobra.Command {
 		ValidArgsFunction: complete(e.memberNames),
 	}
 	c.Flags().BoolVar(&o.Force, "force", false, "remove it even if it is up or the quorum needs it")
-	aloneFlag(c, &o.Alone)
+	outageFlag(c, &o.Alone)
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the effect and change nothing")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
-// aloneFlag adds the flag to commands that reduce the capacity of a cluster.
-func aloneFlag(c *cobra.Command, alone *bool) {
+// outageFlag adds the flag to commands that reduce the capacity of a cluster.
+func outageFlag(c *cobra.Command, alone *bool) {
 	const help = "proceed even if no other root can serve the clients"
 	c.Flags().BoolVar(alone, "allow-outage", false, help)
 	c.Flags().BoolVar(alone, "alone", false, help) // its former name
@@ -397,7 +397,7 @@ func newMemberDrain(e *env) *cobra.Command {
 	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return at once; the drain continues")
 	c.Flags().DurationVar(&timeout, "wait", 30*time.Minute, "longest wait; after it the command fails and the drain continues")
-	aloneFlag(c, &alone)
+	outageFlag(c, &alone)
 	return c
 }
 

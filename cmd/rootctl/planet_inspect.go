@@ -89,7 +89,7 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 			return &userError{what: fmt.Sprintf("the planet has %d bytes, which is too much for a QR code", len(raw)), hint: "use --format base64"}
 		}
 		if content = c.PNG(); out == "" {
-			content = []byte(drawn(c))
+			content = []byte(qrText(c))
 		}
 	case "file":
 		if out == "" && isTerminal(e.stdout) {
@@ -112,8 +112,8 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 	return nil
 }
 
-// drawn returns a QR code for a terminal. It is always black on white, with two rows of the code in each line.
-func drawn(c *qr.Code) string {
+// qrText returns a QR code for a terminal. It is always black on white, with two rows of the code in each line.
+func qrText(c *qr.Code) string {
 	const margin = 2                                                                                             // enough on a white frame
 	blocks := map[[2]bool]string{{true, true}: "█", {true, false}: "▀", {false, true}: "▄", {false, false}: " "} // by upper and lower pixel
 	var b strings.Builder
@@ -226,7 +226,7 @@ func planetVerify(ctx context.Context, e *env, name, replaces string) error {
 			return err
 		}
 	}
-	verdicts, bad := judge(w, old), 0
+	verdicts, bad := checkWorld(w, old), 0
 	for _, v := range verdicts {
 		if !v.OK {
 			bad++
@@ -256,8 +256,8 @@ func planetVerify(ctx context.Context, e *env, name, replaces string) error {
 	return nil
 }
 
-// judge runs every check; old may be nil.
-func judge(w, old *vl1.World) []verdict {
+// checkWorld runs every check; old may be nil.
+func checkWorld(w, old *vl1.World) []verdict {
 	var out []verdict
 	add := func(check string, err error) {
 		v := verdict{Check: check, OK: err == nil}
@@ -283,8 +283,8 @@ func judge(w, old *vl1.World) []verdict {
 	return out
 }
 
-func refuseBad(name string, w *vl1.World) error {
-	for _, v := range judge(w, nil) {
+func requireValid(name string, w *vl1.World) error {
+	for _, v := range checkWorld(w, nil) {
 		if !v.OK {
 			return &userError{what: name, err: fmt.Errorf("%s: %s", v.Check, v.Why), hint: "see rootctl planet verify " + name}
 		}

@@ -61,7 +61,7 @@ func planetInstall(ctx context.Context, e *env, system, name string) error {
 	if w.Type != vl1.WorldPlanet {
 		return &userError{what: name + " is a moon", hint: "put the file into moons.d of each device"}
 	}
-	if err := refuseBad(name, w); err != nil {
+	if err := requireValid(name, w); err != nil {
 		return err
 	}
 	for _, warning := range worldWarnings(w) {

@@ -242,7 +242,7 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 	if w.Type != vl1.WorldPlanet {
 		return &userError{what: name + " is a moon", hint: "moons are not published: put the file into moons.d of each client"}
 	}
-	if err := refuseBad(name, w); err != nil {
+	if err := requireValid(name, w); err != nil {
 		return err
 	}
 	p, err := e.rootd().PublishPlanet(ctx, raw)

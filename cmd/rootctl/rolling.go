@@ -41,8 +41,8 @@ type rolling struct {
 	line    *statusLine
 }
 
-// electionPatience is how long --resume and --rollback wait for healthy clusters, so that an election does not stop them.
-const electionPatience = 15 * time.Second
+// electionWait is how long --resume and --rollback wait for healthy clusters, so that an election does not stop them.
+const electionWait = 15 * time.Second
 
 type rollOptions struct {
 	kind    string // "upgrade", "rollback", "restart"
@@ -74,8 +74,8 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 	var seen []*sight
 	var plan *rollout.Plan
 	var wrong []string
-	for until := time.Now().Add(electionPatience); ; {
-		if seen, err = r.lookAll(ctx); err != nil {
+	for until := time.Now().Add(electionWait); ; {
+		if seen, err = r.observeAll(ctx); err != nil {
 			return err
 		}
 		if r.id == "" {
@@ -91,7 +91,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 			first = plan.Turns[0]
 		}
 		// An election may be in progress after an interruption.
-		if wrong = r.unwell(seen, first); len(wrong) == 0 || o.plan || !o.resume && o.kind != "rollback" || time.Now().After(until) {
+		if wrong = r.blockers(seen, first); len(wrong) == 0 || o.plan || !o.resume && o.kind != "rollback" || time.Now().After(until) {
 			break
 		}
 		if !wait.For(ctx, time.Second) {
@@ -128,9 +128,9 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 	return r.run(ctx, plan, seen)
 }
 
-func (r *rolling) lookAll(ctx context.Context) (seen []*sight, err error) {
+func (r *rolling) observeAll(ctx context.Context) (seen []*sight, err error) {
 	for _, c := range r.clients.fleet.Clusters {
-		s, err := r.clients.look(ctx, c.Name)
+		s, err := r.clients.observe(ctx, c.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -175,8 +175,8 @@ func (r *rolling) startedAt(t rollout.Turn) int {
 	return -1
 }
 
-// unwell returns the problems that prevent a member's turn. Problems of the member itself do not count if its turn was interrupted.
-func (r *rolling) unwell(seen []*sight, turn rollout.Turn) (wrong []string) {
+// blockers returns the problems that prevent a member's turn. Problems of the member itself do not count if its turn was interrupted.
+func (r *rolling) blockers(seen []*sight, turn rollout.Turn) (wrong []string) {
 	for _, s := range seen {
 		v := s.View
 		if s.operation.ID == r.id {
@@ -185,13 +185,13 @@ func (r *rolling) unwell(seen []*sight, turn rollout.Turn) (wrong []string) {
 		v.Members = slices.Clone(v.Members)
 		for i := range v.Members {
 			if m := &v.Members[i]; turn.Cluster == v.Cluster && turn.Member == m.Name && r.interrupted(turn) {
-				m.Status, m.Lag, m.Deaf, m.Problems, m.LogGone = admin.StatusUp, 0, nil, nil, false
+				m.Status, m.Lag, m.Unanswered, m.Problems, m.LogGone = admin.StatusUp, 0, nil, nil, false
 				if m.Role != admin.RoleLeader {
 					m.Role = admin.RoleVoter // a member that does not vote at the moment costs the quorum nothing
 				}
 			}
 		}
-		wrong = append(wrong, v.Well()...)
+		wrong = append(wrong, v.Problems()...)
 	}
 	return wrong
 }
@@ -224,7 +224,7 @@ func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
 
 // run executes all turns. An interrupt stops it after the current turn, a second one at once.
 func (r *rolling) run(ctx context.Context, p *rollout.Plan, seen []*sight) error {
-	work, cancel := again(ctx)
+	work, cancel := untilSecondInterrupt(ctx)
 	defer cancel()
 	if err := r.begin(work, seen); err != nil {
 		return err
@@ -249,7 +249,7 @@ func (r *rolling) run(ctx context.Context, p *rollout.Plan, seen []*sight) error
 		r.printf("the canary is done; continue with --resume\n")
 		return nil
 	}
-	after, err := r.lookAll(work)
+	after, err := r.observeAll(work)
 	if err != nil {
 		return err
 	}
@@ -278,15 +278,15 @@ func (r *rolling) saveAll(ctx context.Context, seen []*sight) error {
 		if err != nil {
 			return &userError{what: "not begun: save " + s.Cluster, err: err, hint: "--save \"\" skips the archive; --abandon ends the operation"}
 		}
-		if err := r.tell(ctx, s.Cluster, "saved %s, index %d, %d peers", file, out.Meta.Index, out.Meta.Counts.Peers); err != nil {
+		if err := r.record(ctx, s.Cluster, "saved %s, index %d, %d peers", file, out.Meta.Index, out.Meta.Counts.Peers); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// again returns a context that survives the first interrupt and ends with the second.
-func again(ctx context.Context) (context.Context, context.CancelFunc) {
+// untilSecondInterrupt returns a context that survives the first interrupt and ends with the second.
+func untilSecondInterrupt(ctx context.Context) (context.Context, context.CancelFunc) {
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	context.AfterFunc(ctx, func() {
 		second := make(chan os.Signal, 1)
@@ -318,7 +318,7 @@ func (r *rolling) begin(ctx context.Context, seen []*sight) error {
 			return &userError{what: "cluster " + s.Cluster, err: err, hint: "see rootctl upgrade history; --resume continues an interrupted operation"}
 		}
 		if err == nil && r.of != "" {
-			err = r.tell(ctx, s.Cluster, "%s%s", lineOf, r.of)
+			err = r.record(ctx, s.Cluster, "%s%s", lineOf, r.of)
 		}
 		if err != nil {
 			return err
@@ -333,7 +333,7 @@ func (r *rolling) step(ctx context.Context, cluster string, s admin.OperationSte
 	return err
 }
 
-func (r *rolling) tell(ctx context.Context, cluster, format string, a ...any) error {
+func (r *rolling) record(ctx context.Context, cluster, format string, a ...any) error {
 	text := fmt.Sprintf(format, a...)
 	return r.step(ctx, cluster, admin.OperationStep{Phase: admin.PhaseStep, Text: text[:min(len(text), 500)]})
 }
@@ -352,7 +352,7 @@ func (r *rolling) finish(ctx context.Context, seen []*sight) error {
 func (r *rolling) abandon(ctx context.Context) error {
 	ended := 0
 	for _, c := range r.clients.fleet.Clusters {
-		s, err := r.clients.look(ctx, c.Name)
+		s, err := r.clients.observe(ctx, c.Name)
 		if err != nil {
 			return err
 		}
@@ -378,19 +378,19 @@ func (r *rolling) stopped(ctx context.Context, t rollout.Turn, why error) error 
 	r.line.done()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.timeout)
 	defer cancel()
-	if err := r.tell(ctx, t.Cluster, "%s%s: %v", lineStop, t.Name(), why); err != nil {
+	if err := r.record(ctx, t.Cluster, "%s%s: %v", lineStop, t.Name(), why); err != nil {
 		r.note("cannot record event in cluster %s: %v", t.Cluster, err)
 	}
-	ways := "--resume continues"
+	choices := "--resume continues"
 	if r.o.kind == "restart" {
-		ways += ", --abandon ends it"
+		choices += ", --abandon ends it"
 	} else {
-		ways += ", --rollback undoes it"
+		choices += ", --rollback undoes it"
 	}
 	if errors.Is(why, errPaused) {
-		return &userError{what: fmt.Sprintf("paused before member %s of %s; all members serve", t.Member, t.Cluster), hint: ways}
+		return &userError{what: fmt.Sprintf("paused before member %s of %s; all members serve", t.Member, t.Cluster), hint: choices}
 	}
-	return &userError{what: fmt.Sprintf("stopped at member %s of %s: %v", t.Member, t.Cluster, why), hint: "the other members serve; fix the cause, then " + ways}
+	return &userError{what: fmt.Sprintf("stopped at member %s of %s: %v", t.Member, t.Cluster, why), hint: "the other members serve; fix the cause, then " + choices}
 }
 
 // turn handles one member: check all clusters, transfer the leadership, drain, run the command, wait for the member, compare the
@@ -398,7 +398,7 @@ func (r *rolling) stopped(ctx context.Context, t rollout.Turn, why error) error 
 func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	name := t.Name()
 	r.line.set(name + ": checking all clusters")
-	before, err := r.wellBefore(ctx, t)
+	before, err := r.awaitHealthy(ctx, t)
 	if err != nil {
 		return err
 	}
@@ -406,7 +406,7 @@ func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	if member == nil {
 		return errors.New("it is not a member of the cluster")
 	}
-	if err := r.tell(ctx, t.Cluster, "%s%s %s", lineBegin, name, member.Version); err != nil {
+	if err := r.record(ctx, t.Cluster, "%s%s %s", lineBegin, name, member.Version); err != nil {
 		return err
 	}
 	r.begun = append(r.begun, name)
@@ -426,21 +426,21 @@ func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	if err := r.command(ctx, t); err != nil {
 		return err
 	}
-	back, err := r.comesBack(ctx, t, member)
+	back, err := r.awaitReturn(ctx, t, member)
 	if err != nil {
 		return err
 	}
 	if err := r.setDrain(ctx, t, false); err != nil {
 		return fmt.Errorf("end its drain: %w", err)
 	}
-	if err := r.settles(ctx, t, before, leads); err != nil {
+	if err := r.compareMetrics(ctx, t, before, leads); err != nil {
 		return err
 	}
 	done := lineDone
 	if r.o.kind == "rollback" {
 		done = lineBack
 	}
-	if err := r.tell(ctx, t.Cluster, "%s%s %s", done, name, back.Version); err != nil {
+	if err := r.record(ctx, t.Cluster, "%s%s %s", done, name, back.Version); err != nil {
 		return err
 	}
 	r.done[name] = true
@@ -457,15 +457,15 @@ func (s *sight) member(name string) *rollout.Member {
 	return &s.Members[i]
 }
 
-// wellBefore waits until all clusters are healthy and returns the state of the member's cluster.
-func (r *rolling) wellBefore(ctx context.Context, t rollout.Turn) (mine *sight, err error) {
+// awaitHealthy waits until all clusters are healthy and returns the state of the member's cluster.
+func (r *rolling) awaitHealthy(ctx context.Context, t rollout.Turn) (mine *sight, err error) {
 	var wrong []string
 	for until := time.Now().Add(r.pace.Patience); ; {
-		seen, err := r.lookAll(ctx)
+		seen, err := r.observeAll(ctx)
 		if err == nil {
-			if wrong = r.unwell(seen, t); len(wrong) == 0 {
+			if wrong = r.blockers(seen, t); len(wrong) == 0 {
 				mine = seen[slices.IndexFunc(seen, func(s *sight) bool { return s.Cluster == t.Cluster })]
-				mine.measures.Peers, err = r.clients.active(ctx, mine)
+				mine.metrics.Peers, err = r.clients.active(ctx, mine)
 			}
 		}
 		switch {
@@ -510,12 +510,12 @@ func (r *rolling) setDrain(ctx context.Context, t rollout.Turn, on bool) error {
 	return err
 }
 
-// comesBack waits until the member has restarted, is up to date, votes again and answers at all endpoints. Only a rollback readmits
+// awaitReturn waits until the member has restarted, is up to date, votes again and answers at all endpoints. Only a rollback readmits
 // a member that lost its log, because the new version may have deleted it.
-func (r *rolling) comesBack(ctx context.Context, t rollout.Turn, was *rollout.Member) (*rollout.Member, error) {
+func (r *rolling) awaitReturn(ctx context.Context, t rollout.Turn, was *rollout.Member) (*rollout.Member, error) {
 	why, readmitted := "its cluster did not answer", false
 	for began := time.Now(); time.Since(began) < r.pace.Patience; {
-		s, err := r.clients.look(ctx, t.Cluster)
+		s, err := r.clients.observe(ctx, t.Cluster)
 		var m *rollout.Member
 		if err == nil {
 			m = s.member(t.Member)
@@ -536,8 +536,8 @@ func (r *rolling) comesBack(ctx context.Context, t rollout.Turn, was *rollout.Me
 			why = "it has not restarted"
 		case m.Status != admin.StatusUp:
 			why = "it is " + m.Status
-		case len(m.Deaf) > 0:
-			why = "it does not answer a HELLO at " + strings.Join(m.Deaf, ", ")
+		case len(m.Unanswered) > 0:
+			why = "it does not answer a HELLO at " + strings.Join(m.Unanswered, ", ")
 		case s.Leader == "":
 			why = "there is no leader"
 		case m.Role == admin.RoleNonvoter && was.Role != admin.RoleNonvoter:
@@ -564,27 +564,27 @@ func (r *rolling) readmit(ctx context.Context, t rollout.Turn) error {
 	}
 	r.line.done()
 	r.printf("%s: lost its log and starts with an empty one\n", t.Name())
-	return r.tell(ctx, t.Cluster, "readmitted %s, whose log was gone", t.Name())
+	return r.record(ctx, t.Cluster, "readmitted %s, whose log was gone", t.Name())
 }
 
-// settles compares the cluster's metrics with those before the turn. Peers need time to return, so it retries for as long as a
+// compareMetrics compares the cluster's metrics with those before the turn. Peers need time to return, so it retries for as long as a
 // member may take to come back.
-func (r *rolling) settles(ctx context.Context, t rollout.Turn, before *sight, leads bool) error {
+func (r *rolling) compareMetrics(ctx context.Context, t rollout.Turn, before *sight, leads bool) error {
 	r.line.set(fmt.Sprintf("%s: back; comparing metrics in %s", t.Name(), r.pace.Settle))
 	if !wait.For(ctx, r.pace.Settle) {
 		return ctx.Err()
 	}
 	var why []string
 	for until := time.Now().Add(r.pace.Patience); ; {
-		s, err := r.clients.look(ctx, t.Cluster)
+		s, err := r.clients.observe(ctx, t.Cluster)
 		if err == nil {
-			s.measures.Peers, err = r.clients.active(ctx, s)
+			s.metrics.Peers, err = r.clients.active(ctx, s)
 		}
 		if err != nil {
 			why = []string{err.Error()}
-		} else if why = r.pace.Gate(before.measures, s.measures, leads); len(why) == 0 {
+		} else if why = r.pace.Gate(before.metrics, s.metrics, leads); len(why) == 0 {
 			return nil
-		} else if s.measures.Term > before.measures.Term+uint64(r.pace.MaxElections) {
+		} else if s.metrics.Term > before.metrics.Term+uint64(r.pace.MaxElections) {
 			break // elections are not forgotten, so waiting does not help
 		}
 		if time.Now().After(until) || !wait.For(ctx, time.Second) {
@@ -703,19 +703,19 @@ const heldCommand = `read -r go <&3 && exec 3<&- && exec "$@"`
 // command runs a member's command. If it fails, the error has the end of its output.
 func (r *rolling) command(ctx context.Context, t rollout.Turn) error {
 	name := t.Name()
-	if err := r.commandEnds(ctx, name); err != nil {
+	if err := r.awaitCommand(ctx, name); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.pace.Patience)
 	defer cancel()
-	hold, word, err := os.Pipe()
+	hold, release, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("command %s: %w", t.Command[0], err)
 	}
-	defer word.Close()
+	defer release.Close()
 	cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{"-c", heldCommand, "sh"}, t.Command...)...)
-	var said bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = &said, &said, []*os.File{hold}
+	var output bytes.Buffer
+	cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = &output, &output, []*os.File{hold}
 	cmd.WaitDelay = time.Second // in case background processes keep the output open
 	cmd.SysProcAttr = ownSession()
 	err = cmd.Start()
@@ -723,17 +723,17 @@ func (r *rolling) command(ctx context.Context, t rollout.Turn) error {
 	if err != nil {
 		return fmt.Errorf("command %s: %w", t.Command[0], err)
 	}
-	told := r.tell(ctx, t.Cluster, "%s%s: process %d on %s", lineRuns, name, cmd.Process.Pid, hostname())
-	if told == nil {
-		_, told = word.WriteString("go\n")
+	notRecorded := r.record(ctx, t.Cluster, "%s%s: process %d on %s", lineRuns, name, cmd.Process.Pid, hostname())
+	if notRecorded == nil {
+		_, notRecorded = release.WriteString("go\n")
 	}
-	_ = word.Close()
+	_ = release.Close()
 	err = cmd.Wait()
-	if told != nil {
-		return told
+	if notRecorded != nil {
+		return notRecorded
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		text := strings.TrimSpace(said.String())
+		text := strings.TrimSpace(output.String())
 		if len(text) > 300 {
 			text = "..." + text[len(text)-300:]
 		}
@@ -742,8 +742,8 @@ func (r *rolling) command(ctx context.Context, t rollout.Turn) error {
 	return nil
 }
 
-// commandEnds waits for a command that an interrupted run left behind.
-func (r *rolling) commandEnds(ctx context.Context, name string) error {
+// awaitCommand waits for a command that an interrupted run left behind.
+func (r *rolling) awaitCommand(ctx context.Context, name string) error {
 	where, ok := r.runs[name]
 	if !ok {
 		return nil

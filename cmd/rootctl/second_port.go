@@ -32,14 +32,14 @@ func (s *secondPort) flag(f *pflag.FlagSet) {
 	f.StringVar(&s.text, "second-port", "", "a further UDP port for clients whose network blocks the first one, or \"none\" (default: 443 if it is free, and a person runs this on a terminal)")
 }
 
-// extend adds the port to endpoints. person is set if the output goes to a terminal.
-func (s *secondPort) extend(endpoints []netip.AddrPort, person bool) ([]netip.AddrPort, error) {
+// extend adds the port to endpoints. interactive is set if the output goes to a terminal.
+func (s *secondPort) extend(endpoints []netip.AddrPort, interactive bool) ([]netip.AddrPort, error) {
 	switch s.text {
 	case "none":
 		return endpoints, nil
 	case "":
 		chosen := slices.ContainsFunc(endpoints, func(e netip.AddrPort) bool { return e.Port() != defaultPort })
-		if !person || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(endpoints, offeredPort) != nil {
+		if !interactive || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(endpoints, offeredPort) != nil {
 			return endpoints, nil
 		}
 		s.port, s.offered = offeredPort, true
@@ -90,8 +90,8 @@ func (s *secondPort) compared(endpoints []netip.AddrPort) []netip.AddrPort {
 	})
 }
 
-// useless returns why a port that was only offered is of no use, according to the plan of a join, or "".
-func (s *secondPort) useless(e *env, r *join.Options, p *join.Plan) string {
+// whyUnusable returns why a port that was only offered is of no use, according to the plan of a join, or "".
+func (s *secondPort) whyUnusable(e *env, r *join.Options, p *join.Plan) string {
 	if !s.offered {
 		return ""
 	}

@@ -94,7 +94,7 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	p.done()
 	out.Same = d.Same
 	out.Peers = peerCounts{d.Added, d.Removed, d.Changed, d.Moved, d.SeenOnly, d.Identities, d.Unchanged}
-	out.Settings, out.Other = d.Settings(), others(a.Meta(), b.Meta(), d.Old, d.New)
+	out.Settings, out.Other = d.Settings(), otherDifferences(a.Meta(), b.Meta(), d.Old, d.New)
 	out.NetworksDiff = snapshot.CompareNetworks(d.Old.Networks, d.New.Networks, limit)
 	return e.print(out, nil, func() { out.print(e) })
 }
@@ -116,8 +116,8 @@ func peerChange(d *snapshot.PeerDiff) string {
 	return "changed"
 }
 
-// others compares what is neither a peer nor a setting.
-func others(a, b *snapshot.Meta, old, next *fsm.State) []otherDifference {
+// otherDifferences compares what is neither a peer nor a setting.
+func otherDifferences(a, b *snapshot.Meta, old, next *fsm.State) []otherDifference {
 	list := []otherDifference{}
 	add := func(what, x, y string) {
 		if x != y {

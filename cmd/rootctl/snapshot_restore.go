@@ -41,7 +41,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the archive, show what would be replaced, change nothing")
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
-	aloneFlag(c, &o.alone)
+	outageFlag(c, &o.alone)
 	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the archive, by name or ID; may be repeated")
 	c.Flags().BoolVar(&o.readmit, "readmit", false, "let devices in again that were shut out of their network since the archive")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the prompt")

@@ -23,12 +23,12 @@ type View struct {
 // Member is the observed state of a member.
 type Member struct {
 	admin.Member
-	Deaf     []string // endpoints that did not answer a HELLO
-	Problems []string // problems that the member reports
+	Unanswered []string // endpoints that did not answer a HELLO
+	Problems   []string // problems that the member reports
 }
 
-// Well returns the problems of a cluster. If there are none, it can lose a member.
-func (v *View) Well() (wrong []string) {
+// Problems returns the problems of a cluster. If there are none, it can lose a member.
+func (v *View) Problems() (wrong []string) {
 	add := func(format string, a ...any) {
 		wrong = append(wrong, v.Cluster+": "+fmt.Sprintf(format, a...))
 	}
@@ -51,8 +51,8 @@ func (v *View) Well() (wrong []string) {
 		case m.Lag > maxLag:
 			add("member %s is %d entries behind", m.Name, m.Lag)
 		}
-		if len(m.Deaf) > 0 {
-			add("member %s does not answer a HELLO at %s", m.Name, strings.Join(m.Deaf, ", "))
+		if len(m.Unanswered) > 0 {
+			add("member %s does not answer a HELLO at %s", m.Name, strings.Join(m.Unanswered, ", "))
 		}
 		for _, p := range m.Problems {
 			add("member %s: %s", m.Name, p)
@@ -143,8 +143,8 @@ func rank(role string) int {
 	return 0
 }
 
-// Measures are metrics of a cluster that a turn must not worsen.
-type Measures struct {
+// Metrics are metrics of a cluster that a turn must not worsen.
+type Metrics struct {
 	Peers     int    // active peers that are attached to a member that is up
 	Term      uint64 // Raft term; each election starts a new one
 	Failed    uint64 // failed handoffs
@@ -156,7 +156,7 @@ type Measures struct {
 }
 
 // Gate compares the metrics before and after a turn and returns the reasons to stop.
-func (p Pace) Gate(before, after Measures, leader bool) (why []string) {
+func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 	if lost := before.Peers - after.Peers; before.Peers > 0 && float64(lost) > p.MaxLostPeers*float64(before.Peers)+2 {
 		why = append(why, fmt.Sprintf("%d of %d peers are gone (more than %.0f %%)", lost, before.Peers, 100*p.MaxLostPeers))
 	}

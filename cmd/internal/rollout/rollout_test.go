@@ -145,7 +145,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-func TestWell(t *testing.T) {
+func TestProblems(t *testing.T) {
 	change := func(f func(*rollout.View)) rollout.View {
 		v := view("a", "lvv")
 		f(&v)
@@ -160,11 +160,11 @@ func TestWell(t *testing.T) {
 		"two voters":                        view("a", "lv"),
 		"one voter alone":                   view("a", "lnn"),
 		"entries behind":                    change(func(v *rollout.View) { v.Members[2].Lag = 100_000 }),
-		"HELLO at 192.0.2.1:9993":           change(func(v *rollout.View) { v.Members[2].Deaf = []string{"192.0.2.1:9993"} }),
+		"HELLO at 192.0.2.1:9993":           change(func(v *rollout.View) { v.Members[2].Unanswered = []string{"192.0.2.1:9993"} }),
 		"a: member a2: disk is nearly full": change(func(v *rollout.View) { v.Members[1].Problems = []string{"disk is nearly full"} }),
 		"restart by joe since now":          change(func(v *rollout.View) { v.Busy = "restart by joe since now" }),
 	} {
-		wrong := v.Well()
+		wrong := v.Problems()
 		if want = strings.TrimSpace(want); want == "" && len(wrong) > 0 {
 			t.Errorf("well, but %q", wrong)
 		} else if want != "" && !slices.ContainsFunc(wrong, func(s string) bool { return strings.Contains(s, want) }) {
@@ -174,28 +174,28 @@ func TestWell(t *testing.T) {
 }
 
 func TestGate(t *testing.T) {
-	before := rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6}
+	before := rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6}
 	pace := rollout.Pace{MaxLostPeers: 0.05, MaxElections: 1, MaxSlower: 20 * time.Millisecond}
 	before.Problems = []string{"m1: the backup is late"}
 	before.RoundTrips = map[string]time.Duration{"192.0.2.1:9993": 10 * time.Millisecond}
 	for name, c := range map[string]struct {
-		after  rollout.Measures
+		after  rollout.Metrics
 		leader bool
 		want   string
 	}{
 		"as before":               {before, false, ""},
-		"a few peers slept":       {rollout.Measures{Peers: 951, Term: 5, Voters: 3, Answering: 6}, false, ""},
-		"peers are gone":          {rollout.Measures{Peers: 900, Term: 5, Voters: 3, Answering: 6}, false, "100 of 1000 peers"},
-		"leadership moved":        {rollout.Measures{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, true, ""},
-		"an election for a voter": {rollout.Measures{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, false, "1 elections"},
-		"two elections":           {rollout.Measures{Peers: 1000, Term: 7, Voters: 3, Answering: 6}, true, "2 elections"},
-		"a voter is missing":      {rollout.Measures{Peers: 1000, Term: 5, Voters: 2, Answering: 6}, false, "2 voters"},
-		"deaf":                    {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 5}, false, "5 endpoints"},
-		"handoffs fail":           {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Failed: 100}, false, "100 handoffs failed"},
-		"an old complaint":        {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: before.Problems}, false, ""},
-		"a new complaint":         {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: []string{"m2: the log is not applied any more"}}, false, "m2: the log is not"},
-		"a little slower":         {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 40 * time.Millisecond, "192.0.2.2:9993": time.Second}}, false, ""},
-		"slow":                    {rollout.Measures{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 41 * time.Millisecond}}, false, "192.0.2.1:9993 takes 41ms to answer a HELLO, 10ms before"},
+		"a few peers slept":       {rollout.Metrics{Peers: 951, Term: 5, Voters: 3, Answering: 6}, false, ""},
+		"peers are gone":          {rollout.Metrics{Peers: 900, Term: 5, Voters: 3, Answering: 6}, false, "100 of 1000 peers"},
+		"leadership moved":        {rollout.Metrics{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, true, ""},
+		"an election for a voter": {rollout.Metrics{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, false, "1 elections"},
+		"two elections":           {rollout.Metrics{Peers: 1000, Term: 7, Voters: 3, Answering: 6}, true, "2 elections"},
+		"a voter is missing":      {rollout.Metrics{Peers: 1000, Term: 5, Voters: 2, Answering: 6}, false, "2 voters"},
+		"deaf":                    {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 5}, false, "5 endpoints"},
+		"handoffs fail":           {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Failed: 100}, false, "100 handoffs failed"},
+		"an old complaint":        {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: before.Problems}, false, ""},
+		"a new complaint":         {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: []string{"m2: the log is not applied any more"}}, false, "m2: the log is not"},
+		"a little slower":         {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 40 * time.Millisecond, "192.0.2.2:9993": time.Second}}, false, ""},
+		"slow":                    {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 41 * time.Millisecond}}, false, "192.0.2.1:9993 takes 41ms to answer a HELLO, 10ms before"},
 	} {
 		why := strings.Join(pace.Gate(before, c.after, c.leader), "; ")
 		if (c.want == "") != (why == "") || !strings.Contains(why, c.want) {
