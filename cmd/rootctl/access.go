@@ -17,7 +17,7 @@ import (
 
 func newAccess(e *env) *cobra.Command {
 	c := group("access", "Show who may use the root",
-		"access shows who may use the root: by default, everybody. The root relays nothing for other devices; they only get identities from it. All members follow a change within a second.",
+		"access shows which devices may use the root. By default, all may. The root relays nothing for a refused device, but still answers its requests for identities. All members apply a change within a second.",
 		newAccessSet(e), newAccessRule(e, "allow"), newAccessRule(e, "deny"), newAccessRule(e, "forget"), newAccessPreview(e))
 	c.Example = "  rootctl access\n  rootctl access -o json"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -50,7 +50,7 @@ func newAccessSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set everybody|networks|list",
 		Short: "Choose who may use the root",
-		Long: "set decides about all devices without a rule of their own (rootctl access allow, deny). With networks, a device may use the root while it is authorized in any network of this cluster.\n\n" +
+		Long: "set applies to all devices that have no rule of their own (rootctl access allow, deny). With networks, a device may use the root while it is authorized in any network of this cluster.\n\n" +
 			"If devices that relay now would be refused, set lists them and asks first.",
 		Example:   "  rootctl access set networks\n  rootctl access set everybody\n  rootctl access set list --yes",
 		Args:      wantArgs("everybody, networks or list"),
@@ -83,7 +83,7 @@ func newAccessRule(e *env, verdict string) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.file, "file", "", "file with one address per line, and a note behind it; - is standard input")
+	f.StringVar(&o.file, "file", "", "file with one address per line, optionally followed by a note; - is standard input")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	switch verdict {
 	case "allow":
@@ -97,14 +97,14 @@ func newAccessRule(e *env, verdict string) *cobra.Command {
 		c.Example = "  rootctl access forget 8a1b2c3d4e"
 		return c
 	}
-	f.StringVar(&o.note, "note", "", "why, for people")
+	f.StringVar(&o.note, "note", "", "a note to store with the rule, such as the reason")
 	return c
 }
 
 func newAccessPreview(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "preview everybody|networks|list",
-		Short:   "Show whom set would refuse",
+		Short:   "Show which devices set would refuse",
 		Long:    "preview lists devices that relayed something in the last minute and that rootctl access set would refuse. It changes nothing.",
 		Example: "  rootctl access preview networks\n  rootctl access preview list -o json", Args: wantArgs("everybody, networks or list"),
 		ValidArgs: []string{"everybody", "networks", "list"},
@@ -162,13 +162,13 @@ func (e *env) refusedText(ctx context.Context, a *admin.AccessEffect) string {
 	return b.String()
 }
 
-// namesOf returns the names that the first devices have in networks.
+// namesOf returns the names that the listed devices have in virtual networks.
 func (e *env) namesOf(ctx context.Context, devices []vl1.Address) map[vl1.Address]string {
 	names := map[vl1.Address]string{}
 	for _, d := range devices[:min(len(devices), listedRefused)] {
 		found, err := e.rootd().FindDevices(ctx, &admin.DeviceQuery{Search: d.String(), Limit: 5})
 		if err != nil {
-			break // names are only a help
+			break // names are optional
 		}
 		for i := range found.Devices {
 			if f := &found.Devices[i]; f.Address == d && f.Name != "" {
@@ -179,7 +179,7 @@ func (e *env) namesOf(ctx context.Context, devices []vl1.Address) map[vl1.Addres
 	return names
 }
 
-// rules reads the devices of the command line and of the file.
+// rules returns a rule for each device on the command line and in the file.
 func (o *ruleOptions) rules(e *env, verdict string, args []string) ([]admin.AccessRule, error) {
 	var rules []admin.AccessRule
 	named := map[vl1.Address]bool{}
@@ -209,7 +209,7 @@ func (o *ruleOptions) rules(e *env, verdict string, args []string) ([]admin.Acce
 		n := 0
 		for line := range strings.Lines(text) {
 			n++
-			const blanks = " \t\n,;\"" // around the cells of a table, too
+			const blanks = " \t\n,;\"" // also the separators and quotes of CSV
 			line, comment, _ := strings.Cut(line, "#")
 			line = strings.Trim(line, blanks)
 			if line == "" {

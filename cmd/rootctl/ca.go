@@ -60,7 +60,7 @@ func (e *env) printCA(st *admin.CAStatus) {
 	}
 }
 
-// shortCA names a CA for people.
+// shortCA shortens the fingerprint of a CA for display.
 func shortCA(fingerprint string) string {
 	digits := strings.TrimPrefix(fingerprint, "sha256:")
 	return digits[:min(16, len(digits))]
@@ -91,7 +91,7 @@ func newCARotate(e *env) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return caRotate(cmd.Context(), e, force, yes) },
 	}
 	c.Flags().BoolVar(&force, "force", false, "replace the CA even if it is less than a day old")
-	c.Flags().BoolVar(&yes, "yes", false, "skip the prompt")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -111,7 +111,7 @@ func caRotate(ctx context.Context, e *env, force, yes bool) error {
 			return err
 		}
 	}
-	const steps = 3 // and as many again if members change meanwhile
+	const steps = 3 // the loop allows twice as many, in case members change meanwhile
 	for i := range 2*steps + 1 {
 		if st, err = c.RotateCA(ctx, admin.RotateOptions{Begin: i == 0, Force: force}); err != nil {
 			return err

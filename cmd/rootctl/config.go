@@ -193,7 +193,7 @@ func (e *env) applySettings(ctx context.Context, list []admin.Setting, text stri
 	return e.rootd().ChangeSettings(ctx, differ)
 }
 
-// runEditor lets a person edit a text and returns the file with it.
+// runEditor opens a text in the operator's editor and returns the path of the edited file.
 func (e *env) runEditor(ctx context.Context, text string) (string, error) {
 	f, err := os.CreateTemp("", "rootctl-config-*.txt")
 	if err != nil {

@@ -14,8 +14,8 @@ func newConsole(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console",
 		Short: "Print a link that logs in to the web console",
-		Long: "console prints a link to the web console of this member. It logs in once, within ten minutes: whoever has it first has the access.\n\n" +
-			"ROLE is look, networks (change networks and their devices) or everything.",
+		Long: "console prints a link to the web console of this member. The link works once, within ten minutes. Keep it secret: anybody who opens it first is logged in.\n\n" +
+			"ROLE is look (read only), networks (change networks and their devices) or everything.",
 		Example: "  rootctl console\n  rootctl console --name ann --role networks",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q.Name = cmp.Or(q.Name, e.getenv("SUDO_USER"), e.getenv("USER"))

@@ -23,10 +23,10 @@ func newDoctor(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor [PLANET|current|-]",
 		Short: "Find out why a root cannot be reached from here, and how to fix it",
-		Long: "doctor sends a HELLO to every endpoint in a planet, as a client on this machine would. It finds blocked UDP, ports that another program has, " +
-			"NATs, wrong clocks, packets that are too large for the network, and IPv6 that leads nowhere. On a member, or with --address, it also shows what " +
+		Long: "doctor sends a HELLO to every endpoint in a planet, as a client on this machine would. It finds blocked UDP, ports that another program uses, " +
+			"NATs, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows what " +
 			"is wrong with the cluster and its machines.\n\n" +
-			"Without PLANET it takes the one of the rootd or of the ZeroTier client that is installed here. It changes nothing.\n\n" +
+			"Without PLANET it uses the planet of the rootd or ZeroTier client on this machine. It changes nothing.\n\n" +
 			"Exit codes for monitoring: 0 healthy, 3 only warnings, 4 problems. 1: the check could not run.",
 		Example: "  sudo rootctl doctor                     # on a member, or on a device with the ZeroTier client\n" +
 			"  rootctl doctor planet                   # on any machine, with a copy of the planet file\n" +
@@ -71,7 +71,7 @@ func (e *env) doctor(ctx context.Context, args, ignore []string) (*doctor.Report
 			return nil, err
 		}
 	} else if isMember {
-		o.Planet, _, _ = e.currentPlanet(ctx) // without one, the report says what is wrong with rootd
+		o.Planet, _, _ = e.currentPlanet(ctx) // if this fails, the report shows what is wrong with rootd
 	}
 	r, err := doctor.Examine(ctx, o)
 	if errors.Is(err, doctor.ErrNothing) {

@@ -30,7 +30,7 @@ type drillOptions struct {
 	keyOptions
 	phrase   string // passphrase of the archive
 	identity string // file with the root's identity, if the archive does not have it
-	ca       string // file with the certificate authority, likewise
+	ca       string // file with the key of the CA, if the archive does not have it
 	rootd    string
 	dir      string
 	members  int
@@ -58,7 +58,7 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the archive does not hold it")
 	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the archive does not hold it")
-	f.StringVar(&o.rootd, "rootd", "", "the rootd to run, default the one beside rootctl, else the one in PATH")
+	f.StringVar(&o.rootd, "rootd", "", "the rootd to run (default: the one beside rootctl, or the one in PATH)")
 	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each member")
 	f.IntVar(&o.members, "members", o.members, "members of the temporary cluster")
 	f.BoolVar(&o.inside, "inside", false, "")
@@ -237,7 +237,7 @@ func (d *drill) address(n, port int) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port+n))
 }
 
-// Ports of the members in the network namespace, plus the number of the member.
+// Base ports in the network namespace. Each member adds its number.
 const (
 	drillUDP     = 20000
 	drillCluster = 21000
@@ -248,7 +248,7 @@ func (d *drill) client(n int) *admin.Client {
 	return admin.NewClient(filepath.Join(d.member(n), datadir.FileSocket))
 }
 
-const thisProgram = "/proc/self/exe" // even if an upgrade has replaced the file
+const thisProgram = "/proc/self/exe" // works even if an upgrade has replaced the file
 
 // rootctl runs this program for member n.
 func (d *drill) rootctl(ctx context.Context, n int, args ...string) error {

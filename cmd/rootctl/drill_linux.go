@@ -22,7 +22,7 @@ func isolate(ctx context.Context, e *env, file string, o drillOptions) error {
 	cmd := exec.CommandContext(ctx, thisProgram, args...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Env = append(os.Environ(), passphraseVariable+"="+o.phrase)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it cleans up
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // lets the drill delete its files
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = e.stdin, e.stdout, e.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET}
 	if id := os.Geteuid(); id != 0 {

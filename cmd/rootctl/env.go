@@ -32,10 +32,10 @@ const (
 	exitUsage  = 2
 
 	exitWarning = 3 // rootctl doctor has warnings only
-	exitProblem = 4 // it has problems
+	exitProblem = 4 // rootctl doctor has found problems
 )
 
-// exitCode is the error of a command that has printed why it ends with this code.
+// exitCode is the error of a command that has already printed the reason. It only sets the exit code.
 type exitCode int
 
 func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
@@ -130,7 +130,7 @@ func run(ctx context.Context, e *env, args []string) int {
 	return exitFailed
 }
 
-// protectValues keeps flags and values apart where the parser confuses them. It refuses a flag that would take the next flag for its
+// protectValues handles two cases that the flag parser gets wrong. It refuses a flag that would take the next flag as its
 // value, and protects an argument that begins with a negative number, such as the position -33.87,151.21.
 func protectValues(root *cobra.Command, args []string) ([]string, *cobra.Command, error) {
 	cmd, _, err := root.Find(args)
@@ -160,7 +160,7 @@ func protectValues(root *cobra.Command, args []string) ([]string, *cobra.Command
 // longHex matches keys. Error messages hide them, because a user may have passed a secret by mistake.
 var longHex = regexp.MustCompile("[0-9a-fA-F]{64,}")
 
-// joinToken is a token for rootctl join, which holds a secret.
+// joinToken matches tokens for rootctl join. Error messages hide them, too.
 var joinToken = regexp.MustCompile(`rootd-join-[0-9]+\.[A-Za-z0-9_-]+`)
 
 func hintOf(err error) string {
@@ -260,7 +260,7 @@ func newRoot(e *env) *cobra.Command {
 // alternatives matches the "|-" in a usage such as FILE|-.
 var alternatives = regexp.MustCompile(`\|[^ \]]+`)
 
-// takeArgs lets all commands take the arguments that their usage names, unless they have a check of their own.
+// takeArgs derives the argument check of each command from its usage line, unless the command has its own check.
 func takeArgs(c *cobra.Command) {
 	if c.Args == nil {
 		c.Args = noArgs
@@ -283,7 +283,7 @@ func group(use, short, long string, children ...*cobra.Command) *cobra.Command {
 	return c
 }
 
-// complete offers what list returns for the first argument, while the operator types. A description may follow after a tab. Errors are
+// complete returns a shell completion for the first argument. In the results of list, a description may follow a tab. Errors are
 // ignored.
 func complete(list func(ctx context.Context, typed string) []string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
@@ -312,7 +312,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 	return usageError("unexpected argument %q", args[0])
 }
 
-// wantArgs wants one argument for each of the names. Those in brackets may be missing, and one with dots may be repeated.
+// wantArgs requires one argument for each name. A name in brackets is optional, and a name with dots may be repeated.
 func wantArgs(names ...string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		if len(args) < len(names) && names[len(args)][0] != '[' {

@@ -20,13 +20,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// fleetClients has the admin clients for all clusters of a fleet.
+// fleetClients holds the admin clients for all clusters of a fleet.
 type fleetClients struct {
 	fleet   *rollout.Fleet
 	clients map[string][]*admin.Client // by cluster, in the order of the file
 	prober  *probe.Prober
 	timeout time.Duration // of a call
-	probed  sync.Map      // endpoints that got a HELLO of the prober
+	probed  sync.Map      // endpoints to which the prober has sent a HELLO
 }
 
 func openFleet(e *env, path string) (*fleetClients, error) {
@@ -60,7 +60,7 @@ func (c *fleetClients) close() {
 	}
 }
 
-// inCluster calls f with the members of a cluster in turn, until one answers that is not cut off from its leader.
+// inCluster calls f with each member of a cluster in turn. It tries the next one if a member is unreachable or has no leader.
 func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f func(*admin.Client) (T, error)) (v T, err error) {
 	for _, client := range c.clients[cluster] {
 		if v, err = f(client); err == nil || ctx.Err() != nil || !admin.Elsewhere(err) {

@@ -229,7 +229,7 @@ func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPla
 		p, err := inCluster(ctx, c, h.cluster, func(a *admin.Client) (*admin.Planet, error) {
 			p, err := a.PublishPlanet(ctx, raw)
 			if now, lookErr := a.Planet(ctx); err != nil && lookErr == nil && now.Fingerprint == fingerprint {
-				return now, nil // it got the planet from the other cluster meanwhile
+				return now, nil // the cluster got the planet from the other cluster meanwhile
 			}
 			return p, err
 		})

@@ -57,7 +57,7 @@ func newGeoLookup(e *env) *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVar(&member, "member", "", "ask this member (default: the one that rootctl talks to)")
+	c.Flags().StringVar(&member, "member", "", "use the data of this member (default: the member that rootctl connects to)")
 	return c
 }
 

@@ -18,7 +18,7 @@ import (
 
 func newIdentity(e *env) *cobra.Command {
 	return group("identity", "Make, show and validate identities",
-		"An identity is a ZeroTier address and the keys behind it. Files are the ones that zerotier-idtool writes.",
+		"An identity is a ZeroTier address and the keys behind it. The files have the format of zerotier-idtool.",
 		newIdentityNew(e), newIdentityShow(e), newIdentityValidate(e))
 }
 
@@ -37,12 +37,12 @@ func newIdentityNew(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "new",
 		Short: "Make a new identity: identity.secret and identity.public",
-		Long: "new makes an identity, which takes a second of computing, and writes identity.secret (mode 0600) and identity.public " +
-			"into the directory. It refuses to replace an identity that is there. The secret is not printed.",
+		Long: "new makes an identity, which takes about a second, and writes identity.secret (mode 0600) and identity.public " +
+			"into the directory. It never replaces an existing identity. The secret is not printed.",
 		Example: "  rootctl identity new\n  rootctl identity new --dir alice",
 		RunE:    func(*cobra.Command, []string) error { return identityNew(e, dir) },
 	}
-	c.Flags().StringVar(&dir, "dir", ".", "directory for the two files, made if missing")
+	c.Flags().StringVar(&dir, "dir", ".", "directory for the two files, created if missing")
 	return c
 }
 
@@ -89,7 +89,7 @@ func newIdentityValidate(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "validate FILE|IDENTITY|- ...",
 		Short: "Check that identities are genuine",
-		Long: "validate runs the memory-hard check that ties an address to its keys (some 50 ms each), and for secret identities " +
+		Long: "validate runs the memory-hard check that ties an address to its keys (about 50 ms each), and for secret identities " +
 			"also checks that both halves of the keys belong together. Exit code 1 if any is invalid.",
 		Example: "  rootctl identity validate identity.public\n  zerotier-cli info -j | jq -r .publicIdentity | rootctl identity validate -",
 		Args:    wantArgs("FILE or IDENTITY..."),

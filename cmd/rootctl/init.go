@@ -37,12 +37,12 @@ func newInit(e *env) *cobra.Command {
 		Short: "Make a root: identity, planet, signing key, the first member of a cluster",
 		Long: "init makes the data directory of a root: its identity, a planet that names it, the key that signs the planet, and the certificate " +
 			"authority of the cluster that others may join later (rootctl token create).\n\n" +
-			"It is safe to run twice, or again after it was interrupted: what is there is kept, never replaced.\n\n" +
-			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. init reads the identity, " +
-			"the planet, the moons, the addresses of the clients and the networks of its controller there, and changes nothing. rootd contacts these clients when it starts, so they " +
-			"have their root back within seconds. Add the signing --key of the planet, or the planet can never change.\n\n" +
+			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
+			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
+			"the planet, the moons, the addresses of the clients and the networks of the controller. It changes nothing there. rootd contacts these clients when it starts, so they " +
+			"reach the root again within seconds. Add the signing --key of the planet, or the planet can never change.\n\n" +
 			"After a disaster, --from rebuilds the first member of a lost cluster from an archive: same identity, planet key, peers and settings, in a " +
-			"new epoch. All other machines join as usual. Members of the old epoch that wake up are refused.",
+			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back.",
 		Example: "  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
 			"  rootctl init --data-dir /srv/root --name ams --endpoint 203.0.113.1:9993\n" +
 			"  rootctl init --identity /var/lib/zerotier-one --key current.c25519\n" +
@@ -59,19 +59,19 @@ func newInit(e *env) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.name, "name", "", "name of this member, default the host name")
-	f.StringVar(&o.cluster, "cluster", "", "name of the cluster that this member founds, up to 64 bytes, default the member's name")
-	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this member for the planet; may be repeated; default guessed from the interfaces")
+	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
+	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the member's name)")
+	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this member for the planet; may be repeated (default: guessed from the network interfaces)")
 	o.second.flag(f)
 	f.StringVar(&o.identity, "identity", "", "use this identity.secret, or that of the zerotier-one with this home directory, instead of a new one")
 	f.StringVar(&o.planet, "planet", "", "use this planet file instead of a new one; needs --identity")
 	f.StringVar(&o.key, "key", "", "use this signing key (text, mkworld's .c25519, or a world definition with signingKey_SECRET)")
-	f.StringVar(&o.worldID, "world-id", "", "world ID of a new planet, hexadecimal, default random")
+	f.StringVar(&o.worldID, "world-id", "", "world ID of a new planet, hexadecimal (default: random)")
 	o.from.flags(c)
 	return c
 }
 
-// initResult is what -o json prints.
+// initResult is the output of -o json.
 type initResult struct {
 	DataDir     string           `json:"data_dir"`
 	Created     bool             `json:"created"`
@@ -87,7 +87,7 @@ type initResult struct {
 	SigningKey  bool             `json:"has_signing_key"`
 	Clients     int              `json:"clients,omitzero"`  // of the zerotier-one that this root replaces
 	Networks    int              `json:"networks,omitzero"` // of its controller
-	Port        uint16           `json:"port,omitzero"`     // on which that listened
+	Port        uint16           `json:"port,omitzero"`     // UDP port of that zerotier-one
 	Warnings    []string         `json:"warnings,omitzero"`
 }
 
@@ -288,7 +288,6 @@ func memberName(given string) (string, error) {
 	return given, nil
 }
 
-// worldID formats the ID of a world.
 func worldID(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 func parseWorldID(s string) (uint64, error) {

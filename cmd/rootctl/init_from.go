@@ -25,19 +25,19 @@ type initFrom struct {
 
 func (o *initFrom) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.path, "from", "", "begin with the state of this archive (rootctl snapshot save)")
-	f.StringVar(&o.address, "address", "", "with --from: host:port at which other members will dial this one, default that of the first endpoint, port 9995")
+	f.StringVar(&o.path, "from", "", "start with the state in this archive (rootctl snapshot save)")
+	f.StringVar(&o.address, "address", "", "with --from: host:port where other members reach this one (default: the first endpoint's address, port 9995)")
 	f.StringVar(&o.ca, "ca", "", "with --from: the cluster's ca.key, if the archive does not hold it")
 	o.unseal.flags(c, "with --from: ")
 	f.BoolVar(&o.dryRun, "dry-run", false, "with --from: read and check everything, show the plan, change nothing")
 	f.BoolVar(&o.force, "force", false, "with --from: restore even if the cluster is running; its members stop serving")
-	f.BoolVar(&o.yes, "yes", false, "with --from: do not ask")
+	f.BoolVar(&o.yes, "yes", false, "with --from: skip the confirmation prompt")
 	c.MarkFlagsMutuallyExclusive("from", "cluster")
 	c.MarkFlagsMutuallyExclusive("from", "planet")
 	c.MarkFlagsMutuallyExclusive("from", "world-id")
 }
 
-// given reports whether any of them is set.
+// given reports whether any flag other than --from is set.
 func (o *initFrom) given() bool {
 	return o.address != "" || o.ca != "" || o.unseal.given() || o.dryRun || o.force || o.yes
 }

@@ -25,10 +25,10 @@ import (
 type takeover struct {
 	identity string   // file
 	planet   string   // file; it may be missing
-	port     uint16   // on which it listened; 0: unknown
+	port     uint16   // UDP port of the zerotier-one; 0: unknown
 	moons    []string // files
 	peers    []byte   // records as [packetpath.DecodeKnownPeers] reads them, the latest first
-	count    int      // of these records
+	count    int      // number of records in peers
 	networks []admin.Adopted
 	warnings []string
 }
@@ -58,7 +58,7 @@ func readTakeover(path string) (*takeover, error) {
 	if port := readNumber(filepath.Join(dir, ztPort)); port <= math.MaxUint16 {
 		t.port = uint16(port)
 	}
-	if pid := readNumber(filepath.Join(dir, ztPID)); pid != 0 { // it removes the file when it stops
+	if pid := readNumber(filepath.Join(dir, ztPID)); pid != 0 { // zerotier-one removes this file at a clean stop
 		t.warnings = append(t.warnings, notStopped(pid))
 	}
 	var err error
@@ -103,10 +103,10 @@ func readNumber(path string) int {
 }
 
 // peersWithin is how much older than the newest file in peers.d the others may be. zerotier-one writes the files of its present peers when
-// it stops. An older file is about a peer that went silent long before.
+// it stops. An older file belongs to a peer that went offline long before.
 const peersWithin = time.Hour
 
-// readPeers reads a directory with a file for each peer. Damaged files are left out: their peers introduce themselves.
+// readPeers reads a directory with a file for each peer. It skips damaged files: those peers become known with their next HELLO.
 func (t *takeover) readPeers(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -158,9 +158,9 @@ func (t *takeover) usePlanet(self vl1.Identity) string {
 
 // install copies the peers, moons and networks into the data directory. rootd contacts the peers when it starts, and creates the networks.
 func (t *takeover) install(d *datadir.Dir) error {
-	t.networks = slices.DeleteFunc(t.networks, func(n admin.Adopted) bool { return n.ID.Controller() != d.Identity.Address }) // nobody served them
+	t.networks = slices.DeleteFunc(t.networks, func(n admin.Adopted) bool { return n.ID.Controller() != d.Identity.Address }) // zerotier-one did not serve these either
 	if exists(filepath.Join(d.Path, datadir.DirRaft)) {
-		t.networks = nil // the root runs already: rootctl network adopt
+		t.networks = nil // rootd has run before, so only rootctl network adopt can add them
 	}
 	if len(t.networks) > 0 {
 		b, err := json.Marshal(t.networks)

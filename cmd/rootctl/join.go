@@ -156,7 +156,7 @@ func (e *env) newMemberAddresses(name, address *string, given []string, second *
 	return endpoints, nil
 }
 
-// planAndJoin joins, and returns the directory; nil after a dry run.
+// planAndJoin shows the plan if needed, then joins. It returns the data directory, or nil after a dry run.
 func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
 	b := build.Current()
 	r := join.Options{Token: token, Name: o.name, Address: o.address, Version: b.Version, Feature: uint16(b.FeatureLevel), DryRun: o.dryRun, Force: o.force, Now: e.now}
@@ -206,7 +206,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	return e.joinAndStore(ctx, r, line)
 }
 
-// joinAndStore performs the real join, as opposed to a dry run.
+// joinAndStore joins the cluster and writes the data directory.
 func (e *env) joinAndStore(ctx context.Context, r join.Options, line *statusLine) (_ *datadir.Dir, err error) {
 	j, err := datadir.BeginJoin(e.dataDir, r.Token.CA, e.now())
 	if err != nil {
@@ -435,7 +435,7 @@ func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 
 const (
 	joinPollEvery = 300 * time.Millisecond
-	joinPollLimit = 5 * time.Second // of one question
+	joinPollLimit = 5 * time.Second // timeout of one request
 )
 
 // awaitMember waits until the member has caught up with the log and is a voter, or a standby if there are enough voters. It returns the
@@ -473,7 +473,7 @@ func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster strin
 		return "waiting to hear from the leader", false, nil
 	}
 	if err != nil {
-		return "waiting for rootd to start", false, nil //nolint:nilerr // it may come
+		return "waiting for rootd to start", false, nil //nolint:nilerr // rootd may still start
 	}
 	if m.Cluster != cluster {
 		return "", false, &userError{what: fmt.Sprintf("the running rootd belongs to cluster %s, the data directory to %s", m.Cluster, cluster), hint: "check --socket and --data-dir"}
@@ -508,5 +508,5 @@ func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster strin
 	return "caught up, waiting to be promoted", false, nil
 }
 
-// caughtUp is how many entries behind a member still counts as up to date.
+// caughtUp is the largest lag, in log entries, of a member that counts as up to date.
 const caughtUp = 250

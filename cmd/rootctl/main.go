@@ -1,4 +1,4 @@
-// Command rootctl makes what a root needs (data directories, identities, planets) and talks to a running rootd over
+// Command rootctl creates the files of a root (data directories, identities, planets) and controls a running rootd over
 // its unix socket.
 //
 // Results go to standard output as tables or JSON. Errors go to standard error as "rootctl: what: why", often with a "hint:" line. Exit
@@ -12,8 +12,6 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
-
-	_ "golang.org/x/crypto/x509roots/fallback" // for a system without certificates, such as our image
 )
 
 func main() {

@@ -78,7 +78,7 @@ var (
 	tableLine    = regexp.MustCompile(`^\|[-:| ]+\|$`)
 )
 
-// plainText prints Markdown for a terminal: tables are aligned, links and marks are left out, drawings too.
+// plainText prints Markdown for a terminal: it aligns tables and drops links, markup and diagrams.
 func plainText(w io.Writer, text string) error {
 	tables := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	code, drawing := false, false

@@ -267,7 +267,7 @@ func newMemberAuto(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "auto MEMBER",
 		Short: "Let the cluster decide whether a member votes",
-		Long: "auto undoes member promote and member demote. The cluster promotes stable standbys until it has as many voters as the setting voters says, " +
+		Long: "auto undoes member promote and member demote. The cluster promotes stable standbys until it has the number of voters in the setting voters, " +
 			"and replaces voters that stay down.",
 		Example:           "  rootctl member auto ams1",
 		ValidArgsFunction: complete(e.memberNames),

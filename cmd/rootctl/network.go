@@ -37,13 +37,13 @@ func newNetworkCreate(e *env) *cobra.Command {
 		Use:   "create NAME",
 		Short: "Create a network",
 		Long: "create makes a network whose devices get IPv4 addresses from a subnet. Without --subnet it chooses a free one in 10.0.0.0/8.\n\n" +
-			"A device joins with its ID: zerotier-cli join ID. It is let in once you authorize it.",
+			"A device joins with its ID: zerotier-cli join ID. It gets access once you authorize it.",
 		Example: "  rootctl network create home\n  rootctl network create office --subnet 10.20.0.0/16",
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkCreate(cmd.Context(), e, args[0], &o) },
 	}
 	f := c.Flags()
 	f.StringVar(&o.subnet, "subnet", "", "addresses of the devices, such as 10.20.0.0/16; none: they get no IPv4 addresses")
-	f.BoolVar(&o.public, "public", false, "let in every device that knows the ID")
+	f.BoolVar(&o.public, "public", false, "authorize every device that knows the ID")
 	f.StringVar(&o.id, "id", "", "ID of the new network: the address of a controller and six digits (default: a free one)")
 	f.StringVar(&o.controller, "controller", "", "address of the controller, one of rootctl network controller list (default: the root)")
 	c.MarkFlagsMutuallyExclusive("id", "controller")
@@ -86,7 +86,7 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 	})
 }
 
-// findNetwork returns the network with a name, an ID, or the beginning of one.
+// findNetwork finds a network by its name, its ID, or a prefix of its ID.
 func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, error) {
 	all, err := e.rootd().Networks(ctx)
 	if err != nil {
@@ -111,7 +111,7 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(found)), hint: "write the name or the whole ID"}
 }
 
-// inNetwork gives a command the network that its first argument names.
+// inNetwork looks up the network in the first argument and passes it to run.
 func (e *env) inNetwork(run func(*cobra.Command, *admin.Network, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		n, err := e.findNetwork(cmd.Context(), args[0])
@@ -204,7 +204,7 @@ func (e *env) showNetwork(n *admin.Network) {
 	e.fields(pairs...)
 }
 
-// networkFields are the settings of a network by name.
+// networkFields returns the settings of a network as pairs of label and value.
 func networkFields(n *admin.Network) [][2]string {
 	var assign []string
 	for _, a := range []struct {
@@ -261,6 +261,6 @@ func newNetworkDelete(e *env) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
 }

@@ -32,9 +32,9 @@ func newNetworkAdopt(e *env) *cobra.Command {
 		Use:   "adopt DIR",
 		Short: "Take over the networks of a zerotier-one",
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
-			"If the controller has another identity than the root, the cluster takes that over, too: every member answers in its place. " +
+			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
 			"adopt changes nothing in the directory, and nothing needs to be done on the devices.\n\n" +
-			"Stop that zerotier-one first, for good: two controllers with one identity contradict each other. Networks that exist here are left alone, so adopt can be run again.",
+			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.",
 		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one",
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkAdopt(cmd.Context(), e, args[0], &o) },
 	}
@@ -112,7 +112,7 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	})
 }
 
-// runningIn returns the process of the zerotier-one that uses a home directory, 0 if none does on this machine.
+// runningIn returns the process ID of the zerotier-one that uses a home directory, 0 if none does on this machine.
 func runningIn(dir string) int {
 	pid := readNumber(filepath.Join(dir, ztPID))
 	if name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); err != nil || !strings.HasPrefix(string(name), "zerotier") {
@@ -253,7 +253,7 @@ func readDevices(n *admin.Adopted, dir string) error {
 		d := *controllerapi.ReadDevice(m, nil)
 		d.Address, d.Identity = a, loose.String(m["identity"], "")
 		if !d.Authorized && d.Name == "" && len(d.Addresses) == 0 {
-			// The device keeps asking the old machine for up to four minutes. With its identity, the cluster can reach it as soon as it is
+			// The device sends its requests to the old machine for up to four minutes. With its identity, the cluster can reach it as soon as it is
 			// authorized.
 			if waiting++; d.Identity != "" && waiting <= network.MaxWaiting {
 				n.Devices = append(n.Devices, admin.DeviceChange{Address: a, Identity: d.Identity, Waiting: true})
@@ -278,7 +278,7 @@ func readDevices(n *admin.Adopted, dir string) error {
 }
 
 func newNetworkController(e *env) *cobra.Command {
-	return group("controller", "List and remove the controllers that the cluster stands in for",
+	return group("controller", "List and remove the controller identities that the cluster serves",
 		"The ID of a network begins with the address of its controller. That is the root itself, or a zerotier-one whose identity and networks were taken over: rootctl network adopt.",
 		newNetworkControllerList(e), newNetworkControllerRemove(e))
 }
@@ -313,7 +313,7 @@ func (e *env) showControllers(all []admin.NetworkController) {
 func newNetworkControllerRemove(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove ADDRESS",
-		Short: "Give up a controller that has no networks",
+		Short: "Remove a controller that has no networks",
 		Long: "remove makes the cluster forget the identity of a controller that was taken over. Delete its networks first. " +
 			"Keep identity.secret if you may need its network IDs again.",
 		Example: "  rootctl network controller remove 8056c2e21c",

@@ -17,7 +17,7 @@ import (
 )
 
 func newNetworkDevice(e *env) *cobra.Command {
-	return group("device", "Let devices into a network, and shut them out",
+	return group("device", "List, authorize and deauthorize the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
 		newDeviceList(e), newDeviceAuthorize(e), newDeviceDeauthorize(e), newDeviceName(e), newDeviceSet(e), newDeviceForget(e))
 }
@@ -26,7 +26,7 @@ func newDeviceList(e *env) *cobra.Command {
 	var watch bool
 	c := &cobra.Command{
 		Use:               "list NETWORK",
-		Short:             "List the devices of a network, and those that wait to be let in",
+		Short:             "List the devices of a network, including those that wait for authorization",
 		Example:           "  rootctl network device list home\n  rootctl network device list home --watch",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
@@ -54,17 +54,17 @@ func newDeviceList(e *env) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().BoolVar(&watch, "watch", false, "go on, and print each device that comes or changes")
+	c.Flags().BoolVar(&watch, "watch", false, "keep running, and print each new or changed device")
 	return c
 }
 
-// watchDevices prints devices as they come, until the operator stops it.
+// watchDevices prints new and changed devices until the operator stops it.
 func watchDevices(ctx context.Context, e *env, n *admin.Network) error {
 	seen := map[vl1.Address]string{}
 	for first := true; ; first = false {
 		devices, err := e.devices(ctx, n, "")
 		if ctx.Err() != nil {
-			return nil //nolint:nilerr // it was told to stop
+			return nil //nolint:nilerr // the operator has stopped the command
 		}
 		if err != nil {
 			return err
@@ -163,7 +163,7 @@ func matchDevice(known []admin.Device, name string) (vl1.Address, error) {
 	return 0, &userError{what: fmt.Sprintf("%d devices match %s", len(found), name), hint: "write the whole address"}
 }
 
-// changeDevices makes one change to several devices and returns them as they were and as they are.
+// changeDevices applies one change to several devices and returns their state before and after it.
 func (e *env) changeDevices(ctx context.Context, network string, names []string, change admin.DeviceChange) (before map[vl1.Address]admin.Device, after []admin.Device, err error) {
 	n, err := e.findNetwork(ctx, network)
 	if err != nil {
@@ -197,8 +197,8 @@ func (e *env) changeDevices(ctx context.Context, network string, names []string,
 func newDeviceAuthorize(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "authorize NETWORK DEVICE...",
-		Short:             "Let devices into a network",
-		Long:              "authorize lets devices in at once. A device that never asked can be authorized ahead of time, by its whole address.",
+		Short:             "Authorize devices in a network",
+		Long:              "authorize gives devices access at once. To authorize a device before it tries to join, give its whole address.",
 		Example:           "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -222,8 +222,8 @@ func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
 func newDeviceDeauthorize(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "deauthorize NETWORK DEVICE...",
-		Short:             "Shut devices out of a network",
-		Long:              "deauthorize shuts devices out: all others in the network refuse them at once. They keep their name and addresses, for when they are authorized again.",
+		Short:             "Revoke the access of devices to a network",
+		Long:              "deauthorize revokes the access of devices: all other devices in the network refuse them at once. They keep their names and addresses, in case you authorize them again.",
 		Example:           "  rootctl network device deauthorize home laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -259,7 +259,7 @@ func newDeviceForget(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "forget NETWORK DEVICE...",
 		Short:             "Remove devices from a network, with their names and addresses",
-		Long:              "forget shuts devices out and removes all that is known of them. A device that still asks to join waits again like a new one.",
+		Long:              "forget deauthorizes devices and deletes all their data. A device that still tries to join waits for authorization like a new one.",
 		Example:           "  rootctl network device forget home 8a1b2c3d4e",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {

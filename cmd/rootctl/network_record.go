@@ -12,7 +12,7 @@ import (
 
 func newNetworkRecord(e *env) *cobra.Command {
 	return group("record", "Add DNS records to the names of a network",
-		"Devices and services have names by themselves. Records add others. They are lines of a zone file, with names relative to the domain of the network.",
+		"Devices and services get DNS names automatically. Records add more names. They are lines of a zone file, with names relative to the domain of the network.",
 		newRecordAdd(e), newRecordList(e), newRecordRemove(e))
 }
 
@@ -40,7 +40,7 @@ func newRecordAdd(e *env) *cobra.Command {
 					return
 				}
 				if name, data, ok := strings.Cut(line, " "); ok && name != "@" && !strings.HasSuffix(name, ".") && n.DNS.Domain != "" {
-					line = name + "." + n.DNS.Domain + " " + data // as devices see it
+					line = name + "." + n.DNS.Domain + " " + data // the full name that devices use
 				}
 				e.printf("added %s\n", line)
 				e.noteNames(n)
@@ -88,7 +88,7 @@ func newRecordRemove(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "remove NETWORK RECORD",
 		Args:              wantArgs("NETWORK", "RECORD..."),
-		Short:             "Remove a DNS record, or all of a name",
+		Short:             "Remove a DNS record, or all records of a name",
 		Example:           "  rootctl network record remove home nas A 10.0.0.7\n  rootctl network record remove home nas",
 		ValidArgsFunction: e.completeIn(func(_ context.Context, n *admin.Network) []string { return n.Records }),
 		RunE: func(cmd *cobra.Command, args []string) error {

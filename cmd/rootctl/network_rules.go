@@ -13,7 +13,7 @@ import (
 )
 
 func newNetworkRules(e *env) *cobra.Command {
-	return group("rules", "Set which frames pass in a network, and explain it",
+	return group("rules", "Show, set and test the flow rules of a network",
 		"Rules are written in the language of ZeroTier's rules editor, or as JSON of the API of ZeroTier's controller.",
 		newRulesShow(e), newRulesSet(e), newRulesExplain(e))
 }
@@ -40,7 +40,7 @@ func newRulesSet(e *env) *cobra.Command {
 		Use:   "set NETWORK FILE",
 		Short: "Replace the rules of a network, with its tags and capabilities",
 		Long: "set reads rules from a file, or from standard input if FILE is -. Devices that are online use them within a second.\n\n" +
-			"A mistake is shown with its line and column, and nothing changes.",
+			"If the file has an error, set shows its line and column, and changes nothing.",
 		Example:           "  rootctl network rules set home home.rules\n  rootctl network rules set home home.rules --check",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -62,11 +62,11 @@ func newRulesSet(e *env) *cobra.Command {
 			return e.print(n, err, func() { e.printf("network %s has %s\n", orDash(n.Name), what) })
 		},
 	}
-	c.Flags().BoolVar(&check, "check", false, "only look for mistakes")
+	c.Flags().BoolVar(&check, "check", false, "only check the file for errors")
 	return c
 }
 
-// readRules reads a file in either form.
+// readRules reads a file with rules as text or as JSON.
 func (e *env) readRules(path string) (*admin.Change, error) {
 	var b []byte
 	var err error
@@ -119,7 +119,7 @@ func rulesExplain(ctx context.Context, e *env, args []string) error {
 	})
 }
 
-// participant returns an authorized device, or a service, as the rules see it.
+// participant returns an authorized device, or a service, as a device to evaluate rules with.
 func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*admin.Device, error) {
 	if _, ok := n.Service(name); ok {
 		s, err := e.rootd().Status(ctx)

@@ -17,7 +17,7 @@ import (
 )
 
 func newNetworkService(e *env) *cobra.Command {
-	return group("service", "Offer services to the devices of a network: its DNS, or programs that members reach",
+	return group("service", "Offer DNS and forwarded ports to the devices of a network",
 		"A service has an address in the network. Every member of the cluster answers there, so devices reach it as long as one member runs.",
 		newServiceAdd(e), newServiceList(e), newServiceSet(e), newServiceRemove(e))
 }
@@ -37,15 +37,15 @@ func (o *serviceOptions) flags(c *cobra.Command) {
 }
 
 const serviceTo = "--to names where members reach the service, by address and port. Without /tcp or /udp both are forwarded. 80=10.0.0.5:8080 forwards port 80 to another port. " +
-	"10.1.0.5:443@fra1 is for member fra1 alone; so each member can use the copy that is nearest to it."
+	"10.1.0.5:443@fra1 applies only to member fra1, so each member can use the nearest copy of the service."
 
 func newServiceAdd(e *env) *cobra.Command {
 	var o serviceOptions
 	c := &cobra.Command{
 		Use:   "add NETWORK NAME",
 		Short: "Add a service",
-		Long: "add offers a service at a free address of the network. A service with the name dns, or with --dns, is the DNS server of the network: it knows all devices by their names. " +
-			"It refuses other names, unless --resolver names a DNS server that answers for them. Android devices need one: they ask it for everything.\n\n" +
+		Long: "add offers a service at a free address of the network. A service with the name dns, or with --dns, is the DNS server of the network: it resolves the names of all devices. " +
+			"It refuses other names, unless --resolver names a DNS server that answers for them. Android devices need one: they send all their queries to it.\n\n" +
 			serviceTo,
 		Example: "  rootctl network service add home dns\n" +
 			"  rootctl network service add home dns --resolver 9.9.9.9\n" +
@@ -103,7 +103,7 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 	})
 }
 
-// flagsOf returns the flags of a command that were given, as they are written.
+// flagsOf formats the given flags of a command as on a command line.
 func flagsOf(c *cobra.Command) string {
 	var b strings.Builder
 	c.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -121,7 +121,7 @@ func flagsOf(c *cobra.Command) string {
 	return b.String()
 }
 
-// warnInside warns of targets that are devices or services of the network: members are not in it.
+// warnInside warns if a target is inside the virtual network. Members are not devices of it, so they cannot reach the target.
 func (e *env) warnInside(n *admin.Network, s *admin.NetworkService) {
 	for _, f := range s.Forwards {
 		to, _ := netip.ParseAddrPort(f.To)
@@ -266,7 +266,7 @@ func newServiceSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK NAME",
 		Short: "Change a service",
-		Long:  "set changes what its flags name. --to, --address and --resolver replace the whole list.\n\n" + serviceTo,
+		Long:  "set changes only the settings whose flags you give. --to, --address and --resolver replace the whole list.\n\n" + serviceTo,
 		Example: "  rootctl network service set home dns --resolver 9.9.9.9\n" +
 			"  rootctl network service set home web --to 10.0.0.6:443",
 		ValidArgsFunction: e.completeServices(),
@@ -319,7 +319,7 @@ func newServiceRemove(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "remove NETWORK NAME...",
 		Short:             "Remove services, and free their addresses",
-		Long:              "remove ends services: connections to them break at once. Devices forget a DNS server that is removed.",
+		Long:              "remove deletes services and closes their connections at once. Devices stop using a removed DNS server.",
 		Example:           "  rootctl network service remove home web",
 		ValidArgsFunction: e.completeServices(),
 		RunE: func(cmd *cobra.Command, args []string) error {

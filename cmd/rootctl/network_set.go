@@ -28,7 +28,7 @@ func newNetworkSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK",
 		Short: "Change the settings of a network",
-		Long: "set changes what its flags name, and shows the differences. Devices that are online follow within a second.\n\n" +
+		Long: "set changes only the settings whose flags you give, and shows the differences. Devices that are online apply them within a second.\n\n" +
 			"--route, --pool and --dns replace the whole list; an empty value clears it. If no route covers the pool any more, the first new route becomes the pool.",
 		Example: "  rootctl network set home --name office\n" +
 			"  rootctl network set home --route 10.20.0.0/16 --route \"192.168.1.0/24 via 10.20.0.5\"\n" +
@@ -38,11 +38,11 @@ func newNetworkSet(e *env) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name that devices show")
-	f.BoolVar(&o.public, "public", false, "let in every device that knows the ID; --public=false: only authorized ones")
+	f.BoolVar(&o.public, "public", false, "authorize every device that knows the ID; --public=false: only authorized ones")
 	f.BoolVar(&o.broadcast, "broadcast", true, "carry Ethernet broadcasts, which IPv4 needs")
 	f.Uint16Var(&o.mtu, "mtu", 2800, "largest frame in bytes, 1280 to 10000")
-	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "devices that one multicast reaches")
-	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get by themselves: ipv4 and ipv6 from the pools, rfc4193, 6plane")
+	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches")
+	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get automatically: ipv4 and ipv6 from the pools, rfc4193, 6plane")
 	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or \"RANGE via ADDRESS\" behind one of its devices; can be repeated")
 	f.StringArrayVar(&o.pools, "pool", nil, "FIRST-LAST: addresses for devices; can be repeated")
 	f.StringArrayVar(&o.dns, "dns", nil, "domain or address of a DNS server; can be repeated")
@@ -135,7 +135,7 @@ func newDeviceSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK DEVICE",
 		Short: "Change the addresses, tags and capabilities of a device",
-		Long:  "set changes what its flags name. --address, --tag and --capability replace the whole list; an empty value clears it.",
+		Long:  "set changes only the settings whose flags you give. --address, --tag and --capability replace the whole list; an empty value clears it.",
 		Example: "  rootctl network device set home printer --address 10.20.0.9\n" +
 			"  rootctl network device set home laptop --tag department=sales --capability admin",
 		ValidArgsFunction: e.completeDevices(),
@@ -192,7 +192,7 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 	return c, nil
 }
 
-// describeDevice names the settings of a device.
+// describeDevice formats the settings of a device.
 func describeDevice(n *admin.Network, d *admin.Device) string {
 	parts := []string{orNone(ipsOf(d))}
 	for _, t := range d.Tags {

@@ -44,7 +44,7 @@ func newOperatorCreate(e *env) *cobra.Command {
 	f.DurationVar(&o.life, "life", pki.OperatorLife, "") // its former name
 	_ = f.MarkHidden("life")
 	f.BoolVar(&o.readOnly, "read-only", false, "allow no changes")
-	f.StringVar(&o.out, "out", "", "new file, default NAME.pem")
+	f.StringVar(&o.out, "out", "", "file to create (default: NAME.pem)")
 	return c
 }
 
@@ -106,7 +106,7 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 	})
 }
 
-// operatorJSON is what -o json prints of a new operator: no secret.
+// operatorJSON is a new operator in the output of -o json. It never contains the key.
 type operatorJSON struct {
 	admin.Operator
 	File      string   `json:"file"`

@@ -32,7 +32,7 @@ func newPeerList(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")
 	c.Flags().StringVar(&f.Member, "member", "", "only peers attached to this member")
-	c.Flags().IntVar(&f.Limit, "limit", 0, "stop after so many, 0 = all")
+	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many peers; 0: all")
 	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only peers without a confirmed path at this member")
 	return c
 }

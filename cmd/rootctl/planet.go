@@ -20,9 +20,9 @@ import (
 
 func newPlanet(e *env) *cobra.Command {
 	return group("planet", "Make, sign, inspect, verify and publish planets and moons",
-		"A planet is the signed list of roots that clients carry; a moon is one more such list beside it. Clients take a newer version by "+
-			"themselves if it has the same ID and is signed with the same key.\n\n"+
-			"Where a command wants FILE, \"current\" means the planet of the running rootd (or of the data directory), \"-\" standard input.",
+		"A planet is the signed list of roots that clients carry; a moon is an additional list of the same kind. Clients accept a newer version "+
+			"automatically if it has the same ID and is signed with the same key.\n\n"+
+			"As FILE, \"current\" means the planet of the running rootd (or of the data directory), \"-\" standard input.",
 		newPlanetMake(e), newPlanetSign(e), newPlanetInspect(e), newPlanetVerify(e), newPlanetExport(e), newPlanetInstall(e), newPlanetLink(e), newPlanetPublish(e), newPlanetPrepare(e), newPlanetStatus(e), newPlanetKey(e))
 }
 
@@ -87,7 +87,7 @@ func (e *env) currentPlanet(ctx context.Context) (*vl1.World, []byte, error) {
 
 func (e *env) defaultKey() string { return filepath.Join(e.dataDir, datadir.FileKey) }
 
-// parseEndpoints reads "ip:port,ip:port", or "ip/port" as the reference writes them.
+// parseEndpoints reads "ip:port,ip:port", or "ip/port" as zerotier-one writes them.
 func parseEndpoints(list string) ([]netip.AddrPort, error) {
 	var out []netip.AddrPort
 	for part := range strings.SplitSeq(list, ",") {
@@ -164,7 +164,7 @@ func describe(w *vl1.World, raw []byte) worldJSON {
 	return j
 }
 
-// worldWarnings returns what is allowed but probably unintended.
+// worldWarnings returns warnings about content that is allowed but probably unintended.
 func worldWarnings(w *vl1.World) []string {
 	var out []string
 	if w.Type == vl1.WorldPlanet && (w.ID == vl1.WorldIDEarth || w.ID == vl1.WorldIDMars) {

@@ -48,7 +48,7 @@ func newPlanetExport(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "export FILE|current|-",
 		Short: "Convert a planet or moon",
-		Long: "export writes to standard output, or to --out. Forms: file (the binary that clients read), base64, hex, definition " +
+		Long: "export writes to standard output, or to --out. Formats: file (the binary that clients read), base64, hex, definition " +
 			"(the JSON of zerotier-idtool, without any secret), and qr (a QR code with the base64 form; with --out a PNG picture).",
 		Example: "  rootctl planet export current --out planet\n  rootctl planet export current --format base64\n  rootctl planet export current --format qr --out planet.png",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -197,9 +197,9 @@ func newPlanetVerify(e *env) *cobra.Command {
 	var replaces string
 	c := &cobra.Command{
 		Use:   "verify FILE|current|-",
-		Short: "Check a planet or moon: form, identities, signature, whether clients take it",
-		Long: "verify checks the limits, validates each root's identity (some 50 ms each) and the signature. With --replaces it says whether a client " +
-			"that holds the other file takes this one in its place. Exit code 1 if anything is wrong.",
+		Short: "Check a planet or moon: format, identities, signature, and whether clients accept it",
+		Long: "verify checks the limits, validates each root's identity (about 50 ms each) and the signature. With --replaces it checks whether a client " +
+			"that has the other file accepts this one as an update. Exit code 1 if anything is wrong.",
 		Example: "  rootctl planet verify planet\n  rootctl planet verify planet.new --replaces current",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return planetVerify(cmd.Context(), e, args[0], replaces)

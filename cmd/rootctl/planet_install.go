@@ -68,7 +68,7 @@ func planetInstall(ctx context.Context, e *env, system, name string) error {
 		e.note("warning: %s", warning)
 	}
 	device := install.Planet{World: w}
-	if p, err := e.rootd().Planet(ctx); err == nil && p.WorldID == worldID(w.ID) { // without rootd, nothing is known about TCP
+	if p, err := e.rootd().Planet(ctx); err == nil && p.WorldID == worldID(w.ID) { // only rootd has the TCP endpoint
 		device.TCP = p.TCP
 	}
 	where, script := "a terminal", install.Shell(device)
@@ -86,11 +86,11 @@ func newPlanetLink(e *env) *cobra.Command {
 	var life time.Duration
 	c := &cobra.Command{
 		Use:   "link",
-		Short: "Make a link at which devices fetch the planet",
-		Long: "link prints one line for each system. On the device, it does what the script of rootctl planet install does. Whoever has the link can use the root, " +
-			"until the link ends. It cannot be revoked.\n\n" +
+		Short: "Make a link from which devices download the planet",
+		Long: "link prints one line for each system. On the device, it does what the script of rootctl planet install does. Anybody with the link can use the root, " +
+			"until the link expires. It cannot be revoked.\n\n" +
 			"Members serve links only if console.links is set in their configuration, such as links = \"0.0.0.0:9997\" under [console]. All these members answer the " +
-			"same link. With console.certificate and console.names, the link is an ordinary one; otherwise curl compares the key of the member.",
+			"same link. With console.certificate and console.names, the link is an ordinary HTTPS link; otherwise curl pins the public key of the member.",
 		Example: "  rootctl planet link\n  rootctl planet link --expires 1h -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if life < admin.MinLinkLife || life > admin.MaxLinkLife {

@@ -37,10 +37,10 @@ func newPlanetMake(e *env) *cobra.Command {
 		Short: "Make a planet or moon, or the next version of one",
 		Long: "make writes a signed planet or moon file. Nothing is published: see planet publish.\n\n" +
 			"A new one takes a --root for each root: its identity (a file or the text; only the public half is used) and its endpoints. " +
-			"The signing key is read from --key; if there is no such file, a key is made there. A key that is there is always reused, never replaced: " +
+			"The signing key is read from --key; if that file does not exist, make creates it. An existing key is always reused, never replaced: " +
 			"if it is lost, every client needs a new planet file.\n\n" +
-			"The next version of one starts --from it and keeps its ID and key; its timestamp is newer. --add and --remove change endpoints, " +
-			"--root replaces or adds a root. With --unsigned the key may stay offline: sign the file there with planet sign.\n\n" +
+			"With --from, make writes the next version of a planet or moon: same ID, same key, newer timestamp. --add and --remove change endpoints, " +
+			"--root replaces or adds a root. With --unsigned the key may stay offline: use planet sign on the machine that has the key.\n\n" +
 			"Endpoints are interleaved by family (IPv4, IPv6, IPv4, ...), which spreads clients evenly. At most 4 roots with 32 endpoints each.",
 		Example: "  rootctl planet make --root identity.public=203.0.113.1:9993,[2001:db8::1]:9993\n" +
 			"  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n" +
@@ -54,11 +54,11 @@ func newPlanetMake(e *env) *cobra.Command {
 	f.StringArrayVar(&o.add, "add", nil, "with --from: add endpoints, [ROOT=]ADDRESS:PORT,...")
 	f.StringArrayVar(&o.remove, "remove", nil, "with --from: remove endpoints, [ROOT=]ADDRESS:PORT,...")
 	f.BoolVar(&o.moon, "moon", false, "make a moon instead of a planet")
-	f.StringVar(&o.id, "id", "", "world ID, hexadecimal; default random, for a moon the address of its first root")
-	f.StringVar(&o.key, "key", "", "signing key; default planet.key, with --from current the one in the data directory")
+	f.StringVar(&o.id, "id", "", "world ID, hexadecimal (default: random; for a moon, the address of its first root)")
+	f.StringVar(&o.key, "key", "", "signing key (default: planet.key; with --from current, the key in the data directory)")
 	f.BoolVar(&o.unsigned, "unsigned", false, "with --from: leave the signature to planet sign")
 	f.BoolVar(&o.keepOrder, "keep-order", false, "keep endpoints in the order given")
-	f.StringVar(&o.out, "out", "", "file to write; default \"planet\", for a moon 000000ADDRESS.moon")
+	f.StringVar(&o.out, "out", "", "file to write (default: \"planet\"; for a moon, 000000ADDRESS.moon)")
 	return c
 }
 
@@ -288,7 +288,7 @@ func mayReplace(path string, w, from *vl1.World) error {
 	return &userError{what: path + " is there already", hint: "choose another name with --out; a world is only replaced by its own next version (--from " + path + ")"}
 }
 
-// writeWorld replaces the file whole.
+// writeWorld replaces the file atomically.
 func writeWorld(path string, raw []byte) error {
 	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() {
 		return &userError{what: path + " is no regular file"}
@@ -296,7 +296,7 @@ func writeWorld(path string, raw []byte) error {
 	return datadir.WriteFile(path, raw, 0o644)
 }
 
-// writeNext writes a world that is new, and describes it.
+// writeNext writes a new version of a world and returns its description.
 func writeNext(path string, w *vl1.World) (worldJSON, error) {
 	raw := w.AppendBinary(nil)
 	j := describe(w, raw)
@@ -308,14 +308,14 @@ func newPlanetSign(e *env) *cobra.Command {
 	var key, out string
 	c := &cobra.Command{
 		Use:   "sign FILE",
-		Short: "Sign a planet or moon where the key is",
-		Long: "sign signs a file made with planet make --unsigned, on the machine that keeps the signing key. Any other key than the one that the " +
-			"file names is refused: clients would not take the result.",
+		Short: "Sign a planet or moon on the machine that has the key",
+		Long: "sign signs a file made with planet make --unsigned, on the machine that keeps the signing key. It accepts only the key that the " +
+			"file names, because clients would refuse any other signature.",
 		Example: "  rootctl planet sign planet.new --key /media/usb/planet.key",
 		RunE:    func(_ *cobra.Command, args []string) error { return planetSign(e, args[0], key, out) },
 	}
 	c.Flags().StringVar(&key, "key", datadir.FileKey, "signing key")
-	c.Flags().StringVar(&out, "out", "", "file to write, default FILE itself")
+	c.Flags().StringVar(&out, "out", "", "file to write (default: FILE itself)")
 	return c
 }
 

@@ -25,7 +25,7 @@ func newPlanetPrepare(e *env) *cobra.Command {
 		Use:   "prepare",
 		Short: "Write the next planet from the members' endpoints, unsigned",
 		Long: "prepare writes a planet with the current endpoints of the members. New members are included once they have been up, and removed members " +
-			"are dropped. It is not signed: planet sign does that where the key is, then planet publish hands it to the cluster. " +
+			"are dropped. The file is not signed: run planet sign on the machine that has the key, then planet publish. " +
 			"prepare shows the changes, and writes no file if there are none.",
 		Example: "  rootctl planet prepare\n  rootctl planet prepare --out planet.new && rootctl planet sign planet.new --key planet.key && rootctl planet publish planet.new",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return planetPrepare(cmd.Context(), e, out) },
@@ -36,7 +36,7 @@ func newPlanetPrepare(e *env) *cobra.Command {
 
 // heldPlanet is the planet that a cluster hands out, with the members that should be in it.
 type heldPlanet struct {
-	cluster string // of a fleet
+	cluster string // name in the fleet file; "" without a fleet
 	root    vl1.Identity
 	world   *vl1.World
 	planet  *admin.Planet
@@ -205,7 +205,7 @@ func share(n, of int) string {
 	return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(of))
 }
 
-// curve draws the share of adopted peers over time, one character a point.
+// curve draws the share of adopted peers over time, one character per point.
 func curve(points []admin.AdoptionPoint) string {
 	const levels = "▁▂▃▄▅▆▇█"
 	steps := []rune(levels)
@@ -223,9 +223,9 @@ func curve(points []admin.AdoptionPoint) string {
 func newPlanetPublish(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "publish FILE|-",
-		Short: "Hand a signed planet to rootd, which hands it to clients",
+		Short: "Publish a signed planet to all clients",
 		Long: "publish puts a newer version of the planet into the log. Clients get it within minutes " +
-			"and store it by themselves. Old endpoints must answer until clients have it: rootctl status shows how many do.",
+			"and store it automatically. Old endpoints must answer until clients have it: rootctl status shows how many do.",
 		Example: "  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n  rootctl planet verify planet.new --replaces current\n  rootctl planet publish planet.new",
 		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0]) },
 	}
@@ -268,7 +268,7 @@ func newPlanetKeyStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show whether any backup holds the planet's signing key",
-		Long: "status shows where the planet's signing key is, as far as this member and the log know: in this data directory, and in which backup. It warns until a verified backup " +
+		Long: "status shows whether the planet's signing key is in this data directory, and which recorded backup holds it. It warns until a verified backup " +
 			"holds the key of the current planet. The exit code is 0 either way.",
 		Example: "  rootctl planet key status",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return planetKeyStatus(cmd.Context(), e) },

@@ -21,7 +21,7 @@ func newRecover(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover",
 		Short: "Rebuild the cluster from this member",
-		Long: "Use recover when a cluster has lost its quorum for good: too many members are gone, and the others have no leader. It makes this " +
+		Long: "Use recover when a cluster has lost its quorum permanently: too many members are gone, and the others have no leader. It makes this " +
 			"member the only one of the cluster, in a new epoch, with the state that it has.\n\n" +
 			"Stop rootd here first. Run recover on the member with the highest last index (--dry-run shows it): entries that this member does not have " +
 			"are lost. Entries at the end of its log that were never committed become part of the cluster.\n\n" +
@@ -31,8 +31,8 @@ func newRecover(e *env) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverMember(cmd.Context(), e, o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
-	c.Flags().BoolVar(&o.force, "force", false, "recover although a quorum is alive; its members stop serving")
-	c.Flags().BoolVar(&o.yes, "yes", false, "skip the prompt")
+	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive; its members stop serving")
+	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
@@ -45,7 +45,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	if o.dryRun {
 		return e.showRecovery(plan)
 	}
-	if !o.yes { // without --yes, the prompt has shown the plan
+	if !o.yes {
 		e.printRecovery(plan)
 		if err := e.confirmTyped("This removes all other members from the cluster.", plan.ClusterName); err != nil {
 			return err

@@ -108,7 +108,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 		if err := r.printPlan(plan, wrong); err != nil || len(wrong) == 0 {
 			return err
 		}
-		return exitCode(exitFailed) // it would not begin
+		return exitCode(exitFailed) // the operation would be refused
 	}
 	if len(wrong) > 0 {
 		return &userError{what: "not begun: " + strings.Join(wrong, "; "), hint: "fix this first; --plan shows all steps"}
@@ -187,7 +187,7 @@ func (r *rolling) blockers(seen []*sight, turn rollout.Turn) (wrong []string) {
 			if m := &v.Members[i]; turn.Cluster == v.Cluster && turn.Member == m.Name && r.interrupted(turn) {
 				m.Status, m.Lag, m.Unanswered, m.Problems, m.LogGone = admin.StatusUp, 0, nil, nil, false
 				if m.Role != admin.RoleLeader {
-					m.Role = admin.RoleVoter // a member that does not vote at the moment costs the quorum nothing
+					m.Role = admin.RoleVoter // a member that does not vote at the moment does not reduce the quorum
 				}
 			}
 		}
@@ -310,7 +310,7 @@ func (r *rolling) begin(ctx context.Context, seen []*sight) error {
 	by += "@" + hostname()
 	for _, s := range seen {
 		kind := r.o.kind
-		if s.operation.Running { // continues under its first name
+		if s.operation.Running { // a running operation keeps its original kind
 			kind = s.operation.Kind
 		}
 		err := r.step(ctx, s.Cluster, admin.OperationStep{Phase: admin.PhaseBegin, Kind: kind, By: by, Text: fmt.Sprintf("%s, feature level %d", r.o.kind, s.Level)})
@@ -585,7 +585,7 @@ func (r *rolling) compareMetrics(ctx context.Context, t rollout.Turn, before *si
 		} else if why = r.pace.Gate(before.metrics, s.metrics, leads); len(why) == 0 {
 			return nil
 		} else if s.metrics.Term > before.metrics.Term+uint64(r.pace.MaxElections) {
-			break // elections are not forgotten, so waiting does not help
+			break // the term never goes down, so waiting does not help
 		}
 		if time.Now().After(until) || !wait.For(ctx, time.Second) {
 			break
@@ -594,7 +594,7 @@ func (r *rolling) compareMetrics(ctx context.Context, t rollout.Turn, before *si
 	return fmt.Errorf("it came back, but %s", strings.Join(why, "; "))
 }
 
-// Texts in the history that a later run recognizes.
+// Prefixes of lines in the history. Later runs parse them, so they must not change.
 const (
 	lineBegin = "begin "
 	lineDone  = "done "

@@ -25,11 +25,11 @@ const offeredPort = 443
 type secondPort struct {
 	text    string // the flag
 	port    uint16 // 0: none
-	offered bool   // nobody asked for it
+	offered bool   // added by default, not by the flag
 }
 
 func (s *secondPort) flag(f *pflag.FlagSet) {
-	f.StringVar(&s.text, "second-port", "", "a further UDP port for clients whose network blocks the first one, or \"none\" (default: 443 if it is free, and a person runs this on a terminal)")
+	f.StringVar(&s.text, "second-port", "", "an additional UDP port for clients whose network blocks the first one, or \"none\" (default: 443 if it is free and the command runs on a terminal)")
 }
 
 // extend adds the port to endpoints. interactive is set if the output goes to a terminal.
@@ -90,7 +90,7 @@ func (s *secondPort) compared(endpoints []netip.AddrPort) []netip.AddrPort {
 	})
 }
 
-// whyUnusable returns why a port that was only offered is of no use, according to the plan of a join, or "".
+// whyUnusable returns the reason why a port that was added by default cannot be used, according to the plan of a join, or "".
 func (s *secondPort) whyUnusable(e *env, r *join.Options, p *join.Plan) string {
 	if !s.offered {
 		return ""

@@ -23,7 +23,7 @@ func newSnapshot(e *env) *cobra.Command {
 	return group("snapshot", "Save, fetch, inspect, verify, compare and restore archives of a cluster",
 		"An archive is one file with the whole state of a cluster: peers, members, settings, planet. It also contains the secrets that a new cluster needs, sealed with age: the "+
 			"root's identity, the key of the certificate authority, the planet's signing key. Only save and restore need a running rootd.\n\n"+
-			"As FILE, \"-\" means standard input, for save standard output.",
+			"As FILE, \"-\" means standard input, or standard output for save.",
 		newSnapshotSave(e), newSnapshotList(e), newSnapshotFetch(e), newSnapshotInspect(e), newSnapshotVerify(e), newSnapshotDiff(e), newSnapshotDrill(e), newSnapshotRestore(e))
 }
 
@@ -67,7 +67,7 @@ type keyOptions struct {
 func (o *keyOptions) flags(c *cobra.Command, prefix string) {
 	f := c.Flags()
 	f.StringVar(&o.keyFile, "archive-key", "", prefix+"file with the age secret key (AGE-SECRET-KEY-1...) that opens the secrets of the archive")
-	f.StringVar(&o.passphraseFile, "passphrase-file", "", prefix+"file with the passphrase of the archive on its first line, default "+passphraseVariable+", else a prompt")
+	f.StringVar(&o.passphraseFile, "passphrase-file", "", prefix+"file with the passphrase of the archive on its first line (default: "+passphraseVariable+", or a prompt)")
 	c.MarkFlagsMutuallyExclusive("archive-key", "passphrase-file")
 }
 
@@ -192,7 +192,7 @@ func newSnapshotVerify(e *env) *cobra.Command {
 	return c
 }
 
-// verified is an archive that was read to its end and is good.
+// verified is an archive that was read to its end without errors.
 type verified struct {
 	File     string             `json:"file"`
 	Bytes    int64              `json:"bytes"`
@@ -206,7 +206,7 @@ type verified struct {
 	took  time.Duration
 }
 
-// verify reads an archive to its end. It opens the secrets if a key or passphrase is there; without options it leaves them sealed.
+// verify reads an archive to its end. It opens the secrets if a key or passphrase is given. If o is nil, it leaves them sealed.
 func (e *env) verify(file string, o *keyOptions) (*verified, error) {
 	began := time.Now()
 	p := e.newProgress("verifying", fileSize(file))
@@ -263,7 +263,7 @@ func checkSecrets(m *snapshot.Meta, s *snapshot.Secrets) error {
 	return nil
 }
 
-// networksText is empty if there are none.
+// networksText counts networks and devices, or returns "" if there are none.
 func (v *verified) networksText() string {
 	if v.Networks == 0 {
 		return ""

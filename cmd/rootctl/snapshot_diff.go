@@ -28,13 +28,13 @@ func newSnapshotDiff(e *env) *cobra.Command {
 	return c
 }
 
-// difference is what diff prints.
+// difference is the output of diff.
 type difference struct {
 	Same     bool                   `json:"same"`
 	Old      *snapshot.Meta         `json:"old"`
 	New      *snapshot.Meta         `json:"new"`
 	Peers    peerCounts             `json:"peers"`
-	Listed   []peerDifference       `json:"listed"` // up to --limit of them
+	Listed   []peerDifference       `json:"listed"` // at most --limit peers
 	Settings []snapshot.SettingDiff `json:"settings"`
 	Other    []otherDifference      `json:"other"`
 
@@ -116,7 +116,7 @@ func peerChange(d *snapshot.PeerDiff) string {
 	return "changed"
 }
 
-// otherDifferences compares what is neither a peer nor a setting.
+// otherDifferences compares the metadata and the members of two archives.
 func otherDifferences(a, b *snapshot.Meta, old, next *fsm.State) []otherDifference {
 	list := []otherDifference{}
 	add := func(what, x, y string) {
@@ -157,7 +157,6 @@ func planetOf(m *snapshot.Meta) string {
 	return fmt.Sprintf("%s of %s (%.16s…)", m.Planet.WorldID, time.UnixMilli(int64(m.Planet.Timestamp)).UTC().Format(time.DateTime), m.Planet.Fingerprint)
 }
 
-// memberOf describes a member for the output.
 func memberOf(m *fsm.Member) string {
 	if m == nil || m.ID == 0 {
 		return ""

@@ -23,7 +23,7 @@ func newSnapshotList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "list STORE",
 		Short: "List the archives in a store",
-		Long: "list lists the archives in a store, the newest first: those that rootd has put there, and those that were saved by hand, under any name. A store is a directory, or " +
+		Long: "list lists the archives in a store, the newest first: the automatic backups of rootd, and archives that were saved manually under any name. A store is a directory, or " +
 			"s3://BUCKET/PREFIX of an S3-compatible server. list needs no rootd. It does not verify the archives: see fetch and verify.",
 		Example: "  rootctl snapshot list /mnt/backup/alice\n  rootctl snapshot list s3://backups/alice --s3-endpoint https://s3.example.net",
 		RunE:    func(cmd *cobra.Command, args []string) error { return snapshotList(cmd.Context(), e, args[0], &o) },
@@ -93,7 +93,7 @@ func newSnapshotFetch(e *env) *cobra.Command {
 	return c
 }
 
-// fetched is what fetch prints.
+// fetched is the output of fetch.
 type fetched struct {
 	File  string         `json:"file"`
 	From  string         `json:"from"`
@@ -143,7 +143,7 @@ func (e *env) locate(ctx context.Context, where string, o *storeOptions) (agent.
 		return nil, agent.File{}, err
 	}
 	if name != "" {
-		// Archives that were saved by hand have any name. A store is one that holds files.
+		// A manually saved archive can have any name, so look for a file of that name before treating the name as a store.
 		files, err := parent.List(ctx)
 		if i := slices.IndexFunc(files, func(f agent.File) bool { return f.Name == name }); err == nil && i >= 0 {
 			return parent, files[i], nil
@@ -205,9 +205,9 @@ type storeOptions struct {
 
 func (o *storeOptions) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.endpoint, "s3-endpoint", "", "https://HOST of the store, default AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, else Amazon's")
-	f.StringVar(&o.region, "s3-region", "", "region of the bucket, default AWS_REGION, AWS_DEFAULT_REGION, else the store is asked")
-	f.StringVar(&o.credentials, "s3-credentials", "", "file of two lines, access key and secret key, default AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role")
+	f.StringVar(&o.endpoint, "s3-endpoint", "", "https://HOST of the store (default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3)")
+	f.StringVar(&o.region, "s3-region", "", "region of the bucket (default: AWS_REGION, AWS_DEFAULT_REGION, or the region that the store reports)")
+	f.StringVar(&o.credentials, "s3-credentials", "", "file with two lines: access key and secret key (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role)")
 }
 
 // open returns the store of a name: a directory or s3://BUCKET/PREFIX.

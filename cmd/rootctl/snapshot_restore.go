@@ -31,8 +31,8 @@ func newSnapshotRestore(e *env) *cobra.Command {
 		Short: "Restore peers, settings and networks into the running cluster",
 		Long: "Use restore when the cluster runs but its peers, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
 			"archive. Members, tokens, planet and keys are not changed. Clients keep their sessions; a peer that is missing in the archive is known again at its next packet.\n\n" +
-			"Networks get their settings and devices back. Networks that the archive does not have stay as they are. Devices that were authorized since the archive are shut out. Devices that were " +
-			"shut out or forgotten since stay out, unless you add --readmit. With --network, only these networks are restored: no peers and no settings.\n\n" +
+			"Networks get their settings and devices back. Networks that the archive does not have stay as they are. Devices that were authorized after the archive was saved lose their access. Devices that were " +
+			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored: no peers and no settings.\n\n" +
 			"The archive is verified first. Nothing changes until all of it has reached the members, and the cluster serves clients all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
 			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
@@ -43,12 +43,12 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
 	outageFlag(c, &o.alone)
 	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the archive, by name or ID; may be repeated")
-	c.Flags().BoolVar(&o.readmit, "readmit", false, "let devices in again that were shut out of their network since the archive")
-	c.Flags().BoolVar(&o.yes, "yes", false, "skip the prompt")
+	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the archive was saved")
+	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
 
-// restorePlan is what -o json prints of a dry run.
+// restorePlan is the plan or the result of a restore in the output of -o json.
 type restorePlan struct {
 	File   string         `json:"file"`
 	Meta   *snapshot.Meta `json:"meta"`
@@ -115,7 +115,7 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 			"voters", strings.Join(r.Voters, ", "),
 			"took", fmt.Sprintf("%.1f s", r.Seconds),
 		)
-		if o.yes && r.Networks != nil { // else they were shown before
+		if o.yes && r.Networks != nil { // otherwise the prompt has shown them
 			e.printf("\n")
 			e.printRestoredNetworks(r.Networks)
 		}

@@ -34,7 +34,7 @@ func newSnapshotSave(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "save FILE|-",
 		Short: "Save the cluster to an archive",
-		Long: "save takes the state from the leader while the cluster goes on serving, and the secrets from the data directory on this machine. It " +
+		Long: "save takes the state from the leader while the cluster continues to serve, and the secrets from the data directory on this machine. It " +
 			"seals the secrets and writes one file. The file is read back from the disk and verified before it gets its name. An existing file is " +
 			"replaced only then, and only if it is an archive of the same cluster. You may interrupt save at any moment and run it again.\n\n" +
 			"The secrets are sealed to recipients (public keys of age: make a pair with age-keygen, and keep the secret key on another machine), or with a passphrase of at " +
@@ -47,15 +47,15 @@ func newSnapshotSave(e *env) *cobra.Command {
 	}
 	f := c.Flags()
 	f.StringArrayVarP(&o.recipients, "recipient", "r", nil, "seal the secrets to this public key of age (age1...); may be repeated")
-	f.StringVar(&o.recipientsFile, "recipients-file", "", "file with such public keys, one a line")
-	f.StringVar(&o.passphraseFile, "passphrase-file", "", fmt.Sprintf("seal the secrets with the passphrase on the first line of this file, at least %d bytes, default %s", snapshot.MinPassphrase, passphraseVariable))
+	f.StringVar(&o.recipientsFile, "recipients-file", "", "file with such public keys, one per line")
+	f.StringVar(&o.passphraseFile, "passphrase-file", "", fmt.Sprintf("seal the secrets with the passphrase on the first line of this file, at least %d bytes (default: %s)", snapshot.MinPassphrase, passphraseVariable))
 	f.BoolVar(&o.noSecrets, "no-secrets", false, "leave all secrets out")
-	f.StringVar(&o.planetKey, "key", "", "the planet's signing key, where it is not kept in the data directory")
+	f.StringVar(&o.planetKey, "key", "", "the planet's signing key, if it is not in the data directory")
 	f.BoolVar(&o.stale, "stale", false, "take the state of this member, even if it is not the leader")
 	return c
 }
 
-// saved is what save prints.
+// saved is the output of save.
 type saved struct {
 	File     string        `json:"file"`
 	Meta     snapshot.Meta `json:"meta"`
@@ -63,7 +63,7 @@ type saved struct {
 	State    int64         `json:"state_bytes"`
 	Seconds  float64       `json:"seconds"`
 	Verified bool          `json:"verified"` // read back from the disk
-	Noted    bool          `json:"noted"`    // in the log, as a backup
+	Noted    bool          `json:"noted"`    // recorded in the log as a backup
 	Warnings []string      `json:"warnings,omitzero"`
 }
 

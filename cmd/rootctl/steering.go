@@ -46,7 +46,7 @@ func newRTT(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&f.Member, "member", "", "only measurements of this member")
-	c.Flags().IntVar(&f.Limit, "limit", 0, "stop after so many, 0 = 1000")
+	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many rows; 0: 1000")
 	return c
 }
 

@@ -106,7 +106,6 @@ func (e *env) newProgress(what string, total int64) *progress {
 	return &progress{line: e.newStatusLine(), what: what, total: total, began: time.Now()}
 }
 
-// Write implements [io.Writer].
 func (p *progress) Write(b []byte) (int, error) {
 	p.n += int64(len(b))
 	if now := time.Now(); p.line.live && now.Sub(p.shown) >= progressEvery {
@@ -131,7 +130,6 @@ func (p *progress) text(now time.Time) string {
 	return text
 }
 
-// done clears the line.
 func (p *progress) done() { p.line.done() }
 
 func throughput(bytes int64, d time.Duration) string {

@@ -23,7 +23,7 @@ func newTokenCreate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the command for the new machine",
-		Long: "create prints a token for one machine. Whoever has it can become a member and receives the root's identity. " +
+		Long: "create prints a token for one machine. Anybody who has it can become a member and receives the root's identity. " +
 			"Send it over a channel that you trust, and revoke it if it leaks.",
 		Example: "  rootctl token create\n  rootctl token create --expires 1h --note ams1\n  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -35,7 +35,7 @@ func newUpgrade(e *env) *cobra.Command {
 	}
 	rollFlags(c, &o)
 	c.Flags().BoolVar(&back, "rollback", false, "undo an upgrade, last member first, with the rollback command of the fleet file")
-	c.Flags().StringVar(&o.save, "save", ".", "directory for an archive of each cluster, saved before the first member is touched, without secrets; \"\": none")
+	c.Flags().StringVar(&o.save, "save", ".", "directory for an archive of each cluster, saved before the first member is upgraded, without secrets; \"\": none")
 	c.Flags().StringVar(&o.to, "to", "", "version that each member must report afterwards")
 	c.MarkFlagsMutuallyExclusive("resume", "rollback", "abandon")
 	return c

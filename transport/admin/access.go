@@ -16,7 +16,7 @@ type AccessEditor interface {
 	ChangeAccess(ctx context.Context, change *AccessChange) (*AccessEffect, error)
 }
 
-// Access says who may use the root.
+// Access defines which devices may use the root.
 type Access struct {
 	Mode  string       `json:"mode"`  // everybody, networks (devices that are authorized in one) or list
 	Rules []AccessRule `json:"rules"` // take precedence over the mode; ascending by address
@@ -37,14 +37,14 @@ type AccessChange struct {
 	DryRun bool         `json:"dry_run,omitempty"`
 }
 
-// AccessEffect is what a change does.
+// AccessEffect is the result of a change.
 type AccessEffect struct {
 	Mode    string `json:"mode"`    // afterwards
 	Rules   int    `json:"rules"`   // afterwards
-	Changed bool   `json:"changed"` // false: everything was so already, or it was a dry run
+	Changed bool   `json:"changed"` // false: there was nothing to change, or it was a dry run
 	// Refused are the devices that relayed in the last minute and that the change refuses, ascending.
 	Refused []vl1.Address `json:"refused"`
-	// Unasked are members that did not tell which devices relay.
+	// Unasked lists the members that did not report which devices relay.
 	Unasked []string `json:"unasked,omitempty"`
 }
 
@@ -53,7 +53,7 @@ const maxAccess = 16 << 20
 
 var (
 	showAccess   = plain("GET /v1/access", "access", "Who may use the root", AccessEditor.Access)
-	changeAccess = declare("PATCH /v1/access", "change access", "Change it, or preview the change", AccessEditor.ChangeAccess).limit(maxAccess)
+	changeAccess = declare("PATCH /v1/access", "change access", "Change who may use the root, or preview the change", AccessEditor.ChangeAccess).limit(maxAccess)
 )
 
 func (c *Client) Access(ctx context.Context) (*Access, error) { return showAccess.do(ctx, c, &none{}) }
@@ -62,7 +62,6 @@ func (c *Client) ChangeAccess(ctx context.Context, change *AccessChange) (*Acces
 	return changeAccess.do(ctx, c, change)
 }
 
-// Detail implements detailer.
 func (c *AccessChange) Detail() string {
 	const most = 5
 	var all []string

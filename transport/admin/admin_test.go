@@ -31,7 +31,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type member struct {
 	err   error
 	peers int // addresses 1 to peers
-	fail  int // Peers fails after so many; 0 = never
+	fail  int // Peers fails after this many peers; 0 = never
 
 	published []byte
 }
@@ -248,7 +248,7 @@ func TestListen(t *testing.T) {
 	dir := t.TempDir()
 	socket := filepath.Join(dir, "s")
 
-	// A socket that a dead process left is replaced.
+	// Listen replaces the socket of a dead process.
 	dead, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
 	if err != nil {
 		t.Fatal(err)
@@ -259,7 +259,7 @@ func TestListen(t *testing.T) {
 	if err != nil {
 		t.Fatalf("over a dead socket: %v", err)
 	}
-	// One that lives is not.
+	// Listen does not replace a socket that is in use.
 	if _, err := admin.Listen(socket); err == nil || !strings.Contains(err.Error(), "in use by another process") {
 		t.Errorf("over a living socket: %v", err)
 	}
@@ -277,7 +277,7 @@ func TestListen(t *testing.T) {
 	if b, _ := os.ReadFile(file); string(b) != "precious" {
 		t.Error("the file was replaced")
 	}
-	// The longest path that the system takes.
+	// The longest path that the system accepts.
 	long := filepath.Join(dir, strings.Repeat("d", 107-len("/admin.sock")-len(dir)-1), "admin.sock")
 	if err := os.Mkdir(filepath.Dir(long), 0o700); err != nil {
 		t.Fatal(err)
@@ -365,7 +365,7 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// brittle is a listener that somebody else closes, just before its server is told to end.
+// brittle is a listener that its owner closes just before the context of the server ends.
 type brittle struct {
 	net.Listener
 	end context.CancelFunc
@@ -376,9 +376,8 @@ func (b brittle) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// A listener that belongs to somebody else, who is told to end at the same time, ends no server with an error.
-// It fails if a closed listener counts as an error while the server stops.
-func TestStopOfAListenerOfSomebodyElse(t *testing.T) {
+// At shutdown, the owner of a listener may close it before the server does. The server must not report that as an error.
+func TestListenerClosedByItsOwner(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -11,19 +11,19 @@ import (
 	"time"
 )
 
-// Recorder is implemented by a [Source] that remembers who changed what. The server records each request that changed something.
+// Recorder is implemented by a [Source] that stores who changed what. The server records each request that changed something.
 type Recorder interface {
 	// Record returns when the log has the record, or after a short timeout.
 	Record(ctx context.Context, by, what string)
-	// Changes returns the last ones, the latest first.
+	// Changes returns the last records, the latest first.
 	Changes(ctx context.Context) ([]ChangeRecord, error)
 }
 
-// ChangeRecord is something that a person or a tool changed.
+// ChangeRecord is one change by a person or a tool.
 type ChangeRecord struct {
 	At     time.Time `json:"at"`
 	By     string    `json:"by"`
-	Member string    `json:"member"` // that was asked to do it
+	Member string    `json:"member"` // the member that received the request
 	What   string    `json:"what"`
 }
 
@@ -67,10 +67,10 @@ func (s *Server) record(r *route, req *http.Request, q any) {
 	to.Record(req.Context(), author(req), what)
 }
 
-// userHeader has the person behind a request through the unix socket, whose callers are trusted.
+// userHeader names the sender of a request through the unix socket. Callers on that socket are trusted.
 const userHeader = "Rootd-User"
 
-// author names who sent a request.
+// author returns the name of the sender of a request.
 func author(req *http.Request) string {
 	if c, remote := CallerOf(req.Context()); remote {
 		return c.Name
@@ -81,10 +81,9 @@ func author(req *http.Request) string {
 	return "rootctl"
 }
 
-// localUser returns the person who runs this process, also with sudo.
+// localUser returns the name of the user who started this process, also under sudo.
 func localUser() string { return url.PathEscape(cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"))) }
 
-// Detail implements detailer.
 func (c *Change) Detail() string {
 	var of []string
 	if c.ID != 0 {
@@ -93,13 +92,12 @@ func (c *Change) Detail() string {
 	if c.Name != "" {
 		of = append(of, c.Name)
 	}
-	if c.ID != 0 && len(c.Set) > 0 { // a new network has all of them
+	if c.ID != 0 && len(c.Set) > 0 { // a new network has no ID yet, and needs no list
 		of = append(of, "("+strings.Join(c.Set, ", ")+")")
 	}
 	return strings.Join(of, " ")
 }
 
-// Detail implements detailer.
 func (c *DeviceChanges) Detail() string {
 	const most = 5
 	var all []string
@@ -127,10 +125,8 @@ func (c *DeviceChanges) Detail() string {
 	return "network " + c.Network.String() + ": " + strings.Join(all, "; ")
 }
 
-// Detail implements detailer.
 func (q *settingText) Detail() string { return cmp.Or(q.Value, "default") }
 
-// Detail implements detailer.
 func (q *settingValues) Detail() string {
 	var all []string
 	for _, s := range q.Settings {
@@ -139,7 +135,7 @@ func (q *settingValues) Detail() string {
 	return strings.Join(all, ", ")
 }
 
-// Detail implements detailer. Only the beginning counts: the log has all steps.
+// Detail implements detailer. Only the start of an operation is recorded, because its history has all steps.
 func (s *OperationStep) Detail() string {
 	if s.Phase != PhaseBegin {
 		return ""
@@ -147,8 +143,6 @@ func (s *OperationStep) Detail() string {
 	return s.Kind
 }
 
-// Detail implements detailer.
 func (q *ConsoleRequest) Detail() string { return cmp.Or(q.Name, "no name") }
 
-// Detail implements detailer.
 func (q *restoreNetworksRequest) Detail() string { return cmp.Or(q.Networks, "all of the archive") }

@@ -17,9 +17,9 @@ import (
 
 // Client sends requests to a rootd, through its unix socket or its cluster port.
 type Client struct {
-	Timeout time.Duration // of a call; 0: none. Streams, such as archives and lists of peers, have none
+	Timeout time.Duration // of a call; 0: none. It does not apply to streams, such as archives and lists of peers
 
-	socket string // or address
+	socket string // path of the socket, or address of a remote member
 	remote bool
 	http   http.Client
 }
@@ -79,7 +79,7 @@ func readLines[Q, T any](ctx context.Context, c *Client, list call[Q, io.ReadClo
 	}
 }
 
-// send returns the body of a 2xx answer, or the [Error] of another.
+// send returns the body of a 2xx answer, or an [Error] for any other status.
 func (c *Client) send(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://rootd"+path, body)
 	if err != nil {

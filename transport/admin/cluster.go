@@ -20,7 +20,7 @@ type Cluster interface {
 // Membership manages members. The argument member is a name, or an ID in decimal.
 type Membership interface {
 	Members(ctx context.Context) (*Members, error)
-	// RemoveMember removes a member for good. Without Force it refuses a member that is alive, or whose removal loses the
+	// RemoveMember removes a member permanently. Without Force it refuses a member that is alive, or whose removal loses the
 	// quorum. With DryRun it only returns the consequences.
 	RemoveMember(ctx context.Context, member string, o RemoveOptions) (*Removal, error)
 	// PromoteMember makes a member a voter, DemoteMember a non-voter, until LeaveVote lets the cluster decide again. Both succeed
@@ -71,7 +71,7 @@ type transfer struct {
 
 var (
 	members = plain("GET /v1/members", "list members", "All members, their roles, health and lag", Membership.Members)
-	remove  = declare("DELETE /v1/members/{member}", "remove member {member}", "Remove a member for good",
+	remove  = declare("DELETE /v1/members/{member}", "remove member {member}", "Remove a member permanently",
 		func(s Membership, ctx context.Context, q *removal) (*Removal, error) {
 			return s.RemoveMember(ctx, q.Member, q.RemoveOptions)
 		})
@@ -161,10 +161,10 @@ type Members struct {
 	Self        uint16    `json:"self"`         // the member that answers
 	Quorum      bool      `json:"quorum"`       // the leader hears from a majority of voters
 	MaxVoters   int       `json:"max_voters"`   // setting "voters"; further members do not vote
-	Time        time.Time `json:"time"`         // the log's, to compare reports with
+	Time        time.Time `json:"time"`         // time of the log, for comparison with LastReport
 	Members     []Member  `json:"members"`      // ascending by ID
 	Removed     []Former  `json:"removed,omitzero"`
-	Rescues     []Rescue  `json:"rescues,omitzero"` // of the peers of members that died in the last hour, the latest first
+	Rescues     []Rescue  `json:"rescues,omitzero"` // failovers of the last hour, the latest first
 }
 
 // Rescue is the failover of the peers of a member that died, or of all members that were lost before a restore. Members send them
@@ -209,7 +209,7 @@ type Member struct {
 	ID           uint16           `json:"id"`
 	Name         string           `json:"name"`
 	Status       string           `json:"status"`
-	Drain        string           `json:"drain,omitempty"`    // as of [Drain.State]
+	Drain        string           `json:"drain,omitempty"`    // see [Drain.State]
 	LogGone      bool             `json:"log_gone,omitempty"` // it lost its log and waits for rootctl member readmit
 	Role         string           `json:"role"`
 	Vote         string           `json:"vote"`     // as chosen: auto, voter, standby
@@ -254,7 +254,7 @@ type Former struct {
 	At   time.Time `json:"at"`
 }
 
-// RemoveOptions override what protects a member from removal.
+// RemoveOptions override the safety checks of a removal.
 type RemoveOptions struct {
 	Force  bool `query:"force"` // even if it is alive, or the quorum is lost
 	Alone  bool `query:"alone"` // even if no other root of the planet can serve the clients
@@ -280,7 +280,7 @@ type Token struct {
 	Expires time.Time `json:"expires"`
 	State   string    `json:"state"` // open, used, expired
 	Used    time.Time `json:"used,omitzero"`
-	Member  string    `json:"member,omitempty"` // that joined with it
+	Member  string    `json:"member,omitempty"` // the member that joined with it
 }
 
 // States of a token.
@@ -301,7 +301,7 @@ type NewToken struct {
 	Token
 	Text      string   `json:"token"`     // for rootctl join; a secret
 	CA        string   `json:"ca"`        // fingerprint of the CA in it
-	Addresses []string `json:"addresses"` // that the new machine dials
+	Addresses []string `json:"addresses"` // cluster addresses that the new machine connects to
 }
 
 // Adoption counts peers by the planet they have.

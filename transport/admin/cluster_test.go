@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// clusterMember is a Cluster that writes down what it was asked.
+// clusterMember is a Cluster that records the calls to it.
 type clusterMember struct {
 	member
 	asked []string
@@ -100,7 +100,7 @@ func (m *clusterMember) Adoption(context.Context) (*admin.Adoption, error) {
 	return &admin.Adoption{Peers: 3}, m.err
 }
 
-// calls asks everything once.
+// calls sends each request once.
 func calls(ctx context.Context, c admin.Cluster) []error {
 	var errs []error
 	add := func(ok bool, err error) {
@@ -203,7 +203,7 @@ func TestDryRunIsNotRecorded(t *testing.T) {
 	}
 }
 
-// TestNoCluster: a Source that is none says so.
+// TestNoCluster: a Source that is not a Cluster answers "no such route".
 func TestNoCluster(t *testing.T) {
 	for i, err := range calls(t.Context(), serveCluster(t, &member{})) {
 		if !errors.Is(err, admin.ErrNotFound) || !strings.Contains(err.Error(), "no such route") {
@@ -282,8 +282,8 @@ func TestNext(t *testing.T) {
 	}
 }
 
-// TestNextAlwaysFits: however many members and endpoints there are, the planet is one that clients take, every member that
-// fits has an endpoint in it, and making the next one of it changes nothing.
+// TestNextAlwaysFits: for any number of members and endpoints, clients accept the planet, and every member that
+// fits has an endpoint in it. A second call of Next changes nothing.
 func TestNextAlwaysFits(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		root := vl1.Identity{Address: 0x0123456789}

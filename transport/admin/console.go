@@ -11,7 +11,7 @@ type Console interface {
 	OpenConsole(ctx context.Context, q ConsoleRequest) (*ConsoleLink, error)
 }
 
-// What a person may do in the web console. Each role includes the one before.
+// Roles in the web console. Each role includes the one before.
 const (
 	ConsoleLook       = "look"
 	ConsoleNetworks   = "networks"   // change networks and their devices
@@ -24,7 +24,7 @@ type ConsoleRequest struct {
 	Role string `json:"role"` // "" = everything
 }
 
-// ConsoleLink logs in once.
+// ConsoleLink is a link that can be used for one login.
 type ConsoleLink struct {
 	URL         string    `json:"url"` // a secret
 	Expires     time.Time `json:"expires"`
@@ -32,7 +32,7 @@ type ConsoleLink struct {
 	Role        string    `json:"role"`
 	Port        uint16    `json:"port"`                  // of the web console
 	Loopback    bool      `json:"loopback"`              // it is served on the member's own machine only
-	Fingerprint string    `json:"fingerprint,omitempty"` // SHA-256 of a certificate that browsers do not know, hexadecimal
+	Fingerprint string    `json:"fingerprint,omitempty"` // SHA-256 of a self-signed certificate, hexadecimal
 }
 
 var openConsole = value("POST /v1/console", "open console", "Make a link that logs in to the web console once", Console.OpenConsole)
@@ -43,11 +43,11 @@ func (c *Client) OpenConsole(ctx context.Context, q ConsoleRequest) (*ConsoleLin
 
 // Links is implemented by a [Source] that serves the planet to devices.
 type Links interface {
-	// PlanetLink returns a link at which devices fetch the planet. All members with such links answer it.
+	// PlanetLink returns a link from which devices download the planet. It works at every member that serves links.
 	PlanetLink(ctx context.Context, q PlanetLinkRequest) (*PlanetLink, error)
 }
 
-// The life of a link.
+// Limits of the lifetime of a link.
 const (
 	MinLinkLife = time.Minute
 	MaxLinkLife = 30 * 24 * time.Hour
@@ -65,7 +65,7 @@ type PlanetLink struct {
 	Pin     string    `json:"pin,omitempty"` // for curl's --pinnedpubkey, if the certificate is self-signed
 }
 
-var planetLink = value("POST /v1/planet/link", "make planet link", "Make a link at which devices fetch the planet", Links.PlanetLink)
+var planetLink = value("POST /v1/planet/link", "make planet link", "Make a link from which devices download the planet", Links.PlanetLink)
 
 func (c *Client) PlanetLink(ctx context.Context, q PlanetLinkRequest) (*PlanetLink, error) {
 	return planetLink.do(ctx, c, &q)

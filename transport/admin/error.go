@@ -37,7 +37,7 @@ func (e *Error) Is(target error) bool {
 
 // Errors that a [Source] wraps to choose the status of the answer.
 var (
-	// ErrNotFound: the member does not know what was named (404).
+	// ErrNotFound: the requested object does not exist (404).
 	ErrNotFound = errors.New("not found")
 	// ErrRefused: the request is refused in the present state (409), such as a planet that clients would reject.
 	ErrRefused = errors.New("refused")

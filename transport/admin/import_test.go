@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// importer is an Importer that writes down what it got.
+// importer is an Importer that records the identities that it receives.
 type importer struct {
 	member
 	got []vl1.Identity

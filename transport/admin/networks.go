@@ -23,7 +23,7 @@ type Networks interface {
 	DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*Network, error)
 	// Devices calls yield for each device of a network whose address begins with the digits, ascending.
 	Devices(ctx context.Context, id vl2.NetworkID, prefix string, yield func(*Device) error) error
-	// ChangeDevices changes all of them, or none, and returns those that are still there.
+	// ChangeDevices changes all of them, or none, and returns those that were not removed.
 	ChangeDevices(ctx context.Context, c *DeviceChanges) ([]Device, error)
 }
 
@@ -35,13 +35,13 @@ type Network struct {
 	NetworkSettings
 	Devices    int `json:"devices"` // all that are known
 	Authorized int `json:"authorized"`
-	Waiting    int `json:"waiting"` // asked, and nobody decided about them
+	Waiting    int `json:"waiting"` // devices that wait for authorization
 }
 
-// NetworkSettings are what operators choose.
+// NetworkSettings are the properties of a network that operators can change.
 type NetworkSettings struct {
 	Name           string              `json:"name"`
-	Public         bool                `json:"public"` // every device that asks is authorized
+	Public         bool                `json:"public"` // every device that joins is authorized
 	Broadcast      bool                `json:"broadcast"`
 	MTU            uint16              `json:"mtu"`
 	MulticastLimit uint32              `json:"multicast_limit"` // devices that one multicast reaches
@@ -54,19 +54,19 @@ type NetworkSettings struct {
 	Tags           []NetworkTag        `json:"tags"`
 	Capabilities   []NetworkCapability `json:"capabilities"`
 	Services       []NetworkService    `json:"services"`
-	Records        []string            `json:"records"`               // of its DNS beside devices and services, as in a zone file
-	Resolvers      []netip.AddrPort    `json:"resolvers"`             // DNS servers that answer for names outside of the network; none: nobody does
+	Records        []string            `json:"records"`               // additional DNS records, as lines of a zone file
+	Resolvers      []netip.AddrPort    `json:"resolvers"`             // DNS servers that answer for names outside of the network; empty: such queries are refused
 	TraceTarget    vl1.Address         `json:"trace_target,omitzero"` // gets traces of the devices, for debugging
 	TraceLevel     uint32              `json:"trace_level,omitempty"`
-	Extra          json.RawMessage     `json:"extra,omitempty"` // an object: what front ends stored with the network
+	Extra          json.RawMessage     `json:"extra,omitempty"` // a JSON object that front ends store with the network
 }
 
-// Assign says which IP addresses devices get by themselves.
+// Assign selects the IP addresses that devices get automatically.
 type Assign struct {
 	IPv4     bool `json:"ipv4"`     // from the pools
 	IPv6     bool `json:"ipv6"`     // from the pools
-	RFC4193  bool `json:"rfc4193"`  // a private address that follows from the device's own
-	SixPlane bool `json:"sixplane"` // a whole /80 that follows from the device's own
+	RFC4193  bool `json:"rfc4193"`  // a private address derived from the ZeroTier address
+	SixPlane bool `json:"sixplane"` // a whole /80 derived from the ZeroTier address
 }
 
 // NetworkRoute is an IP range of the network, or behind one of its devices.
@@ -120,7 +120,7 @@ type Change struct {
 	NetworkSettings
 }
 
-// Device is a ZeroTier node in a network, or one that asked to be.
+// Device is a ZeroTier node in a network, or one that tries to join it.
 type Device struct {
 	Address vl1.Address `json:"address"`
 	DeviceSettings
@@ -130,14 +130,14 @@ type Device struct {
 	Created      time.Time      `json:"created"`
 	AuthorizedAt time.Time      `json:"authorized_at,omitzero"`
 	Revision     uint64         `json:"revision"`
-	Waiting      bool           `json:"waiting"`            // it asked, and nobody decided about it
-	Online       bool           `json:"online"`             // it asked for its configuration in the last minutes
-	Seen         time.Time      `json:"last_seen,omitzero"` // when it last asked
-	Version      string         `json:"version,omitempty"`  // of its software, as it says
-	Member       string         `json:"member,omitempty"`   // which it asked
+	Waiting      bool           `json:"waiting"`            // it tried to join and waits for authorization
+	Online       bool           `json:"online"`             // it requested its configuration in the last minutes
+	Seen         time.Time      `json:"last_seen,omitzero"` // time of its last request
+	Version      string         `json:"version,omitempty"`  // software version that it reports
+	Member       string         `json:"member,omitempty"`   // the member that received its last request
 }
 
-// DeviceSettings are what operators choose.
+// DeviceSettings are the properties of a device that operators can change.
 type DeviceSettings struct {
 	Name         string          `json:"name"`
 	Authorized   bool            `json:"authorized"`
@@ -146,7 +146,7 @@ type DeviceSettings struct {
 	Addresses    []netip.Addr    `json:"addresses"`
 	Tags         []DeviceTag     `json:"tags"`
 	Capabilities []uint32        `json:"capabilities"`
-	Extra        json.RawMessage `json:"extra,omitempty"` // an object: what front ends stored with the device
+	Extra        json.RawMessage `json:"extra,omitempty"` // a JSON object that front ends store with the device
 }
 
 // DeviceTag is the value of a tag.
@@ -162,7 +162,7 @@ type DeviceChange struct {
 	Set     []string    `json:"set"`
 	// Identity is the only identity that may use the address. If it is empty, the first device that proves the address gets it.
 	Identity string `json:"identity,omitempty"`
-	// Waiting adds a device, with its Identity, that asked another controller and that nobody has decided about. It has no settings.
+	// Waiting adds a device, with its Identity, that waited for authorization at another controller. It has no settings.
 	Waiting bool `json:"waiting,omitempty"`
 	DeviceSettings
 }
@@ -264,7 +264,7 @@ func (c *Client) FindDevices(ctx context.Context, q *DeviceQuery) (*FoundDevices
 	return findDevices.do(ctx, c, q)
 }
 
-// Controllers is implemented by a [Source] that serves the networks of further identities beside the root's own.
+// Controllers is implemented by a [Source] that serves the networks of identities other than the root's.
 type Controllers interface {
 	Controllers(ctx context.Context) ([]NetworkController, error)
 	// AddController takes over an identity. It fails while another machine uses it.
@@ -311,7 +311,7 @@ func (c *Client) RemoveController(ctx context.Context, a vl1.Address) (*NetworkC
 type Adopted struct {
 	Change
 	Devices  []DeviceChange `json:"devices"`
-	Warnings []string       `json:"-"` // what is different here
+	Warnings []string       `json:"-"` // differences from the original network
 }
 
 // Create creates the network with its devices. If it fails half-way, it removes the network, so that the next try begins again.
@@ -328,8 +328,8 @@ func (a *Adopted) Create(ctx context.Context, to Networks) error {
 	return nil
 }
 
-// Introduce puts the identities of all devices into the log, so that the root understands their next request. Otherwise they would have to
-// say HELLO first, which they do every few minutes only. The other controller has checked them.
+// Introduce puts the identities of all devices into the log, so that the root can decrypt their next request. Otherwise they would have to
+// send a HELLO first, which they do only every few minutes. The other controller has validated the identities.
 func Introduce(ctx context.Context, all []Adopted, to Importer) error {
 	var ids []vl1.Identity
 	seen := map[vl1.Address]bool{}

@@ -11,7 +11,7 @@ import (
 
 // This file parses routes, pools, DNS settings, subnets and tags from commands and forms. Errors show the right syntax.
 
-// ReadAll reads each text of a list. Empty ones are left out. The error has all mistakes.
+// ReadAll reads each text of a list. Empty ones are left out. The error joins the errors of all texts.
 func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err error) {
 	for _, text := range texts {
 		if text == "" {
@@ -92,7 +92,7 @@ func NewNetwork(name, subnet string, public bool, all []Network) (*Change, error
 	return c, nil
 }
 
-// chooseSubnet reads the subnet that was asked for, or chooses one that no other network has.
+// chooseSubnet parses the given subnet, or chooses one that no other network uses.
 func chooseSubnet(text string, all []Network) (netip.Prefix, error) {
 	if text == "none" {
 		return netip.Prefix{}, nil

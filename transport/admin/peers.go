@@ -21,7 +21,7 @@ type PeerQuery struct {
 	Limit  int    `query:"limit"`  // 0 = 50
 }
 
-// PeerPage is a part of all peers, in an order that only the member knows.
+// PeerPage is a part of all peers, in an unspecified order.
 type PeerPage struct {
 	Peers []Peer `json:"peers"`
 	Next  string `json:"next,omitempty"` // "" = this is the last page
@@ -55,7 +55,7 @@ type PeerPlace struct {
 // PlaceSize is the side of a square on the map, in degrees.
 const PlaceSize = 3
 
-var peerPlaces = plain("GET /v1/peers-places", "locate peers", "How many peers of each member are where", PeerMapper.PeerPlaces)
+var peerPlaces = plain("GET /v1/peers-places", "locate peers", "Number of peers by location and member", PeerMapper.PeerPlaces)
 
 func (c *Client) PeerPlaces(ctx context.Context) (*PeerPlaces, error) {
 	return peerPlaces.do(ctx, c, &none{})
@@ -64,7 +64,7 @@ func (c *Client) PeerPlaces(ctx context.Context) (*PeerPlaces, error) {
 // MaxImport is the limit of identities in one request.
 const MaxImport = 1000
 
-// Importer is implemented by a [Source] that can add identities to its log before their peers say HELLO. It does not validate
+// Importer is implemented by a [Source] that can add identities to its log before their peers send a HELLO. It does not validate
 // them. A member that is not the leader forwards them.
 type Importer interface {
 	// ImportPeers returns when all identities are in the log. Peers that are in the log already do not change, so a call can be
@@ -84,7 +84,7 @@ type identities struct {
 	Binary []byte `body:"identities in binary form, one after the other"`
 }
 
-var importPeers = declare("POST /v1/peers", "import peers", "Add identities to the log before their peers say HELLO",
+var importPeers = declare("POST /v1/peers", "import peers", "Add identities to the log before their peers send a HELLO",
 	func(s Importer, ctx context.Context, q *identities) (*Imported, error) {
 		ids, err := decodeIdentities(q.Binary)
 		if err != nil {

@@ -8,11 +8,11 @@ import (
 
 // Problem is something to fix in a cluster.
 type Problem struct {
-	ID      string    // names the kind, in a word
+	ID      string    // the kind of problem, one word
 	Bad     bool      // it affects clients or changes now
 	Text    string    // sentences, without the command
-	Command string    // that fixes it, or shows more; "" = the text has all
-	Member  string    // that has the problem; "" = the cluster
+	Command string    // a command that fixes it or shows details; "" = none
+	Member  string    // the affected member; "" = the cluster
 	Heard   time.Time // when a silent member last reported
 }
 

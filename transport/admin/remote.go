@@ -88,7 +88,7 @@ func (s *Server) RunRemote(ctx context.Context, l net.Listener, identify func(ne
 	}), func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) })
 }
 
-// allowsReadOnly reports whether a request is open to read-only operators.
+// allowsReadOnly reports whether read-only operators may send a request.
 func allowsReadOnly(r *http.Request) bool {
 	return r.Method == http.MethodGet && r.URL.Path != "/v1/snapshot"
 }

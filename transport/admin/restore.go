@@ -13,21 +13,21 @@ type Restores interface {
 	// Restore replaces the peers and settings of the cluster with those of an archive. It checks the whole archive before it
 	// changes anything. It returns when all voters have the result, or names those that do not have it yet.
 	Restore(ctx context.Context, archive io.Reader, o RestoreOptions) (*Restoration, error)
-	// RestoreNetworks restores virtual networks alone. With DryRun it only returns what would change.
+	// RestoreNetworks restores only virtual networks. With DryRun it only returns what would change.
 	RestoreNetworks(ctx context.Context, archive io.Reader, o NetworksRestoreOptions) (*NetworksRestoration, error)
 }
 
-// RestoreOptions override what protects a cluster from a restore.
+// RestoreOptions override the safety checks of a restore.
 type RestoreOptions struct {
 	Force bool `query:"force"` // even if a voter is not up, or an operation is under way
 	Alone bool `query:"alone"` // even if no other root of the planet can serve the clients
-	// Readmit lets devices in again that were shut out of a network since the archive.
+	// Readmit authorizes devices again that were deauthorized after the archive was saved.
 	Readmit bool `query:"readmit"`
 }
 
 // NetworksRestoreOptions choose networks.
 type NetworksRestoreOptions struct {
-	Networks string `query:"networks"` // their IDs, with commas; none: all of the archive
+	Networks string `query:"networks"` // comma-separated IDs; empty: all networks in the archive
 	DryRun   bool   `query:"dry_run"`
 	Force    bool   `query:"force"`
 	Readmit  bool   `query:"readmit"`
@@ -49,12 +49,12 @@ type Restoration struct {
 
 // NetworksRestoration is what a restore changes in virtual networks. Those that the archive does not have stay as they are.
 type NetworksRestoration struct {
-	Index   uint64   `json:"index,omitzero"` // of the log entry that completed a restore of networks alone; 0: a preview, or a part of a [Restoration]
+	Index   uint64   `json:"index,omitzero"` // of the log entry that completed a restore of networks only; 0: a preview, or a part of a [Restoration]
 	Voters  []string `json:"voters,omitzero"`
 	Missing []string `json:"missing,omitzero"`
 
 	NetworksDiff
-	// StayOut is the number of devices that were shut out or forgotten since the archive and are not let in again.
+	// StayOut is the number of devices that were deauthorized or forgotten after the archive was saved, and stay so.
 	StayOut int `json:"stay_out"`
 }
 
@@ -75,7 +75,7 @@ type restoreNetworksRequest struct {
 
 // This is a separate route, because an older rootd would ignore the options of the restore route and restore everything.
 var restoreNetworks = declare("PUT /v1/restore/networks", "restore networks",
-	"Restore virtual networks of an archive alone; with dry_run, return what would change",
+	"Restore only the virtual networks of an archive; with dry_run, return what would change",
 	func(s Restores, ctx context.Context, q *restoreNetworksRequest) (*NetworksRestoration, error) {
 		return s.RestoreNetworks(ctx, q.Archive, q.NetworksRestoreOptions)
 	})
@@ -121,8 +121,8 @@ type DeviceDiffs struct {
 	Removed    int          `json:"removed"`
 	Changed    int          `json:"changed"`
 	Unchanged  int          `json:"unchanged"`
-	Authorized int          `json:"authorized"` // added or changed, and in the network only now
-	ShutOut    int          `json:"shut_out"`   // removed or changed, and no longer in the network
+	Authorized int          `json:"authorized"` // added or changed, and newly authorized
+	ShutOut    int          `json:"shut_out"`   // removed or changed, and no longer authorized
 	Listed     []DeviceDiff `json:"listed"`
 }
 
@@ -136,7 +136,7 @@ type DeviceDiff struct {
 	Changes     []Difference  `json:"changes,omitzero"`
 }
 
-// Difference is a setting that differs. Old and New are for people; empty: none.
+// Difference is a setting that differs. Old and New are texts for display; empty: none.
 type Difference struct {
 	What string `json:"what"`
 	Old  string `json:"old"`

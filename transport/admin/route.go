@@ -26,14 +26,14 @@ import (
 // the body itself. A Q that is not a struct is the variable in the path. A is the answer, in JSON.
 type call[Q, A any] struct{ *route }
 
-// route is what does not depend on the types of a [call].
+// route is the part of a [call] that does not depend on its types.
 type route struct {
 	method, path string
-	what, help   string // the first names the request in errors: "remove member {member}"
+	what, help   string // what names the request in errors: "remove member {member}"
 	request      reflect.Type
 	answer       string                         // Markdown
 	list         string                         // the answer is an object with this one field, so that others can be added
-	maxBody      int64                          // bytes of the body
+	maxBody      int64                          // size limit in bytes
 	long         bool                           // the body is an archive, which may take any time
 	handler      func(*Server) http.HandlerFunc // nil if the source does not answer this route
 }
@@ -41,7 +41,7 @@ type route struct {
 // routes holds every route that was declared.
 var routes []*route
 
-// defaultMaxBody is the most bytes that the server reads of a body, where a route does not say otherwise.
+// defaultMaxBody is the size limit of a body in bytes, unless the route sets another.
 const defaultMaxBody = 4 << 10
 
 // declare adds a route that S answers. The pattern is one of [http.ServeMux].
@@ -117,13 +117,13 @@ func (c call[Q, A]) in(field string) call[Q, A] {
 	return c
 }
 
-// limit sets the most bytes of the body.
+// limit sets the size limit of the body in bytes.
 func (c call[Q, A]) limit(n int64) call[Q, A] {
 	c.maxBody = n
 	return c
 }
 
-// do asks a server for the answer.
+// do sends the request and decodes the answer.
 func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (A, error) {
 	var v A
 	if to.Timeout > 0 && !c.long {
@@ -150,7 +150,7 @@ func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (A, error) {
 	return v, nil
 }
 
-// open asks a server and returns the body of its answer.
+// open sends the request and returns the body of the answer.
 func (c call[Q, A]) open(ctx context.Context, to *Client, q *Q) (io.ReadCloser, error) {
 	path, body := c.write(q)
 	return to.send(ctx, c.method, path, body)
@@ -158,7 +158,7 @@ func (c call[Q, A]) open(ctx context.Context, to *Client, q *Q) (io.ReadCloser, 
 
 var variable = regexp.MustCompile(`\{(\w+)\}`)
 
-// title names a request: value returns the parts of its path.
+// title returns the name of a request for messages. value returns the variables of its path.
 func (r *route) title(value func(string) string) string {
 	return variable.ReplaceAllStringFunc(r.what, func(v string) string { return value(v[1 : len(v)-1]) })
 }
@@ -172,7 +172,7 @@ func (r *route) isBody() bool {
 	return ok
 }
 
-// read fills in the request q from what came in.
+// read fills in q from the URL and the body of req.
 func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	refuse := func(why string) *Error {
 		return &Error{Status: http.StatusBadRequest, What: r.title(req.PathValue), Why: why}
@@ -227,7 +227,7 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	return nil
 }
 
-// maxPause is the longest pause of the other side of a long body.
+// maxPause is the timeout of each read or write of a large body.
 const maxPause = time.Minute
 
 // deadlineReader gives each read its own deadline.
@@ -323,7 +323,7 @@ func typeName(t reflect.Type) string {
 	case reflect.Map:
 		return "{" + typeName(t.Key()) + ": " + typeName(t.Elem()) + "}"
 	case reflect.Struct:
-		if c := t.Name()[0]; c >= 'a' && c <= 'z' { // readers cannot look it up
+		if c := t.Name()[0]; c >= 'a' && c <= 'z' { // an unexported type is not documented, so list its fields
 			var fields []string
 			for f := range t.Fields() {
 				fields = append(fields, fmt.Sprintf("%q: %s", f.Tag.Get("json"), typeName(f.Type)))

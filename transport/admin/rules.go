@@ -22,8 +22,8 @@ type RuleFile struct {
 	Config       *RuleFile           `json:"config,omitempty"`
 }
 
-// ParseRules reads rules as text or as JSON. The change has them with their tags and capabilities, but names no network. Errors say at
-// which line the mistake is.
+// ParseRules reads rules as text or as JSON. The change includes their tags and capabilities, but no network ID. Errors
+// include the line number.
 func ParseRules(b []byte) (*Change, error) {
 	var err error
 	c := &Change{Set: []string{"rules", "tags", "capabilities", "rules_source"}}
@@ -73,15 +73,15 @@ func jsonPlace(b []byte, err error) error {
 	return err
 }
 
-// RuleVerdict says whether a frame passes, and which rule decides.
+// RuleVerdict reports whether a frame passes, and which rule decides.
 type RuleVerdict struct {
 	Frame  string `json:"frame"`
 	Passes bool   `json:"passes"`
 	Why    string `json:"why"`
 }
 
-// ExplainRules applies the rules of the network to frames from one device to another: arp, icmp, tcp/PORT or udp/PORT. Without any it
-// takes common ones.
+// ExplainRules applies the rules of the network to frames from one device to another: arp, icmp, tcp/PORT or udp/PORT. If frames is empty, it
+// uses common ones.
 func (n *Network) ExplainRules(from, to *Device, frames []string) ([]RuleVerdict, error) {
 	if len(frames) == 0 {
 		frames = []string{"arp", "icmp", "tcp/22", "tcp/80", "tcp/443", "udp/53"}
@@ -155,7 +155,7 @@ func frameOf(n *Network, from, to *Device, text string) (*vl2.Frame, error) {
 	return f, nil
 }
 
-// rulePlaces says where in the text of a network's rules each of them is.
+// rulePlaces maps the rules of a network to the lines of their source text.
 type rulePlaces struct {
 	n       *Network
 	program *rules.Program // nil: the rules were not written as text

@@ -126,8 +126,8 @@ type worldFile struct {
 }
 
 var (
-	status        = plain("GET /v1/status", "status", "One screen about the member", Source.Status)
-	peers         = stream("GET /v1/peers", "list peers", "Peers that the log knows", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
+	status        = plain("GET /v1/status", "status", "The state of the member", Source.Status)
+	peers         = stream("GET /v1/peers", "list peers", "Peers in the log", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
 	peer          = value("GET /v1/peers/{address}", "peer {address}", "One peer, and its paths", Source.Peer)
 	planet        = plain("GET /v1/planet", "planet", "The current planet", Source.Planet)
 	publishPlanet = declare("PUT /v1/planet", "publish planet", "Publish a signed planet to all clients",

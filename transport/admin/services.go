@@ -12,17 +12,17 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// NetworkService is what every member offers at addresses of a network.
+// NetworkService is a service that every member offers at addresses in a network.
 type NetworkService struct {
 	Name      string           `json:"name"`           // a label of a DNS name
 	Addresses []netip.Addr     `json:"addresses"`      // empty in a change: keep the current ones, or choose free ones
 	DNS       bool             `json:"dns"`            // it answers DNS queries about the network
 	Proxy     bool             `json:"proxy_protocol"` // connections to targets begin with a PROXY header, which names the device
 	Forwards  []ServiceForward `json:"forwards"`
-	Down      []string         `json:"down,omitempty"` // targets that do not answer the member which was asked
+	Down      []string         `json:"down,omitempty"` // targets that the answering member cannot reach
 }
 
-// ServiceForward says where connections to a port go.
+// ServiceForward maps a port of a service to a target.
 type ServiceForward struct {
 	Protocol string `json:"protocol"` // tcp or udp
 	Port     uint16 `json:"port"`
@@ -40,7 +40,7 @@ func (n *Network) Service(name string) (*NetworkService, bool) {
 	return nil, false
 }
 
-// ServiceDevice returns what the rules of the network see of a service: the root at its addresses, with the tags that all devices have.
+// ServiceDevice returns a service as a device to evaluate rules with: the root, with the addresses of the service and the default tags.
 func (n *Network) ServiceDevice(name string, root vl1.Address) (*Device, bool) {
 	s, ok := n.Service(name)
 	if !ok {
@@ -53,7 +53,7 @@ func (n *Network) ServiceDevice(name string, root vl1.Address) (*Device, bool) {
 	return d, true
 }
 
-// ForwardText returns what operators write for the forwards of a service, those of TCP and UDP together.
+// ForwardText formats the forwards of a service for [ParseForward]. It merges TCP and UDP forwards that are otherwise equal.
 func (s *NetworkService) ForwardText() (all []string) {
 	for i, f := range s.Forwards {
 		other := f
@@ -79,7 +79,7 @@ func (s *NetworkService) ForwardText() (all []string) {
 	return all
 }
 
-// ServiceText says where a service of the network leads.
+// ServiceText describes the targets of a service.
 func (n *Network) ServiceText(s *NetworkService) string {
 	parts := s.ForwardText()
 	if s.DNS {
@@ -168,7 +168,7 @@ func parsePort(text string) (uint16, error) {
 	return uint16(n), nil
 }
 
-// parseTarget reads an IP address or a host name, with a port. Its errors are for the mistakes that people make.
+// parseTarget reads an IP address or a host name, with a port. Its errors explain common mistakes.
 func parseTarget(text string) (to string, port uint16, err error) {
 	fail := func(format string, args ...any) (string, uint16, error) { return "", 0, fmt.Errorf(format, args...) }
 	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
@@ -213,7 +213,7 @@ func parseTarget(text string) (to string, port uint16, err error) {
 	return strings.ToLower(host) + fmt.Sprintf(":%d", port), port, nil
 }
 
-// isHost reports whether a text is the name of a host. What ends in a number is a mistyped IP address.
+// isHost reports whether a text is the name of a host. A text that ends in a number is a mistyped IP address.
 func isHost(s string) bool {
 	return strings.Trim(s[strings.LastIndexByte(s, '.')+1:], "0123456789") != "" &&
 		!strings.ContainsFunc(s, func(r rune) bool {

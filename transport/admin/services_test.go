@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestParseForward: what is written comes back in its shortest form, and a mistake is answered by what to write.
+// TestParseForward: a valid forward is formatted in its shortest form, and an error shows the correct syntax.
 func TestParseForward(t *testing.T) {
 	for text, want := range map[string]string{
 		"10.0.0.5:443":           "10.0.0.5:443",

@@ -44,7 +44,7 @@ type SettingChange struct {
 	Key  string    `json:"key"`
 	Old  string    `json:"old"`
 	New  string    `json:"new"`
-	By   string    `json:"by"` // the member that took the change, and the operator if there was one
+	By   string    `json:"by"` // the member that received the change, and the operator if there was one
 }
 
 type settingValues struct {

@@ -45,7 +45,7 @@ type Backups struct {
 	// PlanetKey identifies the key of the current planet, as in Backup. "" = no planet is published.
 	PlanetKey string    `json:"planet_key"`
 	KeySafe   bool      `json:"key_safe"` // Key holds the key of the current planet
-	Time      time.Time `json:"time"`     // the log's
+	Time      time.Time `json:"time"`     // time of the log
 }
 
 type snapshotRequest struct {
@@ -117,7 +117,6 @@ func (s stateBody) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// NoteBackup records a verified backup in the log.
 func (c *Client) NoteBackup(ctx context.Context, b Backup) (*Backups, error) {
 	return noteBackup.do(ctx, c, &b)
 }

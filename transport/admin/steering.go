@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Steering is implemented by a [Source] that explains at which member a peer belongs.
+// Steering is implemented by a [Source] that explains which member should serve a peer.
 type Steering interface {
 	// Explain returns one explanation for each address family of a peer, or one for an IP address.
 	Explain(ctx context.Context, who, member string) (*Explanations, error)
@@ -14,7 +14,7 @@ type Steering interface {
 	SteeringStats(ctx context.Context) (*SteeringStats, error)
 }
 
-// Explanations tell why a peer stays at its member or moves.
+// Explanations show why a peer stays at its member or moves.
 type Explanations struct {
 	Who      string        `json:"who"`      // from the request
 	Index    uint64        `json:"index"`    // of the log; all members decide alike at the same index
@@ -137,7 +137,6 @@ type SteeringDecisions struct {
 	Elsewhere uint64 `json:"shadow_elsewhere"`
 }
 
-// Add adds o's counts.
 func (d *SteeringDecisions) Add(o SteeringDecisions) {
 	d.Decisions, d.Moves, d.Held = d.Decisions+o.Decisions, d.Moves+o.Moves, d.Held+o.Held
 	d.Same, d.More, d.Fewer, d.Elsewhere = d.Same+o.Same, d.More+o.More, d.Fewer+o.Fewer, d.Elsewhere+o.Elsewhere
@@ -179,7 +178,7 @@ type Geo interface {
 // GeoPlace is the location of an address according to a member.
 type GeoPlace struct {
 	IP       netip.Addr `json:"ip"`
-	Member   string     `json:"member"`   // that answered
+	Member   string     `json:"member"`   // the member that answered
 	Known    bool       `json:"known"`    // otherwise the fields below are empty
 	Position string     `json:"position"` // latitude,longitude
 	RadiusKm int        `json:"radius_km,omitempty"`
@@ -220,7 +219,7 @@ type geoQuery struct {
 
 var (
 	geoStatus = plain("GET /v1/geo", "geo status", "Geo databases and positions of the members", Geo.GeoStatus)
-	geoLookup = declare("GET /v1/geo/lookup/{ip}", "locate {ip}", "Where an address is, and how the member knows",
+	geoLookup = declare("GET /v1/geo/lookup/{ip}", "locate {ip}", "The location of an address, and its source",
 		func(s Geo, ctx context.Context, q *geoQuery) (*GeoPlace, error) {
 			return s.GeoLookup(ctx, q.IP, q.Member)
 		})

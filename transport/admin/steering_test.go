@@ -56,7 +56,7 @@ func TestParameters(t *testing.T) {
 			t.Errorf("%s %s: %d %s, want %s", tc.method, tc.url, w.Code, w.Body, tc.want)
 		}
 	}
-	// As a person saves it on Windows, with a comma at the end.
+	// JSON as saved on Windows, with a trailing comma.
 	w := httptest.NewRecorder()
 	s.Handler().ServeHTTP(w, httptest.NewRequest("POST", "/v1/tokens", strings.NewReader("\ufeff{\"note\": \"a\",\r\n}")))
 	if w.Code != 200 || m.asked[len(m.asked)-1] != "token {Life:0 Note:a}" {

@@ -22,7 +22,7 @@ import (
 type Status struct {
 	Name     string      `json:"name"`            // of the member
 	MemberID uint16      `json:"member_id"`       // in the log; 0 = not yet a member
-	Drain    string      `json:"drain,omitempty"` // as of [Drain.State]
+	Drain    string      `json:"drain,omitempty"` // see [Drain.State]
 	Address  vl1.Address `json:"address"`         // the root's
 	Identity string      `json:"identity"`        // public text form
 	DataDir  string      `json:"data_dir"`
@@ -35,7 +35,7 @@ type Status struct {
 
 	Ready    bool     `json:"ready"`             // serves clients
 	Problems []string `json:"problems,omitzero"` // for the operator to fix, one sentence each
-	Targets  []string `json:"targets,omitzero"`  // of services, which this member does not reach; no reason to stop an upgrade
+	Targets  []string `json:"targets,omitzero"`  // service targets that this member cannot reach; they do not stop an upgrade
 	Warnings []string `json:"warnings,omitzero"` // what the machine or the configuration lacked at the start, one sentence each
 
 	Cluster   ClusterStatus    `json:"cluster"`
@@ -133,7 +133,7 @@ type Peer struct {
 type Path struct {
 	Family       string         `json:"family"`   // v4 or v6
 	Endpoint     netip.AddrPort `json:"endpoint"` // invalid ("") = in the log without an endpoint
-	Member       string         `json:"member"`   // at its other end
+	Member       string         `json:"member"`   // the member that the path leads to
 	MemberID     uint16         `json:"member_id"`
 	Epoch        uint16         `json:"epoch"`    // of the member when the peer attached
 	Attached     bool           `json:"attached"` // in the log, the peer belongs to this member in this family

@@ -23,7 +23,7 @@ type Fleet struct {
 	Clusters []Cluster `toml:"cluster"`
 }
 
-// Pace has the times and limits of a rollout. Zero means the default.
+// Pace holds the timeouts and limits of a rollout. Zero means the default.
 type Pace struct {
 	Settle   time.Duration `toml:"settle"`   // from a member's return until its metrics are compared; 20s
 	Bake     time.Duration `toml:"bake"`     // between two clusters; 10m

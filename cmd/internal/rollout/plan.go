@@ -79,14 +79,14 @@ const maxLag = 1000
 // Turn is one step of a plan: one member.
 type Turn struct {
 	Cluster, Member string
-	Why             string   // "nonvoter", "voter" or "leader"; a leader first transfers its leadership
+	Why             string   // role of the member; a leader first transfers its leadership
 	Command         []string // to execute
 }
 
 // Name returns CLUSTER/MEMBER.
 func (t Turn) Name() string { return t.Cluster + "/" + t.Member }
 
-// Plan has all turns in order, and the pause between two clusters.
+// Plan holds all turns in order, and the pause between two clusters.
 type Plan struct {
 	Turns []Turn
 	Bake  time.Duration

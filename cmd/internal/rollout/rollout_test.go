@@ -89,7 +89,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// view is a cluster of members named as the roles say: l leader, v voter, n nonvoter.
+// view returns a cluster with one member for each letter of roles: l leader, v voter, n nonvoter.
 func view(name, roles string) rollout.View {
 	v := rollout.View{Cluster: name, Level: 1}
 	for i, r := range roles {
@@ -138,10 +138,10 @@ func TestOrder(t *testing.T) {
 		}
 	}
 	if p, err := rollout.Make(rollout.Options{Clusters: fleet("a"), Command: upgrade, Canary: "a9"}, seen, 0); err == nil {
-		t.Errorf("a canary that nobody knows: %v", p)
+		t.Errorf("unknown canary: %v", p)
 	}
 	if _, err := rollout.Make(rollout.Options{Clusters: fleet("c"), Command: upgrade}, seen, 0); err == nil {
-		t.Error("a cluster that nobody saw")
+		t.Error("no error for a cluster that was not observed")
 	}
 }
 
