@@ -157,7 +157,7 @@ func (e *env) refusedText(ctx context.Context, a *admin.AccessEffect) string {
 		fmt.Fprintf(&b, "  and %s more: -o json lists all\n", count(n-listedRefused))
 	}
 	if len(a.Unasked) > 0 {
-		fmt.Fprintf(&b, "not asked, because they did not answer: %s\n", strings.Join(a.Unasked, ", "))
+		fmt.Fprintf(&b, "these members did not answer, so the list may be incomplete: %s\n", strings.Join(a.Unasked, ", "))
 	}
 	return b.String()
 }

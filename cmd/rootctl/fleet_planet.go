@@ -38,7 +38,7 @@ func wrongPlanets(all []heldPlanet, now time.Time) (wrong []string) {
 			wrong = append(wrong, fmt.Sprintf("%s: %s is not in its planet yet", h.cluster, ap))
 		}
 		for _, ap := range next.Removed {
-			wrong = append(wrong, fmt.Sprintf("%s: %s is in its planet, and no member has it", h.cluster, ap))
+			wrong = append(wrong, fmt.Sprintf("%s: %s is in its planet, but no member has that endpoint", h.cluster, ap))
 		}
 		for _, ap := range next.LeftOut {
 			wrong = append(wrong, fmt.Sprintf("%s: %s does not fit: a planet holds %d endpoints per root", h.cluster, ap, vl1.MaxEndpoints))
@@ -137,7 +137,7 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 				j, err := writeNext(out, next)
 				return e.print(j, err, func() {
 					e.printf("wrote %s, not signed yet\n", out)
-					e.note("\nnext: rootctl planet sign %s --key KEY, where the key is; then rootctl fleet planet publish %s --fleet %s", out, out, path)
+					e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key; then rootctl fleet planet publish %s --fleet %s", out, out, path)
 				})
 			})
 		},
@@ -215,15 +215,15 @@ func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPla
 	fingerprint := describe(w, raw).Fingerprint
 	for _, h := range all {
 		if !hasRoot(w, h.root) {
-			return &userError{what: fmt.Sprintf("%s does not name the root %s of cluster %s: its clients would leave it; nothing was published", name, h.root.Address, h.cluster), hint: "rootctl fleet planet prepare makes one for all"}
+			return &userError{what: fmt.Sprintf("%s does not name the root %s of cluster %s: its clients would leave it; nothing was published", name, h.root.Address, h.cluster), hint: "rootctl fleet planet prepare makes a planet with all clusters"}
 		}
 		if err := h.world.ReplacedBy(w); err != nil && h.planet.Fingerprint != fingerprint {
-			return &userError{what: fmt.Sprintf("cluster %s would not take %s; nothing was published", h.cluster, name), err: err, hint: "compare rootctl fleet planet show with rootctl planet inspect " + name}
+			return &userError{what: fmt.Sprintf("cluster %s would not accept %s; nothing was published", h.cluster, name), err: err, hint: "compare rootctl fleet planet show with rootctl planet inspect " + name}
 		}
 	}
 	for _, h := range all {
 		if h.planet.Fingerprint == fingerprint {
-			e.note("%s has it already", h.cluster)
+			e.note("%s already has this planet", h.cluster)
 			continue
 		}
 		p, err := inCluster(ctx, c, h.cluster, func(a *admin.Client) (*admin.Planet, error) {

@@ -50,7 +50,7 @@ func identityNew(e *env, dir string) error {
 	secret, public := filepath.Join(dir, datadir.FileSecret), filepath.Join(dir, datadir.FilePublic)
 	for _, path := range []string{secret, public} {
 		if _, err := os.Lstat(path); err == nil {
-			return &userError{what: path + " is there already", hint: "choose another directory with --dir; an identity is never replaced"}
+			return &userError{what: path + " already exists", hint: "choose another directory with --dir; an identity is never replaced"}
 		}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {

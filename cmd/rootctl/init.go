@@ -53,7 +53,7 @@ func newInit(e *env) *cobra.Command {
 				return initializeFrom(cmd.Context(), e, o)
 			}
 			if o.from.given() {
-				return usageError("--address, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes go with --from")
+				return usageError("--address, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
 			}
 			return initialize(e, &o)
 		},
@@ -127,7 +127,7 @@ func initialize(e *env, o *initOptions) error {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
 	if !d.Created && (len(o.endpoints) > 0 || o.second.text != "") && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
-		warnings = append(warnings, "the planet is there already and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
+		warnings = append(warnings, "the planet already exists and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
 	}
 	if e.output == "json" {
 		from = cmp.Or(from, &takeover{})
@@ -164,7 +164,7 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 		return opts, nil, usageError("--planet needs the --identity of its root")
 	}
 	if o.planet != "" && (len(o.endpoints) > 0 || o.second.text != "") {
-		return opts, nil, usageError("--endpoint or --second-port, and --planet: a planet that is taken over has its endpoints already")
+		return opts, nil, usageError("--endpoint and --second-port cannot be used with --planet: that planet already has its endpoints")
 	}
 	if from != nil {
 		o.identity = from.identity
@@ -232,7 +232,7 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, warnings []string)
 	if d.Created {
 		e.printf("Made a root in %s\n\n", d.Path)
 	} else {
-		e.printf("%s holds a root already; nothing was changed\n\n", d.Path)
+		e.printf("%s already holds a root; nothing was changed\n\n", d.Path)
 	}
 	key := "kept elsewhere"
 	if d.SigningKey != nil {

@@ -102,7 +102,7 @@ func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) err
 			return err
 		}
 	} else {
-		e.note("%s is a member of this cluster already: %s (ID %d)", e.dataDir, d.Meta.Name, d.Meta.Member)
+		e.note("%s is already a member of this cluster: %s (ID %d)", e.dataDir, d.Meta.Name, d.Meta.Member)
 		if o.dryRun {
 			return nil
 		}

@@ -448,7 +448,7 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 		return err
 	}
 	if noWait {
-		return e.print(d, nil, func() { e.printf("member %s drains; %s\n", d.Member, activeText(d)) })
+		return e.print(d, nil, func() { e.printf("member %s is draining; %s\n", d.Member, activeText(d)) })
 	}
 	began, first := e.now(), d.Active
 	whole, cancel := context.WithTimeout(ctx, timeout)

@@ -60,7 +60,7 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	if pid := runningIn(dir); pid != 0 {
 		const running = "the zerotier-one in %s still runs (process %d)"
 		if !o.dryRun {
-			return &userError{what: fmt.Sprintf(running, dir, pid), hint: "stop it for good, such as: systemctl disable --now zerotier-one"}
+			return &userError{what: fmt.Sprintf(running, dir, pid), hint: "stop it permanently, for example: systemctl disable --now zerotier-one"}
 		}
 		e.note("warning: "+running+": stop it before you adopt its networks", dir, pid)
 	}
@@ -207,7 +207,7 @@ func readRecord(path string) (map[string]any, error) {
 	d.UseNumber()
 	var m map[string]any
 	if err := d.Decode(&m); err != nil {
-		return nil, &userError{what: path + " is damaged", err: err, hint: "restore the file from a backup, or remove it to go on without it"}
+		return nil, &userError{what: path + " is damaged", err: err, hint: "restore the file from a backup, or remove it to continue without it"}
 	}
 	return m, nil
 }

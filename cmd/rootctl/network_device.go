@@ -78,7 +78,7 @@ func watchDevices(ctx context.Context, e *env, n *admin.Network) error {
 			}
 		}
 		if first {
-			e.note("waiting for devices; Ctrl-C ends it. To let one in: rootctl network device authorize %s ADDRESS", n.ID)
+			e.note("waiting for devices; press Ctrl-C to stop. To authorize one: rootctl network device authorize %s ADDRESS", n.ID)
 		}
 		if !wait.For(ctx, time.Second) {
 			return nil
@@ -209,7 +209,7 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 			}
 			return e.printDevices(after, func(d *admin.Device) string {
 				if was := before[d.Address]; was.Authorized {
-					return "was authorized already"
+					return "was already authorized"
 				}
 				return "authorized: " + orNone(ipsOf(d))
 			})

@@ -77,7 +77,7 @@ func newRecordList(e *env) *cobra.Command {
 					e.printf("%s\n", line)
 				}
 				if len(n.Records) == 0 {
-					e.note("no records: devices and services have names without them")
+					e.note("no records: devices and services get their names automatically")
 				}
 			})
 		}),

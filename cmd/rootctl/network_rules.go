@@ -138,7 +138,7 @@ func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*
 		return nil, err
 	}
 	if len(found) == 0 || !found[0].Authorized {
-		return nil, &userError{what: fmt.Sprintf("device %s is not in network %s", a[0], orDash(n.Name)), hint: "rootctl network device authorize lets it in"}
+		return nil, &userError{what: fmt.Sprintf("device %s is not in network %s", a[0], orDash(n.Name)), hint: "rootctl network device authorize gives it access"}
 	}
 	return &found[0], nil
 }

@@ -180,7 +180,7 @@ func (o *serviceOptions) apply(given func(string) bool, s *admin.NetworkService,
 		return nil
 	}
 	if !s.DNS {
-		return usageError("--resolver is for the DNS server of a network, and %s is another service", s.Name)
+		return usageError("--resolver is for the DNS server of a network, but %s is not a DNS service", s.Name)
 	}
 	c.Set = append(c.Set, "resolvers")
 	if len(o.resolvers) == 1 && (o.resolvers[0] == "off" || o.resolvers[0] == "none") {

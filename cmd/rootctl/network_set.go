@@ -106,7 +106,7 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 			c.Assign.SixPlane = true
 		case "", "none":
 		default:
-			return nil, usageError("--assign %s: choose of ipv4, ipv6, rfc4193, 6plane, none", a)
+			return nil, usageError("--assign %s: choose from ipv4, ipv6, rfc4193, 6plane, none", a)
 		}
 	}
 	var err error

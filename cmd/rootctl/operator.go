@@ -58,7 +58,7 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 	out := cmp.Or(o.out, name+".pem")
 	file, err := os.OpenFile(out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return &userError{what: out + " is there already", hint: "name another file: --out"}
+		return &userError{what: out + " already exists", hint: "name another file: --out"}
 	}
 	if err != nil {
 		return err

@@ -96,7 +96,7 @@ func parseEndpoints(list string) ([]netip.AddrPort, error) {
 			return nil, err
 		}
 		if slices.Contains(out, ap) {
-			return nil, usageError("endpoint %s is there twice", ap)
+			return nil, usageError("endpoint %s is listed twice", ap)
 		}
 		out = append(out, ap)
 	}
@@ -171,7 +171,7 @@ func worldWarnings(w *vl1.World) []string {
 		out = append(out, "the ID belongs to a planet that is built into clients")
 	}
 	if len(w.Roots) == 0 {
-		out = append(out, "it names no root: clients that take it reach nobody")
+		out = append(out, "it names no root: clients that accept it lose all roots")
 	}
 	for _, r := range w.Roots {
 		if len(r.Endpoints) == 0 {

@@ -279,7 +279,7 @@ func checkWorld(w, old *vl1.World) []verdict {
 		add("signed by the key it names", err)
 		return out
 	}
-	add("clients that hold the other take it: ID, newer, signature", old.ReplacedBy(w))
+	add("clients accept it as an update: ID, newer, signature", old.ReplacedBy(w))
 	return out
 }
 

@@ -104,7 +104,7 @@ func newPlanetLink(e *env) *cobra.Command {
 				}
 				e.printf("Linux, macOS:\n  curl %[1]s %[2]s | sudo sh\n\nWindows, in a PowerShell that runs as administrator:\n  curl.exe %[1]s %[2]s/windows | Out-String | iex\n\n"+
 					"The planet itself:\n  %[2]s/planet\n", flags, l.URL)
-				e.note("\nThe link is a secret. It ends %s, in %s.", stamp(l.Expires), span(l.Expires.Sub(e.now())))
+				e.note("\nThe link is a secret. It expires at %s, in %s.", stamp(l.Expires), span(l.Expires.Sub(e.now())))
 			})
 		},
 	}

@@ -118,7 +118,7 @@ func planetMake(ctx context.Context, e *env, o makeOptions) error {
 	}
 	switch {
 	case o.unsigned:
-		e.note("\nnext: rootctl planet sign %s --key KEY, where the key is", out)
+		e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key", out)
 	case w.Type == vl1.WorldMoon:
 		e.note("\nnext: put %s into moons.d of each client, or zerotier-cli orbit %s %s", out, strings.TrimLeft(j.ID, "0"), w.Roots[0].Identity.Address)
 	case old != nil:
@@ -164,7 +164,7 @@ func (e *env) setRoots(w *vl1.World, o makeOptions) error {
 		if i := slices.IndexFunc(w.Roots, func(r vl1.Root) bool { return r.Identity.Address == id.Address }); i < 0 {
 			w.Roots = append(w.Roots, vl1.Root{Identity: id, Endpoints: endpoints})
 		} else if o.from == "" || w.Roots[i].Identity != id {
-			return usageError("root %s is there twice", id.Address)
+			return usageError("root %s is listed twice", id.Address)
 		} else {
 			w.Roots[i].Endpoints = endpoints
 		}
@@ -212,7 +212,7 @@ func changeEndpoints(w *vl1.World, flag string, args []string, change func(*vl1.
 				return usageError("%s %q: it has no root %s", flag, arg, a)
 			}
 		} else if len(w.Roots) != 1 {
-			return usageError("%s %q: it has %d roots, say which: ROOT=%s", flag, arg, len(w.Roots), arg)
+			return usageError("%s %q: there are %d roots, name one: ROOT=%s", flag, arg, len(w.Roots), arg)
 		}
 		endpoints, err := parseEndpoints(list)
 		if err != nil {
@@ -272,7 +272,7 @@ func (e *env) sign(w, old *vl1.World, o makeOptions) error {
 func wrongKey(path string, w *vl1.World) error {
 	return &userError{
 		what: fmt.Sprintf("%s is not the key that must sign updates of this %s", path, w.Type),
-		hint: "clients would not take it: find the key whose public half begins with " + w.UpdateKey.String()[:16],
+		hint: "clients would refuse the signature: find the key whose public half begins with " + w.UpdateKey.String()[:16],
 	}
 }
 
@@ -285,13 +285,13 @@ func mayReplace(path string, w, from *vl1.World) error {
 	case err == nil && from != nil && there.Type == w.Type && there.ID == w.ID && there.UpdateKey == w.UpdateKey && there.Timestamp < w.Timestamp:
 		return nil
 	}
-	return &userError{what: path + " is there already", hint: "choose another name with --out; a world is only replaced by its own next version (--from " + path + ")"}
+	return &userError{what: path + " already exists", hint: "choose another name with --out; a world is only replaced by its own next version (--from " + path + ")"}
 }
 
 // writeWorld replaces the file atomically.
 func writeWorld(path string, raw []byte) error {
 	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() {
-		return &userError{what: path + " is no regular file"}
+		return &userError{what: path + " is not a regular file"}
 	}
 	return datadir.WriteFile(path, raw, 0o644)
 }

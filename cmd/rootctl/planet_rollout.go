@@ -93,9 +93,9 @@ func planetPrepare(ctx context.Context, e *env, out string) error {
 		e.printDelta(next)
 		e.printf("\nwrote %s, not signed yet\n", out)
 		if p.planet.Auto {
-			e.note("\nnote: the cluster keeps the signing key, and publishes this by itself within seconds (planet_auto is on)")
+			e.note("\nnote: the cluster keeps the signing key, and publishes this automatically within seconds (planet_auto is on)")
 		} else {
-			e.note("\nnext: rootctl planet sign %s --key KEY, where the key is; then rootctl planet publish %s", out, out)
+			e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key; then rootctl planet publish %s", out, out)
 		}
 	})
 }
@@ -117,7 +117,7 @@ func (e *env) printDelta(n *admin.NextPlanet) {
 		e.printf("  ! %s does not fit: a planet holds %d endpoints per root\n", ap, vl1.MaxEndpoints)
 	}
 	for _, name := range n.Unserved {
-		e.printf("  ! member %s has no endpoint in it: it was never up, or names none\n", name)
+		e.printf("  ! member %s has no endpoint in it: it was never up, or has no endpoints\n", name)
 	}
 }
 
@@ -129,7 +129,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		return
 	}
 	if before != nil && before.Timestamp < p.world.Timestamp {
-		e.printf("\nplanet: version %d is published meanwhile; clients take it with the answer to their next HELLO\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d was published meanwhile; clients get it with the answer to their next HELLO\n", p.world.Timestamp)
 		e.printDelta(deltaOf(before, p.world, p.root))
 	}
 	switch {
@@ -233,7 +233,7 @@ func newPlanetPublish(e *env) *cobra.Command {
 
 func planetPublish(ctx context.Context, e *env, name string) error {
 	if name == current {
-		return usageError("the current planet is published already")
+		return usageError("the current planet is already published")
 	}
 	w, raw, err := e.world(ctx, name)
 	if err != nil {
@@ -307,8 +307,8 @@ func planetKeyStatus(ctx context.Context, e *env) error {
 		e.note("warning: that backup holds the key of another planet, not of the current one")
 		fallthrough
 	default:
-		e.note("warning: no backup that the cluster knows of holds the key that signs the planet: if it is lost, every client needs a new planet file")
-		e.note("hint: rootctl snapshot save FILE -r age1...%s", map[bool]string{false: " --key KEY, where the key is"}[st.Here])
+		e.note("warning: no recorded backup holds the key that signs the planet: if it is lost, every client needs a new planet file")
+		e.note("hint: rootctl snapshot save FILE -r age1...%s", map[bool]string{false: " --key KEY, on the machine that has the key"}[st.Here])
 	}
 	return err
 }

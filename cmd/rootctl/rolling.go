@@ -303,7 +303,7 @@ func untilSecondInterrupt(ctx context.Context) (context.Context, context.CancelF
 
 // begin registers the operation in all clusters, so that no other tool can work on them.
 func (r *rolling) begin(ctx context.Context, seen []*sight) error {
-	by := "somebody"
+	by := "unknown"
 	if u, err := user.Current(); err == nil {
 		by = u.Username
 	}

@@ -179,7 +179,7 @@ func newSnapshotVerify(e *env) *cobra.Command {
 				secrets := "none in it"
 				switch {
 				case v.Opened:
-					secrets = "opened, and right: " + secretsText(v.Meta)
+					secrets = "opened and valid: " + secretsText(v.Meta)
 				case v.Meta.Secrets.Any():
 					secrets = "sealed, not opened"
 				}

@@ -77,7 +77,7 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	var dir *datadir.Dir
 	if !o.noSecrets {
 		if dir, err = datadir.Read(e.dataDir); err != nil {
-			return &userError{what: "take the secrets", err: err, hint: cmp.Or(hintOf(err), "name the data directory with --data-dir, or leave the secrets out with --no-secrets")}
+			return &userError{what: "cannot read the secrets", err: err, hint: cmp.Or(hintOf(err), "name the data directory with --data-dir, or leave the secrets out with --no-secrets")}
 		}
 		if secrets, err = o.secrets(dir); err != nil {
 			return err
@@ -303,7 +303,7 @@ func (s *saved) print(e *env) error {
 
 func fromText(m *snapshot.Meta) string {
 	if m.Stale {
-		return "member " + m.Member + ", which did not lead"
+		return "member " + m.Member + ", which was not the leader"
 	}
 	return "the leader, " + m.Member
 }

@@ -198,7 +198,7 @@ func gainText(f *admin.Explanation) string {
 		terms = append(terms, "radius "+ms(n.Radius))
 	}
 	if n.Back > 0 {
-		terms = append(terms, "back where it came from "+ms(n.Back))
+		terms = append(terms, "return to the last member "+ms(n.Back))
 	}
 	return fmt.Sprintf("%s of %s needed: the greatest of %s, and %s to spread peers", ms(f.Gain), ms(n.Total), strings.Join(terms, ", "), ms(n.Spread))
 }

@@ -46,7 +46,7 @@ func newTokenCreate(e *env) *cobra.Command {
 				if join.ValidName(note) {
 					name = note
 				}
-				e.printf("\nOn the new machine, with its public address (whoever has this line can become a member):\n\n"+
+				e.printf("\nOn the new machine, with its public address (anybody who has this line can become a member):\n\n"+
 					"  sudo rootctl join %s --name %s --endpoint PUBLIC-IP:9993\n\n", t.Text, name)
 			})
 		},

@@ -120,7 +120,7 @@ func (c *Client) unreachable(err error) error {
 	case errors.Is(err, os.ErrPermission):
 		e.Why, e.Hint = "permission denied", "run rootctl as the user that runs rootd (sudo -u rootd rootctl ...) or as root"
 	case errors.Is(err, context.DeadlineExceeded):
-		e.Why, e.Hint = "no answer in time", "rootd is very busy or hangs: look at its log and metrics"
+		e.Why, e.Hint = "no answer in time", "rootd is overloaded or hangs: look at its log and metrics"
 	}
 	return e
 }

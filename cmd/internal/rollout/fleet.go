@@ -127,7 +127,7 @@ func (f *Fleet) check() (wrong []string) {
 			name = fmt.Sprintf("cluster %d", i+1)
 			wrong = append(wrong, name+": no name")
 		case seen[name]:
-			wrong = append(wrong, "cluster "+name+" is there twice")
+			wrong = append(wrong, "cluster "+name+" is listed twice")
 		}
 		seen[name] = true
 		if len(c.Admin) == 0 {

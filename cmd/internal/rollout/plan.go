@@ -62,7 +62,7 @@ func (v *View) Problems() (wrong []string) {
 		add("%d of %d voters are up: none may stop", up, voters)
 	}
 	if voters == 1 && len(v.Members) > 1 {
-		add("one voter alone: it may not stop; the others vote once they have been stable for a while")
+		add("one voter alone: it must not stop; the other members vote once they have been stable for a while")
 	}
 	if voters == 2 {
 		add("two voters: neither may stop; add a third member first, and wait until it votes")
@@ -109,7 +109,7 @@ func Make(o Options, seen []View, bake time.Duration) (*Plan, error) {
 		c := &o.Clusters[i]
 		at := slices.IndexFunc(seen, func(v View) bool { return v.Cluster == c.Name })
 		if at < 0 {
-			return nil, fmt.Errorf("cluster %s was not seen", c.Name)
+			return nil, fmt.Errorf("the state of cluster %s is unknown", c.Name)
 		}
 		members := slices.Clone(seen[at].Members)
 		slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(rank(a.Role), rank(b.Role)) })

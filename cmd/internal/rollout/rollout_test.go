@@ -67,7 +67,7 @@ func TestFleetFileMistakes(t *testing.T) {
 		"[[cluster]]\nadmin=['x']": "cluster 1: no name",
 		"[[cluster]]\nname='a'":    "a: no admin",
 		"[[cluster]]\nname='a'\nadmin=['x']\nx=1":                     "there is no key cluster.x",
-		file + "\n[[cluster]]\nname='bob'\nadmin=['x']":               "cluster bob is there twice",
+		file + "\n[[cluster]]\nname='bob'\nadmin=['x']":               "cluster bob is listed twice",
 		"[rollout]\nsettle='-1s'\n[[cluster]]\nname='a'\nadmin=['x']": "negative",
 		"[rollout]\nmax_lost_peers=2\n":                               "not between 0 and 1",
 		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a member has no name",
