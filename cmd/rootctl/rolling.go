@@ -723,14 +723,14 @@ func (r *rolling) command(ctx context.Context, t rollout.Turn) error {
 	if err != nil {
 		return fmt.Errorf("command %s: %w", t.Command[0], err)
 	}
-	notRecorded := r.record(ctx, t.Cluster, "%s%s: process %d on %s", lineRuns, name, cmd.Process.Pid, hostname())
-	if notRecorded == nil {
-		_, notRecorded = release.WriteString("go\n")
+	recordErr := r.record(ctx, t.Cluster, "%s%s: process %d on %s", lineRuns, name, cmd.Process.Pid, hostname())
+	if recordErr == nil {
+		_, recordErr = release.WriteString("go\n")
 	}
 	_ = release.Close()
 	err = cmd.Wait()
-	if notRecorded != nil {
-		return notRecorded
+	if recordErr != nil {
+		return recordErr
 	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		text := strings.TrimSpace(output.String())

@@ -145,7 +145,7 @@ func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (A, error) {
 		}
 	}
 	if err != nil {
-		return v, &Error{What: c.method + " " + c.path, Why: "answer not understood: " + err.Error(), Hint: "rootd may have stopped, or be of another version: see rootctl status"}
+		return v, &Error{What: c.method + " " + c.path, Why: "answer not understood: " + err.Error(), Hint: "rootd may have stopped, or have another version: see rootctl status"}
 	}
 	return v, nil
 }
