@@ -216,11 +216,7 @@ func (w *worker) readmit() {
 			return true
 		}
 		a.forget(s)
-		for _, at := range [2]*path{live(&s.v4, w.now), live(&s.v6, w.now)} {
-			if at != nil {
-				w.place(s, at, true)
-			}
-		}
+		w.placeAll(s)
 		return true
 	})
 }

@@ -55,7 +55,10 @@ func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 	if r.view.Peer(a, &rec) {
 		return vl1.Identity{Address: a, Key: rec.Key}, true
 	}
-	return w.otherRoot(a)
+	if other := w.planetRoot(a); other != nil {
+		return other.Identity, true
+	}
+	return vl1.Identity{}, false
 }
 
 // echo sends the payload back.

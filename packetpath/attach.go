@@ -73,8 +73,8 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 		w.await(s) // another member may have sent the peer here, and this view does not show it yet
 		return
 	}
-	changed := s.version.Swap(packVersion(h.Protocol, h.Major, h.Minor, h.Revision)) !=
-		packVersion(h.Protocol, h.Major, h.Minor, h.Revision)
+	version := packVersion(h.Protocol, h.Major, h.Minor, h.Revision)
+	changed := s.version.Swap(version) != version
 	state := w.root.view.State()
 	if h.HasPlanet && state.Planet != nil && h.PlanetID == state.Planet.World.ID {
 		changed = s.planet.Swap(h.PlanetTimestamp) != h.PlanetTimestamp || changed
@@ -195,22 +195,14 @@ func (w *worker) sight(s *session, at *path) {
 
 // isRoot reports whether the planet lists an identity as a root. Other roots send HELLO to compare planets. They are not clients.
 func (w *worker) isRoot(id vl1.Identity) bool {
-	root, ok := w.otherRoot(id.Address)
-	return ok && root == id
+	r := w.planetRoot(id.Address)
+	return r != nil && r.Identity == id
 }
 
 // isRootAt reports whether the planet lists an identity as a root with an endpoint.
 func (w *worker) isRootAt(id vl1.Identity, at netip.AddrPort) bool {
 	r := w.planetRoot(id.Address)
 	return r != nil && r.Identity == id && slices.Contains(r.Endpoints, at)
-}
-
-// otherRoot returns the identity of a root in the planet.
-func (w *worker) otherRoot(a vl1.Address) (vl1.Identity, bool) {
-	if r := w.planetRoot(a); r != nil {
-		return r.Identity, true
-	}
-	return vl1.Identity{}, false
 }
 
 // planetRoot returns the root with an address, nil if the planet has none.
@@ -280,6 +272,16 @@ func (w *worker) place(s *session, at *path, due bool) {
 	}
 }
 
+// placeAll reports a peer to the log with its live path of each family.
+func (w *worker) placeAll(s *session) {
+	for _, at := range [2]*path{live(&s.v4, w.now), live(&s.v6, w.now)} {
+		if at != nil {
+			w.place(s, at, true)
+		}
+	}
+}
+
+// settled reports whether the client uses only one member of a root.
 func (s *session) settled() bool {
 	v := s.version.Load()
 	return v&0xffffffff >= settled || v != 0 && byte(v>>32) <= introduces
@@ -289,7 +291,7 @@ func (s *session) settled() bool {
 func (w *worker) claim(s *session, at *path, member table.MemberID, kind byte) {
 	if s.claimed.since(w.now) > claimEvery {
 		s.claimed.set(w.now)
-		w.notify(member, kind, familyMessage(s.id.Address, at))
+		w.notifyAbout(member, kind, s.familyOf(at))
 	}
 }
 
@@ -352,25 +354,14 @@ func (s *session) keptAt(v6 bool) (last int64) {
 	return last
 }
 
-func familyMessage(peer vl1.Address, at *path) []byte {
-	family := byte(6)
-	if at.addr.Addr().Is4() {
-		family = 4
-	}
-	return append(peer.Append(nil), family)
-}
-
-// pathOf returns the session and path that a claim or a release is about. The path is nil if the peer was silent on it.
-func (w *worker) pathOf(b []byte) (*session, *path) {
-	if len(b) != vl1.AddressLen+1 {
-		return nil, nil
-	}
-	s := w.root.sessions.get(vl1.AddressFrom(b))
+// pathOf returns the session and the path that a message of another member is about. The path is nil if the peer was silent on it.
+func (w *worker) pathOf(f peerFamily) (*session, *path) {
+	s := w.root.sessions.get(f.peer)
 	if s == nil {
 		return nil, nil
 	}
 	// Relays may use the path of another socket of the client, which can be silent for pathStale and a keep-alive.
-	at := s.freshest(b[vl1.AddressLen] != 4, w.now)
+	at := s.freshest(f.v6, w.now)
 	if at == nil || w.now-at.heard.Load() > stillHeard {
 		return s, nil
 	}
@@ -380,21 +371,17 @@ func (w *worker) pathOf(b []byte) (*session, *path) {
 // claimedByMember handles a claim. It releases the peer if this member does not hear it any more, or sent it to the member that claims it.
 // With kept, that member has a path that the client keeps; then it is enough that the client keeps none here. A peer that was sent to a
 // third member is not released.
-func (w *worker) claimedByMember(from uint16, b []byte, kept bool) {
-	s, at := w.pathOf(b)
-	if len(b) != vl1.AddressLen+1 {
-		return
-	}
-	v6 := b[vl1.AddressLen] != 4
-	if at != nil && !w.sentTo(table.MemberID(from), b) && !(kept && w.now-s.keptAt(v6) > s.keptFor()) && !w.unheard(s, at) {
+func (w *worker) claimedByMember(from table.MemberID, f peerFamily, kept bool) {
+	s, at := w.pathOf(f)
+	if at != nil && !w.sentTo(from, f) && !(kept && w.now-s.keptAt(f.v6) > s.keptFor()) && !w.unheard(s, at) {
 		return
 	}
 	if s != nil {
-		if to := s.leaving[index(v6)].to.Load(); to != 0 && to != uint32(from) {
+		if to := s.leaving[index(f.v6)].to.Load(); to != 0 && to != uint32(from) {
 			return
 		}
 	}
-	w.notify(table.MemberID(from), kindRelease, b)
+	w.notifyAbout(from, kindRelease, f)
 }
 
 // unheard reports whether a peer that sends to this member does not receive from it. Clients may send for minutes to a member that they do
@@ -411,10 +398,10 @@ func (w *worker) unheard(s *session, at *path) bool {
 	return false
 }
 
-func (w *worker) releasedByMember(b []byte) {
-	s, at := w.pathOf(b)
+func (w *worker) releasedByMember(f peerFamily) {
+	s, at := w.pathOf(f)
 	if s != nil {
-		s.leaving[index(b[vl1.AddressLen] != 4)].until.Store(0) // no other member has it
+		s.leaving[index(f.v6)].until.Store(0) // no other member has it
 	}
 	if at != nil {
 		w.take(s, at)
@@ -516,22 +503,11 @@ func (w *worker) arrives(s *session, state *fsm.State, at *path) arrival {
 	if !w.prove(s, at) {
 		return awaited
 	}
-	body := familyMessage(s.id.Address, at)
-	w.notify(h.From, kindArrived, body)
+	w.notifyAbout(h.From, kindArrived, s.familyOf(at))
 	if other, ok := state.Attached(&rec, !v6); ok && other != w.root.member && other != h.From {
-		w.notify(other, kindFollow, body)
+		w.notifyAbout(other, kindFollow, s.familyOf(at))
 	}
 	return arrived
-}
-
-// follows checks a peer of this member after another member took the other address family of it.
-func (w *worker) follows(b []byte) {
-	if len(b) != vl1.AddressLen+1 {
-		return
-	}
-	if s := w.root.sessions.get(vl1.AddressFrom(b)); s != nil {
-		w.await(s)
-	}
 }
 
 // await makes the handoff manager check a peer again and again for a while: the peer arrives or has arrived, and this view may not show it

@@ -3,6 +3,7 @@ package packetpath
 import (
 	"cmp"
 	"context"
+	"iter"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -28,7 +29,7 @@ import (
 // After a false alarm, peers stay at the member that took them until steering moves them.
 const (
 	failoverTick   = 100 * time.Millisecond
-	recordsPerScan = 20_000    // records between two reads of the clock
+	recordsPerScan = 20_000    // records between two checks of the context
 	failoverGiveUp = 600_000   // ms after the first push
 	reportFor      = 3_600_000 // ms for which a failure is reported
 	pinAgain       = 300       // ms between two self-redirects; two must follow the redirect through another root, which may be 350 ms late
@@ -111,15 +112,19 @@ type fifo struct{ all []strandedPeer }
 
 func (q *fifo) push(o strandedPeer) { q.all = append(q.all, o) }
 
-func (q *fifo) pop(now int64) (o strandedPeer, ok bool) {
-	if len(q.all) == 0 || q.all[0].due > now {
-		return o, false
+// popDue removes and yields the peers that are due. The body of the loop may push to q.
+func (q *fifo) popDue(now int64) iter.Seq[strandedPeer] {
+	return func(yield func(strandedPeer) bool) {
+		for len(q.all) > 0 && q.all[0].due <= now {
+			o := q.all[0]
+			if q.all = q.all[1:]; len(q.all) == 0 {
+				q.all = nil // free the memory
+			}
+			if !yield(o) {
+				return
+			}
+		}
 	}
-	o = q.all[0]
-	if q.all = q.all[1:]; len(q.all) == 0 {
-		q.all = nil // free the memory
-	}
-	return o, true
 }
 
 // NewFailover returns the failover of this member. via returns the endpoints of other roots of the planet that answer, the best first. It
@@ -155,12 +160,10 @@ func (c *Failover) Run(ctx context.Context) {
 		c.work()
 		c.w.end()
 		c.show()
-		if len(c.steps) > 0 {
-			if c.w.root.handoffs != nil {
-				c.w.root.handoffs.OfferHandoffs(c.steps)
-			}
-			c.steps = c.steps[:0]
+		if len(c.steps) > 0 && c.w.root.handoffs != nil {
+			c.w.root.handoffs.OfferHandoffs(c.steps)
 		}
+		c.steps = c.steps[:0]
 	}
 }
 
@@ -194,26 +197,31 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	// Active peers are in the log at least once per keep-alive. A peer with an older record is offline.
 	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
-	mine := c.mine()
+	root, mine := c.w.root, c.mine()
 	found := 0
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, recordsPerScan, func(r *table.Record) {
-			o, at := c.strandedPeer(state, r)
-			if o.of == nil || r.LastSeen < oldest || mine[r.Address] {
-				return
-			}
-			root := c.w.root
-			o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, 0) != root.member
-			if at == root.member || at == 0 && (!o.late || root.standsFor(r.Address) != nil) {
-				o.of.Peers++
-				c.waiting = append(c.waiting, o.lost)
-				found++
-			}
-		})
-		c.w.begin()
-	}
+	scanPeers(ctx, state, func(r *table.Record) {
+		o := c.lostPeer(r)
+		if o.of == nil || r.LastSeen < oldest || mine[r.Address] {
+			return
+		}
+		at, _ := attachedAnywhere(state, r) // the member that has its other address family
+		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, 0) != root.member
+		if at == root.member || at == 0 && (!o.late || root.standsFor(r.Address) != nil) {
+			o.of.Peers++
+			c.waiting = append(c.waiting, o)
+			found++
+		}
+	})
+	c.w.begin() // the scan took some time
 	c.sortWaiting()
 	c.w.add(RescuesBegun, found)
+}
+
+// scanPeers calls f for all peers in the log, or until ctx ends.
+func scanPeers(ctx context.Context, state *fsm.State, f func(*table.Record)) {
+	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
+		cursor, done = state.Table().Scan(cursor, recordsPerScan, f)
+	}
 }
 
 func (c *Failover) sortWaiting() {
@@ -236,10 +244,9 @@ func (c *Failover) mine() map[vl1.Address]bool {
 	return all
 }
 
-// strandedPeer returns a peer of a member that failed lately, and the member that has its other address family, 0: none. The field of is nil if
-// no such member had the peer.
-func (c *Failover) strandedPeer(state *fsm.State, r *table.Record) (o strandedPeer, at table.MemberID) {
-	o = strandedPeer{lost: lost{peer: r.Address, seen: r.LastSeen}}
+// lostPeer converts a record. The field of is nil unless a member that failed recently had the peer.
+func (c *Failover) lostPeer(r *table.Record) lost {
+	o := lost{peer: r.Address, seen: r.LastSeen}
 	for _, d := range c.deaths {
 		if d.Dead == restored || c.w.now-d.At > failoverGiveUp {
 			continue
@@ -251,24 +258,22 @@ func (c *Failover) strandedPeer(state *fsm.State, r *table.Record) (o strandedPe
 			o.v6, o.of = true, d
 		}
 	}
-	if o.of != nil {
-		if other, ok := attachedAnywhere(state, r); ok {
-			at = other
+	return o
+}
+
+// attachedAnywhere returns the member that has a peer in either family, 0: none.
+func attachedAnywhere(state *fsm.State, r *table.Record) (table.MemberID, bool) {
+	for _, v6 := range [2]bool{false, true} {
+		if at, ok := state.Attached(r, v6); ok {
+			return at, true
 		}
 	}
-	return o, at
+	return 0, false
 }
 
-func attachedAnywhere(state *fsm.State, r *table.Record) (at table.MemberID, ok bool) {
-	if at, ok = state.Attached(r, false); !ok {
-		at, ok = state.Attached(r, true)
-	}
-	return at, ok
-}
-
-// successorFor returns the member that takes a stranded peer. All members compute the same: the best one by the steering rules, or by a
-// hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. The member in
-// without is excluded, although it is up.
+// successorFor returns the member that takes a stranded peer. All members compute the same result: the best member by the steering rules,
+// or by a hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. It
+// never returns the member without.
 func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) (best table.MemberID) {
 	var p steer.Peer
 	steerRecord(&p, state, rec, !v4)
@@ -316,22 +321,22 @@ func (c *Failover) work() {
 	c.budget = min(c.budget+perTick, max(1, 2*perTick))
 	via := c.via()
 	for _, q := range [...]*fifo{&c.pinning, &c.patient} {
-		for o, ok := q.pop(c.w.now); ok; o, ok = q.pop(c.w.now) {
+		for o := range q.popDue(c.w.now) {
 			c.pin(o)
 		}
 	}
-	for o, ok := c.late.pop(c.w.now); ok; o, ok = c.late.pop(c.w.now) {
+	for o := range c.late.popDue(c.w.now) {
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
 		} else {
 			c.push(o, 0, via)
 		}
 	}
-	for o, ok := c.settling.pop(c.w.now); ok; o, ok = c.settling.pop(c.w.now) {
+	for o := range c.settling.popDue(c.w.now) {
 		c.settle(c.w.root.view.State(), o)
 	}
 	for try := len(c.pushing) - 1; try >= 0; try-- {
-		for o, ok := c.pushing[try].pop(c.w.now); ok; o, ok = c.pushing[try].pop(c.w.now) {
+		for o := range c.pushing[try].popDue(c.w.now) {
 			c.again(o, try, via)
 		}
 	}
@@ -457,7 +462,8 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 			return
 		}
 		o.blind = !listed
-		word = listed && (try == 0 || try == 2 || try == 3) // the packet may get lost while all peers arrive at once, and clients before 1.6.3 wait until the old path is silent
+		// The packet may get lost while all peers arrive at once. Also, clients before 1.6.3 wait until the old path is silent.
+		word = listed && (try == 0 || try == 2 || try == 3)
 	}
 	if o.stuck = alone; o.stuck && !word && try > 0 {
 		c.wait(o, try)
@@ -469,16 +475,14 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		return
 	}
 	c.budget--
-	if c.mayPush(&o, &rec) {
-		if c.carry(&o, try, near, via, &key) {
-			if o.last == 0 {
-				o.of.Pushed++
-			}
-			o.last = w.now
-			o.row++
-			w.inc(RescuePushes)
-			o.stuck = false
+	if c.mayPush(&o, &rec) && c.carry(&o, try, near, via, &key) {
+		if o.last == 0 {
+			o.of.Pushed++
 		}
+		o.last = w.now
+		o.row++
+		w.inc(RescuePushes)
+		o.stuck = false
 	}
 	c.wait(o, try)
 	if word {
@@ -530,16 +534,15 @@ func (c *Failover) near(o *strandedPeer, try int) *path {
 func (c *Failover) secure(o strandedPeer) {
 	w := c.w
 	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
-	self, ok := state.Member(w.root.member)
 	var rec table.Record
-	if s == nil || !ok || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
+	if s == nil || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
 		return
 	}
 	at := s.freshest(!o.v6, w.now)
 	if at == nil {
 		return
 	}
-	if to, ok := endpointFor(state, self, !o.v6, w.root.arrivedBy(at)); ok {
+	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
 		c.budget--
 		c.hold(s, at, to, nil)
 	}
@@ -564,7 +567,7 @@ func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrP
 	w := c.w
 	if near != nil {
 		v6 := !near.addr.Addr().Is4()
-		p := w.redirectTo(o.peer, [2]bool{!v6, v6}, near, c.gone(o)) // on this path, a second endpoint would make the peer drop the first one
+		p := w.failoverRedirect(o.peer, [2]bool{!v6, v6}, near, c.gone(o)) // on this path, a second endpoint would make the peer drop the first one
 		if p != nil {
 			p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
 			w.sealWith(near.origin, key, vl1.SuiteSalsa, p)
@@ -576,7 +579,7 @@ func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrP
 	}
 	to := via[try%len(via)]
 	port, ok := w.root.portFor(to)
-	p := w.redirectTo(o.peer, [2]bool{o.v4, o.v6}, nil, c.gone(o))
+	p := w.failoverRedirect(o.peer, [2]bool{o.v4, o.v6}, nil, c.gone(o))
 	if !ok || p == nil {
 		return false
 	}
@@ -584,13 +587,43 @@ func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrP
 	return true
 }
 
+// failoverRedirect returns a packet that makes a peer use this member. at is the path of the peer here; nil: none, so its port is unknown. The packet
+// names the endpoints in gone first: that gives the paths to them a low priority, whatever they had, so that [Failover.pin] removes them.
+func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, gone []netip.AddrPort) vl1.Packet {
+	state := w.root.view.State()
+	self, ok := state.Member(w.root.member)
+	if !ok {
+		return nil
+	}
+	var space [2 + 2*mostPorts]vl1.DirectPath
+	paths := space[:0]
+	for _, ep := range gone {
+		paths = append(paths, redirectPath(ep))
+	}
+	for i, had := range families {
+		switch v6 := i == 1; {
+		case !had:
+		case at != nil && at.addr.Addr().Is4() != v6:
+			if to, ok := endpointFor(state, self.ID, v6, w.root.arrivedBy(at)); ok {
+				paths = append(paths, redirectPath(to))
+			}
+		default:
+			for to := range allPorts(state, self, v6) {
+				paths = append(paths, redirectPath(to))
+			}
+		}
+	}
+	if len(paths) == len(gone) {
+		return nil
+	}
+	return vl1.AppendPushDirectPaths(w.packet(peer, vl1.VerbPushDirectPaths), paths...)
+}
+
 // pin redirects a peer that has arrived to this member again, so that the client drops the path to the failed member.
 func (c *Failover) pin(o strandedPeer) {
 	w := c.w
 	s := w.root.sessions.get(o.peer)
-	state := w.root.view.State()
-	self, ok := state.Member(w.root.member)
-	if s == nil || !ok {
+	if _, ok := w.root.view.State().Member(w.root.member); s == nil || !ok {
 		return
 	}
 	if w.now-o.last > gateReopens {
@@ -606,7 +639,7 @@ func (c *Failover) pin(o strandedPeer) {
 		if at == nil || o.row >= fsm.PushesTaken {
 			continue
 		}
-		to, ok := endpointFor(state, self, v6, w.root.arrivedBy(at))
+		to, ok := w.root.ownEndpoint(at, v6)
 		if !ok {
 			continue
 		}
@@ -634,15 +667,12 @@ func (c *Failover) hold(s *session, at *path, to netip.AddrPort, gone []netip.Ad
 	var space [4]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
-		paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: ep})
+		paths = append(paths, redirectPath(ep))
 	}
-	here := vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to}
-	if paths = append(paths, here); len(gone) > 0 {
-		paths = append(paths, here)
+	if paths = append(paths, redirectPath(to)); len(gone) > 0 {
+		paths = append(paths, redirectPath(to))
 	}
-	p := vl1.AppendPushDirectPaths(c.w.packet(s.id.Address, vl1.VerbPushDirectPaths), paths...)
-	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-	c.w.seal(at.origin, s, p)
+	c.w.sendRedirect(at.origin, s, paths...)
 	c.w.inc(RescuePins)
 }
 
@@ -751,7 +781,9 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 		return
 	}
 	mine, found := c.mine(), 0
-	oldest, most := c.worthwhile(ctx, state)
+	oldest, most := recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*state.Settings.RescueRate, func(f func(uint32)) {
+		c.eachStranded(ctx, state, func(o lost) { f(o.seen) })
+	})
 	c.waiting = slices.Grow(c.waiting, most)
 	c.eachStranded(ctx, state, func(o lost) {
 		if o.seen >= oldest && !mine[o.peer] {
@@ -778,28 +810,19 @@ func (c *Failover) inheritance(began int64) *FailoverReport {
 // eachStranded calls f for the peers of the epoch before that are this member's share and have not returned.
 func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lost)) {
 	before := state.RestoredSeconds()
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, recordsPerScan, func(r *table.Record) {
-			o := lost{peer: r.Address, seen: r.LastSeen, v4: r.V4.IsValid(), v6: r.V6.IsValid()}
-			if r.LastSeen > before {
-				return
-			}
-			if to, _ := c.successors.of(r.Planet, o.v4, o.v6); to != c.w.root.member {
-				return
-			}
-			if _, ok := attachedAnywhere(state, r); !ok {
-				f(o)
-			}
-		})
-		c.w.begin()
-	}
-}
-
-// worthwhile returns how many stranded peers to contact, and the oldest activity among them, in seconds as in [table.Record].
-func (c *Failover) worthwhile(ctx context.Context, state *fsm.State) (since uint32, peers int) {
-	return recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*state.Settings.RescueRate, func(f func(uint32)) {
-		c.eachStranded(ctx, state, func(o lost) { f(o.seen) })
+	scanPeers(ctx, state, func(r *table.Record) {
+		o := lost{peer: r.Address, seen: r.LastSeen, v4: r.V4.IsValid(), v6: r.V6.IsValid()}
+		if r.LastSeen > before {
+			return
+		}
+		if to, _ := c.successors.of(r.Planet, o.v4, o.v6); to != c.w.root.member {
+			return
+		}
+		if _, ok := attachedAnywhere(state, r); !ok {
+			f(o)
+		}
 	})
+	c.w.begin() // the scan took some time
 }
 
 // recentlySeen selects the peers that are probably still at their endpoints: those active within two keep-alives of the latest activity of

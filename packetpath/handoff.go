@@ -3,6 +3,7 @@ package packetpath
 import (
 	"context"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -33,23 +34,6 @@ const (
 	lookAfter     = 90     // s after a push in which a peer is checked often
 	levelAfter    = 40     // s in which the other family may follow to the new member; the next visit of the maintenance loop allows for that
 )
-
-// family returns the index of an address family in the arrays of a session.
-func family(a netip.Addr) int { return index(!a.Is4()) }
-
-func index(v6 bool) int {
-	if v6 {
-		return 1
-	}
-	return 0
-}
-
-func (s *session) family(v6 bool) *atomic.Pointer[path] {
-	if v6 {
-		return &s.v6
-	}
-	return &s.v4
-}
 
 // leaving is the state of a handoff of one family, for the workers. Only the handoff manager writes it.
 type leaving struct {
@@ -168,12 +152,9 @@ func epochOf(r *table.Record, v6 bool) uint16 {
 // Steer replaces the steering rules. It returns the member that should serve a peer that is attached here, in a family; 0: this one.
 type Steer func(state *fsm.State, r *table.Record, v6 bool) table.MemberID
 
-// anywhere returns a target for a peer whose position is unknown, when this member drains. It hashes over the other members, so all members
-// compute the same. It returns 0 if this member does not drain, or no other may take the peer.
+// anywhere returns a target for a peer of a draining member when the steering rules have none. It hashes over the other members, so all
+// members compute the same result. It returns 0 if no other member may take the peer.
 func anywhere(state *fsm.State, rec *table.Record, v6 bool, from table.MemberID) (to table.MemberID) {
-	if !drains(state, from) {
-		return 0
-	}
 	var most uint64
 	for i := range state.Members {
 		m := &state.Members[i]
@@ -215,15 +196,12 @@ func (s *session) findMain(ep netip.AddrPort) {
 }
 
 // sentTo reports whether this member sent a peer to the member that claims it, and records the arrival.
-func (w *worker) sentTo(member table.MemberID, b []byte) bool {
-	if len(b) != vl1.AddressLen+1 {
-		return false
-	}
-	s := w.root.sessions.get(vl1.AddressFrom(b))
+func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
+	s := w.root.sessions.get(f.peer)
 	if s == nil {
 		return false
 	}
-	l := &s.leaving[index(b[vl1.AddressLen] != 4)]
+	l := &s.leaving[index(f.v6)]
 	if member == 0 || l.to.Load() != uint32(member) {
 		return false
 	}
@@ -258,7 +236,7 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 		l := &s.leaving[family(at.addr.Addr())]
 		if l.arrived.Load() && s.claimed.since(w.now) > mutedClaims {
 			s.claimed.set(w.now)
-			w.notify(table.MemberID(l.to.Load()), kindClaim, familyMessage(s.id.Address, at))
+			w.notifyAbout(table.MemberID(l.to.Load()), kindClaim, s.familyOf(at))
 		}
 	}
 }
@@ -295,14 +273,7 @@ func (s *session) heardSince(v6 bool, since int64) *path {
 func (s *session) forget(v6 bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	keep := s.paths[:0]
-	for _, p := range s.paths {
-		if p.addr.Addr().Is4() == v6 {
-			keep = append(keep, p)
-		}
-	}
-	clear(s.paths[len(keep):])
-	s.paths = keep
+	s.paths = slices.DeleteFunc(s.paths, func(p *path) bool { return p.addr.Addr().Is4() != v6 })
 	s.main[index(v6)].Store(nil)
 	s.choose()
 }
@@ -348,20 +319,13 @@ const (
 
 // handoffManager runs the handoffs of this member. One goroutine owns it.
 type handoffManager struct {
-	w    *worker
-	sink HandoffSink
-
-	moves  map[moveKey]*move
+	w      *worker
+	moves  map[peerFamily]*move
 	fresh  []freshPeer // ascending by due
 	paths  []*path     // scratch space
 	budget float64     // handoffs that may start now
 	steps  []fsm.Handoff
 	self   incarnation // this member in the log
-}
-
-type moveKey struct {
-	peer vl1.Address
-	v6   bool
 }
 
 type freshPeer struct {
@@ -402,6 +366,8 @@ type move struct {
 	nops       int
 }
 
+func (m *move) leaving() *leaving { return &m.s.leaving[index(m.v6)] }
+
 func (c *handoffManager) run(ctx context.Context) {
 	c.w.moving = true
 	tick := time.NewTicker(managerTick)
@@ -425,7 +391,7 @@ func (c *handoffManager) run(ctx context.Context) {
 		c.work(c.w.root.view.State())
 		c.w.end()
 		if len(c.steps) > 0 {
-			c.sink.OfferHandoffs(c.steps)
+			c.w.root.handoffs.OfferHandoffs(c.steps)
 			c.steps = c.steps[:0]
 		}
 	}
@@ -449,33 +415,26 @@ func (c *handoffManager) work(state *fsm.State) {
 	for key, m := range c.moves {
 		if c.step(state, m) {
 			delete(c.moves, key)
-			m.s.leaving[index(m.v6)].to.Store(0)
+			m.leaving().to.Store(0)
 		}
 	}
 	c.begin(state)
 }
 
 func (c *handoffManager) abandon() {
-	for key, m := range c.moves {
-		l := &m.s.leaving[index(m.v6)]
-		l.to.Store(0)
-		l.until.Store(0)
-		delete(c.moves, key)
+	for _, m := range c.moves {
+		m.leaving().to.Store(0)
+		m.leaving().until.Store(0)
 	}
+	clear(c.moves)
 }
 
 // begin starts handoffs. It checks all peers that arrive, and moves as many others as the rate allows.
 func (c *handoffManager) begin(state *fsm.State) {
 	perTick := float64(state.Settings.Steering.MovesPerSecond) * managerTick.Seconds()
 	c.budget = min(c.budget+perTick, max(1, 2*perTick))
-	for range cap(c.w.root.arrivals) {
-		select {
-		case s := <-c.w.root.arrivals:
-			c.wait(s)
-			continue
-		default:
-		}
-		break
+	for range len(c.w.root.arrivals) { // no other goroutine receives from it
+		c.wait(<-c.w.root.arrivals)
 	}
 	for len(c.fresh) > 0 && c.fresh[0].due <= c.w.now {
 		s := c.fresh[0].s
@@ -567,11 +526,11 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 		here = true
 		if to := w.target(state, &rec, v6); to != 0 && w.portFits(state, s.freshest(v6, w.now), to) {
 			c.offer(s, &rec, v6, to)
-			return here
+			return true
 		}
 		if w.levelDue(state, &rec, v6) {
 			c.offer(s, &rec, v6, 0)
-			return here
+			return true
 		}
 	}
 	return here
@@ -580,7 +539,7 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 // busy reports whether there is a step for the peer that may not be in the log yet.
 func (c *handoffManager) busy(s *session) bool {
 	for _, v6 := range [2]bool{false, true} {
-		if m := c.moves[moveKey{s.id.Address, v6}]; m != nil && m.phase != gone {
+		if m := c.moves[peerFamily{s.id.Address, v6}]; m != nil && m.phase != gone {
 			return true
 		}
 	}
@@ -597,7 +556,7 @@ func (c *handoffManager) offer(s *session, rec *table.Record, v6 bool, to table.
 	} else {
 		c.propose(m, fsm.HandoffBegin)
 	}
-	c.moves[moveKey{s.id.Address, v6}] = m
+	c.moves[peerFamily{s.id.Address, v6}] = m
 }
 
 func (c *handoffManager) propose(m *move, step fsm.HandoffStep) {
@@ -620,7 +579,7 @@ const (
 func (c *handoffManager) step(state *fsm.State, m *move) (over bool) {
 	var rec table.Record
 	if !state.PeerKeyless(m.s.id.Address, &rec) {
-		m.s.leaving[index(m.v6)].until.Store(0)
+		m.leaving().until.Store(0)
 		return true
 	}
 	switch m.phase {
@@ -674,13 +633,13 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 		return c.cancel(m)
 	}
 	m.targetEpoch, m.origin, m.port = t.Epoch, at.origin, w.root.arrivedBy(at)
-	to, ok := endpointFor(state, t, m.v6, m.port)
+	to, ok := endpointFor(state, m.target, m.v6, m.port)
 	if !ok {
 		return c.cancel(m)
 	}
 	m.pushes = fsm.SelfRedirects(rec, m.v6)
 	m.phase, m.began, m.sentAt = sent, w.now, w.now
-	l := &m.s.leaving[index(m.v6)]
+	l := m.leaving()
 	l.arrived.Store(false)
 	l.origin.Store(&m.origin)
 	l.to.Store(uint32(m.target))
@@ -693,10 +652,18 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 		return false
 	}
 	l.until.Store(w.now + targetSlow + 2*managerTick.Milliseconds())
-	p := vl1.AppendPushDirectPaths(w.packet(m.s.id.Address, vl1.VerbPushDirectPaths), vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
-	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-	w.seal(m.origin, m.s, p)
+	w.sendRedirect(m.origin, m.s, redirectPath(to))
 	return false
+}
+
+func redirectPath(to netip.AddrPort) vl1.DirectPath {
+	return vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to}
+}
+
+func (w *worker) sendRedirect(on origin, s *session, paths ...vl1.DirectPath) {
+	p := vl1.AppendPushDirectPaths(w.packet(s.id.Address, vl1.VerbPushDirectPaths), paths...)
+	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
+	w.seal(on, s, p)
 }
 
 func (c *handoffManager) cancel(m *move) (over bool) {
@@ -713,7 +680,7 @@ func serves(state *fsm.State, m *move) bool {
 
 // sent waits until the peer arrives at the target.
 func (c *handoffManager) sent(state *fsm.State, m *move, rec *table.Record) (over bool) {
-	l := &m.s.leaving[index(m.v6)]
+	l := m.leaving()
 	id, ok := state.Attached(rec, m.v6)
 	switch {
 	case l.arrived.Load(), ok && id == m.target:
@@ -735,14 +702,14 @@ func (c *handoffManager) sent(state *fsm.State, m *move, rec *table.Record) (ove
 
 // gone sends nothing to the peer for a while, and takes it back if the target fails.
 func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (over bool) {
-	l := &m.s.leaving[index(m.v6)]
+	l := m.leaving()
 	id, ok := state.Attached(rec, m.v6)
 	switch {
 	case !serves(state, m):
 		c.takeBack(m)
 		return false
 	case ok && id == m.target:
-		if at := m.s.family(m.v6).Load(); at != nil {
+		if m.s.family(m.v6).Load() != nil {
 			m.s.forget(m.v6)
 			c.w.revoke(m.s.id.Address)
 		}
@@ -762,7 +729,7 @@ func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (ove
 // takeBack serves the peer again.
 func (c *handoffManager) takeBack(m *move) {
 	w := c.w
-	l := &m.s.leaving[index(m.v6)]
+	l := m.leaving()
 	l.until.Store(0)
 	l.to.Store(0)
 	m.s.findMain(m.origin.addr)
@@ -799,19 +766,8 @@ func (c *handoffManager) selfRedirect(state *fsm.State, m *move) {
 	w := c.w
 	m.pushes--
 	m.next = w.now + pushAgain
-	self, ok := state.Member(w.root.member)
-	if !ok {
-		return
+	if to, ok := endpointFor(state, w.root.member, m.v6, m.port); ok && m.origin.addr.IsValid() {
+		w.sendRedirect(m.origin, m.s, redirectPath(to)) // always on the same path: each redirect raises its priority
+		w.inc(HandoffSelfRedirects)
 	}
-	to, ok := endpointFor(state, self, m.v6, m.port)
-	if !ok {
-		return
-	}
-	if !m.origin.addr.IsValid() {
-		return
-	}
-	p := vl1.AppendPushDirectPaths(w.packet(m.s.id.Address, vl1.VerbPushDirectPaths), vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
-	p.SetHops(1)
-	w.seal(m.origin, m.s, p) // always on the same path: each one raises its priority
-	w.inc(HandoffSelfRedirects)
 }

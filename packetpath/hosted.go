@@ -271,10 +271,7 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 
 // confirmedAt reports whether the peer has proved that it receives at an origin.
 func (s *session) confirmedAt(from origin) bool {
-	p := s.bestFor(from.addr.Addr()).Load()
-	if p == nil || p.origin != from {
-		p = s.find(from)
-	}
+	p := s.pathFrom(from)
 	return p != nil && p.confirmed.Load()
 }
 
@@ -320,35 +317,23 @@ func (w *worker) free(c *contact, at *path) {
 	if w.now-c.hosted.Since > oldPaths || c.free.Swap(true) {
 		return
 	}
-	state := w.root.view.State()
-	self, ok := state.Member(w.root.member)
-	if !ok {
-		return
-	}
-	if to, ok := endpointFor(state, self, at.addr.Addr().Is6(), w.root.arrivedBy(at)); ok {
+	if to, ok := w.root.ownEndpoint(at, at.addr.Addr().Is6()); ok {
 		p := w.packetFrom(c.hosted.Address, c.device.Address, vl1.VerbPushDirectPaths)
-		w.sealHosted(c, nil, at.origin, vl1.AppendPushDirectPaths(p, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to}))
+		w.sealHosted(c, nil, at.origin, vl1.AppendPushDirectPaths(p, redirectPath(to)))
 	}
 }
 
 func (w *worker) sealHosted(c *contact, s *session, to origin, p vl1.Packet) {
 	p.SetHops(1)
-	w.sealWith(to, &c.key, w.suiteOf(s), p)
+	w.sealWith(to, &c.key, w.suiteFor(s), p)
 }
 
 // tellAcross sends the packet through the member that has the device, which relays it like any other.
 func (w *worker) tellAcross(c *contact, s *session, to table.MemberID, p vl1.Packet) (sent bool) {
 	p.SetHops(1)
 	p.SetFragmented(len(p) > vl1.MTU)
-	vl1.Armor(p, &c.key, w.suiteOf(s))
+	vl1.Armor(p, &c.key, w.suiteFor(s))
 	// Packets of this root need fewer than the seven fragments that are allowed.
 	_ = vl1.Split(p, vl1.MTU, func(b []byte) { sent = w.handOver(to, c.device.Address, b) })
 	return sent
-}
-
-func (w *worker) suiteOf(s *session) vl1.Suite {
-	if s == nil {
-		return vl1.SuiteSalsa
-	}
-	return w.suiteFor(s)
 }

@@ -115,10 +115,6 @@ func newBuckets(slots int, rate float64, burst int) buckets {
 	return buckets{seed: maphash.MakeSeed(), shift: 64 - log, slots: make([]Bucket, 1<<log), rate: rate, burst: burst}
 }
 
-func (l *buckets) take(hash uint64, now int64, n int) bool {
-	return l.slots[hash>>l.shift].Take(now, n, l.rate, l.burst)
-}
-
 // PrefixLimiter has a bucket for each IPv4 /24 and IPv6 /48. Prefixes that share a bucket may be refused too early. That is rare if there
 // are many more buckets than active prefixes.
 type PrefixLimiter struct{ buckets }
@@ -130,7 +126,7 @@ func NewPrefixLimiter(slots int, rate float64, burst int) *PrefixLimiter {
 
 // Take takes n tokens from the prefix of a.
 func (l *PrefixLimiter) Take(a netip.Addr, now int64, n int) bool {
-	return l.take(maphash.Comparable(l.seed, prefixOf(a)), now, n)
+	return l.slots[maphash.Comparable(l.seed, prefixOf(a))>>l.shift].Take(now, n, l.rate, l.burst)
 }
 
 // prefixOf returns the /24 or /48 of a as a number. The top bit is set for IPv6.

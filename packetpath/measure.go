@@ -194,11 +194,16 @@ func (w *worker) measure(s *session, b *rttBook) {
 		return
 	}
 	b.echoes--
-	at.echoed.Store(w.now)
+	w.echoAsRelayed(s, at)
+	w.inc(RTTEchoes)
+}
+
+// echoAsRelayed sends an ECHO with hops 1, from which the peer does not learn a path.
+func (w *worker) echoAsRelayed(s *session, at *path) {
 	p := w.question(s)
 	p.SetHops(1)
+	at.echoed.Store(w.now)
 	at.echoID.Store(w.seal(at.origin, s, p))
-	w.inc(RTTEchoes)
 }
 
 // Another member measures a peer if the known round trips do not show which member is better (see [steer.Table.Probe]):
@@ -273,17 +278,13 @@ func (w *worker) askProbe(s *session, b *rttBook) {
 	}
 	b.probed[key] = w.now
 	b.probes--
-	w.notify(candidate, kindProbe, familyMessage(s.id.Address, at))
+	w.notifyAbout(candidate, kindProbe, s.familyOf(at))
 	w.inc(ProbesAsked)
 }
 
 // probeForMember prepares to measure a peer of another member.
-func (w *worker) probeForMember(from uint16, b []byte) {
-	if len(b) != vl1.AddressLen+1 {
-		return
-	}
+func (w *worker) probeForMember(from table.MemberID, f peerFamily) {
 	r := w.root
-	peer := vl1.AddressFrom(b)
 	next := map[vl1.Address]*expected{}
 	if held := r.expected.Load(); held != nil {
 		maps.Copy(next, *held)
@@ -295,23 +296,18 @@ func (w *worker) probeForMember(from uint16, b []byte) {
 	e := &expected{until: w.now + probeTime}
 	e.left.Store(probeSamples)
 	e.echoes.Store(probeEchoes)
-	next[peer] = e
+	next[f.peer] = e
 	r.expected.Store(&next)
-	w.notify(table.MemberID(from), kindProbeReady, b)
+	w.notifyAbout(from, kindProbeReady, f)
 }
 
 // readyAtMember sends the peer to the member that is ready to measure it.
-func (w *worker) readyAtMember(from uint16, b []byte) {
-	s, at := w.pathOf(b)
+func (w *worker) readyAtMember(from table.MemberID, f peerFamily) {
+	s, at := w.pathOf(f)
 	if at == nil {
 		return
 	}
-	state := w.root.view.State()
-	m, ok := state.Member(table.MemberID(from))
-	if !ok {
-		return
-	}
-	if where, ok := endpointFor(state, m, b[vl1.AddressLen] != 4, w.root.arrivedBy(at)); ok {
+	if where, ok := endpointFor(w.root.view.State(), from, f.v6, w.root.arrivedBy(at)); ok {
 		w.rendezvous(s, at, w.root.self.Address, where)
 		w.inc(ProbesSent)
 	}

@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -142,7 +143,7 @@ func (w *worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group,
 	}
 }
 
-func (w *worker) gatherForMember(from uint16, b []byte) {
+func (w *worker) gatherForMember(from table.MemberID, b []byte) {
 	if len(b) != vl1.AddressLen+8+vl1.GroupLen+2 {
 		return
 	}
@@ -159,7 +160,7 @@ func (w *worker) gatherForMember(from uint16, b []byte) {
 	for _, m := range members {
 		reply = m.Append(reply)
 	}
-	w.notify(table.MemberID(from), kindGathered, reply)
+	w.notify(from, kindGathered, reply)
 }
 
 func (w *worker) gatheredAtMember(b []byte) {
@@ -204,8 +205,6 @@ type GroupLimits struct {
 // GroupStats describe a [GroupTable]. Expired subscriptions count until they are removed.
 type GroupStats struct {
 	Networks, Groups, Peers, Pairs int
-	// New subscriptions refused since the start, by the limit that they reached.
-	RefusedPeer, RefusedNetwork, RefusedTotal uint64
 }
 
 // GroupTable holds multicast subscriptions, which are pairs of a peer and a group, and picks members of a group at random. Any goroutine may
@@ -219,8 +218,6 @@ type GroupTable struct {
 	pairs  atomic.Int64 // in all shards; above Total only while a subscription is refused
 	shards [groupShards]groupShard
 	counts [groupShards]groupCount
-
-	refusedPeer, refusedNetwork, refusedTotal atomic.Uint64
 }
 
 type groupShard struct {
@@ -245,15 +242,7 @@ type groupCount struct {
 
 // NewGroupTable returns an empty table.
 func NewGroupTable(l GroupLimits) *GroupTable {
-	orDefault := func(v *int, def int) {
-		if *v <= 0 {
-			*v = def
-		}
-	}
-	orDefault(&l.PerPeer, 1024)
-	orDefault(&l.PerNetwork, 1<<18)
-	orDefault(&l.Total, 1<<20)
-	t := &GroupTable{limits: l}
+	t := &GroupTable{limits: GroupLimits{PerPeer: cmp.Or(l.PerPeer, 1024), PerNetwork: cmp.Or(l.PerNetwork, 1<<18), Total: cmp.Or(l.Total, 1<<20)}}
 	for i := range t.shards {
 		t.shards[i].groups = make(map[vl1.Group]*group)
 		t.shards[i].at = make(map[subscription]int32)
@@ -287,7 +276,7 @@ func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
 	}
 	gr := s.groups[g]
 	if gr == nil {
-		gr = newGroup()
+		gr = &group{head: noIndex, tail: noIndex}
 		s.groups[g] = gr
 	}
 	s.at[subscription{g, peer}] = gr.add(peer, now)
@@ -298,12 +287,10 @@ func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
 // admit checks the limits for one more subscription, and counts it where all shards count together. It is called with s locked.
 func (t *GroupTable) admit(s *groupShard, peer vl1.Address, network uint64) bool {
 	if int(s.networks[network]) >= t.limits.PerNetwork {
-		t.refusedNetwork.Add(1)
 		return false
 	}
 	if t.pairs.Add(1) > int64(t.limits.Total) {
 		t.pairs.Add(-1)
-		t.refusedTotal.Add(1)
 		return false
 	}
 	c := t.count(peer)
@@ -311,7 +298,6 @@ func (t *GroupTable) admit(s *groupShard, peer vl1.Address, network uint64) bool
 	defer c.mu.Unlock()
 	if int(c.groups[peer]) >= t.limits.PerPeer {
 		t.pairs.Add(-1)
-		t.refusedPeer.Add(1)
 		return false
 	}
 	c.groups[peer]++
@@ -411,9 +397,7 @@ func decrement[K comparable](m map[K]int32, k K) {
 
 // Stats counts what is in the table.
 func (t *GroupTable) Stats() GroupStats {
-	st := GroupStats{
-		RefusedPeer: t.refusedPeer.Load(), RefusedNetwork: t.refusedNetwork.Load(), RefusedTotal: t.refusedTotal.Load(),
-	}
+	var st GroupStats
 	for i := range t.shards {
 		s, c := &t.shards[i], &t.counts[i]
 		s.mu.Lock()
@@ -443,8 +427,6 @@ type subscriber struct {
 	seen       int64 // ms, last LIKE
 	prev, next int32 // in the list
 }
-
-func newGroup() *group { return &group{head: noIndex, tail: noIndex} }
 
 // oldest returns the member with the oldest LIKE. The group must not be empty.
 func (g *group) oldest() *subscriber { return &g.members[g.head] }

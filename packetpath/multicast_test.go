@@ -121,7 +121,7 @@ func TestBounds(t *testing.T) {
 	like(3, 2, 2, true)
 	like(3, 2, 3, false) // the ninth in the table
 	like(1, 1, 1, true)  // refreshed
-	want := packetpath.GroupStats{Networks: 2, Groups: 5, Peers: 3, Pairs: 8, RefusedPeer: 1, RefusedNetwork: 1, RefusedTotal: 1}
+	want := packetpath.GroupStats{Networks: 2, Groups: 5, Peers: 3, Pairs: 8}
 	if got := tab.Stats(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -34,10 +34,7 @@ func (w *worker) offload(p vl1.Packet, from origin) {
 	}
 	r := w.root
 	var words table.Words
-	known := r.sessions.get(p.Source()) != nil || r.view.PeerHot(p.Source(), &words)
-	if !known {
-		_, known = w.otherRoot(p.Source())
-	}
+	known := r.sessions.get(p.Source()) != nil || r.view.PeerHot(p.Source(), &words) || w.planetRoot(p.Source()) != nil
 	if known && !w.contested(p) {
 		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) { // anybody can send packets with the address of a known peer
 			w.inc(KnownLimited)
@@ -160,14 +157,9 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 	}
 	have, known := w.identity(id.Address)
 	if !known || have != id {
-		if h := w.root.hashing; h != nil {
-			h()
-		}
-		if w.hasher.Validate(&id) != nil {
-			w.inc(NewcomersInvalid)
+		if !w.validate(&id) {
 			return nil
 		}
-		w.begin() // the hash took some time
 		if s := r.sessions.get(id.Address); s != nil && s.id != id && s.assumed.Load() {
 			r.sessions.remove(s) // the file of the root that was taken over is damaged
 		}
@@ -185,6 +177,19 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 		w.inc(NewcomersAccepted)
 	}
 	return s
+}
+
+// validate checks an identity with the memory-hard hash.
+func (w *worker) validate(id *vl1.Identity) bool {
+	if w.root.hashing != nil {
+		w.root.hashing()
+	}
+	if w.hasher.Validate(id) != nil {
+		w.inc(NewcomersInvalid)
+		return false
+	}
+	w.begin() // the hash took some time
+	return true
 }
 
 // refuseCollision sends the error that makes a client discard its identity, because another peer has its address. So both identities must

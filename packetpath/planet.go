@@ -92,12 +92,10 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 
 // nudge makes a client send an ECHO to this member.
 func (w *worker) nudge(s *session, at *path, b *rttBook) {
-	state := w.root.view.State()
-	self, ok := state.Member(w.root.member)
-	if !ok || s.nudged.since(w.now) < nudgeEvery {
+	if s.nudged.since(w.now) < nudgeEvery {
 		return
 	}
-	if where, ok := endpointFor(state, self, !at.addr.Addr().Is4() && !at.tcp, w.root.arrivedBy(at)); ok {
+	if where, ok := w.root.ownEndpoint(at, !at.addr.Addr().Is4() && !at.tcp); ok {
 		b.planets--
 		s.nudged.set(w.now)
 		w.rendezvous(s, at, w.root.self.Address, where)
@@ -110,11 +108,15 @@ func (w *worker) lacksProof(s *session) bool {
 	return p != nil && s.worlds.Load() != 0 && s.planet.Load() < p.World.Timestamp
 }
 
-// askPlanet sends the HELLO to which a client answers with its planet. The answer also confirms the path, as that to an ECHO does.
+// askPlanet sends a HELLO, which the client answers with its planet.
 func (w *worker) askPlanet(s *session, at *path) {
-	if !w.moving && s.away(at.addr.Addr(), w.now) {
-		return
+	if w.moving || !s.away(at.addr.Addr(), w.now) {
+		w.challengeWithHello(s, at)
 	}
+}
+
+// challengeWithHello sends a HELLO whose answer confirms the path, like the answer to an ECHO.
+func (w *worker) challengeWithHello(s *session, at *path) {
 	at.earlierID.Store(at.echoID.Load())
 	at.earlier.Store(at.echoed.Swap(w.now))
 	at.echoID.Store(w.sendHello(at.origin, s))

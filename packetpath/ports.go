@@ -7,7 +7,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // A member can serve clients on several UDP ports, because some networks let only a few through. A client that came by one port may not reach
@@ -31,11 +30,20 @@ func (r *Root) arrivedBy(at *path) uint16 {
 
 // endpointFor returns the endpoint of a member for a client that came by a port. It has that port if the member does, and other members reach
 // it there.
-func endpointFor(state *fsm.State, m *fsm.Member, v6 bool, port uint16) (netip.AddrPort, bool) {
+func endpointFor(state *fsm.State, id table.MemberID, v6 bool, port uint16) (netip.AddrPort, bool) {
+	m, ok := state.Member(id)
+	if !ok {
+		return netip.AddrPort{}, false
+	}
 	if to, ok := state.PublishedPort(m, v6, port); ok && answers(state, m, to) {
 		return to, true
 	}
 	return state.PublishedEndpoint(m, v6)
+}
+
+// ownEndpoint returns the endpoint of this member in a family, for the client on a path.
+func (r *Root) ownEndpoint(at *path, v6 bool) (netip.AddrPort, bool) {
+	return endpointFor(r.view.State(), r.member, v6, r.arrivedBy(at))
 }
 
 // answers reports whether other members reach an endpoint of m, or have not tried.
@@ -83,42 +91,9 @@ func (w *worker) portFits(state *fsm.State, at *path, to table.MemberID) bool {
 	if _, ok := state.PublishedPort(self, v6, port); !ok {
 		return true // the port says nothing, because the log does not have it
 	}
-	m, ok := state.Member(to)
-	if !ok {
+	if _, ok := state.Member(to); !ok {
 		return true
 	}
-	there, ok := endpointFor(state, m, v6, port)
+	there, ok := endpointFor(state, to, v6, port)
 	return ok && there.Port() == port
-}
-
-// redirectTo returns a packet that makes a peer use this member. at is the path of the peer here; nil: none, so its port is unknown. The packet
-// names the endpoints in gone first: that gives the paths to them a low priority, whatever they had, so that [Failover.pin] removes them.
-func (w *worker) redirectTo(peer vl1.Address, families [2]bool, at *path, gone []netip.AddrPort) vl1.Packet {
-	state := w.root.view.State()
-	self, ok := state.Member(w.root.member)
-	if !ok {
-		return nil
-	}
-	var space [2 + 2*mostPorts]vl1.DirectPath
-	paths := space[:0]
-	for _, ep := range gone {
-		paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: ep})
-	}
-	for i, had := range families {
-		switch v6 := i == 1; {
-		case !had:
-		case at != nil && at.addr.Addr().Is4() != v6:
-			if to, ok := endpointFor(state, self, v6, w.root.arrivedBy(at)); ok {
-				paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
-			}
-		default:
-			for to := range allPorts(state, self, v6) {
-				paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: to})
-			}
-		}
-	}
-	if len(paths) == len(gone) {
-		return nil
-	}
-	return vl1.AppendPushDirectPaths(w.packet(peer, vl1.VerbPushDirectPaths), paths...)
 }

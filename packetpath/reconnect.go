@@ -35,7 +35,6 @@ const (
 	reconnectFor   = 240_000 // ms after which all clients have sent something by themselves
 	attemptEvery   = 1_000   // ms between two HELLO to a peer
 	maxAttempts    = 3       // HELLO to one peer
-	reconnectScan  = 20_000  // records between two reads of the clock
 	mostKnownPaths = 8       // endpoints of a [KnownPeer] that get a HELLO
 	validateTick   = 200 * time.Millisecond
 )
@@ -224,10 +223,7 @@ func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *ses
 func (c *reconnector) send(g attempt) {
 	g.s.mu.Lock()
 	for _, at := range g.s.paths {
-		at.earlierID.Store(at.echoID.Load())
-		at.earlier.Store(at.echoed.Swap(c.w.now))
-		at.echoID.Store(c.w.sendHello(at.origin, g.s))
-		c.w.inc(Challenges)
+		c.w.challengeWithHello(g.s, at)
 	}
 	g.s.mu.Unlock()
 	g.count++
@@ -257,7 +253,6 @@ func (w *worker) welcome(s *session, from origin) *session {
 	s.mu.Unlock()
 	if s = r.sessions.insert(s); s == nil {
 		w.inc(SessionsFull)
-		return nil
 	}
 	return s
 }
@@ -267,13 +262,11 @@ func (w *worker) welcome(s *session, from origin) *session {
 func (w *worker) formerPeers(ctx context.Context) (all []formerPeer) {
 	state := w.root.view.State()
 	each := func(f func(formerPeer)) {
-		for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-			cursor, done = state.Table().Scan(cursor, reconnectScan, func(r *table.Record) {
-				if servedBefore(state, r, w.root.member) {
-					f(formerPeer{r.Address, r.LastSeen})
-				}
-			})
-		}
+		scanPeers(ctx, state, func(r *table.Record) {
+			if servedBefore(state, r, w.root.member) {
+				f(formerPeer{r.Address, r.LastSeen})
+			}
+		})
 	}
 	since, n := recentlySeen(state.Seconds(), state.Settings.KeepAlive, reconnectRate*reconnectFor/1000, func(f func(uint32)) {
 		each(func(p formerPeer) { f(p.seen) })
@@ -327,21 +320,12 @@ func (w *worker) validateKnown(ctx context.Context, known []KnownPeer) {
 
 // validateAssumed validates the identity of one session, and reports the peer to the log.
 func (w *worker) validateAssumed(s *session) {
-	if h := w.root.hashing; h != nil {
-		h()
-	}
-	if w.hasher.Validate(&s.id) != nil {
-		w.inc(NewcomersInvalid)
+	if !w.validate(&s.id) {
 		w.root.sessions.remove(s) // the owner of the address will send a HELLO
 		return
 	}
-	w.begin()
 	s.assumed.Store(false)
 	w.inc(NewcomersAccepted)
-	for _, at := range [2]*path{live(&s.v4, w.now), live(&s.v6, w.now)} {
-		if at != nil {
-			w.place(s, at, true)
-		}
-	}
+	w.placeAll(s)
 	w.end()
 }

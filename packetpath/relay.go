@@ -161,7 +161,7 @@ func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 // introduceOn introduces s and d in one address family. Each gets the packet on its path of that family, because it will use that socket.
 // The order is random, because NATs differ in which order works.
 func (w *worker) introduceOn(s, d *session, sp, dp *path) bool {
-	if sp == nil || dp == nil || sp.tcp || dp.tcp || sp.addr.Addr() == dp.addr.Addr() && sp.addr.Port() == dp.addr.Port() {
+	if sp == nil || dp == nil || sp.tcp || dp.tcp || sp.addr == dp.addr {
 		return false
 	}
 	if w.random.Uint64()&1 == 0 {
@@ -223,6 +223,23 @@ const (
 )
 
 const introduceBack = 1 // a flag
+
+// peerFamily is one address family of a peer. Most messages between members are about one.
+type peerFamily struct {
+	peer vl1.Address
+	v6   bool
+}
+
+func (s *session) familyOf(at *path) peerFamily {
+	return peerFamily{s.id.Address, !at.addr.Addr().Is4()}
+}
+
+func (f peerFamily) encode() []byte {
+	if f.v6 {
+		return append(f.peer.Append(nil), 6)
+	}
+	return append(f.peer.Append(nil), 4)
+}
 
 // Receiver handles what other members send. Any goroutine may call it, between Begin and End.
 type Receiver struct {
@@ -292,33 +309,44 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 	if kind >= kindClaim && kind != kindStandby && len(body) >= vl1.AddressLen {
 		w.revoke(vl1.AddressFrom(body)) // the peer may be on the way to another member
 	}
+	member := table.MemberID(from)
 	switch kind {
 	case kindIntroduce:
-		w.introducedByMember(from, body)
+		w.introducedByMember(member, body)
 	case kindLike:
 		w.likedAtMember(body)
 	case kindGather:
-		w.gatherForMember(from, body)
+		w.gatherForMember(member, body)
 	case kindGathered:
 		w.gatheredAtMember(body)
-	case kindClaim:
-		w.claimedByMember(from, body, false)
-	case kindKept:
-		w.claimedByMember(from, body, true)
-	case kindFollow:
-		w.follows(body)
-	case kindRelease:
-		w.releasedByMember(body)
-	case kindProbe:
-		w.probeForMember(from, body)
-	case kindProbeReady:
-		w.readyAtMember(from, body)
-	case kindStandby:
-		w.standForMember(from, body)
 	case kindMain:
 		w.mainPath(body)
+	default:
+		if len(body) == vl1.AddressLen+1 {
+			w.messageAbout(member, kind, peerFamily{vl1.AddressFrom(body), body[vl1.AddressLen] != 4})
+		}
+	}
+}
+
+// messageAbout handles the messages that consist of a peer and a family.
+func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
+	switch kind {
+	case kindClaim, kindKept:
+		w.claimedByMember(from, f, kind == kindKept)
+	case kindRelease:
+		w.releasedByMember(f)
 	case kindArrived:
-		w.sentTo(table.MemberID(from), body)
+		w.sentTo(from, f)
+	case kindFollow:
+		if s := w.root.sessions.get(f.peer); s != nil {
+			w.await(s)
+		}
+	case kindProbe:
+		w.probeForMember(from, f)
+	case kindProbeReady:
+		w.readyAtMember(from, f)
+	case kindStandby:
+		w.standForMember(from, f)
 	}
 }
 
@@ -394,7 +422,11 @@ func (w *worker) notify(member table.MemberID, kind byte, body []byte) {
 	}
 }
 
-func (w *worker) introducedByMember(from uint16, b []byte) {
+func (w *worker) notifyAbout(member table.MemberID, kind byte, f peerFamily) {
+	w.notify(member, kind, f.encode())
+}
+
+func (w *worker) introducedByMember(from table.MemberID, b []byte) {
 	if len(b) < 1+2*vl1.AddressLen {
 		return
 	}
@@ -410,6 +442,6 @@ func (w *worker) introducedByMember(from uint16, b []byte) {
 	}
 	w.rendezvous(s, p, about, where)
 	if b[0]&introduceBack != 0 {
-		w.notifyIntroduce(table.MemberID(from), 0, about, to, p.addr)
+		w.notifyIntroduce(from, 0, about, to, p.addr)
 	}
 }

@@ -115,10 +115,10 @@ type Root struct {
 func New(o Options) *Root {
 	now := time.Now()
 	r := &Root{
-		sockets: o.Sockets, tcp: o.TCP, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink, groups: o.Groups, limits: o.Limits, version: o.Version,
-		keepWarm: o.KeepWarm, hashing: o.Hashing, aes: o.AES, roundTrips: o.RoundTrips,
+		sockets: o.Sockets, tcp: o.TCP, lane: o.Lane, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink,
+		groups: o.Groups, limits: o.Limits, version: o.Version, keepWarm: o.KeepWarm, aes: o.AES, hashing: o.Hashing,
+		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer,
 		started: now, startedMS: now.UnixMilli(),
-		lane:      o.Lane,
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
 		samples:   make(chan rttSample, rttQueue),
@@ -131,7 +131,6 @@ func New(o Options) *Root {
 		assembler: vl1.NewAssembler(assemblies, perSource),
 		moons:     make(map[uint64]Moon, len(o.Moons)),
 	}
-	r.handoffs, r.steer = o.Handoffs, o.Steer
 	if o.Handoffs != nil && o.Link != nil {
 		r.hints, r.arrivals, r.stir = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
 	}
@@ -187,7 +186,7 @@ func (r *Root) Run(ctx context.Context) error {
 		})
 	}
 	if r.hints != nil {
-		c := &handoffManager{w: r.newWorker(0), sink: r.handoffs, moves: map[moveKey]*move{}}
+		c := &handoffManager{w: r.newWorker(0), moves: map[peerFamily]*move{}}
 		wg.Go(func() { c.run(ctx) })
 	}
 	maintenance := r.newWorker(0)

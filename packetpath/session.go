@@ -117,6 +117,23 @@ func (t *stamp) set(now int64) { t.s.Store(uint32(now / 1000)) }
 // since returns the ms since then.
 func (t *stamp) since(now int64) int64 { return now - int64(t.s.Load())*1000 }
 
+// family returns the index of an address family in the arrays of a session.
+func family(a netip.Addr) int { return index(!a.Is4()) }
+
+func index(v6 bool) int {
+	if v6 {
+		return 1
+	}
+	return 0
+}
+
+func (s *session) family(v6 bool) *atomic.Pointer[path] {
+	if v6 {
+		return &s.v6
+	}
+	return &s.v4
+}
+
 func (s *session) bestFor(a netip.Addr) *atomic.Pointer[path] { return s.family(!a.Is4()) }
 
 // shown reports whether the peer got credentials of the root a moment ago.
@@ -220,11 +237,9 @@ func (s *session) worst(now int64) int {
 // confirm handles the answer to the ECHO with an ID. It returns the round trip in ms, or 0 if there was no such ECHO, and whether the path
 // was unconfirmed before. Relays use a newly confirmed path from now on, because the peer is certainly there.
 func (s *session) confirm(from origin, echoID uint64, now int64) (rtt int64, fresh bool) {
-	p := s.bestFor(from.addr.Addr()).Load()
-	if p == nil || p.origin != from {
-		if p = s.find(from); p == nil {
-			return 0, false
-		}
+	p := s.pathFrom(from)
+	if p == nil {
+		return 0, false
 	}
 	sent := p.echoed.Load()
 	if echoID == 0 || !p.echoID.CompareAndSwap(echoID, 0) {
@@ -256,6 +271,14 @@ func (s *session) confirm(from origin, echoID uint64, now int64) (rtt int64, fre
 	return rtt, true
 }
 
+// pathFrom returns the path with an origin, or nil. It takes no lock for a path that relays use.
+func (s *session) pathFrom(from origin) *path {
+	if p := s.bestFor(from.addr.Addr()).Load(); p != nil && p.origin == from {
+		return p
+	}
+	return s.find(from)
+}
+
 func (s *session) find(from origin) *path {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -268,13 +291,7 @@ func (s *session) find(from origin) *path {
 }
 
 // route returns the path for relays to the peer, or nil.
-func (s *session) route(now int64) *path {
-	p := s.best.Load()
-	if p == nil || now-p.heard.Load() > pathExpiry {
-		return nil
-	}
-	return p
-}
+func (s *session) route(now int64) *path { return live(&s.best, now) }
 
 // answered reports whether the peer answered on a path after the log last saw it (seen, in ms since 1970), and still does. A client that
 // sends to all members answers each of them, so for such a client this counts only for a moment; after that the log is right.
@@ -283,7 +300,7 @@ func (s *session) answered(at *path, seen, now int64) bool {
 	return proved > seen && (at.echoID.Load() == 0 || now-at.echoed.Load() < proveFor) && (s.settled() || now-proved < stillHeard)
 }
 
-// live returns the path if the peer sent something on it recently enough for an introduction.
+// live returns the path, or nil if the peer has been silent on it for too long.
 func live(at *atomic.Pointer[path], now int64) *path {
 	p := at.Load()
 	if p == nil || now-p.heard.Load() > pathExpiry {

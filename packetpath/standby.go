@@ -59,19 +59,19 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 	s.stood.set(w.now)
 	if to := r.successorFor(state, &rec, !v6, v6, r.member); to != 0 {
 		b.standbys--
-		w.notify(to, kindStandby, familyMessage(s.id.Address, at))
+		w.notifyAbout(to, kindStandby, s.familyOf(at))
 	}
 }
 
 // standForMember makes this member the standby of a peer of another one.
-func (w *worker) standForMember(from uint16, b []byte) {
-	if len(b) != vl1.AddressLen+1 || w.root.keepWarm == 0 {
+func (w *worker) standForMember(from table.MemberID, f peerFamily) {
+	r := w.root
+	if r.keepWarm == 0 {
 		return
 	}
-	r, peer := w.root, vl1.AddressFrom(b)
-	s := r.sessions.get(peer)
+	s := r.sessions.get(f.peer)
 	if s == nil {
-		id, ok := w.identity(peer)
+		id, ok := w.identity(f.peer)
 		if !ok || r.sessions.len() >= r.limits.MaxSessions/2 { // the others are for peers that come here
 			return
 		}
@@ -91,8 +91,8 @@ func (w *worker) standForMember(from uint16, b []byte) {
 	}
 	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
 	s.standby.Store(sb)
-	if sb.at.Load() == nil && s.freshest(b[vl1.AddressLen] != 4, w.now) == nil { // the answer to its ECHO would make it come back
-		w.notify(table.MemberID(from), kindProbeReady, b)
+	if sb.at.Load() == nil && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
+		w.notifyAbout(from, kindProbeReady, f)
 	}
 }
 
@@ -157,10 +157,7 @@ func (w *worker) keepStanding(s *session) {
 	case w.cold(at):
 		at.missed.Add(1)
 		w.inc(KeepWarmSent)
-		p := w.question(s)
-		p.SetHops(1)
-		at.echoed.Store(w.now)
-		at.echoID.Store(w.seal(at.origin, s, p))
+		w.echoAsRelayed(s, at)
 	}
 }
 

@@ -1,11 +1,13 @@
 package packetpath
 
 import (
+	"context"
 	"math/bits"
 	"net/netip"
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -88,14 +90,9 @@ func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 	best := s.route(r.clock())
 	p.Reachable = best != nil
 	for _, at := range s.paths {
-		var local netip.AddrPort
-		if at.tcp {
-			local = UnpackEndpoint(at.local)
-		} else {
-			local = r.sockets.listeners[at.port].addr
-			if at.local.IsValid() {
-				local = netip.AddrPortFrom(at.local, local.Port())
-			}
+		local := UnpackEndpoint(at.local)
+		if !at.tcp {
+			local = r.here(at.origin)
 		}
 		p.Paths = append(p.Paths, PathInfo{
 			Endpoint: at.addr, Local: local, TCP: at.tcp,
@@ -104,6 +101,24 @@ func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 		})
 	}
 	return p, true
+}
+
+// Traffic returns the number of sessions, and of packets received so far.
+func (r *Root) Traffic() (sessions int, received uint64) {
+	s := r.Stats()
+	return s.Sessions, s.Counters[Received]
+}
+
+// Heard returns the timestamp of the planet that a peer has, 0 if unknown, and the endpoints that it sends from.
+func (r *Root) Heard(peer vl1.Address) (planet uint64, from []netip.AddrPort) {
+	p, ok := r.Peer(peer)
+	if !ok {
+		return 0, nil
+	}
+	for _, at := range p.Paths {
+		from = append(from, at.Endpoint)
+	}
+	return p.PlanetTimestamp, from
 }
 
 // Census counts sessions.
@@ -354,20 +369,75 @@ func (c *counters) publish() {
 	}
 }
 
-// Traffic returns the number of sessions, and of packets received so far.
-func (r *Root) Traffic() (sessions int, received uint64) {
-	s := r.Stats()
-	return s.Sessions, s.Counters[Received]
+// rateWindow is the time over which the rates in the status are averaged.
+const rateWindow = 10 * time.Second
+
+// Rates keeps the latest averages for the status. Any goroutine may use it.
+type Rates struct {
+	latest atomic.Pointer[admin.Rates]
 }
 
-// Heard returns the timestamp of the planet that a peer has, 0 if unknown, and the endpoints that it sends from.
-func (r *Root) Heard(peer vl1.Address) (planet uint64, from []netip.AddrPort) {
-	p, ok := r.Peer(peer)
-	if !ok {
-		return 0, nil
+// Latest returns the latest averages; nil: there are none yet.
+func (r *Rates) Latest() *admin.Rates { return r.latest.Load() }
+
+// Run samples until ctx ends, twice per window, so that the first values appear early. applied returns the index of the last log entry that
+// this member has applied.
+func (r *Rates) Run(ctx context.Context, root *Root, applied func() uint64) {
+	tick := time.NewTicker(rateWindow / 2)
+	defer tick.Stop()
+	type sample struct {
+		at    time.Time
+		s     Stats
+		index uint64
 	}
-	for _, at := range p.Paths {
-		from = append(from, at.Endpoint)
+	samples := []sample{{time.Now(), root.Stats(), applied()}}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case at := <-tick.C:
+			samples = append(samples, sample{at, root.Stats(), applied()})
+			first, last := samples[0], samples[len(samples)-1]
+			d := last.at.Sub(first.at)
+			now := ratesBetween(&first.s, &last.s, d)
+			now.LogEntries = float64(last.index-first.index) / d.Seconds()
+			r.latest.Store(now)
+			if len(samples) > 2 {
+				samples = samples[1:]
+			}
+		}
 	}
-	return p.PlanetTimestamp, from
+}
+
+func ratesBetween(a, b *Stats, d time.Duration) *admin.Rates {
+	per := func(counters ...Counter) (rate float64) {
+		for _, c := range counters {
+			rate += float64(b.Counters[c]-a.Counters[c]) / d.Seconds()
+		}
+		return rate
+	}
+	return &admin.Rates{
+		Window:          d.Seconds(),
+		PacketsReceived: per(Received), PacketsSent: per(Sent),
+		BytesReceived: per(ReceivedBytes), BytesSent: per(SentBytes),
+		Hellos: per(HelloReceived), Whois: per(WhoisReceived),
+		Relayed: per(Relayed), Introductions: per(Introductions),
+		Dropped: per(drops[:]...),
+	}
+}
+
+// Dropped returns the number of packets that clients might have expected to be answered or relayed.
+func (s *Stats) Dropped() (n uint64) {
+	for _, c := range drops {
+		n += s.Counters[c]
+	}
+	return n
+}
+
+var drops = [...]Counter{
+	Junk, RelayNoRoute, RelayHopLimit, RelayLimited,
+	FragmentsDropped, HelloLimited, HelloOld, BadMAC, BadPacket,
+	UnknownPeer, SuiteRefused, UnconfirmedWithheld, Replayed,
+	NewcomersLimited, NewcomersDropped, NewcomersInvalid, KnownDropped,
+	SessionsFull, WhoisLimited, EchoLimited, GatherLimited,
 }

@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"maps"
 	"math"
 	"net/netip"
 	"slices"
@@ -218,10 +219,7 @@ func (r *Root) Explain(q Question) (Answer, bool) {
 			return a, false
 		}
 		steerRecord(&a.Peer, state, &rec, q.V6)
-		a.Handoff, a.Endpoint = rec.Handoff, rec.V4.Addr()
-		if q.V6 {
-			a.Endpoint = rec.V6.Addr()
-		}
+		a.Handoff, a.Endpoint = rec.Handoff, endpointOf(&rec, q.V6).Addr()
 	} else {
 		a.Peer = newClient(state, &q)
 	}
@@ -293,58 +291,50 @@ func PlanDrain(state *fsm.State, id table.MemberID) []DrainShare {
 	}
 	rules := &rules{state: &then, made: &then}
 	rules.compile()
-	type latencies struct{ before, after []int32 }
-	shares, all := map[table.MemberID]*DrainShare{}, map[table.MemberID]*latencies{}
-	now := &steerNow{state: state, then: &then, id: id, rules: rules}
+	type latencies struct {
+		peers         int
+		before, after []int32
+	}
+	byTarget := map[table.MemberID]latencies{}
 	for cursor, done := uint64(0), false; !done; {
 		cursor, done = state.Table().Scan(cursor, recordsPerScan, func(rec *table.Record) {
 			for _, v6 := range [2]bool{false, true} {
 				if at, ok := state.Attached(rec, v6); !ok || at != id {
 					continue
 				}
-				to, before, after := now.target(rec, v6)
-				if shares[to] == nil {
-					shares[to], all[to] = &DrainShare{Target: to}, &latencies{}
+				to, before, after := rules.drainTarget(*rec, v6, id)
+				l := byTarget[to]
+				l.peers++
+				if before >= 0 && after >= 0 {
+					l.before, l.after = append(l.before, before), append(l.after, after)
 				}
-				shares[to].Peers++
-				if before >= 0 && after >= 0 && to != 0 {
-					all[to].before, all[to].after = append(all[to].before, before), append(all[to].after, after)
-				}
+				byTarget[to] = l
 			}
 		})
 	}
 	var list []DrainShare
-	for to, s := range shares {
-		if l := all[to]; len(l.after) > 0 {
+	for _, to := range slices.Sorted(maps.Keys(byTarget)) {
+		l := byTarget[to]
+		s := DrainShare{Target: to, Peers: l.peers, Known: len(l.after)}
+		if s.Known > 0 {
 			slices.Sort(l.before)
 			slices.Sort(l.after)
-			s.Known, s.Before, s.After, s.Longest = len(l.after), l.before[len(l.before)/2], l.after[len(l.after)/2], l.after[len(l.after)-1]
+			s.Before, s.After, s.Longest = l.before[s.Known/2], l.after[s.Known/2], l.after[s.Known-1]
 		}
-		list = append(list, *s)
+		list = append(list, s)
 	}
-	slices.SortFunc(list, func(a, b DrainShare) int { return int(a.Target) - int(b.Target) })
 	return list
 }
 
-// steerNow computes where the peers of one member would go if it drained.
-type steerNow struct {
-	state, then *fsm.State
-	id          table.MemberID
-	rules       *rules
-}
-
-// target returns where a peer would go, and its latency here and there in µs, -1 if unknown. It ignores the limits that come from earlier
-// handoffs.
-func (n *steerNow) target(rec *table.Record, v6 bool) (to table.MemberID, before, after int32) {
-	r := *rec
-	r.Handoff = table.Handoff{}
+// drainTarget returns where a peer of a draining member would go, and its latency before and after in µs, -1 if unknown. It ignores the
+// limits that come from earlier handoffs.
+func (c *rules) drainTarget(rec table.Record, v6 bool, from table.MemberID) (to table.MemberID, before, after int32) {
+	rec.Handoff = table.Handoff{}
 	var p steer.Peer
-	steerRecord(&p, n.then, &r, v6)
-	d := n.rules.table.Decide(&p)
-	if to = table.MemberID(d.Target); to == 0 {
-		to = anywhere(n.then, &r, v6, n.id)
-		return to, -1, -1
+	steerRecord(&p, c.state, &rec, v6)
+	if to = table.MemberID(c.table.Decide(&p).Target); to == 0 {
+		return anywhere(c.state, &rec, v6, from), -1, -1
 	}
-	before, after = n.rules.table.Costs(&p)
+	before, after = c.table.Costs(&p)
 	return to, before, after
 }

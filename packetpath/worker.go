@@ -256,9 +256,9 @@ func (w *worker) sealWith(to origin, key *vl1.Key, suite vl1.Suite, p vl1.Packet
 	return id
 }
 
-// suiteFor returns the cipher suite for a peer: AES only if it is enabled and the HELLO of the peer allows it.
+// suiteFor returns the cipher suite for a peer: AES only if it is enabled and the HELLO of the peer allows it. s may be nil.
 func (w *worker) suiteFor(s *session) vl1.Suite {
-	if w.root.aes && s.protocol() >= 12 {
+	if w.root.aes && s != nil && s.protocol() >= 12 {
 		return vl1.SuiteAES
 	}
 	return vl1.SuiteSalsa

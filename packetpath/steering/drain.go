@@ -43,7 +43,7 @@ func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Dr
 	for _, p := range packetpath.PlanDrain(state, o.ID) {
 		d.Plan = append(d.Plan, admin.DrainShare{
 			Target: state.MemberName(p.Target), Peers: p.Peers, Known: p.Known,
-			BeforeMS: float64(p.Before) / 1000, AfterMS: float64(p.After) / 1000, LongestMS: float64(p.Longest) / 1000,
+			BeforeMS: inMillis(p.Before), AfterMS: inMillis(p.After), LongestMS: inMillis(p.Longest),
 		})
 	}
 	return d, nil

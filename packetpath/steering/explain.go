@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -38,7 +37,7 @@ func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explan
 		if place, ok := s.cluster.Locate(q.IP); ok {
 			q.Unit, q.RadiusKm = place.Unit, place.RadiusKm
 		}
-		s.explain(out, q, ip.Is6() && !ip.Is4In6())
+		s.explain(out, q, q.IP.Is6())
 		return out, nil
 	}
 	text, _, _ := strings.Cut(who, ":") // an identity names its peer, too
@@ -117,7 +116,7 @@ func cost(t *steer.Terms, name func(uint16) string) admin.Cost {
 	return c
 }
 
-func inMillis(us int64) float64 { return float64(us) / 1000 }
+func inMillis[T int32 | uint32 | int64](us T) float64 { return float64(us) / 1000 }
 
 // logTime turns seconds of the log into a time; 0 is none.
 func logTime(s uint32) time.Time {
@@ -158,27 +157,9 @@ func appendRTTs(state *fsm.State, out []admin.RoundTrip, p netip.Prefix, rows []
 	for _, r := range rows {
 		if only == 0 || uint16(only) == r.Member {
 			out = append(out, admin.RoundTrip{
-				Area: p, Member: state.MemberName(table.MemberID(r.Member)), RTT: inMillis(int64(r.Micros)), Dev: inMillis(int64(r.Dev)), Samples: int(r.N), At: logTime(r.At),
+				Area: p, Member: state.MemberName(table.MemberID(r.Member)), RTT: inMillis(r.Micros), Dev: inMillis(r.Dev), Samples: int(r.N), At: logTime(r.At),
 			})
 		}
 	}
 	return out
-}
-
-// SteeringStats implements [admin.Steering]: each member counts, and all that answer are summed.
-func (s *Steering) SteeringStats(ctx context.Context) (*admin.SteeringStats, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	state := s.cluster.View().State()
-	st := &state.Settings.Steering
-	out := &admin.SteeringStats{Steering: st.Mode.String(), Rules: st.Shadow, Members: make([]admin.SteeringDecisions, len(state.Members))}
-	var asking sync.WaitGroup
-	for i := range state.Members {
-		asking.Go(func() { out.Members[i] = s.decisionsOf(ctx, &state.Members[i]) })
-	}
-	asking.Wait()
-	for i := range out.Members {
-		out.Total.Add(out.Members[i])
-	}
-	return out, nil
 }

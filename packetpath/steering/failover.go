@@ -2,14 +2,20 @@ package steering
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const failoversTimeout = 500 * time.Millisecond
@@ -23,29 +29,23 @@ func (s *Steering) failovers(ctx context.Context) []admin.Rescue {
 	}
 	ctx, cancel := context.WithTimeout(ctx, failoversTimeout)
 	defer cancel()
-	var (
-		mu  sync.Mutex // guards all
-		all = slices.Clone(own)
-		wg  sync.WaitGroup
-	)
 	state := s.cluster.View().State()
+	theirs := make([][]packetpath.FailoverReport, len(state.Members))
+	var wg sync.WaitGroup
 	for i := range state.Members {
 		m := &state.Members[i]
 		if m.ID == s.cluster.ID() || m.Status != fsm.StatusUp {
 			continue
 		}
 		wg.Go(func() {
-			theirs, err := callFailovers.Ask(ctx, s.cluster.Calls, m.ID, cluster.None{})
-			if err != nil {
-				return // it may be about to die itself: the reports of the others are still worth showing
+			// A member that does not answer may be failing, too. The reports of the others are still useful.
+			if reports, err := callFailovers.Ask(ctx, s.cluster.Calls, m.ID, cluster.None{}); err == nil {
+				theirs[i] = reports
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, theirs...)
 		})
 	}
 	wg.Wait()
-	return sum(state, own, all)
+	return sum(state, own, slices.Concat(append(theirs, own)...))
 }
 
 // sum adds up the shares in the failovers that this member knows of.
@@ -81,4 +81,40 @@ func (s *Steering) Awaited() (n int) {
 		n += r.Waiting()
 	}
 	return n
+}
+
+const epochPoll = 20 * time.Millisecond
+
+// reconnect contacts the peers that this member served before it started. The clients of a root that was taken over are in a file until
+// then.
+func (s *Steering) reconnect(ctx context.Context) {
+	file := filepath.Join(s.dir.Path, datadir.FilePeers)
+	known, err := readKnownPeers(file)
+	if err != nil {
+		s.log.Error("cannot read the clients of the root that was taken over; they return when they send their next HELLO", "error", err)
+	}
+	// Other members may serve the peers of this one by now. The log is complete here once it has this incarnation.
+	if !wait.Until(ctx, epochPoll, func() bool { return s.cluster.Epoch() != 0 }) {
+		return
+	}
+	answered, err := s.root.Reconnect(ctx, known)
+	if err != nil {
+		return // rootd stops; the next start tries again
+	}
+	if answered > 0 {
+		s.log.Info("peers of the last run have answered", "peers", answered)
+	}
+	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Warn("file not removed", "error", err)
+	}
+}
+
+func readKnownPeers(file string) ([]packetpath.KnownPeer, error) {
+	b, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return packetpath.DecodeKnownPeers(b)
 }

@@ -72,6 +72,24 @@ func (s *Steering) Run(ctx context.Context) error {
 	return nil
 }
 
+// SteeringStats implements [admin.Steering]: each member counts, and all that answer are summed.
+func (s *Steering) SteeringStats(ctx context.Context) (*admin.SteeringStats, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	state := s.cluster.View().State()
+	st := &state.Settings.Steering
+	out := &admin.SteeringStats{Steering: st.Mode.String(), Rules: st.Shadow, Members: make([]admin.SteeringDecisions, len(state.Members))}
+	var asking sync.WaitGroup
+	for i := range state.Members {
+		asking.Go(func() { out.Members[i] = s.decisionsOf(ctx, &state.Members[i]) })
+	}
+	asking.Wait()
+	for i := range out.Members {
+		out.Total.Add(out.Members[i])
+	}
+	return out, nil
+}
+
 // decisions counts what this member decided.
 func (s *Steering) decisions() admin.SteeringDecisions {
 	c := s.root.Stats().Counters
@@ -83,7 +101,7 @@ func (s *Steering) decisions() admin.SteeringDecisions {
 
 // decisionsOf asks a member, maybe this one, for its counts.
 func (s *Steering) decisionsOf(ctx context.Context, m *fsm.Member) (d admin.SteeringDecisions) {
-	err := error(nil)
+	var err error
 	switch {
 	case m.ID == s.cluster.ID():
 		d = s.decisions()
