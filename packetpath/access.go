@@ -11,15 +11,15 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// The log can close the root to some devices: see [fsm.Access]. The root relays nothing from and to a refused device, introduces it to
-// nobody, and does not report it to the log. It still answers these packets of it:
+// The log can close the root to some devices: see [fsm.Access]. The root relays nothing from or to a refused device, does not introduce it,
+// and does not report it to the log. It still answers these packets from it:
 //
 //   - WHOIS.
 //   - HELLO and ECHO. A client without an answer repeats its HELLO from each socket every five seconds. With one, current clients are
 //     silent for almost four minutes.
 //   - Requests for the configuration of a network, if the root is open to devices of networks: a device must ask before it can be authorized.
 //
-// Each worker looks at the log once per batch. So a change counts for the next packet.
+// Each worker reads the access rules once per batch, so a change applies from the next batch on.
 
 const (
 	// readmitEvery is how often, in ms, the maintenance loop looks for refused devices that are allowed now.
@@ -36,7 +36,7 @@ type access struct {
 	count   atomic.Int64
 	more    atomic.Bool // refused has grown since the maintenance loop looked at it
 
-	// What the devices in refused were last compared with, and when. The maintenance loop owns these fields.
+	// The rules against which the devices in refused were last checked, and when. The maintenance loop owns these fields.
 	compared fsm.AccessVersion
 	at       int64
 }
@@ -55,19 +55,19 @@ func (r *Root) isMoon(a vl1.Address) bool {
 // verdicts caches the access decisions of one worker. With many devices, a lookup in the view takes a microsecond.
 type verdicts struct {
 	of    fsm.AccessVersion
-	round uint64          // of decisions that are valid; not 0
+	round uint64          // only slots with this round are valid; never 0
 	slots [1 << 12]uint64 // address (40 bits), round (22), guest (1), refused (1)
 }
 
 const (
-	isRefused = 1 << 0
-	isGuest   = 1 << 1
-	aboutBits = 2
-	maxRound  = 1 << (24 - aboutBits)
+	isRefused   = 1 << 0
+	isGuest     = 1 << 1
+	verdictBits = 2
+	maxRound    = 1 << (24 - verdictBits)
 )
 
-// look checks whether access rules or guest limits apply to this batch.
-func (w *worker) look() {
+// loadAccess reads the access rules and the guest limit for this batch.
+func (w *worker) loadAccess() {
 	s := w.root.view.State()
 	w.guard, w.guestRate = nil, float64(s.Settings.GuestRelayRate)*1024
 	if !s.Restricts() && w.guestRate == 0 {
@@ -86,21 +86,21 @@ func (w *worker) look() {
 }
 
 // refuses reports whether a device may not use the root. On an open root this costs one branch.
-func (w *worker) refuses(a vl1.Address) bool { return w.guard != nil && w.about(a)&isRefused != 0 }
+func (w *worker) refuses(a vl1.Address) bool { return w.guard != nil && w.verdict(a)&isRefused != 0 }
 
 // relayRate returns how many bytes per second the root relays to a device; 0: no limit.
 func (w *worker) relayRate(to vl1.Address) float64 {
 	rate := w.root.limits.RelayTo
-	if w.guestRate == 0 || rate != 0 && rate < w.guestRate || w.about(to)&isGuest == 0 {
+	if w.guestRate == 0 || rate != 0 && rate < w.guestRate || w.verdict(to)&isGuest == 0 {
 		return rate
 	}
 	return w.guestRate
 }
 
-// about returns the cached verdict on a device. Call it only while w.guard is set.
-func (w *worker) about(a vl1.Address) uint64 {
-	slot, word := &w.known.slots[hashAddress(a)>>52], uint64(a)<<24|w.known.round<<aboutBits
-	if *slot>>aboutBits != word>>aboutBits {
+// verdict returns the cached verdict on a device. Call it only while w.guard is set.
+func (w *worker) verdict(a vl1.Address) uint64 {
+	slot, word := &w.known.slots[hashAddress(a)>>52], uint64(a)<<24|w.known.round<<verdictBits
+	if *slot>>verdictBits != word>>verdictBits {
 		what := uint64(0)
 		switch {
 		case w.guard.Refuses(a):
@@ -115,8 +115,8 @@ func (w *worker) about(a vl1.Address) uint64 {
 	return *slot
 }
 
-// bars reports whether a packet to another device must not be relayed, because its sender or its receiver is refused.
-func (w *worker) bars(b []byte, hopByte int, from origin) bool {
+// blocksRelay reports whether a packet to another device must not be relayed, because its sender or its receiver is refused.
+func (w *worker) blocksRelay(b []byte, hopByte int, from origin) bool {
 	if !w.guard.Restricts() {
 		return false
 	}
@@ -156,7 +156,6 @@ func (w *worker) refuse(s *session) {
 	}
 }
 
-// forget removes a device that was refused.
 func (a *access) forget(s *session) {
 	if _, known := a.refused.LoadAndDelete(s); known {
 		a.count.Add(-1)
@@ -192,14 +191,14 @@ func (w *worker) mayAsk(a vl1.Address) bool {
 	return false
 }
 
-// leaveAlone removes refused devices from the sightings and handoff hints of this batch.
-func (w *worker) leaveAlone() {
+// dropRefused removes refused devices from what this batch reports and steers.
+func (w *worker) dropRefused() {
 	w.steering = slices.DeleteFunc(w.steering, func(p toSteer) bool { return w.refuses(p.s.id.Address) })
 	w.sights = slices.DeleteFunc(w.sights, func(g fsm.Sighting) bool { return w.refuses(g.Identity.Address) })
 }
 
-// readmit reports devices to the log that were refused and are allowed now. Some clients send nothing for minutes, and other members relay to
-// a device only if the log has it.
+// readmit reports devices to the log that were refused and are allowed now. Some clients send nothing for minutes, and other members relay
+// only to devices that are in the log.
 func (w *worker) readmit() {
 	a, state := &w.root.access, w.root.view.State()
 	if w.now-a.at < readmitEvery || a.count.Load() == 0 {

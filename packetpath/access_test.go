@@ -27,7 +27,7 @@ func authorize(a vl1.Address, yes bool) fsm.Devices {
 	return fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: network.Device{Network: lan, Address: a, Authorized: yes}}}}
 }
 
-// A refused device gets HELLO, ECHO and WHOIS answered, and nothing else. Authorized in a network, it is relayed to at once, by all members.
+// A refused device gets answers only to HELLO, ECHO and WHOIS. Once it is authorized in a network, all members relay to it at once.
 func TestRefusedDevices(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		l.apply(&fsm.Set{Key: "feature_level", Value: "3"})
@@ -151,7 +151,7 @@ func (d *device) attach() {
 	}
 }
 
-// Access changes all the time, under load and with real sockets. Two devices that are allowed by each setting lose no packet.
+// The access rules change constantly, under load and on real sockets. Two devices that every setting allows lose no packet.
 func TestAccessChangesUnderLoad(t *testing.T) {
 	self, machine := identity(t, 0), func() *fsm.FSM {
 		f, err := fsm.New(fsm.Options{})
@@ -243,7 +243,7 @@ type nowhere struct{}
 
 func (nowhere) Offer([]fsm.Sighting) {}
 
-// Guests of a root that is open to everybody get few bytes per second if the cluster says so, and all others as many as before.
+// On an open root, the guest rate limits relays to guests only.
 func TestGuestsAreSlower(t *testing.T) {
 	inCluster(t, 1, nil, func(l *lab) {
 		l.apply(&fsm.Set{Key: "feature_level", Value: "3"})

@@ -35,7 +35,7 @@ type deaf struct{}
 
 func (deaf) Offer([]fsm.Sighting) {}
 
-// bench is a worker with two attached peers, and packets of them that it can handle again and again.
+// bench is a worker with two attached peers, and packets from them that it can handle repeatedly.
 type bench struct {
 	w     *worker
 	froms [2]origin
@@ -147,7 +147,7 @@ func (b *bench) give(p vl1.Packet) int {
 	for i := range b.batch {
 		b.batch[i] = udp.Message{Buf: p, N: len(p), Addr: b.froms[0].addr}
 	}
-	b.w.look()
+	b.w.loadAccess()
 	b.w.prefetch(b.batch[:])
 	for range batchSize {
 		c := b.plain[:copy(b.plain, p)]
@@ -168,7 +168,7 @@ func TestPacketPathDoesNotAllocate(t *testing.T) {
 	})
 }
 
-// close makes the root refuse everybody but devices of a network, which has some more than those of the benchmark.
+// close restricts the root to the devices of one network. The network has the benchmark's devices and some more.
 func (b *bench) close(tb testing.TB, more int) {
 	tb.Helper()
 	const id = vl2.NetworkID(0x8056c2e21c000001)
@@ -242,7 +242,7 @@ func BenchmarkPacket(b *testing.B) {
 	}
 }
 
-// The first HELLO of a peer that is in the log, compared with the key agreement that it needs: medians.
+// Compares the median time of the first HELLO of a known peer with that of its key agreement.
 func BenchmarkFirstHello(b *testing.B) {
 	l := newBench(b)
 	r := l.w.root

@@ -108,7 +108,7 @@ func TestMulticast(t *testing.T) {
 		for i := range groups {
 			groups[i] = vl1.Group{Network: group.Network, MAC: group.MAC, ADI: uint32(i)}
 		}
-		// Plain, compressed, and in fragments.
+		// The packets are plain, compressed, and fragmented.
 		members[0].send(vl1.AppendMulticastLike(members[0].packet(vl1.VerbMulticastLike), group))
 		p := vl1.AppendMulticastLike(members[1].packet(vl1.VerbMulticastLike), groups...)
 		members[1].send(vl1.Compress(p, make([]byte, len(p))))

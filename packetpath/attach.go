@@ -11,7 +11,7 @@ import (
 )
 
 // ProtocolVersion is the protocol version that this root announces. It must be the same on all members and builds, because clients choose
-// their cipher by it. With 11 all clients use Salsa20/12-Poly1305, and ECHO as keep-alive.
+// their cipher by it. With version 11, all clients use Salsa20/12-Poly1305, and send ECHO as a keep-alive.
 const ProtocolVersion = 11
 
 // probeProtocol is the first protocol version whose clients always name their planet in a HELLO. A HELLO of this version or later without a
@@ -46,14 +46,14 @@ func (w *worker) hello(p vl1.Packet, from origin) {
 	w.open(s, prepared, p, from)
 }
 
-// open verifies and decrypts a packet with the key of a session. prepared: the session is one of those that [Root.Reconnect] prepared.
+// open verifies and decrypts a packet with the key of a session. prepared is true if the session comes from [Root.Reconnect].
 func (w *worker) open(s *session, prepared bool, p vl1.Packet, from origin) {
 	if vl1.Dearmor(p, &s.key) != nil {
 		w.inc(BadMAC)
 		return
 	}
 	if prepared {
-		if s = w.welcome(s, from); s == nil {
+		if s = w.activate(s, from); s == nil {
 			return
 		}
 	}
@@ -104,7 +104,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	if w.answer(from, s, vl1.AppendOKHello(w.packet(s.id.Address, vl1.VerbOK), p.ID(), &ok)) {
 		w.inc(HelloAnswered)
 	}
-	if ok.Worlds != nil && w.lacksProof(s) {
+	if ok.Worlds != nil && w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}
 	w.steerLater(s, at, changed || w.now-s.sighted.Load() > sightEvery)
@@ -219,10 +219,10 @@ func (w *worker) planetRoot(a vl1.Address) *vl1.Root {
 
 const (
 	claimEvery  = 30_000  // ms between two claims of one peer
-	keptEvery   = 10_000  // ms between two checks which member has a client that keeps a path here
-	keptShorter = 45_000  // ms: three ECHO of a client on a path that it keeps
+	keptEvery   = 10_000  // ms between two checks of which member has a client that keeps a path here
+	keptShorter = 45_000  // ms: three ECHOs of a client on a path that it keeps
 	keptLonger  = 130_000 // ms: two announcements of multicast groups
-	maxDoubts   = 2       // ECHO that a peer may leave unanswered while another member claims it
+	maxDoubts   = 2       // ECHOs that a peer may leave unanswered while another member claims it
 	stillHeard  = 30_000  // ms of silence after which a member releases a peer; its own peers send something every 14 to 25 s
 )
 
@@ -234,8 +234,8 @@ var (
 	placing = packVersion(0, 1, 6, 3)
 )
 
-// place decides at which member the log should have a peer. The peer sent a packet on a confirmed path, or through another root (at is
-// nil). With due, the log needs an update even if the peer has not moved.
+// place decides to which member a peer should be attached in the log. The peer sent a packet on a confirmed path, or through another root
+// (at is nil). If due is set, the log needs an update even if the peer has not moved.
 func (w *worker) place(s *session, at *path, due bool) {
 	if w.link == nil || at == nil {
 		if due {
@@ -316,9 +316,9 @@ func (w *worker) keeps(s *session, at *path) {
 	}
 }
 
-// keeping reports whether the client sends packets with this verb only on paths that it keeps. Clients that measure all members keep a path
+// showsKeptPath reports whether the client sends packets with this verb only on paths that it keeps. Clients that measure all members keep a path
 // to each, and send ECHO on all of them.
-func (s *session) keeping(v vl1.Verb) bool {
+func (s *session) showsKeptPath(v vl1.Verb) bool {
 	switch v {
 	case vl1.VerbEcho:
 		return !s.placesItself() && !s.settled()
@@ -334,7 +334,7 @@ func (s *session) placesItself() bool {
 	return v >= placing && v < settled
 }
 
-// keptFor is how long, in ms, after the last such packet the client still counts as keeping the path.
+// keptFor returns how long, in ms, a path counts as kept after the last packet that showed it.
 func (s *session) keptFor() int64 {
 	if s.placesItself() {
 		return keptLonger
@@ -368,12 +368,12 @@ func (w *worker) pathOf(f peerFamily) (*session, *path) {
 	return s, at
 }
 
-// claimedByMember handles a claim. It releases the peer if this member does not hear it any more, or sent it to the member that claims it.
-// With kept, that member has a path that the client keeps; then it is enough that the client keeps none here. A peer that was sent to a
-// third member is not released.
+// claimedByMember handles a claim. It releases the peer if this member no longer hears it, or sent it to the claiming member. kept means
+// that the client keeps a path to the claiming member. In that case it is enough that the client keeps no path here. A peer that was sent
+// to a third member is not released.
 func (w *worker) claimedByMember(from table.MemberID, f peerFamily, kept bool) {
 	s, at := w.pathOf(f)
-	if at != nil && !w.sentTo(from, f) && !(kept && w.now-s.keptAt(f.v6) > s.keptFor()) && !w.unheard(s, at) {
+	if at != nil && !w.sentTo(from, f) && !(kept && w.now-s.keptAt(f.v6) > s.keptFor()) && !w.cannotReceive(s, at) {
 		return
 	}
 	if s != nil {
@@ -384,16 +384,15 @@ func (w *worker) claimedByMember(from table.MemberID, f peerFamily, kept bool) {
 	w.notifyAbout(from, kindRelease, f)
 }
 
-// unheard reports whether a peer that sends to this member does not receive from it. Clients may send for minutes to a member that they do
-// not hear, while another one serves them. The sign for it is that another member claims the peer again and again, and the peer answers no
-// ECHO from here.
-func (w *worker) unheard(s *session, at *path) bool {
+// cannotReceive reports whether a peer sends to this member but does not receive from it. A client may do that for minutes while another member
+// serves it. The sign is that the other member claims the peer repeatedly, and the peer answers no ECHO from here.
+func (w *worker) cannotReceive(s *session, at *path) bool {
 	if at.doubts.Load() >= maxDoubts {
 		return true
 	}
 	if w.now-at.proved.Load() > stillHeard {
 		at.doubts.Add(1)
-		w.askAgain(s, at)
+		w.repeatChallenge(s, at)
 	}
 	return false
 }
@@ -409,13 +408,13 @@ func (w *worker) releasedByMember(f peerFamily) {
 }
 
 // A member takes a peer only after the peer answered an ECHO that was sent within the last two seconds. A packet from the peer does not
-// prove that the peer receives anything, and a path that was confirmed minutes ago may be dead. So a peer that arrives gets ECHO until it
-// answers one ([worker.prove]), first with the answer to its packet, and then from the handoff manager.
+// prove that the peer receives anything, and a path that was confirmed minutes ago may be dead. So an arriving peer gets ECHOs until it
+// answers one ([worker.prove]). The first leaves with the answer to its packet; the handoff manager sends the others.
 const (
-	provedFor   = 2_000 // ms after an ECHO was sent for which its answer is proof
-	proveFor    = 3_000 // ms for which a peer that arrives gets ECHO
-	proveEvery  = 1_000 // ms between two of these ECHO
-	proveFaster = 400   // the same for clients that answer only one ECHO a second, of all members together
+	provedFor   = 2_000 // ms after an ECHO in which its answer counts as proof
+	proveFor    = 3_000 // ms for which an arriving peer gets ECHOs
+	proveEvery  = 1_000 // ms between two of these ECHOs
+	proveFaster = 400   // the same for clients that answer only one ECHO a second, from all members together
 
 	// echoUngated is the first protocol version whose clients answer every ECHO.
 	echoUngated = 12
@@ -440,12 +439,12 @@ func (w *worker) prove(s *session, at *path) bool {
 		awaited.Store(w.now + proveFor)
 		w.await(s)
 	}
-	w.askAgain(s, at)
+	w.repeatChallenge(s, at)
 	return false
 }
 
-// askAgain sends an ECHO, unless the last one was sent a moment ago. The answer to the last one still counts.
-func (w *worker) askAgain(s *session, at *path) {
+// repeatChallenge sends an ECHO, unless the last one was sent a moment ago. The answer to the last one still counts.
+func (w *worker) repeatChallenge(s *session, at *path) {
 	every := int64(proveEvery)
 	if s.protocol() < echoUngated {
 		every = proveFaster
@@ -454,8 +453,8 @@ func (w *worker) askAgain(s *session, at *path) {
 	if w.now-last < every || !at.echoed.CompareAndSwap(last, w.now) {
 		return
 	}
-	p := w.question(s)
-	if !at.confirmed.Load() && !w.moving {
+	p := w.challengePacket(s)
+	if !at.confirmed.Load() && !w.manager {
 		if len(p) > w.budget {
 			w.inc(UnconfirmedWithheld)
 			return
@@ -483,12 +482,12 @@ type arrival uint8
 
 const (
 	notSent arrival = iota
-	awaited         // the log says that it is sent here, but it has not proved that it receives
+	awaited         // the log has a handoff to this member, but the peer has not proved that it receives
 	arrived
 )
 
-// arrives returns whether the log says that this peer is sent here in a family. When the peer has arrived, arrives notifies the member that
-// sent it.
+// arrives returns the state of a handoff of this peer to this member, in the family of a path. When the peer has arrived, it notifies the
+// member that sent the peer.
 func (w *worker) arrives(s *session, state *fsm.State, at *path) arrival {
 	var rec table.Record
 	v6 := !at.addr.Addr().Is4()
@@ -510,8 +509,7 @@ func (w *worker) arrives(s *session, state *fsm.State, at *path) arrival {
 	return arrived
 }
 
-// await makes the handoff manager check a peer again and again for a while: the peer arrives or has arrived, and this view may not show it
-// yet.
+// await makes the handoff manager poll a peer for a while. The peer may be arriving, and this view may not show that yet.
 func (w *worker) await(s *session) {
 	if w.root.arrivals == nil {
 		return
@@ -522,7 +520,7 @@ func (w *worker) await(s *session) {
 	}
 }
 
-// firstEcho is the first protocol version whose clients answer ECHO. The first release of it, 1.1.0, sends the answer unencrypted.
+// firstEcho is the first protocol version whose clients answer ECHO. Its first release, 1.1.0, sends the answer unencrypted.
 const firstEcho = 5
 
 var badEcho = packVersion(firstEcho, 1, 1, 0)
@@ -533,9 +531,9 @@ func (s *session) answersEcho() bool {
 	return v == 0 || byte(v>>32) >= firstEcho && v != badEcho
 }
 
-// question starts the packet whose answer proves that the peer receives: an ECHO, or for the oldest clients a WHOIS of this root, which
-// they know. The answer contains the packet ID, which nobody else has seen.
-func (w *worker) question(s *session) vl1.Packet {
+// challengePacket starts the packet whose answer proves that the peer receives. That is an ECHO, or for the oldest clients a WHOIS for this root.
+// The answer contains the packet ID, which no third party has seen.
+func (w *worker) challengePacket(s *session) vl1.Packet {
 	if s.answersEcho() {
 		return w.packet(s.id.Address, vl1.VerbEcho)
 	}

@@ -6,17 +6,19 @@
 //
 // # Files
 //
-//	root.go       options, sockets, goroutines       attach.go     HELLO, confirmed paths, which member has a peer
-//	worker.go     from a datagram to its answer      newcomers.go  packets that need a key agreement or a validation
-//	session.go    what this member holds of a peer   handoff.go    moves peers to other members
-//	relay.go      relays and introductions           failover.go   takes the peers of failed members
-//	answers.go    WHOIS and ECHO                     reconnect.go  contacts the peers of before a restart
-//	multicast.go  subscriptions                      planet.go     sends new planets
-//	limits.go     rate limits                        steering.go   compiles and explains the steering rules
-//	stats.go      counters                           measure.go    round trips
-//	maintain.go   what sessions need periodically    tcp.go        clients whose UDP is blocked
-//	frames.go     what devices send to services      express.go    relays that the kernel takes over
-//	rates.go      averages for the status
+//	root.go       options, sockets, goroutines              steering.go   compiles and explains the steering rules
+//	worker.go     from a datagram to its answer             measure.go    round trips
+//	session.go    the state of a peer, and its paths        handoff.go    moves peers to other members
+//	attach.go     HELLO, and which member has a peer        failover.go   takes the peers of failed members
+//	newcomers.go  key agreement, validation of identities   standby.go    keeps NATs open for a failover
+//	answers.go    WHOIS and ECHO                            reconnect.go  contacts former peers after a restart
+//	relay.go      relays, introductions, member messages    ports.go      members with several UDP ports
+//	multicast.go  subscriptions                             tcp.go        clients whose UDP is blocked
+//	planet.go     sends new planets                         express.go    relays in the kernel
+//	maintain.go   periodic work for all sessions            networks.go   packets from and to controllers
+//	limits.go     rate limits                               hosted.go     controllers with their own identity
+//	access.go     devices that may not use the root         frames.go     packets from and to services
+//	stats.go      counters and rates
 //
 // # Goroutines
 //
@@ -27,12 +29,12 @@
 //   - one maintenance loop. It keeps paths open, removes silent sessions, and collects round trips;
 //   - one handoff manager, if there are other members.
 //
-// Each of them owns a worker with its buffers, random source and counters. Workers share nothing of that.
+// Each of them owns a worker with its buffers, random source and counters. Workers share none of these.
 //
 // # Shared state
 //
 // Workers find a session without a lock. A packet on a known path writes only atomics. The mutex of the session is for adding, confirming and
-// removing paths. [session] and [sessionTable] document who writes what. The compiled steering rules and the set of peers to measure are
+// removing paths. [session] and [sessionTable] document which goroutine writes each field. The compiled steering rules and the set of peers to measure are
 // immutable values behind atomic pointers.
 //
 // # Invariants
@@ -40,7 +42,7 @@
 //   - A session exists only for a peer that proved with a valid MAC that it owns the identity.
 //   - An endpoint gets relayed packets, and replies larger than the request, only after it answered an ECHO with a random packet ID. So the path
 //     is confirmed.
-//   - A replayed packet cannot move a peer, because whoever replays it cannot confirm a path.
+//   - A replayed packet cannot move a peer, because its sender cannot confirm a path.
 //   - Members at the same log index make the same steering decisions.
 //   - A relayed datagram changes only in the three bits of the hop count.
 package packetpath

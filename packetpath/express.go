@@ -18,7 +18,7 @@ const (
 	offerOneIn = 8        // packets; most conversations are short, and a route costs as much as several relays
 )
 
-// mark returns what a decision about packets to a peer depends on.
+// mark returns a number that changes when a decision about packets to a peer becomes invalid.
 func (w *worker) mark(dest vl1.Address) uint32 {
 	if w.root.lane == nil {
 		return 0
@@ -64,7 +64,7 @@ func (w *worker) express(p vl1.Packet, s *session, from origin, mark uint32) {
 	}
 }
 
-// isAt reports whether a peer has proved that it has an IP address. Without this check, forged senders could fill the lane.
+// isAt reports whether a peer has a confirmed path from an IP address. Without this check, forged senders could fill the lane.
 func (r *Root) isAt(peer vl1.Address, ip netip.Addr) bool {
 	s := r.sessions.get(peer)
 	if s == nil {
@@ -88,7 +88,7 @@ func (r *Root) here(o origin) netip.AddrPort {
 	return addr
 }
 
-// lease returns after how many ms the sockets must see a conversation again. The next introduction is due then.
+// lease returns the time, in ms, after which a conversation must pass through the sockets again. The next introduction is due then.
 func (r *Root) lease() int64 {
 	if interval := r.limits.IntroductionInterval.Milliseconds(); interval != 0 {
 		return min(interval, express.Lease)
@@ -96,8 +96,8 @@ func (r *Root) lease() int64 {
 	return express.Lease
 }
 
-// grant takes bytes for a conversation from the limits of its sender and its receiver, in advance. It returns 0 if there are too few.
-// A conversation may never use them. So grants leave half of each burst to the packets that really come.
+// grant takes bytes for a conversation from the limits of its sender and its receiver, in advance. It returns 0 if there are too few. A
+// conversation may never use its grant, so grants leave half of each burst for the socket path.
 func (w *worker) grant(s *session, from origin, spent int64) int64 {
 	r := w.root
 	to, source := w.relayRate(s.id.Address), r.limits.RelayFrom
@@ -124,8 +124,8 @@ func (w *worker) grant(s *session, from origin, spent int64) int64 {
 	return n
 }
 
-// barred is the state of the access rules at the last check of the maintenance loop.
-type barred struct {
+// accessState is the state of the access rules at the last check of the maintenance loop.
+type accessState struct {
 	version fsm.AccessVersion
 	guests  int
 }
@@ -136,8 +136,8 @@ func (w *worker) keepLane() {
 		return
 	}
 	state := w.root.view.State()
-	if now := (barred{state.AccessVersion(), state.Settings.GuestRelayRate}); now != w.barred {
-		w.barred = now
+	if now := (accessState{state.AccessVersion(), state.Settings.GuestRelayRate}); now != w.accessState {
+		w.accessState = now
 		w.root.lane.RevokeAll()
 	}
 	if !w.root.fenced.Load() {
@@ -145,7 +145,7 @@ func (w *worker) keepLane() {
 	}
 }
 
-// checkLane revokes what the lane has for a peer that went to another member by itself.
+// checkLane revokes the lane's entries for a peer that moved to another member by itself.
 func (w *worker) checkLane(s *session) {
 	if w.root.lane == nil || w.root.link == nil || w.now-s.relay.fullAt.Load()/1e6 > 2*express.Lease {
 		return

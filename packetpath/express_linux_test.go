@@ -196,7 +196,7 @@ func TestExpressLearnsTheMTU(t *testing.T) {
 	}
 }
 
-// TestExpressPasses: the program leaves these frames of a conversation to the kernel.
+// TestExpressPasses: the program passes these frames of a conversation to the kernel.
 func TestExpressPasses(t *testing.T) {
 	lane := openLane(t, 64)
 	set := func(i int, v byte) func(*expressBench, []byte) []byte {

@@ -148,7 +148,7 @@ func TestExpressForgets(t *testing.T) {
 			c.End()
 		}},
 		{"the log refuses a device", func(b *expressBench) {
-			b.w.barred.guests = 1 // as if the settings had changed
+			b.w.accessState.guests = 1 // as if the settings had changed
 			b.w.keepLane()
 		}},
 		{"the cluster declares this member down", func(b *expressBench) { b.w.root.Fence(true) }},
@@ -164,7 +164,7 @@ func TestExpressForgets(t *testing.T) {
 	}
 }
 
-// TestExpressKeepsLimits: what the program may forward was taken from the limits of the sender and the receiver before.
+// TestExpressKeepsLimits: the bytes that the program may forward are first taken from the limits of the sender and the receiver.
 func TestExpressKeepsLimits(t *testing.T) {
 	const rate = 8 << 20
 	for _, c := range []struct {
@@ -188,7 +188,7 @@ func TestExpressKeepsLimits(t *testing.T) {
 				b.w.flush()
 			}
 			all := spent + int(b.w.n[RelayedBytes])
-			if all > rate+rate/100 || all < rate*9/10 { // the time has gone on a little before
+			if all > rate+rate/100 || all < rate*9/10 { // some time passed before the loop
 				t.Errorf("relayed %d bytes, %d of them by the program; the limit is %d", all, spent, rate)
 			}
 			if spent < rate*4/10 {

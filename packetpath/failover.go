@@ -18,10 +18,10 @@ import (
 // Failover brings the peers of a failed member to the other members. Without it, clients since 1.10.3 need 7 to 15 minutes to try another
 // endpoint of the root. But they accept packets of this root through another root, and follow a redirect in them at once.
 //
-// When the log declares a member down, all members compute from the view who takes which of its peers. Each sends its share a redirect to
-// itself. The redirect goes to an endpoint of another root of the planet, which relays it like any packet. When the peer arrives, the new
-// member redirects it to itself again, so that the client drops the path to the failed member. Peers with an open NAT, or none, also get a
-// direct packet. Peers that sent something to this member a moment ago need no other root at all.
+// When the log declares a member down, all members compute from the view how its peers are divided among them. Each member redirects its
+// share to itself. It sends the redirect to another root of the planet, which relays it like any packet. When the peer arrives, the member
+// redirects it to itself again, so that the client drops the path to the failed member. Each peer also gets a direct packet, which arrives
+// if it has an open NAT or none. Peers that sent something to this member a moment ago need no other root at all.
 //
 // A peer that does not arrive gets further redirects for some minutes, because it may have lost its path to the other root, too. If another
 // member fails, its share of these peers is divided again.
@@ -38,8 +38,8 @@ const (
 	gateReopens    = 36_000    // ms after the last push; the client waits 30 s
 )
 
-// pushTimes are the times of the pushes to one peer, in ms after the first. A client accepts eight pushes in a row. The first pushes and
-// the self-redirects together are fewer, and each later push starts a new row.
+// pushTimes are the times of the pushes to one peer, in ms after the first. A client accepts eight pushes in a row. The first three pushes
+// and the self-redirects stay below that limit. Each later push starts a new row.
 var pushTimes = [...]int64{0, 1_500, 4_000, 40_000, 120_000, 300_000}
 
 // blindPushTimes are used for a peer whose planet does not list this member yet. It gets the new planet from the other root within some
@@ -51,14 +51,14 @@ type Failover struct {
 	w   *worker
 	via func() []netip.AddrPort
 
-	incarnations map[table.MemberID]incarnation // at the last look at the view
-	deaths       []*FailoverReport              // failures of the last hour, the oldest first
-	successors   successors                     // when the peers of the last restore were divided
+	incarnations map[table.MemberID]incarnation // as of the last tick
+	failures     []*FailoverReport              // failures of the last hour, the oldest first
+	successors   successors                     // among which the peers of the last restore were divided
 	waiting      []lost                         // peers without a push so far, the next one last
-	pushing      [len(pushTimes)]fifo           // by the number of pushes so far, less one
+	pushing      [len(pushTimes)]fifo           // indexed by the number of pushes so far, minus one
 	pinning      fifo
-	patient      fifo // wait until the client accepts pushes again
-	late         fifo // another member may take them first
+	blocked      fifo // wait until the client accepts pushes again
+	late         fifo // wait because another member may take them first
 	settling     fifo
 	steps        []fsm.Handoff
 	budget       float64 // pushes that may be sent now
@@ -169,11 +169,11 @@ func (c *Failover) Run(ctx context.Context) {
 
 // abandon drops all stranded peers. The cluster declared this member down, so others take them.
 func (c *Failover) abandon() {
-	c.waiting, c.pinning, c.patient, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
-	c.deaths, c.successors = nil, nil
+	c.waiting, c.pinning, c.blocked, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
+	c.failures, c.successors = nil, nil
 }
 
-// watch finds members that the log has declared down since the last look.
+// watch finds members that the log has declared down since the last tick.
 func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	now := make(map[table.MemberID]incarnation, len(state.Members))
 	died := false
@@ -181,21 +181,21 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 		m := &state.Members[i]
 		now[m.ID] = incarnation{m.Epoch, m.Status == fsm.StatusUp}
 		if was := c.incarnations[m.ID]; was.up && m.Status == fsm.StatusDown && m.ID != c.w.root.member && state.Settings.RescueRate > 0 {
-			c.deaths = append(c.deaths, &FailoverReport{Dead: m.ID, Epoch: was.epoch, At: c.w.now})
+			c.failures = append(c.failures, &FailoverReport{Dead: m.ID, Epoch: was.epoch, At: c.w.now})
 			died = true
 		}
 	}
 	c.incarnations = now
-	c.deaths = slices.DeleteFunc(c.deaths, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
+	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
 	if died {
 		c.collect(ctx, state)
 	}
 }
 
-// collect takes this member's share of the peers of all members that failed lately. It includes the peers that the last of them was to
-// take.
+// collect takes this member's share of the peers of all members that failed recently. That includes peers that were still failing over to
+// the member that failed last.
 func (c *Failover) collect(ctx context.Context, state *fsm.State) {
-	// Active peers are in the log at least once per keep-alive. A peer with an older record is offline.
+	// The record of an active peer is updated at least once per keep-alive. A peer with an older record is offline.
 	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
 	root, mine := c.w.root, c.mine()
 	found := 0
@@ -206,7 +206,7 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 		}
 		at, _ := attachedAnywhere(state, r) // the member that has its other address family
 		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, 0) != root.member
-		if at == root.member || at == 0 && (!o.late || root.standsFor(r.Address) != nil) {
+		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
 			o.of.Peers++
 			c.waiting = append(c.waiting, o)
 			found++
@@ -236,7 +236,7 @@ func (c *Failover) mine() map[vl1.Address]bool {
 	for i := range c.waiting {
 		all[c.waiting[i].peer] = true
 	}
-	for _, q := range append(c.pushing[:], c.pinning, c.patient, c.late, c.settling) {
+	for _, q := range append(c.pushing[:], c.pinning, c.blocked, c.late, c.settling) {
 		for i := range q.all {
 			all[q.all[i].peer] = true
 		}
@@ -247,7 +247,7 @@ func (c *Failover) mine() map[vl1.Address]bool {
 // lostPeer converts a record. The field of is nil unless a member that failed recently had the peer.
 func (c *Failover) lostPeer(r *table.Record) lost {
 	o := lost{peer: r.Address, seen: r.LastSeen}
-	for _, d := range c.deaths {
+	for _, d := range c.failures {
 		if d.Dead == restored || c.w.now-d.At > failoverGiveUp {
 			continue
 		}
@@ -305,8 +305,8 @@ func listed(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
 
 // show publishes the reports.
 func (c *Failover) show() {
-	all := make([]FailoverReport, 0, len(c.deaths))
-	for _, d := range slices.Backward(c.deaths) {
+	all := make([]FailoverReport, 0, len(c.failures))
+	for _, d := range slices.Backward(c.failures) {
 		all = append(all, *d)
 	}
 	if !slices.Equal(all, c.Reports()) {
@@ -320,7 +320,7 @@ func (c *Failover) work() {
 	perTick := rate * failoverTick.Seconds()
 	c.budget = min(c.budget+perTick, max(1, 2*perTick))
 	via := c.via()
-	for _, q := range [...]*fifo{&c.pinning, &c.patient} {
+	for _, q := range [...]*fifo{&c.pinning, &c.blocked} {
 		for o := range q.popDue(c.w.now) {
 			c.pin(o)
 		}
@@ -348,7 +348,7 @@ func (c *Failover) work() {
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
 			if at == c.w.root.member {
-				c.secure(o)
+				c.pinOtherFamily(o)
 			}
 			continue
 		}
@@ -454,7 +454,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 	}
 	near := c.near(&o, try)
 	alone := len(via) == 0 && near == nil
-	word := try == 0 || alone && try < 3 // the NAT may still be open from the time before this member restarted
+	direct := try == 0 || alone && try < 3 // the NAT may still be open from the time before this member restarted
 	if o.of.Dead == restored {
 		to, listed := c.successors.of(rec.Planet, o.v4, o.v6)
 		if to != w.root.member {
@@ -463,9 +463,9 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		}
 		o.blind = !listed
 		// The packet may get lost while all peers arrive at once. Also, clients before 1.6.3 wait until the old path is silent.
-		word = listed && (try == 0 || try == 2 || try == 3)
+		direct = listed && (try == 0 || try == 2 || try == 3)
 	}
-	if o.stuck = alone; o.stuck && !word && try > 0 {
+	if o.stuck = alone; o.stuck && !direct && try > 0 {
 		c.wait(o, try)
 		return
 	}
@@ -475,7 +475,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		return
 	}
 	c.budget--
-	if c.mayPush(&o, &rec) && c.carry(&o, try, near, via, &key) {
+	if c.mayPush(&o, &rec) && c.sendPush(&o, try, near, via, &key) {
 		if o.last == 0 {
 			o.of.Pushed++
 		}
@@ -485,13 +485,13 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		o.stuck = false
 	}
 	c.wait(o, try)
-	if word {
-		c.speak(&o, &rec, &key)
+	if direct {
+		c.sendDirect(&o, &rec, &key)
 	}
 }
 
-// speak sends a direct packet to the endpoint in the log.
-func (c *Failover) speak(o *strandedPeer, rec *table.Record, key *vl1.Key) {
+// sendDirect sends a direct packet to the endpoint in the log.
+func (c *Failover) sendDirect(o *strandedPeer, rec *table.Record, key *vl1.Key) {
 	w := c.w
 	for i, to := range [2]netip.AddrPort{rec.V4, rec.V6} {
 		if ![2]bool{o.v4, o.v6}[i] {
@@ -508,7 +508,7 @@ func (c *Failover) speak(o *strandedPeer, rec *table.Record, key *vl1.Key) {
 }
 
 // mayPush reports whether the client accepts a push now, and the self-redirects after it. The client counts all pushes in a row, including
-// those that it refuses. rec has the earlier ones.
+// those that it refuses. rec has the count of earlier pushes.
 func (c *Failover) mayPush(o *strandedPeer, rec *table.Record) bool {
 	if c.w.now-o.last > gateReopens {
 		o.row = 0
@@ -526,12 +526,12 @@ func (c *Failover) near(o *strandedPeer, try int) *path {
 			return at
 		}
 	}
-	return c.w.root.standsFor(o.peer)
+	return c.w.root.standbyPath(o.peer)
 }
 
-// secure makes a peer that has one address family here forget its path to the failed member. Without that, the client prefers it until it was
-// silent for 19 s.
-func (c *Failover) secure(o strandedPeer) {
+// pinOtherFamily handles a peer whose other address family is attached here: it makes the client drop its path to the failed member. Otherwise the
+// client prefers that path until it has been silent for 19 s.
+func (c *Failover) pinOtherFamily(o strandedPeer) {
 	w := c.w
 	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
 	var rec table.Record
@@ -544,7 +544,7 @@ func (c *Failover) secure(o strandedPeer) {
 	}
 	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
 		c.budget--
-		c.hold(s, at, to, nil)
+		c.selfRedirect(s, at, to, nil)
 	}
 }
 
@@ -562,8 +562,8 @@ func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
 	return all
 }
 
-// carry sends a redirect: on the path near if there is one, or else through another root.
-func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrPort, key *vl1.Key) bool {
+// sendPush sends a redirect on the path near, or through another root if near is nil.
+func (c *Failover) sendPush(o *strandedPeer, try int, near *path, via []netip.AddrPort, key *vl1.Key) bool {
 	w := c.w
 	if near != nil {
 		v6 := !near.addr.Addr().Is4()
@@ -587,15 +587,16 @@ func (c *Failover) carry(o *strandedPeer, try int, near *path, via []netip.AddrP
 	return true
 }
 
-// failoverRedirect returns a packet that makes a peer use this member. at is the path of the peer here; nil: none, so its port is unknown. The packet
-// names the endpoints in gone first: that gives the paths to them a low priority, whatever they had, so that [Failover.pin] removes them.
+// failoverRedirect returns a packet that makes a peer use this member. at is the path of the peer here, or nil if there is none and its
+// port is unknown. The packet lists the endpoints in gone first. That gives the paths to them a low priority, so that [Failover.pin]
+// removes them.
 func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, gone []netip.AddrPort) vl1.Packet {
 	state := w.root.view.State()
 	self, ok := state.Member(w.root.member)
 	if !ok {
 		return nil
 	}
-	var space [2 + 2*mostPorts]vl1.DirectPath
+	var space [2 + 2*maxPorts]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
 		paths = append(paths, redirectPath(ep))
@@ -631,7 +632,7 @@ func (c *Failover) pin(o strandedPeer) {
 	}
 	if o.row >= fsm.PushesTaken {
 		o.due = w.now + gateReopens + 1
-		c.patient.push(o)
+		c.blocked.push(o)
 		return
 	}
 	for _, v6 := range [2]bool{false, true} {
@@ -643,12 +644,12 @@ func (c *Failover) pin(o strandedPeer) {
 		if !ok {
 			continue
 		}
-		s.main[index(v6)].Store(at) // the next ones must use the same socket of the client: on another one the priority starts from the lowest again
+		s.main[index(v6)].Store(at) // later redirects must use this socket: on another one the priority starts at the lowest again
 		var gone []netip.AddrPort
 		if o.pinned == 0 {
 			gone = c.gone(&o) // the peer may have come by a direct packet, not by a redirect
 		}
-		c.hold(s, at, to, gone)
+		c.selfRedirect(s, at, to, gone)
 		o.last = w.now
 		o.row++
 	}
@@ -661,9 +662,9 @@ func (c *Failover) pin(o strandedPeer) {
 	}
 }
 
-// hold redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client forgets those with a lower
-// one. After a redirect to one of the endpoints in gone, the path starts again with priority 3.
-func (c *Failover) hold(s *session, at *path, to netip.AddrPort, gone []netip.AddrPort) {
+// selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths of lower
+// priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3.
+func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone []netip.AddrPort) {
 	var space [4]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
@@ -683,41 +684,41 @@ func (c *Failover) settle(state *fsm.State, o strandedPeer) {
 	if !state.Peer(o.peer, &r) {
 		return
 	}
-	told := false
+	reported := false
 	for _, v6 := range [2]bool{false, true} {
 		if id, ok := state.Attached(&r, v6); ok && id == c.w.root.member {
 			c.steps = append(c.steps, fsm.Handoff{Address: o.peer, Step: fsm.HandoffRescued, V6: v6, From: id, Epoch: epochOf(&r, v6)})
-			told = true
+			reported = true
 		}
 	}
-	if o.due = c.w.now + failoverTick.Milliseconds(); !told && c.w.now-o.since < settleFor {
+	if o.due = c.w.now + failoverTick.Milliseconds(); !reported && c.w.now-o.since < settleFor {
 		c.settling.push(o)
 	}
 }
 
-// After a restore, all peers are stranded: in the log they belong to members of the epoch before. Some clients still use an address that is
-// back, now with another member behind it, and may send nothing for minutes. Others wait for an address that is gone.
+// After a restore, all peers are stranded: in the log they belong to members of the previous epoch. Some clients use an address that now
+// belongs to a new member, and may send nothing for minutes. Others wait for an address that is gone.
 //
-// The first member that the planet of a peer lists sends it a direct packet: a WHOIS of the root, which all clients answer. (They answer an
-// ECHO, too, but then no second one at once, and that one must confirm the path.) A client that knows this address is attached when it
-// answers. A client that does not know it, and gets the packet through its NAT, sends HELLO to it. The others get a redirect through
-// another root, as after a failure.
+// The first member that the planet of a peer lists sends it a direct packet: a WHOIS for the root, which all clients answer. (An ECHO would
+// use up the client's rate limit, which the ECHO that confirms the path needs.) A client that knows this address is attached when it
+// answers. A client that does not know it sends a HELLO there, if the packet passes its NAT. The others get a redirect through another
+// root, as after a failure.
 //
 // If all addresses are new, no planet of a client lists them. Then clients get the new planet from the other root within some minutes, and
 // follow the later redirects.
 //
-// In an old archive many endpoints are out of date. So this member leaves a peer alone if it was not active shortly before the last entry
-// of the archive, or if its turn would come after it returns by itself.
+// In an old archive many endpoints are out of date. So this member skips a peer that was not active shortly before the last entry of the
+// archive. It also skips a peer that will return by itself before its turn.
 const (
 	inheritFor = reportFor   // ms after the start of the epoch
-	inheritAge = 7 * 24 * 60 // minutes between the last activity of a peer and the restore
-	inheritRow = 15 * 60     // s of first pushes at the full rate
+	inheritAge = 7 * 24 * 60 // most minutes between the last activity of a peer and the restore
+	inheritRow = 15 * 60     // s that the first pushes may take at the full rate
 )
 
 // restored is the [FailoverReport.Dead] of a restore.
 const restored table.MemberID = 0
 
-// successors are the members that may take the peers of the epoch before. The one that has been up longest is first.
+// successors are the members that may take the peers of the previous epoch. The one that has been up longest is first.
 type successors []successor
 
 type successor struct {
@@ -758,7 +759,7 @@ func (all successors) of(planet uint64, v4, v6 bool) (found table.MemberID, list
 	return found, false
 }
 
-// inherit takes this member's share of the peers of the epoch before. It does so again whenever the successors change.
+// inherit takes this member's share of the peers of the previous epoch. It does so again whenever the successors change.
 func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 	began := state.Cluster.Epoch.Began()
 	self, ok := state.Member(c.w.root.member)
@@ -770,7 +771,7 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 		return
 	}
 	c.successors = now
-	of := c.inheritance(began)
+	of := c.restoreReport(began)
 	c.waiting = slices.DeleteFunc(c.waiting, func(o lost) bool {
 		if o.of == of {
 			of.Peers--
@@ -797,17 +798,17 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 	c.w.add(RescuesBegun, found)
 }
 
-// inheritance returns the report of the last restore.
-func (c *Failover) inheritance(began int64) *FailoverReport {
-	i := slices.IndexFunc(c.deaths, func(r *FailoverReport) bool { return r.Dead == restored })
+// restoreReport returns the report of the last restore.
+func (c *Failover) restoreReport(began int64) *FailoverReport {
+	i := slices.IndexFunc(c.failures, func(r *FailoverReport) bool { return r.Dead == restored })
 	if i < 0 {
-		i = len(c.deaths)
-		c.deaths = append(c.deaths, &FailoverReport{Dead: restored, At: began})
+		i = len(c.failures)
+		c.failures = append(c.failures, &FailoverReport{Dead: restored, At: began})
 	}
-	return c.deaths[i]
+	return c.failures[i]
 }
 
-// eachStranded calls f for the peers of the epoch before that are this member's share and have not returned.
+// eachStranded calls f for the peers of the previous epoch that are this member's share and have not returned.
 func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lost)) {
 	before := state.RestoredSeconds()
 	scanPeers(ctx, state, func(r *table.Record) {
@@ -825,9 +826,9 @@ func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lo
 	c.w.begin() // the scan took some time
 }
 
-// recentlySeen selects the peers that are probably still at their endpoints: those active within two keep-alives of the latest activity of
-// any peer. The argument most roughly limits their number. It returns the oldest activity among them, and their number. each yields the
-// last activity of each peer. No activity is later than end.
+// recentlySeen selects the peers that are probably still at their endpoints: those that were active within two keep-alives of the most
+// recent one. The argument most is a rough limit for their number. It returns their oldest activity and their number. each yields the last
+// activity of every peer, which is never later than end.
 func recentlySeen(end uint32, keepAlive time.Duration, most int, each func(func(seen uint32))) (since uint32, peers int) {
 	var byMinute [inheritAge]int // before end
 	each(func(seen uint32) {

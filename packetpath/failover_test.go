@@ -169,7 +169,7 @@ func TestPeersOfADeadMemberAreRescued(t *testing.T) {
 				}
 				c.at = saviour
 				id := c.hello(nil)
-				// A direct packet of the new member may be there, too. Self-redirects follow the answer.
+				// A direct packet from the new member may arrive too. Self-redirects follow the answer.
 				var pinned []netip.AddrPort
 				answered := false
 				for p := c.next(); p != nil; p = c.next() {
@@ -246,9 +246,8 @@ func TestTwoPinsFollowASlowRedirect(t *testing.T) {
 	})
 }
 
-// All self-redirects go to the same socket of the client. A redirect raises the priority of the path that it came on, and the paths of
-// other sockets start from the lowest.
-// It fails if pins go to whichever socket spoke last.
+// All self-redirects go to the same socket of the client, not to the one that sent last. A redirect raises the priority of the path that it
+// arrives on, and the paths of other sockets start at the lowest priority.
 func TestPinsGoToOneSocket(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()
@@ -355,7 +354,7 @@ func (c *client) attachedTo() table.MemberID {
 	return id
 }
 
-// word returns the next packet that the client did not request, before the client answers anything.
+// word returns the next packet that the client did not request. The client answers nothing before it.
 func (c *client) word() (p vl1.Packet, from netip.AddrPort) {
 	c.Helper()
 	b, from := c.datagram()
@@ -379,8 +378,7 @@ func (c *client) asked() bool {
 	return false
 }
 
-// A client whose address is back, with another member behind it, sends nothing by itself. It gets a request, and is attached when it
-// answers.
+// A client sends nothing by itself if a new member has the address that it uses. It gets a request, and is attached when it answers.
 func TestPeersAreAskedAfterARestore(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()
@@ -409,7 +407,8 @@ func TestPeersAreAskedAfterARestore(t *testing.T) {
 	})
 }
 
-// A client whose address is gone sends HELLO to an address of its planet that contacts it. It also follows a redirect through another root.
+// If the address that a client uses is gone, the client sends a HELLO to any address of its planet that contacts it. It also follows a
+// redirect through another root.
 func TestPeersAreRescuedAfterARestore(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()

@@ -11,18 +11,18 @@ import (
 
 // NetworkServices handles the packets that devices send to the root inside their networks: frames, credentials, and related errors.
 type NetworkServices interface {
-	// Received takes an authentic packet. Workers call it, so it must not block, and must keep nothing of the payload.
+	// Received takes an authentic packet. Workers call it, so it must not block. It must not retain the payload.
 	Received(device vl1.Identity, way Way, verb vl1.Verb, payload []byte)
-	// FromMember takes what another member sent with [Messenger.Member]. It must not block, and must keep nothing of b.
+	// FromMember takes a message that another member sent with [Messenger.Member]. It must not block or retain b.
 	FromMember(b []byte)
-	// Serve runs the services until ctx ends. Packets that it sends until it returns still leave.
+	// Serve runs the services until ctx ends. The sockets stay open until it returns.
 	Serve(ctx context.Context, root *Root)
 }
 
 // SetServices makes the root a member of networks. Call it before [Root.Run], which runs the services, too.
 func (r *Root) SetServices(s NetworkServices) { r.services = s }
 
-// Way is where a packet came from. It leads back to a device that reaches this root only through another one.
+// Way is where a packet came from. It is the return path to a device that reaches this root only through another root.
 type Way struct {
 	from    origin
 	relayed bool
@@ -36,8 +36,8 @@ func (w *worker) toServices(s *session, at *path, p vl1.Packet, from origin) {
 	w.root.services.Received(s.id, Way{from, at == nil}, p.Verb(), p.Payload())
 }
 
-// Tell sends a packet of the root to a device: on its path, through the member that has it, or else back the way that it used last. It
-// returns false if there is none, or if the device would not read credentials now.
+// Tell sends a packet of the root to a device: on its path, through the member that serves it, or else along way. It returns false if there
+// is no route, or if the device would drop credentials now.
 func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload []byte) bool {
 	w := m.w
 	w.begin()
@@ -52,7 +52,7 @@ func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload [
 		} else if !m.agree(&c) {
 			return false
 		}
-		return w.tellAcross(&c, s, to, append(w.packet(device.Address, verb), payload...))
+		return w.sendAcross(&c, s, to, append(w.packet(device.Address, verb), payload...))
 	}
 	if s == nil {
 		return false
@@ -85,10 +85,10 @@ func (w *worker) fromRoot(at origin) bool {
 	return false
 }
 
-// maxAgreed bounds the keys that a messenger remembers of devices which other members have.
+// maxAgreed limits how many keys a messenger caches for devices of other members.
 const maxAgreed = 4096
 
-// agree sets the key that the root shares with a device which this member has no session of.
+// agree sets the shared key for a device that has no session at this member.
 func (m *Messenger) agree(c *contact) bool {
 	if a, ok := m.agreed[c.device.Address]; ok && a.device == c.device {
 		c.key = a.key

@@ -15,15 +15,15 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// member is a service that notes the way of the last packet.
+// member is a service that records where the last packet came from.
 type member struct{ way chan packetpath.Way }
 
 func (m member) Received(_ vl1.Identity, way packetpath.Way, _ vl1.Verb, _ []byte) { m.way <- way }
 func (m member) FromMember([]byte)                                                 {}
 func (m member) Serve(ctx context.Context, _ *packetpath.Root)                     { <-ctx.Done() }
 
-// TestTellThroughAnotherRoot: a device that reaches the root only through another one is answered there. Nobody else gets the answer by sending
-// its packet again.
+// TestTellThroughAnotherRoot: a device that reaches the root only through another root gets its answer the same way. A third party that
+// replays the packet gets no answer.
 func TestTellThroughAnotherRoot(t *testing.T) {
 	inServices(t, func(l *lab) {
 		other := netip.MustParseAddrPort("10.0.0.200:9993")
@@ -98,7 +98,7 @@ func TestRootIsKnownToOtherRoots(t *testing.T) {
 		bob.ok(vl1.VerbEcho, bob.send(bob.packet(vl1.VerbEcho))) // so it can confirm the path, like that of a client
 		bob.silence()                                            // it answers an ECHO
 
-		// What a device sends to the other root goes to its endpoint, though it also used another socket.
+		// Packets for the other root go to its endpoint in the planet, although it also used another socket.
 		bob.from("192.0.2.6:40000").attach()
 		c := l.client(1, "10.0.1.1:9993").attach()
 		c.raw(frame(c, bob, 0))

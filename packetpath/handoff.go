@@ -20,8 +20,8 @@ import (
 // The log holds what must survive this member. A peer has at most one intent. It expires after 30 s, or ends with the change that attaches
 // the peer to the target. The state of the manager may be lost at any time.
 
-// HandoffSink takes the steps of handoffs that this member proposes. OfferHandoffs must not block and must not keep the slice. The epoch in
-// the record of the peer is enough: the log refuses steps of an earlier epoch.
+// HandoffSink takes the steps of handoffs that this member proposes. OfferHandoffs must not block or retain the slice. It need not check
+// the epoch, because the log refuses steps of an earlier one.
 type HandoffSink interface {
 	OfferHandoffs(steps []fsm.Handoff)
 }
@@ -32,7 +32,7 @@ const (
 	freshEnough   = 60_000 // ms since the last packet on the path of a redirect: the NAT must still be open
 	hintQueue     = 4096   // peers that wait for the handoff manager
 	lookAfter     = 90     // s after a push in which a peer is checked often
-	levelAfter    = 40     // s in which the other family may follow to the new member; the next visit of the maintenance loop allows for that
+	levelAfter    = 40     // s in which the other family may follow to the new member; includes one visit of the maintenance loop
 )
 
 // leaving is the state of a handoff of one family, for the workers. Only the handoff manager writes it.
@@ -81,7 +81,7 @@ func (w *worker) consider(s *session) {
 		}
 		to := w.wanted(state, a, &words, v6)
 		if to == 0 && !moved {
-			continue // and its path needs no higher priority
+			continue // it stays, and its path needs no higher priority
 		}
 		rec := w.unpack(a, &words)
 		if w.mayGo(state, rec, v6, to) && w.portFits(state, at, to) || w.levelDue(state, rec, v6) {
@@ -116,7 +116,7 @@ func (w *worker) wanted(state *fsm.State, a vl1.Address, words *table.Words, v6 
 		to = table.MemberID(w.decide(state, a, words, v6).Target)
 	}
 	if to == 0 && drains(state, w.root.member) {
-		to = anywhere(state, w.unpack(a, words), v6, w.root.member)
+		to = fallbackTarget(state, w.unpack(a, words), v6, w.root.member)
 	}
 	return to
 }
@@ -152,9 +152,9 @@ func epochOf(r *table.Record, v6 bool) uint16 {
 // Steer replaces the steering rules. It returns the member that should serve a peer that is attached here, in a family; 0: this one.
 type Steer func(state *fsm.State, r *table.Record, v6 bool) table.MemberID
 
-// anywhere returns a target for a peer of a draining member when the steering rules have none. It hashes over the other members, so all
+// fallbackTarget returns a target for a peer of a draining member when the steering rules have none. It hashes over the other members, so all
 // members compute the same result. It returns 0 if no other member may take the peer.
-func anywhere(state *fsm.State, rec *table.Record, v6 bool, from table.MemberID) (to table.MemberID) {
+func fallbackTarget(state *fsm.State, rec *table.Record, v6 bool, from table.MemberID) (to table.MemberID) {
 	var most uint64
 	for i := range state.Members {
 		m := &state.Members[i]
@@ -175,8 +175,8 @@ func endpointOf(r *table.Record, v6 bool) netip.AddrPort {
 	return r.V4
 }
 
-// findMain makes the path from an endpoint the main one of its family. Another member used this endpoint last. Most NATs show the same
-// endpoint to all members.
+// findMain makes the path from an endpoint the main path of its family. The endpoint is the one that another member used last. Most NATs
+// show the same endpoint to all members.
 func (s *session) findMain(ep netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -213,7 +213,7 @@ func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 	return true
 }
 
-// mainPath takes the endpoint where the member that sent a peer here used to reach it.
+// mainPath handles a message with the endpoint at which the previous member reached a peer.
 func (w *worker) mainPath(b []byte) {
 	if len(b) < vl1.AddressLen {
 		return
@@ -225,8 +225,8 @@ func (w *worker) mainPath(b []byte) {
 	}
 }
 
-// muted handles a direct packet from a peer that is away. It stores subscriptions and answers nothing. If the peer sends HELLO again and
-// again, it may have lost its new member, so this member asks that one.
+// muted handles a direct packet from a peer that is away. It stores subscriptions and answers nothing. A peer that keeps sending HELLO may
+// have lost its new member, so this member claims it back.
 func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 	w.inc(HandoffMuted)
 	switch p.Verb() {
@@ -241,19 +241,19 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 	}
 }
 
-const mutedClaims = 5_000 // ms between two such questions
+const mutedClaims = 5_000 // ms between two such claims
 
 // freshest returns the path of a family for packets to the peer: the main one, or the confirmed one with the latest packet. It returns nil
 // if the peer was silent for too long.
 func (s *session) freshest(v6 bool, now int64) *path { return s.heardSince(v6, now-freshEnough+1) }
 
-// movable reports whether the peer could go to another member in a family: it sent something lately, and not through a TCP connection.
+// movable reports whether the peer could move to another member in a family: it sent something recently, and not through TCP.
 func (s *session) movable(v6 bool, now int64) bool {
 	at := s.freshest(v6, now)
 	return at != nil && !at.tcp
 }
 
-// heardSince returns the same as freshest, with a limit in ms since 1970.
+// heardSince is like freshest, but the path must have a packet at or after since, in ms since 1970.
 func (s *session) heardSince(v6 bool, since int64) *path {
 	if m := s.main[index(v6)].Load(); m != nil && m.confirmed.Load() && m.heard.Load() >= since {
 		return m
@@ -278,9 +278,9 @@ func (s *session) forget(v6 bool) {
 	s.choose()
 }
 
-// hintAll passes the peers of the batch to the handoff manager. If its queue is full, it drops them: the next packet of the peer brings a
-// new one.
-func (w *worker) hintAll() {
+// passToManager passes the peers of the batch to the handoff manager. It drops those that do not fit into the queue; a later packet of the peer
+// queues it again.
+func (w *worker) passToManager() {
 	for _, s := range w.hints {
 		select {
 		case w.root.hints <- s:
@@ -297,7 +297,7 @@ func (w *worker) hintAll() {
 		}
 	}
 	select {
-	case w.root.stir <- struct{}{}:
+	case w.root.wake <- struct{}{}:
 	default:
 	}
 	clear(w.hints)
@@ -308,8 +308,8 @@ func (w *worker) hintAll() {
 const (
 	managerTick  = 50 * time.Millisecond
 	maxMoves     = 8192   // handoffs at a time
-	offerPatient = 5_000  // ms to wait until the log accepts an intent
-	offerAgain   = 2_000  // ms between two proposals of how a handoff ended
+	offerTimeout = 5_000  // ms to wait until the log accepts an intent
+	offerAgain   = 2_000  // ms between two proposals of the result of a handoff
 	targetSlow   = 3_000  // ms for the peer to arrive at the target
 	quietFor     = 30_000 // ms after the redirect in which the peer gets no packets from here
 	freshAgain   = 250    // ms between two checks of a peer that has just sent something
@@ -356,20 +356,20 @@ type move struct {
 	began  int64 // ms, of the phase
 	sentAt int64 // ms, of the redirect
 	origin origin
-	port   uint16 // of this member, by which the peer came
+	port   uint16 // port of this member that the peer uses
 	prio   uint8  // priority of the path before
 	pushes int    // self-redirects left to send
-	// introduced: a RENDEZVOUS moved the peer, and no packet from here brings it back
+	// introduced is set if a RENDEZVOUS moved the peer. Packets from here do not bring such a peer back.
 	introduced bool
 	next       int64 // ms, of the next self-redirect
-	asked      int64 // ms, last proposal of how it ended
+	asked      int64 // ms, of the last proposal
 	nops       int
 }
 
 func (m *move) leaving() *leaving { return &m.s.leaving[index(m.v6)] }
 
 func (c *handoffManager) run(ctx context.Context) {
-	c.w.moving = true
+	c.w.manager = true
 	tick := time.NewTicker(managerTick)
 	defer tick.Stop()
 	for {
@@ -378,7 +378,7 @@ func (c *handoffManager) run(ctx context.Context) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-c.w.root.stir:
+			case <-c.w.root.wake:
 			}
 			tick.Reset(managerTick)
 		}
@@ -397,7 +397,7 @@ func (c *handoffManager) run(ctx context.Context) {
 	}
 }
 
-// idle reports whether there is nothing to do. The ticker is what costs an idle process most, so it stops then.
+// idle reports whether there is nothing to do. The ticker stops then, because it is the largest CPU cost of an idle process.
 func (c *handoffManager) idle() bool {
 	return len(c.moves)+len(c.fresh)+len(c.w.root.hints)+len(c.w.root.arrivals) == 0
 }
@@ -439,7 +439,7 @@ func (c *handoffManager) begin(state *fsm.State) {
 	for len(c.fresh) > 0 && c.fresh[0].due <= c.w.now {
 		s := c.fresh[0].s
 		c.fresh = c.fresh[1:]
-		coming := c.comes(state, s)
+		coming := c.checkArrival(state, s)
 		here := c.mayBegin() && c.consider(state, s)
 		if ago := c.w.now - s.spoke.Load(); ago < behindFor || ago < freshFor && (coming || !here) {
 			c.wait(s)
@@ -462,9 +462,9 @@ func (c *handoffManager) begin(state *fsm.State) {
 
 func (c *handoffManager) mayBegin() bool { return c.budget >= 1 && len(c.moves) < maxMoves }
 
-// comes checks a peer that sent something to this member lately. Another member may have sent it here, and this view may not show it yet.
-// It reports whether the peer still has to prove that it receives.
-func (c *handoffManager) comes(state *fsm.State, s *session) (coming bool) {
+// checkArrival checks a peer that sent something to this member recently. Another member may have sent it here, and this view may not show that
+// yet. It reports whether the peer still has to prove that it receives.
+func (c *handoffManager) checkArrival(state *fsm.State, s *session) (coming bool) {
 	w := c.w
 	s.mu.Lock()
 	paths := append(c.paths[:0], s.paths...)
@@ -481,7 +481,7 @@ func (c *handoffManager) comes(state *fsm.State, s *session) (coming bool) {
 		case notSent:
 			if w.now <= s.awaited[family(at.addr.Addr())].Load() {
 				coming = true
-				w.askAgain(s, at)
+				w.repeatChallenge(s, at)
 			}
 		}
 	}
@@ -499,7 +499,7 @@ func (c *handoffManager) wait(s *session) {
 	}
 }
 
-// waitFor checks a peer again and again for a while.
+// waitFor polls a peer for a while.
 func (c *handoffManager) waitFor(s *session) {
 	s.spoke.Store(c.w.now)
 	if s.waits.CompareAndSwap(false, true) {
@@ -565,11 +565,11 @@ func (c *handoffManager) propose(m *move, step fsm.HandoffStep) {
 }
 
 const (
-	pushAgain = 1_000 // ms between two self-redirects
-	pushFirst = 700   // ms from the NOP that takes a peer back to the first self-redirect; the peer sends HELLO before
-	nopAgain  = 300   // ms between two NOP to a peer that does not answer
-	maxNops   = 4
-	backMost  = 60_000 // ms after which this member stops taking a peer back
+	pushAgain   = 1_000 // ms between two self-redirects
+	pushFirst   = 700   // ms from the NOP that takes a peer back to the first self-redirect; the peer sends HELLO before
+	nopAgain    = 300   // ms between two NOPs to a peer that does not answer
+	maxNops     = 4
+	takeBackFor = 60_000 // ms after which this member stops taking a peer back
 
 	// introduces is the last protocol version whose clients do not know redirects. They move with a RENDEZVOUS that names the root.
 	introduces = 4
@@ -611,7 +611,7 @@ func (c *handoffManager) offered(state *fsm.State, m *move, rec *table.Record) (
 		return false
 	case m.target != 0 && accepted(state, m, h, c.w.root.member) && epochOf(rec, m.v6) == m.epoch:
 		return c.redirect(state, m, rec)
-	case c.w.now-m.began > offerPatient:
+	case c.w.now-m.began > offerTimeout:
 		c.w.inc(HandoffsNotAccepted)
 		c.waitFor(m.s)
 		return true
@@ -758,7 +758,7 @@ func (c *handoffManager) back(state *fsm.State, m *move, rec *table.Record) (ove
 	if !ended && w.now-m.asked >= offerAgain {
 		c.propose(m, fsm.HandoffFailed)
 	}
-	return m.pushes == 0 && ended || w.now-m.began > backMost
+	return m.pushes == 0 && ended || w.now-m.began > takeBackFor
 }
 
 // selfRedirect redirects a peer to this member. The client then drops paths of lower priority.

@@ -32,7 +32,7 @@ type world struct {
 	reaches      bool // the client and the target reach each other
 	m            oldPhase
 	told         bool // T has reported the arrival to M
-	nops, selfs  int8 // that M still has to send
+	nops, selfs  int8 // packets that M still has to send
 	everPushed   int8
 	heardT       bool // T has heard the client, and reports it until the log has it there
 
@@ -129,7 +129,7 @@ func (w world) steps() (next []step) {
 	return next
 }
 
-// wrong returns what is wrong with a state, whatever may follow.
+// wrong returns the invariant that a state violates, if any.
 func (w *world) wrong() string {
 	switch {
 	case w.everPushed > 8:
@@ -144,15 +144,15 @@ func (w *world) wrong() string {
 	return ""
 }
 
-// lost returns what is wrong with a final state, after which only crashes and losses are possible. The client must be served, or the log
-// must know that its member is down, so that the failover helps.
+// lost checks a final state, after which only crashes and losses are possible. The client must be served, or its member must be down in the
+// log, so that a failover follows.
 func (w *world) lost() string {
 	atM := !w.deadM && w.prioM > 0 && w.okM && w.m != pushed && w.m != away
 	atT := !w.deadT && w.prioT > 0 && (w.okT || w.heardT) && w.reaches
 	strandedPeer := w.attachedT && w.endedT || !w.attachedT && w.endedM
 	switch {
 	case !atM && !atT && w.deadM && w.attachedT && w.prioM > 0:
-		// The client had come back to M, which crashed before the log had it, as can happen to any new peer. It takes a second crash, and
+		// The client returned to M, and M crashed before that was in the log. This can happen to any new peer. It needs a second crash, and
 		// a redirect that arrives after M has stopped waiting.
 	case !atM && !atT && !strandedPeer:
 		return "nobody serves the client, and nobody knows"

@@ -8,11 +8,11 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A root can host further identities: controllers of networks whose addresses are not the root's. Devices send packets for such an
-// address to the root, as for any device to which they have no path, and the root answers instead of relaying them.
+// A root can host further identities: network controllers whose address is not the root's. A device sends packets for such an address to
+// the root, as it does for any peer without a direct path. The root answers them instead of relaying them.
 //
-// Answers count as relayed (hops 1). So a device learns no path to a hosted identity, and its packets always go to the member that
-// serves the device. Only a device that still has a path to the machine that had the identity before needs help: see free.
+// Answers count as relayed (hops 1). So a device learns no path to a hosted identity, and its packets always go to the member that serves
+// the device. A device may still have a path to the previous host of the identity; [worker.dropOldPath] removes that.
 
 // Hosted is an identity that a root hosts.
 type Hosted struct {
@@ -35,17 +35,17 @@ type contact struct {
 	key    vl1.Key
 	rate   Bucket       // packets from the device
 	used   atomic.Int64 // ms
-	free   atomic.Bool  // it has no path to the machine that had the identity before
+	free   atomic.Bool  // it has no path to the previous host of the identity
 	root   atomic.Bool  // it is another root of the planet
 }
 
 const (
 	contactExpiry = 600_000 // ms without a packet after which a contact is forgotten
-	// oldPaths is how long, in ms, devices may have a path to the machine that had an identity before the cluster. They forget it after four
-	// minutes of silence.
+	// oldPaths is how long, in ms, devices may still have a path to the previous host of an identity. They drop it after four minutes of
+	// silence.
 	oldPaths = 600_000
-	// greetEvery is the pause in ms between two HELLO to another root. It is shorter than most NATs and roots remember.
-	greetEvery = 15_000
+	// announceEvery is the time, in ms, between two HELLOs to another root. It is shorter than the timeouts of most NATs and roots.
+	announceEvery = 15_000
 )
 
 // Host replaces the identities that this root hosts. Any goroutine may call it.
@@ -132,10 +132,10 @@ func (w *worker) forgetContacts() {
 	})
 }
 
-// greetRoots sends HELLOs from the root and its hosted identities to the other roots of the planet, so that those can relay requests to
+// announceToRoots sends HELLOs from the root and its hosted identities to the other roots of the planet, so that those can relay requests to
 // these controllers. Every member does this at every endpoint, so no single failure matters. The HELLO has no planet, so rootd does not
 // treat the identity as a client. It announces a version whose clients use a single path.
-func (w *worker) greetRoots() {
+func (w *worker) announceToRoots() {
 	r, state := w.root, w.root.view.State()
 	if state.Planet == nil || r.fenced.Load() {
 		return
@@ -151,19 +151,19 @@ func (w *worker) greetRoots() {
 		}
 		if !state.Networks.Empty() {
 			if key, err := r.self.Agree(&other.Identity.Key); err == nil {
-				w.greet(&r.self.Identity, &key, other)
+				w.announce(&r.self.Identity, &key, other)
 			}
 		}
 		for a := range hosted {
 			if c := w.contactOf(a, other.Identity); c != nil {
 				c.root.Store(true)
-				w.greet(&c.hosted.Identity, &c.key, other)
+				w.announce(&c.hosted.Identity, &c.key, other)
 			}
 		}
 	}
 }
 
-func (w *worker) greet(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
+func (w *worker) announce(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
 	major, minor, revision := byte(settled>>24), byte(settled>>16), uint16(settled)
 	for _, to := range other.Endpoints {
 		port, ok := w.root.portFor(to)
@@ -184,7 +184,7 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 		return // removed a moment ago
 	}
 	c := h.contact(p.Dest(), p.Source(), w.now)
-	if c == nil && !w.engine {
+	if c == nil && !w.queued {
 		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) {
 			w.inc(KnownLimited)
 			return
@@ -195,7 +195,7 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	known := c != nil
 	if !known {
 		id, ok := w.identity(p.Source())
-		if !ok { // devices say HELLO to the root first
+		if !ok { // devices send a HELLO to the root first
 			w.inc(UnknownPeer)
 			return
 		}
@@ -236,7 +236,7 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	w.hostedVerb(c, p, from)
 }
 
-// hostedVerb handles what clients send to a controller. The rest is for devices that exchange frames.
+// hostedVerb handles the verbs that clients send to a controller. It ignores the others, which are for devices that exchange frames.
 func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 	s := w.root.sessions.get(c.device.Address)
 	if c.root.Load() || s != nil && p.Hops() == 0 && s.confirmedAt(from) {
@@ -282,7 +282,7 @@ func (w *worker) reply(c *contact, from origin, p vl1.Packet) bool {
 		w.sealHosted(c, s, from, p)
 		return true
 	}
-	if w.tell(c, s, p) {
+	if w.sendToDevice(c, s, p) {
 		return true
 	}
 	if len(p) > w.budget {
@@ -294,10 +294,10 @@ func (w *worker) reply(c *contact, from origin, p vl1.Packet) bool {
 	return true
 }
 
-// tell sends a packet of a hosted identity to a device that this member or another one serves. s is its session here, if any.
-func (w *worker) tell(c *contact, s *session, p vl1.Packet) bool {
+// sendToDevice sends a packet of a hosted identity to a device that any member serves. s is its session here, or nil.
+func (w *worker) sendToDevice(c *contact, s *session, p vl1.Packet) bool {
 	if m, other := w.elsewhere(c.device.Address, s); other {
-		return w.tellAcross(c, s, m, p)
+		return w.sendAcross(c, s, m, p)
 	}
 	if s == nil {
 		return false
@@ -310,10 +310,10 @@ func (w *worker) tell(c *contact, s *session, p vl1.Packet) bool {
 	return true
 }
 
-// free makes a device forget its path to the machine that had a hosted identity before. Otherwise it would send its requests there for up to
-// four minutes. The redirect names this member, which relays for the device anyway. The device forgets this path, too, and then sends its
+// dropOldPath makes a device drop its path to the previous host of an identity. Otherwise it would send its requests there for up to four
+// minutes. The redirect names this member, which relays for the device anyway. The device later drops that path too, and then sends its
 // packets to the root.
-func (w *worker) free(c *contact, at *path) {
+func (w *worker) dropOldPath(c *contact, at *path) {
 	if w.now-c.hosted.Since > oldPaths || c.free.Swap(true) {
 		return
 	}
@@ -328,8 +328,8 @@ func (w *worker) sealHosted(c *contact, s *session, to origin, p vl1.Packet) {
 	w.sealWith(to, &c.key, w.suiteFor(s), p)
 }
 
-// tellAcross sends the packet through the member that has the device, which relays it like any other.
-func (w *worker) tellAcross(c *contact, s *session, to table.MemberID, p vl1.Packet) (sent bool) {
+// sendAcross sends the packet through the member that has the device, which relays it like any other.
+func (w *worker) sendAcross(c *contact, s *session, to table.MemberID, p vl1.Packet) (sent bool) {
 	p.SetHops(1)
 	p.SetFragmented(len(p) > vl1.MTU)
 	vl1.Armor(p, &c.key, w.suiteFor(s))

@@ -37,7 +37,7 @@ func (c *refuser) Serve(ctx context.Context, root *packetpath.Root) {
 	}
 }
 
-// toHosted lets a client speak to a hosted identity.
+// toHosted makes a client send to a hosted identity.
 func (c *client) toHosted(id *vl1.SecretIdentity) *client {
 	c.Helper()
 	d := *c
@@ -71,11 +71,11 @@ func (c *client) askNetwork(id vl2.NetworkID) uint64 {
 	return c.send(vl1.AppendNetworkConfigRequest(c.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}}))
 }
 
-// TestHosted: a root answers for a hosted identity like a machine of its own, also where another member serves the device.
+// TestHosted: a root answers for a hosted identity like a separate machine, even if another member serves the device.
 func TestHosted(t *testing.T) {
 	hosted := identity(t, 5)
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 365 * 24 * time.Hour) // as inCluster
+		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
 		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController {
 			return &refuser{make(chan *packetpath.NetworkRequest, 1)}
 		}}
@@ -86,7 +86,7 @@ func TestHosted(t *testing.T) {
 
 		h := c.toHosted(hosted)
 		h.askNetwork(network)
-		c.silence() // the address belongs to nobody
+		c.silence() // no peer has the address
 		for _, n := range l.nodes {
 			n.root.Host([]packetpath.Hosted{{SecretIdentity: hosted}})
 		}

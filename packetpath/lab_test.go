@@ -46,7 +46,7 @@ type lab struct {
 	controller func() packetpath.NetworkController // of each member; nil: none
 	services   packetpath.NetworkServices          // nil: none
 
-	ahead time.Duration // of the time in the log
+	ahead time.Duration // offset of the time in the log
 
 	mu    sync.Mutex // guards index and all calls of fsm.Apply
 	index uint64
@@ -63,7 +63,7 @@ type node struct {
 	stop   func()
 }
 
-// inLab runs f with a root of one member. change may change its options.
+// inLab runs f with a root of one member. change may modify its options.
 func inLab(t *testing.T, change func(*packetpath.Options), f func(*lab)) {
 	t.Helper()
 	inCluster(t, 1, change, f)
@@ -254,11 +254,11 @@ func identity(t testing.TB, n int) *vl1.SecretIdentity {
 	return nil
 }
 
-// client is a minimal ZeroTier client. It sends what the test tells it to, and answers ECHO and HELLO by itself.
+// client is a minimal ZeroTier client. The test drives it, but it answers ECHO and HELLO by itself.
 type client struct {
 	*lab
 	id   *vl1.SecretIdentity
-	self *vl1.SecretIdentity // whom it speaks to: the root
+	self *vl1.SecretIdentity // the identity that it sends to, usually the root
 	key  vl1.Key
 	addr netip.AddrPort
 	conn udp.Conn

@@ -57,8 +57,8 @@ func DefaultLimits() Limits {
 
 // Bucket is a token bucket in one word. The zero value is full. Any number of goroutines may use it.
 //
-// The word is the time, in nanoseconds, at which the bucket will be full again. Taking tokens moves this time forward by how long they need
-// to come back, up to one burst from now. So rate and burst may change between calls, and an unused bucket needs no refill.
+// The word is the time, in nanoseconds, at which the bucket will be full again. Taking tokens moves this time forward by their refill time,
+// up to one burst from now. So rate and burst may change between calls, and an unused bucket needs no refill.
 type Bucket struct {
 	fullAt atomic.Int64
 }
@@ -139,30 +139,30 @@ func prefixOf(a netip.Addr) uint64 {
 	return 1<<63 | binary.BigEndian.Uint64(b[:])>>16
 }
 
-// EndpointLimiter has a bucket for each address and port. Endpoints may share a bucket, too.
-type EndpointLimiter struct{ buckets }
+// endpointLimiter has a bucket for each address and port. Endpoints may share a bucket.
+type endpointLimiter struct{ buckets }
 
-// NewEndpointLimiter returns a limiter with at least the given number of slots of 8 bytes. rate is in tokens per second.
-func NewEndpointLimiter(slots int, rate float64, burst int) *EndpointLimiter {
-	return &EndpointLimiter{newBuckets(slots, rate, burst)}
+// newEndpointLimiter returns a limiter with at least the given number of slots of 8 bytes. rate is in tokens per second.
+func newEndpointLimiter(slots int, rate float64, burst int) *endpointLimiter {
+	return &endpointLimiter{newBuckets(slots, rate, burst)}
 }
 
 // Take takes n tokens from the endpoint a.
-func (l *EndpointLimiter) Take(a netip.AddrPort, now int64, n int) bool {
+func (l *endpointLimiter) Take(a netip.AddrPort, now int64, n int) bool {
 	return l.bucket(a).Take(now, n, l.rate, l.burst)
 }
 
-func (l *EndpointLimiter) bucket(a netip.AddrPort) *Bucket {
+func (l *endpointLimiter) bucket(a netip.AddrPort) *Bucket {
 	return &l.slots[maphash.Comparable(l.seed, endpointKey(a))>>l.shift]
 }
 
-// PairTable remembers when an action was last due for a pair of peers, in any order.
+// pairTable remembers when an action was last due for a pair of peers, in any order.
 //
 // A slot is one word: 32 bits of the pair's hash, and 32 bits of the time in milliseconds. Eight slots are a set, which is one cache line.
 // A pair may be in any slot of its set, and a new one replaces the oldest. So a pair is forgotten only if the table is full, and then it is
 // due again. One in 2^28 pairs is mistaken for another, and waits for it. The time wraps after 50 days; a pair that returns just then waits
 // for one interval.
-type PairTable struct {
+type pairTable struct {
 	seed  maphash.Seed
 	shift int
 	sets  []pairSet
@@ -173,15 +173,15 @@ type pairSet [8]atomic.Uint64
 // pairSkew is how far the clocks of two callers may differ, in milliseconds.
 const pairSkew = 60_000
 
-// NewPairTable returns a table for at least the given number of pairs, with 8 bytes each.
-func NewPairTable(slots int) *PairTable {
+// newPairTable returns a table for at least the given number of pairs, with 8 bytes each.
+func newPairTable(slots int) *pairTable {
 	log := bits.Len(uint((max(slots, 1) - 1) / len(pairSet{})))
-	return &PairTable{seed: maphash.MakeSeed(), shift: 64 - log, sets: make([]pairSet, 1<<log)}
+	return &pairTable{seed: maphash.MakeSeed(), shift: 64 - log, sets: make([]pairSet, 1<<log)}
 }
 
-// Due reports whether the pair was not due for the interval in milliseconds, and if so starts a new interval. If several goroutines ask at
-// once, only one gets true.
-func (t *PairTable) Due(a, b vl1.Address, now, interval int64) bool {
+// Due reports whether interval ms have passed since the pair was last due, and if so starts a new interval. If several goroutines call it
+// at once, only one gets true.
+func (t *pairTable) Due(a, b vl1.Address, now, interval int64) bool {
 	set, tag := t.set(a, b)
 	word := uint64(tag)<<32 | uint64(uint32(now))
 	for range 4 {
@@ -196,15 +196,15 @@ func (t *PairTable) Due(a, b vl1.Address, now, interval int64) bool {
 	return true // many pairs compete for this set; true is the safe answer
 }
 
-// Stale returns the same as Due without a new interval.
-func (t *PairTable) Stale(a, b vl1.Address, now, interval int64) bool {
+// Stale is like Due, but does not start a new interval.
+func (t *pairTable) Stale(a, b vl1.Address, now, interval int64) bool {
 	set, tag := t.set(a, b)
 	_, _, due := set.find(tag, now, interval)
 	return due
 }
 
 // set returns the set of the pair and its tag, which is never 0.
-func (t *PairTable) set(a, b vl1.Address) (*pairSet, uint32) {
+func (t *pairTable) set(a, b vl1.Address) (*pairSet, uint32) {
 	h := maphash.Comparable(t.seed, [2]vl1.Address{min(a, b), max(a, b)})
 	return &t.sets[h>>t.shift], uint32(h) | 1
 }
@@ -232,9 +232,9 @@ func (s *pairSet) find(tag uint32, now, interval int64) (slot int, word uint64, 
 	return slot, word, true
 }
 
-// ReplayWindow remembers the last 64 packet IDs of one peer. It is not safe for concurrent use. The zero value is empty, and grows to at
+// replayWindow remembers the last 64 packet IDs of one peer. It is not safe for concurrent use. The zero value is empty, and grows to at
 // most 256 bytes.
-type ReplayWindow struct {
+type replayWindow struct {
 	marks []uint32 // 32 bits of each ID's hash: one packet in 67 million is mistaken for a replay
 	next  uint8    // index of the oldest mark, once there are 64
 }
@@ -242,7 +242,7 @@ type ReplayWindow struct {
 const replayMarks = 64
 
 // Seen reports whether id is among the last 64 IDs, and adds it if not.
-func (r *ReplayWindow) Seen(id uint64) bool {
+func (r *replayWindow) Seen(id uint64) bool {
 	mark := uint32(id * 0x9e3779b97f4a7c15 >> 32)
 	if slices.Contains(r.marks, mark) {
 		return true

@@ -1,4 +1,4 @@
-package packetpath_test
+package packetpath
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"pgregory.net/rapid"
 )
@@ -42,7 +41,7 @@ func TestBucket(t *testing.T) {
 		{"less than nothing", -1, 10, []take{{0, 1, false}}},
 		{"a clock that is behind", 10, 1, []take{{1000, 1, true}, {500, 1, false}, {1099, 1, false}, {1100, 1, true}}},
 	} {
-		var b packetpath.Bucket
+		var b Bucket
 		for i, k := range c.takes {
 			if got := b.Take(limitStart+k.after, k.n, c.rate, c.burst); got != k.want {
 				t.Errorf("%s: take %d of %d after %d ms: %v, want %v", c.what, i, k.n, k.after, got, k.want)
@@ -54,7 +53,7 @@ func TestBucket(t *testing.T) {
 // A bucket behaves like one with a count of tokens and a time of the last refill.
 func TestBucketAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var b packetpath.Bucket
+		var b Bucket
 		rate := rapid.SampledFrom([]int64{1, 2, 5, 10, 100, 1000}).Draw(t, "rate") // divide 1000 ms: exact in both
 		burst := rapid.Int64Range(1, 50).Draw(t, "burst")
 		now, milli := limitStart, burst*1000 // thousandths of tokens
@@ -74,10 +73,10 @@ func TestBucketAgainstModel(t *testing.T) {
 	})
 }
 
-// However many goroutines take tokens at once, they get no more than the burst, and hardly less.
+// Concurrent goroutines together get at most the burst, and not much less.
 func TestBucketConcurrent(t *testing.T) {
 	const workers, each, burst = 4, 5000, 10_000
-	var b packetpath.Bucket
+	var b Bucket
 	var passed atomic.Int64
 	var wg sync.WaitGroup
 	for range workers {
@@ -108,10 +107,10 @@ func TestPrefixLimiter(t *testing.T) {
 		{"2001:db8:1::1", "2001:db8:2::1", false},
 		{"::1", "0.0.0.1", false},
 	} {
-		// Different prefixes may share a bucket, but not again and again with new seeds.
+		// Two prefixes may share a bucket with one seed, but not with every seed.
 		shared := 0
 		for range 5 {
-			l := packetpath.NewPrefixLimiter(1<<12, 1, 1)
+			l := NewPrefixLimiter(1<<12, 1, 1)
 			if !l.Take(netip.MustParseAddr(c.a), limitStart, 1) {
 				t.Fatalf("%s: refused at once", c.a)
 			}
@@ -124,13 +123,13 @@ func TestPrefixLimiter(t *testing.T) {
 		}
 	}
 	for _, slots := range []int{0, 1, 3} {
-		l := packetpath.NewPrefixLimiter(slots, 1, 1)
+		l := NewPrefixLimiter(slots, 1, 1)
 		l.Take(netip.Addr{}, limitStart, 1)
 	}
 }
 
 func TestEndpointLimiter(t *testing.T) {
-	l := packetpath.NewEndpointLimiter(1<<16, 1, 1)
+	l := newEndpointLimiter(1<<16, 1, 1)
 	refused := 0
 	for i := range uint16(100) {
 		for _, a := range []string{"192.0.2.1", "192.0.2.2", "2001:db8::1", "2001:db8::2"} {
@@ -149,7 +148,7 @@ func TestEndpointLimiter(t *testing.T) {
 
 func TestPairTable(t *testing.T) {
 	const interval = 30_000
-	tab := packetpath.NewPairTable(1 << 12)
+	tab := newPairTable(1 << 12)
 	due := func(a, b vl1.Address, after int64, want bool) {
 		t.Helper()
 		if got := tab.Stale(a, b, limitStart+after, interval); got != want {
@@ -174,12 +173,12 @@ func TestPairTable(t *testing.T) {
 	due(7, 7, 1, false)
 }
 
-// With few pairs, the table forgets none. With many, there are only more introductions. A pair that was just due is due again only after
-// eight others came to its set.
+// With few pairs, the table forgets none. With many, the only effect is more introductions. A pair is due early only after eight others
+// entered its set.
 func TestPairTableUnderPressure(t *testing.T) {
 	const slots, interval = 1 << 10, 30_000
 	for _, c := range []struct{ pairs, mayForget int }{{slots / 4, 3}, {slots * 4, slots * 4}} {
-		tab := packetpath.NewPairTable(slots)
+		tab := newPairTable(slots)
 		missed, again := 0, 0
 		for i := range c.pairs {
 			a, b := vl1.Address(i+1), vl1.Address(1<<39+i)
@@ -206,7 +205,7 @@ func TestPairTableUnderPressure(t *testing.T) {
 
 func TestPairTableConcurrent(t *testing.T) {
 	const pairs, rounds, interval = 200, 20, 1000
-	tab := packetpath.NewPairTable(1 << 14)
+	tab := newPairTable(1 << 14)
 	var due atomic.Int64
 	var wg sync.WaitGroup
 	for w := range 4 {
@@ -234,7 +233,7 @@ func TestPairTableConcurrent(t *testing.T) {
 
 func TestReplayWindow(t *testing.T) {
 	for _, step := range []uint64{1, 1 << 32, 0x9e3779b97f4a7c15} {
-		var r packetpath.ReplayWindow
+		var r replayWindow
 		for i := range uint64(1000) {
 			if r.Seen(i * step) {
 				t.Fatalf("step %x: ID %d is new", step, i)
@@ -253,11 +252,11 @@ func TestReplayWindow(t *testing.T) {
 
 func TestLimitsDoNotAllocate(t *testing.T) {
 	var (
-		bucket   packetpath.Bucket
-		window   packetpath.ReplayWindow
-		prefix   = packetpath.NewPrefixLimiter(1<<10, 10, 10)
-		endpoint = packetpath.NewEndpointLimiter(1<<10, 10, 10)
-		pair     = packetpath.NewPairTable(1 << 10)
+		bucket   Bucket
+		window   replayWindow
+		prefix   = NewPrefixLimiter(1<<10, 10, 10)
+		endpoint = newEndpointLimiter(1<<10, 10, 10)
+		pair     = newPairTable(1 << 10)
 		v4, v6   = netip.MustParseAddrPort("192.0.2.1:9"), netip.MustParseAddrPort("[2001:db8::1]:9")
 		now, id  = limitStart, uint64(0)
 	)
@@ -279,7 +278,7 @@ func TestLimitsDoNotAllocate(t *testing.T) {
 }
 
 func BenchmarkBucket(b *testing.B) {
-	var k packetpath.Bucket
+	var k Bucket
 	now := limitStart
 	b.ReportAllocs()
 	for b.Loop() {
@@ -289,7 +288,7 @@ func BenchmarkBucket(b *testing.B) {
 }
 
 func BenchmarkBucketShared(b *testing.B) {
-	var k packetpath.Bucket
+	var k Bucket
 	b.RunParallel(func(pb *testing.PB) {
 		for now := limitStart; pb.Next(); now++ {
 			k.Take(now, 1, 1e6, 1e6)
@@ -300,7 +299,7 @@ func BenchmarkBucketShared(b *testing.B) {
 func BenchmarkPrefixLimiter(b *testing.B) {
 	for _, a := range []string{"192.0.2.1", "2001:db8::1"} {
 		b.Run(a, func(b *testing.B) {
-			l, addr, now := packetpath.NewPrefixLimiter(1<<16, 1000, 10), netip.MustParseAddr(a), limitStart
+			l, addr, now := NewPrefixLimiter(1<<16, 1000, 10), netip.MustParseAddr(a), limitStart
 			b.ReportAllocs()
 			for b.Loop() {
 				now++
@@ -311,7 +310,7 @@ func BenchmarkPrefixLimiter(b *testing.B) {
 }
 
 func BenchmarkEndpointLimiter(b *testing.B) {
-	l, a, now := packetpath.NewEndpointLimiter(1<<16, 1000, 10), netip.MustParseAddrPort("[2001:db8::1]:9993"), limitStart
+	l, a, now := newEndpointLimiter(1<<16, 1000, 10), netip.MustParseAddrPort("[2001:db8::1]:9993"), limitStart
 	b.ReportAllocs()
 	for b.Loop() {
 		now++
@@ -322,7 +321,7 @@ func BenchmarkEndpointLimiter(b *testing.B) {
 func BenchmarkPairTable(b *testing.B) {
 	for _, pairs := range []uint64{1, 100_000} {
 		b.Run(fmt.Sprintf("pairs=%d", pairs), func(b *testing.B) {
-			tab := packetpath.NewPairTable(1 << 18)
+			tab := newPairTable(1 << 18)
 			b.ReportAllocs()
 			i := uint64(0)
 			for b.Loop() {
@@ -334,7 +333,7 @@ func BenchmarkPairTable(b *testing.B) {
 }
 
 func BenchmarkReplayWindow(b *testing.B) {
-	var r packetpath.ReplayWindow
+	var r replayWindow
 	b.ReportAllocs()
 	id := uint64(0)
 	for b.Loop() {

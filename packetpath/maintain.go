@@ -9,7 +9,7 @@ import (
 
 const (
 	maintainTick   = 100 * time.Millisecond
-	shardsPerTick  = 5                                     // all sessions have a visit every 256/5 ticks, about 5 s
+	shardsPerTick  = 5                                     // each session is visited every 256/5 ticks, about 5 s
 	visitEvery     = sessionShards*100/shardsPerTick + 100 // ms
 	sessionExpiry  = 3_600_000
 	gatherCleaning = 10_000
@@ -20,7 +20,7 @@ const (
 func (w *worker) maintain(ctx context.Context) {
 	tick := time.NewTicker(maintainTick)
 	defer tick.Stop()
-	shard, cleaned, greeted := 0, int64(0), int64(0)
+	shard, cleaned, announced := 0, int64(0), int64(0)
 	book := newRTTBook()
 	for {
 		select {
@@ -45,9 +45,9 @@ func (w *worker) maintain(ctx context.Context) {
 			w.forgetExpected()
 			w.forgetContacts()
 		}
-		if w.now-greeted > greetEvery {
-			greeted = w.now
-			w.greetRoots()
+		if w.now-announced > announceEvery {
+			announced = w.now
+			w.announceToRoots()
 		}
 		w.end()
 	}
@@ -59,7 +59,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.add(PathsEvicted, s.expire(w.now))
 	w.dropClosed(s)
 	w.rerouted(s, route)
-	if w.now-s.heard.Load() > sessionExpiry || w.disowned(s) {
+	if w.now-s.heard.Load() > sessionExpiry || w.addressTaken(s) {
 		w.root.sessions.remove(s)
 		w.root.access.forget(s)
 		w.revoke(s.id.Address)
@@ -73,7 +73,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 		return
 	}
 	w.keepWarm(s)
-	w.keepStanding(s)
+	w.keepStandbyOpen(s)
 	w.askStandby(s, book)
 	w.measure(s, book)
 	w.askProbe(s, book)
@@ -81,8 +81,8 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.consider(s)
 }
 
-// disowned reports whether the log gave the address to another identity. The first validated identity wins on all members.
-func (w *worker) disowned(s *session) bool {
+// addressTaken reports whether the log gave the address to another identity. The first validated identity wins on all members.
+func (w *worker) addressTaken(s *session) bool {
 	if w.now-s.checked.Load() < disownedEvery {
 		return false
 	}
@@ -91,10 +91,10 @@ func (w *worker) disowned(s *session) bool {
 	return w.root.view.Peer(s.id.Address, &rec) && rec.Key != s.id.Key
 }
 
-// keepWarm sends an ECHO if the path for relays was silent for long. Clients since 1.10.3 send something every 225 s, but many NATs close
-// after 30 s. The client must answer, because a NAT may count only packets from inside. The ECHO leaves one visit early, and once more at
-// the next visit, so that one lost packet does not close the NAT. A peer that does not answer gets no more of them until it sends
-// something. The path of the other address family stays open, too, if the log has it here, for introductions and handoffs.
+// keepWarm sends an ECHO if the relay path has been silent for long. Clients since 1.10.3 send something every 225 s, but many NATs close
+// after 30 s. The client must answer, because a NAT may count only outgoing packets. The ECHO is sent one visit early, and again at the
+// next visit, so that one lost packet does not close the NAT. A peer that does not answer gets no more ECHOs until it sends something. If
+// the other address family is attached here, its path is kept open too, for introductions and handoffs.
 func (w *worker) keepWarm(s *session) {
 	best := s.route(w.now)
 	if best == nil || w.root.keepWarm == 0 {
@@ -118,7 +118,7 @@ func (w *worker) cold(at *path) bool {
 	if missed == 1 {
 		pause = 0
 	}
-	return missed < keepWarmPatient && w.now-max(at.heard.Load(), at.echoed.Load()) >= pause
+	return missed < maxMissed && w.now-max(at.heard.Load(), at.echoed.Load()) >= pause
 }
 
 func (w *worker) warm(s *session, at *path) {
@@ -126,13 +126,13 @@ func (w *worker) warm(s *session, at *path) {
 		return // the peer would learn this path again
 	}
 	at.missed.Add(1)
-	if w.lacksProof(s) {
+	if w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 		return
 	}
 	w.inc(KeepWarmSent)
 	at.echoed.Store(w.now)
-	at.echoID.Store(w.seal(at.origin, s, w.question(s)))
+	at.echoID.Store(w.seal(at.origin, s, w.challengePacket(s)))
 }
 
 // attachedHere reports whether a family of the peer is attached to this member in the log.

@@ -22,7 +22,7 @@ func clientOf(i int) netip.AddrPort {
 func crowd(b *bench, n int) []udp.Message {
 	r, rng := b.w.root, rand.New(rand.NewPCG(1, 2))
 	r.limits.RelayFrom, r.limits.RelayTo = DefaultLimits().RelayFrom, DefaultLimits().RelayTo
-	r.sources = NewEndpointLimiter(prefixSlots, r.limits.RelayFrom, int(r.limits.RelayFrom))
+	r.sources = newEndpointLimiter(prefixSlots, r.limits.RelayFrom, int(r.limits.RelayFrom))
 	type peer struct {
 		addr vl1.Address
 		from origin
@@ -44,8 +44,8 @@ func crowd(b *bench, n int) []udp.Message {
 	return batch
 }
 
-// Relays between many peers, of which hardly any is in a cache, without the kernel: one packet at a time, as under a light load, and 32 at
-// a time.
+// Measures relays between many peers, almost none of which are in the CPU cache, without the kernel. It runs with one packet at a time, as
+// under a light load, and with 32.
 func BenchmarkRelayMany(b *testing.B) {
 	const peers = 200_000
 	l := newBench(b)
@@ -112,7 +112,7 @@ func greeters(tb testing.TB, b *bench, n, others int) []udp.Message {
 	return batch
 }
 
-// greet makes the worker handle a batch of HELLO.
+// greet makes the worker handle a batch of HELLOs.
 func (b *bench) contact(batch []udp.Message) {
 	b.w.prefetch(batch)
 	for i := range batch {
@@ -143,7 +143,8 @@ func TestHelloInClusterDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Keep-alive HELLO of the clients of a cluster, each once in two minutes. Hardly any session is in a cache. Without the kernel.
+// Measures keep-alive HELLOs in a cluster, without the kernel. Each client sends one every two minutes, so almost no session is in the CPU
+// cache.
 func BenchmarkHelloMany(b *testing.B) {
 	l := newBench(b)
 	w := l.w
@@ -185,7 +186,7 @@ func BenchmarkVisit(b *testing.B) {
 
 // The cost of a run of the garbage collector per session.
 func BenchmarkCollect(b *testing.B) {
-	const peers = 900_000 // of the million that a member takes
+	const peers = 900_000 // a member accepts a million
 	l := newBench(b)
 	crowd(l, peers)
 	b.ReportAllocs()

@@ -14,14 +14,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// This member measures round trips with the ECHO that it sends anyway, to confirm paths and to keep them open. Peers that need neither get
-// one ECHO now and then. The maintenance loop collects the samples by network area, and proposes rows
-// for the log where the values changed.
+// This member measures round trips with the ECHOs that it sends anyway, to confirm paths and to keep them open. Other peers get an extra
+// ECHO now and then. The maintenance loop collects the samples by network area, and proposes the values that changed to the log.
 const (
 	rttQueue     = 4096           // samples that wait for the maintenance loop
-	rttAreas     = 32_768         // areas in the book; the one without a sample for longest is replaced
+	rttAreas     = 32_768         // areas in the book; a new one replaces one with old samples
 	rttEvery     = 600_000        // ms without an ECHO after which a peer gets one
-	rttPerTick   = 10             // such ECHO per tick of the maintenance loop: 100 a second
+	rttPerTick   = 10             // extra ECHOs per tick of the maintenance loop: 100 a second
 	rttOffer     = 10_000         // ms between two proposals to the log
 	rttBatch     = 200            // rows in one proposal
 	rttLeast     = 3              // samples of an area before it gets a row
@@ -29,7 +28,7 @@ const (
 	rttTooLong   = 10_000         // ms: a longer round trip means that the client was asleep
 	rttGain      = 8              // the weight of a new sample is 1/8
 	rttNewsLeast = 5_000          // µs: the log ignores smaller changes
-	rttFading    = 24 * 3_600_000 // ms without a sample after which old samples count no more
+	rttFading    = 24 * 3_600_000 // ms without a sample after which the old samples are discarded
 )
 
 // rttSample is one round trip.
@@ -52,7 +51,7 @@ func (w *worker) measured(addr netip.Addr, ms int64) {
 type rttBook struct {
 	areas    map[geo.Area]*rttEntry
 	offered  int64            // ms
-	echoes   int              // ECHO that may be sent in this tick
+	echoes   int              // ECHOs that may be sent in this tick
 	probes   int              // probes that may be requested in this tick
 	planets  int              // planets that may be sent without a HELLO in this tick
 	standbys int              // messages to standbys that may be sent in this tick
@@ -122,8 +121,8 @@ func (e *rttEntry) add(rtt, now int64) {
 	e.dev += (max(off, -off) - e.dev) / gain
 }
 
-// news reports whether an entry differs enough from the row in the log: by a fifth and 5 ms, with a deviation that doubled or fell to a
-// quarter, or if the row has reached half its lifetime.
+// news reports whether an entry should replace the row in the log. It should if the round trip changed by a fifth and by 5 ms, if the
+// deviation doubled or fell to a quarter, or if the row has reached half its lifetime.
 func (e *rttEntry) news(r *geo.RTT, ageSeconds, now uint32) bool {
 	off := e.rtt - int64(r.Micros)
 	off = max(off, -off)
@@ -183,8 +182,8 @@ func rowOf(state *fsm.State, a geo.Area, member table.MemberID) (geo.RTT, bool) 
 	return rows[i], true
 }
 
-// measure sends an ECHO to a peer that had none for long. With hops 1 the peer does not learn a path from it, because another member may
-// serve the peer.
+// measure sends an ECHO to a peer that has had none for long. The peer must not learn a path from it, because another member may serve the
+// peer.
 func (w *worker) measure(s *session, b *rttBook) {
 	if b.echoes == 0 || !w.root.view.State().Settings.Steering.Measured {
 		return
@@ -200,7 +199,7 @@ func (w *worker) measure(s *session, b *rttBook) {
 
 // echoAsRelayed sends an ECHO with hops 1, from which the peer does not learn a path.
 func (w *worker) echoAsRelayed(s *session, at *path) {
-	p := w.question(s)
+	p := w.challengePacket(s)
 	p.SetHops(1)
 	at.echoed.Store(w.now)
 	at.echoID.Store(w.seal(at.origin, s, p))
@@ -226,7 +225,7 @@ const (
 	probesAtOnce   = 64      // peers that this member expects at a time
 	probeTime      = 5_000   // ms for which it expects a peer
 	probeSamples   = rttLeast
-	probeEchoes    = 2 * probeSamples // ECHO to one peer at most
+	probeEchoes    = 2 * probeSamples // most ECHOs to one peer
 )
 
 // probed is an area and the member that measured it.
@@ -235,14 +234,14 @@ type probed struct {
 	member table.MemberID
 }
 
-// expected is a peer that this member measures for another one. The receiver replaces the map of them and never changes it, so workers read
+// expected is a peer that this member measures for another member. The [Receiver] copies the map of them for each change, so workers read
 // it without a lock.
 type expected struct {
 	until  int64 // ms
 	sent   atomic.Int64
 	id     atomic.Uint64 // of the last ECHO
 	left   atomic.Int32  // samples still needed
-	echoes atomic.Int32  // ECHO that may still be sent
+	echoes atomic.Int32  // ECHOs that may still be sent
 }
 
 // askProbe requests a probe of a peer by another member, if the result could change a decision.

@@ -223,7 +223,7 @@ type GroupTable struct {
 type groupShard struct {
 	mu       sync.Mutex             // guards the following
 	groups   map[vl1.Group]*group   // none is empty
-	at       map[subscription]int32 // where in its group's members a peer is
+	at       map[subscription]int32 // index of the peer in the members of its group
 	networks map[uint64]int32       // subscriptions in a network
 	_        [64 - 8 - 3*8]byte     // a cache line per shard
 }
@@ -284,7 +284,7 @@ func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
 	return true
 }
 
-// admit checks the limits for one more subscription, and counts it where all shards count together. It is called with s locked.
+// admit checks the limits for one more subscription, and adds it to the counts that all shards share. It is called with s locked.
 func (t *GroupTable) admit(s *groupShard, peer vl1.Address, network uint64) bool {
 	if int(s.networks[network]) >= t.limits.PerNetwork {
 		return false
@@ -304,9 +304,8 @@ func (t *GroupTable) admit(s *groupShard, peer vl1.Address, network uint64) bool
 	return true
 }
 
-// Gather picks up to limit members of g at random, without the asker. rnd is the randomness: every set of that size is equally likely, in no
-// particular order. total is the number of all members, the asker included if it is one. The members overwrite out from its start;
-// Gather does not allocate if they fit.
+// Gather picks up to limit members of g at random, excluding the asker. rnd seeds the choice; every set of that size is equally likely.
+// total counts all members, including the asker. The result overwrites out, and needs no allocation if it fits.
 func (t *GroupTable) Gather(g vl1.Group, asker vl1.Address, limit int, now int64, rnd uint64, out []vl1.Address) (
 	total int, members []vl1.Address,
 ) {

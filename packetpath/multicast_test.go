@@ -112,7 +112,7 @@ func TestBounds(t *testing.T) {
 	like(1, 1, 1, true)
 	like(1, 1, 2, true)
 	like(1, 2, 1, true)
-	like(1, 3, 1, false) // the fourth group of a peer, in whatever network
+	like(1, 3, 1, false) // the fourth group of a peer, across networks
 	like(2, 1, 1, true)
 	like(2, 1, 2, true)
 	like(2, 1, 3, true)

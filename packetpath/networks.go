@@ -22,7 +22,7 @@ type NetworkController interface {
 // SetController makes the root a controller of networks. Call it before [Root.Run], which runs the controller, too.
 func (r *Root) SetController(c NetworkController) { r.controller = c }
 
-// NetworkRequest is an authentic request for the configuration of a network, in memory of its own.
+// NetworkRequest is an authentic request for the configuration of a network. It shares no memory with the packet.
 type NetworkRequest struct {
 	vl2.Request
 	Device vl1.Identity
@@ -37,7 +37,7 @@ type NetworkRequest struct {
 	budget  int // bytes that may go back to from
 }
 
-// One endpoint may send so many requests a second. A device asks for each of its networks at once, after that once a minute.
+// The limit of requests per second from one endpoint. A device asks for all its networks at once, and then once a minute.
 const (
 	configRate  = 20
 	configBurst = 200
@@ -68,8 +68,7 @@ func (w *worker) ask(p vl1.Packet, q *NetworkRequest) {
 	w.root.controller.Asked(q)
 }
 
-// Messenger sends packets of controllers and services to devices. It belongs to one goroutine. What it sends leaves
-// with Flush at the latest.
+// Messenger sends packets of controllers and services to devices. It belongs to one goroutine. Packets may be buffered until Flush.
 type Messenger struct {
 	w      *worker
 	agreed map[vl1.Address]*contact // see agree
@@ -78,7 +77,7 @@ type Messenger struct {
 // NewMessenger returns a messenger.
 func (r *Root) NewMessenger() *Messenger { return &Messenger{w: r.newWorker(0)} }
 
-// Flush sends what waits.
+// Flush sends the buffered packets.
 func (m *Messenger) Flush() { m.w.end() }
 
 // Answer sends an OK with a payload to the device that asked. It returns false if no confirmed path leads there.
@@ -128,11 +127,12 @@ func (r *Root) Reaches(device vl1.Address) bool {
 	return s != nil && s.route(r.clock()) != nil
 }
 
-// showEvery is the pause, in ms, between two NETWORK_CREDENTIALS. Devices read one a second of a sender, for all networks together, and drop the others.
+// showEvery is the time, in ms, between two NETWORK_CREDENTIALS. A device accepts one a second from each sender, for all networks together,
+// and drops the others.
 const showEvery = 1100
 
-// Shown reports whether a device got credentials or revocations from the root a moment ago, so that it would not read more. Any goroutine may
-// call it.
+// Shown reports whether a device got credentials or revocations from the root so recently that it would drop more. Any goroutine may call
+// it.
 func (r *Root) Shown(device vl1.Address) bool {
 	s := r.sessions.get(device)
 	return s != nil && s.shown(r.clock())
@@ -148,7 +148,7 @@ func (m *Messenger) Ask(device vl1.Address) {
 	m.w.begin()
 	if s := m.w.root.sessions.get(device); s != nil {
 		if at := s.route(m.w.now); at != nil {
-			m.w.askAgain(s, at)
+			m.w.repeatChallenge(s, at)
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 	if c == nil || w.root.fenced.Load() {
 		return false
 	}
-	w.free(c, at)
+	w.dropOldPath(c, at)
 	w.sealHosted(c, s, at.origin, packet())
 	return true
 }

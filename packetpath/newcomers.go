@@ -25,10 +25,10 @@ const (
 	collisionEvery = 60_000 // ms between two collision errors for one address
 )
 
-// offload queues a packet from a peer without a session. If one of the workers of the queues gets here, it could not admit the peer, and
-// drops the packet.
+// offload queues a packet from a peer without a session. A queue worker drops the packet instead, because it already failed to admit the
+// peer.
 func (w *worker) offload(p vl1.Packet, from origin) {
-	if w.engine {
+	if w.queued {
 		w.inc(UnknownPeer)
 		return
 	}
@@ -82,7 +82,7 @@ func (w *worker) queue(q chan<- job, p vl1.Packet, from origin, queued, dropped 
 
 // serveQueue handles the packets of a queue until ctx ends.
 func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
-	w.engine = true
+	w.queued = true
 	for {
 		select {
 		case <-ctx.Done():
@@ -192,8 +192,8 @@ func (w *worker) validate(id *vl1.Identity) bool {
 	return true
 }
 
-// refuseCollision sends the error that makes a client discard its identity, because another peer has its address. So both identities must
-// be valid, and the client must have proved that it owns its own.
+// refuseCollision sends the error that makes a client discard its identity, because another peer has its address. Call it only if both
+// identities are valid, and the client has proved that it owns its identity.
 func (w *worker) refuseCollision(id vl1.Identity, key *vl1.Key, helloID uint64, from origin) {
 	r := w.root
 	if !r.pairs.Due(id.Address, r.self.Address, w.now, collisionEvery) {

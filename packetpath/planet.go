@@ -15,11 +15,11 @@ import (
 const (
 	maxWorlds      = vl1.MaxPacket - 128 // bytes in one OK(HELLO)
 	lateWorldsMax  = 10_000              // ms for which a HELLO may wait for the worlds that its sender needs
-	nudgeEvery     = 60_000              // ms between two RENDEZVOUS that make a client send an ECHO
+	nudgeEvery     = 60_000              // ms between two calls of nudge for one client
 	planetsPerTick = 100                 // sent per tick of the maintenance loop: 1,000 a second
 )
 
-// worldsFor returns the worlds of which the sender of h has an older version, or nil. It may allocate, because that is rare.
+// worldsFor returns the worlds that are newer than those in a HELLO, or nil. It may allocate, because that is rare.
 func (w *worker) worldsFor(s *session, h *vl1.Hello, state *fsm.State) []byte {
 	var worlds []byte
 	p := state.Planet
@@ -59,7 +59,7 @@ func (w *worker) sendWorlds(s *session, at *path, request uint64, worlds []byte)
 	p := vl1.AppendOKHello(w.packet(s.id.Address, vl1.VerbOK), request, &ok)
 	p.SetHops(1) // with hops 0, the client would compute a latency from the time of the request
 	w.answer(at.origin, s, p)
-	if w.lacksProof(s) {
+	if w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}
 }
@@ -102,15 +102,15 @@ func (w *worker) nudge(s *session, at *path, b *rttBook) {
 	}
 }
 
-// lacksProof reports whether a client was sent a planet, and has not shown yet that it has it.
-func (w *worker) lacksProof(s *session) bool {
+// planetUnconfirmed reports whether a client was sent a planet, and has not shown yet that it has it.
+func (w *worker) planetUnconfirmed(s *session) bool {
 	p := w.root.view.State().Planet
 	return p != nil && s.worlds.Load() != 0 && s.planet.Load() < p.World.Timestamp
 }
 
 // askPlanet sends a HELLO, which the client answers with its planet.
 func (w *worker) askPlanet(s *session, at *path) {
-	if w.moving || !s.away(at.addr.Addr(), w.now) {
+	if w.manager || !s.away(at.addr.Addr(), w.now) {
 		w.challengeWithHello(s, at)
 	}
 }
@@ -123,7 +123,7 @@ func (w *worker) challengeWithHello(s *session, at *path) {
 	w.inc(Challenges)
 }
 
-// sendHello sends a HELLO as another client would, and returns the packet ID. Clients of all versions answer it, without a limit. The
+// sendHello sends a HELLO as another client would, and returns the packet ID. Clients of all versions answer it, without a rate limit. The
 // answer has their version, and their planet if it is newer than the one in s.
 func (w *worker) sendHello(to origin, s *session) uint64 {
 	r := w.root

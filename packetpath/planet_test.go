@@ -84,7 +84,7 @@ func TestNewPlanetReachesAClientWithinSeconds(t *testing.T) {
 	})
 }
 
-// A client of before a restart has sent no request to this root yet. So it gets a packet that makes it send one.
+// After a restart, a client has sent no request to the root yet. So it gets a packet that makes it send one.
 func TestNewPlanetReachesAClientThatOnlyAnswers(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.publish(1000)

@@ -9,15 +9,14 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// A member can serve clients on several UDP ports, because some networks let only a few through. A client that came by one port may not reach
-// the others. So every packet that names an endpoint of a member to a client names the port by which the client came here, if that member has
-// it.
+// A member can serve clients on several UDP ports, because some networks allow only a few. A client that reaches one port may not reach the
+// others. So when a packet gives a client the endpoint of a member, it uses the client's current port if that member has it.
 //
-// The log does not have this port. When a member fails, its clients get a redirect to all ports of their new member at once. They send a HELLO
-// to each, and the new member then keeps them on the port through which one arrived.
+// The log does not store the client's port. When a member fails, its clients get a redirect to all ports of their new member at once. They
+// send a HELLO to each, and the new member keeps them on a port where one arrived.
 
-// arrivedBy returns the port to which the peer sends on a path: the one in its last HELLO, because a router may have translated it, or the one
-// of the socket.
+// arrivedBy returns the port to which the peer sends on a path. The port in its last HELLO has priority over that of the socket, because a
+// router may translate it.
 func (r *Root) arrivedBy(at *path) uint16 {
 	if port := at.sentTo.Load(); port != 0 {
 		return uint16(port)
@@ -28,8 +27,8 @@ func (r *Root) arrivedBy(at *path) uint16 {
 	return r.sockets.listeners[at.port].addr.Port()
 }
 
-// endpointFor returns the endpoint of a member for a client that came by a port. It has that port if the member does, and other members reach
-// it there.
+// endpointFor returns the endpoint of a member for a client that uses a port. The endpoint has the same port if the member listens there
+// and other members reach it.
 func endpointFor(state *fsm.State, id table.MemberID, v6 bool, port uint16) (netip.AddrPort, bool) {
 	m, ok := state.Member(id)
 	if !ok {
@@ -53,15 +52,15 @@ func answers(state *fsm.State, m *fsm.Member, ep netip.AddrPort) bool {
 	return i < 0 || asked>>i&1 == 0 || answered>>i&1 != 0
 }
 
-// allPorts returns the endpoints of a member for a client whose port is unknown. The first endpoint of the member is the last one here, because
-// clients keep the last one if they reach all.
+// allPorts returns the endpoints of a member for a client whose port is unknown. The member's first endpoint comes last, because a client
+// that reaches all of them keeps the last one.
 func allPorts(state *fsm.State, m *fsm.Member, v6 bool) iter.Seq[netip.AddrPort] {
 	return func(yield func(netip.AddrPort) bool) {
 		first, ok := state.PublishedEndpoint(m, v6)
 		if !ok {
 			return
 		}
-		left := mostPorts - 1
+		left := maxPorts - 1
 		for _, ep := range m.Endpoints {
 			if left > 0 && ep != first && ep.Addr() == first.Addr() && answers(state, m, ep) {
 				left--
@@ -74,11 +73,11 @@ func allPorts(state *fsm.State, m *fsm.Member, v6 bool) iter.Seq[netip.AddrPort]
 	}
 }
 
-// mostPorts is the number of ports in one redirect and family. The client sends a HELLO to each, from all of its sockets.
-const mostPorts = 3
+// maxPorts is the number of ports in one redirect and family. The client sends a HELLO to each, from all of its sockets.
+const maxPorts = 3
 
-// portFits reports whether another member can take a peer of this one. The peer may have come by a further port because its network blocks the
-// first one. If the other member does not have that port, the peer stays, unless this member drains.
+// portFits reports whether another member has the port that a peer needs. The peer may use an extra port because its network blocks the
+// first one. If the other member lacks that port, the peer stays, unless this member drains.
 func (w *worker) portFits(state *fsm.State, at *path, to table.MemberID) bool {
 	self, ok := state.Member(w.root.member)
 	if at == nil || !ok || self.Draining() {
@@ -89,7 +88,7 @@ func (w *worker) portFits(state *fsm.State, at *path, to table.MemberID) bool {
 		return true
 	}
 	if _, ok := state.PublishedPort(self, v6, port); !ok {
-		return true // the port says nothing, because the log does not have it
+		return true // the port is not one of this member's endpoints in the log
 	}
 	if _, ok := state.Member(to); !ok {
 		return true

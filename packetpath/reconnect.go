@@ -27,16 +27,16 @@ import (
 // Each of these peers gets a prepared session, in a table of its own. The first packet with a valid MAC turns it into a regular session. So
 // the answer of a peer needs no second key agreement.
 //
-// The identities of a zerotier-one are used before they are validated, because its clients must not wait for that. They enter the log only
-// after the validation, so a damaged file cannot take an address from its owner.
+// Identities from a zerotier-one are used before they are validated, so that its clients need not wait. They enter the log only after
+// validation, so a damaged file cannot take an address from its owner.
 const (
-	reconnectTick  = 50 * time.Millisecond
-	reconnectRate  = 5_000   // peers contacted per second; each needs a key agreement
-	reconnectFor   = 240_000 // ms after which all clients have sent something by themselves
-	attemptEvery   = 1_000   // ms between two HELLO to a peer
-	maxAttempts    = 3       // HELLO to one peer
-	mostKnownPaths = 8       // endpoints of a [KnownPeer] that get a HELLO
-	validateTick   = 200 * time.Millisecond
+	reconnectTick = 50 * time.Millisecond
+	reconnectRate = 5_000   // peers contacted per second; each needs a key agreement
+	reconnectFor  = 240_000 // ms after which all clients have sent something by themselves
+	attemptEvery  = 1_000   // ms between two HELLOs to a peer
+	maxAttempts   = 3       // HELLOs to one peer
+	maxKnownPaths = 8       // endpoints of a [KnownPeer] that get a HELLO
+	validateTick  = 200 * time.Millisecond
 )
 
 // KnownPeer is a peer of the root that this one replaces.
@@ -115,9 +115,8 @@ type formerPeer struct {
 	seen    uint32 // as in [table.Record]
 }
 
-// Reconnect contacts the peers that this member served before it started. It returns when those that answer are served, and the log has
-// them, or when ctx ends, with its error.
-// It returns how many have answered. Call it once, when the log shows this member as up.
+// Reconnect contacts the peers that this member served before it started, and returns how many answered. It returns when those peers are
+// served and in the log, or with an error when ctx ends. Call it once, when the log shows this member as up.
 func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, err error) {
 	c := &reconnector{w: r.newWorker(0), prepared: newSessionTable(math.MaxInt), known: known}
 	r.prepared.Store(c.prepared)
@@ -150,7 +149,7 @@ func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, 
 	return c.answered, nil
 }
 
-// contact sends the HELLO that are due: repeated ones before first ones.
+// contact sends the HELLOs that are due, retries first.
 func (c *reconnector) contact() {
 	perTick := reconnectRate * reconnectTick.Seconds()
 	c.budget = min(c.budget+perTick, 2*perTick)
@@ -170,9 +169,9 @@ func (c *reconnector) contact() {
 		p := &c.known[0]
 		var rec table.Record
 		if c.w.root.view.Peer(p.Identity.Address, &rec) && (rec.V4.IsValid() || rec.V6.IsValid()) {
-			continue // the record in the log is newer; one without an endpoint only says that the peer exists
+			continue // the record in the log is newer; a record without an endpoint does not count
 		}
-		if s := c.prepare(p.Identity, p.Endpoints[:min(len(p.Endpoints), mostKnownPaths)]...); s != nil {
+		if s := c.prepare(p.Identity, p.Endpoints[:min(len(p.Endpoints), maxKnownPaths)]...); s != nil {
 			s.assumed.Store(true)
 			if p.Protocol != 0 {
 				s.version.Store(packVersion(p.Protocol, p.Major, p.Minor, p.Revision))
@@ -239,8 +238,8 @@ func (r *Root) preparedFor(a vl1.Address) *session {
 	return nil
 }
 
-// welcome turns a prepared session into a regular one, after a packet with a valid MAC. It returns nil if that fails.
-func (w *worker) welcome(s *session, from origin) *session {
+// activate turns a prepared session into a regular one, after a packet with a valid MAC. It returns nil if that fails.
+func (w *worker) activate(s *session, from origin) *session {
 	r := w.root
 	if t := r.prepared.Load(); t == nil || !t.remove(s) {
 		return r.sessions.get(s.id.Address) // another worker was faster

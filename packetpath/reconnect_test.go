@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// restart stops the member and starts it again in a new epoch. It then contacts the peers of before.
+// restart stops the member and starts it again in a new epoch. The member then contacts its former peers.
 func (n *node) restart(known ...packetpath.KnownPeer) {
 	n.Helper()
 	n.stop()

@@ -19,7 +19,7 @@ func (w *worker) relayHead(p vl1.Packet, from origin) {
 	first, mark := p.Hops() == 0, w.mark(p.Dest())
 	switch s := w.relay(p, headHops, from); {
 	case s == nil || !first:
-	case w.strangers(p.Source(), s.id.Address):
+	case w.introductionDue(p.Source(), s.id.Address):
 		w.introduce(p.Source(), s, from)
 	case w.root.lane != nil:
 		w.express(p, s, from, mark)
@@ -34,7 +34,7 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 		w.inc(RelayHopLimit)
 		return nil
 	}
-	if w.guard != nil && w.bars(b, hopByte, from) {
+	if w.guard != nil && w.blocksRelay(b, hopByte, from) {
 		return nil
 	}
 	dest := vl1.AddressFrom(b[8:])
@@ -87,7 +87,7 @@ func (w *worker) relayAcross(dest vl1.Address, to table.MemberID, b []byte, hopB
 		w.inc(RelayLimited)
 		return
 	}
-	if w.handOver(to, dest, b) && hopByte == headHops && b[hopByte]&7 == 0 && w.strangers(vl1.Packet(b).Source(), dest) {
+	if w.handOver(to, dest, b) && hopByte == headHops && b[hopByte]&7 == 0 && w.introductionDue(vl1.Packet(b).Source(), dest) {
 		w.introduceAcross(vl1.Packet(b).Source(), dest, to, from)
 	}
 }
@@ -131,8 +131,8 @@ func (w *worker) introduce(source vl1.Address, d *session, from origin) {
 	}
 }
 
-// strangers reports whether the introduction of two peers is due.
-func (w *worker) strangers(source, dest vl1.Address) bool {
+// introductionDue reports whether the introduction of two peers is due.
+func (w *worker) introductionDue(source, dest vl1.Address) bool {
 	interval := w.root.limits.IntroductionInterval.Milliseconds()
 	return interval != 0 && w.root.pairs.Stale(source, dest, w.now, interval)
 }
@@ -151,7 +151,7 @@ func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 		return nil
 	}
 	at.kept.Store(w.now)
-	if !s.meets.Take(w.now, 1, r.limits.IntroductionRate, r.limits.IntroductionBurst) {
+	if !s.introductions.Take(w.now, 1, r.limits.IntroductionRate, r.limits.IntroductionBurst) {
 		w.inc(IntroductionsLimited)
 		return nil
 	}
@@ -181,10 +181,9 @@ func (w *worker) rendezvous(to *session, at *path, about vl1.Address, where neti
 	w.seal(at.origin, to, p)
 }
 
-// LinkSender sends packets and short messages to other members. One goroutine owns it. All of them leave with Flush at the latest, and may
-// get lost.
+// LinkSender sends packets and short messages to other members. One goroutine owns it. They may be buffered until Flush, and may get lost.
 type LinkSender interface {
-	// Send sends a datagram for a peer of that member. It keeps nothing of it.
+	// Send sends a datagram for a peer of that member. It does not retain the datagram.
 	Send(member uint16, peer uint64, datagram []byte) error
 	// Notify sends a message of one of the kinds below.
 	Notify(member uint16, kind byte, body []byte) error
@@ -262,8 +261,8 @@ func (c *Receiver) End() {
 	c.mu.Unlock()
 }
 
-// Deliver sends a datagram to a peer that is attached here; what is for peer 0 goes to the services. It never forwards it to a third member. The relay counts as one hop, and it is
-// counted here.
+// Deliver sends a datagram to a peer that is attached here, and counts the hop. It never forwards it to a third member. Datagrams for peer
+// 0 go to the services.
 func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	w := c.w
 	w.inc(LinkReceived)
@@ -346,7 +345,7 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 	case kindProbeReady:
 		w.readyAtMember(from, f)
 	case kindStandby:
-		w.standForMember(from, f)
+		w.becomeStandby(from, f)
 	}
 }
 

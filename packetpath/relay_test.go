@@ -459,7 +459,7 @@ func TestMulticastAcrossMembers(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		// Each group has two homes, whatever member its subscribers are attached to.
+		// Each group has two homes, which do not depend on where its subscribers are attached.
 		for i, n := range l.nodes {
 			if held := n.root.Stats().Groups.Pairs; held == 0 || held == groups*5 {
 				t.Errorf("member %d holds %d of %d subscriptions", i+1, held, groups*5)

@@ -17,7 +17,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Sink takes what this member learned about peers. Offer must not block and must not keep the slice.
+// Sink takes what this member learned about peers. Offer must not block or retain the slice.
 type Sink interface {
 	Offer(sightings []fsm.Sighting)
 }
@@ -28,7 +28,7 @@ type Version struct {
 	Revision     uint16
 }
 
-// Options of a Root. Link, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
+// Options configure a Root. Link, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
 type Options struct {
 	Sockets  *Sockets
 	Member   table.MemberID    // ID of this member in the log
@@ -85,7 +85,7 @@ type Root struct {
 	steer    Steer
 	hints    chan *session // to the handoff manager: peers that another member should serve; nil: there is no manager
 	arrivals chan *session // to the handoff manager: peers that arrive or have arrived
-	stir     chan struct{} // wakes the handoff manager; holds one
+	wake     chan struct{} // wakes the handoff manager; holds one
 
 	started   time.Time
 	startedMS int64
@@ -96,12 +96,12 @@ type Root struct {
 	prepared  atomic.Pointer[sessionTable] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
 	queues    queues
 	access    access
-	pairs     *PairTable
+	pairs     *pairTable
 	newPeers  *PrefixLimiter
 	rekeys    *PrefixLimiter
 	fragments *PrefixLimiter
-	sources   *EndpointLimiter
-	configs   *EndpointLimiter // requests for configurations of networks
+	sources   *endpointLimiter
+	configs   *endpointLimiter // requests for configurations of networks
 
 	counting sync.Mutex // guards counters: the slice, not its elements
 	counters []*counters
@@ -122,17 +122,17 @@ func New(o Options) *Root {
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
 		samples:   make(chan rttSample, rttQueue),
-		pairs:     NewPairTable(pairSlots),
+		pairs:     newPairTable(pairSlots),
 		newPeers:  NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
 		rekeys:    NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
 		fragments: NewPrefixLimiter(prefixSlots, fragmentRate, fragmentBurst),
-		sources:   NewEndpointLimiter(prefixSlots, o.Limits.RelayFrom, int(o.Limits.RelayFrom)),
-		configs:   NewEndpointLimiter(prefixSlots, configRate, configBurst),
+		sources:   newEndpointLimiter(prefixSlots, o.Limits.RelayFrom, int(o.Limits.RelayFrom)),
+		configs:   newEndpointLimiter(prefixSlots, configRate, configBurst),
 		assembler: vl1.NewAssembler(assemblies, perSource),
 		moons:     make(map[uint64]Moon, len(o.Moons)),
 	}
 	if o.Handoffs != nil && o.Link != nil {
-		r.hints, r.arrivals, r.stir = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
+		r.hints, r.arrivals, r.wake = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
 	}
 	for _, m := range o.Moons {
 		r.moons[m.ID] = m
@@ -144,7 +144,7 @@ const (
 	pairSlots     = 1 << 18 // pairs of peers with relayed packets at a time: 2 MiB
 	prefixSlots   = 1 << 16
 	assemblies    = 256 // packets to the root whose fragments arrive at a time
-	perSource     = 32  // of these from one IP address, which may be the NAT of an office
+	perSource     = 32  // assemblies from one IP address, which may be the NAT of an office
 	fragmentRate  = 200 // fragments to the root per second and prefix
 	fragmentBurst = 1000
 )
@@ -203,7 +203,7 @@ func (r *Root) Run(ctx context.Context) error {
 	}()
 
 	<-ctx.Done()
-	<-served              // the services still send what resets connections
+	<-served              // the services reset their connections first
 	_ = r.sockets.Close() // ends the readers
 	if r.tcp != nil {
 		_ = r.tcp.Close()
@@ -234,7 +234,7 @@ func (r *Root) portFor(to netip.AddrPort) (int32, bool) {
 	return 0, false
 }
 
-// portsFor returns all of them. The NAT of a client lets in only packets from the one to which the client sends.
+// portsFor returns all such listen addresses. The NAT of a client admits packets only from the one that the client sends to.
 func (r *Root) portsFor(to netip.AddrPort) iter.Seq[int32] {
 	return func(yield func(int32) bool) {
 		for i, l := range r.sockets.listeners {

@@ -11,11 +11,11 @@ import (
 
 // Timers of paths, in milliseconds.
 const (
-	pathExpiry      = 500_000 // silence after which relays stop using a path; clients since 1.10.3 send something every 225 s, so this is a little more than twice that
-	pathStale       = 20_000  // silence after which relays move to another confirmed path with a recent packet
-	challengeEvery  = 2_000   // between two challenges of one path
-	maxPaths        = 12      // per peer: three sockets, two families, two addresses of this member
-	keepWarmPatient = 4       // unanswered ECHO after which a path gets no more of them
+	pathExpiry     = 500_000 // silence after which relays stop using a path: a little more than two keep-alives of 225 s
+	pathStale      = 20_000  // silence after which relays move to another confirmed path with a recent packet
+	challengeEvery = 2_000   // between two challenges of one path
+	maxPaths       = 12      // per peer: three sockets, two families, two addresses of this member
+	maxMissed      = 4       // unanswered ECHOs after which a path gets no more
 )
 
 // origin is where a datagram came from, and how to answer.
@@ -35,12 +35,12 @@ type path struct {
 	answered  atomic.Int64  // ms, last OK(HELLO)
 	echoed    atomic.Int64  // ms, last ECHO
 	echoID    atomic.Uint64 // packet ID of that ECHO as sent; 0: answered
-	earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see askAgain)
+	earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see repeatChallenge)
 	earlierID atomic.Uint64
 	kept      atomic.Int64  // ms, last packet of a kind that clients send only on paths that they keep (see keeps)
 	rtt       atomic.Int64  // ms, of the last answered ECHO; 0: unknown
-	doubts    atomic.Int32  // ECHO left unanswered while another member claimed the peer
-	missed    atomic.Int32  // keep-warm ECHO unanswered in a row
+	doubts    atomic.Int32  // ECHOs left unanswered while another member claimed the peer
+	missed    atomic.Int32  // keep-warm ECHOs unanswered in a row
 	confirmed atomic.Bool   // the peer answered an ECHO here
 	sentTo    atomic.Uint32 // port of this member in its last HELLO; 0: unknown
 
@@ -55,8 +55,8 @@ type pendingHello struct {
 	worlds []byte
 }
 
-// session is what this member holds for one peer. It exists only if the identity is valid, and a packet had a MAC with the agreed key. The
-// exception are identities of a root that was taken over, which are validated later (assumed).
+// session is the state of one peer at this member. It exists only if the identity is valid, and a packet had a MAC with the agreed key.
+// Identities from a root that was taken over are an exception: they are validated later (see assumed).
 //
 // id and key never change. best, v4 and v6 are the paths that relays and introductions use. They are read without a lock, and written under
 // mu. Any worker may also switch best between v4 and v6 without it.
@@ -84,17 +84,17 @@ type session struct {
 	nudged  stamp         // last time that it was made to send a request
 	claimed stamp         // last claim
 
-	hellos  Bucket
-	whois   Bucket
-	echoes  Bucket
-	gathers Bucket
-	meets   Bucket                  // introductions because of packets of this peer
-	awaited [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
-	waits   atomic.Bool             // the handoff manager checks it again and again
-	told    atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.Shown
-	spoke   atomic.Int64            // ms, last event that started these checks
-	leaving [2]leaving              // by family
-	standby atomic.Pointer[standby] // nil: this member is not the standby of the peer
+	hellos        Bucket
+	whois         Bucket
+	echoes        Bucket
+	gathers       Bucket
+	introductions Bucket                  // introductions because of packets of this peer
+	awaited       [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
+	waits         atomic.Bool             // the handoff manager polls it
+	told          atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.Shown
+	spoke         atomic.Int64            // ms, of the last event that started the polling
+	leaving       [2]leaving              // by family
+	standby       atomic.Pointer[standby] // nil: this member is not the standby of the peer
 
 	// The maintenance loop reads these in every visit.
 	asked      stamp         // last decision whether another member should measure it
@@ -106,7 +106,7 @@ type session struct {
 	mu     sync.Mutex // guards the following fields
 	paths  []*path
 	few    [3]*path // memory of paths while there are no more than three
-	replay ReplayWindow
+	replay replayWindow
 }
 
 // stamp is a time with a precision of a second. A session has many.
@@ -293,8 +293,8 @@ func (s *session) find(from origin) *path {
 // route returns the path for relays to the peer, or nil.
 func (s *session) route(now int64) *path { return live(&s.best, now) }
 
-// answered reports whether the peer answered on a path after the log last saw it (seen, in ms since 1970), and still does. A client that
-// sends to all members answers each of them, so for such a client this counts only for a moment; after that the log is right.
+// answered reports whether the peer answered on a path after the log last saw it (seen, in ms since 1970), and still answers. A client that
+// sends to all members also answers all of them. For such a client an answer counts only briefly; after that the log decides.
 func (s *session) answered(at *path, seen, now int64) bool {
 	proved := at.proved.Load()
 	return proved > seen && (at.echoID.Load() == 0 || now-at.echoed.Load() < proveFor) && (s.settled() || now-proved < stillHeard)
@@ -326,7 +326,7 @@ func (s *session) expire(now int64) int {
 	gone := len(s.paths) - len(keep)
 	clear(s.paths[len(keep):])
 	s.paths = keep
-	if gone > 0 || s.best.Load() == nil || s.best.Load().missed.Load() >= keepWarmPatient {
+	if gone > 0 || s.best.Load() == nil || s.best.Load().missed.Load() >= maxMissed {
 		s.choose()
 	}
 	return gone
@@ -357,7 +357,7 @@ func better(a, b *path) *path {
 	case b == nil:
 		return a
 	}
-	am, bm := a.missed.Load() >= keepWarmPatient, b.missed.Load() >= keepWarmPatient
+	am, bm := a.missed.Load() >= maxMissed, b.missed.Load() >= maxMissed
 	if am != bm {
 		if am {
 			return b

@@ -36,10 +36,10 @@ type spot struct{ lat, lon float64 }
 type traveller struct {
 	spot
 	address vl1.Address
-	access  float64         // ms to its first exchange
+	access  float64         // ms to its first internet exchange
 	detour  map[int]float64 // by member: ms in addition to the distance
 	at      int             // member; 0: none
-	back    int64           // ms at which it appears at some member after its own failed
+	back    int64           // ms at which it attaches to another member after its own failed
 	target  int             // of a handoff that is not over
 	pushes  []int64         // ms
 	from    int             // of the last handoff

@@ -8,8 +8,8 @@ import (
 )
 
 // A NAT admits packets only from addresses that its client has sent to. So when a member fails, the others reach its clients through
-// another root of the planet. Without another root, each client has a standby: the member that takes it in that case keeps the NAT open for
-// itself, and can redirect the client at once.
+// another root of the planet. If there is no other root, each client has a standby: the member that would take it after a failure. The
+// standby keeps the NAT open for itself, so it can redirect the client at once.
 //
 //	member                      standby                    client
 //	  ├── standby ───────────────►│ every half minute
@@ -22,13 +22,13 @@ import (
 // As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
 // all the time.
 const (
-	standbyEvery   = 30_000  // ms between two messages to the standby of a peer
-	standbyFor     = 100_000 // ms after the last one until the standby forgets the peer
-	standbyPerTick = 200     // messages per tick of the maintenance loop: 2000 a second
-	standbyPatient = 2       // unanswered ECHO after which the NAT counts as closed
+	standbyEvery     = 30_000  // ms between two messages to the standby of a peer
+	standbyFor       = 100_000 // ms after the last one until the standby forgets the peer
+	standbyPerTick   = 200     // messages per tick of the maintenance loop: 2000 a second
+	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
 )
 
-// standby is what the standby of a peer holds. Its session has no path, so nothing else sends to the peer from here.
+// standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
 type standby struct {
 	until atomic.Int64         // ms
 	at    atomic.Pointer[path] // where the peer answers; nil: it has sent nothing yet
@@ -63,8 +63,8 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 	}
 }
 
-// standForMember makes this member the standby of a peer of another one.
-func (w *worker) standForMember(from table.MemberID, f peerFamily) {
+// becomeStandby makes this member the standby of a peer of another one.
+func (w *worker) becomeStandby(from table.MemberID, f peerFamily) {
 	r := w.root
 	if r.keepWarm == 0 {
 		return
@@ -72,7 +72,7 @@ func (w *worker) standForMember(from table.MemberID, f peerFamily) {
 	s := r.sessions.get(f.peer)
 	if s == nil {
 		id, ok := w.identity(f.peer)
-		if !ok || r.sessions.len() >= r.limits.MaxSessions/2 { // the others are for peers that come here
+		if !ok || r.sessions.len() >= r.limits.MaxSessions/2 { // the other half is for peers that attach here
 			return
 		}
 		key, err := r.self.Agree(&id.Key)
@@ -96,15 +96,15 @@ func (w *worker) standForMember(from table.MemberID, f peerFamily) {
 	}
 }
 
-// uses reports whether a peer has sent something on a path of this family lately.
+// uses reports whether a peer has sent something on a path of this family recently.
 func (s *session) uses(from origin, now int64) bool {
 	at := s.bestFor(from.addr.Addr()).Load()
 	return at != nil && now-at.heard.Load() < freshEnough
 }
 
-// standing handles an authentic packet at the standby of a peer. It returns true if the packet only keeps the NAT open. Any other packet
+// standbyPacket handles an authentic packet at the standby of a peer. It returns true if the packet only keeps the NAT open. Any other packet
 // means that the peer is moving here.
-func (w *worker) standing(s *session, sb *standby, p vl1.Packet, from origin) bool {
+func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origin) bool {
 	if p.Hops() != 0 {
 		return false
 	}
@@ -139,8 +139,8 @@ func (w *worker) standing(s *session, sb *standby, p vl1.Packet, from origin) bo
 	return true
 }
 
-// keepStanding keeps the NAT of a peer open that this member is the standby of.
-func (w *worker) keepStanding(s *session) {
+// keepStandbyOpen keeps the NAT of a peer open, if this member is its standby.
+func (w *worker) keepStandbyOpen(s *session) {
 	sb := s.standby.Load()
 	if sb == nil {
 		return
@@ -152,7 +152,7 @@ func (w *worker) keepStanding(s *session) {
 	at := sb.at.Load()
 	switch {
 	case at == nil || s.away(at.addr.Addr(), w.now):
-	case at.missed.Load() >= standbyPatient:
+	case at.missed.Load() >= standbyMaxMissed:
 		sb.at.Store(nil)
 	case w.cold(at):
 		at.missed.Add(1)
@@ -161,8 +161,8 @@ func (w *worker) keepStanding(s *session) {
 	}
 }
 
-// standsFor returns the path to a peer that this member is the standby of, or nil.
-func (r *Root) standsFor(a vl1.Address) *path {
+// standbyPath returns the path to a peer if this member is its standby, or else nil.
+func (r *Root) standbyPath(a vl1.Address) *path {
 	if s := r.sessions.get(a); s != nil {
 		if sb := s.standby.Load(); sb != nil {
 			return sb.at.Load()

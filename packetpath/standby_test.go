@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// behindNAT lets packets to the address in only for 30 s after a packet from it to their sender.
+// behindNAT admits packets to the address only from endpoints that it sent to in the last 30 s.
 func (l *lab) behindNAT(a netip.AddrPort) {
 	var mu sync.Mutex // guards open
 	open := map[netip.AddrPort]time.Time{}
@@ -27,8 +27,8 @@ func (l *lab) behindNAT(a netip.AddrPort) {
 	})
 }
 
-// Without another root in the planet, a client behind a NAT is at its standby as soon as the log has declared its member down. Until then it has
-// learnt no path to the standby, which never answers it.
+// Without another root in the planet, a client behind a NAT moves to its standby as soon as the log declares its member down. Until then it
+// has no path to the standby, which never answers it.
 func TestAStandbyTakesAClientBehindANAT(t *testing.T) {
 	warm := func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }
 	inCluster(t, 3, warm, func(l *lab) {

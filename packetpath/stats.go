@@ -17,7 +17,7 @@ type Stats struct {
 	Counters       [numCounters]uint64 // indexed by Counter, described by CounterDefs
 	Sessions       int                 // peers with a session here
 	KnownWaiting   int                 // packets of known peers that wait for a key agreement
-	UnknownWaiting int                 // HELLO of unknown identities that wait for validation
+	UnknownWaiting int                 // HELLOs of unknown identities that wait for validation
 	Sockets        []SocketStats
 	Groups         GroupStats
 	Refused        int // peers that may not use this root and sent something
@@ -292,8 +292,8 @@ var CounterDefs = [numCounters]CounterDef{
 	WhoisAnswered:        {"whois_answered_addresses", "Requested addresses that were answered."},
 	WhoisUnknown:         {"whois_unknown_addresses", "Requested addresses that are unknown."},
 	WhoisLimited:         {"whois_limited_addresses", "Requested addresses not answered because of limits.whois_*."},
-	EchoAnswered:         {"echo_answered_packets", "ECHO answered."},
-	EchoLimited:          {"echo_limited_packets", "ECHO not answered because of limits.echo_rate."},
+	EchoAnswered:         {"echo_answered_packets", "ECHOs answered."},
+	EchoLimited:          {"echo_limited_packets", "ECHOs not answered because of limits.echo_rate."},
 	Likes:                {"multicast_likes", "Multicast subscriptions stored or refreshed."},
 	LikesRefused:         {"multicast_likes_refused", "Multicast subscriptions refused by limits."},
 	GatherAnswered:       {"gather_answered_packets", "MULTICAST_GATHER answered."},
@@ -306,7 +306,7 @@ var CounterDefs = [numCounters]CounterDef{
 	PathsEvicted:         {"path_evicted_paths", "Paths removed because a peer had too many or they were silent."},
 	KeepWarmSent:         {"keep_warm_packets", "Requests (ECHO, or WHOIS for old clients) sent to keep the NAT mapping of an idle peer open."},
 	WorldsSent:           {"world_packets", "Planets and moons sent in answers to HELLOs."},
-	SightingsOffered:     {"sightings", "Observations of peers handed to the proposer."},
+	SightingsOffered:     {"sightings", "Observations of peers passed to the proposer."},
 	LinkSent:             {"link_sent_packets", "Packets sent to the member that has their receiver."},
 	LinkReceived:         {"link_received_packets", "Packets received from other members for peers of this one."},
 	LinkNoRoute:          {"link_no_route_packets", "Packets from other members whose receiver is not at this member."},
@@ -343,7 +343,7 @@ var CounterDefs = [numCounters]CounterDef{
 	ProbesDone:           {"probe_done_peers", "Peers of other members that this member probed."},
 }
 
-// counters belong to one goroutine, which counts in plain words. Once a batch it publishes those that changed, so counting needs no atomic
+// counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic
 // operation per packet.
 type counters struct {
 	changed   [(numCounters + 63) / 64]uint64 // a bit for each counter

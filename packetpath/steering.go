@@ -26,7 +26,7 @@ type rules struct {
 // settlingTime is how long, in ms, a member that came up again gets peers only from members that drain.
 const settlingTime = 5 * 60_000
 
-// rulesOf returns the rules of a state. There are some new states a second, and most have the same rules.
+// rulesOf returns the rules of a state. The state changes several times a second, but its rules rarely do.
 func (r *Root) rulesOf(state *fsm.State) *rules {
 	c := r.rules.Load()
 	if c != nil && c.state == state {
@@ -104,8 +104,8 @@ func unreached(state *fsm.State, m *fsm.Member) (v4, v6 bool) {
 	return asked&mask4 != 0 && answered&mask4 == 0, asked&mask6 != 0 && answered&mask6 == 0
 }
 
-// steerPeer fills p for a peer in a family, from the record in w. It sets field by field, because the compiler builds a composite literal
-// elsewhere and copies it, and the processor stalls on that copy.
+// steerPeer fills p for a peer in a family, from the record in w. It assigns the fields one by one: the compiler would copy a composite
+// literal, and the processor stalls on that copy.
 func steerPeer(p *steer.Peer, state *fsm.State, a vl1.Address, w *table.Words, v6 bool) {
 	*p = steer.Peer{}
 	p.Unit[0], p.Unit[1], p.Unit[2] = w.Position()
@@ -186,7 +186,7 @@ func (w *worker) compareShadow(d, shadow steer.Decision) {
 	}
 }
 
-// Question is the question for [Root.Explain]: about a peer, or about a new client at an IP address.
+// Question is the input of [Root.Explain]: a peer, or the IP address of a new client.
 type Question struct {
 	Peer vl1.Address // 0: the question is about IP
 	V6   bool        // address family of the peer
@@ -333,7 +333,7 @@ func (c *rules) drainTarget(rec table.Record, v6 bool, from table.MemberID) (to 
 	var p steer.Peer
 	steerRecord(&p, c.state, &rec, v6)
 	if to = table.MemberID(c.table.Decide(&p).Target); to == 0 {
-		return anywhere(c.state, &rec, v6, from), -1, -1
+		return fallbackTarget(c.state, &rec, v6, from), -1, -1
 	}
 	before, after = c.table.Costs(&p)
 	return to, before, after

@@ -22,7 +22,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// steered is a state machine with random entries about everything that steering reads.
+// steered is a state machine with random entries for all inputs of steering.
 type steered struct {
 	t     testing.TB
 	fsm   *fsm.FSM

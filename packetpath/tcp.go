@@ -9,10 +9,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A client whose UDP is blocked sends its packets through a TCP connection to one member ([tcprelay]). Here each connection is an address
-// like those of other clients. It differs in this:
+// A client whose UDP is blocked sends its packets through a TCP connection to one member ([tcprelay]). This package treats each connection
+// as an endpoint, with two differences:
 //
-//   - the client cannot move to another member, and nobody reaches it directly. So it gets no handoffs and no introductions;
+//   - the client cannot move to another member, and no peer reaches it directly. So it gets no handoffs and no introductions;
 //   - the path ends with the connection, and the next connection is a new path.
 //
 // [tcprelay]: https://pkg.go.dev/github.com/rootd/rootd/packetpath/tcprelay
@@ -39,11 +39,11 @@ func UnpackEndpoint(a netip.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[12:])), binary.BigEndian.Uint16(b[10:]))
 }
 
-const meetEvery = 2_000 // ms between two HELLO to the sender of relayed packets
+const tcpHelloEvery = 2_000 // ms between two HELLOs to the sender of relayed packets
 
-// meet sends a HELLO to the sender of a relayed packet if its connection is new. The client does not notice a new connection, and may send
-// nothing to the root for minutes, in which no packet would reach it.
-func (w *worker) meet(a vl1.Address, from origin) {
+// helloOverTCP sends a HELLO to the sender of a relayed packet if its connection is new. The client does not notice a new connection, and may send
+// nothing to the root for minutes. No packet would reach it in that time.
+func (w *worker) helloOverTCP(a vl1.Address, from origin) {
 	r := w.root
 	s := r.sessions.get(a)
 	if s != nil {
@@ -51,7 +51,7 @@ func (w *worker) meet(a vl1.Address, from origin) {
 			return
 		}
 	}
-	if !r.pairs.Due(a, r.self.Address, w.now, meetEvery) {
+	if !r.pairs.Due(a, r.self.Address, w.now, tcpHelloEvery) {
 		return
 	}
 	if s == nil {
@@ -63,7 +63,7 @@ func (w *worker) meet(a vl1.Address, from origin) {
 		if err != nil {
 			return
 		}
-		s = &session{id: id, key: key} // its answer makes the real one
+		s = &session{id: id, key: key} // temporary: the answer creates the real session
 	}
 	w.inc(Challenges)
 	w.sendHello(from, s)
@@ -80,8 +80,8 @@ func (w *worker) dropClosed(s *session) {
 	s.choose()
 }
 
-// onlyTCP makes the UDP paths of a family prove again that the client receives there. A client uses TCP only while it does not. It is called
-// with mu held.
+// onlyTCP marks the IPv4 UDP paths as unconfirmed, because a client uses TCP only while it receives nothing over UDP. It is called with mu
+// held.
 func (s *session) onlyTCP() {
 	for _, p := range s.paths {
 		if !p.tcp && p.addr.Addr().Is4() {

@@ -29,7 +29,7 @@ const (
 	yieldEvery = 8
 )
 
-// worker handles packets. One goroutine owns it, and all that it holds except root.
+// worker handles packets. One goroutine owns it and all its fields except root.
 type worker struct {
 	*counters
 	root *Root
@@ -47,21 +47,21 @@ type worker struct {
 	hints    []*session   // peers that another member should serve
 	waiting  []*session   // peers that the handoff manager should watch
 	rec      table.Record // scratch space for the record of a peer
-	moving   bool         // this worker belongs to the handoff manager, which may send to peers that are away
+	manager  bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
 	now   int64      // ms, at the start of this batch
 	guard *fsm.State // decides who may use the root; nil: no rules apply, or the batch has ended
 	// guestRate is how many bytes per second are relayed to a guest, see [fsm.State.Guest]; 0: as many as to others.
-	guestRate float64
-	known     *verdicts // nil: the root was always open to everybody
-	budget    int       // bytes that may go back to the sender of the current packet while its path is not confirmed
-	engine    bool      // this worker may run expensive steps: it does not read from a socket
-	hasher    *vl1.Hasher
-	version   uint32 // of the express lane, at the start of this batch
-	barred    barred // only in the maintenance loop
+	guestRate   float64
+	known       *verdicts // nil: the root was always open to everybody
+	budget      int       // bytes that may go back to the sender of the current packet while its path is not confirmed
+	queued      bool      // this worker may run expensive steps: it does not read from a socket
+	hasher      *vl1.Hasher
+	version     uint32      // of the express lane, at the start of this batch
+	accessState accessState // only in the maintenance loop
 }
 
-// outbox holds the datagrams that leave next through one socket.
+// outbox holds the datagrams that wait to be sent on one socket.
 type outbox struct {
 	sender udp.Sender
 	batch  []udp.Message
@@ -145,14 +145,14 @@ func (w *worker) begin() {
 	if w.root.lane != nil {
 		w.version = w.root.lane.Version()
 	}
-	w.look()
+	w.loadAccess()
 }
 
-// end sends the answers of the batch, then decides where its peers should be, and hands over what the batch reported.
+// end sends the answers of the batch, decides where its peers should be, and reports them to the log and the handoff manager.
 func (w *worker) end() {
 	w.flush()
 	if w.guard != nil {
-		w.leaveAlone()
+		w.dropRefused()
 	}
 	if len(w.steering) > 0 {
 		w.steer()
@@ -168,9 +168,9 @@ func (w *worker) end() {
 		w.sights = w.sights[:0]
 	}
 	if len(w.hints)+len(w.waiting) > 0 {
-		w.hintAll()
+		w.passToManager()
 	}
-	w.guard, w.guestRate = nil, 0 // its peer table may be large, and the next batch far away
+	w.guard, w.guestRate = nil, 0 // do not keep a large peer table alive until the next batch
 	w.publish()
 }
 
@@ -199,7 +199,7 @@ func (w *worker) flush() {
 func (w *worker) post(to origin, b []byte) {
 	o := &w.out[to.port]
 	if o.n == len(o.batch) {
-		// Packets in the arena may still be unsent, so only the messages go.
+		// The packet that is being sent is in the arena, so the arena must not be reused yet.
 		w.flushKeepingArena()
 	}
 	o.batch[o.n] = udp.Message{Buf: b, N: len(b), Addr: to.addr, Local: to.local}
@@ -229,7 +229,7 @@ func (w *worker) packetFrom(src, dst vl1.Address, verb vl1.Verb) vl1.Packet {
 
 // seal encrypts p for the peer of the session, sends it, and returns the packet ID as sent.
 func (w *worker) seal(to origin, s *session, p vl1.Packet) uint64 {
-	if !w.moving && s.away(to.addr.Addr(), w.now) {
+	if !w.manager && s.away(to.addr.Addr(), w.now) {
 		w.inc(HandoffMuted)
 		return 0
 	}
@@ -304,7 +304,7 @@ func (w *worker) datagram(b []byte, from origin) {
 	}
 	if to := p.Dest(); to != w.root.self.Address && !w.root.hosts(to) {
 		if from.tcp && p.Hops() == 0 {
-			w.meet(p.Source(), from)
+			w.helloOverTCP(p.Source(), from)
 		}
 		w.relayHead(p, from)
 		return
@@ -393,7 +393,7 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 	if w.root.expected.Load() != nil && w.probing(s, p, from) {
 		return
 	}
-	if sb := s.standby.Load(); sb != nil && w.standing(s, sb, p, from) {
+	if sb := s.standby.Load(); sb != nil && w.standbyPacket(s, sb, p, from) {
 		return
 	}
 	var at *path
@@ -419,7 +419,7 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 	if !at.confirmed.Load() {
 		w.challenge(s, at)
 		w.await(s) // another member may have sent the peer here: clients before 1.2.6 arrive with an ECHO
-	} else if s.keeping(p.Verb()) {
+	} else if s.showsKeptPath(p.Verb()) {
 		w.keeps(s, at)
 	}
 }
@@ -473,7 +473,7 @@ func (w *worker) challenge(s *session, at *path) {
 	if w.now-last < challengeEvery {
 		return
 	}
-	p := w.question(s)
+	p := w.challengePacket(s)
 	if len(p) > w.budget {
 		w.inc(UnconfirmedWithheld)
 		return // a longer packet may follow soon

@@ -13,9 +13,9 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// A member that drains hands off all its peers and takes no new ones. An operator asks for it, or the member does it before it stops.
+// A draining member hands off all its peers and takes no new ones. An operator starts a drain, or the member drains before it stops.
 
-// staying is how many of a member's peers have yet to go.
+// staying is the number of peers that a member still has to hand off.
 type staying struct {
 	Active int `json:"active"`
 }
@@ -49,7 +49,7 @@ func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Dr
 	return d, nil
 }
 
-// active asks a member how many of its peers have yet to go; -1: it does not answer.
+// active returns how many peers a member still has to hand off, or -1 if it does not answer.
 func (s *Steering) active(ctx context.Context, o *fsm.Member) int {
 	if o.ID == s.cluster.ID() {
 		return s.root.Staying()
@@ -125,11 +125,10 @@ func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admi
 	return s.Drain(ctx, strconv.Itoa(int(o.ID)), false)
 }
 
-// mayDrain refuses to begin a drain while an operation runs that it does not belong to, and while no other root of the planet could
-// serve the clients.
+// mayDrain refuses a drain while an unrelated operation runs, or while no other root of the planet could serve the clients.
 func (s *Steering) mayDrain(ctx context.Context, what string, o *fsm.Member, opts admin.DrainOptions) error {
 	if o.Drain == fsm.DrainOperator {
-		return nil // it drains already
+		return nil // already draining
 	}
 	if err := s.cluster.Undisturbed(what, opts.Operation, opts.Alone); err != nil {
 		return err
@@ -137,7 +136,7 @@ func (s *Steering) mayDrain(ctx context.Context, what string, o *fsm.Member, opt
 	return s.cluster.Roots.Serve(ctx, what, opts.Alone)
 }
 
-// DrainBeforeStop hands off this member's peers before it stops, as far as that goes within a limit.
+// DrainBeforeStop hands off as many of this member's peers as possible within a time limit.
 func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 	id, state := s.cluster.ID(), s.cluster.View().State()
 	self, ok := state.Member(id)

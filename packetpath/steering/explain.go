@@ -40,7 +40,7 @@ func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explan
 		s.explain(out, q, q.IP.Is6())
 		return out, nil
 	}
-	text, _, _ := strings.Cut(who, ":") // an identity names its peer, too
+	text, _, _ := strings.Cut(who, ":") // an identity starts with the address
 	var err error
 	if q.Peer, err = vl1.ParseAddress(text); err != nil {
 		return nil, admin.Refuse(what, "it is neither an address of a peer nor an IP address", "give the 10 hexadecimal digits that rootctl peer list shows, or an IP address")

@@ -20,8 +20,8 @@ import (
 
 const failoversTimeout = 500 * time.Millisecond
 
-// failovers adds up what all members report about the failovers of the last hour, the latest first. The others are not asked if this
-// member knows of none.
+// failovers sums the reports of all members about the failovers of the last hour, the latest first. It calls the other members only if this
+// member has a report itself.
 func (s *Steering) failovers(ctx context.Context) []admin.Rescue {
 	own := s.failover.Reports()
 	if len(own) == 0 {
@@ -48,7 +48,7 @@ func (s *Steering) failovers(ctx context.Context) []admin.Rescue {
 	return sum(state, own, slices.Concat(append(theirs, own)...))
 }
 
-// sum adds up the shares in the failovers that this member knows of.
+// sum adds up the shares of all members for each failover in own.
 func sum(state *fsm.State, own, all []packetpath.FailoverReport) (sums []admin.Rescue) {
 	for _, o := range own {
 		s := admin.Rescue{Restored: o.Dead == 0, Epoch: o.Epoch, Member: state.MemberName(o.Dead)}
@@ -72,7 +72,7 @@ func sum(state *fsm.State, own, all []packetpath.FailoverReport) (sums []admin.R
 	return sums
 }
 
-// Awaited returns how many peers of dead members this one has yet to bring here.
+// Awaited returns how many peers of failed members still have to arrive at this member.
 func (s *Steering) Awaited() (n int) {
 	if s.failover == nil {
 		return 0
@@ -85,15 +85,15 @@ func (s *Steering) Awaited() (n int) {
 
 const epochPoll = 20 * time.Millisecond
 
-// reconnect contacts the peers that this member served before it started. The clients of a root that was taken over are in a file until
-// then.
+// reconnect contacts the peers that this member served before it started. After a takeover of another root, its clients are in a file,
+// which is removed afterwards.
 func (s *Steering) reconnect(ctx context.Context) {
 	file := filepath.Join(s.dir.Path, datadir.FilePeers)
 	known, err := readKnownPeers(file)
 	if err != nil {
 		s.log.Error("cannot read the clients of the root that was taken over; they return when they send their next HELLO", "error", err)
 	}
-	// Other members may serve the peers of this one by now. The log is complete here once it has this incarnation.
+	// Other members may serve these peers by now. The local log is up to date once it has this member's new epoch.
 	if !wait.Until(ctx, epochPoll, func() bool { return s.cluster.Epoch() != 0 }) {
 		return
 	}

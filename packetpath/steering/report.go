@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	handoffDelay    = 20 * time.Millisecond // for how long the first step of an entry waits for others
-	handoffsFlying  = 4                     // entries under way
+	handoffDelay    = 20 * time.Millisecond // how long the first step of an entry waits for more steps
+	handoffsFlying  = 4                     // entries in flight
 	handoffsWaiting = 10_000                // steps
-	// reportTimeout is how long an entry may take. The packet path has forgotten an intent after that, and offers round trips again.
+	// reportTimeout is how long an entry may take. After that, the packet path has dropped the intent, and offers its round trips again.
 	reportTimeout = 5 * time.Second
 )
 
-// Reporter puts into the log what the packet path decides and measures: the steps of handoffs, many in one entry, and round trips. It
-// never makes the packet path wait. What fails, or is too much, is dropped: the packet path compares with the log, and offers it again.
+// Reporter writes the steps of handoffs and the measured round trips to the log, many in one entry. It never blocks the packet path. It
+// drops reports that fail or do not fit; the packet path compares with the log and offers them again.
 type Reporter struct {
 	logger *slog.Logger
 	log    replica.Log
@@ -53,7 +53,7 @@ func (r *Reporter) OfferRoundTrips(rows []fsm.RoundTrip) {
 func (r *Reporter) OfferHandoffs(steps []fsm.Handoff) {
 	r.mu.Lock()
 	for _, h := range steps {
-		// Peers of an earlier epoch are not this member's to hand off.
+		// This member may hand off only peers of its current epoch.
 		if h.Epoch == r.epoch() && len(r.waiting) < handoffsWaiting {
 			r.waiting = append(r.waiting, h)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// slowLog lets one entry wait until it is told.
+// slowLog blocks each proposal until the test releases it.
 type slowLog struct {
 	entries chan fsm.Command
 	done    chan struct{}
@@ -26,7 +26,8 @@ func (a slowLog) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response, 
 	return fsm.Response{}, ctx.Err()
 }
 
-// TestRoundTripsAreReported: what comes while an entry is under way does not make the packet path wait, and the newest that fits follows.
+// TestRoundTripsAreReported: rows that arrive while an entry is in flight do not block the packet path. Those that fit into the queue
+// follow.
 func TestRoundTripsAreReported(t *testing.T) {
 	a := slowLog{make(chan fsm.Command), make(chan struct{})}
 	p := NewReporter(a, 3, func() uint16 { return 7 }, slog.New(slog.DiscardHandler))

@@ -1,8 +1,9 @@
-// Package steering is the control side of the packet path: it puts into the log what the packet path decided and measured about where
-// peers are served, and answers operators who ask why a peer is where it is, or who drain a member.
+// Package steering is the control side of the packet path. It writes the handoffs and round trips of the packet path to the log. It also
+// serves the admin calls that explain steering decisions and drain members.
 //
-// [New] takes a member's packet path and its cluster. [Steering.Run] writes to the log until its context ends; the other methods answer
-// the admin API, and any goroutine may call them. Nothing here decides where a peer belongs: packetpath and geo/steer do.
+// [New] takes a member's packet path and its cluster. [Steering.Run] runs the failover and the reconnect, and [Reporter.Run] writes to the
+// log. The other methods serve the admin API, and any goroutine may call them. This package does not decide where a peer belongs:
+// packetpath and geo/steer do.
 package steering
 
 import (
@@ -72,7 +73,7 @@ func (s *Steering) Run(ctx context.Context) error {
 	return nil
 }
 
-// SteeringStats implements [admin.Steering]: each member counts, and all that answer are summed.
+// SteeringStats implements [admin.Steering]. It sums the counters of all members that answer.
 func (s *Steering) SteeringStats(ctx context.Context) (*admin.SteeringStats, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -99,7 +100,7 @@ func (s *Steering) decisions() admin.SteeringDecisions {
 	}
 }
 
-// decisionsOf asks a member, maybe this one, for its counts.
+// decisionsOf returns the counters of a member, which may be this one.
 func (s *Steering) decisionsOf(ctx context.Context, m *fsm.Member) (d admin.SteeringDecisions) {
 	var err error
 	switch {
