@@ -1,14 +1,12 @@
 // Package client models how a real ZeroTier client treats its roots.
 //
-// A [Client] is a pure state machine. Time and events go in (Tick, Receive, SendFrame), datagrams come out
-// through the caller's [Env]. It opens no socket, starts no goroutine, reads no clock and has a random
-// source of its own, so the same code runs on real sockets under load and, thousands at a time, in virtual
-// time, and two runs with the same seed and the same input make the same output.
+// A [Client] is a pure state machine. Time and events go in (Tick, Receive, SendFrame), and datagrams come out through the caller's [Env].
+// It opens no socket, starts no goroutine, reads no clock and has its own random source. So the same code runs on real sockets and in
+// virtual time, and two runs with the same seed and input produce the same output.
 //
-// What real clients do differs by version in exactly the places that matter to a root: which path they
-// keep, when they notice that a member is gone, what a redirect does to them. Those differences are data: a
-// [Family] names a span of releases and lists its rules. sim/testdata/measured.md compares every rule with what
-// was measured on real clients. The families 1.0 and 1.2.4 were read from source and not measured.
+// Real clients differ by version in the places that matter to a root: which path they keep, when they notice that a member is gone, and how
+// they follow a redirect. A [Family] lists these rules for a range of releases. sim/testdata/measured.md compares every rule with
+// measurements of real clients. The families 1.0 and 1.2.4 follow the source code and were not measured.
 //
 // # Ownership
 //
@@ -22,13 +20,13 @@
 //     endpoint check refused.
 //   - A datagram given to Env.Send is complete, armored and at most 1432 bytes; it is valid until Send
 //     returns.
-//   - Next never lies: nothing the model does by itself happens before the time it returns.
+//   - The model does nothing by itself before the time that Next returns.
 //
 // # What is left out
 //
-// Certificates, rules and multicast of virtual networks (a frame of a network that both sides know is trusted),
-// bonding, the low-bandwidth mode, the TCP fallback, moons, and the memory-hard validation of other clients'
-// identities. A real client remembers some 8,000 packet IDs for which an OK is welcome, the model its last 64 requests.
+// The model has no certificates, rules or multicast in virtual networks: it trusts any frame of a network that both sides have joined. It
+// also has no bonding, low-bandwidth mode, TCP fallback, moons, or memory-hard validation of other identities. A real client accepts an OK
+// for about 8,000 packet IDs; the model accepts one for its last 64 requests.
 package client
 
 import (
@@ -39,32 +37,27 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Env is what a Client borrows while it is called. One Env serves many clients, one after the other.
+// Env is the environment of a Client during a call. One Env serves many clients, one after the other.
 type Env struct {
 	// Now is the time in ms since 1970. It must be set before each call and must not run backwards for one client.
 	Now int64
-	// Send takes a datagram that leaves from a socket of the client. ttl is 0 for the usual one, or a small number for
-	// datagrams that are only to open the client's own NAT. b is valid until Send returns.
+	// Send sends a datagram from a socket of the client. ttl is 0 for the default, or a small number for datagrams that only open the
+	// client's own NAT. b is valid until Send returns.
 	Send func(c *Client, from Socket, to netip.AddrPort, ttl uint8, b []byte)
 	// Deliver takes the payload of a frame of a network that the client is in. data is valid until Deliver returns.
 	// May be nil.
 	Deliver func(c *Client, from vl1.Address, hops uint8, data []byte)
-	// Notice takes what happens inside a client. May be nil.
+	// Notice receives the events of a client. May be nil.
 	Notice func(c *Client, n Notice)
 
 	// Repeated is set if the frame being delivered equals the previous frame of its sender. See [Options.Repeats].
 	Repeated bool
 
-	build   [maxPacket]byte
-	unpack  [maxPacket]byte
-	armored [maxDatagram]byte
+	build   [vl1.MaxPacket]byte
+	unpack  [vl1.MaxPacket]byte
+	armored [vl1.MTU]byte
 	pushed  []vl1.DirectPath
 }
-
-const (
-	maxPacket   = vl1.MaxPacket
-	maxDatagram = vl1.MTU
-)
 
 // Options describe one client.
 type Options struct {
@@ -91,8 +84,8 @@ type Options struct {
 	Repeats bool
 }
 
-// Client is the model of one client. What every packet needs comes first: with thousands of clients each cache line
-// that a packet touches is a cache miss.
+// Client is the model of one client. The fields that every packet needs come first: with thousands of clients, each cache line that a
+// packet touches is a cache miss.
 type Client struct {
 	addr     vl1.Address
 	label    int
@@ -105,13 +98,13 @@ type Client struct {
 
 	stats Stats
 
-	nextTick, nextQueue, nextHouse int64
-	txQueue                        []queued
-	rxQueue                        []received
+	nextTick, nextQueue, nextCleanUp int64
+	txQueue                          []queued
+	rxQueue                          []received
 
 	networks []uint64
 	config   held
-	silent   int64 // since when a root owes an answer; 0: it does not
+	silent   int64 // ms, when the wait for an answer of a root began; 0: no wait
 	fam      *Family
 	rng      rand.PCG
 
@@ -119,29 +112,29 @@ type Client struct {
 	jitter   int64
 	planet   *vl1.World
 	paths    []*path
-	leftOver []vl1.Address
+	skipped  []vl1.Address
 	asked    [replies]uint32 // upper halves of the packet IDs we expect an OK for
 	askedAt  uint8
 	whois    []whoisEntry
 	surfaces []surface
-	frags    *vl1.Assembler // made when the first fragment comes
+	frags    *vl1.Assembler // created when the first fragment arrives
 }
 
 const replies = 64
 
 // Stats count what a client did.
 type Stats struct {
-	SentPackets, RecvPackets uint64
-	FramesSent               uint64
-	Hellos, Echoes, Whoises  uint64 // requests sent
-	OKs, Rendezvous, BadMAC  uint64 // received
-	Redirects, Resets        uint64 // obeyed
-	PlanetsTaken             uint64
-	PlanetsRefused           uint64
-	LongestSilence           int64 // longest wait for an answer of a root in ms, including a wait that has not ended
+	SentPackets             uint64
+	FramesSent              uint64
+	Hellos, Echoes, Whoises uint64 // requests sent
+	OKs, Rendezvous, BadMAC uint64 // received
+	Redirects, Resets       uint64 // obeyed
+	PlanetsTaken            uint64
+	PlanetsRefused          uint64
+	LongestSilence          int64 // longest wait for an answer of a root in ms, including a wait that has not ended
 }
 
-// New makes a client that has not been started. Nothing happens before the first Tick.
+// New returns a client. It does nothing before the first Tick.
 func New(o Options) (*Client, error) {
 	c := &Client{
 		fam: o.Family, id: o.Identity, addr: o.Identity.Address,
@@ -173,14 +166,14 @@ func (c *Client) Stats(now int64) Stats {
 	return s
 }
 
-// asks starts the wait for an answer of a root. The method answers ends it.
-func (c *Client) asks(now int64) {
+// startWait starts the wait for an answer of a root.
+func (c *Client) startWait(now int64) {
 	if c.silent == 0 {
 		c.silent = now
 	}
 }
 
-func (c *Client) answers(now int64) {
+func (c *Client) endWait(now int64) {
 	if c.silent != 0 {
 		c.stats.LongestSilence = max(c.stats.LongestSilence, now-c.silent)
 		c.silent = 0
@@ -211,37 +204,36 @@ func (c *Client) SocketOf(local int) Socket {
 
 // Next returns when Tick has something to do, in ms since 1970. Before the first Tick it is 0.
 func (c *Client) Next() int64 {
-	next := min(c.nextTick, c.nextHouse)
+	next := min(c.nextTick, c.nextCleanUp)
 	if len(c.txQueue)+len(c.rxQueue) > 0 {
 		next = min(next, c.nextQueue)
 	}
 	return next
 }
 
-// Tick does what is due at e.Now. Calling it early is harmless.
+// Tick runs the timers that are due at e.Now. Calling it early is harmless.
 func (c *Client) Tick(e *Env) {
 	if e.Now >= c.nextTick {
 		c.tick(e)
-		late := int64(0)
-		if c.jitter > 0 {
-			late = int64(c.rng.Uint64() % uint64(c.jitter+1))
-		}
-		c.nextTick = e.Now + tickPeriod + late
+		c.nextTick = e.Now + tickPeriod
 		if c.fam.Ancient {
-			c.nextTick += ancientTick - tickPeriod
+			c.nextTick = e.Now + ancientTick
+		}
+		if c.jitter > 0 {
+			c.nextTick += int64(c.rng.Uint64() % uint64(c.jitter+1))
 		}
 	}
 	if e.Now >= c.nextQueue && len(c.txQueue)+len(c.rxQueue) > 0 {
 		c.checkQueues(e)
 	}
-	if e.Now >= c.nextHouse {
-		c.nextHouse = e.Now + housekeeping
-		c.house(e.Now)
+	if e.Now >= c.nextCleanUp {
+		c.nextCleanUp = e.Now + housekeeping
+		c.cleanUp(e.Now)
 	}
 }
 
-// house removes unused paths, old reports of the external endpoint, and silent peers.
-func (c *Client) house(now int64) {
+// cleanUp removes unused paths, old reports of the external endpoint, and silent peers.
+func (c *Client) cleanUp(now int64) {
 	c.peers = slices.DeleteFunc(c.peers, func(r peerEntry) bool {
 		r.tried = r.tried[:0]
 		if r.root || now-r.lastReceive < peerTimeout {
@@ -257,7 +249,7 @@ func (c *Client) house(now int64) {
 	c.surfaces = slices.DeleteFunc(c.surfaces, func(s surface) bool { return now-s.at >= surfaceMemory })
 }
 
-// path returns the one path object of a socket and endpoint.
+// path returns the path for a socket and an endpoint, and creates it if needed.
 func (c *Client) path(s Socket, ap netip.AddrPort) *path {
 	if p := c.recent; p != nil && p.sock == s && p.addr == ap {
 		return p
@@ -280,7 +272,7 @@ func (c *Client) peer(a vl1.Address) *peer {
 	return nil
 }
 
-// addPeer makes a peer record; an existing one is kept.
+// addPeer returns the peer with an identity, and adds it if needed. It returns nil for the client itself and for an invalid key.
 func (c *Client) addPeer(id vl1.Identity) *peer {
 	if r := c.peer(id.Address); r != nil || id.Address == c.addr {
 		return r
@@ -292,4 +284,88 @@ func (c *Client) addPeer(id vl1.Identity) *peer {
 	r := &peer{id: id, key: k}
 	c.peers = append(c.peers, peerEntry{addr: id.Address, peer: r})
 	return r
+}
+
+// NoticeKind names something that happened inside a client.
+type NoticeKind uint8
+
+const (
+	// Learned: the path At of Peer entered the table.
+	Learned NoticeKind = iota
+	// Redirected: Peer redirected the client to At; Value is the new priority.
+	Redirected
+	// PushRefused: a push of Peer exceeded the limit of pushes.
+	PushRefused
+	// EndpointRefused: a push, redirect or rendezvous of Peer named At, which the endpoint check refused.
+	EndpointRefused
+	// Answered: Peer answered a HELLO over At with hops 0; Value is the latency in ms.
+	Answered
+	// Configured: Peer, a controller, answered with the configuration of a network; Value is its size in bytes.
+	Configured
+	// Denied: Peer, a controller, refused a configuration; Value is the code of the error.
+	Denied
+)
+
+// Notice is one event inside a client.
+type Notice struct {
+	Kind  NoticeKind
+	Peer  vl1.Address
+	At    netip.AddrPort
+	Value int64
+}
+
+func (e *Env) notice(c *Client, n Notice) {
+	if e.Notice != nil {
+		e.Notice(c, n)
+	}
+}
+
+// PathInfo is an entry of a path table, for tests and tables.
+type PathInfo struct {
+	Endpoint netip.AddrPort
+	Socket   Socket
+	Priority int
+	Latency  int   // ms, -1 if unknown
+	Learned  int64 // ms since 1970
+	Alive    bool
+	Chosen   bool
+}
+
+// Paths returns the path table to a peer, nil if the peer is unknown.
+func (c *Client) Paths(a vl1.Address, now int64) []PathInfo {
+	r := c.peer(a)
+	if r == nil {
+		return nil
+	}
+	best := r.best(now, false)
+	out := make([]PathInfo, 0, len(r.slots))
+	for _, s := range r.slots {
+		i := PathInfo{
+			Endpoint: s.p.addr, Socket: s.p.sock, Priority: int(s.priority), Latency: int(s.p.latency),
+			Learned: s.learned, Alive: s.p.alive(now), Chosen: s.p == best,
+		}
+		if s.p.latency == unknownLatency {
+			i.Latency = -1
+		}
+		out = append(out, i)
+	}
+	return out
+}
+
+// Route returns the endpoint to which packets to a peer go now, and when the last packet came from there, in ms since 1970 (0: never).
+func (c *Client) Route(a vl1.Address, now int64) (at netip.AddrPort, heard int64) {
+	if r := c.peer(a); r != nil {
+		if p := r.best(now, false); p != nil {
+			return p.addr, p.lastIn
+		}
+	}
+	return at, 0
+}
+
+// Upstream returns the root that gets WHOIS, GATHER and relayed packets.
+func (c *Client) Upstream(now int64) vl1.Address {
+	if r := c.upstream(now); r != nil {
+		return r.id.Address
+	}
+	return 0
 }

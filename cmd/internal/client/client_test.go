@@ -99,8 +99,8 @@ func (b *bench) check(t *testing.T) {
 	b.sent = b.sent[:0]
 }
 
-// FuzzReceive feeds a client of each family with a script of the fuzzer: authentic packets with any verb and payload,
-// raw datagrams, and time.
+// FuzzReceive runs a fuzzed script against a client of each family. The script has authentic packets with any verb and payload, raw
+// datagrams, and pauses.
 func FuzzReceive(f *testing.F) {
 	redirect := func(ip byte) []byte { return []byte{0, 1, 0x02, 0, 0, 4, 6, 60, 0, 0, ip, 0x27, 0x09} }
 	script := func(steps ...[]byte) []byte {
@@ -141,7 +141,7 @@ func FuzzReceive(f *testing.F) {
 			case kind == 2: // time
 				b.e.Now += int64(s[1]) * 1000
 				b.c.Tick(&b.e)
-			case kind == 3 && len(s) >= 4: // an OK to what the client sent last
+			case kind == 3 && len(s) >= 4: // an OK for the client's last request
 				for _, d := range slices.Backward(b.sent) {
 					if len(d.b) >= vl1.HeaderLen {
 						body := binary.BigEndian.AppendUint64([]byte{s[3] & 0x1f}, vl1.Packet(d.b).ID())
@@ -195,7 +195,7 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 }
 
-// TestPlanetUpdates: a newer planet with the right signature is taken, everything else is refused, and kept is what was.
+// TestPlanetUpdates: the client takes a newer planet with the right signature. It refuses all others and keeps its planet.
 func TestPlanetUpdates(t *testing.T) {
 	key, err := vl1.GenerateSigningKey()
 	if err != nil {

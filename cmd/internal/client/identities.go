@@ -5,7 +5,6 @@ import (
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"encoding/binary"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -14,9 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Synthetic makes an identity whose keys work but whose address is random instead of derived from them. It costs
-// microseconds where a real one costs a second, and the same source gives the same identity. No root accepts it from
-// a HELLO: it must be in the root's state before.
+// Synthetic returns an identity with working keys and a random address that is not derived from them. It takes microseconds instead of a
+// second, and the same source gives the same identity. No root accepts it from a HELLO, so it must be imported first.
 func Synthetic(src rand.Source) (*vl1.SecretIdentity, error) {
 	var raw [8 + 32 + 32]byte
 	for i := 0; i < len(raw); i += 8 {
@@ -31,12 +29,10 @@ func Synthetic(src rand.Source) (*vl1.SecretIdentity, error) {
 		return nil, fmt.Errorf("synthetic identity: %w", err)
 	}
 	sign := ed25519.NewKeyFromSeed(raw[40:72])
-	text := fmt.Sprintf("%v:0:%s%s:%s", addr, hex.EncodeToString(dh.PublicKey().Bytes()),
-		hex.EncodeToString(sign.Public().(ed25519.PublicKey)), hex.EncodeToString(raw[8:72]))
-	return vl1.ParseSecretIdentity(text)
+	return vl1.ParseSecretIdentity(fmt.Sprintf("%v:0:%x%x:%x", addr, dh.PublicKey().Bytes(), sign.Public(), raw[8:72]))
 }
 
-// Synthetics makes n of them.
+// Synthetics returns n synthetic identities.
 func Synthetics(src rand.Source, n int) ([]*vl1.SecretIdentity, error) {
 	ids := make([]*vl1.SecretIdentity, n)
 	for i := range ids {
@@ -48,7 +44,7 @@ func Synthetics(src rand.Source, n int) ([]*vl1.SecretIdentity, error) {
 	return ids, nil
 }
 
-// ReadIdentities reads at most n secret identities, one a line; empty lines and those that begin with # are skipped.
+// ReadIdentities reads at most n secret identities, one per line. It skips duplicates, empty lines and lines that begin with #.
 func ReadIdentities(r io.Reader, n int) ([]*vl1.SecretIdentity, error) {
 	var ids []*vl1.SecretIdentity
 	seen := make(map[vl1.Address]bool, n)

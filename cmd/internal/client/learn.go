@@ -1,7 +1,44 @@
 package client
 
-// knows refreshes the entry of a path on which an authentic packet with hops 0 came. It reports whether the path is
-// known, or is not to be learned because it is a second port of a living one.
+import (
+	"slices"
+
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// learn adds an unknown path after an OK on it. After other packets it sends a HELLO there.
+func (c *Client) learn(e *Env, p *path, r *peer, v vl1.Verb) {
+	picky := c.fam.Learn == LearnSticky || c.fam.Learn == LearnStickyFirstDead || c.fam.Learn == LearnLast
+	at := -1
+	if v == vl1.VerbOK || picky {
+		if at = r.place(c.fam, p, e.Now); at < 0 {
+			return
+		}
+	}
+	if v == vl1.VerbOK {
+		r.set(at, p, e.Now, 1)
+		e.notice(c, Notice{Kind: Learned, Peer: r.id.Address, At: p.addr})
+		return
+	}
+	if c.fam.ConfirmGate && !r.mayTry(p, e.Now) {
+		return
+	}
+	c.contact(e, r, p.sock, p.addr, true)
+	p.lastOut = e.Now
+}
+
+// mayTry allows one HELLO to an unknown path in a second.
+func (r *peer) mayTry(p *path, now int64) bool {
+	r.tried = slices.DeleteFunc(r.tried, func(t attempt) bool { return now-t.at > confirmEvery })
+	if slices.ContainsFunc(r.tried, func(t attempt) bool { return t.p == p }) {
+		return false
+	}
+	r.tried = append(r.tried, attempt{p: p, at: now})
+	return true
+}
+
+// knows refreshes the entry of a path after an authentic packet with hops 0. It returns true if the path is known, or must not be learned
+// because it is a second port of a live path.
 func (r *peer) knows(f *Family, p *path, now int64) bool {
 	for i := range r.slots {
 		s := &r.slots[i]
@@ -16,18 +53,15 @@ func (r *peer) knows(f *Family, p *path, now int64) bool {
 	return false
 }
 
-// place finds the entry that a path to be learned takes: an index into the table, or one past its end; -1 if the path
-// is not wanted.
+// place returns the index for a new path in the table, which may be one past its end. It returns -1 if the path is not wanted.
 func (r *peer) place(f *Family, p *path, now int64) int {
 	switch f.Learn {
 	case LearnSticky:
 		if r.redundant(p, now) {
 			return -1
 		}
-		for i := range r.slots {
-			if sameNet(r.slots[i].p.addr, p.addr) {
-				return i
-			}
+		if i := slices.IndexFunc(r.slots, func(s slot) bool { return sameNet(s.p.addr, p.addr) }); i >= 0 {
+			return i
 		}
 		return r.freeOrWorst(f, now, false)
 	case LearnStickyFirstDead:
@@ -36,10 +70,8 @@ func (r *peer) place(f *Family, p *path, now int64) int {
 		}
 		return r.freeOrWorst(f, now, true)
 	case LearnFirstDead:
-		for i := range r.slots {
-			if s := &r.slots[i]; !s.p.alive(now) || sameIP(s.p.addr, p.addr) {
-				return i
-			}
+		if i := slices.IndexFunc(r.slots, func(s slot) bool { return !s.p.alive(now) || sameIP(s.p.addr, p.addr) }); i >= 0 {
+			return i
 		}
 		return r.freeOrWorst(f, now, false)
 	case LearnLast:
@@ -64,13 +96,9 @@ const lastAlive = 45_000
 
 // redundant reports whether a live path already covers this one: same socket and address family, or same network.
 func (r *peer) redundant(p *path, now int64) bool {
-	for i := range r.slots {
-		q := r.slots[i].p
-		if q.alive(now) && (q.sock == p.sock && familyOf(q.addr) == familyOf(p.addr) || sameNet(q.addr, p.addr)) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.slots, func(s slot) bool {
+		return s.p.alive(now) && (s.p.sock == p.sock && familyOf(s.p.addr) == familyOf(p.addr) || sameNet(s.p.addr, p.addr))
+	})
 }
 
 // freeOrWorst returns the first dead entry if firstDead is set, else a free one, else the worst.
@@ -95,7 +123,8 @@ func (r *peer) freeOrWorst(f *Family, now int64, firstDead bool) int {
 	return at
 }
 
-// freeOrLongestDead scores a full table: seconds of death, and one point each for the same IP, port, socket.
+// freeOrLongestDead returns a free entry, else the one with the highest score: the seconds since it died, plus one point each for the same
+// IP, port and socket.
 func (r *peer) freeOrLongestDead(f *Family, p *path, now int64) int {
 	if len(r.slots) < f.MaxPaths {
 		return len(r.slots)

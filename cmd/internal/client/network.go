@@ -2,12 +2,14 @@ package client
 
 import (
 	"encoding/binary"
+	"fmt"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// held is the configuration of a virtual network that the client got last.
+// held identifies the last network configuration that the client received.
 type held struct{ revision, time uint64 }
 
 // RequestConfig asks a network's controller for the configuration, as clients do once a minute.
@@ -22,7 +24,7 @@ func (c *Client) RequestConfig(e *Env, net vl2.NetworkID) {
 	c.send(e, vl1.Compress(pkt, e.unpack[:]), true)
 }
 
-// onConfig takes a chunk of a configuration. The first one has the small values, the last one ends it.
+// onConfig handles a chunk of a configuration. The first chunk has the revision and the time. The last one completes the configuration.
 func (c *Client) onConfig(e *Env, r *peer, chunk []byte) {
 	if len(chunk) < vl2.ChunkOverhead {
 		return
@@ -39,4 +41,43 @@ func (c *Client) onConfig(e *Env, r *peer, chunk []byte) {
 	if index+n == total {
 		e.notice(c, Notice{Kind: Configured, Peer: r.id.Address, Value: int64(total)})
 	}
+}
+
+const (
+	frameHeader = 8 + 2  // network and EtherType, bytes
+	etherType   = 0x88b5 // EtherType of the model's frames, reserved for local experiments
+	// MaxFrame is the largest payload of a frame, bytes.
+	MaxFrame = vl1.MaxPacket - 28 - frameHeader - 64
+)
+
+// SendFrame sends data to another member of a joined network, directly or through the best root. Like a real client it
+// keeps the packet for up to five seconds while it asks for the identity of the other.
+func (c *Client) SendFrame(e *Env, net uint64, to vl1.Address, data []byte) error {
+	if !slices.Contains(c.networks, net) {
+		return fmt.Errorf("client %v: not in network %016x", c.addr, net)
+	}
+	if len(data) > MaxFrame {
+		return fmt.Errorf("client %v: frame of %d bytes: at most %d", c.addr, len(data), MaxFrame)
+	}
+	c.stats.FramesSent++
+	f := vl1.Frame{Network: net, EtherType: etherType, Payload: data}
+	pkt := vl1.AppendFrame(c.begin(e, to, vl1.VerbFrame), &f)
+	if c.send(e, pkt, false) {
+		c.keepSent(pkt)
+	}
+	return nil
+}
+
+func (c *Client) onFrame(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	f, err := vl1.DecodeFrame(pkt)
+	if err != nil {
+		return
+	}
+	if slices.Contains(c.networks, f.Network) {
+		r.lastTrusted = e.Now
+		if e.Deliver != nil {
+			e.Deliver(c, pkt.Source(), pkt.Hops(), f.Payload)
+		}
+	}
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbFrame)
 }

@@ -30,6 +30,23 @@ type whoisEntry struct {
 	at   int64
 }
 
+// armQueueTimer starts the timer of the queues, unless it runs already.
+func (c *Client) armQueueTimer(e *Env) {
+	if len(c.txQueue)+len(c.rxQueue) == 0 {
+		c.nextQueue = e.Now + queuePeriod
+	}
+}
+
+// waitFor queues a datagram of an unknown peer and sends a WHOIS.
+func (c *Client) waitFor(e *Env, p *path, b []byte) {
+	if len(c.rxQueue) >= queueLength {
+		return
+	}
+	c.armQueueTimer(e)
+	c.rxQueue = append(c.rxQueue, received{at: e.Now, sock: p.sock, from: p.addr, b: slices.Clone(b)})
+	c.requestWhois(e, vl1.Packet(b).Source())
+}
+
 // requestWhois asks the best root for an identity, at most once per address and 500 ms.
 func (c *Client) requestWhois(e *Env, a vl1.Address) {
 	if a == c.addr {
@@ -69,7 +86,7 @@ func (c *Client) retry(e *Env, q *queued) bool {
 	return c.trySend(e, append(vl1.Packet(e.build[:0]), q.pkt...), q.expect)
 }
 
-// retryReceived looks again at datagrams of peers that were unknown.
+// retryReceived processes the queued datagrams whose senders are now known.
 func (c *Client) retryReceived(e *Env) {
 	waiting := c.rxQueue
 	c.rxQueue = nil

@@ -1,23 +1,22 @@
 package client
 
 import (
+	"encoding/binary"
 	"net/netip"
-	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Receive handles one datagram that arrived on a socket. It may change b.
 func (c *Client) Receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
-	c.stats.RecvPackets++
 	p := c.path(s, from)
-	p.lastIn = e.Now // any datagram at all is a sign of life
+	p.lastIn = e.Now // any datagram shows that the path is alive
 	if len(b) < vl1.MinDatagram {
 		return
 	}
 	if vl1.IsFragment(b) {
 		if f := vl1.Fragment(b); f.Dest() == c.addr {
-			c.processWhole(e, p, c.assembler().Fragment(f, from.Addr(), e.Now))
+			c.process(e, p, c.assembler().Fragment(f, from.Addr(), e.Now))
 		}
 		return
 	}
@@ -26,16 +25,10 @@ func (c *Client) Receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
 		return
 	}
 	if pkt.Fragmented() {
-		c.processWhole(e, p, c.assembler().Head(pkt, from.Addr(), e.Now))
+		c.process(e, p, c.assembler().Head(pkt, from.Addr(), e.Now))
 		return
 	}
 	c.process(e, p, pkt)
-}
-
-func (c *Client) processWhole(e *Env, p *path, pkt vl1.Packet) {
-	if pkt != nil {
-		c.process(e, p, pkt)
-	}
 }
 
 func (c *Client) assembler() *vl1.Assembler {
@@ -45,12 +38,12 @@ func (c *Client) assembler() *vl1.Assembler {
 	return c.frags
 }
 
+// process handles a whole packet. pkt is nil while fragments are missing.
 func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
-	suite := pkt.Suite()
-	if suite == vl1.SuiteNone {
+	if pkt == nil || pkt.Suite() == vl1.SuiteNone {
 		return
 	}
-	if suite == vl1.SuitePoly1305 && pkt.Verb() == vl1.VerbHello {
+	if pkt.Suite() == vl1.SuitePoly1305 && pkt.Verb() == vl1.VerbHello {
 		c.onHello(e, p, pkt)
 		return
 	}
@@ -69,7 +62,7 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		return
 	}
 	if r.root {
-		c.answers(e.Now)
+		c.endWait(e.Now)
 	}
 	switch v := pkt.Verb(); v {
 	case vl1.VerbOK:
@@ -102,19 +95,6 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 	}
 }
 
-// waitFor queues a datagram of an unknown peer and sends a WHOIS.
-func (c *Client) waitFor(e *Env, p *path, b []byte) {
-	if len(c.rxQueue) >= queueLength {
-		return
-	}
-	if len(c.txQueue) == 0 && len(c.rxQueue) == 0 {
-		c.nextQueue = e.Now + queuePeriod
-	}
-	src := vl1.Packet(b).Source()
-	c.rxQueue = append(c.rxQueue, received{at: e.Now, sock: p.sock, from: p.addr, b: append([]byte(nil), b...)})
-	c.requestWhois(e, src)
-}
-
 // heard records an authentic packet: the peer is alive. With hops 0 the path is alive, too. An unknown path is learned or probed.
 func (c *Client) heard(e *Env, p *path, r *peer, hops uint8, v vl1.Verb) {
 	r.lastReceive = e.Now
@@ -130,32 +110,181 @@ func (c *Client) heard(e *Env, p *path, r *peer, hops uint8, v vl1.Verb) {
 	}
 }
 
-func (c *Client) learn(e *Env, p *path, r *peer, v vl1.Verb) {
-	picky := c.fam.Learn == LearnSticky || c.fam.Learn == LearnStickyFirstDead || c.fam.Learn == LearnLast
-	at := -1
-	if v == vl1.VerbOK || picky {
-		if at = r.place(c.fam, p, e.Now); at < 0 {
+// onHello answers a HELLO of another node. Its identity is learned without the memory-hard check.
+func (c *Client) onHello(e *Env, p *path, pkt vl1.Packet) {
+	proto, id, err := vl1.PeekHello(pkt)
+	if err != nil || proto < 4 || id.Address != pkt.Source() {
+		return
+	}
+	r := c.peer(id.Address)
+	if r != nil && r.id != id {
+		return
+	}
+	fresh := r == nil
+	if fresh {
+		if r = c.addPeer(id); r == nil {
 			return
 		}
 	}
-	if v == vl1.VerbOK {
-		r.set(at, p, e.Now, 1)
-		e.notice(c, Notice{Kind: Learned, Peer: r.id.Address, At: p.addr})
+	var h vl1.Hello
+	if vl1.Dearmor(pkt, &r.key) != nil || vl1.DecodeHello(pkt, &r.key, &h) != nil {
+		c.stats.BadMAC++
+		if fresh {
+			c.peers = c.peers[:len(c.peers)-1]
+		}
 		return
 	}
-	if c.fam.ConfirmGate && !r.mayTry(p, e.Now) {
-		return
+	if r.root {
+		c.endWait(e.Now)
 	}
-	c.contact(e, r, p.sock, p.addr, true)
-	p.lastOut = e.Now
+	if h.SentTo.IsValid() && pkt.Hops() == 0 {
+		c.seen(e, r, p, h.SentTo)
+	}
+	ok := vl1.OKHello{
+		Clock: h.Clock, Protocol: c.fam.Protocol, Major: c.fam.Major, Minor: c.fam.Minor, Revision: c.fam.Revision, SeenAt: p.addr,
+	}
+	if h.HasPlanet && h.PlanetID == c.planet.ID && h.PlanetTimestamp < c.planet.Timestamp {
+		ok.Worlds = c.planet.AppendBinary(nil) // for any peer, root or not
+	}
+	c.reply(e, p, r, vl1.AppendOKHello(c.begin(e, id.Address, vl1.VerbOK), pkt.ID(), &ok))
+	r.proto, r.major, r.minor, r.revision = h.Protocol, h.Major, h.Minor, h.Revision
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbHello)
+	if fresh {
+		c.resolved(e, r)
+	}
 }
 
-// mayTry allows one HELLO to an unknown path in a second.
-func (r *peer) mayTry(p *path, now int64) bool {
-	r.tried = slices.DeleteFunc(r.tried, func(t attempt) bool { return now-t.at > confirmEvery })
-	if slices.ContainsFunc(r.tried, func(t attempt) bool { return t.p == p }) {
-		return false
+// onOK handles the answer to a request. It ignores an OK that the client does not expect.
+func (c *Client) onOK(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	verb, re, body, err := vl1.DecodeOK(pkt)
+	if err != nil || !c.expected(re) {
+		return
 	}
-	r.tried = append(r.tried, attempt{p: p, at: now})
-	return true
+	c.stats.OKs++
+	switch verb {
+	case vl1.VerbHello:
+		var ok vl1.OKHello
+		if vl1.DecodeOKHello(body, &ok) != nil || ok.Protocol < 4 || c.takeWorlds(r, ok.Worlds) != nil {
+			return
+		}
+		if pkt.Hops() == 0 {
+			ms := uint32(min(max(e.Now-int64(ok.Clock), 0), unknownLatency))
+			p.updateLatency(ms)
+			e.notice(c, Notice{Kind: Answered, Peer: r.id.Address, At: p.addr, Value: int64(ms)})
+		}
+		r.proto, r.major, r.minor, r.revision = ok.Protocol, ok.Major, ok.Minor, ok.Revision
+		if ok.SeenAt.IsValid() && pkt.Hops() == 0 {
+			c.seen(e, r, p, ok.SeenAt)
+		}
+	case vl1.VerbWhois:
+		if r.root {
+			id, err := vl1.DecodeOKWhois(body)
+			if err != nil {
+				return
+			}
+			if known := c.addPeer(id); known != nil {
+				c.resolved(e, known)
+			}
+		}
+	case vl1.VerbNetworkConfigRequest:
+		c.onConfig(e, r, body)
+	}
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbOK)
+}
+
+// onEcho answers an ECHO, within the rate limit of the family.
+func (c *Client) onEcho(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	switch c.fam.Echo {
+	case EchoPerPeer:
+		if e.Now-r.lastEcho < 1000 {
+			return
+		}
+		r.lastEcho = e.Now
+	case EchoPerPath:
+		if e.Now-p.lastEcho < 1000/6 {
+			return
+		}
+		p.lastEcho = e.Now
+	}
+	c.reply(e, p, r, vl1.AppendOKEcho(c.begin(e, r.id.Address, vl1.VerbOK), pkt.ID(), pkt.Payload()))
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbEcho)
+}
+
+// onRendezvous contacts a known peer at the endpoint that a root named. The peer may be the root itself.
+func (c *Client) onRendezvous(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	c.stats.Rendezvous++
+	m, err := vl1.DecodeRendezvous(pkt)
+	if with := c.peer(m.Peer); err == nil && r.root && with != nil {
+		if c.allowed(with, m.Endpoint) {
+			junk := binary.LittleEndian.AppendUint32(nil, uint32(c.rng.Uint64()))
+			c.emit(e, p.sock, m.Endpoint, 2, junk) // opens the client's NAT; the low TTL keeps it from arriving
+			c.contact(e, with, p.sock, m.Endpoint, false)
+		} else {
+			e.notice(c, Notice{Kind: EndpointRefused, Peer: m.Peer, At: m.Endpoint})
+		}
+	}
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbRendezvous)
+}
+
+// onPush handles PUSH_DIRECT_PATHS, whether it came directly or was relayed.
+func (c *Client) onPush(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	defer c.heard(e, p, r, pkt.Hops(), vl1.VerbPushDirectPaths)
+	if !r.admitPush(c.fam, e.Now) {
+		e.notice(c, Notice{Kind: PushRefused, Peer: r.id.Address})
+		return
+	}
+	var perScope [maxScope + 1][2]int
+	e.pushed, _ = vl1.DecodePushDirectPaths(pkt, e.pushed[:0]) // entries before a malformed one are used
+	for _, rec := range e.pushed {
+		ap := rec.Endpoint
+		redirect := rec.Flags&vl1.PathRedirect != 0 && c.fam.Redirect != RedirectIgnored
+		switch {
+		case rec.Flags&vl1.PathForget != 0 || !redirect && r.has(e.Now, ap):
+		case !c.allowed(r, ap):
+			e.notice(c, Notice{Kind: EndpointRefused, Peer: r.id.Address, At: ap})
+		case redirect:
+			c.redirect(e, p, r, ap)
+		default:
+			if n := &perScope[vl1.ScopeOf(ap.Addr())][familyOf(ap)]; *n < pushesPerScope {
+				*n++
+				c.contact(e, r, anySocket, ap, false)
+			}
+		}
+	}
+}
+
+const pushesPerScope = 8
+
+func (c *Client) redirect(e *Env, from *path, r *peer, ap netip.AddrPort) {
+	to := c.path(from.sock, ap)
+	if c.fam.Redirect == RedirectPrefer {
+		c.contact(e, r, anySocket, ap, false)
+	} else {
+		c.contact(e, r, from.sock, ap, true)
+	}
+	r.redirect(c.fam, from, to, e.Now)
+	c.stats.Redirects++
+	prio := int64(0)
+	if n := len(r.slots); n > 0 {
+		prio = int64(r.slots[n-1].priority)
+	}
+	e.notice(c, Notice{Kind: Redirected, Peer: r.id.Address, At: ap, Value: prio})
+}
+
+// onWhois answers for known identities, at most ten times a second for each peer.
+func (c *Client) onWhois(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	if e.Now-r.lastWhoisAsk >= 100 {
+		r.lastWhoisAsk = e.Now
+		if list, err := vl1.DecodeWhois(pkt); err == nil {
+			a := list.At(0)
+			id, known := c.id.Identity, a == c.addr
+			if q := c.peer(a); q != nil {
+				id, known = q.id, true
+			}
+			if known {
+				c.reply(e, p, r, vl1.AppendOKWhois(c.begin(e, r.id.Address, vl1.VerbOK), pkt.ID(), &id))
+			}
+		}
+	}
+	c.heard(e, p, r, pkt.Hops(), vl1.VerbWhois)
 }

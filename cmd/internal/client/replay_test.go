@@ -29,10 +29,10 @@ type replay struct {
 	keys   map[vl1.Address]vl1.Key
 	locals []netip.AddrPort
 
-	real, model map[string][]int64 // times of what was sent, by what it is
+	real, model map[string][]int64 // times of the sent packets, by kind
 	asked       map[uint64]request // the real client's requests, by packet ID
-	answer      map[request]uint64 // packet IDs of the model's
-	isolated    bool               // clients cannot reach each other, and the capture lacks what they tried
+	answer      map[request]uint64 // packet IDs of the model's requests
+	isolated    bool               // clients cannot reach each other, and the capture does not show their attempts
 	held        []record           // answers to requests that the model has not sent yet
 	known       map[vl1.Address]bool
 	replayed    int
@@ -44,8 +44,7 @@ type request struct {
 	n    int
 }
 
-// kind names a packet by verb, argument and target. Everything that depends on chance or on users is left out of the
-// comparison: ok is false.
+// kind describes a packet by verb, argument and target. ok is false for packets that depend on chance or on users; they are not compared.
 func (r *replay) kind(b []byte, to netip.AddrPort) (kind string, pkt vl1.Packet, ok bool) {
 	if len(b) == 4 && !r.isolated {
 		return fmt.Sprintf("junk to %v", to), nil, true
@@ -166,7 +165,7 @@ func isRequest(v vl1.Verb) bool {
 	return v == vl1.VerbHello || v == vl1.VerbEcho || v == vl1.VerbWhois
 }
 
-// run plays all records. It returns false if the model made another choice by chance than the real client at the start.
+// run plays all records. It returns false if the first random choice of the model differs from that of the real client.
 func (r *replay) run(records []record) bool {
 	r.e.Now = records[0].at
 	r.c.Tick(&r.e)
@@ -198,7 +197,7 @@ func (r *replay) run(records []record) bool {
 	return true
 }
 
-// outgoing notes what the real client sent. Where users made it speak to somebody, the model is made to as well.
+// outgoing records a packet of the real client. If a user made it contact a peer, the model contacts that peer too.
 func (r *replay) outgoing(rec record) {
 	kind, pkt, ok := r.kind(rec.b, rec.to)
 	if pkt != nil && isRequest(pkt.Verb()) {
@@ -220,8 +219,8 @@ func (r *replay) outgoing(rec record) {
 	}
 }
 
-// incoming gives a datagram to the model. Answers are made to quote the model's request instead of the real client's;
-// false means that the model has not sent it yet.
+// incoming gives a datagram to the model. It rewrites answers to refer to the model's request instead of the real client's. It returns
+// false if the model has not sent that request yet.
 func (r *replay) incoming(rec record) bool {
 	sock := slices.Index(r.locals, rec.to)
 	if sock < 0 {
@@ -239,7 +238,7 @@ func (r *replay) incoming(rec record) bool {
 			}
 			suite, hops := pkt.Suite(), pkt.Hops()
 			binary.BigEndian.PutUint64(pkt[29:], a)
-			if strings.HasPrefix(q.kind, "HELLO") { // the latency is the real one, whenever the model asked
+			if strings.HasPrefix(q.kind, "HELLO") { // keep the real latency, even if the model sent its request at another time
 				binary.BigEndian.PutUint64(pkt[37:], uint64(r.e.Now-rec.at)+binary.BigEndian.Uint64(pkt[37:]))
 			}
 			k := r.keys[pkt.Source()]
@@ -263,8 +262,8 @@ func (r *replay) release() {
 	}
 }
 
-// TestReplay plays captures of real 1.14.1 clients, with roots that relay, redirect, bounce them and die, to the model:
-// it must send to the root what the real client sent, in the same number, to the same endpoints, within a tick.
+// TestReplay plays captures of real 1.14.1 clients to the model. The roots in them relay, redirect, send clients back and fail. The model
+// must send the same packets to the same endpoints of the root as the real client, within one tick.
 func TestReplay(t *testing.T) {
 	for _, tc := range []struct{ dir, name string }{
 		{"cluster-v4", "c1"},
@@ -279,7 +278,7 @@ func TestReplay(t *testing.T) {
 			dir := filepath.Join("testdata", tc.dir)
 			records := readPcap(t, filepath.Join(dir, tc.name+".pcap"))
 			var r *replay
-			for seed := uint64(0); ; seed++ { // the first endpoint is a matter of chance
+			for seed := uint64(0); ; seed++ { // the first endpoint is random
 				if seed == 100 {
 					t.Fatal("no seed makes the first choice of the real client")
 				}
@@ -336,7 +335,7 @@ func (r *replay) compare(records []record) {
 
 func (r *replay) since(records []record, at int64) float64 { return float64(at-records[0].at) / 1000 }
 
-// comparable: what a client sends to roots on its own, and the junk that opens its NAT.
+// comparable selects the packets that a client sends to roots by itself, and the junk that opens its NAT.
 func comparable(kind string, root vl1.Address) bool {
 	for _, p := range []string{"junk", "HELLO to root", "ECHO to root"} {
 		if strings.HasPrefix(kind, p) {

@@ -42,7 +42,7 @@ func (c *Client) rootEntry(a vl1.Address) *vl1.Root {
 	return &c.planet.Roots[i]
 }
 
-// stableEndpoint picks an endpoint of a root: the first of the address family at or after a random place in its list.
+// stableEndpoint picks an endpoint of a root: the first one of the address family, starting at a random index of its list.
 func (c *Client) stableEndpoint(root vl1.Address, fam int) (netip.AddrPort, bool) {
 	w := c.rootEntry(root)
 	if w == nil || len(w.Endpoints) == 0 || c.sockets[fam] == 0 {
@@ -58,7 +58,7 @@ func (c *Client) stableEndpoint(root vl1.Address, fam int) (netip.AddrPort, bool
 	return netip.AddrPort{}, false
 }
 
-// allowed is the check that every endpoint passes before the client uses it for a peer.
+// allowed reports whether the client may use an endpoint for a peer.
 func (c *Client) allowed(r *peer, ap netip.AddrPort) bool {
 	if !ap.IsValid() || ap.Port() == 0 || !usable(ap, c.loopback) {
 		return false
@@ -97,7 +97,7 @@ func (c *Client) takeWorlds(from *peer, b []byte) error {
 	return nil
 }
 
-// upstream returns the best root: the one that gets WHOIS, GATHER and what is to be relayed.
+// upstream returns the best root. It gets WHOIS, GATHER and the packets that need a relay.
 func (c *Client) upstream(now int64) *peer {
 	best, _ := c.upstreamPath(now)
 	return best
@@ -118,21 +118,15 @@ func (c *Client) upstreamPath(now int64) (best *peer, via *path) {
 	return best, via
 }
 
-// Bits of what a visit sent: the address families that got something.
+// Bits for the address families in which a visit sent something.
 const (
 	sentV4 = 1 << iota
 	sentV6
 )
 
-// pingAncient is ping of ancient clients, which look after the best path only.
+// pingAncient is ping for ancient clients, which maintain only the best path.
 func (c *Client) pingAncient(e *Env, r *peer) (sent int) {
-	for i := 0; i < len(r.slots); {
-		if e.Now-r.slots[i].learned >= ancientHello+3*ancientTick {
-			r.drop(i)
-		} else {
-			i++
-		}
-	}
+	r.dropFunc(func(s slot) bool { return e.Now-s.learned >= ancientHello+3*ancientTick })
 	p := r.best(e.Now, false)
 	switch {
 	case p == nil:
@@ -204,18 +198,13 @@ func (c *Client) ping(e *Env, r *peer) (sent int) {
 	return sent
 }
 
-// visit is what every background tick does for one root.
+// visit runs for each root in every background tick.
 func (c *Client) visit(e *Env, r *peer, best *peer) {
-	if c.fam.RootGate {
-		gate := int64(rootGate)
-		if c.fam.PathlessRetry && len(r.slots) == 0 {
-			gate = 0
-		}
-		if e.Now-r.lastVisit <= gate {
-			// Not visited: real clients then ask for the root's identity, which they have.
-			c.leftOver = append(c.leftOver, r.id.Address)
-			return
-		}
+	retry := c.fam.PathlessRetry && len(r.slots) == 0 && e.Now > r.lastVisit
+	if c.fam.RootGate && !retry && e.Now-r.lastVisit <= rootGate {
+		// Real clients send a WHOIS for a root that they skip, although they have its identity.
+		c.skipped = append(c.skipped, r.id.Address)
+		return
 	}
 	sent := c.ping(e, r)
 	contacted := sent != 0
@@ -235,9 +224,9 @@ func (c *Client) visit(e *Env, r *peer, best *peer) {
 	}
 }
 
-// tick visits every root, keeps paths to peers with traffic open, and asks for what is left.
+// tick visits every root, and keeps the paths to active peers open.
 func (c *Client) tick(e *Env) {
-	c.leftOver = c.leftOver[:0]
+	c.skipped = c.skipped[:0]
 	best := c.upstream(e.Now)
 	for _, r := range c.peers {
 		switch {
@@ -247,7 +236,7 @@ func (c *Client) tick(e *Env) {
 			c.ping(e, r.peer)
 		}
 	}
-	for _, a := range c.leftOver {
+	for _, a := range c.skipped {
 		c.requestWhois(e, a)
 	}
 }

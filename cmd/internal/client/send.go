@@ -45,24 +45,24 @@ func (c *Client) emit(e *Env, s Socket, to netip.AddrPort, ttl uint8, b []byte) 
 // emitPacket sends an armored packet on one path, in pieces if it is large.
 func (c *Client) emitPacket(e *Env, p *path, pkt vl1.Packet) {
 	p.lastOut = e.Now
-	if len(pkt) <= maxDatagram {
+	if len(pkt) <= vl1.MTU {
 		c.emit(e, p.sock, p.addr, 0, pkt)
 		return
 	}
-	_ = vl1.Split(pkt, maxDatagram, func(b []byte) { c.emit(e, p.sock, p.addr, 0, b) }) // what is too large is lost
+	_ = vl1.Split(pkt, vl1.MTU, func(b []byte) { c.emit(e, p.sock, p.addr, 0, b) }) // a packet that is too large is dropped
 }
 
 // seal armors a packet for a peer and remembers its ID if an OK is expected.
 func (c *Client) seal(pkt vl1.Packet, r *peer, expect bool) {
-	pkt.SetFragmented(len(pkt) > maxDatagram)
+	pkt.SetFragmented(len(pkt) > vl1.MTU)
 	vl1.Armor(pkt, &r.key, c.suite(r))
 	if expect {
 		c.expect(pkt.ID())
 	}
 }
 
-// expect makes an OK for the packet ID acceptable. Real clients remember the upper half of several thousand IDs; we
-// remember those of the requests that are still worth an answer.
+// expect makes an OK for the packet ID acceptable. Real clients remember the upper half of several thousand IDs; the model remembers only
+// the latest.
 func (c *Client) expect(id uint64) {
 	c.asked[c.askedAt%replies] = uint32(id >> 32)
 	c.askedAt++
@@ -85,7 +85,7 @@ func (c *Client) hello(e *Env, r *peer, s Socket, to netip.AddrPort) {
 	c.expect(pkt.ID())
 	c.stats.Hellos++
 	if r.root {
-		c.asks(e.Now)
+		c.startWait(e.Now)
 	}
 	if c.fam.HelloEverywhere {
 		s = anySocket
@@ -93,7 +93,7 @@ func (c *Client) hello(e *Env, r *peer, s Socket, to netip.AddrPort) {
 	c.emit(e, s, to, 0, pkt)
 }
 
-// contact sends ECHO, or HELLO if that is asked for or the peer does not know ECHO.
+// contact sends an ECHO, or a HELLO if full is set or the peer does not know ECHO.
 func (c *Client) contact(e *Env, r *peer, s Socket, to netip.AddrPort, full bool) {
 	if full || c.fam.Ancient || !r.echoes() {
 		c.hello(e, r, s, to)
@@ -103,7 +103,7 @@ func (c *Client) contact(e *Env, r *peer, s Socket, to netip.AddrPort, full bool
 	c.seal(pkt, r, true)
 	c.stats.Echoes++
 	if r.root {
-		c.asks(e.Now)
+		c.startWait(e.Now)
 	}
 	c.emit(e, s, to, 0, pkt)
 }
@@ -122,14 +122,12 @@ func (c *Client) send(e *Env, pkt vl1.Packet, expect bool) bool {
 	if c.trySend(e, pkt, expect) {
 		return true
 	}
-	if len(c.txQueue) == 0 && len(c.rxQueue) == 0 {
-		c.nextQueue = e.Now + queuePeriod
-	}
+	c.armQueueTimer(e)
 	if len(c.txQueue) >= queueLength {
-		c.txQueue = append(c.txQueue[:0], c.txQueue[1:]...)
+		c.txQueue = slices.Delete(c.txQueue, 0, 1)
 	}
 	dst := pkt.Dest()
-	c.txQueue = append(c.txQueue, queued{at: e.Now, expect: expect, pkt: append(vl1.Packet(nil), pkt...)})
+	c.txQueue = append(c.txQueue, queued{at: e.Now, expect: expect, pkt: slices.Clone(pkt)})
 	if c.peer(dst) == nil {
 		c.requestWhois(e, dst)
 	}
@@ -151,8 +149,7 @@ func (c *Client) trySend(e *Env, pkt vl1.Packet, expect bool) bool {
 	return true
 }
 
-// route returns the path that packets to a peer take now: its best, else that of the best root, else an expired one. Nil
-// if there is none.
+// route returns the path that packets to a peer take now: its best path, else that of the best root, else an expired one, else nil.
 func (c *Client) route(now int64, r *peer) *path {
 	if p := r.best(now, false); p != nil {
 		return p

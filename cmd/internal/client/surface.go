@@ -17,9 +17,8 @@ type surface struct {
 	mine     netip.AddrPort
 }
 
-// seen takes a report of our external endpoint. If a root reports another IP than it did from the same endpoint
-// within ten minutes, all paths of that scope and family are reset: they are asked with ECHO and not used before they
-// answer.
+// seen handles a report of the client's external endpoint. If a root reports a different IP on the same path within ten minutes, all paths
+// of that scope and family are reset. They get an ECHO, and are not used until they answer.
 func (c *Client) seen(e *Env, r *peer, p *path, mine netip.AddrPort) {
 	scope := vl1.ScopeOf(mine.Addr())
 	if scope != p.scope || scope == vl1.ScopeNone || scope == vl1.ScopeLoopback && !c.loopback || scope == vl1.ScopeMulticast {
@@ -59,12 +58,12 @@ func (c *Client) resetScope(e *Env, r *peer, scope vl1.Scope, mine netip.AddrPor
 			}
 			c.contact(e, q.peer, s.p.sock, s.p.addr, false)
 			s.p.lastOut = e.Now
-			s.learned = 0 // not used unless it speaks again
+			s.learned = 0 // not used until it answers
 		}
 	}
 }
 
-// pushPaths tells a trusted peer our own endpoints, more often if we only reach each other through a root.
+// pushPaths sends the client's endpoints to a trusted peer, more often if the peer is reached only through a root.
 func (c *Client) pushPaths(e *Env, p *path, r *peer, hops uint8) {
 	every := int64(pushWithout)
 	if hops == 0 {

@@ -24,8 +24,8 @@ func redirects(to []netip.AddrPort) []vl1.DirectPath {
 	return paths
 }
 
-// RedirectVia makes another member, of this or another root, deliver a redirect of this root with hops 1: s is the
-// client's session there.
+// RedirectVia sends a redirect of this root with hops 1 through another member, which may belong to another root. s is the client's session
+// at that member.
 func (m *Member) RedirectVia(via *Member, s *Session, to ...netip.AddrPort) {
 	p := m.Root.peers[s.Peer.Identity.Address]
 	pkt := vl1.AppendPushDirectPaths(m.packet(p, vl1.VerbPushDirectPaths), redirects(to)...)
@@ -34,7 +34,7 @@ func (m *Member) RedirectVia(via *Member, s *Session, to ...netip.AddrPort) {
 	via.Send(s.Local, s.Client, pkt)
 }
 
-// Nop sends the smallest authentic packet to an endpoint of a client, which need not have spoken to this member.
+// Nop sends the smallest authentic packet to an endpoint of a client. The client need not have contacted this member.
 func (m *Member) Nop(p *RootPeer, from, to netip.AddrPort, hops uint8) {
 	m.write(from, to, p, m.packet(p, vl1.VerbNop), hops)
 }

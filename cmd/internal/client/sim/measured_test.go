@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// row is a line of the tables of measured client behaviour: what real clients did, and how the model shows the same.
-// run fails the test if it does not, and returns what the model did, for the document.
+// row is a line in the tables of measured client behaviour. run fails the test if the model differs from the real clients, and returns the
+// model's result for the document.
 type row struct {
 	section string // of the protocol description
 	subject string
@@ -84,7 +84,7 @@ var (
 	learner = all[2:]  // F3 to F6
 )
 
-// each runs f for each family and returns the one result that all of them must have.
+// each runs f for each family and returns the result, which must be the same for all.
 func each(t *testing.T, families []string, f func(t *testing.T, family string) string) string {
 	t.Helper()
 	first := ""

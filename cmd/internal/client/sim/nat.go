@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// NATKind says how a NAT maps and filters.
+// NATKind is how a NAT maps and filters.
 type NATKind uint8
 
 const (
-	// NoNAT: the client's endpoints are reachable by everybody.
+	// NoNAT: any host can reach the client's endpoints.
 	NoNAT NATKind = iota
-	// FullCone: one external port per local one, open to everybody.
+	// FullCone: one external port per local one, open to any host.
 	FullCone
 	// AddressRestricted: as FullCone, open to addresses that were sent to.
 	AddressRestricted
@@ -30,10 +30,8 @@ func (k NATKind) String() string { return natNames[k] }
 
 // ParseNATKind reads the name of a kind.
 func ParseNATKind(s string) (NATKind, error) {
-	for i, n := range natNames {
-		if n == s {
-			return NATKind(i), nil
-		}
+	if i := slices.Index(natNames[:], s); i >= 0 {
+		return NATKind(i), nil
 	}
 	return 0, fmt.Errorf("NAT %q: unknown; one of %s", s, strings.Join(natNames[:], ", "))
 }
@@ -68,7 +66,7 @@ type opening struct {
 	last int64
 }
 
-// Out returns the endpoint that the remote sees, and whether it is new.
+// Out translates an outgoing datagram. It returns the external endpoint, and whether the mapping is new.
 func (n *NAT) Out(now int64, local, remote netip.AddrPort) (ext netip.AddrPort, fresh bool) {
 	m := n.find(now, local, remote)
 	if m == nil {
@@ -140,7 +138,7 @@ func (n *NAT) In(now int64, port uint16, v6 bool, from netip.AddrPort) (netip.Ad
 	return netip.AddrPort{}, false
 }
 
-// Forget drops all mappings, as a restart of the box does. Ports are not used again.
+// Forget drops all mappings, as a restart of the router does. New mappings get the next ports.
 func (n *NAT) Forget() { n.maps = n.maps[:0] }
 
 func familyIndex(ap netip.AddrPort) int {

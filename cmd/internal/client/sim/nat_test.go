@@ -15,11 +15,11 @@ var (
 	other   = netip.MustParseAddrPort("192.0.2.2:9993")
 )
 
-// TestNATKinds: who is let in, and where the mapping ends, for every kind.
+// TestNATKinds checks, for every kind, which senders the NAT admits and when a mapping expires.
 func TestNATKinds(t *testing.T) {
 	for _, tc := range []struct {
 		kind              sim.NATKind
-		sameIP, elsewhere bool // who was not sent to is let in: another port of the same host, another host
+		sameIP, elsewhere bool // admitted without a packet to them: another port of the same host, another host
 		onePort           bool // all remotes see the same port
 	}{
 		{sim.FullCone, true, true, true},
@@ -62,8 +62,7 @@ func TestNATKinds(t *testing.T) {
 	}
 }
 
-// TestNATPorts: a NAT with few ports uses each once before it uses one again, and then takes that of the flow that was
-// silent longest.
+// TestNATPorts: a NAT with few ports uses all of them first. Then it reuses the port of the flow that was silent longest.
 func TestNATPorts(t *testing.T) {
 	n := &sim.NAT{Kind: sim.Symmetric, Timeout: 30_000, External: [2]netip.Addr{netip.MustParseAddr("198.51.100.1")}, Ports: []uint16{10, 20, 30}, First: 2}
 	now := int64(sim.Epoch)

@@ -8,8 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Epoch is the time at which a simulation starts, in ms since 1970. It is any large number: clients take a time near
-// zero for "never".
+// Epoch is the time at which a simulation starts, in ms since 1970. It must be large, because clients treat a time near zero as "never".
 const Epoch = 1_700_000_000_000
 
 // Net is the simulated world.
@@ -18,7 +17,7 @@ type Net struct {
 	Now int64
 	// Delay returns how long a datagram travels, ms, and whether it arrives. By default 20 ms, always.
 	Delay func(from, to netip.AddrPort) (ms int64, ok bool)
-	// Trace is called for every datagram that is sent, before its fate is known. May be nil.
+	// Trace is called for every datagram that is sent, even if it gets lost later. May be nil.
 	Trace func(from, to netip.AddrPort, b []byte)
 	// Env is what the clients run with; tests may set its Deliver and Notice.
 	Env client.Env
@@ -39,7 +38,7 @@ type datagram struct {
 	b        []byte
 }
 
-// port is who listens at an endpoint.
+// port is the receiver at an endpoint.
 type port struct {
 	member *Member
 	node   *Node
@@ -91,8 +90,7 @@ func (n *Net) AddClient(c *client.Client, nat *NAT, sockets ...netip.AddrPort) *
 	return node
 }
 
-// Move gives a client other local endpoints, as roaming does. Behind a NAT only its external address changes for
-// others: set that first.
+// Move gives a client other local endpoints, as roaming does. Behind a NAT, others see only the external address, so set that first.
 func (n *Net) Move(node *Node, sockets ...netip.AddrPort) {
 	for _, ap := range node.Sockets {
 		delete(n.ports, ap)
@@ -137,7 +135,7 @@ func (n *Net) fromClient(c *client.Client, s client.Socket, to netip.AddrPort, t
 		from, _ = node.NAT.Out(n.Now, from, to)
 	}
 	if ttl > 0 {
-		return // it has opened the NAT and dies on the way
+		return // it has opened the NAT, and its TTL expires
 	}
 	n.send(from, to, b)
 }
@@ -171,8 +169,8 @@ func (n *Net) Run(d int64) {
 	n.Now, n.Env.Now = end, end
 }
 
-// RunUntil lets time pass until the condition holds, at most d ms. The condition is looked at after every event. It
-// returns the time that passed, and whether the condition holds.
+// RunUntil lets time pass until the condition holds, at most d ms. It checks the condition after every event. It returns the time that
+// passed, and whether the condition holds.
 func (n *Net) RunUntil(d int64, cond func() bool) (int64, bool) {
 	start := n.Now
 	end := n.Now + d

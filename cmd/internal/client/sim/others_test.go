@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestAncientClient: a client of protocol 4 says HELLO without worlds, knows no ECHO, keeps its NAT open with empty
-// datagrams, and takes a redirect for a plain push.
+// TestAncientClient: a client of protocol 4 sends HELLO without worlds and does not know ECHO. It keeps its NAT open with empty datagrams,
+// and treats a redirect as a plain push.
 func TestAncientClient(t *testing.T) {
 	w := newWorld(t, setting{family: "1.0", v4only: true, noBob: true})
 	empty := 0
@@ -44,7 +44,7 @@ func TestAncientClient(t *testing.T) {
 	}
 }
 
-// TestManyPaths: a root with more endpoints than a path table has places never overfills it.
+// TestManyPaths: a path table stays within its limit, even if a root has more endpoints.
 func TestManyPaths(t *testing.T) {
 	for _, f := range all {
 		w := newWorld(t, setting{family: f, v4only: true, noBob: true, members: 32, sockets: [2]int{3, 0}})

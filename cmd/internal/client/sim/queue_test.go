@@ -1,10 +1,10 @@
 package sim
 
-// event is something that happens at a time. Events of one time happen in the order in which they were made.
+// event is something that happens at a time. Events with the same time run in the order of their creation.
 type event struct {
 	at  int64 // ms
 	seq uint64
-	// what: one of these
+	// One of these is set.
 	node *Node // its timer
 	pkt  *datagram
 }

@@ -1,8 +1,8 @@
-// Package sim has what simulated clients need around them: NATs, and naive roots. Its tests run clients of all families in virtual
-// time and compare what they do with measurements of real clients.
+// Package sim provides NATs and naive roots for simulated clients. Its tests run clients of all families in virtual time, and compare their
+// behaviour with measurements of real clients.
 //
-// The roots here ([Root], [Member]) do the least that makes clients work, and what tests tell them to do. They do not model rootd: with
-// them, the reaction of clients to good roots and to bad ones can be measured. All of it belongs to one goroutine.
+// The roots ([Root], [Member]) do only what clients need, and what a test makes them do. They do not model rootd; they serve to measure how
+// clients react to good and bad roots. Nothing here is safe for concurrent use.
 package sim
 
 import (
@@ -12,8 +12,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Root is a root identity and what all of its members know: identities and keys of peers. It is as naive as a root can be
-// and still serve clients: every HELLO is believed, nothing is limited or confirmed.
+// Root is a root identity, with the peer identities and keys that its members share. It accepts every HELLO, has no limits, and confirms no
+// paths.
 type Root struct {
 	ID *vl1.SecretIdentity
 
@@ -37,7 +37,7 @@ func NewRoot(id *vl1.SecretIdentity, seed uint64) *Root {
 	}
 }
 
-// Know teaches the root a client's identity, as a HELLO to another member would.
+// Know adds a client's identity, as a HELLO to any member does.
 func (r *Root) Know(id vl1.Identity) (*RootPeer, error) {
 	if p := r.peers[id.Address]; p != nil {
 		return p, nil
@@ -56,7 +56,7 @@ type Member struct {
 	Name      string
 	Root      *Root
 	Endpoints []netip.AddrPort
-	// Send takes what the member sends; b is valid until it returns.
+	// Send sends a datagram of the member. b is valid until it returns.
 	Send func(from, to netip.AddrPort, b []byte)
 	// Seen is called for every authentic packet of a client, after it was answered. May be nil.
 	Seen func(m *Member, s *Session, pkt vl1.Packet)
@@ -74,7 +74,7 @@ type Member struct {
 type Session struct {
 	Peer   *RootPeer
 	Client netip.AddrPort // the client's endpoint as seen here
-	Local  netip.AddrPort // the member's endpoint that it spoke to
+	Local  netip.AddrPort // the member's endpoint that it sent to
 	Last   int64          // ms
 	Hellos int
 }
@@ -86,7 +86,7 @@ func (r *Root) NewMember(name string, endpoints ...netip.AddrPort) *Member {
 	return m
 }
 
-// Session returns a client's session with this member, nil if it never spoke to it directly.
+// Session returns a client's session with this member, or nil if the client never sent to it directly.
 func (m *Member) Session(a vl1.Address) *Session { return m.sessions[a] }
 
 // Handle takes a datagram that came to one of the member's endpoints at time now (ms). It may change b.
@@ -185,7 +185,7 @@ func (m *Member) write(local, to netip.AddrPort, p *RootPeer, pkt vl1.Packet, ho
 	m.Send(local, to, pkt)
 }
 
-// forward relays a datagram to wherever the destination was heard of last, at any member of the root.
+// forward relays a datagram on the latest path of its destination, at any member of the root.
 func (m *Member) forward(to vl1.Address, b []byte) bool {
 	const maxHops = 3
 	s, at := m.Root.find(to)
@@ -225,7 +225,7 @@ func (m *Member) introduce(now int64, a, b vl1.Address) {
 	ym.Rendezvous(y, a, x.Client)
 }
 
-// Rendezvous names an endpoint of a peer, which may be the root itself, to a client.
+// Rendezvous sends a client the endpoint of a peer, which may be the root itself.
 func (m *Member) Rendezvous(s *Session, with vl1.Address, at netip.AddrPort) {
 	pkt := vl1.AppendRendezvous(m.packet(s.Peer, vl1.VerbRendezvous), vl1.Rendezvous{Peer: with, Endpoint: at})
 	m.write(s.Local, s.Client, s.Peer, pkt, 0)

@@ -7,14 +7,14 @@ import (
 	"github.com/rootd/rootd/cmd/internal/client/sim"
 )
 
-// dual is a client of the family with one IPv4 and one IPv6 path to Alice's member m1, both of priority 1; x, z are
-// members it never spoke to.
+// dual returns a client with one IPv4 and one IPv6 path to Alice's member m1, both of priority 1. It has never contacted the members x and
+// z.
 func dual(t *testing.T, f string) (w *world, v4, v6 *sim.Session, x, z *sim.Member) {
 	return dualStack(t, f, true)
 }
 
-// dualStack is dual with a choice: the measurements were made with sockets that carry both families; real
-// installations have sockets for each.
+// dualStack is dual with a choice of sockets. The measurements used sockets that carry both families; real installations have separate
+// ones.
 func dualStack(t *testing.T, f string, both bool) (w *world, v4, v6 *sim.Session, x, z *sim.Member) {
 	w = newWorld(t, setting{family: f, noBob: true, members: 3, dual: both})
 	w.a[1].Silent, w.a[2].Silent = true, true
@@ -27,12 +27,12 @@ func dualStack(t *testing.T, f string, both bool) (w *world, v4, v6 *sim.Session
 	if got := w.table(w.alice); got != "m1:1 m1/6:1" && got != "m1/6:1 m1:1" {
 		t.Fatalf("%s: table %s", f, got)
 	}
-	w.seconds(2.2) // nothing is under way, and the next tick is far
+	w.seconds(2.2) // no packet is in flight, and the next tick is far away
 	w.a[1].Silent, w.a[2].Silent = false, false
 	return w, w.over(w.a[0], 0), w.over(w.a[0], 1), w.a[1], w.a[2]
 }
 
-// over is a session over the IPv4 (0) or IPv6 (1) endpoint of a member, whether the client spoke to it or not.
+// over returns a session on the IPv4 (0) or IPv6 (1) endpoint of a member, even if the client never contacted it.
 func (w *world) over(m *sim.Member, family int) *sim.Session {
 	p, err := m.Root.Know(w.id)
 	if err != nil {

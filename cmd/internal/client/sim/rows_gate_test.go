@@ -19,13 +19,13 @@ func pushes(t *testing.T, f string, gaps []float64) string {
 		w.seconds(g)
 		now = false
 		m.Redirect(w.session(m), 1, m.Endpoints[0])
-		w.Run(rttDefault / 2) // just until it is there
+		w.Run(rttDefault / 2) // just until it arrives
 		obeyed += map[bool]string{true: "1", false: "0"}[now]
 	}
 	return obeyed
 }
 
-// every returns n gaps of s seconds; the time under way counts as part of a gap.
+// every returns n gaps of s seconds. A gap includes the travel time of the packet.
 func every(n int, s float64) []float64 {
 	g := make([]float64, n)
 	for i := range g {

@@ -146,7 +146,7 @@ func redirectRows() []row {
 	}
 }
 
-// redirectWorld is a client that has settled on one member (m) of two, and a member that it never spoke to (x).
+// redirectWorld returns a client that uses one member (m) of two, and a member that it has never contacted (x).
 func redirectWorld(t *testing.T, f string) (w *world, m, x *sim.Member) {
 	w = newWorld(t, setting{family: f, v4only: true, noBob: true})
 	w.seconds(1)
@@ -166,7 +166,7 @@ func spare(t *testing.T, f string) *world {
 	return w
 }
 
-// Nop lets a member talk to the client first.
+// Nop makes a member send the first packet to the client.
 func (w *world) Nop(m *sim.Member) {
 	p, err := m.Root.Know(w.identity())
 	if err != nil {

@@ -97,8 +97,8 @@ func (w *world) chosenAlive() bool {
 	return slices.ContainsFunc(w.c.Paths(w.alice.ID.Address, w.Now), func(p client.PathInfo) bool { return p.Chosen && p.Alive })
 }
 
-// death measures, for many seeds, how long a client is without a working path to Alice: its member dies, or it is sent to
-// a dead one. at is when that happens, s after the start. The result is sorted, in s.
+// death measures, for many seeds, how long a client has no working path to Alice after its member fails, or after a redirect to a failed
+// member. at is the time of that event, in s after the start. The result is sorted, in s.
 func death(t *testing.T, f string, redirected bool, at float64) []int64 {
 	t.Helper()
 	var out []int64
@@ -139,8 +139,8 @@ func spread(v []int64) string {
 	return strings.Join(parts, ", ")
 }
 
-// deathRow checks that the model shows the measured times: its shortest and the most frequent ones. Each measured range
-// comes from a few runs; how long it takes is decided by how often the random endpoint is the dead one again.
+// deathRow checks that the shortest and the most frequent times of the model match the measurements. Each measured range comes from a few
+// runs. The time depends on how often the client randomly picks the dead endpoint again.
 func deathRow(version, f string, redirected bool, real string, at float64, low, high int64) row {
 	what := "attached member dies"
 	if redirected {

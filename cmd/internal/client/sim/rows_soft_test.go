@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// twoMembers is a client that uses m; x is faster (10 ms against 100) and was never spoken to.
+// twoMembers returns a client that uses m. x is faster (10 ms against 100), but the client has never contacted it.
 func twoMembers(t *testing.T, f string) (w *world, m, x *sim.Member) {
 	w = newWorld(t, setting{family: f, v4only: true, noBob: true})
 	for _, a := range w.a {
@@ -135,7 +135,8 @@ func softRows() []row {
 	}
 }
 
-// rescue is a client of a dead member of Alice that Bob tells, by RENDEZVOUS, of a live one; it says which it uses later.
+// rescue fails the member of Alice that a client uses. Then Bob sends the client a RENDEZVOUS for a live member. It returns the member that
+// the client uses later.
 func rescue(t *testing.T, mute bool) string {
 	w := newWorld(t, setting{family: "1.14", v4only: true})
 	w.seconds(1)

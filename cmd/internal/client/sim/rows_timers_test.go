@@ -139,7 +139,7 @@ func (w *world) count(is func(sent) bool, i ...int) (n int) {
 	return n
 }
 
-// gaps are the sorted times between what the client sent, ms; what it sent within a second counts as one.
+// gaps returns the sorted times between the client's packets, in ms. Packets within one second count as one.
 func (w *world) gaps(is func(sent) bool) []int64 {
 	var gaps []int64
 	last := int64(-1)
@@ -162,8 +162,8 @@ func reversed(s []sent) []sent {
 	return s
 }
 
-// TestFirstPickFavoursTheFirstEndpoint: with all IPv4 endpoints before all IPv6 ones the first of each family is picked
-// far more often; with families taking turns all are picked alike.
+// TestFirstPickFavoursTheFirstEndpoint: if all IPv4 endpoints come before all IPv6 ones, the first of each family is picked far more often.
+// If the families alternate, all are picked equally often.
 func TestFirstPickFavoursTheFirstEndpoint(t *testing.T) {
 	for _, interleaved := range []bool{false, true} {
 		first := 0

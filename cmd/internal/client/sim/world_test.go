@@ -28,7 +28,7 @@ type world struct {
 	id         vl1.Identity         // the client's
 }
 
-// sent is a datagram that the client sent. Its verb can only be told for HELLO.
+// sent is a datagram that the client sent. Its verb is readable only for a HELLO.
 type sent struct {
 	at    int64 // ms since the start
 	to    netip.AddrPort
@@ -36,7 +36,7 @@ type sent struct {
 	hello bool
 }
 
-// setting is what a test wants to be different.
+// setting holds the options of a test.
 type setting struct {
 	family  string
 	seed    uint64
@@ -156,7 +156,7 @@ func (w *world) table(r *sim.Root) string {
 	return s
 }
 
-// name says whose endpoint it is: "m1" for IPv4, "m1/6" for IPv6.
+// name returns the member of an endpoint: "m1" for IPv4, "m1/6" for IPv6.
 func (w *world) name(ap netip.AddrPort) string {
 	for _, m := range append(w.a, w.b) {
 		for i, e := range m.Endpoints {

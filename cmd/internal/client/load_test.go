@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// pair is a client that knows the root and another client, which is the test.
+// pair is a client that knows the root and another client. The test plays the other client.
 func newPair(t *testing.T, repeats bool) (b *bench, other *vl1.SecretIdentity, key vl1.Key) {
 	t.Helper()
 	b = newBench(t, "1.14")
@@ -65,8 +65,7 @@ func TestRepeat(t *testing.T) {
 	}
 }
 
-// TestRepeatedFrames gives a client that recognises repetitions and one that does not the same packets: they must see
-// the same.
+// TestRepeatedFrames gives the same packets to a client that recognises repetitions and to one that does not. The results must be equal.
 func TestRepeatedFrames(t *testing.T) {
 	type delivery struct {
 		data string
