@@ -22,7 +22,7 @@ const usage = `rootswarm: many simulated ZeroTier clients in one process
 usage: rootswarm -planet FILE [flags]       real sockets, a real root
        rootswarm flood -planet FILE [flags] forged HELLOs beside a swarm, see rootswarm flood -h
 
-Each client is a model of a real one of a given release: it says HELLO, keeps its paths, asks WHOIS, follows
+Each client is a model of a real one of a given release: it sends HELLO and WHOIS, keeps its paths open, and follows
 redirects and rendezvous. Pairs of clients send each other frames through the root. A table line is printed each
 second, a summary at the end; the exit code is 1 if a limit was exceeded, 2 if it could not run.
 
@@ -40,14 +40,14 @@ type config struct {
 	identities string
 	synthetic  bool
 	listOnly   bool
-	mix        []*client.Family // of the clients in turn
+	mix        []*client.Family // the clients take these in turn
 	seed       uint64
 
 	source []netip.Prefix
 	ports  int
 	shards int
 	poll   time.Duration
-	nats   []sim.NATKind // likewise
+	nats   []sim.NATKind // the clients take these in turn
 
 	natTimeout time.Duration
 	perNode    int
@@ -84,11 +84,11 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.StringVar(&planet, "planet", "", "planet `file` that the clients start with (required)")
 	fs.StringVar(&endpoints, "endpoints", "", "replace the stable endpoints of the planet's root: `ip:port,...` (only for planets with one root)")
 	fs.IntVar(&c.clients, "clients", 100, "number of clients")
-	fs.StringVar(&c.identities, "identities", "", "`file` with secret identities, one a line; default: a cache that is filled as needed")
+	fs.StringVar(&c.identities, "identities", "", "`file` with secret identities, one per line; default: a cache that is filled as needed")
 	fs.BoolVar(&c.synthetic, "synthetic", false, "use identities without proof of work; import them first: rootswarm -synthetic -list | rootctl peer import - --unchecked --yes")
 	fs.BoolVar(&c.listOnly, "list", false, "only print the public identities of the clients, for rootctl peer import")
 	fs.StringVar(&mix, "mix", "1.14", "client families and their weights: `name=n,...`; names: "+familyNames())
-	fs.Uint64Var(&c.seed, "seed", 1, "seed of everything random in the clients")
+	fs.Uint64Var(&c.seed, "seed", 1, "seed for all random choices of the clients")
 	fs.StringVar(&source, "source", "127.64.0.0/10", "local `prefix,...` for the addresses of the clients, used in turn. Each must be local to this machine. A single address is shared. The root locates clients by these addresses")
 	fs.IntVar(&c.ports, "ports", 0, "number of local UDP ports, shared by the clients; 0: as many as they need")
 	fs.StringVar(&nats, "nat", "none", "kinds of NATs in front of the clients and their weights: `kind=n,...`; none, full-cone, address-restricted, port-restricted, symmetric")
@@ -97,17 +97,21 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.IntVar(&c.shards, "shards", 1, "number of independent parts that the clients are split into; each needs a core under full load")
 	fs.IntVar(&c.perNode, "client-sockets", 2, "sockets of one client")
 	fs.BoolVar(&c.loopback, "loopback", false, "let clients use loopback endpoints, which real ones refuse")
-	fs.BoolVar(&c.relay, "relay", false, "drop what clients send each other directly, so that the roots relay all of it")
+	fs.BoolVar(&c.relay, "relay", false, "drop direct packets between clients, so that the roots relay all traffic")
 	fs.DurationVar(&c.frameEvery, "frame-every", time.Second, "time between two frames of an active client; 0: no frames")
 	fs.IntVar(&c.frameSize, "frame-size", 200, "payload of a frame, bytes")
 	fs.IntVar(&c.fresh, "fresh", 8, "encrypt every n-th frame of a client, and repeat it in between to save CPU time. 1: encrypt all")
-	fs.IntVar(&c.bulk, "bulk", 0, "number of clients that send full frames to their partner as fast as -bulk-rate says")
-	fs.Float64Var(&c.bulkRate, "bulk-rate", 1000, "frames of 1,350 bytes per second and bulk client")
-	fs.Func("at", "do something to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated. Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE", c.addScript)
+	fs.IntVar(&c.bulk, "bulk", 0, "number of clients that send full frames to their partner at -bulk-rate")
+	fs.Float64Var(&c.bulkRate, "bulk-rate", 1000, "frames of 1,350 bytes per second from each bulk client")
+	fs.Func("at", "apply an action to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated. Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE", func(text string) error {
+		a, err := parseAction(text)
+		c.script = append(c.script, a)
+		return err
+	})
 	fs.IntVar(&c.active, "active", 0, "number of clients that send frames; 0: all")
 	fs.StringVar(&network, "network", "8056c2e21c000001", "network `ID` of the frames")
-	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals are answers, too")
-	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "clients start spread over this time")
+	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
+	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")
 	fs.DurationVar(&c.duration, "duration", 0, "measure for this long; 0: until interrupted")
 	fs.Float64Var(&c.maxLoss, "max-loss", -1, "limit: largest `share` of lost frames; negative: none")
@@ -115,18 +119,19 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.DurationVar(&c.maxOutage, "max-outage", 0, "limit: longest time that any client waited for an answer of a root; 0: none")
 	fs.Float64Var(&c.minOnline, "min-online", 0, "limit: smallest `share` of clients that a root answered")
 	fs.BoolVar(&c.json, "json", false, "print the report as JSON on stdout; the table goes to stderr")
-	fs.BoolVar(&c.quiet, "quiet", false, "no table")
-	fs.IntVar(&c.pid, "pid", 0, "report the CPU time of this `process` too, the root's")
-	fs.StringVar(&c.trace, "trace", "", "write what happens between each client and each root to this `file`: answers, redirects, which endpoint it uses; cmd/rootswarm/trace.go has the format")
+	fs.BoolVar(&c.quiet, "quiet", false, "do not print the table")
+	fs.IntVar(&c.pid, "pid", 0, "also report the CPU time of this `process`, usually the root")
+	fs.StringVar(&c.trace, "trace", "", "write the events between clients and roots to this `file`: answers, redirects, endpoints in use; cmd/rootswarm/trace.go has the format")
 	fs.StringVar(&c.profile, "cpuprofile", "", "write a CPU profile of the measured part to this `file`")
 	if err := fs.Parse(args); err != nil {
 		return nil, err
 	}
-	var bad error
+	var badPlanet, badMix error
 	if !c.listOnly {
-		bad = c.setPlanet(planet, endpoints)
+		badPlanet = c.setPlanet(planet, endpoints)
 	}
-	err := errors.Join(bad, c.setMix(mix), c.setNATs(nats), c.setNumbers(source, network),
+	c.mix, badMix = parseMix("-mix", mix, client.FamilyByName)
+	err := errors.Join(badPlanet, badMix, c.setNATs(nats), c.setNumbers(source, network),
 		check(fs.NArg() == 0, "unexpected argument %q", fs.Arg(0)),
 	)
 	if err != nil {
@@ -168,9 +173,9 @@ func (c *config) setNumbers(source, network string) (err error) {
 		check(c.poll >= 100*time.Microsecond && c.poll <= 20*time.Millisecond, "-poll %v: 100µs to 20ms", c.poll),
 		check(c.fresh >= 1, "-fresh %d: need at least 1", c.fresh),
 		check(c.frameSize >= frameMin && c.frameSize <= client.MaxFrame, "-frame-size %d: %d to %d", c.frameSize, frameMin, client.MaxFrame),
-		check(c.frameEvery >= 0 && c.warmup >= 0 && c.ramp >= 0 && c.duration >= 0, "negative time"),
-		check(c.bulk >= 0 && c.bulk <= c.clients && c.bulkRate > 0, "-bulk %d, -bulk-rate %v: no such number of clients or rate", c.bulk, c.bulkRate),
-		check(c.active >= 0 && c.active <= c.clients, "-active %d: more than there are clients", c.active),
+		check(c.frameEvery >= 0 && c.warmup >= 0 && c.ramp >= 0 && c.duration >= 0, "-frame-every, -warmup, -ramp and -duration must not be negative"),
+		check(c.bulk >= 0 && c.bulk <= c.clients && c.bulkRate > 0, "-bulk %d, -bulk-rate %v: need 0 to the number of clients, and a positive rate", c.bulk, c.bulkRate),
+		check(c.active >= 0 && c.active <= c.clients, "-active %d: 0 to the number of clients", c.active),
 	)...)
 }
 
@@ -187,7 +192,7 @@ func parseSource(text string) (netip.Prefix, error) {
 	return p.Masked(), err
 }
 
-// v6 says whether the clients speak IPv6.
+// v6 reports whether the clients use IPv6.
 func (c *config) v6() bool { return c.source[0].Addr().Is6() }
 
 func (c *config) setPlanet(file, endpoints string) error {
@@ -239,23 +244,10 @@ func parseMix[T any](flag, text string, parse func(string) (T, error)) (all []T,
 	return all, check(len(all) > 0, "%s: all weights are 0", flag)
 }
 
-func (c *config) setMix(text string) (err error) {
-	c.mix, err = parseMix("-mix", text, client.FamilyByName)
-	return err
-}
-
 func familyNames() string {
 	var names []string
 	for _, f := range client.Families() {
 		names = append(names, f.Name)
 	}
 	return strings.Join(names, " ")
-}
-
-func (c *config) addScript(text string) error {
-	a, err := parseAction(text)
-	if err == nil {
-		c.script = append(c.script, a)
-	}
-	return err
 }

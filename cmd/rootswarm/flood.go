@@ -18,10 +18,10 @@ import (
 
 const floodUsage = `usage: rootswarm flood -planet FILE [flags]
 
-Sends forged HELLOs to the root of a planet, from many addresses, and waits for nothing: for a look at what the clients
-of a swarm beside it notice.
+Sends forged HELLOs to the root of a planet, from many addresses, and ignores the answers. Run it beside a swarm to see
+how the flood affects its clients.
 
-	-as strangers   identities that nobody knows and that do not validate, with a right MAC: the dearest there are
+	-as strangers   unknown, invalid identities with a valid MAC; these cost the root most
 	-as noise       the same with a wrong MAC
 	-as clients     the synthetic identities of a swarm with the same -clients and -seed, with a wrong MAC
 
@@ -154,7 +154,7 @@ func (f *flood) run(ctx context.Context, stdout io.Writer) error {
 				p := packets[(sent+i)%len(packets)]
 				batch[i] = udp.Message{Buf: p, N: len(p), Addr: f.to, Local: f.from(sent + i)}
 			}
-			_, _ = sender.Write(batch[:n]) // a flood does not care
+			_, _ = sender.Write(batch[:n]) // lost packets do not matter
 			sent += n
 			due -= n
 		}
@@ -170,7 +170,7 @@ func (f *flood) run(ctx context.Context, stdout io.Writer) error {
 
 const floodBatch = 64
 
-// from is the address of the sender of a packet: neighbors are in different networks.
+// from returns the source address of packet i. Consecutive packets come from different networks.
 func (f *flood) from(i int) netip.Addr {
 	a := f.source.Masked().Addr().As4()
 	n := uint32(i*257+1) & (1<<(32-f.source.Bits()) - 1)

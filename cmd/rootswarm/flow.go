@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/client"
@@ -22,7 +23,7 @@ import (
 const (
 	frameMagic = 0x7377726d
 	frameMin   = 20
-	bulkSize   = 1350 // the largest that needs no fragments, with room to spare
+	bulkSize   = 1350 // fits into one datagram
 )
 
 // flow is the traffic that a client sends to its partner.
@@ -32,41 +33,37 @@ type flow struct {
 	exact  float64       // when the next is due, ms
 	frames int           // due now
 	seq    uint32
-	begun  bool  // its frames have been made since measuring began
+	begun  bool  // the last new frame was made after measuring began
 	size   int   // payload of a frame, bytes
 	asked  int64 // when its client asked for a configuration, ns since traffic.start; 0: it has been answered
 }
 
-// never is a time that does not come.
-const never = math.MaxInt64
-
-// traffic is what all flows share; it is set before the shards run, and phase is changed under their locks.
+// traffic holds the settings of all flows. It is set before the shards run. Only [swarm.phase] changes it later.
 type traffic struct {
-	network  uint64
-	configs  bool // requests for configurations take the place of frames
-	roots    map[vl1.Address]bool
-	rootList []vl1.Address // the same, in the planet's order
-	size     int           // of the largest frame, bytes
-	fresh    uint32
-	start    time.Time
-	measure  bool
-	stop     bool
+	network uint64
+	configs bool          // requests for configurations take the place of frames
+	roots   []vl1.Address // in the planet's order
+	size    int           // of the largest frame, bytes
+	fresh   uint32
+	start   time.Time
+	measure bool
+	stop    bool
 }
 
-// plan notes how many frames of a member are due, and returns when to ask again, ms.
+// plan computes how many frames of a member are due. It returns the time of the next call, in ms.
 func (s *shard) plan(m *member) (next int64) {
 	f := &m.flow
 	f.frames = 0
 	if s.traffic.stop || f.every == 0 {
-		return never
+		return math.MaxInt64
 	}
 	now := float64(s.env.Now)
-	if !m.online { // the first path to a root starts it
+	if !m.online { // the flow starts with the first path to a root
 		f.exact = now + 200
 		return s.env.Now + 200
 	}
 	every := float64(f.every) / float64(time.Millisecond)
-	if now-f.exact > 1000 { // do not make up for a second of sleep
+	if now-f.exact > 1000 { // do not catch up after a long pause
 		f.exact = now
 	}
 	for ; f.exact <= now; f.exact += every {
@@ -146,13 +143,13 @@ func (s *shard) deliver(_ *client.Client, _ vl1.Address, hops uint8, b []byte) {
 func (s *shard) notice(c *client.Client, n client.Notice) {
 	s.count.notices[n.Kind]++
 	if s.trace != nil {
-		s.noted(c, n)
+		s.traceNotice(c, n)
 	}
 	m := s.members[c.Label()]
 	switch {
 	case n.Kind == client.Configured, n.Kind == client.Denied:
 		s.answered(m)
-	case n.Kind == client.Learned && !m.online && s.traffic.roots[n.Peer]:
+	case n.Kind == client.Learned && !m.online && slices.Contains(s.traffic.roots, n.Peer):
 		m.online = true
 		s.count.online++
 	}

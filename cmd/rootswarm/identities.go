@@ -1,10 +1,12 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -14,13 +16,37 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// loadOrMake returns the identities of the clients.
+func (c *config) loadOrMake(progress io.Writer) ([]*vl1.SecretIdentity, error) {
+	if !c.synthetic {
+		return loadIdentities(c.identities, c.clients, progress)
+	}
+	return client.Synthetics(rand.NewPCG(c.seed, 0), c.clients)
+}
+
+// list prints the public identities of the clients, as rootctl peer import takes them.
+func (c *config) list(stdout, stderr io.Writer) error {
+	ids, err := c.loadOrMake(stderr)
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriter(stdout)
+	for _, id := range ids {
+		fmt.Fprintln(w, id.Identity)
+	}
+	if err := w.Flush(); err != nil {
+		return fmt.Errorf("list identities: %w", err)
+	}
+	return nil
+}
+
 // loadIdentities reads n identities from a file. If the file is the cache, it generates the missing ones.
 func loadIdentities(file string, n int, progress io.Writer) ([]*vl1.SecretIdentity, error) {
 	cache := file == ""
 	if cache {
 		dir, err := os.UserCacheDir()
 		if err != nil {
-			return nil, fmt.Errorf("no place for generated identities: %w: give -identities FILE", err)
+			return nil, fmt.Errorf("no cache directory for generated identities: %w: give -identities FILE", err)
 		}
 		file = filepath.Join(dir, "rootswarm", "identities.secret")
 	}
@@ -38,15 +64,15 @@ func loadIdentities(file string, n int, progress io.Writer) ([]*vl1.SecretIdenti
 	}
 	if missing := n - len(ids); missing > 0 {
 		if !cache {
-			return nil, fmt.Errorf("read identities %s: %d there, %d wanted: use fewer -clients, or -synthetic", file, len(ids), n)
+			return nil, fmt.Errorf("read identities %s: found %d, need %d: use fewer -clients, or -synthetic", file, len(ids), n)
 		}
-		fmt.Fprintf(progress, "making %d identities (each costs about a second of a core; kept in %s)\n", missing, file)
+		fmt.Fprintf(progress, "generating %d identities (about one CPU second each; saved in %s)\n", missing, file)
 		fresh, err := generate(missing)
 		if err != nil {
 			return nil, err
 		}
 		if err := appendIdentities(file, fresh); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("keep identities: %w", err)
 		}
 		ids = append(ids, fresh...)
 	}
@@ -68,17 +94,16 @@ func generate(n int) ([]*vl1.SecretIdentity, error) {
 
 func appendIdentities(file string, ids []*vl1.SecretIdentity) error {
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return fmt.Errorf("keep identities: %w", err)
+		return err
 	}
 	f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
-		return fmt.Errorf("keep identities: %w", err)
+		return err
 	}
 	for _, id := range ids {
-		if _, err := fmt.Fprintln(f, id.SecretString()); err != nil {
-			f.Close()
-			return fmt.Errorf("keep identities: %w", err)
+		if _, err = fmt.Fprintln(f, id.SecretString()); err != nil {
+			break
 		}
 	}
-	return f.Close()
+	return errors.Join(err, f.Close())
 }

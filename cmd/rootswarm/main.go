@@ -1,7 +1,7 @@
-// Rootswarm simulates many ZeroTier clients in one process: load generator, test oracle and traffic of the demo.
+// Rootswarm simulates many ZeroTier clients in one process. It serves as a load generator, in tests, and in the demo.
 //
-// Every client is a [client.Client], the model of a real one of a given release. Rootswarm gives them sockets, time and
-// something to say to each other, and reports what they saw: rates, loss, latency, the longest time without an answer.
+// Every client is a [client.Client], a model of a real client of a given release. Rootswarm gives them sockets, a clock and traffic. It
+// reports rates, loss, latency, and the longest time without an answer.
 //
 // # Goroutines
 //
@@ -13,20 +13,15 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/signal"
 	"syscall"
-
-	"github.com/rootd/rootd/cmd/internal/client"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 func main() {
@@ -40,7 +35,7 @@ const (
 	exitError = 2
 )
 
-// command is main with everything that a test wants to replace.
+// command is main with replaceable arguments and output, for tests.
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == "flood" {
 		return floodCommand(ctx, args[1:], stdout, stderr)
@@ -70,22 +65,6 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitLimit
 	}
 	return 0
-}
-
-// list prints the public identities of the clients, as rootctl peer import takes them.
-func (c *config) list(stdout, stderr io.Writer) error {
-	ids, err := c.loadOrMake(stderr)
-	if err != nil {
-		return err
-	}
-	w := bufio.NewWriter(stdout)
-	for _, id := range ids {
-		fmt.Fprintln(w, id.Identity)
-	}
-	if err := w.Flush(); err != nil {
-		return fmt.Errorf("list identities: %w", err)
-	}
-	return nil
 }
 
 // swarmRun prints the report and returns the limits that were exceeded.
@@ -118,11 +97,4 @@ func swarmRun(ctx context.Context, cfg *config, stdout, stderr io.Writer) ([]str
 		r.print(stdout)
 	}
 	return r.verdict(cfg), err
-}
-
-func (c *config) loadOrMake(progress io.Writer) ([]*vl1.SecretIdentity, error) {
-	if !c.synthetic {
-		return loadIdentities(c.identities, c.clients, progress)
-	}
-	return client.Synthetics(rand.NewPCG(c.seed, 0), c.clients)
 }

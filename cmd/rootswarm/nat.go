@@ -15,7 +15,7 @@ import (
 // The address of the client becomes the external address of its NAT. The client sends from the shard's port that the NAT has mapped.
 // Incoming datagrams are dropped unless a mapping admits them. Package sim has the NAT itself.
 
-// insidePort is the port of a client's first socket behind a NAT: nobody else ever sees it.
+// insidePort is the port of a client's first socket behind a NAT. It never appears on the wire.
 const insidePort = 9993
 
 // portsOf returns how many ports a shard needs: those of one client, and spare ones for rebinding. A symmetric NAT needs one per flow.
@@ -44,7 +44,7 @@ func (s *shard) newNAT(kind sim.NATKind, timeout time.Duration) *sim.NAT {
 	return &sim.NAT{Kind: kind, Timeout: timeout.Milliseconds(), Ports: s.ports}
 }
 
-// settle puts a client, or the NAT before it, at an address.
+// settle gives a client, or its NAT, a new address.
 func (m *member) settle(a netip.Addr) {
 	m.addr = a
 	if m.nat == nil {
@@ -58,7 +58,7 @@ func (m *member) settle(a netip.Addr) {
 	m.nat.Forget()
 }
 
-// inside returns the local endpoint of one of its sockets.
+// inside returns the endpoint of a client's socket behind the NAT.
 func (m *member) inside(sock int) netip.AddrPort {
 	return netip.AddrPortFrom(m.addr, insidePort+uint16(sock))
 }

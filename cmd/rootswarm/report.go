@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"runtime/pprof"
 	"slices"
@@ -10,11 +11,104 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// startMeter returns a function for the CPU seconds of the swarm and of the root since now; the root's are 0 if its process cannot be
-// seen.
+// counters belong to one shard. Its lock guards them.
+type counters struct {
+	sent, received, unsent, stray            uint64
+	filtered                                 uint64 // the part of stray that NATs dropped
+	framesSent, framesReceived, framesDirect uint64
+	online                                   int
+	notices                                  [32]uint64
+	latency                                  hist
+}
+
+func (c *counters) merge(o *counters) {
+	c.sent += o.sent
+	c.received += o.received
+	c.unsent += o.unsent
+	c.stray += o.stray
+	c.filtered += o.filtered
+	c.framesSent += o.framesSent
+	c.framesReceived += o.framesReceived
+	c.framesDirect += o.framesDirect
+	c.online += o.online
+	for i, n := range o.notices {
+		c.notices[i] += n
+	}
+	c.latency.merge(&o.latency)
+}
+
+// Report is the result of a run, as printed with -json. The JSON names give the units.
+type Report struct {
+	Clients      int     `json:"clients"`
+	Online       int     `json:"online"`
+	Seconds      float64 `json:"seconds"` // the measured part
+	Sent         uint64  `json:"datagrams_sent"`
+	Received     uint64  `json:"datagrams_received"`
+	Unsent       uint64  `json:"datagrams_unsent"`   // refused by the local kernel
+	Filtered     uint64  `json:"datagrams_filtered"` // by the clients' NATs
+	FramesSent   uint64  `json:"frames_sent"`
+	FramesGot    uint64  `json:"frames_received"`
+	FramesDirect uint64  `json:"frames_direct"` // received without a relay
+	FramesLost   float64 `json:"frames_lost"`   // share, 0 to 1
+	P50          int64   `json:"latency_p50_us"`
+	P90          int64   `json:"latency_p90_us"`
+	P99          int64   `json:"latency_p99_us"`
+	P999         int64   `json:"latency_p999_us"`
+	Max          int64   `json:"latency_max_us"`
+	Outage       int64   `json:"longest_outage_ms"`     // longest wait of any client for an answer of a root
+	OutageP50    int64   `json:"longest_outage_p50_ms"` // over clients
+	OutageP99    int64   `json:"longest_outage_p99_ms"` // over clients
+	Hellos       uint64  `json:"hellos"`
+	Echoes       uint64  `json:"echoes"`
+	Whoises      uint64  `json:"whoises"`
+	OKs          uint64  `json:"oks"`
+	Redirects    uint64  `json:"redirects"`
+	Rendezvous   uint64  `json:"rendezvous"`
+	Resets       uint64  `json:"resets"`
+	Planets      uint64  `json:"planets_taken"`
+	Configs      uint64  `json:"network_configs"` // network configurations received since the start
+	Denied       uint64  `json:"network_denials"` // requests for a configuration that were refused since the start
+	BadMAC       uint64  `json:"bad_mac"`
+	SwarmCPU     float64 `json:"swarm_cpu_seconds"`
+	RootCPU      float64 `json:"root_cpu_seconds,omitempty"` // of -pid
+
+	Families map[string]int `json:"families"`
+	NATs     map[string]int `json:"nats"`
+}
+
+func (r *Report) fill(c *counters, clients []client.Stats) {
+	r.Sent, r.Received, r.Unsent, r.Filtered = c.sent, c.received, c.unsent, c.filtered
+	r.FramesSent, r.FramesGot, r.FramesDirect = c.framesSent, c.framesReceived, c.framesDirect
+	if c.framesSent > 0 {
+		r.FramesLost = 1 - min(float64(c.framesReceived)/float64(c.framesSent), 1)
+	}
+	r.Configs, r.Denied = c.notices[client.Configured], c.notices[client.Denied]
+	us := func(q float64) int64 { return c.latency.quantile(q).Microseconds() }
+	r.P50, r.P90, r.P99, r.P999, r.Max = us(0.5), us(0.9), us(0.99), us(0.999), c.latency.max.Microseconds()
+	var outages hist
+	for _, s := range clients {
+		r.Hellos += s.Hellos
+		r.Echoes += s.Echoes
+		r.Whoises += s.Whoises
+		r.OKs += s.OKs
+		r.Redirects += s.Redirects
+		r.Rendezvous += s.Rendezvous
+		r.Resets += s.Resets
+		r.Planets += s.PlanetsTaken
+		r.BadMAC += s.BadMAC
+		outages.add(time.Duration(s.LongestSilence) * time.Millisecond)
+	}
+	r.Outage = outages.max.Milliseconds()
+	r.OutageP50 = outages.quantile(0.5).Milliseconds()
+	r.OutageP99 = outages.quantile(0.99).Milliseconds()
+}
+
+// startMeter returns a function that reports the CPU seconds of the swarm and of the root since now. Those of the root are 0 if its process
+// is not visible.
 func startMeter(pid int) func() (own, root float64) {
 	ownBefore, rootBefore := cpuSeconds(os.Getpid()), cpuSeconds(pid)
 	return func() (own, root float64) {
@@ -31,7 +125,7 @@ func cpuSeconds(pid int) float64 {
 	return d.Seconds()
 }
 
-// startProfile begins a CPU profile, if a file is named, and returns what ends it.
+// startProfile starts a CPU profile if file is set, and returns the function that stops it.
 func startProfile(file string) (stop func(), err error) {
 	if file == "" {
 		return func() {}, nil
@@ -89,13 +183,9 @@ func short(d time.Duration) string {
 func (r *Report) print(w io.Writer) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	row := func(name, format string, a ...any) { fmt.Fprintf(tw, "%s\t%s\n", name, fmt.Sprintf(format, a...)) }
-	names := make([]string, 0, len(r.Families))
-	for n := range r.Families {
-		names = append(names, n)
-	}
-	slices.Sort(names)
-	for i, n := range names {
-		names[i] = fmt.Sprintf("%d of %s", r.Families[n], n)
+	var names []string
+	for _, n := range slices.Sorted(maps.Keys(r.Families)) {
+		names = append(names, fmt.Sprintf("%d of %s", r.Families[n], n))
 	}
 	us := func(v int64) string { return short(time.Duration(v) * time.Microsecond) }
 	row("clients", "%d online of %d (%s), measured for %.1f s", r.Online, r.Clients, strings.Join(names, ", "), r.Seconds)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // action is something that happens to a share of the clients at a time after the warm-up.
@@ -43,14 +44,10 @@ func parseAction(text string) (a action, err error) {
 	return a, fmt.Errorf("%q: want rebind SHARE, roam SHARE, storm SHARE or sleep SHARE DURATION", strings.Join(w[1:], " "))
 }
 
-// later does one action of the script when it is due.
+// later runs one action of the script when it is due.
 func (s *swarm) later(ctx context.Context, a action) error {
-	t := time.NewTimer(a.at)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
+	if !wait.For(ctx, a.at) {
 		return nil
-	case <-t.C:
 	}
 	var err error
 	r := rand.New(rand.NewPCG(s.cfg.seed, uint64(a.at)))
@@ -67,7 +64,7 @@ func (s *swarm) later(ctx context.Context, a action) error {
 	return err
 }
 
-// act does an action to one client. The lock is held.
+// act applies an action to one client. It is called with mu held.
 func (s *shard) act(m *member, a action) error {
 	switch a.verb {
 	case "sleep":

@@ -23,7 +23,7 @@ type shard struct {
 	conns   []udp.Conn
 	ports   []uint16            // of conns
 	sockOf  map[uint16]uint8    // index into conns, by port
-	roots   map[netip.Addr]bool // the only addresses that blocked clients reach; nil: not blocked
+	roots   map[netip.Addr]bool // with -relay, the only addresses that clients reach; nil: all
 	sources []*source           // of the clients' addresses
 
 	mu        sync.Mutex // guards everything below
@@ -33,34 +33,34 @@ type shard struct {
 	maxGap    int   // rounds
 	outs      []outbox
 	members   []*member
-	current   *member // that is being called
+	current   *member // the client that is being called
 	byAddr    map[vl1.Address]*member
-	timers    agenda     // what the clients do by themselves
-	flows     agenda     // the frames that they are made to send
+	timers    agenda     // timers of the clients
+	flows     agenda     // when the next frames are due
 	base      time.Time  // Env.Now is the wall clock at base, plus what passed since on the monotonic clock
 	stamp     int64      // ns since traffic.start, of this round
-	allowed   netip.Addr // the one of roots that was last sent to
+	allowed   netip.Addr // the address in roots that got the last datagram
 	count     counters
 	retired   []client.Stats // of clients that were restarted
 	failed    error
-	due       []*member // that are about to be called
+	due       []*member // clients that are about to be called
 	warmth    int       // result of Client.Warm, stored so that the compiler keeps the reads
 	traffic   *traffic
 	trace     *trace // nil: none
 	nextTrace int64  // ms
-	frame     []byte // that is being sent
+	frame     []byte // buffer for the next frame
 }
 
-// member is a client of the shard. What every packet needs comes first, as in a client.Client.
+// member is a client of the shard. The fields that every packet needs come first, as in a client.Client.
 type member struct {
 	c      *client.Client
 	asleep int64      // until this time, ms
-	due    int64      // when shard.timers has it, ms
-	addr   netip.Addr // that it sends from
+	due    int64      // ms, of its entry in shard.timers
+	addr   netip.Addr // its source address
 	nat    *sim.NAT   // nil: none
 	socks  [8]uint8   // index into shard.conns for each of the client's sockets
 	locals uint8      // how many of socks are used
-	shift  uint8      // by how many places socks were moved on
+	shift  uint8      // offset of socks in shard.conns
 	online bool
 	flow   flow
 	source int     // index into shard.sources
@@ -112,7 +112,7 @@ func (s *shard) add(m *member, start int64) {
 func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ uint8, b []byte) {
 	if s.roots != nil && to.Addr() != s.allowed { // consecutive datagrams nearly always go to the same address
 		if !s.roots[to.Addr()] {
-			return // clients are blocked from each other: it would be lost on the way
+			return // -relay drops direct packets between clients
 		}
 		s.allowed = to.Addr()
 	}
@@ -129,7 +129,7 @@ func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ 
 	o.n++
 }
 
-// takeIn gives datagrams of a socket to their clients. See Client.Warm for why it finds all of the clients first.
+// takeIn passes the datagrams of a socket to their clients. It looks up all clients first, so that it can prefetch them (see Client.Warm).
 func (s *shard) takeIn(sock uint8, msgs []udp.Message) {
 	s.due = s.due[:0]
 	for i := range msgs {
@@ -145,7 +145,7 @@ func (s *shard) takeIn(sock uint8, msgs []udp.Message) {
 	}
 }
 
-// warm gets what the members in s.due need into the cache.
+// warm prefetches the members in s.due.
 func (s *shard) warm() {
 	for step := range client.WarmSteps {
 		for _, m := range s.due {
@@ -176,7 +176,7 @@ func (s *shard) receive(sock uint8, m *udp.Message, to *member) {
 	s.rearm(to)
 }
 
-// run does rounds until the context ends.
+// run runs rounds until the context ends.
 func (s *shard) run(ctx context.Context, every time.Duration) error {
 	s.maxGap = max(1, int(longestGap/every))
 	tick := time.NewTicker(every)
@@ -210,14 +210,14 @@ func (s *shard) round() error {
 	}
 	s.fire()
 	s.flushAll()
-	s.follow()
+	s.tracePaths()
 	return s.failed
 }
 
 // gap is how often a socket is polled: in every round while it is busy, then less and less often. Half of a client's sockets carry only
 // keep-alives.
 type gap struct {
-	rounds int // until the next look
+	rounds int // until the next poll
 	length int
 }
 
@@ -231,8 +231,7 @@ func (g *gap) next(any bool, longest int) {
 	g.rounds = g.length
 }
 
-// drain takes what came to one socket, up to a limit that keeps the timers from starving. It reports whether there was
-// anything.
+// drain reads the datagrams of one socket, and reports whether there were any. It stops at a limit, so that the timers do not starve.
 func (s *shard) drain(k int) (any bool, err error) {
 	for range 256 {
 		n, err := s.conns[k].Read(s.in)
@@ -270,7 +269,7 @@ func (s *shard) fire() {
 	}
 }
 
-// driveSome lets those members send whose frames are due, at most a batch of them.
+// driveSome sends the due frames of one batch of members. It reports whether more may be due.
 func (s *shard) driveSome() bool {
 	s.due = s.due[:0]
 	for len(s.due) < batch && len(s.flows) > 0 && s.flows[0].due <= s.env.Now {
@@ -286,7 +285,7 @@ func (s *shard) driveSome() bool {
 	for _, m := range s.due {
 		s.current = m
 		s.drive(m)
-		s.rearm(m) // what it sent may wait for something
+		s.rearm(m) // a queued packet needs a timer
 	}
 	return len(s.due) == batch
 }

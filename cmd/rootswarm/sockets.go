@@ -16,7 +16,7 @@ import (
 // sockets are bound to the wildcard address, and each datagram carries its local address. So a few sockets serve any number of clients in
 // batches, and the root still sees a separate endpoint for each.
 
-// socketBuffer is what a socket asks the kernel for, in bytes: thousands of clients hear through it at once.
+// socketBuffer is the size of the kernel's socket buffers, in bytes. Thousands of clients share one socket.
 const socketBuffer = 8 << 20
 
 // openPorts opens n sockets on ports that the system chooses.
@@ -41,7 +41,7 @@ func openPorts(n int, v6 bool) ([]udp.Conn, error) {
 
 func closeAll(conns []udp.Conn) {
 	for _, c := range conns {
-		_ = c.Close() // nothing is lost with it
+		_ = c.Close() // no data is lost
 	}
 }
 
@@ -88,13 +88,13 @@ func (s *shard) flushAll() {
 	}
 }
 
-// source deals out the addresses of one prefix.
+// source assigns the addresses of one prefix.
 type source struct {
 	prefix netip.Prefix
 	dealt  atomic.Uint32 // shards share a source
 }
 
-// stride spreads neighbors over the /24 networks of a prefix, and is odd, so that every address has its turn.
+// stride spreads consecutive clients over the /24 networks of a prefix. It is odd, so that every address is used.
 const stride = 257
 
 // deal returns the next address, and wraps around after the last one.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // swarm is all clients of a run on real sockets.
@@ -21,7 +22,7 @@ type swarm struct {
 	trace   *trace // nil: none
 }
 
-// newSwarm opens the sockets and makes the clients. Nothing is sent before run.
+// newSwarm opens the sockets and creates the clients. Nothing is sent before run.
 func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	s = &swarm{cfg: cfg}
 	defer func() {
@@ -31,10 +32,8 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 		}
 	}()
 	s.traffic = traffic{network: cfg.network, configs: cfg.configs, fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now()}
-	s.traffic.roots = make(map[vl1.Address]bool)
 	for _, r := range cfg.planet.Roots {
-		s.traffic.roots[r.Identity.Address] = true
-		s.traffic.rootList = append(s.traffic.rootList, r.Identity.Address)
+		s.traffic.roots = append(s.traffic.roots, r.Identity.Address)
 	}
 	if s.trace, err = newTrace(cfg.trace); err != nil {
 		return s, err
@@ -43,10 +42,9 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 		return s, err
 	}
 	now := time.Now().UnixMilli()
-	var sockets [2]int
-	sockets[0] = cfg.perNode
+	sockets := [2]int{cfg.perNode, 0}
 	if cfg.v6() {
-		sockets[0], sockets[1] = 0, cfg.perNode
+		sockets = [2]int{0, cfg.perNode}
 	}
 	r := rand.New(rand.NewPCG(cfg.seed, 1))
 	run := uint64(now) // packet IDs of an earlier run would be replays to the root
@@ -74,7 +72,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	return s, nil
 }
 
-// partner is the client that client i of n sends to: a ring with a stride, so that partners sit in other shards.
+// partner returns the client that client i of n sends to. The stride puts partners into different shards.
 func partner(i, n int) int { return (i + n/2 + 1) % n }
 
 func (s *swarm) open() error {
@@ -111,8 +109,8 @@ func (s *swarm) close() {
 	}
 }
 
-// run runs the clients: ramp and warm-up, then the measured time, then one second for what is under way. It returns the report; the context
-// ends the measured time early.
+// run runs the ramp and the warm-up, then the measured time, then one more second for packets in flight. The end of ctx ends the measured
+// time early.
 func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counters)) (*Report, error) {
 	live, stop := context.WithCancel(context.Background())
 	defer stop()
@@ -137,17 +135,15 @@ func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 	swarmCPU, rootCPU := cpu()
 	stopProfile()
 	s.phase(func(t *traffic) { t.stop = true })
-	s.wait(context.WithoutCancel(ctx), time.Second, begin, nil)
+	wait.For(live, time.Second)
 	stop()
 	s.close()
 	err = errors.Join(g.Wait(), s.trace.close())
 
 	r := &Report{Clients: s.cfg.clients, Seconds: seconds, SwarmCPU: swarmCPU, RootCPU: rootCPU, Families: make(map[string]int), NATs: make(map[string]int)}
-	var all counters
 	var stats []client.Stats
 	now := time.Now().UnixMilli()
 	for _, sh := range s.shards {
-		all.merge(&sh.count)
 		stats = append(stats, sh.retired...)
 		for _, m := range sh.members {
 			stats = append(stats, m.c.Stats(now))
@@ -160,9 +156,18 @@ func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 			}
 		}
 	}
-	var outages hist
-	r.fill(&all, stats, &outages)
+	r.fill(s.totals(), stats)
 	return r, err
+}
+
+func (s *swarm) totals() *counters {
+	var all counters
+	for _, sh := range s.shards {
+		sh.mu.Lock()
+		all.merge(&sh.count)
+		sh.mu.Unlock()
+	}
+	return &all
 }
 
 // phase changes what all shards do, with all of their locks held.
@@ -174,13 +179,11 @@ func (s *swarm) phase(change func(*traffic)) {
 	change(&s.traffic)
 }
 
-// wait lets time pass and reports each second; zero means until the context ends.
+// wait calls each once a second for the duration d, or until ctx ends if d is 0.
 func (s *swarm) wait(ctx context.Context, d time.Duration, begin time.Time, each func(time.Duration, *counters)) {
 	var end <-chan time.Time
 	if d > 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		end = t.C
+		end = time.After(d)
 	}
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -191,15 +194,7 @@ func (s *swarm) wait(ctx context.Context, d time.Duration, begin time.Time, each
 		case <-end:
 			return
 		case <-tick.C:
-			if each != nil {
-				var all counters
-				for _, sh := range s.shards {
-					sh.mu.Lock()
-					all.merge(&sh.count)
-					sh.mu.Unlock()
-				}
-				each(time.Since(begin), &all)
-			}
+			each(time.Since(begin), s.totals())
 		}
 	}
 }

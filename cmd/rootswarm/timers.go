@@ -1,6 +1,6 @@
 package main
 
-// timer is when a member has something to do, ms since 1970.
+// timer is the time, in ms since 1970, at which a member has something to do.
 type timer struct {
 	due int64
 	m   *member
@@ -10,14 +10,14 @@ type timer struct {
 // be moved: an earlier timer is added as a new entry, and the old one is skipped.
 type agenda []timer
 
-const kids = 4
+const arity = 4
 
 func (a *agenda) push(m *member, due int64) {
 	*a = append(*a, timer{due, m})
 	h, i := *a, len(*a)-1
-	for i > 0 && h[(i-1)/kids].due > due {
-		h[i] = h[(i-1)/kids]
-		i = (i - 1) / kids
+	for i > 0 && h[(i-1)/arity].due > due {
+		h[i] = h[(i-1)/arity]
+		i = (i - 1) / arity
 	}
 	h[i] = timer{due, m}
 }
@@ -30,16 +30,17 @@ func (a *agenda) pop() {
 	}
 }
 
+// postpone moves the first timer to a later time.
 func (a agenda) postpone(due int64) {
 	x := timer{due, a[0].m}
 	i := 0
 	for {
-		first := kids*i + 1
+		first := arity*i + 1
 		if first >= len(a) {
 			break
 		}
 		least := first
-		for k := first + 1; k < min(first+kids, len(a)); k++ {
+		for k := first + 1; k < min(first+arity, len(a)); k++ {
 			if a[k].due < a[least].due {
 				least = k
 			}

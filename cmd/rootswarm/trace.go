@@ -20,10 +20,10 @@ const (
 // using is the path that a client uses to a root.
 type using struct {
 	at    netip.AddrPort
-	heard int64 // as was last said
+	heard int64 // value of the last "hears" line
 }
 
-// trace is the file of -trace, what happens between each client and each root, one line an event:
+// trace is the file of -trace. It has one line for each event between a client and a root:
 //
 //	TIME CLIENT FAMILY ROOT EVENT ENDPOINT VALUE
 //
@@ -61,7 +61,7 @@ func (t *trace) line(now int64, c *client.Client, root vl1.Address, event string
 func (t *trace) flush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	_ = t.w.Flush() // close says so, too
+	_ = t.w.Flush() // close reports write errors
 }
 
 func (t *trace) close() error {
@@ -74,23 +74,23 @@ func (t *trace) close() error {
 	return nil
 }
 
-func (s *shard) noted(c *client.Client, n client.Notice) {
+func (s *shard) traceNotice(c *client.Client, n client.Notice) {
 	if event := map[client.NoticeKind]string{client.Answered: "answered", client.Redirected: "redirected", client.PushRefused: "refused"}[n.Kind]; event != "" {
 		s.trace.line(s.env.Now, c, n.Peer, event, n.At, n.Value)
 	}
 }
 
-// follow traces the clients whose path has changed since the last call.
-func (s *shard) follow() {
+// tracePaths traces the clients whose path has changed since the last call.
+func (s *shard) tracePaths() {
 	if s.trace == nil || s.env.Now < s.nextTrace {
 		return
 	}
 	s.nextTrace = s.env.Now + traceEvery
 	for _, m := range s.members {
 		if m.uses == nil {
-			m.uses = make([]using, len(s.traffic.rootList))
+			m.uses = make([]using, len(s.traffic.roots))
 		}
-		for i, root := range s.traffic.rootList {
+		for i, root := range s.traffic.roots {
 			u := &m.uses[i]
 			at, heard := m.c.Route(root, s.env.Now)
 			if at != u.at {
