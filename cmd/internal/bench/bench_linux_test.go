@@ -39,7 +39,7 @@ func TestBadFlags(t *testing.T) {
 	}
 }
 
-// TestReflectorCompiles, without warnings.
+// TestReflectorCompiles checks that the reflector compiles without warnings.
 func TestReflectorCompiles(t *testing.T) {
 	cc, err := exec.LookPath("cc")
 	if err != nil {

@@ -47,7 +47,7 @@ func newGenerator(clients int) (*generator, error) {
 	return g, nil
 }
 
-// aim prepares the frames of all clients for a server.
+// aim prepares the frames of all clients for one server.
 func (g *generator) aim(l *load, s *server) error {
 	keys, heads := make([]uint32, len(l.clients)), make([]head, len(l.clients))
 	for i := range l.clients {

@@ -44,7 +44,7 @@ type lab struct {
 	c       *config
 	dir     string
 	root    *procs.Member
-	than    *procs.Member         // another build of rootd, or rootd without more flags; or nil
+	than    *procs.Member         // the rootd to compare with: another build, or one without XDP; nil: none
 	servers []server              // the reflector, rootd, the others
 	running []interface{ Kill() } // everything that was started
 	load    *load
@@ -74,7 +74,7 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err != nil {
 		return nil, err
 	}
-	begun := l // an error returns nil
+	begun := l // l is nil after a return with an error
 	defer func() {
 		if err != nil {
 			begun.close()
@@ -145,16 +145,16 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		if k < rootd || s.proc == nil {
 			continue
 		}
-		fmt.Fprintf(stderr, "%d clients introduce themselves to %s\n", len(ids), s.name)
+		fmt.Fprintf(stderr, "attaching %d clients to %s\n", len(ids), s.name)
 		if s.memory[0], err = resident(s.proc.PID()); err != nil {
 			return nil, err
 		}
 		if err := l.load.introduce(ctx, s.at, s.lenient); err != nil {
-			return nil, fmt.Errorf("%s: %w%s", s.name, err, s.said())
+			return nil, fmt.Errorf("%s: %w%s", s.name, err, s.output())
 		}
-		// Introduces the clients to each other, so that the root need not do it while it is measured.
+		// Trigger the introductions now, so that they are not part of the measurement.
 		l.load.closed(s.at, time.Minute, len(ids), 1, (*load).frame)
-		if err := calm(ctx, s, stderr); err != nil {
+		if err := waitIdle(ctx, s, stderr); err != nil {
 			return nil, err
 		}
 		if s.memory[1], err = resident(s.proc.PID()); err != nil {
@@ -221,18 +221,17 @@ func (l *lab) startReflector(ctx context.Context) error {
 		return err
 	}
 	l.running = append(l.running, p)
-	for deadline := time.Now().Add(10 * time.Second); ; {
-		if port, err := strconv.ParseUint(strings.TrimSpace(p.Output()), 10, 16); err == nil {
-			l.servers = append(l.servers, server{name: "the reflector", wire: l.wire, at: netip.AddrPortFrom(l.host, uint16(port)), proc: p})
-			return nil
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the reflector does not start: %s", p.Output())
-		}
-		if !wait.For(ctx, 10*time.Millisecond) {
-			return ctx.Err()
-		}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	var port uint64
+	if !wait.Until(ctx, 10*time.Millisecond, func() bool {
+		port, err = strconv.ParseUint(strings.TrimSpace(p.Output()), 10, 16)
+		return err == nil
+	}) {
+		return fmt.Errorf("the reflector does not start: %w: %s", ctx.Err(), p.Output())
 	}
+	l.servers = append(l.servers, server{name: "the reflector", wire: l.wire, at: netip.AddrPortFrom(l.host, uint16(port)), proc: p})
+	return nil
 }
 
 // startRootd starts a build of rootd. All of them have the same identity.
@@ -277,13 +276,11 @@ func (l *lab) start(ctx context.Context, m *procs.Member) error {
 
 // identities creates the clients and adds them to rootd's log, among other peers.
 func (l *lab) identities(ctx context.Context, stderr io.Writer) ([]*vl1.SecretIdentity, error) {
-	src := rand.NewPCG(1, 2)
-	secret, err := l.clients(src)
+	secret, err := l.clients()
 	if err != nil {
 		return nil, err
 	}
-	others := l.c.peers - len(secret)
-	fmt.Fprintf(stderr, "%d peers go into the log\n", len(secret)+others)
+	fmt.Fprintf(stderr, "importing %d peers\n", l.c.peers)
 	known := make([]vl1.Identity, len(secret))
 	for i, id := range secret {
 		known[i] = id.Identity
@@ -292,25 +289,22 @@ func (l *lab) identities(ctx context.Context, stderr io.Writer) ([]*vl1.SecretId
 		if m == nil {
 			continue
 		}
-		a := admin.NewClient(m.Socket())
-		for batch := range slices.Chunk(known, admin.MaxImport) {
-			if _, err = a.ImportPeers(ctx, batch); err != nil {
-				break
-			}
-		}
-		if err == nil {
-			err = importNoise(ctx, a, others)
-		}
-		a.Close()
-		if err != nil {
+		if err := importPeers(ctx, m, known, l.c.peers-len(known)); err != nil {
 			return nil, err
 		}
 	}
 	return secret, nil
 }
 
-// importNoise adds peers to the log. They never send anything, so their keys can be random bytes.
-func importNoise(ctx context.Context, a *admin.Client, n int) error {
+// importPeers adds the known identities and n more to the log. The others never send anything, so their keys can be random bytes.
+func importPeers(ctx context.Context, m *procs.Member, known []vl1.Identity, n int) error {
+	a := admin.NewClient(m.Socket())
+	defer a.Close()
+	for batch := range slices.Chunk(known, admin.MaxImport) {
+		if _, err := a.ImportPeers(ctx, batch); err != nil {
+			return err
+		}
+	}
 	src := rand.NewPCG(3, 4)
 	batch := make([]vl1.Identity, 0, admin.MaxImport)
 	for n > 0 {
@@ -405,18 +399,18 @@ func (l *lab) giveIdentity(dir string) error {
 	return nil
 }
 
-// said returns the output of a server, for error messages.
-func (s *server) said() string {
+// output returns the output of a server, for error messages.
+func (s *server) output() string {
 	if s.proc == nil {
 		return ""
 	}
-	return ": it says:\n" + s.proc.Output()
+	return "; its output:\n" + s.proc.Output()
 }
 
 // clients returns the identities of the clients, from the file or synthetic.
-func (l *lab) clients(src rand.Source) ([]*vl1.SecretIdentity, error) {
+func (l *lab) clients() ([]*vl1.SecretIdentity, error) {
 	if l.c.file == "" {
-		return client.Synthetics(src, l.c.clients)
+		return client.Synthetics(rand.NewPCG(1, 2), l.c.clients)
 	}
 	f, err := os.Open(l.c.file)
 	if err != nil {
@@ -433,9 +427,9 @@ func (l *lab) clients(src rand.Source) ([]*vl1.SecretIdentity, error) {
 	return ids, nil
 }
 
-// calm waits until a server has processed its new clients. Some servers check identities afterwards, which takes minutes of CPU
+// waitIdle waits until a server has processed its new clients. Some servers check identities afterwards, which takes minutes of CPU
 // time.
-func calm(ctx context.Context, s *server, stderr io.Writer) error {
+func waitIdle(ctx context.Context, s *server, stderr io.Writer) error {
 	const busy = 50 * time.Millisecond
 	for since := time.Now(); ; {
 		before, err := procs.CPU(s.proc.PID())
@@ -450,7 +444,7 @@ func calm(ctx context.Context, s *server, stderr io.Writer) error {
 			return err
 		}
 		if time.Since(since) > 10*time.Minute {
-			fmt.Fprintf(stderr, "%s is still busy, without any load: the figures include that\n", s.name)
+			fmt.Fprintf(stderr, "%s is still busy without any load; the results include that CPU time\n", s.name)
 			return nil
 		}
 	}

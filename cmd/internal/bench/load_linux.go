@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -49,7 +48,7 @@ type peer struct {
 	key    vl1.Key // shared with the root
 	at     netip.Addr
 	known  bool  // the client answered the root's ECHO, or got an OK
-	sent   int64 // ns since 1970 of the packet under way; 0: none or not measured
+	sent   int64 // ns since 1970 of the packet in flight; 0: none, or not measured
 }
 
 func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, network byte) (*load, error) {
@@ -63,7 +62,7 @@ func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, networ
 		if err != nil {
 			return nil, err
 		}
-		n := uint32(i*257+1) & (1<<22 - 1) // like rootswarm's clients, neighbours are in different networks
+		n := uint32(i*257+1) & (1<<22 - 1) // as in rootswarm, consecutive clients are in different networks
 		l.clients[i] = peer{number: i, id: id, key: key, at: netip.AddrFrom4([4]byte{network, 64 | byte(n>>16), byte(n >> 8), byte(n)})}
 		l.byAddr[id.Address] = &l.clients[i]
 		// The root does not look into relayed packets, so their content can be random.
@@ -161,10 +160,7 @@ func (l *load) take(m *udp.Message) {
 		return
 	}
 	p := l.byAddr[pkt.Dest()]
-	if p == nil {
-		return
-	}
-	if vl1.Dearmor(pkt, &p.key) != nil {
+	if p == nil || vl1.Dearmor(pkt, &p.key) != nil {
 		return
 	}
 	switch pkt.Verb() {
@@ -238,7 +234,7 @@ func (l *load) introduce(ctx context.Context, root netip.AddrPort, lenient bool)
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the root does not answer %d of %d clients: %w", unknown, len(l.clients), errors.New("give it fewer, or look at its log"))
+			return fmt.Errorf("the root does not answer %d of %d clients: use fewer -clients, or check its log", unknown, len(l.clients))
 		}
 	}
 }

@@ -57,24 +57,24 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.StringVar(&c.bin, "bin", filepath.Dir(self), "`directory` of rootd")
 	flags.StringVar(&c.cc, "cc", "cc", "C compiler")
 	flags.Func("rootd", "more `flags` for rootd, as in -rootd '-udp-offload=false'", func(s string) error { c.args = strings.Fields(s); return nil })
-	flags.IntVar(&c.rounds, "rounds", 5, "rounds")
-	flags.DurationVar(&c.length, "length", time.Second, "of one run")
-	flags.IntVar(&c.clients, "clients", 20_000, "clients that speak to the servers")
+	flags.IntVar(&c.rounds, "rounds", 5, "number of rounds")
+	flags.DurationVar(&c.length, "length", time.Second, "duration of one run")
+	flags.IntVar(&c.clients, "clients", 20_000, "number of clients that send to the servers")
 	flags.IntVar(&c.peers, "peers", 100_000, "peers that rootd knows, the clients included")
-	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the one that is measured looks into the table for every packet.\nNeeds rootctl beside rootd")
-	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one a line, for servers that check them")
+	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\nNeeds rootctl beside rootd")
+	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
 	flags.StringVar(&c.than, "than", "", "`directory` of another build of rootd to compare with")
 	flags.Func("only", "scenarios whose names match the `regexp`", func(s string) (err error) { c.only, err = regexp.Compile(s); return err })
 	flags.BoolVar(&c.json, "json", false, "print JSON")
-	flags.IntVar(&c.cores[0], "server-core", 0, "core of the servers; -1: all that there are")
+	flags.IntVar(&c.cores[0], "server-core", 0, "core of the servers; -1: all cores")
 	flags.IntVar(&c.cores[1], "load-core", 1, "core of the load")
 	flags.BoolVar(&c.wire, "wire", false, "compare relays in the driver (relay.express) with those through sockets, and with the virtual card alone. The CPU time includes\nthat of the kernel for arriving packets. Needs root")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	if c.wire && os.Getenv(wiredEnv) == "" {
-		return again(ctx, args, stdout, stderr)
+		return rerunInNamespace(ctx, args, stdout, stderr)
 	}
 	switch {
 	case flags.NArg() > 0:
@@ -117,11 +117,6 @@ const (
 	rootd
 )
 
-// grown returns lists for n servers.
-func grown(lists [][]float64, n int) [][]float64 {
-	return append(lists, make([][]float64, n-len(lists))...)
-}
-
 func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 	l, err := newLab(ctx, c, stderr)
 	if err != nil {
@@ -135,7 +130,9 @@ func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	for _, s := range scenarios {
 		if c.only.MatchString(s.name) {
-			results = append(results, &result{Name: s.name, Asked: s.asked, scenario: s})
+			n := len(l.servers)
+			lists := func() [][]float64 { return make([][]float64, n) }
+			results = append(results, &result{Name: s.name, Asked: s.asked, NS: lists(), Back: lists(), Lost: make([]int, n), P50: lists(), P99: lists(), scenario: s})
 		}
 	}
 	for round := range c.rounds {

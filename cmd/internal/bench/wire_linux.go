@@ -25,7 +25,8 @@ import (
 // wiredEnv is set in the copy of the program that runs in a network namespace of its own.
 const wiredEnv = "ROOTD_BENCH_WIRED"
 
-func again(ctx context.Context, args []string, stdout, stderr io.Writer) error {
+// rerunInNamespace runs this program again in a new network namespace.
+func rerunInNamespace(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -108,7 +109,7 @@ func (w *wires) plug() (host netip.Addr, c wire, err error) {
 	n := w.n
 	w.n++
 	host = netip.AddrFrom4([4]byte{10, 0, byte(n), 1})
-	// Threads of the kernel are found by these names, among those of all namespaces.
+	// Kernel threads are found by these names, so they must be unique across namespaces.
 	far, near := fmt.Sprintf("l%d.%x", n, os.Getpid()), fmt.Sprintf("s%d.%x", n, os.Getpid())
 	err = w.at(func() (err error) {
 		if err := ip(fmt.Sprintf("link add %s type veth peer name %s netns %d", far, near, os.Getpid()), fmt.Sprintf("addr add 10.0.%d.2/24 dev %s", n, far)); err != nil {
@@ -151,8 +152,8 @@ func ip(commands ...string) error {
 	return nil
 }
 
-// startCard starts an interface that behaves as a card does. A thread of the kernel on the given core handles what arrives, so that the time
-// of both ends is counted apart.
+// startCard starts an interface that behaves like a network card. A kernel thread on the given core handles incoming packets, so that the
+// CPU time of the two ends is counted separately.
 func startCard(name string, core int, settings ...string) (i *net.Interface, thread int, err error) {
 	if err := errors.Join(ip("link set "+name+" up"), offloads(name), set(name, append(settings, "threaded=1")...)); err != nil {
 		return nil, 0, err
@@ -199,7 +200,8 @@ func set(name string, settings ...string) error {
 	return nil
 }
 
-// bindThread binds the kernel's thread for an interface to a core, and returns it. Processes do not delay it, as they do not delay interrupts.
+// bindThread binds the kernel thread of an interface to a core, and returns its ID. The thread gets real-time priority, like an interrupt
+// handler.
 func bindThread(name string, core int) (int, error) {
 	all, err := filepath.Glob("/proc/[0-9]*/comm")
 	if err != nil {

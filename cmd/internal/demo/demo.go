@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	readyTimeout = 30 * time.Second // until rootd is ready
+	readyTimeout = 30 * time.Second // until rootd or the planet is ready
 	stopGrace    = 15 * time.Second // until rootd and the swarm have stopped
 	askTimeout   = 3 * time.Second  // for a call of the admin API
 )
@@ -54,7 +54,7 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.startRoot(ctx); err != nil {
 		return unlessStopped(ctx, err)
 	}
-	d.introduce()
+	d.printMembers()
 
 	if err := d.startSwarm(ctx); err != nil {
 		return unlessStopped(ctx, err)
@@ -81,7 +81,7 @@ func unlessStopped(ctx context.Context, err error) error {
 }
 
 // startSwarm starts the clients with the root's planet.
-func (d *demo) startSwarm(ctx context.Context) error {
+func (d *demo) startSwarm(ctx context.Context) (err error) {
 	args := []string{
 		"-planet", filepath.Join(d.members[0].DataDir, "planet"), "-loopback", "-source", sources(),
 		"-clients", strconv.Itoa(d.clients), "-frame-every", "200ms",
@@ -95,11 +95,11 @@ func (d *demo) startSwarm(ctx context.Context) error {
 		ramp, warmup := min(2*time.Second, d.duration/5), min(5*time.Second, d.duration/5)
 		args = append(args, "-ramp", ramp.String(), "-warmup", warmup.String(), "-duration", (d.duration - ramp - warmup).String(), "-min-online", "0.99")
 	}
-	file, err := d.writeIdentities()
-	if err != nil {
-		return err
-	}
-	if file != "" {
+	if d.clients <= strings.Count(readyMade, "\n") {
+		file := filepath.Join(d.dir, "identities")
+		if err := os.WriteFile(file, []byte(readyMade), 0o600); err != nil {
+			return err
+		}
 		if err := d.importIdentities(ctx); err != nil {
 			return err
 		}
@@ -128,7 +128,7 @@ func (d *demo) watch(ctx context.Context) error {
 			if m.Running() {
 				continue // killed on purpose and restarted
 			}
-			return fmt.Errorf("rootd ended by itself; it said:\n%s", m.Process().Output())
+			return fmt.Errorf("rootd exited unexpectedly; its output:\n%s", m.Process().Output())
 		case <-kill:
 			if err := d.crash(ctx); err != nil {
 				return err
@@ -148,7 +148,7 @@ func (d *demo) endSwarm() error {
 	return err
 }
 
-// crash kills a member, restarts it, and compares what it knows before and after.
+// crash kills a member, restarts it, and checks that it has lost no peers.
 func (d *demo) crash(ctx context.Context) error {
 	m := d.members[d.kills%len(d.members)]
 	before, err := statusOf(m)
@@ -181,8 +181,8 @@ func statusOf(m *procs.Member) (*admin.Status, error) {
 	return c.Status(ctx)
 }
 
-// introduce prints the members and how to inspect them from another terminal.
-func (d *demo) introduce() {
+// printMembers prints the members and how to inspect them from another terminal.
+func (d *demo) printMembers() {
 	s, err := statusOf(d.members[0])
 	if err != nil {
 		fmt.Fprintln(d.stderr, "demo:", err)
@@ -209,20 +209,11 @@ func (d *demo) summary() {
 	}
 }
 
-// readyMade has identities with their secrets, one per line, because creating one takes about a second. The secrets are public, so
-// only the demo may use them.
+// readyMade has secret identities, one per line, because generating one takes about a second. The secrets are public, so only the demo may
+// use them.
 //
 //go:embed identities.txt
 var readyMade string
-
-// writeIdentities writes these identities to a file, or returns "" if there are too few.
-func (d *demo) writeIdentities() (file string, err error) {
-	if strings.Count(readyMade, "\n") < d.clients {
-		return "", nil
-	}
-	file = filepath.Join(d.dir, "identities")
-	return file, os.WriteFile(file, []byte(readyMade), 0o600)
-}
 
 // importIdentities adds the clients to the log in advance. On a busy machine, validating them takes longer than a short demo.
 func (d *demo) importIdentities(ctx context.Context) error {
@@ -239,8 +230,6 @@ func (d *demo) importIdentities(ctx context.Context) error {
 	_, err := c.ImportPeers(ctx, all)
 	return err
 }
-
-const publishTimeout = 30 * time.Second
 
 func (d *demo) rootctl() string { return filepath.Join(d.bin, "rootctl") }
 
@@ -279,7 +268,7 @@ func (d *demo) newMember(i int) (*procs.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Args = []string{"-name", fmt.Sprintf("m%d", i+1), "-log-level", "error", "-position", cities()[i].point().String()}
+	m.Args = []string{"-name", fmt.Sprintf("m%d", i+1), "-log-level", "error", "-position", cities[i].point().String()}
 	return m, nil
 }
 
@@ -315,7 +304,7 @@ func (d *demo) startMember(ctx context.Context, m *procs.Member) error {
 }
 
 func (d *demo) waitPlanet(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// screen is what a demo has printed so far; any goroutine may ask.
+// screen collects the output of a demo. It is safe for concurrent use.
 type screen struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
@@ -31,7 +31,7 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// TestDemo runs the real thing, and looks for what it may have left behind.
+// TestDemo runs the real programs, and checks that they leave no files behind.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -40,11 +40,11 @@ func TestDemo(t *testing.T) {
 	tests := []struct {
 		name string
 		args []string
-		stop string // Ctrl-C comes when it has said this; "": never
+		stop string // the test sends Ctrl-C after this output; "": never
 		want []string
 	}{
 		{"ends by itself", []string{"-members", "1", "-duration", "5s"}, "", []string{"m1: 10 peers known"}},
-		{"steers", nil, ": 10 of 10 clients are at the member nearest to them", []string{"3 members", "metrics http://127.0.0.1:", "where chance put them: ", "stopping", "m3: 10 peers known"}},
+		{"steers", nil, ": 10 of 10 clients are at the member nearest to them", []string{"3 members", "metrics http://127.0.0.1:", "at the start: ", "stopping", "m3: 10 peers known"}},
 		{"kills rootd", []string{"-members", "1", "-kill-every", "3s"}, "killed rootd, 1: serves again", []string{"knew 10 peers, knows 10", "m1: "}},
 	}
 	for _, tt := range tests {
@@ -112,7 +112,7 @@ func TestArguments(t *testing.T) {
 	}
 }
 
-// A demo that cannot start says why, and leaves nothing behind.
+// A demo that cannot start reports why, and leaves no files behind.
 func TestRootThatDoesNotStart(t *testing.T) {
 	bin, temp := t.TempDir(), t.TempDir()
 	t.Setenv("TMPDIR", temp)

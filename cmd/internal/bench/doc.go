@@ -1,0 +1,14 @@
+// Command bench compares rootd with a minimal server: a reflector in C that returns every datagram, many per system call. It prints ratios
+// of CPU time per packet from alternating runs on one machine. Such ratios depend less on the machine and its other load than packets per
+// second do.
+//
+// It compiles the reflector with the local C compiler, and starts it and bin/rootd on one core. From another core it sends both the same
+// packets from the same addresses, at the same rate or with the same number in flight. The clients are synthetic and are imported through
+// the admin API.
+//
+// With -wire, each server is behind a virtual network card (wire_linux.go), and the kernel generates the load (generator.c).
+//
+// A scenario is a kind of load. A round runs each scenario against each server; the result is the median over all rounds.
+//
+// scripts/bench builds everything and runs it. Linux only.
+package main
