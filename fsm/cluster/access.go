@@ -88,15 +88,17 @@ func (e *AccessEditor) ChangeAccess(ctx context.Context, change *admin.AccessCha
 			}
 		}
 	}
-	return done, e.propose(ctx, c, change.DryRun, done)
+	if change.DryRun {
+		return done, nil
+	}
+	err = e.propose(ctx, c)
+	done.Changed = err == nil
+	return done, err
 }
 
 // propose puts the change into the log, in several entries if it has many rules. The last one has the mode, so that a list is complete
 // before it counts.
-func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess, dryRun bool, done *admin.AccessEffect) error {
-	if dryRun {
-		return nil
-	}
+func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess) error {
 	rest := c.Rules
 	for len(rest) > fsm.MaxAccessEntry {
 		if _, err := e.log.Change(ctx, whatAccess, &fsm.SetAccess{Rules: rest[:fsm.MaxAccessEntry]}); err != nil {
@@ -105,7 +107,6 @@ func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess, dryRun boo
 		rest = rest[fsm.MaxAccessEntry:]
 	}
 	_, err := e.log.Change(ctx, whatAccess, &fsm.SetAccess{SetMode: c.SetMode, Mode: c.Mode, Rules: rest})
-	done.Changed = err == nil
 	return err
 }
 

@@ -21,15 +21,15 @@ type Auditor struct {
 	self
 	path string
 
-	mu   sync.Mutex // guards kept, and the file
-	kept []fsm.AuditRecord
+	mu      sync.Mutex // guards pending, and the file
+	pending []fsm.AuditRecord
 }
 
 var _ admin.Recorder = (*Auditor)(nil)
 
 const (
 	auditWithin = 2 * time.Second
-	auditAgain  = 5 * time.Second
+	auditRetry  = 5 * time.Second
 )
 
 // openAuditor reads the records that the log does not have yet.
@@ -39,15 +39,15 @@ func openAuditor(s self, dir *datadir.Dir) *Auditor {
 	if os.IsNotExist(err) {
 		return a
 	}
-	var kept []admin.ChangeRecord
+	var pending []admin.ChangeRecord
 	if err == nil {
-		err = json.Unmarshal(b, &kept)
+		err = json.Unmarshal(b, &pending)
 	}
 	if err != nil {
 		s.logger.Warn("records of changes cannot be read", "path", a.path, "error", err)
 	}
-	for _, r := range kept {
-		a.kept = append(a.kept, fsm.NewAuditRecord(max(0, r.At.UnixMilli()), r.By, r.Member, r.What))
+	for _, r := range pending {
+		a.pending = append(a.pending, fsm.NewAuditRecord(max(0, r.At.UnixMilli()), r.By, r.Member, r.What))
 	}
 	return a
 }
@@ -62,7 +62,7 @@ func (a *Auditor) Record(ctx context.Context, by, what string) {
 	a.logger.Debug("record of a change is not in the log yet", "error", err)
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.kept = append(a.kept[max(0, len(a.kept)-fsm.MaxAudit+1):], r)
+	a.pending = append(a.pending[max(0, len(a.pending)-fsm.MaxAudit+1):], r)
 	a.store()
 }
 
@@ -76,9 +76,9 @@ func (a *Auditor) propose(ctx context.Context, records []fsm.AuditRecord) error 
 // store writes the pending records, or removes the file if there are none. The caller holds mu.
 func (a *Auditor) store() {
 	err := os.Remove(a.path)
-	if len(a.kept) > 0 {
+	if len(a.pending) > 0 {
 		var b []byte
-		if b, err = json.Marshal(describeAudit(a.kept)); err == nil {
+		if b, err = json.Marshal(describeAudit(a.pending)); err == nil {
 			err = datadir.WriteFile(a.path, b, 0o600)
 		}
 	}
@@ -88,22 +88,23 @@ func (a *Auditor) store() {
 }
 
 func (a *Auditor) run(ctx context.Context) error {
-	for wait.For(ctx, auditAgain) {
-		a.move(ctx)
+	for wait.For(ctx, auditRetry) {
+		a.flush(ctx)
 	}
 	return nil
 }
 
-func (a *Auditor) move(ctx context.Context) {
+// flush moves the pending records to the log.
+func (a *Auditor) flush(ctx context.Context) {
 	for {
 		a.mu.Lock()
-		next := slices.Clone(a.kept[:min(len(a.kept), fsm.MaxAuditEntry)])
+		next := slices.Clone(a.pending[:min(len(a.pending), fsm.MaxAuditEntry)])
 		a.mu.Unlock()
 		if len(next) == 0 || a.propose(ctx, next) != nil {
 			return
 		}
 		a.mu.Lock()
-		a.kept = slices.DeleteFunc(a.kept, func(r fsm.AuditRecord) bool { return slices.Contains(next, r) })
+		a.pending = slices.DeleteFunc(a.pending, func(r fsm.AuditRecord) bool { return slices.Contains(next, r) })
 		a.store()
 		a.mu.Unlock()
 	}
@@ -120,7 +121,7 @@ func describeAudit(all []fsm.AuditRecord) []admin.ChangeRecord {
 // Changes implements [admin.Recorder].
 func (a *Auditor) Changes(context.Context) ([]admin.ChangeRecord, error) {
 	a.mu.Lock()
-	all := slices.Clone(a.kept)
+	all := slices.Clone(a.pending)
 	a.mu.Unlock()
 	list := describeAudit(append(all, a.view.State().Audit.Records...))
 	slices.SortStableFunc(list, func(a, b admin.ChangeRecord) int { return b.At.Compare(a.At) })

@@ -65,7 +65,7 @@ func TestAuditor(t *testing.T) {
 	propose(&fsm.Set{Key: "feature_level", Value: "3"})
 	a.Record(t.Context(), "eva", "drain of member m2")
 	for len(f.View().State().Audit.Records) < 3 && t.Context().Err() == nil { // a busy machine may need more than one attempt
-		a.move(t.Context())
+		a.flush(t.Context())
 	}
 	if _, err := os.Stat(path); !os.IsNotExist(err) {
 		t.Errorf("the file stays: %v", err)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,8 @@ const (
 	// freshCA is the age below which a CA is not replaced without force: an operator may run the command again although the rotation is
 	// complete.
 	freshCA = 24 * time.Hour
+
+	whatRotate = "rotate the CA"
 )
 
 // renewal is a new certificate.
@@ -55,7 +58,7 @@ type renewal struct {
 type caStep string
 
 const (
-	caLook   caStep = ""       // report only
+	caNone   caStep = ""       // report only
 	caTrust  caStep = "trust"  // trust the new CA, too
 	caRenew  caStep = "renew"  // get a certificate of the new CA, and sign with it from now on
 	caForget caStep = "forget" // trust only the new CA
@@ -92,7 +95,7 @@ func (a *Authority) handleCalls() {
 		return encode(r)
 	})
 	callCA.Handle(a.calls, func(ctx context.Context, from pki.Peer, r caRequest) (*caReport, error) {
-		return a.take(ctx, from.ID, &r)
+		return a.handleStep(ctx, from.ID, &r)
 	})
 }
 
@@ -140,13 +143,8 @@ func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bun
 	caller := a.calls.caller
 	if time.Now().After(k.Credential.Self().NotAfter) {
 		caller = caller.Expired()
-		running, stop := context.WithCancel(ctx)
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			_ = caller.Run(running) // returns nil when its context ends
-		}()
-		defer func() { stop(); <-done }()
+		stop := startCaller(ctx, caller)
+		defer stop()
 	}
 	errs := []error{errors.New("no other member")}
 	for _, m := range a.view.State().Members {
@@ -158,7 +156,7 @@ func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bun
 			errs = append(errs, err)
 			continue
 		}
-		r, err := callRenew.ask(ctx, a.calls, caller, at, request)
+		r, err := callRenew.askWith(ctx, a.calls, caller, at, request)
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -204,11 +202,11 @@ func (a *Authority) use(k pki.Keys) error {
 	return a.keychain.Swap(k)
 }
 
-// take performs one step of a rotation at this member, and reports the result.
-func (a *Authority) take(ctx context.Context, from pki.MemberID, r *caRequest) (*caReport, error) {
+// handleStep performs one step of a rotation at this member, and reports the result.
+func (a *Authority) handleStep(ctx context.Context, from pki.MemberID, r *caRequest) (*caReport, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if r.Step != caLook {
+	if r.Step != caNone {
 		if err := a.step(ctx, from, r); err != nil {
 			return nil, fmt.Errorf("%s the CA %s: %w", r.Step, r.Next, err)
 		}
@@ -293,7 +291,7 @@ func (a *Authority) keepNext(r *caRequest, next pki.Fingerprint) error {
 }
 
 // signedBy returns a certificate of the new CA for this member: signed here, or by the member that asks for the step.
-func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caRequest, next pki.Fingerprint) (_ *pki.Credential, err error) {
+func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caRequest, next pki.Fingerprint) (*pki.Credential, error) {
 	old := a.keychain.Load().Credential
 	if err := a.keepNext(r, next); err != nil {
 		return nil, err
@@ -307,20 +305,28 @@ func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caReques
 	if old.Self().CA == next {
 		return old, nil
 	}
-	var k *pki.Credential
-	if ca := a.signer(); ca != nil {
-		k, _, err = ca.Issue(old.Key(), old.Self().Member, time.Now())
-	} else if request, rerr := pki.NewRequest(old.Key()); rerr != nil {
-		return nil, rerr
-	} else if signed, rerr := callRenew.Ask(ctx, a.calls, table.MemberID(from), request); rerr != nil {
-		return nil, rerr
-	} else {
-		k, err = pki.NewCredential(old.Key(), signed.Chain)
-	}
+	k, err := a.reissue(ctx, from, old)
 	if err == nil && k.Self().CA != next {
 		err = fmt.Errorf("the new certificate is signed by CA %s", k.Self().CA.Short())
 	}
 	return k, err
+}
+
+// reissue returns a new certificate for the key of old. If this member cannot sign it, the member signer does.
+func (a *Authority) reissue(ctx context.Context, signer pki.MemberID, old *pki.Credential) (*pki.Credential, error) {
+	if ca := a.signer(); ca != nil {
+		k, _, err := ca.Issue(old.Key(), old.Self().Member, time.Now())
+		return k, err
+	}
+	request, err := pki.NewRequest(old.Key())
+	if err != nil {
+		return nil, err
+	}
+	signed, err := callRenew.Ask(ctx, a.calls, table.MemberID(signer), request)
+	if err != nil {
+		return nil, err
+	}
+	return pki.NewCredential(old.Key(), signed.Chain)
 }
 
 // caSurvey is what all members report.
@@ -332,7 +338,7 @@ type caSurvey struct {
 
 func (a *Authority) survey(ctx context.Context) *caSurvey {
 	v := &caSurvey{members: a.view.State().Members}
-	v.reports, v.errs = a.askAll(ctx, v.members, &caRequest{Step: caLook})
+	v.reports, v.errs = a.askAll(ctx, v.members, &caRequest{Step: caNone})
 	return v
 }
 
@@ -344,7 +350,7 @@ func (a *Authority) askAll(ctx context.Context, members []fsm.Member, r *caReque
 			ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 			defer cancel()
 			if id := members[i].ID; id == a.id {
-				reports[i], errs[i] = a.take(ctx, pki.MemberID(id), r)
+				reports[i], errs[i] = a.handleStep(ctx, pki.MemberID(id), r)
 			} else {
 				// Members that forget the old CA close connections that were made with it, also those in use. A step can be repeated.
 				for try := 0; try == 0 || try < 4 && errors.Is(errs[i], rpc.ErrLost); try++ {
@@ -372,9 +378,7 @@ func (v *caSurvey) next() string {
 		if r.Next != "" && (next == "" || r.Next < next) {
 			next = r.Next
 		}
-		if signs == "" {
-			signs = r.Signs
-		}
+		signs = cmp.Or(signs, r.Signs)
 		uneven = uneven || len(r.Trusts) != 1 || r.CA != r.Trusts[0]
 	}
 	if next == "" && uneven {
@@ -390,7 +394,7 @@ func (v *caSurvey) step(next string) caStep {
 	}
 	switch {
 	case next == "":
-		return caLook
+		return caNone
 	case !all(func(r *caReport) bool { return slices.Contains(r.Trusts, next) }):
 		return caTrust
 	case !all(func(r *caReport) bool { return r.CA == next && (r.Signs == "" || r.Signs == next) }):
@@ -398,7 +402,7 @@ func (v *caSurvey) step(next string) caStep {
 	case !all(func(r *caReport) bool { return len(r.Trusts) == 1 && r.Next == "" }):
 		return caForget
 	}
-	return caLook
+	return caNone
 }
 
 func (v *caSurvey) status() *admin.CAStatus {
@@ -438,17 +442,16 @@ func (a *Authority) CAStatus(ctx context.Context) (*admin.CAStatus, error) {
 
 // RotateCA implements [admin.CA]. It takes one step at all members that have not taken it, and returns how far all are then.
 func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin.CAStatus, error) {
-	const what = "rotate the CA"
 	if a.calls == nil {
-		return nil, noClusterPort(what)
+		return nil, noClusterPort(whatRotate)
 	}
 	v := a.survey(ctx)
 	if err := errors.Join(v.errs...); err != nil {
-		return nil, admin.Refuse(what, fmt.Sprintf("not all members answer: %v", err), "start it, or remove it (rootctl member remove): one that misses a step must join again")
+		return nil, admin.Refuse(whatRotate, fmt.Sprintf("not all members answer: %v", err), "start it, or remove it (rootctl member remove): one that misses a step must join again")
 	}
 	next := v.next()
 	r := &caRequest{Step: v.step(next), Next: next}
-	if r.Step == caLook {
+	if r.Step == caNone {
 		if !o.Begin {
 			return v.status(), nil
 		}
@@ -456,9 +459,9 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 			return nil, err
 		}
 	} else if ca := a.nextAuthority(); r.Step != caForget && (ca == nil || ca.Fingerprint().String() != next) {
-		return nil, admin.Refuse(what, "this member does not have the key of the CA that the rotation leads to, "+next, "run it on the member where the rotation began: rootctl ca status shows which ones sign with it")
+		return nil, admin.Refuse(whatRotate, "this member does not have the key of the CA that the rotation leads to, "+next, "run it on the member where the rotation began: rootctl ca status shows which ones sign with it")
 	}
-	if err := a.fill(v, r, a.nextAuthority()); err != nil {
+	if err := a.addBundle(v, r, a.nextAuthority()); err != nil {
 		return nil, err
 	}
 	// This member first: if it fails here, no other member has begun.
@@ -466,7 +469,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 	others := slices.DeleteFunc(slices.Clone(v.members), func(m fsm.Member) bool { return m.ID == a.id })
 	for _, part := range [][]fsm.Member{self, others} {
 		if _, errs := a.askAll(ctx, part, r); errors.Join(errs...) != nil {
-			return nil, admin.Refuse(what, errors.Join(errs...).Error(), "run the command again: it continues from here")
+			return nil, admin.Refuse(whatRotate, errors.Join(errs...).Error(), "run the command again: it continues from here")
 		}
 	}
 	return a.survey(ctx).status(), nil
@@ -474,12 +477,11 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 
 // begin creates the new CA. The rotation starts only when this member has stored it.
 func (a *Authority) begin(r *caRequest, force bool) error {
-	const what = "rotate the CA"
 	if a.signer() == nil {
-		return admin.Refuse(what, "this member does not keep the CA's key", "run it on a member that does (ca.key in its data directory)")
+		return noCAKey(whatRotate)
 	}
 	if made := a.signer().Certificate().NotBefore.Add(pki.Backdate).UTC(); time.Since(made) < freshCA && !force {
-		return admin.Refuse(what, fmt.Sprintf("the CA was made at %s, less than a day ago: the cluster is new, or a rotation has just been completed", made.Format(time.DateTime)),
+		return admin.Refuse(whatRotate, fmt.Sprintf("the CA was made at %s, less than a day ago: the cluster is new, or a rotation has just been completed", made.Format(time.DateTime)),
 			fmt.Sprintf("use --force to replace it now; from %s on that is not necessary", made.Add(freshCA).Format(time.DateTime)))
 	}
 	ca, err := pki.NewAuthority(a.signer().Cluster(), a.dir.Meta.ClusterLabel(), time.Now())
@@ -492,6 +494,10 @@ func (a *Authority) begin(r *caRequest, force bool) error {
 	return a.dir.SaveNext(ca)
 }
 
+func noCAKey(what string) error {
+	return admin.Refuse(what, "this member does not keep the CA's key", "run it on a member that does (ca.key in its data directory)")
+}
+
 // nextAuthority returns the CA whose key this member keeps for a rotation, nil if there is none.
 func (a *Authority) nextAuthority() *pki.Authority {
 	a.mu.Lock()
@@ -499,8 +505,8 @@ func (a *Authority) nextAuthority() *pki.Authority {
 	return a.dir.Next
 }
 
-// fill completes a request with the CAs to trust: all that any member trusts and the new one, or the new one alone.
-func (a *Authority) fill(v *caSurvey, r *caRequest, next *pki.Authority) (err error) {
+// addBundle completes a request with the CAs to trust: all that any member trusts and the new one, or the new one alone.
+func (a *Authority) addBundle(v *caSurvey, r *caRequest, next *pki.Authority) (err error) {
 	bundle := a.keychain.Load().Bundle
 	if next != nil && r.Step != caForget {
 		if bundle, err = bundle.With(next.Certificate()); err != nil {

@@ -24,7 +24,7 @@ func TestRotationGoesOn(t *testing.T) {
 		next    string
 		step    caStep
 	}{
-		{"idle", []*caReport{idle, idle, r(a, "", "", a)}, "", caLook},
+		{"idle", []*caReport{idle, idle, r(a, "", "", a)}, "", caNone},
 		{"only the key is made", []*caReport{r(a, a, b, a), idle, idle}, b, caTrust},
 		{"one trusts it", []*caReport{r(a, a, b, a, b), idle, idle}, b, caTrust},
 		{"two were begun", []*caReport{r(a, a, c, a, c), r(a, a, b, a, b), idle}, b, caTrust},
@@ -37,7 +37,7 @@ func TestRotationGoesOn(t *testing.T) {
 		{"one without a key has not forgotten", []*caReport{r(b, b, "", b), r(b, "", "", a, b)}, b, caForget},
 		{"one joined with what was", []*caReport{r(b, b, b, a, b), r(a, a, "", a)}, b, caTrust},
 		{"one cannot be asked", []*caReport{r(a, a, b, a, b), nil}, b, caRenew},
-		{"done", []*caReport{r(b, b, "", b), r(b, "", "", b)}, "", caLook},
+		{"done", []*caReport{r(b, b, "", b), r(b, "", "", b)}, "", caNone},
 	} {
 		v := &caSurvey{reports: tc.reports, errs: []error{errors.New("not asked")}}
 		if next := v.next(); next != tc.next || v.step(next) != tc.step {

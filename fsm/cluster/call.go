@@ -32,7 +32,12 @@ func (c Call[Q, A]) Ask(ctx context.Context, calls *Calls, member table.MemberID
 	if err != nil {
 		return answer, err
 	}
-	return c.ask(ctx, calls, calls.caller, at, question)
+	return c.askWith(ctx, calls, calls.caller, at, question)
+}
+
+// askAt calls a member at the given address.
+func (c Call[Q, A]) askAt(ctx context.Context, calls *Calls, member table.MemberID, address string, question Q) (A, error) {
+	return c.askWith(ctx, calls, calls.caller, rpc.Target{ID: pki.MemberID(member), Address: address}, question)
 }
 
 // AskLeader calls the leader, which must be another member.
@@ -63,12 +68,12 @@ type reply[A any] struct {
 }
 
 // askOthers calls the other members that are up, in parallel. It skips one given member.
-func (c Call[Q, A]) askOthers(ctx context.Context, calls *Calls, state *fsm.State, but table.MemberID, question Q) (all []reply[A]) {
+func (c Call[Q, A]) askOthers(ctx context.Context, calls *Calls, state *fsm.State, except table.MemberID, question Q) (all []reply[A]) {
 	if calls == nil {
 		return nil
 	}
 	for i := range state.Members {
-		if m := &state.Members[i]; m.ID != calls.self && m.ID != but && m.Status == fsm.StatusUp {
+		if m := &state.Members[i]; m.ID != calls.self && m.ID != except && m.Status == fsm.StatusUp {
 			all = append(all, reply[A]{member: m})
 		}
 	}
@@ -98,20 +103,28 @@ func (c Call[Q, A]) Handle(calls *Calls, answer func(ctx context.Context, from p
 	})
 }
 
-func (c Call[Q, A]) ask(ctx context.Context, calls *Calls, caller *rpc.Caller, at rpc.Target, question Q) (answer A, err error) {
+func (c Call[Q, A]) askWith(ctx context.Context, calls *Calls, caller *rpc.Caller, at rpc.Target, question Q) (answer A, err error) {
 	body, err := encode(question)
 	if err != nil {
 		return answer, err
 	}
 	b, err := caller.Call(ctx, at, string(c), body)
 	if err != nil {
-		calls.expulsion.refused(err)
+		calls.expulsion.checkRefusal(err)
 		return answer, err
 	}
 	if err := decode(b, &answer); err != nil {
 		return answer, fmt.Errorf("answer of member %v to %s: %w", at.ID, c, err)
 	}
 	return answer, nil
+}
+
+// startCaller runs an additional caller until stop is called.
+func startCaller(ctx context.Context, caller *rpc.Caller) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = caller.Run(ctx) }) // always returns nil
+	return func() { cancel(); wg.Wait() }
 }
 
 func encode(v any) ([]byte, error) {
@@ -170,8 +183,7 @@ func (c *Calls) leader() (table.MemberID, error) {
 	if c == nil {
 		return 0, errAlone
 	}
-	text, _ := c.log.replica.Leader()
-	switch id := fsm.ServerMember(text); id {
+	switch id := fsm.ServerMember(c.log.leaderID()); id {
 	case 0:
 		return 0, fmt.Errorf("%w: no leader is known", replica.ErrNotLeader)
 	case c.self:
@@ -193,7 +205,7 @@ func (c *Calls) StreamFromLeader(ctx context.Context, name string) (io.ReadClose
 	}
 	stream, err := c.caller.Stream(ctx, at, name, nil)
 	if err != nil {
-		c.expulsion.refused(err)
+		c.expulsion.checkRefusal(err)
 	}
 	return stream, err
 }
@@ -210,7 +222,7 @@ func (c *Calls) stats(ctx context.Context, id, address string) (replica.ServerSt
 	if err != nil {
 		return replica.ServerStats{}, err
 	}
-	return callStats.ask(ctx, c, c.caller, rpc.Target{ID: member, Address: address}, None{})
+	return callStats.askAt(ctx, c, table.MemberID(member), address, None{})
 }
 
 func (c *Calls) Metrics() rpc.ServerMetrics { return c.server.Metrics() }

@@ -99,13 +99,13 @@ type Cluster struct {
 	Calls       *Calls    // the same
 	Presence    *Presence // the same
 
-	self       self
-	o          Options
-	misnamed   string // why the configured name is not in use
-	servers    *replica.Membership
-	supervisor *replica.Supervisor
-	health     *health
-	detector   *detector
+	self        self
+	o           Options
+	nameProblem string // why the configured name is not in use
+	servers     *replica.Membership
+	supervisor  *replica.Supervisor
+	health      *health
+	detector    *detector
 }
 
 // DataDir returns the path of this member's data directory.
@@ -154,9 +154,9 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	if err := c.checkLog(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	c.self.name, c.misnamed = nameOf(c.self.view.State(), c.self.id, o.Name, c.self.name)
-	if c.misnamed != "" {
-		o.Logger.Warn("name not changed", "reason", c.misnamed)
+	c.self.name, c.nameProblem = nameOf(c.self.view.State(), c.self.id, o.Name, c.self.name)
+	if c.nameProblem != "" {
+		o.Logger.Warn("name not changed", "reason", c.nameProblem)
 	}
 	c.makeParts()
 	return c, nil
@@ -203,7 +203,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	n.Link, err = link.New(link.Options{
 		Self: uint16(c.self.id), Name: c.self.name, Conns: []udp.Conn{o.Ports.udp}, Logger: c.self.logger,
 		Exchange: func(ctx context.Context, member uint16, offer []byte) ([]byte, error) {
-			if c.Presence.is(&c.Presence.yields) {
+			if c.Presence.flag(&c.Presence.yields) {
 				return nil, errors.New("another machine runs as this member")
 			}
 			return callLink.Ask(ctx, c.Calls, table.MemberID(member), offer)
@@ -233,7 +233,7 @@ func (c *Cluster) checkLog(ctx context.Context) error {
 		if err := c.Calls.expulsion.checkEpoch(s); err != nil {
 			return err
 		}
-		if err := c.Calls.expulsion.meet(ctx, c.Network.Mux, s, c.self.id); err != nil {
+		if err := c.Calls.expulsion.checkRemoved(ctx, c.Network.Mux, s, c.self.id); err != nil {
 			return err
 		}
 	}
@@ -270,8 +270,8 @@ func nameOf(s *fsm.State, id table.MemberID, configured, created string) (name, 
 // Problems returns what is wrong between this member, its configuration and the others, and what to do.
 func (c *Cluster) Problems() []string {
 	all := c.Presence.Problems()
-	if c.misnamed != "" {
-		all = append(all, c.misnamed)
+	if c.nameProblem != "" {
+		all = append(all, c.nameProblem)
 	}
 	if why := c.Publisher.unpublished(); why != "" {
 		all = append(all, why)
@@ -282,7 +282,7 @@ func (c *Cluster) Problems() []string {
 func (c *Cluster) makeParts() {
 	o, s := &c.o, c.self
 	p := &prober{hello: o.Prober, own: o.Listen}
-	lost := new(lostLogs)
+	lost := &lostLogs{all: map[table.MemberID]lostLog{}}
 	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
@@ -297,7 +297,7 @@ func (c *Cluster) makeParts() {
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
 	c.Readmission.votes = c.Votes
 	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation}
-	c.AccessEditor = &AccessEditor{self: s, incarnation: c.Incarnation, relaying: func() []vl1.Address { return nil }}
+	c.AccessEditor = &AccessEditor{self: s, incarnation: c.Incarnation}
 	c.Publisher = &Publisher{self: s, dir: o.Dir, members: c.Membership, incarnation: c.Incarnation}
 	c.JoinHandler = &JoinHandler{self: s, dir: o.Dir, network: c.Network, authority: c.Authority, prober: p}
 	c.OperatorAccess = &OperatorAccess{self: s, network: c.Network, authority: c.Authority}
@@ -311,11 +311,11 @@ func (c *Cluster) makeParts() {
 	c.Readmission.servers = c.servers
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,
-		usage: o.Platform.Usage,
+		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
 	}
 	c.supervisor = replica.NewSupervisor(replica.SupervisorOptions{View: s.view, Log: c.Replica, Logger: s.logger, Self: c.health.latest})
 	c.health.supervisor = c.supervisor
-	c.detector = &detector{self: s, link: c.Network.Link}
+	c.detector = &detector{self: s, link: c.Network.Link, began: map[table.MemberID]seen{}}
 	c.Log.handleCalls()
 	c.Authority.handleCalls()
 	c.Votes.handleCalls()
@@ -341,7 +341,7 @@ type PacketPath interface {
 
 // Attach connects the packet path. Call it between [Open] and [Cluster.Run]. r takes what other members send over the link.
 func (c *Cluster) Attach(p PacketPath, r Receiver) {
-	c.silence, c.Roots.heard, c.AccessEditor.relaying = p.Fence, p.Heard, p.Relaying
+	c.fencePath, c.Roots.heard, c.AccessEditor.relaying = p.Fence, p.Heard, p.Relaying
 	if c.Network == nil {
 		return
 	}
@@ -361,7 +361,10 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	run(c.Publisher.run)
 	run(c.Publisher.watchAdoption)
 	run(c.Auditor.run)
-	run(func(ctx context.Context) error { return c.Locator.run(ctx, c.Incarnation) })
+	run(func(ctx context.Context) error { return c.Locator.follow(ctx, c.Incarnation) })
+	if c.Locator.file != nil {
+		run(c.Locator.file.Run)
+	}
 	if c.Network == nil {
 		return g.Wait()
 	}
@@ -396,8 +399,8 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	run(n.Link.Run)
 	run(func(ctx context.Context) error { return n.Link.Serve(ctx, streams) })
 	run(func(ctx context.Context) error { return n.follow(ctx, c.self, c.o.Dir) })
-	run(c.Presence.keep)
-	run(c.Presence.remember)
+	run(c.Presence.reportLoop)
+	run(c.Presence.saveLoop)
 	run(c.Incarnation.watch)
 	run(c.Calls.expulsion.run)
 	run(func(ctx context.Context) error { return c.Calls.expulsion.notifyFormer(ctx, n.Mux, c.self.view) })

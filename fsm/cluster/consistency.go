@@ -55,7 +55,7 @@ type ConsistencyChecker struct {
 	mine   func() []fsm.IndexedHash
 	leader func(context.Context) (hashes, error)
 	// yield gives the leadership away: the others must not copy a state that differs.
-	yield func(context.Context) error
+	yield func(context.Context)
 	alarm func(Comparison)
 
 	latest atomic.Pointer[Comparison] // that had an index in common
@@ -68,12 +68,10 @@ func newConsistencyChecker(s self, f *fsm.FSM) *ConsistencyChecker {
 	return &ConsistencyChecker{
 		leads: s.log.IsLeader, mine: f.Hashes,
 		leader: func(ctx context.Context) (hashes, error) { return callHash.AskLeader(ctx, s.calls, None{}) },
-		yield: func(ctx context.Context) error {
-			_, err := s.log.replica.TransferLeadership(ctx, "")
-			if err != nil {
+		yield: func(ctx context.Context) {
+			if _, err := s.log.replica.TransferLeadership(ctx, ""); err != nil {
 				s.logger.Error("state mismatch; leadership transfer failed", "error", err)
 			}
-			return err
 		},
 		alarm: func(d Comparison) {
 			s.logger.Error("state differs from the leader's", "index", d.Index, "hash", d.Mine.String(), "leader_hash", d.Theirs.String())
@@ -105,7 +103,7 @@ func (c *ConsistencyChecker) check(ctx context.Context) {
 	defer cancel()
 	if c.leads() {
 		if c.latest.Load().Differs() {
-			_ = c.yield(ctx) // it is logged
+			c.yield(ctx)
 		}
 		return
 	}

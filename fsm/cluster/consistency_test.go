@@ -60,7 +60,7 @@ func TestConsistencyChecker(t *testing.T) {
 			jerr = json.Unmarshal(b, &over)
 			return over, errors.Join(err, jerr)
 		},
-		yield: func(context.Context) error { yields++; return nil },
+		yield: func(context.Context) { yields++ },
 		alarm: func(d Comparison) { alarms = append(alarms, d) },
 	}
 	step := func(what string, wantDiffers bool, wantAlarms, wantYields int) {

@@ -54,7 +54,6 @@ func (d *detector) handleCalls() {
 }
 
 func (d *detector) run(ctx context.Context) error {
-	d.began = map[table.MemberID]seen{}
 	for wait.For(ctx, detectEvery) {
 		state := d.view.State()
 		after := state.Settings.MemberLostAfter

@@ -23,8 +23,8 @@ import (
 // down learns this from the first member that it reaches. It then stops, because its view of the peers gets no more updates.
 
 const (
-	meetLimit   = time.Second      // how long a member that starts waits for the others to answer before it serves without them
-	notifyEvery = 15 * time.Second // how often members of the previous epoch are looked for
+	contactTimeout = time.Second      // how long a member that starts waits for the others to answer before it serves without them
+	notifyEvery    = 15 * time.Second // how often members of the previous epoch are looked for
 )
 
 // removedHint is how a removed member comes back.
@@ -45,8 +45,8 @@ func (e *expulsion) note(err error) {
 	}
 }
 
-// refused looks at the error of a call: the other member may have refused this one as removed.
-func (e *expulsion) refused(err error) {
+// checkRefusal records the error of a call if it shows that this member was removed.
+func (e *expulsion) checkRefusal(err error) {
 	if r, ok := errors.AsType[*mux.Refusal](err); ok && r.Code == mux.NotAdmitted && errors.Is(err, pki.ErrNotAdmitted) {
 		e.note(err)
 	}
@@ -100,10 +100,10 @@ func (e *expulsion) checkEpoch(s *fsm.State) error {
 	return nil
 }
 
-// meet contacts the other members before this one serves, to learn whether it was removed. If they do not answer soon, it serves from its
+// checkRemoved contacts the other members before this one serves, to learn whether it was removed. If they do not answer soon, it serves from its
 // own log.
-func (e *expulsion) meet(ctx context.Context, m *mux.Mux, s *fsm.State, self table.MemberID) error {
-	ctx, cancel := context.WithTimeout(ctx, meetLimit)
+func (e *expulsion) checkRemoved(ctx context.Context, m *mux.Mux, s *fsm.State, self table.MemberID) error {
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, o := range s.Members {
@@ -138,7 +138,7 @@ func (e *expulsion) notify(ctx context.Context, m *mux.Mux, s *fsm.State, f data
 	if slices.ContainsFunc(s.Members, func(o fsm.Member) bool { return o.Address == f.Address }) {
 		return false // another member has its address
 	}
-	ctx, cancel := context.WithTimeout(ctx, meetLimit)
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()
 	err := m.Herald(ctx, f.Address)
 	if err == nil {

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -57,11 +59,7 @@ func (h *health) latest() (fsm.HealthReport, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	r := h.report
-	r.Probes = nil
-	for _, p := range h.probes {
-		r.Probes = append(r.Probes, p)
-	}
-	slices.SortFunc(r.Probes, func(a, b fsm.Probe) int { return int(a.Member) - int(b.Member) })
+	r.Probes = slices.SortedFunc(maps.Values(h.probes), func(a, b fsm.Probe) int { return cmp.Compare(a.Member, b.Member) })
 	return r, r.Epoch != 0
 }
 
@@ -117,7 +115,7 @@ func (h *health) probeOthers(ctx context.Context) error {
 				return nil
 			}
 		}
-		h.keep(others)
+		h.keepProbesOf(others)
 		if len(others) == 0 && !wait.For(ctx, pause) {
 			return nil
 		}
@@ -143,18 +141,13 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.probes == nil {
-		h.probes = map[table.MemberID]fsm.Probe{}
-	}
 	h.probes[o.ID] = p
 }
 
-func (h *health) keep(members []fsm.Member) {
+func (h *health) keepProbesOf(members []fsm.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id := range h.probes {
-		if !slices.ContainsFunc(members, func(o fsm.Member) bool { return o.ID == id }) {
-			delete(h.probes, id)
-		}
-	}
+	maps.DeleteFunc(h.probes, func(id table.MemberID, _ fsm.Probe) bool {
+		return !slices.ContainsFunc(members, func(o fsm.Member) bool { return o.ID == id })
+	})
 }

@@ -35,7 +35,7 @@ type Incarnation struct {
 	locator   *Locator
 	address   func() string      // at which other members dial this one; nil: no cluster port
 	keyHash   func() fsm.KeyHash // of the member's certificate; nil: no cluster port
-	silence   func(on bool)      // of the packet path
+	fencePath func(on bool)      // see [PacketPath]
 	next      *replica.Proposer  // takes the sightings
 
 	epoch   atomic.Uint32 // 0: none yet
@@ -170,14 +170,14 @@ func (i *Incarnation) up() *fsm.MemberUp {
 
 // Offer takes sightings of the packet path. They wait until there is an epoch.
 func (i *Incarnation) Offer(sightings []fsm.Sighting) {
-	if i.epoch.Load() == 0 && i.keep(sightings) {
+	if i.epoch.Load() == 0 && i.buffer(sightings) {
 		return
 	}
 	i.pass(sightings)
 }
 
-// keep returns false if there is an epoch by now.
-func (i *Incarnation) keep(sightings []fsm.Sighting) bool {
+// buffer keeps sightings until there is an epoch. It returns false if there is one already.
+func (i *Incarnation) buffer(sightings []fsm.Sighting) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.epoch.Load() != 0 {
@@ -218,13 +218,13 @@ func (i *Incarnation) watch(ctx context.Context) error {
 		if epoch == 0 || i.leaving.Load() || ok && (uint32(self.Epoch) < epoch || uint32(self.Epoch) == epoch && self.Status == fsm.StatusUp) {
 			continue
 		}
-		i.over(ctx, self)
+		i.rejoin(ctx, self)
 	}
 	return nil
 }
 
-// over silences the packet path until there is a new epoch. self is nil if the member was removed.
-func (i *Incarnation) over(ctx context.Context, self *fsm.Member) {
+// rejoin fences the packet path until there is a new epoch. self is nil if the member was removed.
+func (i *Incarnation) rejoin(ctx context.Context, self *fsm.Member) {
 	i.fence(true)
 	defer i.fence(false)
 	if self == nil || ctx.Err() != nil {
@@ -239,7 +239,7 @@ func (i *Incarnation) over(ctx context.Context, self *fsm.Member) {
 
 func (i *Incarnation) fence(on bool) {
 	i.fenced.Store(on)
-	i.silence(on)
+	i.fencePath(on)
 }
 
 // endWithin is how long the entry of [Incarnation.End] may take. All steps of a stop must fit into what the service manager waits.
@@ -249,7 +249,7 @@ const endWithin = 3 * time.Second
 // sightings are in the log.
 func (i *Incarnation) End(ctx context.Context) {
 	if i.calls != nil {
-		defer i.calls.presence.farewell(ctx)
+		defer i.calls.presence.reportStop(ctx)
 	}
 	epoch := i.Epoch()
 	s := i.view.State()
@@ -270,8 +270,7 @@ func (i *Incarnation) End(ctx context.Context) {
 // OthersUp returns the other members that are up, by their ID in Raft's configuration; suspects come last.
 func OthersUp(s *fsm.State, self table.MemberID) (up []string) {
 	var suspects []string
-	for k := range s.Members {
-		o := &s.Members[k]
+	for _, o := range s.Members {
 		switch id := pki.MemberID(o.ID).String(); {
 		case o.ID == self:
 		case s.StatusOf(o.ID) == fsm.StatusUp:

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -162,7 +163,7 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 		plan.Problems = append(plan.Problems, refusalOf(err))
 		return plan, nil
 	}
-	if refusal := differs(s, r); refusal != nil {
+	if refusal := checkRejoin(s, r); refusal != nil {
 		plan.Problems = append(plan.Problems, refusal)
 		return plan, nil
 	}
@@ -187,7 +188,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	if ca == nil {
 		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Way: "move leadership to a member that does: rootctl leader transfer"}
 	}
-	if refusal := differs(s, r); refusal != nil {
+	if refusal := checkRejoin(s, r); refusal != nil {
 		return nil, refusal
 	}
 	answer, err := j.log.Propose(ctx, joinCommand(s, r))
@@ -226,9 +227,9 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	return offer, nil
 }
 
-// differs refuses a repeated join with different values if the member has run before. The log would keep the old values, while the machine
+// checkRejoin refuses a repeated join with different values if the member has run before. The log would keep the old values, while the machine
 // stored the new ones. Before its first start, a machine may still change them.
-func differs(s *fsm.State, r *join.Request) *join.Refusal {
+func checkRejoin(s *fsm.State, r *join.Request) *join.Refusal {
 	o, ok := s.MemberByKeyHash(r.KeyHash)
 	if !ok || o.Status == fsm.StatusJoining {
 		return nil
@@ -255,8 +256,7 @@ func differs(s *fsm.State, r *join.Request) *join.Refusal {
 
 func joinMembers(s *fsm.State) []join.Member {
 	var all []join.Member
-	for i := range s.Members {
-		o := &s.Members[i]
+	for _, o := range s.Members {
 		all = append(all, join.Member{
 			ID: pki.MemberID(o.ID), Name: o.Name, Address: o.Address, Endpoints: o.Endpoints, Version: o.Version, Status: s.StatusOf(o.ID).String(),
 		})
@@ -296,8 +296,7 @@ func refusalOf(err error) *join.Refusal {
 // probe asks all running members to probe the endpoints of a joining machine.
 func (j *JoinHandler) probe(ctx context.Context, s *fsm.State, q probeQuestion) []join.Probe {
 	var all []join.Probe
-	for i := range s.Members {
-		o := &s.Members[i]
+	for _, o := range s.Members {
 		if s.StatusOf(o.ID) != fsm.StatusUp {
 			continue
 		}
@@ -353,10 +352,7 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 	if err := j.network.checkAddress(what); err != nil {
 		return nil, err
 	}
-	life := time.Duration(r.Life) * time.Second
-	if r.Life == 0 {
-		life = 24 * time.Hour
-	}
+	life := cmp.Or(time.Duration(r.Life)*time.Second, 24*time.Hour)
 	if life < time.Minute || life > 365*24*time.Hour {
 		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and a year", life), "")
 	}

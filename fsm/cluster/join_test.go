@@ -14,15 +14,15 @@ import (
 	"github.com/rootd/rootd/transport/join"
 )
 
-// TestDiffers: a machine that joins again must ask for what it has.
-func TestDiffers(t *testing.T) {
+// TestCheckRejoin: a machine that joins again must ask for what it has.
+func TestCheckRejoin(t *testing.T) {
 	e1, e2 := netip.MustParseAddrPort("192.0.2.1:9993"), netip.MustParseAddrPort("[2001:db8::1]:9993")
 	member := fsm.Member{ID: 3, Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e1, e2}, KeyHash: fsm.KeyHash{7}, Status: fsm.StatusDown}
 	same := join.Request{Application: join.Application{Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e2, e1}}, KeyHash: fsm.KeyHash{7}}
 	for name, row := range map[string]struct {
 		change func(*join.Request, *fsm.Member)
 		code   join.Code
-		way    string
+		hint   string
 	}{
 		"the same":         {func(*join.Request, *fsm.Member) {}, "", ""},
 		"name":             {func(r *join.Request, _ *fsm.Member) { r.Name = "m4" }, join.CodeName, "--name m3"},
@@ -35,11 +35,11 @@ func TestDiffers(t *testing.T) {
 	} {
 		r, m := same, member
 		row.change(&r, &m)
-		got := differs(&fsm.State{Members: []fsm.Member{m}}, &r)
+		got := checkRejoin(&fsm.State{Members: []fsm.Member{m}}, &r)
 		switch {
 		case got == nil && row.code == "":
-		case got == nil || got.Code != row.code || !strings.Contains(got.Way, row.way):
-			t.Errorf("%s: got %+v, want %q with %q", name, got, row.code, row.way)
+		case got == nil || got.Code != row.code || !strings.Contains(got.Way, row.hint):
+			t.Errorf("%s: got %+v, want %q with %q", name, got, row.code, row.hint)
 		case got.Final():
 			t.Errorf("%s: the machine would throw away the key of a member", name)
 		}

@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
@@ -28,7 +26,7 @@ type Locator struct {
 	members  *Membership
 	config   *geo.Overrides
 	settings atomic.Pointer[geo.Overrides]
-	last     fsm.Settings // the source of settings; only run uses it
+	last     fsm.Settings // the source of settings; only follow uses it
 	file     *mmdb.File   // nil: no database
 	changed  func()       // locates this member's peers again
 	reload   func() (<-chan os.Signal, func())
@@ -86,16 +84,7 @@ func (l *Locator) Locate(addr netip.Addr) (geo.Place, bool) {
 	return l.file.Locate(addr)
 }
 
-// run follows the file of the database and the cluster's settings. SIGHUP reloads the file.
-func (l *Locator) run(ctx context.Context, i *Incarnation) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return l.follow(ctx, i) })
-	if l.file != nil {
-		g.Go(func() error { return l.file.Run(ctx) })
-	}
-	return g.Wait()
-}
-
+// follow applies changes of the cluster's settings, and reloads the database on SIGHUP.
 func (l *Locator) follow(ctx context.Context, i *Incarnation) error {
 	var hangup <-chan os.Signal
 	if l.reload != nil {
@@ -229,13 +218,11 @@ func (l *Locator) GeoStatus(ctx context.Context) (*admin.GeoStatus, error) {
 		out.Differ = out.Differ || g.Differs
 		out.Members = append(out.Members, g)
 	}
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, 10_000, func(r *table.Record) {
-			if geo.Unit(r.Position).Known() {
-				out.Located++
-			}
-		})
-	}
+	EachPeer(ctx, state, func(r *table.Record) {
+		if geo.Unit(r.Position).Known() {
+			out.Located++
+		}
+	})
 	return out, ctx.Err()
 }
 

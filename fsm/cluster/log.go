@@ -77,6 +77,12 @@ func (l *Log) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response, err
 
 func (l *Log) IsLeader() bool { return l.replica.IsLeader() }
 
+// leaderID returns the leader's ID in Raft's configuration, "" if no leader is known.
+func (l *Log) leaderID() string {
+	id, _ := l.replica.Leader()
+	return id
+}
+
 // forward puts an entry into the log of the leader, another member.
 func (l *Log) forward(ctx context.Context, entry []byte) (fsm.Response, error) {
 	a, err := callApply.AskLeader(ctx, l.calls, entry)
@@ -101,7 +107,7 @@ func (l *Log) handleApply(ctx context.Context, _ pki.Peer, entry []byte) (applie
 func (l *Log) WaitLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin/3)
 	defer cancel()
-	return wait.Until(ctx, 100*time.Millisecond, func() bool { return l.replica.Stats().LeaderID != "" })
+	return wait.Until(ctx, 100*time.Millisecond, func() bool { return l.leaderID() != "" })
 }
 
 // catchUpWithin is how long [Log.CatchUp] waits.

@@ -34,7 +34,7 @@ func (m *Membership) Members(ctx context.Context) (*admin.Members, error) {
 	if err := m.incarnation.CaughtUp("list members"); err != nil {
 		return nil, err
 	}
-	state, leader := m.view.State(), m.log.replica.Stats().LeaderID
+	state, leader := m.view.State(), m.log.leaderID()
 	all := &admin.Members{
 		Cluster: m.dir.Meta.Cluster, ClusterName: state.Cluster.Name, Leader: state.ServerName(leader),
 		Self: uint16(m.id), Quorum: leader != "", MaxVoters: state.Settings.Voters, Time: time.UnixMilli(state.Time), Members: m.all(state),
@@ -49,7 +49,7 @@ func (m *Membership) Members(ctx context.Context) (*admin.Members, error) {
 }
 
 func (m *Membership) all(state *fsm.State) (all []admin.Member) {
-	leader, _ := m.log.replica.Leader()
+	leader := m.log.leaderID()
 	for i := range state.Members {
 		all = append(all, m.describe(state, &state.Members[i], leader))
 	}
@@ -133,7 +133,7 @@ func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 	if !ok {
 		return nil, fmt.Errorf("member %d: %w", id, admin.ErrNotFound)
 	}
-	a := m.describe(state, o, m.log.replica.Stats().LeaderID)
+	a := m.describe(state, o, m.log.leaderID())
 	return &a, nil
 }
 
@@ -143,7 +143,7 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if err != nil {
 		return nil, err
 	}
-	removal := &admin.Removal{Member: m.describe(state, gone, m.log.replica.Stats().LeaderID), Peers: Attached(ctx, state, gone.ID)}
+	removal := &admin.Removal{Member: m.describe(state, gone, m.log.leaderID()), Peers: Attached(ctx, state, gone.ID)}
 	if !m.log.WaitLeader(ctx) {
 		return nil, noQuorum(what)
 	}
@@ -208,16 +208,21 @@ func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int)
 
 // Attached counts the peers that the log has at a member.
 func Attached(ctx context.Context, state *fsm.State, id table.MemberID) (n int) {
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, 10_000, func(r *table.Record) {
-			v4, ok4 := state.Attached(r, false)
-			v6, ok6 := state.Attached(r, true)
-			if ok4 && v4 == id || ok6 && v6 == id {
-				n++
-			}
-		})
-	}
+	EachPeer(ctx, state, func(r *table.Record) {
+		v4, ok4 := state.Attached(r, false)
+		v6, ok6 := state.Attached(r, true)
+		if ok4 && v4 == id || ok6 && v6 == id {
+			n++
+		}
+	})
 	return n
+}
+
+// EachPeer calls f for all peers in the log. It stops early if ctx ends.
+func EachPeer(ctx context.Context, state *fsm.State, f func(*table.Record)) {
+	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
+		cursor, done = state.Table().Scan(cursor, 10_000, f)
+	}
 }
 
 // admitted refuses connections of members that were removed and of operators that were revoked.

@@ -57,12 +57,10 @@ func (p *Ports) guessAddress() string {
 	if !at.Addr().IsUnspecified() {
 		return at.String()
 	}
-	addrs, err := datadir.InterfaceAddrs()
-	if err != nil {
-		return at.String()
-	}
-	if guess, _ := datadir.GuessEndpoints([]netip.AddrPort{at}, addrs); len(guess) > 0 {
-		return guess[0].String()
+	if addrs, err := datadir.InterfaceAddrs(); err == nil {
+		if guess, _ := datadir.GuessEndpoints([]netip.AddrPort{at}, addrs); len(guess) > 0 {
+			at = guess[0]
+		}
 	}
 	return at.String()
 }
@@ -98,12 +96,17 @@ func (n *Network) candidates() []string {
 	if n.fixed {
 		return all
 	}
-	for _, at := range []string{n.joined, n.ports.guessAddress()} {
-		if at != "" && !slices.Contains(all, at) {
-			all = append(all, at)
+	return appendNew(all, n.joined, n.ports.guessAddress())
+}
+
+// appendNew appends the addresses that are not empty and not in the list yet.
+func appendNew(list []string, addresses ...string) []string {
+	for _, at := range addresses {
+		if at != "" && !slices.Contains(list, at) {
+			list = append(list, at)
 		}
 	}
-	return all
+	return list
 }
 
 // Receiver takes packets and messages that other members sent over the link.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -68,14 +69,11 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 	if err := a.network.checkAddress(what); err != nil {
 		return nil, err
 	}
-	life := time.Duration(r.Life) * time.Second
-	if r.Life == 0 {
-		life = pki.OperatorLife
-	}
+	life := cmp.Or(time.Duration(r.Life)*time.Second, pki.OperatorLife)
 	ca := a.authority.signer()
 	switch {
 	case ca == nil:
-		return nil, admin.Refuse(what, "this member does not keep the CA's key", "run it on a member that does (ca.key in its data directory)")
+		return nil, noCAKey(what)
 	case life < time.Minute || life > pki.OperatorLifeMax:
 		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and %v", life, pki.OperatorLifeMax), "")
 	}

@@ -65,19 +65,21 @@ func (p *Publisher) run(ctx context.Context) error {
 	return nil
 }
 
-// Automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
-func (p *Publisher) Automatic(s *fsm.State) bool {
+// maySign reports whether this member has the key of the planet, and the setting planet_auto is on.
+func (p *Publisher) maySign(s *fsm.State) bool {
 	key := p.dir.SigningKey
-	return key != nil && s.Settings.PlanetAuto && s.Planet != nil && len(s.Members) > 1 && s.Planet.World.UpdateKey == key.Public()
+	return key != nil && s.Settings.PlanetAuto && s.Planet != nil && s.Planet.World.UpdateKey == key.Public()
 }
+
+// automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
+func (p *Publisher) automatic(s *fsm.State) bool { return len(s.Members) > 1 && p.maySign(s) }
 
 // due returns the planet that this member should publish, nil if there is none. A root alone keeps the planet that it has until its
 // configuration names other endpoints.
 func (p *Publisher) due() *admin.NextPlanet {
 	s := p.view.State()
-	moved := p.incarnation.moved.Load() && p.dir.SigningKey != nil && s.Settings.PlanetAuto && s.Planet != nil &&
-		s.Planet.World.UpdateKey == p.dir.SigningKey.Public()
-	if !p.log.IsLeader() || !p.Automatic(s) && !moved {
+	moved := p.incarnation.moved.Load() && p.maySign(s)
+	if !p.log.IsLeader() || !p.automatic(s) && !moved {
 		return nil
 	}
 	next, err := p.next(s, s.Planet.World)
@@ -92,7 +94,7 @@ func (p *Publisher) due() *admin.NextPlanet {
 func (p *Publisher) unpublished() string {
 	s := p.view.State()
 	me, ok := s.Member(p.id)
-	if !ok || s.Planet == nil || me.Status != fsm.StatusUp || p.Automatic(s) || p.due() != nil {
+	if !ok || s.Planet == nil || me.Status != fsm.StatusUp || p.automatic(s) || p.due() != nil {
 		return ""
 	}
 	for _, r := range s.Planet.World.Roots {
@@ -118,12 +120,12 @@ func sameRoots(a, b *vl1.World) bool {
 func (p *Publisher) Planet(context.Context) (*admin.Planet, error) {
 	s := p.view.State()
 	if s.Planet == nil {
-		return nil, errNoPlanet()
+		return nil, errNoPlanet
 	}
-	return &admin.Planet{PlanetSummary: *Summary(s.Planet), Raw: s.Planet.Raw, Auto: p.Automatic(s)}, nil
+	return &admin.Planet{PlanetSummary: *Summary(s.Planet), Raw: s.Planet.Raw, Auto: p.automatic(s)}, nil
 }
 
-func errNoPlanet() error { return fmt.Errorf("planet: %w: none is published yet", admin.ErrNotFound) }
+var errNoPlanet = fmt.Errorf("planet: %w: none is published yet", admin.ErrNotFound)
 
 // Summary describes a planet.
 func Summary(p *fsm.Planet) *admin.PlanetSummary {
@@ -173,7 +175,7 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 
 // wouldReplace refuses a planet that the cluster would replace within seconds by one of its own.
 func (p *Publisher) wouldReplace(s *fsm.State, w *vl1.World) error {
-	if p.calls == nil || !p.Automatic(s) {
+	if p.calls == nil || !p.automatic(s) {
 		return nil
 	}
 	next, err := p.next(s, w)
@@ -194,20 +196,18 @@ func (p *Publisher) wouldReplace(s *fsm.State, w *vl1.World) error {
 func (p *Publisher) Adoption(ctx context.Context) (*admin.Adoption, error) {
 	state := p.view.State()
 	if state.Planet == nil {
-		return nil, errNoPlanet()
+		return nil, errNoPlanet
 	}
-	a := &admin.Adoption{Planet: *Summary(state.Planet), Auto: p.Automatic(state)}
+	a := &admin.Adoption{Planet: *Summary(state.Planet), Auto: p.automatic(state)}
 	versions := map[uint64]int{}
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, 10_000, func(r *table.Record) {
-			a.Peers++
-			if r.Planet == 0 {
-				a.Unknown++
-				return
-			}
-			versions[r.Planet]++
-		})
-	}
+	EachPeer(ctx, state, func(r *table.Record) {
+		a.Peers++
+		if r.Planet == 0 {
+			a.Unknown++
+			return
+		}
+		versions[r.Planet]++
+	})
 	a.Adopted = versions[state.Planet.World.Timestamp]
 	for ts, n := range versions {
 		a.Versions = append(a.Versions, admin.AdoptionVersion{Timestamp: ts, Time: time.UnixMilli(int64(ts)).UTC(), Peers: n})

@@ -38,7 +38,7 @@ func TestWhoPublishesThePlanet(t *testing.T) {
 		}
 		c.change(s)
 		p := &Publisher{dir: &datadir.Dir{SigningKey: c.key}}
-		if got := p.Automatic(s); got != c.want {
+		if got := p.automatic(s); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

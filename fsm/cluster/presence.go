@@ -51,20 +51,20 @@ type Presence struct {
 	run         uint64        // number of this run
 	write       chan struct{} // requests a write of the file
 
-	mu      sync.Mutex // guards the following
-	known   map[table.MemberID]*acquaintance
-	hearsay map[table.MemberID]string // where other members found a member
-	active  bool                      // this member takes part in Raft
-	stale   bool                      // its log is an old copy
-	mayLag  bool                      // its log is an old copy, and the cluster has taken its vote
-	twin    string                    // where another machine runs as this member; "": none
-	yields  bool                      // that one takes part in Raft
-	problem string                    // why this member is out of Raft, or finds no others
+	mu       sync.Mutex // guards the following
+	known    map[table.MemberID]*memberRecord
+	reported map[table.MemberID]string // where other members found a member
+	active   bool                      // this member takes part in Raft
+	stale    bool                      // its log is an old copy
+	mayLag   bool                      // its log is an old copy, and the cluster has taken its vote
+	twin     string                    // where another machine runs as this member; "": none
+	yields   bool                      // that one takes part in Raft
+	problem  string                    // why this member is out of Raft, or finds no others
 }
 
-// acquaintance is what this member remembers about a member, which may be itself. It is stored in a file, because all members may stop at
+// memberRecord is what this member remembers about a member, which may be itself. It is stored in a file, because all members may stop at
 // once.
-type acquaintance struct {
+type memberRecord struct {
 	Address   string `json:"address,omitempty"`   // at which it answered last
 	Logged    string `json:"logged,omitempty"`    // its address in the log at that time
 	Run       uint64 `json:"run,omitempty"`       // that takes part in Raft
@@ -80,12 +80,12 @@ const (
 	callRun      Call[None, runReport]      = "run/1"
 
 	presenceEvery = time.Second
-	strangerWait  = 2 * time.Second // how long a member that starts waits for members that do not answer
+	startWait     = 2 * time.Second // how long a member that starts waits for members that do not answer
 	// alertAfter is how long a member may be without a leader before it looks for other addresses of the cluster, and reports why.
-	alertAfter    = 5 * time.Second
-	copyFor       = 10 * time.Second // how long a second run is reported after it answered last
-	rememberEvery = 10 * time.Second // the time between two writes of what is remembered
-	fileMembers   = "members.json"   // has what is remembered, in the data directory
+	alertAfter  = 5 * time.Second
+	copyFor     = 10 * time.Second // how long a second run is reported after it answered last
+	saveEvery   = 10 * time.Second // the time between two writes of what is remembered
+	fileMembers = "members.json"   // has what is remembered, in the data directory
 )
 
 // presence is what a member reports of itself.
@@ -115,7 +115,7 @@ type runReport struct {
 func newPresence(s self, o *Options, n *Network) *Presence {
 	p := &Presence{
 		self: s, dir: o.Dir, network: n, peers: o.Peers, run: rand.Uint64(), write: make(chan struct{}, 1),
-		known: map[table.MemberID]*acquaintance{}, hearsay: map[table.MemberID]string{},
+		known: map[table.MemberID]*memberRecord{}, reported: map[table.MemberID]string{},
 	}
 	p.read()
 	return p
@@ -123,7 +123,7 @@ func newPresence(s self, o *Options, n *Network) *Presence {
 
 func (p *Presence) handleCalls() {
 	callPresence.Handle(p.calls, func(ctx context.Context, from pki.Peer, q presence) (remembered, error) {
-		return p.meet(ctx, table.MemberID(from.ID), &q), nil
+		return p.handleReport(ctx, table.MemberID(from.ID), &q), nil
 	})
 	callRun.Handle(p.calls, func(context.Context, pki.Peer, None) (runReport, error) {
 		p.mu.Lock()
@@ -155,26 +155,27 @@ func (p *Presence) found(id table.MemberID, address string) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	k := p.acquaintance(id)
+	k := p.recordOf(id)
 	if k.Address != address && logged != address {
 		p.logger.Info("member found at another address than the log has", "member", uint16(id), "address", address)
 	}
 	k.Address, k.Logged = address, logged
 }
 
-// acquaintance returns what is remembered of a member. The lock is held.
-func (p *Presence) acquaintance(id table.MemberID) *acquaintance {
+// recordOf returns the record of a member, and creates it if necessary. The caller holds mu.
+func (p *Presence) recordOf(id table.MemberID) *memberRecord {
 	k := p.known[id]
 	if k == nil {
-		k = &acquaintance{}
+		k = &memberRecord{}
 		p.known[id] = k
 	}
 	return k
 }
 
-func (p *Presence) meet(ctx context.Context, id table.MemberID, q *presence) remembered {
+// handleReport records the report of another member, and returns what this member remembers about it.
+func (p *Presence) handleReport(ctx context.Context, id table.MemberID, q *presence) remembered {
 	p.mu.Lock()
-	k := *p.acquaintance(id)
+	k := *p.recordOf(id)
 	p.mu.Unlock()
 	a := remembered{Confirmed: k.Confirmed}
 	adopt := k.Run == q.Run
@@ -189,7 +190,7 @@ func (p *Presence) meet(ctx context.Context, id table.MemberID, q *presence) rem
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := p.acquaintance(id)
+	now := p.recordOf(id)
 	if adopt {
 		now.Run, now.staleAt = q.Run, time.Time{}
 		if q.Stale {
@@ -214,18 +215,15 @@ func (p *Presence) meet(ctx context.Context, id table.MemberID, q *presence) rem
 }
 
 // callBack calls the possible addresses of a member, to find all processes that run as it. With adopt, the caller becomes the valid one.
-func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence, k *acquaintance) (a remembered, adopt bool) {
+func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence, k *memberRecord) (a remembered, adopt bool) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery)
 	defer cancel()
-	places := slices.Clone(q.Addresses)
-	if k.Address != "" && !slices.Contains(places, k.Address) {
-		places = append(places, k.Address)
-	}
+	places := appendNew(slices.Clone(q.Addresses), k.Address)
 	reports, errs := make([]runReport, len(places)), make([]error, len(places))
 	var wg sync.WaitGroup
 	for i, at := range places {
 		wg.Go(func() {
-			reports[i], errs[i] = callRun.ask(ctx, p.calls, p.calls.caller, rpc.Target{ID: pki.MemberID(id), Address: at}, None{})
+			reports[i], errs[i] = callRun.askAt(ctx, p.calls, id, at, None{})
 		})
 	}
 	wg.Wait()
@@ -246,15 +244,15 @@ func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence,
 	return a, adopt
 }
 
-func (p *Presence) keep(ctx context.Context) error {
+func (p *Presence) reportLoop(ctx context.Context) error {
 	began, led := time.Now(), time.Now()
 	for {
-		if p.log.replica.Stats().LeaderID != "" {
+		if p.log.leaderID() != "" {
 			led = time.Now()
 		}
 		p.report(ctx, began, led)
 		pause := presenceEvery
-		if time.Since(began) < 2*strangerWait { // report early how far this run has committed
+		if time.Since(began) < 2*startWait { // report early how far this run has committed
 			pause = presenceEvery / 10
 		}
 		if !wait.For(ctx, pause) {
@@ -289,9 +287,9 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 		return
 	}
 	if alone {
-		p.knock(ctx, others)
+		p.announceAddress(ctx, others)
 	}
-	p.judge(ctx, others, stats.LastIndex, time.Since(began) > strangerWait, alone)
+	p.decide(ctx, others, stats.LastIndex, time.Since(began) > startWait, alone)
 }
 
 func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.Stats) {
@@ -305,8 +303,8 @@ func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.S
 	wg.Wait()
 }
 
-// farewell reports how far this member's log is, before it stops.
-func (p *Presence) farewell(ctx context.Context) {
+// reportStop reports how far this member's log is, before it stops.
+func (p *Presence) reportStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery/2)
 	defer cancel()
 	if stats := p.log.replica.Stats(); stats.Running {
@@ -325,13 +323,9 @@ func (p *Presence) others() (all []*other) {
 		o := &other{id: table.MemberID(c.Member), name: c.Name, addresses: []string{c.Address}}
 		known, _ := p.addressOf(s, o.id)
 		p.mu.Lock()
-		heard := p.hearsay[o.id]
+		heard := p.reported[o.id]
 		p.mu.Unlock()
-		for _, at := range []string{known, heard} {
-			if at != "" && !slices.Contains(o.addresses, at) {
-				o.addresses = append(o.addresses, at)
-			}
-		}
+		o.addresses = appendNew(o.addresses, known, heard)
 		all = append(all, o)
 	}
 	return all
@@ -351,8 +345,8 @@ func (p *Presence) lookUpPeers(ctx context.Context, others []*other) {
 		id := table.MemberID(peer.ID)
 		_ = conn.Close()
 		for _, o := range others {
-			if o.id == id && !slices.Contains(o.addresses, at) {
-				o.addresses = append(o.addresses, at)
+			if o.id == id {
+				o.addresses = appendNew(o.addresses, at)
 			}
 		}
 	}
@@ -368,7 +362,7 @@ func (p *Presence) ask(ctx context.Context, o *other, q *presence) {
 	)
 	for _, at := range o.addresses {
 		wg.Go(func() {
-			a, err := callPresence.ask(ctx, p.calls, p.calls.caller, rpc.Target{ID: pki.MemberID(o.id), Address: at}, *q)
+			a, err := callPresence.askAt(ctx, p.calls, o.id, at, *q)
 			if err != nil && rpc.CodeOf(err) == "" {
 				return
 			}
@@ -385,13 +379,13 @@ func (p *Presence) ask(ctx context.Context, o *other, q *presence) {
 	wg.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.Copy(p.hearsay, o.answer.Places) // tried in the next round
+	maps.Copy(p.reported, o.answer.Places) // tried in the next round
 }
 
-// knock puts this member's new address into the log of a cluster that does not find it: any version of the leader accepts that.
-func (p *Presence) knock(ctx context.Context, others []*other) {
+// announceAddress puts this member's new address into the log of a cluster that does not find it: any version of the leader accepts that.
+func (p *Presence) announceAddress(ctx context.Context, others []*other) {
 	me, ok := p.view.State().Member(p.id)
-	if !ok || me.Address == p.network.Address() || !p.is(&p.active) {
+	if !ok || me.Address == p.network.Address() || !p.flag(&p.active) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
@@ -401,13 +395,12 @@ func (p *Presence) knock(ctx context.Context, others []*other) {
 			continue
 		}
 		at, _ := p.addressOf(p.view.State(), o.id)
-		target := rpc.Target{ID: pki.MemberID(o.id), Address: at}
-		if stats, err := callStats.ask(ctx, p.calls, p.calls.caller, target, None{}); err != nil || stats.LastContact != 0 {
+		if stats, err := callStats.askAt(ctx, p.calls, o.id, at, None{}); err != nil || stats.LastContact != 0 {
 			continue // only the leader has no last contact
 		}
 		entry, err := fsm.Encode(p.incarnation.up())
 		if err == nil {
-			_, err = callApply.ask(ctx, p.calls, p.calls.caller, target, entry)
+			_, err = callApply.askAt(ctx, p.calls, o.id, at, entry)
 		}
 		if err != nil {
 			p.logger.Warn("new address not announced", "leader", o.name, "error", err)
@@ -418,24 +411,19 @@ func (p *Presence) knock(ctx context.Context, others []*other) {
 	}
 }
 
-// judge decides whether this member takes part in Raft. last is the end of its log.
-func (p *Presence) judge(ctx context.Context, others []*other, last uint64, waited, alone bool) {
+// decide decides whether this member takes part in Raft. last is the end of its log.
+func (p *Presence) decide(ctx context.Context, others []*other, last uint64, waited, alone bool) {
 	var confirmed uint64
 	var twin, reached string
-	yields, all, deaf := false, true, false
+	var yields, callBackFailed bool
 	var silent []string
 	for _, o := range others {
 		confirmed = max(confirmed, o.answer.Confirmed)
 		yields = yields || o.answer.Yield
-		if o.answer.Twin != "" {
-			twin = o.answer.Twin
-		}
-		if o.answer.Address != "" {
-			reached = o.answer.Address
-		}
-		deaf = deaf || o.answered && !o.older && o.answer.Address == ""
+		twin = cmp.Or(o.answer.Twin, twin)
+		reached = cmp.Or(o.answer.Address, reached)
+		callBackFailed = callBackFailed || o.answered && !o.older && o.answer.Address == ""
 		if !o.answered {
-			all = false
 			silent = append(silent, o.name+" at "+strings.Join(o.addresses, " or "))
 		}
 	}
@@ -444,12 +432,12 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 	}
 	// An index that any member remembered keeps counting, even if that member goes down.
 	p.mu.Lock()
-	me := p.acquaintance(p.id)
+	me := p.recordOf(p.id)
 	me.Confirmed = max(me.Confirmed, confirmed)
 	confirmed = me.Confirmed
 	p.mu.Unlock()
 	stale := confirmed > last
-	mayLag := stale && (p.is(&p.mayLag) || p.readmission.voteless(ctx, others))
+	mayLag := stale && (p.flag(&p.mayLag) || p.readmission.voteless(ctx, others))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -463,7 +451,7 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 			readmitHint, last, confirmed, p.name)
 	case twin != "":
 		p.problem = fmt.Sprintf("another machine, at %s, runs with a copy of this data directory: stop it", twin)
-	case alone && deaf && reached == "":
+	case alone && callBackFailed && reached == "":
 		p.problem = fmt.Sprintf("other members cannot connect to %s: open this TCP and UDP port, or set cluster.address to the host and port at which they reach this member",
 			strings.Join(p.network.candidates(), " or "))
 	case alone && len(silent) > 0:
@@ -479,14 +467,14 @@ func (p *Presence) judge(ctx context.Context, others []*other, last uint64, wait
 		}
 		p.logger.Warn("member is not well connected", "reason", p.problem)
 	}
-	if may := !yields && !p.stale && (p.active || all || waited); may != p.active {
+	if may := !yields && !p.stale && (p.active || len(silent) == 0 || waited); may != p.active {
 		p.active = may
 		p.network.raft.Mute(!may)
 	}
 }
 
-// is reads a field that mu guards.
-func (p *Presence) is(field *bool) bool {
+// flag reads a field that mu guards.
+func (p *Presence) flag(field *bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return *field
@@ -519,10 +507,10 @@ func (p *Presence) Problems() (all []string) {
 	return all
 }
 
-// memory is the content of the file.
-type memory struct {
+// membersFile is the content of members.json.
+type membersFile struct {
 	Epoch   string                           `json:"epoch"` // of the cluster
-	Members map[table.MemberID]*acquaintance `json:"members"`
+	Members map[table.MemberID]*memberRecord `json:"members"`
 }
 
 func (p *Presence) path() string  { return filepath.Join(p.dir.Path, fileMembers) }
@@ -531,7 +519,7 @@ func (p *Presence) epoch() string { return p.network.keychain.Load().Credential.
 // read loads the file. A damaged file does not prevent the start, because the log has addresses too.
 func (p *Presence) read() {
 	b, err := os.ReadFile(p.path())
-	var m memory
+	var m membersFile
 	if err == nil {
 		err = json.Unmarshal(b, &m)
 	}
@@ -548,9 +536,9 @@ func (p *Presence) read() {
 	}
 }
 
-// remember keeps the file up to date until ctx ends. It has its own goroutine, because the disk may hang.
-func (p *Presence) remember(ctx context.Context) error {
-	tick := time.NewTicker(rememberEvery)
+// saveLoop keeps the file up to date until ctx ends. It has its own goroutine, because the disk may hang.
+func (p *Presence) saveLoop(ctx context.Context) error {
+	tick := time.NewTicker(saveEvery)
 	defer tick.Stop()
 	var written []byte
 	failed := false
@@ -562,7 +550,7 @@ func (p *Presence) remember(ctx context.Context) error {
 			again = false
 		}
 		p.mu.Lock()
-		b, err := json.MarshalIndent(memory{p.epoch(), p.known}, "", "  ")
+		b, err := json.MarshalIndent(membersFile{p.epoch(), p.known}, "", "  ")
 		p.mu.Unlock()
 		if err == nil && string(b) != string(written) {
 			err = datadir.WriteFile(p.path(), append(b, '\n'), 0o644)
@@ -574,21 +562,4 @@ func (p *Presence) remember(ctx context.Context) error {
 		failed = err != nil
 	}
 	return nil
-}
-
-// voteless reports whether the leader has taken this member's vote, so that nothing depends on what its log lacks.
-func (r *Readmission) voteless(ctx context.Context, others []*other) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
-	defer cancel()
-	for _, o := range others {
-		if !o.answered {
-			continue
-		}
-		if _, err := callReadmit.Ask(ctx, r.calls, o.id, readmission{}); err == nil {
-			return true
-		} else if !errors.Is(err, replica.ErrNotLeader) {
-			r.logger.Debug("not readmitted", "member", o.name, "error", err)
-		}
-	}
-	return false
 }

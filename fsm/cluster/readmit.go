@@ -64,9 +64,6 @@ type lostLog struct {
 func (l *lostLogs) note(id table.MemberID, s *fsm.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.all == nil {
-		l.all = map[table.MemberID]lostLog{}
-	}
 	if m, ok := s.Member(id); ok {
 		l.all[id] = lostLog{time.Now(), m.Epoch}
 	}
@@ -92,16 +89,11 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, w
 	if s.calls == nil {
 		return &Hinted{fmt.Errorf("the log in %s is gone, and without a cluster port no other member can be asked", dir.RaftDir()), "set cluster.listen"}
 	}
-	asking, stop := context.WithCancel(ctx)
 	caller := rpc.NewCaller(rpc.CallerOptions{Mux: n.Mux})
-	var calls sync.WaitGroup
-	calls.Go(func() { _ = caller.Run(asking) }) // ends with its context, and returns nil
-	defer func() {
-		stop()
-		calls.Wait()
-	}()
+	stop := startCaller(ctx, caller)
+	defer stop()
 	for logged := ""; ; {
-		why, ok := askReadmission(asking, s.calls, caller, dir.Meta.Contacts)
+		why, ok := askReadmission(ctx, s.calls, caller, dir.Meta.Contacts)
 		if ok {
 			s.logger.Warn("the log is gone: this member begins with an empty one", "path", dir.RaftDir())
 			return nil
@@ -134,7 +126,7 @@ func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, conta
 			if known, ok := calls.presence.addressOf(calls.view.State(), table.MemberID(o.Member)); ok {
 				at = known
 			}
-			_, errs[i] = callReadmit.ask(ctx, calls, caller, rpc.Target{ID: o.Member, Address: at}, readmission{})
+			_, errs[i] = callReadmit.askWith(ctx, calls, caller, rpc.Target{ID: o.Member, Address: at}, readmission{})
 		})
 	}
 	wg.Wait()
@@ -149,6 +141,23 @@ func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, conta
 		silent = append(silent, contacts[i].Name)
 	}
 	return "no leader answers: asked " + strings.Join(silent, ", "), false
+}
+
+// voteless reports whether the leader has taken this member's vote. Then it does not matter that its log lacks entries.
+func (r *Readmission) voteless(ctx context.Context, others []*other) bool {
+	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
+	defer cancel()
+	for _, o := range others {
+		if !o.answered {
+			continue
+		}
+		if _, err := callReadmit.Ask(ctx, r.calls, o.id, readmission{}); err == nil {
+			return true
+		} else if !errors.Is(err, replica.ErrNotLeader) {
+			r.logger.Debug("not readmitted", "member", o.name, "error", err)
+		}
+	}
+	return false
 }
 
 func (r *Readmission) handleCalls() {

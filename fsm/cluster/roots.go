@@ -38,7 +38,7 @@ const (
 	rootsRetry = 2 * time.Second  // while none of them answers
 
 	exchangeEvery = 10 * time.Second // concurrent changes in two clusters need two exchanges
-	placesMost    = 4                // most addresses to try for a root
+	maxPlaces     = 4                // most addresses to try for a root
 )
 
 // otherRoot is another root with the results of its probes.
@@ -49,7 +49,7 @@ type otherRoot struct {
 
 func (r *OtherRoots) run(ctx context.Context) error {
 	for {
-		r.look(ctx)
+		r.refresh(ctx)
 		pause := rootsEvery
 		if len(r.Answering()) == 0 {
 			pause = rootsRetry
@@ -60,7 +60,7 @@ func (r *OtherRoots) run(ctx context.Context) error {
 	}
 }
 
-func (r *OtherRoots) look(ctx context.Context) {
+func (r *OtherRoots) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rootsEvery)
 	defer cancel()
 	var all []join.Probe
@@ -108,23 +108,23 @@ func (r *OtherRoots) Serve(ctx context.Context, what string, allowOutage bool) e
 
 // canServe returns nil if one of the roots could serve the clients, or if there is none.
 func canServe(what string, all []otherRoot) error {
-	var weak []string
+	var problems []string
 	for i := range all {
-		why := all[i].weak()
+		why := all[i].problem()
 		if why == "" {
 			return nil
 		}
-		weak = append(weak, why)
+		problems = append(problems, why)
 	}
-	if len(weak) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	return admin.Refuse(what, "no other root of the planet could serve the clients: "+strings.Join(weak, "; "), "wait until one can; --allow-outage overrides this")
+	return admin.Refuse(what, "no other root of the planet could serve the clients: "+strings.Join(problems, "; "), "wait until one can; --allow-outage overrides this")
 }
 
-// weak returns why the root could not serve the clients: at most half of its endpoints answer. It returns "" if the root could, or if that
+// problem returns why the root could not serve the clients: at most half of its endpoints answer. It returns "" if the root could, or if that
 // is unknown.
-func (o *otherRoot) weak() string {
+func (o *otherRoot) problem() string {
 	var silent []string
 	for _, p := range o.probes {
 		if !p.OK {
@@ -176,7 +176,7 @@ func (r *OtherRoots) moved(o *vl1.Root) []netip.AddrPort {
 func placesOf(from []netip.AddrPort, o *vl1.Root) (all []netip.AddrPort) {
 	for _, f := range from {
 		for _, e := range o.Endpoints {
-			if at := netip.AddrPortFrom(f.Addr(), e.Port()); !slices.Contains(all, at) && len(all) < placesMost {
+			if at := netip.AddrPortFrom(f.Addr(), e.Port()); !slices.Contains(all, at) && len(all) < maxPlaces {
 				all = append(all, at)
 			}
 		}

@@ -137,7 +137,7 @@ func (v *Votes) DemoteMember(ctx context.Context, name string, force bool) (*adm
 	if err := v.set(ctx, what, o.ID, fsm.VoteStandby); err != nil {
 		return nil, err
 	}
-	if fsm.ServerMember(v.log.replica.Stats().LeaderID) == o.ID {
+	if fsm.ServerMember(v.log.leaderID()) == o.ID {
 		if _, err := v.TransferLeadership(ctx, ""); err != nil {
 			return nil, err
 		}
@@ -212,7 +212,7 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 		}
 		id = o.ID
 	}
-	before := v.log.replica.Stats().LeaderID
+	before := v.log.leaderID()
 	if id != 0 && fsm.ServerMember(before) == id {
 		return v.members.get(id)
 	}
@@ -222,7 +222,7 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 	}
 	var now string
 	if !wait.Until(ctx, 50*time.Millisecond, func() bool {
-		now = v.log.replica.Stats().LeaderID
+		now = v.log.leaderID()
 		return now != "" && now != before
 	}) {
 		return nil, unavailable(what, ctx.Err())
