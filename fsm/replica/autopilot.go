@@ -57,7 +57,7 @@ func (p *pilot) start(ctx context.Context) {
 	p.stop()
 	if p.node = node; node != nil {
 		auto := autopilot.New(node, p, autopilot.WithPromoter(p), autopilot.WithLogger(newHCLog(p.opts.Logger)),
-			autopilot.WithUpdateInterval(p.opts.Interval), autopilot.WithReconcileInterval(p.opts.Reconcile))
+			autopilot.WithUpdateInterval(checkInterval), autopilot.WithReconcileInterval(reconcileInterval))
 		p.auto.Store(auto)
 		auto.Start(ctx)
 	}
@@ -85,14 +85,14 @@ func (p *pilot) status() (out []serverStatus) {
 
 // better returns the voter that should lead instead of self, if there is one. It must have been healthy for a while. unfit reports that self
 // should not lead at all: then any healthy voter is better.
-func (p *pilot) better(self string, after time.Duration) (to string, unfit bool) {
+func (p *pilot) better(self string) (to string, unfit bool) {
 	mine := p.opts.desired(self)
 	unfit = !mine.leads()
 	var best desired
 	for _, s := range p.status() {
 		w := p.opts.desired(s.id)
 		switch {
-		case s.id == self, !s.voter, !s.healthy, !w.leads(), !unfit && w.priority <= mine.priority, !unfit && time.Since(s.since) < after:
+		case s.id == self, !s.voter, !s.healthy, !w.leads(), !unfit && w.priority <= mine.priority, !unfit && time.Since(s.since) < preferAfter:
 		case to == "", w.priority > best.priority:
 			to, best = s.id, w
 		}
@@ -105,7 +105,7 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 	if t := p.opts.Replica.now.Load(); t != nil {
 		contact = max(contact, 2*t.Heartbeat)
 	}
-	return &autopilot.Config{LastContactThreshold: contact, MaxTrailingLogs: maxTrailing, ServerStabilizationTime: p.opts.StableAfter}
+	return &autopilot.Config{LastContactThreshold: contact, MaxTrailingLogs: maxTrailing, ServerStabilizationTime: stableAfter}
 }
 
 func (*pilot) NotifyState(*autopilot.State) {}
@@ -116,8 +116,7 @@ func (*pilot) RemoveFailedServer(*autopilot.Server) {}
 func (p *pilot) KnownServers() map[raft.ServerID]*autopilot.Server {
 	st := p.opts.View.State()
 	out := make(map[raft.ServerID]*autopilot.Server, len(st.Members))
-	for i := range st.Members {
-		m := &st.Members[i]
+	for _, m := range st.Members {
 		id := raft.ServerID(serverID(m.ID))
 		s := &autopilot.Server{ID: id, Name: m.Name, Address: raft.ServerAddress(m.Address), Version: m.Version, RaftVersion: 3, NodeStatus: autopilot.NodeFailed}
 		if st.StatusOf(m.ID) == fsm.StatusUp {
@@ -163,7 +162,7 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 			if p.lost(x, now) || p.unwanted(x) {
 				replaced++
 			}
-		case x.Health.IsStable(now, p.opts.StableAfter) && !p.unwanted(x):
+		case x.Health.IsStable(now, stableAfter) && !p.unwanted(x):
 			standbys = append(standbys, x)
 		}
 	}
@@ -212,7 +211,7 @@ func (p *pilot) replaceable(voters []*autopilot.ServerState, n int, now time.Tim
 }
 
 func (p *pilot) lost(x *autopilot.ServerState, now time.Time) bool {
-	return !x.Health.Healthy && now.Sub(x.Health.StableSince) >= p.opts.LostAfter
+	return !x.Health.Healthy && now.Sub(x.Health.StableSince) >= lostAfter
 }
 
 func (p *pilot) unwanted(x *autopilot.ServerState) bool {
@@ -252,14 +251,9 @@ func bit(b bool) int {
 	return 0
 }
 
-// compareIDs orders IDs as numbers where they are numbers.
+// compareIDs orders servers by the numbers of their members.
 func compareIDs(a, b string) int {
-	x, errA := strconv.Atoi(a)
-	y, errB := strconv.Atoi(b)
-	if errA == nil && errB == nil {
-		return cmp.Compare(x, y)
-	}
-	return cmp.Compare(a, b)
+	return cmp.Or(cmp.Compare(fsm.ServerMember(a), fsm.ServerMember(b)), cmp.Compare(a, b))
 }
 
 // ServerStats returns the progress of this server, for the leader.

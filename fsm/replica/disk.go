@@ -56,7 +56,7 @@ type disk struct {
 	mu     sync.Mutex // guards the following
 	writes []*write   // running, oldest first
 	worst  time.Duration
-	saved  map[string][]byte // values of the stable store that were read or written
+	cache  map[string][]byte // values of the stable store that were read or written
 	first  uint64            // index in the log; 0: it is empty
 	last   uint64
 }
@@ -77,7 +77,7 @@ type write struct {
 var _ store = (*disk)(nil)
 
 func newDisk(s store, path string, limit time.Duration, log *slog.Logger) (*disk, error) {
-	d := &disk{store: s, path: path, log: log, limit: limit, stopped: make(chan struct{}), saved: map[string][]byte{}}
+	d := &disk{store: s, path: path, log: log, limit: limit, stopped: make(chan struct{}), cache: map[string][]byte{}}
 	d.now.Store(&diskState{changed: make(chan struct{})})
 	var err error
 	if d.first, err = s.FirstIndex(); err != nil {
@@ -148,12 +148,12 @@ func (d *disk) trouble() error {
 
 // watch keeps the state current until ctx ends.
 func (d *disk) watch(ctx context.Context) {
-	var said time.Time
+	var logged time.Time
 	for wait.For(ctx, diskInterval) {
 		old, err := d.state(), d.trouble()
-		if err != nil && time.Since(said) >= diskReminder {
+		if err != nil && time.Since(logged) >= diskReminder {
 			d.log.Error("cannot write the log; clients are still served", "error", err)
-			said = time.Now()
+			logged = time.Now()
 		}
 		if (err != nil) == (old.err != nil) {
 			continue
@@ -162,7 +162,7 @@ func (d *disk) watch(ctx context.Context) {
 		close(old.changed)
 		if err == nil {
 			d.log.Info("writing the log again", "duration", time.Since(old.since))
-			said = time.Time{}
+			logged = time.Time{}
 		}
 	}
 }
@@ -183,26 +183,31 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-func (d *disk) FirstIndex() (uint64, error) {
+// bounds returns the first and the last index of the log. It reads memory only.
+func (d *disk) bounds() (first, last uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.first, nil
+	return d.first, d.last
+}
+
+func (d *disk) FirstIndex() (uint64, error) {
+	first, _ := d.bounds()
+	return first, nil
 }
 
 func (d *disk) LastIndex() (uint64, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.last, nil
+	_, last := d.bounds()
+	return last, nil
 }
 
 // DeleteRange implements [raft.LogStore]. It uses several transactions, so that entries can be appended in between. A crash leaves no gap in
 // the log: old entries are deleted from the first one forwards, replaced entries from the last one backwards.
 func (d *disk) DeleteRange(from, to uint64) error {
-	if first, _ := d.FirstIndex(); from > first {
+	if first, _ := d.bounds(); from > first {
 		return d.do(func() error { return d.deleteBack(from, to) })
 	}
 	for {
-		first, _ := d.FirstIndex()
+		first, _ := d.bounds()
 		if first == 0 || first > to {
 			return nil
 		}
@@ -215,13 +220,13 @@ func (d *disk) DeleteRange(from, to uint64) error {
 			return err
 		}
 		d.mu.Lock()
-		d.bounds(max(next, end+1), d.last)
+		d.setBounds(max(next, end+1), d.last)
 		d.mu.Unlock()
 	}
 }
 
 func (d *disk) deleteBack(from, to uint64) error {
-	last, _ := d.LastIndex()
+	_, last := d.bounds()
 	for to = min(to, last); to >= from; {
 		begin := max(from, to-min(to, deleteAtOnce-1))
 		if err := d.store.DeleteRange(begin, to); err != nil {
@@ -235,13 +240,13 @@ func (d *disk) deleteBack(from, to uint64) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.bounds(d.first, last)
+	d.setBounds(d.first, last)
 	return nil
 }
 
-// bounds sets the first and last index of the log. Appends and deletions can run concurrently, so each must update only its own bound.
+// setBounds sets the first and last index of the log. Appends and deletions can run concurrently, so each must update only its own bound.
 // Otherwise Raft would overwrite entries that it does not see. The caller holds mu.
-func (d *disk) bounds(first, last uint64) {
+func (d *disk) setBounds(first, last uint64) {
 	if last < first {
 		first, last = 0, 0
 	}
@@ -260,13 +265,13 @@ func (d *disk) Set(key, val []byte) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.saved[string(key)] = bytes.Clone(val)
+	d.cache[string(key)] = bytes.Clone(val)
 	return nil
 }
 
 func (d *disk) Get(key []byte) ([]byte, error) {
 	d.mu.Lock()
-	val, ok := d.saved[string(key)]
+	val, ok := d.cache[string(key)]
 	d.mu.Unlock()
 	if ok {
 		return val, nil
@@ -274,7 +279,7 @@ func (d *disk) Get(key []byte) ([]byte, error) {
 	val, err := d.store.Get(key)
 	if err == nil {
 		d.mu.Lock()
-		d.saved[string(key)] = val
+		d.cache[string(key)] = val
 		d.mu.Unlock()
 	}
 	return val, err

@@ -19,22 +19,22 @@ import (
 // ErrQuorum is returned for a removal after which the cluster would have no quorum.
 var ErrQuorum = errors.New("the cluster would lose its quorum")
 
-// retryUnfit is the pause between the attempts of a leader that should not lead to hand over.
-const retryUnfit = 10 * time.Second
+const (
+	checkInterval     = 2 * time.Second  // between checks of the servers
+	reconcileInterval = 5 * time.Second  // between decisions about votes
+	stableAfter       = 10 * time.Second // how long a server must have been healthy before it votes
+	lostAfter         = 2 * time.Minute  // how long a voter must have been unhealthy before a standby takes over
+	preferAfter       = 10 * time.Minute // how long a member of greater priority must have been healthy before the leader hands over to it
+	retryUnfit        = 10 * time.Second // between the attempts to hand over, if this member should not lead
+)
 
-// MembershipOptions are what a Membership needs. Zero durations mean the default.
+// MembershipOptions are what a Membership needs.
 type MembershipOptions struct {
 	Replica *Replica
 	View    *fsm.View
-	Logger  *slog.Logger // nil: none
-
+	Logger  *slog.Logger
 	// Stats gets the [Replica.ServerStats] of another member.
-	Stats       func(ctx context.Context, id, addr string) (ServerStats, error)
-	Interval    time.Duration // between checks of the servers; 2 s
-	Reconcile   time.Duration // between decisions about votes; 5 s
-	StableAfter time.Duration // how long a server must have been healthy before it votes; 10 s
-	LostAfter   time.Duration // how long a voter must have been unhealthy before a standby takes over; 2 min
-	PreferAfter time.Duration // after which a leader hands over to a member of greater priority that has been healthy for as long; 10 min
+	Stats func(ctx context.Context, id, addr string) (ServerStats, error)
 }
 
 // Membership makes Raft's configuration follow the members in the log, at the leader: it adds servers, updates their addresses and removes
@@ -54,21 +54,13 @@ type Membership struct {
 
 // NewMembership returns a Membership.
 func NewMembership(o MembershipOptions) *Membership {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	setDefault(&o.Interval, 2*time.Second)
-	setDefault(&o.Reconcile, 5*time.Second)
-	setDefault(&o.StableAfter, 10*time.Second)
-	setDefault(&o.LostAfter, 2*time.Minute)
-	setDefault(&o.PreferAfter, 10*time.Minute)
 	return &Membership{opts: o, log: o.Logger, pilot: &pilot{opts: o}}
 }
 
 // Run works whenever this member leads, until ctx ends. It returns nil.
 func (m *Membership) Run(ctx context.Context) error {
 	defer m.pilot.stop()
-	for wait.For(ctx, m.opts.Interval) {
+	for wait.For(ctx, checkInterval) {
 		if !m.opts.Replica.IsLeader() {
 			m.leads = time.Time{}
 			m.pilot.stop()
@@ -93,8 +85,7 @@ func (m *Membership) follow(ctx context.Context) error {
 		return err
 	}
 	var errs []error
-	for i := range st.Members {
-		x := &st.Members[i]
+	for _, x := range st.Members {
 		id := serverID(x.ID)
 		at := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) })
 		if x.Address == "" || at >= 0 && servers[at].Address == raft.ServerAddress(x.Address) {
@@ -134,8 +125,8 @@ func (m *Membership) remove(ctx context.Context, id string) error {
 
 // prefer hands the leadership to a better member: after a long quiet time, or at once if this member should not lead at all.
 func (m *Membership) prefer(ctx context.Context) {
-	after := m.opts.PreferAfter
-	better, unfit := m.pilot.better(m.opts.Replica.opts.ID, after)
+	after := preferAfter
+	better, unfit := m.pilot.better(m.opts.Replica.opts.ID)
 	if unfit {
 		after = retryUnfit
 	}
@@ -286,7 +277,7 @@ func (r *Replica) reconfigure(ctx context.Context, what, id string, done func(s 
 	}
 	s, is, err := look()
 	if err == nil && !is {
-		if _, err = ask(ctx, r, theLog, func(node *raft.Raft) raft.IndexFuture { return change(node, s) }); err == nil {
+		if _, err = ask(ctx, r, needsDisk, func(node *raft.Raft) raft.IndexFuture { return change(node, s) }); err == nil {
 			if _, is, err = look(); err == nil && !is {
 				err = errors.New("another change came in between; retry")
 			}

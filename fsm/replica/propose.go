@@ -39,10 +39,7 @@ func (r *Replica) Propose(ctx context.Context, c fsm.Command) (fsm.Response, err
 			return resp, fmt.Errorf("log %v: %w: %w", c.Kind(), ErrRefused, err)
 		case err == nil:
 			return resp, nil
-		case errors.Is(err, ErrDisk) && r.onlyVoter(), time.Now().After(until):
-			return resp, fmt.Errorf("log %v: %w", c.Kind(), err)
-		}
-		if !wait.For(ctx, proposeAgain) {
+		case errors.Is(err, ErrDisk) && r.onlyVoter(), time.Now().After(until), !wait.For(ctx, proposeAgain):
 			return resp, fmt.Errorf("log %v: %w", c.Kind(), err)
 		}
 	}
@@ -76,12 +73,12 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 	if err := r.check.Check(entry); err != nil {
 		return fsm.Response{}, fmt.Errorf("refuse to log an entry: %w", err)
 	}
-	fsm.Stamp(entry, r.opts.Now())
+	fsm.Stamp(entry, time.Now().UnixMilli())
 	timeout := enqueueTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(min(timeout, time.Until(d)), time.Millisecond)
 	}
-	f, err := ask(ctx, r, theLog, func(node *raft.Raft) raft.ApplyFuture { return node.Apply(entry, timeout) })
+	f, err := ask(ctx, r, needsDisk, func(node *raft.Raft) raft.ApplyFuture { return node.Apply(entry, timeout) })
 	if err != nil {
 		return fsm.Response{}, err
 	}
@@ -92,7 +89,7 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 
 // Barrier waits until all entries committed before are applied here. It works at the leader only.
 func (r *Replica) Barrier(ctx context.Context) error {
-	_, err := ask(ctx, r, theLog, func(node *raft.Raft) raft.Future { return node.Barrier(enqueueTimeout) })
+	_, err := ask(ctx, r, needsDisk, func(node *raft.Raft) raft.Future { return node.Barrier(enqueueTimeout) })
 	return err
 }
 
@@ -100,8 +97,8 @@ func (r *Replica) Barrier(ctx context.Context) error {
 type need bool
 
 const (
-	theLog  need = true // the request fails while the log cannot be written
-	nothing need = false
+	needsDisk   need = true // the request fails while the log cannot be written
+	withoutDisk need = false
 )
 
 // ask makes a request to Raft and waits for the answer. It also returns when Raft ends, because Raft never answers some of the requests that
@@ -121,7 +118,7 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 		return none, ErrNotRunning
 	}
 	var trouble <-chan struct{}
-	if disk := r.stores.disk.state(); needs == theLog {
+	if disk := r.stores.disk.state(); needs == needsDisk {
 		if disk.err != nil {
 			now.calls.Add(-1)
 			return none, fmt.Errorf("%w: %w", ErrNotLeader, disk.err)
@@ -140,7 +137,7 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 	}()
 	select {
 	case a := <-answers:
-		return a.future, rename(a.err)
+		return a.future, fromRaft(a.err)
 	case <-ctx.Done():
 		return none, ctx.Err()
 	case <-now.ended:
@@ -150,7 +147,8 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 	}
 }
 
-func rename(err error) error {
+// fromRaft wraps Raft's errors in those of this package.
+func fromRaft(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)

@@ -39,13 +39,13 @@ type Proposer struct {
 	// The following belong to the goroutine of Run.
 	pending  map[vl1.Address]*fact    // to be proposed
 	alive    map[vl1.Address]struct{} // to be named in a keep-alive
-	flying   map[vl1.Address]struct{} // in an entry under way
+	inFlight map[vl1.Address]struct{} // in an entry under way
 	since    time.Time                // when pending began to fill
 	aliveAt  time.Time                // when alive began to fill
 	retryAt  time.Time                // the last entry failed: nothing is proposed before this
 	backoff  time.Duration
 	entries  int // under way
-	landings chan landing
+	results  chan entryResult
 }
 
 // Log is what a proposer and a [Supervisor] write to. [Replica] is one.
@@ -66,61 +66,44 @@ type ProposerOptions struct {
 	Member       table.MemberID // this member
 	RelocateRate int            // position updates per second after Relocate; 1000
 
-	MaxBatch   int           // changes in one entry; 1000
-	MaxDelay   time.Duration // how long the first change of an entry waits for others; 25 ms
-	InFlight   int           // entries under way at a time; 4
-	MaxPending int           // peers waiting to be proposed, and as many facts in the inbox; 200,000
-
-	KeepAliveDelay time.Duration // how long the first keep-alive of an entry waits for others; 5 s
-
-	// ExpiryInterval is the time between two walks of the leader over all peers; 1 h. The first one comes that long
-	// after the member became the leader: after a long time without a cluster, peers need time to show up.
-	ExpiryInterval time.Duration
+	MaxBatch   int // changes in one entry; 1000
+	MaxPending int // peers waiting to be proposed, and as many facts in the inbox; 200,000
 }
 
-func (o ProposerOptions) withDefaults() ProposerOptions {
-	setDefault(&o.MaxBatch, 1000)
-	setDefault(&o.MaxDelay, 25*time.Millisecond)
-	setDefault(&o.InFlight, 4)
-	setDefault(&o.MaxPending, 200_000)
-	setDefault(&o.KeepAliveDelay, 5*time.Second)
-	setDefault(&o.ExpiryInterval, time.Hour)
-	setDefault(&o.RelocateRate, 1000)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	o.MaxBatch = min(o.MaxBatch, fsm.MaxChanges)
-	return o
-}
-
-// landing is the result of an entry.
-type landing struct {
+// entryResult is the result of an entry.
+type entryResult struct {
 	err   error
 	facts map[vl1.Address]*fact // of an entry with changes
 	alive []vl1.Address         // of an entry with keep-alives
 }
 
 const (
+	maxInFlight    = 4                     // entries under way at a time
+	changeDelay    = 25 * time.Millisecond // how long the first change of an entry waits for others
+	keepAliveDelay = 5 * time.Second       // how long the first keep-alive of an entry waits for others
+
 	firstBackoff = 50 * time.Millisecond
 	lastBackoff  = 2 * time.Second
 
 	applyTimeout = 10 * time.Second // how long one entry may take before it is tried again
 	flushTimeout = 2 * time.Second  // how long Run proposes what is left after its context has ended
-	expirySlice  = 50_000           // peers that a walk reads before it pauses
 )
 
 // NewProposer returns a proposer.
 func NewProposer(o ProposerOptions) *Proposer {
-	o = o.withDefaults()
+	setDefault(&o.RelocateRate, 1000)
+	setDefault(&o.MaxBatch, 1000)
+	setDefault(&o.MaxPending, 200_000)
+	o.MaxBatch = min(o.MaxBatch, fsm.MaxChanges)
 	return &Proposer{
 		opts:     o,
-		log:      o.Logger,
+		log:      orDiscard(o.Logger),
 		inbox:    inbox{wake: make(chan struct{}, 1)},
 		moved:    make(chan struct{}, 1),
 		pending:  make(map[vl1.Address]*fact),
 		alive:    make(map[vl1.Address]struct{}),
-		flying:   make(map[vl1.Address]struct{}),
-		landings: make(chan landing, o.InFlight),
+		inFlight: make(map[vl1.Address]struct{}),
+		results:  make(chan entryResult, maxInFlight),
 	}
 }
 
@@ -157,52 +140,52 @@ func (p *Proposer) Run(ctx context.Context) error {
 	if p.opts.Locator != nil {
 		wg.Go(func() { p.relocate(ctx) })
 	}
-	flying, land := context.WithCancel(context.WithoutCancel(ctx))
-	defer land()
+	proposing, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
 
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {
 		p.collect()
-		p.launch(flying, &wg, false)
-		timer.Reset(p.nap())
+		p.launch(proposing, &wg, false)
+		timer.Reset(p.idleTime())
 		select {
 		case <-ctx.Done():
 		case <-p.inbox.wake:
 		case <-timer.C:
-		case l := <-p.landings:
-			p.landed(l)
+		case l := <-p.results:
+			p.finish(l)
 		}
 	}
-	p.flush(flying, &wg)
+	p.flush(proposing, &wg)
 	return nil
 }
 
 // flush proposes what is left until an entry fails or the time is over.
-func (p *Proposer) flush(flying context.Context, wg *sync.WaitGroup) {
+func (p *Proposer) flush(ctx context.Context, wg *sync.WaitGroup) {
 	timeout := time.NewTimer(flushTimeout)
 	defer timeout.Stop()
 	for {
 		p.collect()
-		p.launch(flying, wg, true)
+		p.launch(ctx, wg, true)
 		if p.entries == 0 {
 			return
 		}
 		select {
 		case <-timeout.C:
-			p.log.Warn("changes not proposed at shutdown", "peers", len(p.pending)+len(p.flying))
+			p.log.Warn("changes not proposed at shutdown", "peers", len(p.pending)+len(p.inFlight))
 			return
-		case l := <-p.landings:
-			if p.landed(l); l.err != nil {
-				p.log.Warn("changes not proposed at shutdown", "peers", len(p.pending)+len(p.flying), "error", l.err)
+		case l := <-p.results:
+			if p.finish(l); l.err != nil {
+				p.log.Warn("changes not proposed at shutdown", "peers", len(p.pending)+len(p.inFlight), "error", l.err)
 				return
 			}
 		}
 	}
 }
 
-// nap returns how long there is nothing to do unless something comes in.
-func (p *Proposer) nap() time.Duration {
+// idleTime returns how long there is nothing to do unless something comes in.
+func (p *Proposer) idleTime() time.Duration {
 	next := time.Hour
 	soon := func(since time.Time, delay time.Duration) {
 		at := since.Add(delay)
@@ -211,14 +194,14 @@ func (p *Proposer) nap() time.Duration {
 		}
 		next = min(next, max(0, time.Until(at)))
 	}
-	if p.entries >= p.opts.InFlight {
-		return next // until an entry lands
+	if p.entries >= maxInFlight {
+		return next // until an entry is finished
 	}
 	if len(p.pending) > 0 {
-		soon(p.since, p.opts.MaxDelay)
+		soon(p.since, changeDelay)
 	}
 	if len(p.alive) > 0 {
-		soon(p.aliveAt, p.opts.KeepAliveDelay)
+		soon(p.aliveAt, keepAliveDelay)
 	}
 	return next
 }
@@ -247,34 +230,34 @@ func (p *Proposer) add(a vl1.Address, f *fact) {
 	p.pending[a] = f
 }
 
-// launch proposes entries while changes are due and fewer than InFlight are under way. With all, every change is due.
+// launch proposes entries while changes are due and fewer than maxInFlight are under way. With all, every change is due.
 func (p *Proposer) launch(ctx context.Context, wg *sync.WaitGroup, all bool) {
-	defer func() { p.count.pending.Store(uint64(len(p.pending))) }() // what was pending may turn out to be known: then no entry lands
+	defer func() { p.count.pending.Store(uint64(len(p.pending))) }() // also if no entry is needed
 	now := time.Now()
 	if now.Before(p.retryAt) && !all {
 		return
 	}
-	for p.entries < p.opts.InFlight {
-		due := all || len(p.pending) >= p.opts.MaxBatch || now.Sub(p.since) >= p.opts.MaxDelay
+	for p.entries < maxInFlight {
+		due := all || len(p.pending) >= p.opts.MaxBatch || now.Sub(p.since) >= changeDelay
 		if len(p.pending) == 0 || !due {
 			break
 		}
 		cs, facts := p.batch()
 		if len(cs) > 0 {
 			p.count.changes.Add(uint64(len(cs)))
-			p.fly(ctx, wg, cs, landing{facts: facts})
+			p.send(ctx, wg, cs, entryResult{facts: facts})
 		}
 		p.since = now
 		if len(cs) < p.opts.MaxBatch {
 			break // the rest is in entries under way
 		}
 	}
-	for p.entries < p.opts.InFlight && len(p.alive) > 0 {
-		if !all && len(p.alive) < fsm.MaxAddresses && now.Sub(p.aliveAt) < p.opts.KeepAliveDelay {
+	for p.entries < maxInFlight && len(p.alive) > 0 {
+		if !all && len(p.alive) < fsm.MaxAddresses && now.Sub(p.aliveAt) < keepAliveDelay {
 			break
 		}
 		as := p.aliveBatch()
-		p.fly(ctx, wg, &fsm.KeepAlive{Addresses: as}, landing{alive: as})
+		p.send(ctx, wg, &fsm.KeepAlive{Addresses: as}, entryResult{alive: as})
 	}
 }
 
@@ -290,7 +273,7 @@ func (p *Proposer) batch() (fsm.Changes, map[vl1.Address]*fact) {
 		if len(cs) == p.opts.MaxBatch {
 			break
 		}
-		if _, ok := p.flying[a]; ok {
+		if _, ok := p.inFlight[a]; ok {
 			continue
 		}
 		delete(p.pending, a)
@@ -300,7 +283,7 @@ func (p *Proposer) batch() (fsm.Changes, map[vl1.Address]*fact) {
 		case change:
 			cs = append(cs, c)
 			facts[a] = f
-			p.flying[a] = struct{}{}
+			p.inFlight[a] = struct{}{}
 		case keepAlive:
 			p.addAlive(a)
 		}
@@ -332,28 +315,29 @@ func (p *Proposer) aliveBatch() []vl1.Address {
 	return as
 }
 
-// fly sends one entry. Its result comes through landings, which has room for all.
-func (p *Proposer) fly(ctx context.Context, wg *sync.WaitGroup, c fsm.Command, l landing) {
+// send sends one entry. Its result comes through results, which has room for all.
+func (p *Proposer) send(ctx context.Context, wg *sync.WaitGroup, c fsm.Command, l entryResult) {
 	p.entries++
 	p.count.entries.Add(1)
 	wg.Go(func() {
-		l.err = p.propose(ctx, c)
-		p.landings <- l
+		l.err = proposeOnce(ctx, p.opts.Log, c)
+		p.results <- l
 	})
 }
 
-func (p *Proposer) propose(ctx context.Context, c fsm.Command) error {
+// proposeOnce makes one attempt, of limited duration.
+func proposeOnce(ctx context.Context, log Log, c fsm.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	_, err := p.opts.Log.ProposeOnce(ctx, c)
+	_, err := log.ProposeOnce(ctx, c)
 	return err
 }
 
-// landed takes back the facts of an entry that failed. Newer facts about the same peers win.
-func (p *Proposer) landed(l landing) {
+// finish handles the result of an entry. If it failed, its facts are pending again. Newer facts about the same peers win.
+func (p *Proposer) finish(l entryResult) {
 	p.entries--
 	for a := range l.facts {
-		delete(p.flying, a)
+		delete(p.inFlight, a)
 	}
 	if l.err == nil {
 		p.backoff, p.retryAt = 0, time.Time{}
@@ -566,7 +550,7 @@ type proposerCounters struct {
 
 // ProposerMetrics are what a proposer did since it was made.
 type ProposerMetrics struct {
-	Deferred    uint64 // sightings of which only the endpoint was news, too soon
+	Deferred    uint64 // sightings of which only the endpoint was new, too soon after the last change
 	Collisions  uint64 // sightings of another identity than the one that holds the address
 	Unvalidated uint64 // sightings of unknown peers whose identity is not validated
 	Dropped     uint64 // changes dropped because too many waited
@@ -588,19 +572,24 @@ func (p *Proposer) Metrics() ProposerMetrics {
 	}
 }
 
-// expirePause is the pause between two slices of a walk.
-const expirePause = 10 * time.Millisecond
+const (
+	// expiryInterval is the time between two walks of the leader over all peers. A new leader also waits that long before its first walk:
+	// after a long outage, peers need time to come back.
+	expiryInterval = time.Hour
+	expirySlice    = 50_000                // peers that a walk reads before it pauses
+	expirePause    = 10 * time.Millisecond // between two slices
+)
 
 // expire walks over all peers at every interval while this member leads.
 func (p *Proposer) expire(ctx context.Context) {
 	led := time.Duration(0)
-	step := max(p.opts.ExpiryInterval/60, time.Millisecond)
+	const step = time.Minute
 	for wait.For(ctx, step) {
 		if !p.opts.Log.IsLeader() {
 			led = 0
 			continue
 		}
-		if led += step; led < p.opts.ExpiryInterval {
+		if led += step; led < expiryInterval {
 			continue
 		}
 		led = 0
@@ -636,7 +625,7 @@ func (p *Proposer) walk(ctx context.Context) (proposed int, err error) {
 			slices.Sort(old)
 			old = slices.Compact(old) // a growing table may show a peer twice
 			for chunk := range slices.Chunk(old, fsm.MaxAddresses) {
-				if err := p.propose(ctx, &fsm.Expire{Cutoff: uint32(cutoff), Addresses: chunk}); err != nil {
+				if err := proposeOnce(ctx, p.opts.Log, &fsm.Expire{Cutoff: uint32(cutoff), Addresses: chunk}); err != nil {
 					return proposed, err
 				}
 				proposed += len(chunk)
@@ -721,7 +710,7 @@ func (p *Proposer) displaced(st *fsm.State, r *table.Record) (offered, bool) {
 	if !attached || id != p.opts.Member {
 		return offered{}, false
 	}
-	if at, ok := p.locate(r, &fsm.Change{}); !ok || !news(r, at) {
+	if at, ok := p.locate(r, &fsm.Change{}); !ok || !hasMoved(r, at) {
 		return offered{}, false
 	}
 	m, _ := st.Member(id)
@@ -749,7 +738,7 @@ func (p *Proposer) locate(r *table.Record, c *fsm.Change) (geo.Place, bool) {
 	return geo.Place{}, false
 }
 
-func news(r *table.Record, at geo.Place) bool {
+func hasMoved(r *table.Record, at geo.Place) bool {
 	return geo.Moved(geo.Unit(r.Position), at.Unit, at.RadiusKm)
 }
 
@@ -763,7 +752,7 @@ func (p *Proposer) place(rec *table.Record, found bool, a vl1.Address, f *fact, 
 	if !found {
 		rec = &table.Record{Address: a}
 	}
-	if at, ok := p.locate(rec, c); ok && news(rec, at) {
+	if at, ok := p.locate(rec, c); ok && hasMoved(rec, at) {
 		c.HasPosition, c.Position, c.Radius = true, at.Unit, geo.RadiusClass(at.RadiusKm)
 		p.count.located.Add(1)
 		return change

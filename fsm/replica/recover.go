@@ -33,10 +33,7 @@ func recoverState(s *stores, o Options) (recovered, error) {
 	if err != nil {
 		return rec, err
 	}
-	first, last, err := s.log.bounds()
-	if err != nil {
-		return rec, err
-	}
+	first, last := s.disk.bounds()
 	if last > rec.snapshot && first > rec.snapshot+1 {
 		return rec, fmt.Errorf("recover %s: %w: the log begins at index %d, but the newest snapshot ends at %d: "+
 			"restore the missing snapshot, or %s", o.Dir, ErrDamaged, first, rec.snapshot, damagedHint)
@@ -56,11 +53,9 @@ func recoverState(s *stores, o Options) (recovered, error) {
 	servers := fsm.ConfigurationOf(0, re.conf)
 	rec.sole = servers.OnlyVoter(o.ID)
 	if rec.sole {
-		if err := re.run(tail, last, true); err != nil {
-			return rec, err
-		}
+		err = re.run(tail, last, true)
 	}
-	return rec, nil
+	return rec, err
 }
 
 // restoreNewest restores the newest snapshot, if there is one, and returns its configuration. It never falls back to an older one: the log

@@ -25,6 +25,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,9 +78,6 @@ type Options struct {
 	// Forward puts an entry into the log of the leader when that is another member. It returns when the entry is committed. The error of a
 	// command that the state machine refused is in the response, too. nil: there is no other member.
 	Forward func(ctx context.Context, entry []byte) (fsm.Response, error)
-
-	// Now is the clock for the time in entries, in ms since 1970. nil: the system's.
-	Now func() int64
 
 	wrapStore func(store) store // for tests; may be nil
 }
@@ -176,18 +174,15 @@ func (r *Replica) bootstrap() error {
 var termKey = []byte("CurrentTerm")
 
 func (o Options) withDefaults() Options {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = orDiscard(o.Logger)
 	setDefault(&o.DiskLimit, 15*time.Second)
 	setDefault(&o.SnapshotInterval, 2*time.Minute)
 	setDefault(&o.SnapshotThreshold, 8192)
 	setDefault(&o.TrailingLogs, 10240)
-	if o.Now == nil {
-		o.Now = func() int64 { return time.Now().UnixMilli() }
-	}
 	return o
 }
+
+func orDiscard(l *slog.Logger) *slog.Logger { return cmp.Or(l, slog.New(slog.DiscardHandler)) }
 
 func setDefault[T int | uint64 | time.Duration](v *T, def T) {
 	if *v == 0 {

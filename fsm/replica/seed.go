@@ -39,10 +39,7 @@ func Examine(o Options) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	first, last, err := st.log.bounds()
-	if err != nil {
-		return nil, err
-	}
+	first, last := st.disk.bounds()
 	s := &Survey{Snapshot: rec.snapshot, First: first, Committed: max(rec.snapshot, st.log.persisted()), Last: max(rec.snapshot, last)}
 	if rec.sole {
 		s.Committed = s.Last

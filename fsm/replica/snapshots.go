@@ -108,7 +108,7 @@ func (s *snapshotSink) end(err error) error {
 
 // Snapshot takes a snapshot now and shortens the log. It does nothing if there is no new entry since the last one.
 func (r *Replica) Snapshot(ctx context.Context) error {
-	_, err := ask(ctx, r, nothing, func(node *raft.Raft) raft.Future { return node.Snapshot() })
+	_, err := ask(ctx, r, withoutDisk, func(node *raft.Raft) raft.Future { return node.Snapshot() })
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return fmt.Errorf("take snapshot: %w", err)
 	}
@@ -137,6 +137,6 @@ func (r *Replica) HoldsRestore() bool {
 	if at == 0 {
 		return false
 	}
-	first, err := r.stores.log.FirstIndex()
-	return err != nil || first != 0 && first <= at
+	first, _ := r.stores.disk.bounds()
+	return first != 0 && first <= at
 }

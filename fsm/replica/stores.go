@@ -103,14 +103,15 @@ func openStores(o Options) (*stores, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.stack(&o); err != nil {
+	if err := s.wrap(&o); err != nil {
 		_ = s.bolt.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *stores) stack(o *Options) (err error) {
+// wrap puts the retries, the cache and the commit index on top of the database, and opens the snapshots.
+func (s *stores) wrap(o *Options) (err error) {
 	file := store(s.bolt)
 	if o.wrapStore != nil {
 		file = o.wrapStore(file)
@@ -241,8 +242,8 @@ const (
 	searchBack = 2048
 )
 
-// noteKey is the key of the commit index in the stable store.
-func noteKey() []byte { return []byte("RootdCommitIndex") }
+// commitKey is the key of the commit index in the stable store.
+var commitKey = []byte("RootdCommitIndex")
 
 func (c *commitLog) StageCommitIndex(index uint64) error {
 	c.staged = max(c.staged, index)
@@ -276,7 +277,7 @@ func (c *commitLog) note(index uint64) error {
 	if index <= c.known.Load() {
 		return nil
 	}
-	if err := c.disk.SetUint64(noteKey(), index); err != nil {
+	if err := c.disk.SetUint64(commitKey, index); err != nil {
 		return err
 	}
 	c.raise(index)
@@ -296,15 +297,11 @@ func (c *commitLog) persisted() uint64 { return c.known.Load() }
 
 // load reads the commit index from the disk. It is at most that of the last entry.
 func (c *commitLog) load() (uint64, error) {
-	first, last, err := c.bounds()
-	if err != nil {
-		return 0, err
-	}
-	noted, err := c.disk.GetUint64(noteKey())
+	first, last := c.disk.bounds()
+	index, err := c.disk.GetUint64(commitKey)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return 0, fmt.Errorf("read commit index: %w", err)
 	}
-	index := noted
 	for i, n := last, 0; i >= max(first, 1) && n < searchBack; i, n = i-1, n+1 {
 		var l raft.Log
 		if err := c.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
@@ -320,14 +317,4 @@ func (c *commitLog) load() (uint64, error) {
 	index = min(index, last)
 	c.raise(index)
 	return index, nil
-}
-
-func (c *commitLog) bounds() (first, last uint64, err error) {
-	if first, err = c.FirstIndex(); err == nil {
-		last, err = c.LastIndex()
-	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("read log: %w", err)
-	}
-	return first, last, nil
 }

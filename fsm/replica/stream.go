@@ -175,7 +175,6 @@ func (l *streamLayer) track(c net.Conn) (net.Conn, error) {
 	return t, nil
 }
 
-// Close closes the connection.
 func (c *streamConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)

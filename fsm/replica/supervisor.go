@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// SupervisorOptions are what a supervisor needs. Zero durations mean the default.
+// SupervisorOptions are what a supervisor needs.
 type SupervisorOptions struct {
 	View   *fsm.View
 	Log    Log
@@ -21,10 +21,10 @@ type SupervisorOptions struct {
 
 	// Self returns the report about this member, false if there is none yet.
 	Self func() (fsm.HealthReport, bool)
-
-	// Interval is the time between two health entries. 5 s. Members should report at least twice as often.
-	Interval time.Duration
 }
+
+// healthInterval is the time between two health entries. Members should report at least twice as often.
+const healthInterval = 5 * time.Second
 
 // Supervisor watches the members, at the leader. It puts their reports into the log, many in one entry. It declares members down that have
 // been silent for the setting member_down_after, by the time in the log.
@@ -48,11 +48,7 @@ type received struct {
 
 // NewSupervisor returns a supervisor.
 func NewSupervisor(o SupervisorOptions) *Supervisor {
-	setDefault(&o.Interval, 5*time.Second)
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
-	return &Supervisor{opts: o, log: o.Logger, reports: make(map[table.MemberID]received)}
+	return &Supervisor{opts: o, log: orDiscard(o.Logger), reports: make(map[table.MemberID]received)}
 }
 
 // Report takes a member's report about itself. The latest one counts. It has no effect at a member that does not lead.
@@ -67,7 +63,7 @@ func (s *Supervisor) Report(h fsm.HealthReport) {
 // Run supervises whenever this member leads, until ctx ends. It returns nil.
 func (s *Supervisor) Run(ctx context.Context) error {
 	var leads, last time.Time
-	for wait.For(ctx, s.opts.Interval) {
+	for wait.For(ctx, healthInterval) {
 		now := time.Now()
 		switch {
 		case !s.opts.Log.IsLeader():
@@ -94,10 +90,8 @@ func (s *Supervisor) Run(ctx context.Context) error {
 }
 
 func (s *Supervisor) collect(ctx context.Context) error {
-	if s.opts.Self != nil {
-		if h, ok := s.opts.Self(); ok {
-			s.Report(h)
-		}
+	if h, ok := s.opts.Self(); ok {
+		s.Report(h)
 	}
 	taken := s.take()
 	st := s.opts.View.State()
@@ -108,7 +102,7 @@ func (s *Supervisor) collect(ctx context.Context) error {
 		}
 	}
 	slices.SortFunc(c.Reports, func(a, b fsm.HealthReport) int { return int(a.Member) - int(b.Member) })
-	if err := s.propose(ctx, c); err != nil {
+	if err := proposeOnce(ctx, s.opts.Log, c); err != nil {
 		s.giveBack(taken)
 		return err
 	}
@@ -122,7 +116,7 @@ func (s *Supervisor) take() map[table.MemberID]received {
 	taken := s.reports
 	s.reports = make(map[table.MemberID]received)
 	for id, r := range taken {
-		if time.Since(r.at) > 2*s.opts.Interval && len(s.opts.View.State().Members) > 1 {
+		if time.Since(r.at) > 2*healthInterval && len(s.opts.View.State().Members) > 1 {
 			delete(taken, id)
 		}
 	}
@@ -149,17 +143,10 @@ func (s *Supervisor) declare(ctx context.Context) {
 		if m.Status != fsm.StatusUp || silence < st.Settings.MemberDownAfter {
 			continue
 		}
-		if err := s.propose(ctx, &fsm.MemberDown{ID: m.ID, Epoch: m.Epoch}); err != nil {
+		if err := proposeOnce(ctx, s.opts.Log, &fsm.MemberDown{ID: m.ID, Epoch: m.Epoch}); err != nil {
 			s.log.Warn("silent member not declared down", "member", m.Name, "error", err)
 			continue
 		}
 		s.log.Warn("member is down", "member", m.Name, "silence", silence)
 	}
-}
-
-func (s *Supervisor) propose(ctx context.Context, c fsm.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
-	defer cancel()
-	_, err := s.opts.Log.ProposeOnce(ctx, c)
-	return err
 }

@@ -92,9 +92,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 		return false
 	}
 	switch {
-	case only:
-		r.log.Info("restarting Raft with new timeouts", "heartbeat", want.Heartbeat, "lease", want.Lease)
-		return true
+	case only: // restarts at once
 	case c.due.IsZero():
 		c.due = time.Now().Add(rand.N(retimeDelay))
 		if leads { // after the others, so that its successor need not hand over again

@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errMute is the result of messages from and to a member that cannot write its log.
-var errMute = errors.New("the member cannot write its log")
+// errNoDisk is the result of messages from and to a member that cannot write its log.
+var errNoDisk = errors.New("the member cannot write its log")
 
 // maxMessage is the most bytes of entries in one message, unless a single entry is larger. Raft limits only their number. But 512 full
 // entries are 50 MB: on a slow line every attempt would time out, and a member that lags behind would never catch up.
@@ -68,7 +68,7 @@ func (t *transport) mayLead() error {
 		case <-now.ending:
 		}
 	}
-	return errMute // the message is outdated
+	return errNoDisk // the message is outdated
 }
 
 // AppendEntries implements [raft.Transport]: heartbeats, too.
@@ -193,12 +193,12 @@ func (t *transport) respond(rpc raft.RPC) {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	now := t.replica.run.Load()
 	if !ok || now == nil {
-		rpc.Respond(nil, errMute)
+		rpc.Respond(nil, errNoDisk)
 		return
 	}
 	resp := &raft.AppendEntriesResponse{RPCHeader: a.RPCHeader, Term: now.node.CurrentTerm(), LastLog: now.node.LastIndex()}
 	if a.Term < resp.Term || a.PrevLogEntry > 0 || len(a.Entries) > 0 {
-		rpc.Respond(resp, errMute)
+		rpc.Respond(resp, errNoDisk)
 		return
 	}
 	t.leader.Store(&heardLeader{term: a.Term, id: string(a.ID), addr: string(t.DecodePeer(a.Addr))})
