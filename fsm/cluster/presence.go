@@ -553,8 +553,9 @@ func (p *Presence) saveLoop(ctx context.Context) error {
 		b, err := json.MarshalIndent(membersFile{p.epoch(), p.known}, "", "  ")
 		p.mu.Unlock()
 		if err == nil && string(b) != string(written) {
-			err = datadir.WriteFile(p.path(), append(b, '\n'), 0o644)
-			written = b
+			if err = datadir.WriteFile(p.path(), append(b, '\n'), 0o644); err == nil {
+				written = b
+			}
 		}
 		if err != nil && !failed { // a full disk stays full for a while
 			p.logger.Warn("what is known of the other members is not written", "path", p.path(), "error", err)

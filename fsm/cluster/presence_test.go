@@ -1,12 +1,51 @@
 package cluster
 
 import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/pki"
 )
+
+// A failed write of members.json is repeated, even if the content has not changed since.
+func TestSaveAfterFailure(t *testing.T) {
+	dir, err := datadir.OpenOrCreate(t.TempDir(), datadir.Options{
+		Name: "m1", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")}, Now: time.Now(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+	keychain, err := pki.NewKeychain(dir.Keys)
+	if err != nil {
+		t.Fatal(err)
+	}
+	missing := &datadir.Dir{Path: filepath.Join(t.TempDir(), "missing")}
+	synctest.Test(t, func(t *testing.T) {
+		p := newPresence(self{logger: slog.New(slog.DiscardHandler)}, &Options{Dir: missing}, &Network{keychain: keychain})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go p.saveLoop(ctx)
+		time.Sleep(saveEvery + time.Second)
+		if err := os.Mkdir(missing.Path, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(saveEvery)
+		if _, err := os.Stat(p.path()); err != nil {
+			t.Error(err)
+		}
+	})
+}
 
 // An address at which a member answered counts until the log has a newer one.
 func TestAddressOf(t *testing.T) {
