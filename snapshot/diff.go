@@ -117,11 +117,11 @@ func newPuller(a *Archive) *puller {
 	p := new(puller)
 	p.pull, p.stop = iter.Pull(func(yield func(*table.Record) bool) {
 		p.err = a.Peers(func(s *fsm.State) error { p.state = s; return nil }, func(r *table.Record) error {
-			if h := table.Hash(r.Address); h < p.last {
+			h := table.Hash(r.Address)
+			if h < p.last {
 				return errors.New("compare archives: peers are not in the order of their hashes")
-			} else {
-				p.last = h
 			}
+			p.last = h
 			if !yield(r) {
 				return errStop
 			}

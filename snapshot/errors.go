@@ -31,8 +31,8 @@ func damaged(format string, a ...any) error {
 	return &Error{Err: ErrDamaged, Why: fmt.Sprintf(format, a...), Way: "nothing was changed. Use another copy or another backup; rootctl snapshot verify checks one"}
 }
 
-// cut reports an archive that ends where something should follow. Any other error of the reader says nothing about the archive.
-func cut(what string, err error) error {
+// truncated reports an archive that ends too early. Other errors of the reader do not mean that the archive is damaged.
+func truncated(what string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return damaged("it is truncated in %s", what)
 	}

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -127,23 +128,16 @@ func (f *File) Verify(observer io.Writer) (*Archive, error) {
 
 // Commit durably gives the archive its name. It replaces the file that had the name.
 func (f *File) Commit() error {
+	defer f.Abandon()
 	if err := f.Sync(); err != nil {
-		return f.abandon(err)
+		return err
 	}
 	if err := os.Rename(f.partial, f.path); err != nil {
-		return f.abandon(err)
+		return err
 	}
 	err := f.f.Close()
 	f.f = nil
-	if serr := datadir.SyncDir(filepath.Dir(f.path)); err == nil {
-		err = serr
-	}
-	return err
-}
-
-func (f *File) abandon(err error) error {
-	f.Abandon()
-	return err
+	return cmp.Or(err, datadir.SyncDir(filepath.Dir(f.path)))
 }
 
 // Abandon removes the partial archive. After Commit it does nothing.

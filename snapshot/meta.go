@@ -91,10 +91,7 @@ func (m *Meta) HoldsPlanetKey() bool {
 }
 
 // KeyFingerprint names a public key: its SHA-256, hexadecimal.
-func KeyFingerprint(k vl1.PublicKey) string {
-	sum := sha(k[:])
-	return hex.EncodeToString(sum[:])
-}
+func KeyFingerprint(k vl1.PublicKey) string { return hexSum(k[:]) }
 
 // Describe fills in the fields that come from the state. The caller adds the member, the time and the term.
 func Describe(f *fsm.Frozen) Meta {
@@ -175,13 +172,13 @@ func decodeMeta(b []byte) (*Meta, error) {
 }
 
 func (m *Meta) check() error {
-	hexa := func(s string, bytes int) bool {
+	isHex := func(s string, bytes int) bool {
 		b, err := hex.DecodeString(s)
 		return err == nil && len(b) == bytes
 	}
 	s := &m.Secrets
 	switch {
-	case !hexa(m.Cluster.ID, 16), !hexa(m.StateHash, 32), m.Counts.Peers < 0, m.Created.Nanosecond() != 0, m.Created.Unix() < 0:
+	case !isHex(m.Cluster.ID, 16), !isHex(m.StateHash, 32), m.Counts.Peers < 0, m.Created.Nanosecond() != 0, m.Created.Unix() < 0:
 		return damaged("%s has impossible values", entryMeta)
 	case s.Seal != SealNone && s.Seal != SealRecipients && s.Seal != SealPassphrase,
 		!s.Any() && s.Identity+s.Authority+s.PlanetKey != "",

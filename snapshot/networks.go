@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"net/netip"
@@ -19,13 +20,10 @@ func CompareNetworks(old, next *network.Set, limit int) *admin.NetworksDiff {
 	c := &comparison{limit: limit}
 	c.Networks.Listed, c.Devices.Listed = []admin.NetworkDiff{}, []admin.DeviceDiff{}
 	for x, y := range merge(old.Networks(), next.Networks(), func(a, b *network.Entry) bool { return a.ID < b.ID }) {
-		n := y
-		if y == nil {
-			n = x
-		}
+		n := cmp.Or(y, x)
 		c.network(x, y, n)
 		for d, e := range merge(old.Devices(n.ID), next.Devices(n.ID), func(a, b *network.Device) bool { return a.Address < b.Address }) {
-			c.device(n, settled(d), settled(e), x == nil || y == nil)
+			c.device(n, unlessPending(d), unlessPending(e), x == nil || y == nil)
 		}
 	}
 	return &c.NetworksDiff
@@ -67,8 +65,8 @@ func merge[T any](a, b iter.Seq[*T], less func(a, b *T) bool) iter.Seq2[*T, *T] 
 	}
 }
 
-// settled returns nil for a device that waits for authorization: such devices come and go.
-func settled(d *network.Device) *network.Device {
+// unlessPending returns nil for a device that waits for authorization: such devices come and go.
+func unlessPending(d *network.Device) *network.Device {
 	if d != nil && d.Pending() {
 		return nil
 	}
@@ -134,10 +132,7 @@ func (c *comparison) device(n *network.Entry, old, next *network.Device, whole b
 	if whole || !c.room(len(all.Listed)) {
 		return
 	}
-	d := next
-	if d == nil {
-		d = old
-	}
+	d := cmp.Or(next, old)
 	all.Listed = append(all.Listed, admin.DeviceDiff{Network: n.ID, NetworkName: n.Name, Address: d.Address, Name: d.Name, What: what, Changes: deviceChanges(old, next)})
 }
 
@@ -154,25 +149,26 @@ func (c *changes) add(differs bool, what, old, next string) {
 	*c = append(*c, admin.Difference{What: what, Old: old, New: next})
 }
 
+func (c *changes) text(what, old, next string) { c.add(old != next, what, old, next) }
+
 func networkChanges(a, b *network.Network) (c changes) {
-	text := func(what, x, y string) { c.add(x != y, what, x, y) }
-	text("name", a.Name, b.Name)
-	text("public", yesNo(a.Public), yesNo(b.Public))
-	text("broadcast", yesNo(!a.NoBroadcast), yesNo(!b.NoBroadcast))
-	text("MTU", fmt.Sprint(a.EffectiveMTU()), fmt.Sprint(b.EffectiveMTU()))
-	text("multicast limit", fmt.Sprint(a.EffectiveMulticastLimit()), fmt.Sprint(b.EffectiveMulticastLimit()))
-	text("assign", assignText(a), assignText(b))
-	text("routes", join(a.Routes, routeText), join(b.Routes, routeText))
-	text("pools", join(a.Pools, network.Pool.String), join(b.Pools, network.Pool.String))
-	text("DNS", dnsText(a), dnsText(b))
-	text("certificate window", a.EffectiveWindow().String(), b.EffectiveWindow().String())
+	c.text("name", a.Name, b.Name)
+	c.text("public", yesNo(a.Public), yesNo(b.Public))
+	c.text("broadcast", yesNo(!a.NoBroadcast), yesNo(!b.NoBroadcast))
+	c.text("MTU", fmt.Sprint(a.EffectiveMTU()), fmt.Sprint(b.EffectiveMTU()))
+	c.text("multicast limit", fmt.Sprint(a.EffectiveMulticastLimit()), fmt.Sprint(b.EffectiveMulticastLimit()))
+	c.text("assign", assignText(a), assignText(b))
+	c.text("routes", join(a.Routes, routeText), join(b.Routes, routeText))
+	c.text("pools", join(a.Pools, network.Pool.String), join(b.Pools, network.Pool.String))
+	c.text("DNS", dnsText(a), dnsText(b))
+	c.text("certificate window", a.EffectiveWindow().String(), b.EffectiveWindow().String())
 	c.add(!bytes.Equal(a.Rules, b.Rules), "rules", rulesText(a.Rules), rulesText(b.Rules))
 	c.add(fmt.Sprint(a.Capabilities) != fmt.Sprint(b.Capabilities), "capabilities", join(a.Capabilities, capabilityText), join(b.Capabilities, capabilityText))
 	c.add(fmt.Sprint(a.Tags) != fmt.Sprint(b.Tags), "tags", join(a.Tags, tagText), join(b.Tags, tagText))
 	c.add(a.RulesSource != b.RulesSource && bytes.Equal(a.Rules, b.Rules), "text of the rules", "", "")
 	c.add(fmt.Sprint(a.Services) != fmt.Sprint(b.Services), "services", join(a.Services, serviceText), join(b.Services, serviceText))
-	text("DNS records", strings.Join(a.Records, "; "), strings.Join(b.Records, "; "))
-	text("DNS servers for other names", strings.Join(a.Resolvers, " "), strings.Join(b.Resolvers, " "))
+	c.text("DNS records", strings.Join(a.Records, "; "), strings.Join(b.Records, "; "))
+	c.text("DNS servers for other names", strings.Join(a.Resolvers, " "), strings.Join(b.Resolvers, " "))
 	c.add(a.TraceTarget != b.TraceTarget || a.TraceLevel != b.TraceLevel, "trace", traceText(a), traceText(b))
 	c.add(!bytes.Equal(a.Extra, b.Extra), "fields of other programs", string(a.Extra), string(b.Extra))
 	return c
@@ -194,21 +190,19 @@ func deviceChanges(a, b *network.Device) (c changes) {
 		}
 		return "shut out"
 	}
-	x, y := state(a), state(b)
-	c.add(x != y, "state", x, y)
+	c.text("state", state(a), state(b))
 	if a == nil {
 		a = &network.Device{Name: b.Name}
 	}
 	if b == nil {
 		return c // what it had is gone with it
 	}
-	text := func(what, x, y string) { c.add(x != y, what, x, y) }
-	text("name", a.Name, b.Name)
-	text("addresses", join(a.Addresses, netip.Addr.String), join(b.Addresses, netip.Addr.String))
-	text("bridge", yesNo(a.Bridge), yesNo(b.Bridge))
-	text("automatic addresses", yesNo(!a.NoAutoAssign), yesNo(!b.NoAutoAssign))
-	text("tags", join(a.Tags, tagValueText), join(b.Tags, tagValueText))
-	text("capabilities", join(a.Capabilities, number), join(b.Capabilities, number))
+	c.text("name", a.Name, b.Name)
+	c.text("addresses", join(a.Addresses, netip.Addr.String), join(b.Addresses, netip.Addr.String))
+	c.text("bridge", yesNo(a.Bridge), yesNo(b.Bridge))
+	c.text("automatic addresses", yesNo(!a.NoAutoAssign), yesNo(!b.NoAutoAssign))
+	c.text("tags", join(a.Tags, tagValueText), join(b.Tags, tagValueText))
+	c.text("capabilities", join(a.Capabilities, number), join(b.Capabilities, number))
 	c.add(a.HasKey && b.HasKey && a.Key != b.Key, "identity", "", "")
 	c.add(!bytes.Equal(a.Extra, b.Extra), "fields of other programs", string(a.Extra), string(b.Extra))
 	return c
@@ -257,17 +251,10 @@ func rulesText(b []byte) string {
 	return fmt.Sprintf("%d entries", len(rules))
 }
 
-func capabilityText(c network.Capability) string { return nameOr(c.Name, c.ID) }
-func tagText(t network.Tag) string               { return nameOr(t.Name, t.ID) }
+func capabilityText(c network.Capability) string { return cmp.Or(c.Name, number(c.ID)) }
+func tagText(t network.Tag) string               { return cmp.Or(t.Name, number(t.ID)) }
 func number(n uint32) string                     { return strconv.FormatUint(uint64(n), 10) }
 func tagValueText(t vl2.Tag) string              { return fmt.Sprintf("%d=%d", t.ID, t.Value) }
-
-func nameOr(name string, id uint32) string {
-	if name != "" {
-		return name
-	}
-	return number(id)
-}
 
 func traceText(n *network.Network) string {
 	if n.TraceTarget == 0 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
@@ -56,10 +57,7 @@ func Open(r io.Reader) (*Archive, error) {
 		return nil, damaged("its headers have another time than %s", entryMeta)
 	}
 	a.sums.add(name, b)
-	for i, name := range []string{"metadata", "state", "secrets", "checksums"} {
-		a.sizes[i].Name = name
-	}
-	a.sizes[0].Bytes, a.sizes[0].Plain = size, size
+	a.sizes = [...]Section{{"metadata", size, size}, {Name: "state"}, {Name: "secrets"}, {Name: "checksums"}}
 	return a, nil
 }
 
@@ -67,13 +65,7 @@ func (a *Archive) Meta() *Meta { return a.meta }
 
 // Sections returns the parts of the archive, with the sizes read so far.
 func (a *Archive) Sections() []Section {
-	var list []Section
-	for _, s := range a.sizes {
-		if s.Bytes > 0 {
-			list = append(list, s)
-		}
-	}
-	return list
+	return slices.DeleteFunc(slices.Clone(a.sizes[:]), func(s Section) bool { return s.Bytes == 0 })
 }
 
 // State returns the state as [fsm.Frozen.Write] wrote it. It returns [io.EOF] only when the whole archive, to the end of the file,
@@ -212,9 +204,9 @@ func (a *Archive) Peers(state func(*fsm.State) error, yield func(*table.Record) 
 		return a.StateError(err)
 	}
 	m, st := a.meta, r.State()
-	said := describe(st)
+	found := describe(st)
 	switch {
-	case said.Cluster.ID != m.Cluster.ID, said.Cluster.Root != m.Cluster.Root, said.Index != m.Index, said.Counts != m.Counts,
+	case found.Cluster.ID != m.Cluster.ID, found.Cluster.Root != m.Cluster.Root, found.Index != m.Index, found.Counts != m.Counts,
 		st.Hash().String() != m.StateHash, r.Format() != m.StateFormat:
 		return damaged("its state is not the one that %s names", entryMeta)
 	}

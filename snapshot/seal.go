@@ -169,11 +169,11 @@ func wide(s string) string {
 
 func (k Key) open(b []byte, how string) ([]byte, error) {
 	refuse := func(why string) error {
-		way := "name the file with the secret key of one of its recipients: --archive-key FILE"
+		hint := "name the file with the secret key of one of its recipients: --archive-key FILE"
 		if how == SealPassphrase {
-			way = "give the passphrase that it was saved with: --passphrase-file FILE"
+			hint = "give the passphrase that it was saved with: --passphrase-file FILE"
 		}
-		return &Error{Err: ErrSealed, Why: why, Way: way}
+		return &Error{Err: ErrSealed, Why: why, Way: hint}
 	}
 	if len(k.ids) == 0 {
 		return nil, refuse("no key was given")

@@ -4,7 +4,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"io"
 	"strings"
@@ -31,7 +30,7 @@ const (
 	tarBlock   = 512
 )
 
-func sha(b []byte) [sha256.Size]byte { return sha256.Sum256(b) }
+func hexSum(b []byte) string { return fmt.Sprintf("%x", sha256.Sum256(b)) }
 
 // header returns the one header that an entry can have.
 func header(name string, size int64, created time.Time) *tar.Header {
@@ -42,15 +41,11 @@ func header(name string, size int64, created time.Time) *tar.Header {
 type sums struct{ text strings.Builder }
 
 func (s *sums) add(name string, content []byte) {
-	sum := sha(content)
-	s.text.WriteString(hex.EncodeToString(sum[:]) + "  " + name + "\n")
+	s.text.WriteString(hexSum(content) + "  " + name + "\n")
 }
 
 // mark returns a hash of all entries so far. It is sealed with the secrets, to bind them to this archive.
-func (s *sums) mark() string {
-	sum := sha([]byte(s.text.String()))
-	return hex.EncodeToString(sum[:])
-}
+func (s *sums) mark() string { return hexSum([]byte(s.text.String())) }
 
 // tarReader reads entries, and refuses any that are not in canonical form.
 type tarReader struct {
@@ -64,7 +59,6 @@ type tarReader struct {
 
 // next reads the header of the next entry; name is "" at the end of the archive.
 func (t *tarReader) next() (name string, size int64, err error) {
-	where := "the header of an entry"
 	if n, err := io.ReadFull(t.r, t.block[:]); err != nil {
 		if n == 0 && !t.started && err == io.EOF { //nolint:errorlint // io.ReadFull returns it as it is
 			return "", 0, &Error{Err: ErrForeign, Why: "the file is empty", Way: "take another copy, or another backup: this one was never written"}
@@ -72,7 +66,7 @@ func (t *tarReader) next() (name string, size int64, err error) {
 		if !t.started && !bytes.HasPrefix(t.block[:n], []byte(entryMeta)) {
 			return "", 0, foreign()
 		}
-		return "", 0, cut(where, err)
+		return "", 0, truncated("the header of an entry", err)
 	}
 	if !t.started && !bytes.HasPrefix(t.block[:], []byte(entryMeta+"\x00")) {
 		return "", 0, foreign()
@@ -111,16 +105,14 @@ func (t *tarReader) content(name string, size int64, limit int, buf []byte) ([]b
 	}
 	buf = buf[:size]
 	if _, err := io.ReadFull(t.r, buf); err != nil {
-		return nil, cut(name, err)
+		return nil, truncated(name, err)
 	}
 	pad := t.pad[:-size&(tarBlock-1)]
 	if _, err := io.ReadFull(t.r, pad); err != nil {
-		return nil, cut(name, err)
+		return nil, truncated(name, err)
 	}
-	for _, b := range pad {
-		if b != 0 {
-			return nil, damaged("the padding of %s is not empty", name)
-		}
+	if len(bytes.TrimLeft(pad, "\x00")) > 0 {
+		return nil, damaged("the padding of %s is not empty", name)
 	}
 	return buf, nil
 }
@@ -128,7 +120,7 @@ func (t *tarReader) content(name string, size int64, limit int, buf []byte) ([]b
 // end checks that the first empty block is followed by a second one and the end of the file.
 func (t *tarReader) end() error {
 	if _, err := io.ReadFull(t.r, t.block[:]); err != nil {
-		return cut("its last block", err)
+		return truncated("its last block", err)
 	}
 	if t.block != [tarBlock]byte{} {
 		return damaged("its last block is not empty")

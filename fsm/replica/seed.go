@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path/filepath"
 
@@ -23,8 +22,8 @@ type Survey struct {
 	Servers   []fsm.Server // of the last configuration
 }
 
-// Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs Dir, FSM and
-// Logger of the options. It does not change the log. While the replica runs, it returns [ErrInUse].
+// Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs only Dir and FSM
+// of the options. It does not change the log. While the replica runs, it returns [ErrInUse].
 func Examine(o Options) (*Survey, error) {
 	o = o.withDefaults()
 	if _, err := os.Stat(filepath.Join(o.Dir, "raft.db")); errors.Is(err, fs.ErrNotExist) {
@@ -55,7 +54,7 @@ func Examine(o Options) (*Survey, error) {
 	return s, nil
 }
 
-// SeedOptions are what a new log begins with. Last, Commands and Logger are optional.
+// SeedOptions are what a new log begins with. Last and Commands are optional.
 type SeedOptions struct {
 	Dir         string   // missing or empty
 	ID, Address string   // of the only server
@@ -63,7 +62,6 @@ type SeedOptions struct {
 	Term        uint64   // greater than any that the log ever had
 	Last        uint64   // index of the last entry that ever existed; 0: that of the state
 	Now         int64    // ms since 1970: when the commands are logged
-	Logger      *slog.Logger
 	// Commands are applied to the state first, like log entries. All of them must succeed.
 	Commands []fsm.Command
 }
@@ -71,9 +69,6 @@ type SeedOptions struct {
 // Seed creates the directory of a replica. Its log begins with a snapshot of o.FSM after the commands. Its configuration has one server,
 // which votes. Members that join get the snapshot.
 func Seed(o SeedOptions) error {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
 	index := max(o.Last, o.FSM.View().State().Index)
 	for _, c := range o.Commands {
 		entry, err := fsm.Encode(c)
@@ -90,7 +85,7 @@ func Seed(o SeedOptions) error {
 	index++
 	o.FSM.StoreConfiguration(index, conf)
 
-	st, err := openStores(Options{Dir: o.Dir, Logger: o.Logger})
+	st, err := openStores(Options{Dir: o.Dir}.withDefaults())
 	if err != nil {
 		return err
 	}

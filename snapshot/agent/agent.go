@@ -98,11 +98,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.schedule(ctx)
 	}()
 	<-ctx.Done()
-	timeout := time.NewTimer(stopMax)
-	defer timeout.Stop()
 	select {
 	case <-done:
-	case <-timeout.C:
+	case <-time.After(stopMax):
 		a.o.Logger.Warn("backup abandoned", "reason", "the store does not answer", "store", a.o.Store.String())
 	}
 	return nil
@@ -114,7 +112,7 @@ func (a *Agent) schedule(ctx context.Context) {
 	for wait.For(ctx, checkEvery) {
 		if !a.o.Leads() {
 			due, retry, a.pending = time.Time{}, a.firstRetry(), nil // another member makes the backups
-			a.note(func(s *Status) { s.Problem = "" })
+			a.update(func(s *Status) { s.Problem = "" })
 			continue
 		}
 		var err error
@@ -127,14 +125,13 @@ func (a *Agent) schedule(ctx context.Context) {
 			}
 			err = a.whileLeading(ctx)
 		}
-		var left *pruneError
 		switch {
 		case ctx.Err() != nil:
 			return
 		case errors.Is(err, errNotLeading):
 			a.o.Logger.Info("backup canceled", "reason", "another member leads")
 			continue
-		case errors.As(err, &left): // the backup itself is good
+		case errors.Is(err, errPrune): // the backup itself is good
 			a.fail(err)
 		case err != nil:
 			a.fail(err)
@@ -152,35 +149,34 @@ var errNotLeading = errors.New("this member does not lead any more")
 
 // whileLeading makes one backup, and cancels it when this member stops leading: the next leader makes its own.
 func (a *Agent) whileLeading(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	leading, stop := context.WithCancelCause(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
+	defer stop(nil)
+	wg.Go(func() {
 		for wait.For(leading, checkEvery) {
 			if !a.o.Leads() {
 				stop(errNotLeading)
 			}
 		}
-	}()
+	})
 	err := a.Once(leading)
 	if err != nil && errors.Is(context.Cause(leading), errNotLeading) {
-		err = errNotLeading
+		return errNotLeading
 	}
-	stop(nil)
-	<-done
 	return err
 }
 
 func (a *Agent) fail(err error) {
 	problem := datadir.Describe(err)
 	a.o.Logger.Error("backup failed", "store", a.o.Store.String(), "error", problem)
-	a.note(func(s *Status) {
+	a.update(func(s *Status) {
 		s.Problem = problem
 		s.Failures++
 	})
 }
 
-func (a *Agent) note(change func(*Status)) {
+func (a *Agent) update(change func(*Status)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(&a.status)
@@ -188,9 +184,9 @@ func (a *Agent) note(change func(*Status)) {
 
 // next returns when the next backup is due, by the archives in the store.
 func (a *Agent) next(ctx context.Context) (time.Time, error) {
-	a.note(func(*Status) { a.asked = a.o.Now() })
+	a.update(func(*Status) { a.asked = a.o.Now() })
 	all, err := Backups(ctx, a.o.Store, a.o.Cluster)
-	a.note(func(*Status) { a.asked = time.Time{} })
+	a.update(func(*Status) { a.asked = time.Time{} })
 	now := a.o.Now()
 	for _, b := range all {
 		// A date in the future comes from a wrong clock.
@@ -225,21 +221,18 @@ func (a *Agent) Once(ctx context.Context) error {
 	a.pending = nil
 	took := a.o.Now().Sub(p.began)
 	a.o.Logger.Info("backup made", "store", a.o.Store.String(), "file", p.name, "index", p.Meta.Index, "peers", p.Meta.Counts.Peers, "bytes", p.Bytes, "duration", took)
-	a.note(func(s *Status) {
+	a.update(func(s *Status) {
 		s.Backups++
 		s.Bytes, s.Took, s.Problem = p.Bytes, took, ""
 	})
 	if err := a.prune(ctx, p.name); err != nil && ctx.Err() == nil {
-		return &pruneError{err}
+		return fmt.Errorf("%w: %w", errPrune, err)
 	}
 	return nil
 }
 
-// pruneError means that old archives could not be removed. The new one is good.
-type pruneError struct{ err error }
-
-func (e *pruneError) Error() string { return "remove old backups: " + e.err.Error() }
-func (e *pruneError) Unwrap() error { return e.err }
+// errPrune is wrapped when old archives could not be removed. The new one is good.
+var errPrune = errors.New("remove old backups")
 
 func (a *Agent) write(ctx context.Context) (*pending, error) {
 	st, err := a.o.State(ctx)
@@ -251,23 +244,23 @@ func (a *Agent) write(ctx context.Context) (*pending, error) {
 	m.Created = a.o.Now()
 	p := &pending{name: Name(&m), began: m.Created}
 	err = a.o.Store.Put(ctx, p.name, func(to io.Writer) (err error) {
-		p.Written, err = snapshot.Write(&until{ctx, to}, m, st.Write, a.o.Secrets, a.o.Seal)
+		p.Written, err = snapshot.Write(&ctxWriter{ctx, to}, m, st.Write, a.o.Secrets, a.o.Seal)
 		return err
 	})
 	return p, err
 }
 
-// until writes until ctx ends.
-type until struct {
+// ctxWriter writes until ctx ends.
+type ctxWriter struct {
 	ctx context.Context
 	to  io.Writer
 }
 
-func (u *until) Write(b []byte) (int, error) {
-	if err := u.ctx.Err(); err != nil {
+func (w *ctxWriter) Write(b []byte) (int, error) {
+	if err := w.ctx.Err(); err != nil {
 		return 0, err
 	}
-	return u.to.Write(b)
+	return w.to.Write(b)
 }
 
 // verify reads the archive back from the store. It removes one that is damaged, and only that: a store that cannot be read now may hold a
@@ -347,7 +340,7 @@ func (a *Agent) prune(ctx context.Context, good string) error {
 			continue
 		}
 		a.o.Logger.Info("backup removed", "store", a.o.Store.String(), "file", b.Name)
-		a.note(func(s *Status) { s.Removed++ })
+		a.update(func(s *Status) { s.Removed++ })
 	}
 	return errors.Join(errs...)
 }

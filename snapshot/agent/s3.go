@@ -117,14 +117,7 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 	if err != nil {
 		return err
 	}
-	defer f.Abandon()
-	if err := write(f); err != nil {
-		return err
-	}
-	if _, err := f.Verify(nil); err != nil {
-		return err
-	}
-	if err := f.Commit(); err != nil {
+	if err := fill(f, write); err != nil {
 		return err
 	}
 	s.removePartial(ctx, name)
@@ -135,14 +128,9 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 // removePartial removes unfinished uploads that a crash has left, for the same cluster as the archive name. They cost money, and object
 // listings do not show them.
 func (s *S3) removePartial(ctx context.Context, name string) {
-	own, ok := parseName(File{name, minArchive})
-	if !ok {
-		return
-	}
 	// If the store does not allow this, they stay.
 	for u := range s.client.ListIncompleteUploads(ctx, s.o.Bucket, s.prefix(), false) {
-		b, ok := parseName(File{strings.TrimPrefix(u.Key, s.prefix()), minArchive})
-		if u.Err == nil && ok && b.Cluster == own.Cluster && time.Since(u.Initiated) > backupMax {
+		if u.Err == nil && sameCluster(strings.TrimPrefix(u.Key, s.prefix()), name) && time.Since(u.Initiated) > backupMax {
 			_ = s.client.RemoveIncompleteUpload(ctx, s.o.Bucket, u.Key)
 		}
 	}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -118,10 +119,7 @@ func (s *Server) Overdue(now time.Time) string {
 	if s.o.Store == nil {
 		return ""
 	}
-	limit := s.o.MaxAge
-	if limit == 0 {
-		limit = overdueBy * s.o.Every
-	}
+	limit := cmp.Or(s.o.MaxAge, overdueBy*s.o.Every)
 	last, why := s.cluster.View().State().Backups.Last.Taken, ""
 	if problem := s.agent.Status().Problem; problem != "" {
 		why = ": " + problem
@@ -231,9 +229,7 @@ func (s *Server) note(store string) func(context.Context, *snapshot.Meta) error 
 	for len(where) > storeLength {
 		_, where, _ = strings.Cut(where[1:], "/")
 	}
-	if where == "" {
-		where = "backup.store"
-	}
+	where = cmp.Or(where, "backup.store")
 	return func(ctx context.Context, meta *snapshot.Meta) error {
 		c, err := backupOf(admin.Backup{
 			Taken: meta.Created, Index: meta.Index, Where: where,

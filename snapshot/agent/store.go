@@ -76,10 +76,7 @@ func plainName(name string) string {
 		}
 		return '-'
 	}, name)
-	if s = strings.TrimLeft(s, ".-"); s == "" {
-		return "cluster"
-	}
-	return s
+	return cmp.Or(strings.TrimLeft(s, ".-"), "cluster")
 }
 
 // Backup is an archive in a store.
@@ -129,6 +126,13 @@ func parseName(f File) (Backup, bool) {
 	}
 	index, err := strconv.ParseUint(m[3], 10, 64)
 	return Backup{File: f, Cluster: m[1], Taken: taken, Index: index}, err == nil
+}
+
+// sameCluster reports whether two names are those of backups of the same cluster.
+func sameCluster(a, b string) bool {
+	x, okX := parseName(File{a, minArchive})
+	y, okY := parseName(File{b, minArchive})
+	return okX && okY && x.Cluster == y.Cluster
 }
 
 // maxOther is how many files with other names Archives looks into. In a bucket each takes a request.
@@ -226,14 +230,19 @@ func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error)
 	if err != nil {
 		return full(datadir.Explain(d.path, err))
 	}
+	return full(fill(f, write))
+}
+
+// fill writes an archive, verifies it and commits it. After an error it removes the file.
+func fill(f *snapshot.File, write func(io.Writer) error) error {
 	defer f.Abandon()
 	if err := write(f); err != nil {
-		return full(err)
+		return err
 	}
 	if _, err := f.Verify(nil); err != nil {
-		return full(err)
+		return err
 	}
-	return full(f.Commit())
+	return f.Commit()
 }
 
 // full marks the errors of a disk without room.
@@ -246,14 +255,9 @@ func full(err error) error {
 
 // removePartial removes half-written archives of the cluster whose archive is called name. A crash leaves them, and each has another name.
 func (d *Dir) removePartial(ctx context.Context, name string) {
-	own, ok := parseName(File{name, minArchive})
-	if !ok {
-		return
-	}
 	files, _ := d.List(ctx) // if this fails, the partial files stay
 	for _, f := range files {
-		of, partial := snapshot.PartialOf(f.Name)
-		if b, ok := parseName(File{of, minArchive}); partial && ok && b.Cluster == own.Cluster {
+		if archive, partial := snapshot.PartialOf(f.Name); partial && sameCluster(archive, name) {
 			snapshot.RemovePartial(filepath.Join(d.path, f.Name))
 		}
 	}

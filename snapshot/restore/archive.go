@@ -1,13 +1,13 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"net/netip"
 	"os"
 	"slices"
@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress, Logger and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -34,7 +34,6 @@ type ArchiveOptions struct {
 	Endpoints []netip.AddrPort
 	Force     bool // even if the cluster has a quorum
 	Now       func() time.Time
-	Logger    *slog.Logger
 	Progress  func(read, total int64)
 }
 
@@ -100,7 +99,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 		Planet: planetOf(st, raw, next), Contents: st.Contents().String(), Duration: took.Seconds(),
 		Others: others(ctx, st, a.self.id, a.secrets.Authority.Fingerprint()),
 	}
-	if err := live(a.plan.Others, false, a.before); err != nil && !o.Force {
+	if err := refuseRunning(a.plan.Others, false, a.before); err != nil && !o.Force {
 		return nil, err
 	}
 	return a, ctx.Err()
@@ -121,11 +120,11 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	if !info.Mode().IsRegular() {
 		return nil, 0, &datadir.Error{Path: a.o.Path, Err: fs.ErrInvalid, Why: "is not a regular file", Way: "name a file made by rootctl snapshot save"}
 	}
-	in, err := snapshot.Open(&counted{ctx: ctx, r: file, total: info.Size(), note: a.o.Progress})
+	in, err := snapshot.Open(&progressReader{ctx: ctx, r: file, total: info.Size(), note: a.o.Progress})
 	if err != nil {
-		return nil, 0, named(a.o.Path, err)
+		return nil, 0, withPath(a.o.Path, err)
 	}
-	if a.fsm, err = newFSM(); err != nil {
+	if a.fsm, err = fsm.New(fsm.Options{}); err != nil {
 		return nil, 0, err
 	}
 	state := in.State()
@@ -133,15 +132,15 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 		if _, rerr := state.Read(make([]byte, 1)); rerr != nil && !errors.Is(rerr, io.EOF) {
 			err = rerr // the archive has the more precise error
 		}
-		return nil, 0, named(a.o.Path, in.StateError(err))
+		return nil, 0, withPath(a.o.Path, in.StateError(err))
 	}
 	took := time.Since(began)
 	meta := in.Meta()
 	if got := a.fsm.Hash().String(); got != meta.StateHash {
-		return nil, 0, named(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, its metadata say %.12s", snapshot.ErrDamaged, got, meta.StateHash))
+		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, its metadata say %.12s", snapshot.ErrDamaged, got, meta.StateHash))
 	}
 	if !a.fsm.View().State().Cluster.Bootstrapped() {
-		return nil, 0, named(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
+		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
 	}
 	if !meta.Secrets.Any() {
 		return meta, took, nil
@@ -152,7 +151,7 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	}
 	s, err := in.OpenSecrets(key)
 	if err != nil {
-		return nil, 0, named(a.o.Path, err)
+		return nil, 0, withPath(a.o.Path, err)
 	}
 	a.secrets = *s
 	return meta, took, nil
@@ -161,15 +160,9 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 // checkSecrets replaces secrets in the archive with those given in files, and refuses missing ones and those of another root.
 func (a *Archive) checkSecrets(st *fsm.State) error {
 	s, given := &a.secrets, &a.o.Secrets
-	if given.Identity != nil {
-		s.Identity = given.Identity
-	}
-	if given.Authority != nil {
-		s.Authority = given.Authority
-	}
-	if given.PlanetKey != nil {
-		s.PlanetKey = given.PlanetKey
-	}
+	s.Identity = cmp.Or(given.Identity, s.Identity)
+	s.Authority = cmp.Or(given.Authority, s.Authority)
+	s.PlanetKey = cmp.Or(given.PlanetKey, s.PlanetKey)
 	missing := func(what, flag string) error {
 		return &datadir.Error{Path: a.o.Path, Err: snapshot.ErrNoSecret, Why: "does not contain " + what, Way: "name the file that does: " + flag}
 	}
@@ -228,7 +221,7 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	}
 	if err := replica.Seed(replica.SeedOptions{
 		Dir: j.RaftDir(), ID: fmt.Sprint(a.self.id), Address: a.self.address, FSM: a.fsm, Term: a.plan.Archive.Term + 1, Last: a.plan.Archive.Index,
-		Now: now.UnixMilli(), Logger: a.o.Logger, Commands: commands,
+		Now: now.UnixMilli(), Commands: commands,
 	}); err != nil {
 		return nil, err
 	}
@@ -244,8 +237,8 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	return a.plan, d.Close()
 }
 
-// named adds the file name to an error, and keeps its hint.
-func named(path string, err error) error {
+// withPath adds the file name to an error, and keeps its hint.
+func withPath(path string, err error) error {
 	e := &datadir.Error{Path: path, Err: err, Why: err.Error()}
 	if h, ok := errors.AsType[interface {
 		error
@@ -256,15 +249,15 @@ func named(path string, err error) error {
 	return e
 }
 
-// counted reads until ctx ends, and reports the progress.
-type counted struct {
+// progressReader reads until ctx ends, and reports the progress.
+type progressReader struct {
 	ctx         context.Context
 	r           io.Reader
 	read, total int64
 	note        func(read, total int64)
 }
 
-func (c *counted) Read(b []byte) (int, error) {
+func (c *progressReader) Read(b []byte) (int, error) {
 	if err := c.ctx.Err(); err != nil {
 		return 0, err
 	}
@@ -276,15 +269,15 @@ func (c *counted) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// ReadAuthority reads a ca.key file.
-func ReadAuthority(path string) (*pki.Authority, error) {
+// readAuthority reads a ca.key file.
+func readAuthority(path string) (*pki.Authority, error) {
 	b, err := datadir.ReadSecret(path)
 	if err != nil {
 		return nil, err
 	}
 	a, err := pki.ParseAuthority(b)
 	if err != nil {
-		return nil, named(path, err)
+		return nil, withPath(path, err)
 	}
 	return a, nil
 }
@@ -297,7 +290,7 @@ func ReadSecrets(identity, authority, planetKey string) (s snapshot.Secrets, err
 		}
 	}
 	if authority != "" {
-		if s.Authority, err = ReadAuthority(authority); err != nil {
+		if s.Authority, err = readAuthority(authority); err != nil {
 			return s, err
 		}
 	}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
@@ -36,16 +38,10 @@ type Other struct {
 // others lists the members of a state except self, and connects to each to see whether it runs.
 func others(ctx context.Context, st *fsm.State, self uint16, ca pki.Fingerprint) []Other {
 	var all []Other
-	for i := range st.Members {
-		m := &st.Members[i]
-		if uint16(m.ID) == self {
-			continue
+	for _, m := range st.Members {
+		if uint16(m.ID) != self {
+			all = append(all, Other{ID: uint16(m.ID), Name: m.Name, Address: m.Address, Voter: isVoter(st, m.ID)})
 		}
-		o := Other{ID: uint16(m.ID), Name: m.Name, Address: m.Address}
-		for _, s := range st.Voters.Servers {
-			o.Voter = o.Voter || s.Voter && s.ID == fmt.Sprint(o.ID)
-		}
-		all = append(all, o)
 	}
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
@@ -70,8 +66,12 @@ func others(ctx context.Context, st *fsm.State, self uint16, ca pki.Fingerprint)
 	return all
 }
 
-// live refuses to replace a cluster that has a quorum, or would have one with self.
-func live(all []Other, self bool, epoch pki.Epoch) error {
+func isVoter(st *fsm.State, id table.MemberID) bool {
+	return slices.ContainsFunc(st.Voters.Servers, func(s fsm.Server) bool { return s.Voter && fsm.ServerMember(s.ID) == id })
+}
+
+// refuseRunning refuses to replace a cluster that has a quorum, or would have one with self.
+func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
 	voters, alive := 0, 0
 	var names []string
 	for _, o := range all {
@@ -99,11 +99,11 @@ func live(all []Other, self bool, epoch pki.Epoch) error {
 	if alive == 0 || have < voters/2+1 {
 		return nil
 	}
-	way := "to restore peers and settings into it, use rootctl snapshot restore; --force replaces the cluster anyway"
+	hint := "to restore peers and settings into it, use rootctl snapshot restore; --force replaces the cluster anyway"
 	if self {
-		way = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
+		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
 	}
-	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running: %v answer, and %d of %d voters are a quorum", names, voters/2+1, voters), Way: way}
+	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running: %v answer, and %d of %d voters are a quorum", names, voters/2+1, voters), Way: hint}
 }
 
 // contacts returns the addresses at which members of the old epoch may start again.
@@ -128,7 +128,7 @@ type member struct {
 func (m *member) epoch(e pki.Epoch, key fsm.KeyHash) *fsm.NewEpoch {
 	b := build.Current()
 	return &fsm.NewEpoch{
-		Epoch: e, ID: memberID(m.id), Name: m.name, Address: m.address, Endpoints: m.endpoints, KeyHash: key, Version: b.Version, Feature: uint16(b.FeatureLevel),
+		Epoch: e, ID: table.MemberID(m.id), Name: m.name, Address: m.address, Endpoints: m.endpoints, KeyHash: key, Version: b.Version, Feature: uint16(b.FeatureLevel),
 	}
 }
 

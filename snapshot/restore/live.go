@@ -51,9 +51,9 @@ const (
 type progress = string
 
 const (
-	missing   progress = "no"    // the last entry is not applied yet
-	uncompact progress = "long"  // it is applied, and the log still holds the archive
-	compact   progress = "alone" // it is applied, and the log was compacted
+	notApplied progress = "no"    // the last entry is not applied yet
+	applied    progress = "long"  // it is applied, and the log still holds the archive
+	compacted  progress = "alone" // it is applied, and the log was compacted
 )
 
 // NewLive returns a Live. It must be called before [cluster.Cluster.Run].
@@ -95,8 +95,7 @@ func (l *Live) Restore(ctx context.Context, archive io.Reader, o admin.RestoreOp
 	if err != nil {
 		return nil, refusal(err)
 	}
-	r := newUpload(l.cluster)
-	r.readmit = o.Readmit
+	r := newUpload(l.cluster, o.Readmit)
 	before := l.cluster.View().State().Peers
 	index, err := r.send(ctx, a)
 	if err != nil {
@@ -123,10 +122,9 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, refusal(err)
 	}
-	r := newUpload(l.cluster)
-	r.readmit = o.Readmit
+	r := newUpload(l.cluster, o.Readmit)
 	var archived *fsm.State
-	if err := a.Peers(func(st *fsm.State) error { archived = st; return r.own(st) }, nil); err != nil {
+	if err := a.Peers(func(st *fsm.State) error { archived = st; return r.checkCluster(st) }, nil); err != nil {
 		return nil, refusal(err)
 	}
 	nets, err := chosen(archived.Networks, o.Networks)
@@ -149,6 +147,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	return done, nil
 }
 
+// chosen returns the networks in a list of IDs with commas, or all if it is empty.
 func chosen(all *network.Set, list string) (*network.Set, error) {
 	wanted := map[vl2.NetworkID]bool{}
 	for text := range strings.SplitSeq(list, ",") {
@@ -156,7 +155,7 @@ func chosen(all *network.Set, list string) (*network.Set, error) {
 			continue
 		}
 		id, err := vl2.ParseNetworkID(text)
-		if err == nil && !has(all, id) {
+		if _, ok := all.Network(id); err == nil && !ok {
 			err = fmt.Errorf("the archive has no network %s", id)
 		}
 		if err != nil {
@@ -165,11 +164,6 @@ func chosen(all *network.Set, list string) (*network.Set, error) {
 		wanted[id] = true
 	}
 	return all.Only(func(id vl2.NetworkID) bool { return len(wanted) == 0 || wanted[id] }), nil
-}
-
-func has(s *network.Set, id vl2.NetworkID) bool {
-	_, ok := s.Network(id)
-	return ok
 }
 
 // mayBegin refuses while another operation is under way or a voter is down.
@@ -219,12 +213,12 @@ func (l *Live) waitVoters(ctx context.Context, index uint64) (have, lack []strin
 				continue
 			}
 			is := l.progressOf(ctx, v.ID, index)
-			if is == missing {
+			if is == notApplied {
 				lack = append(lack, st.ServerName(v.ID))
 			} else {
 				have = append(have, st.ServerName(v.ID))
 			}
-			waits = waits || is != compact && isUp(st, v.ID)
+			waits = waits || is != compacted && isUp(st, v.ID)
 		}
 		if !waits || !wait.For(ctx, 200*time.Millisecond) {
 			return have, lack
@@ -239,7 +233,7 @@ func (l *Live) progressOf(ctx context.Context, server string, index uint64) prog
 	}
 	is, err := callRestored.Ask(ctx, l.cluster.Calls, id, strconv.FormatUint(index, 10))
 	if err != nil {
-		return missing
+		return notApplied
 	}
 	return is
 }
@@ -247,11 +241,11 @@ func (l *Live) progressOf(ctx context.Context, server string, index uint64) prog
 func (l *Live) progress(index uint64) progress {
 	switch {
 	case l.cluster.View().State().Index < index:
-		return missing
+		return notApplied
 	case l.cluster.Replica.HoldsRestore():
-		return uncompact
+		return applied
 	}
-	return compact
+	return compacted
 }
 
 // upload writes an archive into the log.
@@ -265,8 +259,8 @@ type upload struct {
 	networks *admin.NetworksRestoration // what the restore changes; nil: the archive has no networks
 }
 
-func newUpload(c *cluster.Cluster) *upload {
-	u := &upload{cluster: c}
+func newUpload(c *cluster.Cluster, readmit bool) *upload {
+	u := &upload{cluster: c, readmit: readmit}
 	_, _ = rand.Read(u.id[:]) // never fails
 	return u
 }
@@ -404,7 +398,7 @@ func keepDenied(archived, now []fsm.AccessRule) []fsm.AccessRule {
 	return slices.CompactFunc(all, func(a, b fsm.AccessRule) bool { return a.Address == b.Address }) // the first one stays
 }
 
-func (u *upload) own(st *fsm.State) error {
+func (u *upload) checkCluster(st *fsm.State) error {
 	own := u.cluster.View().State()
 	if st.Cluster.ID != own.Cluster.ID || st.Cluster.Root != own.Cluster.Root {
 		return admin.Refuse(whatRestore, fmt.Sprintf("the archive belongs to cluster %s (%s), root %v; this is cluster %s, root %v",
@@ -416,7 +410,7 @@ func (u *upload) own(st *fsm.State) error {
 
 // begin refuses an archive of another cluster, and proposes the first step.
 func (u *upload) begin(ctx context.Context, st *fsm.State, peers uint64) error {
-	if err := u.own(st); err != nil {
+	if err := u.checkCluster(st); err != nil {
 		return err
 	}
 	c := u.step(fsm.RestoreBegin)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -15,14 +14,11 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-func memberID(id uint16) table.MemberID { return table.MemberID(id) }
-
 // MemberOptions configure [FromMember]. Dir and Now are required.
 type MemberOptions struct {
-	Dir    string // data directory of a stopped member
-	Force  bool   // even if the other members have a quorum
-	Now    func() time.Time
-	Logger *slog.Logger // nil: none
+	Dir   string // data directory of a stopped member
+	Force bool   // even if the other members have a quorum
+	Now   func() time.Time
 }
 
 // Recovery describes a cluster that continues from one member: planned by [MemberOptions.Plan], or done by [FromMember].
@@ -52,11 +48,7 @@ func (o MemberOptions) Plan(ctx context.Context) (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := newFSM()
-	if err != nil {
-		return nil, err
-	}
-	w, err := o.look(ctx, d, f)
+	w, err := o.examine(ctx, d)
 	if err != nil {
 		return nil, err
 	}
@@ -76,19 +68,25 @@ func FromMember(ctx context.Context, o MemberOptions) (*Recovery, error) {
 // work is a planned recovery.
 type work struct {
 	plan   *Recovery
+	fsm    *fsm.FSM
 	self   member
 	survey *replica.Survey
 	before pki.Epoch
 }
 
-func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*work, error) {
-	refuse := func(why, way string) (*work, error) {
-		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Way: way}
+// examine reads the log, and refuses a recovery that cannot work or is not necessary.
+func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, error) {
+	refuse := func(why, hint string) (*work, error) {
+		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Way: hint}
 	}
 	if d.Authority == nil {
 		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old members that theirs is over")
 	}
-	s, err := replica.Examine(replica.Options{Dir: d.RaftDir(), FSM: f, Logger: o.Logger})
+	f, err := fsm.New(fsm.Options{})
+	if err != nil {
+		return nil, err
+	}
+	s, err := replica.Examine(replica.Options{Dir: d.RaftDir(), FSM: f})
 	if errors.Is(err, replica.ErrInUse) {
 		return refuse("is in use by a running rootd", "stop rootd, then run this command again")
 	}
@@ -96,7 +94,7 @@ func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*w
 		return nil, err
 	}
 	st := f.View().State()
-	m, ok := st.Member(memberID(uint16(d.Meta.Member)))
+	m, ok := st.Member(table.MemberID(d.Meta.Member))
 	switch {
 	case st.Halted != "":
 		return refuse("has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
@@ -107,7 +105,7 @@ func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*w
 	case len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
 		return refuse("is already the only member of its cluster", "start rootd: there is nothing to recover")
 	}
-	w := &work{before: st.Cluster.Epoch, survey: s, self: member{id: uint16(m.ID), name: m.Name, address: m.Address, endpoints: m.Endpoints}}
+	w := &work{fsm: f, before: st.Cluster.Epoch, survey: s, self: member{id: uint16(m.ID), name: m.Name, address: m.Address, endpoints: m.Endpoints}}
 	w.plan = &Recovery{
 		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(), Name: m.Name, Member: uint16(m.ID),
 		Epoch: w.before.String(), Committed: s.Committed, Last: s.Last, Time: time.UnixMilli(st.Time).UTC(), Peers: st.Peers, Contents: st.Contents().String(),
@@ -119,26 +117,18 @@ func (o MemberOptions) look(ctx context.Context, d *datadir.Dir, f *fsm.FSM) (*w
 	}
 	w.plan.Planet = planetOf(st, nil, next)
 	w.plan.Planet.Signed = next != nil && next.Changed() && d.SigningKey != nil
-	votes := false
-	for _, x := range s.Servers {
-		votes = votes || x.Voter && x.ID == fmt.Sprint(m.ID)
-	}
-	if err := live(w.plan.Others, votes, w.before); err != nil && !o.Force {
+	if err := refuseRunning(w.plan.Others, isVoter(st, m.ID), w.before); err != nil && !o.Force {
 		return w, err
 	}
 	return w, ctx.Err()
 }
 
 func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, error) {
-	f, err := newFSM()
+	w, err := o.examine(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	w, err := o.look(ctx, d, f)
-	if err != nil {
-		return nil, err
-	}
-	now, st := o.Now(), f.View().State()
+	now, st := o.Now(), w.fsm.View().State()
 	next := w.before.Next(now)
 	self := d.Keys.Credential.Self()
 	_, chain, err := w.self.sign(d.Authority, next, d.Keys.Credential.Key(), now)
@@ -158,8 +148,8 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	if err := replica.Seed(replica.SeedOptions{
-		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: f, Term: w.survey.Term + 1, Last: w.survey.Last,
-		Now: now.UnixMilli(), Logger: o.Logger, Commands: commands,
+		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: w.fsm, Term: w.survey.Term + 1, Last: w.survey.Last,
+		Now: now.UnixMilli(), Commands: commands,
 	}); err != nil {
 		d.DropRaftDir()
 		return nil, err
@@ -171,5 +161,3 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 	p.Next, p.Done = next.String(), true
 	return p, nil
 }
-
-func newFSM() (*fsm.FSM, error) { return fsm.New(fsm.Options{}) }
