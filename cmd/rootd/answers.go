@@ -54,6 +54,8 @@ var _ interface {
 	admin.Networks
 	admin.Controllers
 	admin.Links
+	admin.PeerPager
+	admin.PeerMapper
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
@@ -107,7 +109,7 @@ func (m *member) ready() (ready bool, problems []string) {
 		problems = append(problems, "the planet's signing key is missing")
 	}
 	if m.spare != nil { // nil in tests, where members share a machine
-		problems = slices.Concat(problems, missingAddresses(m.cfg.Listen), m.unreached())
+		problems = slices.Concat(problems, missingAddresses(m.cfg.Listen), m.reachProblems())
 	}
 	return c.Epoch() != 0 && !c.Fenced() && state.Halted == "", problems
 }
@@ -205,12 +207,7 @@ func (a answers) Peers(ctx context.Context, f admin.PeerFilter, yield func(*admi
 }
 
 func attachedTo(p *admin.Peer, member string) bool {
-	for _, at := range p.Paths {
-		if at.Attached && at.Member == member {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(p.Paths, func(at admin.Path) bool { return at.Attached && at.Member == member })
 }
 
 // peer combines the record of a peer in the log with its session at this member.
@@ -252,15 +249,7 @@ func (a answers) peer(state *fsm.State, r *table.Record) *admin.Peer {
 		}
 	}
 	// Clients before 1.10.3 send HELLOs to all members, so being heard here does not mean that the peer is attached here.
-	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int {
-		switch {
-		case a.Attached == b.Attached:
-			return 0
-		case a.Attached:
-			return -1
-		}
-		return 1
-	})
+	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int { return cmp.Compare(yes(b.Attached), yes(a.Attached)) })
 	p.OnPlanet = state.Planet != nil && p.Planet == state.Planet.World.Timestamp
 	return p
 }
@@ -288,11 +277,6 @@ func parseSoftwareVersion(text string) packetpath.Version {
 	}
 	return v
 }
-
-var (
-	_ admin.PeerPager  = answers{}
-	_ admin.PeerMapper = answers{}
-)
 
 // PeerPage implements [admin.PeerPager]. It describes only the peers that it returns, however many there are.
 func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerPage, error) {
@@ -350,22 +334,20 @@ func (a answers) PeerPlaces(ctx context.Context) (*admin.PeerPlaces, error) {
 		member   table.MemberID
 	}
 	state, counts, out := a.View().State(), map[square]int{}, &admin.PeerPlaces{Places: []admin.PeerPlace{}}
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, 10_000, func(r *table.Record) {
-			id, ok := state.Attached(r, false)
-			if !ok {
-				id, ok = state.Attached(r, true)
-			}
-			switch at := geo.Unit(r.Position); {
-			case !ok:
-			case !at.Known():
-				out.Unknown++
-			default:
-				p := at.Point()
-				counts[square{int(math.Floor(p.Lat / admin.PlaceSize)), int(math.Floor(p.Lon / admin.PlaceSize)), id}]++
-			}
-		})
-	}
+	cluster.EachPeer(ctx, state, func(r *table.Record) {
+		id, ok := state.Attached(r, false)
+		if !ok {
+			id, ok = state.Attached(r, true)
+		}
+		switch at := geo.Unit(r.Position); {
+		case !ok:
+		case !at.Known():
+			out.Unknown++
+		default:
+			p := at.Point()
+			counts[square{int(math.Floor(p.Lat / admin.PlaceSize)), int(math.Floor(p.Lon / admin.PlaceSize)), id}]++
+		}
+	})
 	middle := func(n int) float64 { return (float64(n) + 0.5) * admin.PlaceSize }
 	for s, n := range counts {
 		out.Places = append(out.Places, admin.PeerPlace{Latitude: middle(s.lat), Longitude: middle(s.lon), Member: state.MemberName(s.member), Peers: n})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -192,26 +193,17 @@ func DefaultConfig() Config {
 
 // AdminSocket returns the path of the admin socket.
 func (c *Config) AdminSocket() string {
-	if c.Admin.Socket != "" {
-		return c.Admin.Socket
-	}
-	return filepath.Join(c.DataDir, "admin.sock")
+	return cmp.Or(c.Admin.Socket, filepath.Join(c.DataDir, "admin.sock"))
 }
 
 // Workers returns the number of sockets for each listen address.
 func (c *Config) Workers() int {
-	if c.UDP.Workers > 0 {
-		return c.UDP.Workers
-	}
-	return runtime.GOMAXPROCS(0)
+	return cmp.Or(c.UDP.Workers, runtime.GOMAXPROCS(0))
 }
 
 // ValidationWorkers returns the number of goroutines that check identities.
 func (c *Config) ValidationWorkers() int {
-	if c.Limits.ValidationWorkers > 0 {
-		return c.Limits.ValidationWorkers
-	}
-	return max(1, runtime.GOMAXPROCS(0)/2)
+	return cmp.Or(c.Limits.ValidationWorkers, max(1, runtime.GOMAXPROCS(0)/2))
 }
 
 // allSettings returns the settings of [Config] in the order of the documentation.
@@ -303,8 +295,7 @@ func missingValue(flags *flag.FlagSet, args []string) error {
 // writeUsage writes the text of rootd -help.
 func writeUsage(w io.Writer) {
 	c := DefaultConfig()
-	var b strings.Builder
-	b.WriteString(`rootd is a ZeroTier root server.
+	fmt.Fprint(w, `rootd is a ZeroTier root server.
 
 Usage: rootd [-config FILE] [flags]
 
@@ -322,13 +313,12 @@ Settings (with their key in the file):
 `)
 	for _, s := range allSettings() {
 		p := s.Value(&c)
-		fmt.Fprintf(&b, "  -%s %s\n\t%s\n\t[%s", s.Flag(), settings.Kind(p), s.Help, s.Key)
+		fmt.Fprintf(w, "  -%s %s\n\t%s\n\t[%s", s.Flag(), settings.Kind(p), s.Help, s.Key)
 		if v := settings.Text(p); v != "" {
-			fmt.Fprintf(&b, ", default %s", v)
+			fmt.Fprintf(w, ", default %s", v)
 		}
-		b.WriteString("]\n")
+		fmt.Fprintln(w, "]")
 	}
-	_, _ = io.WriteString(w, b.String()) // the terminal may be closed
 }
 
 // maxSocketPath is the longest path of a unix socket on Linux, in bytes.
@@ -342,8 +332,8 @@ func (c *Config) rules(complain func(key, what string)) {
 	if c.Name != "" && !join.ValidName(c.Name) {
 		complain("name", fmt.Sprintf("%q is not a member name: use up to 63 letters, digits, dots and dashes, beginning with a letter or digit", c.Name))
 	}
-	complain("listen", listenList(c.Listen))
-	complain("endpoints", endpointList(c.Endpoints))
+	complain("listen", checkListen(c.Listen))
+	complain("endpoints", checkEndpoints(c.Endpoints))
 	if c.Position != "" {
 		if _, err := geo.ParsePoint(c.Position); err != nil {
 			complain("position", err.Error())
@@ -354,7 +344,7 @@ func (c *Config) rules(complain func(key, what string)) {
 			complain("cluster.address", err.Error())
 		}
 	}
-	for _, a := range splitPeers(c.Cluster.Peers) {
+	for _, a := range splitList(c.Cluster.Peers) {
 		if err := join.CheckAddress(a); err != nil {
 			complain("cluster.peers", err.Error())
 		}
@@ -383,12 +373,12 @@ func (c *Config) MemberName() string {
 	return "m1"
 }
 
-// splitPeers returns the addresses in a list with commas, spaces or both.
-func splitPeers(list string) []string {
+// splitList splits a list at commas and spaces.
+func splitList(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-func listenList(list []netip.AddrPort) string {
+func checkListen(list []netip.AddrPort) string {
 	if len(list) == 0 {
 		return `needs at least one address, such as "0.0.0.0:9993"`
 	}
@@ -403,7 +393,7 @@ func listenList(list []netip.AddrPort) string {
 	return ""
 }
 
-func endpointList(list []netip.AddrPort) string {
+func checkEndpoints(list []netip.AddrPort) string {
 	if len(list) > vl1.MaxEndpoints {
 		return fmt.Sprintf("%d endpoints: a planet holds at most %d per root, keep the best", len(list), vl1.MaxEndpoints)
 	}
@@ -435,8 +425,8 @@ func (c *Config) risks() (ws []string) {
 			ws = append(ws, fmt.Sprintf("the API for front ends listens on %s, and its token is sent without encryption: keep it in a network that you trust", a))
 		}
 	}
-	if w := c.Backup.warning(); w != "" {
-		ws = append(ws, w)
+	if c.Backup.Store != "" && c.Backup.Recipients == "" {
+		ws = append(ws, "backups hold no secrets: the root's identity and the planet's signing key are not in them. Name who may open them in backup.recipients")
 	}
 	return ws
 }
@@ -455,7 +445,7 @@ func (c *BackupConfig) options(dataDir string) (o agent.ServerOptions, err error
 		return o, err
 	}
 	if c.Recipients != "" {
-		if o.Seal, err = snapshot.SealTo(c.recipients()...); err != nil {
+		if o.Seal, err = snapshot.SealTo(splitList(c.Recipients)...); err != nil {
 			return o, err
 		}
 	}
@@ -473,18 +463,13 @@ func (c *BackupConfig) open(scratch string) (agent.Store, error) {
 	return agent.Open(c.Store, o)
 }
 
-// recipients splits the list of recipients.
-func (c *BackupConfig) recipients() []string {
-	return strings.FieldsFunc(c.Recipients, func(r rune) bool { return r == ',' || r == ' ' })
-}
-
 // check returns what is wrong with the section as a whole.
 func (c *BackupConfig) check() (key, what string) {
 	if c.Store == "" {
 		return "", ""
 	}
 	if c.Recipients != "" {
-		if _, err := snapshot.SealTo(c.recipients()...); err != nil {
+		if _, err := snapshot.SealTo(splitList(c.Recipients)...); err != nil {
 			return "backup.recipients", err.Error()
 		}
 	}
@@ -505,12 +490,4 @@ func (c *BackupConfig) check() (key, what string) {
 		}
 	}
 	return "", ""
-}
-
-// warning returns what is allowed but probably unintended, or "".
-func (c *BackupConfig) warning() string {
-	if c.Store != "" && c.Recipients == "" {
-		return "backups hold no secrets: the root's identity and the planet's signing key are not in them. Name who may open them in backup.recipients"
-	}
-	return ""
 }

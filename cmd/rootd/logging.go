@@ -18,7 +18,7 @@ func newLogger(c LogConfig, w io.Writer) *slog.Logger {
 
 const (
 	outputLines = 4096        // lines that may wait for a slow reader
-	lastWords   = time.Second // how long rootd waits for the reader at exit
+	flushWithin = time.Second // how long rootd waits for the reader at exit
 )
 
 // output writes to standard error without ever waiting for it. Standard error is often a pipe: when its reader stalls or
@@ -55,16 +55,11 @@ func (o *output) run() {
 		select {
 		case line := <-o.lines:
 			o.pass(line)
-			continue
 		case <-o.stop:
-		}
-		for {
-			select {
-			case line := <-o.lines:
-				o.pass(line)
-			default:
-				return
+			for len(o.lines) > 0 {
+				o.pass(<-o.lines)
 			}
+			return
 		}
 	}
 }
@@ -81,6 +76,6 @@ func (o *output) close() {
 	close(o.stop)
 	select {
 	case <-o.done:
-	case <-time.After(lastWords):
+	case <-time.After(flushWithin):
 	}
 }

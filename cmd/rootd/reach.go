@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
@@ -28,9 +30,7 @@ func (c *Config) reach(d *datadir.Dir) (r reach) {
 	if d == nil {
 		return r
 	}
-	if r.address == "" {
-		r.address = d.Meta.Address
-	}
+	r.address = cmp.Or(r.address, d.Meta.Address)
 	switch {
 	case len(r.endpoints) > 0:
 	case d.Meta.Joined:
@@ -52,22 +52,23 @@ func (c *Config) further(endpoints []netip.AddrPort) (all []netip.AddrPort) {
 		return nil
 	}
 	for _, e := range endpoints {
-		any := netip.AddrPortFrom(netip.IPv6Unspecified(), e.Port())
-		if e.Addr().Is4() {
-			any = netip.AddrPortFrom(netip.IPv4Unspecified(), e.Port())
-		}
-		if !slices.Contains(usual, any) && !slices.Contains(all, any) {
-			all = append(all, any)
+		if at := wildcard(e.Addr().Is4(), e.Port()); !slices.Contains(usual, at) && !slices.Contains(all, at) {
+			all = append(all, at)
 		}
 	}
 	return all
 }
 
-// unreached returns the problems of a running member. A member in a test shares its machine with others and has none.
-func (m *member) unreached() []string {
-	if m.spare == nil {
-		return nil
+// wildcard returns the listen address for all addresses of a family.
+func wildcard(v4 bool, port uint16) netip.AddrPort {
+	if v4 {
+		return netip.AddrPortFrom(netip.IPv4Unspecified(), port)
 	}
+	return netip.AddrPortFrom(netip.IPv6Unspecified(), port)
+}
+
+// reachProblems returns why others cannot reach this running member.
+func (m *member) reachProblems() []string {
 	r := m.cfg.reach(m.dir)
 	r.endpoints, r.listen = m.cluster.Endpoints(), slices.Concat(m.cfg.Listen, m.further)
 	return r.problems()
@@ -88,10 +89,7 @@ func (r reach) problems() (all []string) {
 		return all
 	}
 	v4 := r.cluster.Addr().Is4()
-	other := netip.AddrPortFrom(netip.IPv4Unspecified(), r.cluster.Port())
-	if v4 {
-		other = netip.AddrPortFrom(netip.IPv6Unspecified(), r.cluster.Port())
-	}
+	other := wildcard(!v4, r.cluster.Port())
 	fix := fmt.Sprintf("cluster.listen = %q serves %s only; set cluster.listen = %q", r.cluster, "IP"+family(r.cluster), other)
 	if at, err := netip.ParseAddrPort(r.address); err == nil {
 		if at.Addr().Is4() != v4 {
@@ -110,13 +108,9 @@ func (r reach) unserved(e netip.AddrPort) string {
 	serves := func(l netip.AddrPort) bool {
 		return isFamily(l) && (l.Addr().IsUnspecified() || l.Addr() == e.Addr()) && (l.Port() == e.Port() || l.Port() == 0)
 	}
-	any := netip.AddrPortFrom(netip.IPv6Unspecified(), e.Port())
-	if e.Addr().Is4() {
-		any = netip.AddrPortFrom(netip.IPv4Unspecified(), e.Port())
-	}
 	switch {
 	case !slices.ContainsFunc(r.listen, isFamily):
-		return fmt.Sprintf("rootd listens on %s, which does not serve %s; add %q to listen", addresses(r.listen), "IP"+family(e), any)
+		return fmt.Sprintf("rootd listens on %s, which does not serve %s; add %q to listen", addresses(r.listen), "IP"+family(e), wildcard(e.Addr().Is4(), e.Port()))
 	case slices.Contains(r.machine, e.Addr()) && !slices.ContainsFunc(r.listen, serves):
 		return fmt.Sprintf("rootd listens on %s; add %q to listen", addresses(r.listen), e)
 	}
@@ -129,11 +123,7 @@ func (r reach) has(v4 bool) bool {
 }
 
 func addresses(list []netip.AddrPort) string {
-	texts := make([]string, len(list))
-	for i, a := range list {
-		texts[i] = a.String()
-	}
-	return strings.Join(texts, " and ")
+	return strings.Join(settings.Texts(list), " and ")
 }
 
 // served returns the listen addresses that this kernel can serve. A kernel without IPv6 serves those of IPv4 alone, and the warning

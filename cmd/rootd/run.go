@@ -10,12 +10,14 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -105,7 +107,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	}
 	if m.cluster, err = cluster.Open(ctx, cluster.Options{
 		Dir: m.dir, Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
-		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitPeers(cfg.Cluster.Peers), Endpoints: cfg.Endpoints, Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
+		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers), Endpoints: cfg.Endpoints, Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
 		Places: cluster.LocatorOptions{Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database},
 	}); err != nil {
 		return err
@@ -134,9 +136,6 @@ func (m *member) listen(ctx context.Context) (err error) {
 	if m.sockets, err = m.listenUDP(listen); err != nil {
 		return inUse(err, "stop what uses the port (another rootd, zerotier-one), or choose another one with -listen")
 	}
-	if m.spare != nil {
-		m.spare.readers(m.sockets.Readers())
-	}
 	if cfg.HTTP.Listen.IsValid() {
 		if m.http, err = m.platform.ListenTCP(ctx, cfg.HTTP.Listen.String()); err != nil {
 			return inUse(err, "choose another address with -http-listen, or \"off\"")
@@ -152,10 +151,14 @@ func (m *member) listen(ctx context.Context) (err error) {
 
 func (m *member) listenUDP(addrs []netip.AddrPort) (*packetpath.Sockets, error) {
 	c := &m.cfg.UDP
-	return packetpath.Listen(addrs, m.cfg.Workers(), m.platform.ListenUDP, udp.Options{
+	s, err := packetpath.Listen(addrs, m.cfg.Workers(), m.platform.ListenUDP, udp.Options{
 		RecvBuffer: int(c.ReceiveBuffer), SendBuffer: int(c.SendBuffer),
 		Coalesce: c.Offload, Alone: !c.Offload, Blocking: m.spare != nil, BatchWait: c.BatchWait,
 	})
+	if err == nil && m.spare != nil {
+		m.spare.readers(s.Readers())
+	}
+	return s, err
 }
 
 // listenFurther opens the further ports that the endpoints of this member have. rootd serves clients without those that are in use.
@@ -166,9 +169,6 @@ func (m *member) listenFurther() {
 		if err != nil {
 			m.log.Warn("a further UDP port for clients is missing: stop what uses it, or remove it from endpoints", "error", err)
 			continue
-		}
-		if m.spare != nil {
-			m.spare.readers(s.Readers())
 		}
 		m.sockets.Add(s)
 		m.further = append(m.further, addr)
@@ -208,9 +208,7 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 func welcome(w io.Writer, d *datadir.Dir) {
 	var endpoints []string
 	for _, r := range d.Planet.Roots {
-		for _, e := range r.Endpoints {
-			endpoints = append(endpoints, e.String())
-		}
+		endpoints = append(endpoints, settings.Texts(r.Endpoints)...)
 	}
 	fmt.Fprintf(w, `rootd made a new root in %[1]s:
   root       %[2]v at %[3]s
@@ -287,12 +285,13 @@ func (m *member) wire() error {
 // then.
 func (m *member) serve(ctx context.Context) error {
 	g, serving := errgroup.WithContext(ctx)
+	var optional sync.WaitGroup // parts whose failure does not stop rootd
 	last := context.WithoutCancel(ctx)
-	greeting, stopGreeting := context.WithCancel(last)
+	packets, stopPackets := context.WithCancel(last)
 	proposing, stopProposing := context.WithCancel(last)
 	logging, stopLogging := context.WithCancel(last)
-	asking, stopAsking := context.WithCancel(last)
-	stop := func() { stopGreeting(); stopProposing(); stopLogging(); stopAsking() }
+	answering, stopAnswering := context.WithCancel(last)
+	stop := func() { stopPackets(); stopProposing(); stopLogging(); stopAnswering() }
 	defer stop()
 
 	registry, err := newRegistry(m)
@@ -303,13 +302,10 @@ func (m *member) serve(ctx context.Context) error {
 	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
 	g.Go(func() error {
 		defer stopProposing()
-		return m.root.Run(greeting)
+		return m.root.Run(packets)
 	})
 	if m.express != nil {
-		g.Go(func() error {
-			m.runExpress(greeting)
-			return nil
-		})
+		optional.Go(func() { m.runExpress(packets) })
 	}
 	g.Go(func() error { return m.reporter.Run(proposing) })
 	g.Go(func() error {
@@ -321,12 +317,12 @@ func (m *member) serve(ctx context.Context) error {
 		return err
 	})
 	g.Go(func() error {
-		defer stopAsking()
+		defer stopAnswering()
 		return m.cluster.RunLog(logging)
 	})
-	g.Go(func() error { return m.cluster.Run(asking, answers) })
-	g.Go(func() error { return m.steering.Run(asking) })
-	g.Go(func() error { return m.forwards.Run(asking) })
+	g.Go(func() error { return m.cluster.Run(answering, answers) })
+	g.Go(func() error { return m.steering.Run(answering) })
+	g.Go(func() error { return m.forwards.Run(answering) })
 	g.Go(func() error { return m.backups.Run(serving) })
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})
@@ -340,30 +336,20 @@ func (m *member) serve(ctx context.Context) error {
 		g.Go(func() error { return m.spare.run(serving) })
 		g.Go(func() error { return watchAddresses(serving, m.cfg.Listen, m.log) })
 	}
-	g.Go(func() error {
-		m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex })
-		return nil
-	})
-	g.Go(func() error { return admin.NewServer(answers, m.log).Run(asking, m.admin) })
+	g.Go(func() error { return admin.NewServer(answers, m.log).Run(answering, m.admin) })
+	optional.Go(func() { m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex }) })
 	answered := make(chan struct{})
-	g.Go(func() error {
+	optional.Go(func() {
 		defer close(answered)
 		m.serveFrontends(serving, frontends)
-		return nil
 	})
-	g.Go(func() error {
-		m.serveConsole(asking, answers)
-		return nil
-	})
-	g.Go(func() error {
-		m.serveLinks(asking)
-		return nil
-	})
+	optional.Go(func() { m.serveConsole(answering, answers) })
+	optional.Go(func() { m.serveLinks(answering) })
 	if m.http != nil {
-		g.Go(func() error { return serveHTTP(asking, m, registry, m.http) })
+		g.Go(func() error { return serveHTTP(answering, m, registry, m.http) })
 	}
 	g.Go(func() error {
-		defer stopGreeting()
+		defer stopPackets()
 		<-serving.Done()
 		m.log.Info("stopping", "reason", context.Cause(serving).Error())
 		err := m.notify.stopping()
@@ -375,13 +361,14 @@ func (m *member) serve(ctx context.Context) error {
 	})
 	warnings := m.cfg.Warnings()
 	if m.spare != nil {
-		warnings = slices.Concat(warnings, m.cfg.machineWarnings(), m.unreached())
+		warnings = slices.Concat(warnings, m.cfg.machineWarnings(), m.reachProblems())
 	}
 	for _, w := range warnings {
 		m.log.Warn("configuration", "reason", w)
 	}
 	m.log.Info("serving", "root", m.dir.Identity.Address.String(), "listen", fmt.Sprint(m.sockets.Addrs()), "version", build.Current().Version)
 	err = g.Wait()
+	optional.Wait()
 	m.log.Info("stopped")
 	return err
 }
@@ -416,26 +403,19 @@ func (m *member) close() error {
 	if m.sockets != nil {
 		_ = m.sockets.Close()
 	}
-	if m.http != nil {
-		_ = m.http.Close()
-	}
-	for _, l := range m.frontends {
-		_ = l.Close()
+	for _, l := range append([]net.Listener{m.http, m.web, m.admin}, m.frontends...) {
+		if l != nil {
+			_ = l.Close()
+		}
 	}
 	if m.tcp != nil {
 		_ = m.tcp.Close()
-	}
-	if m.web != nil {
-		_ = m.web.Close()
 	}
 	if m.links != nil {
 		_ = m.links.listener.Close()
 	}
 	if m.ports != nil {
 		m.ports.Close()
-	}
-	if m.admin != nil {
-		_ = m.admin.Close()
 	}
 	if m.cluster != nil {
 		errs = append(errs, m.cluster.Close())

@@ -39,7 +39,7 @@ import (
 // listenConsole opens the port of the web console. rootd serves clients without it.
 func (m *member) listenConsole(ctx context.Context) {
 	c := &m.cfg.Console
-	o := console.Options{Names: splitPeers(c.Names), Session: c.Session, Member: m.cluster.Name(), ID: m.dir.Meta.Cluster[:8] + "-" + m.cluster.Name()}
+	o := console.Options{Names: splitList(c.Names), Session: c.Session, Member: m.cluster.Name(), ID: m.dir.Meta.Cluster[:8] + "-" + m.cluster.Name()}
 	if c.Listen.IsValid() {
 		var err error
 		if !c.Listen.Addr().IsLoopback() {
@@ -204,7 +204,7 @@ func (m *member) linkAddress() string {
 	if a, ok := m.links.listener.Addr().(*net.TCPAddr); ok { // port 0 stands for any
 		port = uint16(a.Port)
 	}
-	if names := splitPeers(c.Names); c.Certificate != "" && len(names) > 0 {
+	if names := splitList(c.Names); c.Certificate != "" && len(names) > 0 {
 		return net.JoinHostPort(names[0], fmt.Sprint(port))
 	}
 	if e := m.cluster.Endpoints(); host.IsUnspecified() && len(e) > 0 {

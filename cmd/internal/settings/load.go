@@ -45,7 +45,6 @@ type Loader struct {
 	config   any               // a pointer to the struct
 	where    map[string]string // key to "rootd.toml:12" or "-listen"
 	mistakes Mistakes
-	broken   []string // keys with a reported mistake
 }
 
 // NewLoader returns a loader for the struct that config points to.
@@ -55,7 +54,6 @@ func NewLoader(all []*Setting, config any) *Loader {
 
 func (l *Loader) mistake(where, key, what string) {
 	l.mistakes = append(l.mistakes, Mistake{Where: where, Key: key, What: what})
-	l.broken = append(l.broken, key)
 }
 
 // File loads the settings in a file. It returns an error only if the file cannot be read.
@@ -78,20 +76,16 @@ func (l *Loader) File(path string) error {
 func (l *Loader) Parse(path, data string) {
 	var top map[string]toml.Primitive
 	md, err := toml.Decode(data, &top)
-	if err != nil {
-		if pe, ok := errors.AsType[toml.ParseError](err); ok {
-			l.mistake(fmt.Sprintf("%s:%d", path, pe.Position.Line), "", pe.Message)
-			return
-		}
+	if pe, ok := errors.AsType[toml.ParseError](err); ok {
+		l.mistake(fmt.Sprintf("%s:%d", path, pe.Position.Line), "", pe.Message)
+	} else if err != nil {
 		l.mistake(path, "", err.Error())
-		return
+	} else {
+		l.table(path, "", &md, top)
 	}
-	l.table(path, "", &md, top)
 }
 
-// order sorts mistakes by line, then those in flags and defaults.
-func order(a, b Mistake) int { return cmp.Compare(lineOf(a.Where), lineOf(b.Where)) }
-
+// lineOf returns the line of a mistake. Mistakes in flags and defaults come after all lines.
 func lineOf(where string) int {
 	if i := strings.LastIndexByte(where, ':'); i >= 0 {
 		if line, err := strconv.Atoi(where[i+1:]); err == nil {
@@ -163,14 +157,10 @@ func (l *Loader) Flag(s *Setting, text string) {
 // each setting that breaks one; an empty text is ignored.
 func (l *Loader) Check(rules func(complain func(key, what string))) error {
 	complain := func(key, what string) {
-		if what == "" || slices.Contains(l.broken, key) {
-			return
+		reported := slices.ContainsFunc(l.mistakes, func(m Mistake) bool { return m.Key == key })
+		if what != "" && !reported {
+			l.mistake(cmp.Or(l.where[key], "default"), key, what)
 		}
-		where, ok := l.where[key]
-		if !ok {
-			where = "default"
-		}
-		l.mistake(where, key, what)
 	}
 	for _, s := range l.settings {
 		complain(s.Key, outside(s.Value(l.config), s.limits))
@@ -179,7 +169,7 @@ func (l *Loader) Check(rules func(complain func(key, what string))) error {
 	if len(l.mistakes) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(l.mistakes, order)
+	slices.SortStableFunc(l.mistakes, func(a, b Mistake) int { return cmp.Compare(lineOf(a.Where), lineOf(b.Where)) })
 	return l.mistakes
 }
 

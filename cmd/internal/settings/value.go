@@ -109,10 +109,10 @@ func Parse(p any, s string) (err error) {
 		}
 	case *[]netip.AddrPort:
 		*p = nil
+		if s == "" || s == "off" {
+			return nil
+		}
 		for part := range strings.SplitSeq(s, ",") {
-			if s == "" || s == "off" {
-				break
-			}
 			ap, e := input.AddrPort(part, 9993)
 			err = errors.Join(err, e)
 			*p = append(*p, ap)
