@@ -25,7 +25,7 @@ func newIdentity(t testing.TB) *age.X25519Identity {
 	return id
 }
 
-// What was written comes back: the state to the byte, what is said of it, the secrets. Also in the format of the version before.
+// An archive returns exactly the state, metadata and secrets that were written, also in the previous format.
 func TestRoundTrip(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	for peers, level := range map[int]string{0: "1", 1: "2", 35_000: "2", 35_001: "1"} { // the last ones take several chunks
@@ -77,7 +77,7 @@ func pemOf(t testing.TB, s *snapshot.Secrets) []byte {
 	return b
 }
 
-// Without a seal a file holds no secret, and says so.
+// Without a seal a file holds no secret, and its metadata shows that.
 func TestNoSecrets(t *testing.T) {
 	c := newCluster(t, 10)
 	b := c.archive(c.secrets, snapshot.Seal{})
@@ -153,7 +153,7 @@ func TestSeals(t *testing.T) {
 	}
 }
 
-// Secrets of one archive do not open in another, though each is whole by itself.
+// Secrets of one archive do not open in another, although both archives are intact.
 func TestSecretsBelongToTheirArchive(t *testing.T) {
 	c := newCluster(t, 3)
 	id := newIdentity(t)
@@ -224,7 +224,7 @@ func TestSmallReads(t *testing.T) {
 	}
 }
 
-// A disk that is full, or a state that breaks off, at any moment: an error, the right one, and nothing goes on running.
+// A full disk or a failing state, at any moment, gives the right error and leaves no goroutine running.
 func TestWriteFails(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	c := newCluster(t, 35_000)
@@ -275,7 +275,7 @@ func (l *limited) Write(b []byte) (int, error) {
 	return l.w.Write(b)
 }
 
-// The state is frozen: what is applied while the archive is written is not in it.
+// The state is frozen: the archive does not have entries that are applied while it is written.
 func TestWritesWhatWasFrozen(t *testing.T) {
 	c := newCluster(t, 30_000)
 	want := c.Hash()

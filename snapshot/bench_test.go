@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 )
 
-// BenchmarkArchive says how fast an archive is written and verified. ROOTD_PEERS sets how many peers it has.
+// BenchmarkArchive measures how fast an archive is written and verified. ROOTD_PEERS sets how many peers it has.
 func BenchmarkArchive(b *testing.B) {
 	peers := 100_000
 	if s := os.Getenv("ROOTD_PEERS"); s != "" {
@@ -29,7 +29,7 @@ func BenchmarkArchive(b *testing.B) {
 	}
 	defer f.Release()
 	m := c.meta(f)
-	b.Run("state", func(b *testing.B) { // the floor: the stream without an archive around it
+	b.Run("state", func(b *testing.B) { // the baseline: the stream without an archive around it
 		b.SetBytes(f.Size())
 		for b.Loop() {
 			if err := f.Write(io.Discard); err != nil {

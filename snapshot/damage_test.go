@@ -18,7 +18,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 )
 
-// refused complains about an archive that was taken, or refused for no reason of ours.
+// refused fails the test if an archive was accepted, or refused with an unexpected error.
 func refused(b []byte) error {
 	err := check(b)
 	e, ours := errors.AsType[*snapshot.Error](err)
@@ -33,7 +33,7 @@ func refused(b []byte) error {
 	return nil
 }
 
-// Every byte of an archive is guarded: with a bit flipped, another one at each byte, or all eight, it is refused.
+// Every byte of an archive is checked: the archive is refused if one bit or all bits of any byte are flipped.
 func TestEveryFlipIsDetected(t *testing.T) {
 	c := newCluster(t, 3)
 	b, _ := c.sealed()
@@ -52,7 +52,7 @@ func TestEveryFlipIsDetected(t *testing.T) {
 	t.Logf("%d flips in %d bytes", 2*len(b), len(b))
 }
 
-// No beginning of an archive is an archive, nor is one with anything added, or with a byte missing.
+// An archive is refused if it is truncated, has extra bytes, or lacks a byte.
 func TestCutAndLonger(t *testing.T) {
 	c := newCluster(t, 20)
 	b, _ := c.sealed()
@@ -98,7 +98,7 @@ func entries(t testing.TB, archive []byte) (es []entry, h *tar.Header) {
 	}
 }
 
-// join makes an archive of entries, with checksums that fit unless it is told otherwise.
+// join makes an archive of entries, with correct checksums by default.
 func join(t testing.TB, es []entry, like *tar.Header, sums bool) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -138,7 +138,7 @@ func transplant(t testing.TB, from, into []byte) []byte {
 	return join(t, es, h, true)
 }
 
-// Archives whose checksums are right and that are wrong all the same.
+// Invalid archives are refused even if their checksums are correct.
 func TestRefuses(t *testing.T) {
 	c := newCluster(t, 20)
 	b, _ := c.sealed()
@@ -210,7 +210,7 @@ func TestRefuses(t *testing.T) {
 	}
 }
 
-// The format's promise: whoever has tar, zstd and sha256sum can check an archive without us.
+// tar, zstd and sha256sum are enough to check an archive.
 func TestOtherToolsReadIt(t *testing.T) {
 	for _, tool := range []string{"tar", "zstd", "sha256sum", "sh"} {
 		if _, err := exec.LookPath(tool); err != nil {

@@ -5,12 +5,12 @@
 //
 // # Format
 //
-// Version 1 is a tar file (ustar) of these entries, in this order, that any tar, zstd, age and sha256sum open:
+// Version 1 is a tar file (ustar) that tar, zstd, age and sha256sum can read. It has these entries, in this order:
 //
 //	rootd-snapshot.json  what the archive is: the JSON of Meta
 //	state/000000.zst     the state: 4 MiB of it compressed with zstd, and
 //	state/000001.zst     so on; only the last one may be shorter. cat state/* | zstd -d
-//	secrets.age          identity, authority and planet key, sealed with age; missing where Meta says so
+//	secrets.age          identity, authority and planet key, sealed with age; optional, see Meta
 //	SHA256SUMS           SHA-256 of every entry before it, as sha256sum writes and checks it
 //
 // Every header is mode 0600, owner 0, without names, and has one time: that of the archive. docs/snapshot-format.md has the rest.
@@ -22,5 +22,5 @@
 // file. A file without secrets.age holds no secret. Checksums detect damage, not forgery. But secrets that open with a passphrase prove
 // that the author of the archive knew it.
 //
-// An [Archive] belongs to one goroutine at a time; Write and State use more, which end with them.
+// An [Archive] belongs to one goroutine at a time. Goroutines that Write and State start end with them.
 package snapshot

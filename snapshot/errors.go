@@ -6,7 +6,7 @@ import (
 	"io"
 )
 
-// What an [Error] may wrap.
+// An [Error] wraps one of these.
 var (
 	ErrForeign  = errors.New("not a snapshot archive") // empty, or made by something else
 	ErrDamaged  = errors.New("archive is damaged")     // truncated, or changed in any way
@@ -16,7 +16,7 @@ var (
 	ErrNoSecret = errors.New("archive has no secrets") // saved without them
 )
 
-// Error names what is wrong with an archive, and a hint.
+// Error describes what is wrong with an archive, with a hint.
 type Error struct {
 	Why string
 	Way string // see Hint
@@ -39,8 +39,8 @@ func truncated(what string, err error) error {
 	return fmt.Errorf("read archive: %s: %w", what, err)
 }
 
-// source reads an archive. A connection that breaks ends in io.ErrUnexpectedEOF, and so does io.ReadFull at the end of a truncated file:
-// source renames the first, so that a broken connection does not look like a damaged archive.
+// source reads an archive. Both a broken connection and a truncated file end in io.ErrUnexpectedEOF. source replaces the error of the
+// connection, so that it does not look like a damaged archive.
 type source struct{ io.Reader }
 
 var errInterrupted = errors.New("the connection broke before the end of the archive")

@@ -24,7 +24,7 @@ const (
 var ErrBusy = errors.New("another process is writing this archive")
 
 // File is an archive that is being written to a disk. It has the name .NAME.partial until it is complete, verified and synced: at any moment,
-// NAME is either what it was or the whole new archive. The next Create of the same archive overwrites what a crash leaves. A File belongs
+// NAME is either the old file or the whole new archive. The next Create of the same archive overwrites what a crash leaves. A File belongs
 // to one goroutine.
 type File struct {
 	path, partial string
@@ -78,7 +78,7 @@ func PartialOf(name string) (archive string, ok bool) {
 	return archive, hidden && partial
 }
 
-// partialAge is the time after which a partial archive that nobody writes to is a leftover. Some network file systems have no locks that
+// partialAge is the time after which an unchanged partial archive counts as a leftover. Some network file systems have no locks that
 // other machines see.
 const partialAge = time.Hour
 

@@ -60,7 +60,7 @@ func TestFile(t *testing.T) {
 	f.Abandon()
 	files("a.rootd")
 
-	// What is damaged before it has its name never gets it.
+	// A damaged partial file never gets the final name.
 	f = begin()
 	put(f, b[:len(b)-1])
 	if _, err := f.Verify(nil); !errors.Is(err, snapshot.ErrDamaged) {
@@ -69,7 +69,7 @@ func TestFile(t *testing.T) {
 	f.Abandon()
 	files("a.rootd")
 
-	// What a crash left is overwritten, longer or not.
+	// The leftover of a crash is overwritten, even if it is longer.
 	if err := os.WriteFile(filepath.Join(dir, ".a.rootd.partial"), make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 )
 
-// FuzzArchive: whatever the bytes, reading ends, within bounds, and what is taken is what Write would have written.
+// FuzzArchive: reading ends within bounds for any input, and accepts only what Write would have written.
 func FuzzArchive(f *testing.F) {
 	c := newCluster(f, 5)
 	sealed, key := c.sealed()

@@ -34,7 +34,7 @@ func newCluster(t testing.TB, peers int) *cluster {
 	return newClusterAt(t, "2", peers)
 }
 
-// newClusterAt returns one that uses a feature level.
+// newClusterAt is newCluster with a given feature level.
 func newClusterAt(t testing.TB, level string, peers int) *cluster {
 	t.Helper()
 	f, err := fsm.New(fsm.Options{})
@@ -85,7 +85,7 @@ func (c *cluster) do(cmd fsm.Command) {
 	}
 }
 
-// addPeers makes n peers known, from address first on.
+// addPeers adds n peers, beginning with the address first.
 func (c *cluster) addPeers(first, n int) {
 	c.t.Helper()
 	for n > 0 {
@@ -175,7 +175,7 @@ func open(t testing.TB, b []byte) *snapshot.Archive {
 	return a
 }
 
-// restored is the state machine that an archive gives.
+// restored returns a state machine with the state of an archive.
 func restored(t testing.TB, b []byte) *fsm.FSM {
 	t.Helper()
 	f, err := fsm.New(fsm.Options{})

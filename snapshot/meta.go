@@ -11,16 +11,16 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Format is the version of the archives that this binary writes. It reads that and all before.
+// Format is the version of the archives that this binary writes. It also reads all earlier versions.
 const Format = 1
 
-// Meta says what is in an archive.
+// Meta describes the content of an archive.
 type Meta struct {
 	Format   int       `json:"format"`
 	Software string    `json:"software"` // version of rootd that made it
 	Created  time.Time `json:"created"`  // whole seconds
-	Member   string    `json:"member"`   // whose state it is
-	// Stale: that member did not lead the cluster when it gave its state, which may lack what was committed last.
+	Member   string    `json:"member"`   // the member that the state came from
+	// Stale reports that the member was not the leader. Its state may lack the last committed entries.
 	Stale bool `json:"stale"`
 
 	Cluster     Cluster   `json:"cluster"`
@@ -44,14 +44,14 @@ type Cluster struct {
 	Root    string    `json:"root"` // public identity
 }
 
-// Counts count what is in the state.
+// Counts are the numbers of objects in the state.
 type Counts struct {
 	Peers    int `json:"peers"`
 	Members  int `json:"members"`
 	Voters   int `json:"voters"`
 	Removed  int `json:"removed"` // former members
 	Tokens   int `json:"tokens"`
-	Settings int `json:"settings"` // that were set
+	Settings int `json:"settings"` // those that were set explicitly
 }
 
 // Planet names the planet in the state.
@@ -61,10 +61,10 @@ type Planet struct {
 	Fingerprint string `json:"fingerprint"` // SHA-256 of the signed world
 	Roots       int    `json:"roots"`
 	Endpoints   int    `json:"endpoints"`
-	Key         string `json:"key"` // that signs it: see KeyFingerprint
+	Key         string `json:"key"` // KeyFingerprint of the signing key
 }
 
-// Sealed says which secrets are in secrets.age, and who can open it.
+// Sealed lists the secrets in secrets.age, and the recipients that can open it.
 type Sealed struct {
 	// Seal is the kind of encryption: none, recipients or passphrase.
 	Seal       string   `json:"seal"`

@@ -179,7 +179,7 @@ func sameDevice(a, b *network.Device) bool {
 		slices.Equal(a.Tags, b.Tags) && slices.Equal(a.Capabilities, b.Capabilities) && bytes.Equal(a.Extra, b.Extra) && (a.Key == b.Key || !a.HasKey || !b.HasKey)
 }
 
-// deviceChanges compares a device with another state of it; nil: it was not there.
+// deviceChanges compares two states of a device. nil means that the device does not exist.
 func deviceChanges(a, b *network.Device) (c changes) {
 	state := func(d *network.Device) string {
 		switch {
@@ -195,7 +195,7 @@ func deviceChanges(a, b *network.Device) (c changes) {
 		a = &network.Device{Name: b.Name}
 	}
 	if b == nil {
-		return c // what it had is gone with it
+		return c // the fields of a removed device are not listed
 	}
 	c.text("name", a.Name, b.Name)
 	c.text("addresses", join(a.Addresses, netip.Addr.String), join(b.Addresses, netip.Addr.String))

@@ -30,7 +30,7 @@ func (c *cluster) create(id vl2.NetworkID, name string) {
 	}})
 }
 
-// devices sets the same of many devices, whose addresses begin with first.
+// devices applies the same change to many devices, beginning with the address first.
 func (c *cluster) devices(id vl2.NetworkID, first, n int, set network.Fields, to network.Device) {
 	c.t.Helper()
 	for n > 0 {
@@ -60,7 +60,7 @@ func TestCompareNetworks(t *testing.T) {
 	c.devices(home, 2, 1, network.DeviceAuthorized, network.Device{})
 	c.devices(home, 7, 1, network.DeviceAuthorized, in)
 	c.do(fsm.Devices{DeviceChanges: network.DeviceChanges{{Forget: true, To: network.Device{Network: home, Address: 3}}}})
-	c.do(fsm.Asked{AskedDevices: network.AskedDevices{{Network: home, Device: vl1.Identity{Address: 99}}}}) // waits: nobody's change
+	c.do(fsm.Asked{AskedDevices: network.AskedDevices{{Network: home, Device: vl1.Identity{Address: 99}}}}) // a waiting device does not count as a change
 	next := c.archive(c.secrets, snapshot.Seal{})
 
 	compare := func(a, b []byte, limit int) string {

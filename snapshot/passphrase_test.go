@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/snapshot"
 )
 
-// TestPassphraseOfEarlierVersions: versions that took what an editor adds to a file for a part of the passphrase made archives
-// that still open, with the file and with the passphrase typed.
+// TestPassphraseOfEarlierVersions: earlier versions kept the characters that an editor adds to a passphrase file. Their archives
+// still open, both with the file and with the typed passphrase.
 func TestPassphraseOfEarlierVersions(t *testing.T) {
 	const typed = "correct horse battery staple"
 	utf16 := func(s string) string {

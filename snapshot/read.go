@@ -16,7 +16,7 @@ import (
 // Section is a part of an archive.
 type Section struct {
 	Name  string `json:"name"`
-	Bytes int64  `json:"bytes"` // in the file, headers apart
+	Bytes int64  `json:"bytes"` // in the file, without headers
 	Plain int64  `json:"plain"` // before compression
 }
 
@@ -27,11 +27,11 @@ type Archive struct {
 	sums sums
 	dec  *zstd.Decoder
 
-	packed  []byte // the present chunk
+	packed  []byte // the current chunk
 	plain   []byte
-	rest    []byte // of plain: not handed out yet
+	rest    []byte // the part of plain that was not read yet
 	chunks  int
-	last    bool // the present chunk is short: it must be the last
+	last    bool // the current chunk is short, so it must be the last
 	err     error
 	sizes   [4]Section // metadata, state, secrets, checksums
 	secrets []byte
@@ -68,8 +68,8 @@ func (a *Archive) Sections() []Section {
 	return slices.DeleteFunc(slices.Clone(a.sizes[:]), func(s Section) bool { return s.Bytes == 0 })
 }
 
-// State returns the state as [fsm.Frozen.Write] wrote it. It returns [io.EOF] only when the whole archive, to the end of the file,
-// has been read and found right; any other error wraps [ErrDamaged] or is the reader's.
+// State returns the state as [fsm.Frozen.Write] wrote it. It returns [io.EOF] only after the whole file has been read and
+// verified. Any other error wraps [ErrDamaged] or comes from the underlying reader.
 func (a *Archive) State() io.Reader { return stateReader{a} }
 
 type stateReader struct{ a *Archive }
@@ -89,7 +89,7 @@ func (s stateReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// advance reads the next chunk of the state, or all that follows the last: then the error is io.EOF.
+// advance reads the next chunk of the state. After the last chunk it reads the rest of the archive, and returns io.EOF.
 func (a *Archive) advance() error {
 	name, size, err := a.tar.next()
 	if err != nil {
@@ -179,8 +179,8 @@ func firstDifference(got, want string) string {
 	return "it lists other entries"
 }
 
-// Verify reads everything and checks it: the archive to the end of the file, the state to its last record, and that it
-// is the one that the metadata names. It leaves the secrets sealed.
+// Verify reads and checks the whole archive and every record of the state. It also checks that the state matches the
+// metadata. It leaves the secrets sealed.
 func (a *Archive) Verify() error {
 	return a.Peers(nil, nil)
 }
@@ -227,7 +227,7 @@ func (a *Archive) StateError(err error) error {
 	return err
 }
 
-// OpenSecrets opens the secrets. State must have been read to its end, or Verify have returned nil. Errors wrap [ErrNoSecret],
+// OpenSecrets opens the secrets. State must have been read to its end, or Verify must have succeeded. Errors wrap [ErrNoSecret],
 // [ErrSealed] or [ErrDamaged].
 func (a *Archive) OpenSecrets(k Key) (*Secrets, error) {
 	if !a.tar.ended {

@@ -59,8 +59,8 @@ func SealTo(recipients ...string) (Seal, error) {
 // MinPassphrase is the length in bytes of the shortest passphrase that is accepted: anyone who has the file can try passphrases for years.
 const MinPassphrase = 12
 
-// SealWith returns a seal that the passphrase opens. The passphrase may be the content of its file: what an editor adds is
-// not part of it, so that the same passphrase opens the seal when it is typed. Making and opening it takes about a second.
+// SealWith returns a seal that the passphrase opens. The passphrase may be the content of a file. Characters that an
+// editor adds are ignored, so that the typed passphrase opens the seal, too. Sealing and opening take about a second each.
 func SealWith(passphrase string) (Seal, error) {
 	typed, err := input.Line([]byte(passphrase))
 	if err != nil {
@@ -79,7 +79,7 @@ func SealWith(passphrase string) (Seal, error) {
 // Any reports whether secrets are sealed at all.
 func (s Seal) Any() bool { return len(s.to) > 0 }
 
-// describe returns what the metadata says about the sealed secrets.
+// describe returns the metadata of the sealed secrets.
 func (s Seal) describe(x *Secrets) Sealed {
 	if !s.Any() || x.Empty() {
 		return Sealed{Seal: SealNone}
@@ -131,8 +131,8 @@ func ParseKey(file string) (Key, error) {
 	return Key{ids}, nil
 }
 
-// Passphrase returns the key for a passphrase, as it was typed or as its file holds it. A wrong one takes some seconds to
-// refuse: earlier versions sealed with what an editor had added to the passphrase, and the key tries these forms too.
+// Passphrase returns the key for a passphrase, as it was typed or as its file holds it. Earlier versions kept the
+// characters that an editor adds, so the key tries these forms, too. That is why a wrong passphrase takes some seconds to refuse.
 func Passphrase(passphrase string) (Key, error) {
 	forms := []string{firstLine(passphrase)}
 	if typed, err := input.Line([]byte(passphrase)); err == nil {
@@ -152,7 +152,7 @@ func Passphrase(passphrase string) (Key, error) {
 	return k, nil
 }
 
-// firstLine returns what earlier versions took from a file for the passphrase.
+// firstLine returns the passphrase that earlier versions read from a file.
 func firstLine(file string) string {
 	line, _, _ := strings.Cut(file, "\n")
 	return strings.TrimSuffix(line, "\r")
@@ -197,9 +197,9 @@ func (k Key) open(b []byte, how string) ([]byte, error) {
 
 // Secrets are the keys that a cluster needs and cannot recreate. Each may be missing if the operator keeps it elsewhere.
 type Secrets struct {
-	Identity  *vl1.SecretIdentity // of the root: what clients know it by
-	Authority *pki.Authority      // makes members
-	PlanetKey *vl1.SigningKey     // signs the planet: without it every client must be touched
+	Identity  *vl1.SecretIdentity // the root's identity
+	Authority *pki.Authority      // signs the certificates of members
+	PlanetKey *vl1.SigningKey     // signs the planet; without it, a new planet must be installed on every client
 }
 
 func (s *Secrets) Empty() bool { return s.Identity == nil && s.Authority == nil && s.PlanetKey == nil }

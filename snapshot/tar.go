@@ -26,13 +26,13 @@ const (
 	maxChunk   = chunkSize + chunkSize/64
 	maxMeta    = 1 << 20
 	maxSecrets = 1 << 20
-	maxChunks  = 1_000_000 // 4 TB, and as many as the names have digits for
+	maxChunks  = 1_000_000 // 4 TB; the names have six digits
 	tarBlock   = 512
 )
 
 func hexSum(b []byte) string { return fmt.Sprintf("%x", sha256.Sum256(b)) }
 
-// header returns the one header that an entry can have.
+// header returns the only valid header of an entry.
 func header(name string, size int64, created time.Time) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: 0o600, ModTime: created, Format: tar.FormatUSTAR}
 }
@@ -50,7 +50,7 @@ func (s *sums) mark() string { return hexSum([]byte(s.text.String())) }
 // tarReader reads entries, and refuses any that are not in canonical form.
 type tarReader struct {
 	r       io.Reader
-	created time.Time // of all entries; that of the first
+	created time.Time // time of the first entry; all entries must have it
 	started bool
 	ended   bool
 	block   [tarBlock]byte

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Written says what Write wrote.
+// Written is the result of Write.
 type Written struct {
 	Meta       Meta
 	Bytes      int64 // of the archive
@@ -22,7 +22,7 @@ type Written struct {
 // m.Secrets, and m.Created if that is zero. It compresses the state in parallel. After an error the output is not a valid archive, and the
 // caller removes it.
 //
-// Write does not look into the state: [Archive.Verify] on what was written does.
+// Write does not check the state. Use [Archive.Verify] for that.
 func Write(w io.Writer, m Meta, state func(io.Writer) error, s Secrets, seal Seal) (*Written, error) {
 	out := &writer{counter: counter{w: w}}
 	out.tar = tar.NewWriter(&out.counter)
@@ -95,7 +95,7 @@ func (w *writer) entry(name string, content []byte) error {
 	return nil
 }
 
-// state runs the function that writes the state, compresses its chunks side by side and writes them in order.
+// state runs the function that writes the state, compresses its chunks in parallel and writes them in order.
 func (w *writer) state(state func(io.Writer) error) (int64, error) {
 	procs := min(runtime.GOMAXPROCS(0), 8)
 	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(procs), zstd.WithEncoderCRC(false), zstd.WithWindowSize(chunkSize))
@@ -123,7 +123,7 @@ func (w *writer) state(state func(io.Writer) error) (int64, error) {
 	return c.total, nil
 }
 
-// chunk is a part of the state on its way: raw from the chunker, packed by a goroutine of its own, written by drain.
+// chunk is a part of the state. The chunker fills raw, a goroutine compresses it into packed, and drain writes it.
 type chunk struct {
 	n           int
 	raw, packed []byte
@@ -135,7 +135,7 @@ type chunker struct {
 	enc    *zstd.Encoder
 	queue  chan *chunk   // in order; closed after the last
 	free   chan *chunk   // to be used again
-	failed chan struct{} // closed when nobody takes chunks any more
+	failed chan struct{} // closed after a write error
 
 	now   *chunk
 	n     int
@@ -196,7 +196,7 @@ func (c *chunker) flush() error {
 	return nil
 }
 
-// drain writes chunks until there are no more, and goes on without writing after an error.
+// drain writes chunks until there are no more. After an error it discards them.
 func (c *chunker) drain(w *writer) (err error) {
 	for k := range c.queue {
 		<-k.done

@@ -278,7 +278,7 @@ func parseSoftwareVersion(text string) packetpath.Version {
 	return v
 }
 
-// PeerPage implements [admin.PeerPager]. It describes only the peers that it returns, however many there are.
+// PeerPage implements [admin.PeerPager]. It does the expensive description only for the peers on the page.
 func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerPage, error) {
 	const what = "list peers"
 	limit := q.Limit
@@ -289,8 +289,8 @@ func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerP
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
-	var cursor uint64 // of a part of the table, and how many of its peers were on earlier pages
-	var skip int
+	var cursor uint64 // selects a part of the table
+	var skip int      // peers of that part that were on earlier pages
 	if _, err := fmt.Sscanf(q.Page, "%x-%d", &cursor, &skip); q.Page != "" && err != nil {
 		return nil, admin.Refuse(what, "there is no such page", "begin with the first")
 	}
@@ -306,7 +306,7 @@ func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerP
 		current = state.Planet.World.Timestamp
 	}
 	for done := false; !done && ctx.Err() == nil; skip = 0 {
-		var part []table.Record // those that the page has room for
+		var part []table.Record // the records that fit on the page
 		from, n, room := cursor, 0, limit-len(page.Peers)
 		cursor, done = state.Table().ScanRange(first, last, cursor, 1, func(r *table.Record) {
 			if q.Old && r.Planet == current {

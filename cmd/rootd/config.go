@@ -57,7 +57,7 @@ type Config struct {
 // GeoConfig configures how peers are located.
 type GeoConfig struct {
 	Database  string         `key:"database" help:"MaxMind City database (.mmdb). Read again when it changes or on SIGHUP."`
-	Overrides []geo.Override `key:"overrides" help:"Places of address prefixes, such as \"10.0.0.0/8 52.37,4.89,25 Amsterdam, NL\" with a radius of 25 km. They win over the cluster's settings and the database."`
+	Overrides []geo.Override `key:"overrides" help:"Places of address prefixes, such as \"10.0.0.0/8 52.37,4.89,25 Amsterdam, NL\" with a radius of 25 km. They override the cluster's settings and the database."`
 }
 
 // ClusterConfig configures how members reach each other.
@@ -74,17 +74,17 @@ type AdminConfig struct {
 
 // FrontendsConfig configures the API for front ends.
 type FrontendsConfig struct {
-	Listen []netip.AddrPort `key:"listen" default:"127.0.0.1:0,[::1]:0" help:"TCP addresses; \"off\" for none. Port 0 stands for the first port of listen, as zerotier-one has it. The token is in authtoken.secret in the data directory."`
+	Listen []netip.AddrPort `key:"listen" default:"127.0.0.1:0,[::1]:0" help:"TCP addresses; \"off\" for none. Port 0 means the first port of listen, as in zerotier-one. The token is in authtoken.secret in the data directory."`
 }
 
 // ConsoleConfig configures the web console.
 type ConsoleConfig struct {
 	Listen      netip.AddrPort `key:"listen" default:"127.0.0.1:9996" help:"TCP address; \"off\" for none. If other machines can reach it, it uses TLS."`
 	Names       string         `key:"names" help:"Host names at which browsers may reach it, separated by commas. IP addresses and localhost always work."`
-	Certificate string         `key:"certificate" help:"File with the certificate for TLS and those of its issuers (PEM). Read again when it changes. Empty: rootd makes one that browsers warn of."`
+	Certificate string         `key:"certificate" help:"File with the certificate for TLS and those of its issuers (PEM). Read again when it changes. Empty: rootd makes a self-signed one, and browsers show a warning."`
 	Key         string         `key:"key" help:"File with the private key of the certificate (PEM)."`
 	Links       netip.AddrPort `key:"links" help:"TCP address, such as 0.0.0.0:9997, for the links of rootctl planet link, and nothing else. Always with TLS. Empty: none."`
-	Session     time.Duration  `key:"session" default:"12h" limits:"1m..720h" help:"Time after which people must log in again."`
+	Session     time.Duration  `key:"session" default:"12h" limits:"1m..720h" help:"Time after which users must log in again."`
 }
 
 // HTTPConfig configures the listener for metrics and health.
@@ -109,8 +109,8 @@ type UDPConfig struct {
 
 // TCPConfig configures the relay for clients whose UDP is blocked.
 type TCPConfig struct {
-	Listen      []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd starts without those in use."`
-	Connections int              `key:"connections" default:"100" limits:"1..1000000" help:"Connections."`
+	Listen      []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use."`
+	Connections int              `key:"connections" default:"100" limits:"1..1000000" help:"Maximum number of connections."`
 	PacketRate  float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
 	Queue       settings.Bytes   `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
 }
@@ -165,15 +165,15 @@ type MulticastConfig struct {
 
 // BackupConfig configures automatic backups. All members need the same values, because the leader makes the backups.
 type BackupConfig struct {
-	Store         string        `key:"store" help:"A directory, better on another disk or machine, or s3://BUCKET/PREFIX. Empty: no backups."`
+	Store         string        `key:"store" help:"A directory, preferably on another disk or machine, or s3://BUCKET/PREFIX. Empty: no backups."`
 	Every         time.Duration `key:"every" default:"1h" limits:"1s..168h" help:"Time between backups."`
 	MaxAge        time.Duration `key:"max_age" default:"0s" limits:"1s..8760h or 0s" help:"Report a problem if the newest verified backup is older. 0s: three times backup.every."`
 	Recipients    string        `key:"recipients" help:"Public keys of age (age1...) that can open the secrets, separated by commas. Empty: backups without secrets."`
 	KeepLast      int           `key:"keep_last" default:"2" limits:"1..1000" help:"Newest backups to keep."`
-	KeepHourly    int           `key:"keep_hourly" default:"24" limits:"0..10000" help:"Hours to keep one backup of."`
-	KeepDaily     int           `key:"keep_daily" default:"7" limits:"0..10000" help:"Days to keep one backup of."`
-	KeepWeekly    int           `key:"keep_weekly" default:"5" limits:"0..10000" help:"Weeks to keep one backup of."`
-	KeepMonthly   int           `key:"keep_monthly" default:"12" limits:"0..10000" help:"Months to keep one backup of."`
+	KeepHourly    int           `key:"keep_hourly" default:"24" limits:"0..10000" help:"Number of hourly backups to keep."`
+	KeepDaily     int           `key:"keep_daily" default:"7" limits:"0..10000" help:"Number of daily backups to keep."`
+	KeepWeekly    int           `key:"keep_weekly" default:"5" limits:"0..10000" help:"Number of weekly backups to keep."`
+	KeepMonthly   int           `key:"keep_monthly" default:"12" limits:"0..10000" help:"Number of monthly backups to keep."`
 	S3Endpoint    string        `key:"s3_endpoint" help:"URL of the S3 server, such as https://minio.example.net:9000."`
 	S3Region      string        `key:"s3_region" help:"Region. Empty: ask the server."`
 	S3Credentials string        `key:"s3_credentials" help:"File with the access key and the secret key on two lines, readable by its owner only. Empty: from the environment."`
@@ -267,7 +267,7 @@ func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	return inv, nil
 }
 
-// missingValue refuses a flag that would take the next flag for its value.
+// missingValue refuses a flag that would take the next flag as its value.
 func missingValue(flags *flag.FlagSet, args []string) error {
 	known := func(arg string) *flag.Flag {
 		name, ok := strings.CutPrefix(arg, "-")

@@ -11,7 +11,7 @@ import (
 
 const expressConversations = 1 << 16 // 8 MiB
 
-// openExpress loads the XDP program for relays. Without it, all relays pass the sockets.
+// openExpress loads the XDP program for relays. Without it, all relayed packets use the sockets.
 func (m *member) openExpress() *express.Table {
 	if m.cfg.Relay.Express == "off" || m.spare == nil {
 		return nil

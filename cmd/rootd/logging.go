@@ -22,7 +22,7 @@ const (
 )
 
 // output writes to standard error without ever waiting for it. Standard error is often a pipe: when its reader stalls or
-// ends, rootd goes on serving. Lines that find the queue full are lost. Their number is logged when the reader is back.
+// ends, rootd goes on serving. While the queue is full, lines are lost. Their number is logged when the reader is back.
 type output struct {
 	to    io.Writer
 	log   *slog.Logger

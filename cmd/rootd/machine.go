@@ -18,8 +18,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// machineWarnings returns what the configuration needs and this machine does not give, each with its fix. rootd runs without it, but
-// not as it was configured.
+// machineWarnings returns the settings that this machine cannot satisfy, each with its fix. rootd runs anyway, but not as it was
+// configured.
 func (c *Config) machineWarnings() []string {
 	ws := slices.Concat(missingAddresses(c.Listen), bufferWarnings(&c.UDP))
 	if w := c.Backup.unwritable(); w != "" {
@@ -44,13 +44,13 @@ func missingAddresses(listen []netip.AddrPort) (missing []string) {
 	return missing
 }
 
-// lookForAddresses is the time between two looks at the interfaces.
-const lookForAddresses = 2 * time.Second
+// addressesEvery is the time between two checks of the interfaces.
+const addressesEvery = 2 * time.Second
 
 // watchAddresses logs when addresses of the configuration are missing, and when they are back.
 func watchAddresses(ctx context.Context, listen []netip.AddrPort, log *slog.Logger) error {
 	logged := missingAddresses(listen) // the start has logged them
-	for wait.For(ctx, lookForAddresses) {
+	for wait.For(ctx, addressesEvery) {
 		now := missingAddresses(listen)
 		if slices.Equal(now, logged) {
 			continue

@@ -64,7 +64,7 @@ func of[T any](all *metrics, part func(*member) *T) func(name, kind, help string
 
 func one(v float64) []sample { return []sample{{value: v}} }
 
-// collector exports the counters of all packages to Prometheus. They are read when Prometheus scrapes.
+// collector exports the counters of all packages to Prometheus. It reads them at each scrape.
 type collector struct {
 	m        *member
 	counters [len(packetpath.CounterDefs)]*prometheus.Desc
@@ -273,11 +273,11 @@ func clusterMetrics(all *metrics) {
 	log("log_pending_write_seconds", gauge, "Duration of the current write to the log; it grows while the disk hangs.", func(s *replica.Stats) float64 { return s.PendingWrite.Seconds() })
 	log("log_restarts_total", counter, "Restarts of Raft to change its timeouts.", func(s *replica.Stats) float64 { return float64(s.Restarts) })
 
-	port("link_datagrams_total", counter, "Datagrams of the members' link: sent, unsent (the kernel did not take them), received.", []string{"what"}, func(m *member) []sample {
+	port("link_datagrams_total", counter, "Datagrams of the members' link: sent, unsent (the kernel refused them), received.", []string{"what"}, func(m *member) []sample {
 		s := m.cluster.Network.Link.Stats()
 		return list(value("sent", s.Sent), value("unsent", s.Unsent), value("received", s.Received))
 	})
-	port("link_packets_total", counter, "Packets for peers of other members: out, in, and of those out the ones sent in pieces (split) and over TCP (tcp).", []string{"what"}, func(m *member) []sample {
+	port("link_packets_total", counter, "Packets for peers of other members: sent (out) and received (in). Sent packets also count as split if they were sent in pieces, and as tcp if they used TCP.", []string{"what"}, func(m *member) []sample {
 		s := m.cluster.Network.Link.Stats()
 		return list(value("out", s.Relayed), value("in", s.Inbound), value("split", s.Split), value("tcp", s.ByTCP))
 	})
@@ -304,11 +304,11 @@ func clusterMetrics(all *metrics) {
 		})
 	}
 	perLink("link_alive", "1 if the member answers probes of the link.", func(o *link.MemberStats) (float64, bool) { return yes(o.Alive), true })
-	perLink("link_tcp", "1 while packets to the member take TCP because UDP is blocked; rootctl status names the port to open.", func(o *link.MemberStats) (float64, bool) { return yes(o.TCP), true })
+	perLink("link_tcp", "1 while packets to the member use TCP because UDP is blocked; rootctl status names the port to open.", func(o *link.MemberStats) (float64, bool) { return yes(o.TCP), true })
 	perLink("link_packet_size_bytes", "Largest IP packet that reaches the member by UDP, as measured.", func(o *link.MemberStats) (float64, bool) {
 		return float64(o.PacketSize), o.PacketSize > 0
 	})
-	perLink("link_rtt_seconds", "Smoothed round trip to the member, as packets to it travel.", func(o *link.MemberStats) (float64, bool) {
+	perLink("link_rtt_seconds", "Smoothed round trip to the member, on the path that packets use.", func(o *link.MemberStats) (float64, bool) {
 		return o.RTT.Smoothed.Seconds(), o.RTT.Smoothed > 0
 	})
 	perLink("link_loss_ratio", "Share of the last UDP probes to the member that were not answered.", func(o *link.MemberStats) (float64, bool) {
@@ -409,7 +409,7 @@ func networkMetrics(all *metrics) {
 	here("network_limited_devices_total", counter, "Requests of new devices that were not noted in the log, because too many new devices ask.", nil, func(s *controller.Stats) []sample {
 		return one(float64(s.Unlogged))
 	})
-	here("network_pushes_total", counter, "Messages to devices that a change made necessary: a configuration, that the device was shut out, or revocations of other devices.", []string{"what"}, func(s *controller.Stats) []sample {
+	here("network_pushes_total", counter, "Messages pushed to devices after a change: a new configuration, the loss of authorization (shut_out), or revocations of other devices.", []string{"what"}, func(s *controller.Stats) []sample {
 		return list(value("configuration", s.Pushed), value("shut_out", s.ShutOut), value("revocations", s.Revoked))
 	})
 	here("network_push_seconds", histogram, "Time from the log entry of a change until it was pushed to a device.", nil, func(s *controller.Stats) []sample {
@@ -437,7 +437,7 @@ func networkMetrics(all *metrics) {
 		}
 		return list
 	})
-	add("network_dns_queries_total", counter, "DNS queries of devices: answered from the log (answered), for a name that does not exist (unknown), or for one outside without a resolver (refused); answered by a resolver (forwarded), or by none (failed); "+
+	add("network_dns_queries_total", counter, "DNS queries of devices: answered from the log (answered), for a name that does not exist (unknown), or for an external name without a resolver (refused); answered by a resolver (forwarded), or by none (failed); "+
 		"dropped because a device sent too many (limited), or not understood (malformed).", []string{"result"}, func(m *member) []sample {
 		c := m.names.Counters()
 		return list(value("answered", c.Answered), value("unknown", c.NXDomain), value("refused", c.Refused), value("forwarded", c.Forwarded), value("failed", c.Failed), value("limited", c.Limited), value("malformed", c.Malformed))

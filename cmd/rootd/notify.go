@@ -17,7 +17,7 @@ type notifier struct {
 	watchdog time.Duration // the manager restarts a service that is silent for this long; 0: never
 }
 
-// notReady begins the status until the cluster has confirmed the start. scripts/package/postinstall.sh waits for its end.
+// notReady is the prefix of the status until the cluster has confirmed the start. scripts/package/postinstall.sh waits until it is gone.
 const notReady = "not ready: "
 
 // newNotifier finds the service manager in the environment.
@@ -55,7 +55,7 @@ func (n *notifier) stopping() error {
 
 const (
 	readyWithin = 5 * time.Second
-	statusEvery = 5 * time.Second // looks at the status
+	statusEvery = 5 * time.Second // between checks of the status
 )
 
 // run reports the start of the service, and then its status, until ctx ends. It first waits until the cluster has confirmed the start, so

@@ -126,8 +126,8 @@ func addresses(list []netip.AddrPort) string {
 	return strings.Join(settings.Texts(list), " and ")
 }
 
-// served returns the listen addresses that this kernel can serve. A kernel without IPv6 serves those of IPv4 alone, and the warning
-// says so.
+// served returns the listen addresses that this kernel can serve. If the kernel has no IPv6, it returns only the IPv4 addresses,
+// and a warning.
 func served(listen []netip.AddrPort) ([]netip.AddrPort, string) {
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_DGRAM, 0)
 	if !errors.Is(err, syscall.EAFNOSUPPORT) {

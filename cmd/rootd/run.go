@@ -45,11 +45,11 @@ type member struct {
 	log      *slog.Logger
 	started  time.Time
 	notify   *notifier
-	spare    *spare // nil: this member is not alone in its process
+	spare    *spare // nil in tests, where members share a process
 	prober   *probe.Prober
 
 	sockets   *packetpath.Sockets
-	further   []netip.AddrPort // addresses of sockets beside those in listen
+	further   []netip.AddrPort // addresses of sockets in addition to those in listen
 	http      net.Listener     // nil: none
 	ports     *cluster.Ports   // nil: none
 	admin     net.Listener
@@ -124,8 +124,8 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.restores = restore.NewLive(m.cluster, m.log)
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
-	m.listenFrontends(ctx) // after the others: its port may be one that the configuration gives to something else
-	m.listenTCP(ctx)       // last: its port has a default that something else may need
+	m.listenFrontends(ctx) // after the others, which may be configured with its default port
+	m.listenTCP(ctx)       // last, for the same reason
 	return m.wire()
 }
 
@@ -161,7 +161,7 @@ func (m *member) listenUDP(addrs []netip.AddrPort) (*packetpath.Sockets, error) 
 	return s, err
 }
 
-// listenFurther opens the further ports that the endpoints of this member have. rootd serves clients without those that are in use.
+// listenFurther opens the additional ports in the endpoints of this member. It skips ports that are in use.
 func (m *member) listenFurther() {
 	further, _ := served(m.cfg.further(m.cluster.Endpoints()))
 	for _, addr := range further {
@@ -378,7 +378,7 @@ func (m *member) announce(ctx context.Context) error {
 	if err := m.cluster.Announce(ctx); ctx.Err() == nil {
 		return err
 	}
-	return nil // it was told to stop
+	return nil // rootd is stopping
 }
 
 // condition is one line for systemctl status.

@@ -15,9 +15,9 @@ import (
 // tcpIdle is the silence after which a connection ends. Clients that are alive answer an ECHO more often.
 const tcpIdle = 5 * time.Minute
 
-// mostTCP returns how many connections there may be. Each may need a second socket, and half of the files that the process may open are for
+// maxTCP returns the maximum number of connections. Each may need two sockets, and half of the file descriptors are reserved for
 // everything else.
-func mostTCP() int {
+func maxTCP() int {
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return 1000
@@ -37,7 +37,7 @@ func (m *member) listenTCP(ctx context.Context) {
 		return
 	}
 	m.tcp = tcprelay.New(tcprelay.Options{
-		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: mostTCP(),
+		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: maxTCP(),
 		Limits: tcprelay.Limits{Connections: c.Connections, Queue: int(c.Queue), PacketRate: c.PacketRate, Idle: tcpIdle},
 		Planet: func() *vl1.World {
 			if p := m.cluster.View().State().Planet; p != nil {
@@ -48,7 +48,7 @@ func (m *member) listenTCP(ctx context.Context) {
 	})
 }
 
-// servesTCP returns the public address of the relay. It is invalid if there is none, or not for IPv4.
+// servesTCP returns the public address of the relay. It is invalid if there is no relay for IPv4.
 func (m *member) servesTCP() (at netip.AddrPort) {
 	if m.tcp == nil {
 		return at

@@ -36,7 +36,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// listenConsole opens the port of the web console. rootd serves clients without it.
+// listenConsole opens the port of the web console. If that fails, rootd still serves clients.
 func (m *member) listenConsole(ctx context.Context) {
 	c := &m.cfg.Console
 	o := console.Options{Names: splitList(c.Names), Session: c.Session, Member: m.cluster.Name(), ID: m.dir.Meta.Cluster[:8] + "-" + m.cluster.Name()}
@@ -50,7 +50,7 @@ func (m *member) listenConsole(ctx context.Context) {
 		}
 		if err == nil {
 			o.Address = c.Listen
-			if a, ok := m.web.Addr().(*net.TCPAddr); ok { // port 0 stands for any
+			if a, ok := m.web.Addr().(*net.TCPAddr); ok { // with port 0, the system chose one
 				o.Address = netip.AddrPortFrom(c.Listen.Addr(), uint16(a.Port))
 			}
 		} else {
@@ -61,7 +61,7 @@ func (m *member) listenConsole(ctx context.Context) {
 	m.logins = console.NewLogins(o, m.log)
 }
 
-// serveConsole serves the web console until ctx ends. rootd goes on without it.
+// serveConsole serves the web console until ctx ends. A failure does not stop rootd.
 func (m *member) serveConsole(ctx context.Context, source console.Source) {
 	if m.web == nil {
 		return
@@ -71,7 +71,7 @@ func (m *member) serveConsole(ctx context.Context, source console.Source) {
 	}
 }
 
-// consoleTLS returns the configured certificate, or one of our own with its fingerprint.
+// consoleTLS returns the configured certificate, or a self-signed one with its fingerprint.
 func consoleTLS(c *ConsoleConfig, dir string) (*tls.Config, string, error) {
 	if c.Certificate != "" {
 		files := &certificateFiles{certificate: c.Certificate, key: c.Key}
@@ -138,7 +138,7 @@ func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		}
 	}
 	if f.pair != nil {
-		return f.pair, nil // a renewal that is half done does not matter
+		return f.pair, nil // during a renewal, the old pair stays in use
 	}
 	return nil, fmt.Errorf("certificate %s with key %s: %w", f.certificate, f.key, err)
 }
@@ -156,7 +156,7 @@ type links struct {
 	pin      string // "": the certificate is from an authority
 }
 
-// listenLinks opens the port for links, if there is one. rootd serves clients without it.
+// listenLinks opens the port for links, if there is one. If that fails, rootd still serves clients.
 func (m *member) listenLinks(ctx context.Context) {
 	if !m.cfg.Console.Links.IsValid() {
 		return
@@ -201,7 +201,7 @@ func (m *member) newLinks(ctx context.Context) (l *links, err error) {
 func (m *member) linkAddress() string {
 	c := &m.cfg.Console
 	host, port := c.Links.Addr(), c.Links.Port()
-	if a, ok := m.links.listener.Addr().(*net.TCPAddr); ok { // port 0 stands for any
+	if a, ok := m.links.listener.Addr().(*net.TCPAddr); ok { // with port 0, the system chose one
 		port = uint16(a.Port)
 	}
 	if names := splitList(c.Names); c.Certificate != "" && len(names) > 0 {
@@ -213,7 +213,7 @@ func (m *member) linkAddress() string {
 	return netip.AddrPortFrom(host, port).String()
 }
 
-// serveLinks serves them until ctx ends. rootd goes on without it.
+// serveLinks serves the links until ctx ends. A failure does not stop rootd.
 func (m *member) serveLinks(ctx context.Context) {
 	if m.links == nil {
 		return
@@ -238,7 +238,7 @@ func (a answers) PlanetLink(_ context.Context, q admin.PlanetLinkRequest) (*admi
 	return &admin.PlanetLink{URL: "https://" + a.m.linkAddress() + "/" + l.Token(end), Expires: end, Pin: l.pin}, nil
 }
 
-// listenFrontends opens the ports of the API for front ends. rootd serves clients without them. Like zerotier-one, it uses the number of
+// listenFrontends opens the ports of the API for front ends. If that fails, rootd still serves clients. Like zerotier-one, it uses the number of
 // its UDP port, so the two do not collide.
 func (m *member) listenFrontends(ctx context.Context) {
 	var failed []string
@@ -261,7 +261,7 @@ func (m *member) listenFrontends(ctx context.Context) {
 	}
 }
 
-// serveFrontends serves the API for front ends until ctx ends. rootd goes on without it.
+// serveFrontends serves the API for front ends until ctx ends. A failure does not stop rootd.
 func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnds) {
 	if len(m.frontends) == 0 {
 		return

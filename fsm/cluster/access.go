@@ -17,7 +17,7 @@ import (
 type AccessEditor struct {
 	self
 	incarnation *Incarnation
-	relaying    func() []vl1.Address // of this member; see [PacketPath]
+	relaying    func() []vl1.Address // devices that relay through this member; see [PacketPath]
 }
 
 var _ admin.AccessEditor = (*AccessEditor)(nil)
@@ -63,7 +63,7 @@ func (e *AccessEditor) ChangeAccess(ctx context.Context, change *admin.AccessCha
 		return nil, admin.Refuse(whatAccess, err.Error(), "")
 	}
 	before := e.view.State()
-	c.Rules = slices.DeleteFunc(c.Rules, func(r fsm.AccessRule) bool { // what is so already
+	c.Rules = slices.DeleteFunc(c.Rules, func(r fsm.AccessRule) bool { // rules that change nothing
 		is, ok := before.Access.Rule(r.Address)
 		return !ok && r.Verdict == fsm.AccessForget || ok && is.Verdict == r.Verdict && is.Note == r.Note
 	})
@@ -97,7 +97,7 @@ func (e *AccessEditor) ChangeAccess(ctx context.Context, change *admin.AccessCha
 }
 
 // propose puts the change into the log, in several entries if it has many rules. The last one has the mode, so that a list is complete
-// before it counts.
+// before it takes effect.
 func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess) error {
 	rest := c.Rules
 	for len(rest) > fsm.MaxAccessEntry {
@@ -110,7 +110,7 @@ func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess) error {
 	return err
 }
 
-// readAccess checks a change and brings its rules into their order.
+// readAccess checks a change and sorts its rules.
 func readAccess(change *admin.AccessChange) (*fsm.SetAccess, error) {
 	c := &fsm.SetAccess{}
 	if change.Mode != "" {

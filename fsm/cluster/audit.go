@@ -15,8 +15,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Auditor records in the log who changed what. While the log takes no records, because there is no leader or the cluster uses an older
-// feature level, the member keeps its own in a file.
+// Auditor records in the log who changed what. The log cannot take records without a leader, or while the cluster uses an older
+// feature level. Then the member keeps its records in a file.
 type Auditor struct {
 	self
 	path string

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestAuditor: what a member recorded before the log took records is in its file, and then in the log.
+// TestAuditor: while the log cannot take records, a member keeps them in its file. Later it moves them to the log.
 func TestAuditor(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
 	f, err := fsm.New(fsm.Options{Logger: log})

@@ -21,9 +21,13 @@ import (
 // Authority is this member's part in the cluster's certificate authority (CA): it renews the member's certificate, signs those of
 // others if the data directory has the CA's key, and replaces the CA without an interruption.
 //
-// A rotation takes three steps, each at all members: trust the new CA as well; get a certificate of the new CA, and sign with it; forget
-// the old CA. Members report how far they are, so a rotation that was interrupted goes on from there. Each step can be repeated, and is
-// refused until the previous step is done.
+// A rotation has three steps, and all members take each of them:
+//  1. Trust the new CA as well.
+//  2. Get a certificate from the new CA, and sign with it.
+//  3. Forget the old CA.
+//
+// Members report their progress, so an interrupted rotation continues from there. Each step can be repeated, and is refused until the
+// previous step is done.
 type Authority struct {
 	self
 	dir      *datadir.Dir
@@ -31,7 +35,7 @@ type Authority struct {
 	recheck  func() // checks all connections against the trusted CAs
 
 	signs atomic.Pointer[pki.Authority] // nil: the CA's key is not kept here
-	mu    sync.Mutex                    // guards the keys in the data directory, and their order in the keychain; held over writes
+	mu    sync.Mutex                    // held while keys are written to the data directory and the keychain
 }
 
 var _ admin.CA = (*Authority)(nil)
@@ -64,21 +68,21 @@ const (
 	caForget caStep = "forget" // trust only the new CA
 )
 
-// caRequest is one step for a member. Each has all that is needed, for a member that missed the step before.
+// caRequest is one step for a member. It is complete in itself, because the member may have missed the previous step.
 type caRequest struct {
 	Step   caStep `json:"step"`
 	Next   string `json:"next"`   // fingerprint of the new CA
 	Bundle []byte `json:"bundle"` // PEM: the CAs to trust
-	Key    []byte `json:"key"`    // a secret, PEM: the new CA with its key, for members that keep the present one's
+	Key    []byte `json:"key"`    // secret, PEM: the new CA with its key, for members that have the key of the current CA
 }
 
 // caReport is the progress of a member in a rotation.
 type caReport struct {
 	Trusts  []string  `json:"trusts"`         // fingerprints
-	CA      string    `json:"ca"`             // that signed its certificate
+	CA      string    `json:"ca"`             // the CA that signed its certificate
 	Expires time.Time `json:"expires"`        // of its certificate
-	Signs   string    `json:"signs"`          // that it signs with; empty: it keeps no key
-	Next    string    `json:"next,omitempty"` // whose key it keeps, until the rotation is done
+	Signs   string    `json:"signs"`          // the CA that it signs with; empty: it has no key
+	Next    string    `json:"next,omitempty"` // the new CA, while it stores that key for the rotation
 	Bundle  []byte    `json:"bundle"`         // PEM
 }
 
@@ -115,8 +119,8 @@ func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte
 	return renewal{chain, a.keychain.Load().Bundle.PEM()}, err
 }
 
-// renewAtStart renews a certificate that is old when the member starts, if it has the CA's key: other members refuse an expired one,
-// and the first member may be the only one. In all other cases the renewer does it.
+// renewAtStart renews an old certificate when the member starts, if it has the CA's key. This cannot wait for the renewer, because other
+// members refuse an expired certificate.
 func (a *Authority) renewAtStart(now time.Time) error {
 	k := a.keychain.Load()
 	if a.signer() == nil || now.Before(k.Credential.RenewAt()) {
@@ -133,7 +137,7 @@ func (a *Authority) renewAtStart(now time.Time) error {
 	return a.use(k)
 }
 
-// renew gets this member a new certificate: signed here, or by the first member that can.
+// renew returns a new certificate for this member. It is signed here, or by the first member that has the CA's key.
 func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bundle, error) {
 	k := a.keychain.Load()
 	if ca := a.signer(); ca != nil {
@@ -275,7 +279,7 @@ func (a *Authority) step(ctx context.Context, from pki.MemberID, r *caRequest) e
 	return a.dir.SaveNext(nil)
 }
 
-// keepNext stores the new CA's key until it is used, if this member has the present one's.
+// keepNext stores the new CA's key until it is used, if this member has the key of the current CA.
 func (a *Authority) keepNext(r *caRequest, next pki.Fingerprint) error {
 	if a.signer() == nil || len(r.Key) == 0 {
 		return nil
@@ -332,7 +336,7 @@ func (a *Authority) reissue(ctx context.Context, signer pki.MemberID, old *pki.C
 // caSurvey is what all members report.
 type caSurvey struct {
 	members []fsm.Member
-	reports []*caReport // of each member; nil: it did not answer
+	reports []*caReport // of each member; nil if it did not answer
 	errs    []error
 }
 
@@ -440,7 +444,7 @@ func (a *Authority) CAStatus(ctx context.Context) (*admin.CAStatus, error) {
 	return a.survey(ctx).status(), nil
 }
 
-// RotateCA implements [admin.CA]. It takes one step at all members that have not taken it, and returns how far all are then.
+// RotateCA implements [admin.CA]. It takes one step at all members that have not taken it, and returns their progress.
 func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin.CAStatus, error) {
 	if a.calls == nil {
 		return nil, noClusterPort(whatRotate)

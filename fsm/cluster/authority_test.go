@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// TestRotationGoesOn: what is to be done next follows from what members say, wherever it was interrupted.
+// TestRotationGoesOn: the reports of the members determine the next step, wherever the rotation was interrupted.
 func TestRotationGoesOn(t *testing.T) {
 	r := func(ca, signs, next string, trusts ...string) *caReport {
 		return &caReport{CA: ca, Signs: signs, Next: next, Trusts: trusts}
@@ -46,8 +46,8 @@ func TestRotationGoesOn(t *testing.T) {
 	}
 }
 
-// TestRenewAtStart: a member that was off until its certificate had expired signs itself a new one before it serves, if it
-// keeps the CA's key; it keeps its own key.
+// TestRenewAtStart: a member whose certificate expired while it was off signs a new one before it serves, if it has the CA's key.
+// Its own key does not change.
 func TestRenewAtStart(t *testing.T) {
 	dir, err := datadir.OpenOrCreate(t.TempDir(), datadir.Options{
 		Name: "m1", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")}, WorldID: 0x149604, Now: time.Now(),

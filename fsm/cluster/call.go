@@ -26,7 +26,7 @@ type Call[Q, A any] string
 // None is the question or the answer of a call that needs none.
 type None struct{}
 
-// Ask calls another member and waits for its answer. Where the member refuses, the error wraps its [rpc.Error].
+// Ask calls another member and waits for its answer. If the member refuses, the error wraps its [rpc.Error].
 func (c Call[Q, A]) Ask(ctx context.Context, calls *Calls, member table.MemberID, question Q) (answer A, err error) {
 	at, err := calls.target(member)
 	if err != nil {
@@ -210,7 +210,7 @@ func (c *Calls) StreamFromLeader(ctx context.Context, name string) (io.ReadClose
 	return stream, err
 }
 
-// HandleStream answers a call with a stream: what f writes until it returns.
+// HandleStream registers a call whose answer is a stream. The stream is what f writes.
 func (c *Calls) HandleStream(name string, f func(ctx context.Context, w io.Writer) error) {
 	if c != nil {
 		c.server.HandleStream(name, func(ctx context.Context, _ pki.Peer, _ []byte, w io.Writer) error { return f(ctx, w) })

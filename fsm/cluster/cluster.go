@@ -2,18 +2,18 @@
 // other's health, agree on who votes and leads, and publish one planet.
 //
 // [Open] makes this process a member: it connects to the others, opens the member's log, and returns a [Cluster]. [Cluster.Attach]
-// gives it the packet path, and [Cluster.Run] does the work until its context ends. A root without a cluster port has a Cluster, too:
-// it has no one to call.
+// gives it the packet path, and [Cluster.Run] does the work until its context ends. A root without a cluster port has a Cluster, too,
+// but makes no calls.
 //
-// Each subject is one type in one file, and gets what it needs, mostly three things:
+// Each subject is one type in one file. Most of them need only three things:
 //
 //   - [Log.Propose] puts a command into the log, wherever the leader is, and returns when it is applied here;
 //   - a [Call] asks another member, or the leader, with typed questions and answers;
-//   - the [fsm.View] has what the log says.
+//   - the [fsm.View] has the state that results from the log.
 //
 // Each type also serves the admin API for its subject, so an operator's command is in the same file as the state that it changes.
 //
-// Any goroutine may call the exported methods. What every member must agree on is decided from the log alone.
+// Any goroutine may call the exported methods. Decisions that all members must agree on depend only on the log.
 package cluster
 
 import (
@@ -53,7 +53,7 @@ type Options struct {
 	Logger    *slog.Logger
 	Table     table.Options    // of the peers
 	Ports     *Ports           // nil: this root is alone
-	Name      string           // of this member; "": as the log has it
+	Name      string           // of this member; "": the name in the log
 	Address   string           // host:port at which others dial this member; "": the address from the join, else a guess
 	Peers     []string         // host:port of other members, if the addresses in the log are no longer right
 	Endpoints []netip.AddrPort // where clients reach this member; none: the endpoints from the join, else from the planet
@@ -64,7 +64,7 @@ type Options struct {
 	Waiting func(why string, more time.Duration) error
 }
 
-// self is this member as all parts of the package know it.
+// self holds what all parts of the package need about this member.
 type self struct {
 	id     table.MemberID
 	name   string
@@ -96,8 +96,8 @@ type Cluster struct {
 	Replica     *replica.Replica
 	Proposer    *replica.Proposer
 	Network     *Network  // nil: this root is alone
-	Calls       *Calls    // the same
-	Presence    *Presence // the same
+	Calls       *Calls    // nil: this root is alone
+	Presence    *Presence // nil: this root is alone
 
 	self        self
 	o           Options
@@ -162,7 +162,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	return c, nil
 }
 
-// connect makes this member's connections to the others. Nothing runs yet. ctx bounds the life of Raft's connections.
+// connect makes this member's connections to the others. Nothing runs yet. Raft's connections end with ctx.
 func (c *Cluster) connect(ctx context.Context) (err error) {
 	o := &c.o
 	n := &Network{id: c.self.id, fixed: o.Address != "", joined: o.Dir.Meta.Address, ports: o.Ports}
@@ -223,10 +223,10 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	return err
 }
 
-// callLink offers link keys, and is answered with the other side's.
+// callLink exchanges the keys of the link.
 const callLink Call[[]byte, []byte] = "link/1"
 
-// checkLog refuses to serve from a log that does not belong to this member, or that it cannot understand.
+// checkLog refuses a log that belongs to another member, or that is too new for this version.
 func (c *Cluster) checkLog(ctx context.Context) error {
 	s := c.self.view.State()
 	if c.Calls != nil {
@@ -333,7 +333,7 @@ type PacketPath interface {
 	Fence(on bool)
 	// Traffic returns the peers with a session, and the packets received so far.
 	Traffic() (sessions int, received uint64)
-	// Heard returns what a peer's last HELLO said: the timestamp of its planet, 0 if there was none, and where it came from.
+	// Heard returns the planet timestamp in a peer's last HELLO, 0 if there was none, and the addresses that it came from.
 	Heard(peer vl1.Address) (planet uint64, from []netip.AddrPort)
 	// Relaying returns the devices to which it relayed something in the last minute.
 	Relaying() []vl1.Address
@@ -439,7 +439,7 @@ func (c *Cluster) View() *fsm.View { return c.self.view }
 
 var _ admin.Importer = (*Cluster)(nil)
 
-// ImportPeers implements [admin.Importer]: the log learns the identities, attached to no member.
+// ImportPeers implements [admin.Importer]: it adds the identities to the log, without attaching them to a member.
 func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.Imported, error) {
 	epoch := c.Epoch()
 	if epoch == 0 {

@@ -18,7 +18,7 @@ const (
 	checkEvery = 30 * time.Second
 )
 
-// hashes are the state hashes that a member remembers, one each [fsm.HashInterval] entries.
+// hashes are the state hashes that a member remembers, one for every [fsm.HashInterval] entries.
 type hashes struct {
 	Version string            `json:"version"` // of the software: different versions may hash different fields
 	Hashes  []fsm.IndexedHash `json:"hashes"`  // ascending by index
@@ -26,7 +26,7 @@ type hashes struct {
 
 // Comparison is the outcome of a comparison of this member's state with the leader's.
 type Comparison struct {
-	Index        uint64 // where both had a hash; 0: nowhere
+	Index        uint64 // the last log index for which both had a hash; 0: none
 	Mine, Theirs fsm.Hash
 }
 
@@ -48,8 +48,8 @@ func compare(mine, theirs []fsm.IndexedHash) Comparison {
 	return Comparison{}
 }
 
-// ConsistencyChecker compares this member's state with the leader's. It finds a member on which the same entries had another outcome,
-// through a bug or bad memory, before its answers do harm.
+// ConsistencyChecker compares this member's state with the leader's. A bug or bad memory can make the same entries
+// lead to a different state. The check finds such a member before its answers do harm.
 type ConsistencyChecker struct {
 	leads  func() bool
 	mine   func() []fsm.IndexedHash
@@ -58,7 +58,7 @@ type ConsistencyChecker struct {
 	yield func(context.Context)
 	alarm func(Comparison)
 
-	latest atomic.Pointer[Comparison] // that had an index in common
+	latest atomic.Pointer[Comparison] // the last comparison that found a common index
 }
 
 func newConsistencyChecker(s self, f *fsm.FSM) *ConsistencyChecker {

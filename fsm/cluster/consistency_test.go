@@ -42,8 +42,8 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestConsistencyChecker: a follower that differs raises the alarm, stays under it while nothing can be compared, gives the
-// leadership away if it gets it, and is well again only when a Comparison says so.
+// TestConsistencyChecker: a follower whose state differs raises the alarm, and gives the leadership away if it gets it.
+// Only a comparison with equal hashes ends the alarm.
 func TestConsistencyChecker(t *testing.T) {
 	var leads bool
 	var alarms []Comparison

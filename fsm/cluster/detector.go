@@ -16,7 +16,7 @@ const (
 	callHeard Call[heardQuestion, heardAnswer] = "heard/1"
 
 	detectEvery = 250 * time.Millisecond
-	// heardSlack is how far the times may differ at which members last heard a member. The link probes once a second.
+	// heardSlack is the tolerance for the silence that other members report. The link probes once a second.
 	heardSlack = time.Second
 	// missedAfter is how long a member may take to start after this one.
 	missedAfter = 10 * time.Second
@@ -31,9 +31,9 @@ type heardAnswer struct {
 	Ever    bool          `json:"ever"`
 }
 
-// detector is the failure detector. It finds members that died, long before their health reports are missed: over the link all
-// members hear each other every second. Only the leader acts, and only when most of the others hear nothing either: a broken line
-// between two members is not a death.
+// detector is the failure detector. All members hear each other every second over the link, so it finds dead members long before their
+// health reports are missed. Only the leader acts, and only if most of the others hear nothing either: the cause could also be a broken
+// connection between two members.
 type detector struct {
 	self
 	link  *link.Link
@@ -84,7 +84,7 @@ func (d *detector) silent(state *fsm.State, o *fsm.Member, after time.Duration) 
 	return silence >= after
 }
 
-// declareDown asks the other members, and declares the silent one down if most hear nothing of it.
+// declareDown asks the other members, and declares the silent one down if most of them do not hear it either.
 func (d *detector) declareDown(ctx context.Context, state *fsm.State, o *fsm.Member, after time.Duration) {
 	asking, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

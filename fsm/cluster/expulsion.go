@@ -19,23 +19,23 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// A membership ends for good in two ways: the cluster removes the member, or a restore starts a new epoch without it. A member that was
+// A membership ends permanently in two ways: the cluster removes the member, or a restore starts a new epoch without it. A member that was
 // down learns this from the first member that it reaches. It then stops, because its view of the peers gets no more updates.
 
 const (
-	contactTimeout = time.Second      // how long a member that starts waits for the others to answer before it serves without them
-	notifyEvery    = 15 * time.Second // how often members of the previous epoch are looked for
+	contactTimeout = time.Second      // how long a starting member waits for the others before it serves without them
+	notifyEvery    = 15 * time.Second // between attempts to reach members of the previous epoch
 )
 
 // removedHint is how a removed member comes back.
 const removedHint = "it stays out: to bring the machine back, empty the data directory and join with a new token (on a member: rootctl token create)"
 
-// expulsion notes why this member's part in the cluster is over. Any goroutine.
+// expulsion records why this member must leave the cluster. Any goroutine may use it.
 type expulsion struct {
 	dir      *datadir.Dir
 	keychain *pki.Keychain
 	logger   *slog.Logger
-	why      chan error // holds one
+	why      chan error // holds the first reason
 }
 
 func (e *expulsion) note(err error) {
@@ -52,7 +52,7 @@ func (e *expulsion) checkRefusal(err error) {
 	}
 }
 
-// superseded notes that another member is of a newer epoch of the cluster.
+// superseded records that another member belongs to a newer epoch of the cluster.
 func (e *expulsion) superseded(p pki.Peer) {
 	own := e.keychain.Load().Credential.Self().Epoch
 	e.note(fmt.Errorf("%w: this member is of epoch %v of the cluster; %v is of epoch %v, in which this one is not a member", datadir.ErrSuperseded, own, p, p.Epoch))
@@ -88,7 +88,7 @@ func (e *expulsion) end(err error) error {
 	return &Hinted{err, datadir.SupersededWay}
 }
 
-// checkEpoch refuses a log of another epoch than the certificate.
+// checkEpoch refuses a log whose epoch differs from that of the certificate.
 func (e *expulsion) checkEpoch(s *fsm.State) error {
 	own := e.keychain.Load().Credential.Self().Epoch
 	if s.Cluster.Bootstrapped() && s.Cluster.Epoch != own {
@@ -120,8 +120,8 @@ func (e *expulsion) checkRemoved(ctx context.Context, m *mux.Mux, s *fsm.State, 
 	return e.check()
 }
 
-// notifyFormer stops members of the previous epoch, should one start again. Only the member that restored the cluster knows where
-// they were.
+// notifyFormer stops members of the previous epoch if they start again. Only the member that restored the cluster has their
+// addresses.
 func (e *expulsion) notifyFormer(ctx context.Context, m *mux.Mux, view *fsm.View) error {
 	waiting := slices.Clone(e.dir.Meta.Former)
 	for len(waiting) > 0 {

@@ -28,7 +28,7 @@ const (
 // health sends the leader this member's load, and the results of its probes of the other members' public endpoints.
 type health struct {
 	self
-	root        vl1.Identity // that all members serve
+	root        vl1.Identity // the identity that all members serve
 	incarnation *Incarnation
 	locator     *Locator
 	link        *link.Link
@@ -98,7 +98,7 @@ func (h *health) observe() {
 		r.CPU = uint16(min(1000, float64(used.CPU-h.cpu)/float64(d)/float64(runtime.NumCPU())*1000))
 		r.PPS = uint32(float64(received-h.received) / d.Seconds())
 	}
-	r.Load = r.CPU // a member's processors are what limits it first
+	r.Load = r.CPU // the CPU is the first limit that a member reaches
 	h.cpu, h.received, h.at, h.report = used.CPU, received, now, r
 }
 
@@ -137,7 +137,7 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 		}
 	}
 	if rtt, ok := h.link.RTT(uint16(o.ID)); ok { // better than a HELLO: it is measured all the time
-		p.RTT = max(1, uint32(rtt.Min.Microseconds())) // the least: a member that pauses for a moment is not farther away
+		p.RTT = max(1, uint32(rtt.Min.Microseconds())) // the minimum: a member that pauses for a moment is not farther away
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

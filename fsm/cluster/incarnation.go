@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Incarnation is this run of the member, which the log numbers with an epoch. What was attached to an earlier epoch no longer counts. Until
+// Incarnation is this run of the member, which the log numbers with an epoch. Attachments to an earlier epoch are no longer valid. Until
 // the member has an epoch, it serves from its stored log.
 //
 // An incarnation also ends when the cluster declares the member down. A member that learns this is fenced: it answers no clients
@@ -40,9 +40,9 @@ type Incarnation struct {
 
 	epoch   atomic.Uint32 // 0: none yet
 	fenced  atomic.Bool
-	behind  atomic.Bool // it began without a log, and has not caught up; fenced until then
+	behind  atomic.Bool // the member began without a log, and is fenced until it has caught up
 	leaving atomic.Bool // a normal shutdown has begun
-	moved   atomic.Bool // the configuration has other endpoints than the log had
+	moved   atomic.Bool // the configuration has changed the endpoints
 
 	mu    sync.Mutex // guards early
 	early []fsm.Sighting
@@ -112,7 +112,7 @@ func (i *Incarnation) announce(ctx context.Context) error {
 		return err
 	}
 	if !i.dir.Meta.Founds() {
-		// The leader may be known before its log is here: an empty one proves nothing.
+		// The leader may be known before its entries arrive. Until then, an empty log does not mean a new cluster.
 		if !wait.Until(ctx, 50*time.Millisecond, func() bool { _, ok := i.view.State().Member(i.id); return ok }) {
 			return ctx.Err()
 		}
@@ -202,7 +202,7 @@ func (i *Incarnation) watch(ctx context.Context) error {
 		s := i.view.State()
 		self, ok := s.Member(i.id)
 		epoch := i.epoch.Load()
-		// The log has all that happened before this incarnation began.
+		// The member has caught up when its log has the start of this incarnation.
 		if i.behind.Load() && ok && epoch != 0 && uint32(self.Epoch) >= epoch {
 			i.behind.Store(false)
 			i.fence(false)
@@ -242,10 +242,10 @@ func (i *Incarnation) fence(on bool) {
 	i.fencePath(on)
 }
 
-// endWithin is how long the entry of [Incarnation.End] may take. All steps of a stop must fit into what the service manager waits.
+// endWithin is how long the entry of [Incarnation.End] may take. All steps of a stop must fit into the timeout of the service manager.
 const endWithin = 3 * time.Second
 
-// End ends this incarnation in the log, so that the others need not wait for its silence. Call it after the packet path has ended and all
+// End ends this incarnation in the log, so that the others need not wait for a timeout. Call it after the packet path has ended and all
 // sightings are in the log.
 func (i *Incarnation) End(ctx context.Context) {
 	if i.calls != nil {

@@ -39,7 +39,7 @@ var (
 
 const (
 	callCheck Call[join.Request, *join.Plan]    = "check/1" // for the leader
-	callAdmit Call[join.Request, []byte]        = "admit/1" // the same; answer: join.Offer
+	callAdmit Call[join.Request, []byte]        = "admit/1" // for the leader; the answer is a join.Offer
 	callProbe Call[probeQuestion, []join.Probe] = "probe/1"
 )
 
@@ -91,7 +91,7 @@ func (j *JoinHandler) Admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	})
 }
 
-// untilAvailable asks again if the leader could not be asked, because machines often join one right after the other.
+// untilAvailable retries while the leader is unavailable. That is common, because machines often join one right after the other.
 func untilAvailable[A any](ctx context.Context, note func(string), ask func() (A, error)) (A, error) {
 	return DuringElection(ctx, time.Second, func(err error) bool {
 		if !errors.Is(err, &join.Refusal{Code: join.CodeUnavailable}) {
@@ -102,7 +102,7 @@ func untilAvailable[A any](ctx context.Context, note func(string), ask func() (A
 	}, ask)
 }
 
-// wrapRefusal makes a refusal an error that crosses the wire between members; other errors stay as they are.
+// wrapRefusal encodes a refusal for a call between members. It returns other errors unchanged.
 func wrapRefusal(err error) error {
 	r, ok := errors.AsType[*join.Refusal](err)
 	if !ok {
@@ -115,7 +115,7 @@ func wrapRefusal(err error) error {
 	return &rpc.Error{Code: rpc.CodeRefused, Text: string(text)}
 }
 
-// unwrapRefusal returns the leader's refusal as it was. Any other error means that the leader cannot be asked.
+// unwrapRefusal decodes the leader's refusal. Any other error means that the leader is unavailable.
 func unwrapRefusal(err error) error {
 	if err == nil {
 		return nil
@@ -182,7 +182,7 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 	return plan, nil
 }
 
-// admit makes the machine a member, at the leader. It can be repeated, as after a crash of either side.
+// admit makes the machine a member, at the leader. It can be repeated, for example after a crash of either side.
 func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, error) {
 	s, ca := j.view.State(), j.authority.signer()
 	if ca == nil {
@@ -203,7 +203,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	s = j.view.State()
 	o, ok := s.Member(answer.Member)
 	if !ok {
-		return nil, refusalOf(fsm.ErrMemberRemoved) // meanwhile
+		return nil, refusalOf(fsm.ErrMemberRemoved) // removed right after the join
 	}
 	id := pki.MemberID(o.ID)
 	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, time.Now(), 0)
@@ -324,7 +324,7 @@ func (j *JoinHandler) askProbe(ctx context.Context, member table.MemberID, q pro
 	return found
 }
 
-// tokenAddresses is how many addresses a token names.
+// tokenAddresses is the maximum number of addresses in a token.
 const tokenAddresses = 3
 
 func (j *JoinHandler) Tokens(context.Context) ([]admin.Token, error) {

@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/join"
 )
 
-// TestCheckRejoin: a machine that joins again must ask for what it has.
+// TestCheckRejoin: a machine that joins again must use the same name, address and endpoints.
 func TestCheckRejoin(t *testing.T) {
 	e1, e2 := netip.MustParseAddrPort("192.0.2.1:9993"), netip.MustParseAddrPort("[2001:db8::1]:9993")
 	member := fsm.Member{ID: 3, Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e1, e2}, KeyHash: fsm.KeyHash{7}, Status: fsm.StatusDown}
@@ -46,7 +46,7 @@ func TestCheckRejoin(t *testing.T) {
 	}
 }
 
-// Where other machines could not dial a member, nobody gets a token or certificate with its address; the hint names the setting.
+// A member that other machines cannot dial issues no tokens or certificates. The hint names the setting.
 func TestNoTokenForAnAddressThatNobodyCanDial(t *testing.T) {
 	everywhere := "[::]:9995"
 	nowhere := new(Network)
@@ -65,7 +65,7 @@ func TestNoTokenForAnAddressThatNobodyCanDial(t *testing.T) {
 	}
 }
 
-// Machines that join while there is no leader wait for one, but not forever. What another attempt cannot change they hear at once.
+// Machines that join while there is no leader wait for one, but not forever. A final refusal is returned at once.
 func TestJoinDuringElection(t *testing.T) {
 	for name, row := range map[string]struct {
 		refusals []*join.Refusal

@@ -18,8 +18,8 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// Locator finds where addresses are, for this member. It looks, in this order, into the member's configuration, the cluster's
-// settings, and a database. What it finds for a peer goes into the log with the peer's endpoint; only the log counts.
+// Locator finds the places of IP addresses. It tries the member's configuration, then the cluster's settings, then a database. The place of
+// a peer goes into the log with the peer's endpoint. Steering uses only the places in the log.
 type Locator struct {
 	self
 	o        LocatorOptions
@@ -32,9 +32,9 @@ type Locator struct {
 	reload   func() (<-chan os.Signal, func())
 }
 
-// LocatorOptions are what a member's configuration says about places.
+// LocatorOptions are the settings about places in a member's configuration.
 type LocatorOptions struct {
-	Position  string // latitude and longitude of this member; "": as its endpoints are located
+	Position  string // latitude and longitude of this member; "": the place of its endpoints
 	Overrides []geo.Override
 	Database  string // path; "": none
 }
@@ -48,9 +48,9 @@ const (
 	callLocate Call[string, admin.GeoPlace] = "geo/1" // an IP address
 
 	locateTimeout = 5 * time.Second
-	settingsEvery = time.Second // the time between two looks at the places in the cluster's settings
+	settingsEvery = time.Second // between checks of the places in the cluster's settings
 
-	// Sources of a place, beside the name of a database.
+	// Sources of a place. For a database, the source is its name.
 	fromConfig   = "configuration"
 	fromSettings = "settings"
 )
@@ -113,7 +113,7 @@ func (l *Locator) follow(ctx context.Context, i *Incarnation) error {
 	}
 }
 
-// here returns where this member is: as configured, else as the first of its endpoints that is located.
+// here returns the position of this member: from the configuration, else from the first endpoint with a known place.
 func (l *Locator) here(endpoints []netip.AddrPort) (geo.Unit, bool) {
 	if p, err := geo.ParsePoint(l.o.Position); err == nil {
 		return p.Unit(), true
@@ -143,7 +143,7 @@ func (l *Locator) logPosition(ctx context.Context, i *Incarnation) {
 	}
 }
 
-// database identifies the database in use, as health reports have it.
+// database identifies the database in use, for health reports.
 func (l *Locator) database() (g fsm.GeoDatabase) {
 	if l.file == nil || l.file.DB() == nil {
 		return g

@@ -103,7 +103,7 @@ func (l *Log) handleApply(ctx context.Context, _ pki.Peer, entry []byte) (applie
 	return applied{r.Epoch, r.Member, r.Index}, err
 }
 
-// WaitLeader waits some seconds for a leader, as after the loss of one, and reports whether there is one.
+// WaitLeader waits some seconds for the end of an election, and reports whether there is a leader.
 func (l *Log) WaitLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin/3)
 	defer cancel()
@@ -113,7 +113,7 @@ func (l *Log) WaitLeader(ctx context.Context) bool {
 // catchUpWithin is how long [Log.CatchUp] waits.
 const catchUpWithin = 3 * time.Second
 
-// CatchUp waits until this member has applied what the leader's log has now, but not for long.
+// CatchUp waits a few seconds at most until this member has applied all entries that the leader has now.
 func (l *Log) CatchUp(ctx context.Context) {
 	if l.calls == nil || l.replica.IsLeader() {
 		return

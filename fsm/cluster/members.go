@@ -26,7 +26,7 @@ type Membership struct {
 	lost        *lostLogs
 	roots       *OtherRoots
 	operations  *Operations
-	// Failovers reports the failovers of dead members' peers for [Membership.Members]; nil: there are none.
+	// Failovers reports the failovers of dead members' peers for [Membership.Members]. It may be nil.
 	Failovers func(context.Context) []admin.Rescue
 }
 
@@ -100,7 +100,7 @@ func (m *Membership) describe(state *fsm.State, o *fsm.Member, leader string) ad
 	return a
 }
 
-// DrainName names the state of a drain as the admin API has it.
+// DrainName returns the admin API's name for the state of a drain.
 func DrainName(d fsm.Drain) string {
 	return [...]string{fsm.DrainNone: admin.DrainNone, fsm.DrainOperator: admin.DrainDraining, fsm.DrainStopping: admin.DrainStopping}[d]
 }
@@ -177,8 +177,8 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if _, err := m.log.Change(ctx, what, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); err != nil {
 		return nil, err
 	}
-	// Raft's configuration follows within seconds. Until then the member still counts for the quorum, which the death of the leader could
-	// break.
+	// Raft's configuration follows within seconds. Until then the member still counts as a voter, and a failure of the leader could
+	// cost the quorum.
 	following, cancel := context.WithTimeout(ctx, followWithin)
 	defer cancel()
 	wait.Until(following, 50*time.Millisecond, func() bool { return !votes(m.view.State(), gone.ID) })
@@ -206,7 +206,7 @@ func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int)
 	return votes, others, up
 }
 
-// Attached counts the peers that the log has at a member.
+// Attached counts the peers that are attached to a member.
 func Attached(ctx context.Context, state *fsm.State, id table.MemberID) (n int) {
 	EachPeer(ctx, state, func(r *table.Record) {
 		v4, ok4 := state.Attached(r, false)

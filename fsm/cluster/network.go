@@ -131,7 +131,7 @@ func (n *Network) notified(from uint16, kind byte, body []byte) {
 	n.receiver.Message(from, kind, body)
 }
 
-// checkAddress refuses to hand out this member's address where other machines could not dial it.
+// checkAddress returns an error if other machines could not dial this member's address.
 func (n *Network) checkAddress(what string) error {
 	if n == nil {
 		return noClusterPort(what)
@@ -164,7 +164,7 @@ const followEvery = 200 * time.Millisecond
 func (n *Network) follow(ctx context.Context, s self, dir *datadir.Dir) error {
 	var linked []link.Member
 	removed, operators := -1, []fsm.Operator(nil)
-	var contacts []datadir.Contact // that the data directory has since this start
+	var contacts []datadir.Contact // last written to the data directory
 	for {
 		state := s.view.State()
 		if now := linkMembers(ctx, state, s); !slices.EqualFunc(now, linked, sameLink) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The address that a member guesses for the others is of the family that its link listens on: at another one, packets to it are lost.
-// It fails if the family of the address follows the listener instead of the setting.
+// A member guesses an address of the family that its link listens on. Otherwise packets to it are lost.
+// The test fails if the family of the address follows the listener instead of the setting.
 func TestGuessedAddressIsOfTheLinksFamily(t *testing.T) {
 	for _, listen := range []string{"0.0.0.0:0", "[::]:0"} {
 		p, err := Listen(t.Context(), ThisMachine(), netip.MustParseAddrPort(listen))

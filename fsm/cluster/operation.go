@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Operations keeps in the log what a tool does to the whole cluster, such as an upgrade. Only one operation runs at a time, and other
+// Operations records operations on the whole cluster, such as an upgrade, in the log. Only one operation runs at a time, and other
 // changes of the members wait for it.
 type Operations struct {
 	self

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// OperatorAccess manages the certificates with which operators use the admin API over the cluster port. A certificate is good for as
+// OperatorAccess manages the certificates with which operators use the admin API over the cluster port. A certificate is valid for as
 // long as the log lists it.
 type OperatorAccess struct {
 	self

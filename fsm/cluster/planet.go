@@ -74,8 +74,8 @@ func (p *Publisher) maySign(s *fsm.State) bool {
 // automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
 func (p *Publisher) automatic(s *fsm.State) bool { return len(s.Members) > 1 && p.maySign(s) }
 
-// due returns the planet that this member should publish, nil if there is none. A root alone keeps the planet that it has until its
-// configuration names other endpoints.
+// due returns the planet that this member should publish, nil if there is none. A single member keeps its planet until the
+// endpoints in its configuration change.
 func (p *Publisher) due() *admin.NextPlanet {
 	s := p.view.State()
 	moved := p.incarnation.moved.Load() && p.maySign(s)
@@ -89,8 +89,7 @@ func (p *Publisher) due() *admin.NextPlanet {
 	return next
 }
 
-// unpublished returns a warning if the planet has no endpoint of this member and will not be updated automatically. Otherwise it returns
-// "".
+// unpublished returns a warning if the planet has no endpoint of this member and will not be updated automatically, else "".
 func (p *Publisher) unpublished() string {
 	s := p.view.State()
 	me, ok := s.Member(p.id)
@@ -251,7 +250,7 @@ func (c *adoptionCurve) with(planet uint64, now admin.AdoptionPoint) []admin.Ado
 	return slices.Clone(c.points)
 }
 
-// watchAdoption takes the points of the curve. The longer it takes to count the peers, the less often it does.
+// watchAdoption adds points to the curve. It spends at most 1% of the time counting peers.
 func (p *Publisher) watchAdoption(ctx context.Context) error {
 	for took := time.Duration(0); wait.For(ctx, max(adoptionEvery, 100*took)); {
 		began := time.Now()

@@ -44,7 +44,7 @@ func TestWhoPublishesThePlanet(t *testing.T) {
 	}
 }
 
-// TestAdoptionCurve: however long a planet is out, its curve has few points, from the first to the last.
+// TestAdoptionCurve: the curve has few points however old the planet is, and keeps the first and the last one.
 func TestAdoptionCurve(t *testing.T) {
 	var c adoptionCurve
 	began := time.UnixMilli(1_700_000_000_000)

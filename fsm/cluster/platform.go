@@ -15,8 +15,8 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// Platform is what a member takes from its machine: networks, and the usage of the process. [ThisMachine] is the real one. Tests run many
-// members on machines in memory, in virtual time. Files and package time need no replacement there.
+// Platform gives a member access to the network and to the resource usage of its process. [ThisMachine] is the real one. Tests replace it
+// to run many members in memory, in virtual time. They need no replacement for files or for package time.
 type Platform struct {
 	ListenUDP   udp.ListenFunc
 	DialUDP     func(to netip.AddrPort) (net.Conn, error)

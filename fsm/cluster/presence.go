@@ -26,21 +26,20 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Presence is how members find each other when their addresses change, and how they notice a copy of a member's machine.
+// Presence lets members find each other when their addresses change, and detects copies of a member's machine.
 //
-// Once a second each member calls all others. It reports where it can be called, how far its log is committed, and the number of
-// this run: a random one for each start of the process. The certificates prove who calls. The others call back, remember the answer,
-// and return what they remember:
+// Once a second each member calls all others. It reports its addresses, its commit index, and its run: a random number for each start
+// of the process. The certificate identifies the caller. The others call back, store the result, and return what they have stored:
 //
-//   - An address at which a member answers counts more than the one in the log, until the log has a newer one. So a member that moved
-//     is found before it can write to the log, and so are voters that moved together.
-//   - A log that is shorter than the others remember is an old copy, as from a snapshot of a virtual machine. Its member has
-//     forgotten entries that it confirmed. If it voted, entries that the cluster acknowledged could get lost. So it takes no part in
-//     Raft until the cluster has taken its vote, as after the loss of its log ([Readmission]).
+//   - An address at which a member answers overrides the one in the log, until the log has a newer one. So a member that moved is
+//     found before it can write to the log. This also works if all voters moved.
+//   - A log that is shorter than the others remember is an old copy, for example from a snapshot of a virtual machine. Its member has
+//     lost entries that it confirmed. If it voted, acknowledged entries could get lost. So it stays out of Raft until the cluster has
+//     made it a non-voter, as after the loss of its log ([Readmission]).
 //   - Two runs that answer at the same time are two machines with one data directory. Only one of them takes part in Raft.
 //
-// A member takes part in Raft only once the others have answered, or have been silent for a moment. Members of the previous release do not
-// have these calls: they are found by the addresses in the log, and remember nothing.
+// A member takes part in Raft only after the others have answered, or have been silent for a moment. Members of the previous release lack
+// these calls. They are found by the addresses in the log, and store nothing.
 type Presence struct {
 	self
 	dir         *datadir.Dir
@@ -58,21 +57,21 @@ type Presence struct {
 	stale    bool                      // its log is an old copy
 	mayLag   bool                      // its log is an old copy, and the cluster has taken its vote
 	twin     string                    // where another machine runs as this member; "": none
-	yields   bool                      // that one takes part in Raft
+	yields   bool                      // the other machine takes part in Raft, so this one does not
 	problem  string                    // why this member is out of Raft, or finds no others
 }
 
 // memberRecord is what this member remembers about a member, which may be itself. It is stored in a file, because all members may stop at
 // once.
 type memberRecord struct {
-	Address   string `json:"address,omitempty"`   // at which it answered last
+	Address   string `json:"address,omitempty"`   // where it last answered
 	Logged    string `json:"logged,omitempty"`    // its address in the log at that time
-	Run       uint64 `json:"run,omitempty"`       // that takes part in Raft
+	Run       uint64 `json:"run,omitempty"`       // the run that takes part in Raft
 	Confirmed uint64 `json:"confirmed,omitempty"` // index up to which its log was committed
 
 	staleAt  time.Time // when it last reported that its log is an old copy
 	copies   []string  // addresses at which two runs answered
-	copiesAt time.Time // when they did
+	copiesAt time.Time // when both last answered
 }
 
 const (
@@ -80,12 +79,12 @@ const (
 	callRun      Call[None, runReport]      = "run/1"
 
 	presenceEvery = time.Second
-	startWait     = 2 * time.Second // how long a member that starts waits for members that do not answer
+	startWait     = 2 * time.Second // how long a starting member waits for members that do not answer
 	// alertAfter is how long a member may be without a leader before it looks for other addresses of the cluster, and reports why.
 	alertAfter  = 5 * time.Second
 	copyFor     = 10 * time.Second // how long a second run is reported after it answered last
-	saveEvery   = 10 * time.Second // the time between two writes of what is remembered
-	fileMembers = "members.json"   // has what is remembered, in the data directory
+	saveEvery   = 10 * time.Second // between two writes of the file
+	fileMembers = "members.json"   // in the data directory
 )
 
 // presence is what a member reports of itself.
@@ -97,12 +96,12 @@ type presence struct {
 	Committed uint64   `json:"committed"`
 }
 
-// remembered is what another member returns.
+// remembered is the answer to a report: what the other member has stored about the caller.
 type remembered struct {
-	Address   string                    `json:"address,omitempty"`   // at which it reached the caller; "": at none
+	Address   string                    `json:"address,omitempty"`   // where it reached the caller; "": it could not
 	Confirmed uint64                    `json:"confirmed,omitempty"` // index up to which the caller's log was committed
 	Twin      string                    `json:"twin,omitempty"`      // where another run of the caller answers
-	Yield     bool                      `json:"yield,omitempty"`     // the caller must leave Raft to that one
+	Yield     bool                      `json:"yield,omitempty"`     // the caller must stay out of Raft, because the other run is in it
 	Places    map[table.MemberID]string `json:"places,omitempty"`    // addresses at which members answered
 }
 
@@ -214,7 +213,7 @@ func (p *Presence) handleReport(ctx context.Context, id table.MemberID, q *prese
 	return a
 }
 
-// callBack calls the possible addresses of a member, to find all processes that run as it. With adopt, the caller becomes the valid one.
+// callBack calls the possible addresses of a member, to find all processes that run as it. adopt reports that the caller's run wins.
 func (p *Presence) callBack(ctx context.Context, id table.MemberID, q *presence, k *memberRecord) (a remembered, adopt bool) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery)
 	defer cancel()
@@ -271,7 +270,7 @@ type other struct {
 	older     bool // it runs the previous release, which lacks this call
 }
 
-// report calls all other members, and acts on what they return. began is when this run began, led when it last had a leader.
+// report calls all other members, and acts on their answers. began is the start of this run. led is when a leader was last known.
 func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	stats := p.log.replica.Stats()
 	if !stats.Running || stats.State == "stopped" {
@@ -303,7 +302,7 @@ func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.S
 	wg.Wait()
 }
 
-// reportStop reports how far this member's log is, before it stops.
+// reportStop reports this member's commit index before it stops.
 func (p *Presence) reportStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery/2)
 	defer cancel()
@@ -331,7 +330,7 @@ func (p *Presence) others() (all []*other) {
 	return all
 }
 
-// lookUpPeers finds out who answers at the addresses that the configuration names.
+// lookUpPeers finds the members that answer at the addresses in cluster.peers.
 func (p *Presence) lookUpPeers(ctx context.Context, others []*other) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery)
 	defer cancel()
@@ -382,7 +381,7 @@ func (p *Presence) ask(ctx context.Context, o *other, q *presence) {
 	maps.Copy(p.reported, o.answer.Places) // tried in the next round
 }
 
-// announceAddress puts this member's new address into the log of a cluster that does not find it: any version of the leader accepts that.
+// announceAddress sends this member's new address to a leader that cannot reach it. Leaders of all versions accept the entry.
 func (p *Presence) announceAddress(ctx context.Context, others []*other) {
 	me, ok := p.view.State().Member(p.id)
 	if !ok || me.Address == p.network.Address() || !p.flag(&p.active) {

@@ -69,7 +69,7 @@ func TestAddressOf(t *testing.T) {
 	}
 }
 
-// A name that is configured is taken, unless another member has it: then the status names the problem.
+// The configured name is used unless another member has it. Then the status reports the problem.
 func TestNameOf(t *testing.T) {
 	t.Parallel()
 	s := &fsm.State{Members: []fsm.Member{{ID: 1, Name: "m1"}, {ID: 2, Name: "m2"}}}

@@ -20,12 +20,12 @@ import (
 
 // Readmission brings back a member whose log is gone.
 //
-// Such a member has forgotten its votes and what it confirmed; as a voter it would break both promises. So it does not start Raft. It
-// asks the others until the log says that it does not vote: then nothing depends on what it forgot, and it begins with an empty log,
-// like a member that has just joined. It gets its vote back once it has been stable for a while.
+// Such a member has lost the record of its votes and of the entries that it confirmed. As a voter it would break Raft's guarantees, so it
+// does not start Raft. It asks the others until it is a non-voter in the log. Then it begins with an empty log, like a member that has
+// just joined. It gets its vote back once it has been stable for a while.
 //
-// An operator takes its vote (rootctl member readmit, upgrade --rollback), because a version that loses logs must not go unnoticed
-// from member to member. If the member is gone for long, a standby gets its vote.
+// An operator must make it a non-voter (rootctl member readmit, upgrade --rollback). Otherwise a faulty version could lose the logs of all
+// members, one by one, without being noticed. If the member is gone for long, a standby gets its vote.
 type Readmission struct {
 	self
 	members *Membership
@@ -35,7 +35,7 @@ type Readmission struct {
 }
 
 const (
-	// callReadmit comes from a member whose log is gone. An answer without an error: it may begin.
+	// callReadmit comes from a member whose log is gone. If the answer is not an error, the member may begin an empty log.
 	callReadmit Call[readmission, None] = "readmit/1"
 
 	// askEvery is how often the member asks. The others report its log as gone until it may begin, or has not asked for lostFor.
@@ -49,7 +49,7 @@ type readmission struct {
 	Member table.MemberID `json:"member,omitempty"` // whose log is gone; 0: the caller's
 }
 
-// lostLogs are the members that report their log as gone. Any goroutine.
+// lostLogs are the members that report their log as gone. Any goroutine may use it.
 type lostLogs struct {
 	mu  sync.Mutex
 	all map[table.MemberID]lostLog
@@ -58,7 +58,7 @@ type lostLogs struct {
 // lostLog is the last report of a member.
 type lostLog struct {
 	at    time.Time
-	epoch uint16 // its last one in the log: with a newer one it has a log again
+	epoch uint16 // of the member at that time; a newer epoch means that it has a log again
 }
 
 func (l *lostLogs) note(id table.MemberID, s *fsm.State) {
@@ -114,7 +114,7 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, w
 	}
 }
 
-// askReadmission asks all other members, so that all of them report the log as gone. ok: this member may begin.
+// askReadmission asks all other members, so that all of them report the log as gone. ok reports that this member may begin.
 func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, contacts []datadir.Contact) (why string, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, 3*askEvery)
 	defer cancel()
@@ -174,7 +174,7 @@ func (r *Readmission) handleCalls() {
 	})
 }
 
-// mayBegin returns nil if a member that lost its log may begin an empty one: it does not vote. The leader decides.
+// mayBegin returns nil if a member that lost its log may begin an empty one, because it is not a voter. The leader decides.
 func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 	if !r.log.IsLeader() {
 		_, err := callReadmit.AskLeader(ctx, r.calls, q)
@@ -187,7 +187,7 @@ func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 	if votes(r.view.State(), q.Member) {
 		return refusal
 	}
-	// A deposed leader may not know yet that the member got its vote since.
+	// This member may have lost the leadership, and the new leader may have made the member a voter.
 	if err := r.log.replica.Barrier(ctx); err != nil {
 		return err
 	}

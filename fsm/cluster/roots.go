@@ -27,10 +27,10 @@ import (
 type OtherRoots struct {
 	self
 	identity vl1.Identity  // of this root
-	client   *probe.Prober // speaks to them as this root
+	client   *probe.Prober // sends with the identity of this root
 	prober   *prober
-	heard    func(vl1.Address) (planet uint64, from []netip.AddrPort) // of a peer, by the packet path
-	seen     atomic.Pointer[[]join.Probe]                             // what their endpoints answered last
+	heard    func(vl1.Address) (planet uint64, from []netip.AddrPort) // see [PacketPath]
+	seen     atomic.Pointer[[]join.Probe]                             // results of the last probes
 }
 
 const (
@@ -83,7 +83,7 @@ func (r *OtherRoots) probe(ctx context.Context) (all []otherRoot) {
 	return all
 }
 
-// Answering returns the endpoints that answered last, the nearest first.
+// Answering returns the endpoints that answered the last probe, the nearest first.
 func (r *OtherRoots) Answering() []netip.AddrPort {
 	all := r.seen.Load()
 	if all == nil {
@@ -137,13 +137,12 @@ func (o *otherRoot) problem() string {
 	return fmt.Sprintf("root %v answers at %d of %d endpoints, not at %s", o.identity.Address, len(o.probes)-len(silent), len(o.probes), strings.Join(silent, ", "))
 }
 
-// exchangePlanets keeps the clusters of a fleet at one planet. Each cluster changes the planet when its members change, and does not
-// learn what the other has just changed. So the leader says HELLO to the other roots, and gets a newer planet as any client does. It
-// needs no more trust than a client has: only the signing key makes a planet. Endpoints of this cluster that the newer one lacks are
-// added to it as after a join.
+// exchangePlanets makes all clusters of a fleet publish the same planet. Each cluster changes the planet when its members change, and the
+// others are not notified. So the leader sends a HELLO to the other roots, and gets a newer planet as any client does. This needs no
+// extra trust, because the planet is signed. If the newer planet lacks endpoints of this cluster, they are added as after a join.
 //
-// A root that was restored on other machines has none of the endpoints that the others know. But it probes them, and its HELLO has
-// the timestamp of its newer planet: each member that gets one looks for the root where it came from.
+// A root that was restored on other machines is not at any of its known endpoints. But it probes the other roots, and its HELLO has the
+// timestamp of its newer planet. A member that gets such a HELLO looks for the root at the sender's address.
 func (r *OtherRoots) exchangePlanets(ctx context.Context) error {
 	for wait.For(ctx, exchangeEvery) {
 		r.takePlanet(ctx, r.moved)
@@ -193,7 +192,7 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 	for i := range held.World.Roots {
 		o := &held.World.Roots[i]
 		for _, at := range where(o) {
-			ours := r.view.State().Planet.World // the root before may have had a newer one
+			ours := r.view.State().Planet.World // the previous root may have sent a newer one
 			raw, err := r.client.Worlds(ctx, o.Identity, at, ours)
 			if err == nil && raw != nil {
 				raw, err = newer(ours, raw)

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestCanServe: one other root that answers at more than half of its endpoints is enough; nobody is asked for what cannot be told.
+// TestCanServe: one other root that answers at more than half of its endpoints is enough. So is one that cannot be probed.
 func TestCanServe(t *testing.T) {
 	root := func(answers string) otherRoot {
 		n := otherRoot{identity: vl1.Identity{Address: 0x0102030405}}
@@ -44,7 +44,7 @@ func TestCanServe(t *testing.T) {
 	}
 }
 
-// A root that is at none of its endpoints any more is looked for where it sends from, at the ports that it had, and not everywhere.
+// A root that has moved is probed at its source addresses with its old ports. The number of probes is limited.
 func TestPlacesOfARootElsewhere(t *testing.T) {
 	ports := func(list ...string) (all []netip.AddrPort) {
 		for _, s := range list {

@@ -130,8 +130,8 @@ func (e *SettingsEditor) SettingsHistory(context.Context) ([]admin.SettingChange
 
 const raiseEvery = 10 * time.Second
 
-// raiseFeatureLevel raises the cluster's feature level, at the leader, once all members have understood a higher one for the setting
-// feature_raise_after.
+// raiseFeatureLevel raises the cluster's feature level, at the leader. It waits until all members have supported a higher level for
+// the time in the setting feature_raise_after.
 func (e *SettingsEditor) raiseFeatureLevel(ctx context.Context) error {
 	for wait.For(ctx, raiseEvery) {
 		level, due := raiseDue(e.view.State())

@@ -17,8 +17,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Votes changes who votes and who leads. What an operator wants is in the log; Raft's own configuration follows it, which only the
-// leader can change.
+// Votes changes who votes and who leads. The desired state is in the log. The leader changes Raft's configuration to
+// match it.
 type Votes struct {
 	self
 	members *Membership
@@ -33,10 +33,10 @@ const (
 
 	changePromote  changeKind = "promote"
 	changeDemote   changeKind = "demote"
-	changeTransfer changeKind = "transfer" // of leadership; member 0: to the one that fits best
-	changeReadmit  changeKind = "readmit"  // of a member whose log is gone: takes its vote
+	changeTransfer changeKind = "transfer" // transfers the leadership; member 0: to the best candidate
+	changeReadmit  changeKind = "readmit"  // takes the vote of a member whose log is gone
 
-	topPriority    = 100             // that of the first preferred leader; the following ones get less
+	topPriority    = 100             // priority of the first preferred leader; each further one gets less
 	handOverWithin = 5 * time.Second // how long a member that stops tries to hand the leadership over
 )
 
@@ -55,8 +55,8 @@ func (v *Votes) handleCalls() {
 	})
 }
 
-// change changes Raft's configuration wherever the leader is. During an election it tries for a while, but not for a transfer: the
-// next leader need not hand over.
+// change changes Raft's configuration wherever the leader is. During an election it retries for a while. A transfer is not retried,
+// because the election already changes the leader.
 func (v *Votes) change(ctx context.Context, kind changeKind, id table.MemberID) error {
 	r := changeRequest{kind, id}
 	_, err := DuringElection(ctx, 100*time.Millisecond, func(err error) bool { return notLeader(err) && kind != changeTransfer }, func() (None, error) {
@@ -216,7 +216,7 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 	if id != 0 && fsm.ServerMember(before) == id {
 		return v.members.get(id)
 	}
-	// The leadership has moved already: another command, or the cluster itself, was faster.
+	// Without a target, it is not an error if the leadership has moved already: another command, or the cluster itself, was faster.
 	if err := v.change(ctx, changeTransfer, id); err != nil && (to != "" || before == "" || !notLeader(err)) {
 		return nil, unavailable(what, err)
 	}
@@ -230,7 +230,7 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 	return v.members.get(fsm.ServerMember(now))
 }
 
-// HandOver hands the leadership to a voter that is up before this member stops, which spares the cluster an election.
+// HandOver hands the leadership to a voter that is up before this member stops. That avoids an election.
 func (v *Votes) HandOver(ctx context.Context) {
 	if !v.log.IsLeader() {
 		return

@@ -32,15 +32,15 @@ type serverStatus struct {
 
 const (
 	maxTrailing = 4096             // how many entries a healthy server may lag behind
-	lostContact = 10 * time.Second // the least time without a message of the leader after which a server is unhealthy
+	lostContact = 10 * time.Second // the minimum time without a message of the leader after which a server is unhealthy
 )
 
 // pilot runs raft-autopilot while this member leads. It promotes servers that have been healthy for a while, until there are as many
-// voters as the setting wants. It replaces voters that have been lost for long with standbys. It never removes servers.
+// voters as the setting allows. It replaces voters that have been lost for long with standbys. It never removes servers.
 type pilot struct {
 	opts MembershipOptions
 	auto atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
-	node *raft.Raft                          // that it works for; belongs to the goroutine of Membership.Run
+	node *raft.Raft                          // the node that autopilot controls; belongs to the goroutine of Membership.Run
 }
 
 var (

@@ -57,14 +57,14 @@ type disk struct {
 	writes []*write   // running, oldest first
 	worst  time.Duration
 	cache  map[string][]byte // values of the stable store that were read or written
-	first  uint64            // index in the log; 0: it is empty
+	first  uint64            // first index of the log; 0: it is empty
 	last   uint64
 }
 
 // diskState is whether the log can be written.
 type diskState struct {
-	err     error         // why not; wraps ErrDisk
-	since   time.Time     // of the trouble
+	err     error         // why it cannot be written; wraps ErrDisk
+	since   time.Time     // when this state began
 	changed chan struct{} // closed when the next state begins
 }
 
@@ -253,7 +253,7 @@ func (d *disk) setBounds(first, last uint64) {
 	d.first, d.last = first, last
 }
 
-// Set implements [raft.StableStore]. It does not write a value that the disk has, so that a member can start with a full disk.
+// Set implements [raft.StableStore]. It does not write a value that is on the disk already, so that a member can start with a full disk.
 func (d *disk) Set(key, val []byte) error {
 	if old, err := d.Get(key); err == nil && bytes.Equal(old, val) {
 		return nil

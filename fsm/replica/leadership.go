@@ -21,12 +21,12 @@ var (
 	errSilent    = errors.New("it does not answer")
 )
 
-// TransferLeadership hands the leadership to the server with the ID to. If to is empty or does not take over, it tries the other voters, first
-// those of prefer in their order. It returns the new leader. Each attempt takes at most two election timeouts.
+// TransferLeadership hands the leadership to the server with the ID to. If to is empty or does not take over, it tries the other voters,
+// beginning with those in prefer. It returns the new leader. Each attempt takes at most two election timeouts.
 //
 // Raft refuses entries during an attempt. So servers that do not answer are skipped.
 //
-// Errors: [ErrNotLeader]; [ErrNoTransfer], also if another transfer was running and went to another server than to.
+// Errors: [ErrNotLeader]; [ErrNoTransfer], also if another transfer was running and chose a server other than to.
 func (r *Replica) TransferLeadership(ctx context.Context, to string, prefer ...string) (leader string, err error) {
 	targets, err := r.successors(to, prefer)
 	if err != nil {

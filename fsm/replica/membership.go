@@ -109,7 +109,7 @@ func (m *Membership) follow(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// remove removes a member from Raft's configuration. If it is the leader, it hands over, and its successor removes it.
+// remove removes a member from Raft's configuration. A leader does not remove itself: it hands over, and its successor removes it.
 func (m *Membership) remove(ctx context.Context, id string) error {
 	r := m.opts.Replica
 	if id == r.opts.ID {

@@ -20,7 +20,7 @@ const (
 	proposeAgain = 100 * time.Millisecond // the pause between two attempts
 )
 
-// ErrRefused is wrapped when the log has the command, and the state machine refused it at every member: another attempt does not help.
+// ErrRefused is wrapped when the log has the command, and the state machine refused it. A retry does not help.
 var ErrRefused = errors.New("refused")
 
 // Propose puts a command into the log, wherever the leader is, and returns when it is applied here: then the view shows it. This is the
@@ -29,7 +29,7 @@ var ErrRefused = errors.New("refused")
 // While there is no leader it tries again for some seconds. So the command may be in the log twice: use it only where that is harmless,
 // else [Replica.ProposeOnce].
 //
-// Errors: [ErrRefused]; [ErrDisk] while this member alone votes and cannot write; all others are temporary. After any error but ErrRefused,
+// Errors: [ErrRefused]; [ErrDisk] while this member is the only voter and cannot write; all others are temporary. After any error but ErrRefused,
 // the command may or may not be in the log.
 func (r *Replica) Propose(ctx context.Context, c fsm.Command) (fsm.Response, error) {
 	for until := time.Now().Add(LeaderWithin); ; {
@@ -67,8 +67,8 @@ func (r *Replica) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response,
 }
 
 // Apply appends an entry of [fsm.Encode] to the log of this member, the leader, and waits until it is committed and applied here. Apply
-// stamps the entry with the time and keeps it. Errors: [ErrNotLeader], [ErrNotRunning], [ErrDisk], ctx's, those of [fsm.Response], which
-// Response repeats.
+// stamps the entry with the time and keeps it. Errors: [ErrNotLeader], [ErrNotRunning], [ErrDisk], that of ctx, and the refusal
+// of the state machine, which is also in the response.
 func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error) {
 	if err := r.check.Check(entry); err != nil {
 		return fsm.Response{}, fmt.Errorf("refuse to log an entry: %w", err)
@@ -93,7 +93,7 @@ func (r *Replica) Barrier(ctx context.Context) error {
 	return err
 }
 
-// need tells what a request to Raft needs.
+// need is whether a request to Raft writes to the log.
 type need bool
 
 const (
@@ -113,7 +113,7 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 		return none, ErrNotRunning
 	}
 	now.calls.Add(1)
-	if r.run.Load() != now { // it is ending, and may have counted the calls already
+	if r.run.Load() != now { // Raft is shutting down, and may not wait for this call
 		now.calls.Add(-1)
 		return none, ErrNotRunning
 	}

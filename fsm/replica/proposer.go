@@ -22,9 +22,9 @@ import (
 // there are enough for an entry, or when the first of them has waited long enough. Several entries can be under way, but each peer is in
 // one of them at most, so they may be committed in any order.
 //
-// An entry that failed may have been applied anyway. So its facts are compared with the view before they are proposed again. Nothing
-// offered is lost to a failed entry or to a time without a leader. Only when [ProposerOptions.MaxPending] peers wait are new facts dropped:
-// a peer that is still there is seen again.
+// An entry that failed may have been applied anyway. So its facts are compared with the view before they are proposed again. A failed
+// entry or a missing leader loses no facts. New facts are dropped only when [ProposerOptions.MaxPending] peers wait. Even that is harmless,
+// because an active peer is seen again.
 //
 // A change of a peer's endpoint also has the peer's position. At the leader, the proposer expires old peers.
 //
@@ -107,7 +107,7 @@ func NewProposer(o ProposerOptions) *Proposer {
 	}
 }
 
-// Offer takes the sightings of one worker of the packet path. It never waits, and keeps nothing of the slice.
+// Offer takes the sightings of one worker of the packet path. It never waits, and does not keep the slice.
 func (p *Proposer) Offer(seen []fsm.Sighting) {
 	st := p.opts.View.State()
 	now := time.Now().UnixMilli()
@@ -132,7 +132,7 @@ func (p *Proposer) Offer(seen []fsm.Sighting) {
 	}
 }
 
-// Run proposes until ctx ends, and then what is left, for a short time. It returns nil.
+// Run proposes until ctx ends. Then it takes a short time to propose what is left. It returns nil.
 func (p *Proposer) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -184,7 +184,7 @@ func (p *Proposer) flush(ctx context.Context, wg *sync.WaitGroup) {
 	}
 }
 
-// idleTime returns how long there is nothing to do unless something comes in.
+// idleTime returns the time until the next entry is due.
 func (p *Proposer) idleTime() time.Duration {
 	next := time.Hour
 	soon := func(since time.Time, delay time.Duration) {
@@ -377,7 +377,7 @@ type fact struct {
 	revision               uint16
 	protocol, major, minor uint8
 	validated              bool
-	relocate               bool // a walk found it elsewhere
+	relocate               bool // a walk found that its position has changed
 }
 
 func factOf(s *fsm.Sighting) fact {
@@ -435,12 +435,12 @@ type verdict uint8
 const (
 	known       verdict = iota // the log has it
 	change                     // it belongs in the log
-	keepAlive                  // the log only needs to hear that the peer is still there
+	keepAlive                  // the log only needs a keep-alive for the peer
 	deferred                   // only its endpoint changed, too soon after the last entry about it
 	collision                  // another identity holds the address
 	unvalidated                // the log does not have the peer, and its identity is not validated
 	full                       // the log does not have the peer, and takes no more peers
-	verdicts                   // how many there are
+	verdicts                   // the number of verdicts
 )
 
 // judge compares a fact with the record of its peer in the log, at a time in ms since 1970, and fills c with
@@ -525,7 +525,7 @@ func (in *inbox) push(facts []offered, limit int) bool {
 	}
 	select {
 	case in.wake <- struct{}{}:
-	default: // it is awake
+	default: // a wake-up is pending already
 	}
 	return true
 }
@@ -555,7 +555,7 @@ type ProposerMetrics struct {
 	Unvalidated uint64 // sightings of unknown peers whose identity is not validated
 	Dropped     uint64 // changes dropped because too many waited
 	Entries     uint64 // proposed, without expiry
-	Failed      uint64 // of them, not applied: proposed again
+	Failed      uint64 // entries that were not applied, and were proposed again
 	Changes     uint64 // in entries, including those that failed
 	Expired     uint64 // addresses in expiry entries
 	Located     uint64 // changes with a new position
@@ -603,12 +603,12 @@ func (p *Proposer) expire(ctx context.Context) {
 	}
 }
 
-// walk proposes the expiry of every peer that the log has not heard of for too long, by the time in the log.
+// walk proposes the expiry of every peer that was not seen for too long, by the time in the log.
 func (p *Proposer) walk(ctx context.Context) (proposed int, err error) {
 	st := p.opts.View.State()
 	cutoff := st.Time/1000 - table.Epoch.Unix() - int64(st.Settings.PeerExpiry/time.Second)
 	if c := st.Cluster; c.Restored != 0 && st.Time-c.Restored < st.Settings.PeerExpiry.Milliseconds() {
-		return 0, nil // no peer could send a sign of life while there was no cluster
+		return 0, nil // peers could not be seen before the restore
 	}
 	if cutoff <= 0 {
 		return 0, nil
@@ -742,7 +742,7 @@ func hasMoved(r *table.Record, at geo.Place) bool {
 	return geo.Moved(geo.Unit(r.Position), at.Unit, at.RadiusKm)
 }
 
-// place adds the peer's position to a change if the log has another one. It does so when the endpoint changes, and when a walk found
+// place adds the peer's position to a change if it differs from the one in the log. It does so when the endpoint changes, and when a walk found
 // that the peer moved.
 func (p *Proposer) place(rec *table.Record, found bool, a vl1.Address, f *fact, v verdict, c *fsm.Change) verdict {
 	elsewhere := v == change && (c.V4.IsValid() || c.V6.IsValid())

@@ -56,12 +56,12 @@ var (
 type Options struct {
 	Dir       string         // has raft.db and snapshots; created if missing
 	ID        string         // of this member; it never changes
-	FSM       *fsm.FSM       // without any entry
+	FSM       *fsm.FSM       // must be empty
 	Transport raft.Transport // with pre-vote; Run closes it at its end
 	Logger    *slog.Logger   // nil: none
 
 	Bootstrap bool // makes this member the only voter of a new cluster if the directory is empty
-	// Voters are the voters that Bootstrap sets instead. All of them must start with the same.
+	// Voters, if set, are the first voters for Bootstrap. All of them must start with the same list.
 	Voters []raft.Server
 
 	// Timing of Raft. Zero fields follow the cluster: [TimingFor] the worst round trip that members report in the log, or short timeouts
@@ -99,7 +99,7 @@ type Replica struct {
 // run is Raft from one start to its end.
 type run struct {
 	node   *raft.Raft
-	calls  atomic.Int64  // that wait for an answer
+	calls  atomic.Int64  // calls that wait for an answer
 	ending chan struct{} // closed before the shutdown
 	ended  chan struct{} // closed after the shutdown
 }
@@ -222,7 +222,7 @@ const (
 
 const (
 	expelledAfter = 30 * time.Second // how long a removed member waits for a leader before it stops
-	// settleWithin is how long the shutdown of Raft waits for running calls. Raft would never answer some of the others.
+	// settleWithin is how long the shutdown of Raft waits for running calls. Raft never answers some calls after its shutdown.
 	settleWithin = time.Second
 	// shutdownWithin is how long the shutdown may take. Only a disk that hangs needs more.
 	shutdownWithin = 5 * time.Second
@@ -368,19 +368,19 @@ type Stats struct {
 	Term          uint64
 	LastIndex     uint64 // of the log on this disk
 	CommitIndex   uint64
-	AppliedIndex  uint64 // as Raft counts
+	AppliedIndex  uint64 // according to Raft
 	SnapshotIndex uint64 // of the last entry that a snapshot holds
-	ViewIndex     uint64 // as the view shows
+	ViewIndex     uint64 // the applied index according to the view
 	NotedIndex    uint64 // the commit index on the disk
 	LastContact   time.Duration
 	LogBytes      int64  // size of raft.db
-	FreelistBytes int64  // of it, in the free list
+	FreelistBytes int64  // size of the free list of raft.db
 	DiskFree      uint64 // bytes that the log may still take; 0: the system does not report it
 	LogWrites     uint64 // transactions since the start
 	ProposedBytes uint64 // of all entries that this member proposed, here or at another leader
 	Replayed      uint64 // entries replayed when the replica was opened
 
-	Timing       Timing        // that Raft should use
+	Timing       Timing        // the timing that Raft should use
 	Restarts     uint64        // of Raft, for new timeouts
 	WorstWrite   time.Duration // longest write to the log since the start
 	PendingWrite time.Duration // how long the oldest running write has taken so far

@@ -18,7 +18,7 @@ type Survey struct {
 	Committed uint64       // index of the last entry that is known to be committed
 	First     uint64       // of the first entry of the log; 0: it is empty
 	Last      uint64       // of the last entry; those after Committed may be committed or not
-	Term      uint64       // the greatest that this member has seen
+	Term      uint64       // the highest term that this member has seen
 	Servers   []fsm.Server // of the last configuration
 }
 
@@ -59,7 +59,7 @@ type SeedOptions struct {
 	Dir         string   // missing or empty
 	ID, Address string   // of the only server
 	FSM         *fsm.FSM // holds the state
-	Term        uint64   // greater than any that the log ever had
+	Term        uint64   // higher than all earlier terms of the log
 	Last        uint64   // index of the last entry that ever existed; 0: that of the state
 	Now         int64    // ms since 1970: when the commands are logged
 	// Commands are applied to the state first, like log entries. All of them must succeed.

@@ -211,7 +211,7 @@ func explain(path string, err error) error {
 
 // commitLog is the log store that Raft sees. It also stores the commit index, so that a member that restarts alone can apply its log.
 //
-// The index has two places. With every append, the last entry has in its Extensions the index that was committed by then:
+// The index is stored in two places. With every append, the Extensions of the last entry get the current commit index:
 //
 //	size
 //	1    1, the version
@@ -225,7 +225,7 @@ type commitLog struct {
 	raft.LogStore
 	disk *disk
 
-	staged uint64        // by Raft's main goroutine, for the next append of the same goroutine
+	staged uint64        // the index for the next append; only Raft's main goroutine uses it
 	known  atomic.Uint64 // the highest index that is on disk as committed
 	writes atomic.Uint64 // appends
 }
@@ -272,7 +272,7 @@ func (c *commitLog) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// note stores the commit index, unless the disk has it.
+// note stores the commit index, unless it is on the disk already.
 func (c *commitLog) note(index uint64) error {
 	if index <= c.known.Load() {
 		return nil

@@ -20,7 +20,7 @@ import (
 
 const (
 	messageTimeout   = 10 * time.Second // of a dial and of a message; a snapshot gets more, by its size
-	connsPerMember   = 4                // that are kept open
+	connsPerMember   = 4                // idle connections that are kept open
 	messagesInFlight = 8                // in a pipeline
 )
 
@@ -153,7 +153,7 @@ type streamAddr string
 func (streamAddr) Network() string  { return "tcp" }
 func (a streamAddr) String() string { return string(a) }
 
-// streamConn is a connection that the layer closes at its end, unless it is closed by then.
+// streamConn is a connection that is closed together with its layer.
 type streamConn struct {
 	net.Conn
 	layer *streamLayer
@@ -203,7 +203,7 @@ func parseAddress(a raft.ServerAddress) (m pki.MemberID, at string, err error) {
 	return m, at, nil
 }
 
-// directory tells the transport where members are now.
+// directory gives the transport the current addresses of the members.
 type directory struct {
 	self   pki.MemberID
 	lookup func(pki.MemberID) (string, bool)
@@ -221,7 +221,7 @@ func (d directory) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	switch {
 	case !ok:
 		return "", fmt.Errorf("member %d: %w", m, ErrNoServer)
-	case m == d.self: // Raft tells others this address
+	case m == d.self: // Raft sends this address to the others
 		return raft.ServerAddress(at), nil
 	}
 	return memberAddress(m, at), nil

@@ -72,12 +72,12 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		case leads.IsZero():
 			leads = now
 		}
-		if len(s.opts.View.State().Members) < 2 && now.Sub(last) < time.Minute { // nobody waits for its reports
+		if len(s.opts.View.State().Members) < 2 && now.Sub(last) < time.Minute { // a single member needs few reports
 			continue
 		}
 		last = now
 		if err := s.collect(ctx); err != nil {
-			if ctx.Err() == nil && !errors.Is(err, ErrDisk) { // that is in the log file already
+			if ctx.Err() == nil && !errors.Is(err, ErrDisk) { // disk errors are logged elsewhere
 				s.log.Warn("health of the members not logged", "error", err)
 			}
 			continue

@@ -95,7 +95,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 	case only: // restarts at once
 	case c.due.IsZero():
 		c.due = time.Now().Add(rand.N(retimeDelay))
-		if leads { // after the others, so that its successor need not hand over again
+		if leads { // restart after the others, so that its successor need not hand over again
 			c.due = c.due.Add(retimeDelay)
 		}
 		return false
@@ -103,7 +103,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 		return false
 	case leads:
 		c.handOver = time.Now().Add(retimeDelay)
-		go func() { _, _ = r.TransferLeadership(ctx, "") }() // retime tries again
+		go func() { _, _ = r.TransferLeadership(ctx, "") }() // after an error, retime tries again
 		return false
 	}
 	r.log.Info("restarting Raft with new timeouts", "heartbeat", want.Heartbeat, "lease", want.Lease)

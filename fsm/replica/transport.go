@@ -14,7 +14,7 @@ import (
 // errNoDisk is the result of messages from and to a member that cannot write its log.
 var errNoDisk = errors.New("the member cannot write its log")
 
-// maxMessage is the most bytes of entries in one message, unless a single entry is larger. Raft limits only their number. But 512 full
+// maxMessage is the maximum size of the entries in one message, unless a single entry is larger. Raft limits only their number. But 512 full
 // entries are 50 MB: on a slow line every attempt would time out, and a member that lags behind would never catch up.
 const maxMessage = 4 << 20
 
@@ -29,7 +29,7 @@ type transport struct {
 	raft.Transport
 	replica *Replica
 
-	leader atomic.Pointer[heardLeader] // while Raft cannot store its term; nil: none
+	leader atomic.Pointer[heardLeader] // set while Raft cannot store its term; may be nil
 
 	mu    sync.Mutex                  // guards heard
 	heard map[raft.ServerID]time.Time // when a server last answered this leader
@@ -103,7 +103,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	return &pipeline{p, t}, nil
 }
 
-// pipeline holds messages back, too: followers take even those without entries for heartbeats.
+// pipeline holds messages back, too: followers treat any message as a heartbeat, even one without entries.
 type pipeline struct {
 	raft.AppendPipeline
 	transport *transport
@@ -143,7 +143,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 	return v.RequestPreVote(id, to, args, resp)
 }
 
-// TimeoutNow implements [raft.Transport]. Raft refuses all entries while it waits for the answer, so it does not wait for long.
+// TimeoutNow implements [raft.Transport]. Raft refuses all entries while it waits for the answer, so the wait is limited.
 func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	done := make(chan error, 1)
 	var answer raft.TimeoutNowResponse

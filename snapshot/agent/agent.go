@@ -56,7 +56,7 @@ type Agent struct {
 
 	mu     sync.Mutex // guards what follows
 	status Status
-	asked  time.Time // when the store was asked for its list; zero: it has answered
+	asked  time.Time // when a running List of the store began; zero: none is running
 }
 
 // pending is an archive in the store that is not verified, or not in the log. The next attempt continues with it: a store that cannot be
@@ -82,11 +82,11 @@ func (a *Agent) Status() Status {
 }
 
 const (
-	checkEvery = 2 * time.Second  // how often Run looks whether a backup is due
+	checkEvery = 2 * time.Second  // how often Run checks whether a backup is due
 	firstRetry = time.Minute      // after a failure; doubled each time, up to a quarter of the interval
 	backupMax  = 6 * time.Hour    // for one backup
 	stopMax    = 5 * time.Second  // for a store that does not answer while rootd stops
-	slowList   = 10 * time.Second // after which a store that has not listed its files is a problem
+	slowList   = 10 * time.Second // a List that takes longer is reported as a problem
 )
 
 // Run makes backups while this member leads, until ctx ends. At the end it does not wait for a silent store: an incomplete archive is never
@@ -191,7 +191,7 @@ func (a *Agent) next(ctx context.Context) (time.Time, error) {
 	for _, b := range all {
 		// A date in the future comes from a wrong clock.
 		if age := now.Sub(b.Taken); age >= 0 {
-			return now.Add(a.o.Every - age), err // by the monotonic clock: the other one may be set meanwhile
+			return now.Add(a.o.Every - age), err // uses the monotonic clock, because the wall clock may be changed
 		}
 	}
 	return now, err
@@ -263,8 +263,8 @@ func (w *ctxWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-// verify reads the archive back from the store. It removes one that is damaged, and only that: a store that cannot be read now may hold a
-// good archive. Damage must show twice, because the connection or the memory may have changed a bit on the way.
+// verify reads the archive back from the store. It removes the archive only if it is damaged: a store that cannot be read now may hold a
+// good archive. Two reads must find the damage, because the connection or the memory may have changed a bit on the way.
 func (a *Agent) verify(ctx context.Context, p *pending) error {
 	err := a.check(ctx, p.name, &p.Meta)
 	if !errors.Is(err, snapshot.ErrDamaged) {
@@ -280,7 +280,7 @@ func (a *Agent) verify(ctx context.Context, p *pending) error {
 	return err
 }
 
-// check reads an archive from the store to its end. want may be nil; else it must be the metadata of the archive.
+// check reads an archive from the store to its end. Unless want is nil, the archive must have this metadata.
 func (a *Agent) check(ctx context.Context, name string, want *snapshot.Meta) error {
 	r, err := a.o.Store.Open(ctx, name)
 	if err != nil {
@@ -300,8 +300,8 @@ func (a *Agent) check(ctx context.Context, name string, want *snapshot.Meta) err
 	return nil
 }
 
-// makeRoom removes old archives from a store that is full, as prune does after a backup: otherwise a store that is full could never be
-// written again, whatever the rules are changed to. It reports whether it removed any.
+// makeRoom removes old archives from a store that is full, as prune does after a backup: otherwise the store would stay full even
+// after a change of the retention rules. It reports whether it removed any.
 func (a *Agent) makeRoom(ctx context.Context) bool {
 	all, err := Backups(ctx, a.o.Store, a.o.Cluster)
 	if err != nil {

@@ -72,7 +72,7 @@ func TestSchedule(t *testing.T) {
 		if got := restored(t, store, names(t, store)[2]); got.Hash() != src.Hash() {
 			t.Error("another state came back")
 		}
-		// Another member leads now, and then this one again: it goes by what is there.
+		// Another member leads now, and then this one again. Its schedule follows the archives in the store.
 		src.lead(false)
 		time.Sleep(5 * time.Hour)
 		if n := src.backups(); n != 11 {
@@ -90,7 +90,7 @@ func TestSchedule(t *testing.T) {
 	})
 }
 
-// Leadership moves while a backup is on its way: it is given up, the next leader makes its own, and then goes by what is there.
+// Leadership moves during a backup. The backup is canceled. The next leader makes its own, and then follows the archives in the store.
 func TestLeadershipMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src, store := newSource(t, 50), &memStore{files: map[string][]byte{}, slow: 5 * time.Minute}
@@ -125,7 +125,7 @@ func TestLeadershipMoves(t *testing.T) {
 	})
 }
 
-// What fails is tried again, and costs no archive that is there.
+// A failed backup is retried, and removes no existing archive.
 func TestFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src, store := newSource(t, 50), &memStore{files: map[string][]byte{}}
@@ -162,7 +162,7 @@ func TestFailures(t *testing.T) {
 	})
 }
 
-// A store that cannot be read now may hold a good backup: it stays, nothing is written beside it meanwhile, and it counts as soon as it was read.
+// A store that cannot be read now may hold a good backup: it stays, no other backup is written, and it counts once it was read.
 func TestReadErrorsRemoveNothing(t *testing.T) {
 	cut := func(_ string, b []byte) (io.Reader, error) {
 		return io.MultiReader(bytes.NewReader(b[:len(b)/2]), iotest.ErrReader(io.ErrUnexpectedEOF)), nil
@@ -205,7 +205,7 @@ func TestReadErrorsRemoveNothing(t *testing.T) {
 	}
 }
 
-// A store that does not answer holds up the end of rootd for a moment only, whatever it is asked when that begins.
+// A store that does not answer delays the stop of rootd only briefly, whichever request is running.
 func TestSilentStore(t *testing.T) {
 	for name, damage := range map[string]bool{"verification": false, "removal": true} {
 		t.Run(name, func(t *testing.T) {
@@ -263,7 +263,7 @@ func TestFullStore(t *testing.T) {
 	})
 }
 
-// Old archives that cannot be removed make the new one no worse: it is not made again before the next is due.
+// If old archives cannot be removed, the new backup still counts. It is not repeated before the next one is due.
 func TestRemovalRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		src := newSource(t, 50)
@@ -279,7 +279,7 @@ type locked struct{ memStore }
 
 func (*locked) Remove(context.Context, string) error { return errors.New("object is locked") }
 
-// Two clusters share a store: neither touches what the other one has, nor files of others. What crashes have left is removed.
+// Two clusters share a store: neither changes the other's archives or foreign files. Leftovers of crashes are removed.
 func TestTwoClusters(t *testing.T) {
 	dir := t.TempDir()
 	store := agent.NewDir(dir)
@@ -290,7 +290,7 @@ func TestTwoClusters(t *testing.T) {
 	bo.Now, bo.Cluster, bo.Keep.Last = ao.Now, "08000000000000000000000000000000", 2
 	old := time.Now().Add(-2 * time.Hour)
 	for name, at := range map[string]time.Time{
-		".alice-07000000-20261031T173000Z-i42.rootd.partial": old,        // goes
+		".alice-07000000-20261031T173000Z-i42.rootd.partial": old,        // is removed
 		".alice-07000000-20261031T183000Z-i43.rootd.partial": time.Now(), // another member may be writing it
 		".bob-09000000-20261031T173000Z-i42.rootd.partial":   old,        // of a third cluster
 		".mine.rootd.partial":                                old,
@@ -316,7 +316,7 @@ func TestTwoClusters(t *testing.T) {
 	}
 }
 
-// Archives are found under any name, with what each of them is; so is the newest, also where dates are wrong.
+// Archives are found under any name, with their metadata. The newest is found even if dates are wrong.
 func TestArchives(t *testing.T) {
 	store := &memStore{files: map[string][]byte{"notes.txt": []byte("hands off"), "empty.rootd": nil}}
 	src := newSource(t, 5)

@@ -11,8 +11,8 @@
 // Constructors start nothing. [Agent.Run] blocks until its context ends. Status may be called by any goroutine, everything else belongs to the
 // goroutine of Run.
 //
-// What always holds:
-//   - An archive is removed by the rules only after a newer one was read back from the store and verified, byte by byte. That one stays.
+// Invariants:
+//   - An archive is removed by the rules only after a newer one was read back from the store and verified, byte by byte. The newer one stays.
 //   - A new archive is removed only if it was read to its end, twice, and is damaged. An error of the disk, the network or the store
 //     removes nothing.
 //   - Without leadership nothing is written or removed.

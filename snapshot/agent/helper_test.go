@@ -87,7 +87,7 @@ func (s *source) state(context.Context) (*agent.State, error) {
 	return &agent.State{Meta: snapshot.Describe(f), Write: f.Write, Release: f.Release}, nil
 }
 
-// options are those of an agent that backs s up.
+// options returns the options of an agent that backs up s.
 func (s *source) options(store agent.Store) agent.Options {
 	return agent.Options{
 		Store: store, Cluster: cluster, Every: time.Hour, Keep: agent.Keep{Last: 3},
@@ -121,7 +121,7 @@ func (s *source) note(_ context.Context, m *snapshot.Meta) error {
 	return nil
 }
 
-// backups is how many were noted.
+// backups returns the number of recorded backups.
 func (s *source) backups() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,12 +132,12 @@ func (s *source) backups() int {
 type memStore struct {
 	mu     sync.Mutex // guards all
 	files  map[string][]byte
-	put    error // what the next puts fail with
-	damage bool  // what is put is changed
+	put    error // the error of the next puts
+	damage bool  // Put corrupts the archive
 	slow   time.Duration
 	room   int                                            // bytes; 0: unlimited
 	read   func(name string, b []byte) (io.Reader, error) // replaces what Open returns
-	gone   chan struct{}                                  // until it is closed, the store does not answer; nil: it does
+	gone   chan struct{}                                  // the store does not answer until this is closed; nil: it answers
 }
 
 func (m *memStore) Put(ctx context.Context, name string, write func(io.Writer) error) error {
@@ -226,7 +226,7 @@ func (m *memStore) fail(put error, damage bool) {
 
 func (*memStore) String() string { return "memory" }
 
-// restored is the state that an archive in a store gives.
+// restored returns the state of an archive in a store.
 func restored(t testing.TB, store agent.Store, name string) *fsm.FSM {
 	t.Helper()
 	r, err := store.Open(t.Context(), name)

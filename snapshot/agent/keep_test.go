@@ -95,7 +95,7 @@ func TestKeepForMonths(t *testing.T) {
 	}
 }
 
-// Whatever a clock does, the newest archives stay, and the store does not fill: those with a wrong date go like all others.
+// With a wrong clock, the newest archives stay and the store does not fill up. Archives with a wrong date are removed like all others.
 func TestKeepWithWrongClocks(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		last := rapid.IntRange(1, 5).Draw(t, "last")

@@ -32,7 +32,7 @@ type S3Options struct {
 	// AccessKey and SecretKey are the credentials. Without them those of the environment and the machine are used.
 	AccessKey, SecretKey string
 	Scratch              string        // directory where archives are written and verified before they are sent
-	Silence              time.Duration // after which a connection without traffic has failed; 0: a minute
+	Silence              time.Duration // timeout of a connection without traffic; 0: a minute
 }
 
 // S3 is a store in a bucket. An archive is written to the scratch directory first, so that only verified archives are sent, in parts that can
@@ -153,7 +153,7 @@ func (s *S3) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return object{r, s}, nil
 }
 
-// object is an object that is being read. The store is first asked for it by Read.
+// object is an object that is being read. The first Read sends the request.
 type object struct {
 	*minio.Object
 	s *S3

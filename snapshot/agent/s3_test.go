@@ -26,7 +26,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 )
 
-// startS3 starts an S3-compatible server with a bucket and returns where it is. With ROOTD_S3_SERVER it is that program, a versitygw
+// startS3 starts an S3-compatible server with a bucket and returns its address. With ROOTD_S3_SERVER it is that program, a versitygw
 // (go install github.com/versity/versitygw/cmd/versitygw@v1.8.0), which checks signatures and keeps files; else one in this process.
 func startS3(t *testing.T) (endpoint, access, secret string) {
 	t.Helper()
@@ -79,14 +79,14 @@ func makeBucket(t *testing.T, endpoint, access, secret string) {
 	}
 }
 
-// front is a proxy before the server that breaks when it is told to.
+// front is a proxy in front of the server that injects faults.
 type front struct {
 	next   http.Handler
 	fault  atomic.Pointer[func(http.ResponseWriter, *http.Request) bool] // reports whether it has answered
 	silent chan struct{}                                                 // closed when the test ends
 }
 
-// startFront returns the address of a proxy before the server.
+// startFront returns the address of a proxy in front of the server.
 func startFront(t *testing.T, endpoint string) (*front, string) {
 	t.Helper()
 	to, err := url.Parse(endpoint)
@@ -192,7 +192,7 @@ func TestS3(t *testing.T) {
 		}
 		cancel()
 	}
-	if os.Getenv("ROOTD_S3_SERVER") != "" { // the one in this process does not look at signatures
+	if os.Getenv("ROOTD_S3_SERVER") != "" { // the server in this process does not check signatures
 		bad := o
 		bad.SecretKey = "wrong"
 		s, err := agent.NewS3(bad)
@@ -204,7 +204,7 @@ func TestS3(t *testing.T) {
 		}
 	}
 
-	// What can break while an archive is read back: it stays, and counts once it was read.
+	// If reading an archive back fails, the archive stays. It counts once it was read.
 	if testing.Short() {
 		return // these wait for timeouts
 	}
@@ -234,7 +234,7 @@ func TestS3(t *testing.T) {
 	}
 }
 
-// half begins to answer with an archive.
+// half sends only the beginning of an archive.
 func half(w http.ResponseWriter) {
 	w.Header().Set("Content-Length", "100000")
 	w.Header().Set("Last-Modified", "Sun, 01 Nov 2026 00:00:00 GMT")

@@ -23,7 +23,7 @@ import (
 	"github.com/rootd/rootd/transport/rpc"
 )
 
-// Server gives a running cluster's state to operators and other members, and backs it up if its options name a store.
+// Server sends a running cluster's state to operators and other members, and backs it up if its options name a store.
 type Server struct {
 	cluster *cluster.Cluster
 	o       ServerOptions
@@ -32,7 +32,7 @@ type Server struct {
 	log     *slog.Logger
 }
 
-// ServerOptions are what a member's configuration says about backups.
+// ServerOptions are the settings about backups in a member's configuration.
 type ServerOptions struct {
 	Store  Store // nil: no backups are made
 	Every  time.Duration
@@ -48,7 +48,7 @@ const (
 	callState = "state/1"
 
 	overdueBy   = 3  // intervals
-	storeLength = 64 // of a store's name in the log
+	storeLength = 64 // maximum length of a store's name in the log
 )
 
 // NewServer returns a server. Call it before [cluster.Cluster.Run].
@@ -72,7 +72,7 @@ func NewServer(c *cluster.Cluster, dir *datadir.Dir, o ServerOptions, log *slog.
 	return s
 }
 
-// Run makes backups while this member leads, and logs once an hour that they are late, until ctx ends.
+// Run makes backups while this member leads, until ctx ends. While backups are late, it logs that once an hour.
 func (s *Server) Run(ctx context.Context) error {
 	if s.agent == nil {
 		return nil
@@ -105,7 +105,7 @@ func (s *Server) Status() Status {
 	return s.agent.Status()
 }
 
-// Problem returns this member's last backup failure, or else the result of Overdue.
+// Problem returns the result of Overdue, or else this member's last backup failure.
 func (s *Server) Problem(now time.Time) string {
 	why := s.Overdue(now)
 	if problem := s.Status().Problem; why == "" && problem != "" {
@@ -114,7 +114,7 @@ func (s *Server) Problem(now time.Time) string {
 	return why
 }
 
-// Overdue explains that the newest backup is too old, "" if it is not or none are made.
+// Overdue returns a warning if the newest backup is too old. It returns "" otherwise, and if backups are off.
 func (s *Server) Overdue(now time.Time) string {
 	if s.o.Store == nil {
 		return ""

@@ -28,7 +28,7 @@ type Store interface {
 	Put(ctx context.Context, name string, write func(io.Writer) error) error
 	// Open reads a file.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// List lists all files, or fails: a part of them is never returned without an error.
+	// List lists all files. An incomplete list always comes with an error.
 	List(ctx context.Context) ([]File, error)
 	Remove(ctx context.Context, name string) error
 	// String names the store for people, without secrets.
@@ -88,7 +88,7 @@ type Backup struct {
 	Index   uint64
 }
 
-// Backups lists the archives that agents have put into a store, by their names, the latest date first. cluster is the ID of one; "": of all.
+// Backups lists the archives that agents have put into a store, by their names, the latest date first. cluster selects a cluster ID; "": all.
 func Backups(ctx context.Context, s Store, cluster string) ([]Backup, error) {
 	files, err := s.List(ctx)
 	if err != nil {
@@ -135,7 +135,7 @@ func sameCluster(a, b string) bool {
 	return okX && okY && x.Cluster == y.Cluster
 }
 
-// maxOther is how many files with other names Archives looks into. In a bucket each takes a request.
+// maxOther is how many files with other names Archives opens. In a bucket each takes a request.
 const maxOther = 200
 
 // Archives lists all archives in a store, the latest date first: those of [Backups], and those that were saved by hand, under any name. It
@@ -253,7 +253,7 @@ func full(err error) error {
 	return err
 }
 
-// removePartial removes half-written archives of the cluster whose archive is called name. A crash leaves them, and each has another name.
+// removePartial removes half-written archives of the same cluster as the archive name. A crash leaves them, and no later backup overwrites them.
 func (d *Dir) removePartial(ctx context.Context, name string) {
 	files, _ := d.List(ctx) // if this fails, the partial files stay
 	for _, f := range files {

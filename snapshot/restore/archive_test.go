@@ -18,7 +18,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A cluster that begins from an archive has everything that clients know it by, in a new epoch, and no old member.
+// A cluster that is restored from an archive looks the same to clients. It has a new epoch and none of the old members.
 func TestFromArchive(t *testing.T) {
 	c := newCluster(t, 3000)
 	want := c.View().State()
@@ -61,7 +61,7 @@ func TestFromArchive(t *testing.T) {
 	}
 }
 
-// Without the planet's key the old planet stays, and the plan says that one is to be published.
+// Without the planet's key the old planet stays, and the plan shows that a new one must be published.
 func TestFromArchiveWithoutThePlanetKey(t *testing.T) {
 	c := newCluster(t, 1)
 	path := filepath.Join(t.TempDir(), "a")
@@ -83,7 +83,7 @@ func TestFromArchiveWithoutThePlanetKey(t *testing.T) {
 	}
 }
 
-// TestRefused: what is wrong is refused with the reason before anything is written.
+// TestRefused: an invalid restore is refused with the reason before anything is written.
 func TestRefused(t *testing.T) {
 	c := newCluster(t, 500)
 	good := c.archive()
@@ -168,7 +168,7 @@ func withKey(t *testing.T, o restore.ArchiveOptions) restore.ArchiveOptions {
 	return o
 }
 
-// What cannot be written is undone: the directory can be used again.
+// After a write error the restore is undone, and the directory can be used again.
 func TestFoundUndone(t *testing.T) {
 	c := newCluster(t, 10)
 	o := c.archive()
@@ -179,7 +179,7 @@ func TestFoundUndone(t *testing.T) {
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	// A state that cannot be written stands for a disk that is full.
+	// A state that cannot be written simulates a full disk.
 	a.Break()
 	if _, err := a.Found(); err == nil {
 		t.Fatal("made a directory of a broken state")

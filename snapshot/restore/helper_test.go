@@ -24,7 +24,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// cluster is a cluster of the past: the state machine of its first member, and that member's directory.
+// cluster is the cluster before the restore: the state machine of its first member, and that member's directory.
 type cluster struct {
 	*fsm.FSM
 	t     testing.TB
@@ -98,7 +98,7 @@ func (c *cluster) do(cmd fsm.Command) {
 	}
 }
 
-// archive writes an archive with all secrets, and returns the options to begin with it in a new directory.
+// archive writes an archive with all secrets, and returns the options to restore it into a new directory.
 func (c *cluster) archive() restore.ArchiveOptions {
 	c.t.Helper()
 	o, _ := c.archiveAndKey()
@@ -149,7 +149,7 @@ func (c *cluster) write(path string, s snapshot.Secrets, seal snapshot.Seal) {
 	}
 }
 
-// started is what rootd would find in a directory.
+// started opens a directory as rootd would.
 func started(t testing.TB, path string) (*datadir.Dir, *fsm.State) {
 	t.Helper()
 	d, err := datadir.Open(path)

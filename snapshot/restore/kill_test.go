@@ -85,13 +85,13 @@ func killed(t *testing.T, patience *time.Duration, env ...string) (ended bool) {
 	timer := time.AfterFunc(rand.N(*patience), func() { _ = cmd.Process.Kill() })
 	err = cmd.Wait()
 	if timer.Stop() || err == nil {
-		*patience = max(2*time.Millisecond, time.Since(began)) // what it takes
+		*patience = max(2*time.Millisecond, time.Since(began)) // the duration of a complete restore
 		return err == nil
 	}
 	return false
 }
 
-// TestArchiveKilled: a restore that is killed at any moment is done, or can be run again; nobody can start what is not done.
+// TestArchiveKilled: a restore that is killed at any moment is complete, or can be run again. rootd cannot start from an incomplete one.
 func TestArchiveKilled(t *testing.T) {
 	c := newCluster(t, 20_000)
 	o, key := c.archiveAndKey()
@@ -110,7 +110,7 @@ func TestArchiveKilled(t *testing.T) {
 			done++
 		case !errors.Is(err, datadir.ErrMissing) || ended:
 			t.Fatalf("round %d: ended %v, then: %v", i, ended, err)
-		default: // what was begun is begun anew
+		default: // an unfinished restore starts again
 			if _, err := os.Stat(filepath.Join(dir, datadir.FileRestore)); err == nil {
 				if _, err := datadir.OpenOrCreate(dir, datadir.Options{Name: "m9", Endpoints: endpoint("192.0.2.1:1"), Now: time.Now()}); err == nil {
 					t.Fatalf("round %d: a root was made over half a restore", i)
@@ -143,7 +143,7 @@ func entries(t *testing.T, dir string) []os.DirEntry {
 	return all
 }
 
-// survivor makes the directory of a member of three whose log has peers.
+// survivor makes the directory of one of three members, with peers in its log.
 func survivor(t testing.TB, peers int) (dir string, contents fsm.Hash) {
 	t.Helper()
 	c := newCluster(t, peers)
@@ -159,7 +159,7 @@ func survivor(t testing.TB, peers int) (dir string, contents fsm.Hash) {
 	return d.Path, contents
 }
 
-// TestRecoverKilled: a recovery that is killed at any moment is done or not, and never half.
+// TestRecoverKilled: a recovery that is killed at any moment is either complete or has changed nothing.
 func TestRecoverKilled(t *testing.T) {
 	master, want := survivor(t, 20_000)
 	patience, died, done := 200*time.Millisecond, 0, 0
@@ -201,7 +201,7 @@ func TestRecoverKilled(t *testing.T) {
 	t.Logf("%d killed, %d of %d done", died, done, kills(t))
 }
 
-// TestFromMember: the last survivor keeps all and is a cluster of its own, once.
+// TestFromMember: the last survivor keeps the whole state and becomes the only member. A second recovery is refused.
 func TestFromMember(t *testing.T) {
 	dir, want := survivor(t, 100)
 	before := entries(t, dir)

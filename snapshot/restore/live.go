@@ -29,7 +29,7 @@ import (
 )
 
 // Live replaces the peers and settings of a running cluster with those of an archive. Log entries carry the archive in parts, and every member
-// collects them beside its current state. The last entry, written after the whole archive was verified, puts them in place.
+// collects them next to its current state. The last entry, written after the whole archive was verified, puts them in place.
 type Live struct {
 	cluster *cluster.Cluster
 	log     *slog.Logger
@@ -69,7 +69,7 @@ func NewLive(c *cluster.Cluster, log *slog.Logger) *Live {
 	return l
 }
 
-// Run compacts the log after each restore, which leaves the whole archive in it, until ctx ends.
+// Run compacts the log after each restore, until ctx ends. A restore leaves the whole archive in the log.
 func (l *Live) Run(ctx context.Context) error {
 	for wait.For(ctx, 200*time.Millisecond) {
 		if !l.cluster.Replica.HoldsRestore() {
@@ -297,7 +297,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	if err == nil {
 		err = flush()
 	}
-	if gerr := g.Wait(); gerr != nil { // the reason why reading stopped, too
+	if gerr := g.Wait(); gerr != nil { // this error also stopped the reading
 		return 0, gerr
 	}
 	if err != nil {
@@ -321,7 +321,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	return answer.Index, err
 }
 
-// plan finds out what a restore of networks changes: it does it with a copy of the present state.
+// plan computes what a restore of networks changes, by restoring them into a copy of the current state.
 func (u *upload) plan(archived *network.Set) error {
 	const listed = 1000
 	now := u.cluster.View().State()

@@ -29,7 +29,7 @@ func (s *Setting) Value(config any) any {
 func (s *Setting) Flag() string { return strings.NewReplacer(".", "-", "_", "-").Replace(s.Key) }
 
 // Of returns the settings of a struct in their order, from the tags of its fields: key, default, limits and help, or section and help.
-// about is the help text of those in no section.
+// about is the help text for the settings outside all sections.
 func Of(t reflect.Type, about string) []*Setting { return collect(t, nil, "", about) }
 
 func collect(t reflect.Type, index []int, section, about string) (all []*Setting) {
