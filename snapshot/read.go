@@ -236,7 +236,7 @@ func (a *Archive) OpenSecrets(k Key) (*Secrets, error) {
 	if a.secrets == nil {
 		return nil, &Error{
 			Err: ErrNoSecret, Why: "it was made without a recipient or passphrase",
-			Way: "take identity.secret, ca.key and planet.key from where they are kept, or an archive that has them: rootctl snapshot inspect says which",
+			Way: "take identity.secret, ca.key and planet.key from where they are kept, or an archive that has them: rootctl snapshot inspect lists the secrets of an archive",
 		}
 	}
 	plain, err := k.open(a.secrets, a.meta.Secrets.Seal)

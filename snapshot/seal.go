@@ -67,7 +67,7 @@ func SealWith(passphrase string) (Seal, error) {
 		return Seal{}, &Error{Err: ErrSeal, Why: "passphrase: " + err.Error(), Way: input.Hint}
 	}
 	if len(typed) < MinPassphrase {
-		return Seal{}, &Error{Err: ErrSeal, Why: fmt.Sprintf("the passphrase has fewer than %d bytes", MinPassphrase), Way: "take a longer one, or seal to a key: --recipient age1..."}
+		return Seal{}, &Error{Err: ErrSeal, Why: fmt.Sprintf("the passphrase has fewer than %d bytes", MinPassphrase), Way: "use a longer one, or seal to a key: --recipient age1..."}
 	}
 	r, err := age.NewScryptRecipient(typed)
 	if err != nil {
@@ -259,7 +259,7 @@ func decodeSecrets(b []byte, m *Meta, mark string) (*Secrets, error) {
 	}
 	held := s.describe()
 	if held.Identity != m.Secrets.Identity || held.Authority != m.Secrets.Authority || held.PlanetKey != m.Secrets.PlanetKey {
-		return nil, damaged("%s has other keys than %s says", entrySecrets, entryMeta)
+		return nil, damaged("%s does not have the keys that %s lists", entrySecrets, entryMeta)
 	}
 	return &s, nil
 }

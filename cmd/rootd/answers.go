@@ -103,7 +103,7 @@ func (m *member) ready() (ready bool, problems []string) {
 		problems = append(problems, why)
 	}
 	if err := c.Replica.Stats().Trouble; err != nil {
-		problems = append(problems, fmt.Sprintf("the disk does not take the log (%v): peers are served from memory; free some space, or repair the disk", err))
+		problems = append(problems, fmt.Sprintf("the log cannot be written to the disk (%v): peers are served from memory; free some space, or repair the disk", err))
 	}
 	if m.dir.SigningKey == nil && m.dir.Created {
 		problems = append(problems, "the planet's signing key is missing")
@@ -175,7 +175,7 @@ func (a answers) Peer(_ context.Context, who vl1.Address) (*admin.Peer, error) {
 	if info, ok := a.m.root.Peer(who); ok {
 		return a.peer(state, &table.Record{Address: who, Key: info.Identity.Key}), nil
 	}
-	return nil, fmt.Errorf("peer %v: %w: it never said HELLO here, or was forgotten", who, admin.ErrNotFound)
+	return nil, fmt.Errorf("peer %v: %w: it never sent a HELLO here, or has expired", who, admin.ErrNotFound)
 }
 
 // Peers implements [admin.Source].

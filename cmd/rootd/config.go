@@ -426,7 +426,7 @@ func (c *Config) risks() (ws []string) {
 		}
 	}
 	if c.Backup.Store != "" && c.Backup.Recipients == "" {
-		ws = append(ws, "backups hold no secrets: the root's identity and the planet's signing key are not in them. Name who may open them in backup.recipients")
+		ws = append(ws, "backups hold no secrets: the root's identity and the planet's signing key are not in them. To include them, set backup.recipients")
 	}
 	return ws
 }

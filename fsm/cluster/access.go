@@ -150,7 +150,7 @@ func (e *AccessEditor) allRelaying(ctx context.Context, state *fsm.State) (all [
 	all = e.relaying()
 	for _, r := range callRelaying.askOthers(ctx, e.calls, state, 0, None{}) {
 		if r.err != nil {
-			e.logger.Debug("member did not tell which devices relay", "member", r.member.Name, "error", r.err)
+			e.logger.Debug("member did not report its relaying devices", "member", r.member.Name, "error", r.err)
 			unasked = append(unasked, r.member.Name)
 		}
 		for b := r.answer; len(b) >= vl1.AddressLen; b = b[vl1.AddressLen:] {

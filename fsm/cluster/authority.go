@@ -111,7 +111,7 @@ func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte
 	}
 	if now.After(from.NotAfter) {
 		if m, ok := a.view.State().Member(table.MemberID(from.ID)); !ok || m.KeyHash != from.KeyHash {
-			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and the log here does not have its owner as a member"}
+			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and its owner is not a member according to this log"}
 		}
 		a.logger.Info("expired certificate renewed", "member", from.ID, "name", from.Name, "expired", from.NotAfter)
 	}
@@ -214,7 +214,7 @@ func (a *Authority) handleStep(ctx context.Context, from pki.MemberID, r *caRequ
 		if err := a.step(ctx, from, r); err != nil {
 			return nil, fmt.Errorf("%s the CA %s: %w", r.Step, r.Next, err)
 		}
-		a.logger.Info("step of a rotation of the CA", "reason", string(r.Step), "ca", r.Next)
+		a.logger.Info("CA rotation step done", "reason", string(r.Step), "ca", r.Next)
 	}
 	k := a.keychain.Load()
 	report := &caReport{CA: k.Credential.Self().CA.String(), Expires: k.Credential.Self().NotAfter.UTC(), Bundle: k.Bundle.PEM()}
@@ -289,7 +289,7 @@ func (a *Authority) keepNext(r *caRequest, next pki.Fingerprint) error {
 		return err
 	}
 	if ca.Fingerprint() != next {
-		return errors.New("the key is another CA's")
+		return errors.New("the key belongs to another CA")
 	}
 	return a.dir.SaveNext(ca)
 }
@@ -451,7 +451,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 	}
 	v := a.survey(ctx)
 	if err := errors.Join(v.errs...); err != nil {
-		return nil, admin.Refuse(whatRotate, fmt.Sprintf("not all members answer: %v", err), "start it, or remove it (rootctl member remove): one that misses a step must join again")
+		return nil, admin.Refuse(whatRotate, fmt.Sprintf("not all members answer: %v", err), "start these members, or remove them (rootctl member remove): a member that misses a step must join again")
 	}
 	next := v.next()
 	r := &caRequest{Step: v.step(next), Next: next}
@@ -463,7 +463,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 			return nil, err
 		}
 	} else if ca := a.nextAuthority(); r.Step != caForget && (ca == nil || ca.Fingerprint().String() != next) {
-		return nil, admin.Refuse(whatRotate, "this member does not have the key of the CA that the rotation leads to, "+next, "run it on the member where the rotation began: rootctl ca status shows which ones sign with it")
+		return nil, admin.Refuse(whatRotate, "this member does not have the key of the new CA, "+next, "run it on the member where the rotation began: rootctl ca status shows which ones sign with it")
 	}
 	if err := a.addBundle(v, r, a.nextAuthority()); err != nil {
 		return nil, err

@@ -112,7 +112,7 @@ type Cluster struct {
 func (c *Cluster) DataDir() string { return c.o.Dir.Path }
 
 // newerHint is for a binary that is older than what is in the log.
-const newerHint = "install the version of the other members: once a level is in use, no older one can serve the cluster"
+const newerHint = "install the version of the other members: an older version cannot serve a cluster that uses a newer feature level"
 
 // Open connects this member with the others and opens its log. If the log is gone, it waits until the others readmit the member. ctx limits
 // only the start. Call [Cluster.Close] at the end.

@@ -83,7 +83,7 @@ func (e *expulsion) end(err error) error {
 		return &Hinted{fmt.Errorf("%w: %w", replica.ErrRemoved, err), removedHint}
 	}
 	if err := e.dir.SetSuperseded(err.Error(), time.Now()); err != nil {
-		e.logger.Error("end of the epoch not noted", "error", err)
+		e.logger.Error("cannot record the end of the epoch", "error", err)
 	}
 	return &Hinted{err, datadir.SupersededWay}
 }

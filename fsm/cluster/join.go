@@ -126,7 +126,7 @@ func unwrapRefusal(err error) error {
 			return &refusal
 		}
 	}
-	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster cannot be asked: " + err.Error(), Way: "look at rootctl member list, then run the same command again"}
+	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster is unavailable: " + err.Error(), Way: "look at rootctl member list, then run the same command again"}
 }
 
 func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
@@ -275,7 +275,7 @@ func refusalOf(err error) *join.Refusal {
 		{fsm.ErrTokenUnknown, join.CodeToken, "make a new one on a member: rootctl token create"},
 		{fsm.ErrTokenSecret, join.CodeToken, "make a new one on a member: rootctl token create"},
 		{fsm.ErrTokenExpired, join.CodeTokenExpired, "make a new one on a member: rootctl token create"},
-		{fsm.ErrTokenUsed, join.CodeTokenUsed, "a token is good for one machine; make a new one: rootctl token create"},
+		{fsm.ErrTokenUsed, join.CodeTokenUsed, "a token is valid for one machine; make a new one: rootctl token create"},
 		{fsm.ErrMemberName, join.CodeName, "choose another one: --name"},
 		{fsm.ErrMemberAddress, join.CodeAddress, "choose another one: --address"},
 		{fsm.ErrMemberEndpoint, join.CodeEndpoint, "choose another one: --endpoint"},

@@ -94,7 +94,7 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 		Operator: describeOperator(o), Chain: chain, CAs: a.network.keychain.Load().Bundle.PEM(),
 		Addresses: a.network.addresses(a.view.State(), len(a.view.State().Members)),
 	}
-	a.logger.Info("operator let in", "name", r.Name, "expires", n.Expires)
+	a.logger.Info("operator created", "name", r.Name, "expires", n.Expires)
 	return n, nil
 }
 

@@ -150,7 +150,7 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 		return nil, admin.Refuse(what, fmt.Sprintf("it is a %v", w.Type), "moons go into moons.d in the data directory")
 	}
 	if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == p.dir.Identity.Identity }) {
-		return nil, admin.Refuse(what, fmt.Sprintf("it does not name this root, %v: clients would leave it for ever", p.dir.Identity.Address), "add it with rootctl planet make --from")
+		return nil, admin.Refuse(what, fmt.Sprintf("it does not name this root, %v: clients would leave it permanently", p.dir.Identity.Address), "add it with rootctl planet make --from")
 	}
 	s := p.view.State()
 	if s.Planet != nil {

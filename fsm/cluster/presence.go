@@ -525,7 +525,7 @@ func (p *Presence) read() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		p.logger.Warn("what was known of the other members cannot be read", "path", p.path(), "error", err)
+		p.logger.Warn("cannot read the records of the other members", "path", p.path(), "error", err)
 	case m.Epoch == p.epoch():
 		for id, k := range m.Members {
 			if k != nil {
@@ -557,7 +557,7 @@ func (p *Presence) saveLoop(ctx context.Context) error {
 			}
 		}
 		if err != nil && !failed { // a full disk stays full for a while
-			p.logger.Warn("what is known of the other members is not written", "path", p.path(), "error", err)
+			p.logger.Warn("cannot write the records of the other members", "path", p.path(), "error", err)
 		}
 		failed = err != nil
 	}

@@ -279,7 +279,7 @@ func (r *Replica) reconfigure(ctx context.Context, what, id string, done func(s 
 	if err == nil && !is {
 		if _, err = ask(ctx, r, needsDisk, func(node *raft.Raft) raft.IndexFuture { return change(node, s) }); err == nil {
 			if _, is, err = look(); err == nil && !is {
-				err = errors.New("another change came in between; retry")
+				err = errors.New("a concurrent change has undone it; retry")
 			}
 		}
 	}

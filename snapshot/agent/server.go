@@ -128,7 +128,7 @@ func (s *Server) Overdue(now time.Time) string {
 	case last == 0 && now.Sub(s.started) > limit:
 		return "no backup was ever made" + why
 	case last != 0 && age > limit:
-		return fmt.Sprintf("the newest backup is %v old, at most %v is wanted%s", age.Round(max(time.Second, limit/100)), limit, why)
+		return fmt.Sprintf("the newest backup is %v old, the limit is %v%s", age.Round(max(time.Second, limit/100)), limit, why)
 	}
 	return ""
 }
@@ -157,8 +157,8 @@ func (s *Server) send(ctx context.Context, stale bool, w io.Writer) error {
 
 func noLeader(err error) error {
 	return &admin.Error{
-		Status: 503, What: "take snapshot", Why: fmt.Sprintf("no leader to take it from (%v)", err),
-		Hint: "--stale takes what this member has, which may lack what was committed last",
+		Status: 503, What: "take snapshot", Why: fmt.Sprintf("no leader is available (%v)", err),
+		Hint: "--stale takes the state of this member, which may lack the latest changes",
 	}
 }
 

@@ -137,7 +137,7 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	took := time.Since(began)
 	meta := in.Meta()
 	if got := a.fsm.Hash().String(); got != meta.StateHash {
-		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, its metadata say %.12s", snapshot.ErrDamaged, got, meta.StateHash))
+		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state has the hash %.12s, but its metadata has %.12s", snapshot.ErrDamaged, got, meta.StateHash))
 	}
 	if !a.fsm.View().State().Cluster.Bootstrapped() {
 		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
@@ -164,7 +164,7 @@ func (a *Archive) checkSecrets(st *fsm.State) error {
 	s.Authority = cmp.Or(given.Authority, s.Authority)
 	s.PlanetKey = cmp.Or(given.PlanetKey, s.PlanetKey)
 	missing := func(what, flag string) error {
-		return &datadir.Error{Path: a.o.Path, Err: snapshot.ErrNoSecret, Why: "does not contain " + what, Way: "name the file that does: " + flag}
+		return &datadir.Error{Path: a.o.Path, Err: snapshot.ErrNoSecret, Why: "does not contain " + what, Way: "name the file that contains it: " + flag}
 	}
 	foreign := func(what string) error {
 		return &datadir.Error{Path: what, Err: datadir.ErrForeign, Why: "does not belong to the cluster in " + a.o.Path, Way: "name the right file, or leave out the flag"}
