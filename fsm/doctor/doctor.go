@@ -1,8 +1,8 @@
 // Package doctor finds out why a root cannot be reached from this machine, or works badly, and how to fix it.
 //
-// [Examine] sends a HELLO to every endpoint of a planet, as a client here would, and draws its conclusions (paths.go). It looks at what
-// runs on this machine (machine.go), and at what a member reports about itself and its cluster (member.go). It changes nothing: roots do not
-// store its identity, and a running client is not touched.
+// [Examine] sends a HELLO to every endpoint of a planet, as a client would, and interprets the results (paths.go). It checks the programs on
+// this machine (machine.go), and what a member reports about itself and its cluster (member.go). It changes nothing: roots do not store its
+// identity, and a running client is not affected.
 package doctor
 
 import (
@@ -21,19 +21,19 @@ import (
 // Options choose what is examined.
 type Options struct {
 	Planet   *vl1.World          // nil: no endpoints
-	Identity *vl1.SecretIdentity // says HELLO; nil: a new one
+	Identity *vl1.SecretIdentity // sender of the HELLOs; nil: generate one
 	Member   Member              // nil: none
 	Machine  Machine
 	Ignore   []string // kinds of findings to leave out
 }
 
-// Severity tells how urgent a finding is.
+// Severity is the urgency of a finding.
 type Severity string
 
 // The severities, the worst first.
 const (
 	Problem Severity = "problem" // clients or members are cut off now
-	Warning Severity = "warning" // it works, but worse than it could, or not for long
+	Warning Severity = "warning" // it works, but poorly or not for long
 )
 
 // Kinds lists the kinds of findings. The names are stable, for scripts.
@@ -47,7 +47,7 @@ type Finding struct {
 	Kind     string   `json:"kind"` // one of Kinds
 	Severity Severity `json:"severity"`
 	Text     string   `json:"text"`
-	Fix      string   `json:"fix,omitempty"` // "" = the text has it
+	Fix      string   `json:"fix,omitempty"` // "" = the text includes the fix
 }
 
 // Endpoint is the result of a HELLO to one endpoint.
@@ -63,7 +63,7 @@ type Endpoint struct {
 	Error     string         `json:"error,omitempty"`
 }
 
-// Report is the result.
+// Report is the result of [Examine].
 type Report struct {
 	Findings  []Finding  `json:"findings"` // the worst first, causes before consequences
 	Endpoints []Endpoint `json:"endpoints"`
@@ -84,7 +84,7 @@ const memberTimeout = 10 * time.Second
 // ErrNothing is returned if there is nothing to examine.
 var ErrNothing = errors.New("there is no rootd here, and no ZeroTier client with a planet of its own")
 
-// Examine takes three seconds if all is well, and up to ten if endpoints are silent.
+// Examine runs all checks. It takes three seconds if all is well, and up to ten if endpoints are silent.
 func Examine(ctx context.Context, o Options) (*Report, error) {
 	r := &Report{Findings: []Finding{}, Endpoints: []Endpoint{}}
 	var members *admin.Members
@@ -106,7 +106,7 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 			break
 		}
 		r.Findings = o.Machine.examineRootd(found)
-		stopped, _ = datadir.InterfaceAddrs() // without them, its endpoints are reported as well
+		stopped, _ = datadir.InterfaceAddrs() // on an error, the endpoints of the stopped rootd are reported too
 	case o.Machine.Client != "":
 		found, own := o.Machine.examineClient(o.Planet)
 		r.Findings = found
@@ -118,7 +118,7 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 		return nil, ErrNothing
 	}
 	if o.Planet != nil {
-		p, err := follow(ctx, o.Planet, o.Identity)
+		p, err := probeAll(ctx, o.Planet, o.Identity)
 		if err != nil {
 			return nil, err
 		}

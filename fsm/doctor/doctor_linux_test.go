@@ -26,8 +26,8 @@ import (
 // insideEnv is set in the copy of the test that runs in a network namespace.
 const insideEnv = "ROOTD_TEST_INSIDE_NAMESPACE"
 
-// TestBrokenNetworks breaks the way to a root on purpose, in one way after the other. The machine of the user and that of the roots are
-// network namespaces of their own. The first finding must name the cause.
+// TestBrokenNetworks breaks the path to a root in many different ways. The user's machine and the roots' machine are separate network
+// namespaces. The first finding must name the cause.
 func TestBrokenNetworks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs some seconds")
@@ -42,12 +42,12 @@ func TestBrokenNetworks(t *testing.T) {
 		name   string
 		v6     bool                    // the root has an IPv6 address, too
 		ports  []uint16                // of the root; 9993 if there are none
-		hosts  int                     // with one member each; 1 if 0
-		via    int                     // network that leads there: 1 drops packets of more than 1400 bytes
+		hosts  int                     // number of machines, with one member each; default 1
+		via    int                     // the link to the root; link 1 drops packets of more than 1400 bytes
 		roots  func(host int, r *root) // changes a member
 		breaks func(*place)            // breaks the network
 		want   string                  // kind of the first finding, "" = none
-		text   string                  // in it
+		text   string                  // expected in the finding's text
 	}{
 		{name: "all is well", v6: true, ports: []uint16{9993, 443}, hosts: 3},
 		{name: "UDP is blocked", hosts: 2, breaks: func(p *place) { p.drop("ipproto udp") }, want: "udp", text: "TCP passes"},
@@ -104,7 +104,7 @@ func TestBrokenNetworks(t *testing.T) {
 	}
 }
 
-// TestPortTaken: another program has the port of a rootd, and that of a client.
+// TestPortTaken: another program uses the port of rootd, or that of a client.
 func TestPortTaken(t *testing.T) {
 	if os.Getenv(insideEnv) == "" {
 		inNamespace(t)
@@ -162,10 +162,10 @@ func inNamespace(t *testing.T) {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("no command ip: install iproute2")
 	}
-	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.parallel=32") // they wait more than they work
+	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.parallel=32") // the cases mostly wait
 	inside.Env = append(os.Environ(), insideEnv+"=1")
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // as root of a namespace of its own
+	if os.Geteuid() != 0 { // become root in a new user namespace
 		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
 		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
 		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
@@ -188,7 +188,7 @@ func run(t *testing.T, command string) {
 	}
 }
 
-// world is a machine with a root, far from that of the user, where the test runs.
+// world is the roots' machine. The test itself runs in the namespace of the user's machine.
 type world struct {
 	*testing.T
 	user, root *vl1.SecretIdentity
@@ -196,7 +196,7 @@ type world struct {
 	places     int
 }
 
-// place is a part of the address space, for one case.
+// place is the address range of one test case.
 type place struct {
 	*world
 	v4, v6 string // networks, without the length of the prefix
@@ -212,7 +212,7 @@ func newWorld(t *testing.T) *world {
 	}
 	thread := make(chan int)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
 		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			t.Error(err)
 		}
@@ -296,13 +296,13 @@ func (p *place) refuse(what string) {
 	run(p.T, "ip rule add pref 1 to "+p.v4+"/24 "+what+" prohibit")
 }
 
-// root is one socket of a member, as far as the doctor sees it.
+// root simulates one socket of a member.
 type root struct {
 	member        string
 	world, planet uint64
-	clock         time.Duration // ahead
+	clock         time.Duration // how far its clock is ahead
 	down          bool          // no socket
-	nat           bool          // each socket has a NAT of its own before it, with other ports
+	nat           bool          // simulate a symmetric NAT: each socket reports a different port
 }
 
 func (w *world) serve(r *root, at netip.AddrPort) {

@@ -15,18 +15,18 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Machine is what should run here.
+// Machine describes the programs that should run on this machine.
 type Machine struct {
 	DataDir string // of a rootd; "" = none
 	Client  string // home directory of a ZeroTier client; "" = none
-	Memory  string // file in the format of /proc/meminfo; "" = that one
+	Memory  string // file in the format of /proc/meminfo; "" = /proc/meminfo
 }
 
 const (
-	clientName = "zerotier-one" // of the program; on Windows, more follows
+	clientName = "zerotier-one" // prefix of the program name, which is longer on Windows
 	usualPort  = 9993
 
-	memoryLeast = 20 // part of the memory that should be available: 1/20
+	memoryLeast = 20 // warn if less than 1/20 of the memory is available
 )
 
 // ClientHome returns the home directory of the ZeroTier client of this machine, "" if there is none.
@@ -37,7 +37,7 @@ func ClientHome() string {
 	return here.client
 }
 
-// examineRootd explains why the rootd of this machine does not answer. silence is the finding if nothing else is found.
+// examineRootd explains why the rootd of this machine does not answer. It returns silence if it finds no cause.
 func (m *Machine) examineRootd(silence []Finding) []Finding {
 	d, err := datadir.Read(m.DataDir)
 	if err != nil {
@@ -102,8 +102,8 @@ func (m *Machine) examineMemory() []Finding {
 	}}
 }
 
-// examineClient checks whether the client runs, and whether it uses the planet. It returns the client's own planet, nil if that is the one
-// of ZeroTier's public roots.
+// examineClient checks whether the client runs, and whether it uses the planet. It returns the client's own planet, or nil if the client uses
+// ZeroTier's public roots.
 func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.World) {
 	port := uint64(usualPort)
 	if b, err := os.ReadFile(filepath.Join(m.Client, "zerotier-one.port")); err == nil {
@@ -112,7 +112,7 @@ func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.Wo
 		}
 	}
 	switch h := holderOf(uint16(port)); {
-	case !h.held && !controlled(uint16(port)): // without a network it runs, but has no socket
+	case !h.held && !hasControlPort(uint16(port)): // a client that is offline has no UDP socket
 		found = append(found, Finding{"client", Problem, "The ZeroTier client of this machine does not run.", "start it: rootctl help clients.md has the command"})
 	case h.held && h.program != "" && !strings.HasPrefix(h.program, clientName):
 		found = append(found, Finding{"port-taken", Problem, fmt.Sprintf("%s has UDP port %d, which the ZeroTier client of this machine needs.", h, port), "stop it, and start the client again"})
@@ -150,8 +150,8 @@ func (h holder) String() string {
 	return fmt.Sprintf("%s (process %d)", h.program, h.pid)
 }
 
-// controlled reports whether a client serves zerotier-cli. It does so on the TCP port with the same number.
-func controlled(port uint16) bool {
+// hasControlPort reports whether a client listens for zerotier-cli. The TCP port has the same number as the UDP port.
+func hasControlPort(port uint16) bool {
 	c, err := net.DialTimeout("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(int(port))), tcpWait)
 	if err == nil {
 		_ = c.Close()

@@ -21,7 +21,8 @@ const (
 	logsOnDisk = 2       // a snapshot is written while the log grows
 )
 
-// examineMember returns what the member and its cluster report. Without an answer, members is nil. It adds to r what is not a finding.
+// examineMember returns the findings that the member and its cluster report. members is nil if the member does not answer. It also sets
+// r.Express.
 func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, members *admin.Members) {
 	status, err := m.Status(ctx)
 	var backups *admin.Backups

@@ -21,10 +21,10 @@ import (
 
 const (
 	tcpWait    = time.Second      // for any answer to a TCP connection
-	clockLimit = 10 * time.Second // by which two clocks may differ
+	clockLimit = 10 * time.Second // largest tolerated difference between two clocks
 )
 
-// path is the way from here to one endpoint.
+// path is the result of probing one endpoint.
 type path struct {
 	root   vl1.Identity
 	at     netip.AddrPort
@@ -33,17 +33,17 @@ type path struct {
 	alive  bool  // no answer to the HELLO, but the machine answers TCP
 }
 
-// paths are those to all endpoints of a planet.
+// paths are the results for all endpoints of a planet.
 type paths struct {
 	planet  *vl1.World
 	all     []path
 	mapped  []netip.AddrPort // addresses of one socket here, as several endpoints see it; empty: not behind a NAT, or unknown
 	members *admin.Members   // nil: unknown
-	stopped []netip.Addr     // addresses of this machine, if rootd should run here and does not: its endpoints are silent for that reason
+	stopped []netip.Addr     // addresses of this machine if its rootd is stopped, which explains why their endpoints are silent
 }
 
-// follow says HELLO to all endpoints.
-func follow(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) (*paths, error) {
+// probeAll sends a HELLO to all endpoints.
+func probeAll(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) (*paths, error) {
 	if self == nil {
 		var err error
 		if self, err = vl1.NewHasher().Generate(); err != nil {
@@ -75,7 +75,7 @@ func follow(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) (*
 	return p, ctx.Err()
 }
 
-// dial opens a UDP socket as clients have it: the system may send large datagrams in fragments. Port 0 is any.
+// dial opens a UDP socket like that of a client: large datagrams may be fragmented. Port 0 selects any port.
 func dial(to netip.AddrPort, port int) (net.Conn, error) {
 	d := net.Dialer{LocalAddr: &net.UDPAddr{Port: port}, Control: allowFragments}
 	c, err := d.Dial("udp", to.String())
@@ -97,7 +97,7 @@ func answersTCP(ctx context.Context, at netip.AddrPort) bool {
 	return err == nil || isAny(err, syscall.ECONNREFUSED)
 }
 
-// findNAT says HELLO to two endpoints from the same port. A symmetric NAT gives it another port, or another address, for each.
+// findNAT sends a HELLO to two endpoints from the same local port. A symmetric NAT maps it to a different port or address for each.
 func (p *paths) findNAT(ctx context.Context, self *vl1.SecretIdentity) {
 	var to []*path
 	for i := range p.all {
@@ -136,8 +136,8 @@ const (
 	silent   reason = iota
 	noRoute         // from this machine
 	denied          // by a firewall of this machine
-	refused         // by the machine there: no program has the port
-	rejected        // on the way
+	refused         // by the remote machine: nothing listens on the port
+	rejected        // by a router
 )
 
 func (r reason) String() string {
@@ -168,7 +168,7 @@ func (p *paths) judge() (found []Finding) {
 	case len(p.all) == 0:
 		return []Finding{{"planet", Problem, "The planet names no endpoint of a root.", "make another one: rootctl planet make --help"}}
 	case len(answered) == 0:
-		return []Finding{p.nothing(lost)}
+		return []Finding{p.explainNoAnswer(lost)}
 	}
 	found = p.judgePlanet(answered)
 	var single []*path
@@ -239,8 +239,8 @@ func ports(all []*path) string {
 	return "ports " + strings.Join(texts, " and ")
 }
 
-// nothing explains why no root answers at all.
-func (p *paths) nothing(lost []*path) Finding {
+// explainNoAnswer explains why no root answers at all.
+func (p *paths) explainNoAnswer(lost []*path) Finding {
 	by := func(r reason) []*path {
 		yes, _ := pick(lost, func(t *path) bool { return t.reason() == r })
 		return yes
@@ -297,15 +297,15 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 		}
 		i := slices.IndexFunc(m.Reach, func(r admin.Reach) bool { return r.Endpoint == t.at })
 		// Skip it if it is reported already, or if only this network has no route. A single blocked port is still reported.
-		return m.Status != admin.StatusUp || i >= 0 && m.Reach[i].OK && passing(t, answered) == 0
+		return m.Status != admin.StatusUp || i >= 0 && m.Reach[i].OK && workingPort(t, answered) == 0
 	})
 	for len(lost) > 0 {
 		t := lost[0]
-		other := passing(t, answered)
+		other := workingPort(t, answered)
 		private := datadir.EndpointWarnings([]netip.AddrPort{t.at})
 		var same []*path
 		same, lost = pick(lost, func(o *path) bool {
-			return o.root == t.root && o.reason() == t.reason() && o.alive == t.alive && o.at.Port() == t.at.Port() && passing(o, answered) == other &&
+			return o.root == t.root && o.reason() == t.reason() && o.alive == t.alive && o.at.Port() == t.at.Port() && workingPort(o, answered) == other &&
 				(len(private) > 0) == (len(datadir.EndpointWarnings([]netip.AddrPort{o.at})) > 0)
 		})
 		f := Finding{Kind: "endpoint", Severity: Warning}
@@ -334,8 +334,8 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 	return found
 }
 
-// passing returns another port at which the machine of a silent endpoint answers, or 0.
-func passing(t *path, answered []*path) uint16 {
+// workingPort returns another port at which the machine of a silent endpoint answers, or 0.
+func workingPort(t *path, answered []*path) uint16 {
 	for _, o := range answered {
 		if o.at.Addr() == t.at.Addr() {
 			return o.at.Port()
@@ -427,7 +427,7 @@ func interfaceOf(a netip.Addr) string {
 	return "eth0"
 }
 
-// judgeClocks compares the clocks of the members with the one here. Which one is wrong is clear if several members agree.
+// judgeClocks compares the members' clocks with the local one. If several members agree, it can name the clock that is wrong.
 func judgeClocks(answered []*path) []Finding {
 	ahead := map[string]time.Duration{}
 	for _, t := range answered {
@@ -464,7 +464,7 @@ func judgeClocks(answered []*path) []Finding {
 	return found
 }
 
-// endpoints describes the paths.
+// endpoints converts the paths for the report.
 func (p *paths) endpoints() []Endpoint {
 	all := make([]Endpoint, len(p.all))
 	for i := range p.all {

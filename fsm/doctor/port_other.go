@@ -4,7 +4,7 @@ package doctor
 
 import "net"
 
-// holderOf finds out whether a program has a UDP port of this machine, but not which.
+// holderOf reports whether a UDP port of this machine is in use. It cannot name the program.
 func holderOf(port uint16) holder {
 	c, err := net.ListenUDP("udp", &net.UDPAddr{Port: int(port)})
 	if err == nil {

@@ -8,13 +8,13 @@ import (
 	"syscall"
 )
 
-// system is what differs between the systems that a client runs on.
+// system holds the paths and commands that differ between operating systems.
 type system struct {
 	client string // home directory of the ZeroTier client
 	admin  string // how to get more rights
-	routes string // command that shows them
-	mtu    string // command that sets it, with the name of an interface and the size
-	clock  string // command that sets the clock by that of others
+	routes string // command that shows the routes
+	mtu    string // command that sets the MTU; a format for interface name and size
+	clock  string // command that turns on time synchronization
 }
 
 var systems = map[string]system{
@@ -32,7 +32,7 @@ var systems = map[string]system{
 
 var here = systems[runtime.GOOS]
 
-// winsock has the errors of sockets on Windows, which differ from those of package syscall.
+// winsock maps the errors of package syscall to the socket errors of Windows.
 var winsock = map[syscall.Errno]syscall.Errno{
 	syscall.EACCES: 10013, syscall.ENETUNREACH: 10051, syscall.ECONNRESET: 10054, syscall.ECONNREFUSED: 10061, syscall.EHOSTUNREACH: 10065,
 }

@@ -26,7 +26,7 @@ func allowFragments(network, _ string, c syscall.RawConn) error {
 func holderOf(port uint16) (h holder) {
 	sockets := map[string]bool{} // as the links in /proc/PID/fd name them
 	for _, table := range []string{"/proc/net/udp", "/proc/net/udp6"} {
-		b, _ := os.ReadFile(table) // a kernel without IPv6 has one of them
+		b, _ := os.ReadFile(table) // udp6 is missing on a kernel without IPv6
 		for line := range strings.Lines(string(b)) {
 			const local, inode = 1, 9
 			f := strings.Fields(line)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// reportRefusals lets reads fail if nothing listens at the other end, as on other systems. Package net switches this off.
+// reportRefusals makes reads fail if nothing listens at the other end, as on other systems. Package net turns this off.
 func reportRefusals(c *net.UDPConn) {
 	raw, err := c.SyscallConn()
 	if err != nil {
@@ -51,7 +51,7 @@ func udpTable(family int) []byte {
 		rc, _, _ := call.Call(uintptr(unsafe.Pointer(&b[0])), uintptr(unsafe.Pointer(&size)), 0, uintptr(family), ownerPID, 0)
 		switch windows.Errno(rc) {
 		case windows.ERROR_SUCCESS:
-			return b[4:] // the number of rows; what follows them is zero
+			return b[4:] // skip the row count; unused rows are zero
 		case windows.ERROR_INSUFFICIENT_BUFFER:
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 // assign returns the additional addresses that a device gets from the pools, and whether a pool is exhausted. A device gets one address per
 // family, unless it already has one that a route covers.
 //
-// The first candidate follows from the device's own address, as in ZeroTier's controller, so that devices stay where people expect them.
+// The first candidate is derived from the device's ZeroTier address, as in ZeroTier's controller. So a device gets the same IP from both.
 func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
 	if d.NoAutoAssign || !d.Authorized {
 		return nil, false
@@ -33,7 +33,7 @@ func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
 	return ips, exhausted
 }
 
-// free returns an address of a family that nobody in the network has, and whether there is any pool for it.
+// free returns an unused address of a family. wanted reports whether a route covers any pool of that family.
 func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bool) {
 	full := s.fullPool(n, v4)
 	if full.Load() {
@@ -72,7 +72,7 @@ func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bo
 // is replaced when an address is released or the network changes.
 type fullPools struct{ v4, v6 atomic.Bool }
 
-// fullPool returns the flag that the pools of a family have no free address.
+// fullPool returns the flag that is set while the pools of a family have no free address.
 func (s *Set) fullPool(n *Network, v4 bool) *atomic.Bool {
 	e, ok := s.Network(n.ID)
 	switch {
@@ -128,8 +128,8 @@ func v4Addr(n uint32) netip.Addr {
 
 type addrRange struct{ first, last netip.Addr }
 
-// routedParts returns the parts of a pool that routes cover, ascending and apart from each other. IPv6 routes count only if they
-// have no gateway: behind one, the address would be out of place.
+// routedParts returns the parts of a pool that routes cover, sorted and without overlap. IPv6 routes count only if they have no gateway,
+// because addresses behind a gateway do not belong to this network.
 func routedParts(n *Network, p Pool) (parts []addrRange) {
 	for i := range n.Routes {
 		r := &n.Routes[i]
@@ -163,7 +163,7 @@ func lastOf(p netip.Prefix) netip.Addr {
 	return a
 }
 
-// gap returns the first address between two that nobody has and that a device can use.
+// gap returns the first unused address from first to last that a device can use.
 func (s *Set) gap(n *Network, first, last netip.Addr) (ip netip.Addr) {
 	next := first
 	s.holders.AscendGreaterOrEqual(holderItem{network: n.ID, ip: first.As16()}, func(i holderItem) bool {
@@ -186,8 +186,8 @@ func (s *Set) gap(n *Network, first, last netip.Addr) (ip netip.Addr) {
 	return usableBetween(n, next, last)
 }
 
-// usableBetween returns the first address from one to another that is not a subnet's own or its broadcast address. IPv4 addresses that
-// end in 255 are left out, too: some systems do not take them.
+// usableBetween returns the first address from a to last that is not the network or broadcast address of its subnet. It also skips IPv4
+// addresses that end in 255, because some systems reject them.
 func usableBetween(n *Network, a, last netip.Addr) netip.Addr {
 	for ; a.IsValid() && !last.Less(a); a = a.Next() {
 		subnet, _ := n.Subnet(a)

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// TestFullPoolIsKnown: where a pool is used up, a device without an address costs no search for one. The first address that is released is found.
+// TestFullPoolIsKnown: a request does not search an exhausted pool again. The first released address is still found.
 func TestFullPoolIsKnown(t *testing.T) {
 	const id, size = vl2.NetworkID(0xa11ce000001), 100
 	w := NewWriter(nil)
@@ -66,7 +66,7 @@ func TestFullPoolIsKnown(t *testing.T) {
 		t.Error("there is an address in a full pool")
 	}
 	device(DeviceChange{Forget: true, To: Device{Address: 7}})
-	if asks(before); !asks(w.Set()) { // a late reader of the state before changes nothing
+	if asks(before); !asks(w.Set()) { // reading the old state must not affect the new one
 		t.Error("the address of a forgotten device is not found")
 	}
 	if d := authorize(size + 2); len(d.Addresses) != 1 || asks(w.Set()) {

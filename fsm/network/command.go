@@ -12,21 +12,21 @@ import (
 // Command is the payload of a log entry. Each has one encoding.
 type Command interface{ code(w *wire) }
 
-// Append appends a payload. It refuses what [Read] refuses.
+// Append appends the encoding of a command. It fails for commands that [Read] would reject.
 func Append(b []byte, c Command) ([]byte, error) {
 	w := wire{b: b, put: true}
 	c.code(&w)
 	return w.b, w.end()
 }
 
-// Read reads a payload.
+// Read decodes a command.
 func Read(b []byte, c Command) error {
 	w := wire{b: b}
 	c.code(&w)
 	return w.end()
 }
 
-// Op says what a [Change] does. The numbers are part of the log format.
+// Op is the operation of a [Change]. The numbers are part of the log format.
 type Op uint8
 
 // The operations.
@@ -40,7 +40,7 @@ const (
 //
 //	1  operation
 //	8  network ID
-//	.. fields (fields.go); none if it is deleted. The revision is that of the network for which the change was made: it is refused for another
+//	.. fields (fields.go); none for a deletion. If the revision is set, the change applies only to that revision of the network
 type Change struct {
 	Op  Op
 	Set Fields  // the fields of To that are applied
@@ -59,7 +59,7 @@ func (c *Change) code(w *wire) {
 	}
 }
 
-// With returns the network as a change makes it.
+// With returns a copy of the network with the change applied.
 func (n *Network) With(c *Change) *Network {
 	next := *n
 	copyFields(networkFields, &next, &c.To, c.Set&^NetworkRevision)
@@ -109,13 +109,13 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 type DeviceChange struct {
 	Forget bool
 	Set    Fields
-	To     Device // its network and address name it
+	To     Device // Network and Address identify the device
 }
 
-// MaxDeviceChanges is the most changes in one entry.
+// MaxDeviceChanges is the maximum number of changes in one entry.
 const MaxDeviceChanges = 1000
 
-// DeviceChanges are all applied, or none.
+// DeviceChanges are applied atomically.
 //
 //	2  number of changes, 1 to 1,000; each:
 //	1  0: set, 1: forget
@@ -139,7 +139,7 @@ func (cs *DeviceChanges) code(w *wire) {
 	})
 }
 
-// several is the number of elements of an entry (2), and the elements.
+// several encodes or decodes a count (2 bytes) and that many elements.
 func several[E any](w *wire, l *[]E, each func(*wire, *E)) {
 	n := len(*l)
 	size := [2]byte{byte(n >> 8), byte(n)}
@@ -191,7 +191,7 @@ func (w *Writer) device(c *DeviceChange) error {
 	if err := d.check(); err != nil {
 		return err
 	}
-	if err := w.holder(d, d.Addresses); err != nil {
+	if err := w.checkUnused(d, d.Addresses); err != nil {
 		return err
 	}
 	switch {
@@ -225,7 +225,7 @@ type Asked struct {
 	Device  vl1.Identity
 }
 
-// AskedDevices are reports of members. Each is applied independently. See [Set.News].
+// AskedDevices are devices that members report. Each is applied independently. See [Set.News].
 //
 //	2  number of devices, 1 to 1,000; each:
 //	8  network ID
@@ -241,7 +241,7 @@ func (as *AskedDevices) code(w *wire) {
 	})
 }
 
-// Asked applies what members report.
+// Asked applies a report of devices that asked for a network.
 func (w *Writer) Asked(index uint64, now int64, as AskedDevices) {
 	w.begin(index, now)
 	for i := range as {
@@ -329,7 +329,7 @@ func (c *ControllerChange) code(w *wire) {
 	}
 }
 
-// Controller applies a change of the identities that the cluster serves. One that has networks stays.
+// Controller adds or removes an identity that the cluster serves. An identity that still has networks cannot be removed.
 func (w *Writer) Controller(index uint64, now int64, c *ControllerChange) error {
 	w.begin(index, now)
 	a := c.Identity.Address
@@ -355,7 +355,7 @@ func (w *Writer) Controller(index uint64, now int64, c *ControllerChange) error 
 	return nil
 }
 
-// Addresses returns what a device is sent: the addresses that follow from its own, and those of its record that a route covers.
+// Addresses returns the IP addresses in a device's configuration: the computed ones, and the assigned ones that a route covers.
 func (n *Network) Addresses(d *Device) []netip.Prefix {
 	ps := make([]netip.Prefix, 0, 2+len(d.Addresses))
 	if n.RFC4193 && !d.NoAutoAssign {

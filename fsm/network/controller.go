@@ -10,21 +10,21 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Controller is an identity, beside the cluster's own, whose networks the cluster serves. Its secret is in the log, sealed
-// with a key that follows from the secret of the cluster's own identity: every member has that, and nobody else.
+// Controller is an additional identity whose networks the cluster serves. Its secret is in the log, encrypted with a key that is derived from
+// the secret of the cluster's own identity. Only members have that secret.
 type Controller struct {
 	Identity vl1.Identity
 	Added    int64  // ms since 1970
 	Sealed   []byte // see [Seal]
 }
 
-// MaxControllers is the most identities that a cluster serves beside its own.
+// MaxControllers is the maximum number of identities that a cluster serves in addition to its own.
 const MaxControllers = 100
 
 const sealedLen = 2*vl1.SecretKeyLen + 16 // hexadecimal digits and the tag of AES-GCM
 
-// Seal encrypts the secret of an identity for the members of a cluster. The same input gives the same output: each key encrypts one
-// text only.
+// Seal encrypts the secret of an identity for the members of a cluster. The nonce is fixed, which is safe because each key encrypts only one
+// text.
 func Seal(root, id *vl1.SecretIdentity) ([]byte, error) {
 	aead, err := sealingKey(root, &id.Identity)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestSealedController: what is sealed for one root opens with that root's secret only, also after the log has held it.
+// TestSealedController: a sealed secret opens only with the secret of the same root, also after a round trip through the log.
 func TestSealedController(t *testing.T) {
 	var ids [3]*vl1.SecretIdentity
 	for i := range ids {

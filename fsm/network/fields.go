@@ -13,10 +13,10 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// ErrMalformed is wrapped by errors about bytes that do not have their one valid form.
+// ErrMalformed is wrapped by errors about bytes that are not a canonical encoding.
 var ErrMalformed = errors.New("malformed")
 
-// A record is written as its fields, ascending by number, those with their default value left out:
+// A record is a list of fields, sorted by number. Fields with their default value are omitted:
 //
 //	1  number of the field
 //	.. size of the value, base-128
@@ -25,7 +25,7 @@ var ErrMalformed = errors.New("malformed")
 // The number of a field is its place in the tables below, counted from 0, and never changes. A new field needs a new feature level: older
 // members refuse it.
 //
-// A field encodes or decodes its value. The default is no bytes.
+// A field function encodes or decodes the value. The default value has no bytes.
 type field[T any] func(w *wire, v *T)
 
 // Fields is a set of fields: bit n stands for the field with number n.
@@ -53,7 +53,7 @@ const (
 	firstFields = 1<<iota - 1
 )
 
-// Fields that came later.
+// Fields that were added later.
 const (
 	NetworkRevision  Fields = 1 << 17 // the revision that a [Change] is based on
 	NetworkServices  Fields = 1 << (iota + 18)
@@ -96,7 +96,7 @@ var networkFields = []field[Network]{
 	(*wire).trace,
 	func(w *wire, n *Network) { w.object(&n.Extra) },
 
-	// What follows is in snapshots only.
+	// The following fields appear only in snapshots.
 	func(w *wire, n *Network) { number(w, &n.Created) },
 	func(w *wire, n *Network) { number(w, &n.Revision) },
 	func(w *wire, n *Network) { number(w, &n.Changed) },
@@ -120,7 +120,7 @@ var deviceFields = []field[Device]{
 	func(w *wire, d *Device) { w.object(&d.Extra) },
 	(*wire).key,
 
-	// What follows is in snapshots only.
+	// The following fields appear only in snapshots.
 	func(w *wire, d *Device) { number(w, &d.Created) },
 	func(w *wire, d *Device) { number(w, &d.Revision) },
 	func(w *wire, d *Device) { number(w, &d.Changed) },
@@ -131,8 +131,8 @@ var deviceFields = []field[Device]{
 	func(w *wire, d *Device) { number(w, &d.VoidUntil) },
 }
 
-// fields encodes or decodes the fields of v that are in the set, and returns those that were present. Decoding refuses other fields. With
-// all, it also encodes default values.
+// fields encodes or decodes the fields of v that are in the set, and returns those that were present. Decoding rejects other fields. If all is
+// true, default values are encoded too.
 func fields[T any](w *wire, table []field[T], v *T, set Fields, all bool) (found Fields) {
 	if w.put {
 		for i := range table {
@@ -171,7 +171,7 @@ func copyFields[T any](table []field[T], to, from *T, set Fields) {
 	}
 }
 
-// CanonicalExtra returns a JSON object without spaces, its keys ascending; nil if it is empty.
+// CanonicalExtra returns a JSON object without spaces and with sorted keys, or nil if the object is empty.
 func CanonicalExtra(b []byte) ([]byte, error) {
 	if len(b) == 0 {
 		return nil, nil
@@ -290,12 +290,12 @@ func (w *wire) key(d *Device) {
 	}
 }
 
-// wire encodes or decodes, so that one description serves both directions. Encoding only reads the values, because a [Set] has other
-// readers. The first mistake sticks, and nothing is read after it.
+// wire encodes or decodes, so that one function describes both directions. Encoding never writes to the values, because other goroutines read
+// the [Set]. After the first error, nothing more is decoded.
 type wire struct {
-	b   []byte // what was written, or what is left to read
+	b   []byte // the output so far, or the remaining input
 	put bool   // encode
-	bad string // the first mistake
+	bad string // the first error
 }
 
 func (w *wire) fail(what string) {
@@ -388,7 +388,7 @@ func (w *wire) flag(p *bool) {
 	}
 }
 
-// uvarint is a base-128 number in its shortest form.
+// uvarint encodes or decodes a base-128 number in its shortest form.
 func uvarint[N ~int64 | ~uint16 | ~uint32 | ~uint64](w *wire, p *N) {
 	if w.put {
 		w.b = binary.AppendUvarint(w.b, uint64(*p))
@@ -418,7 +418,7 @@ func (w *wire) network(p *vl2.NetworkID) {
 	}
 }
 
-// ip is the number of bytes of an address, 0 if there is none, and the bytes.
+// ip encodes or decodes the length of an address (0: no address) and its bytes.
 func (w *wire) ip(p *netip.Addr) {
 	b := p.AsSlice()
 	n := byte(len(b))
@@ -437,7 +437,7 @@ func (w *wire) ip(p *netip.Addr) {
 
 func (w *wire) string(p *string) { w.sized(func() { w.text(p) }) }
 
-// The following are whole values of fields.
+// The following functions consume the whole value of a field.
 
 func (w *wire) text(p *string) {
 	if w.put {
@@ -455,7 +455,7 @@ func (w *wire) raw(p *[]byte) {
 	}
 }
 
-// object is an object in the form that [CanonicalExtra] gives it.
+// object encodes or decodes a JSON object in the form that [CanonicalExtra] returns.
 func (w *wire) object(p *[]byte) {
 	if w.raw(p); !w.put {
 		if canonical, err := CanonicalExtra(*p); err != nil || !bytes.Equal(*p, canonical) {
@@ -489,7 +489,7 @@ func number[N ~int64 | ~uint16 | ~uint32 | ~uint64](w *wire, p *N) {
 	}
 }
 
-// list is a row of elements to the end of the value.
+// list encodes or decodes elements up to the end of the value.
 func list[E any](w *wire, l *[]E, each func(*wire, *E)) {
 	if w.put {
 		for i := range *l {
@@ -505,7 +505,7 @@ func list[E any](w *wire, l *[]E, each func(*wire, *E)) {
 	*l = slices.Clip(all)
 }
 
-// counted is the number of elements, base-128, and the elements.
+// counted encodes or decodes a base-128 count and that many elements.
 func counted[E any](w *wire, l *[]E, each func(*wire, *E)) {
 	n := uint64(len(*l))
 	uvarint(w, &n)

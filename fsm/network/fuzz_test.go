@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// FuzzCommands: what can be read has exactly one form.
+// FuzzCommands: every command that decodes has exactly one encoding.
 func FuzzCommands(f *testing.F) {
 	add := func(kind byte, b []byte, err error) {
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 var (
 	// ErrUnknown is wrapped when a network or a device does not exist.
 	ErrUnknown = errors.New("not found")
-	// ErrExists is wrapped when a network that should be created exists already.
+	// ErrExists is wrapped when the network to create already exists.
 	ErrExists = errors.New("already exists")
 	// ErrChanged is wrapped when a change was made for an earlier revision of a network.
 	ErrChanged = errors.New("it was changed meanwhile")
@@ -23,13 +23,13 @@ var (
 	ErrInvalid = errors.New("invalid")
 )
 
-// Limits of what the log takes. Those of clients are in package vl2.
+// Limits of the log. The limits of clients are in package vl2.
 const (
 	MaxNetworks = 100_000
 	MaxPools    = 64
 	maxText     = 127      // bytes of a name
 	maxSource   = 64 << 10 // bytes of the text of rules
-	maxExtra    = 16 << 10 // bytes of fields that are kept for others
+	maxExtra    = 16 << 10 // bytes of fields that are stored for other programs
 	maxRules    = 48 << 10 // bytes of all rules of a network, capabilities included
 )
 
@@ -45,7 +45,7 @@ type Network struct {
 	NoBroadcast    bool
 	MTU            uint16 // 0: 2800
 	MulticastLimit uint32 // recipients of one multicast; 0: 32; see [NoMulticast]
-	// AssignV4 and AssignV6 give devices addresses from the pools, RFC4193 and SixPlane those that follow from their own address.
+	// AssignV4 and AssignV6 assign addresses from the pools. RFC4193 and SixPlane compute them from the device's ZeroTier address.
 	AssignV4, AssignV6, RFC4193, SixPlane bool
 	Routes                                []vl2.Route
 	Pools                                 []Pool
@@ -54,7 +54,7 @@ type Network struct {
 	Tags                                  []Tag        // ascending by ID
 	DNSDomain                             string
 	DNSServers                            []netip.Addr
-	Window                                time.Duration // largest difference between the issue times of two certificates that agree; 0: [DefaultWindow]
+	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
 	Services                              []Service
 	Records                               []string // additional DNS records, as in a zone file
@@ -64,7 +64,7 @@ type Network struct {
 	Extra                                 []byte // a JSON object of fields that other programs stored with the network; nil: none
 }
 
-// Windows in which the certificates of two devices must be issued to agree.
+// Default and limits of [Network.Window].
 const (
 	DefaultWindow = 30 * time.Minute
 	MinWindow     = 5 * time.Minute
@@ -89,7 +89,7 @@ type Capability struct {
 type Tag struct {
 	ID         uint32
 	HasDefault bool
-	Default    uint32 // of devices that have no value
+	Default    uint32 // for devices without their own value
 	Name       string // in the rules language; may be empty
 	Values     []TagValue
 }
@@ -109,10 +109,10 @@ func (n *Network) EffectiveMTU() uint16 {
 	return n.MTU
 }
 
-// DefaultMulticastLimit is how many devices get a multicast unless a network says otherwise.
+// DefaultMulticastLimit is the default number of devices that receive a multicast.
 const DefaultMulticastLimit = 32
 
-// NoMulticast is the limit of a network in which no multicast passes. ARP does not either, so IPv4 does not work there.
+// NoMulticast is the limit that turns multicast off. That blocks ARP too, so IPv4 does not work in such a network.
 const NoMulticast = 1<<32 - 1
 
 // EffectiveMulticastLimit returns the limit, the default if none is set.
@@ -134,7 +134,7 @@ func (n *Network) EffectiveWindow() time.Duration {
 	return n.Window
 }
 
-// Subnet returns the longest route of the network that contains an address. Without one, devices do not get the address.
+// Subnet returns the longest route that contains an address. Devices do not get addresses that no route contains.
 func (n *Network) Subnet(a netip.Addr) (p netip.Prefix, ok bool) {
 	for i := range n.Routes {
 		if t := n.Routes[i].Target; t.Bits() > 0 && t.Contains(a) && (!ok || t.Bits() > p.Bits()) {
@@ -227,7 +227,7 @@ func (n *Network) checkRules() error {
 	return nil
 }
 
-// checkText refuses what terminals and clients could not show.
+// checkText rejects text that terminals and clients cannot display.
 func checkText(what, s string, most int) error {
 	if len(s) > most || !utf8.ValidString(s) {
 		return fmt.Errorf("%w %s: %d bytes, at most %d of UTF-8", ErrInvalid, what, len(s), most)
@@ -240,7 +240,7 @@ func checkText(what, s string, most int) error {
 	return nil
 }
 
-// Device is a ZeroTier node in a network: one that was authorized, or that asked to be. Immutable once it is in a [Set].
+// Device is a ZeroTier node that is authorized in a network, or has asked to join it. Immutable once it is in a [Set].
 type Device struct {
 	Network  vl2.NetworkID
 	Address  vl1.Address
@@ -248,15 +248,15 @@ type Device struct {
 	Revision uint64 // rises with each change
 	Changed  uint64 // index of the log entry that changed it last
 
-	// Key is the device's public key if HasKey: it is taken from the first node that proves the address, and no other is accepted
-	// until the device is forgotten.
+	// Key is the device's public key if HasKey is true. It comes from the first node that proves ownership of the address. No other key is
+	// accepted until the device is forgotten.
 	Key    vl1.PublicKey
 	HasKey bool
 
 	Authorized   bool
 	Bridge       bool // it may send and receive frames for other MACs
-	NoAutoAssign bool // it gets no addresses but those that were set
-	Edited       bool // an operator set something: it is never forgotten by itself
+	NoAutoAssign bool // it gets only the addresses that an operator sets
+	Edited       bool // an operator changed it, so it never expires
 	Name         string
 	Addresses    []netip.Addr // assigned or set
 	Tags         []vl2.Tag    // ascending by ID
@@ -264,8 +264,8 @@ type Device struct {
 
 	AuthorizedAt   int64 // ms since 1970 of the last change; 0: never
 	DeauthorizedAt int64
-	Seen           int64 // ms since 1970: when a device that waits for authorization was last noted in the log
-	// VoidUntil is the time, in ms, up to which certificates of the device are void: it was shut out. A new one must be later.
+	Seen           int64 // ms since 1970: last logged request of a device that waits for authorization
+	// VoidUntil is the time, in ms, up to which the device's certificates are revoked. New certificates must be issued later.
 	VoidUntil int64
 	Extra     []byte // a JSON object of fields that other programs stored with the device; nil: none
 }
@@ -273,8 +273,7 @@ type Device struct {
 // maxDeviceAddresses leaves room for the two that are computed.
 const maxDeviceAddresses = vl2.MaxAddresses - 2
 
-// Pending reports whether the device waits for its authorization and nobody has touched it: such devices are forgotten
-// after a while.
+// Pending reports whether the device waits for authorization and no operator has changed it. Such devices expire.
 func (d *Device) Pending() bool { return !d.Authorized && !d.Edited }
 
 func (d *Device) check() error {

@@ -41,7 +41,7 @@ func authorize(id vl2.NetworkID, as ...vl1.Address) (cs network.DeviceChanges) {
 	return cs
 }
 
-// TestSameAddressAsReference: devices that move from ZeroTier's controller without their records stay where they were.
+// TestSameAddressAsReference: devices get the same IP addresses as from ZeroTier's controller, even without imported records.
 func TestSameAddressAsReference(t *testing.T) {
 	w := network.NewWriter(nil)
 	if err := lan(w, home, "10.147.17.0/24", "10.147.17.1", "10.147.17.254"); err != nil {
@@ -57,14 +57,14 @@ func TestSameAddressAsReference(t *testing.T) {
 	}
 }
 
-// TestWholePool: every address of a pool is given out, none twice, and never the subnet's own or its broadcast address.
+// TestWholePool: every address of a pool is assigned exactly once, except the network and broadcast addresses.
 func TestWholePool(t *testing.T) {
 	for _, c := range []struct {
 		target, first, last string
 		want                int
 	}{
 		{"10.1.0.0/24", "10.1.0.0", "10.1.0.255", 254},
-		{"10.1.0.0/23", "10.1.0.0", "10.1.1.255", 509}, // less 10.1.0.0, 10.1.0.255 and 10.1.1.255
+		{"10.1.0.0/23", "10.1.0.0", "10.1.1.255", 509}, // without 10.1.0.0, 10.1.0.255 and 10.1.1.255
 		{"10.1.0.0/16", "10.1.7.9", "10.1.7.9", 1},
 		{"10.1.0.0/30", "10.0.0.0", "10.2.0.0", 2},
 		{"fd00:1::/64", "fd00:1::", "fd00:1::3", 0}, // IPv4 is wanted
@@ -112,7 +112,7 @@ func TestDeviceChangesAllOrNone(t *testing.T) {
 	}
 }
 
-// TestShutOut: a device that is shut out leaves a revocation, and its next certificate is later than that.
+// TestShutOut: shutting a device out creates a revocation, and the device's next certificate is later than the revocation.
 func TestShutOut(t *testing.T) {
 	w := network.NewWriter(nil)
 	if err := lan(w, home, "10.1.0.0/24", "10.1.0.1", "10.1.0.254"); err != nil {
@@ -140,7 +140,7 @@ func TestShutOut(t *testing.T) {
 	}
 }
 
-// TestWaitingIsBounded: devices that nobody authorized take bounded memory, the latest stay, and those that operators touched.
+// TestWaitingIsBounded: the number of waiting devices is limited. The newest stay, and so do those that an operator changed.
 func TestWaitingIsBounded(t *testing.T) {
 	w := network.NewWriter(nil)
 	if err := lan(w, home, "10.1.0.0/24", "10.1.0.1", "10.1.0.254"); err != nil {
@@ -182,7 +182,7 @@ func TestAnotherKeyIsRefused(t *testing.T) {
 	}
 }
 
-// step is anything that can happen to networks. A restore brings back an earlier state.
+// step is a random operation on networks. A restore brings back an earlier state.
 func step(t *rapid.T, w *network.Writer, index uint64, now int64, earlier *network.Set) {
 	id := home + vl2.NetworkID(rapid.IntRange(0, 2).Draw(t, "network"))
 	device := func() vl1.Address { return vl1.Address(rapid.IntRange(1, 12).Draw(t, "device")) }
@@ -230,8 +230,8 @@ func reload(t *rapid.T, s *network.Set) *network.Writer {
 	return w
 }
 
-// TestSameLogSameState: however often the state is published, or written to a snapshot and read, the same entries lead to the same
-// hash; no address belongs to two devices; and what was published does not change.
+// TestSameLogSameState: the same entries give the same hash, however often the state is published or reloaded from a snapshot. No address
+// belongs to two devices, and a published Set never changes.
 func TestSameLogSameState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := network.NewWriter(nil), network.NewWriter(nil)
@@ -270,7 +270,7 @@ func TestSameLogSameState(t *testing.T) {
 	})
 }
 
-// checkSet compares what follows from the devices with the devices.
+// checkSet checks the indexes and counts against the devices.
 func checkSet(t *rapid.T, s *network.Set) {
 	admitted := map[vl1.Address]bool{}
 	for n := range s.Networks() {

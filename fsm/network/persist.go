@@ -76,7 +76,7 @@ func (c *Counters) list() [5]*uint64 {
 	return [...]*uint64{&c.Seen, &c.Evicted, &c.Expired, &c.Assigned, &c.Exhausted}
 }
 
-// Records yields all records of a snapshot. The bytes are used again for the next one.
+// Records yields all records of a snapshot. It reuses the buffer for the next record.
 func (s *Set) Records(yield func(record []byte) error) error {
 	s = s.get()
 	w := &wire{put: true}
@@ -101,7 +101,7 @@ func (s *Set) Records(yield func(record []byte) error) error {
 	return err
 }
 
-// Load reads records as [Set.Records] yields them, in their order. b holds whole ones.
+// Load reads complete records, in the order in which [Set.Records] yields them.
 func (w *Writer) Load(b []byte) error {
 	r := &wire{b: b}
 	for len(r.b) > 0 {
@@ -112,13 +112,13 @@ func (w *Writer) Load(b []byte) error {
 	return r.end()
 }
 
-// maxRecord bounds the memory that a Loader needs for a record that has not arrived as a whole.
+// maxRecord limits the memory that a Loader needs for an incomplete record.
 const maxRecord = 1 << 20
 
-// Loader reads the records of a Set from pieces that are cut anywhere. The zero value is ready.
+// Loader reads the records of a Set from pieces that may be cut anywhere. The zero value is ready to use.
 type Loader struct {
 	w    *Writer
-	rest []byte // of the last pieces: the beginning of a record
+	rest []byte // the start of an incomplete record
 }
 
 // Add reads the next piece.
@@ -143,7 +143,7 @@ func (l *Loader) Add(piece []byte) error {
 	return err
 }
 
-// Set returns what was read. It fails in the middle of a record.
+// Set returns the loaded state. It fails if the last record is incomplete.
 func (l *Loader) Set() (*Set, error) {
 	if l.w == nil || len(l.rest) > 0 {
 		return nil, fmt.Errorf("%w: networks are incomplete", ErrMalformed)
@@ -166,7 +166,7 @@ func (w *Writer) load(kind byte, r *wire) {
 	case recordDevice:
 		d := new(Device)
 		r.deviceRecord(d)
-		if w.own == nil || w.own.ID != d.Network { // else it was there a moment ago
+		if w.own == nil || w.own.ID != d.Network { // skip the lookup for the network that was changed last
 			if _, ok := w.s.Network(d.Network); !ok {
 				r.fail(fmt.Sprintf("device %s in network %s, which is not there", d.Address, d.Network))
 			}
@@ -180,8 +180,8 @@ func (w *Writer) load(kind byte, r *wire) {
 	w.s.changed = changed
 }
 
-// sum is the sum of the hashes of all networks and devices, in two lanes modulo 2^64: it depends neither on their order nor on how
-// they came about, and a change costs two hashes.
+// sum is the sum of the hashes of all networks and devices, as two words modulo 2^64. It does not depend on their order or history, and
+// updating it costs two hashes.
 type sum [2]uint64
 
 func (s *sum) add(h sum) {
@@ -198,7 +198,7 @@ func (n *Network) hash() sum {
 	return hashOf(appendNetwork(append(make([]byte, 0, 512), recordNetwork), n))
 }
 
-// hash needs no second buffer for nearly all devices: a restore has a million.
+// hash uses a buffer that fits nearly all devices, because a restore may hash a million.
 func (d *Device) hash() sum {
 	return hashOf(appendDevice(append(make([]byte, 0, 192), recordDevice), d))
 }
@@ -208,7 +208,7 @@ func hashOf(record []byte) sum {
 	return sum{binary.BigEndian.Uint64(h[:]), binary.BigEndian.Uint64(h[8:])}
 }
 
-// AppendHash appends what a state hash covers of the Set: the sums over networks and devices (16), their numbers (8, 8), and the record
+// AppendHash appends the Set's part of the state hash: the sum over networks and devices (16 bytes), their counts (8 each), and the record
 // with counters, controllers and revocations.
 func (s *Set) AppendHash(b []byte) []byte {
 	s = s.get()

@@ -6,7 +6,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A snapshot names each controller once, and no more than the log takes.
+// A snapshot with a duplicate controller, or with too many, is rejected.
 func TestControllersInSnapshots(t *testing.T) {
 	controllers := func(addresses ...vl1.Address) (s Set) {
 		for _, a := range addresses {

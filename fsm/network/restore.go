@@ -28,13 +28,13 @@ func (s *Set) Only(keep func(vl2.NetworkID) bool) *Set {
 	return w.Set()
 }
 
-// Restore brings back the networks of an earlier state of the same cluster, with their settings and devices. Networks that this state
-// does not have stay as they are. Three things do not go back in time:
+// Restore brings back the networks of an earlier state of the same cluster, with their settings and devices. Networks that the earlier state
+// does not have are not changed. Three things are not rolled back:
 //
-//   - Certificates and revisions: devices get later ones than they had.
-//   - Devices that were shut out or forgotten since stay out, unless readmit is true. They keep their names. If their whole network was
-//     deleted, they are in it again.
-//   - Devices that were authorized since are shut out, and revoked at the others. They keep their names, too.
+//   - Certificates and revisions: devices get newer ones than they had.
+//   - Devices that were shut out or forgotten since then stay out, unless readmit is true or their whole network was deleted. They keep
+//     their names.
+//   - Devices that were authorized since then are shut out and revoked. They keep their names, too.
 func (w *Writer) Restore(index uint64, now int64, from *Set, readmit bool) error {
 	w.begin(index, now)
 	networks, controllers := w.s.networks.Len(), slices.Clone(w.s.controllers)
@@ -78,7 +78,7 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 		}
 		if d.Changed = w.index; old != nil {
 			d.Revision = max(d.Revision, old.Revision)
-			w.drop(old) // all that change go first: they may have each other's addresses
+			w.drop(old) // drop all changed devices first, because they may have swapped addresses
 			if old.Authorized && !d.Authorized {
 				w.revoke(d)
 			}
@@ -95,7 +95,7 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 	}
 	for _, old := range slices.Collect(w.s.Devices(n.ID)) {
 		if d, ok := from.Device(n.ID, old.Address); !ok || d.Pending() {
-			change(old, w.since(n, old, from))
+			change(old, w.addedLater(n, old, from))
 		}
 	}
 	for _, d := range changed {
@@ -103,7 +103,7 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 	}
 }
 
-// restored returns what becomes of a device that the earlier state has. old is its present record, nil if there is none.
+// restored returns the new record of a device that is in the earlier state. old is its current record, or nil.
 func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	next, _ := w.change(n.ID, d.Address)
 	void := next.VoidUntil
@@ -111,7 +111,7 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	next.VoidUntil = max(void, d.VoidUntil)
 	anyone := n.Public && !d.Edited && (old == nil || !old.Edited)
 	if next.Authorized = d.Authorized && (readmit || anyone || old != nil && old.Authorized); !next.Authorized {
-		next.Edited = true // it does not wait: an operator shut it out
+		next.Edited = true // not pending: an operator shut it out
 	}
 	if old != nil && !next.HasKey {
 		next.Key, next.HasKey = old.Key, old.HasKey
@@ -127,8 +127,8 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	return next
 }
 
-// since returns what becomes of a device that came after the earlier state.
-func (w *Writer) since(n *Network, old *Device, from *Set) *Device {
+// addedLater returns the new record of a device that was added after the earlier state.
+func (w *Writer) addedLater(n *Network, old *Device, from *Set) *Device {
 	next := *old
 	next.Addresses = nil
 	for _, ip := range old.Addresses {

@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// checkRestored: what devices were told never goes back, and every device that a restore shuts out is revoked.
+// checkRestored checks that revisions and revocation times never decrease, and that every device that a restore shuts out is revoked.
 func checkRestored(t *rapid.T, before, earlier, after *network.Set) {
 	for n := range before.Networks() {
 		next, ok := after.Network(n.ID)
@@ -40,7 +40,7 @@ func checkRestored(t *rapid.T, before, earlier, after *network.Set) {
 	}
 }
 
-// TestRestore: networks are as they were; devices that were shut out since stay out, those that came since are shut out.
+// TestRestore: networks return to their earlier state. Devices that were shut out since then stay out, and newer devices are shut out.
 func TestRestore(t *testing.T) {
 	const office, lab = home + 1, home + 2
 	w := network.NewWriter(nil)

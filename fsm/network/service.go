@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Limits of services and names. One log entry holds all of them.
+// Limits of services and names. They ensure that all of them fit into one log entry.
 const (
 	MaxServiceAddresses = 30 // of all services of a network
 	MaxForwards         = 64 // of a service
@@ -23,14 +23,14 @@ const (
 	maxRecords          = 32 << 10 // bytes of all records
 )
 
-// Protocols of IP that services forward.
+// IP protocols that services forward.
 const (
 	TCP = 6
 	UDP = 17
 )
 
-// Service is something that every member of the cluster offers at addresses of a network. Devices are answered by the member that serves
-// them.
+// Service is a DNS server or a set of forwarded ports that the cluster offers at addresses of a network. Each device is answered by the member
+// that it is attached to.
 type Service struct {
 	Name      string       // a label of a DNS name, unique in the network
 	Addresses []netip.Addr // no device gets them
@@ -39,15 +39,15 @@ type Service struct {
 	Forwards  []Forward
 }
 
-// Forward says where connections to a port of a service go.
+// Forward maps a port of a service to a target.
 type Forward struct {
-	Protocol uint8  // of IP: 6 for TCP, 17 for UDP
-	Port     uint16 // that devices connect to
-	Member   uint16 // the member that this is for; 0: all that have none of their own
-	To       string // IP address or host name, and port, as that member reaches them
+	Protocol uint8  // [TCP] or [UDP]
+	Port     uint16 // the port that devices connect to
+	Member   uint16 // the member that uses this target; 0: all members without their own
+	To       string // IP address or host name, and port, as seen from that member
 }
 
-// cluster is the holder of the addresses of services.
+// cluster is the device address under which the IP addresses of services are indexed.
 const cluster = 0
 
 // Service returns the service of a network that has an address.
@@ -81,7 +81,7 @@ func CheckLabel(name string) error {
 	return nil
 }
 
-// checkServices reports why the log could not take services, records or resolvers.
+// checkServices validates services, records and resolvers.
 func (n *Network) checkServices() error {
 	names, taken, size := map[string]bool{}, map[netip.Addr]string{}, 0
 	for i := range n.Services {
@@ -150,7 +150,7 @@ func (s *Service) check() error {
 	return nil
 }
 
-// isTarget reports whether a text is an IP address or a host name, with a port, in its one form.
+// isTarget reports whether text is an IP address or a host name with a port, in canonical form.
 func isTarget(text string) bool {
 	if a, err := netip.ParseAddrPort(text); err == nil {
 		return a.String() == text && a.Port() != 0 && !a.Addr().IsUnspecified() && !a.Addr().IsMulticast()
@@ -166,7 +166,7 @@ func isTarget(text string) bool {
 	})
 }
 
-// checkRecords checks sizes only. Members with other versions of a library must agree about what the log takes.
+// checkRecords does not parse the records: members with different versions of the DNS library must accept the same log entries.
 func (n *Network) checkRecords() error {
 	size, known := 0, map[string]bool{}
 	for _, line := range n.Records {
@@ -228,7 +228,7 @@ func (w *Writer) checkAddresses(n *Network, before *Entry) error {
 	return nil
 }
 
-// Reaches reports whether devices of the network send packets for an address into it.
+// Reaches reports whether devices route packets for an address into the network.
 func (n *Network) Reaches(ip netip.Addr) bool {
 	if _, routed := n.Subnet(ip); routed {
 		return usableBetween(n, ip, ip).IsValid()
@@ -247,7 +247,7 @@ func (s *Set) FreeAddresses(n *Network, root vl1.Address) (ips []netip.Addr) {
 		_, taken := s.Holder(n.ID, ip)
 		return !taken && !n.mentions(ip)
 	}
-	if n.SixPlane { // an /80 belongs to the root
+	if n.SixPlane { // the root owns a whole /80
 		ip := n.ID.SixPlane(root).Addr()
 		for !free(ip) {
 			ip = ip.Next()
@@ -290,7 +290,7 @@ func (s *Set) freeInPools(n *Network, v4 bool) netip.Addr {
 	return netip.Addr{}
 }
 
-// mentions reports whether the settings of the network, which may be new, name a machine at an address.
+// mentions reports whether the network's settings use an address for a service, a DNS server or a gateway.
 func (n *Network) mentions(ip netip.Addr) bool {
 	_, own := n.Service(ip)
 	resolves := func(text string) bool { a, err := netip.ParseAddrPort(text); return err == nil && a.Addr() == ip }

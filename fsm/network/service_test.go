@@ -89,7 +89,7 @@ func TestServicesThatAreRefused(t *testing.T) {
 	}
 }
 
-// TestServiceKeepsItsAddress: no device gets the address of a service, by itself or by an operator, until the service is gone.
+// TestServiceKeepsItsAddress: while a service exists, no device can get its address, neither from a pool nor from an operator.
 func TestServiceKeepsItsAddress(t *testing.T) {
 	w := network.NewWriter(nil)
 	must := func(err error) {
@@ -125,7 +125,7 @@ func TestServiceKeepsItsAddress(t *testing.T) {
 	must(w.Devices(8, 8000, claim))
 }
 
-// TestChangedMeanwhile: of two changes that were made of the same revision, the log takes one.
+// TestChangedMeanwhile: if two changes are based on the same revision, the log accepts only one.
 func TestChangedMeanwhile(t *testing.T) {
 	w := network.NewWriter(nil)
 	if err := lan(w, home, "10.1.0.0/24", "10.1.0.1", "10.1.0.254"); err != nil {
@@ -145,7 +145,7 @@ func TestChangedMeanwhile(t *testing.T) {
 	}
 }
 
-// TestRestoreExchangesAddresses: services and devices get back the addresses that the others have now.
+// TestRestoreExchangesAddresses: a restore works if a service and a device have swapped addresses.
 func TestRestoreExchangesAddresses(t *testing.T) {
 	w := network.NewWriter(nil)
 	must := func(err error) {
@@ -200,7 +200,7 @@ func TestFreeAddresses(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		to         network.Network
-		first, two string // of a first service, and of a second
+		first, two string // addresses of the first and the second service
 	}{
 		{"pool", network.Network{AssignV4: true, Routes: []vl2.Route{route("10.1.0.0/24")}, Pools: []network.Pool{pool("10.1.0.10", "10.1.0.20")}}, "10.1.0.10", "10.1.0.11"},
 		{"no pool", network.Network{Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.1", "10.1.0.2"},

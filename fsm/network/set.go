@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Set is everything about networks at one index of the log. It never changes, and any goroutine may read it without a lock. It
-// shares what did not change with the Sets before and after it. The zero value, and nil, is empty.
+// Set is the state of all networks at one log index. It is immutable, so any goroutine may read it without a lock. It shares unchanged data
+// with earlier and later Sets. The zero value and nil are empty.
 type Set struct {
 	networks *btree.BTreeG[*Entry]
 	devices  *btree.BTreeG[deviceItem]
@@ -28,10 +28,10 @@ type Set struct {
 	controllers []Controller // ascending by address
 	revocations []Revocation // ascending by index
 	sum         sum          // over all records
-	waits       sum          // over the devices in waiting
+	waits       sum          // over pending devices
 	counters    Counters
 	changed     uint64 // index of the last entry that changed anything
-	at          int64  // time of that entry, ms; 0 after the start from a snapshot, which does not hold it
+	at          int64  // time of that entry, ms; 0 after loading a snapshot, which does not store it
 }
 
 // Entry is a network with the data that is derived from its devices.
@@ -43,7 +43,7 @@ type Entry struct {
 	full *fullPools // nil: unknown
 }
 
-// Revocation says that a device was shut out of a network.
+// Revocation records that a device was shut out of a network.
 type Revocation struct {
 	Index     uint64 // of the log entry
 	Network   vl2.NetworkID
@@ -52,13 +52,13 @@ type Revocation struct {
 	Threshold int64 // certificates up to this time are void, ms
 }
 
-// Counters count what entries about networks did. They are part of the replicated state.
+// Counters count the effects of log entries. They are part of the replicated state.
 type Counters struct {
 	Seen      uint64 // devices that asked for the first time
 	Evicted   uint64 // waiting devices that made room for later ones
 	Expired   uint64 // waiting devices forgotten because they no longer ask
 	Assigned  uint64 // addresses from pools
-	Exhausted uint64 // devices that got none: the pools were used up
+	Exhausted uint64 // devices that got no address because the pools were exhausted
 }
 
 type deviceItem struct {
@@ -86,7 +86,7 @@ type admission struct {
 	networks int
 }
 
-// degree of the trees: a changed node is copied, so it should not be large.
+// degree is small, because each change copies a tree node.
 const degree = 16
 
 func byNetwork(a, b *Entry) bool { return a.ID < b.ID }
@@ -111,17 +111,17 @@ func byOrder(a, b orderItem) bool {
 	return cmp.Or(cmp.Compare(a.network, b.network), cmp.Compare(a.order, b.order), cmp.Compare(a.in, b.in), cmp.Compare(a.device, b.device)) < 0
 }
 
-// nothing is what the zero value and nil stand for.
-var nothing = NewWriter(nil).Set()
+// emptySet is used in place of nil and the zero value.
+var emptySet = NewWriter(nil).Set()
 
 func (s *Set) get() *Set {
 	if s == nil || s.networks == nil {
-		return nothing
+		return emptySet
 	}
 	return s
 }
 
-// Empty reports whether there is nothing about networks.
+// Empty reports whether the Set has no networks, controllers, revocations or counts.
 func (s *Set) Empty() bool {
 	s = s.get()
 	return s.networks.Len() == 0 && len(s.controllers) == 0 && len(s.revocations) == 0 && s.counters == (Counters{})
@@ -133,7 +133,7 @@ func (s *Set) Changed() uint64 { return s.get().changed }
 // ChangedAt returns the time of that entry, in ms since 1970; 0: unknown.
 func (s *Set) ChangedAt() int64 { return s.get().at }
 
-// Counters returns what entries did so far.
+// Counters returns the current counters.
 func (s *Set) Counters() Counters { return s.get().counters }
 
 // Len returns the number of networks and of devices in them.
@@ -155,10 +155,10 @@ func (s *Set) Device(id vl2.NetworkID, a vl1.Address) (*Device, bool) {
 	return item.Device, ok
 }
 
-// Admissions is comparable. Sets with the same value authorize the same devices, and have the same controllers.
+// Admissions is a comparable token. Sets with equal tokens authorize the same devices and have the same controllers.
 type Admissions struct{ *byte }
 
-// Admissions returns the value of this Set.
+// Admissions returns the token of this Set.
 func (s *Set) Admissions() Admissions { return s.get().admissions }
 
 // Authorizes reports whether a device is authorized in any network.
@@ -167,7 +167,7 @@ func (s *Set) Authorizes(a vl1.Address) bool { return s.get().admitted.Has(admis
 // Devices yields the devices of a network, ascending by address.
 func (s *Set) Devices(id vl2.NetworkID) iter.Seq[*Device] { return s.DevicesFrom(id, 0) }
 
-// DevicesFrom yields those whose address is a or greater.
+// DevicesFrom is like Devices, but starts at address a.
 func (s *Set) DevicesFrom(id vl2.NetworkID, a vl1.Address) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
 		s.get().devices.AscendGreaterOrEqual(deviceItem{network: id, address: a}, func(i deviceItem) bool {
@@ -176,7 +176,7 @@ func (s *Set) DevicesFrom(id vl2.NetworkID, a vl1.Address) iter.Seq[*Device] {
 	}
 }
 
-// Waiting yields the devices of a network that nobody has decided about. Those that asked longest ago come first.
+// Waiting yields the pending devices of a network, oldest request first.
 func (s *Set) Waiting(id vl2.NetworkID) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
 		s.get().waiting.AscendGreaterOrEqual(orderItem{network: id}, func(i orderItem) bool {
@@ -186,7 +186,7 @@ func (s *Set) Waiting(id vl2.NetworkID) iter.Seq[*Device] {
 	}
 }
 
-// ChangedDevices yields the devices that entries after index changed and that are still there, in that order.
+// ChangedDevices yields the existing devices that were changed after index, in the order of their changes.
 func (s *Set) ChangedDevices(index uint64) iter.Seq[*Device] {
 	return func(yield func(*Device) bool) {
 		s.get().changes.AscendGreaterOrEqual(orderItem{order: index + 1}, func(i orderItem) bool {
@@ -202,10 +202,10 @@ func (s *Set) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) {
 	return item.device, ok
 }
 
-// Controllers returns the identities that the cluster serves beside its own, ascending by address. The caller must not change them.
+// Controllers returns the additional identities that the cluster serves, sorted by address. The caller must not change them.
 func (s *Set) Controllers() []Controller { return s.get().controllers }
 
-// Controller returns one of them.
+// Controller returns the additional identity with an address.
 func (s *Set) Controller(a vl1.Address) (*Controller, bool) {
 	if i, ok := findController(s.Controllers(), a); ok {
 		return &s.controllers[i], true
@@ -226,7 +226,7 @@ func (s *Set) controls(a vl1.Address) (yes bool) {
 	return yes
 }
 
-// Revocations returns those of the last hours, ascending by index, that entries after index made. The caller must not change them.
+// Revocations returns the unexpired revocations that were made after index, sorted by index. The caller must not change them.
 func (s *Set) Revocations(index uint64) []Revocation {
 	r := s.get().revocations
 	i, _ := slices.BinarySearchFunc(r, index+1, func(r Revocation, index uint64) int { return cmp.Compare(r.Index, index) })

@@ -13,9 +13,9 @@ import (
 
 // Limits for unauthorized devices.
 const (
-	// MaxWaiting is how many devices of one network may wait: one more, and the one that has been silent for longest is forgotten.
+	// MaxWaiting is how many devices may wait in one network. Beyond that, the device that has been silent longest is forgotten.
 	MaxWaiting = 1000
-	// MaxWaitingAll is how many may wait in all networks together. Beyond that a network takes a new one only in the place of another.
+	// MaxWaitingAll is how many devices may wait in all networks. Beyond that, a new device can only replace one of its own network.
 	MaxWaitingAll = 200_000
 	WaitingExpiry = 7 * 24 * 3_600_000 // how long a device that no longer asks stays known, in ms
 	SeenEvery     = 24 * 3_600_000     // how old Seen of a waiting device must be for members to refresh it, in ms
@@ -23,23 +23,23 @@ const (
 	// clockSkew is how far the clocks of members may differ, in ms. A revocation must also cover certificates from a member whose clock is
 	// ahead.
 	clockSkew = 10_000
-	// revocationsFor is how long revocations are repeated to devices that come back, in ms: by then no certificate agrees any more.
+	// revocationsFor is how long revocations are repeated to returning devices, in ms. After that, the revoked certificates are too old anyway.
 	revocationsFor = int64(MaxWindow/1e6) + clockSkew
 	maxRevocations = 10_000
 )
 
-// Writer applies log entries. It belongs to one goroutine; the Sets that it returns are for anyone.
+// Writer applies log entries. Only one goroutine may use it, but any goroutine may read the Sets that it returns.
 type Writer struct {
 	s         Set
 	published *Set // nil: s has changed since
-	// own is the entry that was changed last and that no Set has yet: it may be changed in place, as it is for each device of a restore.
+	// own is the Entry that was changed last, if no Set shares it yet. It can be changed in place, which saves a copy per device in a restore.
 	own *Entry
 
 	index uint64 // of the entry that is applied
 	now   int64  // the log's time, ms
 }
 
-// NewWriter returns a writer that goes on from a Set.
+// NewWriter returns a writer that starts from a Set.
 func NewWriter(from *Set) *Writer {
 	if from != nil && from.networks != nil {
 		return &Writer{s: from.clone()}
@@ -58,7 +58,7 @@ func (s *Set) clone() Set {
 	return c
 }
 
-// Set returns the present state. It is the same as the last time if nothing changed.
+// Set returns the current state. It returns the same pointer until something changes.
 func (w *Writer) Set() *Set {
 	if w.published == nil {
 		s := w.share()
@@ -67,7 +67,7 @@ func (w *Writer) Set() *Set {
 	return w.published
 }
 
-// share returns a copy of the state that later changes leave alone.
+// share returns a copy of the state that later changes do not affect.
 func (w *Writer) share() Set {
 	w.own = nil
 	return w.s.clone()
@@ -81,7 +81,7 @@ func (w *Writer) setControllers(all []Controller) {
 	w.touch()
 }
 
-// putNetwork stores a network, new or changed; what follows from its devices stays.
+// putNetwork stores a new or changed network. The data that is derived from its devices stays.
 func (w *Writer) putNetwork(n *Network) {
 	e := &Entry{Network: n}
 	if old, ok := w.s.Network(n.ID); ok {
@@ -110,7 +110,8 @@ func (w *Writer) unlinkServices(n *Network) {
 	}
 }
 
-// free takes an address from its holder, unless it went to another one in the same entry: a restore can exchange those of services and devices.
+// free releases an address, unless the same log entry has given it to another holder. A restore can swap addresses between services and
+// devices.
 func (w *Writer) free(id vl2.NetworkID, ip netip.Addr, from vl1.Address) {
 	if item, ok := w.s.holders.Delete(holderItem{network: id, ip: ip.As16()}); ok && item.device != from {
 		w.s.holders.ReplaceOrInsert(item)
@@ -130,7 +131,7 @@ func (w *Writer) deleteNetwork(id vl2.NetworkID) {
 	w.touch()
 }
 
-// putDevice stores a device, new or changed, and everything that follows from it.
+// putDevice stores a new or changed device, and updates the indexes and counts.
 func (w *Writer) putDevice(d *Device) {
 	before, known := w.s.devices.ReplaceOrInsert(deviceItem{d.Network, d.Address, d})
 	old := before.Device
@@ -216,7 +217,7 @@ func (w *Writer) count(old, d *Device) {
 	}
 }
 
-// admit adds networks in which a device is authorized.
+// admit adds to the number of networks in which a device is authorized.
 func (w *Writer) admit(a vl1.Address, networks int) {
 	if networks == 0 {
 		return
@@ -233,7 +234,7 @@ func (w *Writer) admit(a vl1.Address, networks int) {
 	}
 }
 
-// entry returns the entry of a network to change it in place, nil if there is none.
+// entry returns the Entry of a network for changing in place, or nil if the network does not exist.
 func (w *Writer) entry(id vl2.NetworkID) *Entry {
 	if w.own == nil || w.own.ID != id {
 		e, ok := w.s.Network(id)
@@ -247,7 +248,7 @@ func (w *Writer) entry(id vl2.NetworkID) *Entry {
 	return w.own
 }
 
-// released notes that an address of a network belongs to nobody any more.
+// released resets the cache of full pools after an address became free.
 func (w *Writer) released(id vl2.NetworkID) {
 	if e := w.entry(id); e != nil {
 		e.full = &fullPools{} // a new one, because readers of earlier Sets still write to the old one
@@ -273,7 +274,7 @@ func numbersOf(d *Device) (n numbers) {
 	return n
 }
 
-// change prepares a copy of a device that this entry changes; a new one if there is none.
+// change returns a copy of a device for changing, or a new device if it does not exist.
 func (w *Writer) change(id vl2.NetworkID, a vl1.Address) (next *Device, known bool) {
 	if d, ok := w.s.Device(id, a); ok {
 		c := *d
@@ -281,7 +282,7 @@ func (w *Writer) change(id vl2.NetworkID, a vl1.Address) (next *Device, known bo
 	}
 	next = &Device{Network: id, Address: a, Created: w.now}
 	if r := w.s.revocations; len(r) > 0 && r[len(r)-1].Threshold > w.now {
-		next.VoidUntil = r[len(r)-1].Threshold // it may have been forgotten a moment ago
+		next.VoidUntil = r[len(r)-1].Threshold // the device may have been revoked and forgotten a moment ago
 	}
 	return next, false
 }
@@ -312,8 +313,7 @@ func (w *Writer) revoke(d *Device) {
 	w.touch()
 }
 
-// Expire forgets revocations and waiting devices that are too old. The caller calls it as the log's time goes on, on all members at the
-// same entry.
+// Expire removes old revocations and waiting devices. All members must call it at the same log entries.
 func (w *Writer) Expire(index uint64, now int64) {
 	w.begin(index, now)
 	old := 0
@@ -345,8 +345,8 @@ func (w *Writer) Expire(index uint64, now int64) {
 	}
 }
 
-// holder refuses addresses that belong to a service or another device of the network.
-func (w *Writer) holder(d *Device, ips []netip.Addr) error {
+// checkUnused rejects addresses that belong to a service or to another device of the network.
+func (w *Writer) checkUnused(d *Device, ips []netip.Addr) error {
 	for i, ip := range ips {
 		h, ok := w.s.Holder(d.Network, ip)
 		if ok && h == cluster {

@@ -262,8 +262,8 @@ func (c *Controller) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) 
 	return list, nil
 }
 
-// describeDevice returns a device as operators see it.
-func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]sighting) admin.Device {
+// describeDevice converts a device for the admin API.
+func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]observation) admin.Device {
 	a := admin.Device{
 		Address: d.Address, Created: time.UnixMilli(d.Created).UTC(), Revision: d.Revision, Waiting: d.Pending(),
 		DeviceSettings: admin.DeviceSettings{
@@ -293,7 +293,7 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 	return a
 }
 
-// onlineFor is how long, in ms, a device counts as online after it asked: it does so once a minute.
+// onlineFor is how long, in ms, a device counts as online after a request. Devices ask once a minute.
 const onlineFor = 130_000
 
 func orEmpty[T any](s []T) []T {
@@ -303,7 +303,7 @@ func orEmpty[T any](s []T) []T {
 	return s
 }
 
-// describe returns a network as operators see it.
+// describe converts a network for the admin API.
 func (c *Controller) describe(state *fsm.State, n *network.Entry) admin.Network {
 	a := admin.Network{
 		ID: n.ID, Created: time.UnixMilli(n.Created).UTC(), Revision: n.Revision, Devices: n.Devices, Authorized: n.Authorized, Waiting: n.Pending,

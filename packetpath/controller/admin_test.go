@@ -53,8 +53,8 @@ func TestPoolsFollowRoutes(t *testing.T) {
 	}
 }
 
-// TestAdoptedDevicesWait: a device that waited at another controller waits here, too. Its key is known, so it gets its configuration as soon as it is
-// authorized: it may still send its requests to the other machine.
+// TestAdoptedDevicesWait: a device that waited at another controller also waits here. Its key is imported, so its configuration is pushed as
+// soon as it is authorized. It may still be sending its requests to the old controller.
 func TestAdoptedDevicesWait(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	self := identity(t)

@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// certificates are those that this member signed last for a device. A signature costs more than the rest of an answer, and devices ask
-// once a minute, so they get the same certificates again while these are fresh.
+// certificates caches the last certificates that this member signed for a device. Signing costs more than the rest of an answer, and devices
+// ask once a minute. So they get the same certificates again while these are fresh.
 //
 // Only the signatures are kept. Each contains the hash of what it signs, so a changed certificate finds no match. Then all certificates are
 // signed again, with a later time.
@@ -22,7 +22,7 @@ type certificates struct {
 
 // Limits of this cache. A signature has 96 bytes.
 const (
-	maxSignatures    = 16        // of one device; it has two without tags and capabilities
+	maxSignatures    = 16        // per device; a device without tags and capabilities needs two
 	maxAllSignatures = 2_000_000 // of all devices
 )
 
@@ -33,7 +33,7 @@ func maxAge(n *network.Entry, device vl1.Address) int64 {
 	return window/4 - window/16*int64(device%64)/64
 }
 
-// usable returns the last certificates of a device if it may get them again.
+// usable returns the cached certificates of a device if they can be sent again.
 func (d *device) usable(n *network.Entry, to *recipient) *certificates {
 	c, r := d.certificates.Load(), to.record
 	switch {
@@ -47,7 +47,7 @@ func (d *device) usable(n *network.Entry, to *recipient) *certificates {
 	return c
 }
 
-// keep notes the certificates of a device for its next request.
+// keep caches the certificates of a device for its next request.
 func (t *deviceTable) keep(d *device, c *certificates) {
 	if c != nil && len(c.signatures) > maxSignatures {
 		c = nil
@@ -55,7 +55,7 @@ func (t *deviceTable) keep(d *device, c *certificates) {
 	for {
 		old := d.certificates.Load()
 		if old != nil && c != nil && old.time > c.time {
-			return // another goroutine made later ones
+			return // another goroutine signed newer ones
 		}
 		more := int64(c.size() - old.size())
 		if more > 0 && t.signatures.Load()+more > maxAllSignatures {
@@ -75,13 +75,13 @@ func (c *certificates) size() int {
 	return len(c.signatures)
 }
 
-// again is a signer that reuses cached signatures.
-type again struct {
+// cachedSigner returns cached signatures and never signs.
+type cachedSigner struct {
 	made    []vl1.Signature
 	missing bool // a signature was not in the cache
 }
 
-func (a *again) Sign(msg []byte) (sig vl1.Signature) {
+func (a *cachedSigner) Sign(msg []byte) (sig vl1.Signature) {
 	h := sha512.Sum512(msg)
 	for i := range a.made {
 		if [32]byte(a.made[i][64:]) == [32]byte(h[:32]) {
@@ -92,34 +92,34 @@ func (a *again) Sign(msg []byte) (sig vl1.Signature) {
 	return sig
 }
 
-// first is a signer that caches its signatures.
-type first struct {
+// recordingSigner signs, and records the signatures for the cache.
+type recordingSigner struct {
 	vl2.Signer
 	made []vl1.Signature
 }
 
-func (f *first) Sign(msg []byte) vl1.Signature {
+func (f *recordingSigner) Sign(msg []byte) vl1.Signature {
 	sig := f.Signer.Sign(msg)
 	f.made = append(f.made, sig)
 	return sig
 }
 
-// askEvery is how long, in ms, a device with a configuration does not ask again.
+// askEvery is the interval, in ms, at which a configured device repeats its request.
 const askEvery = 60_000
 
-// pushed replaces the time of the device's configuration in a push, where that time is unknown.
+// pushed is the value of held in a push, where the time of the device's configuration is unknown.
 const pushed = -1
 
-// configure returns a device's next configuration. held is the time of the one that the device says it has.
+// configure returns a device's next configuration. held is the time of its current one, as the device reports it.
 func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, held int64, signer vl2.Signer) vl2.Dictionary {
 	// Another member may have issued newer certificates than those cached here.
 	last := held != 0 && held == seen.issued.Load()
 	if held == pushed {
-		held, last = 0, time.Now().UnixMilli()-seen.asked.Load() < askEvery // elsewhere it has not asked yet
+		held, last = 0, time.Now().UnixMilli()-seen.asked.Load() < askEvery // too early for it to have asked another member
 	}
 	to.time = c.issue(seen, to.record, held)
 	if old := seen.usable(n, to); old != nil && last {
-		s := &again{made: old.signatures}
+		s := &cachedSigner{made: old.signatures}
 		if d := configuration(n, to, old.time, s); !s.missing {
 			if old.network != n.Revision || old.device != to.record.Revision {
 				c.devices.keep(seen, &certificates{old.time, n.Revision, to.record.Revision, old.signatures})
@@ -127,7 +127,7 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 			return d
 		}
 	}
-	s := &first{Signer: signer, made: make([]vl1.Signature, 0, 2)}
+	s := &recordingSigner{Signer: signer, made: make([]vl1.Signature, 0, 2)}
 	d := configuration(n, to, to.time, s)
 	c.devices.keep(seen, &certificates{to.time, n.Revision, to.record.Revision, s.made})
 	return d

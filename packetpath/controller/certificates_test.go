@@ -31,7 +31,7 @@ func newAsker(t *testing.T) *asker {
 	return a
 }
 
-// issued returns when the certificate of membership in a configuration was issued, and checks its signature.
+// issued returns the issue time of the certificate of membership in a configuration, and checks its signature.
 func (a *asker) issued(d vl2.Dictionary) int64 {
 	a.Helper()
 	com, _ := d.Bytes("C")
@@ -41,7 +41,7 @@ func (a *asker) issued(d vl2.Dictionary) int64 {
 	return int64(binary.BigEndian.Uint64(com[11:]))
 }
 
-// ask returns when the certificate is issued that a member answers with. Times never go back.
+// ask sends a request to a member and returns the issue time of the certificate. It checks that times never decrease.
 func (a *asker) ask(c *Controller, held int64) int64 {
 	a.Helper()
 	time.Sleep(a.pause)
@@ -64,7 +64,7 @@ func (a *asker) ask(c *Controller, held int64) int64 {
 	return issued
 }
 
-// refresh asks as a device does that has the last configuration.
+// refresh asks like a device that has the latest configuration.
 func (a *asker) refresh(c *Controller) int64 {
 	a.Helper()
 	return a.ask(c, int64(a.held.Uint("ts")))
@@ -96,8 +96,8 @@ func (a *asker) network(set network.Fields, to network.Network) {
 	}
 }
 
-// TestCertificatesAgain: a device gets the same certificates for some minutes, and new ones as soon as they would say something else, it
-// was shut out, or another member gave it others.
+// TestCertificatesAgain: a device gets the same certificates for some minutes. It gets new ones if their content changes, if it was shut out,
+// or if another member has issued newer ones.
 func TestCertificatesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, here, behind := newAsker(t), &Controller{}, &Controller{}
@@ -159,7 +159,7 @@ func TestCertificatesAgain(t *testing.T) {
 	})
 }
 
-// TestCertificatesBounded: what is kept for devices has a limit, and is gone when they ask no more.
+// TestCertificatesBounded: the cache of certificates is limited, and entries expire when devices stop asking.
 func TestCertificatesBounded(t *testing.T) {
 	var table deviceTable
 	signatures := func(n int) *certificates { return &certificates{time: 1, signatures: make([]vl1.Signature, n)} }

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// clock gives the time of certificates. Devices refuse a certificate that is older than the one they know, and any member may issue
-// the next one. So all members go by one clock, the leader's, whose time is in each entry of the log.
+// clock provides the issue time of certificates. Devices reject a certificate that is older than the one they have, and any member may issue
+// the next one. So all members follow the leader's clock, whose time is in each log entry.
 //
 // Entries arrive with a delay, so the clock uses the smallest difference of the last one or two minutes.
 type clock struct {
-	ahead atomic.Int64 // ms by which this machine's clock is ahead of the leader's, about
-	last  atomic.Int64 // the latest time that was given, ms
+	ahead atomic.Int64 // estimated ms by which this machine's clock is ahead of the leader's
+	last  atomic.Int64 // the latest time that now returned, ms
 
 	// The rest belongs to the goroutine that calls observe.
-	log               int64 // the log's time when it was last looked at
+	log               int64 // the log's time at the last call
 	began             time.Time
-	current, previous int64 // least differences of this minute and of the one before
+	current, previous int64 // smallest differences of this minute and the previous one
 	steady            int64 // the difference has been about this since steadySince
 	steadySince       time.Time
 }
@@ -30,7 +30,7 @@ const (
 	steadyFor       = 3 * time.Second
 )
 
-// observe learns from the log's time. It is called soon after entries were applied.
+// observe updates the estimate from the log's time. Call it soon after entries were applied.
 func (c *clock) observe(log int64, now time.Time) {
 	first := c.log == 0
 	if log == c.log {

@@ -54,7 +54,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	return vl2.AppendConfig(nil, &c)
 }
 
-// credentials returns the tags and capabilities of a device: its own, and those that all devices of the network have.
+// credentials returns the signed tags and capabilities of a device: its own, and the defaults of the network.
 func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer vl2.Signer) (tags, capabilities [][]byte) {
 	own := slices.Clone(d.Tags)
 	for i := range n.Tags {

@@ -1,23 +1,22 @@
-// Package controller answers the devices of virtual networks: it gives them their configuration, signed by the network's
-// controller, and tells them when something changed.
+// Package controller answers the devices of virtual networks. It sends them their signed configuration, and pushes changes to them.
 //
 // Every member answers from its own view of the log. Only new facts are written to the log: the first request of a device, or an assigned
 // address.
 //
-//	controller.go  requests: who gets an answer, in which order
-//	config.go      the configuration of one device
-//	certificates.go  certificates that devices get again
-//	follow.go      changes in the log that devices must hear of
-//	spread.go      changes that all devices of a network must hear of
-//	clock.go       the time in certificates, the same at all members
-//	devices.go     which devices ask, here and at the other members
-//	identities.go  controllers whose identity is not the root's
-//	inherit.go     networks of a zerotier-one whose place the root took
-//	admin.go       what operators see and change
-//	frontend.go    the same for front ends of ZeroTier's own controller
-//	find.go        devices by the beginning of their address
-//	problems.go    what is wrong with networks, for status
-//	stats.go       what is counted
+//	controller.go    queues and answers requests
+//	config.go        builds the configuration of one device
+//	certificates.go  caches signed certificates
+//	follow.go        pushes changes and revocations to single devices
+//	spread.go        pushes changes to all devices of a network
+//	clock.go         the time in certificates, the same at all members
+//	devices.go       which devices are online, here and at other members
+//	identities.go    controller identities other than the root's
+//	inherit.go       imports the networks of a zerotier-one that the root replaced
+//	admin.go         the admin API for networks and devices
+//	services.go      the admin API for services
+//	find.go          searches for devices
+//	frontend.go      the source of the HTTP API for front ends
+//	stats.go         counters, and the problems that status shows
 //
 // [New] starts nothing. The packet path calls [Controller.Serve], which runs everything until its context ends, and
 // [Controller.Asked].
@@ -43,7 +42,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Log is the cluster's log. [cluster.Log] is one.
+// Log is the cluster's log. [cluster.Log] implements it.
 type Log interface {
 	// Propose puts a command into the log and returns once it is applied here.
 	Propose(ctx context.Context, c fsm.Command) (fsm.Response, error)
@@ -51,7 +50,7 @@ type Log interface {
 	Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error)
 }
 
-// Controller is a member's controller. See the package documentation.
+// Controller is the network controller of one member.
 type Controller struct {
 	self *vl1.SecretIdentity
 	view *fsm.View
@@ -64,16 +63,16 @@ type Controller struct {
 	cluster  *cluster.Cluster   // nil: tests
 	names    *names.Names       // nil: none
 	forwards *forward.Forwarder // of this member; nil: none
-	member   uint16             // that it is for
+	member   uint16             // the ID of this member
 
 	clock   clock
-	known   chan *packetpath.NetworkRequest // of devices that are authorized
+	known   chan *packetpath.NetworkRequest // from authorized devices
 	others  chan *packetpath.NetworkRequest // from all other devices, which must not delay authorized ones
 	pushes  chan push                       // to single devices
 	bulk    chan push                       // to all devices of a network
 	news    chan network.Asked
 	sources *packetpath.PrefixLimiter // limits unknown devices by source prefix
-	waiting packetpath.Bucket         // of all networks whose list of waiting devices is full
+	waiting packetpath.Bucket         // limits replacements in full lists of waiting devices
 
 	devices  deviceTable
 	spreader *spreader
@@ -86,9 +85,9 @@ const (
 	otherQueue = 4096
 	newsQueue  = 4096
 
-	// New devices from one IPv4 /24 or IPv6 /48 that may reach the log.
+	// Rate at which new devices from one IPv4 /24 or IPv6 /48 are written to the log.
 	newRate, newBurst = 20, 500
-	// New devices a second that may take the place of another one in full lists.
+	// Rate per second at which new devices may replace others in full lists.
 	replaceRate, replaceBurst = 5, 100
 )
 
@@ -164,7 +163,7 @@ func (w *worker) run(ctx context.Context) {
 		default:
 		}
 		if len(w.pushes)+len(w.bulk)+len(w.others) == 0 {
-			w.out.Flush() // before it waits: devices ask for all their networks at once
+			w.out.Flush() // flush only before blocking, because devices ask for all their networks at once
 		}
 		select {
 		case <-ctx.Done():
@@ -181,7 +180,6 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// request answers one request.
 func (w *worker) request(q *packetpath.NetworkRequest) {
 	nets, now := w.view.State().Networks, time.Now().UnixMilli()
 	signer := w.signer(q.Network)
@@ -235,7 +233,7 @@ func (c *Controller) admit(n *network.Entry, d *network.Device, q *packetpath.Ne
 	return c.sources.Take(q.Source, now, 1) && (n.Public || n.Pending < network.MaxWaiting || c.waiting.Take(now, 1, replaceRate, replaceBurst))
 }
 
-// issue returns the time of a device's next certificates: later than all that it had, and than its last revocation.
+// issue returns the time for a device's next certificates. It is later than its previous certificates and its last revocation.
 func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
 	now := c.clock.now(time.Now())
 	next := max(now, d.VoidUntil+1)
@@ -245,7 +243,7 @@ func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
 	return seen.issue(next)
 }
 
-// maxHeld is how far, in ms, the time of a configuration of another member may be ahead.
+// maxHeld is how far in the future, in ms, a configuration from another member may be dated.
 const maxHeld = 5000
 
 // chunks signs and sends a configuration.

@@ -56,7 +56,7 @@ func lan(t testing.TB, self *vl1.SecretIdentity, devices int) (*network.Set, vl2
 	return w.Set(), id, &recipient{id: vl1.Identity{Address: 1, Key: self.Key}, record: d, time: 1_700_000_000_000}
 }
 
-// TestDefaultsReachDevices: a device has its own tags and capabilities and those that all have, and its addresses.
+// TestDefaultsReachDevices: a configuration has the device's addresses, and both its own and the default tags and capabilities.
 func TestDefaultsReachDevices(t *testing.T) {
 	self := identity(t)
 	set, id, to := lan(t, self, 1)
@@ -85,7 +85,7 @@ func TestDefaultsReachDevices(t *testing.T) {
 	}
 }
 
-// TestClockWhileCatchingUp: a member that was away applies old entries. Their age does not date its certificates back.
+// TestClockWhileCatchingUp: a member that catches up applies old entries. That must not backdate its certificates.
 func TestClockWhileCatchingUp(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	var c clock
@@ -98,8 +98,8 @@ func TestClockWhileCatchingUp(t *testing.T) {
 	}
 }
 
-// TestClocksAgree: members whose clocks are hours apart give certificates times that are as close as log entries are fast, and a
-// device never gets an older one than before.
+// TestClocksAgree: even if the members' clocks are hours apart, their issue times differ only by the replication delay. A device never gets an
+// older certificate than before.
 func TestClocksAgree(t *testing.T) {
 	began := time.UnixMilli(1_700_000_000_000)
 	var early, late clock
@@ -141,8 +141,8 @@ func BenchmarkConfiguration(b *testing.B) {
 	}
 }
 
-// BenchmarkRefresh is what a device of a network costs that asks again, as all do once a minute. new is with new certificates, which it needs
-// about once in seven minutes.
+// BenchmarkRefresh measures the request that each device repeats once a minute. The case "new" signs new certificates, which happens about
+// every seven minutes.
 func BenchmarkRefresh(b *testing.B) {
 	self := identity(b)
 	set, id, to := lan(b, self, 1)
@@ -168,7 +168,7 @@ func BenchmarkRefresh(b *testing.B) {
 	}
 }
 
-// TestManyDevicesAreSeen: a list shows each of 100,000 devices that ask as online, though an answer between members has room for less.
+// TestManyDevicesAreSeen: a list shows all 100,000 devices as online, although they do not fit into one answer between members.
 func TestManyDevicesAreSeen(t *testing.T) {
 	const devices = 100_000
 	c := &Controller{}
@@ -185,7 +185,7 @@ func TestManyDevicesAreSeen(t *testing.T) {
 	}
 }
 
-// TestNoMulticast: a network whose limit an operator set to 0 has no multicast. One whose limit nobody set has the default.
+// TestNoMulticast: a limit of 0 turns multicast off. A network without a limit has the default.
 func TestNoMulticast(t *testing.T) {
 	self := identity(t)
 	_, id, to := lan(t, self, 1)

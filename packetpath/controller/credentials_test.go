@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// TestCredentialsOfRoot: the root shows devices what every device has, and that it owns the addresses of services.
+// TestCredentialsOfRoot: the root's credentials have the default tags and capabilities, and prove that it owns the addresses of services.
 func TestCredentialsOfRoot(t *testing.T) {
 	self := identity(t)
 	set, id, _ := lan(t, self, 1)

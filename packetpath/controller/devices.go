@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// device is what this member knows of a device that asked here for a network.
+// device is the local state of a device that has asked this member for a network.
 type device struct {
 	asked   atomic.Int64 // ms since 1970
 	issued  atomic.Int64 // time of its last certificates, ms
@@ -33,7 +33,7 @@ type device struct {
 	certificates atomic.Pointer[certificates] // nil: none
 }
 
-// issue returns a time that is later than the last one.
+// issue returns t, or a later time if t is not after the last issue time.
 func (d *device) issue(t int64) int64 {
 	for {
 		last := d.issued.Load()
@@ -63,10 +63,10 @@ type networkDevices struct {
 	m  map[vl1.Address]*device
 }
 
-// forgetAfter is how long, in ms, a device that no longer asks is remembered: by then the clock alone gives it a later time.
+// forgetAfter is how long, in ms, a silent device is remembered. After that, the clock is past its last issue time anyway.
 const forgetAfter = 600_000
 
-// maxDevices bounds the table: what does not fit is not remembered.
+// maxDevices limits the table. Further devices are answered but not remembered.
 const maxDevices = 2_000_000
 
 // of returns the devices of a network, or nil if none has sent a request.
@@ -76,7 +76,7 @@ func (t *deviceTable) of(id vl2.NetworkID) *networkDevices {
 	return t.networks[id]
 }
 
-// all returns the devices of each network in which any has asked.
+// all returns the device tables of all networks.
 func (t *deviceTable) all() []*networkDevices {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -114,7 +114,7 @@ func (t *deviceTable) get(k deviceKey) *device {
 	return d
 }
 
-// asked notes a request.
+// asked records a request.
 func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d := t.get(deviceKey{q.Network, q.Device.Address})
 	d.asked.Store(now)
@@ -140,7 +140,7 @@ func (c *Controller) Androids(id vl2.NetworkID) (list []vl1.Address) {
 	return list
 }
 
-// expire forgets devices that have been silent for long, and returns how many authorized ones ask.
+// expire forgets devices that have long been silent, and returns the number of authorized devices that are online.
 func (t *deviceTable) expire(now int64) (online int) {
 	signatures := 0
 	for _, n := range t.all() {
@@ -149,7 +149,7 @@ func (t *deviceTable) expire(now int64) (online int) {
 			if d.in.Load() && now-d.asked.Load() < onlineFor {
 				online++
 			}
-			if now-d.asked.Load() > 2*askEvery { // it asks elsewhere, or no more
+			if now-d.asked.Load() > 2*askEvery { // it moved to another member, or is offline
 				d.certificates.Store(nil)
 			}
 			signatures += d.certificates.Load().size()
@@ -160,12 +160,12 @@ func (t *deviceTable) expire(now int64) (online int) {
 		}
 		n.mu.Unlock()
 	}
-	t.signatures.Store(int64(signatures)) // exact again: some were added to devices that are not in the table
+	t.signatures.Store(int64(signatures)) // correct the count: it included devices that did not fit into the table
 	return online
 }
 
-// sighting is what operators see of a device that asks.
-type sighting struct {
+// observation is the last request of a device, as operators see it.
+type observation struct {
 	asked   int64 // ms since 1970
 	version uint64
 	member  string
@@ -173,16 +173,16 @@ type sighting struct {
 	roundTrip time.Duration // 0: unknown, or the question was about one network
 }
 
-// callSeen returns the devices of a network that ask a member: address (5), when it asked last in ms (8), version (8), round trip in ms (2) of
-// each. The question is "NETWORK FIRST LAST", with the first and the last address that count. Network 0 stands for all of them.
+// callSeen returns the devices that send requests to a member. The question is "NETWORK FIRST LAST": a network (0: all) and a range of
+// addresses. The answer has for each device: address (5), time of the last request in ms (8), version (8), round trip in ms (2).
 const callSeen cluster.Call[string, []byte] = "devices/1"
 
 const (
 	seenSize = vl1.AddressLen + 18
-	// maxSeen is the most devices in an answer, which has up to 1 MiB. Askers divide the addresses so that wantSeen are in each.
+	// maxSeen is how many devices fit into an answer of 1 MiB. Callers split the address range into parts of about wantSeen devices.
 	maxSeen  = 1 << 20 / seenSize
 	wantSeen = 32_000
-	// seenWithin is how long operators wait for an answer of another member.
+	// seenWithin is how long to wait for another member's answer.
 	seenWithin = time.Second
 )
 
@@ -201,10 +201,10 @@ func (c *Controller) seenHere(question string) (b []byte, err error) {
 	if network == 0 {
 		among = c.devices.all()
 	}
-	all := map[vl1.Address]sighting{}
+	all := map[vl1.Address]observation{}
 	add := func(a vl1.Address, d *device) {
 		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].asked && len(all) < maxSeen {
-			all[a] = sighting{asked: asked, version: d.version.Load()}
+			all[a] = observation{asked: asked, version: d.version.Load()}
 		}
 	}
 	for _, n := range among {
@@ -238,16 +238,16 @@ func (c *Controller) seenHere(question string) (b []byte, err error) {
 	return b, nil
 }
 
-// seen returns when the devices of a network with addresses from first to last asked last, at any member that answers.
-func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1.Address) map[vl1.Address]sighting {
-	all := map[vl1.Address]sighting{}
+// seen returns the last request of each device with an address from first to last. It asks all members that are up.
+func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1.Address) map[vl1.Address]observation {
+	all := map[vl1.Address]observation{}
 	var mu sync.Mutex // guards all
 	add := func(member string, b []byte) {
 		mu.Lock()
 		defer mu.Unlock()
 		for ; len(b) >= seenSize; b = b[seenSize:] {
 			asked, version, ms := binary.BigEndian.Uint64(b[5:]), binary.BigEndian.Uint64(b[13:]), binary.BigEndian.Uint16(b[21:])
-			s := sighting{int64(asked), version, member, time.Duration(ms) * time.Millisecond}
+			s := observation{int64(asked), version, member, time.Duration(ms) * time.Millisecond}
 			if a := vl1.AddressFrom(b); s.asked > all[a].asked {
 				all[a] = s
 			}
@@ -267,7 +267,7 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 			b, err := f(ctx, q)
 			cancel()
 			if err != nil {
-				return // what the others know is better than nothing
+				return // a partial result is better than none
 			}
 			add(member, b)
 		}

@@ -90,7 +90,7 @@ func search(hits []found, nets *network.Set, n *network.Entry, q *admin.DeviceQu
 	return hits
 }
 
-// appendLower is [strings.ToLower] without new memory for most names: a search reads all of them.
+// appendLower is like [strings.ToLower], but does not allocate for ASCII. A search reads all names.
 func appendLower(b []byte, s string) []byte {
 	for i := range len(s) {
 		c := s[i]

@@ -14,22 +14,22 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// push is something that a device did not ask for.
+// push is a message to a device that is not the answer to a request.
 type push struct {
-	ask         bool // only find out whether the device is there
+	ask         bool // only probe whether the device answers
 	network     vl2.NetworkID
 	device      vl1.Address
 	refuse      vl1.ErrorCode // not 0: the device is no longer in the network
 	deleted     bool          // the network is gone, and the device was in it
 	key         vl1.PublicKey // of the device, if deleted
-	revocations []byte        // not nil: a payload of NETWORK_CREDENTIALS; network is any of the controller
-	since       int64         // time of the log entry that is the reason, ms; 0: unknown
+	revocations []byte        // not nil: a payload of NETWORK_CREDENTIALS; then network only selects the controller
+	since       int64         // time of the log entry that caused the push, ms; 0: unknown
 }
 
 const (
 	followEvery = 100 * time.Millisecond
 	restEvery   = time.Second // while there are no networks
-	// revokeEvery is the pause between two rounds of revocations: devices take one packet of them a second from a controller.
+	// revokeEvery is the pause between rounds of revocations. Devices accept one such packet per second from a controller.
 	revokeEvery = 1200 * time.Millisecond
 	cleanEvery  = time.Minute
 	// maxRevocations fit into one packet.
@@ -72,10 +72,10 @@ type follower struct {
 	ctx         context.Context
 	root        *packetpath.Root
 	old         *network.Set             // the state that devices were last notified of
-	revoked     uint64                   // index of the log up to which revocations are in the next field, or were sent
-	round       time.Time                // of the last round of them
-	revocations []network.Revocation     // that wait for a round
-	late        map[recipientOf][][]byte // signed revocations for devices that would not read them yet
+	revoked     uint64                   // revocations up to this log index are queued or sent
+	round       time.Time                // time of the last round of revocations
+	revocations []network.Revocation     // queued for the next rounds
+	late        map[recipientOf][][]byte // signed revocations, delayed because the device would ignore them now
 }
 
 type recipientOf struct{ controller, device vl1.Address }
@@ -169,8 +169,8 @@ func (f *follower) revoke(now time.Time) {
 	}
 }
 
-// sign makes the revocation that devices read. All members make the same one, so that devices pass it on once. It returns nil if the network
-// has no controller here any more.
+// sign returns a signed revocation, or nil if the cluster no longer controls the network. All members produce the same bytes, so devices pass
+// the revocation on only once.
 func (c *Controller) sign(r *network.Revocation) []byte {
 	signer := c.signer(r.Network)
 	if signer == nil {
@@ -181,13 +181,13 @@ func (c *Controller) sign(r *network.Revocation) []byte {
 	return vl2.AppendRevocation(nil, &vl2.Revocation{ID: h.Sum32(), Network: r.Network, Device: r.Device, Threshold: r.Threshold, Spread: true}, signer)
 }
 
-// remind repeats the revocations that a device may have missed: it has not asked since.
+// remind repeats the revocations that were made after the device's current configuration. It may have missed them.
 func (w *worker) remind(nets *network.Set, q *packetpath.NetworkRequest) {
 	var missed [][]byte
 	all := nets.Revocations(0)
 	for i := len(all) - 1; i >= 0 && all[i].Time > q.Time && len(missed) < maxRevocations; i-- {
 		if all[i].Network == q.Network && all[i].Device != q.Device.Address {
-			missed = append(missed, w.sign(&all[i])) // it has a controller: the device gets an answer
+			missed = append(missed, w.sign(&all[i])) // never nil: request has found the signer
 		}
 	}
 	if len(missed) > 0 {
@@ -195,7 +195,7 @@ func (w *worker) remind(nets *network.Set, q *packetpath.NetworkRequest) {
 	}
 }
 
-// push sends one push, with the current configuration rather than that of the time when it was queued.
+// push sends one push. It uses the current configuration, which may be newer than the push.
 func (w *worker) push(p *push) {
 	if p.ask {
 		w.out.Ask(p.device)
@@ -223,12 +223,12 @@ func (w *worker) push(p *push) {
 		return
 	}
 	id := vl1.Identity{Address: d.Address, Key: d.Key}
-	if !d.HasKey { // it never asked, so it is not in the network
+	if !d.HasKey { // it never sent a request, so it has not joined
 		return
 	}
 	if nets.News(n, d, &id, time.Now().UnixMilli()) {
 		select {
-		case w.news <- network.Asked{Network: p.network, Device: id}: // an address to assign; that brings another push
+		case w.news <- network.Asked{Network: p.network, Device: id}: // it needs an address; the assignment causes another push
 		default:
 		}
 	}
@@ -239,7 +239,7 @@ func (w *worker) push(p *push) {
 	w.sent(sent, &w.counters.Pushed, p)
 }
 
-// sent counts a push that left, and how long after the log entry it did.
+// sent counts a successful push, and records its delay since the log entry.
 func (w *worker) sent(ok bool, counter *uint64, p *push) {
 	if !ok {
 		return

@@ -25,25 +25,25 @@ type FrontEnds struct {
 	listen []netip.AddrPort
 
 	mu         sync.Mutex // guards the following fields
-	online     map[vl1.Address]sighting
-	asked      time.Time     // when online was last asked for
-	refreshing chan struct{} // closed when that ends; nil: it has
+	online     map[vl1.Address]observation
+	asked      time.Time     // when online was last refreshed
+	refreshing chan struct{} // closed when the refresh ends; nil: none is running
 }
 
 var _ controllerapi.Source = (*FrontEnds)(nil)
 
 const (
-	// connectedEvery is how old the answers of other members may be.
+	// connectedEvery is how long the answers of other members are cached.
 	connectedEvery = 2 * time.Second
 	connectedWait  = 300 * time.Millisecond
 )
 
-// NewFrontEnds takes the addresses on which the root listens.
+// NewFrontEnds returns the source for the HTTP API. listen are the root's UDP addresses.
 func NewFrontEnds(c *Controller, listen []netip.AddrPort) *FrontEnds {
 	return &FrontEnds{Controller: c, listen: listen}
 }
 
-// The changes are those of the admin API, with a record of who made them.
+// The following methods wrap those of the admin API, and record each change in the audit log.
 
 func (f *FrontEnds) CreateNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
 	n, err := f.Controller.CreateNetwork(ctx, q)
@@ -127,7 +127,7 @@ func (f *FrontEnds) Revisions(id vl2.NetworkID) iter.Seq2[vl1.Address, uint64] {
 	}
 }
 
-// softwareOf returns what the log says about a device's software, and fills in the rest of its record but the key.
+// softwareOf returns a device's version from the peer table. It also fills in r, except for the key.
 func softwareOf(state *fsm.State, a vl1.Address, r *table.Record) (s controllerapi.Software) {
 	if state.PeerKeyless(a, r) {
 		s = controllerapi.Software{Protocol: int(r.Protocol), Major: int(r.Major), Minor: int(r.Minor), Revision: int(r.Revision)}
@@ -163,8 +163,8 @@ func (f *FrontEnds) Online(ctx context.Context, only vl1.Address) []controllerap
 	return peers
 }
 
-// connected returns the devices of all members. One request asks the other members, and all wait a moment for their answers.
-func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]sighting {
+// connected returns the devices of all members. Concurrent requests share one refresh, and wait only briefly for it.
+func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]observation {
 	f.mu.Lock()
 	done := f.refreshing
 	if done == nil && time.Since(f.asked) > connectedEvery {
@@ -180,7 +180,7 @@ func (f *FrontEnds) connected(ctx context.Context) map[vl1.Address]sighting {
 	select {
 	case <-done:
 	case <-ctx.Done():
-	case <-time.After(connectedWait): // a member may be dead, which the log does not know yet
+	case <-time.After(connectedWait): // a member may be dead but not yet declared down
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

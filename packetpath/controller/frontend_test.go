@@ -32,8 +32,8 @@ type memoryLog struct {
 	machine *fsm.FSM
 	index   uint64
 	down    bool          // there is no leader
-	entered chan struct{} // if not nil, a change says that it has begun,
-	proceed chan struct{} // and waits
+	entered chan struct{} // if not nil, a change signals here that it has begun
+	proceed chan struct{} // and then waits for this channel
 }
 
 func (l *memoryLog) Propose(_ context.Context, c fsm.Command) (fsm.Response, error) {
@@ -91,10 +91,10 @@ func newFrontEndAPI(t testing.TB) (*memoryLog, *controllerapi.Server) {
 	return l, controllerapi.NewServer(&FrontEnds{Controller: newController(identity(t), machine.View(), l, log)}, frontEndToken, log)
 }
 
-// TestStopFinishesChanges: a server that is stopped answers the changes that it has begun, and takes no others.
+// TestStopFinishesChanges: a stopping server finishes the changes in progress, and accepts no new ones.
 func TestStopFinishesChanges(t *testing.T) {
 	l, s := newFrontEndAPI(t)
-	synctest.Test(t, func(t *testing.T) { // its clock stands still while the change waits, so the server's patience does not end on a busy machine
+	synctest.Test(t, func(t *testing.T) { // with the fake clock, the shutdown timeout cannot expire on a busy machine
 		l.entered, l.proceed = make(chan struct{}), make(chan struct{})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
@@ -184,7 +184,7 @@ const (
 	frontEndDevice  = frontEndNetwork + "/member/1122334455"
 )
 
-// TestLooseBodies: what the original takes is taken, and what has no sense is left out.
+// TestLooseBodies: the API accepts what ZeroTier's controller accepts, and ignores invalid values.
 func TestLooseBodies(t *testing.T) {
 	_, s := newFrontEndAPI(t)
 	for _, c := range []struct{ path, body, want string }{
@@ -274,7 +274,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// TestNoLeader: without a leader everything can be read, and a change fails with the status that clients try again after.
+// TestNoLeader: without a leader, reads work, and changes fail with a status that makes clients retry.
 func TestNoLeader(t *testing.T) {
 	l, s := newFrontEndAPI(t)
 	request(t, s, http.MethodPost, frontEndNetwork, "{}")
@@ -286,7 +286,7 @@ func TestNoLeader(t *testing.T) {
 	}
 }
 
-// TestDeleteAndChange: zero-ui sends both at the same time, and ends if either fails.
+// TestDeleteAndChange: zero-ui deletes and changes a device at the same time, and crashes if either fails.
 func TestDeleteAndChange(t *testing.T) {
 	_, s := newFrontEndAPI(t)
 	request(t, s, http.MethodPost, frontEndNetwork, "{}")
@@ -304,7 +304,7 @@ func TestDeleteAndChange(t *testing.T) {
 	}
 }
 
-// TestIdleConnections: clients that connect and say nothing do not keep others out for long, and the server ends in time.
+// TestIdleConnections: idle connections do not block other clients for long, and do not delay the shutdown.
 func TestIdleConnections(t *testing.T) {
 	_, s := newFrontEndAPI(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -340,7 +340,7 @@ func TestIdleConnections(t *testing.T) {
 	}
 }
 
-// FuzzBodies: any body is taken or refused, and what the API answers it takes back without a change.
+// FuzzBodies: every body is accepted or refused. Posting a response back changes nothing.
 func FuzzBodies(f *testing.F) {
 	for _, body := range []string{
 		`{}`, `{"name": "a", "private": "false", "mine": [1, {"a": null}]}`, `{"v4AssignMode": {"zt": "true"}, "v6AssignMode": "zt"}`,
@@ -351,7 +351,7 @@ func FuzzBodies(f *testing.F) {
 	} {
 		f.Add([]byte(body))
 	}
-	_, s := newFrontEndAPI(f) // one for all: it takes longer than a request
+	_, s := newFrontEndAPI(f) // shared by all inputs, because the setup is slower than a request
 	f.Fuzz(func(t *testing.T, body []byte) {
 		request(t, s, http.MethodDelete, frontEndNetwork, "")
 		if status, answer := request(t, s, http.MethodPost, frontEndNetwork, "{}"); status != http.StatusOK {
@@ -372,7 +372,7 @@ func FuzzBodies(f *testing.F) {
 	})
 }
 
-// TestManyDevices: lists of 100,000 devices are written as they are read.
+// TestManyDevices: lists of 100,000 devices are streamed.
 func TestManyDevices(t *testing.T) {
 	if testing.Short() {
 		t.Skip("makes 100,000 devices")

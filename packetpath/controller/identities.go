@@ -18,9 +18,9 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// identities are the controllers in the log, beside the root's own identity, with their secrets. It never changes.
+// identities are the additional controllers from the log, with their decrypted secrets. It is immutable.
 type identities struct {
-	from   []network.Controller // what the log says
+	from   []network.Controller // as stored in the log
 	opened []packetpath.Hosted  // ascending by address
 	closed error                // why some secrets could not be decrypted
 }
@@ -177,10 +177,10 @@ func (c *Controller) RemoveController(ctx context.Context, a vl1.Address) (*admi
 // callRuns asks a member for the endpoint at which one of its devices answers. The answer may be empty.
 const callRuns cluster.Call[vl1.Address, string] = "device-runs/1"
 
-// runsWithin is how long a machine has to answer. It may be on the other side of the world.
+// runsWithin is how long to wait for a machine's answer. It may be on the other side of the world.
 const runsWithin = 1500 * time.Millisecond
 
-// runsAt returns where a machine with an address answers, "" if no member reaches one.
+// runsAt returns the endpoint at which a ZeroTier address answers, or "" if no member reaches it.
 func (c *Controller) runsAt(ctx context.Context, a vl1.Address) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*runsWithin)
 	defer cancel()
@@ -213,7 +213,7 @@ func (c *Controller) runsAt(ctx context.Context, a vl1.Address) string {
 	}
 }
 
-// runsHere does the same for devices that this member serves.
+// runsHere is like runsAt, but only for devices that are attached to this member.
 func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 	root := c.root.Load()
 	if root == nil || !root.Reaches(a) {
@@ -243,7 +243,7 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 	}
 }
 
-// controls reports whether the cluster is the controller with an address.
+// controls reports whether the cluster serves the controller with this address.
 func (c *Controller) controls(a vl1.Address) bool {
 	_, hosted := c.view.State().Networks.Controller(a)
 	return hosted || a == c.self.Address

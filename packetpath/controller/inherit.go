@@ -15,11 +15,12 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// FileNetworks is a file in a data directory. rootctl init writes it when it takes over a root that was also a controller: the networks and
-// their devices, a list of [admin.Adopted] in JSON.
+// FileNetworks is a file in the data directory. rootctl init writes it when it takes over a root that was also a controller. It holds the
+// networks and their devices, as a JSON list of [admin.Adopted].
 const FileNetworks = "known-networks"
 
-// inherit creates the networks in FileNetworks, and then removes it. Until it succeeds, it tries again: devices go on with what they have.
+// inherit creates the networks in FileNetworks, and then removes the file. It retries until it succeeds. Meanwhile, devices keep their old
+// configuration.
 func (c *Controller) inherit(ctx context.Context) {
 	const every = 200 * time.Millisecond
 	file := filepath.Join(c.cluster.DataDir(), FileNetworks)
@@ -57,7 +58,7 @@ func (c *Controller) inherit(ctx context.Context) {
 }
 
 func (c *Controller) createInherited(ctx context.Context, all []admin.Adopted) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // without a quorum the log takes nothing
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // without a quorum, a change would block
 	defer cancel()
 	for i := range all {
 		n := &all[i]
@@ -68,7 +69,7 @@ func (c *Controller) createInherited(ctx context.Context, all []admin.Adopted) e
 			}
 			continue
 		}
-		// This member was stopped half-way.
+		// The network exists, so an earlier attempt was interrupted.
 		missing := slices.DeleteFunc(slices.Clone(n.Devices), func(d admin.DeviceChange) bool {
 			_, ok := nets.Device(n.ID, d.Address)
 			return ok

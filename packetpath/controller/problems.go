@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// Problems returns what is wrong with networks, for the operator to fix, one sentence each.
+// Problems returns the problems of networks that the operator must fix, one sentence each.
 func (c *Controller) Problems() (all []string) {
 	if h := c.hosted.Load(); h != nil && h.closed != nil {
 		all = append(all, "the networks of a controller are not served: "+h.closed.Error())

@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// describeServices returns the services of a network as operators see them.
+// describeServices converts the services of a network for the admin API.
 func (c *Controller) describeServices(state *fsm.State, n *network.Network) []admin.NetworkService {
 	all, out := []admin.NetworkService{}, map[forward.Port]bool{}
 	if c.forwards != nil && len(n.Services) > 0 {
@@ -40,14 +40,14 @@ func (c *Controller) describeServices(state *fsm.State, n *network.Network) []ad
 	return all
 }
 
-// uses reports whether this member forwards a port as f says, and would complain if the target did not answer.
+// uses reports whether f is this member's target for its port, and a failure of the target counts as a problem.
 func (c *Controller) uses(s *network.Service, f *network.Forward) bool {
 	to, ok := forward.Target(s, f.Protocol, f.Port, c.member)
-	return ok && to == f.To && !forward.Beside(s, f.Protocol, f.Port, c.member)
+	return ok && to == f.To && !forward.Optional(s, f.Protocol, f.Port, c.member)
 }
 
-// complete fills in what operators leave to the cluster when they change the network n: the addresses of services, and the DNS settings that
-// follow from a service which answers queries. The change is then for this revision of the network only.
+// complete fills in what a change of network n leaves open: the addresses of services, and the DNS settings for a DNS service. The completed
+// change applies only to the current revision of the network.
 func (c *Controller) complete(n *network.Network, q *network.Change, services []admin.NetworkService) (err error) {
 	if q.Set&network.NetworkRecords != 0 {
 		if err := checkRecords(n, q.To.Records); err != nil {
@@ -102,7 +102,7 @@ func checkRecords(n *network.Network, lines []string) error {
 	return nil
 }
 
-// services returns services as the log has them. Those without addresses keep the ones that they have.
+// services converts services for the log. A service without addresses keeps its current ones.
 func (c *Controller) services(n *network.Network, all []admin.NetworkService) ([]network.Service, error) {
 	state, list := c.view.State(), make([]network.Service, 0, len(all))
 	for i := range all {
@@ -135,7 +135,8 @@ func (c *Controller) services(n *network.Network, all []admin.NetworkService) ([
 	return list, nil
 }
 
-// memberOf returns the member with a name or an ID; 0: all. One that was removed is still known if a service of the network names it.
+// memberOf returns the member with a name or ID, or 0 (all members) for "". It accepts the ID of a removed member if a service of the network
+// still uses it.
 func memberOf(state *fsm.State, n *network.Network, text string) (uint16, bool) {
 	if text == "" {
 		return 0, true

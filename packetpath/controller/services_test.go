@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// shown is what an operator sees of the services of a network, and what its devices learn of its DNS.
+// shown returns the services and DNS settings of a network as text.
 func shown(n *admin.Network) string {
 	var all []string
 	for i := range n.Services {
@@ -42,7 +42,7 @@ func service(t *testing.T, name string, to ...string) admin.NetworkService {
 	return s
 }
 
-// TestServices: services get free addresses and follow the network to other routes, and devices learn of a DNS server as long as there is one.
+// TestServices: services get free addresses, and new ones when the routes change. The DNS settings name a DNS service as long as it exists.
 func TestServices(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	c := newController(identity(t), machine.View(), l, slog.New(slog.DiscardHandler))
@@ -108,7 +108,7 @@ func TestServices(t *testing.T) {
 	}
 }
 
-// TestServiceTakesAnotherAddress: a service gets another address if a device took the one that was free a moment ago.
+// TestServiceTakesAnotherAddress: a service gets another address if a device has just taken the chosen one.
 func TestServiceTakesAnotherAddress(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	c := newController(identity(t), machine.View(), l, slog.New(slog.DiscardHandler))
@@ -136,7 +136,7 @@ func TestServiceTakesAnotherAddress(t *testing.T) {
 	}
 }
 
-// TestDeviceHasDNSName: operators see by which name a device is found, as long as a service answers for names.
+// TestDeviceHasDNSName: operators see the DNS name of a device while the network has a DNS service.
 func TestDeviceHasDNSName(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	log := slog.New(slog.DiscardHandler)
@@ -162,7 +162,7 @@ func TestDeviceHasDNSName(t *testing.T) {
 	}
 }
 
-// TestTargetsThatAreDown: operators see targets that do not answer. A web server that refuses UDP is not one.
+// TestTargetsThatAreDown: operators see targets that do not answer. A web server that only refuses UDP is not reported.
 func TestTargetsThatAreDown(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	log := slog.New(slog.DiscardHandler)
@@ -171,7 +171,7 @@ func TestTargetsThatAreDown(t *testing.T) {
 	c.SetForwards(f, 1)
 	var at [2]string
 	for i := range at {
-		tcp, err := net.Listen("tcp", "127.0.0.2:0") // where nobody else takes the port that is closed
+		tcp, err := net.Listen("tcp", "127.0.0.2:0") // no other test uses this address, so the closed port stays free
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +203,7 @@ func TestTargetsThatAreDown(t *testing.T) {
 	}
 }
 
-// TestServiceOfRemovedMember: a target of a member that was removed does not keep operators from changing other services.
+// TestServiceOfRemovedMember: a target for a removed member does not block changes to other services.
 func TestServiceOfRemovedMember(t *testing.T) {
 	machine, l := newMemoryLog(t)
 	c := newController(identity(t), machine.View(), l, slog.New(slog.DiscardHandler))

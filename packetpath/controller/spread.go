@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// spreader tells all devices of a network that it changed. That takes seconds in a large network, so [Controller.follow] leaves it to a
-// goroutine of its own, and goes on to tell single devices. Large networks do not hold up small ones: they take turns.
+// spreader notifies all devices of a network that it changed. That takes seconds in a large network, so it has its own goroutine, and
+// [Controller.follow] can continue to notify single devices. Networks take turns, so large ones do not delay small ones.
 type spreader struct {
 	mu    sync.Mutex // guards the map
 	walks map[vl2.NetworkID]*walk
@@ -90,7 +90,7 @@ func (w *walk) take(id vl2.NetworkID, set *network.Set, list *[]push) (done bool
 	return false
 }
 
-// spread does the work until ctx ends.
+// spread queues the pushes of all walks until ctx ends.
 func (c *Controller) spread(ctx context.Context, root *packetpath.Root) {
 	for {
 		list := c.spreader.take(c.view.State().Networks)

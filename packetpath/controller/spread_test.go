@@ -6,8 +6,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestSpread: all devices of a large network are told, turn by turn. If it changes meanwhile, each is told again after that, and none
-// more often than it needs.
+// TestSpread: all devices of a large network are notified, in turns. After another change, each is notified again, but not more often than
+// needed.
 func TestSpread(t *testing.T) {
 	const devices = 1000
 	set, id, _ := lan(t, identity(t), devices)

@@ -7,27 +7,27 @@ import (
 	"github.com/rootd/rootd/transport/count"
 )
 
-// Stats is what the controller did since it started.
+// Stats are the controller's statistics since its start.
 type Stats struct {
 	Online    int    // authorized devices that ask this member; counted once a minute
 	PushDelay Delays // from the log entry to the push
 	Counters
 }
 
-// Counters are those since the start.
+// Counters count requests and pushes since the start.
 type Counters struct {
-	Answered uint64 // requests: with a configuration
+	Answered uint64 // requests answered with a configuration
 	Denied   uint64 // the device is not authorized
 	NotFound uint64 // there is no such network
 	Foreign  uint64 // the network belongs to another controller
-	Dropped  uint64 // without an answer, because too many waited
+	Dropped  uint64 // requests dropped because the queue was full
 	Unlogged uint64 // new devices that were not reported to the log, because too many asked
 	Pushed   uint64 // configurations that no device had asked for
 	ShutOut  uint64 // devices notified that they are no longer in a network
 	Revoked  uint64 // packets with revocations
 }
 
-// Delays counts durations up to each of [DelayBounds].
+// Delays is a histogram with the buckets [DelayBounds].
 type Delays struct {
 	Sum    time.Duration
 	Within [len(DelayBounds)]uint64 // cumulative counts
@@ -40,11 +40,11 @@ var DelayBounds = [...]float64{0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}
 type counters struct {
 	Counters
 	online     atomic.Int64
-	delays     [len(DelayBounds) + 1]atomic.Uint64 // by the first bound that holds; the last: none does
+	delays     [len(DelayBounds) + 1]atomic.Uint64 // one per bound; the last counts delays above all bounds
 	delaySumMS atomic.Int64
 }
 
-// delay notes the time, in ms, from a log entry to a push.
+// delay records the time, in ms, from a log entry to a push.
 func (c *counters) delay(ms int64) {
 	ms = max(ms, 0) // clocks of members differ a little
 	i := 0
@@ -55,7 +55,7 @@ func (c *counters) delay(ms int64) {
 	c.delaySumMS.Add(ms)
 }
 
-// Stats returns what the controller did.
+// Stats returns the current statistics.
 func (c *Controller) Stats() Stats {
 	n := &c.counters
 	s := Stats{Online: int(n.online.Load()), Counters: count.Load(&n.Counters), PushDelay: Delays{Sum: time.Duration(n.delaySumMS.Load()) * time.Millisecond}}

@@ -31,7 +31,7 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// An answer to another member has room for all devices that it may name.
+// maxSeen devices must fit into an answer to another member.
 func TestMostSeenFitIntoAnAnswer(t *testing.T) {
 	var c Controller
 	for i := range 50_000 {

@@ -22,7 +22,7 @@ const (
 	generic     = "generic"
 )
 
-// attachments are the interfaces that have the program, or refused it. [Lane.Run] owns them.
+// attachments tracks the interfaces that have the program or rejected it. [Lane.Run] owns it.
 type attachments struct {
 	o       Options
 	xdp     *ebpf.Program
@@ -42,8 +42,8 @@ func newAttachments(xdp *ebpf.Program, o Options) *attachments {
 	return &attachments{o: o, xdp: xdp, byIndex: map[uint32]*attachment{}}
 }
 
-// update follows interfaces that were renamed or removed, and attaches the program to those toward the internet. That does not wait for a
-// conversation, because some drivers restart the card for it.
+// update handles renamed and removed interfaces, and attaches the program to the interfaces of the default routes. It does not wait for the
+// first conversation, because some drivers restart the card when a program is attached.
 func (s *attachments) update(n *network) {
 	for index, a := range s.byIndex {
 		if c := n.card(index); c != nil {
@@ -65,7 +65,7 @@ func (s *attachments) update(n *network) {
 	s.publish()
 }
 
-// attach attaches the program to an interface, unless that was tried before. It returns the mode, or "" if the program is not there.
+// attach attaches the program to an interface, unless that was tried before. It returns the mode, or "" if attaching failed.
 func (s *attachments) attach(c *card) string {
 	if s.byIndex[c.index] == nil {
 		s.byIndex[c.index] = s.try(c)
@@ -86,7 +86,7 @@ func (s *attachments) try(c *card) *attachment {
 		return a
 	case s.o.Native:
 		modes = []string{native}
-	case c.kind == "veth": // its other end drops what a native program sends, unless it has NAPI, and this end cannot find out
+	case c.kind == "veth": // in native mode, the peer interface drops packets unless it has NAPI, which cannot be detected here
 		modes = []string{generic}
 	}
 	flags := map[string]link.XDPAttachFlags{native: link.XDPDriverMode, generic: link.XDPGenericMode}
@@ -105,7 +105,7 @@ func (s *attachments) try(c *card) *attachment {
 	return a
 }
 
-// retry tries the interfaces again that had another program, such as that of the rootd before this one. It reports whether one works now.
+// retry tries again on interfaces that had another program, such as that of the previous rootd. It reports whether any attempt succeeded.
 func (s *attachments) retry(n *network) (works bool) {
 	for index, a := range s.byIndex {
 		if c := n.card(index); c != nil && a.busy {

@@ -1,16 +1,16 @@
-// Package express relays packets in the driver of the network card, with an XDP program (express.c). The packet path decides about a
-// conversation and offers it to the [Table]. [Lane.Run] finds its route and writes both there. The program then forwards the packets of this
-// conversation; all others go to the sockets. The table is a cache: any entry may disappear at any time.
+// Package express relays packets in the driver of the network card, with an XDP program (express.c). The packet path decides to relay a
+// conversation and offers it to the [Table]. [Lane.Run] finds its route and writes an entry. The program then forwards the packets of this
+// conversation, and passes all others to the sockets. The table is a cache: any entry may disappear at any time.
 //
-// An entry stops by itself:
+// The program stops using an entry:
 //
-//   - when what it depends on changes: [Table.Revoke] and [Table.RevokeAll];
-//   - after [Lease], so that the sockets see a packet of each conversation from time to time. Introductions need that, and so does a
-//     firewall, which does not see what the program forwards;
-//   - when its bytes are spent, which the limits granted;
+//   - when it is revoked: [Table.Revoke] and [Table.RevokeAll];
+//   - after [Lease], so that the sockets see a packet of each conversation from time to time. Rendezvous needs that, and so does a
+//     firewall, which does not see the packets that the program forwards;
+//   - when it has used up the byte budget that the rate limits granted;
 //   - two seconds after the last [Table.Beat], if rootd hangs. If rootd ends, the kernel removes the program.
 //
-// The table and the other words that both sides use are memory of the kernel that is mapped here. So writers need no system call.
+// The table and the control block are kernel memory that is mapped into this process. So writing them needs no system call.
 package express
 
 import (
@@ -22,11 +22,11 @@ import (
 type Options struct {
 	Logger        *slog.Logger
 	Listen        []netip.AddrPort // where the member serves clients
-	Conversations int              // that the table holds; each takes 128 bytes
+	Conversations int              // capacity of the table; each entry takes 128 bytes
 	Native        bool             // use only native mode, also on veth interfaces
 }
 
-// Interface is a network interface with the program, or the reason why it does not have it.
+// Interface is the state of the program on one network interface.
 type Interface struct {
 	Name   string
 	Mode   string // native or generic; empty: not attached

@@ -28,7 +28,7 @@ type Lane struct {
 	program *ebpf.Collection
 }
 
-// Open loads the program, and attaches it to no interface yet. It needs CAP_BPF and CAP_NET_ADMIN.
+// Open loads the program but does not attach it yet. It needs CAP_BPF and CAP_NET_ADMIN.
 func Open(o Options) (*Lane, error) {
 	spec, err := loadProgram()
 	if err != nil {
@@ -58,7 +58,7 @@ func Open(o Options) (*Lane, error) {
 	return l, nil
 }
 
-// explain replaces the log of the verifier by what to do.
+// explain replaces the verifier's log with advice for the operator.
 func explain(err error) error {
 	text, _, _ := strings.Cut(err.Error(), "\n")
 	switch {
@@ -72,7 +72,7 @@ func explain(err error) error {
 	return err
 }
 
-// mapped returns the memory of a map. It stays until the process ends, because the packet path may always use it.
+// mapped maps an eBPF map into memory. It is never unmapped, because the packet path may use it at any time.
 func mapped[T any](m *ebpf.Map) ([]T, error) {
 	b, err := unix.Mmap(m.FD(), 0, int(m.MaxEntries()*m.ValueSize()), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
@@ -149,15 +149,15 @@ func (l *Lane) route(n *network, c *Conversation) (r Route, known bool) {
 		return r, true
 	}
 	mode := l.attach(in.card)
-	if mode == "" || l.attach(out.card) == "" || mode == native && in.card != out.card && !out.card.sends() {
+	if mode == "" || l.attach(out.card) == "" || mode == native && in.card != out.card && !out.card.canTransmit() {
 		return r, true
 	}
 	to, known := n.neighbour(out)
 	return Route{Here: in.card.mac, Interface: out.card.index, From: out.card.mac, To: to, MTU: out.mtu}, known
 }
 
-// Try runs the program with an Ethernet frame that arrives on the loopback interface, for tests. It returns the frame that leaves, and whether
-// it leaves by another interface; nil: the frame goes to the sockets.
+// Try runs the program on an Ethernet frame as if it arrived on the loopback interface. It is for tests. It returns the outgoing frame, or nil
+// if the frame goes to the sockets, and whether the frame is redirected to another interface.
 func (l *Lane) Try(frame []byte) (out []byte, elsewhere bool, err error) {
 	const xdpPass, xdpTX, xdpRedirect = 2, 3, 4
 	o := ebpf.RunOptions{Data: frame, DataOut: make([]byte, len(frame)+256), Repeat: 1}

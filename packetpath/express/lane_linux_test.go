@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// inNamespace runs f in a network namespace of its own, beside a lane. It skips the test where that is not allowed.
+// inNamespace runs f and a Lane in a new network namespace. It skips the test if that is not permitted.
 func inNamespace(t *testing.T, f func(l *Lane)) {
 	t.Helper()
 	if testing.Short() {
@@ -37,7 +37,7 @@ func enter(t *testing.T, f func(l *Lane)) (reason string) {
 	done := make(chan string)
 	go func() {
 		runtime.LockOSThread()            // the thread ends with the goroutine, because it stays locked
-		if unix.Gettid() == os.Getpid() { // this thread must stay
+		if unix.Gettid() == os.Getpid() { // the main thread must not end
 			defer runtime.UnlockOSThread()
 			done <- enter(t, f)
 			return
@@ -93,7 +93,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// TestHop: next hops follow rules by the address of the root, and what the kernel knows about the size of packets.
+// TestHop: next hops respect routing rules for the root's source address, and the kernel's path MTU.
 func TestHop(t *testing.T) {
 	inNamespace(t, func(l *Lane) {
 		for _, c := range []string{
@@ -139,12 +139,12 @@ func TestFirewall(t *testing.T) {
 		eventually(t, "the conversations are revoked", func() bool {
 			n++ // Run may not listen at first
 			run(t, "nft add table inet t"+strings.Repeat("x", n))
-			return l.Version() > before+1 // Run itself revokes them at the start
+			return l.Version() > before+1 // Run itself revokes all entries at its start
 		})
 	})
 }
 
-// TestAttach: before any conversation, the interface of the default route has the program, or a reason why not.
+// TestAttach: before the first conversation, the interface of the default route has the program, or a reason why it does not.
 func TestAttach(t *testing.T) {
 	inNamespace(t, func(l *Lane) {
 		for _, step := range []struct {
@@ -169,7 +169,7 @@ func TestAttach(t *testing.T) {
 	})
 }
 
-// TestLayout: both sides of the table agree on its size.
+// TestLayout: the Go and C structs of the table have the same size.
 func TestLayout(t *testing.T) {
 	spec, err := loadProgram()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// networkGroups are the changes that may concern a route.
+	// networkGroups are the netlink groups whose changes can affect a route.
 	networkGroups = unix.RTMGRP_LINK | unix.RTMGRP_NEIGH | unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV4_RULE |
 		unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV6_ROUTE | 1<<(unix.RTNLGRP_IPV6_RULE-1)
 
@@ -25,7 +25,7 @@ const (
 	reachable = unix.NUD_REACHABLE | unix.NUD_STALE | unix.NUD_DELAY | unix.NUD_PROBE | unix.NUD_PERMANENT
 )
 
-// network reads routes, interfaces and neighbours from the kernel. It is valid until the next change of them.
+// network reads routes, interfaces and neighbours from the kernel, and caches them. It must be replaced when they change.
 type network struct {
 	conn       *netlink.Conn
 	cards      map[uint32]*card
@@ -34,13 +34,13 @@ type network struct {
 
 // card is a network interface.
 type card struct {
-	index uint32
-	name  string
-	kind  string // of a virtual interface
-	mac   MAC    // zero: not Ethernet
-	addrs []netip.Addr
-	mtu   int
-	sends func() bool // call it after the program is attached, which some drivers need for it
+	index       uint32
+	name        string
+	kind        string // of a virtual interface
+	mac         MAC    // zero: not Ethernet
+	addrs       []netip.Addr
+	mtu         int
+	canTransmit func() bool // call it after attaching the program: some drivers support sending only then
 }
 
 type neighbour struct {
@@ -86,7 +86,7 @@ func watch(ctx context.Context, wg *sync.WaitGroup, family int, groups uint32) (
 	return messages, nil
 }
 
-// outdatedBy reports whether changes may concern a hop that was read.
+// outdatedBy reports whether the changes may affect a cached hop.
 func (n *network) outdatedBy(changes []netlink.Message) bool {
 	return len(changes) == 0 || slices.ContainsFunc(changes, func(m netlink.Message) bool {
 		var e rtnetlink.NeighMessage
@@ -99,8 +99,8 @@ func (n *network) outdatedBy(changes []netlink.Message) bool {
 	})
 }
 
-// hop returns the next hop from an address of this machine. It returns nil if there is none, or if the address belongs to another interface:
-// the machine may translate it then.
+// hop returns the next hop from a local address, or nil if there is none. It also returns nil if the address is not on the outgoing interface,
+// because the machine may then use NAT.
 func (n *network) hop(from, to netip.Addr) *hop {
 	r := n.lookUp(from, to)
 	if r == nil {
@@ -120,8 +120,8 @@ func (n *network) hop(from, to netip.Addr) *hop {
 	return h
 }
 
-// lookUp returns the route of packets from an address of this machine, or nil if the program cannot use it. Rules may choose it by that
-// address, which rtnetlink cannot ask for.
+// lookUp returns the route of packets from a local address, or nil if the program cannot use it. It builds the request itself, because routing
+// rules may depend on the source address, and rtnetlink cannot send that.
 func (n *network) lookUp(from, to netip.Addr) *rtnetlink.RouteAttributes {
 	header := make([]byte, unix.SizeofRtMsg)
 	header[0], header[1], header[2] = family(to), uint8(to.BitLen()), uint8(from.BitLen())
@@ -178,7 +178,7 @@ func (n *network) card(index uint32) *card {
 	if err != nil || len(got) != 1 || l.UnmarshalBinary(got[0].Data) != nil || l.Attributes == nil {
 		return nil
 	}
-	c := &card{index: index, name: l.Attributes.Name, mtu: int(l.Attributes.MTU), sends: sync.OnceValue(func() bool { return sends(index) })}
+	c := &card{index: index, name: l.Attributes.Name, mtu: int(l.Attributes.MTU), canTransmit: sync.OnceValue(func() bool { return canTransmit(index) })}
 	if l.Type == unix.ARPHRD_ETHER {
 		copy(c.mac[:], l.Attributes.Address)
 	}
@@ -195,8 +195,9 @@ func (n *network) card(index uint32) *card {
 	return c
 }
 
-// sends reports whether programs in native mode on other interfaces can send through an interface. Kernels before 6.3 do not tell.
-func sends(index uint32) bool {
+// canTransmit reports whether native XDP programs on other interfaces can redirect to an interface. It returns false on kernels before 6.3,
+// which do not report this.
+func canTransmit(index uint32) bool {
 	const netdevFamily, devGet, ifindex, features, canSend = "netdev\x00", 1, 1, 3, 4
 	c, err := netlink.Dial(unix.NETLINK_GENERIC, nil)
 	if err != nil {

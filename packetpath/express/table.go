@@ -12,7 +12,7 @@ import (
 
 // These constants and the two structs below are the same as in express.c.
 const (
-	probes   = 8 // a flow is in one of so many consecutive entries
+	probes   = 8 // number of consecutive entries that can hold a flow
 	markBits = 14
 	cpus     = 256
 	prime    = 0x9e3779b97f4a7c15
@@ -38,7 +38,7 @@ type entry struct {
 }
 
 type control struct {
-	until   atomic.Int64 // ns of the monotonic clock; the program stops then
+	until   atomic.Int64 // ns of the monotonic clock; after that, the program forwards nothing
 	seed    uint64
 	version atomic.Uint32
 	now     atomic.Uint32 // ms
@@ -53,26 +53,26 @@ type control struct {
 const (
 	// Lease is the longest time, in ms, for which the sockets see no packet of a conversation.
 	Lease = 30_000
-	// MaxGrant is the most bytes that a conversation can have at a time.
+	// MaxGrant is the largest budget of a conversation, in bytes.
 	MaxGrant = 1 << 30
 
-	beatFor     = 2_000_000_000 // ns after a beat for which the program works
-	maxPacket   = 1500          // clients send less, and the program computes no checksum of more
+	beatFor     = 2_000_000_000 // how long the program keeps forwarding after a Beat, ns
+	maxPacket   = 1500          // clients send smaller packets, and the program cannot checksum larger ones
 	addressMask = 1<<40 - 1
 )
 
-// Table has the conversations that the program forwards. Any goroutine may use it, but only one calls Write.
+// Table holds the conversations that the program forwards. Any goroutine may use it, but only one may call Write.
 type Table struct {
 	control *control
 	entries []entry
 	offers  chan Conversation
 }
 
-// Conversation is a decision of the packet path.
+// Conversation is the packet path's decision to relay packets from one peer to another.
 type Conversation struct {
 	Source, Dest vl1.Address
-	Sender, At   netip.AddrPort // packets come from the sender to this endpoint of the member
-	From, To     netip.AddrPort // they leave from this endpoint of the member to the receiver
+	Sender, At   netip.AddrPort // source and destination of incoming packets
+	From, To     netip.AddrPort // source and destination of outgoing packets
 	Mark         uint32         // sum of Version and Mark, read before the decision
 	Now, Lease   int64          // ms
 }
@@ -80,10 +80,10 @@ type Conversation struct {
 // MAC is an Ethernet address.
 type MAC = [6]byte
 
-// Route is how the frames of a conversation pass this machine. The zero value leaves them to the sockets.
+// Route holds the link-layer data for forwarding a conversation. With the zero value, its frames go to the sockets.
 type Route struct {
-	Here      MAC    // to which they come
-	Interface uint32 // by which they leave
+	Here      MAC    // destination of incoming frames
+	Interface uint32 // index of the outgoing interface
 	From, To  MAC
 	MTU       int
 }
@@ -106,7 +106,7 @@ func (t *Table) Version() uint32 { return t.control.version.Load() }
 // RevokeAll removes all conversations.
 func (t *Table) RevokeAll() { t.control.version.Add(1) }
 
-// Mark changes with each Revoke of the peer, and sometimes more often. Use it as Version.
+// Mark changes with each Revoke of the peer, and with that of peers with the same hash. Like Version, read it first.
 func (t *Table) Mark(peer vl1.Address) uint32 { return t.mark(packed(peer, 0)).Load() }
 
 // Revoke removes all conversations to a peer.
@@ -134,8 +134,8 @@ func (t *Table) Relayed() (packets, bytes uint64) {
 // Slot is the place of a conversation in the table.
 type Slot struct {
 	entry *entry
-	Holds bool // it has this decision, whose lease or grant may be over
-	Free  bool // it can take this decision
+	Holds bool // the slot holds this conversation; its lease or budget may have run out
+	Free  bool // the conversation can be written to the slot
 }
 
 // Find returns the place of a conversation. A valid entry is never replaced. When its lease ends, the busiest conversation most likely gets
@@ -164,7 +164,7 @@ func (t *Table) valid(e *entry, now int64) bool {
 	return e.seq.Load() != 0 && left != 0 && left <= 2*Lease && e.mark.Load() == t.Version()+t.mark(e.dest.Load()).Load()
 }
 
-// Renew starts a new lease. Many end at the same time, because waking up for a single packet costs as much as ten of them.
+// Renew starts a new lease. End times are rounded so that many leases end together: waking up for one packet costs as much as for ten.
 func (s Slot) Renew(c *Conversation) {
 	together := max(c.Lease/6, 1)
 	s.entry.expires.Store(uint32((c.Now + c.Lease) / together * together))
@@ -179,11 +179,11 @@ func (s Slot) Budget() (left, spent int64) {
 // Grant sets how many bytes the program may still relay.
 func (s Slot) Grant(bytes int64) { s.entry.granted.Store(s.entry.spent.Load() + uint32(bytes)) }
 
-// Offer asks for the route of a conversation, which takes system calls. It never waits.
+// Offer queues a conversation for the route lookup, which needs system calls. It never blocks.
 func (t *Table) Offer(c *Conversation) {
 	select {
 	case t.offers <- *c:
-	default: // a later packet asks again
+	default: // a later packet offers it again
 	}
 }
 
@@ -211,7 +211,7 @@ func (s Slot) Write(c *Conversation, r Route) {
 	e.most = uint16(max(min(r.MTU-headers, maxPacket), 0))
 	e.spent.Store(0)
 	s.Grant(0)
-	if e.most == 0 { // the entry only keeps the packet path from asking again, for a route or for bytes
+	if e.most == 0 { // the entry forwards nothing; it only stops the packet path from offering it again
 		s.Grant(MaxGrant)
 	}
 	s.Renew(c)
@@ -231,7 +231,7 @@ func keyOf(c *Conversation) key {
 	}
 }
 
-// isFlow compares all but the ZeroTier address of the sender, which fragments do not have.
+// isFlow compares everything except the sender's ZeroTier address, which fragments do not have.
 func (e *entry) isFlow(k *key) bool {
 	return e.dest.Load() == k.dest && e.source.Load()>>48 == k.source>>48 &&
 		k.addrs == [4]uint64{e.addrs[0].Load(), e.addrs[1].Load(), e.addrs[2].Load(), e.addrs[3].Load()}

@@ -1,5 +1,5 @@
-// Package forward connects devices of virtual networks to targets that the members reach: TCP connections and UDP packets to the ports of a
-// service. It checks the targets. The IP stack is in package services.
+// Package forward forwards TCP connections and UDP packets from the ports of a service to their targets. It also checks the health of the
+// targets. The IP stack is in package services.
 package forward
 
 import (
@@ -42,7 +42,7 @@ type Forwarder struct {
 	member uint16
 	nets   func() *network.Set
 	log    *slog.Logger
-	pace   pace
+	timing timing
 
 	connections, flows *table           // of TCP and of UDP
 	_                  [0]atomic.Uint64 // aligns the counters on 32-bit systems
@@ -54,18 +54,18 @@ type Forwarder struct {
 
 // New returns the Forwarder of a member.
 func New(member uint16, view *fsm.View, log *slog.Logger) *Forwarder {
-	most := mostOpen()
+	most := maxOpen()
 	return &Forwarder{
-		member: member, nets: func() *network.Set { return view.State().Networks }, log: log, pace: usualPace, checks: map[Port]*check{},
-		connections: newTable(tcpPerDevice, most, tcpSpare), flows: newTable(udpPerDevice, most, udpSpare),
+		member: member, nets: func() *network.Set { return view.State().Networks }, log: log, timing: defaultTiming, checks: map[Port]*check{},
+		connections: newTable(tcpPerDevice, most, tcpEvictAfter), flows: newTable(udpPerDevice, most, udpEvictAfter),
 	}
 }
 
-// Run checks the targets of all services and closes what is idle for too long, until ctx ends.
+// Run checks the targets of all services and closes idle connections, until ctx ends.
 func (f *Forwarder) Run(ctx context.Context) error {
 	var checks sync.WaitGroup
 	defer checks.Wait()
-	tick := time.NewTicker(f.pace.follow)
+	tick := time.NewTicker(f.timing.follow)
 	defer tick.Stop()
 	var seen *network.Set
 	for {
@@ -83,12 +83,12 @@ func (f *Forwarder) Run(ctx context.Context) error {
 	}
 }
 
-// target is where a port leads to at this member.
+// target is this member's destination for a port.
 type target struct {
-	to      string
-	proxy   bool
-	network *network.Network
-	aside   bool // see [Beside]
+	to       string
+	proxy    bool
+	network  *network.Network
+	optional bool // see [Optional]
 }
 
 func (f *Forwarder) target(p Port) (t target, ok bool) {
@@ -104,7 +104,7 @@ func (f *Forwarder) target(p Port) (t target, ok bool) {
 	return target{to: to, proxy: s.Proxy, network: n.Network}, ok
 }
 
-// Target returns the target that a service has for a member, else the one for all.
+// Target returns a member's own target for a port, or else the default target.
 func Target(s *network.Service, protocol uint8, port, member uint16) (to string, ok bool) {
 	for i := range s.Forwards {
 		switch w := &s.Forwards[i]; {
@@ -118,9 +118,9 @@ func Target(s *network.Service, protocol uint8, port, member uint16) (to string,
 	return to, ok
 }
 
-// Beside reports whether a UDP port has the same target as a TCP port. Most programs use only TCP, so it is not a problem if such a target
-// refuses UDP.
-func Beside(s *network.Service, protocol uint8, port, member uint16) bool {
+// Optional reports whether a port is a UDP port with the same target as the TCP port. Most programs use only TCP, so it is not a problem if
+// such a target refuses UDP.
+func Optional(s *network.Service, protocol uint8, port, member uint16) bool {
 	udp, ok := Target(s, network.UDP, port, member)
 	tcp, both := Target(s, network.TCP, port, member)
 	return protocol == network.UDP && ok && both && udp == tcp
@@ -160,7 +160,7 @@ func (t *target) loops(ip netip.Addr) bool {
 	return ok
 }
 
-// addresses returns those that the last check found, or else looks them up.
+// addresses returns the target's addresses from the last check, or else looks them up.
 func (f *Forwarder) addresses(ctx context.Context, p Port, t *target) ([]netip.AddrPort, *check, error) {
 	c := f.check(p, t.to)
 	if c != nil {

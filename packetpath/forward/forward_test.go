@@ -26,15 +26,15 @@ import (
 
 const lan = vl2.NetworkID(0x1122334455000001)
 
-// quick is the pace of tests.
-var quick = pace{follow: 10 * time.Millisecond, healthy: 50 * time.Millisecond, doubt: 5 * time.Millisecond, out: 10 * time.Millisecond, timeout: 5 * time.Second, refusal: 10 * time.Millisecond}
+// quick is the timing of tests.
+var quick = timing{follow: 10 * time.Millisecond, healthy: 50 * time.Millisecond, recheck: 5 * time.Millisecond, out: 10 * time.Millisecond, timeout: 5 * time.Second, refusal: 10 * time.Millisecond}
 
-// forwarder returns the Forwarder of member 1, and what changes the service "web", which has the address 10.9.9.9.
+// forwarder returns the Forwarder of member 1, and a function that changes the service "web" at 10.9.9.9.
 func forwarder(t *testing.T, proxy bool, to ...network.Forward) (*Forwarder, func(...network.Forward)) {
 	t.Helper()
 	var nets atomic.Pointer[network.Set]
 	f := New(1, nil, slog.New(slog.DiscardHandler))
-	f.nets, f.pace = nets.Load, quick
+	f.nets, f.timing = nets.Load, quick
 	w := network.NewWriter(nil)
 	index := uint64(0)
 	set := func(to ...network.Forward) {
@@ -117,7 +117,7 @@ func device(t *testing.T, f *Forwarder) (*net.TCPConn, <-chan error) {
 	return c.(*net.TCPConn), ended
 }
 
-// TestConnection: what a device sends arrives although it has closed its side before the target answers, and so does the answer.
+// TestConnection: data and answer both arrive, even if the device closes its side before the target answers.
 func TestConnection(t *testing.T) {
 	l := listen(t)
 	f, _ := forwarder(t, false, to(network.TCP, 0, l.Addr().String()))
@@ -151,7 +151,7 @@ func TestConnection(t *testing.T) {
 	}
 }
 
-// TestResets: each side sees when the other one fails, and a device that no target answers is refused before it has a connection.
+// TestResets: each side sees when the other fails. If the target does not answer, the device is refused during the handshake.
 func TestResets(t *testing.T) {
 	l := listen(t)
 	f, set := forwarder(t, false, to(network.TCP, 0, l.Addr().String()))
@@ -191,7 +191,7 @@ func TestResets(t *testing.T) {
 	}
 }
 
-// TestProxy: the target learns which device connects, and to what.
+// TestProxy: the PROXY header names the device and the service address.
 func TestProxy(t *testing.T) {
 	l := listen(t)
 	f, _ := forwarder(t, true, to(network.TCP, 0, fmt.Sprint("localhost:", l.Addr().(*net.TCPAddr).Port)), to(network.TCP, 2, "127.0.0.1:1"))
@@ -227,7 +227,7 @@ func packets(t *testing.T) *net.UDPConn {
 	return c
 }
 
-// TestPackets: a device gets the answers to its own packets, also large ones, and the target sees each device at another port.
+// TestPackets: each device gets the answers to its own packets, including large ones. The target sees a different port for each device.
 func TestPackets(t *testing.T) {
 	for _, proxy := range []bool{false, true} {
 		target, service := packets(t), packets(t)
@@ -280,7 +280,7 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-// TestHealth: a target that ends is out, is named to the operator, and comes back. Checks give its program no connections.
+// TestHealth: a stopped target becomes unhealthy, is reported to the operator, and recovers. Its program sees no connections from the checks.
 func TestHealth(t *testing.T) {
 	for _, protocol := range []uint8{network.TCP, network.UDP} {
 		var open func(addr string) io.Closer
@@ -304,7 +304,7 @@ func TestHealth(t *testing.T) {
 				return c
 			}
 		}
-		l := open("127.0.0.2:0") // whose ports nobody else takes while they are closed
+		l := open("127.0.0.2:0") // no other test uses this address, so a closed port stays free
 		f, set := forwarder(t, false, to(protocol, 0, addr))
 		run(t, f)
 		eventually(t, "the target is checked", func() bool { return f.Stats().Targets == 1 })
@@ -326,11 +326,11 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestPace: a target is out within a second after a device has failed to reach it, and comes back the later the more often it fails.
+// TestPace: a target is unhealthy within a second after a device fails to reach it. The more often it fails, the later it recovers.
 func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(1, nil, slog.New(slog.DiscardHandler))
-		c := &check{doubt: make(chan struct{}, 1)}
+		c := &check{recheck: make(chan struct{}, 1)}
 		var refuses atomic.Bool
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
@@ -371,7 +371,7 @@ func TestPace(t *testing.T) {
 	})
 }
 
-// TestRoom: a device that has too much open loses what rests, and nothing that is in use.
+// TestRoom: a device at its limit loses idle connections, but no active ones.
 func TestRoom(t *testing.T) {
 	now := time.Now()
 	all := newTable(3, 5, time.Minute)

@@ -18,22 +18,22 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// pace is how often targets are checked. A target is out after two failures in a row. It is in again after some successes in a row, more of
-// them each time that it fails again soon.
-type pace struct {
+// timing holds the intervals of health checks. A target is unhealthy after two failures in a row. It is healthy again after several successes
+// in a row. A target that soon fails again needs more successes each time.
+type timing struct {
 	follow  time.Duration // how soon a change of services is seen
 	healthy time.Duration // between checks of a target that answers
-	doubt   time.Duration // until the second check after a failure
-	out     time.Duration // between checks of a target that is out; rises up to healthy while they fail
+	recheck time.Duration // until the second check after a failure
+	out     time.Duration // between checks of an unhealthy target; rises up to healthy while they fail
 	timeout time.Duration
-	refusal time.Duration // that a UDP target has to refuse a packet
+	refusal time.Duration // how long to wait for a UDP target to refuse a packet
 }
 
-var usualPace = pace{follow: time.Second, healthy: 5 * time.Second, doubt: 300 * time.Millisecond, out: time.Second, timeout: 2 * time.Second, refusal: 500 * time.Millisecond}
+var defaultTiming = timing{follow: time.Second, healthy: 5 * time.Second, recheck: 300 * time.Millisecond, out: time.Second, timeout: 2 * time.Second, refusal: 500 * time.Millisecond}
 
 const (
 	returnAfter = 3  // successes
-	returnMost  = 48 // successes, for a target that comes and goes
+	returnMost  = 48 // successes, for a flapping target
 	lookupEvery = 30 * time.Second
 )
 
@@ -45,19 +45,19 @@ type check struct {
 
 	addresses atomic.Pointer[[]netip.AddrPort] // the one that answered last comes first; nil: unknown
 	looked    time.Time                        // when they were looked up
-	failure   atomic.Pointer[string]           // not nil: the target is out
-	doubt     chan struct{}                    // a device found that the target does not answer
+	failure   atomic.Pointer[string]           // not nil: the target is unhealthy
+	recheck   chan struct{}                    // signals that a device failed to reach the target
 }
 
-// suspect makes the next check come at once.
+// suspect triggers a check at once.
 func (c *check) suspect() {
 	select {
-	case c.doubt <- struct{}{}:
+	case c.recheck <- struct{}{}:
 	default:
 	}
 }
 
-// check returns what watches a target, nil if that has not begun.
+// check returns the health check of a target, or nil if it has not started yet.
 func (f *Forwarder) check(p Port, to string) *check {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,7 +75,7 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 			s := &n.Services[i]
 			for _, w := range s.Forwards {
 				if to, ok := Target(s, w.Protocol, w.Port, f.member); ok {
-					wanted[Port{n.ID, s.Name, w.Protocol, w.Port}] = target{to: to, network: n.Network, aside: Beside(s, w.Protocol, w.Port, f.member)}
+					wanted[Port{n.ID, s.Name, w.Protocol, w.Port}] = target{to: to, network: n.Network, optional: Optional(s, w.Protocol, w.Port, f.member)}
 				}
 			}
 		}
@@ -83,7 +83,7 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for p, c := range f.checks {
-		if t, ok := wanted[p]; !ok || t.to != c.to || t.aside != c.aside || !slices.EqualFunc(t.network.Services, c.network.Services, sameAddresses) {
+		if t, ok := wanted[p]; !ok || t.to != c.to || t.optional != c.optional || !slices.EqualFunc(t.network.Services, c.network.Services, sameAddresses) {
 			c.stop()
 			delete(f.checks, p)
 		}
@@ -93,9 +93,9 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 			continue
 		}
 		one, cancel := context.WithCancel(ctx)
-		c := &check{Port: p, target: t, stop: cancel, doubt: make(chan struct{}, 1)}
+		c := &check{Port: p, target: t, stop: cancel, recheck: make(chan struct{}, 1)}
 		f.checks[p] = c
-		running.Go(func() { f.watch(one, c, func() error { return c.try(one, &f.pace) }) })
+		running.Go(func() { f.watch(one, c, func() error { return c.try(one, &f.timing) }) })
 	}
 }
 
@@ -114,8 +114,8 @@ func (f *Forwarder) watch(ctx context.Context, c *check, try func() error) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.doubt:
-			failed = max(failed, 1) // what a device saw counts like a check
+		case <-c.recheck:
+			failed = max(failed, 1) // a device's failure counts as a failed check
 		case <-wait.C:
 		}
 		err := try()
@@ -128,37 +128,37 @@ func (f *Forwarder) watch(ctx context.Context, c *check, try func() error) {
 		} else {
 			failed, answered = failed+1, 0
 		}
-		next := f.pace.healthy
+		next := f.timing.healthy
 		switch {
 		case out && answered >= needed:
 			c.failure.Store(nil)
 			back = time.Now()
-			if !c.aside {
+			if !c.optional {
 				f.log.Info("the target of a service answers again", "to", c.to)
 			}
 		case out && err == nil:
-			next = f.pace.out
+			next = f.timing.out
 		case out:
 			c.failure.Store(new(reason(err)))
-			next = min(f.pace.out*time.Duration(failed), f.pace.healthy)
+			next = min(f.timing.out*time.Duration(failed), f.timing.healthy)
 		case failed == 1:
-			next = f.pace.doubt
+			next = f.timing.recheck
 		case failed > 1:
 			if needed = min(needed*2, returnMost); back.IsZero() || time.Since(back) > time.Minute {
 				needed = returnAfter
 			}
 			c.failure.Store(new(reason(err)))
-			next = f.pace.out
-			if !c.aside {
+			next = f.timing.out
+			if !c.optional {
 				f.log.Warn("the target of a service does not answer", "to", c.to, "error", err)
 			}
 		}
-		wait.Reset(next*9/10 + rand.N(next/5)) // members do not check in step
+		wait.Reset(next*9/10 + rand.N(next/5)) // jitter, so that members do not check at the same time
 	}
 }
 
-// try finds out whether the target answers.
-func (c *check) try(ctx context.Context, p *pace) error {
+// try checks once whether the target answers.
+func (c *check) try(ctx context.Context, p *timing) error {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	all := c.addresses.Load()
@@ -179,7 +179,7 @@ func (c *check) try(ctx context.Context, p *pace) error {
 		at, err = answersUDP(*all, p.refusal)
 	}
 	if err != nil {
-		c.looked = time.Time{} // it may have moved
+		c.looked = time.Time{} // the name may have a new address
 		return err
 	}
 	if at > 0 {
@@ -199,7 +199,7 @@ func answersTCP(ctx context.Context, all []netip.AddrPort, timeout time.Duration
 	return at, err
 }
 
-// answersUDP sends an empty packet. Silence is an answer: only a machine without a program on the port refuses.
+// answersUDP sends an empty packet. Silence counts as success, because only a closed port causes an ICMP error.
 func answersUDP(all []netip.AddrPort, wait time.Duration) (at int, err error) {
 	for i, addr := range all {
 		if err = refused(addr, wait); err == nil {
@@ -227,7 +227,7 @@ func refused(addr netip.AddrPort, wait time.Duration) error {
 	return err
 }
 
-// reason is the error without the addresses that the operator has set.
+// reason returns the text of an error without the addresses, which the caller prints anyway.
 func reason(err error) string {
 	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number.Error()
@@ -266,7 +266,7 @@ func (f *Forwarder) Problems() (all []string) {
 	const most = 3
 	f.mu.Lock()
 	for _, c := range f.checks {
-		if why := c.failure.Load(); why != nil && !c.aside {
+		if why := c.failure.Load(); why != nil && !c.optional {
 			all = append(all, fmt.Sprintf("network %s: service %s, port %d: this member does not reach the target %s: %s", c.Network, c.Service, c.Port.Port, c.to, *why))
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestDiscreetChecks: a program does not see that its port is checked. If the machine is busy, it may see some.
+// TestDiscreetChecks: a program does not see the health checks of its port. On a busy machine it may see a few.
 func TestDiscreetChecks(t *testing.T) {
 	const checks = 50
 	l := listen(t)

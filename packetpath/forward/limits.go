@@ -17,24 +17,24 @@ const (
 	udpPerDevice = 1024
 )
 
-// A connection or flow that was silent for this long gives way to another one when there are too many.
+// When the table is full, a connection or flow that has been idle this long can be evicted.
 const (
-	tcpSpare = 10 * time.Minute
-	udpSpare = 2 * time.Second
+	tcpEvictAfter = 10 * time.Minute
+	udpEvictAfter = 2 * time.Second
 )
 
 // table limits the open connections and flows, per device and in total.
 type table struct {
 	perDevice, most int
-	spare           time.Duration
+	evictAfter      time.Duration
 
 	mu      sync.Mutex // guards the following fields
 	devices map[owner]map[*open]struct{}
 	n       int
-	cleared time.Time // when it last looked for room among all
+	evicted time.Time // time of the last eviction across all devices
 }
 
-// owner is a device, as a service sees it.
+// owner identifies a device by its IP address in a network.
 type owner struct {
 	network vl2.NetworkID
 	ip      netip.Addr
@@ -48,8 +48,8 @@ type open struct {
 	idle  atomic.Int64 // the silence after which it is closed; 0: never
 }
 
-func newTable(perDevice, most int, spare time.Duration) *table {
-	return &table{perDevice: perDevice, most: most, spare: spare, devices: map[owner]map[*open]struct{}{}}
+func newTable(perDevice, most int, evictAfter time.Duration) *table {
+	return &table{perDevice: perDevice, most: most, evictAfter: evictAfter, devices: map[owner]map[*open]struct{}{}}
 }
 
 func (o *open) touch() { o.used.Store(time.Now().UnixMilli()) }
@@ -67,22 +67,22 @@ func (t *table) add(of owner, closer func()) (*open, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	mine := t.devices[of]
-	if len(mine) >= t.perDevice && !t.clear(mine, 1) {
+	if len(mine) >= t.perDevice && !t.evict(mine, 1) {
 		return nil, false
 	}
 	if t.n >= t.most {
 		now := time.Now()
-		if now.Sub(t.cleared) < time.Second {
+		if now.Sub(t.evicted) < time.Second {
 			return nil, false
 		}
-		t.cleared = now
+		t.evicted = now
 		all := make(map[*open]struct{}, t.n)
 		for _, d := range t.devices {
 			for o := range d {
 				all[o] = struct{}{}
 			}
 		}
-		if !t.clear(all, 1+t.most/64) {
+		if !t.evict(all, 1+t.most/64) {
 			return nil, false
 		}
 	}
@@ -95,12 +95,12 @@ func (t *table) add(of owner, closer func()) (*open, bool) {
 	return o, true
 }
 
-// clear closes up to n that were silent for longest, and returns false if none was silent for long enough.
-func (t *table) clear(from map[*open]struct{}, n int) bool {
+// evict closes up to n entries that have been idle longest. It returns false if none has been idle long enough.
+func (t *table) evict(from map[*open]struct{}, n int) bool {
 	now := time.Now()
 	var old []*open
 	for o := range from {
-		if o.silence(now) >= t.spare {
+		if o.silence(now) >= t.evictAfter {
 			old = append(old, o)
 		}
 	}
@@ -136,7 +136,7 @@ func (t *table) len() int {
 	return t.n
 }
 
-// sweep closes what was silent for too long.
+// sweep closes entries that have exceeded their idle timeout.
 func (t *table) sweep(now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -2,14 +2,14 @@ package forward
 
 import "github.com/rootd/rootd/transport/count"
 
-// Stats is what the Forwarder does and did.
+// Stats are the statistics of a Forwarder.
 type Stats struct {
 	Connections, Flows int // open now: of TCP, of UDP
 	Targets, Out       int // ports with a target for this member, and those whose target does not answer
 	Counters
 }
 
-// Counters are those since the start.
+// Counters count events since the start.
 type Counters struct {
 	Accepted uint64 // connections
 	Begun    uint64 // UDP flows
@@ -20,13 +20,13 @@ type Counters struct {
 	ToTargets, ToDevices uint64 // bytes
 }
 
-// Stats returns what the Forwarder does and did.
+// Stats returns the current statistics.
 func (f *Forwarder) Stats() Stats {
 	s := Stats{Connections: f.connections.len(), Flows: f.flows.len(), Counters: count.Load(&f.counters)}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.checks {
-		if c.aside {
+		if c.optional {
 			continue
 		}
 		if s.Targets++; c.failure.Load() != nil {

@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// mostOpen returns how many connections there may be, and how many UDP flows. Each needs a file of the process, and most files are for
-// everything else.
-func mostOpen() int {
+// maxOpen returns the limit for TCP connections, which also applies to UDP flows. Each needs a file descriptor, and most descriptors are
+// reserved for other uses.
+func maxOpen() int {
 	var files syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
 		return 1000

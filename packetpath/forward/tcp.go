@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Conn is a TCP connection of a device. [*net.TCPConn] is one, too.
+// Conn is a TCP connection of a device. [*net.TCPConn] implements it too.
 type Conn interface {
 	net.Conn
 	CloseWrite() error
@@ -81,7 +81,7 @@ func (f *Forwarder) connect(ctx context.Context, p Port, t *target) (Conn, error
 	return c.(*net.TCPConn), nil
 }
 
-// reset ends connections at once, so that the other sides see an error and not the regular end of what they read.
+// reset aborts connections, so that the other sides see an error and not a normal EOF.
 func reset(all ...Conn) {
 	for _, c := range all {
 		_ = c.SetLinger(0)
@@ -117,7 +117,7 @@ const (
 
 var buffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
-// pass copies until the end of from. It has a large buffer only while there is much to copy.
+// pass copies until EOF. It holds a large buffer only while much data arrives.
 func pass(to io.Writer, from io.Reader, o *open, bytes *uint64) error {
 	small := make([]byte, smallBuffer)
 	var large *[largeBuffer]byte

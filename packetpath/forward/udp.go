@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// udpIdle is the silence after which a target sees the next packet of a device come from another port.
+// udpIdle is the idle timeout of a flow. After it, the target sees the device's next packet come from a new port.
 const udpIdle = 3 * time.Minute
 
 // flows are the UDP flows of one port of a service.
@@ -27,7 +27,7 @@ type flows struct {
 	all map[netip.AddrPort]*flow
 }
 
-// flow is what a device sends from one port to the target, and the answers.
+// flow is the traffic between one port of a device and the target.
 type flow struct {
 	device *net.UDPAddr
 	target *net.UDPConn
@@ -74,7 +74,7 @@ func (f *Forwarder) UDP(ctx context.Context, p Port, c net.PacketConn) {
 	}
 }
 
-// flow returns the flow of a device, a new one if there is none to the target.
+// flow returns the flow of a device. It creates one if none exists or the target has changed.
 func (f *flows) flow(device *net.UDPAddr, t *target, readers *sync.WaitGroup) *flow {
 	from := device.AddrPort()
 	f.mu.Lock()
@@ -120,7 +120,7 @@ func (f *flows) flow(device *net.UDPAddr, t *target, readers *sync.WaitGroup) *f
 	return w
 }
 
-// literal returns the address of a target that has no name.
+// literal returns the address of a target that is given as an IP address.
 func (t *target) literal() (netip.AddrPort, bool) {
 	at, err := netip.ParseAddrPort(t.to)
 	return at, err == nil && !t.loops(at.Addr().Unmap())
@@ -168,7 +168,7 @@ func (f *flows) close() {
 	}
 }
 
-// answers passes what the target sends to the device.
+// answers forwards the target's packets to the device.
 func (f *flows) answers(w *flow) {
 	socket, err := w.target.SyscallConn()
 	if err != nil {
@@ -181,7 +181,7 @@ func (f *flows) answers(w *flow) {
 			return
 		}
 		w.open.touch()
-		if _, err = f.devices.WriteTo(b[:n], w.device); err == nil { // else it is lost, as on any network
+		if _, err = f.devices.WriteTo(b[:n], w.device); err == nil { // on an error the packet is lost, as UDP allows
 			atomic.AddUint64(&f.counters.ToDevices, uint64(n))
 		}
 		buffers.Put(b)

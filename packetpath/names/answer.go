@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// ttl is how long devices may keep an answer, in seconds. Addresses hardly ever change, but names move between devices, and nobody
-	// waits longer than a minute for that. A device that uses a name all day asks once a minute, which is cheap.
+	// ttl is how long devices may cache an answer, in seconds. Names move between devices, and users should not wait more than a minute for that.
+	// One query per minute and name is cheap.
 	ttl = 60
-	// ttlNone is that for names which do not exist. People try a name again as soon as they have set it.
+	// ttlNone is the TTL for names that do not exist. It is short, because users retry a name as soon as they have set it.
 	ttlNone = 5
 	// maxChain is how many aliases an answer follows.
 	maxChain = 8
@@ -25,10 +25,10 @@ const (
 type found struct {
 	rrs    []dns.RR // of the type that was asked for, or an alias; the caller sets their names
 	exists bool
-	zone   string // that the name belongs to; "": not ours
+	zone   string // the zone that the name belongs to; "": not ours
 }
 
-// reply returns the answer to a query, and the name that is left to find elsewhere.
+// reply returns the answer to a query, and the name that upstream resolvers must still look up, if any.
 func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
 	r = new(dns.Msg).SetReply(q)
 	r.Compress = true
@@ -62,8 +62,8 @@ func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
 	return r, ""
 }
 
-// resolve adds to a reply what the network has of the name in its question. It returns the name that is left to find elsewhere: the one in the
-// question, or the target of an alias.
+// resolve adds the network's own records to a reply. If the name in the question, or the target of an alias, is outside the network, it
+// returns that name.
 func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string) {
 	asked := r.Question[0]
 	owner := asked.Name // some devices compare the case
@@ -74,7 +74,7 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string)
 		}
 		r.Authoritative = true
 		if asked.Qtype == dns.TypeANY && f.exists && len(f.rrs) == 0 {
-			f.rrs = []dns.RR{&dns.HINFO{Hdr: header(dns.TypeHINFO, ttl), Cpu: "RFC8482"}} // ask for a type
+			f.rrs = []dns.RR{&dns.HINFO{Hdr: header(dns.TypeHINFO, ttl), Cpu: "RFC8482"}} // RFC 8482: the client must ask for a specific type
 		}
 		for _, rr := range f.rrs {
 			rr.Header().Name = owner
@@ -95,7 +95,7 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string)
 		}
 		owner = alias.Target
 	}
-	r.Answer, r.Rcode = nil, dns.RcodeServerFailure // the aliases lead in a circle
+	r.Answer, r.Rcode = nil, dns.RcodeServerFailure // the aliases form a loop
 	return ""
 }
 
@@ -184,7 +184,7 @@ func (z *zone) own(set *network.Set, ix *index, rel string, kind uint16) (f foun
 	return f
 }
 
-// hostOf returns the name of a device that a query means; "" if it cannot be one.
+// hostOf converts a queried name to a device name. It returns "" if no device can have this name.
 func hostOf(rel string) string {
 	if isLabel(rel) {
 		return rel
@@ -239,7 +239,7 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 	return f
 }
 
-// authority returns the records that each zone has.
+// authority returns the SOA or NS record of a zone.
 func (ix *index) authority(kind uint16) []dns.RR {
 	switch kind {
 	case dns.TypeSOA:
@@ -261,7 +261,7 @@ func header(kind uint16, ttl uint32) dns.RR_Header {
 	return dns.RR_Header{Rrtype: kind, Class: dns.ClassINET, Ttl: ttl}
 }
 
-// addresses returns those of the family that was asked for.
+// addresses returns records for the addresses of the requested family.
 func addresses(kind uint16, ips []netip.Addr) (rrs []dns.RR) {
 	for _, ip := range ips {
 		switch {
@@ -274,7 +274,7 @@ func addresses(kind uint16, ips []netip.Addr) (rrs []dns.RR) {
 	return rrs
 }
 
-// canonical returns a name in lower case. Labels with other characters than host names have are treated like the names of devices.
+// canonical returns a name in lower case. Labels with escapes or non-ASCII characters are converted like the names of devices.
 func canonical(name string) string {
 	odd := func(r rune) bool { return r == '\\' || r >= utf8.RuneSelf }
 	if !strings.ContainsFunc(name, odd) {

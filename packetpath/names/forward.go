@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// defaultPatience is how long a query to resolvers may take. Most programs give up, or ask again, after 5 s.
-	defaultPatience = 4500 * time.Millisecond
-	// nextAfter is how long one resolver has for its answer before the next one is asked, too.
+	// defaultTimeout is how long a query to resolvers may take. Most programs give up or retry after 5 s.
+	defaultTimeout = 4500 * time.Millisecond
+	// nextAfter is how long to wait for one resolver before also asking the next.
 	nextAfter = 500 * time.Millisecond
 	// minAttempts is the least number of attempts, so that one lost packet does not fail a query.
 	minAttempts = 3
 
-	maxForwards       = 1000 // under way
+	maxForwards       = 1000 // in progress
 	maxDeviceForwards = 100
 )
 
-// resolvers returns where names outside of a network are looked up. Its own services are left out: the question would come back.
+// resolvers returns the upstream resolvers of a network. It omits the network's own services, which would cause a loop.
 func resolvers(n *network.Network) (all []netip.AddrPort) {
 	for _, s := range n.Resolvers {
 		to, err := netip.ParseAddrPort(s)
@@ -75,7 +75,7 @@ func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from net
 		return
 	}
 	atomic.AddUint64(&n.counters.Forwarded, 1)
-	up = up.Copy() // others have the same
+	up = up.Copy() // other queries share the answer
 	for _, rr := range up.Answer {
 		if h := rr.Header(); strings.EqualFold(h.Name, name) {
 			h.Name = name
@@ -92,15 +92,15 @@ func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from net
 	}
 }
 
-// neverOutside reports whether nobody outside can know a name: those of other networks, and those that are reserved.
+// neverOutside reports whether a name must not be sent upstream: names of other networks, and reserved names.
 func neverOutside(name string) bool {
 	labels := dns.SplitDomainName(strings.ToLower(name))
 	return len(labels) > 0 && slices.Contains([]string{"zt", "localhost", "invalid", "onion"}, labels[len(labels)-1])
 }
 
-// ask returns the first useful answer of several resolvers, another one if there is none, or nil.
+// ask returns the first success or NXDOMAIN from the resolvers. Otherwise it returns one of their error answers, or nil.
 func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bool) (other *dns.Msg) {
-	ctx, cancel := context.WithTimeout(ctx, z.names.patience)
+	ctx, cancel := context.WithTimeout(ctx, z.names.timeout)
 	defer cancel()
 	type answer struct {
 		from int
@@ -152,7 +152,7 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 	}
 }
 
-// exchange asks a resolver from a new port, so that nobody can guess where the answer is expected.
+// exchange asks a resolver from a new port with a new ID, so that answers are hard to forge.
 func exchange(ctx context.Context, to netip.AddrPort, m *dns.Msg, tcp bool) (*dns.Msg, error) {
 	m.Id = dns.Id()
 	r, err := exchangeOver(ctx, "udp", to, m)

@@ -29,7 +29,7 @@ func resolver(t *testing.T, answer func(w dns.ResponseWriter, q *dns.Msg)) strin
 	return tcp.Addr().String()
 }
 
-// outside answers as the world does: each name has the address 192.0.2.1, and big.example.com has many texts.
+// outside simulates public DNS: each name has the address 192.0.2.1, and big.example.com has many TXT records.
 func outside(w dns.ResponseWriter, q *dns.Msg) {
 	r := new(dns.Msg).SetReply(q)
 	switch name := q.Question[0].Name; name {
@@ -48,7 +48,7 @@ func outside(w dns.ResponseWriter, q *dns.Msg) {
 	_ = w.WriteMsg(r)
 }
 
-// from asks as a device of the network does, without a socket.
+// from sends a query from a device's address, without a socket.
 func (c *cluster) from(z *zone, name string, kind uint16, tcp bool) *dns.Msg {
 	return c.answer(z, new(dns.Msg).SetQuestion(name, kind), "10.1.0.1", tcp)
 }
@@ -81,7 +81,7 @@ func TestForward(t *testing.T) {
 
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home", Records: []string{"out CNAME www.example.com."}, Resolvers: []string{closed.LocalAddr().String(), silent, failing, lying, good}}, "laptop")
-	c.names.patience = time.Minute // the machine may be busy
+	c.names.timeout = time.Minute // the machine may be busy
 	z := c.names.open(home)
 	for _, q := range []struct {
 		name string
@@ -119,7 +119,7 @@ func TestForward(t *testing.T) {
 	}
 }
 
-// TestForwardFails: without a resolver that answers, the device learns it before it gives up.
+// TestForwardFails: if no resolver answers, the device gets an error before its own timeout.
 func TestForwardFails(t *testing.T) {
 	failing := resolver(t, func(w dns.ResponseWriter, q *dns.Msg) { _ = w.WriteMsg(new(dns.Msg).SetRcode(q, dns.RcodeRefused)) })
 	c := newCluster(t)
@@ -129,7 +129,7 @@ func TestForwardFails(t *testing.T) {
 		t.Errorf("the resolver refuses: %s", got)
 	}
 	silent := resolver(t, func(dns.ResponseWriter, *dns.Msg) {})
-	c.names.patience = time.Hour
+	c.names.timeout = time.Hour
 	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{silent, failing}}}})
 	if got := text(c.from(c.names.open(home), "example.com.", dns.TypeA, false)); got != "REFUSED" {
 		t.Errorf("one resolver refuses, the other is silent: %s", got)
@@ -139,7 +139,7 @@ func TestForwardFails(t *testing.T) {
 	}
 }
 
-// TestPanic: a query that makes the server panic does not end the root, also if its answer comes later.
+// TestPanic: a panic during a query does not crash the root, even in the goroutine of a forwarded query.
 func TestPanic(t *testing.T) {
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home", Resolvers: []string{resolver(t, outside)}}, "laptop")
@@ -157,10 +157,10 @@ func TestPanic(t *testing.T) {
 	}
 }
 
-// TestForwardCircle: a resolver that sends the question back here does not make it grow.
+// TestForwardCircle: a resolver that sends the query back to this server does not cause a growing loop.
 func TestForwardCircle(t *testing.T) {
 	c := newCluster(t)
-	c.names.patience = time.Second
+	c.names.timeout = time.Second
 	c.lan(network.Network{ID: home, Name: "home"})
 	z := c.names.open(home)
 	var asked atomic.Int32

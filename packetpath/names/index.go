@@ -24,17 +24,17 @@ type zone struct {
 	id    vl2.NetworkID
 	names *Names
 	index atomic.Pointer[index]
-	// stale is set by a query that met many devices which do not have the name any more.
+	// stale is set by a query that met many outdated items. The index is then rebuilt.
 	stale    atomic.Bool
-	resolver atomic.Uint32 // that answered last
+	resolver atomic.Uint32 // index of the resolver that answered last
 	built    sync.Once
 
-	// What follows belongs to the holder of Names.mu.
+	// Names.mu guards the following fields.
 	users   int
-	used    time.Time // by the last one
+	used    time.Time // when the last use ended
 	tree    *btree.BTreeG[item]
-	changed bool // since it was published
-	whole   int  // items after all devices were read
+	changed bool // the tree has changed since it was published
+	whole   int  // size of the tree after the last rebuild
 }
 
 // index maps names to devices and records, at one index of the log. It is immutable.
@@ -42,7 +42,7 @@ type index struct {
 	at        uint64
 	network   *network.Network // nil: it does not exist
 	domain    string           // with a final dot
-	server    string           // name of the service that answers
+	server    string           // DNS name of the name server
 	services  map[string]*network.Service
 	resolvers []netip.AddrPort
 	records   map[string][]dns.RR // by name; an empty list: only subdomains exist
@@ -50,8 +50,8 @@ type index struct {
 	devices   *btree.BTreeG[item]
 }
 
-// item is a device under the name that it had at its last change. Readers check it against the current Set, so stale items can be removed
-// later. Devices with the same name are ordered by arrival.
+// item indexes a device by the name that it had at its last change. Readers check it against the current Set, so outdated items can be removed
+// later. Devices with the same name are sorted by creation time.
 type item struct {
 	hash    uint64
 	created int64
@@ -121,7 +121,7 @@ func (n *Names) follow(z *zone) (*network.Set, *index) {
 	return set, &next
 }
 
-// add notes the name of a device.
+// add indexes the name of a device.
 func (z *zone) add(d *network.Device, domain string) {
 	if !d.Authorized || d.Name == "" {
 		return
@@ -142,7 +142,7 @@ func (z *zone) add(d *network.Device, domain string) {
 	z.changed = true
 }
 
-// configure takes over the settings of a network.
+// configure copies the settings of a network into the index.
 func (ix *index) configure(n *network.Network, log *slog.Logger) {
 	ix.network, ix.domain = n, Domain(n)+"."
 	ix.services, ix.server = map[string]*network.Service{}, ""
@@ -163,10 +163,10 @@ func (ix *index) configure(n *network.Network, log *slog.Logger) {
 	}
 }
 
-// tooMany is how many devices without the name a query meets before the index is built again.
-const tooMany = 100
+// maxOutdated is how many outdated items a query may meet before the index is rebuilt.
+const maxOutdated = 100
 
-// named returns the first device that has a name, relative to the domain, or that has a name under it.
+// named returns the oldest device with a name, relative to the domain. If under is true, it looks for a subdomain of the name instead.
 func (z *zone) named(set *network.Set, ix *index, name string, under bool) (found *network.Device) {
 	if ix.devices == nil {
 		return nil
@@ -187,7 +187,7 @@ func (z *zone) named(set *network.Set, ix *index, name string, under bool) (foun
 		met++
 		return true
 	})
-	if met > tooMany {
+	if met > maxOutdated {
 		z.stale.Store(true)
 	}
 	return found
@@ -203,7 +203,7 @@ func (z *zone) device(set *network.Set, ix *index, name string) *network.Device 
 	return z.named(set, ix, name, false)
 }
 
-// nameOf returns the name of a device, relative to the domain: its own, unless that resolves to something else.
+// nameOf returns the name of a device, relative to the domain. If that name resolves to something else, it returns the ZeroTier address.
 func (z *zone) nameOf(set *network.Set, ix *index, d *network.Device) string {
 	name := hostName(d.Name, strings.TrimSuffix(ix.domain, "."))
 	elsewhere := func(rr dns.RR) bool {

@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// holderOf finds the device that has a name as label.go says it, by reading all of them.
+// holderOf finds the device with a name by reading all devices. It follows the rules in label.go.
 func holderOf(set *network.Set, domain, name string) (first *network.Device, under bool) {
 	for d := range set.Devices(home) {
 		if !d.Authorized {
@@ -81,7 +81,7 @@ func TestIndexFollows(t *testing.T) {
 	})
 }
 
-// TestSameNames: thousands of devices that had a name once do not slow down queries for it.
+// TestSameNames: thousands of devices that once had a name do not slow down queries for it.
 func TestSameNames(t *testing.T) {
 	c := newCluster(t)
 	const devices = 2000
@@ -109,7 +109,7 @@ func TestSameNames(t *testing.T) {
 	if n := z.index.Load().devices.Len(); n != devices {
 		t.Errorf("%d names of %d devices", n, devices)
 	}
-	for i := range 5 { // the names of before are forgotten sooner or later
+	for i := range 5 { // outdated items are removed eventually
 		c.rename(0, devices, fmt.Sprint("again", i))
 		z.current()
 	}

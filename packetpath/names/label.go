@@ -13,20 +13,20 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// People name devices as they like. These rules make DNS names of that:
+// Devices can have any display name. These rules convert it to a DNS name:
 //
-//  1. Letters and digits stay, in lower case. Apostrophes vanish. Everything else between them becomes one hyphen, and vanishes at the ends.
+//  1. Letters and digits stay, in lower case. Apostrophes are removed. Other characters become one hyphen, or are removed at the ends.
 //     "Anna's Laptop" is annas-laptop, "PRINTER_2" is printer-2, "🚀 nas" is nas.
 //  2. Letters that are not ASCII are written as browsers send them: "büro" is xn--bro-hoa.
-//  3. Dots separate labels: "printer.office" is printer.office.home.zt. The network's domain at the end does not count, and neither do
-//     .local, .lan and .localdomain, which systems append to their names.
-//  4. A label ends after 63 characters. Of a name with more than 120, the last labels are left out.
-//  5. If several authorized devices have the same name, the one that came first into the network has it: a name never moves to a newcomer.
-//  6. A device is also found by its ZeroTier address, as 8a1b2c3d4e or zt-8a1b2c3d4e. Nobody else gets that name while the device is authorized. It is the only
-//     name of a device whose own leaves nothing, or belongs to another.
-//  7. The operator's records come before services, these before addresses of devices, and these before their names.
+//  3. Dots separate labels: "printer.office" is printer.office.home.zt. The network's domain is removed from the end. So are .local, .lan
+//     and .localdomain, which systems append to their names.
+//  4. A label is cut after 63 characters. A name with more than 120 characters loses its last labels.
+//  5. If several authorized devices have the same name, the oldest one gets it. So a new device cannot take over a name.
+//  6. An authorized device is also found by its ZeroTier address, as 8a1b2c3d4e or zt-8a1b2c3d4e, and no other device gets that name. It is
+//     the device's only name if its display name is empty after conversion, or is taken.
+//  7. The order of precedence is: the operator's records, services, ZeroTier addresses, names of devices.
 //
-// Names in queries are treated by rules 1, 2 and 4, too. So devices are found under the names that people see, however a program sends them.
+// Rules 1, 2 and 4 also apply to names in queries. So a device is found by its display name, however a program encodes it.
 
 const (
 	maxLabel = 63
@@ -115,7 +115,7 @@ func label(s string) string {
 	return ""
 }
 
-// head returns the beginning of a text. What follows would not fit into a label.
+// head truncates a text that is far too long for a label.
 func head(s string) string {
 	const enough = 4 * maxLabel * utf8.UTFMax
 	if len(s) <= enough {
@@ -124,10 +124,10 @@ func head(s string) string {
 	return strings.ToValidUTF8(s[:enough], "")
 }
 
-// lookup is what browsers do to a name before they ask for it.
+// lookup converts names as browsers do before a query.
 var lookup = idna.New(idna.MapForLookup(), idna.Transitional(false))
 
-// toASCII returns letters, digits and hyphens as ASCII. A mixture that no browser would send loses its other letters.
+// toASCII converts letters, digits and hyphens to ASCII. If IDNA rejects the text, its non-ASCII letters are dropped.
 func toASCII(s string) string {
 	l, err := lookup.ToASCII(s)
 	if err == nil && !strings.Contains(l, ".") {
@@ -141,7 +141,7 @@ func toASCII(s string) string {
 	}, s))
 }
 
-// isLabel reports whether s is its own label already. That is so for most names and queries.
+// isLabel reports whether s is already a valid label. That is true for most names and queries.
 func isLabel(s string) bool {
 	if s == "" || len(s) > maxLabel || s[0] == '-' || s[len(s)-1] == '-' {
 		return false
@@ -167,7 +167,7 @@ func addressOf(l string) (vl1.Address, bool) {
 	return a, err == nil
 }
 
-// Domain returns the domain of a network's names, without a final dot: the one that its devices are sent, or else its name under zt.
+// Domain returns the DNS domain of a network, without a final dot. It is the configured domain, or else the network's name under zt.
 func Domain(n *network.Network) string {
 	if d := domainName(n.DNSDomain); d != "" {
 		return d
@@ -178,7 +178,7 @@ func Domain(n *network.Network) string {
 	return n.ID.String() + ".zt"
 }
 
-// domainName returns a domain as devices send it in queries; "" if it is none.
+// domainName returns a domain as devices send it in queries, or "" if it is invalid.
 func domainName(s string) string {
 	s = strings.ToLower(strings.Trim(strings.TrimSpace(s), "."))
 	if s == "" {

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// TestHostNames: what becomes of the names that people give to devices.
+// TestHostNames: how display names are converted to DNS names.
 func TestHostNames(t *testing.T) {
 	for name, want := range map[string]string{
 		"":                             "",
@@ -67,7 +67,7 @@ func TestDomain(t *testing.T) {
 	}
 }
 
-// FuzzHostName: every name becomes a DNS name or nothing, and the name of that is the same.
+// FuzzHostName: every name converts to a DNS name or to "", and converting the result changes nothing.
 func FuzzHostName(f *testing.F) {
 	for _, s := range []string{"Anna's Laptop", "büro", "xn--bro-hoa", "xn--a", "ŉ", "İ", "ﬁ.ﷺ", "א1", "a\u0301", "\u200dx", "ａ．ｂ", "xn--xn---x", "a。b", "\xff", strings.Repeat("ü", 99)} {
 		f.Add(s)

@@ -11,11 +11,11 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Limits of what one device can make a member do. People and their programs stay far below them, and so do most benchmarks.
+// Limits on the load that one device can cause. Normal use stays far below them, and so do most benchmarks.
 const (
 	queryRate            = 50_000 // per second
 	queryBurst           = 50_000
-	oddName              = 100 // cost, in queries, of one whose name must be translated
+	oddName              = 100 // cost, in queries, of a name that must be converted
 	maxDeviceConnections = 20
 	maxConnections       = 1000
 )
@@ -54,7 +54,7 @@ func (n *Names) connect(id vl2.NetworkID, from netip.Addr) (release func(), ok b
 	return release, true
 }
 
-// addressOfPeer returns the IP address of a device that sent something.
+// addressOfPeer returns the IP address of a socket address.
 func addressOfPeer(a net.Addr) netip.Addr {
 	switch a := a.(type) {
 	case *net.UDPAddr:

@@ -1,14 +1,14 @@
 // Package names is the DNS server of virtual networks: one address of a network answers for the names of its devices, at every member.
 //
-//	names.go    counters, networks
-//	server.go   queries from sockets
-//	answer.go   what the network has of a name
-//	forward.go  names outside
-//	label.go    which names devices have
-//	index.go    who has a name, kept up to date from the log
-//	records.go  what operators add
-//	reverse.go  names of addresses
-//	limits.go   what one device can make a member do
+//	names.go    entry points, counters, zones
+//	server.go   reads queries from sockets
+//	answer.go   answers from the network's own data
+//	forward.go  forwards other names to upstream resolvers
+//	label.go    converts display names to DNS names
+//	index.go    finds devices by name, and follows the log
+//	records.go  the operator's additional records
+//	reverse.go  reverse lookups
+//	limits.go   limits per device
 package names
 
 import (
@@ -36,17 +36,17 @@ type Names struct {
 	log      *slog.Logger
 	_        [0]atomic.Uint64 // aligns the counters on 32-bit systems
 	counters Counters
-	patience time.Duration // with resolvers
+	timeout  time.Duration // for upstream resolvers
 
 	asked       singleflight.Group // questions to resolvers
 	clients     [clients]client
-	forwards    atomic.Int32 // under way
+	forwards    atomic.Int32 // in progress
 	connections atomic.Int32
 
 	mu    sync.Mutex
 	zones map[vl2.NetworkID]*zone
-	swept time.Time // when unused zones were looked for
-	at    uint64    // index of the log that the zones follow up to
+	swept time.Time // when unused zones were last removed
+	at    uint64    // log index up to which the zones are current
 }
 
 // Counters count queries by result.
@@ -62,13 +62,13 @@ type Counters struct {
 
 // New returns a server that answers from a view.
 func New(view *fsm.View, log *slog.Logger) *Names {
-	return &Names{view: view, log: log, patience: defaultPatience, zones: map[vl2.NetworkID]*zone{}}
+	return &Names{view: view, log: log, timeout: defaultTimeout, zones: map[vl2.NetworkID]*zone{}}
 }
 
-// Counters returns the present values.
+// Counters returns the current values.
 func (n *Names) Counters() Counters { return count.Load(&n.counters) }
 
-// Serve answers queries about a network until ctx ends, and closes both. Either may be nil.
+// Serve answers queries about a network until ctx ends, and closes both sockets. Either may be nil.
 func (n *Names) Serve(ctx context.Context, id vl2.NetworkID, udp net.PacketConn, tcp net.Listener) {
 	s := &server{zone: n.open(id), ctx: ctx}
 	defer n.close(s.zone)
@@ -81,7 +81,7 @@ func (n *Names) Serve(ctx context.Context, id vl2.NetworkID, udp net.PacketConn,
 	s.running.Wait()
 }
 
-// Name returns the DNS name of a device; "" if the device is not authorized, or no service of the network answers for names.
+// Name returns the DNS name of a device. It returns "" if the device is not authorized, or the network has no DNS service.
 func (n *Names) Name(id vl2.NetworkID, a vl1.Address) string {
 	e, ok := n.view.State().Networks.Network(id)
 	if !ok || !slices.ContainsFunc(e.Services, func(s network.Service) bool { return s.Names }) {
@@ -97,7 +97,7 @@ func (n *Names) Name(id vl2.NetworkID, a vl1.Address) string {
 	return z.nameOf(set, ix, d) + "." + strings.TrimSuffix(ix.domain, ".")
 }
 
-// keep is how long the index of a network stays after its last use. To make one, all devices must be read.
+// keep is how long an index stays after its last use. Building one is slow, because it reads all devices.
 const keep = 10 * time.Minute
 
 // open returns the zone of a network, with an index.
@@ -115,7 +115,7 @@ func (n *Names) open(id vl2.NetworkID) *zone {
 	return z
 }
 
-// close ends a use, and forgets the zones that nobody has used for a while.
+// close releases a zone, and removes zones that have been unused for a while.
 func (n *Names) close(z *zone) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

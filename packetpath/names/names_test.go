@@ -25,7 +25,7 @@ const (
 	other = vl2.NetworkID(0x8056c2e21c000002)
 )
 
-// cluster is the state of one, without members.
+// cluster is the state of a cluster without members.
 type cluster struct {
 	testing.TB
 	machine *fsm.FSM
@@ -80,7 +80,7 @@ func (c *cluster) device(id vl2.NetworkID, a vl1.Address, name string, ips ...st
 	c.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceName | network.DeviceAddresses, To: d}}})
 }
 
-// sockets returns two with the same port.
+// sockets returns a UDP and a TCP socket with the same port.
 func sockets(t testing.TB) (net.PacketConn, net.Listener) {
 	t.Helper()
 	for {
@@ -120,7 +120,7 @@ func ask(t testing.TB, server, name string, kind uint16, change ...func(*dns.Msg
 	return r
 }
 
-// text returns what an answer says: its records without name and class, or why there are none.
+// text formats an answer: its records without name and class, or the reason why there are none.
 func text(r *dns.Msg) string {
 	var all []string
 	for _, rr := range r.Answer {
@@ -200,7 +200,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestNameOfDevice: people are shown the names that work, also by a member that no device asks.
+// TestNameOfDevice: Name returns names that resolve, even on a member that serves no queries.
 func TestNameOfDevice(t *testing.T) {
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home"}, "Anna's Laptop", "annas laptop")
@@ -216,7 +216,7 @@ func TestNameOfDevice(t *testing.T) {
 	}
 }
 
-// TestUnused: the index of a network that nobody asks about is forgotten after a while.
+// TestUnused: the index of an unused network is removed after a while.
 func TestUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -236,7 +236,7 @@ func TestUnused(t *testing.T) {
 	})
 }
 
-// TestChanges: an answer follows from the log as it is when the query comes.
+// TestChanges: an answer reflects the log at the time of the query.
 func TestChanges(t *testing.T) {
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home"}, "one", "two")

@@ -10,7 +10,8 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// ParseRecord reads a line of a zone file whose origin is the domain of a network. Its name is in the domain, or it gives a name to an address.
+// ParseRecord parses a zone file line whose origin is the domain of a network. The record must be in that domain, or be a PTR record for an
+// address.
 func ParseRecord(domain, line string) (dns.RR, error) {
 	refuse := func(format string, args ...any) (dns.RR, error) {
 		return nil, fmt.Errorf("record %q: %s", line, fmt.Sprintf(format, args...))
@@ -67,7 +68,7 @@ func ParseRecord(domain, line string) (dns.RR, error) {
 	return rr, nil
 }
 
-// target returns the name that a record leads to.
+// target returns the name that a record points to.
 func target(rr dns.RR) *string {
 	switch rr := rr.(type) {
 	case *dns.CNAME:
@@ -82,7 +83,7 @@ func target(rr dns.RR) *string {
 	return new(string)
 }
 
-// records returns the operator's records of a network by name. Names above them exist, too, and have no records.
+// records returns the operator's records of a network by name. Their parent names are included, with no records.
 func records(n *network.Network, domain string, log *slog.Logger) map[string][]dns.RR {
 	all := make(map[string][]dns.RR, len(n.Records))
 	for _, line := range n.Records {

@@ -61,7 +61,7 @@ func TestParseRecord(t *testing.T) {
 	}
 }
 
-// TestRecords: what operators add stands beside the names of devices, and before them.
+// TestRecords: the operator's records are served along with the names of devices, and take precedence.
 func TestRecords(t *testing.T) {
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home", Records: []string{
@@ -125,7 +125,7 @@ func TestRecords(t *testing.T) {
 	}
 }
 
-// FuzzParseRecord: a line is refused, or gives a record that arrives as it was sent.
+// FuzzParseRecord: a line is either refused, or gives a record that survives packing and unpacking.
 func FuzzParseRecord(f *testing.F) {
 	for _, s := range []string{"www CNAME laptop", "@ MX 10 mail", `a TXT "x`, "a LOC 1 N 1 E 1m", "a HTTPS 1 . alpn=h2", `\000 A 1.2.3.4`, "a TYPE65280 \\# 1 00", "a 1w A 1.2.3.4", "a APL 1:1.2.3.4/8"} {
 		f.Add(s)

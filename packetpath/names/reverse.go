@@ -48,7 +48,7 @@ func reversed(name string) (p netip.Prefix, more, ok bool) {
 	return netip.PrefixFrom(netip.AddrFrom16(b), n*size), rest != "", true
 }
 
-// reverseName is the opposite of reversed, for prefixes that end between labels.
+// reverseName is the inverse of reversed, for prefixes that end at a label boundary.
 func reverseName(p netip.Prefix) string {
 	b, s := p.Addr().AsSlice(), reverse6
 	if p.Addr().Is4() {
@@ -64,7 +64,7 @@ func reverseName(p netip.Prefix) string {
 	return s
 }
 
-// private are addresses that many networks have. A public server knows nothing about them, and should not learn who asks.
+// private are the address ranges that many networks use. Queries about them are useless to public resolvers, and must not leak there.
 var private = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"), netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("100.64.0.0/10"),
 	netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("169.254.0.0/16"), netip.MustParsePrefix("172.16.0.0/12"),
@@ -81,7 +81,7 @@ func authority(n *network.Network, p netip.Prefix) (zone netip.Prefix, ok bool) 
 		if r.Addr().Is4() {
 			step = 8
 		}
-		bits := (r.Bits() + step - 1) / step * step // a zone begins between labels
+		bits := (r.Bits() + step - 1) / step * step // a zone begins at a label boundary
 		if p.Bits() < bits {
 			return false
 		}
@@ -99,7 +99,7 @@ func authority(n *network.Network, p netip.Prefix) (zone netip.Prefix, ok bool) 
 	return zone, false
 }
 
-// holder returns the device of a network that has an address, or the service.
+// holder returns the device or the service that has an address.
 func (z *zone) holder(set *network.Set, n *network.Network, ip netip.Addr) (*network.Device, *network.Service) {
 	if a, ok := set.Holder(z.id, ip); ok {
 		if s, ok := n.Service(ip); ok {
@@ -108,7 +108,7 @@ func (z *zone) holder(set *network.Set, n *network.Network, ip netip.Addr) (*net
 		return z.authorized(set, a), nil
 	}
 	a, ok := z.id.AddressOf(ip)
-	if first := ip.As16()[0]; !ok || first == 0xfd && !n.RFC4193 || first == 0xfc && !n.SixPlane { // the network does not give such addresses
+	if first := ip.As16()[0]; !ok || first == 0xfd && !n.RFC4193 || first == 0xfc && !n.SixPlane { // the network does not use such addresses
 		return nil, nil
 	}
 	d := z.authorized(set, a)

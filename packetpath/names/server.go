@@ -26,14 +26,14 @@ const (
 	headerLen = 12
 )
 
-// server is one call of Serve.
+// server is the state of one call of Serve.
 type server struct {
 	*zone
 	ctx     context.Context
 	running sync.WaitGroup
 }
 
-// packets answers queries over UDP. Those about the network are answered at once, because another goroutine would cost more than the answer.
+// packets answers queries over UDP. Local names are answered inline, because a goroutine would cost more than the answer.
 func (s *server) packets(c net.PacketConn) {
 	defer c.Close()
 	defer context.AfterFunc(s.ctx, func() { c.Close() })()
@@ -76,7 +76,7 @@ func (s *server) connections(l net.Listener) {
 			defer context.AfterFunc(s.ctx, func() { c.Close() })()
 			conn := &dns.Conn{Conn: c}
 			for {
-				_ = c.SetDeadline(time.Now().Add(idle + s.names.patience))
+				_ = c.SetDeadline(time.Now().Add(idle + s.names.timeout))
 				b, err := conn.ReadMsgHeader(nil)
 				if err != nil || !s.answer(b, from, true, func(b []byte) { _, err = conn.Write(b) }) || err != nil {
 					return
@@ -86,7 +86,7 @@ func (s *server) connections(l net.Listener) {
 	}
 }
 
-// ended reports whether an error is the end of a socket. After others it waits a moment.
+// ended reports whether an error means that the socket is closed. After other errors it pauses briefly.
 func (s *server) ended(err error) bool {
 	if s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return true
@@ -94,7 +94,7 @@ func (s *server) ended(err error) bool {
 	return !wait.For(s.ctx, 10*time.Millisecond)
 }
 
-// answer sends the answer to a message, now or later. It returns false if the device must not go on. The caller may use b again.
+// answer sends the answer to a message, now or later. It returns false if the device exceeds its rate limit. The caller may reuse b.
 func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) bool {
 	c, q := &s.names.counters, new(dns.Msg)
 	client := s.names.client(s.id, from)
@@ -102,7 +102,7 @@ func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) 
 		atomic.AddUint64(&c.Limited, 1)
 		return false
 	}
-	if len(b) < headerLen || b[2]>>7 == 1 { // not a query. An answer to that could go around forever
+	if len(b) < headerLen || b[2]>>7 == 1 { // not a query; answering it could start a loop
 		atomic.AddUint64(&c.Malformed, 1)
 		return true
 	}
@@ -158,7 +158,7 @@ func (s *server) recover(q *dns.Msg) {
 	}
 }
 
-// problem returns an answer without content.
+// problem returns an empty answer with an error code.
 func problem(q *dns.Msg, code int) *dns.Msg {
 	r := new(dns.Msg)
 	r.Id, r.Response, r.Opcode, r.RecursionDesired, r.Rcode = q.Id, true, q.Opcode, q.RecursionDesired, code

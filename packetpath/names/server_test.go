@@ -61,14 +61,14 @@ func TestProtocol(t *testing.T) {
 		{"laptop.home.zt.", dns.TypeA, func(q *dns.Msg, _ *dns.Client) { q.Question = append(q.Question, q.Question[0]) }, 0, func(r *dns.Msg) bool { return r.Rcode == dns.RcodeFormatError }},
 	} {
 		r := ask(t, server, q.name, q.kind, q.change)
-		r.Compress = true // it was
+		r.Compress = true // as the server sent it
 		if q.records >= 0 && len(r.Answer) != q.records || !q.check(r) {
 			t.Errorf("%s %s: %d records, %d bytes\n%s", q.name, dns.TypeToString[q.kind], len(r.Answer), r.Len(), r)
 		}
 	}
 }
 
-// TestDamaged: what is not a query is ignored, and queries after it are answered.
+// TestDamaged: damaged messages are ignored, and later queries are still answered.
 func TestDamaged(t *testing.T) {
 	c := newCluster(t)
 	c.lan(network.Network{ID: home, Name: "home"}, "laptop")
@@ -139,7 +139,7 @@ func TestConnections(t *testing.T) {
 	}
 }
 
-// TestRate: nobody uses up the patience of a member with his devices, and one that does leaves the others alone.
+// TestRate: a device that sends too many queries is limited, and other devices are not affected.
 func TestRate(t *testing.T) {
 	n := newCluster(t).names
 	one, two := n.client(home, netip.MustParseAddr("10.1.0.1")), n.client(home, netip.MustParseAddr("10.1.0.2"))
@@ -181,7 +181,7 @@ func FuzzQuery(f *testing.F) {
 	})
 }
 
-// BenchmarkAnswer measures queries per second and core, without sockets: from the bytes of a query to those of its answer, about one of 100,000 devices.
+// BenchmarkAnswer measures queries per second and core in a network of 100,000 devices. It includes parsing and packing, but no sockets.
 func BenchmarkAnswer(b *testing.B) {
 	c := newCluster(b)
 	const devices = 100_000
@@ -207,14 +207,14 @@ func BenchmarkAnswer(b *testing.B) {
 		b.Run(k.what, func(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				from := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}) // one device would meet its limit
+				from := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}) // a single device would hit its rate limit
 				s.answer(packets[i%len(packets)], from, false, func([]byte) {})
 			}
 		})
 	}
 }
 
-// BenchmarkChange measures what a device with a new name costs the next query in a network of 100,000, and the memory for the names.
+// BenchmarkChange measures the first query after a rename in a network of 100,000 devices, and the memory of the index.
 func BenchmarkChange(b *testing.B) {
 	const devices = 100_000
 	c := newCluster(b)
@@ -241,13 +241,13 @@ func heap() uint64 {
 	return s.HeapAlloc
 }
 
-// many creates a network with as many devices, called device-0 and so on.
+// many creates a network with that many devices, called device-0 and so on.
 func (c *cluster) many(devices int) {
 	c.lan(network.Network{ID: home, Name: "home", Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.0.0.0/8")}}})
 	c.rename(0, devices, "device")
 }
 
-// rename gives numbered names to n devices. Those that are new come into the network.
+// rename gives numbered names to n devices, and adds those that do not exist.
 func (c *cluster) rename(first, n int, name string) {
 	for i := first; i < first+n; {
 		var changes network.DeviceChanges

@@ -10,11 +10,11 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// ZeroTier's app for Android keeps its own table of neighbours. It drops a packet to an address that is not in it, and only then asks: the first
-// query after a pause of two minutes is lost. Any answer fills the table, so such devices get one before they ask.
+// ZeroTier's Android app has its own ARP and neighbour cache. It drops a packet to an unknown address, and only then resolves the address. So
+// the first DNS query after a pause of two minutes is lost. Unsolicited answers fill the cache too, so the root sends them periodically.
 const (
 	announceEvery = 100 * time.Second
-	announceTick  = time.Second // a new device waits no longer
+	announceTick  = time.Second // the longest wait for a new device
 )
 
 type announced struct {
@@ -26,7 +26,7 @@ type announced struct {
 func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
 	tick := time.NewTicker(announceTick)
 	defer tick.Stop()
-	told := map[announced]time.Time{}
+	sentAt := map[announced]time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -39,14 +39,14 @@ func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
 		}
 		for id, n := range *nodes {
 			for _, a := range s.Controller.Androids(id) {
-				if k := (announced{id, a}); time.Since(told[k]) > announceEvery && n.announceTo(a, out) {
-					told[k] = time.Now()
+				if k := (announced{id, a}); time.Since(sentAt[k]) > announceEvery && n.announceTo(a, out) {
+					sentAt[k] = time.Now()
 				}
 			}
 		}
-		for k, at := range told {
+		for k, at := range sentAt {
 			if time.Since(at) > 2*announceEvery {
-				delete(told, k)
+				delete(sentAt, k)
 			}
 		}
 		out.Flush()
@@ -60,7 +60,7 @@ func (n *node) announceTo(a vl1.Address, out *packetpath.Messenger) bool {
 		return false
 	}
 	c, sent := n.conf.Load(), false
-	tell := func(etherType uint16, b []byte) {
+	sendFrame := func(etherType uint16, b []byte) {
 		if !c.pass(n.Self.Address, n.mac, flow{device: d, owned: true}, etherType, b) {
 			return
 		}
@@ -71,9 +71,9 @@ func (n *node) announceTo(a vl1.Address, out *packetpath.Messenger) bool {
 		for ip := range c.owned {
 			switch {
 			case ip.Is4() && own.Addr().Is4():
-				tell(etherARP, appendARP(n.mac, ip.As4(), append(n.id.MAC(a), own.Addr().AsSlice()...)))
+				sendFrame(etherARP, appendARP(n.mac, ip.As4(), append(n.id.MAC(a), own.Addr().AsSlice()...)))
 			case ip.Is6() && own.Contains(ip):
-				tell(etherIPv6, appendAdvertisement(n.mac, ip, own.Addr()))
+				sendFrame(etherIPv6, appendAdvertisement(n.mac, ip, own.Addr()))
 			}
 		}
 	}

@@ -7,23 +7,23 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// bridged are machines behind devices that bridge another network into this one. The controller does not assign their addresses. So the
-// first machine that uses an address keeps it until it falls silent.
+// bridged tracks the machines behind bridging devices. The controller does not assign their addresses. So the first machine that uses an
+// address keeps it until it falls silent.
 type bridged struct {
 	mu  sync.Mutex // guards all
 	all map[netip.Addr]machine
 }
 
 type machine struct {
-	device vl1.Address // that bridges
+	device vl1.Address // the bridge
 	mac    mac
 	heard  int64 // ms
 }
 
 const maxBridged = 4096 // of one network
 
-// takes reports whether a machine behind a device may use an IP address, and notes it.
-func (b *bridged) takes(ip netip.Addr, by vl1.Address, from mac, now int64) bool {
+// claim reports whether a machine behind a bridge may use an IP address. If so, it records the machine.
+func (b *bridged) claim(ip netip.Addr, by vl1.Address, from mac, now int64) bool {
 	if from[0]&1 != 0 || ip.IsUnspecified() {
 		return false
 	}

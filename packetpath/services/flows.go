@@ -26,14 +26,13 @@ import (
 // Each TCP connection and UDP flow lives at one member, its owner. The device may be handed off at any time. Its new member then forwards
 // its packets to the owner. Replies need no such state: see [packetpath.Messenger.Tell].
 //
-//   - A member tells all others which connections of a device it owns, once they are a second old. It repeats that, so a lost message does no
-//     harm.
-//   - A member asks all others about a connection that it has not heard of, and holds the packets until they have answered. If nobody owns
-//     the connection, the IP stack here resets it.
-//   - When the log declares an owner down, the member that has the device repeats the second packet of the handshake to it. The device
-//     acknowledges what it has received so far, and as nobody owns the connection, it gets a reset. So a download ends, too, although the
-//     device only listens.
-//   - A member whose own target does not answer passes new connections to the nearest member whose target does. That one is the owner then.
+//   - A member announces the connections that it owns to all others, once they are a second old. It repeats the announcement, so a lost
+//     message does no harm.
+//   - A member that gets a packet of an unknown connection asks all others, and holds the packets until they answer. If no member owns the
+//     connection, the local IP stack resets it.
+//   - When the log declares an owner down, the device's member sends the device a SYN-ACK. The device answers with an ACK, and gets a reset
+//     because the connection has no owner. This also ends downloads, in which the device would send nothing.
+//   - A member whose target is unhealthy passes new connections to the nearest member with a healthy target, which becomes their owner.
 
 // tuple identifies a connection or a UDP flow.
 type tuple struct {
@@ -48,59 +47,59 @@ type owner struct {
 	epoch  uint16
 }
 
-// stream is what a member knows of a connection or a UDP flow.
+// stream is the state of a TCP connection or a UDP flow.
 type stream struct {
 	owner
 	began, used int64 // ms
-	listed      bool  // the owner told the others
+	listed      bool  // the owner has announced it
 	closing     bool  // one side has closed it
-	tries       int   // messages without an answer, about the owner or to wake up the device
+	tries       int   // unanswered messages: queries for the owner, or attempts to wake the device
 
 	asked map[table.MemberID]bool // members that have not answered whether they own it; nil: the owner is known
 	held  []*buffer.View          // packets that wait for the answer
 }
 
-// flows are those of the devices of one courier. Only its goroutine uses them.
+// flows tracks the streams of one worker's devices. Only the worker's goroutine uses it.
 type flows struct {
-	*courier
-	of     map[vl1.Address]*deviceFlows
-	asking int    // flows without a known owner
-	epoch  uint16 // that the others know
-	out    map[forward.Port]bool
-	said   int64 // ms: when the others were told of out
-	again  int   // how often they will be told soon, as messages get lost
+	*worker
+	of        map[vl1.Address]*deviceFlows
+	asking    int    // flows without a known owner
+	epoch     uint16 // the epoch in this member's last announcements
+	out       map[forward.Port]bool
+	outSentAt int64 // ms: when the unhealthy ports were last announced
+	repeats   int   // remaining repeats of that announcement, because messages can get lost
 }
 
 type deviceFlows struct {
-	all  map[tuple]*stream
-	told int64 // ms: when the others were told last
-	wait int64 // ms: until they are told again; 0: at once
-	rest bool  // the others know of some
+	all      map[tuple]*stream
+	sentAt   int64 // ms: time of the last announcement
+	wait     int64 // ms until the next announcement; 0: at once
+	nonEmpty bool  // the last announcement was not empty
 }
 
 const (
-	maxFlows       = 1 << 16 // of all couriers
+	maxFlows       = 1 << 16 // of all workers
 	maxDeviceFlows = 2048
 	maxHeld        = 16 // packets of a flow
 	maxAsking      = 256
 	maxQuestions   = 3  // about an owner
 	maxWakes       = 10 // of a device
 
-	lookEvery = time.Second // at all flows
+	maintainEvery = time.Second // interval of maintain
 
 	// All in ms.
-	youngFlow  = 1_000   // shorter connections are not worth a message
-	tellFlows  = 30_000  // the longest time until the others are told again
-	forgetFlow = 100_000 // without a word about it from the owner or the device
-	closedFlow = 10_000  // for late packets
-	quietFlow  = 60_000  // then the IP stack is asked whether the connection is still there
-	udpFlow    = 180_000 // the forwarder forgets it then, too
-	orphanFlow = 600_000 // the owner is down, and the device has not come here
-	tellOut    = 10_000  // targets that do not answer
-	forgetOut  = 35_000
+	youngFlow          = 1_000   // younger connections are not announced
+	announceFlowsEvery = 30_000  // longest interval between announcements
+	forgetFlow         = 100_000 // another member's flow expires after this long without a packet or an announcement
+	closedFlow         = 10_000  // a closed connection is kept this long, for late packets
+	quietFlow          = 60_000  // after this silence, check whether the IP stack still has the connection
+	udpFlow            = 180_000 // a UDP flow expires, as in the forwarder
+	strandedFlow       = 600_000 // a flow expires if its owner is down and the device has not moved here
+	unhealthyEvery     = 10_000  // interval between announcements of unhealthy ports
+	forgetUnhealthy    = 35_000
 )
 
-func newFlows(c *courier) *flows { return &flows{courier: c, of: map[vl1.Address]*deviceFlows{}} }
+func newFlows(c *worker) *flows { return &flows{worker: c, of: map[vl1.Address]*deviceFlows{}} }
 
 const (
 	flagFIN = byte(header.TCPFlagFin)
@@ -109,7 +108,7 @@ const (
 	flagACK = byte(header.TCPFlagAck)
 )
 
-// identify returns what an IP packet of a device belongs to. Fragments and other protocols belong to nothing.
+// identify returns the flow of an IP packet from a device. It fails for fragments, and for protocols other than TCP and UDP.
 func identify(id vl2.NetworkID, b []byte) (t tuple, flags byte, ok bool) {
 	var from, to netip.Addr
 	var protocol byte
@@ -137,13 +136,13 @@ func identify(id vl2.NetworkID, b []byte) (t tuple, flags byte, ok bool) {
 	}, flags, true
 }
 
-// opens reports whether a packet may be the first one.
+// opens reports whether a packet can start a flow.
 func (t *tuple) opens(flags byte) bool {
 	return t.protocol == network.UDP || flags&(flagSYN|flagACK) == flagSYN
 }
 
-// elsewhere takes over an IP packet of a device if it may belong to another member.
-func (f *flows) elsewhere(n *node, device vl1.Address, packet *buffer.View) bool {
+// divert takes over a packet whose flow may belong to another member. It returns false if the packet is for the local IP stack.
+func (f *flows) divert(n *node, device vl1.Address, packet *buffer.View) bool {
 	t, flags, ok := identify(n.id, packet.AsSlice())
 	if !ok {
 		return false
@@ -190,7 +189,7 @@ func (v *stream) saw(now int64, flags byte) {
 	v.closing = v.closing || flags&(flagFIN|flagRST) != 0
 }
 
-// port returns the forwarded port that a packet is for, the zero one if there is none.
+// port returns the forwarded port of a flow, or the zero value if the port is not forwarded.
 func (c *conf) port(t *tuple) forward.Port {
 	s, ok := c.Service(t.service.Addr())
 	if !ok || !slices.ContainsFunc(s.Forwards, func(f network.Forward) bool { return f.Protocol == t.protocol && f.Port == t.service.Port() }) {
@@ -217,7 +216,7 @@ func (f *flows) self() owner {
 	return owner{member: f.Member}
 }
 
-// down reports whether a connection ended with its owner.
+// down reports whether an owner has failed or restarted, which ends its connections.
 func (f *flows) down(o owner) bool {
 	if o.member == f.Member {
 		return false
@@ -253,7 +252,7 @@ func (f *flows) choose(p *forward.Port) owner {
 		return best
 	}
 	for m := range f.others {
-		if state.StatusOf(m.ID) != fsm.StatusUp || f.outs.has(m.ID, p) {
+		if state.StatusOf(m.ID) != fsm.StatusUp || f.unhealthy.has(m.ID, p) {
 			continue
 		}
 		if _, ok := forward.Target(s, p.Protocol, p.Port, uint16(m.ID)); !ok {
@@ -273,7 +272,7 @@ func (f *flows) get(device vl1.Address, t *tuple) *stream {
 	return nil
 }
 
-// put notes a flow. It returns nil if there are too many: then the connection ends if its device moves.
+// put records a flow. It returns nil if there are too many. Such a connection works, but breaks if its device moves.
 func (f *flows) put(device vl1.Address, t *tuple, of owner) *stream {
 	d := f.of[device]
 	if d != nil && d.all[*t] != nil {
@@ -305,7 +304,7 @@ func (f *flows) forget(device vl1.Address, t *tuple) {
 	f.Services.flows.Add(-1)
 }
 
-// answered ends the questions about a flow, and returns the packets that wait.
+// answered ends the search for a flow's owner, and returns the held packets.
 func (f *flows) answered(v *stream) (held []*buffer.View) {
 	if v.asked != nil {
 		f.asking--
@@ -314,7 +313,7 @@ func (f *flows) answered(v *stream) (held []*buffer.View) {
 	return held
 }
 
-// ask asks all others whether they own a connection. It returns nil if there are none, or too many questions.
+// ask asks the other members whether they own a connection. It returns nil if there are no other members, or too many open queries.
 func (f *flows) ask(device vl1.Address, t *tuple) *stream {
 	asked := map[table.MemberID]bool{}
 	for m := range f.others {
@@ -339,7 +338,8 @@ func (f *flows) question(device vl1.Address, t *tuple, v *stream) {
 	}
 }
 
-// settle ends the questions: the packets go to the owner, or if there is none, to the IP stack here, which resets the connection.
+// settle ends the search for a flow's owner, and sends it the held packets. Without an owner they go to the local IP stack, which resets the
+// connection.
 func (f *flows) settle(device vl1.Address, t *tuple, v *stream, of owner) {
 	held := f.answered(v)
 	if v.owner, v.tries = of, 0; of.member != 0 {
@@ -354,7 +354,7 @@ func (f *flows) settle(device vl1.Address, t *tuple, v *stream, of owner) {
 		if n == nil {
 			p.Release()
 		} else {
-			n.into(protocolOf(t.service.Addr()), p)
+			n.inject(protocolOf(t.service.Addr()), p)
 		}
 	}
 }
@@ -366,12 +366,12 @@ func (f *flows) node(id vl2.NetworkID) *node {
 	return nil
 }
 
-// look does what is due for all flows.
-func (f *flows) look() {
+// maintain expires flows and announces this member's own flows.
+func (f *flows) maintain() {
 	if epoch := f.self().epoch; epoch != f.epoch {
 		f.epoch = epoch
 		for _, d := range f.of {
-			d.wait = 0 // the others believe that the connections ended
+			d.wait = 0 // the other members dropped the flows of the old epoch
 		}
 	}
 	for device, d := range f.of {
@@ -384,21 +384,21 @@ func (f *flows) look() {
 				}
 			}
 		}
-		if (len(own) > 0 || d.rest) && f.now-d.told >= d.wait {
-			d.told, d.wait, d.rest = f.now, min(max(2*d.wait, lookEvery.Milliseconds()), tellFlows), len(own) > 0
+		if (len(own) > 0 || d.nonEmpty) && f.now-d.sentAt >= d.wait {
+			d.sentAt, d.wait, d.nonEmpty = f.now, min(max(2*d.wait, maintainEvery.Milliseconds()), announceFlowsEvery), len(own) > 0
 			f.list(device, own)
 		}
-		if len(d.all) == 0 && !d.rest {
+		if len(d.all) == 0 && !d.nonEmpty {
 			delete(f.of, device)
 		}
 	}
-	if f.couriers[0] == f.courier && f.Forwarder != nil {
-		f.tellOut()
+	if f.workers[0] == f.worker && f.Forwarder != nil {
+		f.announceUnhealthy()
 	}
 }
 
-// check forgets a flow that has ended, and reports whether it is still there. It asks again who owns it, or wakes the device up if the owner
-// is down.
+// check removes a flow if it has ended, and reports whether it still exists. It also repeats the query for an unknown owner, and wakes the
+// device if the owner is down.
 func (f *flows) check(device vl1.Address, t *tuple, v *stream) bool {
 	silent := f.now - v.used
 	ended := false
@@ -423,7 +423,7 @@ func (f *flows) check(device vl1.Address, t *tuple, v *stream) bool {
 			ended, v.used = n == nil || !n.has(t), f.now
 		}
 	case f.down(v.owner):
-		if ended = silent > orphanFlow || v.tries >= maxWakes; !ended && f.reaches(device) {
+		if ended = silent > strandedFlow || v.tries >= maxWakes; !ended && f.reaches(device) {
 			v.tries++
 			f.wake(device, t)
 		}
@@ -448,7 +448,7 @@ func (f *flows) wake(device vl1.Address, t *tuple) {
 			etherType = etherIPv6
 		}
 		_, behind, _ := n.find(set, t.device.Addr())
-		f.tell(n, set, record, d, behind, etherType, handshake(t))
+		f.sendFrame(n, set, record, d, behind, etherType, handshake(t))
 	}
 }
 
@@ -459,7 +459,7 @@ func (f *flows) recall(set *network.Set, id vl2.NetworkID, device vl1.Address) (
 		return nil, nil
 	}
 	if record.HasKey {
-		return f.know(&vl1.Identity{Address: device, Key: record.Key}), record
+		return f.remember(&vl1.Identity{Address: device, Key: record.Key}), record
 	}
 	return f.devices[device], record
 }
@@ -496,7 +496,7 @@ func handshake(t *tuple) []byte {
 //	packet    network 8 | IP packet of the device, for a connection that the recipient owns
 //	question  tuple: do you own it?
 //	answer    1 yes, 0 no | tuple
-//	list      tuples: what the sender owns of the device
+//	list      tuples: the device's connections that the sender owns
 //	out       (network 8 | protocol 1 | port 2 | length 1 | service)...: targets that the sender does not reach
 //
 // A tuple: network 8 | protocol 1 | length of an IP address 1 | device IP, port 2 | service IP, port 2.
@@ -574,8 +574,8 @@ func (f *flows) list(device vl1.Address, own []tuple) {
 	}
 }
 
-// hear handles a message of another member about a device.
-func (f *flows) hear(b []byte) {
+// handleMessage handles another member's message about a device.
+func (f *flows) handleMessage(b []byte) {
 	kind, from := b[1], owner{table.MemberID(binary.BigEndian.Uint16(b[2:])), binary.BigEndian.Uint16(b[4:])}
 	device := vl1.AddressFrom(b[6:])
 	r := reader{b: b, at: flowHeader}
@@ -608,7 +608,7 @@ func (f *flows) hear(b []byte) {
 	}
 }
 
-// arrived gives a packet that came through another member to the IP stack.
+// arrived passes a packet that another member forwarded to the IP stack.
 func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 	n := f.node(id)
 	t, flags, ok := identify(id, packet)
@@ -627,7 +627,7 @@ func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 	if v != nil {
 		v.saw(f.now, flags)
 	}
-	n.into(protocolOf(t.service.Addr()), buffer.NewViewWithData(packet))
+	n.inject(protocolOf(t.service.Addr()), buffer.NewViewWithData(packet))
 }
 
 // listed records which connections of a device another member owns.
@@ -647,7 +647,7 @@ func (f *flows) listed(device vl1.Address, of owner, r *reader) {
 		case v != nil && v.asked != nil:
 			f.settle(device, &t, v, of)
 		case v != nil && v.member == f.Member && t.protocol == network.TCP && !v.closing:
-			continue // the device began another one with the same port
+			continue // the device has reused the port for a new connection
 		case v == nil || v.owner != of:
 			if v = f.put(device, &t, of); v == nil {
 				return
@@ -664,27 +664,27 @@ func (f *flows) listed(device vl1.Address, of owner, r *reader) {
 	}
 }
 
-// outs are the targets that other members do not reach.
-type outs struct {
+// unhealthyPorts are the ports whose targets other members cannot reach.
+type unhealthyPorts struct {
 	mu sync.Mutex // guards of
-	of map[table.MemberID]memberOut
+	of map[table.MemberID]memberPorts
 }
 
-type memberOut struct {
+type memberPorts struct {
 	ports map[forward.Port]bool
 	at    int64 // ms
 }
 
-func (o *outs) has(id table.MemberID, p *forward.Port) bool {
+func (o *unhealthyPorts) has(id table.MemberID, p *forward.Port) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	m := o.of[id]
-	return m.ports[*p] && time.Now().UnixMilli()-m.at < forgetOut
+	return m.ports[*p] && time.Now().UnixMilli()-m.at < forgetUnhealthy
 }
 
-// hear notes the list of a member.
-func (o *outs) hear(id table.MemberID, r *reader) {
-	m := memberOut{ports: map[forward.Port]bool{}, at: time.Now().UnixMilli()}
+// update replaces the list of a member.
+func (o *unhealthyPorts) update(id table.MemberID, r *reader) {
+	m := memberPorts{ports: map[forward.Port]bool{}, at: time.Now().UnixMilli()}
 	for r.at < len(r.b) {
 		head := r.next(12)
 		if head == nil {
@@ -699,22 +699,22 @@ func (o *outs) hear(id table.MemberID, r *reader) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.of == nil {
-		o.of = map[table.MemberID]memberOut{}
+		o.of = map[table.MemberID]memberPorts{}
 	}
 	o.of[id] = m
 }
 
-// tellOut tells the others which targets this member does not reach.
-func (f *flows) tellOut() {
+// announceUnhealthy sends the other members the ports whose targets this member cannot reach.
+func (f *flows) announceUnhealthy() {
 	out := f.Forwarder.Out()
 	if !maps.Equal(out, f.out) {
-		f.out, f.again = out, 3
+		f.out, f.repeats = out, 3
 	}
-	if f.again--; f.again < 0 && (len(out) == 0 || f.now-f.said < tellOut) {
-		f.again = 0
+	if f.repeats--; f.repeats < 0 && (len(out) == 0 || f.now-f.outSentAt < unhealthyEvery) {
+		f.repeats = 0
 		return
 	}
-	f.again, f.said = max(f.again, 0), f.now
+	f.repeats, f.outSentAt = max(f.repeats, 0), f.now
 	var b []byte
 	for p := range out {
 		next := append(binary.BigEndian.AppendUint64(b, uint64(p.Network)), p.Protocol, byte(p.Port>>8), byte(p.Port), byte(len(p.Service)))

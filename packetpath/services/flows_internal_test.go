@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/forward"
 )
 
-// FuzzFlowMessages: what other members and devices send is read without a crash, and what was read is written as it was.
+// FuzzFlowMessages: no message from a member or a device causes a panic, and decoded tuples encode to the same bytes.
 func FuzzFlowMessages(f *testing.F) {
 	four, six := netip.MustParseAddrPort("10.1.0.1:80"), netip.MustParseAddrPort("[fd01::1]:80")
 	f.Add(appendTuple(appendTuple(nil, &tuple{1, network.TCP, four, four}), &tuple{2, network.UDP, six, six}))
@@ -28,8 +28,8 @@ func FuzzFlowMessages(f *testing.F) {
 			}
 		}
 		identify(1, b)
-		var o outs
-		o.hear(1, &reader{b: b})
+		var o unhealthyPorts
+		o.update(1, &reader{b: b})
 		o.has(1, &forward.Port{})
 	})
 }

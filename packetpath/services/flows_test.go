@@ -26,7 +26,7 @@ import (
 	"github.com/rootd/rootd/packetpath/services"
 )
 
-// targets is an echo at each member, which notes who got a connection or a packet. Those in out do not answer.
+// targets simulates an echo target at each member, and records which member got a connection or a packet. Those in out do not answer.
 type targets struct {
 	mu   sync.Mutex // guards the following fields
 	out  map[int]bool
@@ -168,7 +168,7 @@ func TestMovedConnections(t *testing.T) {
 	}
 }
 
-// TestLostConnections: connections of a member that dies are reset, also if the device only listens, and if it has moved before.
+// TestLostConnections: the connections of a dead member are reset, even if the device only listens or has already moved.
 func TestLostConnections(t *testing.T) {
 	var all targets
 	ip6 := netip.MustParseAddr("fd01::1")
@@ -194,7 +194,7 @@ func TestLostConnections(t *testing.T) {
 	}
 }
 
-// TestBetterTarget: a member whose target does not answer passes new connections and flows on, and takes them itself once it does.
+// TestBetterTarget: a member with an unhealthy target passes new connections and flows to another member, until its target recovers.
 func TestBetterTarget(t *testing.T) {
 	all := targets{out: map[int]bool{1: true}}
 	l := newCluster(t, 2, forwards, all.options)

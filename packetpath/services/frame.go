@@ -21,12 +21,12 @@ type mac [6]byte
 
 // frame is an Ethernet frame that a device sent. It aliases the packet.
 type frame struct {
-	to, from  mac // zero: those of the root and of the sender
+	to, from  mac // offset of the content in the packet
 	etherType uint16
 	start     int // of the content, in the packet
 }
 
-// networkOf returns the network that a packet is about. NETWORK_CREDENTIALS may be about several, and has 0.
+// networkOf returns the network that a packet refers to. It returns 0 for NETWORK_CREDENTIALS, which may refer to several.
 func networkOf(verb vl1.Verb, b []byte) (id vl2.NetworkID, ok bool) {
 	switch verb {
 	case vl1.VerbNetworkCredentials:
@@ -48,7 +48,7 @@ func networkOf(verb vl1.Verb, b []byte) (id vl2.NetworkID, ok bool) {
 const (
 	frameHasMembership = 0x01
 	extCopy            = 0x0e // of EXT_FRAME: a rule made a copy of a frame to another device
-	multicastLimit     = 0x02 // of MULTICAST_FRAME: fields that are there
+	multicastLimit     = 0x02 // of MULTICAST_FRAME: optional fields that are present
 	multicastSource    = 0x04
 )
 
@@ -141,7 +141,7 @@ const (
 	protoICMPv6  = 58
 )
 
-// isNeighbourDiscovery reports whether an IPv6 packet belongs to neighbour discovery, or to that of routers.
+// isNeighbourDiscovery reports whether an IPv6 packet is a neighbour or router discovery message.
 func isNeighbourDiscovery(b []byte) bool {
 	return len(b) > ipv6Header && b[6] == protoICMPv6 && b[ipv6Header] >= 133 && b[ipv6Header] <= redirect
 }
@@ -158,8 +158,8 @@ func advertisement(b []byte, self mac, owned func(netip.Addr) bool) []byte {
 	return appendAdvertisement(self, target, netip.AddrFrom16([16]byte(b[8:24])))
 }
 
-// appendAdvertisement returns a neighbour advertisement. A device that probes whether an address is free has none yet, so the answer goes to
-// all.
+// appendAdvertisement returns a neighbour advertisement. A device that checks for duplicates has no address yet, so its answer goes to all
+// nodes.
 func appendAdvertisement(self mac, target, to netip.Addr) []byte {
 	flags := byte(0x60) // solicited, override
 	if to.IsUnspecified() {

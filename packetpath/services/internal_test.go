@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// FuzzFrame: what a device sends never makes the root read outside of the packet. Answers are as long as they should be.
+// FuzzFrame: no frame makes the root read outside the packet, and answers have the right length.
 func FuzzFrame(f *testing.F) {
 	ip4, ip6 := netip.MustParseAddr("10.1.0.1"), netip.MustParseAddr("fd01::53")
 	id := make([]byte, 8)
@@ -51,7 +51,7 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// TestSendBuffers: many connections together have no more memory than a few.
+// TestSendBuffers: the send buffers of all connections stay within their total limit.
 func TestSendBuffers(t *testing.T) {
 	for open := int64(0); open <= 1<<14; open++ {
 		if most := int64(sendBuffers(open).Max); most < sendBuffer || most > sendBuffer && open*most > allSendBuffers {
@@ -60,8 +60,8 @@ func TestSendBuffers(t *testing.T) {
 	}
 }
 
-// TestEndOfBusyCourier: packets that wait do not keep a courier from its end.
-func TestEndOfBusyCourier(t *testing.T) {
+// TestEndOfBusyWorker: queued packets do not delay the end of a worker.
+func TestEndOfBusyWorker(t *testing.T) {
 	machine, err := fsm.New(fsm.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestEndOfBusyCourier(t *testing.T) {
 	}
 	defer sockets.Close()
 	root := packetpath.New(packetpath.Options{Sockets: sockets, View: machine.View(), Groups: packetpath.NewGroupTable(packetpath.GroupLimits{}), Limits: packetpath.DefaultLimits()})
-	c := newCourier(New(Options{View: machine.View()}), root.NewMessenger())
+	c := newWorker(New(Options{View: machine.View()}), root.NewMessenger())
 	for range maxQueued {
 		c.take(received{payload: buffer.NewViewWithData([]byte{1})})
 	}

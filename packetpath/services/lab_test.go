@@ -40,12 +40,12 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// patience is for a busy machine.
+// patience is a timeout that is long enough for a busy machine.
 const patience = 30 * time.Second
 
 var rootAt = netip.MustParseAddrPort("10.0.0.1:9993")
 
-// lab is a root with services in a network in memory, and its log. All members apply an entry at once.
+// lab is a root with services on an in-memory network. All members apply each log entry immediately.
 type lab struct {
 	testing.TB
 	net      *udptest.Network
@@ -166,7 +166,7 @@ func newCluster(t testing.TB, members int, change func(*network.Network), option
 	return l
 }
 
-// issuer is a controller whose certificates have no signatures that count.
+// issuer is a fake controller that issues only a certificate of membership.
 type issuer struct {
 	self     *vl1.SecretIdentity
 	androids []vl1.Address
@@ -255,8 +255,7 @@ func (l *lab) until(what string, ok func() bool) {
 
 var serviceIP = netip.MustParseAddr("10.1.0.1")
 
-// machine is a device of the network with an IP stack of its own. It speaks to the root as a client does, but asks for no addresses: it sends IP
-// packets at once.
+// machine is a device with its own IP stack. It talks to the root like a client, but sends IP packets without ARP or neighbour discovery.
 type machine struct {
 	*lab
 	id    *vl1.SecretIdentity
@@ -268,7 +267,7 @@ type machine struct {
 	to    *member
 	stack *stack.Stack
 	link  *channel.Endpoint
-	got   chan vl1.Packet // what is not an IP packet
+	got   chan vl1.Packet // all packets except IP frames
 }
 
 // machine returns the device with a number from 1, authorized with the address 10.1.0.(100+number), and attached to the root.
@@ -339,7 +338,7 @@ func (l *lab) machine(number int, change func(*network.Device)) *machine {
 		}
 	})
 	l.Cleanup(func() {
-		l.stop() // before its own goroutines: it resets connections
+		l.stop() // stop the root first, because it sends resets to this device
 		cancel()
 		m.stack.Close()
 		_ = m.conn.Close()
@@ -355,12 +354,12 @@ func (m *machine) move(to *member) {
 	m.mu.Lock()
 	m.to = to
 	m.mu.Unlock()
-	m.until("a member has the device", func() bool { // packets get lost where there are many
+	m.until("a member has the device", func() bool { // retry, because packets get lost under load
 		hello := vl1.Hello{Protocol: 12, Major: 1, Minor: 14, Revision: 1, Clock: uint64(time.Now().UnixMilli()), Identity: m.id.Identity, SentTo: to.at}
 		p := vl1.AppendHello(m.packet(vl1.VerbHello), &hello, &m.key)
 		vl1.Armor(p, &m.key, vl1.SuitePoly1305)
 		m.raw(p)
-		tick, late := time.NewTicker(time.Millisecond), time.After(3*time.Second) // it sends an ECHO every two seconds
+		tick, late := time.NewTicker(time.Millisecond), time.After(3*time.Second) // the root sends an ECHO every two seconds
 		defer tick.Stop()
 		for answered := false; ; {
 			select {

@@ -31,33 +31,33 @@ type node struct {
 	mac  mac
 	conf atomic.Pointer[conf]
 
-	runs  atomic.Bool // the stack is there
+	runs  atomic.Bool // the stack has been created
 	stack *stack.Stack
 	link  *link
 
 	mu        sync.Mutex          // guards the start, the end, and the following fields
-	addresses map[netip.Addr]bool // those that the stack has
-	sockets   map[socket]func()   // what listens, and how to end it
+	addresses map[netip.Addr]bool // configured in the stack
+	sockets   map[socket]func()   // open sockets, each with the function that closes it
 
-	ctx     context.Context // of what listens; it ends when the node is closed
+	ctx     context.Context // for the sockets; it ends when the node is closed
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
 	bridged bridged
 	ports   ports
 
-	signing sync.Mutex // one signs, the others wait
-	shown   atomic.Pointer[shown]
+	signing sync.Mutex // lets only one goroutine sign new credentials
+	shown   atomic.Pointer[signedCredentials]
 }
 
-// conf is what follows from one revision of a network. It never changes.
+// conf is derived from one revision of a network. It is immutable.
 type conf struct {
 	*network.Network
 	owned  map[netip.Addr]bool // addresses of services
-	wanted map[socket]bool     // what should listen
+	wanted map[socket]bool     // sockets that should be open
 	rules  rules
 }
 
-// maxMTU is the largest packet that fits into one datagram as a FRAME. With a larger one, two datagrams must arrive for one packet.
+// maxMTU is the largest IP packet that fits into one datagram as a FRAME. A larger packet needs two datagrams, and is lost if either is.
 const maxMTU = vl1.MTU - vl1.HeaderLen - frameHeader
 
 // frameHeader is the size of network and EtherType in a FRAME.
@@ -65,16 +65,16 @@ const frameHeader = 10
 
 const nic = 1
 
-// Buffers of a connection, in bytes. They limit the throughput to one buffer in a round trip, and grow only when they are used.
+// Buffer sizes of a connection, in bytes. They limit the throughput to one buffer per round trip, and grow only when they are used.
 const (
 	receiveBuffer       = 256 << 10
 	sendBuffer          = 64 << 10 // full if a device does not read
 	maxConnectionBuffer = 2 << 20
-	allSendBuffers      = 64 << 20  // beyond that, they grow less
+	allSendBuffers      = 64 << 20  // total for all connections; with many connections, each gets less
 	datagramBuffer      = 512 << 10 // of a UDP port
 )
 
-// newNode returns the node of a network. It ends with close, not with ctx: connections are reset before what serves them ends.
+// newNode returns the node of a network. close ends it, not ctx, because connections must be reset before their handlers end.
 func newNode(ctx context.Context, s *Services, n *network.Entry) *node {
 	v := &node{
 		Services: s, id: n.ID, mac: mac(n.ID.MAC(s.Self.Address)), addresses: map[netip.Addr]bool{}, sockets: map[socket]func(){},
@@ -83,8 +83,7 @@ func newNode(ctx context.Context, s *Services, n *network.Entry) *node {
 	return v
 }
 
-// start makes the IP stack, unless the node is closed. A stack takes 60 KB and a millisecond, so a member has none for networks whose devices
-// other members serve.
+// start creates the IP stack, unless the node is closed. A stack costs 60 KB and a millisecond, so it is created only for the first packet.
 func (n *node) start() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -92,12 +91,12 @@ func (n *node) start() {
 		return
 	}
 	n.stack = stack.New(stack.Options{
-		// Nobody else has the addresses, so the stack does not look for duplicates.
+		// No device can have these addresses, so duplicate address detection is off.
 		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, ipv6.NewProtocolWithOptions(ipv6.Options{DADConfigs: stack.DADConfigurations{}})},
 		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4, icmp.NewProtocol6},
 	})
 	n.link = &link{Endpoint: channel.New(0, maxMTU, ""), node: n}
-	sack, recovery, control := tcpip.TCPSACKEnabled(true), tcpip.TCPRecovery(0), tcpip.CongestionControlOption("reno") // its other choices stall at times
+	sack, recovery, control := tcpip.TCPSACKEnabled(true), tcpip.TCPRecovery(0), tcpip.CongestionControlOption("reno") // gVisor's other algorithms sometimes stall
 	in, out := tcpip.TCPReceiveBufferSizeRangeOption{Min: 4 << 10, Default: receiveBuffer, Max: maxConnectionBuffer}, sendBuffers(n.open.Load())
 	for _, o := range []tcpip.SettableTransportProtocolOption{&sack, &recovery, &control, &in, &out} {
 		check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, o))
@@ -112,16 +111,16 @@ func (n *node) start() {
 
 func check(err tcpip.Error) {
 	if err != nil {
-		panic(fmt.Sprintf("the IP stack refuses its settings: %s", err)) // they are always the same
+		panic(fmt.Sprintf("the IP stack refuses its settings: %s", err)) // a bug: the settings are constant
 	}
 }
 
-// sendBuffers returns how large the buffers may be while so many connections are open.
+// sendBuffers returns the send buffer limits for a number of open connections.
 func sendBuffers(open int64) tcpip.TCPSendBufferSizeRangeOption {
 	return tcpip.TCPSendBufferSizeRangeOption{Min: 4 << 10, Default: sendBuffer, Max: int(min(max(allSendBuffers/max(open, 1), sendBuffer), maxConnectionBuffer))}
 }
 
-// opened counts a connection that began, or with -1 one that ended.
+// opened adds change (1 or -1) to the number of open connections, and adjusts the send buffers.
 func (n *node) opened(change int64) {
 	out := sendBuffers(n.open.Add(change))
 	check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, &out))
@@ -205,7 +204,7 @@ func (n *node) apply(c *conf) {
 	}
 }
 
-// reset ends the connections to ports. After that, their addresses can go, and another service can have the ports.
+// reset aborts the connections to the ports, so that their addresses can be removed or another service can use the ports.
 func (n *node) reset(ports map[netip.AddrPort]bool) {
 	for _, e := range n.stack.RegisteredEndpoints() {
 		if e, ok := e.(*tcp.Endpoint); ok {
@@ -232,10 +231,10 @@ func (n *node) addressesOf(e *network.Network, s *network.Service) []netip.Addr 
 // owns reports whether a service has an address.
 func (c *conf) owns(ip netip.Addr) bool { return c.owned[ip] }
 
-// close resets all connections, and returns when nothing listens any more.
+// close resets all connections, and waits for all handlers to end.
 func (n *node) close() {
 	n.mu.Lock()
-	n.stop() // first: then a socket that closes is no error
+	n.stop() // cancel first, so that handlers do not report the closed sockets as errors
 	runs := n.runs.Load()
 	n.mu.Unlock()
 	if !runs {
@@ -264,8 +263,8 @@ func (n *node) close() {
 	}
 }
 
-// into gives an IP packet of a device to the stack. It takes over the buffer.
-func (n *node) into(protocol tcpip.NetworkProtocolNumber, ip *buffer.View) {
+// inject passes an IP packet from a device to the stack. It takes ownership of the buffer.
+func (n *node) inject(protocol tcpip.NetworkProtocolNumber, ip *buffer.View) {
 	if !n.runs.Load() {
 		if n.start(); !n.runs.Load() {
 			ip.Release()
@@ -277,7 +276,7 @@ func (n *node) into(protocol tcpip.NetworkProtocolNumber, ip *buffer.View) {
 	p.DecRef()
 }
 
-// link is where packets leave a stack.
+// link receives the packets that a stack sends.
 type link struct {
 	*channel.Endpoint
 	node *node
@@ -308,7 +307,8 @@ func destination(p *stack.PacketBuffer) netip.Addr {
 	return netip.Addr{}
 }
 
-// find returns the device that gets packets for an IP address, and if it only bridges them, the MAC of their recipient.
+// find returns the device that receives packets for an IP address. If the device is a bridge, it also returns the MAC of the machine behind
+// it.
 func (n *node) find(set *network.Set, ip netip.Addr) (device vl1.Address, behind mac, ok bool) {
 	if device, ok = holder(set, n.conf.Load().Network, ip); ok {
 		return device, mac{}, true
@@ -341,8 +341,8 @@ func holder(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, b
 	return a, ok && a != 0
 }
 
-// shown holds the credentials that the root presents to devices.
-type shown struct {
+// signedCredentials are the credentials that the root presents to devices.
+type signedCredentials struct {
 	conf   *conf
 	made   time.Time
 	issued int64 // ms; 0: the cluster is not the network's controller
@@ -351,9 +351,11 @@ type shown struct {
 
 // credentials returns the current credentials of the root. Devices accept them only if their own were issued within the network's window of
 // these.
-func (n *node) credentials() *shown {
+func (n *node) credentials() *signedCredentials {
 	c := n.conf.Load()
-	fresh := func(s *shown) bool { return s != nil && s.conf == c && time.Since(s.made) < c.EffectiveWindow()/4 }
+	fresh := func(s *signedCredentials) bool {
+		return s != nil && s.conf == c && time.Since(s.made) < c.EffectiveWindow()/4
+	}
 	if s := n.shown.Load(); fresh(s) {
 		return s
 	}
@@ -367,7 +369,7 @@ func (n *node) credentials() *shown {
 		ips = append(ips, ip)
 	}
 	slices.SortFunc(ips, netip.Addr.Compare)
-	s := &shown{conf: c, made: time.Now()}
+	s := &signedCredentials{conf: c, made: time.Now()}
 	s.Credentials, s.issued = n.Controller.Credentials(c.Network, ips)
 	n.shown.Store(s)
 	return s

@@ -24,7 +24,7 @@ const dnsPort = 53
 type socket struct {
 	service  string
 	at       netip.Addr
-	protocol uint8 // 0: names, on both
+	protocol uint8 // 0: DNS, on both TCP and UDP
 	port     uint16
 }
 
@@ -42,7 +42,7 @@ func socketsOf(s *network.Service, ip netip.Addr) (all []socket) {
 	return all
 }
 
-// listen starts what serves a socket.
+// listen opens a socket and starts its handler.
 func (n *node) listen(s socket) {
 	ctx, stop := context.WithCancel(n.ctx)
 	end, err := func() (func(), error) {
@@ -94,7 +94,7 @@ func (n *node) listen(s socket) {
 	n.sockets[s] = end
 }
 
-// connect connects a device to the target of a port. The device gets its answer when the target has answered.
+// connect connects a device to the target of a port. The device's handshake completes only after the target has answered.
 func (n *node) connect(r *tcp.ForwarderRequest) {
 	id := r.ID()
 	device := addrOf(id.RemoteAddress)
@@ -125,7 +125,7 @@ func (n *node) connect(r *tcp.ForwarderRequest) {
 	}
 }
 
-// ports are the forwarded TCP ports. Nothing listens on them: a target that refuses should refuse the device, too.
+// ports are the forwarded TCP ports. They have no listener, so that the device is refused if the target refuses.
 type ports struct {
 	mu  sync.Mutex // guards the following field
 	all map[socket]context.Context
@@ -160,7 +160,7 @@ func (p *ports) enter(s socket, wg *sync.WaitGroup) context.Context {
 // maxOpening bounds the connections to targets that have not answered yet.
 const maxOpening = 4096
 
-// accepted is a connection to a target. It can be reset.
+// accepted is a device's connection to a forwarded port. It can be reset.
 type accepted struct {
 	*gonet.TCPConn
 	end tcpip.Endpoint

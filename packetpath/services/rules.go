@@ -11,12 +11,12 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// rules are those of a network, ready for use.
+// rules are the decoded rules of a network.
 type rules struct {
 	all          []vl2.Rule
 	capabilities []capability
-	tags         map[uint32]uint32 // that all devices have
-	// simple has the verdicts for EtherTypes if the rules look at nothing else, as those of most networks do.
+	tags         map[uint32]uint32 // default values
+	// simple holds the verdict for each EtherType if the rules match on nothing else. That is true for most networks.
 	simple map[uint16]bool
 }
 
@@ -109,7 +109,7 @@ func (r *rules) tagsOf(own []vl2.Tag) map[uint32]uint32 {
 	return m
 }
 
-// describe fills in what rules look at in an IP packet.
+// describe fills in the fields of an IP packet that rules can match.
 func describe(f *vl2.Frame, b []byte) {
 	var rest []byte
 	switch {

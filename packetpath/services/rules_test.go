@@ -10,7 +10,7 @@ import (
 	language "github.com/rootd/rootd/transport/vl2/rules"
 )
 
-// TestRules: the rules of a network hold for packets to and from services, with the tags and capabilities in the log.
+// TestRules: a network's rules apply to packets to and from services, with the tags and capabilities from the log.
 func TestRules(t *testing.T) {
 	packet := func(protocol uint8, from, to uint16) []byte {
 		b := []byte{0x45, 0, 0, 40, 0, 0, 0, 0, 64, protocol, 0, 0, 10, 1, 0, 5, 10, 1, 0, 1}

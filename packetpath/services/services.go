@@ -1,17 +1,18 @@
-// Package services makes the cluster a member of its virtual networks, so that it can offer something at addresses in them. Devices talk
-// to the root as to any other member, and the cluster member that they are attached to answers.
+// Package services makes the cluster a member of its virtual networks, so that it can offer DNS and forwarded ports at addresses in them.
+// Devices send frames to the root as to any other device. The cluster member that they are attached to answers.
 //
-//	services.go     which networks have services, and the queues between the packet path and the IP stacks
-//	courier.go      packets from and to devices: who may send what, and what the root shows them before
-//	frame.go        frames, ARP and neighbour discovery
-//	rules.go        the rules of a network
-//	bridge.go       machines behind devices that bridge
-//	node.go         the IP stack of one network
-//	ports.go        what listens in it
-//	announce.go     addresses of services for devices that would lose a packet before they ask
-//	stats.go        what is counted
+//	services.go  follows the log, and hands packets to the workers
+//	worker.go    checks and sends the frames of devices, and the root's credentials
+//	flows.go     keeps connections alive when a device moves to another member
+//	frame.go     frames, ARP and neighbour discovery
+//	rules.go     the rules of a network
+//	bridge.go    machines behind bridges
+//	node.go      the IP stack of one network
+//	ports.go     the sockets in that stack
+//	announce.go  unsolicited ARP answers and neighbour advertisements for Android
+//	stats.go     counters
 //
-// Without a service in any network, no packet is handled here, and nothing runs but a look at the log once a second.
+// While no network has a service, the package only checks the log once a second.
 package services
 
 import (
@@ -49,16 +50,16 @@ type Options struct {
 	Log        *slog.Logger
 }
 
-// Controller issues the certificates of networks, and knows their devices.
+// Controller issues the certificates of networks, and tracks their devices.
 type Controller interface {
-	// Credentials returns what the root shows to devices of a network as the owner of addresses, and when that was issued, in ms; nil: the
-	// cluster is not the network's controller.
+	// Credentials returns the root's credentials for a network and its addresses in it, and their issue time in ms. It returns nil if the cluster
+	// is not the network's controller.
 	Credentials(n *network.Network, ips []netip.Addr) (c *vl2.Credentials, issued int64)
-	// Androids returns devices with Android that this member serves.
+	// Androids returns the Android devices that this member serves.
 	Androids(id vl2.NetworkID) []vl1.Address
 }
 
-// Names answers DNS queries about a network until ctx ends, then closes both.
+// Names answers DNS queries about a network until ctx ends, then closes both sockets.
 type Names interface {
 	Serve(ctx context.Context, id vl2.NetworkID, udp net.PacketConn, tcp net.Listener)
 }
@@ -78,13 +79,13 @@ type Forwarder interface {
 // Services implements [packetpath.NetworkServices].
 type Services struct {
 	Options
-	counters counters
-	nodes    atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
-	couriers []*courier                              // set before nodes, and never changed after that
-	reaches  func(vl1.Address) bool                  // whether a device is attached to this member; set before couriers
-	outs     outs
-	flows    atomic.Int64 // of all couriers
-	open     atomic.Int64 // connections of devices
+	counters  counters
+	nodes     atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
+	workers   []*worker                               // set before nodes, and never changed after that
+	reaches   func(vl1.Address) bool                  // whether a device is attached to this member; set before workers
+	unhealthy unhealthyPorts
+	flows     atomic.Int64 // of all workers
+	open      atomic.Int64 // connections of devices
 }
 
 var _ packetpath.NetworkServices = (*Services)(nil)
@@ -105,7 +106,7 @@ func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Ve
 	if _, ok := (*nodes)[id]; !ok && verb != vl1.VerbNetworkCredentials {
 		return
 	}
-	s.courier(device.Address).take(received{device: device, way: way, verb: verb, payload: buffer.NewViewWithData(payload)})
+	s.worker(device.Address).take(received{device: device, way: way, verb: verb, payload: buffer.NewViewWithData(payload)})
 }
 
 // FromMember implements [packetpath.NetworkServices].
@@ -114,19 +115,19 @@ func (s *Services) FromMember(b []byte) {
 		return
 	}
 	if b[1] == kindOut {
-		s.outs.hear(table.MemberID(binary.BigEndian.Uint16(b[2:])), &reader{b: b, at: flowHeader})
+		s.unhealthy.update(table.MemberID(binary.BigEndian.Uint16(b[2:])), &reader{b: b, at: flowHeader})
 		return
 	}
 	select {
-	case s.courier(vl1.AddressFrom(b[6:])).heard <- bytes.Clone(b):
+	case s.worker(vl1.AddressFrom(b[6:])).heard <- bytes.Clone(b):
 	default:
 		s.counters.inc(ReceiveDropped)
 	}
 }
 
-// courier returns the one that handles all packets of a device.
-func (s *Services) courier(device vl1.Address) *courier {
-	return s.couriers[uint64(device)*0x9e3779b97f4a7c15>>32%uint64(len(s.couriers))]
+// worker returns the worker that handles all packets of a device.
+func (s *Services) worker(device vl1.Address) *worker {
+	return s.workers[uint64(device)*0x9e3779b97f4a7c15>>32%uint64(len(s.workers))]
 }
 
 const (
@@ -150,9 +151,9 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 			seen = set
 			if s.follow(ctx, set, func() {
 				for range max(1, runtime.GOMAXPROCS(0)/2) {
-					s.couriers = append(s.couriers, newCourier(s, root.NewMessenger()))
+					s.workers = append(s.workers, newWorker(s, root.NewMessenger()))
 				}
-				for _, c := range s.couriers {
+				for _, c := range s.workers {
 					wg.Go(func() { c.run(ending) })
 				}
 				out := root.NewMessenger()
@@ -171,7 +172,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 				}
 				closing.Wait()
 			}
-			close(ending) // the couriers still deliver what resets connections
+			close(ending) // the workers still deliver the TCP resets
 			wg.Wait()
 			return
 		case <-tick.C:
@@ -191,7 +192,7 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) b
 		if len(n.Services) == 0 {
 			continue
 		}
-		if s.couriers == nil {
+		if s.workers == nil {
 			start()
 		}
 		have := old[n.ID]
@@ -215,9 +216,9 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) b
 	return len(next) > 0
 }
 
-// send gives a packet of an IP stack to the courier of the device that has its destination.
+// send queues a packet from an IP stack at the worker of the receiving device.
 func (s *Services) send(n *node, to vl1.Address, p *stack.PacketBuffer) {
-	if !s.courier(to).post(leaving{node: n, to: to, packet: p.IncRef()}) {
+	if !s.worker(to).post(outgoing{node: n, to: to, packet: p.IncRef()}) {
 		p.DecRef()
 		s.counters.inc(SendDropped)
 	}

@@ -86,7 +86,7 @@ func arp(m *machine, sender, target netip.Addr) []byte {
 	return append(b, target.AsSlice()...)
 }
 
-// TestWhoHasTheService: the root shows its certificate, then answers ARP for the addresses of services and for no others.
+// TestWhoHasTheService: the root sends its certificate, then answers ARP only for the addresses of services.
 func TestWhoHasTheService(t *testing.T) {
 	l := newLab(t, nil, nil)
 	m := l.machine(1, nil)
@@ -97,7 +97,7 @@ func TestWhoHasTheService(t *testing.T) {
 	for i, ask := range []func(target netip.Addr){
 		func(target netip.Addr) { m.frame(0x0806, arp(m, m.ip, target)) },                                  // a unicast check
 		func(target netip.Addr) { m.frame(0x0806, arp(m, netip.IPv4Unspecified(), target)) },               // a probe for a conflict
-		func(target netip.Addr) { m.send(vl1.VerbMulticastFrame, append(group, arp(m, m.ip, target)...)) }, // the first question
+		func(target netip.Addr) { m.send(vl1.VerbMulticastFrame, append(group, arp(m, m.ip, target)...)) }, // the initial broadcast
 	} {
 		ask(m.ip)
 		ask(netip.MustParseAddr("10.1.0.2"))
@@ -132,7 +132,7 @@ func ping(from netip.Addr) []byte {
 	return append(b, 8, 0, 0xf7, 0xff, 0, 0, 0, 0)
 }
 
-// TestGuards: a device that is not authorized, and one that sends with the address of another, reach nothing.
+// TestGuards: packets from an unauthorized device, or with a forged source address, are dropped.
 func TestGuards(t *testing.T) {
 	l := newLab(t, nil, nil)
 	stranger := l.machine(1, func(d *network.Device) { d.Authorized = false })
@@ -168,7 +168,7 @@ func TestAndroid(t *testing.T) {
 	}
 }
 
-// TestNothingStays: no goroutine is left of a network whose last service is gone, nor of services that have ended.
+// TestNothingStays: no goroutine remains after a network's last service is removed, or after the root stops.
 func TestNothingStays(t *testing.T) {
 	l := newLab(t, forwards, withEcho)
 	running := func(what string) bool {
@@ -198,10 +198,10 @@ func TestNothingStays(t *testing.T) {
 	set(network.Service{Name: "dns", Addresses: []netip.Addr{serviceIP}, Forwards: []network.Forward{{Protocol: 17, Port: 80, To: "10.0.0.9:1"}}})
 	l.until("it comes again with the next", use)
 	l.stop()
-	l.until("all ends with the root", func() bool { return !running("services.(*node)") && !running("services.(*courier)") })
+	l.until("all ends with the root", func() bool { return !running("services.(*node)") && !running("services.(*worker)") })
 }
 
-// TestChangedAddress: a service that gets another address, or ends, resets its connections. Others go on.
+// TestChangedAddress: a service that moves or is removed resets its connections. Other services keep theirs.
 func TestChangedAddress(t *testing.T) {
 	other := netip.MustParseAddr("10.1.0.2")
 	var all network.Network
@@ -249,7 +249,7 @@ func (d dns) Serve(ctx context.Context, _ vl2.NetworkID, u net.PacketConn, l net
 	}
 }
 
-// TestRenamed: a DNS server with another name answers at once, although a device still has a connection to the old one.
+// TestRenamed: a renamed DNS service starts at once, even while a device is connected to the old one.
 func TestRenamed(t *testing.T) {
 	var started atomic.Int32
 	l := newLab(t, nil, func(o *services.Options) { o.Names = dns{&started} })
@@ -265,7 +265,7 @@ func TestRenamed(t *testing.T) {
 	l.until("the server starts again", func() bool { return started.Load() == 2 })
 }
 
-// endless sends until the device takes nothing more, and reports how much that was.
+// endless sends until writing blocks, and reports how many bytes it sent.
 type endless struct {
 	echo
 	sent chan int
@@ -287,7 +287,7 @@ func (e endless) TCP(_ context.Context, _ forward.Port, _ netip.Addr, accept fun
 	}
 }
 
-// TestUnread: what a device does not read takes little memory of the root.
+// TestUnread: the root buffers little data for a device that does not read.
 func TestUnread(t *testing.T) {
 	e := endless{sent: make(chan int, 1)}
 	l := newLab(t, forwards, func(o *services.Options) { o.Forwarder = e })
@@ -302,7 +302,7 @@ func TestUnread(t *testing.T) {
 	}
 }
 
-// late takes a connection only when the service has ended, as a target may answer just then.
+// late accepts a connection only after the service has ended, like a target that answers at that moment.
 type late struct{ echo }
 
 func (late) TCP(ctx context.Context, p forward.Port, device netip.Addr, accept func() (forward.Conn, error)) error {
@@ -310,7 +310,7 @@ func (late) TCP(ctx context.Context, p forward.Port, device netip.Addr, accept f
 	return echo{}.TCP(ctx, p, device, accept)
 }
 
-// TestEndWhileConnecting: a device that begins a connection at the last moment does not keep the root from ending.
+// TestEndWhileConnecting: a connection that starts during the shutdown does not block it.
 func TestEndWhileConnecting(t *testing.T) {
 	l := newLab(t, forwards, func(o *services.Options) { o.Forwarder = late{} })
 	m := l.machine(1, nil)
@@ -325,7 +325,7 @@ func TestEndWhileConnecting(t *testing.T) {
 	}
 }
 
-// loud counts sockets that close before their service has ended, which a forwarder reports.
+// loud counts sockets that close before their context ends. The real forwarder logs those as errors.
 type loud struct {
 	echo
 	errors *atomic.Int32
@@ -337,7 +337,7 @@ func (l loud) UDP(ctx context.Context, _ forward.Port, c net.PacketConn) {
 	}
 }
 
-// TestQuietEnd: no service believes that its socket broke when the root ends.
+// TestQuietEnd: no service sees a socket error when the root stops.
 func TestQuietEnd(t *testing.T) {
 	var errors atomic.Int32
 	l := newLab(t, func(n *network.Network) {
@@ -390,8 +390,8 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// TestBridge: a machine behind a device that bridges reaches services with an address that nobody gave it, and answers go to its own MAC. It
-// cannot take the address of a device, nor that of another machine.
+// TestBridge: a machine behind a bridge reaches services from an unassigned address, and answers go to its own MAC. It cannot use the address
+// of a device or of another machine.
 func TestBridge(t *testing.T) {
 	l := newLab(t, nil, nil)
 	bridge := func(d *network.Device) { d.Bridge = true }

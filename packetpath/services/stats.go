@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// Counter is something that [Services] count.
+// Counter identifies a counter of [Services].
 type Counter int
 
 // The counters.
@@ -28,7 +28,7 @@ const (
 	numCounters
 )
 
-// CounterDefs are the values of a label for the [Counter]s, in order, and what each means.
+// CounterDefs holds the metric label and the help text of each [Counter].
 var CounterDefs = [numCounters]struct{ Name, Help string }{
 	Accepted:       {"accepted", "IP packets of devices"},
 	Answered:       {"answered", "questions for the address of a service"},
@@ -51,7 +51,7 @@ type counters [numCounters]atomic.Uint64
 
 func (c *counters) inc(n Counter) { c[n].Add(1) }
 
-// Stats is what services did since this member started.
+// Stats are the statistics of services since this member started.
 type Stats struct {
 	Counters    [numCounters]uint64 // indexed by Counter
 	Networks    int                 // with services
@@ -59,7 +59,7 @@ type Stats struct {
 	Flows       int                 // connections and UDP flows of devices that this or another member owns
 }
 
-// Stats returns what the services did.
+// Stats returns the current statistics.
 func (s *Services) Stats() (v Stats) {
 	for i := range v.Counters {
 		v.Counters[i] = s.counters[i].Load()

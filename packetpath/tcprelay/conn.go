@@ -17,20 +17,20 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 type conn struct {
 	relay  *Relay
 	host   *host
-	from   netip.AddrPort // its address for the packet path
+	from   netip.AddrPort // the client's address, as the packet path sees it
 	stream net.Conn
-	head   [recordHead]byte // where an idle connection reads
+	head   [recordHead]byte // read buffer of an idle connection
 
 	// Used by the reading goroutine only.
 	greeted bool
 	planet  *vl1.World     // of the last packet
 	to      netip.AddrPort // of the last packet
-	dest    destination    // of to in planet
+	dest    destination    // cached result of destinationOf(planet, to)
 	others  *net.UDPConn   // to other roots; nil: not used yet
 
 	mu      sync.Mutex // guards the following
-	out     []byte     // records that wait
-	writing bool       // a goroutine writes
+	out     []byte     // records that are queued for the client
+	writing bool       // the writing goroutine is running
 }
 
 // serve reads until the connection ends.
@@ -73,8 +73,8 @@ func (c *conn) read() error {
 	}
 }
 
-// split takes the records from the first n bytes of b, and passes their packets on. It returns the buffer for the following ones, which
-// starts with the rest.
+// split parses the records in the first n bytes of b, and passes their packets on. It returns the buffer for the next read, which starts with
+// the incomplete rest.
 func (c *conn) split(b *chunk, n int) (next *chunk, rest int, err error) {
 	r := c.relay
 	b.from, b.packets, b.next = c.from, b.packets[:0], 0
@@ -167,7 +167,7 @@ func (c *conn) answers(socket *net.UDPConn) {
 	}
 }
 
-// queue adds a packet for the client. It reports false if too many bytes wait.
+// queue adds a packet for the client. It returns false if the queue is full.
 func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 	r := c.relay
 	size := int64(recordHead + addressLen + len(packet))
@@ -191,7 +191,7 @@ func (c *conn) release(size int64) {
 	c.relay.queued.Add(-size)
 }
 
-// wake starts to write what waits.
+// wake starts the writing goroutine if records are queued.
 func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,7 +201,7 @@ func (c *conn) wake() {
 	}
 }
 
-// write writes until nothing waits.
+// write writes until the queue is empty.
 func (c *conn) write() {
 	for {
 		c.mu.Lock()

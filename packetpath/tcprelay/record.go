@@ -12,8 +12,8 @@ import (
 //
 //	17 03 03 | length 2 | message
 //
-// The first message of a client is the greeting: its version, 4 bytes. All others are packets in both directions, with the endpoint of the
-// root that they go to or come from:
+// A client's first message is the greeting: its version, in 4 bytes. All other messages, in both directions, are packets with the endpoint
+// of the root:
 //
 //	04 | IPv4 4 | port 2 | packet, at least 16 bytes
 const (
@@ -25,16 +25,16 @@ const (
 	maxRecord   = recordHead + addressLen + maxPacket
 )
 
-// errRecord is the error for what no ZeroTier client sends.
+// errRecord is returned for data that no ZeroTier client sends.
 var errRecord = errors.New("not a record of a ZeroTier client")
 
 // record is a message of a client. Without a packet it is the greeting.
 type record struct {
 	to     netip.AddrPort
-	packet []byte // in the memory that was parsed
+	packet []byte // aliases the parsed buffer
 }
 
-// parse reads the record at the start of b, and returns its length; 0: the rest of it is still to come.
+// parse reads the record at the start of b, and returns its length, or 0 if the record is incomplete.
 func parse(b []byte) (r record, n int, err error) {
 	for i, want := range [...]byte{0x17, 3, 3} {
 		if i < len(b) && b[i] != want {

@@ -26,7 +26,7 @@ func FuzzParse(f *testing.F) {
 		case r.packet == nil && n != len(greeting):
 			t.Fatalf("%x reads as a greeting", b[:n])
 		}
-		for i := range n { // it arrives in parts
+		for i := range n { // every prefix is an incomplete record
 			if _, early, err := parse(b[:i]); early != 0 || err != nil {
 				t.Fatalf("the first %d bytes of %x: length %d, error %v", i, b[:n], early, err)
 			}

@@ -1,14 +1,14 @@
-// Package tcprelay serves clients whose UDP is blocked. They send their packets to this member through a TCP connection, and get those for
-// them through it. To the packet path, a [Relay] is one more socket, and each connection a client address.
+// Package tcprelay serves clients whose UDP is blocked. They send and receive their packets through a TCP connection to this member. To the
+// packet path, a [Relay] is one more socket, and each connection is a client address.
 //
-// It is not an open proxy: it takes only packets for endpoints of the roots in the planet. Those for this root go to the packet path, whichever
-// member has the endpoint. Those for other roots leave over UDP, from a socket for each connection. Other roots must hear such a client, too,
-// because its peers choose the root through which they send, and a root relays only to clients that it hears.
+// It is not an open proxy: it accepts only packets for endpoints of the roots in the planet. Packets for any member of this root go to the
+// packet path. Packets for other roots are sent over UDP, from one socket per connection. The other roots need them, because a peer may send
+// through any root, and a root relays only to clients that it hears from.
 //
 // # Goroutines
 //
-// Each listener has a goroutine, and each connection one that reads. Another one writes while there is something to write, and a third reads
-// the answers of other roots if there are any. [Relay.Close] waits for those that read. An idle connection has no buffers.
+// Each listener has a goroutine, and each connection has a reading goroutine. A second one runs while there is data to write. A third reads
+// the answers of other roots, if there are any. [Relay.Close] waits for the readers. An idle connection has no buffers.
 package tcprelay
 
 import (
@@ -33,21 +33,21 @@ type Options struct {
 	Root      vl1.Address       // this root
 	Planet    func() *vl1.World // the planet in use, or nil; a new planet is a new pointer
 	Limits    Limits
-	Most      int // connections of all addresses
+	Most      int // limit on all connections
 	Logger    *slog.Logger
 }
 
-// Limits are for each IPv4 address, and each /64 of IPv6.
+// Limits apply to each IPv4 address and each IPv6 /64.
 type Limits struct {
 	Connections int
-	Queue       int           // bytes that wait for clients that read slowly
-	PacketRate  float64       // packets from clients per second, and how many may come at once
-	Idle        time.Duration // without a packet, after which a connection ends
+	Queue       int           // bytes queued for slow clients
+	PacketRate  float64       // packets per second from clients; also the burst size
+	Idle        time.Duration // a connection ends after this long without a packet
 }
 
 const (
 	greetingTime = 10 * time.Second // for the first record
-	writeTime    = time.Minute      // for writeSize bytes; after it, the client is gone
+	writeTime    = time.Minute      // timeout for writing writeSize bytes
 	writeSize    = 64 << 10
 	readSize     = 32 << 10
 	readAhead    = 64 // buffers that wait for the packet path
@@ -62,11 +62,11 @@ type Stats struct {
 	Counters
 }
 
-// Counters are those since the start.
+// Counters count events since the start.
 type Counters struct {
 	Accepted  uint64 // connections
 	Refused   uint64 // connections beyond the limits
-	Invalid   uint64 // connections that ended because no ZeroTier client uses them
+	Invalid   uint64 // connections closed because they did not speak the protocol
 	Received  uint64 // packets from clients
 	Sent      uint64 // packets to clients
 	Forwarded uint64 // packets from clients to other roots
@@ -100,7 +100,7 @@ var (
 	_ udp.Sender     = (*Relay)(nil)
 )
 
-// host is what the connections of one address share.
+// host holds the limits that the connections of one address share.
 type host struct {
 	addr    netip.Addr
 	conns   int // guarded by Relay.mu
@@ -108,7 +108,7 @@ type host struct {
 	packets packetpath.Bucket
 }
 
-// chunk is a part of the stream of a client, with the packets in it.
+// chunk is a part of a client's stream, with the packets in it.
 type chunk struct {
 	from    netip.AddrPort
 	packets []record
@@ -118,7 +118,7 @@ type chunk struct {
 
 var chunks = sync.Pool{New: func() any { return new(chunk) }}
 
-// New starts to accept clients.
+// New returns a Relay that already accepts clients.
 func New(o Options) *Relay {
 	r := &Relay{
 		o: o, in: make(chan *chunk, readAhead), done: make(chan struct{}), start: time.Now(),
@@ -320,7 +320,7 @@ const (
 	elsewhere                    // to another root
 )
 
-// destinationOf looks an endpoint up in a planet. Like clients, it ignores the ports of this root: redirects may name others.
+// destinationOf looks an endpoint up in a planet. Like clients, it ignores the port for this root, because redirects may name other ports.
 func destinationOf(planet *vl1.World, self vl1.Address, to netip.AddrPort) destination {
 	if planet == nil {
 		return foreign

@@ -208,7 +208,7 @@ func TestOtherRoots(t *testing.T) {
 	await(t, "the packet is not counted", func() bool { return r.Counters().Forwarded == 1 })
 }
 
-// TestSlowReader: packets for a client that does not read are dropped, and the others get theirs.
+// TestSlowReader: packets for a client that does not read are dropped, and other clients are not affected.
 func TestSlowReader(t *testing.T) {
 	limits := usual
 	limits.Queue = 100_000

@@ -22,7 +22,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// cluster is a root with members on loopback. All of them apply at once what one of them reports.
+// cluster is a root with members on loopback. All members apply each report immediately.
 type cluster struct {
 	*testing.T
 	ids     []*vl1.SecretIdentity // the first is the root's
@@ -249,7 +249,7 @@ func (c *client) next() (vl1.Packet, netip.AddrPort) {
 	}
 }
 
-// attach sends a HELLO, and answers until the whole cluster knows where the client is. It returns the endpoint that answered.
+// attach sends a HELLO, and answers the root until all members have the client's location. It returns the endpoint that answered.
 func (c *client) attach() (from netip.AddrPort) {
 	c.Helper()
 	p := vl1.AppendHello(c.packet(c.root, vl1.VerbHello), &vl1.Hello{
@@ -267,16 +267,16 @@ func (c *client) attach() (from netip.AddrPort) {
 	return from
 }
 
-// known answers the root until the cluster knows where the client is.
+// known answers the root until all members have the client's location.
 func (c *client) known() {
 	c.Helper()
-	defer c.ask()() // the answers end the waits of next
+	defer c.ask()() // the answers keep next from blocking
 	for !c.isKnown() {
 		c.next()
 	}
 }
 
-// ask sends ECHO to the root until the function that it returns is called.
+// ask sends ECHO packets to the root until the returned function is called.
 func (c *client) ask() (stop func()) {
 	done, asking := make(chan struct{}), sync.WaitGroup{}
 	asking.Go(func() {
@@ -284,7 +284,7 @@ func (c *client) ask() (stop func()) {
 			select {
 			case <-done:
 				return
-			case <-time.After(200 * time.Millisecond): // the root answers few ECHO a second
+			case <-time.After(200 * time.Millisecond): // the root limits the rate of ECHO answers
 				p := c.packet(c.root, vl1.VerbEcho)
 				vl1.Armor(p, &c.key, vl1.SuiteSalsa)
 				c.write(p)
@@ -332,7 +332,7 @@ func (c *client) passes(to *client) {
 	}
 }
 
-// reaches sends packets until one reaches another client, which only answers the root.
+// reaches sends packets until one arrives at another client. That client sends nothing except answers to the root.
 func (c *client) reaches(to *client) {
 	c.Helper()
 	reached := make(chan struct{})
@@ -355,7 +355,7 @@ func (c *client) reaches(to *client) {
 	c.Fatal("no packet reaches the client")
 }
 
-// TestRelay: a client behind TCP and one with UDP reach each other, at one member and at two. The root does not introduce them.
+// TestRelay: a TCP client and a UDP client reach each other, through one member and through two. The root sends them no RENDEZVOUS.
 func TestRelay(t *testing.T) {
 	t.Parallel()
 	for members := 1; members <= 2; members++ {
@@ -385,8 +385,8 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// TestNewConnection: a client with a new connection is reached through it although it sends nothing to the root, also after a restart of its
-// member.
+// TestNewConnection: a client is reached through its new connection even if it sends nothing to the root. This also holds after its member
+// restarts.
 func TestNewConnection(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
@@ -413,7 +413,7 @@ func TestNewConnection(t *testing.T) {
 	}
 }
 
-// TestBackToUDP: packets take the way that the client uses: TCP once UDP fails, and UDP again when it works.
+// TestBackToUDP: packets use the same transport as the client: TCP when UDP fails, and UDP again when it works.
 func TestBackToUDP(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)

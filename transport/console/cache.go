@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// cached keeps an answer that needs a walk over all peers, or other members. Pages do not wait for a new one: they get the last.
+// cached holds the result of a slow call, such as a scan of all peers. Pages get the last result and do not wait for a new one.
 type cached[T any] struct {
-	ask  func(context.Context) (T, error)
-	life context.Context // of the server
+	ask        func(context.Context) (T, error)
+	background context.Context // of the server
 
 	mu      sync.Mutex // guards the following fields
 	value   T
 	at      time.Time // of the last answer
 	took    time.Duration
-	pending chan struct{} // closed when the answer is there; nil: nobody asks
+	pending chan struct{} // closed when the running call returns; nil: none is running
 }
 
 const (
@@ -23,11 +23,10 @@ const (
 	firstFor = 2 * time.Second // how long a page waits for the first answer
 )
 
-// get returns an answer that is some seconds old, or the zero value if there is none yet: a page shows what it can. The longer an
-// answer takes to find, the longer it is used.
+// get returns a result that is some seconds old, or the zero value if there is none yet. Slower calls are cached longer.
 func (c *cached[T]) get(ctx context.Context) T {
 	c.mu.Lock()
-	if c.pending == nil && time.Since(c.at) > freshFor+20*c.took && c.life.Err() == nil {
+	if c.pending == nil && time.Since(c.at) > freshFor+20*c.took && c.background.Err() == nil {
 		c.pending = make(chan struct{})
 		go c.renew(c.pending)
 	}
@@ -50,7 +49,7 @@ func (c *cached[T]) get(ctx context.Context) T {
 func (c *cached[T]) renew(done chan struct{}) {
 	defer close(done)
 	began := time.Now()
-	v, err := c.ask(c.life)
+	v, err := c.ask(c.background)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pending = nil; err == nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// hostile is what people call their devices, and other names.
+// hostile is a name with HTML in it, used for devices and everything else.
 var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "=1+1", strings.Repeat("😀", 1000), "{{.}}", "a\u202eb"}
 
 // member is a source with one network, whose names are all the same text.
@@ -191,7 +191,7 @@ func ask(t *testing.T, c *http.Client, method, url string, form url.Values, head
 	return a.StatusCode, string(b)
 }
 
-// example returns an address of a page.
+// example returns a URL of a page.
 func example(p *page) string {
 	return strings.NewReplacer("{$}", "", "{id}", home.String(), "{address}", "1000000001").Replace(p.path)
 }
@@ -215,7 +215,7 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// TestLogin: a link works once and not for long, looking ahead does not use it up, and a session ends.
+// TestLogin: a link works once and expires, a link preview does not use it up, and a session expires.
 func TestLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLogins(Options{Address: netip.MustParseAddrPort("127.0.0.1:9996"), Session: time.Hour, ID: "test"}, slog.New(slog.DiscardHandler))
@@ -252,7 +252,7 @@ func TestLogin(t *testing.T) {
 			t.Errorf("logged in: %s", a.Status)
 		}
 		old := link(t, l, "")
-		time.Sleep(linkLife)
+		time.Sleep(linkTTL)
 		if a := get(old, ""); a.StatusCode != http.StatusUnauthorized {
 			t.Errorf("an old link works: %s", a.Status)
 		}
@@ -263,7 +263,7 @@ func TestLogin(t *testing.T) {
 	})
 }
 
-// TestForeign: pages of others cannot use a browser that is logged in, and no host name that they own leads here.
+// TestForeign: other sites cannot use a logged-in browser, and unknown host names are refused.
 func TestForeign(t *testing.T) {
 	web, l := serve(t, &member{name: "x"})
 	c := browser(t, web, l, admin.ConsoleEverything)
@@ -272,7 +272,7 @@ func TestForeign(t *testing.T) {
 		"console.example": http.StatusOK, "localhost:1234": http.StatusOK, "[::1]:9996": http.StatusOK, "192.0.2.1": http.StatusOK,
 	} {
 		if host == "" {
-			continue // HTTP/1.1 wants one
+			continue // HTTP/1.1 requires a host
 		}
 		if status, _ := ask(t, c, http.MethodGet, web.URL+"/static/style.css", nil, "Host", host); status != want {
 			t.Errorf("host %q: %d, not %d", host, status, want)
@@ -285,7 +285,7 @@ func TestForeign(t *testing.T) {
 	}
 }
 
-// TestRoles: each change needs a role, and the source is not asked without it.
+// TestRoles: each change needs a role. Without it, the source is not called.
 func TestRoles(t *testing.T) {
 	web, l := serve(t, &member{name: "x"})
 	for i, name := range roles {
@@ -303,7 +303,7 @@ func TestRoles(t *testing.T) {
 	}
 }
 
-// TestNames: text of people stays text on every page, and in what pages get while they are open.
+// TestNames: names are escaped on every page and in live updates.
 func TestNames(t *testing.T) {
 	m := &member{}
 	web, l := serve(t, m)
@@ -335,7 +335,7 @@ func TestServices(t *testing.T) {
 	c = browser(t, web, l, admin.ConsoleEverything)
 	for _, f := range []struct {
 		form url.Values
-		want string // in the change, or with ! in the page
+		want string // expected in the change; with a leading !, expected in the page
 	}{
 		{url.Values{"do": {"add"}, "service": {" DNS "}}, "web at [10.20.0.1], DNS false, to [443=x/tcp@x]; dns at [], DNS true, to []; [] []"},
 		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5:443/tcp 80=10.0.0.6:81/udp"}}, "nas at [], DNS false, to [10.0.0.5:443/tcp 80=10.0.0.6:81/udp]; "},

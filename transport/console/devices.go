@@ -11,13 +11,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// peersData is a page of the devices that know this root, or what a search found.
+// peersData is one page of the peer list, or the result of a search.
 type peersData struct {
 	Search string
 	Old    bool // only those without the current planet
 	Page   string
 	Peers  *admin.PeerPage
-	Named  []admin.FoundDevice // whose name the search found
+	Named  []admin.FoundDevice // devices whose name matches the search
 	Known  int
 }
 
@@ -32,7 +32,7 @@ func peerList() *page {
 				return nil, err
 			}
 			d.Known = s.Peers.Known
-			var byName errgroup.Group // beside the search by address: each of them reads much
+			var byName errgroup.Group // runs in parallel with the search by address, because both are slow
 			if d.Search != "" && d.Page == "" && !d.Old {
 				byName.Go(func() error {
 					found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Search: d.Search, Limit: perPage})
@@ -56,15 +56,15 @@ func peerList() *page {
 // peerData is everything about one device.
 type peerData struct {
 	Address  vl1.Address
-	Peer     *admin.Peer // nil: it never came here
+	Peer     *admin.Peer // nil: it never contacted the root
 	Networks []admin.FoundDevice
-	Explain  *admin.Explanations // nil: it is at no member
+	Explain  *admin.Explanations // nil: it is not attached to a member
 }
 
 // Title returns the device's address.
 func (d *peerData) Title() string { return d.Address.String() }
 
-// peerDetails is the page of one device: how it reaches the root, why there, and its networks.
+// peerDetails is the page of one device: its connection to the root, why its member was chosen, and its networks.
 func peerDetails() *page {
 	return &page{
 		path: "/devices/{address}", template: "peer.html", tab: "/devices", every: 2 * time.Second,
@@ -85,7 +85,7 @@ func peerDetails() *page {
 				return nil, err
 			}
 			if d.Explain, err = q.Explain(q.Context(), a.String(), ""); err != nil {
-				d.Explain = nil // it has come, and was not put into the log yet
+				d.Explain = nil // the device is too new to be in the log
 			}
 			return d, nil
 		},

@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// role is what a person may do. Each includes the one before.
+// role is what a user may do. Each role includes the previous one.
 type role int
 
 const (
@@ -30,12 +30,12 @@ var roles = []string{admin.ConsoleLook, admin.ConsoleNetworks, admin.ConsoleEver
 func (r role) String() string { return roles[r] }
 
 const (
-	linkLife    = 10 * time.Minute
+	linkTTL     = 10 * time.Minute
 	maxLinks    = 100
 	maxSessions = 1000
 )
 
-// Logins holds the links that log in and the sessions that they began, in memory: a restart ends them. Any goroutine may use it.
+// Logins holds login links and sessions. They are only in memory, so a restart ends them. Any goroutine may use it.
 type Logins struct {
 	o   Options
 	log *slog.Logger
@@ -52,7 +52,7 @@ type session struct {
 	expires time.Time
 
 	mu   sync.Mutex // guards done
-	done string     // what the last change did, for the next page
+	done string     // confirmation of the last change, for the next page
 }
 
 var _ admin.Console = (*Logins)(nil)
@@ -74,7 +74,7 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	if q.Role == "" {
 		q.Role = admin.ConsoleEverything
 	}
-	s := &session{user: q.Name, expires: time.Now().Add(linkLife)}
+	s := &session{user: q.Name, expires: time.Now().Add(linkTTL)}
 	if c, remote := admin.CallerOf(ctx); remote {
 		s.user = c.Name
 	}
@@ -151,14 +151,14 @@ func (l *Logins) logout(r *http.Request) {
 	}
 }
 
-func (s *session) say(done string) {
+func (s *session) setNotice(done string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = done
 }
 
-// said returns what the last change did, once.
-func (s *session) said() string {
+// takeNotice returns and clears the confirmation of the last change.
+func (s *session) takeNotice() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	done := s.done

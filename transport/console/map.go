@@ -8,14 +8,14 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// mapData is what is drawn over the land. A degree is a unit; the land ends 84 degrees north.
+// mapData is drawn over the world map. One unit is a degree, and the top edge is 84 degrees north.
 type mapData struct {
 	Members []mapMember
 	Clients []mapClients
-	Nowhere int             // clients without a place
-	Moves   []admin.Rescue  // of clients of members that died
+	Nowhere int             // clients without a known location
+	Moves   []admin.Rescue  // failovers in progress
 	Active  map[string]int  // clients of each member
-	Lost    []*admin.Member // members without a place
+	Lost    []*admin.Member // members without a known location
 }
 
 type mapMember struct {
@@ -24,14 +24,14 @@ type mapMember struct {
 	Colour int
 }
 
-// mapClients are the clients of a member in one place, and the way to it.
+// mapClients are the clients of one member at one location, and the line to that member.
 type mapClients struct {
 	X, Y, R    float64
 	ToX, ToY   float64
 	Colour     int
 	Peers      int
 	Member     string
-	Unattached bool // the member has no place
+	Unattached bool // the member has no known location
 }
 
 const (

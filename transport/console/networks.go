@@ -36,7 +36,7 @@ func createNetwork(q *request) (string, error) {
 	f := q.PostForm
 	name := strings.TrimSpace(f.Get("name"))
 	if name == "" {
-		return "", wrong(errors.New("the network needs a name"))
+		return "", badInput(errors.New("the network needs a name"))
 	}
 	c, err := admin.NewNetwork(name, strings.TrimSpace(f.Get("subnet")), f.Has("public"), all)
 	if err != nil {
@@ -50,19 +50,19 @@ func createNetwork(q *request) (string, error) {
 	return "Network " + name + " created", nil
 }
 
-// wrong returns the error for invalid input in a form.
-func wrong(err error) error {
+// badInput returns the error for invalid input in a form.
+func badInput(err error) error {
 	return &admin.Error{Status: http.StatusBadRequest, Why: err.Error()}
 }
 
 // networkData is what all pages of a network show.
 type networkData struct {
 	*admin.Network
-	Part    string // of the address: "", "settings", "services", "rules"
+	Part    string // last part of the URL: "", "settings", "services", "rules"
 	Search  string
 	Waiting []admin.FoundDevice
 	Found   *admin.FoundDevices
-	Next    vl1.Address // the last device of this page, if there are others
+	Next    vl1.Address // the last device of this page, if more follow
 	First   bool        // this is the first page
 	Rules   rulesData
 	Device  *admin.Device
@@ -104,7 +104,7 @@ func (q *request) shownNetwork() (*admin.Network, error) {
 	return n, err
 }
 
-// networkDevices is the first page of a network: its devices, those that wait before all others.
+// networkDevices is the first page of a network. It lists the devices, waiting ones first.
 func networkDevices() *page {
 	return &page{
 		path: "/networks/{id}", template: "network.html", tab: "/networks", every: 2 * time.Second,
@@ -143,25 +143,25 @@ func authorize(c *admin.DeviceChange) {
 	c.Set, c.Authorized = []string{"authorized"}, true
 }
 
-// changeDevices does the same to all devices that were chosen.
+// changeDevices returns an action that applies one change to all selected devices.
 func changeDevices(done string, change func(*admin.DeviceChange)) func(*request) (string, error) {
 	return func(q *request) (string, error) {
 		id, err := vl2.ParseNetworkID(cmp.Or(q.PostForm.Get("network"), q.PathValue("id")))
 		if err != nil {
-			return "", wrong(err)
+			return "", badInput(err)
 		}
 		c := admin.DeviceChanges{Network: id}
 		for _, text := range q.PostForm["device"] {
 			a, err := vl1.ParseAddress(strings.ToLower(strings.TrimSpace(text)))
 			if err != nil {
-				return "", wrong(fmt.Errorf("%q is not the address of a device: it has ten digits, which zerotier-cli info shows", text))
+				return "", badInput(fmt.Errorf("%q is not the address of a device: it has ten digits, which zerotier-cli info shows", text))
 			}
 			one := admin.DeviceChange{Address: a}
 			change(&one)
 			c.Devices = append(c.Devices, one)
 		}
 		if len(c.Devices) == 0 {
-			return "", wrong(errors.New("choose at least one device"))
+			return "", badInput(errors.New("choose at least one device"))
 		}
 		what := c.Devices[0].Address.String()
 		if len(c.Devices) > 1 {
@@ -184,7 +184,7 @@ func networkSettings() *page {
 			"save": {networks, saveNetwork},
 			"delete": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 				if q.PostForm.Get("id") != n.ID.String() {
-					return "", wrong(errors.New("to delete the network, write its ID"))
+					return "", badInput(errors.New("to delete the network, write its ID"))
 				}
 				_, err := q.DeleteNetwork(q.Context(), n.ID)
 				q.next = "/networks"
@@ -206,7 +206,7 @@ func saveNetwork(q *request) (string, error) {
 	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
 	limit, err2 := strconv.ParseUint(f.Get("limit"), 10, 32)
 	if err1 != nil || err2 != nil {
-		return "", wrong(errors.New("the largest frame and the multicast limit are numbers"))
+		return "", badInput(errors.New("the largest frame and the multicast limit are numbers"))
 	}
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
 	c.Routes, err1 = admin.ReadAll(lines(f.Get("routes")), admin.ParseRoute)
@@ -216,13 +216,13 @@ func saveNetwork(q *request) (string, error) {
 	}
 	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
 	if err := errors.Join(err1, err2, err); err != nil {
-		return "", wrong(err)
+		return "", badInput(err)
 	}
 	_, err = q.ChangeNetwork(q.Context(), c)
 	return "Settings of " + c.Name + " saved. Devices that are online follow within a second", err
 }
 
-// lines returns those that are not empty.
+// lines returns the non-empty lines of a text, trimmed.
 func lines(text string) (all []string) {
 	for l := range strings.Lines(text) {
 		if l = strings.TrimSpace(l); l != "" {
@@ -238,11 +238,11 @@ type rulesData struct {
 	From, To string
 	Verdicts []admin.RuleVerdict
 	Mistake  string // why there are no verdicts
-	Line     int    // with a mistake; 0: none
+	Line     int    // line of the error; 0: none
 	Around   []line
 }
 
-// line is a line of a text with a mistake.
+// line is a line of the rules that is shown near an error.
 type line struct {
 	Number int
 	Text   string
@@ -256,7 +256,7 @@ func networkRules() *page {
 		do: map[string]action{"save": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 			c, err := admin.ParseRules([]byte(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n")))
 			if err != nil {
-				return "", wrong(err)
+				return "", badInput(err)
 			}
 			c.ID = n.ID
 			_, err = q.ChangeNetwork(q.Context(), c)
@@ -276,7 +276,7 @@ func showRules(q *request) (any, error) {
 	if r.Text == "" {
 		r.Text = admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities}.String()
 	}
-	if q.PostForm.Has("rules") { // it was refused
+	if q.PostForm.Has("rules") { // the submitted rules were refused
 		r.show(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
 		return d, nil
 	}
@@ -307,7 +307,7 @@ func showRules(q *request) (any, error) {
 	return d, err
 }
 
-// show finds the mistake in a text, and the lines around it.
+// show finds the error in a text, and the lines around it.
 func (r *rulesData) show(text string) {
 	r.Text = text
 	_, err := admin.ParseRules([]byte(text))
@@ -347,7 +347,7 @@ func networkDevice() *page {
 func saveDevice(q *request, n *admin.Network) (string, error) {
 	a, err := vl1.ParseAddress(q.PathValue("address"))
 	if err != nil {
-		return "", wrong(err)
+		return "", badInput(err)
 	}
 	f := q.PostForm
 	c := admin.DeviceChange{Address: a, Set: []string{"name", "authorized", "bridge", "no_auto_assign", "addresses", "tags", "capabilities"}}
@@ -357,7 +357,7 @@ func saveDevice(q *request, n *admin.Network) (string, error) {
 	c.Tags, err2 = admin.ReadAll(strings.Fields(f.Get("tags")), n.ParseTag)
 	c.Capabilities, err3 = admin.ReadAll(strings.Fields(f.Get("capabilities")), n.ParseCapability)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return "", wrong(err)
+		return "", badInput(err)
 	}
 	_, err = q.ChangeDevices(q.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
 	q.next = "/networks/" + n.ID.String()

@@ -58,7 +58,7 @@ type overviewData struct {
 	Members     *admin.Members
 	Problems    []problem
 	Waiting     []admin.FoundDevice
-	More        int // devices that wait beside those
+	More        int // waiting devices that are not listed
 	Backup      *admin.Backup
 	Adoption    *admin.Adoption // nil: no planet is published
 	Up          int
@@ -69,7 +69,7 @@ type overviewData struct {
 	Devices     int
 	PacketsLine string
 	ClientsLine string
-	CanMove     bool // clients, to another member
+	CanMove     bool // clients can move to another member
 }
 
 // problem is something to fix, with the button that does it.
@@ -79,7 +79,7 @@ type problem struct {
 	Button string
 }
 
-// maxWaiting is the most devices that the first page shows.
+// maxWaiting is how many waiting devices the overview lists.
 const maxWaiting = 5
 
 func showOverview(q *request) (any, error) {
@@ -112,7 +112,7 @@ func showOverview(q *request) (any, error) {
 	return d, d.networks(q)
 }
 
-// networks counts devices, and finds those that wait.
+// networks counts networks and devices, and lists waiting devices.
 func (d *overviewData) networks(q *request) error {
 	all, err := q.Source.Networks(q.Context())
 	if err != nil {
@@ -135,7 +135,7 @@ func (d *overviewData) networks(q *request) error {
 	return nil
 }
 
-// packets adds what the members that are up report.
+// packets returns the packet rate of all members that are up.
 func packets(m *admin.Members) (sum uint64) {
 	for i := range m.Members {
 		if h := m.Members[i].Health; h != nil && m.Members[i].Status == admin.StatusUp {
@@ -185,7 +185,7 @@ const (
 	trendLength = 90               // 15 minutes
 )
 
-// trends remembers the load of the cluster for the last minutes, for a small picture.
+// trends records the cluster's recent load for the sparklines.
 type trends struct {
 	mu      sync.Mutex // guards the following fields
 	packets []float64
@@ -216,7 +216,7 @@ func next(all []float64, v float64) []float64 {
 	return append(all[max(0, len(all)-trendLength+1):], v)
 }
 
-// lines returns the pictures: points of an SVG polyline in a box of 100 by 24.
+// lines returns the sparklines, as points of an SVG polyline in a box of 100 by 24.
 func (t *trends) lines() (packets, clients string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -16,11 +16,11 @@ import (
 type planetData struct {
 	*admin.Planet
 	Adoption *admin.Adoption
-	Members  []admin.Member // that clients cannot find, because the planet lacks them
+	Members  []admin.Member // members that clients cannot find, because they are not in the planet
 	QR       string         // the path of an SVG picture; "": the planet is too large
 	QRSize   int
 	Curve    string       // adoption over time: points of an SVG polyline in a box of 100 by 24
-	Old      []admin.Peer // some that do not have it
+	Old      []admin.Peer // some peers that do not have the planet yet
 
 	Shell, PowerShell string // scripts that install it
 }
@@ -102,7 +102,7 @@ func qrCode(text string) (path string, size int) {
 	return b.String(), c.Size + 2*margin
 }
 
-// planetFile is the planet as a device needs it.
+// planetFile is the download of the planet.
 func planetFile() *page {
 	return &page{path: "/planet/file", show: func(q *request) (any, error) {
 		p, err := q.Planet(q.Context())

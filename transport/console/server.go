@@ -1,4 +1,4 @@
-// Package console is the web console of a member: pages for people who look after a root and its networks.
+// Package console is the web console of a member, for the operators of a root and its networks.
 //
 // The pages call the admin API ([Source]), so they do the same as rootctl. Each page has one file with its data and actions, and a template
 // in pages/. [Server] checks the login before any page runs.
@@ -33,14 +33,14 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Options say how the console is served.
+// Options configure the console.
 type Options struct {
-	Address     netip.AddrPort // that it listens on
-	Missing     string         // why it does not listen, although it should
-	Names       []string       // host names that it may be called by; the first one is in links
+	Address     netip.AddrPort // listen address
+	Missing     string         // why the console is configured but not listening
+	Names       []string       // accepted host names; links use the first one
 	Certificate *tls.Config    // nil: without TLS
-	Fingerprint string         // of a certificate that browsers do not know
-	Session     time.Duration  // life of a login
+	Fingerprint string         // of a certificate that browsers do not trust
+	Session     time.Duration  // how long a login lasts
 	Member      string         // name of this member
 	ID          string         // keeps cookies apart when a browser reaches several members at one address
 }
@@ -81,14 +81,14 @@ type Source interface {
 
 // Server serves the pages.
 type Server struct {
-	source Source
-	logins *Logins
-	log    *slog.Logger
-	mux    *http.ServeMux
-	cross  *http.CrossOriginProtection
-	trends trends
-	life   context.Context // for background requests that outlive a page
-	end    func()
+	source     Source
+	logins     *Logins
+	log        *slog.Logger
+	mux        *http.ServeMux
+	cross      *http.CrossOriginProtection
+	trends     trends
+	background context.Context // for background requests that outlive a page
+	end        func()
 
 	adoption cached[*admin.Adoption]
 	active   cached[map[string]int]
@@ -99,19 +99,19 @@ type Server struct {
 //go:embed pages static
 var files embed.FS
 
-// page is an address of the console. All pages are in [pages].
+// page is one URL of the console. [pages] lists them all.
 type page struct {
-	path     string // as [http.ServeMux] has it
+	path     string // a pattern of [http.ServeMux]
 	template string // file in pages/; "": it shows a [file]
 	title    string
-	tab      string        // the item of the menu that it belongs to
-	every    time.Duration // how often its live part is looked at; 0: it has none
+	tab      string        // the menu item that it belongs to
+	every    time.Duration // how often its live part is refreshed; 0: it has none
 	show     func(*request) (any, error)
 	do       map[string]action // by the form's value "do"
 	parsed   *template.Template
 }
 
-// file is what a page shows if browsers should save it.
+// file is returned by a page that is a download.
 type file struct {
 	name    string
 	content []byte
@@ -123,7 +123,7 @@ type action struct {
 	run   func(*request) (done string, err error)
 }
 
-// request is what a page and its actions work with.
+// request is the argument of pages and their actions.
 type request struct {
 	*http.Request
 	Source
@@ -139,14 +139,14 @@ type view struct {
 	Role     role
 	Title    string
 	Tab      string
-	Path     string // of the page, without what a form added
+	Path     string // of the page, without the form's values
 	Live     bool
 	Done     string
 	Error    *admin.Error
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
-	Networks bool // the person may change networks
-	All      bool // and everything else
+	Networks bool // the user may change networks
+	All      bool // the user may change everything
 }
 
 // Value returns the submitted value of a field if the form was refused, otherwise the given value.
@@ -157,7 +157,7 @@ func (v *view) Value(field string, otherwise any) any {
 	return otherwise
 }
 
-// Checked returns whether a box was ticked in a form that was refused, else the given value.
+// Checked returns the submitted state of a checkbox if the form was refused, otherwise the given value.
 func (v *view) Checked(field string, otherwise bool) bool {
 	if v.Form != nil {
 		return v.Form.Has(field)
@@ -168,11 +168,11 @@ func (v *view) Checked(field string, otherwise bool) bool {
 // NewServer returns a server that has not started. Its background requests end with ctx.
 func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Logger) *Server {
 	s := &Server{source: source, logins: logins, log: log, mux: http.NewServeMux(), cross: http.NewCrossOriginProtection()}
-	s.life, s.end = context.WithCancel(ctx)
-	s.adoption.ask, s.adoption.life = source.Adoption, s.life
-	s.active.ask, s.active.life = source.Active, s.life
-	s.places.ask, s.places.life = source.PeerPlaces, s.life
-	s.geo.ask, s.geo.life = source.GeoStatus, s.life
+	s.background, s.end = context.WithCancel(ctx)
+	s.adoption.ask, s.adoption.background = source.Adoption, s.background
+	s.active.ask, s.active.background = source.Active, s.background
+	s.places.ask, s.places.background = source.PeerPlaces, s.background
+	s.geo.ask, s.geo.background = source.GeoStatus, s.background
 	layout := template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html"))
 	for _, p := range pages() {
 		if p.template != "" {
@@ -217,7 +217,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	session := s.logins.of(r)
 	if session == nil {
-		s.stranger(w, "")
+		s.showLogin(w, "")
 		return
 	}
 	ctx := admin.WithCaller(r.Context(), admin.Caller{Name: session.user, ReadOnly: session.role == look})
@@ -226,7 +226,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 type sessionKey struct{}
 
-// plain answers with a sentence.
+// plain sends a plain text response.
 func plain(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.WriteHeader(status)
@@ -244,12 +244,12 @@ func (s *Server) known(host string) bool {
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet || r.Header.Get("Sec-Purpose") != "" { // a link preview must not use up the link
-		s.stranger(w, "")
+		s.showLogin(w, "")
 		return
 	}
 	cookie, session := s.logins.login(r.URL.Query().Get("key"))
 	if session == nil {
-		s.stranger(w, "This link was used already, or is too old.")
+		s.showLogin(w, "This link was used already, or is too old.")
 		return
 	}
 	http.SetCookie(w, &http.Cookie{
@@ -259,13 +259,13 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-var strangers = template.Must(template.ParseFS(files, "pages/login.html"))
+var loginPage = template.Must(template.ParseFS(files, "pages/login.html"))
 
-// stranger explains how to log in.
-func (s *Server) stranger(w http.ResponseWriter, why string) {
+// showLogin sends the page that explains how to log in.
+func (s *Server) showLogin(w http.ResponseWriter, why string) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(http.StatusUnauthorized)
-	_ = strangers.Execute(w, why)
+	_ = loginPage.Execute(w, why)
 }
 
 func (s *Server) request(r *http.Request) *request {
@@ -287,13 +287,13 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, p *page) {
 	if f, ok := data.(*file); ok {
 		w.Header().Set("Content-Disposition", "attachment; filename="+f.name)
 		w.Header().Set("Content-Type", "application/octet-stream")
-		_, _ = w.Write(f.content) // the browser may have gone
+		_, _ = w.Write(f.content) // the browser may have disconnected
 		return
 	}
 	s.render(w, http.StatusOK, q, p, data, nil)
 }
 
-// change carries out a form of a page. A refusal shows the page again, with what was in the form.
+// change runs the action of a submitted form. If the action fails, it shows the page again with the submitted values.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	q := s.request(r)
 	r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
@@ -302,7 +302,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 		return
 	}
 	name, device, one := strings.Cut(r.PostForm.Get("do"), " ")
-	if one { // the button of one device, whatever else is chosen
+	if one { // a button in one device's row ignores the selection
 		r.PostForm["device"] = []string{device}
 	}
 	a, ok := p.do[name]
@@ -320,7 +320,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 		s.refuse(w, q, p, err)
 		return
 	}
-	q.session.say(done)
+	q.session.setNotice(done)
 	s.source.Record(r.Context(), q.session.user, done)
 	http.Redirect(w, r, cmp.Or(q.next, r.URL.RequestURI()), http.StatusSeeOther)
 }
@@ -378,7 +378,7 @@ func (s *Server) render(w http.ResponseWriter, status int, q *request, p *page, 
 	if v.Error = refused; refused != nil {
 		v.Form = q.PostForm
 	} else {
-		v.Done = q.session.said()
+		v.Done = q.session.takeNotice()
 	}
 	if t, ok := data.(interface{ Title() string }); ok {
 		v.Title = t.Title()
@@ -391,10 +391,10 @@ func (s *Server) render(w http.ResponseWriter, status int, q *request, p *page, 
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = b.WriteTo(w) // the browser may have gone
+	_, _ = b.WriteTo(w) // the browser may have disconnected
 }
 
-// stream sends the live part of a page whenever it changes, until the browser goes or the session ends.
+// stream sends the live part of a page whenever it changes, until the browser disconnects or the session ends.
 func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 	out := http.NewResponseController(w)
 	_ = out.SetReadDeadline(time.Time{}) // this request has no end
@@ -411,7 +411,7 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 			if first {
 				s.explain(w, q, err)
 			}
-			return // the browser asks again
+			return // the browser reconnects
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
 		silent++

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// networkServices is the page with the services of a network, and the names that its DNS server knows beside devices.
+// networkServices is the page with the services of a network, and its additional DNS records.
 func networkServices() *page {
 	return &page{
 		path: "/networks/{id}/services", template: "services.html", tab: "/networks",
@@ -24,11 +24,11 @@ func addService(q *request, n *admin.Network) (string, error) {
 	s := admin.NetworkService{Name: strings.ToLower(strings.TrimSpace(q.PostForm.Get("service"))), Proxy: q.PostForm.Has("proxy")}
 	forwards, err := admin.ReadAll(strings.Fields(q.PostForm.Get("to")), admin.ParseForward)
 	if err != nil {
-		return "", wrong(err)
+		return "", badInput(err)
 	}
 	s.Forwards = slices.Concat(forwards...)
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
-		return "", wrong(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs nothing"))
+		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs nothing"))
 	}
 	if len(s.Forwards) > 0 && q.session.role < everything {
 		return "", q.forbidden(everything) // a forward exposes what only members can reach, including their local programs
@@ -43,7 +43,7 @@ func addService(q *request, n *admin.Network) (string, error) {
 }
 
 func removeService(q *request, n *admin.Network) (string, error) {
-	name := q.PostForm.Get("device") // what the button names
+	name := q.PostForm.Get("device") // change stores the button's argument in this field
 	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
 	c.Services = slices.DeleteFunc(slices.Clone(n.Services), func(s admin.NetworkService) bool { return s.Name == name })
 	_, err := q.ChangeNetwork(q.Context(), c)
@@ -60,7 +60,7 @@ func saveNames(q *request) (string, error) {
 		c.Records = append(c.Records, strings.ReplaceAll(line, "\t", " "))
 	}
 	if c.Resolvers, err = admin.ReadAll(strings.Fields(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
-		return "", wrong(err)
+		return "", badInput(err)
 	}
 	_, err = q.ChangeNetwork(q.Context(), c)
 	return "Names of " + n.Name + " saved", err

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// functions are for templates: how numbers and times read.
+// functions are the template functions. Most of them format numbers and times.
 var functions = template.FuncMap{
 	"ago": ago, "span": span, "count": count[int], "bytes": size, "percent": percent, "plural": plural, "menu": menu,
 	"count32": count[uint32], "count64": count[uint64], "cpu": func(f float64) int { return int(100 * f) },
@@ -39,7 +39,7 @@ var functions = template.FuncMap{
 	},
 }
 
-// join writes each value of a list on a line.
+// join formats a slice with one element per line.
 func join(list any) string {
 	var all []string
 	for v := reflect.ValueOf(list); len(all) < v.Len(); {

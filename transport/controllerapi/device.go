@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2/loose"
 )
 
-// Device is a device of a network, with what only this API shows.
+// Device is a device of a network, with the fields that only this API shows.
 type Device struct {
 	admin.Device
 	DeauthorizedAt time.Time
@@ -28,7 +28,7 @@ type Software struct{ Protocol, Major, Minor, Revision int }
 // String returns "1.14.1".
 func (s Software) String() string { return fmt.Sprintf("%d.%d.%d", s.Major, s.Minor, s.Revision) }
 
-// record is a device as the API writes it: the fields ascend.
+// record is the JSON form of a device. The fields are sorted by name, as in ZeroTier's controller.
 type record struct {
 	ActiveBridge                 bool          `json:"activeBridge"`
 	Address                      vl1.Address   `json:"address"`
@@ -99,8 +99,8 @@ func millis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// ReadDevice reads what a request sets, or the file of a device in the original. was is the device as it is; nil if the network does not
-// have it.
+// ReadDevice converts the body of a request, or a device file of ZeroTier's controller, to a change. was is the current device, or nil if it
+// is new.
 func ReadDevice(body map[string]any, was *Device) *admin.DeviceChange {
 	c, extra := &admin.DeviceChange{}, extras{}
 	if was == nil {
@@ -145,7 +145,7 @@ func ReadDevice(body map[string]any, was *Device) *admin.DeviceChange {
 	return c
 }
 
-// maxDeviceAddresses is the most addresses of a device.
+// maxDeviceAddresses leaves room for the two computed addresses.
 const maxDeviceAddresses = vl2.MaxAddresses - 2
 
 // readTagValues reads pairs of ID and value.
@@ -169,7 +169,7 @@ type Peer struct {
 	Endpoints []netip.AddrPort // the best first
 }
 
-// record returns a peer as the API writes it. Front ends take a latency of -1 for one that is offline.
+// record returns the JSON form of a peer. The latency is never -1, because front ends treat that as offline.
 func (p *Peer) record() object {
 	s := p.Software
 	paths := make([]object, len(p.Endpoints))

@@ -18,7 +18,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2/loose"
 )
 
-// networkDefaults are fields that the original has and rootd does not use. They keep what an import brought.
+// networkDefaults are fields of ZeroTier's controller that rootd does not use. Imported values replace these defaults.
 var networkDefaults = object{
 	"authTokens": []any{nil}, "authorizationEndpoint": "", "clientId": "", "ssoEnabled": false,
 }
@@ -33,7 +33,7 @@ var computed = map[string]bool{
 	"address": true, "identity": true, "lastAuthorizedCredential": true, "lastAuthorizedCredentialType": true, "lastAuthorizedTime": true,
 	"lastDeauthorizedTime": true, "vMajor": true, "vMinor": true, "vRev": true, "vProto": true, "ssoExempt": true, "physicalAddr": true,
 	"recentLog": true, "lastRequestMetaData": true, "authenticationURL": true, "authenticationClientID": true, "authenticationExpiryTime": true,
-	"remoteTraceTarget": true, "remoteTraceLevel": true, // the original forgets them when the device asks next
+	"remoteTraceTarget": true, "remoteTraceLevel": true, // ZeroTier's controller resets these at the device's next request
 }
 
 // networkRecord returns a network as the API writes it.
@@ -71,23 +71,24 @@ func networkRecord(n *admin.Network) object {
 	return m
 }
 
-// unpack returns the fields that front ends stored, and defaults for those that are missing there.
+// unpack returns the fields that front ends stored, on top of the defaults.
 func unpack(extra json.RawMessage, defaults object) object {
 	m := maps.Clone(defaults)
 	kept := map[string]json.RawMessage{}
-	_ = json.Unmarshal(extra, &kept) // nothing, or an object
+	_ = json.Unmarshal(extra, &kept) // empty, or a valid object
 	for key, v := range kept {
 		m[key] = v
 	}
 	return m
 }
 
-// ReadNetwork reads what a request sets, or the file of a network in the original. was is the network as it is; nil if there is none.
+// ReadNetwork converts the body of a request, or a network file of ZeroTier's controller, to a change. was is the current network, or nil if
+// it is new.
 func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 	c := &admin.Change{}
 	if was == nil {
 		was = &admin.Network{NetworkSettings: admin.NetworkSettings{Broadcast: true}}
-		c.Broadcast, c.Rules, c.Set = true, vl2.AcceptAll(), []string{"broadcast", "rules"} // the original lets all frames pass
+		c.Broadcast, c.Rules, c.Set = true, vl2.AcceptAll(), []string{"broadcast", "rules"} // as in ZeroTier's controller, all frames pass
 	}
 	c.Assign, c.TraceTarget, c.TraceLevel = was.Assign, was.TraceTarget, was.TraceLevel
 	extra := extras{}
@@ -114,8 +115,8 @@ func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 	return c
 }
 
-// readSetting reads one field. It returns the setting that it changes, "" if it changes none, and whether it is one that rootd has. Values
-// of a wrong type give the default, as in the original.
+// readSetting reads one field. It returns the name of the changed setting ("": no change), and whether rootd supports the field. A value of
+// the wrong type selects the default, as in ZeroTier's controller.
 func readSetting(c *admin.Change, key string, v any, was *admin.Network) (set string, known bool) {
 	switch key {
 	case "name":
@@ -144,7 +145,7 @@ func readSetting(c *admin.Change, key string, v any, was *admin.Network) (set st
 		c.Assign.IPv6, c.Assign.RFC4193, c.Assign.SixPlane = loose.Bool(m["zt"], false), loose.Bool(m["rfc4193"], false), loose.Bool(m["6plane"], false)
 		return "assign", true
 	case "remoteTraceTarget":
-		c.TraceTarget, _ = vl1.ParseAddress(loose.String(v, "")) // another text means none
+		c.TraceTarget, _ = vl1.ParseAddress(loose.String(v, "")) // invalid text means no target
 		return "trace", true
 	case "remoteTraceLevel":
 		c.TraceLevel = uint32(min(loose.Uint(v, 0), 1<<32-1))
@@ -152,7 +153,7 @@ func readSetting(c *admin.Change, key string, v any, was *admin.Network) (set st
 	case "dns":
 		m, ok := v.(map[string]any)
 		if !ok {
-			return "", true // the original ignores it, and sends a list itself while there is none
+			return "", true // ZeroTier's controller ignores other types; it returns an empty list if DNS is not set
 		}
 		c.DNS.Domain, c.DNS.Servers = text(m["domain"]), addresses(m["servers"], vl2.MaxDNSServers)
 	case "routes", "ipAssignmentPools", "rules", "tags", "capabilities":
@@ -202,7 +203,7 @@ func readList(c *admin.Change, key string, l []any, was *admin.Network) string {
 	return ""
 }
 
-// maxPools is the most address pools of a network.
+// maxPools is the maximum number of address pools in a network.
 const maxPools = 64
 
 func readRules(l []any) []vl2.Rule {
@@ -217,7 +218,7 @@ func readRules(l []any) []vl2.Rule {
 	return rules
 }
 
-// readTags keeps the names that rootctl gave to the tags that are there.
+// readTags reads tag definitions. Existing tags keep the names that rootctl gave them.
 func readTags(l []any, was []admin.NetworkTag) []admin.NetworkTag {
 	tags := []admin.NetworkTag{}
 	for _, m := range objects(l) {
@@ -246,7 +247,7 @@ func readCapabilities(l []any, was []admin.NetworkCapability) []admin.NetworkCap
 	return lastOf(capabilities, func(c admin.NetworkCapability) uint32 { return c.ID })
 }
 
-// lastOf sorts a list by ID. Of entries with the same one, the last stays.
+// lastOf sorts a list by ID. Of entries with the same ID, it keeps the last.
 func lastOf[T any](l []T, id func(T) uint32) []T {
 	slices.Reverse(l)
 	slices.SortStableFunc(l, func(a, b T) int { return cmp.Compare(id(a), id(b)) })
@@ -290,7 +291,7 @@ func objects(l []any) []map[string]any {
 	return all
 }
 
-// address reads an IP address up to a slash; invalid if it is none.
+// address reads an IP address and ignores a prefix length. It returns the zero value for anything else.
 func address(v any) netip.Addr {
 	s, _, _ := strings.Cut(loose.String(v, ""), "/")
 	a, err := netip.ParseAddr(strings.TrimSpace(s))
@@ -311,7 +312,7 @@ func addresses(v any, most int) []netip.Addr {
 	return all
 }
 
-// maxText is how many bytes of a name devices and the log take.
+// maxText is the longest name, in bytes, that devices and the log accept.
 const maxText = 127
 
 // text reads a name. It removes control characters, and truncates it to what devices accept.
@@ -329,13 +330,13 @@ func text(v any) string {
 	return s
 }
 
-// extras are fields that only front ends understand. They come back as they were.
+// extras are fields that only front ends understand. They are stored and returned unchanged.
 type extras map[string]any
 
-// maxExtras is how many bytes of extras a network or a device keeps. The rest is dropped; the original keeps none.
+// maxExtras is how many bytes of extras a network or a device can store. A change beyond that is ignored. ZeroTier's controller stores none.
 const maxExtras = 16 << 10
 
-// add returns the fields that were there with those of a request. One that is null is removed.
+// add merges the fields of a request into the stored ones. A null value removes a field.
 func (e extras) add(was json.RawMessage) json.RawMessage {
 	if len(e) == 0 {
 		return was
@@ -343,7 +344,7 @@ func (e extras) add(was json.RawMessage) json.RawMessage {
 	m := map[string]any{}
 	d := json.NewDecoder(bytes.NewReader(was))
 	d.UseNumber()
-	_ = d.Decode(&m) // nothing, or what add returned before
+	_ = d.Decode(&m) // empty, or an earlier result of add
 	for key, v := range e {
 		if m[key] = v; v == nil {
 			delete(m, key)

@@ -5,9 +5,8 @@
 //	network.go  networks as JSON
 //	device.go   devices in networks, which the API calls members, and peers
 //
-// Reads are answered from the member's own view, with or without a quorum. Changes go through the log, and the member's view has them
-// before the answer is sent. Some front ends crash on an error. So this API accepts whatever the original accepts, and ignores invalid
-// values.
+// Reads are answered from the member's own view, with or without a quorum. Changes go through the log, and are in the view before the response
+// is sent. Some front ends crash on an error. So this API accepts whatever ZeroTier's controller accepts, and ignores invalid values.
 //
 // [NewServer] starts nothing. [Server.Run] serves until its context ends. A Server may be used from any goroutine.
 package controllerapi
@@ -41,16 +40,16 @@ import (
 // Source is what the API serves. [admin.Networks] makes the changes.
 type Source interface {
 	admin.Networks
-	// Describe describes the member. It fails while the member does not know all networks yet.
+	// Describe describes the member. It fails until the member has caught up with the log.
 	Describe() (*Controller, error)
-	// Members yields the devices of a network whose address is between two, both included, ascending, from the member's own view.
+	// Members yields the devices of a network from first to last inclusive, sorted by address.
 	Members(id vl2.NetworkID, first, last vl1.Address) iter.Seq[*Device]
-	// Revisions yields all devices of a network with the number that rises with each of their changes.
+	// Revisions yields all devices of a network with their revision.
 	Revisions(id vl2.NetworkID) iter.Seq2[vl1.Address, uint64]
 	// Holder returns the device of a network that has an IP address; 0: a service has it.
 	Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool)
-	// Online returns the devices that are connected to any member, or the one that is named if it is. What other members know may be some
-	// seconds old.
+	// Online returns the devices that are connected to any member. If only is not 0, it returns at most that device. Data from other members may
+	// be some seconds old.
 	Online(ctx context.Context, only vl1.Address) []Peer
 }
 
@@ -64,18 +63,18 @@ type Controller struct {
 	Endpoints       []netip.AddrPort // public
 }
 
-// The version of ZeroTier whose API this is. Front ends show it, and some scripts compare it.
+// The ZeroTier version that this API imitates. Front ends show it, and some scripts compare it.
 const major, minor, revision = 1, 14, 1
 
 const (
-	// changeWithin is how long a change waits for a leader. ztncui and zero-ui wait for ever, and crash on an error. Others give up after
-	// five or ten seconds, which is the same to them as an error.
+	// changeWithin is how long a change waits for a leader. ztncui and zero-ui wait forever, but crash on an error. Other front ends time out
+	// after five or ten seconds, so waiting longer would not help them.
 	changeWithin = 9 * time.Second
 
 	maxBody     = 2 << 20
 	maxHeader   = 16 << 10
 	maxConns    = 2048 // at each address; front ends ask for a thousand devices at once
-	maxChanges  = 64   // whose bodies are in memory
+	maxChanges  = 64   // concurrent changes; each holds its body in memory
 	readWithin  = 10 * time.Second
 	writeWithin = time.Minute // a list of 100,000 devices to a slow client
 	idleFor     = 30 * time.Second
@@ -88,8 +87,8 @@ type Server struct {
 	log    *slog.Logger
 	mux    *http.ServeMux
 
-	changes chan struct{} // one place for each change
-	merging chan struct{} // held by the change that writes what depends on the present state
+	changes chan struct{} // semaphore for maxChanges
+	merging chan struct{} // lock for read-modify-write changes
 }
 
 // NewServer returns a server that has not started. Callers need the token.
@@ -143,7 +142,7 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 	return s
 }
 
-// object is a JSON object. Its keys are written in ascending order, as the original does.
+// object is a JSON object. Its keys are written sorted, as in ZeroTier's controller.
 type object = map[string]any
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -156,7 +155,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.ServeHTTP(w, r)
 }
 
-// allowed checks the token. Of the three places where it may be, the first that is used counts.
+// allowed checks the token. It can be in three places, and the first one that is present counts.
 func (s *Server) allowed(r *http.Request) bool {
 	if r.URL.Path == "/health" && r.Method == http.MethodGet {
 		if from, err := netip.ParseAddrPort(r.RemoteAddr); err == nil && from.Addr().Unmap().IsLoopback() {
@@ -186,14 +185,13 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}, limited...)
 }
 
-// failure is an answer that is not 200.
+// failure is a response with a status other than 200.
 type failure struct {
 	status int
 	why    string // "": the answer has no body
 	body   any    // instead of why
 }
 
-// Error implements error.
 func (f *failure) Error() string { return f.why }
 
 var (
@@ -235,7 +233,7 @@ func asFailure(err error) *failure {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f
 	}
-	status := http.StatusBadRequest // the log refused it, and would again
+	status := http.StatusBadRequest // the log refused the change, so a retry cannot help
 	if e, ok := errors.AsType[*admin.Error](err); ok {
 		status = e.Status
 	} else if errors.Is(err, admin.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
@@ -250,7 +248,7 @@ func asFailure(err error) *failure {
 	return &failure{status: status, why: err.Error()}
 }
 
-// list writes an answer that may be too long for memory.
+// list streams a response that may be too large for memory.
 type list func(out *buffered)
 
 // buffered collects small writes.
@@ -295,7 +293,7 @@ func (s *Server) change(ctx context.Context, w http.ResponseWriter, r *http.Requ
 			return nil, &failure{status: status, why: err.Error()}
 		}
 		if body, err = parseBody(b); err != nil && !strings.HasPrefix(r.URL.Path, "/network/") {
-			return nil, &failure{status: http.StatusInternalServerError, why: err.Error()} // the status of the original
+			return nil, &failure{status: http.StatusInternalServerError, why: err.Error()} // the status that ZeroTier's controller returns
 		}
 	}
 	return answer(ctx, r, body)
@@ -393,8 +391,7 @@ func slashed(list []netip.AddrPort) []string {
 	return texts
 }
 
-// joinNetwork answers a front end that joins its controller to a network. rootd does not need to join, and the answer shows that it has
-// not.
+// joinNetwork answers a front end that asks its controller to join a network. rootd does not join networks, and the response reflects that.
 func joinNetwork(_ context.Context, r *http.Request, _ map[string]any) (any, error) {
 	id, err := networkID(r)
 	if err != nil {
@@ -417,7 +414,7 @@ func (s *Server) networks(r *http.Request) (any, error) {
 	return ids, err
 }
 
-// list returns all networks, unless the member does not know them yet: front ends forget what is missing in a list.
+// list returns all networks. It fails until the member has caught up, because front ends delete networks that are missing from the list.
 func (s *Server) list(ctx context.Context) ([]admin.Network, error) {
 	if _, err := s.source.Describe(); err != nil {
 		return nil, err
@@ -580,7 +577,7 @@ func (s *Server) allMembers(r *http.Request) (any, error) {
 	}), nil
 }
 
-// findMember returns a device of a network; nil if the network does not have it.
+// findMember returns the device that a request names, or nil if the network does not have it.
 func (s *Server) findMember(ctx context.Context, r *http.Request) (vl2.NetworkID, vl1.Address, *Device, error) {
 	a, err := deviceAddress(r)
 	if err != nil {
@@ -643,7 +640,7 @@ func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string
 	return deviceRecord(id, d), nil
 }
 
-// unheld leaves out addresses that other devices of the network have. The answer shows what the device really got.
+// unheld removes addresses that other devices or services have. The response shows which addresses the device got.
 func (s *Server) unheld(id vl2.NetworkID, a vl1.Address, ips []netip.Addr) []netip.Addr {
 	free := ips[:0]
 	for _, ip := range ips {

@@ -1,7 +1,7 @@
-// Package install makes what an operator runs on a device to give it the planet.
+// Package install generates and serves the scripts that install the planet on a device.
 //
-// The scripts need only tools that the system has: the one for shells carries the planet as arguments of printf, because some routers have
-// no base64. Each script keeps the first planet of the device beside the new one.
+// The scripts use only built-in tools. The shell script holds the planet as arguments of printf, because some routers have no base64. Each
+// script keeps a backup of the device's original planet.
 package install
 
 import (
@@ -22,10 +22,10 @@ var shell string
 //go:embed planet.ps1
 var powershell string
 
-// Planet is what the scripts have for a device.
+// Planet is the data that the scripts install.
 type Planet struct {
 	*vl1.World
-	// TCP is where a member serves clients whose UDP is blocked. Invalid: nowhere. Clients use only IPv4 for it.
+	// TCP is the endpoint for clients whose UDP is blocked, or the zero value if there is none. Clients support only IPv4 here.
 	TCP netip.AddrPort
 }
 

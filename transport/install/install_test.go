@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// planet returns one whose bytes include all that a shell could misread.
+// planet returns a planet with all the bytes that a shell could misread.
 func planet() install.Planet {
 	w := &vl1.World{Type: vl1.WorldPlanet, ID: 0x0a25275c0d22, Timestamp: 1700000000000}
 	for i := range w.Signature {
@@ -28,7 +28,7 @@ func planet() install.Planet {
 	return install.Planet{World: w, TCP: netip.MustParseAddrPort("203.0.113.1:8443")}
 }
 
-// device is a directory that stands for the file system of a device. All programs that could change the real one are replaced.
+// device is a directory that simulates a device's file system. All programs that could change the real one are replaced.
 type device struct {
 	t    *testing.T
 	root string
@@ -174,7 +174,7 @@ func TestShells(t *testing.T) {
 	}
 }
 
-// TestRefusals checks that the script changes nothing where it cannot do its work.
+// TestRefusals checks that the script changes nothing if it cannot install the planet.
 func TestRefusals(t *testing.T) {
 	script := install.Shell(planet())
 	for name, c := range map[string]struct {
@@ -227,7 +227,7 @@ func TestPowerShell(t *testing.T) {
 	}
 }
 
-// TestWithoutTCP: no member serves TCP, so nothing about it is printed.
+// TestWithoutTCP: if no member serves TCP, the script does not mention it.
 func TestWithoutTCP(t *testing.T) {
 	d := newDevice(t, "var/lib/zerotier-one", map[string]string{"systemd": ""})
 	d.write("new", "another planet, so that the root is never seen")

@@ -32,8 +32,8 @@ import (
 //	/TOKEN/windows  the script for Windows
 //	/TOKEN/planet   the planet itself
 //
-// A token is the time at which it ends, with a MAC. Its key follows from the secret of the root. So all members answer the links of each
-// other, nothing is stored, and a link cannot be revoked. Any goroutine may use Links.
+// A token is its expiry time plus a MAC. The MAC key is derived from the root's secret. So every member accepts every link, nothing is stored,
+// and a link cannot be revoked. Any goroutine may use Links.
 type Links struct {
 	mac    []byte
 	secret string
@@ -51,13 +51,13 @@ const (
 	noPlanet = "The planet cannot be read: see the log of rootd."
 )
 
-// NewLinks returns links whose tokens follow from the secret of the root. The function returns the present planet.
+// NewLinks derives the key of the tokens from the root's secret. planet returns the current planet.
 func NewLinks(secret string, planet func(context.Context) (Planet, error), log *slog.Logger) (*Links, error) {
 	key, err := hkdf.Key(sha256.New, []byte(secret), nil, "rootd planet links", sha256.Size)
 	return &Links{mac: key, secret: secret, planet: planet, log: log}, err
 }
 
-// Token returns a token that ends at a time.
+// Token returns a token that expires at end.
 func (l *Links) Token(end time.Time) string {
 	b := binary.BigEndian.AppendUint32(nil, uint32(end.Unix()))
 	return base64.RawURLEncoding.EncodeToString(append(b, l.sum(b)...))
@@ -69,8 +69,8 @@ func (l *Links) sum(b []byte) []byte {
 	return h.Sum(nil)[:macLen]
 }
 
-// end returns the time at which a token ends, and whether it is genuine.
-func (l *Links) end(token string) (time.Time, bool) {
+// expiry returns the expiry time of a token, and whether its MAC is valid.
+func (l *Links) expiry(token string) (time.Time, bool) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(token)
 	if err != nil || len(b) != endLen+macLen || !hmac.Equal(b[endLen:], l.sum(b[:endLen])) {
 		return time.Time{}, false
@@ -80,7 +80,7 @@ func (l *Links) end(token string) (time.Time, bool) {
 
 func (l *Links) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	token, form, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	end, ok := l.end(token)
+	end, ok := l.expiry(token)
 	write := map[string]func(Planet) string{
 		"": Shell, "windows": PowerShell, "planet": func(p Planet) string { return string(p.AppendBinary(nil)) },
 	}[form]
@@ -104,7 +104,7 @@ func (l *Links) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Disposition", "attachment; filename=planet")
 	}
-	_, _ = io.WriteString(w, write(p)) // the device may have gone
+	_, _ = io.WriteString(w, write(p)) // the device may have disconnected
 	l.log.Info("a device fetched the planet by a link", "source", r.RemoteAddr)
 }
 
@@ -114,7 +114,7 @@ func (l *Links) Certificate() (*tls.Certificate, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), raw) // one secret in 2³² does not fit
+	key, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), raw) // fails for one secret in 2³²
 	if err != nil {
 		return nil, "", err
 	}
@@ -135,7 +135,7 @@ func (l *Links) Certificate() (*tls.Certificate, string, error) {
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, "sha256//" + base64.StdEncoding.EncodeToString(sum[:]), nil
 }
 
-// Run serves the links until ctx ends. The other side may be anybody.
+// Run serves the links until ctx ends. Clients are not authenticated, so the limits are tight.
 func (l *Links) Run(ctx context.Context, on net.Listener, c *tls.Config) error {
 	srv := &http.Server{
 		Handler: l, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: 10 * time.Second, MaxHeaderBytes: 8 << 10,

@@ -61,7 +61,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestPin: all members of a cluster have the same pin, which is that of the key they use, and no other cluster has it.
+// TestPin: the pin matches the TLS key. It is the same on all members of a cluster, and differs between clusters.
 func TestPin(t *testing.T) {
 	l := newLinks(t, "secret of the root")
 	_, pin, err := newLinks(t, "secret of the root").Certificate()
@@ -107,7 +107,7 @@ func TestPin(t *testing.T) {
 	}
 }
 
-// FuzzLink: nobody without the key gets anything.
+// FuzzLink: no request without a valid token gets content.
 func FuzzLink(f *testing.F) {
 	l, other := newLinks(f, "secret of the root"), newLinks(f, "secret of another root")
 	f.Add("/" + other.Token(time.Unix(4e9, 0)) + "/planet")

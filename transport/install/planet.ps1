@@ -17,7 +17,7 @@
   }
   $file = Join-Path $zt 'planet'
   $backup = Join-Path $zt 'planet.before'
-  if (-not (Test-Path $backup)) { # else this is not the first time, and the backup is that of the first
+  if (-not (Test-Path $backup)) { # a later run must keep the backup of the first run
     if (Test-Path $file) { Copy-Item $file $backup } else { [IO.File]::WriteAllBytes($backup, [byte[]]@()) }
   }
   [IO.File]::WriteAllBytes($file, $planet)

@@ -76,7 +76,7 @@ main() {
     rm -f "$file.new"
     fail "Cannot write $file.new: is the disk full? Nothing was changed."
   fi
-  if [ ! -e "$backup" ]; then # else this is not the first time, and the backup is that of the first
+  if [ ! -e "$backup" ]; then # a later run must keep the backup of the first run
     if [ -e "$file" ]; then cp -p "$file" "$backup"; else : >"$backup"; fi || fail "Cannot write $backup. Nothing was changed."
   fi
   mv -f "$file.new" "$file" || fail "Cannot replace $file. Nothing was changed."

@@ -31,7 +31,7 @@ func MakeNetworkID(controller vl1.Address, number uint32) NetworkID {
 	return NetworkID(uint64(controller)<<24 | uint64(number&0xffffff))
 }
 
-// Controller returns the address of the node that decides about the network.
+// Controller returns the address of the network's controller.
 func (n NetworkID) Controller() vl1.Address { return vl1.Address(n >> 24) }
 
 func (n NetworkID) String() string               { return fmt.Sprintf("%016x", uint64(n)) }
@@ -42,7 +42,7 @@ func (n *NetworkID) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// RFC4193 returns the private IPv6 address that a device has in the network by its own address alone. Its subnet is a /88.
+// RFC4193 returns the private IPv6 address that is computed from the network ID and a device's address. Its subnet is a /88.
 func (n NetworkID) RFC4193(device vl1.Address) netip.Prefix {
 	var b [16]byte
 	b[0] = 0xfd
@@ -62,7 +62,7 @@ func (n NetworkID) SixPlane(device vl1.Address) netip.Prefix {
 	return netip.PrefixFrom(netip.AddrFrom16(b), 40)
 }
 
-// Primary returns the address that stands for all those of a device: with [NetworkID.SixPlane] it can use a whole /80.
+// Primary maps all addresses in a device's [NetworkID.SixPlane] /80 to one address. It returns other addresses unchanged.
 func (n NetworkID) Primary(ip netip.Addr) netip.Addr {
 	if device, ok := n.AddressOf(ip); ok && ip.As16()[0] == 0xfc {
 		return n.SixPlane(device).Addr()
@@ -85,7 +85,7 @@ func (n NetworkID) MAC(device vl1.Address) net.HardwareAddr {
 	return mac
 }
 
-// AddressOf returns the device that a private IPv6 address follows from, see [NetworkID.RFC4193] and [NetworkID.SixPlane].
+// AddressOf returns the device that a computed IPv6 address belongs to. See [NetworkID.RFC4193] and [NetworkID.SixPlane].
 func (n NetworkID) AddressOf(ip netip.Addr) (device vl1.Address, ok bool) {
 	if !ip.Is6() {
 		return 0, false

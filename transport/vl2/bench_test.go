@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// BenchmarkDecodeRequest reads what each device sends once a minute.
+// BenchmarkDecodeRequest decodes the request that each device sends once a minute.
 func BenchmarkDecodeRequest(b *testing.B) {
 	d := vl2.Dictionary(nil)
 	for _, key := range []string{"v", "vend", "pv", "majv", "minv", "revv", "mr", "mc", "mcr", "mt", "f", "revr"} {

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Limits of clients: what is beyond them is ignored or damages the configuration.
+// Limits of clients. Beyond them, clients ignore values or misread the configuration.
 const (
 	MaxAddresses   = 32
 	MaxRoutes      = 128
@@ -36,7 +36,7 @@ type Specialist uint64
 // Bridge is the role of a device that connects a network to others.
 const Bridge Specialist = 0x020000000000
 
-// Route tells devices where an IP range is.
+// Route is a route that devices install.
 type Route struct {
 	Target netip.Prefix
 	Via    netip.Addr // invalid: in the network itself
@@ -48,8 +48,8 @@ type Route struct {
 type Config struct {
 	Network        NetworkID
 	Device         vl1.Address
-	Time           int64 // ms, of issue; later than in any configuration that the device had before
-	MaxDelta       int64 // ms, by which others' credentials may differ from Time
+	Time           int64 // issue time, ms; must be later than that of the device's previous configuration
+	MaxDelta       int64 // how far the issue time of other devices' credentials may differ from Time, ms
 	Revision       uint64
 	TraceTarget    vl1.Address
 	TraceLevel     uint64
@@ -140,7 +140,7 @@ func appendPrefixes(b []byte, ps []netip.Prefix) []byte {
 	return b
 }
 
-// appendDNS appends a domain, filled up to 128 bytes, and exactly four servers, as clients want it.
+// appendDNS appends the format that clients expect: a domain padded to 128 bytes, and exactly four servers.
 func appendDNS(b []byte, domain string, servers []netip.Addr) []byte {
 	var d [MaxNameLen + 1]byte
 	copy(d[:MaxNameLen], domain)
@@ -155,7 +155,7 @@ func appendDNS(b []byte, domain string, servers []netip.Addr) []byte {
 	return b
 }
 
-// appendIP appends an IP as VL1 has it, with a number in the place of the port. An invalid one is a single zero.
+// appendIP appends an IP address in VL1 format, with a number in place of the port. An invalid address is a single zero byte.
 func appendIP(b []byte, a netip.Addr, number uint16) []byte {
 	switch {
 	case !a.IsValid():

@@ -9,16 +9,16 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Signer signs for the controller of a network. [vl1.SecretIdentity] is one.
+// Signer signs for the controller of a network. [vl1.SecretIdentity] implements it.
 type Signer interface {
 	Sign(msg []byte) vl1.Signature
 }
 
-// MaxThings is the most IPs or MACs that one certificate of ownership may name.
+// MaxThings is the maximum number of IPs or MACs in one certificate of ownership.
 const MaxThings = 16
 
-// Membership is what a certificate of membership says: that a device belongs to a network. Two devices accept each other's
-// frames if their certificates agree: issued within MaxDelta of each other, for the same network.
+// Membership is the content of a certificate of membership, which proves that a device belongs to a network. Two devices accept each other's
+// frames if their certificates are for the same network and were issued within MaxDelta of each other.
 type Membership struct {
 	Network  NetworkID
 	Issued   int64 // ms
@@ -72,14 +72,14 @@ func Fingerprint(id *vl1.Identity) [48]byte {
 	return sha512.Sum384(b[:])
 }
 
-// Capability is a set of rules that a device may use beside those of the network.
+// Capability is a set of rules that a device may use in addition to those of the network.
 type Capability struct {
 	ID    uint32
 	Rules []byte // as [AppendRules] makes them
 	Count int    // number of rules, at most MaxCapabilityRules
 }
 
-// Issue says for whom, where and when a credential is made.
+// Issue holds the network, issue time and holder of a credential.
 type Issue struct {
 	Network NetworkID
 	Time    int64 // ms
@@ -204,7 +204,7 @@ func appendIssue(b []byte, is *Issue) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(is.Time))
 }
 
-// signEnd appends device, signer, signature and the end of a credential that began at start.
+// signEnd completes the credential that begins at start: it appends device, signer, signature and the end marker.
 func signEnd(b []byte, start int, is *Issue, signer Signer) []byte {
 	b = is.Network.Controller().Append(is.Device.Append(b))
 	sig := signFramed(signer, b[start:])
@@ -215,7 +215,8 @@ func appendSignature(b []byte, sig *vl1.Signature) []byte {
 	return append(append(b, 1, 0, vl1.SignatureLen), sig[:]...)
 }
 
-// signFramed signs a credential as clients verify it: between two rows of eight 0x7f, with an empty list of fields at its end.
+// signFramed signs a credential in the form that clients verify: followed by an empty field list, and enclosed in eight 0x7f bytes on each
+// side.
 func signFramed(signer Signer, b []byte) vl1.Signature {
 	const frame = "\x7f\x7f\x7f\x7f\x7f\x7f\x7f\x7f"
 	msg := make([]byte, 0, len(b)+18)

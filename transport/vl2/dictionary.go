@@ -8,8 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Dictionary is a list of key=value lines, joined by line feeds. A zero byte ends it. If a key is there twice, the first one
-// counts.
+// Dictionary is a list of key=value lines, joined by line feeds. A zero byte ends it. If a key appears twice, the first one counts.
 //
 // In a value, zero bytes, line ends, equals signs and backslashes are written as a backslash and a letter; every other byte
 // stands for itself.
@@ -18,7 +17,7 @@ type Dictionary []byte
 // AppendBytes appends an entry whose value may hold any bytes.
 func (d Dictionary) AppendBytes(key string, value []byte) Dictionary {
 	d = d.begin(key)
-	plain := 0 // where bytes begin that stand for themselves
+	plain := 0 // start of the bytes that need no escaping
 	for i, c := range value {
 		if special[c] {
 			d = appendEscaped(append(d, value[plain:i]...), c)
@@ -88,7 +87,7 @@ func appendEscaped(d []byte, c byte) []byte {
 	return append(d, c)
 }
 
-// raw returns the value of a key as it is written.
+// raw returns the value of a key, still escaped.
 func (d Dictionary) raw(key string) ([]byte, bool) {
 	rest := []byte(d)
 	if i := bytes.IndexByte(rest, 0); i >= 0 {
@@ -108,7 +107,7 @@ func (d Dictionary) raw(key string) ([]byte, bool) {
 	return nil, false
 }
 
-// Bytes returns the value of a key in memory of its own, and whether the key is there.
+// Bytes returns a copy of the value of a key, and whether the key exists.
 func (d Dictionary) Bytes(key string) ([]byte, bool) {
 	raw, ok := d.raw(key)
 	if !ok {
@@ -147,8 +146,8 @@ func (d Dictionary) Text(key string) string {
 	return string(b)
 }
 
-// Uint returns a number in hexadecimal digits, up to the first character that is not one; 0 if there is none. Clients read
-// numbers as C does, so white space, a sign and 0x may come first.
+// Uint parses a hexadecimal number up to the first other character, and returns 0 if there are no digits. Clients parse numbers as C does, so
+// white space, a sign and 0x may come first.
 func (d Dictionary) Uint(key string) uint64 {
 	b, _ := d.raw(key)
 	if bytes.IndexByte(b, '\\') >= 0 {

@@ -1,6 +1,5 @@
-// Package vl2 is the protocol between the controller of a virtual network and the devices in it: what a device asks
-// for, its configuration, and the certificates that devices show to each other. It is pure: no I/O, no clock, no
-// randomness.
+// Package vl2 is the protocol between the controller of a virtual network and its devices: requests, configurations, and the certificates that
+// devices present to each other. It is pure: no I/O, no clock, no randomness.
 //
 // Read the files in this order:
 //

@@ -6,7 +6,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Frame is an Ethernet frame from one device to another, as far as rules look at it.
+// Frame holds the fields of an Ethernet frame that rules can match.
 type Frame struct {
 	From, To         vl1.Address
 	FromTags, ToTags map[uint32]uint32
@@ -20,7 +20,7 @@ type Frame struct {
 	ICMPType         uint8
 	ICMPCode         uint8
 	Size             int
-	Traits           uint64 // but for the direction
+	Traits           uint64 // without TraitInbound, which Evaluate adds
 }
 
 // Verdict is what a set of rules does with a frame.
@@ -29,8 +29,8 @@ type Verdict struct {
 	Rule   int      // index of the action that decides; -1: none
 }
 
-// Evaluate applies rules to a frame as the sender does, or, inbound, as the receiver. It assumes that both devices have each other's tags,
-// and that random matches are true.
+// Evaluate applies rules to a frame as the sender does, or as the receiver does if inbound is true. It assumes that both devices have each
+// other's tags, and that random matches are true.
 func Evaluate(rules []Rule, f *Frame, inbound bool) Verdict {
 	state := true
 	for i := range rules {
@@ -127,5 +127,5 @@ func (f *Frame) compareTags(r *Rule) (matches, concerned bool) {
 	case MatchTagsEqual:
 		return from == r.Value && to == r.Value, ok && also
 	}
-	return false, true // a type that is not known
+	return false, true // unknown type
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// Request asks a controller for the configuration of a network. All but the network is the device's own claim. The payload:
+// Request asks a controller for the configuration of a network. The device's metadata cannot be verified. The payload:
 //
 //	0    8  network
 //	8    2  length n of the metadata
@@ -22,9 +22,9 @@ type Request struct {
 	Major, Minor, Patch uint16
 	Protocol            uint8
 	RulesEngine         bool   // the device applies rules
-	Format              uint64 // of configurations that it reads
+	Format              uint64 // configuration format that the device reads
 	System              string // such as linux/x86_64; "" before 1.14.1
-	Token               string // to join with, which no released client sends
+	Token               string // join token; no released client sends one
 }
 
 // ErrShort is returned for a truncated message.
@@ -64,8 +64,8 @@ const (
 	ChunkOverhead = 126
 )
 
-// AppendChunk appends the signed part [index, index+n) of a configuration. All chunks of one configuration have the same update
-// ID, which is not 0 and belongs to this configuration alone.
+// AppendChunk appends the signed part [index, index+n) of a configuration. All chunks of one configuration have the same update ID, which must
+// be unique and not 0.
 //
 //	0    8   network
 //	8    2   n
@@ -88,7 +88,7 @@ func AppendChunk(b []byte, network NetworkID, update uint64, config Dictionary, 
 	return appendSignature(b, &sig)
 }
 
-// Chunks calls yield with the chunks of a configuration: one that fits a datagram if possible, else as few as possible.
+// Chunks calls yield with the chunks of a configuration, which are as few as possible.
 func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
 	size := ChunkPacket
 	if len(config) <= ChunkDatagram {
@@ -106,7 +106,7 @@ func AppendRevocations(b []byte, revocations [][]byte) []byte {
 	return appendCredentials(b, nil, revocations)
 }
 
-// Credentials are what a member of a network shows to others, each in the form that its Append function writes.
+// Credentials are what a member of a network presents to others, each encoded by its Append function.
 type Credentials struct {
 	Membership                     []byte
 	Capabilities, Tags, Ownerships [][]byte

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// RuleType says what a rule does or looks at.
+// RuleType identifies an action or a match.
 type RuleType uint8
 
 // Actions end a set of matches.
@@ -68,7 +68,7 @@ const (
 	// Bits 8 to 0 are the TCP flags NS, CWR, ECE, URG, ACK, PSH, RST, SYN, FIN.
 )
 
-const ruleNot, ruleOr byte = 0x80, 0x40 // beside the type
+const ruleNot, ruleOr byte = 0x80, 0x40 // flags in the type byte
 
 // Limits of clients.
 const (
@@ -81,10 +81,10 @@ const (
 // ErrRule is wrapped by errors about rules.
 var ErrRule = errors.New("bad rule")
 
-// Rule is one entry of a rule set: a match, or the action that a row of matches leads to. Which fields count depends on the type.
+// Rule is one entry of a rule set: a match, or the action that follows a sequence of matches. The type determines which fields are used.
 type Rule struct {
 	Type RuleType
-	Not  bool // matches: the opposite
+	Not  bool // negate the match
 	Or   bool // combine with the previous matches by OR instead of AND
 
 	Address    vl1.Address  // source, dest; target of tee, watch, redirect
@@ -101,7 +101,7 @@ type Rule struct {
 	Position   uint16 // integer: where it begins in the frame
 	Bits       uint8  // integer: 1 to 64
 	LittleEnd  bool   // integer
-	unknown    []byte // value of a type that is not known
+	unknown    []byte // value of an unknown type
 	hasUnknown bool
 }
 
@@ -269,10 +269,10 @@ func (r *Rule) decode(v []byte) error {
 	return nil
 }
 
-// AcceptAll is the rule set of a network that has no other: every frame passes.
+// AcceptAll returns the rule set that lets every frame pass.
 func AcceptAll() []Rule { return []Rule{{Type: ActionAccept}} }
 
-// DefaultRules are those of a new network: IPv4, ARP and IPv6 pass, nothing else.
+// DefaultRules returns the rules of a new network: only IPv4, ARP and IPv6 pass.
 func DefaultRules() []Rule {
 	return []Rule{
 		{Type: MatchEtherType, Value: 0x0800, Not: true},

@@ -88,7 +88,7 @@ func (r Rule) MarshalJSON() ([]byte, error) {
 	return json.Marshal(m)
 }
 
-// valueField names the field of a rule that has one number only.
+// valueField returns the JSON field of a rule type whose only value is one number, or "".
 func valueField(t RuleType) string {
 	switch t {
 	case MatchVLAN:

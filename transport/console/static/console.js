@@ -1,4 +1,4 @@
-// Everything works without this file. It keeps pages current, and asks before what cannot be undone.
+// Everything works without this file. It updates pages, and asks for confirmation of actions that cannot be undone.
 'use strict';
 
 // sync makes the children of one element like those of another, and changes only what is different: a button keeps its focus, an open
@@ -26,7 +26,7 @@ if (live) {
   let source, latest;
   const lost = document.getElementById('lost');
   const show = () => {
-    // What somebody is about to press must not move.
+    // Do not move a button that the user is about to press.
     if (!latest || live.querySelector('button:hover, button:focus-visible, input:focus, select:focus')) return;
     const chosen = new Set([...live.querySelectorAll('input:checked')].map(box => box.value));
     sync(live, new DOMParser().parseFromString('<div>' + latest + '</div>', 'text/html').body.firstChild);
@@ -68,7 +68,7 @@ document.addEventListener('click', e => {
   }
 });
 
-// The mistake in a text is where the cursor is.
+// Put the cursor on the line with the error.
 const text = document.querySelector('textarea[data-line]');
 if (text && text.dataset.line > 0) {
   const before = text.value.split('\n').slice(0, text.dataset.line - 1).join('\n');

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// matches are the names of matches, with how many words follow each. Those about IPs become the type of their family.
+// matches maps the name of a match to its type and number of arguments. IP matches switch to the IPv6 type for an IPv6 argument.
 var matches = map[string]struct {
 	rule vl2.RuleType
 	args int
@@ -215,7 +215,7 @@ func number(w *word, most uint64) (uint32, error) {
 	return uint32(n), nil
 }
 
-// named reads one of some names, or a number.
+// named reads a name from known, or a number.
 func named(w *word, known map[string]uint32, most uint64) (uint32, error) {
 	if n, ok := known[w.lower()]; ok {
 		return n, nil

@@ -1,5 +1,4 @@
-// Package rules compiles the language in which people write what passes through a virtual network. It is that of the rules editor
-// that ZeroTier's users know:
+// Package rules compiles the flow rules of a virtual network. The language is that of ZeroTier's rules editor:
 //
 //	# comment
 //	drop                            an action, then its matches, then a semicolon
@@ -20,7 +19,7 @@
 //	macro port($p) accept dport $p; ;
 //	include port(80)
 //
-// [Compile] is pure. Its errors say at which line and column, and each rule knows the place that it comes from.
+// [Compile] is pure. Its errors have a line and a column, and so does each compiled rule.
 package rules
 
 import (
@@ -67,7 +66,7 @@ type Capability struct {
 	Places  []Place
 }
 
-// Error is a mistake in a text.
+// Error is an error in the source text.
 type Error struct {
 	Place
 	Text string
@@ -78,7 +77,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("line %d, column %d: %s", e.Line, e.Column, e.Text)
 }
 
-// word is a piece of the text between spaces; a semicolon is one of its own.
+// word is a token of the text. Spaces separate words, and a semicolon is a word by itself.
 type word struct {
 	Place
 	text string // as written
@@ -175,7 +174,7 @@ func blocks(words []word) (list []block, err error) {
 	return list, nil
 }
 
-// closing returns the index of the semicolon that ends a block; in an action, of the next action if that comes first.
+// closing returns the index of the semicolon that ends a block. Inside an action, it stops early at the next action keyword.
 func closing(words []word, action bool) int {
 	depth := 0
 	for i := range words {
@@ -256,7 +255,7 @@ func Compile(text string) (*Program, error) {
 	return p, nil
 }
 
-// call takes name(a,b) apart.
+// call splits name(a,b) into name and arguments.
 func call(w *word) (name string, arguments []string) {
 	name, rest, _ := strings.Cut(w.text, "(")
 	for a := range strings.SplitSeq(strings.TrimSuffix(rest, ")"), ",") {

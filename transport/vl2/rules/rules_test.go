@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
 
-// TestSameRules compares with what ZeroTier's own compiler makes of the same text.
+// TestSameRules compares the result with the output of ZeroTier's own compiler.
 func TestSameRules(t *testing.T) {
 	text, err := os.ReadFile("testdata/office.rules")
 	if err != nil {

@@ -18,12 +18,12 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// courier handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
-type courier struct {
+// worker handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
+type worker struct {
 	*Services
 	in     chan received
-	out    chan leaving
-	heard  chan []byte                         // of other members
+	out    chan outgoing
+	heard  chan []byte                         // messages from other members
 	queued [256]struct{ in, out atomic.Int32 } // packets in the queues, by device
 
 	root    *packetpath.Messenger
@@ -33,7 +33,7 @@ type courier struct {
 	now     int64  // ms
 }
 
-// received is a packet of a device.
+// received is a packet from a device.
 type received struct {
 	device  vl1.Identity
 	way     packetpath.Way
@@ -41,27 +41,27 @@ type received struct {
 	payload *buffer.View
 }
 
-// leaving is an IP packet to a device.
-type leaving struct {
+// outgoing is an IP packet to a device.
+type outgoing struct {
 	node   *node
 	to     vl1.Address
 	packet *stack.PacketBuffer
 }
 
-// device is what a courier remembers of a device.
+// device is a worker's state of one device.
 type device struct {
-	id    vl1.Identity
-	way   packetpath.Way
-	heard int64                   // ms
-	told  int64                   // when it got the root's credentials last, ms
-	shown map[vl2.NetworkID]int64 // the time of issue of those that it got
+	id     vl1.Identity
+	way    packetpath.Way
+	heard  int64                   // ms
+	sentAt int64                   // when it last got the root's credentials, ms
+	shown  map[vl2.NetworkID]int64 // issue time of the credentials that it got, by network
 }
 
 const (
 	queueSize = 4096
 	maxQueued = queueSize / 2 // per device; devices with the same hash share the limit
-	// Devices read one packet of credentials a second.
-	tellEvery = 1100
+	// credentialsEvery is in ms. Devices accept one packet of credentials per second.
+	credentialsEvery = 1100
 	// forgetAfter is how long, in ms, a device without packets is remembered.
 	forgetAfter = 600_000
 	maxDevices  = 1 << 16
@@ -69,9 +69,9 @@ const (
 	maxCredentials = vl1.MaxPacket - vl1.HeaderLen - 16
 )
 
-func newCourier(s *Services, root *packetpath.Messenger) *courier {
-	c := &courier{
-		Services: s, in: make(chan received, queueSize), out: make(chan leaving, queueSize), heard: make(chan []byte, queueSize),
+func newWorker(s *Services, root *packetpath.Messenger) *worker {
+	c := &worker{
+		Services: s, in: make(chan received, queueSize), out: make(chan outgoing, queueSize), heard: make(chan []byte, queueSize),
 		root: root, devices: map[vl1.Address]*device{},
 	}
 	c.flows = newFlows(c)
@@ -79,7 +79,7 @@ func newCourier(s *Services, root *packetpath.Messenger) *courier {
 }
 
 // take queues a packet of a device, or drops it.
-func (c *courier) take(r received) {
+func (c *worker) take(r received) {
 	n := &c.queued[byte(r.device.Address)].in
 	if n.Add(1) <= maxQueued {
 		select {
@@ -94,7 +94,7 @@ func (c *courier) take(r received) {
 }
 
 // post queues a packet to a device. It returns false if there is no room.
-func (c *courier) post(l leaving) bool {
+func (c *worker) post(l outgoing) bool {
 	n := &c.queued[byte(l.to)].out
 	if n.Add(1) <= maxQueued {
 		select {
@@ -108,11 +108,11 @@ func (c *courier) post(l leaving) bool {
 }
 
 // run works until ending is closed and nothing is left to send.
-func (c *courier) run(ending <-chan struct{}) {
+func (c *worker) run(ending <-chan struct{}) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
+	maintain := time.NewTicker(maintainEvery)
+	defer maintain.Stop()
 	for {
 		if len(c.in)+len(c.out)+len(c.heard) == 0 {
 			c.root.Flush()
@@ -124,10 +124,10 @@ func (c *courier) run(ending <-chan struct{}) {
 			c.deliver(&l)
 		case b := <-c.heard:
 			c.now = time.Now().UnixMilli()
-			c.flows.hear(b)
-		case now := <-look.C:
+			c.flows.handleMessage(b)
+		case now := <-maintain.C:
 			c.now = now.UnixMilli()
-			c.flows.look()
+			c.flows.maintain()
 		case now := <-tick.C:
 			for a, d := range c.devices {
 				if now.UnixMilli()-d.heard > forgetAfter {
@@ -145,12 +145,12 @@ func (c *courier) run(ending <-chan struct{}) {
 	}
 }
 
-// know returns what is remembered of a device.
-func (c *courier) know(id *vl1.Identity) *device {
+// remember returns the state of a device, and creates it if needed.
+func (c *worker) remember(id *vl1.Identity) *device {
 	d := c.devices[id.Address]
 	if d == nil || d.id != *id {
 		if len(c.devices) >= maxDevices {
-			clear(c.devices) // they get the credentials once more
+			clear(c.devices) // harmless: the devices get the credentials again
 		}
 		d = &device{id: *id, shown: map[vl2.NetworkID]int64{}}
 		c.devices[id.Address] = d
@@ -159,17 +159,17 @@ func (c *courier) know(id *vl1.Identity) *device {
 	return d
 }
 
-// member returns the record of a device if it belongs to a network. The log is the proof, so devices need not show their certificates.
+// member returns the record of a device if it is authorized in a network. This relies on the log, so devices need not present certificates.
 func member(set *network.Set, id vl2.NetworkID, who *vl1.Identity) (*network.Device, bool) {
 	d, ok := set.Device(id, who.Address)
 	return d, ok && d.Authorized && (!d.HasKey || d.Key == who.Key)
 }
 
-// receive handles a packet of a device.
-func (c *courier) receive(r *received) {
+// receive handles a packet from a device.
+func (c *worker) receive(r *received) {
 	c.queued[byte(r.device.Address)].in.Add(-1)
 	c.now = time.Now().UnixMilli()
-	left := r.payload // nil: the stack has it
+	left := r.payload // nil once the packet is handed on
 	defer func() {
 		if left != nil {
 			left.Release()
@@ -186,14 +186,14 @@ func (c *courier) receive(r *received) {
 		if r.verb == vl1.VerbError {
 			c.counters.inc(Lacked)
 		}
-		if d := c.devices[r.device.Address]; !set.Authorizes(r.device.Address) || d != nil && c.now-d.told < tellEvery {
+		if d := c.devices[r.device.Address]; !set.Authorizes(r.device.Address) || d != nil && c.now-d.sentAt < credentialsEvery {
 			return // it would get no answer, and searching all networks is slow
 		}
 		// A device sends its credentials before its first frame, also after a restart. So it may have forgotten those of the root.
 		if shared := c.shared(set, *nodes, &r.device, n); len(shared) > 0 {
-			d := c.know(&r.device)
+			d := c.remember(&r.device)
 			d.way = r.way
-			c.show(d, shared)
+			c.sendCredentials(d, shared)
 		}
 		return
 	}
@@ -210,24 +210,24 @@ func (c *courier) receive(r *received) {
 		c.counters.inc(Malformed)
 		return
 	}
-	d := c.know(&r.device)
+	d := c.remember(&r.device)
 	d.way = r.way
 	if c.frame(n, set, record, d, &f, b[f.start:]) {
 		left = nil
 		r.payload.TrimFront(f.start)
-		if c.flows.elsewhere(n, r.device.Address, r.payload) {
+		if c.flows.divert(n, r.device.Address, r.payload) {
 			return
 		}
 		protocol := ipv4.ProtocolNumber
 		if f.etherType == etherIPv6 {
 			protocol = ipv6.ProtocolNumber
 		}
-		n.into(protocol, r.payload)
+		n.inject(protocol, r.payload)
 	}
 }
 
 // frame handles frames that are not for the IP stack, and returns true for those that are.
-func (c *courier) frame(n *node, set *network.Set, record *network.Device, d *device, f *frame, b []byte) bool {
+func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *device, f *frame, b []byte) bool {
 	conf := n.conf.Load()
 	behind := f.from // the MAC of a machine behind the device; zero: it is the device itself
 	if behind == mac(n.id.MAC(record.Address)) {
@@ -241,7 +241,7 @@ func (c *courier) frame(n *node, set *network.Set, record *network.Device, d *de
 		if a, ok := holder(set, conf.Network, ip); ok {
 			return a == record.Address
 		}
-		return behind != (mac{}) && !conf.owns(ip) && n.bridged.takes(ip, record.Address, behind, c.now)
+		return behind != (mac{}) && !conf.owns(ip) && n.bridged.claim(ip, record.Address, behind, c.now)
 	}
 	var source, dest netip.Addr
 	var answer []byte
@@ -266,7 +266,7 @@ func (c *courier) frame(n *node, set *network.Set, record *network.Device, d *de
 		c.counters.inc(Ignored)
 		return false
 	}
-	owned := !source.IsValid() || owns(source) // a solicitation has no source that counts
+	owned := !source.IsValid() || owns(source) // neighbour solicitations have no source to check
 	if !question && !owned {
 		c.counters.inc(Forged)
 		return false
@@ -277,15 +277,15 @@ func (c *courier) frame(n *node, set *network.Set, record *network.Device, d *de
 	}
 	if question {
 		c.counters.inc(Answered)
-		c.tell(n, set, record, d, behind, f.etherType, answer)
+		c.sendFrame(n, set, record, d, behind, f.etherType, answer)
 		return false
 	}
 	c.counters.inc(Accepted)
 	return true
 }
 
-// deliver sends an IP packet of a stack.
-func (c *courier) deliver(l *leaving) {
+// deliver sends a packet from an IP stack to a device.
+func (c *worker) deliver(l *outgoing) {
 	c.queued[byte(l.to)].out.Add(-1)
 	c.now = time.Now().UnixMilli()
 	defer l.packet.DecRef()
@@ -297,8 +297,8 @@ func (c *courier) deliver(l *leaving) {
 	}
 	d := c.devices[l.to]
 	switch {
-	case record.HasKey && (d == nil || d.id.Key != record.Key): // it talks to another member
-		d = c.know(&vl1.Identity{Address: l.to, Key: record.Key})
+	case record.HasKey && (d == nil || d.id.Key != record.Key): // the device is attached to another member
+		d = c.remember(&vl1.Identity{Address: l.to, Key: record.Key})
 	case d == nil:
 		c.counters.inc(SendUnknown)
 		return
@@ -307,14 +307,14 @@ func (c *courier) deliver(l *leaving) {
 	if l.packet.NetworkProtocolNumber == ipv6.ProtocolNumber {
 		etherType = etherIPv6
 	}
-	if _, behind, _ := l.node.find(set, destination(l.packet)); c.tell(l.node, set, record, d, behind, etherType, l.packet.AsSlices()...) {
+	if _, behind, _ := l.node.find(set, destination(l.packet)); c.sendFrame(l.node, set, record, d, behind, etherType, l.packet.AsSlices()...) {
 		c.counters.inc(Sent)
 	}
 }
 
-// tell sends a frame, after the credentials that the device needs to accept it. behind is the MAC of a machine behind the device; zero: it is
-// for the device itself.
-func (c *courier) tell(n *node, set *network.Set, record *network.Device, d *device, behind mac, etherType uint16, content ...[]byte) bool {
+// sendFrame sends a frame to a device, preceded by the root's credentials if the device needs them. behind is the MAC of a machine behind a
+// bridge, or zero for the device itself.
+func (c *worker) sendFrame(n *node, set *network.Set, record *network.Device, d *device, behind mac, etherType uint16, content ...[]byte) bool {
 	verb, p := vl1.VerbFrame, binary.BigEndian.AppendUint64(c.packet[:0], uint64(n.id))
 	if behind != (mac{}) {
 		verb, p = vl1.VerbExtFrame, append(append(append(p, 0), behind[:]...), n.mac[:]...)
@@ -329,9 +329,9 @@ func (c *courier) tell(n *node, set *network.Set, record *network.Device, d *dev
 		c.counters.inc(Filtered)
 		return false
 	}
-	if s := n.credentials(); s.Credentials != nil && d.shown[n.id] != s.issued && c.now-d.told >= tellEvery {
+	if s := n.credentials(); s.Credentials != nil && d.shown[n.id] != s.issued && c.now-d.sentAt >= credentialsEvery {
 		if nodes := c.nodes.Load(); nodes != nil {
-			c.show(d, c.shared(set, *nodes, &d.id, n))
+			c.sendCredentials(d, c.shared(set, *nodes, &d.id, n))
 		}
 	}
 	if !c.root.Tell(&d.id, d.way, verb, p) {
@@ -342,7 +342,7 @@ func (c *courier) tell(n *node, set *network.Set, record *network.Device, d *dev
 }
 
 // shared returns the nodes of the networks that a device is in. If first is among them, it leads the list.
-func (c *courier) shared(set *network.Set, nodes map[vl2.NetworkID]*node, who *vl1.Identity, first *node) (list []*node) {
+func (c *worker) shared(set *network.Set, nodes map[vl2.NetworkID]*node, who *vl1.Identity, first *node) (list []*node) {
 	for id, n := range nodes {
 		if _, ok := member(set, id, who); !ok {
 			continue
@@ -355,10 +355,10 @@ func (c *courier) shared(set *network.Set, nodes map[vl2.NetworkID]*node, who *v
 	return list
 }
 
-// show sends the root's credentials for networks, as many as fit into a packet. It does nothing if the device got some a moment ago, as it
-// would not read them.
-func (c *courier) show(d *device, nodes []*node) {
-	if c.now-d.told < tellEvery {
+// sendCredentials sends the root's credentials for as many networks as fit into a packet. It does nothing if the device got credentials within
+// the last second, because the device would ignore them.
+func (c *worker) sendCredentials(d *device, nodes []*node) {
+	if c.now-d.sentAt < credentialsEvery {
 		return
 	}
 	var all []*vl2.Credentials
@@ -370,7 +370,7 @@ func (c *courier) show(d *device, nodes []*node) {
 			continue
 		}
 		one := *s.Credentials
-		for one.Len() > maxCredentials && len(one.Capabilities)+len(one.Tags) > 0 { // frames of the root pass without most of them
+		for one.Len() > maxCredentials && len(one.Capabilities)+len(one.Tags) > 0 { // the root's frames rarely need them
 			one.Capabilities, one.Tags = one.Capabilities[:len(one.Capabilities)/2], one.Tags[:len(one.Tags)/2]
 		}
 		if size += one.Len(); size > maxCredentials {
@@ -382,6 +382,6 @@ func (c *courier) show(d *device, nodes []*node) {
 		return
 	}
 	c.counters.inc(Shown)
-	d.told = c.now
+	d.sentAt = c.now
 	maps.Copy(d.shown, given)
 }
