@@ -18,10 +18,7 @@ func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
 		return nil, false
 	}
 	for _, f := range [...]struct{ on, v4 bool }{{n.AssignV6, false}, {n.AssignV4, true}} {
-		if !f.on || n.hasAddress(d, f.v4) {
-			continue
-		}
-		if len(d.Addresses)+len(ips) >= maxDeviceAddresses {
+		if !f.on || n.hasAddress(d, f.v4) || len(d.Addresses)+len(ips) >= maxDeviceAddresses {
 			continue
 		}
 		if ip, wanted := s.free(n, d.Address, f.v4); ip.IsValid() {
@@ -191,10 +188,13 @@ func (s *Set) gap(n *Network, first, last netip.Addr) (ip netip.Addr) {
 func usableBetween(n *Network, a, last netip.Addr) netip.Addr {
 	for ; a.IsValid() && !last.Less(a); a = a.Next() {
 		subnet, _ := n.Subnet(a)
-		if a.Is4() && (byte(v4Number(a)) == 255 || subnet.Bits() < 31 && (a == subnet.Addr() || a == lastOf(subnet))) || a.Is6() && subnet.Bits() < 127 && a == subnet.Addr() {
-			continue
+		reserved := subnet.Bits() < 127 && a == subnet.Addr()
+		if a.Is4() {
+			reserved = byte(v4Number(a)) == 255 || subnet.Bits() < 31 && (a == subnet.Addr() || a == lastOf(subnet))
 		}
-		return a
+		if !reserved {
+			return a
+		}
 	}
 	return netip.Addr{}
 }

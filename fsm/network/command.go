@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -185,13 +186,13 @@ func (w *Writer) device(c *DeviceChange) error {
 	was := d.Authorized
 	copyFields(deviceFields, d, &c.To, c.Set)
 	d.Edited, d.Seen = true, 0
-	slices.SortFunc(d.Tags, func(a, b vl2.Tag) int { return int(int64(a.ID) - int64(b.ID)) })
+	slices.SortFunc(d.Tags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
 	slices.Sort(d.Capabilities)
 	d.Capabilities = slices.Compact(d.Capabilities)
 	if err := d.check(); err != nil {
 		return err
 	}
-	if err := w.checkUnused(d, d.Addresses); err != nil {
+	if err := w.checkUnused(d); err != nil {
 		return err
 	}
 	switch {

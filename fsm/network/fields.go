@@ -309,7 +309,7 @@ func (w *wire) fail(what string) {
 
 func (w *wire) end() error {
 	if !w.put && len(w.b) > 0 {
-		w.fail("bytes too many")
+		w.fail("trailing bytes")
 	}
 	if w.bad != "" {
 		return fmt.Errorf("%w: %s", ErrMalformed, w.bad)
@@ -339,7 +339,7 @@ func (w *wire) sized(f func()) {
 		rest := w.b
 		w.b = value
 		if f(); len(w.b) > 0 {
-			w.fail("bytes too many")
+			w.fail("trailing bytes")
 		}
 		if w.bad == "" {
 			w.b = rest
@@ -469,7 +469,7 @@ func (w *wire) on(p *bool) {
 	none := w.none(!*p)
 	if !none {
 		if octet(w, &v); v != 1 {
-			w.fail("neither true nor missing")
+			w.fail("flag is present but not 1")
 		}
 	}
 	if !w.put {

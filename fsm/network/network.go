@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -102,12 +103,7 @@ type TagValue struct {
 }
 
 // EffectiveMTU returns the MTU, the default if none is set.
-func (n *Network) EffectiveMTU() uint16 {
-	if n.MTU == 0 {
-		return vl2.DefaultMTU
-	}
-	return n.MTU
-}
+func (n *Network) EffectiveMTU() uint16 { return cmp.Or(n.MTU, vl2.DefaultMTU) }
 
 // DefaultMulticastLimit is the default number of devices that receive a multicast.
 const DefaultMulticastLimit = 32
@@ -127,12 +123,7 @@ func (n *Network) EffectiveMulticastLimit() uint32 {
 }
 
 // EffectiveWindow returns the window, the default if none is set.
-func (n *Network) EffectiveWindow() time.Duration {
-	if n.Window == 0 {
-		return DefaultWindow
-	}
-	return n.Window
-}
+func (n *Network) EffectiveWindow() time.Duration { return cmp.Or(n.Window, DefaultWindow) }
 
 // Subnet returns the longest route that contains an address. Devices do not get addresses that no route contains.
 func (n *Network) Subnet(a netip.Addr) (p netip.Prefix, ok bool) {
@@ -189,7 +180,7 @@ func (n *Network) check() error {
 	}
 	for i := range n.Tags {
 		if i > 0 && n.Tags[i].ID <= n.Tags[i-1].ID {
-			return refuse("tag", "%d is there twice, or out of order", n.Tags[i].ID)
+			return refuse("tag", "%d is a duplicate, or out of order", n.Tags[i].ID)
 		}
 	}
 	if err := n.checkServices(); err != nil {
@@ -210,7 +201,7 @@ func (n *Network) checkRules() error {
 	for i := range n.Capabilities {
 		c := &n.Capabilities[i]
 		if i > 0 && c.ID <= n.Capabilities[i-1].ID {
-			return fmt.Errorf("%w capability %d: there twice, or out of order", ErrInvalid, c.ID)
+			return fmt.Errorf("%w capability %d: duplicate, or out of order", ErrInvalid, c.ID)
 		}
 		rules, err := vl2.DecodeRules(c.Rules)
 		if err != nil {

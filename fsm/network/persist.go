@@ -168,7 +168,7 @@ func (w *Writer) load(kind byte, r *wire) {
 		r.deviceRecord(d)
 		if w.own == nil || w.own.ID != d.Network { // skip the lookup for the network that was changed last
 			if _, ok := w.s.Network(d.Network); !ok {
-				r.fail(fmt.Sprintf("device %s in network %s, which is not there", d.Address, d.Network))
+				r.fail(fmt.Sprintf("device %s in network %s, which does not exist", d.Address, d.Network))
 			}
 		}
 		if r.bad == "" {

@@ -72,11 +72,11 @@ func (n *Network) ServiceNamed(name string) (*Service, bool) {
 func CheckLabel(name string) error {
 	switch {
 	case name == "" || len(name) > 63:
-		return fmt.Errorf("%w name %q: 1 to 63 characters are possible", ErrInvalid, name)
+		return fmt.Errorf("%w name %q: it must have 1 to 63 characters", ErrInvalid, name)
 	case name[0] == '-' || name[len(name)-1] == '-':
 		return fmt.Errorf("%w name %q: it begins or ends with a hyphen", ErrInvalid, name)
 	case strings.ContainsFunc(name, func(r rune) bool { return r != '-' && (r < '0' || r > '9') && (r < 'a' || r > 'z') }):
-		return fmt.Errorf("%w name %q: it is part of a DNS name, so only a to z, 0 to 9 and hyphens are possible", ErrInvalid, name)
+		return fmt.Errorf("%w name %q: it is part of a DNS name, so only a to z, 0 to 9 and hyphens are allowed", ErrInvalid, name)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (n *Network) checkServices() error {
 			return err
 		}
 		if names[s.Name] {
-			return fmt.Errorf("%w service %s: there is one already", ErrInvalid, s.Name)
+			return fmt.Errorf("%w service %s: the name is used twice", ErrInvalid, s.Name)
 		}
 		names[s.Name] = true
 		for _, ip := range s.Addresses {
@@ -174,7 +174,7 @@ func (n *Network) checkRecords() error {
 			return err
 		}
 		if line == "" || known[line] {
-			return fmt.Errorf("%w record %q: it is empty, or there twice", ErrInvalid, line)
+			return fmt.Errorf("%w record %q: it is empty, or a duplicate", ErrInvalid, line)
 		}
 		known[line] = true
 		size += len(line)

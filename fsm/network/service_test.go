@@ -45,7 +45,7 @@ func TestServicesThatAreRefused(t *testing.T) {
 		"only a to z":        {change(func(s *network.Service) { s.Name = "my_web" })},
 		"hyphen":             {change(func(s *network.Service) { s.Name = "web-" })},
 		"1 to 63":            {change(func(s *network.Service) { s.Name = strings.Repeat("a", 64) })},
-		"one already":        {web("10.1.0.77"), web("10.1.0.78")},
+		"name is used twice": {web("10.1.0.77"), web("10.1.0.78")},
 		"service web has it": {web("10.1.0.77"), change(func(s *network.Service) { s.Name = "b" })},
 		"no address":         {web()},
 		"forwards nothing":   {change(func(s *network.Service) { s.Forwards = nil })},
@@ -78,7 +78,7 @@ func TestServicesThatAreRefused(t *testing.T) {
 	for want, to := range map[string]network.Network{
 		"not an IP address": {Resolvers: []string{"9.9.9.9"}},
 		"named twice":       {Resolvers: []string{"9.9.9.9:53", "9.9.9.9:53"}},
-		"there twice":       {Records: []string{"a A 10.1.0.1", "a A 10.1.0.1"}},
+		"a duplicate":       {Records: []string{"a A 10.1.0.1", "a A 10.1.0.1"}},
 		"character":         {Records: []string{"a A 10.1.0.1\nb A 10.1.0.2"}},
 		"at most 1024":      {Records: []string{strings.Repeat("a", 1025)}},
 	} {

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -192,12 +193,8 @@ func (w *Writer) count(old, d *Device) {
 	if was == is {
 		return
 	}
-	id, a := vl2.NetworkID(0), vl1.Address(0)
-	if d != nil {
-		id, a = d.Network, d.Address
-	} else {
-		id, a = old.Network, old.Address
-	}
+	either := cmp.Or(d, old)
+	id, a := either.Network, either.Address
 	w.admit(a, is.authorized-was.authorized)
 	next := w.entry(id)
 	if next == nil {
@@ -329,15 +326,12 @@ func (w *Writer) Expire(index uint64, now int64) {
 		if e.Pending == 0 {
 			continue
 		}
-		w.s.waiting.AscendGreaterOrEqual(orderItem{network: e.ID}, func(i orderItem) bool {
-			if i.network != e.ID || int64(i.order) >= now-WaitingExpiry {
-				return false
+		for d := range w.s.Waiting(e.ID) {
+			if d.Seen >= now-WaitingExpiry {
+				break
 			}
-			if d, ok := w.s.Device(i.in, i.device); ok {
-				gone = append(gone, d)
-			}
-			return true
-		})
+			gone = append(gone, d)
+		}
 	}
 	for _, d := range gone {
 		w.drop(d)
@@ -346,8 +340,8 @@ func (w *Writer) Expire(index uint64, now int64) {
 }
 
 // checkUnused rejects addresses that belong to a service or to another device of the network.
-func (w *Writer) checkUnused(d *Device, ips []netip.Addr) error {
-	for i, ip := range ips {
+func (w *Writer) checkUnused(d *Device) error {
+	for i, ip := range d.Addresses {
 		h, ok := w.s.Holder(d.Network, ip)
 		if ok && h == cluster {
 			n, _ := w.s.Network(d.Network)
@@ -357,7 +351,7 @@ func (w *Writer) checkUnused(d *Device, ips []netip.Addr) error {
 		if ok && h != d.Address {
 			return fmt.Errorf("%w address %s: device %s of network %s has it", ErrInvalid, ip, h, d.Network)
 		}
-		if slices.Contains(ips[:i], ip) {
+		if slices.Contains(d.Addresses[:i], ip) {
 			return fmt.Errorf("%w address %s: named twice", ErrInvalid, ip)
 		}
 	}
