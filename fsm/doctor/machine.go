@@ -98,7 +98,7 @@ func (m *Machine) examineMemory() []Finding {
 	}
 	return []Finding{{
 		"memory", Warning, fmt.Sprintf("This machine has only %d of its %d MiB of memory left. The kernel may end rootd.", free>>10, all>>10),
-		"stop other programs, or add memory: ps aux --sort -rss shows who has it",
+		"stop other programs, or add memory: ps aux --sort -rss shows which programs use it",
 	}}
 }
 
@@ -126,12 +126,12 @@ func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.Wo
 			return append(found, Finding{"client-planet", Problem, "The planet file of the ZeroTier client is damaged: " + err.Error() + ".", "copy it again, as a binary file: rootctl help clients.md"}), nil
 		}
 	}
-	const fix = "copy the planet of your root into " // the directory follows
+	fix := "copy the planet of your root into " + m.Client + ", and restart the client"
 	switch {
 	case own == nil || own.ID == vl1.WorldIDEarth || own.ID == vl1.WorldIDMars:
-		return append(found, Finding{"client-planet", Problem, "The ZeroTier client of this machine uses ZeroTier's own roots, not yours.", fix + m.Client + ", and restart the client"}), nil
+		return append(found, Finding{"client-planet", Problem, "The ZeroTier client of this machine uses ZeroTier's own roots, not yours.", fix}), nil
 	case planet != nil && own.ID != planet.ID:
-		found = append(found, Finding{"client-planet", Problem, fmt.Sprintf("The ZeroTier client of this machine has another planet (%016x) than this one (%016x).", own.ID, planet.ID), fix + m.Client + ", and restart the client"})
+		found = append(found, Finding{"client-planet", Problem, fmt.Sprintf("The ZeroTier client of this machine has another planet (%016x) than this one (%016x).", own.ID, planet.ID), fix})
 	}
 	return found, own
 }

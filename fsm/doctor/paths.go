@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -36,7 +37,7 @@ type path struct {
 // paths are the results for all endpoints of a planet.
 type paths struct {
 	planet  *vl1.World
-	all     []path
+	all     []*path
 	mapped  []netip.AddrPort // addresses of one socket here, as several endpoints see it; empty: not behind a NAT, or unknown
 	members *admin.Members   // nil: unknown
 	stopped []netip.Addr     // addresses of this machine if its rootd is stopped, which explains why their endpoints are silent
@@ -53,14 +54,13 @@ func probeAll(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) 
 	p := &paths{planet: planet}
 	for _, r := range planet.Roots {
 		for _, at := range r.Endpoints {
-			p.all = append(p.all, path{root: r.Identity, at: at})
+			p.all = append(p.all, &path{root: r.Identity, at: at})
 		}
 	}
 	prober := probe.New(func(to netip.AddrPort) (net.Conn, error) { return dial(to, 0) })
 	prober.Become(self)
 	var wg sync.WaitGroup
-	for i := range p.all {
-		to := &p.all[i]
+	for _, to := range p.all {
 		wg.Go(func() {
 			if to.answer, to.err = prober.Examine(ctx, to.root, to.at); to.err == nil || errors.Is(to.err, probe.ErrNoRoute) {
 				return
@@ -100,8 +100,7 @@ func answersTCP(ctx context.Context, at netip.AddrPort) bool {
 // findNAT sends a HELLO to two endpoints from the same local port. A symmetric NAT maps it to a different port or address for each.
 func (p *paths) findNAT(ctx context.Context, self *vl1.SecretIdentity) {
 	var to []*path
-	for i := range p.all {
-		t := &p.all[i]
+	for _, t := range p.all {
 		behind := t.err == nil && t.at.Addr().Is4() && t.answer.SeenAt.IsValid() && t.answer.SeenAt.Addr() != t.answer.Local.Addr()
 		if behind && !slices.ContainsFunc(to, func(o *path) bool { return o.at.Addr() == t.at.Addr() }) && len(to) < 2 {
 			to = append(to, t)
@@ -160,7 +159,7 @@ func (p *path) reason() reason {
 
 // judge returns the problems between this machine and the roots, causes before consequences.
 func (p *paths) judge() (found []Finding) {
-	answered, lost := p.split(func(t *path) bool { return t.err == nil })
+	answered, lost := pick(p.all, func(t *path) bool { return t.err == nil })
 	lost = slices.DeleteFunc(lost, func(t *path) bool { return slices.Contains(p.stopped, t.at.Addr()) })
 	switch {
 	case len(answered)+len(lost) == 0 && len(p.all) > 0:
@@ -192,14 +191,6 @@ func (p *paths) judge() (found []Finding) {
 		})
 	}
 	return found
-}
-
-func (p *paths) split(f func(*path) bool) (yes, no []*path) {
-	all := make([]*path, len(p.all))
-	for i := range p.all {
-		all[i] = &p.all[i]
-	}
-	return pick(all, f)
 }
 
 func pick(all []*path, f func(*path) bool) (yes, no []*path) {
@@ -262,7 +253,7 @@ func (p *paths) explainNoAnswer(lost []*path) Finding {
 	}
 	f := Finding{
 		"unreachable", Problem, "Nothing answers at " + list(routed) + ", neither UDP nor TCP.",
-		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its present planet to this machine",
+		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its current planet to this machine",
 	}
 	if w := datadir.EndpointWarnings([]netip.AddrPort{routed[0].at}); len(w) > 0 {
 		f.Fix = w[0]
@@ -283,7 +274,7 @@ func deadFamily(v4 bool, lost []*path) Finding {
 		}
 	}
 	return Finding{
-		kind, Warning, fmt.Sprintf("%s looks alive here, but leads nowhere: nothing answers at %s. Clients lose time with it.", name, list(lost)),
+		kind, Warning, fmt.Sprintf("%s is configured here, but does not work: nothing answers at %s. Clients lose time with it.", name, list(lost)),
 		fmt.Sprintf("repair %s in this network, or switch it off. If other networks do not reach these addresses either, repair it at the root", name),
 	}
 }
@@ -327,7 +318,7 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 			f.Text, f.Fix = fmt.Sprintf("Root %s does not answer at %s.", t.root.Address, list(same)), private[0]
 		default:
 			f.Text = fmt.Sprintf("Nothing answers at %s of root %s.", list(same), t.root.Address)
-			f.Fix = "start that machine, or repair its network. If it is gone for good: rootctl member remove"
+			f.Fix = "start that machine, or repair its network. If it is permanently gone: rootctl member remove"
 		}
 		found = append(found, f)
 	}
@@ -435,13 +426,7 @@ func judgeClocks(answered []*path) []Finding {
 			ahead[t.root.Address.String()+" "+r.Member] = t.answer.Ahead.Round(time.Second)
 		}
 	}
-	var wrong []string
-	for who, d := range ahead {
-		if d.Abs() > clockLimit {
-			wrong = append(wrong, who)
-		}
-	}
-	slices.Sort(wrong)
+	wrong := slices.DeleteFunc(slices.Sorted(maps.Keys(ahead)), func(who string) bool { return ahead[who].Abs() <= clockLimit })
 	const fix = "switch on time synchronization there: sudo timedatectl set-ntp true" // on a server
 	direction := func(d time.Duration) string {
 		if d < 0 {
@@ -467,8 +452,7 @@ func judgeClocks(answered []*path) []Finding {
 // endpoints converts the paths for the report.
 func (p *paths) endpoints() []Endpoint {
 	all := make([]Endpoint, len(p.all))
-	for i := range p.all {
-		t := &p.all[i]
+	for i, t := range p.all {
 		e := Endpoint{Root: t.root.Address, Endpoint: t.at, Answers: t.err == nil}
 		if m := p.owner(t.at); m != nil {
 			e.Member = m.Name
@@ -480,7 +464,7 @@ func (p *paths) endpoints() []Endpoint {
 		}
 		a := &t.answer
 		e.RTTMillis, e.SeenAt = float64(a.RoundTrip.Microseconds())/1000, a.SeenAt
-		if a.Major|a.Minor|uint8(a.Revision)|uint8(a.Revision>>8) != 0 {
+		if a.Major != 0 || a.Minor != 0 || a.Revision != 0 {
 			e.Version = fmt.Sprintf("%d.%d.%d", a.Major, a.Minor, a.Revision)
 		}
 		if a.Report != nil {

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -50,3 +51,6 @@ func holderOf(port uint16) (h holder) {
 	}
 	return h
 }
+
+// reportRefusals is needed on Windows only.
+func reportRefusals(*net.UDPConn) {}

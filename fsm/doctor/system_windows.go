@@ -3,6 +3,7 @@ package doctor
 import (
 	"encoding/binary"
 	"net"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
@@ -76,3 +77,6 @@ func programOf(pid uint32) string {
 	}
 	return ""
 }
+
+// allowFragments is needed on Linux only.
+func allowFragments(_, _ string, _ syscall.RawConn) error { return nil }

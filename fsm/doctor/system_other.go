@@ -2,7 +2,10 @@
 
 package doctor
 
-import "net"
+import (
+	"net"
+	"syscall"
+)
 
 // holderOf reports whether a UDP port of this machine is in use. It cannot name the program.
 func holderOf(port uint16) holder {
@@ -12,3 +15,9 @@ func holderOf(port uint16) holder {
 	}
 	return holder{held: err != nil}
 }
+
+// allowFragments is needed on Linux only.
+func allowFragments(_, _ string, _ syscall.RawConn) error { return nil }
+
+// reportRefusals is needed on Windows only.
+func reportRefusals(*net.UDPConn) {}

@@ -1,8 +1,0 @@
-//go:build !windows
-
-package doctor
-
-import "net"
-
-// reportRefusals is needed on Windows only.
-func reportRefusals(*net.UDPConn) {}
