@@ -65,8 +65,7 @@ func (c *Controller) ShowNetwork(_ context.Context, id vl2.NetworkID) (*admin.Ne
 	if !ok {
 		return nil, notFound(id)
 	}
-	a := c.describe(state, n)
-	return &a, nil
+	return new(c.describe(state, n)), nil
 }
 
 func (c *Controller) CreateNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
@@ -75,26 +74,23 @@ func (c *Controller) CreateNetwork(ctx context.Context, change *admin.Change) (*
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
-	chosen := to.ID != 0
-	if chosen && !c.controls(to.ID.Controller()) {
+	if to.ID != 0 && !c.controls(to.ID.Controller()) {
 		return nil, admin.Refuse(what, fmt.Sprintf("%s does not begin with the address of a controller that the cluster serves", to.ID), "rootctl network controller list shows them")
 	}
-	for {
-		if !chosen {
-			to.ID = vl2.MakeNetworkID(c.self.Address, 1+rand.Uint32N(1<<24-1))
-			if _, taken := c.view.State().Networks.Network(to.ID); taken {
-				continue
-			}
+	for to.ID == 0 {
+		id := vl2.MakeNetworkID(c.self.Address, 1+rand.Uint32N(1<<24-1))
+		if _, taken := c.view.State().Networks.Network(id); !taken {
+			to.ID = id
 		}
-		q := network.Change{Op: network.NetworkCreate, Set: set, To: *to}
-		if err := c.complete(&network.Network{ID: to.ID}, &q, change.Services); err != nil {
-			return nil, admin.Refuse(what, err.Error(), "")
-		}
-		if _, err := c.log.Change(ctx, what, &fsm.Network{Change: q}); err != nil {
-			return nil, err
-		}
-		return c.ShowNetwork(ctx, to.ID)
 	}
+	q := network.Change{Op: network.NetworkCreate, Set: set, To: *to}
+	if err := c.complete(&network.Network{ID: to.ID}, &q, change.Services); err != nil {
+		return nil, admin.Refuse(what, err.Error(), "")
+	}
+	if _, err := c.log.Change(ctx, what, &fsm.Network{Change: q}); err != nil {
+		return nil, err
+	}
+	return c.ShowNetwork(ctx, to.ID)
 }
 
 func (c *Controller) ChangeNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
@@ -375,6 +371,9 @@ func record(c *admin.Change) (*network.Network, network.Fields, error) {
 		n.MulticastLimit = network.NoMulticast
 	}
 	for _, r := range c.Routes {
+		if !r.Target.IsValid() {
+			return nil, 0, errors.New("a route has no target such as 10.1.0.0/16")
+		}
 		n.Routes = append(n.Routes, vl2.Route{Target: r.Target.Masked(), Via: r.Via})
 	}
 	for _, p := range c.Pools {
@@ -395,12 +394,7 @@ func record(c *admin.Change) (*network.Network, network.Fields, error) {
 		k := &c.Capabilities[i]
 		n.Capabilities = append(n.Capabilities, network.Capability{ID: k.ID, Name: k.Name, Default: k.Default, Rules: vl2.AppendRules(nil, k.Rules)})
 	}
-	slices.SortFunc(n.Tags, func(a, b network.Tag) int { return int(int64(a.ID) - int64(b.ID)) })
-	slices.SortFunc(n.Capabilities, func(a, b network.Capability) int { return int(int64(a.ID) - int64(b.ID)) })
-	for _, r := range n.Routes {
-		if !r.Target.IsValid() {
-			err = errors.New("a route has no target such as 10.1.0.0/16")
-		}
-	}
-	return n, set, err
+	slices.SortFunc(n.Tags, func(a, b network.Tag) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(n.Capabilities, func(a, b network.Capability) int { return cmp.Compare(a.ID, b.ID) })
+	return n, set, nil
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
@@ -63,7 +64,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 			own = append(own, vl2.Tag{ID: t.ID, Value: t.Default})
 		}
 	}
-	slices.SortFunc(own, func(a, b vl2.Tag) int { return int(int64(a.ID) - int64(b.ID)) })
+	slices.SortFunc(own, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
 	for _, t := range own[:min(len(own), vl2.MaxTags)] {
 		tags = append(tags, vl2.AppendTag(nil, issue, t, signer))
 	}

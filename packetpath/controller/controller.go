@@ -213,9 +213,9 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	}
 }
 
-// note queues new facts about a requesting device for the log, within the rate limits.
+// note queues new facts about a requesting device for the log. Unknown devices are rate limited.
 func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.NetworkRequest, now int64) {
-	if c.admit(n, d, q, now) {
+	if d != nil || c.admit(n, q, now) {
 		select {
 		case c.news <- network.Asked{Network: q.Network, Device: q.Device}:
 			return
@@ -225,11 +225,8 @@ func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.Net
 	atomic.AddUint64(&c.counters.Unlogged, 1)
 }
 
-// admit limits the log writes that unknown devices can cause.
-func (c *Controller) admit(n *network.Entry, d *network.Device, q *packetpath.NetworkRequest, now int64) bool {
-	if d != nil {
-		return true
-	}
+// admit reports whether an unknown device may cause a log write now.
+func (c *Controller) admit(n *network.Entry, q *packetpath.NetworkRequest, now int64) bool {
 	return c.sources.Take(q.Source, now, 1) && (n.Public || n.Pending < network.MaxWaiting || c.waiting.Take(now, 1, replaceRate, replaceBurst))
 }
 

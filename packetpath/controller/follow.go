@@ -106,7 +106,7 @@ func (f *follower) changes(next *network.Set) {
 		switch {
 		case d.Authorized:
 			f.send(push{network: d.Network, device: d.Address})
-		case !d.Authorized && was != nil && was.Authorized:
+		case was != nil && was.Authorized:
 			f.send(push{network: d.Network, device: d.Address, refuse: vl1.ErrorAccessDenied})
 		}
 	}
@@ -219,13 +219,10 @@ func (w *worker) push(p *push) {
 	nets := w.view.State().Networks
 	n, ok := nets.Network(p.network)
 	d, known := nets.Device(p.network, p.device)
-	if !ok || !known || !d.Authorized {
+	if !ok || !known || !d.Authorized || !d.HasKey { // without a key, it has never sent a request
 		return
 	}
 	id := vl1.Identity{Address: d.Address, Key: d.Key}
-	if !d.HasKey { // it never sent a request, so it has not joined
-		return
-	}
 	if nets.News(n, d, &id, time.Now().UnixMilli()) {
 		select {
 		case w.news <- network.Asked{Network: p.network, Device: id}: // it needs an address; the assignment causes another push

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,7 +42,7 @@ func (c *Controller) signer(id vl2.NetworkID) *vl1.SecretIdentity {
 	return nil
 }
 
-func compareAddress(h packetpath.Hosted, a vl1.Address) int { return int(int64(h.Address) - int64(a)) }
+func compareAddress(h packetpath.Hosted, a vl1.Address) int { return cmp.Compare(h.Address, a) }
 
 // open makes the root answer for the controllers in the log.
 func (c *Controller) open(nets *network.Set, root *packetpath.Root) {
@@ -115,8 +116,7 @@ func (c *Controller) AddController(ctx context.Context, q *admin.NewController) 
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
 	if known, ok := state.Networks.Controller(id.Address); ok && known.Identity == id.Identity {
-		a := c.describeController(known)
-		return &a, nil
+		return new(c.describeController(known)), nil
 	}
 	var runs string
 	if at := c.runsAt(ctx, id.Address); at != "" {
@@ -126,14 +126,13 @@ func (c *Controller) AddController(ctx context.Context, q *admin.NewController) 
 		return &admin.NetworkController{Address: id.Address, Identity: id.Identity.String(), Problem: runs}, nil
 	}
 	if runs != "" {
-		return nil, admin.Refuse(what, runs, "stop it for good, such as: systemctl disable --now zerotier-one")
+		return nil, admin.Refuse(what, runs, "stop it permanently, for example: systemctl disable --now zerotier-one")
 	}
 	if _, err := c.log.Change(ctx, what, command); err != nil {
 		return nil, err
 	}
 	if known, ok := c.view.State().Networks.Controller(id.Address); ok {
-		a := c.describeController(known)
-		return &a, nil
+		return new(c.describeController(known)), nil
 	}
 	return nil, notHosted(id.Address)
 }
@@ -184,33 +183,22 @@ const runsWithin = 1500 * time.Millisecond
 func (c *Controller) runsAt(ctx context.Context, a vl1.Address) string {
 	ctx, cancel := context.WithTimeout(ctx, 2*runsWithin)
 	defer cancel()
-	found := make(chan string, 1)
+	members := c.view.State().Members
+	found := make([]string, 1+len(members))
 	var wg sync.WaitGroup
-	ask := func(f func() (string, error)) {
+	wg.Go(func() { found[0] = c.runsHere(ctx, a) })
+	for i, m := range members {
+		if c.cluster == nil || m.ID == c.cluster.ID() || m.Status != fsm.StatusUp {
+			continue
+		}
 		wg.Go(func() {
-			if at, err := f(); err == nil && at != "" {
-				select {
-				case found <- at:
-				default:
-				}
+			if at, err := callRuns.Ask(ctx, c.cluster.Calls, m.ID, a); err == nil {
+				found[1+i] = at
 			}
 		})
 	}
-	ask(func() (string, error) { return c.runsHere(ctx, a), nil })
-	if c.cluster != nil {
-		for _, m := range c.view.State().Members {
-			if m.ID != c.cluster.ID() && m.Status == fsm.StatusUp {
-				ask(func() (string, error) { return callRuns.Ask(ctx, c.cluster.Calls, m.ID, a) })
-			}
-		}
-	}
 	wg.Wait()
-	select {
-	case at := <-found:
-		return at
-	default:
-		return ""
-	}
+	return cmp.Or(found...)
 }
 
 // runsHere is like runsAt, but only for devices that are attached to this member.

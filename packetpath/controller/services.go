@@ -108,10 +108,8 @@ func (c *Controller) services(n *network.Network, all []admin.NetworkService) ([
 	for i := range all {
 		a := &all[i]
 		s := network.Service{Name: a.Name, Addresses: a.Addresses, Names: a.DNS, Proxy: a.Proxy}
-		if len(a.Addresses) == 0 {
-			if old, ok := n.ServiceNamed(a.Name); ok {
-				s.Addresses = old.Addresses
-			}
+		if old, ok := n.ServiceNamed(a.Name); ok && len(a.Addresses) == 0 {
+			s.Addresses = old.Addresses
 		}
 		for _, f := range a.Forwards {
 			to := network.Forward{Port: f.Port, To: f.To}

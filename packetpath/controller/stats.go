@@ -1,6 +1,9 @@
 package controller
 
 import (
+	"fmt"
+	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,10 +50,7 @@ type counters struct {
 // delay records the time, in ms, from a log entry to a push.
 func (c *counters) delay(ms int64) {
 	ms = max(ms, 0) // clocks of members differ a little
-	i := 0
-	for i < len(DelayBounds) && float64(ms) > 1000*DelayBounds[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(DelayBounds[:], float64(ms)/1000)
 	c.delays[i].Add(1)
 	c.delaySumMS.Add(ms)
 }
@@ -66,4 +66,33 @@ func (c *Controller) Stats() Stats {
 		}
 	}
 	return s
+}
+
+// Problems returns the problems of networks that the operator must fix, one sentence each.
+func (c *Controller) Problems() (all []string) {
+	if h := c.hosted.Load(); h != nil && h.closed != nil {
+		all = append(all, "the networks of a controller are not served: "+h.closed.Error())
+	}
+	const most = 3
+	nets, more := c.view.State().Networks, 0
+	for n := range nets.Networks() {
+		for i := range n.Services {
+			s := &n.Services[i]
+			if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 && len(all) <= most {
+				all = append(all, fmt.Sprintf("network %s (%s): no route covers %s of service %s: see rootctl network set --help", n.ID, n.Name, s.Addresses[lost], s.Name))
+			}
+		}
+		devices, why := nets.Unassigned(n)
+		switch {
+		case devices == 0:
+		case more > 0 || len(all) > most:
+			more++
+		default:
+			all = append(all, fmt.Sprintf("network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help", n.ID, n.Name, devices, why))
+		}
+	}
+	if more > 0 {
+		all = append(all, fmt.Sprintf("more networks with authorized devices without an address: %d", more))
+	}
+	return all
 }
