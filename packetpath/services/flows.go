@@ -99,8 +99,6 @@ const (
 	forgetUnhealthy    = 35_000
 )
 
-func newFlows(c *worker) *flows { return &flows{worker: c, of: map[vl1.Address]*deviceFlows{}} }
-
 const (
 	flagFIN = byte(header.TCPFlagFin)
 	flagSYN = byte(header.TCPFlagSyn)
@@ -619,10 +617,8 @@ func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 		return
 	}
 	v := f.get(device, &t)
-	if v == nil || v.member != f.Member {
-		if t.opens(flags) || n.has(&t) {
-			v = f.put(device, &t, f.self())
-		}
+	if (v == nil || v.member != f.Member) && (t.opens(flags) || n.has(&t)) {
+		v = f.put(device, &t, f.self())
 	}
 	if v != nil {
 		v.saw(f.now, flags)

@@ -134,6 +134,7 @@ func exchange(t *testing.T, c io.ReadWriter, size int) {
 
 // TestMovedConnections: a connection stays at its member while the device is handed from one member to the next.
 func TestMovedConnections(t *testing.T) {
+	t.Parallel()
 	var all targets
 	l := newCluster(t, 3, forwards, all.options)
 	m := l.machine(1, nil)
@@ -170,6 +171,7 @@ func TestMovedConnections(t *testing.T) {
 
 // TestLostConnections: the connections of a dead member are reset, even if the device only listens or has already moved.
 func TestLostConnections(t *testing.T) {
+	t.Parallel()
 	var all targets
 	ip6 := netip.MustParseAddr("fd01::1")
 	l := newCluster(t, 3, func(n *network.Network) {

@@ -3,6 +3,7 @@ package services
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/link/channel"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
@@ -104,7 +106,7 @@ func (n *node) start() {
 	check(n.stack.SetOption(tcpip.ReceiveBufferSizeOption{Min: 4 << 10, Default: datagramBuffer, Max: datagramBuffer}))
 	check(n.stack.CreateNIC(nic, n.link))
 	n.stack.SetTransportProtocolHandler(tcp.ProtocolNumber, tcp.NewForwarder(n.stack, receiveBuffer, maxOpening, n.connect).HandlePacket)
-	n.stack.SetRouteTable([]tcpip.Route{{Destination: ipv4Any, NIC: nic}, {Destination: ipv6Any, NIC: nic}})
+	n.stack.SetRouteTable([]tcpip.Route{{Destination: header.IPv4EmptySubnet, NIC: nic}, {Destination: header.IPv6EmptySubnet, NIC: nic}})
 	n.apply(n.conf.Load())
 	n.runs.Store(true)
 }
@@ -124,13 +126,6 @@ func sendBuffers(open int64) tcpip.TCPSendBufferSizeRangeOption {
 func (n *node) opened(change int64) {
 	out := sendBuffers(n.open.Add(change))
 	check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, &out))
-}
-
-var ipv4Any, ipv6Any = subnet("0.0.0.0/0"), subnet("::/0")
-
-func subnet(s string) tcpip.Subnet {
-	p := netip.MustParsePrefix(s)
-	return tcpip.AddressWithPrefix{Address: address(p.Addr()), PrefixLen: p.Bits()}.Subnet()
 }
 
 func address(a netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(a.AsSlice()) }
@@ -198,8 +193,11 @@ func (n *node) apply(c *conf) {
 		}
 	}
 	for s := range c.wanted {
-		if n.sockets[s] == nil {
-			n.listen(s)
+		if n.sockets[s] != nil {
+			continue
+		}
+		if err := n.listen(s); err != nil {
+			n.Log.Error("a port of a service is not served", "error", fmt.Errorf("%s in network %s: %w", s.service, n.id, err))
 		}
 	}
 }
@@ -282,18 +280,25 @@ type link struct {
 	node *node
 }
 
-// WritePackets implements [stack.LinkWriter].
 func (l *link) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
 	n := l.node
 	set := n.View.State().Networks
 	for _, p := range list.AsSlice() {
 		if to, _, ok := n.find(set, destination(p)); ok {
-			n.send(n, to, p)
+			n.send(to, p)
 		} else {
 			n.counters.inc(SendUnknown)
 		}
 	}
 	return list.Len(), nil
+}
+
+// send queues a packet from the IP stack at the worker of the receiving device.
+func (n *node) send(to vl1.Address, p *stack.PacketBuffer) {
+	if !n.worker(to).post(outgoing{node: n, to: to, packet: p.IncRef()}) {
+		p.DecRef()
+		n.counters.inc(SendDropped)
+	}
 }
 
 func destination(p *stack.PacketBuffer) netip.Addr {
@@ -364,11 +369,7 @@ func (n *node) credentials() *signedCredentials {
 	if s := n.shown.Load(); fresh(s) {
 		return s
 	}
-	ips := make([]netip.Addr, 0, len(c.owned))
-	for ip := range c.owned {
-		ips = append(ips, ip)
-	}
-	slices.SortFunc(ips, netip.Addr.Compare)
+	ips := slices.SortedFunc(maps.Keys(c.owned), netip.Addr.Compare)
 	s := &signedCredentials{conf: c, made: time.Now()}
 	s.Credentials, s.issued = n.Controller.Credentials(c.Network, ips)
 	n.shown.Store(s)

@@ -3,7 +3,6 @@ package services
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -43,55 +42,45 @@ func socketsOf(s *network.Service, ip netip.Addr) (all []socket) {
 }
 
 // listen opens a socket and starts its handler.
-func (n *node) listen(s socket) {
-	ctx, stop := context.WithCancel(n.ctx)
-	end, err := func() (func(), error) {
-		at := tcpip.FullAddress{NIC: nic, Addr: address(s.at), Port: s.port}
-		var pc *gonet.UDPConn
-		var l *listener
-		var err error
-		if s.protocol != network.TCP {
-			if pc, err = gonet.DialUDP(n.stack, &at, nil, protocolOf(s.at)); err != nil {
-				return nil, err
-			}
+func (n *node) listen(s socket) (err error) {
+	at := tcpip.FullAddress{NIC: nic, Addr: address(s.at), Port: s.port}
+	var pc *gonet.UDPConn
+	if s.protocol != network.TCP {
+		if pc, err = gonet.DialUDP(n.stack, &at, nil, protocolOf(s.at)); err != nil {
+			return err
 		}
-		if s.protocol == 0 {
-			accepts, err := gonet.ListenTCP(n.stack, at, protocolOf(s.at))
-			if err != nil {
-				if pc != nil {
-					_ = pc.Close()
-				}
-				return nil, err
-			}
-			l = &listener{accepts, n}
-		}
-		switch {
-		case s.protocol == network.TCP && n.Forwarder != nil:
-			n.ports.open(s, ctx)
-		case s.protocol == network.UDP && n.Forwarder != nil:
-			n.wg.Go(func() {
-				n.Forwarder.UDP(ctx, forward.Port{Network: n.id, Service: s.service, Protocol: network.UDP, Port: s.port}, pc)
-			})
-		case s.protocol == 0 && n.Names != nil:
-			n.wg.Go(func() { n.Names.Serve(ctx, n.id, pc, l) })
-		}
-		return func() {
-			n.ports.close(s)
-			stop()
-			if pc != nil {
-				_ = pc.Close()
-			}
-			if l != nil {
-				_ = l.Close()
-			}
-		}, nil
-	}()
-	if err != nil {
-		stop()
-		n.Log.Error("a port of a service is not served", "error", fmt.Errorf("%s in network %s: %w", s.service, n.id, err))
-		return
 	}
-	n.sockets[s] = end
+	var l *listener
+	if s.protocol == 0 {
+		accepts, err := gonet.ListenTCP(n.stack, at, protocolOf(s.at))
+		if err != nil {
+			_ = pc.Close()
+			return err
+		}
+		l = &listener{accepts, n}
+	}
+	ctx, stop := context.WithCancel(n.ctx)
+	switch {
+	case s.protocol == network.TCP && n.Forwarder != nil:
+		n.ports.open(s, ctx)
+	case s.protocol == network.UDP && n.Forwarder != nil:
+		n.wg.Go(func() {
+			n.Forwarder.UDP(ctx, forward.Port{Network: n.id, Service: s.service, Protocol: network.UDP, Port: s.port}, pc)
+		})
+	case s.protocol == 0 && n.Names != nil:
+		n.wg.Go(func() { n.Names.Serve(ctx, n.id, pc, l) })
+	}
+	n.sockets[s] = func() {
+		n.ports.close(s)
+		stop()
+		if pc != nil {
+			_ = pc.Close()
+		}
+		if l != nil {
+			_ = l.Close()
+		}
+	}
+	return nil
 }
 
 // connect connects a device to the target of a port. The device's handshake completes only after the target has answered.
@@ -175,7 +164,6 @@ func accept(queue *waiter.Queue, e tcpip.Endpoint) *accepted {
 	return &accepted{gonet.NewTCPConn(queue, e), e}
 }
 
-// SetLinger implements [forward.Conn].
 func (c *accepted) SetLinger(sec int) error {
 	c.end.SocketOptions().SetLinger(tcpip.LingerOption{Enabled: sec >= 0, Timeout: time.Duration(max(0, sec)) * time.Second})
 	return nil
@@ -192,7 +180,6 @@ type listener struct {
 	node *node
 }
 
-// Accept implements [net.Listener].
 func (l *listener) Accept() (net.Conn, error) {
 	c, err := l.TCPListener.Accept()
 	if err != nil {
@@ -202,7 +189,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return &connection{c.(*gonet.TCPConn), sync.OnceFunc(func() { l.node.opened(-1) })}, nil
 }
 
-// Close implements [net.Listener]. It ends Accept, too.
+// Close also ends a blocked Accept.
 func (l *listener) Close() error {
 	l.Shutdown()
 	return l.TCPListener.Close()
@@ -214,7 +201,6 @@ type connection struct {
 	release func()
 }
 
-// Close implements [net.Conn].
 func (c *connection) Close() error {
 	c.release()
 	return c.TCPConn.Close()

@@ -28,7 +28,6 @@ import (
 	"time"
 
 	"gvisor.dev/gvisor/pkg/buffer"
-	"gvisor.dev/gvisor/pkg/tcpip/stack"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
@@ -93,7 +92,6 @@ var _ packetpath.NetworkServices = (*Services)(nil)
 // New returns services that start with [Services.Serve].
 func New(o Options) *Services { return &Services{Options: o} }
 
-// Received implements [packetpath.NetworkServices].
 func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Verb, payload []byte) {
 	nodes := s.nodes.Load()
 	if nodes == nil {
@@ -109,7 +107,6 @@ func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Ve
 	s.worker(device.Address).take(received{device: device, way: way, verb: verb, payload: buffer.NewViewWithData(payload)})
 }
 
-// FromMember implements [packetpath.NetworkServices].
 func (s *Services) FromMember(b []byte) {
 	if s.nodes.Load() == nil || len(b) < flowHeader || b[0] != flowVersion {
 		return
@@ -135,7 +132,6 @@ const (
 	restEvery   = time.Second // while there are no services
 )
 
-// Serve implements [packetpath.NetworkServices].
 func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	var (
 		wg     sync.WaitGroup
@@ -146,19 +142,20 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	)
 	defer tick.Stop()
 	s.reaches = root.Reaches
+	start := func() {
+		for range max(1, runtime.GOMAXPROCS(0)/2) {
+			s.workers = append(s.workers, newWorker(s, root.NewMessenger()))
+		}
+		for _, c := range s.workers {
+			wg.Go(func() { c.run(ending) })
+		}
+		out := root.NewMessenger()
+		wg.Go(func() { s.announce(ctx, out) })
+	}
 	for {
 		if set := s.View.State().Networks; set != seen {
 			seen = set
-			if s.follow(ctx, set, func() {
-				for range max(1, runtime.GOMAXPROCS(0)/2) {
-					s.workers = append(s.workers, newWorker(s, root.NewMessenger()))
-				}
-				for _, c := range s.workers {
-					wg.Go(func() { c.run(ending) })
-				}
-				out := root.NewMessenger()
-				wg.Go(func() { s.announce(ctx, out) })
-			}) && every == restEvery {
+			if s.follow(ctx, set, start) && every == restEvery {
 				every = followEvery
 				tick.Reset(every)
 			}
@@ -214,12 +211,4 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) b
 		}
 	}
 	return len(next) > 0
-}
-
-// send queues a packet from an IP stack at the worker of the receiving device.
-func (s *Services) send(n *node, to vl1.Address, p *stack.PacketBuffer) {
-	if !s.worker(to).post(outgoing{node: n, to: to, packet: p.IncRef()}) {
-		p.DecRef()
-		s.counters.inc(SendDropped)
-	}
 }

@@ -88,6 +88,7 @@ func arp(m *machine, sender, target netip.Addr) []byte {
 
 // TestWhoHasTheService: the root sends its certificate, then answers ARP only for the addresses of services.
 func TestWhoHasTheService(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, nil, nil)
 	m := l.machine(1, nil)
 	group := binary.BigEndian.AppendUint64(nil, uint64(l.id))
@@ -158,6 +159,7 @@ func TestGuards(t *testing.T) {
 
 // TestAndroid: a device with Android gets the address of a service before it asks.
 func TestAndroid(t *testing.T) {
+	t.Parallel()
 	all := identities(t)
 	l := newLab(t, nil, func(o *services.Options) { o.Controller = issuer{all[0], []vl1.Address{all[1].Address}} })
 	m := l.machine(1, nil)
@@ -289,6 +291,7 @@ func (e endless) TCP(_ context.Context, _ forward.Port, _ netip.Addr, accept fun
 
 // TestUnread: the root buffers little data for a device that does not read.
 func TestUnread(t *testing.T) {
+	t.Parallel()
 	e := endless{sent: make(chan int, 1)}
 	l := newLab(t, forwards, func(o *services.Options) { o.Forwarder = e })
 	m := l.machine(1, nil)

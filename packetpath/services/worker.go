@@ -74,7 +74,7 @@ func newWorker(s *Services, root *packetpath.Messenger) *worker {
 		Services: s, in: make(chan received, queueSize), out: make(chan outgoing, queueSize), heard: make(chan []byte, queueSize),
 		root: root, devices: map[vl1.Address]*device{},
 	}
-	c.flows = newFlows(c)
+	c.flows = &flows{worker: c, of: map[vl1.Address]*deviceFlows{}}
 	return c
 }
 
