@@ -67,7 +67,7 @@ func explain(err error) error {
 	case errors.Is(err, unix.EACCES):
 		return fmt.Errorf("on this kernel, rootd needs the capability CAP_PERFMON, too: see rootctl help relays (%s)", text)
 	case errors.Is(err, ebpf.ErrNotSupported), errors.Is(err, unix.EINVAL):
-		return fmt.Errorf("the kernel is too old, 6.1 is enough (%s)", text)
+		return fmt.Errorf("the kernel is too old, use 6.1 or later (%s)", text)
 	}
 	return err
 }

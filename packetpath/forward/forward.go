@@ -18,6 +18,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -26,7 +27,7 @@ var (
 	ErrNoTarget = errors.New("no target for this member")
 	// ErrFull is returned when a device, or all devices together, have too many open connections.
 	ErrFull = errors.New("too many connections")
-	errLoop = errors.New("the target is the address of a service on the same network: set the address that the members reach it at")
+	errLoop = errors.New("the target is the address of a service on the same network: use an address that the members can reach directly")
 )
 
 // Port is a port of a service that devices connect to.
@@ -188,4 +189,38 @@ func dial(ctx context.Context, d *net.Dialer, all []netip.AddrPort) (c net.Conn,
 // header returns the PROXY header, which identifies the device to the target.
 func header(device, service net.Addr) *proxyproto.Header {
 	return proxyproto.HeaderProxyFromAddrs(2, device, service)
+}
+
+// Stats are the statistics of a Forwarder.
+type Stats struct {
+	Connections, Flows int // open now: of TCP, of UDP
+	Targets, Out       int // ports with a target for this member, and those whose target does not answer
+	Counters
+}
+
+// Counters count events since the start.
+type Counters struct {
+	Accepted uint64 // connections
+	Begun    uint64 // UDP flows
+	Failed   uint64 // connections and flows without a target that answers
+	Full     uint64 // connections and flows refused at a limit
+	Lost     uint64 // UDP packets without a target
+
+	ToTargets, ToDevices uint64 // bytes
+}
+
+// Stats returns the current statistics.
+func (f *Forwarder) Stats() Stats {
+	s := Stats{Connections: f.connections.len(), Flows: f.flows.len(), Counters: count.Load(&f.counters)}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.checks {
+		if c.optional {
+			continue
+		}
+		if s.Targets++; c.failure.Load() != nil {
+			s.Out++
+		}
+	}
+	return s
 }

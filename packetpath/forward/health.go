@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -271,7 +270,7 @@ func (f *Forwarder) Problems() (all []string) {
 		}
 	}
 	f.mu.Unlock()
-	slices.SortFunc(all, strings.Compare)
+	slices.Sort(all)
 	if more := len(all) - most; more > 0 {
 		all = append(all[:most], fmt.Sprintf("more targets of services that this member does not reach: %d", more))
 	}

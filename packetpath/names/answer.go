@@ -201,10 +201,10 @@ func hostOf(rel string) string {
 // reverse looks up a reverse name.
 func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p netip.Prefix, more bool) (f found) {
 	top, ours := authority(ix.network, p)
+	if !ours {
+		top = p // outside our zones, a name that exists is its own zone
+	}
 	if rrs, ok := ix.records[name]; ok {
-		if !ours {
-			top = p
-		}
 		return found{rrs: pick(rrs, kind), exists: true, zone: reverseName(top)}
 	}
 	if p.IsSingleIP() && !more {
@@ -220,9 +220,6 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 			f.exists = true
 			if kind == dns.TypePTR {
 				f.rrs = []dns.RR{&dns.PTR{Hdr: header(kind, ttl), Ptr: target + "." + ix.domain}}
-			}
-			if !ours {
-				top = p
 			}
 			f.zone = reverseName(top)
 			return f

@@ -123,10 +123,7 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 			}
 			i := (first + started) % len(all)
 			go func() {
-				r, err := exchange(ctx, all[i], m.Copy(), tcp)
-				if err != nil {
-					r = nil
-				}
+				r, _ := exchange(ctx, all[i], m.Copy(), tcp) // nil on an error: the other attempts may succeed
 				answers <- answer{i, r}
 			}()
 			started++

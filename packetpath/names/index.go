@@ -131,12 +131,8 @@ func (z *zone) add(d *network.Device, domain string) {
 		return
 	}
 	z.tree.ReplaceOrInsert(item{hashOf(name, false), d.Created, d.Address})
-	for {
-		_, parent, ok := strings.Cut(name, ".")
-		if !ok {
-			break
-		}
-		name = parent
+	for strings.Contains(name, ".") {
+		_, name, _ = strings.Cut(name, ".")
 		z.tree.ReplaceOrInsert(item{hashOf(name, true), d.Created, d.Address})
 	}
 	z.changed = true
@@ -196,7 +192,7 @@ func (z *zone) named(set *network.Set, ix *index, name string, under bool) (foun
 // device returns the device that a name stands for, relative to the domain.
 func (z *zone) device(set *network.Set, ix *index, name string) *network.Device {
 	if a, ok := addressOf(name); ok {
-		if d, ok := set.Device(z.id, a); ok && d.Authorized {
+		if d := z.authorized(set, a); d != nil {
 			return d
 		}
 	}

@@ -18,7 +18,7 @@ func ParseRecord(domain, line string) (dns.RR, error) {
 	}
 	text := strings.TrimSpace(line)
 	if strings.HasPrefix(text, "$") {
-		return refuse("commands like $ORIGIN are not possible")
+		return refuse("directives such as $ORIGIN are not supported")
 	}
 	origin := dns.Fqdn(domain)
 	p := dns.NewZoneParser(strings.NewReader(text), origin, "")
@@ -30,23 +30,23 @@ func ParseRecord(domain, line string) (dns.RR, error) {
 			why, _, _ := strings.Cut(strings.TrimPrefix(err.Error(), "dns: "), " at line:")
 			return refuse("%s: %s", why, example)
 		}
-		return refuse("nothing is in it: %s", example)
+		return refuse("it is empty: %s", example)
 	}
 	if _, ok := p.Next(); ok || p.Err() != nil {
-		return refuse("there is something after it")
+		return refuse("unexpected text after the record")
 	}
 	h := rr.Header()
 	kind := dns.TypeToString[h.Rrtype]
 	for _, name := range []*string{&h.Name, target(rr)} {
 		*name = canonical(*name)
 		if odd := strings.Trim(*name, "abcdefghijklmnopqrstuvwxyz0123456789-_.*"); odd != "" {
-			return refuse("%s is not a name: %q is in it", strings.TrimSuffix(*name, "."+origin), odd)
+			return refuse("%s is not a name: it contains %q", strings.TrimSuffix(*name, "."+origin), odd)
 		}
 	}
 	_, _, reverse := reversed(h.Name)
 	switch h.Rrtype {
 	case dns.TypeSOA, dns.TypeNS, dns.TypeDNAME, dns.TypeDS, dns.TypeDNSKEY, dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeOPT, dns.TypeTSIG, dns.TypeTKEY, dns.TypeANY, dns.TypeNULL:
-		return refuse("type %s is not possible here", kind)
+		return refuse("type %s is not supported", kind)
 	case dns.TypeCNAME:
 		if h.Name == origin {
 			return refuse("the domain itself cannot be an alias: use A or AAAA")
@@ -54,13 +54,13 @@ func ParseRecord(domain, line string) (dns.RR, error) {
 	}
 	switch {
 	case h.Class != dns.ClassINET:
-		return refuse("only class IN is possible")
+		return refuse("only class IN is supported")
 	case reverse && h.Rrtype != dns.TypePTR:
 		return refuse("an address can only have PTR records")
 	case !reverse && !dns.IsSubDomain(origin, h.Name):
 		return refuse("%s is not in the domain %s", h.Name, origin)
 	case strings.Contains(strings.TrimPrefix(h.Name, "*."), "*"):
-		return refuse("* is only possible as the first label")
+		return refuse("* is only allowed as the first label")
 	}
 	if _, err := dns.PackRR(rr, make([]byte, dns.MaxMsgSize), 0, nil, false); err != nil {
 		return refuse("%v", err)
@@ -111,15 +111,12 @@ func records(n *network.Network, domain string, log *slog.Logger) map[string][]d
 // pick returns copies of the records for a query: those of its type, or an alias.
 func pick(rrs []dns.RR, kind uint16) (picked []dns.RR) {
 	for _, rr := range rrs {
-		if t := rr.Header().Rrtype; t == dns.TypeCNAME {
-			picked = []dns.RR{rr}
-			break
-		} else if t == kind {
-			picked = append(picked, rr)
+		switch rr.Header().Rrtype {
+		case dns.TypeCNAME:
+			return []dns.RR{dns.Copy(rr)}
+		case kind:
+			picked = append(picked, dns.Copy(rr))
 		}
-	}
-	for i, rr := range picked {
-		picked[i] = dns.Copy(rr)
 	}
 	return picked
 }

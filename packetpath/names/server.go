@@ -88,10 +88,7 @@ func (s *server) connections(l net.Listener) {
 
 // ended reports whether an error means that the socket is closed. After other errors it pauses briefly.
 func (s *server) ended(err error) bool {
-	if s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
-		return true
-	}
-	return !wait.For(s.ctx, 10*time.Millisecond)
+	return s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) || !wait.For(s.ctx, 10*time.Millisecond)
 }
 
 // answer sends the answer to a message, now or later. It returns false if the device exceeds its rate limit. The caller may reuse b.

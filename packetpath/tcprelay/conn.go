@@ -3,6 +3,7 @@ package tcprelay
 import (
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -211,14 +212,12 @@ func (c *conn) write() {
 		if len(b) == 0 {
 			return
 		}
-		for rest := b; len(rest) > 0; {
-			part := rest[:min(len(rest), writeSize)]
+		for part := range slices.Chunk(b, writeSize) {
 			_ = c.stream.SetWriteDeadline(time.Now().Add(writeTime))
 			if _, err := c.stream.Write(part); err != nil {
 				_ = c.stream.Close() // ends the reader
 			}
 			c.release(int64(len(part)))
-			rest = rest[len(part):]
 		}
 		if cap(b) <= keptBuffer {
 			b = b[:0]
