@@ -33,11 +33,9 @@ func (c *cached[T]) get(ctx context.Context) T {
 	first, pending := c.at.IsZero(), c.pending
 	c.mu.Unlock()
 	if first {
-		late := time.NewTimer(firstFor)
-		defer late.Stop()
 		select {
 		case <-pending:
-		case <-late.C:
+		case <-time.After(firstFor):
 		case <-ctx.Done():
 		}
 	}

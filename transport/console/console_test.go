@@ -341,10 +341,10 @@ func TestServices(t *testing.T) {
 		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5:443/tcp 80=10.0.0.6:81/udp"}}, "nas at [], DNS false, to [10.0.0.5:443/tcp 80=10.0.0.6:81/udp]; "},
 		{url.Values{"do": {"add"}, "service": {"nas"}}, "!where members reach the service"},
 		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5"}}, "!the port is missing"},
-		{url.Values{"do": {"add"}, "service": {"web"}, "to": {"10.0.0.5:1"}}, "!there is a service web already"},
+		{url.Values{"do": {"add"}, "service": {"web"}, "to": {"10.0.0.5:1"}}, "!service web already exists"},
 		{url.Values{"do": {"remove web"}}, "[] []"},
 		{url.Values{"do": {"save"}, "revision": {"0"}, "records": {"a A 10.0.0.1\r\n\r\nb\tA 10.0.0.2"}, "resolvers": {"9.9.9.9"}}, "[a A 10.0.0.1 b A 10.0.0.2] [9.9.9.9:53]"},
-		{url.Values{"do": {"save"}, "revision": {"1"}}, "!somebody else changed"},
+		{url.Values{"do": {"save"}, "revision": {"1"}}, "!another user has changed"},
 	} {
 		m.changes = nil
 		_, body := ask(t, c, http.MethodPost, web.URL+"/networks/"+home.String()+"/services", f.form)

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -81,7 +82,7 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	i := slices.Index(roles, q.Role)
 	switch {
 	case i < 0:
-		return nil, admin.Refuse(what, fmt.Sprintf("there is no role %q", q.Role), "choose of "+strings.Join(roles, ", "))
+		return nil, admin.Refuse(what, fmt.Sprintf("there is no role %q", q.Role), "choose one of "+strings.Join(roles, ", "))
 	case len(s.user) > 64 || strings.ContainsFunc(s.user, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return nil, admin.Refuse(what, "the name is longer than 64 bytes, or has characters that cannot be printed", "")
 	case s.user == "":
@@ -104,11 +105,7 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 
 func expire(all map[[32]byte]*session) {
 	now := time.Now()
-	for k, s := range all {
-		if !now.Before(s.expires) {
-			delete(all, k)
-		}
-	}
+	maps.DeleteFunc(all, func(_ [32]byte, s *session) bool { return !now.Before(s.expires) })
 }
 
 // login exchanges the key of a link for that of a session. A link works once.

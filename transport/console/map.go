@@ -2,6 +2,7 @@ package console
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/geo"
@@ -50,10 +51,9 @@ func worldMap() *page {
 			}
 			at, clients := q.server.geo.get(q.Context()), q.server.places.get(q.Context())
 			d := &mapData{Moves: m.Rescues, Active: q.server.active.get(q.Context())}
-			if at == nil || clients == nil {
-				return d, nil
+			if at != nil && clients != nil {
+				d.draw(m, at, clients)
 			}
-			d.draw(m, at, clients)
 			return d, nil
 		},
 	}
@@ -66,7 +66,6 @@ func (d *mapData) draw(m *admin.Members, at *admin.GeoStatus, clients *admin.Pee
 			places[g.Name] = p
 		}
 	}
-	drawn := map[string]*mapMember{}
 	for i := range m.Members {
 		o := &m.Members[i]
 		if p, ok := places[o.Name]; ok {
@@ -75,9 +74,6 @@ func (d *mapData) draw(m *admin.Members, at *admin.GeoStatus, clients *admin.Pee
 			d.Lost = append(d.Lost, o)
 		}
 	}
-	for i := range d.Members {
-		drawn[d.Members[i].Name] = &d.Members[i]
-	}
 	d.Nowhere = clients.Unknown
 	most := 1
 	for _, p := range clients.Places {
@@ -85,7 +81,8 @@ func (d *mapData) draw(m *admin.Members, at *admin.GeoStatus, clients *admin.Pee
 	}
 	for _, p := range clients.Places {
 		c := mapClients{X: p.Longitude + 180, Y: north - p.Latitude, R: 0.8 + 3*math.Sqrt(float64(p.Peers)/float64(most)), Peers: p.Peers, Member: p.Member}
-		if to := drawn[p.Member]; to != nil {
+		if i := slices.IndexFunc(d.Members, func(m mapMember) bool { return m.Name == p.Member }); i >= 0 {
+			to := d.Members[i]
 			c.ToX, c.ToY, c.Colour = to.X, to.Y, to.Colour
 		} else {
 			c.Unattached = true

@@ -69,12 +69,7 @@ type networkData struct {
 }
 
 // Title returns the name of the network.
-func (d *networkData) Title() string {
-	if d.Name != "" {
-		return d.Name
-	}
-	return d.ID.String()
-}
+func (d *networkData) Title() string { return cmp.Or(d.Name, d.ID.String()) }
 
 func (q *request) network() (*admin.Network, error) {
 	id, err := vl2.ParseNetworkID(q.PathValue("id"))
@@ -99,7 +94,7 @@ func inNetwork(run func(*request, *admin.Network) (string, error)) func(*request
 func (q *request) shownNetwork() (*admin.Network, error) {
 	n, err := q.network()
 	if err == nil && q.PostForm.Get("revision") != strconv.FormatUint(n.Revision, 10) {
-		err = admin.Refuse("", "somebody else changed this network meanwhile", "compare, and save again")
+		err = admin.Refuse("", "another user has changed this network", "compare, and save again")
 	}
 	return n, err
 }
@@ -206,7 +201,7 @@ func saveNetwork(q *request) (string, error) {
 	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
 	limit, err2 := strconv.ParseUint(f.Get("limit"), 10, 32)
 	if err1 != nil || err2 != nil {
-		return "", badInput(errors.New("the largest frame and the multicast limit are numbers"))
+		return "", badInput(errors.New("the largest frame and the multicast limit must be numbers"))
 	}
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
 	c.Routes, err1 = admin.ReadAll(lines(f.Get("routes")), admin.ParseRoute)
@@ -297,8 +292,11 @@ func showRules(q *request) (any, error) {
 		switch {
 		case err != nil:
 			return nil, err
-		case len(found.Devices) != 1:
-			r.Mistake = fmt.Sprintf("%s devices match %q", map[bool]string{true: "several", false: "no"}[len(found.Devices) > 1], text)
+		case len(found.Devices) == 0:
+			r.Mistake = fmt.Sprintf("no devices match %q", text)
+			return d, nil
+		case len(found.Devices) > 1:
+			r.Mistake = fmt.Sprintf("several devices match %q", text)
 			return d, nil
 		}
 		pair[i] = &found.Devices[0].Device

@@ -111,6 +111,17 @@ type page struct {
 	parsed   *template.Template
 }
 
+func pages() []*page {
+	return []*page{overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList()}
+}
+
+// item is an entry of the menu.
+type item struct{ Path, Title string }
+
+func menu() []item {
+	return []item{{"/", "Overview"}, {"/networks", "Networks"}, {"/devices", "Devices"}, {"/map", "Map"}, {"/planet", "Planet"}, {"/changes", "Changes"}}
+}
+
 // file is returned by a page that is a download.
 type file struct {
 	name    string
@@ -151,7 +162,7 @@ type view struct {
 
 // Value returns the submitted value of a field if the form was refused, otherwise the given value.
 func (v *view) Value(field string, otherwise any) any {
-	if _, ok := v.Form[field]; ok {
+	if v.Form.Has(field) {
 		return v.Form.Get(field)
 	}
 	return otherwise
@@ -173,7 +184,6 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 	s.active.ask, s.active.background = source.Active, s.background
 	s.places.ask, s.places.background = source.PeerPlaces, s.background
 	s.geo.ask, s.geo.background = source.GeoStatus, s.background
-	layout := template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html"))
 	for _, p := range pages() {
 		if p.template != "" {
 			p.parsed = template.Must(template.Must(layout.Clone()).ParseFS(files, "pages/"+p.template))
@@ -198,11 +208,11 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-store")
 	if !s.known(r.Host) {
-		plain(w, http.StatusMisdirectedRequest, "The console does not answer to this host name. If it should, add the name to console.names in the configuration of rootd.")
+		http.Error(w, "The console does not answer to this host name. If it should, add the name to console.names in the configuration of rootd.", http.StatusMisdirectedRequest)
 		return
 	}
 	if err := s.cross.Check(r); err != nil {
-		plain(w, http.StatusForbidden, "This request comes from another site, so it was refused.")
+		http.Error(w, "This request comes from another site, so it was refused.", http.StatusForbidden)
 		return
 	}
 	if name, ok := strings.CutPrefix(r.URL.Path, "/static/"); ok && r.Method == http.MethodGet {
@@ -225,13 +235,6 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 type sessionKey struct{}
-
-// plain sends a plain text response.
-func plain(w http.ResponseWriter, status int, text string) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.WriteHeader(status)
-	fmt.Fprintln(w, text)
-}
 
 // known reports whether a host name belongs to the console. The check prevents DNS rebinding.
 func (s *Server) known(host string) bool {
@@ -327,7 +330,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 
 // forbidden explains that a change needs another role.
 func (q *request) forbidden(needs role) error {
-	return &admin.Error{Status: http.StatusForbidden, Why: "you are logged in with the role " + q.session.role.String(), Hint: "rootctl console --role " + needs.String() + " makes a link for more"}
+	return &admin.Error{Status: http.StatusForbidden, Why: "you are logged in with the role " + q.session.role.String(), Hint: "rootctl console --role " + needs.String() + " makes a link with the required role"}
 }
 
 func (s *Server) refuse(w http.ResponseWriter, q *request, p *page, why error) {
@@ -345,14 +348,15 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 	s.render(w, e.Status, q, failed, nil, e)
 }
 
-var failed = &page{title: "Not shown", parsed: template.Must(template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html")).
-	Parse(`{{define "content"}}<p><a href="/">Back to the overview</a></p>{{end}}{{define "live"}}{{end}}`))}
+// layout is the frame that all pages share. It is only cloned, never executed.
+var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html"))
+
+var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).Parse(`{{define "content"}}<p><a href="/">Back to the overview</a></p>{{end}}{{define "live"}}{{end}}`))}
 
 func errorOf(err error) *admin.Error {
 	e := &admin.Error{Status: http.StatusInternalServerError, Why: err.Error()}
 	if known, ok := errors.AsType[*admin.Error](err); ok {
-		c := *known
-		e = &c
+		*e = *known
 	}
 	for status, kind := range map[int]error{http.StatusNotFound: admin.ErrNotFound, http.StatusConflict: admin.ErrRefused, http.StatusServiceUnavailable: admin.ErrUnavailable} {
 		if e.Status == http.StatusInternalServerError && errors.Is(err, kind) {
@@ -386,7 +390,7 @@ func (s *Server) render(w http.ResponseWriter, status int, q *request, p *page, 
 	var b bytes.Buffer
 	if err := p.parsed.ExecuteTemplate(&b, "layout.html", v); err != nil {
 		s.log.Error("page not shown", "request", p.path, "error", err)
-		plain(w, http.StatusInternalServerError, "This page cannot be shown: see the log of rootd.")
+		http.Error(w, "This page cannot be shown: see the log of rootd.", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

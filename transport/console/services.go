@@ -28,13 +28,13 @@ func addService(q *request, n *admin.Network) (string, error) {
 	}
 	s.Forwards = slices.Concat(forwards...)
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
-		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs nothing"))
+		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target"))
 	}
 	if len(s.Forwards) > 0 && q.session.role < everything {
 		return "", q.forbidden(everything) // a forward exposes what only members can reach, including their local programs
 	}
 	if _, ok := n.Service(s.Name); ok {
-		return "", admin.Refuse("", "there is a service "+s.Name+" already", "remove it first")
+		return "", admin.Refuse("", "service "+s.Name+" already exists", "remove it first")
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
 	c.Services = append(slices.Clone(n.Services), s)

@@ -42,8 +42,8 @@ var functions = template.FuncMap{
 // join formats a slice with one element per line.
 func join(list any) string {
 	var all []string
-	for v := reflect.ValueOf(list); len(all) < v.Len(); {
-		all = append(all, fmt.Sprint(v.Index(len(all)).Interface()))
+	for _, v := range reflect.ValueOf(list).Seq2() {
+		all = append(all, fmt.Sprint(v.Interface()))
 	}
 	return strings.Join(all, "\n")
 }
@@ -90,13 +90,13 @@ func plural(n int, one, many string) string {
 }
 
 func size(n uint64) string {
-	for _, unit := range []string{"B", "KB", "MB", "GB", "TB"} {
-		if n < 1000 || unit == "TB" {
+	for _, unit := range []string{"B", "KB", "MB", "GB"} {
+		if n < 1000 {
 			return fmt.Sprintf("%d %s", n, unit)
 		}
 		n /= 1000
 	}
-	return ""
+	return fmt.Sprintf("%d TB", n)
 }
 
 // percent rounds down, so that 100 % means all.

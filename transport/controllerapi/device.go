@@ -58,9 +58,6 @@ type record struct {
 	VRev                         int           `json:"vRev"`
 }
 
-// How a device was authorized.
-var byOperator, byNetwork = "api", "public"
-
 // deviceRecord returns a device as the API writes it.
 func deviceRecord(id vl2.NetworkID, d *Device) any {
 	r := &record{
@@ -73,9 +70,9 @@ func deviceRecord(id vl2.NetworkID, d *Device) any {
 		r.Tags[i] = [2]uint32{t.ID, t.Value}
 	}
 	if d.ByNetwork {
-		r.LastAuthorizedCredentialType = &byNetwork
+		r.LastAuthorizedCredentialType = new("public")
 	} else if !d.AuthorizedAt.IsZero() {
-		r.LastAuthorizedCredentialType = &byOperator
+		r.LastAuthorizedCredentialType = new("api")
 	}
 	if d.Software.Protocol == 0 {
 		r.VMajor, r.VMinor, r.VProto, r.VRev = -1, -1, -1, -1

@@ -97,8 +97,9 @@ func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 		case set != "":
 			c.Set = append(c.Set, set)
 		case key == "authTokens":
-			if extra[key] = nil; reflect.TypeOf(v) == reflect.TypeFor[map[string]any]() {
-				extra[key] = v
+			extra[key] = nil // anything but an object removes the tokens
+			if tokens, ok := v.(map[string]any); ok {
+				extra[key] = tokens
 			}
 		case !known && !computed[key]:
 			extra[key] = v
@@ -312,9 +313,6 @@ func addresses(v any, most int) []netip.Addr {
 	return all
 }
 
-// maxText is the longest name, in bytes, that devices and the log accept.
-const maxText = 127
-
 // text reads a name. It removes control characters, and truncates it to what devices accept.
 func text(v any) string {
 	s := strings.Map(func(c rune) rune {
@@ -323,7 +321,7 @@ func text(v any) string {
 		}
 		return c
 	}, strings.ToValidUTF8(loose.String(v, ""), "\ufffd"))
-	for len(s) > maxText {
+	for len(s) > vl2.MaxNameLen {
 		_, size := utf8.DecodeLastRuneInString(s)
 		s = s[:len(s)-size]
 	}

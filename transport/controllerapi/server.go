@@ -221,7 +221,7 @@ func (s *Server) answer(w http.ResponseWriter, r *http.Request, v any, err error
 	var b []byte
 	if v != nil {
 		if b, err = json.Marshal(v); err != nil {
-			s.log.Error("answer to a front end is no JSON", "request", r.Method+" "+r.URL.Path, "error", err)
+			s.log.Error("cannot encode the answer to a front end", "request", r.Method+" "+r.URL.Path, "error", err)
 			status = http.StatusInternalServerError
 		}
 	}
@@ -326,9 +326,8 @@ func (s *Server) merge(ctx context.Context, change func() error) error {
 }
 
 func networkID(r *http.Request) (vl2.NetworkID, error) {
-	text := r.PathValue("id")
-	id, err := vl2.ParseNetworkID(strings.ToLower(text))
-	if err != nil || len(text) != 16 {
+	id, err := vl2.ParseNetworkID(r.PathValue("id"))
+	if err != nil {
 		return 0, errNotFound
 	}
 	return id, nil
@@ -466,11 +465,8 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 	if err != nil {
 		return nil, err
 	}
-	text := r.PathValue("id")
+	text := cmp.Or(r.PathValue("id"), c.Identity.Address.String()+"______")
 	var id vl2.NetworkID
-	if text == "" {
-		text = c.Identity.Address.String() + "______"
-	}
 	if controller, choose := strings.CutSuffix(text, "______"); choose {
 		a, err := vl1.ParseAddress(controller)
 		if err != nil {
@@ -540,15 +536,12 @@ func (s *Server) memberRevisions(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return list(func(out *buffered) {
-		separator := byte('{')
+		out.WriteByte('{')
+		separator := ""
 		for a, changes := range s.source.Revisions(n.ID) {
-			out.WriteByte(separator)
-			fmt.Fprintf(out, `"%s":`, a)
+			fmt.Fprintf(out, `%s"%s":`, separator, a)
 			out.value(changes)
-			separator = ','
-		}
-		if separator == '{' {
-			out.WriteByte('{')
+			separator = ","
 		}
 		out.WriteByte('}')
 	}), nil

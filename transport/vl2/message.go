@@ -54,14 +54,9 @@ func DecodeRequest(b []byte) (r Request, err error) {
 	return r, nil
 }
 
-// Chunk sizes: the largest that let a whole chunk travel in one datagram and in one packet.
 const (
-	// ChunkDatagram is the most data of a chunk in a packet that needs no fragments.
-	ChunkDatagram = 1269
-	// ChunkPacket is the most data of a chunk that clients take.
-	ChunkPacket = 9740
-	// ChunkOverhead is what a chunk has beside its data.
-	ChunkOverhead = 126
+	maxChunk      = 9740 // bytes of data in the largest chunk that clients accept
+	ChunkOverhead = 126  // bytes of a chunk in addition to its data
 )
 
 // AppendChunk appends the signed part [index, index+n) of a configuration. All chunks of one configuration have the same update ID, which must
@@ -90,13 +85,9 @@ func AppendChunk(b []byte, network NetworkID, update uint64, config Dictionary, 
 
 // Chunks calls yield with the chunks of a configuration, which are as few as possible.
 func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
-	size := ChunkPacket
-	if len(config) <= ChunkDatagram {
-		size = ChunkDatagram
-	}
-	buf := make([]byte, 0, min(size, len(config))+ChunkOverhead)
-	for index := 0; index < len(config); index += size {
-		yield(AppendChunk(buf, network, update, config, index, min(size, len(config)-index), signer))
+	buf := make([]byte, 0, min(maxChunk, len(config))+ChunkOverhead)
+	for index := 0; index < len(config); index += maxChunk {
+		yield(AppendChunk(buf, network, update, config, index, min(maxChunk, len(config)-index), signer))
 	}
 }
 

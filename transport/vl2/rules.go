@@ -62,10 +62,7 @@ const (
 	TraitBroadcast      uint64 = 1 << 61
 	TraitSenderIPOwned  uint64 = 1 << 60
 	TraitSenderMACOwned uint64 = 1 << 59
-	TraitTCPReserved0   uint64 = 1 << 11
-	TraitTCPReserved1   uint64 = 1 << 10
-	TraitTCPReserved2   uint64 = 1 << 9
-	// Bits 8 to 0 are the TCP flags NS, CWR, ECE, URG, ACK, PSH, RST, SYN, FIN.
+	// Bits 11 to 9 are the reserved bits of TCP. Bits 8 to 0 are its flags NS, CWR, ECE, URG, ACK, PSH, RST, SYN, FIN.
 )
 
 const ruleNot, ruleOr byte = 0x80, 0x40 // flags in the type byte

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,15 +38,6 @@ func (t RuleType) String() string {
 		return ruleNames[t]
 	}
 	return "RULE_" + strconv.Itoa(int(t))
-}
-
-func ruleType(name string) (RuleType, bool) {
-	for t, n := range ruleNames {
-		if n == name && n != "" {
-			return RuleType(t), true
-		}
-	}
-	return 0, false
 }
 
 // MarshalJSON implements [json.Marshaler] with the form of the controller's API.
@@ -82,29 +74,16 @@ func (r Rule) MarshalJSON() ([]byte, error) {
 	case r.Type == MatchInteger:
 		m["start"], m["end"] = fmt.Sprintf("%016x", r.From), fmt.Sprintf("%016x", r.To)
 		m["idx"], m["little"], m["bits"] = r.Position, r.LittleEnd, r.Bits
-	case valueField(r.Type) != "":
-		m[valueField(r.Type)] = r.Value
+	case valueFields[r.Type] != "":
+		m[valueFields[r.Type]] = r.Value
 	}
 	return json.Marshal(m)
 }
 
-// valueField returns the JSON field of a rule type whose only value is one number, or "".
-func valueField(t RuleType) string {
-	switch t {
-	case MatchVLAN:
-		return "vlanId"
-	case MatchVLANPCP:
-		return "vlanPcp"
-	case MatchVLANDEI:
-		return "vlanDei"
-	case MatchProtocol:
-		return "ipProtocol"
-	case MatchEtherType:
-		return "etherType"
-	case MatchRandom:
-		return "probability"
-	}
-	return ""
+// valueFields are the JSON fields of the rule types whose only value is one number.
+var valueFields = map[RuleType]string{
+	MatchVLAN: "vlanId", MatchVLANPCP: "vlanPcp", MatchVLANDEI: "vlanDei",
+	MatchProtocol: "ipProtocol", MatchEtherType: "etherType", MatchRandom: "probability",
 }
 
 // UnmarshalJSON implements [json.Unmarshaler]. Numbers, booleans and texts are read as loosely as the controller's API does; an unknown
@@ -117,11 +96,11 @@ func (r *Rule) UnmarshalJSON(b []byte) error {
 		return fmt.Errorf("%w: %w", ErrRule, err)
 	}
 	name, _ := m["type"].(string)
-	t, ok := ruleType(name)
-	if !ok {
+	t := slices.Index(ruleNames[:], name)
+	if t < 0 || name == "" {
 		return fmt.Errorf("%w: unknown type %q", ErrRule, name)
 	}
-	*r = Rule{Type: t}
+	*r = Rule{Type: RuleType(t)}
 	if !r.IsAction() {
 		r.Not, r.Or = loose.Bool(m["not"], false), loose.Bool(m["or"], false)
 	}
@@ -173,8 +152,8 @@ func (r *Rule) fields(m map[string]any) (err error) {
 		r.To, err = hexField(r.Type, "end", loose.String(m["end"], "0"))
 		r.Position, r.LittleEnd = uint16(number("idx")), loose.Bool(m["little"], false)
 		r.Bits = uint8(max(1, min(64, loose.Uint(m["bits"], 64))))
-	case valueField(r.Type) != "":
-		r.Value = uint32(number(valueField(r.Type)) & (1<<(8*r.Type.valueLen()) - 1))
+	case valueFields[r.Type] != "":
+		r.Value = uint32(number(valueFields[r.Type]) & (1<<(8*r.Type.valueLen()) - 1))
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func (c *compiler) action(b *block, parameters map[string]string) ([]vl2.Rule, e
 		if strings.HasPrefix(w.text, "$") {
 			value, ok := parameters[w.text]
 			if !ok {
-				return nil, w.errorf("%s is not a parameter of a macro around it", w.text)
+				return nil, w.errorf("%s is not a parameter of the enclosing macro", w.text)
 			}
 			w.text = value
 		}
@@ -121,7 +121,7 @@ func (c *compiler) matches(words []word) (rules []vl2.Rule, err error) {
 		}
 		m, ok := matches[w.lower()]
 		if !ok {
-			return nil, w.errorf("%q is not a match: there are %s", w.text, strings.Join(names(matches), ", "))
+			return nil, w.errorf("%q is not a match: use one of %s", w.text, names(matches))
 		}
 		if len(words) < m.args || reserved(words[0].lower()) && w.lower() != "ipprotocol" {
 			return nil, w.errorf("%s needs %s after it", w.text, [...]string{"", "a value", "two values"}[m.args])
@@ -222,7 +222,7 @@ func named(w *word, known map[string]uint32, most uint64) (uint32, error) {
 	}
 	n, err := number(w, most)
 	if err != nil {
-		return 0, w.errorf("%q is neither a number from 0 to %d nor one of %s", w.text, most, strings.Join(names(known), ", "))
+		return 0, w.errorf("%q is neither a number from 0 to %d nor one of %s", w.text, most, names(known))
 	}
 	return n, nil
 }

@@ -23,7 +23,9 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -167,7 +169,7 @@ func blocks(words []word) (list []block, err error) {
 			b.body = words[:end]
 			words = words[min(end+1, len(words)):]
 		default:
-			return nil, b.errorf("%q is not an action (%s), nor macro, tag, cap or include", b.text, strings.Join(names(actions), ", "))
+			return nil, b.errorf("%q is not an action (%s), nor macro, tag, cap or include", b.text, names(actions))
 		}
 		list = append(list, b)
 	}
@@ -194,14 +196,8 @@ func closing(words []word, action bool) int {
 	return len(words)
 }
 
-func names[V any](m map[string]V) []string {
-	var l []string
-	for k := range m {
-		l = append(l, k)
-	}
-	slices.Sort(l)
-	return l
-}
+// names lists the keys of a map for an error message.
+func names[V any](m map[string]V) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
 
 type macro struct {
 	parameters []string
@@ -250,8 +246,8 @@ func Compile(text string) (*Program, error) {
 	if len(p.Rules) > vl2.MaxRules {
 		return nil, &Error{p.Places[vl2.MaxRules], fmt.Sprintf("this is rule %d: devices take no more than %d", vl2.MaxRules+1, vl2.MaxRules)}
 	}
-	slices.SortFunc(p.Tags, func(a, b Tag) int { return int(int64(a.ID) - int64(b.ID)) })
-	slices.SortFunc(p.Capabilities, func(a, b Capability) int { return int(int64(a.ID) - int64(b.ID)) })
+	slices.SortFunc(p.Tags, func(a, b Tag) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(p.Capabilities, func(a, b Capability) int { return cmp.Compare(a.ID, b.ID) })
 	return p, nil
 }
 
@@ -390,7 +386,7 @@ func (t *Tag) value(flag bool, value, name *word) (err error) {
 		return name.errorf("%q cannot be a name: write letters, digits and _, and begin with a letter", name.text)
 	}
 	if slices.ContainsFunc(t.Values, func(o Value) bool { return o.Name == v.Name }) {
-		return name.errorf("%s is there twice", name.text)
+		return name.errorf("%s is defined twice", name.text)
 	}
 	if !flag {
 		v.Value, err = number(value, 1<<32-1)
