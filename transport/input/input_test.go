@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/input"
 )
 
-// saved returns a text as editors and shells save it, by the name of the form.
+// saved returns a text in the encodings in which editors and shells save it, by the name of the encoding.
 func saved(s string) map[string][]byte {
 	wide := func(s string, order binary.AppendByteOrder, mark bool) (b []byte) {
 		if mark {

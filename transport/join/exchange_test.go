@@ -69,7 +69,7 @@ func TestRefusals(t *testing.T) {
 		arrange func(*machine)
 		code    join.Code
 		why     string
-		plan    bool // may learn about the cluster
+		plan    bool // the machine may receive a plan
 	}{
 		{"unknown token", func(m *machine) { m.c.set(func() { clear(m.c.tokens) }) }, join.CodeToken, "does not know this token", false},
 		{"wrong secret", func(m *machine) { m.c.set(func() { m.c.tokens[m.o.Token.ID].hash[0] ^= 1 }) }, join.CodeToken, "", false},
@@ -127,7 +127,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestForce: what is forceable passes with force, and a dry run tells all problems at once, those that cannot be forced first.
+// TestForce: force overrides forceable problems. A dry run reports all problems at once, first those that cannot be forced.
 func TestForce(t *testing.T) {
 	c := newCluster(t)
 	c.problems = []*join.Refusal{{Code: join.CodeUnreachable, Why: "no answer", Forceable: true}}
@@ -151,7 +151,7 @@ func TestForce(t *testing.T) {
 	}
 }
 
-// TestNextAddress: members that are gone, hang up or have no leader are passed over.
+// TestNextAddress: the machine skips members that are down, disconnect or have no leader.
 func TestNextAddress(t *testing.T) {
 	c := newCluster(t)
 	hangsUp := must(net.Listen("tcp", "127.0.0.1:0"))
@@ -171,7 +171,7 @@ func TestNextAddress(t *testing.T) {
 	}
 }
 
-// cutConn breaks after so many reads and writes.
+// cutConn breaks after a given number of reads and writes.
 type cutConn struct {
 	net.Conn
 	left *atomic.Int64
@@ -195,7 +195,7 @@ func (c *cutConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// TestInterrupted breaks the connection at every moment, and runs the join again: always one member, with one ID.
+// TestInterrupted breaks the connection at every step and repeats the join. The result is always one member with one ID.
 func TestInterrupted(t *testing.T) {
 	whole := false
 	for cut := int64(0); !whole; cut++ {
@@ -226,7 +226,7 @@ func TestInterrupted(t *testing.T) {
 	}
 }
 
-// TestVirtualTime has the exchange on a network in memory, with long round trips, a member that hangs, and a context that ends.
+// TestVirtualTime runs the exchange on an in-memory network, with long round trips, a member that hangs, and a context that ends.
 func TestVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := muxtest.NewNetwork()

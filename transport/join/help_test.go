@@ -40,14 +40,14 @@ type cluster struct {
 	used      uint16 // feature levels
 	known     uint16
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the following fields
 	skew     time.Duration
 	tokens   map[join.TokenID]*token
 	members  []join.Member
 	keys     map[[32]byte]pki.MemberID
 	problems []*join.Refusal
 	checks   int
-	fail     error // of Admit
+	fail     error // returned by Admit
 	note     string
 	last     *join.Request
 }
@@ -77,7 +77,7 @@ func newCluster(t testing.TB) *cluster {
 	return c
 }
 
-// token makes one that the cluster knows.
+// token creates a token that the cluster accepts.
 func (c *cluster) token(life time.Duration, addresses ...string) *join.Token {
 	c.t.Helper()
 	t := must(join.NewToken(pki.FingerprintOf(c.ca.Certificate()), time.Now().Add(life), addresses...))
@@ -164,7 +164,7 @@ func (c *cluster) count() int {
 	return len(c.members)
 }
 
-// credential is that of a member of the cluster.
+// credential returns the credential of a member of the cluster.
 func (c *cluster) credential(id pki.MemberID) *pki.Credential {
 	k := must(pki.NewKey())
 	chain := must(c.ca.Sign(must(pki.NewRequest(k)), pki.Member{Cluster: c.ca.Cluster(), ID: id, Name: fmt.Sprintf("m%d", id)}, time.Now(), 0))
@@ -202,7 +202,7 @@ func (c *cluster) start() string {
 	return ln.Addr().String()
 }
 
-// options are those of a machine that may join.
+// options returns the options of a machine that may join.
 func options(t *join.Token) join.Options {
 	return join.Options{
 		Token: t, Key: must(pki.NewKey()), Name: "m2", Address: "192.0.2.2:9995", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.2:9993")},

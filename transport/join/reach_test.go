@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// freeUDP is an endpoint on loopback that nobody uses.
+// freeUDP returns an unused endpoint on loopback.
 func freeUDP(t *testing.T, host string) netip.AddrPort {
 	t.Helper()
 	c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(host), 0)))
@@ -50,7 +50,7 @@ func TestResponder(t *testing.T) {
 			t.Errorf("%v: %v after %v", at, err, rtt)
 		}
 	}
-	// Another identity at the same endpoint does not count.
+	// A probe for another identity at the same endpoint fails.
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := p.Hello(ctx, must(join.NewProbeIdentity()).Identity, endpoints[0]); err == nil {
@@ -65,7 +65,7 @@ func TestResponderRefusesPortInUse(t *testing.T) {
 	if err := second.Listen([]netip.AddrPort{freeUDP(t, "127.0.0.1"), ap}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("two at one port: %v", err)
 	}
-	// An address that is not ours: the port on all of our addresses.
+	// For an address that this machine does not have, the responder opens the port on all addresses.
 	far := must(join.NewResponder())
 	if err := far.Listen([]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("192.0.2.77"), freeUDP(t, "127.0.0.1").Port())}); err != nil {
 		t.Errorf("behind NAT: %v", err)
@@ -73,7 +73,7 @@ func TestResponderRefusesPortInUse(t *testing.T) {
 	_ = far.Close()
 }
 
-// TestResponderIsSilent: what is no good HELLO is not answered.
+// TestResponderIsSilent: the responder answers only valid HELLOs.
 func TestResponderIsSilent(t *testing.T) {
 	ap := freeUDP(t, "127.0.0.1")
 	r := respond(t, ap)
@@ -87,7 +87,7 @@ func TestResponderIsSilent(t *testing.T) {
 	for i := range hello { // any bit
 		bad := bytes.Clone(hello)
 		bad[i] ^= 0x40
-		if i == 18 { // flags: the hop count is free, the suite is not; bit 0x40 says fragmented
+		if i == 18 { // flags: the hop count may change, the suite may not; bit 0x40 means fragmented
 			bad = bad[:20]
 		}
 		if _, err := c.Write(bad); err != nil {

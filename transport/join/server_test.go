@@ -20,7 +20,7 @@ func frame(kind byte, body []byte) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(body))), body...)
 }
 
-// talk sends bytes to a server, without mux and TLS, and returns what it says.
+// talk sends bytes to a server, without mux and TLS, and returns its answer.
 func talk(t testing.TB, c *cluster, sent []byte) (said []byte, err error) {
 	t.Helper()
 	us, them := net.Pipe()
@@ -85,7 +85,7 @@ func TestBadHellos(t *testing.T) {
 	}
 }
 
-// TestSilentMachine: who connects and says nothing is hung up on.
+// TestSilentMachine: the server disconnects a machine that sends nothing.
 func TestSilentMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -99,7 +99,7 @@ func TestSilentMachine(t *testing.T) {
 	})
 }
 
-// FuzzServer: whatever a machine sends, the server answers with one refusal or hangs up, and nobody becomes a member.
+// FuzzServer: for any input, the server sends one refusal or disconnects, and admits no member.
 func FuzzServer(f *testing.F) {
 	f.Add(frame(1, hello(func(map[string]any) {})))
 	f.Add(frame(1, []byte(`{"token":"0000000000000000","secret":"AAAAAAAAAAAAAAAAAAAAAA==","csr":"","endpoints":["1.2.3.4:5"],"probe":"x"}`)))

@@ -54,7 +54,7 @@ func eavesdrop(t *testing.T, cert tls.Certificate) (address string, heard func()
 	}
 }
 
-// leaf makes a certificate that names a member of the cluster, signed by signer, and a chain of it and the CA given.
+// leaf creates a certificate for a member of the cluster, signed by signer. It returns the chain of that certificate and the given CA.
 func leaf(signer *x509.Certificate, key ed25519.PrivateKey, cluster pki.ClusterID, chain *x509.Certificate) tls.Certificate {
 	pub, own, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -65,18 +65,18 @@ func leaf(signer *x509.Certificate, key ed25519.PrivateKey, cluster pki.ClusterI
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true, URIs: []*url.URL{pki.Member{Cluster: cluster, ID: 1}.URI()},
 	}
-	if key == nil { // by itself
+	if key == nil { // self-signed
 		signer, key = template, own
 	}
 	der := must(x509.CreateCertificate(rand.Reader, template, signer, pub, key))
 	return tls.Certificate{Certificate: [][]byte{der, chain.Raw}, PrivateKey: own}
 }
 
-// TestStrangersHearNothing: who is not a member of the token's cluster never gets a byte of what a machine has to say, least
-// of all the secret. The last case is a member: it hears all, so the test can fail.
+// TestStrangersHearNothing: a server outside the token's cluster receives no byte of the request, and so never
+// the secret. The last case is a real member, which receives everything: this shows that the test can fail.
 func TestStrangersHearNothing(t *testing.T) {
 	c := newCluster(t)
-	other := must(pki.NewAuthority(c.ca.Cluster(), "mallory", time.Now())) // of a cluster with the same ID, even
+	other := must(pki.NewAuthority(c.ca.Cluster(), "mallory", time.Now())) // even has the same cluster ID
 	k := must(pki.NewKey())
 	sign := func(ca *pki.Authority, at time.Time, life time.Duration) tls.Certificate {
 		chain := must(ca.Sign(must(pki.NewRequest(k)), pki.Member{Cluster: ca.Cluster(), ID: 1, Name: "m1"}, at, life))

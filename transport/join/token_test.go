@@ -101,7 +101,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestSecretsAreHidden prints everything that holds a secret, in every way.
+// TestSecretsAreHidden prints every value that holds a secret, in every format.
 func TestSecretsAreHidden(t *testing.T) {
 	tok := must(join.NewToken(pki.Fingerprint{1}, time.Now().Add(time.Hour), "192.0.2.1:9995"))
 	secret := "0123456789abcdef"

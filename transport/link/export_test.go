@@ -11,10 +11,10 @@ import (
 // Window is a replay window.
 type Window struct{ w window }
 
-// Take notes a counter; false if it is not new.
+// Take records a counter. It returns false if the counter is not new.
 func (w *Window) Take(counter uint64) bool { return w.w.take(counter) }
 
-// Reader handles batches as the goroutine of a socket does, but when it is told to.
+// Reader handles batches like the goroutine of a socket, but only when the test calls it.
 type Reader struct{ r *reader }
 
 // NewReader returns a reader of one of the link's sockets.

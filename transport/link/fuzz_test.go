@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// FuzzDatagram feeds what anybody can send. Nothing of it is authentic, whatever it looks like.
+// FuzzDatagram sends unauthenticated datagrams. The link accepts none of them.
 func FuzzDatagram(f *testing.F) {
 	w := newWired(f, 4)
 	s := w.a.NewSender()
@@ -39,10 +39,10 @@ func FuzzDatagram(f *testing.F) {
 	})
 }
 
-// FuzzContent feeds what a member that has gone mad can send: a datagram is authentic, its content is not to be trusted.
+// FuzzContent sends what a faulty member can send: authentic datagrams with arbitrary content.
 func FuzzContent(f *testing.F) {
 	w := newWired(f, 4)
-	s := w.a.NewSender() // b may send once it has heard something: requests are answered
+	s := w.a.NewSender() // b may send once it has received something, so it answers requests
 	if err := s.Send(2, 1, nil); err != nil {
 		f.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func FuzzContent(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte, counter uint64) {
 		if len(b) == 0 || len(b) > 1500 {
-			return // cannot come: shorter than the overhead, longer than the buffer
+			return // impossible: shorter than the overhead, or longer than the buffer
 		}
 		w.inbound, w.bytes = 0, 0
 		w.reader.Content(1, counter, bytes.Clone(b), v4(1))
@@ -67,7 +67,7 @@ func FuzzContent(f *testing.F) {
 	})
 }
 
-// fed is a connection from which some bytes come.
+// fed is a connection that returns the given bytes.
 type fed struct {
 	net.Conn
 	from io.Reader
@@ -109,11 +109,11 @@ func FuzzOffer(f *testing.F) {
 	seed := make([]byte, 64)
 	copy(seed, "RDL\x01\x01")
 	seed[9], seed[11] = 1, 2
-	f.Add(bytes.Clone(seed)) // of low order
+	f.Add(bytes.Clone(seed)) // a key of low order
 	seed[32] = 9
 	f.Add(bytes.Clone(seed))
 	binary.BigEndian.PutUint32(seed[20:], 1<<31)
-	f.Add(bytes.Clone(seed)) // a generation too far
+	f.Add(bytes.Clone(seed)) // a generation out of range
 	f.Add(seed[:63])
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, offer []byte) {

@@ -38,7 +38,7 @@ func (s *sink) Write(b []udp.Message) (int, error) {
 	return len(b), nil
 }
 
-// wired is two links with keys that do not run: what a sends stays in out, until b's reader is given it.
+// wired is two links that have keys but do not run. Datagrams from a stay in out until the test passes them to b's reader.
 type wired struct {
 	a, b    *link.Link
 	out     *sink
@@ -46,8 +46,8 @@ type wired struct {
 	inbound int
 	bytes   int
 
-	check    func(in link.Inbound)      // if it is not nil, for each packet
-	onTheWay func(offer, answer []byte) // changes an offer, and says what to add to the bytes of the answer
+	check    func(in link.Inbound)      // called for each packet; may be nil
+	onTheWay func(offer, answer []byte) // changes an offer, and returns what to add to the bytes of the answer
 }
 
 func newWired(tb testing.TB, keep int) *wired {
@@ -98,7 +98,7 @@ func newWired(tb testing.TB, keep int) *wired {
 	return w
 }
 
-// change makes new keys by an exchange that is changed on its way.
+// change agrees on new keys by an exchange that is modified in transit.
 func (w *wired) change(tb testing.TB, onTheWay func(offer, answer []byte)) {
 	tb.Helper()
 	w.onTheWay = onTheWay
@@ -107,7 +107,7 @@ func (w *wired) change(tb testing.TB, onTheWay func(offer, answer []byte)) {
 	}
 }
 
-// deliver gives the reader what was sent.
+// deliver passes the sent datagrams to the reader.
 func (w *wired) deliver() {
 	w.reader.Take(w.out.kept[:w.out.n])
 	w.out.n = 0
@@ -146,7 +146,7 @@ func TestNoAllocations(t *testing.T) {
 	}
 }
 
-// More packets in pieces are completed in one batch than there are slots for: none overwrites another one.
+// One batch completes more split packets than the assembler has slots. No packet overwrites another one.
 func TestCompletePacketsStay(t *testing.T) {
 	const n = 600
 	w := newWired(t, 2*n)
@@ -168,7 +168,7 @@ func TestCompletePacketsStay(t *testing.T) {
 	}
 }
 
-// What is refused costs no memory either.
+// Refused datagrams allocate nothing either.
 func TestNoAllocationsForStrangers(t *testing.T) {
 	w := newWired(t, 64)
 	s := w.a.NewSender()
@@ -211,7 +211,7 @@ func BenchmarkSend(b *testing.B) {
 	}
 }
 
-// The time of Send is in it: compare with BenchmarkSend.
+// The result includes the time of Send: compare with BenchmarkSend.
 func BenchmarkSendReceive(b *testing.B) {
 	for _, size := range []int{200, 1432, 1500} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
@@ -234,7 +234,7 @@ func BenchmarkSendReceive(b *testing.B) {
 	}
 }
 
-// What a stranger can make us do: a lookup for most, a decryption if he has seen a datagram of ours.
+// The cost of a forged datagram: usually a lookup, or a decryption if the sender has seen one of our datagrams.
 func BenchmarkRefuse(b *testing.B) {
 	for _, tt := range []struct {
 		name string

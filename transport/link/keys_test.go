@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-// Keys change under traffic in both directions, while exchanges take their time and datagrams overtake each other.
+// Keys change under traffic in both directions, while exchanges are slow and datagrams are reordered.
 func TestRotationLosesNothing(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
@@ -81,7 +81,7 @@ func TestRestartedMember(t *testing.T) {
 				b.stop()
 				b = m.start(2, v4(2))
 				m.join()
-				wait := 300 * time.Millisecond // an exchange there and back, a word
+				wait := 300 * time.Millisecond // the round trip of an exchange, and one datagram
 				if !reachable {
 					wait = 6 * time.Second // three and a half probes are not answered, then an exchange
 				}
@@ -127,7 +127,7 @@ func TestNoKeysNoPackets(t *testing.T) {
 	})
 }
 
-// While no exchange is possible the old keys serve for a while, and then not: neither to send nor to receive.
+// While no exchange is possible, the old keys work for a limited time. After that they neither send nor receive.
 func TestKeysAreNotUsedForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := pair(t, link.Options{RotateAfter: 10 * time.Second, RotatePackets: 500, Overlap: time.Second})
@@ -165,7 +165,7 @@ func TestKeysAreNotUsedForEver(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.setExchange(func(uint16, uint16) (time.Duration, error) { return 0, errUnreachable })
-		time.Sleep(time.Second) // an exchange under way
+		time.Sleep(time.Second) // an exchange is in progress
 		sent := 0
 		for ; sent < 2000; sent++ {
 			if err := s.Send(2, 1, nil); err != nil {
@@ -181,7 +181,7 @@ func TestKeysAreNotUsedForEver(t *testing.T) {
 	})
 }
 
-// Whatever order exchanges, restarts, removals and losses come in: when they are over, everybody reaches everybody.
+// After any sequence of exchanges, restarts, removals and losses, every member reaches every other member again.
 func TestKeysAfterAnything(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -15,14 +15,14 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-// Packets of all lengths arrive, in datagrams as large as the path carries, whatever that is.
+// Packets of all lengths arrive, in the largest datagrams that the path carries.
 func TestRelay(t *testing.T) {
 	lengths := []int{0, 1, 28, 200, 1280, 1400, 1413, 1414, 1415, 1432, 1434, 1435, 1500, 2829, 2830, 9000, link.MaxPayload}
 	for _, tt := range []struct {
 		name   string
 		listen func(uint16) netip.AddrPort
 		mtu    int // of the path: larger packets vanish
-		found  int // packet size that the link finds out
+		found  int // packet size that the link discovers
 	}{
 		{"v4", v4, 1500, 1500},
 		{"v6", v6, 1500, 1500},
@@ -73,7 +73,7 @@ func TestRelay(t *testing.T) {
 					if err := s.Send(2, 0xfedcba9876, p); err != nil {
 						t.Fatalf("%d bytes: %v", n, err)
 					}
-					clear(p) // nothing of it is kept
+					clear(p) // the link must not keep the payload
 				}
 				s.Flush()
 				synctest.Wait()
@@ -103,7 +103,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// A full batch, and more of it than the reader takes at once, in pieces that all complete in one turn.
+// The sender sends more than the reader takes at once, in pieces that all complete in one turn.
 func TestManyPiecesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := pair(t, link.Options{})
@@ -170,7 +170,7 @@ func TestBadNetwork(t *testing.T) {
 				t.Fatalf("packet %d is damaged", in.Peer)
 			}
 		}
-		// Nine in ten of those in pieces survive a loss of 5 % of datagrams, 95 in 100 of the others.
+		// With 5 % of datagrams lost, 90 % of the split packets arrive, and 95 % of the others.
 		if len(seen) < n*92/100 {
 			t.Errorf("%d of %d packets came", len(seen), n)
 		}
@@ -235,7 +235,7 @@ func TestRoundTrips(t *testing.T) {
 			t.Error("RTT of an unknown member")
 		}
 
-		// The better way is cut: the other one takes over while the keys stay.
+		// The better path is cut. The other path takes over with the same keys.
 		generation := st.Generation
 		m.net.Cut(v6(1).Addr(), v6(2).Addr())
 		time.Sleep(5 * time.Second)
@@ -249,7 +249,7 @@ func TestRoundTrips(t *testing.T) {
 	})
 }
 
-// Addresses of other members change at run time, and what stays keeps its measurements.
+// Endpoints of other members change at run time. Those that stay keep their measurements.
 func TestEndpointsChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := pair(t, link.Options{})

@@ -26,19 +26,19 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errUnreachable = errors.New("unreachable")
 
-// mesh is some members in one process, on a network in memory or real sockets. Exchanges are calls.
+// mesh is several members in one process, on an in-memory network or real sockets. Exchanges are function calls.
 type mesh struct {
 	t       *testing.T
 	listen  udp.ListenFunc
 	net     *udptest.Network // nil with real sockets
 	tcp     *muxtest.Network // nil: no streams
-	options link.Options     // for all
+	options link.Options     // for all nodes
 	names   map[uint16]string
 
 	mu       sync.Mutex // guards the following
 	nodes    map[uint16]*node
-	exchange func(from, to uint16) (delay time.Duration, err error) // trouble of exchanges
-	refuse   func(from, to uint16) error                            // trouble of dials
+	exchange func(from, to uint16) (delay time.Duration, err error) // delays exchanges or makes them fail
+	refuse   func(from, to uint16) error                            // makes dials fail
 	dials    map[[2]uint16]int
 }
 
@@ -124,14 +124,14 @@ func (m *mesh) start(id uint16, addrs ...netip.AddrPort) *node {
 	return n
 }
 
-// setExchange says what happens to exchanges from now on; nil: they succeed at once.
+// setExchange sets the delay and error of later exchanges. With nil they succeed at once.
 func (m *mesh) setExchange(f func(from, to uint16) (time.Duration, error)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.exchange = f
 }
 
-// join makes everyone know everyone.
+// join gives each member the list of all members.
 func (m *mesh) join() {
 	m.t.Helper()
 	var all []link.Member
@@ -151,7 +151,7 @@ func (m *mesh) stop() {
 	}
 }
 
-// pair is two members on IPv4 that know each other and have keys, in a bubble.
+// pair returns two members on IPv4 that share keys. Call it in a synctest bubble.
 func pair(t *testing.T, o link.Options) (m *mesh, a, b *node) {
 	t.Helper()
 	m = newMesh(t)
@@ -260,7 +260,7 @@ func (n *node) hear(from uint16, kind byte, body []byte) {
 	n.notified = append(n.notified, fmt.Sprintf("%d %d %s", from, kind, body))
 }
 
-// take returns what has come since the last call.
+// take returns the packets received since the last call.
 func (n *node) take() []link.Inbound {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -280,7 +280,7 @@ func (n *node) of(member uint16) link.MemberStats {
 
 func (n *node) ready(member uint16) bool { return n.of(member).Ready }
 
-// flow sends one packet from each of the nodes to each other, with a new number in it, and reports who got none.
+// flow sends one packet from each node to each other node. It returns an error if a packet does not arrive.
 func (m *mesh) flow(nodes ...*node) error {
 	m.t.Helper()
 	for _, n := range nodes {
@@ -307,7 +307,7 @@ func (m *mesh) flow(nodes ...*node) error {
 	return nil
 }
 
-// numbered is a packet that can be recognised, of the given length, at least 8.
+// numbered returns a packet whose content depends on the number. The length is at least 8.
 func numbered(number uint64, length int) []byte {
 	b := make([]byte, length)
 	for i := range b {

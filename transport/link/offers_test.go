@@ -11,12 +11,12 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// A member that offers in a loop costs what 64 offers at once and one a second cost, and nobody else notices.
+// A member that offers keys in a loop is limited to 64 offers at once and then one a second. Other members are not affected.
 func TestTooManyOffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
 		defer m.stop()
-		var offers [2][]byte // of 1 and of 3, to 2
+		var offers [2][]byte // from members 1 and 3 to member 2
 		b := m.start(2, v4(2))
 		m.exchange = func(uint16, uint16) (time.Duration, error) { return 0, errUnreachable }
 		all := []link.Member{{ID: 1, Endpoints: []netip.AddrPort{v4(1)}}, b.member(), {ID: 3, Endpoints: []netip.AddrPort{v4(3)}}}

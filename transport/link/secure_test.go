@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-// wire watches a network: it keeps what passes, and can stop it.
+// wire records the datagrams of a network, and can drop them.
 type wire struct {
 	mu     sync.Mutex // guards the following
 	drop   bool
@@ -39,7 +39,7 @@ func watch(n *udptest.Network) *wire {
 	return w
 }
 
-// cut starts or ends dropping everything, and returns what has passed so far.
+// cut starts or stops dropping all datagrams, and returns those recorded so far.
 func (w *wire) cut(drop bool) []passed {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,7 +49,7 @@ func (w *wire) cut(drop bool) []passed {
 	return p
 }
 
-// stranger is a socket of nobody.
+// stranger is a socket that belongs to no member.
 func stranger(t *testing.T, n *udptest.Network) (inject func(to netip.AddrPort, b []byte), c udp.Conn) {
 	t.Helper()
 	c, err := n.Listen(netip.MustParseAddrPort("10.6.6.6:6666"), udp.Options{})
@@ -153,7 +153,7 @@ func TestEveryBitIsProtected(t *testing.T) {
 		if want := uint64(8*len(d) + len(d) + 1); bad != want || is.Received != was.Received || is.Sent != was.Sent {
 			t.Errorf("%d damaged datagrams refused, want %d: from %+v to %+v", bad, want, was, is)
 		}
-		// None of this has used up the counter: the datagram itself is still good, whoever brings it.
+		// The forgeries have not used up the counter: the original datagram is still accepted, from any source.
 		inject(v4(2), d)
 		synctest.Wait()
 		if got := b.take(); len(got) != 1 || string(got[0].Payload) != "a packet" {
@@ -249,14 +249,14 @@ func TestRemovedMember(t *testing.T) {
 		if is := a.Stats(); len(a.take()) != 0 || is.UnknownKey == was.UnknownKey || len(is.Members) != 0 {
 			t.Errorf("from %+v to %+v", was, is)
 		}
-		time.Sleep(time.Minute) // it tries again and again
+		time.Sleep(time.Minute) // it keeps retrying
 		if is := a.Stats(); is.Received != was.Received || is.RefusedOffers == 0 {
 			t.Errorf("from %+v to %+v", was, is)
 		}
 		if b.of(1).Failures == 0 || b.of(1).Alive {
 			t.Errorf("the removed one sees %+v", b.of(1))
 		}
-		// It comes back.
+		// The member is added again.
 		m.join()
 		time.Sleep(time.Second)
 		if err := m.flow(a, b); err != nil {
@@ -342,7 +342,7 @@ func TestOffersRefused(t *testing.T) {
 	})
 }
 
-// A member that answers nonsense does no harm.
+// An invalid answer of a member does no harm.
 func TestAnswersRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
@@ -391,7 +391,7 @@ func TestAnswersRefused(t *testing.T) {
 	})
 }
 
-// Who changes an exchange on its way gets nothing but a link that does not work.
+// An exchange that is modified in transit only results in keys that do not work.
 func TestExchangeIsBound(t *testing.T) {
 	for name, change := range map[string]struct{ offer, answer byte }{"offer": {1, 0}, "answer": {0, 1}} {
 		w := newWired(t, 1)

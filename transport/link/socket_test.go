@@ -67,7 +67,7 @@ func TestRealSockets(t *testing.T) {
 					}
 					if i%20 == 19 {
 						s.Flush()
-						// Not faster than the other side reads, or the kernel's buffer overflows.
+						// Send no faster than the other side reads, or the kernel's buffer overflows.
 						from.sent.Add(20)
 						for tries := 0; tries < 50 && from.sent.Load() > m.nodes[3-from.id].Stats().Inbound+100; tries++ {
 							<-tick.C

@@ -34,8 +34,8 @@ func streamed(t *testing.T) (m *mesh, a, b *node) {
 	return m, a, b
 }
 
-// talk sends 100 packets a second from each node to the other one for some time, and returns how many were lost on the
-// way there and back.
+// talk sends 100 packets a second from each node to the other one for some time. It returns how many were lost from
+// a to b and from b to a.
 func (m *mesh) talk(a, b *node, d time.Duration, length int) (there, back int) {
 	m.t.Helper()
 	a.take()
@@ -108,7 +108,7 @@ func TestBlockedUDP(t *testing.T) {
 				m, a, b := streamed(t)
 				defer m.stop()
 				tt.block(m)
-				// One second and a half until it is noticed, and a second until the next probe.
+				// The link detects the block after 1.5 s, and sends the next probe 1 s later.
 				if there, back := m.talk(a, b, 10*time.Second, 1000); there > 350 || back > 350 || there+back == 0 {
 					t.Errorf("%d and %d of 1000 packets lost until the block was noticed", there, back)
 				}
@@ -139,7 +139,7 @@ func TestBlockedUDP(t *testing.T) {
 	}
 }
 
-// Members that never hear each other by UDP relay by TCP from the beginning.
+// Members between which UDP never works relay by TCP from the start.
 func TestNeverUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
@@ -188,7 +188,7 @@ func TestOneSideConnects(t *testing.T) {
 	}
 }
 
-// A member of a version without streams is asked once, and again after it has restarted. All works by UDP as before.
+// A member whose version has no streams is dialed once, and again after its restart. UDP works as before.
 func TestOldMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)
@@ -231,7 +231,7 @@ func TestOldMember(t *testing.T) {
 	})
 }
 
-// A connection that stalls never holds up a sender. The oldest packets are dropped: the latest ones arrive.
+// A stalled connection never blocks a sender. The oldest packets are dropped and the latest ones arrive.
 func TestOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := streamed(t)
@@ -269,7 +269,7 @@ func TestOverload(t *testing.T) {
 	})
 }
 
-// More than half of all datagrams are lost: relays take TCP for most of the time, and do not change every second.
+// More than half of all datagrams are lost: relays take TCP most of the time, and do not switch every second.
 func TestLossyUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := streamed(t)
@@ -282,7 +282,7 @@ func TestLossyUDP(t *testing.T) {
 	})
 }
 
-// The path carries less all of a sudden, and nothing says so: the link finds out.
+// The MTU of the path shrinks without an ICMP message. The link discovers the new size.
 func TestShrinkingPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := pair(t, link.Options{})
@@ -309,8 +309,8 @@ func TestShrinkingPath(t *testing.T) {
 	})
 }
 
-// Keys change while one direction is blocked: the side that hears nothing by UDP learns by TCP that the other one has
-// the new ones.
+// Keys change while one direction is blocked. The side that receives nothing by UDP learns by TCP that the other side has
+// the new keys.
 func TestRotationOneWay(t *testing.T) {
 	for _, cut := range [][2]uint16{{1, 2}, {2, 1}} {
 		synctest.Test(t, func(t *testing.T) {

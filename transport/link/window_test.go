@@ -32,7 +32,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// Against a map: what is inside the window is new exactly once, what is before it never.
+// Compared with a map: a counter inside the window is accepted exactly once, an older one never.
 func TestWindowModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var w link.Window

@@ -36,13 +36,13 @@ func (c *cluster) ofEpoch(id pki.MemberID, e pki.Epoch, at time.Time) *pki.Crede
 	return cred
 }
 
-// met notes who made a member learn that its epoch is over.
+// met records the peers from which a member learned that its epoch is over.
 type met struct {
 	mu  sync.Mutex // guards ids
 	ids []pki.MemberID
 }
 
-// watch is for a member that then calls end.
+// watch sets up a member to record such a peer and then call end.
 func (m *met) watch(t *testing.T, end func()) options {
 	return func(o *mux.Options) {
 		v, err := pki.NewVerifier(pki.VerifierOptions{Keychain: o.Keychain, Now: time.Now, Admit: func(pki.Peer) error { return nil }})
@@ -65,7 +65,7 @@ func (m *met) list() []pki.MemberID {
 	return slices.Compact(slices.Clone(m.ids))
 }
 
-// wait returns once that member was the one to tell.
+// wait returns once that peer is recorded.
 func (m *met) wait(t *testing.T, from pki.MemberID) {
 	t.Helper()
 	eventually(t, func() error {
@@ -76,12 +76,12 @@ func (m *met) wait(t *testing.T, from pki.MemberID) {
 	})
 }
 
-// Members of two epochs do not speak to each other on any protocol, and the older learns why, whoever dials.
+// Members of two epochs refuse each other on every protocol. The older one learns the reason, no matter which one dials.
 func TestEpochs(t *testing.T) {
 	c := newCluster(t, alice)
 	first, second := pki.Epoch{}, pki.Epoch{Number: 1, ID: [8]byte{7}}
 	fork := pki.Epoch{Number: 1, ID: [8]byte{8}} // from the same archive, later
-	c.remove(1)                                  // the restored cluster has it among the former members
+	c.remove(1)                                  // the restored cluster lists it as a former member
 	now := time.Now()
 	for _, proto := range []mux.Proto{mux.Raft, mux.RPC} {
 		for _, tc := range []struct {

@@ -104,7 +104,7 @@ func bundle(t testing.TB, cas ...*pki.Authority) *pki.Bundle {
 	return b
 }
 
-// member is a mux that runs.
+// member is a running mux.
 type member struct {
 	*mux.Mux
 	keys *pki.Keychain
@@ -157,7 +157,7 @@ func (c *cluster) member(id pki.MemberID, with ...options) *member {
 	return c.start(credential(c.t, c.ca, id, time.Now(), 0), nil, with...)
 }
 
-// echo serves a protocol: every connection gets back what it sends.
+// echo serves a protocol by returning the data that each connection sends.
 func echo(t testing.TB, m *member, p mux.Proto) {
 	t.Helper()
 	ln, err := m.Listen(p)

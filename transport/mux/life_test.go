@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// TestRemove: a removed member's connections end at once, in both directions, and it does not come back.
+// TestRemove: a removed member's connections end at once, in both directions, and it cannot reconnect.
 func TestRemove(t *testing.T) {
 	c := newCluster(t, alice)
 	one, two, three := c.member(1), c.member(2), c.member(3)
@@ -55,7 +55,7 @@ func TestRemove(t *testing.T) {
 	if _, err := dial(one, two); !errors.Is(err, pki.ErrNotAdmitted) {
 		t.Errorf("removed member is dialed: %v", err)
 	}
-	eventually(t, func() error { // what was refused is being closed still
+	eventually(t, func() error { // the refused connections may still be closing
 		if s := one.Metrics(); s.Cut != 2 || s.RefusedNotAdmitted != 1 || s.DialFailed != 1 || s.Open[mux.RPC] != 1 {
 			return fmt.Errorf("%+v", s)
 		}
@@ -63,7 +63,7 @@ func TestRemove(t *testing.T) {
 	})
 }
 
-// TestRotation: keys are swapped under live connections; Recheck ends those that rest on what is not trusted any more.
+// TestRotation: keys are swapped while connections are open. Recheck closes those whose CA is no longer trusted.
 func TestRotation(t *testing.T) {
 	c := newCluster(t, alice)
 	one, two := c.member(1), c.member(2)
@@ -120,7 +120,7 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// TestLimits: silent connections use up what a source may have, and no more.
+// TestLimits: silent connections use up the limit of their source address only.
 func TestLimits(t *testing.T) {
 	c := newCluster(t, alice)
 	server := c.member(1, func(o *mux.Options) {
@@ -188,7 +188,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// TestStop: Run leaves nothing open, and a mux that has stopped says so.
+// TestStop: Run leaves nothing open, and a stopped mux returns ErrClosed.
 func TestStop(t *testing.T) {
 	c := newCluster(t, alice)
 	one, two := c.member(1), c.member(2)
@@ -202,7 +202,7 @@ func TestStop(t *testing.T) {
 	if _, err := one.Listen("h2"); err == nil {
 		t.Error("listener of an unknown protocol")
 	}
-	conn, err := two.Dial(t.Context(), mux.Raft, one.Addr().String(), 1) // nobody accepts it
+	conn, err := two.Dial(t.Context(), mux.Raft, one.Addr().String(), 1) // it is never accepted
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,7 +222,7 @@ func TestStop(t *testing.T) {
 	}
 }
 
-// TestListenerCloses: what waits to be accepted ends with the listener, and the protocol is refused.
+// TestListenerCloses: closing a listener closes its unaccepted connections, and the protocol is then refused.
 func TestListenerCloses(t *testing.T) {
 	c := newCluster(t, alice)
 	one, two := c.member(1), c.member(2)
@@ -270,7 +270,7 @@ func BenchmarkDial(b *testing.B) {
 	}
 }
 
-// TestRemoveWhileDialing: whatever a member does at the moment of its removal, none of its connections outlives it.
+// TestRemoveWhileDialing: no connection of a member survives its removal, even one that is being opened.
 func TestRemoveWhileDialing(t *testing.T) {
 	for id := pki.MemberID(2); id < 12; id++ {
 		c := newCluster(t, alice)

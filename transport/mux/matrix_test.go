@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// TestDialMatrix: who gets in, who does not, and what each is told.
+// TestDialMatrix checks which clients are accepted, and which error the others receive.
 func TestDialMatrix(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, alice)
@@ -79,7 +79,7 @@ func TestDialMatrix(t *testing.T) {
 	}
 }
 
-// TestStrangers: clients that keep to none of the rules, on all protocols.
+// TestStrangers tries clients that break the rules, on all protocols.
 func TestStrangers(t *testing.T) {
 	c := newCluster(t, alice)
 	server := c.member(1, func(o *mux.Options) { o.HandshakeTimeout = 2 * time.Second })
@@ -89,7 +89,7 @@ func TestStrangers(t *testing.T) {
 	address := server.Addr().String()
 	twin := credential(t, newCA(t, alice), 2, time.Now(), 0).TLS()
 	own := *twin
-	own.Certificate = [][]byte{credential(t, c.ca, 2, time.Now(), 0).TLS().Certificate[0]} // a member's, which is public, with another key
+	own.Certificate = [][]byte{credential(t, c.ca, 2, time.Now(), 0).TLS().Certificate[0]} // a member's public certificate with another key
 
 	operator := *pass(t, c.ca, "ann", time.Now(), time.Hour, bundle(t, c.ca)).TLS()
 
@@ -97,7 +97,7 @@ func TestStrangers(t *testing.T) {
 		name string
 		cfg  *tls.Config
 		ok   bool
-		text string // of what the client sees
+		text string // of the error that the client sees
 	}{
 		{"join without certificate", &tls.Config{NextProtos: []string{string(mux.Join)}}, true, ""},
 		{"raft without certificate", &tls.Config{NextProtos: []string{string(mux.Raft)}}, false, "certificate required"},
@@ -141,7 +141,7 @@ func TestStrangers(t *testing.T) {
 			if err != nil {
 				said += err.Error()
 			}
-			if tc.name == "a member's certificate without its key" { // the handshake itself fails, each side says it in its way
+			if tc.name == "a member's certificate without its key" { // the handshake itself fails, with a different error on each side
 				return
 			}
 			if !strings.Contains(said, tc.text) {
@@ -202,7 +202,7 @@ func TestStrangers(t *testing.T) {
 	})
 }
 
-// TestOlderServer: a member whose version does not know the protocol is told from one that does not serve it.
+// TestOlderServer: Dial distinguishes a member whose version lacks the protocol from one that does not serve it.
 func TestOlderServer(t *testing.T) {
 	c := newCluster(t, alice)
 	older := credential(t, c.ca, 1, time.Now(), 0).TLS()
@@ -231,7 +231,7 @@ func TestOlderServer(t *testing.T) {
 	}
 }
 
-// TestDialStranger: a server that is not of the cluster gets nothing from the dialer.
+// TestDialStranger: a server outside the cluster receives nothing from the dialer.
 func TestDialStranger(t *testing.T) {
 	c := newCluster(t, alice)
 	client := c.member(2)
@@ -293,7 +293,7 @@ func TestDialJoin(t *testing.T) {
 	}
 }
 
-// TestDialSilent: whoever accepts and says nothing holds a dialer no longer than its context.
+// TestDialSilent: a server that accepts and sends nothing blocks a dialer only until its context ends.
 func TestDialSilent(t *testing.T) {
 	client := newCluster(t, alice).member(2)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -19,7 +19,7 @@ import (
 
 var hostA, hostB = netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
 
-// TestVirtual: TLS, greeting and all in virtual time, over a link of 100 ms each way.
+// TestVirtual runs TLS and the greeting in virtual time, over a link of 100 ms each way.
 func TestVirtual(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := muxtest.NewNetwork()
@@ -50,14 +50,14 @@ func TestVirtual(t *testing.T) {
 			t.Errorf("round trip of %v", took)
 		}
 
-		// A deadline passes while nothing comes.
+		// A deadline passes while no data arrives.
 		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
 		if _, err := conn.Read(make([]byte, 1)); !isTimeout(err) {
 			t.Errorf("read: %v", err)
 		}
 		_ = conn.SetDeadline(time.Time{})
 
-		// The certificate of member 2 expires: within a minute its connection is gone, and it cannot come back.
+		// The certificate of member 2 expires. Within a minute its connection is closed, and it cannot reconnect.
 		time.Sleep(24 * time.Hour)
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Error("connection outlives its certificate")
@@ -67,7 +67,7 @@ func TestVirtual(t *testing.T) {
 		}
 		_ = conn.Close()
 
-		// A client that says nothing is cut off after the handshake timeout.
+		// A client that sends nothing is disconnected after the handshake timeout.
 		raw, err := n.Host(hostB).Dial(t.Context(), one.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -113,7 +113,7 @@ func TestNetwork(t *testing.T) {
 	}
 	run("order and end", func(t *testing.T, n *muxtest.Network) {
 		delay := 500 * time.Millisecond
-		n.SetDelay(func(_, _ netip.Addr) time.Duration { delay -= time.Millisecond; return delay }) // later is faster
+		n.SetDelay(func(_, _ netip.Addr) time.Duration { delay -= time.Millisecond; return delay }) // later writes have a shorter delay
 		b, a := pair(t, n)
 		var want []byte
 		for i := range 100 {
@@ -201,7 +201,7 @@ func TestNetwork(t *testing.T) {
 		if err != nil {
 			t.Fatalf("dial until healed: %v", err)
 		}
-		_ = ln.Close() // nobody has accepted it
+		_ = ln.Close() // the connection was never accepted
 		if _, err := c.Read(make([]byte, 1)); err == nil {
 			t.Error("connection works")
 		}
@@ -209,7 +209,7 @@ func TestNetwork(t *testing.T) {
 	})
 }
 
-// TestReset: who dies takes ports and connections along, and what comes after it on that host is not disturbed by it.
+// TestReset: a reset closes the ports and connections of a host. It does not affect those that the host opens later.
 func TestReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := muxtest.NewNetwork()

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// pass makes an operator's certificate as if it were the given time; members know the CAs by cas.
+// pass creates an operator's certificate as if it were the given time. The operator trusts the CAs in cas.
 func pass(t *testing.T, ca *pki.Authority, name string, at time.Time, life time.Duration, cas *pki.Bundle) *pki.Pass {
 	t.Helper()
 	k, err := pki.NewKey()

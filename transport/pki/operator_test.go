@@ -85,7 +85,7 @@ func mustKey(t testing.TB) *pki.Key {
 	return k
 }
 
-// FuzzPass feeds a file that somebody may have been given.
+// FuzzPass parses arbitrary content as an operator's certificate file.
 func FuzzPass(f *testing.F) {
 	ca, err := pki.NewAuthority(pki.ClusterID{1}, "test", time.Now())
 	if err != nil {

@@ -160,7 +160,7 @@ func TestPin(t *testing.T) {
 	if _, _, err := pki.VerifyPinned(other.Fingerprint(), chain(t, c), start); !errors.Is(err, pki.ErrUntrusted) {
 		t.Fatalf("other pin: %v", err)
 	}
-	// A man in the middle shows the right CA, public as it is, behind a certificate of his own.
+	// A man in the middle presents the right CA, which is public, after a certificate of his own.
 	forged := []*x509.Certificate{chain(t, credential(t, other, 1, start, 0))[0], ca.Certificate()}
 	if _, _, err := pki.VerifyPinned(ca.Fingerprint(), forged, start); !errors.Is(err, pki.ErrUntrusted) {
 		t.Fatalf("forged chain: %v", err)

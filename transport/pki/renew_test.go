@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestRenewer: a virtual year with a signer that is away for a week now and then; the certificate never expires.
+// TestRenewer runs a virtual year in which the signer is sometimes down for a week. The certificate never expires.
 func TestRenewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca := authority(t, alice, time.Now())
@@ -64,7 +64,7 @@ func TestRenewer(t *testing.T) {
 			t.Error("renewal must keep the key and change the serial")
 		}
 
-		// Nobody signs until the certificate has expired: it is renewed within seconds after that.
+		// The signer is down until the certificate has expired. The renewal follows within seconds.
 		down.Store(true)
 		time.Sleep(time.Until(keys.Load().Credential.Self().NotAfter) + time.Minute)
 		down.Store(false)
@@ -79,7 +79,7 @@ func TestRenewer(t *testing.T) {
 	})
 }
 
-// TestRenewerRefuses: what comes back is not trusted blindly; the old keys stay.
+// TestRenewerRefuses: the renewer refuses an invalid answer and keeps the old keys.
 func TestRenewerRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, stranger := authority(t, alice, time.Now()), authority(t, alice, time.Now())

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// BenchmarkCall measures calls one after the other, BenchmarkCalls as many as go at once, over TLS on loopback.
+// BenchmarkCall measures sequential calls and BenchmarkCalls concurrent ones, over TLS on loopback.
 func BenchmarkCall(b *testing.B) {
 	c := newCluster(b, nil)
 	server, client := c.start(1, setup{handle: echo}), c.start(2, setup{})

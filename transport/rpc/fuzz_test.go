@@ -74,7 +74,7 @@ func TestFrameLimits(t *testing.T) {
 			t.Errorf("%d of %d bytes were a frame", n, len(whole))
 		}
 	}
-	// A length that is not followed by bytes costs no memory.
+	// A large length without the data allocates little memory.
 	lie := []byte{0, 255, 255, 255, byte(kindAnswer), 0, 0, 0, 0}
 	if n := testing.AllocsPerRun(10, func() { _ = read(lie, 1<<25) }); n > 10 {
 		t.Errorf("%v allocations", n)

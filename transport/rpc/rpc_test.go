@@ -107,7 +107,7 @@ func TestStuck(t *testing.T) {
 		}})
 		client := c.start(2, setup{})
 		begin := time.Now()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // far longer than silence: pings are answered
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour) // far longer than SilenceLimit, but pings are answered
 		defer cancel()
 		if _, err := client.Call(ctx, server.target(), "stuck/1", nil); !errors.Is(err, context.DeadlineExceeded) && rpc.CodeOf(err) != rpc.CodeDeadline {
 			t.Errorf("deadline: %v", err)
@@ -140,7 +140,7 @@ func TestStuck(t *testing.T) {
 	})
 }
 
-// TestBusy: a member with too much to do says so at once.
+// TestBusy: a member with too many calls in progress refuses at once.
 func TestBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, muxtest.NewNetwork())
@@ -183,7 +183,7 @@ func TestBusy(t *testing.T) {
 	})
 }
 
-// TestSilence: a member that vanishes is noticed, and found again.
+// TestSilence: the caller detects a member that vanishes, and reconnects when it is back.
 func TestSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := muxtest.NewNetwork()
@@ -205,7 +205,7 @@ func TestSilence(t *testing.T) {
 			t.Errorf("noticed after %v", took)
 		}
 		begin = time.Now()
-		if err := call(); !errors.Is(err, context.DeadlineExceeded) { // dials in vain
+		if err := call(); !errors.Is(err, context.DeadlineExceeded) { // the dial fails
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(begin); took != 10*time.Second {
@@ -219,14 +219,14 @@ func TestSilence(t *testing.T) {
 		if err := call(); err != nil {
 			t.Errorf("after heal: %v", err)
 		}
-		time.Sleep(6 * time.Minute) // unused: the connection is closed, and made anew
+		time.Sleep(6 * time.Minute) // the idle connection is closed; the next call opens a new one
 		if k := client.mux.Metrics().Open[mux.RPC]; k != 0 {
 			t.Errorf("%d connections open", k)
 		}
 		if err := call(); err != nil {
 			t.Errorf("after idle: %v", err)
 		}
-		// Removed: at once, in both directions.
+		// Calls to and from a removed member fail at once.
 		c.mu.Lock()
 		c.removed = 1
 		c.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 
 const (
 	insideEnv  = "ROOTD_TEST_INSIDE_NAMESPACE" // set in the copy of the test that runs in a network namespace
-	requireEnv = "ROOTD_TEST_NAMESPACES"       // set where there must be such namespaces
+	requireEnv = "ROOTD_TEST_NAMESPACES"       // set where network namespaces must be available
 )
 
-// What is larger than its path carries arrives all the same, also from a run, and all else goes on without fragments. That takes an interface
-// that carries little, so it runs in a network namespace.
+// A message larger than the path MTU still arrives, also as part of a run. Other messages are not fragmented. The test needs an interface
+// with a small MTU, so it runs in a network namespace.
 func TestCut(t *testing.T) {
 	if os.Getenv(insideEnv) != "" {
 		cutInside(t)
@@ -83,7 +83,7 @@ func cutInside(t *testing.T) {
 	wholeInside(t)
 }
 
-// wholeInside sends messages that must not be cut: those that do not fit are rejected, and nothing else is.
+// wholeInside sends messages that must not be fragmented. Only those that do not fit are rejected.
 func wholeInside(t *testing.T) {
 	for _, tt := range []struct {
 		addr string

@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// TestFreeBind: a socket whose address comes later receives from then on.
+// TestFreeBind: a socket starts to receive when an interface gets its address.
 func TestFreeBind(t *testing.T) {
 	runtime.LockOSThread() // never unlocked: the thread ends with the test, and its network namespace with it
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {

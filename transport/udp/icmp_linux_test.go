@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ICMP errors never end the reader, nor do they cost a datagram of somebody else. Linux reports them on unconnected
-// sockets only if asked, so the test asks.
+// ICMP errors never end the reader, and no other datagram is lost because of them. Linux reports them on unconnected
+// sockets only with an option, which the test sets.
 func TestErrorsDoNotEndTheReader(t *testing.T) {
 	open := func() *conn {
 		c, err := Listen(netip.MustParseAddrPort("127.0.0.1:0"), Options{})
@@ -54,12 +54,12 @@ func TestErrorsDoNotEndTheReader(t *testing.T) {
 	}
 
 	write(s, toNobody)
-	write(s, toItself) // meets the error of the message before
+	write(s, toItself) // gets the error of the previous message
 	read()
 
 	write(s, toNobody)
 	write(other, toItself)
-	read() // meets the error, then the datagram
+	read() // gets the error, then the datagram
 	if got := c.Stats(); got.RecvErrors == 0 || got.Rejected != 0 {
 		t.Errorf("%+v: want errors on receipt, nothing rejected", got)
 	}

@@ -139,7 +139,7 @@ func TestMemoryQueueIsBounded(t *testing.T) {
 	}
 }
 
-// What was sent stays as it was when it was sent, and a datagram to nobody is lost in silence.
+// The network copies a datagram when it is sent. A datagram to a closed port is dropped without an error.
 func TestMemoryCopiesPayload(t *testing.T) {
 	inMemory(t, udp.Options{}, func(t *testing.T, _ *udptest.Network, a, b udp.Conn) {
 		m := text("before", bob)

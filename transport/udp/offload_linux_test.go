@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// sized returns a message of n bytes that tell its number.
+// sized returns a message of n bytes whose content depends on its number.
 func sized(number, n int, to netip.AddrPort) udp.Message {
 	m := udp.Message{Buf: make([]byte, n), N: n, Addr: to}
 	for i := range m.Buf {
@@ -24,7 +24,7 @@ func sized(number, n int, to netip.AddrPort) udp.Message {
 }
 
 // offloads runs a test for the kinds of sockets that matter to runs: both families, bound to one address and to all,
-// with and without joint receipt.
+// with and without coalescing.
 func offloads(t *testing.T, test func(t *testing.T, bind netip.Addr, to func(udp.Conn) netip.AddrPort, o udp.Options)) {
 	for _, host := range []string{"127.0.0.1", "0.0.0.0", "::1", "::"} {
 		for _, coalesce := range []bool{false, true} {
@@ -41,8 +41,8 @@ func offloads(t *testing.T, test func(t *testing.T, bind netip.Addr, to func(udp
 	}
 }
 
-// Whatever the sizes, each message arrives as it was, in order, from the right address; and those that can leave in
-// runs do.
+// Messages of any size arrive unchanged, in order and from the right address. Those that can be sent in
+// runs are sent in runs.
 func TestRuns(t *testing.T) {
 	repeat := func(n int, sizes ...int) (all []int) {
 		for range n {
@@ -98,10 +98,10 @@ func TestRuns(t *testing.T) {
 	}
 }
 
-// A blocking socket hands out everything too, in order, be it waited for or found, and Close ends a Read that waits.
+// A blocking socket also returns all datagrams in order, whether Read waits or not. Close ends a waiting Read.
 func TestBlocking(t *testing.T) { testBlocking(t, 0) }
 
-// The same where a Read may let datagrams gather: it does so after some hundred that it waited for.
+// The same with BatchWait: Read starts to sleep after it has waited for a few hundred datagrams.
 func TestBatchWait(t *testing.T) { testBlocking(t, time.Millisecond) }
 
 func testBlocking(t *testing.T, batchWait time.Duration) {
@@ -119,7 +119,7 @@ func testBlocking(t *testing.T, batchWait time.Duration) {
 					return
 				}
 				for _, m := range batch[:n] {
-					got <- int(binary.BigEndian.Uint32(m.Buf)) // of numbered
+					got <- int(binary.BigEndian.Uint32(m.Buf)) // written by numbered
 				}
 			}
 		}()
@@ -143,7 +143,7 @@ func testBlocking(t *testing.T, batchWait time.Duration) {
 	})
 }
 
-// Messages to several destinations, or from several addresses, that take turns: one run for each, in order.
+// Messages that alternate between destinations or source addresses form one run for each, in order.
 func TestRunsOfInterleavedDestinations(t *testing.T) {
 	const ends, each = 12, 12
 	a := listen(t, udp.Listen, netip.MustParseAddrPort("0.0.0.0:0"), udp.Options{})
@@ -183,12 +183,12 @@ func TestRunsOfInterleavedDestinations(t *testing.T) {
 			}
 		}
 	}
-	if got := a.Stats().Segmented; got < ends/3*each { // those that share an entry of the table do not
+	if got := a.Stats().Segmented; got < ends/3*each { // destinations that share an entry of the hash table form no run
 		t.Errorf("%d of %d messages left in runs", got, ends*each)
 	}
 }
 
-// A run to a destination that the kernel rejects is lost whole, and nothing else is.
+// If the kernel rejects a destination, only the run to it is lost.
 func TestRejectedRun(t *testing.T) {
 	offloads(t, func(t *testing.T, bind netip.Addr, to func(udp.Conn) netip.AddrPort, o udp.Options) {
 		a := listen(t, udp.Listen, netip.AddrPortFrom(bind, 0), o)
@@ -204,7 +204,7 @@ func TestRejectedRun(t *testing.T) {
 	})
 }
 
-// What one Read has no room for is there for the next, without another datagram to wake it.
+// The next Read returns the datagrams that did not fit the last one, without waiting for another datagram.
 func TestJointReceiptIsKept(t *testing.T) {
 	offloads(t, func(t *testing.T, bind netip.Addr, to func(udp.Conn) netip.AddrPort, o udp.Options) {
 		a := listen(t, udp.Listen, netip.AddrPortFrom(bind, 0), o)
@@ -226,8 +226,8 @@ func TestJointReceiptIsKept(t *testing.T) {
 	})
 }
 
-// BenchmarkRuns sends batches of 64 to one socket that reads them, with messages that can leave in runs and, as their
-// sizes rise, with ones that cannot. The CPU time is that of both ends.
+// BenchmarkRuns sends batches of 64 to one socket that reads them. It uses messages that can form runs, and messages of
+// rising sizes that cannot. The CPU time is that of both ends.
 func BenchmarkRuns(b *testing.B) {
 	for _, tc := range []struct {
 		name     string
@@ -267,7 +267,7 @@ func BenchmarkRuns(b *testing.B) {
 	}
 }
 
-// A socket that is told to sends nothing in runs, and says what it can do.
+// A socket with the option Alone sends no runs. Stats reports which offloads a socket uses.
 func TestAlone(t *testing.T) {
 	a := listen(t, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{Alone: true})
 	b := listen(t, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{Coalesce: true})

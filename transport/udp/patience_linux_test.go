@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// A reader sleeps where datagrams come so often that it pays, and no longer than that.
+// A reader sleeps only if datagrams arrive often enough to save work, and no longer than needed.
 func TestPatience(t *testing.T) {
 	const limit = 200 * time.Microsecond
 	for _, tc := range []struct {
 		perSecond    float64
 		asleep       [2]float64 // share of the waits that are sleeps
 		sleep        time.Duration
-		fewest, most float64 // datagrams that a sleep brings
+		fewest, most float64 // datagrams per sleep
 	}{
 		{perSecond: 0, asleep: [2]float64{0, 0.03}, sleep: limit},
 		{perSecond: 1000, asleep: [2]float64{0, 0.03}, sleep: limit},

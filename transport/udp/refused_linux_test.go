@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// refusing returns a socket, a sender of it whose calls meet errno where a header has a run and refuse says so, and a
-// socket to send to.
+// refusing returns a socket, its sender, and a socket to send to. The sender's system calls fail with errno for a run
+// if refuse returns true.
 func refusing(t *testing.T, errno unix.Errno, refuse *bool) (c *conn, s *sender, sink Conn) {
 	t.Helper()
 	open := func() Conn {
@@ -36,7 +36,7 @@ func refusing(t *testing.T, errno unix.Errno, refuse *bool) (c *conn, s *sender,
 	return c, s, sink
 }
 
-// mixed returns a lone message and 4 runs of 6, the last of each run shorter, all numbered.
+// mixed returns a single message and 4 runs of 6, all numbered. The last message of each run is shorter.
 func mixed(to netip.AddrPort) (batch []Message) {
 	for i := range 25 {
 		size := 10 + i/6
@@ -73,7 +73,7 @@ func drain(t *testing.T, c Conn, batch []Message) {
 	}
 }
 
-// Runs that are refused are sent one by one, nothing is lost or out of order, and after a while no run is tried.
+// Refused runs are sent one by one, without loss and in order. After several refusals the socket stops using runs.
 func TestRefusedRuns(t *testing.T) {
 	for _, errno := range []unix.Errno{unix.EIO, unix.EINVAL, unix.EMSGSIZE} {
 		t.Run(unix.ErrnoName(errno), func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestRefusedRuns(t *testing.T) {
 				t.Fatalf("gave up after %d refusals", c.refused.Load())
 			}
 			refuse = false
-			write() // one that goes through, and the count starts anew
+			write() // a run that succeeds resets the count
 			if got := c.Stats(); got.Segmented != 24 || got.Rejected != 0 || c.refused.Load() != 0 {
 				t.Errorf("%+v, %d refused: want 24 segmented", got, c.refused.Load())
 			}
@@ -114,7 +114,7 @@ func TestRefusedRuns(t *testing.T) {
 	}
 }
 
-// A kernel's own refusal: it makes no segments without checksums.
+// A real refusal: the kernel does not segment when checksums are off.
 func TestRefusedByTheKernel(t *testing.T) {
 	refuse := false
 	c, s, sink := refusing(t, 0, &refuse)

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// A wildcard socket answers from the address that was asked, not from the one the route suggests.
+// A wildcard socket answers from the address that received the request, not from the one that the route suggests.
 func TestReplyFromTheAddressAsked(t *testing.T) {
 	server := listen(t, udp.Listen, netip.MustParseAddrPort("0.0.0.0:0"), udp.Options{})
 	client := listen(t, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{})
@@ -34,8 +34,8 @@ func TestReplyFromTheAddressAsked(t *testing.T) {
 		}
 	}
 
-	// Without Local, or with one of the other family, the route decides. It decides anew for each message: nothing of
-	// the message that used the slot before is left.
+	// Without Local, or with one of the other family, the route decides. It decides for each message, independent of
+	// the message that used the slot before.
 	s := server.NewSender(1)
 	for _, local := range []netip.Addr{netip.MustParseAddr("127.0.0.9"), {}, v6} {
 		m := text("x", client.LocalAddr())
@@ -61,7 +61,7 @@ func TestReplyFromTheAddressAskedIPv6(t *testing.T) {
 	if asked.Local != v6 {
 		t.Fatalf("came to %v, want %v", asked.Local, v6)
 	}
-	// ::1 may be the only address here. That the kernel refuses one that is not ours shows that it was told.
+	// ::1 may be the only address here. The kernel refuses a foreign address, which shows that Local reached it.
 	foreign := asked
 	foreign.Local = netip.MustParseAddr("2001:db8::99")
 	n, err := server.NewSender(2).Write([]udp.Message{foreign, asked})
@@ -93,7 +93,7 @@ func TestBuffers(t *testing.T) {
 		t.Errorf("large: got %d, %d", s.RecvBuffer, s.SendBuffer)
 	}
 
-	// What does not fit is lost at the receiver, and counted there.
+	// Datagrams that do not fit the receive buffer are dropped and counted.
 	const n = 500
 	send(t, large, numbered(n, small.LocalAddr())...)
 	got, err := small.Read(newBatch(n, 8))
@@ -181,7 +181,7 @@ func BenchmarkReflector(b *testing.B) {
 	})
 }
 
-// benchmarkClient keeps 256 packets of 200 bytes on their way to a reflector and back, four batches of 64.
+// benchmarkClient keeps 256 packets of 200 bytes in flight to a reflector and back, in four batches of 64.
 func benchmarkClient(b *testing.B, to netip.AddrPort) {
 	client := listen(b, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{RecvBuffer: 4 << 20})
 	const window, size = 256, 200

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world is a kind of network that a Conn may live in. All of them must behave alike.
+// world is a kind of network that provides a Conn. All kinds must behave alike.
 type world struct {
 	name   string
 	listen udp.ListenFunc
@@ -90,7 +90,7 @@ func text(s string, to netip.AddrPort) udp.Message {
 	return udp.Message{Buf: []byte(s), N: len(s), Addr: to}
 }
 
-// send writes a batch that must be taken whole.
+// send writes a batch and fails unless all messages are accepted.
 func send(t testing.TB, c udp.Conn, batch ...udp.Message) {
 	t.Helper()
 	if n, err := c.NewSender(len(batch)).Write(batch); n != len(batch) || err != nil {
@@ -149,7 +149,7 @@ func TestLargeBatches(t *testing.T) {
 	})
 }
 
-// One Read takes all that is there, also beyond one system call.
+// One Read returns all waiting datagrams, even if that takes several system calls.
 func TestReadTakesWhatIsThere(t *testing.T) {
 	worlds(t, func(t *testing.T, w world) {
 		a, b := w.open(t, udp.Options{}), w.open(t, udp.Options{RecvBuffer: 1 << 20})
@@ -162,7 +162,7 @@ func TestReadTakesWhatIsThere(t *testing.T) {
 	})
 }
 
-// A destination that the kernel rejects costs only its own packet, wherever in the batch it stands.
+// If the kernel rejects a destination, only that packet is lost, at any position in the batch.
 func TestPartialSuccess(t *testing.T) {
 	worlds(t, func(t *testing.T, w world) {
 		a, b := w.open(t, udp.Options{}), w.open(t, udp.Options{})
@@ -252,7 +252,7 @@ func testClose(t *testing.T, o udp.Options) {
 				t.Errorf("%s after Close: %v, want net.ErrClosed", what, err)
 			}
 		}
-		c.Stats() // still answers
+		c.Stats() // still works
 		again, err := w.listen(c.LocalAddr(), udp.Options{})
 		if err != nil {
 			t.Fatalf("the address is not free after Close: %v", err)
@@ -303,7 +303,7 @@ func TestListenErrors(t *testing.T) {
 	}
 }
 
-// Addresses are plain whatever the caller gives.
+// Addresses are never 4-in-6 and have no zone, whatever the caller passes.
 func TestPlainAddresses(t *testing.T) {
 	c := listen(t, udp.Listen, netip.MustParseAddrPort("[::ffff:127.0.0.1]:0"), udp.Options{})
 	if !c.LocalAddr().Addr().Is4() {
@@ -391,7 +391,7 @@ func TestConcurrentSenders(t *testing.T) {
 	})
 }
 
-// A socket that is looked at only says that nothing is there, and after Close what every other says.
+// With NoWait, Read returns 0 if nothing has arrived. After Close it returns the same error as other sockets.
 func TestNoWait(t *testing.T) {
 	worlds(t, func(t *testing.T, w world) {
 		for _, coalesce := range []bool{false, true} {

@@ -60,7 +60,7 @@ func TestSalsaVectors(t *testing.T) {
 	tested := 0
 	for _, v := range vectors[vector](t, "c-salsa20") {
 		if v.Note != "" {
-			continue // two calls on one instance: ours has no such state
+			continue // the vector makes two calls on one instance; our cipher keeps no such state
 		}
 		b := make([]byte, v.Len)
 		vl1.Salsa12XOR(b, (*[32]byte)(v.Key), binary.LittleEndian.Uint64(v.IV))

@@ -10,7 +10,7 @@ import (
 
 var benchSuites = []vl1.Suite{vl1.SuitePoly1305, vl1.SuiteSalsa, vl1.SuiteAES}
 
-// TestNoAllocations holds the hot path to what the package promises.
+// TestNoAllocations checks that the hot path allocates nothing, as the package comment promises.
 func TestNoAllocations(t *testing.T) {
 	a, b, k := pair(t)
 	buf, scratch := make([]byte, 0, vl1.MaxPacket), make([]byte, vl1.MaxPacket)
@@ -60,7 +60,7 @@ func TestNoAllocations(t *testing.T) {
 			}
 		},
 	} {
-		f() // what is kept from then on may be allocated once
+		f() // the first call may allocate buffers that are reused
 		for range 4 {
 			f()
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// The captures in testdata/pcap are of a root and two clients of the reference (1.14.1); the .txt
-// beside each says in a line a packet what an independent program decrypted. TestCaptures decodes
+// The captures in testdata/pcap show a root and two clients of the reference implementation (1.14.1). The .txt file
+// beside each has one line per packet, decrypted by an independent program. TestCaptures decodes
 // every packet and writes the same lines.
 
 func TestCaptures(t *testing.T) {
@@ -184,7 +184,7 @@ func (c *capture) packet(b []byte) string {
 	return strings.TrimRight(head+" "+p.Verb().String()+lz4+" "+text, " ")
 }
 
-// describe writes what a decrypted packet says.
+// describe formats the content of a decrypted packet.
 func describe(p vl1.Packet, k *vl1.Key) (string, error) {
 	switch p.Verb() {
 	case vl1.VerbHello:

@@ -38,8 +38,8 @@ func decodeAny(p vl1.Packet, k *vl1.Key) {
 	}
 }
 
-// FuzzPacket treats the bytes as a packet from the network, and then as what a peer that knows the
-// key could have sent.
+// FuzzPacket treats the bytes as a packet from the network, and then as a packet from a peer that has the
+// key.
 func FuzzPacket(f *testing.F) {
 	a, b, k := pair(f)
 	for _, v := range vectors[packetVector](f, "d-packets") {

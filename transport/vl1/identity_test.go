@@ -23,7 +23,7 @@ type identityVector struct {
 	Binary    hexBytes `json:"binary"`
 }
 
-// stricter lists what the reference's parser takes and ours refuses: no real identity looks like that.
+// stricter lists inputs that the reference's parser accepts and ours refuses. No real identity looks like them.
 var stricter = map[string]bool{
 	"format: non-hex key char": true,
 	"format: leading space":    true,
@@ -151,7 +151,7 @@ func TestParseSecretIdentityRefuses(t *testing.T) {
 	}
 }
 
-// TestSecretsStayHidden prints everything that holds a secret in every way it could be printed.
+// TestSecretsStayHidden prints every value that holds a secret, in every format.
 func TestSecretsStayHidden(t *testing.T) {
 	a, _, k := pair(t)
 	sk, err := vl1.GenerateSigningKey()

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// The vectors of the protocol's description: one of each thing, with readable contents, made by the
+// The test vectors of the protocol's description: one of each kind, with readable contents, made by the
 // reference between the throw-away identities A and B.
 const (
 	knownValid = "8e4df28b72:0:ac3d46abe0c21f3cfe7a6c8d6a85cfcffcb82fbd55af6a4d6350657c68200843fa2e16f9418bbd9702cae365f2af5fb4c420908b803a681d4daef6114d78a2d7"

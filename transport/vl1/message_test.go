@@ -155,7 +155,7 @@ func TestHelloRefused(t *testing.T) {
 	}
 }
 
-// TestMessages encodes and decodes each message, and decodes every beginning of it.
+// TestMessages encodes and decodes each message, and decodes every prefix of it.
 func TestMessages(t *testing.T) {
 	a := identities()[0].Identity
 	okHello := vl1.OKHello{Clock: 1, Protocol: 11, Major: 2, Minor: 3, Revision: 4, SeenAt: endpoint6, Worlds: []byte("world"), Report: &vl1.RootReport{Clock: 5, PlanetID: 6, PlanetTimestamp: 7, Member: "fra1"}}
@@ -182,7 +182,7 @@ func TestMessages(t *testing.T) {
 		p      vl1.Packet
 		decode func(vl1.Packet) (any, error)
 		want   any
-		min    int // length from which on the message decodes without error
+		min    int // shortest length that decodes without error
 	}{
 		{
 			"OK(HELLO)", vl1.AppendOKHello(packet(vl1.VerbOK), 99, &okHello),

@@ -18,7 +18,7 @@ func plainXOR(s *salsa12, b []byte, n uint64) {
 	}
 }
 
-// Many blocks at once are the same as one after the other.
+// Generating many blocks at once gives the same stream as generating them one by one.
 func FuzzSalsaBlocks(f *testing.F) {
 	for _, n := range []uint64{0, 1, 7, 1<<31 - 1, 1 << 31, 1<<31 + 1, 1<<32 - 2, 1 << 32, 1<<64 - 3} {
 		for _, size := range []int{0, 1, 63, 64, 65, 128, 173, 192, 256, 257, 1400} {
@@ -42,7 +42,7 @@ func FuzzSalsaBlocks(f *testing.F) {
 	})
 }
 
-// The stream of the hash is the one of x/crypto, chunk by chunk.
+// The key stream of the hash equals that of x/crypto, chunk by chunk.
 func TestKeyStream(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	for range 20 {

@@ -99,7 +99,7 @@ func unhex(tb testing.TB, s string) []byte {
 	return b
 }
 
-// slashEndpoint parses "IP/port", the spelling of the reference; "" is none.
+// slashEndpoint parses "IP/port", the format of the reference; "" means no endpoint.
 func slashEndpoint(tb testing.TB, s string) netip.AddrPort {
 	tb.Helper()
 	if s == "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// A root sends worlds, in several datagrams, once its ECHO was answered.
+// A root sends worlds, in several datagrams, after the prober has answered its ECHO.
 func TestWorlds(t *testing.T) {
 	root, err := join.NewProbeIdentity()
 	if err != nil {
