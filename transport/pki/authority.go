@@ -19,7 +19,7 @@ const (
 	Backdate      = time.Hour // certificates are valid from this long before they are signed
 )
 
-// Authority is a CA with its private key. Whoever has it can create members. It is immutable.
+// Authority is a CA with its private key. Its holder can create members. It is immutable.
 type Authority struct {
 	cert    *x509.Certificate
 	cluster ClusterID
@@ -70,8 +70,8 @@ func ParseAuthority(b []byte) (*Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !key.Public().(ed25519.PublicKey).Equal(certs[0].PublicKey) {
-		return nil, &Error{Err: ErrBroken, Why: what + ": the private key is not that of the certificate"}
+	if !matches(key, certs[0]) {
+		return nil, &Error{Err: ErrBroken, Why: what + ": the private key does not match the certificate"}
 	}
 	return &Authority{cert: certs[0], cluster: cluster, key: Hide(key)}, nil
 }
@@ -96,7 +96,7 @@ func (a *Authority) String() string {
 	return fmt.Sprintf("CA %s of cluster %v", a.Fingerprint().Short(), a.cluster)
 }
 
-// Issue makes a certificate for the key of a member. chain is what [Authority.Sign] returns.
+// Issue makes a certificate for the key of a member. chain is the result of [Authority.Sign].
 func (a *Authority) Issue(k *Key, m Member, now time.Time) (c *Credential, chain []byte, err error) {
 	request, err := NewRequest(k)
 	if err == nil {
@@ -113,7 +113,7 @@ func (a *Authority) Issue(k *Key, m Member, now time.Time) (c *Credential, chain
 // outlives its CA.
 func (a *Authority) Sign(request []byte, m Member, now time.Time, life time.Duration) ([]byte, error) {
 	if m.Cluster != a.cluster {
-		return nil, fmt.Errorf("sign certificate of %v: it is of cluster %v, the CA of %v", m, m.Cluster, a.cluster)
+		return nil, fmt.Errorf("sign certificate of %v: it belongs to cluster %v, the CA to %v", m, m.Cluster, a.cluster)
 	}
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("sign certificate: %w", err)
@@ -121,17 +121,15 @@ func (a *Authority) Sign(request []byte, m Member, now time.Time, life time.Dura
 	if life == 0 {
 		life = MemberLife
 	}
-	return a.sign(request, subject{m.Name, m.URI(), m.String()}, []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}, now, life)
+	return a.sign(request, Peer{Member: m}, now, life)
 }
 
-// subject is the owner of a certificate.
-type subject struct {
-	name string
-	uri  *url.URL
-	who  string // for errors
-}
-
-func (a *Authority) sign(request []byte, s subject, usages []x509.ExtKeyUsage, now time.Time, life time.Duration) ([]byte, error) {
+// sign signs the certificate of a member or an operator.
+func (a *Authority) sign(request []byte, owner Peer, now time.Time, life time.Duration) ([]byte, error) {
+	name, uri, usages := owner.Name, owner.URI(), []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	if owner.Operator != "" {
+		name, uri, usages = owner.Operator, operatorURI(a.cluster, owner.Operator), []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	}
 	key, err := requestKey(request)
 	if err != nil {
 		return nil, err
@@ -142,25 +140,25 @@ func (a *Authority) sign(request []byte, s subject, usages []x509.ExtKeyUsage, n
 	}
 	if !end.After(now) {
 		return nil, &Error{
-			Err: ErrExpired, Why: fmt.Sprintf("sign certificate of %s: the CA expired at %s", s.who, stamp(a.cert.NotAfter)),
-			Hint: "check this machine's clock; else rotate the CA",
+			Err: ErrExpired, Why: fmt.Sprintf("sign certificate of %s: the CA expired at %s", owner, stamp(a.cert.NotAfter)),
+			Hint: "check this machine's clock; if it is right, rotate the CA",
 		}
 	}
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		Subject:               pkix.Name{CommonName: s.name},
+		Subject:               pkix.Name{CommonName: name},
 		NotBefore:             now.Add(-Backdate).UTC().Truncate(time.Second),
 		NotAfter:              end.UTC().Truncate(time.Second),
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           usages,
 		BasicConstraintsValid: true,
-		URIs:                  []*url.URL{s.uri},
+		URIs:                  []*url.URL{uri},
 	}, a.cert, key, a.key.Reveal())
 	if err != nil {
-		return nil, fmt.Errorf("sign certificate of %s: %w", s.who, err)
+		return nil, fmt.Errorf("sign certificate of %s: %w", owner, err)
 	}
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("sign certificate of %s: %w", s.who, err)
+		return nil, fmt.Errorf("sign certificate of %s: %w", owner, err)
 	}
 	return slices.Concat(certificatePEM(leaf), certificatePEM(a.cert)), nil
 }
@@ -198,7 +196,7 @@ func checkCA(cert *x509.Certificate) (ClusterID, error) {
 		return ClusterID{}, broken("want an Ed25519 key")
 	}
 	if err := cert.CheckSignatureFrom(cert); err != nil {
-		return ClusterID{}, broken("is not signed by itself")
+		return ClusterID{}, broken("is not self-signed")
 	}
 	cluster, err := clusterOf(cert)
 	if err != nil {

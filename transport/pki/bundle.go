@@ -3,12 +3,11 @@ package pki
 import (
 	"bytes"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 )
 
-// Bundle has the CAs that a cluster trusts: one, or two during a rotation. It is immutable.
+// Bundle holds the CAs that a cluster trusts: one, or two during a rotation. It is immutable.
 type Bundle struct {
 	cluster ClusterID
 	cas     []*x509.Certificate
@@ -55,11 +54,11 @@ func ParseBundle(b []byte) (*Bundle, error) {
 
 // PEM returns the certificates, one after the other.
 func (b *Bundle) PEM() []byte {
-	var out bytes.Buffer
+	var out []byte
 	for _, ca := range b.cas {
-		out.Write(certificatePEM(ca))
+		out = append(out, certificatePEM(ca)...)
 	}
-	return out.Bytes()
+	return out
 }
 
 // With returns a bundle that also trusts the CA.
@@ -74,7 +73,7 @@ func (b *Bundle) Without(f Fingerprint) (*Bundle, error) {
 	case len(rest) == len(b.cas):
 		return nil, fmt.Errorf("remove CA %s: it is not in the bundle", f.Short())
 	case len(rest) == 0:
-		return nil, errors.New("remove CA " + f.Short() + ": it is the only one")
+		return nil, fmt.Errorf("remove CA %s: it is the only one", f.Short())
 	}
 	return NewBundle(rest...)
 }

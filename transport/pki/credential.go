@@ -40,6 +40,11 @@ func (k *Key) PEM() ([]byte, error) { return keyPEM(k.key) }
 // String hides the key.
 func (k *Key) String() string { return "hidden" }
 
+// matches reports whether the certificate is for the key.
+func matches(key ed25519.PrivateKey, cert *x509.Certificate) bool {
+	return key.Public().(ed25519.PublicKey).Equal(cert.PublicKey)
+}
+
 // NewRequest returns a request (DER) for a certificate of the key, for [Authority.Sign].
 func NewRequest(k *Key) ([]byte, error) {
 	der, err := x509.CreateCertificateRequest(rand.Reader, &x509.CertificateRequest{}, k.key.Reveal())
@@ -67,10 +72,10 @@ func NewCredential(k *Key, chain []byte) (*Credential, error) {
 		return nil, &Error{Err: ErrBroken, Why: "member certificate: holds a private key"}
 	}
 	broken := func(why string) (*Credential, error) {
-		return nil, &Error{Err: ErrBroken, Why: "member certificate: " + why, Hint: "put the file back from a backup, or join again"}
+		return nil, &Error{Err: ErrBroken, Why: "member certificate: " + why, Hint: "restore the file from a backup, or join again"}
 	}
 	if len(certs) != 2 {
-		return broken(fmt.Sprintf("want the member's and the CA's, got %d", len(certs)))
+		return broken(fmt.Sprintf("want two certificates, the member's and the CA's, got %d", len(certs)))
 	}
 	leaf, ca := certs[0], certs[1]
 	self, err := peerOf(leaf)
@@ -84,14 +89,14 @@ func NewCredential(k *Key, chain []byte) (*Credential, error) {
 	if cluster != self.Cluster || leaf.CheckSignatureFrom(ca) != nil {
 		return broken("not signed by the CA that comes with it")
 	}
-	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.Reveal().Public()) {
+	if !matches(k.key.Reveal(), leaf) {
 		return broken("it is for another private key")
 	}
 	self.CA = FingerprintOf(ca)
 	return &Credential{key: k, leaf: leaf, ca: ca, self: self}, nil
 }
 
-// Self returns how other members see this one.
+// Self returns this member as other members see it.
 func (c *Credential) Self() Peer { return c.self }
 
 // Key returns the private key, for renewals.

@@ -1,8 +1,8 @@
-// Package pki has the certificates of members and operators, and the authority (CA) of their cluster. It opens no connections.
+// Package pki manages the certificates of members and operators, and the authority (CA) of their cluster. It opens no connections.
 //
-// An [Authority] signs certificates. A [Keychain] has what this member presents and trusts, and a [Renewer] replaces its certificate in time.
-// A [Verifier] checks the certificate of a [Peer]. Any goroutine may use these types. Private keys print as "hidden", and leave only through
-// methods that have PEM in their name.
+// An [Authority] signs certificates. A [Keychain] holds this member's certificate and the CAs that it trusts. A [Renewer] replaces the
+// certificate before it expires. A [Verifier] checks the certificate of a [Peer]. Any goroutine may use these types. Private keys print as
+// "hidden". Only methods with PEM in their name export them.
 //
 // # Certificates
 //
@@ -19,7 +19,7 @@
 //
 // # Rotation of the CA
 //
-// A [Bundle] has every CA that is trusted. To replace one, make a new Authority for the same cluster, and give bundle.With(new) to all members.
+// A [Bundle] holds all trusted CAs. To replace one, make a new Authority for the same cluster, and give bundle.With(new) to all members.
 // When all have it, sign with the new one and let every member renew its certificate. Then give out bundle.Without(old). So no member ever
 // meets a peer whose CA it does not know.
 package pki

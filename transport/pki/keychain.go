@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"errors"
 	"fmt"
 	"sync/atomic"
 )
@@ -14,19 +15,19 @@ type Keys struct {
 // check returns an error if the keys do not belong together. It ignores the time.
 func (k *Keys) check() error {
 	if k.Credential == nil || k.Bundle == nil {
-		return fmt.Errorf("keys without certificate or CA bundle")
+		return errors.New("keys without certificate or CA bundle")
 	}
 	if self := k.Credential.self; !k.Bundle.Has(self.CA) {
 		return &Error{
 			Err:  ErrUntrusted,
-			Why:  fmt.Sprintf("certificate of this member is signed by CA %s, which the CA bundle does not hold", self.CA.Short()),
+			Why:  fmt.Sprintf("certificate of this member is signed by CA %s, which is not in the CA bundle", self.CA.Short()),
 			Hint: "if the CA was rotated while this member was away: join again with a new token",
 		}
 	}
 	return nil
 }
 
-// Keychain has a member's current keys. They can be replaced while connections exist: each handshake uses the current ones. Any
+// Keychain holds a member's current keys. They can be replaced while connections exist: each handshake uses the current ones. Any
 // goroutine may use it.
 type Keychain struct {
 	current atomic.Pointer[Keys]

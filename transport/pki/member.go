@@ -83,11 +83,8 @@ func (m Member) check() error {
 		return errors.New("no cluster ID")
 	case m.Name == "" || len(m.Name) > maxName:
 		return fmt.Errorf("member name %q: want 1 to %d bytes", input.Clip(m.Name), maxName)
-	}
-	for _, r := range m.Name {
-		if r <= ' ' || r >= 0x7f {
-			return fmt.Errorf("member name %q: want printable ASCII without spaces", input.Clip(m.Name))
-		}
+	case strings.ContainsFunc(m.Name, func(r rune) bool { return r <= ' ' || r >= 0x7f }):
+		return fmt.Errorf("member name %q: want printable ASCII without spaces", input.Clip(m.Name))
 	}
 	return nil
 }
@@ -141,17 +138,13 @@ func peerOf(cert *x509.Certificate) (Peer, error) {
 	if err := m.check(); err != nil {
 		return Peer{}, err
 	}
-	p := bare(cert)
-	p.Member = m
-	return p, nil
+	return newPeer(cert, m, ""), nil
 }
 
-// bare returns the part of a certificate that does not identify its owner.
-func bare(cert *x509.Certificate) Peer {
-	return Peer{Serial: cert.SerialNumber.Text(16), KeyHash: sha256.Sum256(cert.RawSubjectPublicKeyInfo), NotAfter: cert.NotAfter}
+func newPeer(cert *x509.Certificate, m Member, operator string) Peer {
+	return Peer{Member: m, Operator: operator, Serial: cert.SerialNumber.Text(16), KeyHash: sha256.Sum256(cert.RawSubjectPublicKeyInfo), NotAfter: cert.NotAfter}
 }
 
-// String returns the member or operator.
 func (p Peer) String() string {
 	if p.Operator != "" {
 		return "operator " + p.Operator

@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"crypto/ed25519"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -20,7 +19,10 @@ const (
 	OperatorLifeMax = 90 * 24 * time.Hour
 )
 
-const operatorPath = "/operator/"
+const (
+	operatorPath = "/operator/"
+	hintNewPass  = "make a new one on a member: rootctl operator create"
+)
 
 // operatorURI returns the identifier in an operator's certificate: rootd://CLUSTER/operator/NAME.
 func operatorURI(c ClusterID, name string) *url.URL {
@@ -46,7 +48,7 @@ func RequestKeyHash(request []byte) (hash [32]byte, err error) {
 }
 
 // SignOperator signs a certificate for an operator and the key in the request, and returns it with that of the CA (PEM). It is valid
-// only for clients of the admin API, and only as long as the log has the operator.
+// only for clients of the admin API, and only as long as the operator is registered in the log.
 func (a *Authority) SignOperator(request []byte, name string, now time.Time, life time.Duration) ([]byte, error) {
 	if err := CheckOperatorName(name); err != nil {
 		return nil, err
@@ -54,7 +56,7 @@ func (a *Authority) SignOperator(request []byte, name string, now time.Time, lif
 	if life <= 0 || life > OperatorLifeMax {
 		return nil, fmt.Errorf("sign certificate of operator %s: a lifetime of %s is not between 0 and %s", name, life, OperatorLifeMax)
 	}
-	return a.sign(request, subject{name, operatorURI(a.cluster, name), "operator " + name}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, now, life)
+	return a.sign(request, Peer{Operator: name}, now, life)
 }
 
 // operatorOf reads an operator's certificate without verifying it.
@@ -69,9 +71,7 @@ func operatorOf(cert *x509.Certificate) (Peer, error) {
 	if !ok || err != nil || CheckOperatorName(name) != nil || u.String() != operatorURI(cluster, name).String() || cert.Subject.CommonName != name {
 		return Peer{}, bad
 	}
-	p := bare(cert)
-	p.Cluster, p.Operator = cluster, name
-	return p, nil
+	return newPeer(cert, Member{Cluster: cluster}, name), nil
 }
 
 // IsOperator reports whether a chain claims to belong to an operator.
@@ -88,7 +88,7 @@ func (v *Verifier) VerifyOperator(chain []*x509.Certificate) (Peer, error) {
 	return p, v.admit(p)
 }
 
-// Pass has an operator's key, certificate, and the CAs of the cluster. It is immutable.
+// Pass holds an operator's key and certificate, and the CAs of the cluster. It is immutable.
 type Pass struct {
 	key    *Key
 	leaf   *x509.Certificate
@@ -115,7 +115,7 @@ func ParsePass(b []byte) (*Pass, error) {
 		return nil, err
 	}
 	if key == nil || len(certs) < 2 {
-		return nil, &Error{Err: ErrBroken, Why: "operator's certificate: want a private key, its certificate and the cluster's CA", Hint: "make a new one on a member: rootctl operator create"}
+		return nil, &Error{Err: ErrBroken, Why: "operator's certificate: want a private key, its certificate and the cluster's CA", Hint: hintNewPass}
 	}
 	cas, err := NewBundle(certs[1:]...)
 	if err != nil {
@@ -126,17 +126,17 @@ func ParsePass(b []byte) (*Pass, error) {
 
 func newPass(k *Key, leaf *x509.Certificate, cas *Bundle) (*Pass, error) {
 	broken := func(why string) (*Pass, error) {
-		return nil, &Error{Err: ErrBroken, Why: "operator's certificate: " + why, Hint: "make a new one on a member: rootctl operator create"}
+		return nil, &Error{Err: ErrBroken, Why: "operator's certificate: " + why, Hint: hintNewPass}
 	}
 	self, err := operatorOf(leaf)
 	if err != nil {
 		return broken(err.Error())
 	}
-	if pub, ok := leaf.PublicKey.(ed25519.PublicKey); !ok || !pub.Equal(k.key.Reveal().Public()) {
+	if !matches(k.key.Reveal(), leaf) {
 		return broken("it is for another private key")
 	}
 	if self.Cluster != cas.cluster {
-		return broken("it is of another cluster than the CA")
+		return broken("it and the CA belong to different clusters")
 	}
 	return &Pass{key: k, leaf: leaf, bundle: cas, self: self}, nil
 }
@@ -159,7 +159,7 @@ func (p *Pass) TLS() *tls.Certificate {
 func (p *Pass) VerifyMember(chain []*x509.Certificate, now time.Time) (Peer, error) {
 	if now.After(p.leaf.NotAfter) {
 		e := expired(p.self.String(), p.leaf.NotAfter, now)
-		e.Hint = "make a new one on a member: rootctl operator create"
+		e.Hint = hintNewPass
 		return Peer{}, e
 	}
 	peer, err := verify(p.bundle, chain, now)

@@ -21,7 +21,7 @@ const (
 // parsePEM reads a file with certificates and at most one private key. Other content is an error.
 func parsePEM(what string, b []byte) (certs []*x509.Certificate, key ed25519.PrivateKey, err error) {
 	broken := func(format string, args ...any) error {
-		return &Error{Err: ErrBroken, Why: what + ": " + fmt.Sprintf(format, args...), Hint: "put the file back from a backup, or join again"}
+		return &Error{Err: ErrBroken, Why: what + ": " + fmt.Sprintf(format, args...), Hint: "restore the file from a backup, or join again"}
 	}
 	if len(b) > maxPEM {
 		return nil, nil, broken("too large (%d bytes)", len(b))
@@ -33,11 +33,11 @@ func parsePEM(what string, b []byte) (certs []*x509.Certificate, key ed25519.Pri
 	b = []byte(text)
 	for n := 1; len(bytes.TrimSpace(b)) > 0; n++ {
 		if !bytes.HasPrefix(bytes.TrimSpace(b), []byte("-----BEGIN ")) {
-			return nil, nil, broken("block %d is no PEM", n)
+			return nil, nil, broken("block %d is not in PEM format", n)
 		}
 		block, rest := pem.Decode(b)
 		if block == nil {
-			return nil, nil, broken("block %d is no PEM", n)
+			return nil, nil, broken("block %d is not in PEM format", n)
 		}
 		b = rest
 		switch block.Type {

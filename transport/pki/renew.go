@@ -29,7 +29,7 @@ const (
 	renewTimeout  = 30 * time.Second
 	renewRetryMin = 30 * time.Second
 	renewRetryMax = time.Hour
-	renewExpired  = 5 * time.Second // retry when the certificate has expired: until then the member is alone
+	renewExpired  = 5 * time.Second // pause between tries after the expiry, when other members refuse this one
 )
 
 // NewRenewer returns a renewer. It does nothing before Run.
@@ -43,7 +43,7 @@ func NewRenewer(o RenewerOptions) (*Renewer, error) {
 // Run renews until the context ends, and returns nil then. After a failure it waits longer each time, unless the certificate has expired.
 func (r *Renewer) Run(ctx context.Context) error {
 	retry := time.Duration(0)
-	var logged time.Time // when the last failure was
+	var logged time.Time // time of the last logged failure
 	for {
 		old := r.o.Keychain.Load().Credential
 		pause := retry

@@ -10,7 +10,7 @@ import (
 )
 
 // Hidden is a secret that fmt, loggers and encoders cannot print, because a function returns it and reflection does not call
-// functions. The zero value holds none.
+// functions. It prints as "hidden". The zero value holds no secret.
 type Hidden[T any] struct {
 	reveal func() T
 }
@@ -26,13 +26,8 @@ func (h Hidden[T]) Reveal() (secret T) {
 	return secret
 }
 
-// Format prints "hidden" for every verb.
-func (Hidden[T]) Format(w fmt.State, _ rune) { _, _ = io.WriteString(w, "hidden") }
-
-// LogValue is "hidden".
-func (Hidden[T]) LogValue() slog.Value { return slog.StringValue("hidden") }
-
-// MarshalText is "hidden", in JSON too.
+func (Hidden[T]) Format(w fmt.State, _ rune)   { _, _ = io.WriteString(w, "hidden") }
+func (Hidden[T]) LogValue() slog.Value         { return slog.StringValue("hidden") }
 func (Hidden[T]) MarshalText() ([]byte, error) { return []byte("hidden"), nil }
 
 type secret = Hidden[ed25519.PrivateKey]

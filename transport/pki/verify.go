@@ -74,11 +74,10 @@ func (v *Verifier) Recheck(p Peer) error {
 }
 
 func (v *Verifier) admit(p Peer) error {
-	err := v.o.Admit(p)
-	if err == nil {
-		return nil
+	if err := v.o.Admit(p); err != nil {
+		return &Error{Err: ErrNotAdmitted, Why: fmt.Sprintf("%v: %v", p, err)}
 	}
-	return &Error{Err: ErrNotAdmitted, Why: fmt.Sprintf("%v: %v", p, err)}
+	return nil
 }
 
 // VerifyPinned verifies the member that a joining machine connects to, by the fingerprint in the token. It returns the CA in the
@@ -119,8 +118,8 @@ func verifyAs(b *Bundle, chain []*x509.Certificate, now time.Time, read func(*x5
 		return Peer{}, untrusted(err.Error())
 	}
 	p.CA = FingerprintOf(ca)
-	if p.Cluster != b.cluster { // a CA signs only for its own cluster, so somebody else has its key
-		return Peer{}, untrusted(fmt.Sprintf("certificate is of cluster %v, not of %v", p.Cluster, b.cluster))
+	if p.Cluster != b.cluster { // a CA signs only for its own cluster, so its key was misused
+		return Peer{}, untrusted(fmt.Sprintf("certificate belongs to cluster %v, not to %v", p.Cluster, b.cluster))
 	}
 	for _, cert := range []*x509.Certificate{leaf, ca} {
 		who := p.String()
