@@ -2,7 +2,6 @@ package mux
 
 import (
 	"net"
-	"sync"
 
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -13,8 +12,7 @@ type netConn = net.Conn // keeps the embedded field unexported
 type Conn struct {
 	netConn          // *tls.Conn
 	raw     net.Conn // the connection below TLS
-	once    sync.Once
-	onClose func()
+	onClose func()   // may be called more than once
 
 	// The following fields are written under Mux.mu before Accept or Dial return the connection.
 
@@ -36,14 +34,14 @@ func (c *Conn) Proto() Proto { return c.proto }
 // Close closes the connection. It can take seconds to notify the other side.
 func (c *Conn) Close() error {
 	err := c.netConn.Close()
-	c.once.Do(c.onClose)
+	c.onClose()
 	return err
 }
 
 // cut closes the connection immediately, even while its owner uses it.
 func (c *Conn) cut() {
 	_ = c.raw.Close()
-	c.once.Do(c.onClose)
+	c.onClose()
 }
 
 // PeerOf returns the member at the other end of a connection from Listen or Dial. It returns false for other connections and for

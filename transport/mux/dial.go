@@ -31,24 +31,29 @@ func (e *DialError) Error() string {
 func (e *DialError) Unwrap() error { return e.Err }
 
 // Dial connects to a member at an address (host:port). It fails if another member answers, unless the ID is 0, or if the member is
-// not admitted. Errors wrap [ErrWrongMember], a [*Refusal] or errors of package pki if one applies.
+// not admitted. Errors may wrap [ErrWrongMember], a [*Refusal] or an error of package pki.
 func (m *Mux) Dial(ctx context.Context, p Proto, address string, want pki.MemberID) (*Conn, error) {
-	c, err := m.dial(ctx, p, address, want)
+	c, err := m.dial(ctx, p, address, func(chain []*x509.Certificate) (pki.Peer, error) {
+		peer, err := m.o.Verifier.Verify(chain)
+		if err == nil && want != 0 && peer.ID != want {
+			err = fmt.Errorf("%w: %v", ErrWrongMember, peer)
+		}
+		return peer, err
+	})
 	if err != nil {
 		m.count.dialsFailed.Add(1)
 		return nil, &DialError{Member: want, Address: address, Err: err}
 	}
-	m.count.dialed[index(p)].Add(1)
 	return c, nil
 }
 
 // Herald notifies a member of an old epoch of the cluster that its epoch is over, by showing it the certificate of this member. It
 // returns nil once the other member has seen it.
 func (m *Mux) Herald(ctx context.Context, address string) error {
-	c, err := m.dialAs(ctx, RPC, address, func(s tls.ConnectionState) (pki.Peer, error) {
-		p, err := m.o.Verifier.Verify(s.PeerCertificates)
+	c, err := m.dial(ctx, RPC, address, func(chain []*x509.Certificate) (pki.Peer, error) {
+		p, err := m.o.Verifier.Verify(chain)
 		if err == nil {
-			return p, fmt.Errorf("%v is of this epoch", p)
+			return p, fmt.Errorf("%v belongs to this epoch", p)
 		}
 		if errors.Is(err, pki.ErrSuperseded) && p.Epoch.Compare(m.Self().Epoch) < 0 {
 			err = nil
@@ -65,18 +70,14 @@ func (m *Mux) Herald(ctx context.Context, address string) error {
 	return &DialError{Address: address, Err: err}
 }
 
-func (m *Mux) dial(ctx context.Context, p Proto, address string, want pki.MemberID) (*Conn, error) {
-	return m.dialAs(ctx, p, address, func(s tls.ConnectionState) (pki.Peer, error) {
-		peer, err := m.o.Verifier.Verify(s.PeerCertificates)
-		if err == nil && want != 0 && peer.ID != want {
-			err = fmt.Errorf("%w: %v", ErrWrongMember, peer)
-		}
-		return peer, err
-	})
-}
+// dialFunc opens a TCP connection. It is [DialTCP], except in tests.
+type dialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
-// dialAs connects to a member that verify accepts.
-func (m *Mux) dialAs(ctx context.Context, p Proto, address string, verify func(tls.ConnectionState) (pki.Peer, error)) (*Conn, error) {
+// verifyFunc verifies the certificate chain of a server.
+type verifyFunc func(chain []*x509.Certificate) (pki.Peer, error)
+
+// dial connects to a member that verify accepts.
+func (m *Mux) dial(ctx context.Context, p Proto, address string, verify verifyFunc) (*Conn, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, m.o.HandshakeTimeout)
@@ -86,32 +87,27 @@ func (m *Mux) dialAs(ctx context.Context, p Proto, address string, verify func(t
 	if err != nil {
 		return nil, err
 	}
-	c := &Conn{raw: raw, proto: p}
-	c.onClose = func() { m.forget(c) }
-	cfg := &tls.Config{
-		Certificates: []tls.Certificate{*m.o.Keychain.Load().Credential.TLS()},
-		VerifyConnection: func(s tls.ConnectionState) error {
-			peer, err := verify(s)
-			if err != nil {
-				m.newer(peer)
-				return err
-			}
-			if peer.Epoch != m.Self().Epoch {
-				return nil // the other side closes the connection
-			}
-			m.identify(c, func() { c.peer = peer })
-			return m.o.Verifier.Recheck(peer) // again, because CloseMember finds the connection only from now on
-		},
-	}
-	if p.guest() {
-		cfg.Certificates = nil
-	}
-	c.netConn = client(raw, cfg, p)
-	if err := m.register(c); err != nil {
-		_ = raw.Close()
+	c, err := m.register(raw, p)
+	if err != nil {
 		return nil, err
 	}
-	if err := c.begin(ctx); err != nil {
+	var own []tls.Certificate
+	if !p.guest() {
+		own = append(own, *m.o.Keychain.Load().Credential.TLS())
+	}
+	err = c.handshake(ctx, own, func(chain []*x509.Certificate) error {
+		peer, err := verify(chain)
+		if err != nil {
+			m.reportNewer(peer)
+			return err
+		}
+		if peer.Epoch != m.Self().Epoch {
+			return nil // the other side closes the connection
+		}
+		m.identify(c, func() { c.peer = peer })
+		return m.o.Verifier.Recheck(peer) // again, because Mux.Recheck finds the connection only from now on
+	})
+	if err != nil {
 		c.cut()
 		return nil, err
 	}
@@ -120,7 +116,7 @@ func (m *Mux) dialAs(ctx context.Context, p Proto, address string, verify func(t
 
 // DialJoin connects to a member from a machine that is not a member yet. It verifies the CA's fingerprint before it sends anything,
 // and returns the CA as a bundle. The caller owns the connection.
-func DialJoin(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, pin pki.Fingerprint) (*Conn, *pki.Bundle, error) {
+func DialJoin(ctx context.Context, dial dialFunc, address string, pin pki.Fingerprint) (*Conn, *pki.Bundle, error) {
 	var ca *pki.Bundle
 	c, err := dialAlone(ctx, dial, address, Join, nil, func(chain []*x509.Certificate) (peer pki.Peer, err error) {
 		peer, ca, err = pki.VerifyPinned(pin, chain, time.Now())
@@ -131,17 +127,14 @@ func DialJoin(ctx context.Context, dial func(context.Context, string) (net.Conn,
 
 // DialAdmin connects to the admin API of a member as an operator. The member must belong to the cluster of the pass. The caller owns
 // the connection.
-func DialAdmin(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, pass *pki.Pass) (*Conn, error) {
+func DialAdmin(ctx context.Context, dial dialFunc, address string, pass *pki.Pass) (*Conn, error) {
 	return dialAlone(ctx, dial, address, Admin, []tls.Certificate{*pass.TLS()}, func(chain []*x509.Certificate) (pki.Peer, error) {
 		return pass.VerifyMember(chain, time.Now())
 	})
 }
 
 // dialAlone connects to a member without a [Mux].
-func dialAlone(
-	ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, p Proto,
-	own []tls.Certificate, verify func([]*x509.Certificate) (pki.Peer, error),
-) (*Conn, error) {
+func dialAlone(ctx context.Context, dial dialFunc, address string, p Proto, own []tls.Certificate, verify verifyFunc) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // does not extend an earlier deadline
 	defer cancel()
 	raw, err := dial(ctx, address)
@@ -149,42 +142,37 @@ func dialAlone(
 		return nil, &DialError{Address: address, Err: err}
 	}
 	c := &Conn{raw: raw, proto: p, onClose: func() {}}
-	c.netConn = client(raw, &tls.Config{
-		Certificates: own,
-		VerifyConnection: func(s tls.ConnectionState) (err error) {
-			c.peer, err = verify(s.PeerCertificates)
-			return err
-		},
-	}, p)
-	if err := c.begin(ctx); err != nil {
+	err = c.handshake(ctx, own, func(chain []*x509.Certificate) (err error) {
+		c.peer, err = verify(chain)
+		return err
+	})
+	if err != nil {
 		c.cut()
 		return nil, &DialError{Address: address, Err: err}
 	}
 	return c, nil
 }
 
-// client completes the TLS configuration. VerifyConnection verifies the server; host names do not matter.
-func client(raw net.Conn, cfg *tls.Config, p Proto) *tls.Conn {
-	cfg.MinVersion = tls.VersionTLS13
-	cfg.NextProtos = []string{string(p)}
-	cfg.InsecureSkipVerify = true // VerifyConnection is always set
-	verify := cfg.VerifyConnection
-	cfg.VerifyConnection = func(s tls.ConnectionState) error {
-		if s.NegotiatedProtocol != string(p) {
-			return ErrUnknownProto
-		}
-		return verify(s)
-	}
-	return tls.Client(raw, cfg)
-}
-
-// begin performs the handshake as the client and reads the greeting.
-func (c *Conn) begin(ctx context.Context) error {
-	tune(c.raw)
+// handshake performs the TLS handshake as the client and reads the greeting. verify checks the server; host names do not matter.
+func (c *Conn) handshake(ctx context.Context, own []tls.Certificate, verify func([]*x509.Certificate) error) error {
+	t := tls.Client(c.raw, &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		NextProtos:         []string{string(c.proto)},
+		Certificates:       own,
+		InsecureSkipVerify: true, // VerifyConnection replaces the standard verification
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if s.NegotiatedProtocol != string(c.proto) {
+				return ErrUnknownProto
+			}
+			return verify(s.PeerCertificates)
+		},
+	})
+	c.netConn = t
+	setUserTimeout(c.raw)
 	stop := context.AfterFunc(ctx, func() { _ = c.raw.SetDeadline(time.Unix(1, 0)) })
-	err := c.netConn.(*tls.Conn).Handshake()
+	err := t.Handshake()
 	if err == nil {
-		err = readGreeting(c.netConn)
+		err = readGreeting(t)
 	}
 	if !stop() { // the deadline is being set, so the connection is unusable
 		return ctx.Err()
@@ -193,7 +181,7 @@ func (c *Conn) begin(ctx context.Context) error {
 		if strings.Contains(alert.Error(), "no application protocol") { // package tls has no constant for this alert
 			return fmt.Errorf("%s: %w", c.proto, ErrUnknownProto)
 		}
-		err = fmt.Errorf("%w (the log of that member may say why)", err)
+		err = fmt.Errorf("%w (see the log of that member)", err)
 	}
 	return err
 }

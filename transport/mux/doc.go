@@ -13,7 +13,7 @@
 //
 // # Greeting
 //
-// With TLS 1.3, a client finishes its handshake before the server has checked its certificate, so TLS cannot tell it why it was
+// With TLS 1.3, a client finishes its handshake before the server has checked its certificate, so TLS cannot report why it was
 // refused. Therefore the server first sends a greeting:
 //
 //	byte 0     0: accepted; otherwise the Code of a refusal
@@ -24,7 +24,7 @@
 //
 // The number of handshakes, and of connections without a client certificate, is limited in total and per source address. Each handshake
 // uses the current keys of the keychain. A connection is registered before its peer is verified, so [Mux.Recheck] and [Mux.CloseMember]
-// find every connection whose peer must not be there any more.
+// find every connection whose peer is no longer admitted.
 //
 // Any goroutine may call the methods. Mux.mu guards the list of connections and is never held during I/O.
 package mux

@@ -45,11 +45,11 @@ func TestGreetingCodes(t *testing.T) {
 
 func TestThrottle(t *testing.T) {
 	t.Parallel()
-	th := throttle{last: map[complaint]time.Time{}}
+	th := throttle{last: map[logKey]time.Time{}}
 	now := time.Unix(1000, 0)
 	passed := 0
 	for range 100 {
-		if th.pass(complaint{3, Expired}, now) {
+		if th.allow(logKey{3, Expired}, now) {
 			passed++
 		}
 		now = now.Add(time.Minute)
@@ -57,10 +57,10 @@ func TestThrottle(t *testing.T) {
 	if passed != 10 {
 		t.Errorf("%d of 100 minutes logged", passed)
 	}
-	for i := range 10 * maxComplaints {
-		th.pass(complaint{pki.MemberID(i), Busy}, now)
+	for i := range 10 * maxLogKeys {
+		th.allow(logKey{pki.MemberID(i), Busy}, now)
 	}
-	if len(th.last) > maxComplaints {
+	if len(th.last) > maxLogKeys {
 		t.Errorf("%d remembered", len(th.last))
 	}
 }

@@ -28,8 +28,8 @@ func (q *quota) take(source string) bool {
 	return true
 }
 
-// give undoes a take.
-func (q *quota) give(source string) {
+// release undoes a take.
+func (q *quota) release(source string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.all--
@@ -44,8 +44,8 @@ func (q *quota) len() int {
 	return q.all
 }
 
-// complaint identifies a log message about a member.
-type complaint struct {
+// logKey identifies a log message about a member.
+type logKey struct {
 	member pki.MemberID
 	code   Code
 }
@@ -53,21 +53,22 @@ type complaint struct {
 // throttle limits repeated log messages, because a removed member may reconnect every second.
 type throttle struct {
 	mu   sync.Mutex
-	last map[complaint]time.Time
+	last map[logKey]time.Time
 }
 
 const (
-	complainEvery = 10 * time.Minute
-	maxComplaints = 256
+	logEvery   = 10 * time.Minute
+	maxLogKeys = 256
 )
 
-func (t *throttle) pass(c complaint, now time.Time) bool {
+// allow reports whether the message should be logged now.
+func (t *throttle) allow(c logKey, now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if at, ok := t.last[c]; ok && now.Sub(at) < complainEvery {
+	if at, ok := t.last[c]; ok && now.Sub(at) < logEvery {
 		return false
 	}
-	if len(t.last) >= maxComplaints {
+	if len(t.last) >= maxLogKeys {
 		clear(t.last)
 	}
 	t.last[c] = now

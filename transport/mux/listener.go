@@ -20,8 +20,6 @@ type listener struct {
 	done  chan struct{} // closed by Close
 }
 
-var _ net.Listener = (*listener)(nil)
-
 // Accept waits for the next connection, a [*Conn].
 func (l *listener) Accept() (net.Conn, error) {
 	select {

@@ -1,23 +1,16 @@
 package mux
 
-import (
-	"slices"
-	"sync/atomic"
-)
+import "sync/atomic"
 
-const protos = 6
-
-func index(p Proto) int { return slices.Index(Protos(), p) }
-
-// counters are atomic counters for handshakes and dials.
+// counters count handshakes and dials.
 type counters struct {
 	accepted, timeouts, notTLS, failed, cut, dialsFailed atomic.Uint64
 
-	refused        [codes]atomic.Uint64 // by Code
-	served, dialed [protos]atomic.Uint64
+	refused [codes]atomic.Uint64       // by Code
+	served  [len(protos)]atomic.Uint64 // by index in protos
 }
 
-// Metrics has the counters since the start and the present numbers.
+// Metrics holds the counters since the start and the current numbers of connections.
 type Metrics struct {
 	Accepted   uint64 // accepted TCP connections
 	Timeouts   uint64 // handshakes that timed out
@@ -33,10 +26,10 @@ type Metrics struct {
 	RefusedNotServed   uint64
 	RefusedSuperseded  uint64 // certificates of an old epoch of the cluster
 
-	Served, Dialed map[Proto]uint64 // connections accepted and dialed
-	Open           map[Proto]int    // open connections, both directions
-	Handshakes     int              // handshakes in progress as a server
-	Guests         int              // open connections without client certificate
+	Served     map[Proto]uint64 // connections passed to a listener
+	Open       map[Proto]int    // open connections, both directions
+	Handshakes int              // handshakes in progress as a server
+	Guests     int              // open connections without client certificate
 }
 
 // Metrics returns the current values.
@@ -48,11 +41,11 @@ func (m *Mux) Metrics() Metrics {
 		RefusedBusy: c.refused[Busy].Load(), RefusedUntrusted: c.refused[Untrusted].Load(),
 		RefusedNotAdmitted: c.refused[NotAdmitted].Load(), RefusedTime: c.refused[Expired].Load() + c.refused[NotYetValid].Load(),
 		RefusedNotServed: c.refused[NotServed].Load(), RefusedSuperseded: c.refused[Superseded].Load(),
-		Served: map[Proto]uint64{}, Dialed: map[Proto]uint64{}, Open: map[Proto]int{},
+		Served: map[Proto]uint64{}, Open: map[Proto]int{},
 		Handshakes: m.handshakes.len(), Guests: m.guests.len(),
 	}
-	for i, p := range Protos() {
-		s.Served[p], s.Dialed[p] = c.served[i].Load(), c.dialed[i].Load()
+	for i, p := range protos {
+		s.Served[p] = c.served[i].Load()
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,21 +29,12 @@ type Options struct {
 	Superseded func(pki.Peer)
 
 	HandshakeTimeout       time.Duration // 10 s: until the greeting, and for Dial without a deadline
-	MaxHandshakes          int           // 256 in progress
 	MaxHandshakesPerSource int           // 16 in progress per address
 	MaxGuests              int           // 32 connections without client certificate
 	MaxGuestsPerSource     int           // 4 per address
 }
 
-func (o Options) withDefaults() (Options, error) {
-	if o.Keychain == nil || o.Verifier == nil || o.Listener == nil || o.Dial == nil || o.Logger == nil {
-		return o, errors.New("mux without keychain, verifier, listener, dialer or logger")
-	}
-	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, 10*time.Second)
-	o.MaxHandshakes, o.MaxHandshakesPerSource = cmp.Or(o.MaxHandshakes, 256), cmp.Or(o.MaxHandshakesPerSource, 16)
-	o.MaxGuests, o.MaxGuestsPerSource = cmp.Or(o.MaxGuests, 32), cmp.Or(o.MaxGuestsPerSource, 4)
-	return o, nil
-}
+const maxHandshakes = 256 // in progress, from all addresses together
 
 // Mux is the port of a member. The package comment describes its concurrency.
 type Mux struct {
@@ -49,7 +42,7 @@ type Mux struct {
 	count      counters
 	handshakes quota
 	guests     quota
-	complaints throttle
+	logLimit   throttle
 
 	mu        sync.Mutex // guards the following fields
 	closed    bool
@@ -59,15 +52,15 @@ type Mux struct {
 
 // New returns a mux, which accepts connections only after Run.
 func New(o Options) (*Mux, error) {
-	o, err := o.withDefaults()
-	if err != nil {
-		return nil, err
+	if o.Keychain == nil || o.Verifier == nil || o.Listener == nil || o.Dial == nil || o.Logger == nil {
+		return nil, errors.New("mux without keychain, verifier, listener, dialer or logger")
 	}
+	o.HandshakeTimeout = cmp.Or(o.HandshakeTimeout, 10*time.Second)
 	return &Mux{
 		o:          o,
-		handshakes: quota{total: o.MaxHandshakes, each: o.MaxHandshakesPerSource, held: map[string]int{}},
-		guests:     quota{total: o.MaxGuests, each: o.MaxGuestsPerSource, held: map[string]int{}},
-		complaints: throttle{last: map[complaint]time.Time{}},
+		handshakes: quota{total: maxHandshakes, each: cmp.Or(o.MaxHandshakesPerSource, 16), held: map[string]int{}},
+		guests:     quota{total: cmp.Or(o.MaxGuests, 32), each: cmp.Or(o.MaxGuestsPerSource, 4), held: map[string]int{}},
+		logLimit:   throttle{last: map[logKey]time.Time{}},
 		conns:      map[*Conn]struct{}{},
 		listeners:  map[Proto]*listener{},
 	}, nil
@@ -75,13 +68,13 @@ func New(o Options) (*Mux, error) {
 
 func (m *Mux) Addr() net.Addr { return m.o.Listener.Addr() }
 
-// Self returns how other members see this one.
+// Self returns this member as other members see it.
 func (m *Mux) Self() pki.Peer { return m.o.Keychain.Load().Credential.Self() }
 
 // Listen returns the listener of a protocol, whose connections are [*Conn] values. Before Listen, and after the listener is closed,
 // clients are refused with [ErrNotServed].
 func (m *Mux) Listen(p Proto) (net.Listener, error) {
-	if _, ok := known(string(p)); !ok {
+	if !p.known() {
 		return nil, fmt.Errorf("listen for %q: no such protocol", p)
 	}
 	m.mu.Lock()
@@ -145,7 +138,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			continue
 		}
 		wg.Go(func() {
-			defer m.handshakes.give(source)
+			defer m.handshakes.release(source)
 			m.serve(ctx, raw, source)
 		})
 	}
@@ -155,14 +148,8 @@ func (m *Mux) Run(ctx context.Context) error {
 func (m *Mux) shut() {
 	m.mu.Lock()
 	m.closed = true
-	var conns []*Conn
-	for c := range m.conns {
-		conns = append(conns, c)
-	}
-	var listeners []*listener
-	for _, l := range m.listeners {
-		listeners = append(listeners, l)
-	}
+	conns := slices.Collect(maps.Keys(m.conns))
+	listeners := slices.Collect(maps.Values(m.listeners))
 	m.mu.Unlock()
 	for _, l := range listeners {
 		_ = l.Close()
@@ -203,15 +190,21 @@ func (m *Mux) cutWhere(bad func(pki.Peer) bool) int {
 	return n
 }
 
-// register makes the connection visible to CloseMember, Recheck and shut.
-func (m *Mux) register(c *Conn) error {
+// register returns a connection that CloseMember, Recheck and shut can find. If the mux has stopped, it closes raw.
+func (m *Mux) register(raw net.Conn, p Proto) (*Conn, error) {
+	c := &Conn{raw: raw, proto: p}
+	c.onClose = sync.OnceFunc(func() { m.forget(c) })
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.closed {
-		return ErrClosed
+	closed := m.closed
+	if !closed {
+		m.conns[c] = struct{}{}
 	}
-	m.conns[c] = struct{}{}
-	return nil
+	m.mu.Unlock()
+	if closed {
+		_ = raw.Close()
+		return nil, ErrClosed
+	}
+	return c, nil
 }
 
 // identify sets the peer of the connection with set. It returns false if the connection was closed.
@@ -232,7 +225,7 @@ func (m *Mux) forget(c *Conn) {
 	guest := c.guest
 	m.mu.Unlock()
 	if guest != "" {
-		m.guests.give(guest)
+		m.guests.release(guest)
 	}
 }
 

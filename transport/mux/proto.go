@@ -1,9 +1,11 @@
 package mux
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -21,18 +23,12 @@ const (
 	Renew Proto = "rootd-renew/1" // RPC with a certificate that may have expired, only to renew it; [RPC] listens for both
 )
 
-// Protos lists all protocols.
-func Protos() []Proto { return []Proto{Raft, RPC, Admin, Join, Link, Renew} }
+var protos = [...]Proto{Raft, RPC, Admin, Join, Link, Renew}
 
-// known returns the protocol of that name.
-func known(alpn string) (Proto, bool) {
-	for _, p := range Protos() {
-		if string(p) == alpn {
-			return p, true
-		}
-	}
-	return "", false
-}
+// Protos lists all protocols.
+func Protos() []Proto { return slices.Clone(protos[:]) }
+
+func (p Proto) known() bool { return slices.Contains(protos[:], p) }
 
 // guest reports whether clients need no certificate.
 func (p Proto) guest() bool { return p == Join }
@@ -70,31 +66,21 @@ var (
 	errRefused = errors.New("refused for a reason this version does not know")
 )
 
-// sentinel returns the error of a code.
-func (c Code) sentinel() error {
-	switch c {
-	case NotAdmitted:
-		return pki.ErrNotAdmitted
-	case Untrusted:
-		return pki.ErrUntrusted
-	case Expired:
-		return pki.ErrExpired
-	case NotYetValid:
-		return pki.ErrNotYetValid
-	case Busy:
-		return ErrBusy
-	case NotServed:
-		return ErrNotServed
-	case Superseded:
-		return pki.ErrSuperseded
-	}
-	return errRefused
+// sentinels are the errors of the codes.
+var sentinels = map[Code]error{
+	NotAdmitted: pki.ErrNotAdmitted,
+	Untrusted:   pki.ErrUntrusted,
+	Expired:     pki.ErrExpired,
+	NotYetValid: pki.ErrNotYetValid,
+	Busy:        ErrBusy,
+	NotServed:   ErrNotServed,
+	Superseded:  pki.ErrSuperseded,
 }
 
 // codeOf returns the code of an error.
 func codeOf(err error) Code {
 	for _, c := range []Code{NotAdmitted, Expired, NotYetValid, Busy, NotServed, Superseded} {
-		if errors.Is(err, c.sentinel()) {
+		if errors.Is(err, sentinels[c]) {
 			return c
 		}
 	}
@@ -110,7 +96,7 @@ type Refusal struct {
 func (r *Refusal) Error() string { return "refused: " + r.Why }
 
 // Unwrap returns [ErrBusy], [ErrNotServed] or an error of package pki.
-func (r *Refusal) Unwrap() error { return r.Code.sentinel() }
+func (r *Refusal) Unwrap() error { return cmp.Or(sentinels[r.Code], errRefused) }
 
 const maxReason = 255 // bytes
 
@@ -119,10 +105,7 @@ func appendGreeting(b []byte, r *Refusal) []byte {
 	if r == nil {
 		return append(b, byte(Welcome))
 	}
-	why := r.Why
-	if len(why) > maxReason {
-		why = why[:maxReason]
-	}
+	why := r.Why[:min(len(r.Why), maxReason)]
 	return append(append(b, byte(r.Code), byte(len(why))), why...)
 }
 

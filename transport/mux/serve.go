@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/pki"
@@ -15,27 +16,26 @@ import (
 func (m *Mux) serve(ctx context.Context, raw net.Conn, source string) {
 	deadline := time.Now().Add(m.o.HandshakeTimeout)
 	_ = raw.SetDeadline(deadline)
-	tune(raw)
-	t := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: m.configFor})
-	c := &Conn{netConn: t, raw: raw}
-	c.onClose = func() { m.forget(c) }
-	if m.register(c) != nil {
-		_ = raw.Close()
+	setUserTimeout(raw)
+	c, err := m.register(raw, "")
+	if err != nil {
 		return
 	}
+	t := tls.Server(raw, &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: m.configFor})
+	c.netConn = t
 	if err := t.HandshakeContext(ctx); err != nil {
 		m.failed(source, err)
 		c.cut()
 		return
 	}
-	proto, ok := known(t.ConnectionState().NegotiatedProtocol)
-	if !ok { // the client named no protocol
-		m.refuse(c, source, &Refusal{Code: NotServed, Why: "no protocol (ALPN) was asked for"})
+	proto := Proto(t.ConnectionState().NegotiatedProtocol)
+	if !proto.known() { // the client named no protocol
+		m.refuse(c, source, &Refusal{Code: NotServed, Why: "the client requested no protocol (ALPN)"})
 		return
 	}
 	if p, refusal := m.admit(c, proto, source); refusal != nil {
 		m.refuse(c, source, refusal)
-		m.newer(p)
+		m.reportNewer(p)
 		return
 	}
 	l := m.listenerOf(proto)
@@ -57,7 +57,7 @@ func (m *Mux) serve(ctx context.Context, raw net.Conn, source string) {
 	defer timer.Stop()
 	select {
 	case l.queue <- c:
-		m.count.served[index(proto)].Add(1)
+		m.count.served[slices.Index(protos[:], proto)].Add(1)
 		select {
 		case <-l.done: // the listener was closed
 			l.drain()
@@ -73,7 +73,7 @@ func (m *Mux) serve(ctx context.Context, raw net.Conn, source string) {
 	}
 }
 
-// admit verifies the client. The connection is already registered, so a member that is removed from now on is found by CloseMember;
+// admit verifies the client. The connection is already registered, so a member that is removed from now on is found by Recheck;
 // one that was removed earlier is refused by the verifier.
 func (m *Mux) admit(c *Conn, proto Proto, source string) (pki.Peer, *Refusal) {
 	if proto.guest() {
@@ -81,7 +81,7 @@ func (m *Mux) admit(c *Conn, proto Proto, source string) (pki.Peer, *Refusal) {
 			return pki.Peer{}, &Refusal{Code: Busy, Why: "too many machines are joining"}
 		}
 		if !m.identify(c, func() { c.proto, c.guest = proto, source }) {
-			m.guests.give(source)
+			m.guests.release(source)
 		}
 		return pki.Peer{}, nil
 	}
@@ -95,7 +95,7 @@ func (m *Mux) admit(c *Conn, proto Proto, source string) (pki.Peer, *Refusal) {
 	p, err := verify(chain)
 	m.identify(c, func() { c.proto, c.peer = proto, p })
 	if err == nil {
-		_, err = verify(chain) // again, because CloseMember finds the connection only from now on
+		_, err = verify(chain) // again, because Recheck finds the connection only from now on
 	}
 	if err == nil {
 		return p, nil
@@ -104,15 +104,15 @@ func (m *Mux) admit(c *Conn, proto Proto, source string) (pki.Peer, *Refusal) {
 	if p.Operator != "" {
 		m.o.Logger.Warn("operator refused", "name", p.Operator, "source", source, "reason", err.Error())
 	}
-	if p.ID != 0 && m.complaints.pass(complaint{p.ID, code}, time.Now()) {
+	if p.ID != 0 && m.logLimit.allow(logKey{p.ID, code}, time.Now()) {
 		m.o.Logger.Warn("member refused", "member", p.ID, "name", p.Name, "source", source, "reason", err.Error())
 	}
 	return p, &Refusal{Code: code, Why: err.Error()}
 }
 
-// newer reports a peer of a newer epoch of the cluster to the owner. That ends this member, so the peer gets its answer first. The
+// reportNewer calls Options.Superseded for a peer of a newer epoch. That stops this member, so send the peer its answer first. The
 // ID of the peer is 0 if no trusted CA signed its certificate.
-func (m *Mux) newer(p pki.Peer) {
+func (m *Mux) reportNewer(p pki.Peer) {
 	if m.o.Superseded != nil && p.ID != 0 && p.Epoch.Compare(m.Self().Epoch) > 0 {
 		m.o.Superseded(p)
 	}
@@ -149,11 +149,11 @@ func (m *Mux) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true, // every connection must present its certificate
 	}
-	for _, p := range Protos() {
+	for _, p := range protos {
 		cfg.NextProtos = append(cfg.NextProtos, string(p))
 	}
 	for _, alpn := range hello.SupportedProtos {
-		if p, ok := known(alpn); ok { // negotiate only the first known protocol
+		if p := Proto(alpn); p.known() { // negotiate only the first known protocol
 			cfg.NextProtos = []string{alpn}
 			if p.guest() {
 				cfg.ClientAuth = tls.NoClientCert

@@ -13,26 +13,17 @@ const (
 	UserTimeout    = 15 * time.Second // closes a connection with unacknowledged data; Linux only
 )
 
-func keepAlive() net.KeepAliveConfig {
-	return net.KeepAliveConfig{Enable: true, Idle: keepAliveEvery, Interval: keepAliveEvery, Count: keepAliveTries}
-}
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: keepAliveEvery, Interval: keepAliveEvery, Count: keepAliveTries}
 
 // ListenTCP listens on host:port; an empty host means all addresses of both families. On Linux the listener also opens while no
 // interface has the address, and works as soon as one has it.
 func ListenTCP(ctx context.Context, address string) (net.Listener, error) {
-	lc := net.ListenConfig{KeepAliveConfig: keepAlive(), Control: freeBind}
+	lc := net.ListenConfig{KeepAliveConfig: keepAlive, Control: freeBind}
 	return lc.Listen(ctx, "tcp", address)
 }
 
 // DialTCP connects to host:port.
 func DialTCP(ctx context.Context, address string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: keepAlive()}
+	d := net.Dialer{KeepAliveConfig: keepAlive}
 	return d.DialContext(ctx, "tcp", address)
-}
-
-// tune sets options that need an existing connection. Errors are ignored, because the connection works without them.
-func tune(c net.Conn) {
-	if t, ok := c.(*net.TCPConn); ok {
-		setUserTimeout(t, UserTimeout)
-	}
 }

@@ -3,22 +3,26 @@ package mux
 import (
 	"net"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-func setUserTimeout(c *net.TCPConn, d time.Duration) {
-	rc, err := c.SyscallConn()
+// setUserTimeout sets [UserTimeout] on a TCP connection. Errors are ignored, because the connection works without it.
+func setUserTimeout(c net.Conn) {
+	t, ok := c.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	rc, err := t.SyscallConn()
 	if err != nil {
 		return
 	}
 	_ = rc.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(UserTimeout.Milliseconds()))
 	})
 }
 
-// freeBind lets a listener open before its address is on an interface. Without the option, the bind reports what is wrong.
+// freeBind lets a listener open before its address is on an interface. If the option cannot be set, the bind reports the error.
 func freeBind(network, _ string, c syscall.RawConn) error {
 	return c.Control(func(fd uintptr) {
 		if network == "tcp4" {

@@ -5,11 +5,10 @@ package mux
 import (
 	"net"
 	"syscall"
-	"time"
 )
 
 // setUserTimeout does nothing, because this system has no such option. Keep-alives and deadlines still apply.
-func setUserTimeout(*net.TCPConn, time.Duration) {}
+func setUserTimeout(net.Conn) {}
 
-// freeBind does nothing where the system has no such option: the listener needs an address that is there.
+// freeBind does nothing on this system, so a listener needs an address that an interface has.
 func freeBind(string, string, syscall.RawConn) error { return nil }

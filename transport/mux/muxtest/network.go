@@ -27,7 +27,7 @@ type Network struct {
 	listeners map[netip.AddrPort]*memListener
 	conns     map[*memConn]struct{}
 	delay     func(from, to netip.Addr) time.Duration
-	cuts      map[link]time.Time // when they began
+	cuts      map[link]time.Time // start of each cut
 	port      uint16             // last automatically chosen port
 }
 
@@ -78,7 +78,7 @@ func (n *Network) Cut(from, to netip.Addr) {
 	time.AfterFunc(mux.UserTimeout, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		if n.cuts[l].Equal(began) { // else it healed, and was possibly cut again
+		if n.cuts[l].Equal(began) { // otherwise it healed, and was possibly cut again
 			n.fail(syscall.ETIMEDOUT, func(c *memConn) bool { return c.between(from, to) })
 		}
 	})
@@ -246,7 +246,7 @@ type memConn struct {
 	changed       *sync.Cond // of both ends
 
 	in              []segment // not read yet
-	size            int       // bytes in these
+	size            int       // bytes in these segments
 	readBy, writeBy time.Time // deadlines; zero: none
 	broken          error
 	closed          bool
