@@ -22,14 +22,10 @@ type Target struct {
 	Address string // host:port of its mux
 }
 
-// CallerOptions are the options of a [Caller]. The mux is required; for the others 0 means the default.
+// CallerOptions are the options of a [Caller]. The mux is required.
 type CallerOptions struct {
 	Mux         *mux.Mux
-	Proto       mux.Proto     // mux.RPC
-	MaxBody     int           // 1 MiB: largest call or answer in bytes
-	MaxInFlight int           // 64 calls in progress per member; others wait
-	DialTimeout time.Duration // 10 s
-	IdleTimeout time.Duration // 5 min until an unused connection is closed
+	MaxInFlight int // calls in progress per member; others wait. 0 means 64
 }
 
 // Times of a connection.
@@ -37,24 +33,28 @@ const (
 	SilenceLimit = 12 * time.Second // silence during a call after which the connection is given up
 	pingAfter    = 3 * time.Second
 	redialPause  = 250 * time.Millisecond // time after a failed dial during which calls fail immediately
-	maxLanes     = 256
+	dialTimeout  = 10 * time.Second
+	idleTimeout  = 5 * time.Minute // until an unused connection is closed
 )
+
+// maxSlots is the number of targets from which on those without a connection are removed.
+const maxSlots = 256
 
 // Caller calls other members. It keeps one connection to each, opened on demand.
 type Caller struct {
 	o       CallerOptions
+	proto   mux.Proto
 	wg      sync.WaitGroup
 	started chan struct{} // closed by Run
-	stopped chan struct{} // closed when Run ends
 
 	mu     sync.Mutex // guards the following fields
 	ctx    context.Context
 	closed bool
-	lanes  map[Target]*lane
+	slots  map[Target]*slot
 }
 
-// lane has the connection to one member.
-type lane struct {
+// slot holds the connection to one member.
+type slot struct {
 	conn    *callConn
 	dialing chan struct{} // closed when the current dial ends; nil: none
 	err     error         // result of the last dial
@@ -63,25 +63,19 @@ type lane struct {
 
 // NewCaller returns a caller. Calls wait until Run has started.
 func NewCaller(o CallerOptions) *Caller {
-	o.Proto = cmp.Or(o.Proto, mux.RPC)
-	o.MaxBody = cmp.Or(o.MaxBody, 1<<20)
 	o.MaxInFlight = cmp.Or(o.MaxInFlight, 64)
-	o.DialTimeout = cmp.Or(o.DialTimeout, 10*time.Second)
-	o.IdleTimeout = cmp.Or(o.IdleTimeout, 5*time.Minute)
-	return &Caller{o: o, started: make(chan struct{}), stopped: make(chan struct{}), lanes: map[Target]*lane{}}
+	return &Caller{o: o, proto: mux.RPC, started: make(chan struct{}), slots: map[Target]*slot{}}
 }
 
 // Expired returns a caller for [Server.HandleExpired], for a member whose own certificate has expired.
 func (c *Caller) Expired() *Caller {
-	o := c.o
-	o.Proto = mux.Renew
-	return NewCaller(o)
+	expired := NewCaller(c.o)
+	expired.proto = mux.Renew
+	return expired
 }
 
 // Run owns the connections until ctx ends. Then it closes them and returns nil. It can run once.
 func (c *Caller) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	c.mu.Lock()
 	c.ctx = ctx
 	c.mu.Unlock()
@@ -90,13 +84,12 @@ func (c *Caller) Run(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
 	var conns []*callConn
-	for _, l := range c.lanes {
-		if l.conn != nil {
-			conns = append(conns, l.conn)
+	for _, s := range c.slots {
+		if s.conn != nil {
+			conns = append(conns, s.conn)
 		}
 	}
 	c.mu.Unlock()
-	close(c.stopped)
 	for _, k := range conns {
 		k.end(ErrClosed)
 	}
@@ -115,11 +108,8 @@ func (c *Caller) Call(ctx context.Context, to Target, name string, body []byte) 
 }
 
 func (c *Caller) call(ctx context.Context, to Target, name string, body []byte) ([]byte, error) {
-	if !validName(name) {
-		return nil, errors.New("invalid call name")
-	}
-	if len(body) > c.o.MaxBody {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), c.o.MaxBody)
+	if err := checkCall(name, body); err != nil {
+		return nil, err
 	}
 	for try := 0; ; try++ {
 		k, err := c.connTo(ctx, to)
@@ -132,6 +122,16 @@ func (c *Caller) call(ctx context.Context, to Target, name string, body []byte) 
 		}
 		// The connection had ended before anything was sent.
 	}
+}
+
+func checkCall(name string, body []byte) error {
+	if !validName(name) {
+		return errors.New("invalid call name")
+	}
+	if len(body) > maxBody {
+		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), maxBody)
+	}
+	return nil
 }
 
 // connTo returns the connection to the member and opens it if needed. Concurrent callers share one dial.
@@ -147,21 +147,21 @@ func (c *Caller) connTo(ctx context.Context, to Target) (*callConn, error) {
 			c.mu.Unlock()
 			return nil, ErrClosed
 		}
-		l := c.lane(to)
+		s := c.slotOf(to)
 		switch {
-		case l.conn != nil && !l.conn.ended():
-			k := l.conn
+		case s.conn != nil && !s.conn.ended():
+			k := s.conn
 			c.mu.Unlock()
 			return k, nil
-		case l.dialing == nil && l.err != nil && (waited || time.Now().Before(l.retryAt)):
-			err := l.err
+		case s.dialing == nil && s.err != nil && (waited || time.Now().Before(s.retryAt)):
+			err := s.err
 			c.mu.Unlock()
 			return nil, err
-		case l.dialing == nil:
-			l.dialing = make(chan struct{})
-			c.wg.Go(func() { c.dial(to, l) })
+		case s.dialing == nil:
+			s.dialing = make(chan struct{})
+			c.wg.Go(func() { c.dial(to, s) })
 		}
-		dialing := l.dialing
+		dialing := s.dialing
 		c.mu.Unlock()
 		select {
 		case <-dialing:
@@ -171,49 +171,48 @@ func (c *Caller) connTo(ctx context.Context, to Target) (*callConn, error) {
 	}
 }
 
-// lane returns the lane of the member. The lock is held.
-func (c *Caller) lane(to Target) *lane {
-	l := c.lanes[to]
-	if l == nil {
-		if len(c.lanes) >= maxLanes { // removes lanes of former members and addresses
-			for t, l := range c.lanes {
-				if l.conn == nil && l.dialing == nil {
-					delete(c.lanes, t)
+// slotOf returns the slot of the member. The lock is held.
+func (c *Caller) slotOf(to Target) *slot {
+	s := c.slots[to]
+	if s == nil {
+		if len(c.slots) >= maxSlots { // removes the slots of former members and addresses
+			for t, s := range c.slots {
+				if s.conn == nil && s.dialing == nil {
+					delete(c.slots, t)
 				}
 			}
 		}
-		l = new(lane)
-		c.lanes[to] = l
+		s = new(slot)
+		c.slots[to] = s
 	}
-	return l
+	return s
 }
 
-func (c *Caller) dial(to Target, l *lane) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.o.DialTimeout)
+func (c *Caller) dial(to Target, s *slot) {
+	ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
 	defer cancel()
-	conn, err := c.o.Mux.Dial(ctx, c.o.Proto, to.Address, to.ID)
+	conn, err := c.o.Mux.Dial(ctx, c.proto, to.Address, to.ID)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	defer close(l.dialing)
-	defer func() { l.dialing = nil }()
-	l.err = err
+	close(s.dialing) // the waiting calls continue when the lock is released
+	s.dialing, s.err = nil, err
 	if err != nil {
-		l.retryAt = time.Now().Add(redialPause)
+		s.retryAt = time.Now().Add(redialPause)
 		return
 	}
-	k := newCallConn(conn, &c.o)
+	k := newCallConn(conn, c.o.MaxInFlight)
 	if c.closed {
 		k.end(ErrClosed)
 		return
 	}
-	l.conn = k
+	s.conn = k
 	c.wg.Go(k.write)
-	c.wg.Go(k.mind)
+	c.wg.Go(k.watch)
 	c.wg.Go(func() {
 		k.read()
 		c.mu.Lock()
-		if l.conn == k { // unless it was replaced
-			l.conn = nil
+		if s.conn == k { // unless it was replaced
+			s.conn = nil
 		}
 		c.mu.Unlock()
 	})
@@ -222,14 +221,13 @@ func (c *Caller) dial(to Target, l *lane) {
 // callConn is the caller's end of a connection.
 type callConn struct {
 	*wire
-	o    *CallerOptions
-	turn chan struct{} // limits calls in progress
+	inFlight chan struct{} // limits calls in progress
 
 	mu      sync.Mutex // guards the following fields
 	pending map[uint32]chan outcome
 	next    uint32
 	heard   time.Time // time of the last frame
-	waiting time.Time // since when at least one call has been in progress
+	waiting time.Time // start of the current period with calls in progress
 	used    time.Time // end of the last call
 	retired bool      // accepts no more calls
 }
@@ -239,10 +237,10 @@ type outcome struct {
 	err    error
 }
 
-func newCallConn(c net.Conn, o *CallerOptions) *callConn {
+func newCallConn(c net.Conn, maxInFlight int) *callConn {
 	now := time.Now()
 	return &callConn{
-		wire: newWire(c), o: o, turn: make(chan struct{}, o.MaxInFlight),
+		wire: newWire(c), inFlight: make(chan struct{}, maxInFlight),
 		pending: map[uint32]chan outcome{}, heard: now, waiting: now, used: now,
 	}
 }
@@ -250,8 +248,8 @@ func newCallConn(c net.Conn, o *CallerOptions) *callConn {
 // call performs one call. It reports whether any part of it may have been sent.
 func (k *callConn) call(ctx context.Context, name string, body []byte) (answer []byte, sent bool, err error) {
 	select {
-	case k.turn <- struct{}{}:
-		defer func() { <-k.turn }()
+	case k.inFlight <- struct{}{}:
+		defer func() { <-k.inFlight }()
 	case <-k.done:
 		return nil, false, k.lost()
 	case <-ctx.Done():
@@ -327,7 +325,7 @@ func (k *callConn) finish(id uint32) {
 func (k *callConn) read() {
 	r := bufio.NewReaderSize(k.conn, bufSize)
 	for {
-		f, err := readFrame(r, k.o.MaxBody+slack)
+		f, err := readFrame(r, maxBody+slack)
 		if err == nil {
 			err = k.take(f)
 		}
@@ -352,7 +350,7 @@ func (k *callConn) take(f frame) error {
 		out.err = e
 	case kindPong:
 	default:
-		return fmt.Errorf("frame of kind %d does not belong here", f.kind)
+		return f.unexpected()
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -364,8 +362,8 @@ func (k *callConn) take(f frame) error {
 	return nil
 }
 
-// mind closes the connection if it is dead or unused.
-func (k *callConn) mind() {
+// watch closes the connection if it is dead or unused.
+func (k *callConn) watch() {
 	tick := time.NewTicker(pingAfter)
 	defer tick.Stop()
 	for {
@@ -380,7 +378,7 @@ func (k *callConn) mind() {
 			since = k.waiting
 		}
 		silent := time.Since(since)
-		k.retired = idle && time.Since(k.used) >= k.o.IdleTimeout
+		k.retired = idle && time.Since(k.used) >= idleTimeout
 		retired := k.retired
 		k.mu.Unlock()
 		switch {
@@ -407,15 +405,12 @@ func (c *Caller) Stream(ctx context.Context, to Target, name string, body []byte
 }
 
 func (c *Caller) stream(ctx context.Context, to Target, name string, body []byte) (_ *stream, err error) {
-	if !validName(name) {
-		return nil, errors.New("invalid call name")
+	if err := checkCall(name, body); err != nil {
+		return nil, err
 	}
-	if len(body) > c.o.MaxBody {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), c.o.MaxBody)
-	}
-	dialing, cancel := context.WithTimeout(ctx, c.o.DialTimeout)
+	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := c.o.Mux.Dial(dialing, c.o.Proto, to.Address, to.ID)
+	conn, err := c.o.Mux.Dial(dialing, c.proto, to.Address, to.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -446,14 +441,13 @@ type stream struct {
 	conn   net.Conn
 	r      *bufio.Reader
 	chunk  []byte // rest of the last data frame
-	err    error  // what ended it
+	err    error  // reason for the end
 	name   string
 	to     Target
 	close  func()
 	detach func() bool
 }
 
-// Read returns received data.
 func (s *stream) Read(b []byte) (int, error) {
 	for len(s.chunk) == 0 {
 		if s.err == nil {
@@ -490,7 +484,7 @@ func (s *stream) next() error {
 		}
 		return e
 	}
-	return s.lost(fmt.Errorf("frame of kind %d does not belong here", f.kind))
+	return s.lost(f.unexpected())
 }
 
 func (s *stream) lost(err error) error {

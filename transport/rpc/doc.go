@@ -1,14 +1,14 @@
 // Package rpc implements calls between members over connections of package mux. A call has a name and a body of bytes. The answer is
 // a body, a stream, or an [*Error] with code, text and hint from the handler.
 //
-// A [Caller] calls, a [Server] answers. The name of a call ends in its version ("propose/1"). A member that does not know it answers
+// A [Caller] calls, a [Server] answers. The name of a call ends in its version ("propose/1"). A member without that call answers
 // [CodeUnknownCall], and the caller can try an older version.
 //
 // # Frames
 //
 // After mux's greeting each side sends frames. Numbers are big-endian.
 //
-//	0  u32  length of what follows, 5 to 5 + MaxBody + 9216
+//	0  u32  length of what follows, 5 to 5 + 1 MiB + 9216
 //	4  u8   kind
 //	5  u32  call: chosen by the caller, unique among those in progress on the connection
 //	9  …    by kind
@@ -28,7 +28,7 @@
 //
 // # Limits
 //
-// A body has at most MaxBody bytes. The number of calls in progress per connection is limited at both ends: a caller waits, a server
+// A body has at most 1 MiB. The number of calls in progress per connection is limited at both ends: a caller waits, a server
 // refuses with [CodeBusy]. If a call is in progress and nothing arrives for [SilenceLimit], not even answers to pings, the
 // connection is closed and its calls end with [ErrLost].
 //

@@ -55,11 +55,11 @@ var (
 	ErrLost = errors.New("connection lost")
 	// ErrClosed: the caller has stopped.
 	ErrClosed = errors.New("caller closed")
-	// ErrTooLarge: the body is larger than MaxBody. Nothing was sent.
+	// ErrTooLarge: the body is larger than 1 MiB. Nothing was sent.
 	ErrTooLarge = errors.New("body too large")
 
-	errSilent = errors.New("nothing heard any more")
-	errIdle   = errors.New("not used for long")
+	errSilent = errors.New("no answer to calls or pings")
+	errIdle   = errors.New("idle for too long")
 )
 
 // errorOf converts the error of a handler for sending.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"net"
+	"strings"
 	"sync"
 	"time"
 )
@@ -27,9 +28,10 @@ const (
 )
 
 const (
-	headLen   = 9    // length, kind, call
-	slack     = 9216 // room for names or an error besides the body
-	maxName   = 64   // bytes in the name of a call
+	maxBody   = 1 << 20 // bytes in a call or an answer
+	headLen   = 9       // length, kind, call
+	slack     = 9216    // room for names or an error besides the body
+	maxName   = 64      // bytes in the name of a call
 	maxCode   = 64
 	maxText   = 4096
 	chunkSize = 32 << 10 // bytes of a stream in one frame
@@ -44,7 +46,9 @@ type frame struct {
 	rest []byte
 }
 
-// appendFrame encodes a frame.
+// unexpected returns the error for a frame that is not valid at this point.
+func (f frame) unexpected() error { return fmt.Errorf("unexpected frame of kind %d", f.kind) }
+
 func appendFrame(b []byte, k kind, call uint32, parts ...[]byte) []byte {
 	n := headLen - 4
 	for _, p := range parts {
@@ -126,22 +130,14 @@ func parseRequest(b []byte) (q request, err error) {
 		return q, errShort
 	}
 	if q.name, q.body = string(b[:n]), b[n:]; !validName(q.name) {
-		return request{}, errors.New("call without a proper name")
+		return request{}, errors.New("call with an invalid name")
 	}
 	return q, nil
 }
 
 // validName accepts 1 to 64 of a-z, 0-9, '-', '_', '.', '/'.
 func validName(s string) bool {
-	if s == "" || len(s) > maxName {
-		return false
-	}
-	for _, c := range []byte(s) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-' && c != '_' && c != '.' && c != '/' {
-			return false
-		}
-	}
-	return true
+	return s != "" && len(s) <= maxName && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789-_./") == ""
 }
 
 func (e *Error) encode() []byte {
@@ -201,7 +197,6 @@ func (w *wire) end(err error) {
 	})
 }
 
-// ended reports whether the connection has ended.
 func (w *wire) ended() bool {
 	select {
 	case <-w.done:
@@ -221,13 +216,8 @@ func (w *wire) write() {
 		case b := <-w.queue:
 			_ = w.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 			_, err := out.Write(b)
-			for more := true; more && err == nil; {
-				select {
-				case b := <-w.queue:
-					_, err = out.Write(b)
-				default:
-					more = false
-				}
+			for err == nil && len(w.queue) > 0 { // no other goroutine takes from the queue
+				_, err = out.Write(<-w.queue)
 			}
 			if err == nil {
 				err = out.Flush()

@@ -29,7 +29,6 @@ type StreamHandler func(ctx context.Context, from pki.Peer, body []byte, w io.Wr
 // ServerOptions are the options of a [Server]. The logger is required; for the others 0 means the default.
 type ServerOptions struct {
 	Logger             *slog.Logger
-	MaxBody            int // 1 MiB: largest call or answer in bytes
 	MaxInFlight        int // 1024 calls in progress
 	MaxInFlightPerConn int // 128
 	MaxStreams         int // 16 streams in progress
@@ -37,36 +36,35 @@ type ServerOptions struct {
 
 // Server answers calls.
 type Server struct {
-	o        ServerOptions
-	handlers map[string]Handler
-	expired  map[string]Handler // for members whose certificate may have expired
-	streams  map[string]StreamHandler
-	running  chan struct{}    // limits calls in progress
-	flowing  chan struct{}    // limits streams in progress
-	_        [0]atomic.Uint64 // aligns the counters on 32-bit systems
-	count    Counters
+	o         ServerOptions
+	handlers  map[string]Handler
+	expired   map[string]Handler // for members whose certificate may have expired
+	streams   map[string]StreamHandler
+	running   chan struct{}    // limits calls in progress
+	streaming chan struct{}    // limits streams in progress
+	_         [0]atomic.Uint64 // aligns the counters on 32-bit systems
+	count     Counters
 }
 
-// ServerMetrics has the counters and the number of calls in progress.
+// ServerMetrics holds the counters and the number of calls in progress.
 type ServerMetrics struct {
 	Counters
 	InFlight int
 }
 
-// Counters are those since the start.
+// Counters count from the start of the server.
 type Counters struct {
-	Conns, Calls, Streams uint64
-	Busy                  uint64 // calls and streams refused because there were too many
-	Failed                uint64 // failed handlers
+	Conns, Calls uint64
+	Busy         uint64 // calls and streams refused because there were too many
+	Failed       uint64 // failed handlers
 }
 
 // NewServer returns a server without handlers.
 func NewServer(o ServerOptions) *Server {
-	o.MaxBody, o.MaxInFlight = cmp.Or(o.MaxBody, 1<<20), cmp.Or(o.MaxInFlight, 1024)
-	o.MaxInFlightPerConn, o.MaxStreams = cmp.Or(o.MaxInFlightPerConn, 128), cmp.Or(o.MaxStreams, 16)
+	o.MaxInFlightPerConn = cmp.Or(o.MaxInFlightPerConn, 128)
 	return &Server{
 		o: o, handlers: map[string]Handler{}, expired: map[string]Handler{}, streams: map[string]StreamHandler{},
-		running: make(chan struct{}, o.MaxInFlight), flowing: make(chan struct{}, o.MaxStreams),
+		running: make(chan struct{}, cmp.Or(o.MaxInFlight, 1024)), streaming: make(chan struct{}, cmp.Or(o.MaxStreams, 16)),
 	}
 }
 
@@ -116,7 +114,7 @@ type session struct {
 	from pki.Peer
 	wg   sync.WaitGroup
 
-	handlers map[string]Handler // that this member may call
+	handlers map[string]Handler // the calls that this member may make
 	streams  map[string]StreamHandler
 
 	mu    sync.Mutex // guards calls
@@ -145,7 +143,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn, from pki.Peer) {
 func (n *session) read(ctx context.Context) error {
 	r := bufio.NewReaderSize(n.conn, bufSize)
 	for first := true; ; first = false {
-		f, err := readFrame(r, n.s.o.MaxBody+slack)
+		f, err := readFrame(r, maxBody+slack)
 		if err != nil {
 			return err
 		}
@@ -168,7 +166,7 @@ func (n *session) read(ctx context.Context) error {
 		case f.kind == kindStream && first:
 			return n.stream(ctx, r, f)
 		default:
-			return fmt.Errorf("frame of kind %d does not belong here", f.kind)
+			return f.unexpected()
 		}
 	}
 }
@@ -181,14 +179,14 @@ func (n *session) call(ctx context.Context, f frame) error {
 	}
 	h := n.handlers[q.name]
 	if h == nil {
-		n.reply(f.call, nil, n.s.unknown(q.name))
+		n.reply(f.call, nil, unknownCall(q.name))
 		return nil
 	}
 	n.mu.Lock()
-	_, double := n.calls[f.call]
+	_, duplicate := n.calls[f.call]
 	full := len(n.calls) >= n.s.o.MaxInFlightPerConn
 	n.mu.Unlock()
-	if double {
+	if duplicate {
 		return fmt.Errorf("call %d is in progress already", f.call)
 	}
 	if full || !take(n.s.running) {
@@ -216,8 +214,8 @@ func (n *session) call(ctx context.Context, f frame) error {
 // reply queues the answer of a call.
 func (n *session) reply(call uint32, answer []byte, err error) {
 	var b []byte
-	if err == nil && len(answer) > n.s.o.MaxBody {
-		err = &Error{Code: CodeTooLarge, Text: fmt.Sprintf("answer of %d bytes, at most %d", len(answer), n.s.o.MaxBody)}
+	if err == nil && len(answer) > maxBody {
+		err = &Error{Code: CodeTooLarge, Text: fmt.Sprintf("answer of %d bytes, at most %d", len(answer), maxBody)}
 	}
 	if err != nil {
 		atomic.AddUint64(&n.s.count.Failed, 1)
@@ -231,7 +229,7 @@ func (n *session) reply(call uint32, answer []byte, err error) {
 	}
 }
 
-func (s *Server) unknown(name string) *Error {
+func unknownCall(name string) *Error {
 	return &Error{Code: CodeUnknownCall, Text: fmt.Sprintf("no call %q here", name), Hint: "the two members run versions that are too far apart"}
 }
 
@@ -251,14 +249,13 @@ func (n *session) stream(ctx context.Context, r *bufio.Reader, f frame) error {
 	h := n.streams[q.name]
 	switch {
 	case h == nil:
-		err = n.s.unknown(q.name)
-	case !take(n.s.flowing):
+		err = unknownCall(q.name)
+	case !take(n.s.streaming):
 		atomic.AddUint64(&n.s.count.Busy, 1)
 		err = &Error{Code: CodeBusy, Text: "too many streams in progress"}
 	default:
-		atomic.AddUint64(&n.s.count.Streams, 1)
 		err = h(ctx, n.from, q.body, w)
-		<-n.s.flowing
+		<-n.s.streaming
 	}
 	if w.err != nil {
 		return w.err
