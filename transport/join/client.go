@@ -31,16 +31,16 @@ type Options struct {
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
 	Now  func() time.Time                                            // nil: [time.Now]
-	Note func(text string)                                           // called before slow steps; nil: not
+	Note func(text string)                                           // called before slow steps; may be nil
 }
 
-// Result is what the machine received. Everything in it was verified.
+// Result holds the data that the machine received. All of it was verified.
 type Result struct {
 	Server    pki.Peer // the member that answered
 	Plan      *Plan
 	Offer     *Offer              // nil after a dry run, like the following fields
 	Keys      pki.Keys            // certificate of the machine's key, and the CAs
-	Authority *pki.Authority      // nil: not given out
+	Authority *pki.Authority      // nil: the member did not send it
 	Identity  *vl1.SecretIdentity // of the root
 	PlanetKey *vl1.SigningKey     // nil: the cluster does not have it
 }
@@ -68,7 +68,7 @@ func Join(ctx context.Context, o Options) (*Result, error) {
 			return r, ctx.Err()
 		}
 		refusal := explain(address, err)
-		if !refusal.elsewhere() {
+		if !refusal.tryNext() {
 			refusal.unsure = worst != nil
 			return r, refusal
 		}
@@ -79,8 +79,8 @@ func Join(ctx context.Context, o Options) (*Result, error) {
 	return learned, worst
 }
 
-// elsewhere reports whether another member may answer better.
-func (r *Refusal) elsewhere() bool {
+// tryNext reports whether the request may succeed at another member.
+func (r *Refusal) tryNext() bool {
 	return r.Code == CodeUnavailable || r.Code == CodeInternal || r.local
 }
 
@@ -99,17 +99,17 @@ func explain(address string, err error) *Refusal {
 		r.Code = CodeClock
 		r.Way = "set this machine's clock (timedatectl set-ntp true), and check the member's"
 	case errors.Is(err, mux.ErrNotServed):
-		r.Way = "that rootd does not take new members (yet): is it up, and of the same version?"
+		r.Way = "that rootd does not accept new members (yet): check that it is up and has the same version"
 	case errors.Is(err, mux.ErrBusy):
 		r.Way = "try again in a moment"
 	case errors.Is(err, errOffer):
 		r.Code = CodeInternal
-		r.Way = "nothing was written; are all members of one version?"
+		r.Way = "nothing was written; check that all members run the same version"
 	default:
 		if _, ok := errors.AsType[*mux.DialError](err); ok {
 			r.Way = "is rootd running there, and is its cluster port (TCP) open for this machine?"
 		} else {
-			r.Why = fmt.Sprintf("connection to %s broke off: %v", address, err)
+			r.Why = fmt.Sprintf("connection to %s was lost: %v", address, err)
 			r.Way = "run the same command again: it continues where it stopped"
 		}
 	}
@@ -153,7 +153,7 @@ func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
 				return r, fmt.Errorf("%w: plan: %w", errFrame, err)
 			}
 			if r.Plan.Cluster != ca.Cluster().String() {
-				return r, fmt.Errorf("%w: of cluster %s, the CA is of %v", errOffer, clean(r.Plan.Cluster), ca.Cluster())
+				return r, fmt.Errorf("%w: it belongs to cluster %s, the CA to %v", errOffer, clean(r.Plan.Cluster), ca.Cluster())
 			}
 			for _, p := range r.Plan.Problems {
 				p.Why, p.Way = clean(p.Why), clean(p.Way)
@@ -165,7 +165,7 @@ func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
 			if o.DryRun {
 				return r, fmt.Errorf("%w: an offer in answer to a dry run", errFrame)
 			}
-			return r, o.take(r, ca, body)
+			return r, o.readOffer(r, ca, body)
 		case kindRefusal:
 			refusal := new(Refusal)
 			if err := json.Unmarshal(body, refusal); err != nil {
@@ -194,15 +194,15 @@ func (o *Options) hello() ([]byte, error) {
 // errOffer is wrapped by errors about an inconsistent offer.
 var errOffer = errors.New("the member's offer cannot be used")
 
-// take reads an offer and verifies that its parts belong together and to this machine.
-func (o *Options) take(r *Result, ca *pki.Bundle, body []byte) error {
+// readOffer reads an offer and verifies that its parts belong together and to this machine.
+func (o *Options) readOffer(r *Result, ca *pki.Bundle, body []byte) error {
 	bad := func(what string, err error) error {
 		r.Offer = nil
 		return fmt.Errorf("%w: %s: %w", errOffer, what, err)
 	}
 	offer, err := DecodeOffer(body)
 	if err != nil {
-		return bad("its form", err)
+		return bad("format", err)
 	}
 	if r.Keys.Credential, err = pki.NewCredential(o.Key, offer.Chain); err != nil {
 		return bad("certificate", err)
@@ -215,7 +215,7 @@ func (o *Options) take(r *Result, ca *pki.Bundle, body []byte) error {
 	}
 	self := r.Keys.Credential.Self()
 	if self.Cluster != ca.Cluster() || offer.Cluster != ca.Cluster() || self.ID != offer.Member || self.Name != o.Name {
-		return bad("certificate", fmt.Errorf("it is of %v of cluster %v", self, self.Cluster))
+		return bad("certificate", fmt.Errorf("it belongs to %v of cluster %v", self, self.Cluster))
 	}
 	if !r.Keys.Bundle.Has(ca.Fingerprints()[0]) {
 		return bad("CA bundle", errors.New("it does not trust the CA in the token"))
@@ -225,7 +225,7 @@ func (o *Options) take(r *Result, ca *pki.Bundle, body []byte) error {
 			return bad("CA key", err)
 		}
 		if r.Authority.Cluster() != ca.Cluster() {
-			return bad("CA key", fmt.Errorf("it is of cluster %v", r.Authority.Cluster()))
+			return bad("CA key", fmt.Errorf("it belongs to cluster %v", r.Authority.Cluster()))
 		}
 	}
 	if r.Identity, err = vl1.ParseSecretIdentity(string(bytes.TrimSpace(offer.Identity.Reveal()))); err != nil {

@@ -2,7 +2,7 @@
 // between the machine and a member.
 //
 // On the machine, [Join] turns a token into a [Result] with a certificate and the cluster's secrets. On the member, a [Server] calls
-// an [Admitter], which knows the log. The package stores nothing and makes no decisions about names or endpoints.
+// an [Admitter], which reads and writes the log. The package stores nothing and makes no decisions about names or endpoints.
 //
 // # Token
 //

@@ -3,6 +3,7 @@ package join
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Application is what a machine wants.
+// Application holds the details that a joining machine sends.
 type Application struct {
 	Token     TokenID          `json:"token"`
 	CSR       []byte           `json:"csr"` // certificate request (DER)
@@ -34,15 +35,6 @@ type Request struct {
 	KeyHash    [32]byte       `json:"key_hash"`    // SHA-256 of the public key (PKIX form), whose owner signed the CSR
 	Clock      time.Time      `json:"clock"`       // clock of the machine when it sent the request
 	From       netip.AddrPort `json:"from"`        // source address of the connection
-}
-
-// MarshalText writes a token ID as text, in JSON too.
-func (t TokenID) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
-
-// UnmarshalText reads a token ID.
-func (t *TokenID) UnmarshalText(b []byte) (err error) {
-	*t, err = ParseTokenID(string(b))
-	return err
 }
 
 // Plan is the expected result of a request.
@@ -132,7 +124,7 @@ func (o *Offer) Encode() ([]byte, error) {
 func DecodeOffer(b []byte) (*Offer, error) {
 	j := offerJSON{Offer: &Offer{}}
 	if json.Unmarshal(b, &j) != nil {
-		return nil, fmt.Errorf("offer: not readable")
+		return nil, errors.New("offer: not readable")
 	}
 	var err error
 	if j.Offer.Cluster, err = pki.ParseClusterID(j.Cluster); err != nil {

@@ -20,7 +20,7 @@ const probeProtocol = 11
 // maxDatagram is larger than a HELLO or its answer.
 const maxDatagram = 2048
 
-// NewProbeIdentity returns an identity for either end of a probe. Its address does not belong to its keys, so it is created
+// NewProbeIdentity returns an identity for either end of a probe. Its address is not derived from its keys, so it is created
 // instantly. Real roots refuse it.
 func NewProbeIdentity() (*vl1.SecretIdentity, error) {
 	k, err := vl1.GenerateSigningKey() // consists of the same two kinds of keys
@@ -69,7 +69,8 @@ func (r *Responder) Listen(endpoints []netip.AddrPort) error {
 			c, err = net.ListenUDP(family, net.UDPAddrFromAddrPort(at))
 		}
 		if err != nil {
-			return errors.Join(fmt.Errorf("open endpoint %v: %w", ap, err), r.Close())
+			r.Close()
+			return fmt.Errorf("open endpoint %v: %w", ap, err)
 		}
 		open = append(open, at)
 		r.conns = append(r.conns, c)
@@ -84,17 +85,16 @@ func (r *Responder) Run(ctx context.Context) error {
 		wg.Go(func() { r.answer(c) })
 	}
 	<-ctx.Done()
-	err := r.Close()
+	r.Close()
 	wg.Wait()
-	return err
+	return nil
 }
 
 // Close closes the sockets. It may be called twice.
-func (r *Responder) Close() error {
+func (r *Responder) Close() {
 	for _, c := range r.conns {
-		_ = c.Close() // only for reading
+		_ = c.Close() // a UDP socket has no unsent data to lose
 	}
-	return nil
 }
 
 // answer answers HELLOs on c until it is closed.

@@ -70,7 +70,7 @@ func TestResponderRefusesPortInUse(t *testing.T) {
 	if err := far.Listen([]netip.AddrPort{netip.AddrPortFrom(netip.MustParseAddr("192.0.2.77"), freeUDP(t, "127.0.0.1").Port())}); err != nil {
 		t.Errorf("behind NAT: %v", err)
 	}
-	_ = far.Close()
+	far.Close()
 }
 
 // TestResponderIsSilent: the responder answers only valid HELLOs.

@@ -24,7 +24,7 @@ const (
 // Refusal is the reason why a machine cannot join, with a hint. It is sent to the machine.
 type Refusal struct {
 	Code Code   `json:"code"`
-	Why  string `json:"why"`            // what was found
+	Why  string `json:"why"`            // the reason
 	Way  string `json:"hint,omitempty"` // a hint; may be empty
 	// Forceable means that the operator can override the refusal.
 	Forceable bool `json:"forceable,omitempty"`
@@ -32,7 +32,7 @@ type Refusal struct {
 	Known bool `json:"known,omitempty"`
 
 	cause  error // local error; nil: a member refused
-	local  bool  // found by this machine; another member may answer better
+	local  bool  // detected by this machine; the request may succeed at another member
 	unsure bool  // an earlier member may have admitted this machine
 }
 

@@ -3,6 +3,7 @@ package join
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -91,16 +92,16 @@ func (s *Server) Serve(ctx context.Context, c net.Conn) error {
 	}
 	out := &answers{c: c}
 	arrived := s.o.Now()
-	r, refusal := s.request(k, body, c.RemoteAddr())
+	r, refusal := parseRequest(k, body, c.RemoteAddr())
 	if refusal != nil {
 		return out.refuse(refusal)
 	}
 	log := s.o.Logger.With("token", r.Token.String(), "name", r.Name, "source", c.RemoteAddr().String())
 	plan, err := s.o.Admitter.Check(ctx, r, out.note)
 	if err != nil {
-		return s.refuse(log, out, err)
+		return refuse(log, out, err)
 	}
-	own := slices.DeleteFunc([]*Refusal{s.clock(r.Clock, arrived), s.version(r)}, func(r *Refusal) bool { return r == nil })
+	own := slices.DeleteFunc([]*Refusal{checkClock(r.Clock, arrived), s.checkVersion(r)}, func(r *Refusal) bool { return r == nil })
 	plan.Problems = append(own, plan.Problems...)
 	slices.SortStableFunc(plan.Problems, func(a, b *Refusal) int { return order(a) - order(b) })
 	for _, p := range plan.Problems {
@@ -111,18 +112,18 @@ func (s *Server) Serve(ctx context.Context, c net.Conn) error {
 		return err
 	}
 	if b := plan.Blocker(r.Force); b != nil {
-		return s.refuse(log, out, b)
+		return refuse(log, out, b)
 	}
 	offer, err := s.o.Admitter.Admit(ctx, r)
 	if refusal, ok := errors.AsType[*Refusal](err); ok && plan.Again {
 		refusal.Known = true
 	}
 	if err != nil {
-		return s.refuse(log, out, err)
+		return refuse(log, out, err)
 	}
 	b, err := offer.Encode()
 	if err != nil {
-		return s.refuse(log, out, err)
+		return refuse(log, out, err)
 	}
 	log.Info("machine joins", "member", offer.Member)
 	return out.frame(kindOffer, b)
@@ -136,8 +137,8 @@ func order(r *Refusal) int {
 	return 0
 }
 
-// refuse logs the refusal and sends the machine the part that it may know.
-func (s *Server) refuse(log *slog.Logger, out *answers, err error) error {
+// refuse logs the error and sends the machine a refusal, without details of internal errors.
+func refuse(log *slog.Logger, out *answers, err error) error {
 	r, ok := errors.AsType[*Refusal](err)
 	if !ok {
 		log.Error("join failed", "error", err)
@@ -148,8 +149,8 @@ func (s *Server) refuse(log *slog.Logger, out *answers, err error) error {
 	return out.refuse(r)
 }
 
-// request converts a hello into a Request.
-func (s *Server) request(k kind, body []byte, from net.Addr) (*Request, *Refusal) {
+// parseRequest converts a hello into a Request.
+func parseRequest(k kind, body []byte, from net.Addr) (*Request, *Refusal) {
 	bad := func(format string, a ...any) (*Request, *Refusal) {
 		return nil, &Refusal{Code: CodeRequest, Why: fmt.Sprintf(format, a...)}
 	}
@@ -169,7 +170,7 @@ func (s *Server) request(k kind, body []byte, from net.Addr) (*Request, *Refusal
 		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q is invalid", input.Clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
 	}
 	if err := CheckAddress(h.Address); err != nil {
-		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Way: "name the one at which the other members reach this machine: --address HOST:PORT"}
+		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Way: "give the address at which the other members reach this machine: --address HOST:PORT"}
 	}
 	if len(h.Endpoints) > vl1.MaxEndpoints {
 		return nil, &Refusal{Code: CodeEndpoint, Why: fmt.Sprintf("%d endpoints, a planet holds at most %d per root", len(h.Endpoints), vl1.MaxEndpoints)}
@@ -196,8 +197,8 @@ func ValidName(s string) bool {
 	return s != "" && len(s) <= 63
 }
 
-// clock returns a refusal if the clocks differ too much.
-func (s *Server) clock(theirs, ours time.Time) *Refusal {
+// checkClock returns a refusal if the clocks differ too much.
+func checkClock(theirs, ours time.Time) *Refusal {
 	skew := theirs.Sub(ours)
 	if skew.Abs() <= MaxClockSkew {
 		return nil
@@ -208,12 +209,12 @@ func (s *Server) clock(theirs, ours time.Time) *Refusal {
 	}
 	return &Refusal{
 		Code: CodeClock, Why: fmt.Sprintf("the clock of this machine is %v %s the cluster's (%s)", skew.Abs().Round(time.Second), word, ours.UTC().Format("2006-01-02 15:04:05 MST")),
-		Way: "set it, and keep it right with NTP (timedatectl set-ntp true)",
+		Way: "set the clock, and keep it synchronized with NTP (timedatectl set-ntp true)",
 	}
 }
 
-// version returns a refusal if the versions do not work together.
-func (s *Server) version(r *Request) *Refusal {
+// checkVersion returns a refusal if the versions do not work together.
+func (s *Server) checkVersion(r *Request) *Refusal {
 	used, known := s.o.Features()
 	switch {
 	case r.Feature < used:
@@ -244,10 +245,11 @@ func (a *answers) frame(k kind, body []byte) error {
 }
 
 func (a *answers) send(k kind, v any) error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	_ = a.c.SetWriteDeadline(time.Now().Add(answerTimeout))
-	return writeJSON(a.c, k, v)
+	body, err := json.Marshal(v)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errFrame, err)
+	}
+	return a.frame(k, body)
 }
 
 func (a *answers) note(text string) {

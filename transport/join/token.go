@@ -1,6 +1,7 @@
 package join
 
 import (
+	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -51,6 +52,15 @@ func ParseTokenID(s string) (t TokenID, err error) {
 	return TokenID(b), nil
 }
 
+// MarshalText writes a token ID as text, in JSON too.
+func (t TokenID) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
+
+// UnmarshalText reads a token ID.
+func (t *TokenID) UnmarshalText(b []byte) (err error) {
+	*t, err = ParseTokenID(string(b))
+	return err
+}
+
 // Token lets one machine join one cluster until it expires.
 type Token struct {
 	CA        pki.Fingerprint // of the cluster's CA
@@ -88,7 +98,7 @@ func ParseToken(s string) (*Token, error) {
 	text, ok := strings.CutPrefix(s, TokenPrefix)
 	switch {
 	case !ok && strings.HasPrefix(s, "rootd-join-"):
-		return refuse("it is of another version: use the rootctl of the release that made it")
+		return refuse("it has another format version: use the rootctl of the release that made it")
 	case !ok:
 		return refuse("it does not begin with " + TokenPrefix)
 	}
@@ -100,13 +110,13 @@ func ParseToken(s string) (*Token, error) {
 		return refuse("it is too short: was it copied whole?")
 	}
 	body, sum := b[:len(b)-checksumLen], b[len(b)-checksumLen:]
-	if want := tokenChecksum(body); string(want[:]) != string(sum) {
+	if !bytes.Equal(tokenChecksum(body), sum) {
 		return refuse("its checksum is wrong: a character is missing or mistyped")
 	}
 	t := &Token{CA: pki.Fingerprint(body[:offTokenID]), ID: TokenID(body[offTokenID:offSecret]), secret: Hide(body[offSecret:offExpiry])}
 	ms := binary.BigEndian.Uint64(body[offExpiry:])
 	if ms > maxExpiry {
-		return refuse("its expiry makes no sense")
+		return refuse("its expiry is out of range")
 	}
 	t.Expires = time.UnixMilli(int64(ms)).UTC()
 	n, rest := int(body[offAddresses]), body[offAddresses+1:]
@@ -126,12 +136,12 @@ func ParseToken(s string) (*Token, error) {
 	return t, nil
 }
 
-// maxExpiry is in the year 9999, the last that times are written with four digits.
+// maxExpiry is the end of the year 9999, the last year with four digits.
 const maxExpiry = 253402300799999
 
 func (t *Token) check() error {
 	if ms := t.Expires.UnixMilli(); ms <= 0 || ms > maxExpiry {
-		return errors.New("its expiry makes no sense")
+		return errors.New("its expiry is out of range")
 	}
 	if n := len(t.Addresses); n == 0 || n > maxAddresses {
 		return fmt.Errorf("%d addresses: want 1 to %d", n, maxAddresses)
@@ -141,7 +151,7 @@ func (t *Token) check() error {
 			return err
 		}
 		if slices.Contains(t.Addresses[:i], a) {
-			return fmt.Errorf("address %s is there twice", a)
+			return fmt.Errorf("address %s is listed twice", a)
 		}
 	}
 	return nil
@@ -168,38 +178,32 @@ func CheckAddress(a string) error {
 	if ip := net.ParseIP(host); ip != nil && (ip.IsUnspecified() || ip.IsMulticast()) {
 		return fmt.Errorf("address %q: other machines cannot dial it", input.Clip(a))
 	}
-	for _, r := range host {
-		if r <= ' ' || r >= 0x7f || strings.ContainsRune("/\\\"'`<>#?@", r) {
-			return fmt.Errorf("address %q: want HOST:PORT", input.Clip(a))
-		}
+	if strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune("/\\\"'`<>#?@", r) }) {
+		return fmt.Errorf("address %q: want HOST:PORT", input.Clip(a))
 	}
 	return nil
 }
 
-// Text returns the token itself: whoever reads it can join.
+// Text returns the token with its secret. Anyone who has the text can join.
 func (t *Token) Text() string {
-	b := make([]byte, 0, 128)
-	b = append(b, t.CA[:]...)
-	b = append(b, t.ID[:]...)
-	b = append(b, t.secret.Reveal()...)
+	b := slices.Concat(t.CA[:], t.ID[:], t.secret.Reveal())
 	b = binary.BigEndian.AppendUint64(b, uint64(t.Expires.UnixMilli()))
 	b = append(b, byte(len(t.Addresses)))
 	for _, a := range t.Addresses {
 		b = append(append(b, byte(len(a))), a...)
 	}
-	sum := tokenChecksum(b)
-	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, sum[:]...))
+	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, tokenChecksum(b)...))
 }
 
-// SecretHash returns the SHA-256 of the secret: what the log holds of it.
+// SecretHash returns the SHA-256 of the secret. The log stores only this hash.
 func (t *Token) SecretHash() [32]byte { return sha256.Sum256(t.secret.Reveal()) }
 
-// String names the token, never its secret.
+// String describes the token without its secret.
 func (t *Token) String() string {
 	return fmt.Sprintf("join token %v of CA %s", t.ID, t.CA.Short())
 }
 
-func tokenChecksum(body []byte) [checksumLen]byte {
+func tokenChecksum(body []byte) []byte {
 	sum := sha256.Sum256(append([]byte(TokenPrefix), body...))
-	return [checksumLen]byte(sum[:])
+	return sum[:checksumLen]
 }

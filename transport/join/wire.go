@@ -23,7 +23,7 @@ const (
 const (
 	frameHeader = 5
 	maxFrame    = 1 << 20  // bytes in a body
-	maxHello    = 64 << 10 // for the first frame, whose sender is unknown
+	maxHello    = 64 << 10 // for the first frame, whose sender is not authenticated yet
 )
 
 // helloJSON is the body of a hello.
@@ -46,19 +46,9 @@ func writeFrame(w io.Writer, k kind, body []byte) error {
 	if len(body) > maxFrame {
 		return fmt.Errorf("%w: %d bytes, at most %d", errFrame, len(body), maxFrame)
 	}
-	b := make([]byte, frameHeader, frameHeader+len(body))
-	b[0] = byte(k)
-	binary.BigEndian.PutUint32(b[1:], uint32(len(body)))
+	b := binary.BigEndian.AppendUint32([]byte{byte(k)}, uint32(len(body)))
 	_, err := w.Write(append(b, body...))
 	return err
-}
-
-func writeJSON(w io.Writer, k kind, v any) error {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("%w: %w", errFrame, err)
-	}
-	return writeFrame(w, k, body)
 }
 
 // readFrame reads one frame with a body of at most limit bytes. It reads no byte beyond it.
@@ -81,7 +71,7 @@ func readFrame(r io.Reader, limit int) (kind, []byte, error) {
 	return kind(h[0]), body, nil
 }
 
-// parse reads the body of a hello. Its errors do not quote it, because it contains a secret.
+// parseHello reads the body of a hello. Its errors do not quote it, because it contains a secret.
 func parseHello(body []byte) (*helloJSON, error) {
 	var h helloJSON
 	if json.Unmarshal(body, &h) != nil {
