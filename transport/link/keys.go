@@ -2,6 +2,7 @@ package link
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,7 +63,7 @@ type hello struct {
 	From, To   uint16 // members
 	Epoch      uint64 // of the sender: random, new at each start of the process
 	Generation uint32 // higher than that of any session the sender knows. The answer decides
-	Index      uint32 // that the sender wants to see in the datagrams of this session
+	Index      uint32 // that the other side must put into the datagrams of this session
 	_          [4]byte
 	Public     [32]byte // X25519 key, used for this exchange only
 }
@@ -104,9 +106,6 @@ func parseAnswer(b []byte, offer *hello) (hello, error) {
 	}
 	return h, nil
 }
-
-// newEphemeral creates the key pair of one exchange.
-func newEphemeral() (*ecdh.PrivateKey, error) { return ecdh.X25519().GenerateKey(rand.Reader) }
 
 // agree computes the shared secret of an exchange. It rejects public keys of low order.
 func agree(own *ecdh.PrivateKey, other [32]byte) ([]byte, error) {
@@ -176,17 +175,14 @@ func (n *nonce) set(counter uint64) []byte {
 
 // after reports whether s follows other: by generation, then by the number of the offerer.
 func (s *session) after(other *session) bool {
-	if other == nil || s.generation != other.generation {
-		return other == nil || s.generation > other.generation
-	}
-	return s.offerer > other.offerer
+	return other == nil || cmp.Or(cmp.Compare(s.generation, other.generation), cmp.Compare(s.offerer, other.offerer)) > 0
 }
 
 // take reserves n consecutive counters and returns the first. It returns false when the keys are used up.
 func (s *session) take(n uint64) (first uint64, ok bool) {
 	end := s.counter.Add(n)
 	if end > s.limit/2 && !s.rotate.Load() && s.rotate.CompareAndSwap(false, true) {
-		s.member.link.poke()
+		s.member.link.wakeUp()
 	}
 	return end - n, end <= s.limit
 }
@@ -292,7 +288,7 @@ func (k *keyring) release(index uint32) {
 func (l *Link) HandleOffer(from uint16, offer []byte) (answer []byte, err error) {
 	answer, err = l.handleOffer(from, offer)
 	if err != nil {
-		add(&l.tally.RefusedOffers, 1)
+		add(&l.counters.RefusedOffers, 1)
 		return nil, fmt.Errorf("link: offer of member %d: %w", from, err)
 	}
 	return answer, nil
@@ -316,7 +312,7 @@ func (l *Link) handleOffer(from uint16, offer []byte) ([]byte, error) {
 	if !l.mayOffer(m) {
 		return nil, errTooMany
 	}
-	own, err := newEphemeral()
+	own, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
@@ -327,7 +323,7 @@ func (l *Link) handleOffer(from uint16, offer []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	reply := hello{What: helloAnswer, From: l.o.Self, To: from, Epoch: l.epoch, Public: [32]byte(own.PublicKey().Bytes())}
-	if reply.Generation = h.Generation; h.Epoch == m.epoch { // else all its earlier sessions are void
+	if reply.Generation = h.Generation; h.Epoch == m.epoch { // otherwise it has restarted and lost its sessions
 		reply.Generation = max(h.Generation, m.generation+1)
 	}
 	if reply.Index, err = l.reserve(m); err != nil {
@@ -396,7 +392,7 @@ func (l *Link) install(s *session, epoch uint64) {
 	m := s.member
 	if m.epoch != epoch { // the member has restarted and has lost all earlier keys
 		l.dropSessions(m, func(*session) bool { return true })
-		m.epoch, m.generation, m.met = epoch, 0, s.created
+		m.epoch, m.generation, m.epochSince = epoch, 0, s.created
 		m.noStreams, m.nextDial = false, 0 // it may run another version now
 		m.dialSoon(s.created)
 	}
@@ -411,11 +407,11 @@ func (l *Link) install(s *session, epoch uint64) {
 	m.sessions = append(m.sessions, s)
 	l.keys.put(s)
 	l.choose(m)
-	add(&l.tally.Agreed, 1)
+	add(&l.counters.Agreed, 1)
 }
 
 // confirm records that the other side has the keys of a session. From now on it may be used, and the other side will
-// not use earlier ones any more: they are accepted for the overlap only. confirm returns false if this was known.
+// not use earlier ones any more: they are accepted for the overlap only. confirm returns false if this was already recorded.
 func (l *Link) confirm(s *session, now int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -445,19 +441,17 @@ func (l *Link) choose(m *member) {
 	m.sending.Store(best)
 }
 
-// dropSessions removes the sessions that which selects. The link is locked.
-func (l *Link) dropSessions(m *member, which func(*session) bool) {
-	kept := make([]*session, 0, len(m.sessions)+1)
-	for _, s := range m.sessions {
-		if !which(s) {
-			kept = append(kept, s)
-			continue
+// dropSessions removes the sessions for which drop returns true. The link is locked.
+func (l *Link) dropSessions(m *member, drop func(*session) bool) {
+	before := len(m.sessions)
+	m.sessions = slices.DeleteFunc(m.sessions, func(s *session) bool {
+		if !drop(s) {
+			return false
 		}
 		l.keys.release(s.local)
-		m.sentBefore += s.counter.Load()
-	}
-	if len(kept) != len(m.sessions) {
-		m.sessions = kept
+		return true
+	})
+	if len(m.sessions) != before {
 		l.choose(m)
 	}
 }
@@ -479,12 +473,12 @@ func (l *Link) wantsExchange(m *member, now int64) bool {
 	}
 	// No datagrams: the other side may have lost the keys. If streams work, UDP may simply be blocked, and new keys
 	// do not help: try less and less often.
-	patience := int64(l.deadAfter())
+	timeout := int64(l.deadAfter())
 	if m.stream.Load() != nil {
-		patience <<= min(m.fruitless, 5)
+		timeout <<= min(m.silentExchanges, 5)
 	}
 	silent := now - max(m.heardUDP.Load(), s.created)
-	return s.rotate.Load() || now-s.created >= due || silent >= patience
+	return s.rotate.Load() || now-s.created >= due || silent >= timeout
 }
 
 // exchange offers new keys to a member, and schedules the next try.
@@ -497,13 +491,13 @@ func (l *Link) exchange(ctx context.Context, m *member) {
 	case err == nil && failures > 0:
 		l.log.Info("keys agreed again", "member", m.String(), "duration", time.Duration(l.now()-began))
 	case err != nil:
-		add(&l.tally.FailedExchanges, 1)
+		add(&l.counters.FailedExchanges, 1)
 		if failures == 0 { // log the first failure only
 			l.log.Warn("key exchange failed", "member", m.String(), "error", err, "retry_in", wait)
 		}
 	}
 	if err == nil {
-		l.poke() // the other side waits for a datagram
+		l.wakeUp() // the other side waits for a datagram
 	}
 }
 
@@ -513,7 +507,7 @@ func (l *Link) exchanged(m *member, err error) (failures int, wait time.Duration
 	defer l.mu.Unlock()
 	m.exchanging = false
 	failures, wait = m.failures, l.o.ProbeInterval
-	m.fruitless++
+	m.silentExchanges++
 	if m.failures = 0; err != nil {
 		m.failures = failures + 1
 		wait = retryAfter(failures)
@@ -530,7 +524,7 @@ func retryAfter(failures int) time.Duration {
 
 // offer makes one exchange.
 func (l *Link) offer(ctx context.Context, m *member) error {
-	own, err := newEphemeral()
+	own, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
 		return err
 	}

@@ -7,8 +7,8 @@
 // Keys are agreed over a channel that authenticates both members: the link makes an offer, the caller's [Exchange] takes
 // it to the other member, whose [Link.HandleOffer] returns the answer.
 //
-// Probes find out for each endpoint of a member whether datagrams arrive, how long they take and how large they may be.
-// Where they do not arrive, relays take a TCP connection (see stream.go), until they do again. [Link.Stats] and
+// Probes measure for each endpoint of a member whether datagrams arrive, how long they take and how large they may be.
+// While datagrams do not arrive, relayed packets use a TCP connection (see stream.go). [Link.Stats] and
 // [Link.Problems] report all of this.
 //
 // Invariants:
@@ -21,7 +21,7 @@
 // A Sender belongs to one goroutine. Handlers run on the goroutines that read and must not block. All other functions are
 // safe for concurrent use. New starts no goroutines; Run does, and ends them.
 //
-// Words: a session is a pair of keys, one for each direction. A path is a UDP endpoint of a member, the route is the path
+// Terms: a session is a pair of keys, one for each direction. A path is a UDP endpoint of a member, the route is the path
 // in use. A stream is a TCP connection. wire.go and docs/link.md describe the formats.
 package link
 
@@ -33,6 +33,8 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -47,7 +49,7 @@ type Exchange func(ctx context.Context, member uint16, offer []byte) (answer []b
 
 // Inbound is a relayed packet from another member.
 type Inbound struct {
-	Member  uint16 // that sent it
+	Member  uint16 // the sender
 	Peer    uint64 // address of the peer that it is for, 40 bits
 	Payload []byte // valid until the handler returns, which may modify it
 }
@@ -56,29 +58,27 @@ type Inbound struct {
 type Options struct {
 	// Self is the ID of this member, not 0.
 	Self uint16
-	// Name of this member, for messages; default: the ID.
+	// Name is the name of this member in messages; default: the ID.
 	Name string
 	// Conns are the UDP sockets, of one family or both. Several of one family share the address (ReusePort): each has a
 	// reader of its own, and the first one sends. Run closes them.
 	Conns []udp.Conn
 	// Exchange agrees on keys.
 	Exchange Exchange
-	// Dial connects to a member's [Link.Serve], by [mux.Link]. A member that does not know the protocol is not dialed
+	// Dial connects to a member's [Link.Serve], by [mux.Link]. A member without that protocol is not dialed
 	// again until it restarts. Without Dial only the other members connect.
 	Dial func(ctx context.Context, member uint16) (net.Conn, error)
-	// Handler takes the relayed packets of one batch. It owns them until it returns.
+	// Handler receives the relayed packets of one batch. It owns them until it returns.
 	Handler func(batch []Inbound)
-	// Notified takes a notification. The body is valid until it returns.
+	// Notified receives a notification. The body is valid until it returns.
 	Notified func(from uint16, kind byte, body []byte)
-	// Logger takes changes, never single packets; nil discards them.
+	// Logger logs changes of state, never single packets. It may be nil.
 	Logger *slog.Logger
 
-	// Batch is how many datagrams one call reads or writes, default 32.
-	Batch int
 	// ProbeInterval is the time between two probes of a path, default 1 s. A member from which nothing comes for three
 	// and a half of them is offered new keys.
 	ProbeInterval time.Duration
-	// OfferInterval is the time in which each other member may offer keys once in the long run, default 1 s. 64 offers
+	// OfferInterval limits each other member to one key offer per interval on average, default 1 s. 64 offers
 	// are accepted at once, further ones are refused before any key agreement.
 	OfferInterval time.Duration
 	// RotateAfter is the age at which keys are replaced, default 10 min. If that fails, they are used up to six times
@@ -112,24 +112,18 @@ type Link struct {
 	start time.Time // zero of the link's clock
 	epoch uint64    // random: identifies this start of the process
 
-	ports   []port                     // one for each family of our sockets
+	ports   []udp.Conn                 // the sockets that send, one for each address family
 	members atomic.Pointer[memberList] // replaced by SetMembers
 	keys    keyring
 
 	// mu guards members, their sessions and streams, and closed. path.mu and queue.mu may be taken while it is held.
 	mu     sync.Mutex
 	closed bool
-	wake   chan struct{} // holds a value when the upkeep should not wait for its next turn
+	wake   chan struct{} // holds a value when the maintenance loop should run at once
 
-	tally   tally      // of goroutines without their own
-	tallyMu sync.Mutex // guards tallies
-	tallies []*tally   // of senders and readers
-}
-
-// port is how datagrams of one family leave.
-type port struct {
-	conn udp.Conn
-	is4  bool
+	counters    counterSet    // shared by goroutines that have no counters of their own
+	countersMu  sync.Mutex    // guards counterSets
+	counterSets []*counterSet // of senders and readers
 }
 
 // New returns a link without members. It fails if the options are not usable.
@@ -139,9 +133,8 @@ func New(o Options) (*Link, error) {
 	}
 	l := &Link{o: o, log: o.Logger, start: time.Now(), epoch: rand.Uint64(), wake: make(chan struct{}, 1)}
 	for _, c := range o.Conns {
-		is4 := c.LocalAddr().Addr().Is4()
-		if l.portOf(is4) < 0 {
-			l.ports = append(l.ports, port{conn: c, is4: is4})
+		if l.portOf(c.LocalAddr().Addr()) < 0 {
+			l.ports = append(l.ports, c)
 		}
 	}
 	l.members.Store(&memberList{})
@@ -151,7 +144,6 @@ func New(o Options) (*Link, error) {
 // complete sets defaults and validates the rest.
 func (o *Options) complete() error {
 	o.Name = cmp.Or(o.Name, strconv.Itoa(int(o.Self)))
-	o.Batch = cmp.Or(o.Batch, 32)
 	o.ProbeInterval = cmp.Or(o.ProbeInterval, time.Second)
 	o.OfferInterval = cmp.Or(o.OfferInterval, time.Second)
 	o.RotateAfter = cmp.Or(o.RotateAfter, 10*time.Minute)
@@ -173,18 +165,18 @@ func (o *Options) complete() error {
 		return errors.New("no socket")
 	case o.Exchange == nil:
 		return errors.New("no Exchange to agree on keys")
-	case o.Batch < 0 || o.ProbeInterval < 0 || o.OfferInterval < 0 || o.RotateAfter < 0 || o.Overlap < 0:
-		return errors.New("a negative size or time")
+	case o.ProbeInterval < 0 || o.OfferInterval < 0 || o.RotateAfter < 0 || o.Overlap < 0:
+		return errors.New("a negative time")
 	}
 	return nil
 }
 
-// Run moves datagrams and keeps keys and measurements fresh until ctx ends or a socket fails. Then it closes the sockets
+// Run moves datagrams and renews keys and measurements until ctx ends or a socket fails. Then it closes the sockets
 // and deletes all keys. It can be called once.
 func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var readers, upkeep sync.WaitGroup
+	var readers, loop sync.WaitGroup
 	for _, c := range l.o.Conns {
 		r := newReader(l, c)
 		readers.Go(func() {
@@ -193,9 +185,9 @@ func (l *Link) Run(ctx context.Context) error {
 			}
 		})
 	}
-	upkeep.Go(func() { newUpkeep(l).run(ctx) })
+	loop.Go(func() { newMaintenance(l).run(ctx) })
 	<-ctx.Done()
-	upkeep.Wait()
+	loop.Wait()
 	for _, c := range l.o.Conns {
 		_ = c.Close() // ends the reader
 	}
@@ -224,20 +216,15 @@ func (l *Link) now() int64 { return int64(time.Since(l.start)) + 1 }
 // deadAfter is how long a member is silent before it counts as dead.
 func (l *Link) deadAfter() time.Duration { return 3*l.o.ProbeInterval + l.o.ProbeInterval/2 }
 
-// poke starts a turn of the upkeep.
-func (l *Link) poke() {
+// wakeUp makes the maintenance loop run at once.
+func (l *Link) wakeUp() {
 	select {
 	case l.wake <- struct{}{}:
-	default: // one is due already
+	default: // it is already woken
 	}
 }
 
-// portOf returns the index of the port of a family, or -1.
-func (l *Link) portOf(is4 bool) int {
-	for i := range l.ports {
-		if l.ports[i].is4 == is4 {
-			return i
-		}
-	}
-	return -1
+// portOf returns the index of the socket that sends to the family of an address, or -1.
+func (l *Link) portOf(a netip.Addr) int {
+	return slices.IndexFunc(l.ports, func(c udp.Conn) bool { return c.LocalAddr().Addr().Is4() == a.Is4() })
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -41,45 +42,42 @@ type member struct {
 	id   uint16
 	name atomic.Pointer[string] // set by SetMembers
 
-	sending  atomic.Pointer[session] // to encrypt with; nil: no keys
-	route    atomic.Pointer[path]    // the UDP path in use; nil: no endpoint that we can reach
-	detour   atomic.Pointer[stream]  // not nil while relays and notifications take TCP
-	stream   atomic.Pointer[stream]  // an open connection; nil: none
-	paths    atomic.Pointer[[]*path] // immutable
-	heard    atomic.Int64            // link's clock when something authentic came last; 0: never
-	heardUDP atomic.Int64            // the same of datagrams
-	received atomic.Uint64           // authentic datagrams
-	doubt    atomic.Bool             // our datagrams may not arrive: echoes return by TCP too
+	sending   atomic.Pointer[session] // to encrypt with; nil: no keys
+	route     atomic.Pointer[path]    // the UDP path in use; nil: no endpoint that we can reach
+	detour    atomic.Pointer[stream]  // not nil while relays and notifications take TCP
+	stream    atomic.Pointer[stream]  // an open connection; nil: none
+	paths     atomic.Pointer[[]*path] // immutable
+	heard     atomic.Int64            // link's clock at the last authentic datagram or frame; 0: never
+	heardUDP  atomic.Int64            // the same for datagrams only
+	udpUnsure atomic.Bool             // our datagrams may not arrive: echoes return by TCP too
 
 	// Guarded by the link's mutex.
-	sessions   []*session
-	generation uint32 // highest in its epoch
-	epoch      uint64 // in which its sessions were agreed
-	met        int64  // link's clock when that began
-	agreed     int64  // link's clock at the last agreement
-	sentBefore uint64 // datagrams of removed sessions
-	lastPath   byte   // number of the path added last
-	removed    bool
-	exchanging bool
-	failures   int   // of exchanges, in a row
-	fruitless  int   // exchanges since the last datagram came
-	nextTry    int64 // earliest next exchange, link's clock
-	offers     int64 // link's clock when its budget of offers is full again
+	sessions        []*session
+	generation      uint32 // highest in its epoch
+	epoch           uint64 // of the member's process when its sessions were agreed
+	epochSince      int64  // link's clock at the first session of that epoch
+	agreed          int64  // link's clock at the last agreement
+	lastPath        byte   // number of the path added last
+	removed         bool
+	exchanging      bool
+	failures        int   // consecutive failed exchanges
+	silentExchanges int   // exchanges since the last received datagram
+	nextTry         int64 // earliest next exchange, link's clock
+	offers          int64 // link's clock when its budget of offers is full again
 
 	streams      []*stream
 	dialing      bool
-	dialFailures int   // in a row
+	dialFailures int   // consecutive
 	nextDial     int64 // earliest next dial, link's clock
-	noStreams    bool  // its version does not know them
+	noStreams    bool  // its version does not support streams
 
-	turned   int64   // link's clock when relays changed between UDP and TCP
-	trouble  trouble // what is wrong at this moment
+	trouble  trouble // current trouble
 	since    int64   // link's clock when trouble changed
-	reported trouble // what was wrong for long enough to be reported
+	reported trouble // trouble that lasted long enough to be reported
 }
 
 // SetMembers replaces the list of the other members. Members that stay keep their keys, and endpoints that stay keep
-// their measurements. To members that are gone nothing is sent, and nothing from them is accepted, except for batches in
+// their measurements. The link stops sending to removed members and refuses their datagrams, except for batches in
 // progress. SetMembers ignores this member itself.
 func (l *Link) SetMembers(members []Member) error {
 	if err := l.checkMembers(members); err != nil {
@@ -97,17 +95,14 @@ func (l *Link) SetMembers(members []Member) error {
 		}
 		entry := old.get(m.ID)
 		if entry == nil {
-			entry = &member{link: l, id: m.ID, turned: l.now()}
-			entry.doubt.Store(true)
+			entry = &member{link: l, id: m.ID}
+			entry.udpUnsure.Store(true)
 		}
-		if m.Name == "" {
-			m.Name = strconv.Itoa(int(m.ID))
-		}
-		entry.name.Store(&m.Name)
+		entry.name.Store(new(cmp.Or(m.Name, strconv.Itoa(int(m.ID)))))
 		entry.setPaths(m.Endpoints)
 		next.all = append(next.all, entry)
 	}
-	slices.SortFunc(next.all, func(a, b *member) int { return int(a.id) - int(b.id) })
+	slices.SortFunc(next.all, func(a, b *member) int { return cmp.Compare(a.id, b.id) })
 	if n := len(next.all); n > 0 {
 		next.byID = make([]*member, int(next.all[n-1].id)+1)
 	}
@@ -120,7 +115,7 @@ func (l *Link) SetMembers(members []Member) error {
 			l.dropMember(m)
 		}
 	}
-	l.poke()
+	l.wakeUp()
 	return nil
 }
 
@@ -163,7 +158,7 @@ func (m *member) setPaths(endpoints []netip.AddrPort) {
 	var paths []*path
 	for _, e := range endpoints {
 		e = netip.AddrPortFrom(e.Addr().Unmap().WithZone(""), e.Port())
-		port := m.link.portOf(e.Addr().Is4())
+		port := m.link.portOf(e.Addr())
 		if !e.IsValid() || port < 0 || slices.ContainsFunc(paths, func(p *path) bool { return p.addr == e }) {
 			continue
 		}
@@ -188,7 +183,7 @@ func (m *member) setPaths(endpoints []netip.AddrPort) {
 	}
 }
 
-// pathTo returns the path to an endpoint, else the route. So an answer returns to where the question came from, but
+// pathTo returns the path to an endpoint, or else the route. So an echo returns to the source of its probe, but
 // never to an address that is not the member's.
 func (m *member) pathTo(addr netip.AddrPort) *path {
 	for _, p := range *m.paths.Load() {
@@ -210,7 +205,7 @@ func (m *member) pathNumber(number byte) *path {
 }
 
 // A path replaces another one that is as good only if its round trip is shorter by a fifth, and by at least this much.
-const worthwhile = 2 * time.Millisecond
+const minGain = 2 * time.Millisecond
 
 // steer chooses the path to a member, and whether relays take it or a stream. The link is locked.
 func (m *member) steer(now int64) {
@@ -220,7 +215,7 @@ func (m *member) steer(now int64) {
 		at := best
 		var rtt time.Duration
 		is, rtt = best.assess(now, l.o.ProbeInterval)
-		margin := max(rtt/5, worthwhile)
+		margin := max(rtt/5, minGain)
 		for _, p := range *m.paths.Load() {
 			other, srtt := p.assess(now, l.o.ProbeInterval)
 			if other > is || other == is && is > broken && srtt < rtt-margin {
@@ -229,16 +224,13 @@ func (m *member) steer(now int64) {
 		}
 		if best != at {
 			m.route.Store(best)
-			add(&l.tally.Reroutes, 1)
 		}
 	}
 	var detour *stream
 	if is < good {
 		detour = m.stream.Load()
 	}
-	if old := m.detour.Swap(detour); (old == nil) != (detour == nil) {
-		m.turned = now
-	}
+	m.detour.Store(detour)
 	m.diagnose(now, is)
 }
 
@@ -251,12 +243,12 @@ const (
 	outNarrow                      // our large datagrams do not arrive there
 )
 
-// diagnose finds out what is wrong with UDP, and reports it once it lasts. The link is locked.
+// diagnose detects trouble with UDP, and logs it if it lasts. The link is locked.
 func (m *member) diagnose(now int64, route condition) {
 	l, t := m.link, trouble(0)
 	lasting := int64(l.deadAfter())
 	heard, heardUDP := m.heard.Load(), m.heardUDP.Load()
-	// A member that does not know streams is known to be alive when keys were just agreed with it.
+	// For a member without streams, a recent key exchange is the only sign that it is alive.
 	alive := heard > 0 && now-heard < lasting || m.agreed > 0 && now-m.agreed < 3*lasting
 	if alive && m.sending.Load() != nil {
 		switch route {
@@ -265,11 +257,11 @@ func (m *member) diagnose(now int64, route condition) {
 		case narrow:
 			t |= outNarrow
 		}
-		if now-max(heardUDP, m.met) >= lasting {
+		if now-max(heardUDP, m.epochSince) >= lasting {
 			t |= inBlocked
 		}
 	}
-	m.doubt.Store(route < good || now-heardUDP > int64(l.o.ProbeInterval*3/2))
+	m.udpUnsure.Store(route < good || now-heardUDP > int64(l.o.ProbeInterval*3/2))
 	if t != m.trouble {
 		m.trouble, m.since = t, now
 	}
@@ -287,7 +279,7 @@ func (m *member) diagnose(now int64, route condition) {
 // problem describes the reported trouble and how to fix it, "" if there is none. The link is locked.
 func (m *member) problem() string {
 	l := m.link
-	self, port := l.o.Name, l.ports[0].conn.LocalAddr().Port()
+	self, port := l.o.Name, l.ports[0].LocalAddr().Port()
 	other := port
 	if at := m.route.Load(); at != nil {
 		other = at.addr.Port()

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// path is one UDP endpoint of a member, with what its probes have found out: whether datagrams arrive, how long they
+// path is one UDP endpoint of a member, with the results of its probes: whether datagrams arrive, how long they
 // take, and how large they may be.
 //
-// Probes leave once per interval. As soon as an echo is overdue they leave with each turn of the upkeep, so that a
-// block is noticed after 1 to 2 intervals and a path that works again just as fast.
+// Probes are sent once per interval. While an echo is overdue they are sent in each turn of the maintenance loop. So a
+// block is detected after 1 to 2 intervals, and so is the end of a block.
 //
-// Size: probes of all usual packet sizes leave at the same time, and the largest one that is answered counts. Smaller
-// ones need no further tries, and it makes no difference whether a large one was refused by the system, by a router
-// that said so, or vanished. While large datagrams are sent, their size is tested once per interval.
+// Size: probes of all usual packet sizes are sent at the same time, and the largest one that is answered counts. Smaller
+// ones need no further tries, and it makes no difference whether a large one was refused by the system, refused by a router
+// with an ICMP message, or silently dropped. While large datagrams are sent, their size is tested once per interval.
 type path struct {
 	number byte // in probes
 	addr   netip.AddrPort
@@ -31,32 +31,32 @@ type path struct {
 	srtt     time.Duration
 	mdev     time.Duration
 	last     time.Duration
-	lately   [recentTrips]time.Duration // ring of the last round trips; 0: none yet
-	place    int                        // of the next one in lately
+	recent   [recentTrips]time.Duration // ring of the last round trips; 0: none yet
+	next     int                        // index of the next entry in recent
 
-	works  bool
-	mark   uint32 // sequence when works changed
-	turned int64  // link's clock at that time
-	breaks int    // how often the path broke without a steady time in between
+	works     bool
+	mark      uint32 // sequence when works changed
+	changedAt int64  // link's clock at that time
+	breaks    int    // how often the path broke with less than steadyTime in between
 
 	size     int   // of an IP packet that is known to arrive, if proven
-	proven   bool  // a probe of minSize or more was answered since the last doubt
-	rounds   int   // left of the search for larger sizes
+	proven   bool  // a probe of minSize or more was answered since the search began
+	rounds   int   // remaining rounds of the search for larger sizes
 	roundAt  int64 // link's clock at the last round
 	searchAt int64 // link's clock at the next search
-	tests    int   // of the size in use, not answered yet
+	tests    int   // unanswered probes of the size in use
 	testAt   int64 // link's clock at the next test
 	testedAt int64 // link's clock at the first of tests
 }
 
 const (
-	recentTrips = 32 // round trips that the shortest one is taken from
+	recentTrips = 32 // number of round trips for RTT.Min
 
-	lostProbes   = 4                // in a row: the path is broken
-	recentProbes = 16               // if more than half of these are lost: the same. It fits the type in judge
-	inFlight     = 4                // probes before these may still be answered
+	lostProbes   = 4                // this many lost probes in a row mean that the path is broken
+	recentProbes = 16               // so does the loss of more than half of this many; judge counts them in a uint16
+	inFlight     = 4                // the latest probes do not count as lost, because they may still be answered
 	firstStreak  = 4                // echoes in a row after which a broken path is used again
-	maxStreak    = 32               // the same for one that breaks again and again
+	maxStreak    = 32               // the same for a path that breaks repeatedly
 	steadyTime   = 10 * time.Minute // after which earlier breaks do not count
 
 	minSize      = 1280 // bytes of an IP packet: what every IPv6 path carries
@@ -67,14 +67,14 @@ const (
 	retestEvery  = 10 * time.Second // after a first search, and while not even minSize arrives
 )
 
-// sizes are the packet sizes that are probed, in ascending order: Ethernet less the headers of usual tunnels and clouds.
+// sizes are the packet sizes that are probed, in ascending order: Ethernet minus the headers of usual tunnels and clouds.
 var sizes = [...]int{minSize, 1320, 1360, 1380, 1400, 1420, 1440, 1450, 1460, 1476, 1480, 1492, maxSize}
 
 // RTT is a measured round trip.
 type RTT struct {
 	Smoothed  time.Duration // as in TCP (RFC 6298); 0 before the first echo
 	Deviation time.Duration // mean deviation, likewise
-	Min       time.Duration // of the last 32: without delays that concern single packets
+	Min       time.Duration // shortest of the last 32, which ignores delays of single packets
 	Last      time.Duration
 	Loss      float64 // share of the last probes, up to 63, that were not answered, without the very last one
 	Probes    int     // number of these
@@ -95,7 +95,7 @@ func (p *path) probe() uint32 {
 	return p.sequence
 }
 
-// echo records the answer to a probe. It ignores answers that came before, are too old or belong to no probe.
+// echo records the answer to a probe. It ignores answers that are duplicates, are too old or belong to no probe.
 func (p *path) echo(sequence uint32, sent, now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,8 +111,8 @@ func (p *path) echo(sequence uint32, sent, now int64) {
 		p.mdev += (max(p.srtt-rtt, rtt-p.srtt) - p.mdev) / 4
 		p.srtt += (rtt - p.srtt) / 8
 	}
-	p.last, p.lately[p.place] = rtt, rtt
-	p.place = (p.place + 1) % recentTrips
+	p.last, p.recent[p.next] = rtt, rtt
+	p.next = (p.next + 1) % recentTrips
 }
 
 // rtt returns the measured round trip.
@@ -120,7 +120,7 @@ func (p *path) rtt() RTT {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := RTT{Smoothed: p.srtt, Deviation: p.mdev, Min: p.last, Last: p.last}
-	for _, rtt := range p.lately {
+	for _, rtt := range p.recent {
 		if rtt > 0 {
 			r.Min = min(r.Min, rtt)
 		}
@@ -143,10 +143,10 @@ func (p *path) judge(now int64, interval time.Duration) (hurry bool) {
 	if p.works {
 		lossy := p.sequence-p.mark >= recentProbes+inFlight && bits.OnesCount16(uint16(p.answered>>inFlight)) < recentProbes/2
 		if lossy || missed >= lostProbes && silence > 2*interval+p.srtt+4*p.mdev {
-			if time.Duration(now-p.turned) > steadyTime {
+			if time.Duration(now-p.changedAt) > steadyTime {
 				p.breaks = 0
 			}
-			p.works, p.mark, p.turned, p.breaks = false, p.sequence, now, p.breaks+1
+			p.works, p.mark, p.changedAt, p.breaks = false, p.sequence, now, p.breaks+1
 		}
 		return silence > interval+interval/4+4*p.mdev
 	}
@@ -156,7 +156,7 @@ func (p *path) judge(now int64, interval time.Duration) (hurry bool) {
 	}
 	streak := min(bits.TrailingZeros64(^(p.answered >> missed)), int(p.sequence-p.mark)-missed)
 	if p.echoAt > 0 && streak >= wanted {
-		p.works, p.mark, p.turned = true, p.sequence, now
+		p.works, p.mark, p.changedAt = true, p.sequence, now
 		p.search(now)
 	}
 	return streak > 0 && silence < 2*interval+p.srtt
@@ -223,7 +223,7 @@ type condition int
 
 const (
 	broken  condition = iota // datagrams do not arrive
-	narrow                   // short ones do, those of minSize do not
+	narrow                   // short datagrams arrive, those of minSize do not
 	untried                  // it works, and the search for its size has just begun
 	good
 )

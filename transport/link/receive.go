@@ -9,24 +9,24 @@ import (
 
 // reader receives datagrams from one socket.
 type reader struct {
-	link    *Link
-	conn    udp.Conn
-	batch   []udp.Message
-	inbound []Inbound // packets of this turn
-	turn    uint64    // from 1; ends when the packets are handed over
-	now     int64     // link's clock, of this batch
-	pieces  *assembler
-	replies *Sender
-	nonce   nonce
-	tally   tally
+	link     *Link
+	conn     udp.Conn
+	batch    []udp.Message
+	inbound  []Inbound // packets of this turn
+	turn     uint64    // from 1; ends when the packets are handed over
+	now      int64     // link's clock, of this batch
+	pieces   *assembler
+	replies  *Sender
+	nonce    nonce
+	counters counterSet
 }
 
 func newReader(l *Link, c udp.Conn) *reader {
 	r := &reader{
-		link: l, conn: c, batch: newBatch(l.o.Batch), inbound: make([]Inbound, 0, l.o.Batch), turn: 1,
+		link: l, conn: c, batch: newBatch(), inbound: make([]Inbound, 0, batchLen), turn: 1,
 		pieces: new(assembler), replies: l.NewSender(),
 	}
-	l.register(&r.tally)
+	l.register(&r.counters)
 	return r
 }
 
@@ -64,35 +64,34 @@ func (r *reader) deliver() {
 // datagram authenticates a datagram before anything else. One that is refused changes a counter only.
 func (r *reader) datagram(b []byte, from netip.AddrPort) {
 	if len(b) <= overhead {
-		add(&r.tally.Short, 1)
+		add(&r.counters.Short, 1)
 		return
 	}
 	index, counter, ok := parseHeader(b)
 	if !ok {
-		add(&r.tally.Version, 1)
+		add(&r.counters.Version, 1)
 		return
 	}
 	k := r.link.keys.find(index)
 	if k == nil {
-		add(&r.tally.UnknownKey, 1)
+		add(&r.counters.UnknownKey, 1)
 		return
 	}
 	if r.now >= k.until.Load() {
-		add(&r.tally.Expired, 1)
+		add(&r.counters.Expired, 1)
 		return
 	}
 	content, err := k.decrypt(b, counter, &r.nonce)
 	if err != nil {
-		add(&r.tally.Forged, 1)
+		add(&r.counters.Forged, 1)
 		return
 	}
 	if !k.fresh(counter) {
-		add(&r.tally.Replayed, 1)
+		add(&r.counters.Replayed, 1)
 		return
 	}
-	add(&r.tally.Received, 1)
+	add(&r.counters.Received, 1)
 	m := k.member
-	m.received.Add(1)
 	if m.heardUDP.Load() != r.now {
 		m.heardUDP.Store(r.now)
 		m.heard.Store(r.now)
@@ -101,7 +100,7 @@ func (r *reader) datagram(b []byte, from netip.AddrPort) {
 		r.link.confirm(k, r.now)
 	}
 	if !r.content(k, counter, content, from) {
-		add(&r.tally.Malformed, 1)
+		add(&r.counters.Malformed, 1)
 	}
 }
 
@@ -126,19 +125,20 @@ func (r *reader) content(k *session, counter uint64, b []byte, from netip.AddrPo
 		r.echo(m, from, sizeEchoHead(binary.BigEndian.Uint32(b[2:])), sizeEchoLen)
 		return true
 	}
-	in, ok := r.link.message(m, b, r.now, &r.tally)
+	in, ok := r.link.message(m, b, r.now, &r.counters)
 	if in.Member != 0 {
 		r.inbound = append(r.inbound, in)
 	}
 	return ok
 }
 
-// echo answers a probe by the path that it came by, and also by TCP while it is not certain that datagrams arrive there.
+// echo answers a probe on the path of the probe, and also by TCP while datagrams may not reach the member.
 func (r *reader) echo(m *member, from netip.AddrPort, h head, n int) {
-	if k, at, err := r.replies.wayTo(m, m.pathTo(from)); err == nil {
+	at := m.pathTo(from)
+	if k, err := r.replies.sessionFor(m, at); err == nil {
 		r.replies.datagram(k, at, h, n, nil) //nolint:errcheck // counted; the other side probes again
 	}
-	if s := m.stream.Load(); s != nil && m.doubt.Load() {
+	if s := m.stream.Load(); s != nil && m.udpUnsure.Load() {
 		s.queue.control(h, n)
 	}
 }
@@ -153,17 +153,17 @@ func (r *reader) piece(k *session, counter uint64, b []byte) bool {
 	}
 	packet, lost := r.pieces.add(&p, r.turn)
 	if lost {
-		add(&r.tally.Incomplete, 1)
+		add(&r.counters.Incomplete, 1)
 	}
 	if packet != nil {
-		r.inbound = append(r.inbound, r.tally.inbound(k.member, p.peer, packet))
+		r.inbound = append(r.inbound, r.counters.inbound(k.member, p.peer, packet))
 	}
 	return true
 }
 
 // message handles content that comes in datagrams and on streams. It returns a relayed packet if it is one, and false if
 // the content is malformed.
-func (l *Link) message(m *member, b []byte, now int64, t *tally) (in Inbound, ok bool) {
+func (l *Link) message(m *member, b []byte, now int64, t *counterSet) (in Inbound, ok bool) {
 	switch b[0] {
 	case typeRelay:
 		if len(b) < relayLen {
@@ -198,9 +198,8 @@ func (l *Link) message(m *member, b []byte, now int64, t *tally) (in Inbound, ok
 }
 
 // inbound counts a packet that is handed over.
-func (t *tally) inbound(m *member, peer uint64, payload []byte) Inbound {
+func (t *counterSet) inbound(m *member, peer uint64, payload []byte) Inbound {
 	add(&t.Inbound, 1)
-	add(&t.InboundBytes, len(payload))
 	return Inbound{Member: m.id, Peer: peer, Payload: payload}
 }
 

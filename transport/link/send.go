@@ -9,16 +9,16 @@ import (
 // Sender encrypts datagrams into a batch of its own, and sends the batch when it is full or flushed. It belongs to one
 // goroutine.
 type Sender struct {
-	link  *Link
-	out   []outbox // one for each port
-	nonce nonce
-	tally tally
+	link     *Link
+	out      []outbox // one for each of Link.ports
+	nonce    nonce
+	counters counterSet
 
-	stream *stream // that the frames are for
+	stream *stream // destination of frames
 	frames []byte
 }
 
-// outbox is a batch that leaves by one port.
+// outbox is the batch for one socket.
 type outbox struct {
 	to    udp.Sender
 	batch []udp.Message // with buffers of bufferLen
@@ -29,15 +29,15 @@ type outbox struct {
 func (l *Link) NewSender() *Sender {
 	s := &Sender{link: l, out: make([]outbox, len(l.ports)), frames: make([]byte, 0, chunkLen)}
 	for i := range s.out {
-		s.out[i] = outbox{to: l.ports[i].conn.NewSender(l.o.Batch), batch: newBatch(l.o.Batch)}
+		s.out[i] = outbox{to: l.ports[i].NewSender(batchLen), batch: newBatch()}
 	}
-	l.register(&s.tally)
+	l.register(&s.counters)
 	return s
 }
 
 // newBatch returns messages with adjacent buffers.
-func newBatch(n int) []udp.Message {
-	batch, memory := make([]udp.Message, n), make([]byte, n*bufferLen)
+func newBatch() []udp.Message {
+	batch, memory := make([]udp.Message, batchLen), make([]byte, batchLen*bufferLen)
 	for i := range batch {
 		batch[i].Buf = memory[i*bufferLen : (i+1)*bufferLen : (i+1)*bufferLen]
 	}
@@ -53,16 +53,17 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 		return err
 	}
 	if len(payload) > MaxPayload {
-		add(&s.tally.TooLong, 1)
+		add(&s.counters.TooLong, 1)
 		return ErrTooLong
 	}
 	if to := m.detour.Load(); to != nil {
 		s.frame(to, relayHead(peer), relayLen, payload)
-		s.tally.relayed(len(payload))
-		add(&s.tally.ByTCP, 1)
+		add(&s.counters.Relayed, 1)
+		add(&s.counters.ByTCP, 1)
 		return nil
 	}
-	k, at, err := s.wayTo(m, m.route.Load())
+	at := m.route.Load()
+	k, err := s.sessionFor(m, at)
 	if err != nil {
 		return err
 	}
@@ -72,7 +73,7 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 	if err := s.datagram(k, at, relayHead(peer), relayLen, payload); err != nil {
 		return err
 	}
-	s.tally.relayed(len(payload))
+	add(&s.counters.Relayed, 1)
 	return nil
 }
 
@@ -83,18 +84,18 @@ func (s *Sender) Notify(member uint16, kind byte, body []byte) error {
 		return err
 	}
 	if len(body) > MaxBody {
-		add(&s.tally.TooLong, 1)
+		add(&s.counters.TooLong, 1)
 		return ErrTooLong
 	}
 	h, to, at := head{typeNotification, kind}, m.detour.Load(), m.route.Load()
 	if to == nil && at != nil && len(body) > int(at.room.Load())-overhead-notificationLen {
-		to = m.stream.Load() // else the system sends it in fragments, which may be lost
+		to = m.stream.Load() // otherwise the system sends it in fragments, which may be lost
 	}
 	if to != nil {
 		s.frame(to, h, notificationLen, body)
 		return nil
 	}
-	k, at, err := s.wayTo(m, at)
+	k, err := s.sessionFor(m, at)
 	if err != nil {
 		return err
 	}
@@ -113,8 +114,8 @@ func (s *Sender) Flush() {
 
 func (s *Sender) flush(o *outbox) {
 	sent, _ := o.to.Write(o.batch[:o.n]) // errors are counted as unsent datagrams
-	add(&s.tally.Sent, sent)
-	add(&s.tally.Unsent, o.n-sent)
+	add(&s.counters.Sent, sent)
+	add(&s.counters.Unsent, o.n-sent)
 	o.n = 0
 }
 
@@ -122,24 +123,24 @@ func (s *Sender) flush(o *outbox) {
 func (s *Sender) member(id uint16) (*member, error) {
 	m := s.link.members.Load().get(id)
 	if m == nil {
-		add(&s.tally.UnknownMember, 1)
+		add(&s.counters.UnknownMember, 1)
 		return nil, ErrUnknownMember
 	}
 	return m, nil
 }
 
-// wayTo returns the keys for datagrams to a member, and the path if there is one.
-func (s *Sender) wayTo(m *member, at *path) (*session, *path, error) {
+// sessionFor returns the session for datagrams to a member. It fails if there is none, or if the path is nil.
+func (s *Sender) sessionFor(m *member, at *path) (*session, error) {
 	k := m.sending.Load()
 	switch {
 	case k == nil:
-		add(&s.tally.NoKey, 1)
-		return nil, nil, ErrNoKey
+		add(&s.counters.NoKey, 1)
+		return nil, ErrNoKey
 	case at == nil:
-		add(&s.tally.NoRoute, 1)
-		return nil, nil, ErrNoRoute
+		add(&s.counters.NoRoute, 1)
+		return nil, ErrNoRoute
 	}
-	return k, at, nil
+	return k, nil
 }
 
 // buffer returns the buffer of the next datagram.
@@ -151,7 +152,7 @@ func (s *Sender) buffer(at *path) []byte {
 	return o.batch[o.n].Buf
 }
 
-// finish encrypts the datagram in the buffer, whose content is b[headerLen:n], and queues it. With whole it is lost if
+// finish encrypts the datagram in the buffer, whose content is b[headerLen:n], and queues it. If whole is set, it is dropped if
 // it does not fit one packet.
 func (s *Sender) finish(k *session, at *path, b []byte, n int, counter uint64, whole bool) {
 	o := &s.out[at.port]
@@ -167,7 +168,7 @@ func (s *Sender) finish(k *session, at *path, b []byte, n int, counter uint64, w
 func (s *Sender) datagram(k *session, at *path, h head, n int, body []byte) error {
 	counter, ok := k.take(1)
 	if !ok {
-		add(&s.tally.NoKey, 1)
+		add(&s.counters.NoKey, 1)
 		return ErrNoKey
 	}
 	b := s.buffer(at)
@@ -184,7 +185,7 @@ func (s *Sender) sendPieces(k *session, at *path, peer uint64, payload []byte) e
 	size := pieceSize(len(payload), count)
 	counter, ok := k.take(uint64(count))
 	if !ok {
-		add(&s.tally.NoKey, 1)
+		add(&s.counters.NoKey, 1)
 		return ErrNoKey
 	}
 	rest := payload
@@ -199,8 +200,8 @@ func (s *Sender) sendPieces(k *session, at *path, peer uint64, payload []byte) e
 		rest = rest[n:]
 		s.finish(k, at, b, headerLen+pieceLen+n, counter+uint64(no), false)
 	}
-	s.tally.relayed(len(payload))
-	add(&s.tally.Split, 1)
+	add(&s.counters.Relayed, 1)
+	add(&s.counters.Split, 1)
 	return nil
 }
 
@@ -232,7 +233,7 @@ func (s *Sender) frame(to *stream, h head, n int, body []byte) {
 // handOver gives the frames to their stream.
 func (s *Sender) handOver() {
 	if len(s.frames) > 0 {
-		add(&s.tally.TCPDropped, s.stream.queue.put(s.frames))
+		add(&s.counters.TCPDropped, s.stream.queue.put(s.frames))
 	}
 	s.stream, s.frames = nil, s.frames[:0]
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/count"
 )
 
-// tally holds the counters of one goroutine. Any goroutine may read them.
-type tally struct {
+// counterSet holds the counters of one goroutine. Any goroutine may read them.
+type counterSet struct {
 	_ [64]byte         // keeps the counters on their own cache lines
 	_ [0]atomic.Uint64 // aligns the counters on 32-bit systems
 	Counters
@@ -19,16 +19,11 @@ type tally struct {
 
 func add(counter *uint64, n int) { atomic.AddUint64(counter, uint64(n)) }
 
-func (t *tally) relayed(bytes int) {
-	add(&t.Relayed, 1)
-	add(&t.RelayedBytes, bytes)
-}
-
-// register adds a tally to the statistics.
-func (l *Link) register(t *tally) {
-	l.tallyMu.Lock()
-	defer l.tallyMu.Unlock()
-	l.tallies = append(l.tallies, t)
+// register adds a set of counters to the statistics.
+func (l *Link) register(t *counterSet) {
+	l.countersMu.Lock()
+	defer l.countersMu.Unlock()
+	l.counterSets = append(l.counterSets, t)
 }
 
 // Stats is the state of a link at one moment.
@@ -42,60 +37,52 @@ type Counters struct {
 	Sent   uint64 // datagrams that the system accepted
 	Unsent uint64 // datagrams that it rejected
 
-	Relayed      uint64 // packets queued by Send
-	RelayedBytes uint64 // their length
-	Split        uint64 // those of them that were sent in pieces
-	ByTCP        uint64 // those of them that were queued for TCP
-	TCPDropped   uint64 // packets and notifications dropped because the queue for TCP was full
+	Relayed    uint64 // packets queued by Send
+	Split      uint64 // those of them that were sent in pieces
+	ByTCP      uint64 // those of them that were queued for TCP
+	TCPDropped uint64 // packets and notifications dropped because the queue for TCP was full
 
 	UnknownMember uint64 // not sent: no member has this ID
 	NoKey         uint64 // not sent: no keys
 	NoRoute       uint64 // not sent: no endpoint that we can reach
 	TooLong       uint64 // not sent: over MaxPayload or MaxBody
 
-	Received     uint64 // datagrams that were accepted
-	Inbound      uint64 // packets handed over
-	InboundBytes uint64 // their length
-	Notified     uint64 // notifications received
+	Received uint64 // datagrams that were accepted
+	Inbound  uint64 // packets handed over
+	Notified uint64 // notifications received
 
 	Short      uint64 // dropped: shorter than any datagram of the link
 	Version    uint64 // dropped: another version of the format
 	UnknownKey uint64 // dropped: no session has this index
 	Expired    uint64 // dropped: the session was replaced, or is too old
 	Forged     uint64 // dropped: not authentic
-	Replayed   uint64 // dropped: received before, or too old to tell
+	Replayed   uint64 // dropped: received before, or older than the replay window
 	Malformed  uint64 // dropped: authentic, but not understood
 	Incomplete uint64 // packets of which a piece did not arrive in time
 
 	Agreed          uint64 // sessions
 	FailedExchanges uint64
 	RefusedOffers   uint64
-	Reroutes        uint64 // changes to a better path
 }
 
 // MemberStats is the state of the link to another member.
 type MemberStats struct {
-	ID   uint16
-	Name string
+	ID uint16
 
-	TCP        bool          // relays to it take TCP, because UDP does not work
-	Since      time.Duration // since relays changed between UDP and TCP
-	PacketSize int           // bytes of the largest IP packet that arrives there by UDP; 0: not known
-	RTT        RTT           // of what relays take; its Loss is that of UDP
-	Problem    string        // what is wrong with UDP, and how to fix it; "" if nothing is
+	TCP        bool   // relays to it take TCP, because UDP does not work
+	PacketSize int    // bytes of the largest IP packet that arrives there by UDP; 0: not known
+	RTT        RTT    // by UDP or TCP, whichever relays use; Loss is always that of UDP
+	Problem    string // what is wrong with UDP, and how to fix it; "" if nothing is
 
 	Ready      bool           // there are keys
 	Alive      bool           // something was received within three and a half probe intervals
-	Silent     time.Duration  // since something was received; 0 if nothing ever was
 	Route      netip.AddrPort // UDP endpoint in use; invalid if there is none
 	Paths      []PathStats
 	Streams    int           // TCP connections
 	Generation uint32        // of the keys in use
-	KeyAge     time.Duration // likewise
+	KeyAge     time.Duration // of the keys in use
 	Sessions   int           // in use, being agreed, or just replaced
 	Failures   int           // failed key exchanges in a row
-	Sent       uint64        // datagrams, with probes
-	Received   uint64
 }
 
 // PathStats is the state of one endpoint.
@@ -156,11 +143,11 @@ func (l *Link) Problems() (all []string) {
 // Stats returns the state of the link.
 func (l *Link) Stats() Stats {
 	var s Stats
-	l.tallyMu.Lock()
-	for _, t := range append(slices.Clip(l.tallies), &l.tally) {
+	l.countersMu.Lock()
+	for _, t := range append(slices.Clip(l.counterSets), &l.counters) {
 		count.Sum(&s.Counters, &t.Counters)
 	}
-	l.tallyMu.Unlock()
+	l.countersMu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
@@ -173,18 +160,14 @@ func (l *Link) Stats() Stats {
 // stats returns the state of one member. The link is locked.
 func (m *member) stats(now int64) MemberStats {
 	s := MemberStats{
-		ID: m.id, Name: m.String(), TCP: m.detour.Load() != nil, Since: time.Duration(now - m.turned), RTT: m.rtt(), Problem: m.problem(),
-		Streams: len(m.streams), Sessions: len(m.sessions), Failures: m.failures, Sent: m.sentBefore, Received: m.received.Load(),
-	}
-	for _, k := range m.sessions {
-		s.Sent += k.counter.Load()
+		ID: m.id, TCP: m.detour.Load() != nil, RTT: m.rtt(), Problem: m.problem(),
+		Streams: len(m.streams), Sessions: len(m.sessions), Failures: m.failures,
 	}
 	if k := m.sending.Load(); k != nil {
 		s.Ready, s.Generation, s.KeyAge = true, k.generation, time.Duration(now-k.created)
 	}
 	if heard := m.heard.Load(); heard > 0 {
-		s.Silent = time.Duration(now - heard)
-		s.Alive = s.Silent < m.link.deadAfter()
+		s.Alive = time.Duration(now-heard) < m.link.deadAfter()
 	}
 	at := m.route.Load()
 	if at != nil {

@@ -21,13 +21,13 @@ import (
 
 const (
 	chunkLen     = 16 << 10  // bytes written or read at a time: one TLS record
-	queueLen     = 512 << 10 // bytes that wait to be written
-	controlLen   = 4 << 10   // the same of probes and echoes
+	queueLen     = 512 << 10 // bytes of relays that wait to be written
+	controlLen   = 4 << 10   // the same for probes and echoes
 	writeTimeout = 10 * time.Second
 
 	// In probe intervals:
 	beatEvery  = 5 // between probes of an idle stream
-	streamDead = 8 // without an answer
+	streamDead = 8 // without an answer, until a stream is closed
 
 	streamPath = 0 // number of a stream in probes; paths have others
 )
@@ -37,7 +37,7 @@ type stream struct {
 	member *member
 	conn   net.Conn
 	queue  queue
-	trip   path // measures the round trip; only that part of it is used
+	trip   path // used only to measure the round trip
 
 	asked  atomic.Int64 // link's clock at the first probe since the last frame came; 0: none
 	beatAt int64        // link's clock at the last probe; guarded by the link's mutex
@@ -141,12 +141,12 @@ func (l *Link) attach(s *stream) bool {
 	if l.closed || m.removed {
 		return false
 	}
-	if len(m.streams) >= 2 { // one from each side; older ones are dead, or there would be no new one
+	if len(m.streams) >= 2 { // one from each side; a third one means that the oldest is dead
 		m.streams[0].end()
 	}
 	m.streams = append(m.streams, s)
 	m.stream.Store(s)
-	l.poke()
+	l.wakeUp()
 	return true
 }
 
@@ -162,14 +162,14 @@ func (l *Link) detach(s *stream) {
 	m.stream.CompareAndSwap(s, next)
 	m.detour.CompareAndSwap(s, next)
 	m.dialSoon(l.now())
-	l.poke()
+	l.wakeUp()
 }
 
 // beat probes the streams of a member, and ends those that do not answer. The link is locked.
 func (m *member) beat(now int64) {
 	interval := int64(m.link.o.ProbeInterval)
 	every := beatEvery * interval
-	if m.doubt.Load() {
+	if m.udpUnsure.Load() {
 		every = interval
 	}
 	k := m.sending.Load()
@@ -181,7 +181,7 @@ func (m *member) beat(now int64) {
 		if s.beatAt == 0 || now-s.beatAt >= every {
 			s.beatAt = now
 			s.asked.CompareAndSwap(0, now)
-			s.queue.control(probeHead(typeProbe, streamPath, s.trip.probe(), now), probeLen)
+			s.queue.control(probeHead(streamPath, s.trip.probe(), now), probeLen)
 		}
 		if k != nil && !k.heard.Load() {
 			s.queue.control(sessionHead(k.remote), sessionLen)
@@ -193,7 +193,7 @@ func (m *member) beat(now int64) {
 func (s *stream) read() error {
 	l := s.member.link
 	buf, n := make([]byte, chunkLen), 0
-	batch := make([]Inbound, 0, l.o.Batch)
+	batch := make([]Inbound, 0, batchLen)
 	deliver := func() {
 		if len(batch) > 0 {
 			l.o.Handler(batch)
@@ -223,7 +223,7 @@ func (s *stream) read() error {
 			in, ok := s.frame(rest[frameLen:frameLen+size], now)
 			rest = rest[frameLen+size:]
 			if !ok {
-				add(&l.tally.Malformed, 1) // perhaps a type of a later version
+				add(&l.counters.Malformed, 1) // perhaps a type of a later version
 			}
 			if in.Member == 0 {
 				continue
@@ -253,7 +253,7 @@ func (s *stream) frame(b []byte, now int64) (in Inbound, ok bool) {
 			s.queue.control(sessionHead(k.remote), sessionLen)
 		}
 	default:
-		return m.link.message(m, b, now, &m.link.tally)
+		return m.link.message(m, b, now, &m.link.counters)
 	}
 	return in, true
 }
@@ -282,7 +282,7 @@ func (s *stream) write() {
 
 // queue holds the frames that wait to be written to a stream. Senders never wait for the connection: when the queue is
 // full, the oldest frames are dropped, because real-time traffic has no use for late packets. Probes and echoes have a
-// place of their own and leave first.
+// buffer of their own and are sent first.
 type queue struct {
 	filled chan struct{} // holds a value while there may be frames
 

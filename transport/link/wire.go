@@ -69,6 +69,7 @@ const (
 	// MaxBody is the length in bytes of the longest notification.
 	MaxBody = 1400
 
+	batchLen  = 32   // datagrams that one call reads or writes
 	bufferLen = 1536 // holds the largest datagram, and keeps each on its own cache lines
 )
 
@@ -81,9 +82,9 @@ func relayHead(peer uint64) (h head) {
 	return h
 }
 
-// probeHead is a probe, or the echo of one.
-func probeHead(what, path byte, sequence uint32, sent int64) (h head) {
-	h[0], h[1] = what, path
+// probeHead is the content of a probe.
+func probeHead(path byte, sequence uint32, sent int64) (h head) {
+	h[0], h[1] = typeProbe, path
 	binary.BigEndian.PutUint32(h[2:], sequence)
 	binary.BigEndian.PutUint64(h[6:], uint64(sent))
 	return h

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// upkeep does what no incoming datagram triggers: it agrees on keys, opens streams, probes paths and chooses between
+// maintenance is the periodic work of a link: it agrees on keys, opens streams, probes paths and chooses between
 // them.
-type upkeep struct {
+type maintenance struct {
 	link      *Link
 	sender    *Sender
 	every     time.Duration // between turns
@@ -17,12 +17,12 @@ type upkeep struct {
 	tasks     sync.WaitGroup
 }
 
-func newUpkeep(l *Link) *upkeep {
-	return &upkeep{link: l, sender: l.NewSender(), every: min(l.o.ProbeInterval/4, 250*time.Millisecond)}
+func newMaintenance(l *Link) *maintenance {
+	return &maintenance{link: l, sender: l.NewSender(), every: min(l.o.ProbeInterval/4, 250*time.Millisecond)}
 }
 
 // run works until ctx ends, and waits for the exchanges and streams that it has started.
-func (u *upkeep) run(ctx context.Context) {
+func (u *maintenance) run(ctx context.Context) {
 	ticker := time.NewTicker(u.every)
 	defer ticker.Stop()
 	defer u.tasks.Wait()
@@ -37,7 +37,7 @@ func (u *upkeep) run(ctx context.Context) {
 	}
 }
 
-func (u *upkeep) turn(ctx context.Context) {
+func (u *maintenance) turn(ctx context.Context) {
 	l := u.link
 	now := l.now()
 	due := now >= u.nextProbe
@@ -53,7 +53,7 @@ func (u *upkeep) turn(ctx context.Context) {
 }
 
 // decide updates keys, streams and routes.
-func (u *upkeep) decide(ctx context.Context, members []*member, now int64) {
+func (u *maintenance) decide(ctx context.Context, members []*member, now int64) {
 	l := u.link
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -61,7 +61,7 @@ func (u *upkeep) decide(ctx context.Context, members []*member, now int64) {
 		l.dropSessions(m, func(s *session) bool { return now >= s.until.Load() })
 		l.choose(m)
 		if now-m.heardUDP.Load() < int64(l.deadAfter()) {
-			m.fruitless = 0
+			m.silentExchanges = 0
 		}
 		if l.wantsExchange(m, now) {
 			m.exchanging = true
@@ -76,16 +76,16 @@ func (u *upkeep) decide(ctx context.Context, members []*member, now int64) {
 	}
 }
 
-// probe probes the paths of a member: all when that is due, and at each turn those in doubt. The other side may not use
-// a session before it has received something, so a new one is in doubt too.
-func (u *upkeep) probe(m *member, now int64, due bool) {
+// probe probes all paths of a member if due is set, and otherwise those whose state is uncertain. It also probes while a
+// session is new, because the other side may use a session only after it has received a datagram of it.
+func (u *maintenance) probe(m *member, now int64, due bool) {
 	k := m.sending.Load()
 	if k == nil {
 		return
 	}
 	for _, p := range *m.paths.Load() {
 		if hurry := p.judge(now, u.link.o.ProbeInterval); hurry || due || !k.heard.Load() {
-			u.sender.datagram(k, p, probeHead(typeProbe, p.number, p.probe(), now), probeLen, nil) //nolint:errcheck // counted
+			u.sender.datagram(k, p, probeHead(p.number, p.probe(), now), probeLen, nil) //nolint:errcheck // counted
 		}
 		u.sizes = p.sizeProbes(now, u.link.o.ProbeInterval, u.sizes[:0])
 		for _, size := range u.sizes {
