@@ -102,7 +102,7 @@ func (c *control) putSegment(at, size int) (end int) {
 	return end
 }
 
-// putWhole forbids fragments of an IPv6 datagram. IPv4 sockets forbid them for all, see sender.cut.
+// putWhole forbids fragments of an IPv6 datagram. IPv4 sockets forbid them for all, see sender.sendFragmented.
 func (c *control) putWhole(at int) (end int) {
 	data, end := c.put(at, unix.IPPROTO_IPV6, unix.IPV6_DONTFRAG, 4)
 	binary.NativeEndian.PutUint32(data, 1)

@@ -6,52 +6,52 @@ const (
 	// timerSlack is how late the kernel may wake a sleeping thread: PR_SET_TIMERSLACK(2const).
 	timerSlack = 50 * time.Microsecond
 
-	minGathered  = 2.5 // datagrams: with fewer per sleep, waking for each costs no more, because a timer costs as much as two
+	minGathered  = 2.5 // datagrams per sleep below which sleeping saves nothing: a timer costs as much as two wake-ups
 	fewGathered  = 4   // with fewer, a longer sleep is better
 	manyGathered = 8   // with more, half the time is nearly as good
-	meanOver     = 8   // sleeps, about
-	retryAfter   = 512 // waits without a sleep, after sleeps were of no use
+	meanOver     = 8   // approximate number of sleeps in the moving average
+	retryAfter   = 512 // waits without a sleep before sleeping is tried again
 )
 
-// patience decides how long a reader lets datagrams collect before it reads them. At a light load a datagram costs two or
+// batchWaiter decides how long a reader lets datagrams collect before it reads them. At a light load a datagram costs two or
 // three times as much as at full load, because each one wakes the reader. So where datagrams arrive often, the reader
 // sleeps for a moment and then reads several. It sleeps only as long as that saves work, and never longer than the limit.
 //
 // It needs no clock: the number of datagrams after a sleep shows how often they arrive.
-type patience struct {
+type batchWaiter struct {
 	limit time.Duration // 0: none
 	sleep time.Duration // the next one
 	mean  float32       // datagrams per sleep
 	awake int           // further waits without a sleep
 }
 
-func newPatience(limit time.Duration) patience {
-	return patience{limit: limit, sleep: limit, mean: fewGathered, awake: retryAfter}
+func newBatchWaiter(limit time.Duration) batchWaiter {
+	return batchWaiter{limit: limit, sleep: limit, mean: fewGathered, awake: retryAfter}
 }
 
 // next returns how long to sleep; 0 means to wait for the next datagram instead.
-func (p *patience) next() time.Duration {
-	if p.limit == 0 {
+func (w *batchWaiter) next() time.Duration {
+	if w.limit == 0 {
 		return 0
 	}
-	if p.awake > 0 {
-		p.awake--
+	if w.awake > 0 {
+		w.awake--
 		return 0
 	}
-	return p.sleep
+	return w.sleep
 }
 
-// brought records that n datagrams had arrived after a sleep.
-func (p *patience) brought(n int) {
-	p.mean += (float32(n) - p.mean) / meanOver
+// observe records that n datagrams had arrived after a sleep.
+func (w *batchWaiter) observe(n int) {
+	w.mean += (float32(n) - w.mean) / meanOver
 	switch {
-	case p.mean > manyGathered && p.sleep > timerSlack:
-		p.sleep, p.mean = p.sleep/2, p.mean/2
-	case p.mean < fewGathered && p.sleep < p.limit:
-		longer := min(2*p.sleep, p.limit)
-		p.mean *= float32(longer) / float32(p.sleep)
-		p.sleep = longer
-	case p.mean < minGathered:
-		p.mean, p.awake = fewGathered, retryAfter
+	case w.mean > manyGathered && w.sleep > timerSlack:
+		w.sleep, w.mean = w.sleep/2, w.mean/2
+	case w.mean < fewGathered && w.sleep < w.limit:
+		longer := min(2*w.sleep, w.limit)
+		w.mean *= float32(longer) / float32(w.sleep)
+		w.sleep = longer
+	case w.mean < minGathered:
+		w.mean, w.awake = fewGathered, retryAfter
 	}
 }

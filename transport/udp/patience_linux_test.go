@@ -21,7 +21,7 @@ func TestPatience(t *testing.T) {
 		{perSecond: 50_000, asleep: [2]float64{0.9, 1}, sleep: limit / 2, fewest: 4, most: 8},
 		{perSecond: 300_000, asleep: [2]float64{0.9, 1}, sleep: limit / 4, fewest: 8, most: 16},
 	} {
-		p := newPatience(limit)
+		p := newBatchWaiter(limit)
 		waits, sleeps, came, due := 100_000, 0, 0, 0.0
 		for range waits {
 			d := p.next()
@@ -33,7 +33,7 @@ func TestPatience(t *testing.T) {
 			n := int(due)
 			due -= float64(n)
 			came += n
-			p.brought(n)
+			p.observe(n)
 		}
 		if share := float64(sleeps) / float64(waits); share < tc.asleep[0] || share > tc.asleep[1] || p.sleep != tc.sleep {
 			t.Errorf("%v/s: asleep in %.3f of the waits, at last for %v; want %v, %v", tc.perSecond, share, p.sleep, tc.asleep, tc.sleep)
@@ -42,7 +42,7 @@ func TestPatience(t *testing.T) {
 			t.Errorf("%v/s: a sleep brings %.1f, want %v to %v", tc.perSecond, mean, tc.fewest, tc.most)
 		}
 	}
-	if p := newPatience(0); p.next() != 0 {
+	if p := newBatchWaiter(0); p.next() != 0 {
 		t.Error("slept without leave")
 	}
 }

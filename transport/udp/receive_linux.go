@@ -8,20 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// receiver is the reading side of a conn: one recvmmsg into the buffers of the caller's messages. If the kernel joins
+// receiver is the reading side of a conn: one recvmmsg into the buffers of the caller's messages. If the kernel coalesces
 // datagrams ([Options.Coalesce]), it reads into its own buffers and copies the datagrams to the messages.
 type receiver struct {
 	headers []header
 	slots   []rxSlot
 	c       *conn
-	fill    func(fd uintptr) bool // r.receive or r.receiveJoint, bound once
+	fill    func(fd uintptr) bool // r.receive or r.receiveCoalesced, bound once
 	batch   []Message
 	n       int // messages filled so far
 	err     error
-	joint   joint
+	gro     groState
 
-	wait     bool // in the next call: see [Options.Blocking]
-	patience patience
+	wait   bool // the next call waits in the kernel: see [Options.Blocking]
+	waiter batchWaiter
 }
 
 // rxSlot is the memory that one header of a receiver points to.
@@ -32,9 +32,9 @@ type rxSlot struct {
 }
 
 func (r *receiver) init(c *conn, batchWait time.Duration) {
-	r.c, r.fill, r.patience = c, r.receive, newPatience(batchWait)
+	r.c, r.fill, r.waiter = c, r.receive, newBatchWaiter(batchWait)
 	if c.coalesce {
-		r.fill = r.receiveJoint
+		r.fill = r.receiveCoalesced
 	}
 }
 
@@ -126,11 +126,11 @@ func (r *receiver) call(fd uintptr, h []header) (got int, errno unix.Errno) {
 
 // await waits for the next datagram, or sleeps first so that several arrive: see [Options.BatchWait].
 func (r *receiver) await(fd uintptr, h []header) (got int, errno unix.Errno) {
-	if sleep := r.patience.next(); sleep > 0 {
+	if sleep := r.waiter.next(); sleep > 0 {
 		r.c.batchWaits.Add(1)
 		nanosleep(sleep - timerSlack)
 		got, errno = recvmmsg(fd, h)
-		r.patience.brought(max(got, 0))
+		r.waiter.observe(max(got, 0))
 		if errno != unix.EAGAIN {
 			return got, errno
 		}

@@ -32,7 +32,7 @@ const whole = 1
 type sender struct {
 	headers []header
 	slots   []txSlot
-	lone    []header // for refused runs, allocated for the first one
+	singles []header // for refused runs, allocated for the first one
 	c       *conn
 	call    func(fd uintptr, h []header) (int, unix.Errno) // sendmmsg; replaced by tests
 	flush   func(fd uintptr)                               // s.send, bound once
@@ -194,7 +194,7 @@ func (s *sender) transmit(fd uintptr, hs []header) {
 		switch {
 		case errno == 0:
 			for ; got > 0; got-- {
-				s.took(hs[i].messages())
+				s.countSent(hs[i].messages())
 				i++
 			}
 		case errno == unix.EINTR:
@@ -209,7 +209,7 @@ func (s *sender) transmit(fd uintptr, hs []header) {
 			s.err = os.NewSyscallError("sendmmsg", errno)
 			return
 		case errno == unix.EMSGSIZE && messages == 1 && s.c.v4 && hs[i].hdr.Flags != whole:
-			s.cut(fd, hs[i:i+1])
+			s.sendFragmented(fd, hs[i:i+1])
 			i++
 		case again < i:
 			again = i // it may be the ICMP error of an earlier message, which is reported only once
@@ -223,20 +223,20 @@ func (s *sender) transmit(fd uintptr, hs []header) {
 	}
 }
 
-// cut sends an IPv4 datagram that is larger than its path allows, in fragments.
+// sendFragmented sends an IPv4 datagram that is larger than its path allows, in fragments.
 //
-// The kernel could do that by itself, but then it numbers every datagram, which takes a fourteenth of its time. So it is told
+// The kernel could do that by itself, but then it gives every datagram an ID, which takes 7 % of its time. So the socket is set
 // to refuse large datagrams. They are rare, because clients keep their packets small.
-func (s *sender) cut(fd uintptr, h []header) {
-	s.c.cutting.Lock()
-	defer s.c.cutting.Unlock()
-	mayCut(int(fd), true)
+func (s *sender) sendFragmented(fd uintptr, h []header) {
+	s.c.fragmenting.Lock()
+	defer s.c.fragmenting.Unlock()
+	allowFragments(int(fd), true)
 	_, errno := s.call(fd, h)
-	mayCut(int(fd), false)
+	allowFragments(int(fd), false)
 	switch errno {
 	case 0:
 		s.c.cut.Add(1)
-		s.took(1)
+		s.countSent(1)
 	case unix.EAGAIN, unix.ENOBUFS:
 		s.c.sendFull.Add(1)
 	default:
@@ -244,8 +244,8 @@ func (s *sender) cut(fd uintptr, h []header) {
 	}
 }
 
-// mayCut sets whether the kernel may fragment datagrams of an IPv4 socket. Kernels without the option always do.
-func mayCut(fd int, may bool) {
+// allowFragments sets whether the kernel may fragment datagrams of an IPv4 socket. Kernels without the option always do.
+func allowFragments(fd int, may bool) {
 	how := unix.IP_PMTUDISC_DO
 	if may {
 		how = unix.IP_PMTUDISC_WANT
@@ -253,8 +253,8 @@ func mayCut(fd int, may bool) {
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, how)
 }
 
-// took counts the messages of a header that the kernel accepted.
-func (s *sender) took(messages int) {
+// countSent counts the messages of a header that the kernel accepted.
+func (s *sender) countSent(messages int) {
 	s.sent += messages
 	if messages > 1 {
 		s.c.segmented.Add(uint64(messages))
@@ -267,19 +267,19 @@ func (s *sender) took(messages int) {
 // resend sends the messages of a refused run one by one, so that only the one that caused the error is lost. If none is lost,
 // the run itself was the reason.
 func (s *sender) resend(fd uintptr, sl *txSlot, run *unix.Msghdr) {
-	if s.lone == nil {
-		s.lone = make([]header, maxRun)
+	if s.singles == nil {
+		s.singles = make([]header, maxRun)
 	}
-	lone := s.lone[:run.Iovlen]
-	for i := range lone {
-		h := &lone[i].hdr
+	singles := s.singles[:run.Iovlen]
+	for i := range singles {
+		h := &singles[i].hdr
 		*h = *run
 		h.Iov = &sl.iovs[i]
 		h.SetIovlen(1)
 		h.SetControllen(sl.local)
 	}
 	before := s.sent
-	s.transmit(fd, lone)
+	s.transmit(fd, singles)
 	if s.sent > before && s.c.refused.Add(1) >= maxRefused {
 		s.c.segment.Store(false)
 	}

@@ -3,7 +3,7 @@
 // A [Conn] is one socket. [Conn.Read] fills a batch of [Message] values, and a [Sender] sends one, each with few system
 // calls. [Listen] opens real sockets. Package udptest has sockets in memory.
 //
-// Words: a message is one datagram with its two addresses. A run is a number of messages with the same addresses and size
+// Terms: a message is one datagram with its two addresses. A run is a number of messages with the same addresses and size
 // that pass the kernel as one. A batch is a slice of messages. One system call carries up to 32 messages or runs.
 //
 // Read belongs to one goroutine, and so does each Sender. Any goroutine may call the rest. The package starts none.
@@ -28,6 +28,9 @@ import (
 	"syscall"
 	"time"
 )
+
+// maxErrors is how many consecutive errors Read ignores before it returns.
+const maxErrors = 64
 
 // Message is one datagram of a batch.
 type Message struct {
@@ -57,7 +60,7 @@ type Conn interface {
 	SetReadDeadline(t time.Time) error
 	// NewSender returns a Sender with memory for batches of the given length. For a longer batch it grows once.
 	NewSender(batch int) Sender
-	// LocalAddr is the address the socket is bound to, with the port the kernel chose if 0 was asked for.
+	// LocalAddr is the address the socket is bound to, with the port the kernel chose for port 0.
 	LocalAddr() netip.AddrPort
 	// Stats returns the counters of the socket.
 	Stats() Stats
@@ -99,11 +102,11 @@ type Options struct {
 	// readers. SetReadDeadline does not work. Linux only.
 	Blocking bool
 	// BatchWait is how long a Blocking socket may sleep to collect several datagrams when they arrive often. Values below
-	// 100 µs have no use; 0 turns it off.
+	// 100 µs have no effect; 0 turns it off.
 	BatchWait time.Duration
 }
 
-// Stats are counters of one socket since it was opened, and what its kernel buffers are.
+// Stats holds the counters of one socket since it was opened, and the sizes of its kernel buffers.
 type Stats struct {
 	RecvBuffer, SendBuffer int    // bytes granted; Linux doubles the requested size for its own data
 	Overflowed             uint64 // datagrams dropped because the receive buffer was full
@@ -122,7 +125,7 @@ type Stats struct {
 // ErrReusePort is returned for [Options.ReusePort] where the system cannot spread peers over sockets.
 var ErrReusePort = errors.New("several sockets on one port need Linux: use one worker")
 
-// ListenError adds the address and, for known causes, what to do.
+// ListenError adds the address to an error and, for known causes, a hint.
 func ListenError(addr netip.AddrPort, err error) error {
 	switch {
 	case isInUse(err):

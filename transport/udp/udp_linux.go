@@ -14,9 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxErrors is how many consecutive errors Read ignores before it returns.
-const maxErrors = 64
-
 // conn is a socket in Go's poller. Only methods of raw use the descriptor: they keep it open meanwhile, so that no system
 // call can reach a later file with the same number.
 //
@@ -29,7 +26,7 @@ type conn struct {
 	v4      bool
 	pktinfo bool // bound to the wildcard: each datagram has its local address
 
-	coalesce bool // the kernel joins datagrams, see joint
+	coalesce bool // the kernel coalesces datagrams, see groState
 	blocking bool // Read waits in the kernel, without the poller
 	noWait   bool // Read does not wait, and the poller is not used
 
@@ -38,19 +35,13 @@ type conn struct {
 
 	closed atomic.Bool // set before the descriptor is closed, to recognise the errors that follow
 
-	segment atomic.Bool   // the kernel takes runs, see sender
-	refused atomic.Uint32 // consecutive refused runs whose messages were accepted one by one
-	cutting sync.Mutex    // held while the kernel may cut datagrams, see sender.cut
+	segment     atomic.Bool   // the kernel takes runs, see sender
+	refused     atomic.Uint32 // consecutive refused runs whose messages were accepted one by one
+	fragmenting sync.Mutex    // held while the kernel may fragment datagrams, see sender.sendFragmented
 
 	// Counters. Written by any goroutine, read by Stats.
 	overflowed, truncated, recvErrors, rejected, sendFull, segmented, coalesced, cut, batchWaits atomic.Uint64
 }
-
-var (
-	_ Conn       = (*conn)(nil)
-	_ Sender     = (*sender)(nil)
-	_ ListenFunc = Listen
-)
 
 // Listen opens a UDP socket on addr. Port 0 lets the system choose.
 func Listen(addr netip.AddrPort, o Options) (Conn, error) {
@@ -92,7 +83,7 @@ func open(addr netip.AddrPort, o Options) (c *conn, err error) {
 		return nil, err
 	}
 	c.local = addrPortOf(bound)
-	if c.noWait || c.blocking { // no poller: only one of our calls blocks, on purpose
+	if c.noWait || c.blocking { // keeps the socket out of the poller; only recvmmsgWaiting blocks
 		if err := unix.SetNonblock(fd, false); err != nil {
 			return nil, os.NewSyscallError("fcntl", err)
 		}
@@ -133,7 +124,7 @@ func (c *conn) setOptions(fd int, o Options) error {
 		}
 	}
 	if c.v4 {
-		mayCut(fd, false)
+		allowFragments(fd, false)
 	}
 	// Kernels older than 4.18 and 5.0 refuse: then datagrams are sent and received one by one.
 	_, err := unix.GetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT)
@@ -162,15 +153,14 @@ func (c *conn) Read(batch []Message) (int, error) {
 		return 0, nil
 	}
 	n, err := c.rx.read(batch)
-	if err != nil {
-		return n, c.plainError(err)
-	}
-	return n, nil
+	return n, c.plainError(err)
 }
 
 // plainError converts an error of raw to the one that the interface promises.
 func (c *conn) plainError(err error) error {
 	switch {
+	case err == nil:
+		return nil
 	case c.closed.Load():
 		return net.ErrClosed
 	case errors.Is(err, os.ErrDeadlineExceeded):
@@ -180,16 +170,13 @@ func (c *conn) plainError(err error) error {
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {
-	if err := c.file.SetReadDeadline(t); err != nil {
-		return c.plainError(err)
-	}
-	return nil
+	return c.plainError(c.file.SetReadDeadline(t))
 }
 
 func (c *conn) LocalAddr() netip.AddrPort { return c.local }
 
 func (c *conn) Close() error {
-	c.countOverflow() // not possible later
+	c.countOverflow() // this needs the open socket
 	if c.closed.Swap(true) {
 		return net.ErrClosed
 	}

@@ -13,11 +13,8 @@ import (
 	"time"
 )
 
-// maxErrors is how many consecutive errors Read ignores before it returns.
-const maxErrors = 64
-
-// glance is the short deadline of a Read with [Options.NoWait].
-const glance = 50 * time.Microsecond
+// pollTimeout is the short deadline of a Read with [Options.NoWait].
+const pollTimeout = 50 * time.Microsecond
 
 // msgTrunc is the flag of a truncated datagram on the BSDs and macOS. (Windows returns an error instead.)
 const msgTrunc = 0x10
@@ -33,12 +30,6 @@ type conn struct {
 	truncated, recvErrors, rejects atomic.Uint64
 }
 
-var (
-	_ Conn       = (*conn)(nil)
-	_ Sender     = (*sender)(nil)
-	_ ListenFunc = Listen
-)
-
 // Listen opens a UDP socket on addr. Port 0 lets the system choose.
 func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	addr = plainAddr(addr)
@@ -51,9 +42,8 @@ func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	}
 	pc, err := net.ListenUDP(network, net.UDPAddrFromAddrPort(addr))
 	if err != nil {
-		var op *net.OpError
-		if errors.As(err, &op) {
-			err = op.Err // else the address appears twice
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			err = op.Err // otherwise the address appears twice
 		}
 		return nil, ListenError(addr, err)
 	}
@@ -79,7 +69,7 @@ func (c *conn) Read(batch []Message) (int, error) {
 	}
 	m := &batch[0]
 	if c.noWait { // with a deadline in the past it would not read at all
-		if err := c.pc.SetReadDeadline(time.Now().Add(glance)); err != nil {
+		if err := c.pc.SetReadDeadline(time.Now().Add(pollTimeout)); err != nil {
 			return 0, net.ErrClosed
 		}
 	}
@@ -118,12 +108,11 @@ func (c *conn) NewSender(int) Sender              { return (*sender)(c) }
 func (c *conn) LocalAddr() netip.AddrPort         { return c.local }
 
 func (c *conn) Close() error {
-	if err := c.pc.Close(); errors.Is(err, net.ErrClosed) {
+	err := c.pc.Close()
+	if errors.Is(err, net.ErrClosed) {
 		return net.ErrClosed
-	} else if err != nil {
-		return err
 	}
-	return nil
+	return err
 }
 
 func (c *conn) Stats() Stats {

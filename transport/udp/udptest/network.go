@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// Fate is what a [Network] does with one datagram.
+// Fate describes how a [Network] handles one datagram.
 type Fate struct {
 	Drop  bool
 	Delay time.Duration // from Write until it can be read; 0 means at once
@@ -128,7 +128,7 @@ func (n *Network) Listen(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 	return c, nil
 }
 
-// plainAddr writes an address as real sockets report it.
+// plainAddr converts an address to the form that real sockets report.
 func plainAddr(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
