@@ -1,5 +1,5 @@
 // Package count reads counters while other goroutines add to them with [atomic.AddUint64]. The counters of a package are the fields of a
-// struct, which has no others.
+// struct. That struct must have only uint64 fields.
 package count
 
 import (

@@ -20,7 +20,7 @@ func AddrPort(s string, port uint16) (netip.AddrPort, error) {
 		if why := Unbracketed(s, port); why != "" {
 			return netip.AddrPort{}, fmt.Errorf("%q %s", s, why)
 		}
-		// Eight groups and a port: no other reading is possible.
+		// Eight groups and a port are unambiguous without brackets.
 		i := max(0, strings.LastIndexByte(s, ':'))
 		if ap, err = netip.ParseAddrPort("[" + s[:i] + "]" + s[i:]); err != nil || !ap.Addr().Is6() {
 			return netip.AddrPort{}, fmt.Errorf("%q is not an IP address with a port, such as 203.0.113.5:%d or [2001:db8::5]:%d", s, port, port)

@@ -2,7 +2,7 @@
 // and addresses in them.
 //
 // It accepts byte order marks, UTF-16, line ends of all systems, quotes and line breaks around or within a key, and commas at the
-// end of a JSON list. What could mean two things is refused with both readings. Errors never quote the text, which may be a secret;
+// end of a JSON list. Ambiguous input is refused with both readings. Errors never quote the text, which may be a secret;
 // those of [AddrPort] do. Functions keep no state and may be called from any goroutine.
 package input
 
@@ -23,7 +23,7 @@ import (
 // ErrText is wrapped by every error about the encoding of a text.
 var ErrText = errors.New("not readable as text")
 
-// Hint is what to do about [ErrText].
+// Hint is the hint for [ErrText].
 const Hint = "open the file in an editor and save it as UTF-8"
 
 // Text returns the text of a file as UTF-8 with line feeds, without byte order marks. It reads UTF-8 and UTF-16.
@@ -44,7 +44,7 @@ func Text(b []byte) (string, error) {
 func decode(b []byte) (string, error) {
 	var order binary.ByteOrder
 	switch {
-	case bytes.HasPrefix(b, []byte{0xff, 0xfe}), len(b) > 1 && b[0] != 0 && b[1] == 0: // the second: without a mark
+	case bytes.HasPrefix(b, []byte{0xff, 0xfe}), len(b) > 1 && b[0] != 0 && b[1] == 0: // with or without a byte order mark
 		order = binary.LittleEndian
 	case bytes.HasPrefix(b, []byte{0xfe, 0xff}), len(b) > 1 && b[0] == 0 && b[1] != 0:
 		order = binary.BigEndian
@@ -52,7 +52,7 @@ func decode(b []byte) (string, error) {
 		return string(b), nil
 	}
 	if len(b)%2 != 0 {
-		return "", fmt.Errorf("%w: it begins as UTF-16 and goes on in another encoding, or is cut short", ErrText)
+		return "", fmt.Errorf("%w: it begins as UTF-16 and continues in another encoding, or is truncated", ErrText)
 	}
 	units := make([]uint16, len(b)/2)
 	for i := range units {
@@ -62,7 +62,7 @@ func decode(b []byte) (string, error) {
 }
 
 // Word returns the one word that a file holds, such as an identity, a key or a token. Quotes around it, blanks, line breaks and
-// invisible characters are left out, wherever they are.
+// invisible characters are removed.
 func Word(b []byte) (string, error) {
 	s, err := Text(b)
 	if err != nil {

@@ -61,7 +61,7 @@ func Dearmor(p Packet, k *Key) error {
 //	19   2  size of the packet, low byte first
 //
 // The first half of block 0 is the key of the MAC; verb and payload are encrypted with the blocks from 1 on. The first
-// four, all that most packets need, are made at once.
+// four blocks, which are enough for most packets, are generated at once.
 type packetStream struct {
 	salsa12
 	first [salsaFourLen]byte

@@ -1,6 +1,9 @@
 package vl1
 
-import "net/netip"
+import (
+	"cmp"
+	"net/netip"
+)
 
 const (
 	assemblyExpiry = 1000 // milliseconds after the first piece
@@ -35,13 +38,7 @@ type assembly struct {
 // NewAssembler returns an assembler for at most n packets at a time, and perSource from one IP
 // address; 0 means a default.
 func NewAssembler(n, perSource int) *Assembler {
-	if n <= 0 {
-		n = defaultAssemblies
-	}
-	if perSource <= 0 {
-		perSource = defaultAssembliesPerSource
-	}
-	return &Assembler{slots: make([]assembly, n), perSource: perSource}
+	return &Assembler{slots: make([]assembly, cmp.Or(n, defaultAssemblies)), perSource: cmp.Or(perSource, defaultAssembliesPerSource)}
 }
 
 // Head takes the first piece of a fragmented packet from source. It returns the packet if it is now complete, otherwise nil. now is

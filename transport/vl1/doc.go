@@ -4,7 +4,7 @@
 //	IsFragment → Fragment, Assembler      one piece of a packet larger than a datagram
 //	ParsePacket                           header accessors; relaying needs no more than that
 //	Packet.Extended → DearmorExtended     an encrypted HELLO
-//	PeekHello                             who says hello, before anything is verified
+//	PeekHello                             the sender of a HELLO, before anything is verified
 //	SecretIdentity.Agree → Key            one X25519 per pair of identities; worth keeping
 //	Dearmor                               verify and decrypt in place
 //	Decompress, Decode…                   the message
@@ -15,7 +15,7 @@
 // Dearmor and the Append functions work in place.
 //
 // No function panics on bytes that came through ParsePacket, IsFragment or a Decode function. A HELLO, its answer, and packets in suites 0
-// and 1 allocate nothing. Secrets leave only through the methods named SecretString.
+// and 1 allocate nothing. Only the methods named SecretString return secrets.
 //
 // All integers on the wire are big-endian.
 package vl1

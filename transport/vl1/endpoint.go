@@ -73,12 +73,7 @@ func DecodeEndpoint(b []byte) (netip.AddrPort, int, error) {
 
 // addrPort decodes an address of 4 or 16 bytes and a port of 2.
 func addrPort(ip, port []byte) netip.AddrPort {
-	var a netip.Addr
-	if len(ip) == 4 {
-		a = netip.AddrFrom4([4]byte(ip))
-	} else {
-		a = netip.AddrFrom16([16]byte(ip))
-	}
+	a, _ := netip.AddrFromSlice(ip)
 	return netip.AddrPortFrom(a, binary.BigEndian.Uint16(port))
 }
 

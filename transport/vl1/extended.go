@@ -11,7 +11,7 @@ const ephemeralLen = 32
 
 // ArmorExtended armors a HELLO with suite 0 under k and then hides it from everyone but the root:
 // what follows the flags is encrypted under a key agreed between an ephemeral key and the root's, and
-// the ephemeral public key is appended. Clients before 1.15 do not know it.
+// the ephemeral public key is appended. Clients before 1.15 do not support it.
 //
 //	 0  19  as in every packet
 //	19   …  MAC, verb, payload, encrypted with AES-256-CTR
@@ -37,7 +37,7 @@ func DearmorExtended(p Packet, root *SecretIdentity) (Packet, error) {
 	if n < HeaderLen {
 		return nil, ErrShort
 	}
-	key, err := root.keys.agree(p[n:])
+	key, err := agree(root.keys.dh, p[n:])
 	if err != nil {
 		return nil, ErrMAC // a point of low order, which no honest client sends
 	}

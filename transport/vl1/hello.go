@@ -24,7 +24,7 @@ type WorldStamp struct {
 	Timestamp uint64 // milliseconds since 1970
 }
 
-// Hello is the first message of a peer, and how it keeps paths alive. The fields after the identity
+// Hello is the first message of a peer, which also repeats it to keep paths alive. The fields after the identity
 // may be missing; the moons are encrypted with the shared key even in suite 0.
 //
 //	 28   1  protocol version

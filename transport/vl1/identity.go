@@ -55,7 +55,7 @@ const identityTextLen = 2*AddressLen + len(":0:") + 2*PublicKeyLen
 // ParseIdentity reads the text form. It accepts no surrounding text, upper case or secret.
 func ParseIdentity(s string) (Identity, error) {
 	if len(s) > identityTextLen && s[identityTextLen] == ':' {
-		return Identity{}, fmt.Errorf("identity %s carries more than the public key, remove what follows it: %w",
+		return Identity{}, fmt.Errorf("identity %s has more text after the public key, remove that text: %w",
 			s[:2*AddressLen], ErrIdentity)
 	}
 	if len(s) != identityTextLen {
@@ -115,10 +115,8 @@ func (id Identity) AppendBinary(b []byte) []byte {
 
 func (id Identity) String() string { return id.Address.String() + ":0:" + id.Key.String() }
 
-// MarshalText implements [encoding.TextMarshaler] with the text form.
 func (id Identity) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
-// UnmarshalText implements [encoding.TextUnmarshaler]; see [ParseIdentity].
 func (id *Identity) UnmarshalText(b []byte) (err error) {
 	*id, err = ParseIdentity(string(b))
 	return err

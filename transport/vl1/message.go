@@ -43,7 +43,7 @@ type Rendezvous struct {
 	Endpoint netip.AddrPort
 }
 
-// AppendRendezvous appends an introduction. The endpoint must be valid.
+// AppendRendezvous appends a RENDEZVOUS. The endpoint must be valid.
 func AppendRendezvous(p Packet, m Rendezvous) Packet {
 	p = m.Peer.Append(append(p, 0))
 	p = binary.BigEndian.AppendUint16(p, m.Endpoint.Port())
@@ -55,7 +55,7 @@ func AppendRendezvous(p Packet, m Rendezvous) Packet {
 	return append(append(p, 16), ip[:]...)
 }
 
-// DecodeRendezvous reads an introduction. Port 0 is refused, as clients do.
+// DecodeRendezvous reads a RENDEZVOUS. Port 0 is refused, as clients do.
 func DecodeRendezvous(p Packet) (Rendezvous, error) {
 	if p.Verb() != VerbRendezvous {
 		return Rendezvous{}, ErrVerb

@@ -152,7 +152,7 @@ func AppendOKEcho(p Packet, echoID uint64, payload []byte) Packet {
 	return append(AppendOK(p, VerbEcho, echoID), payload...)
 }
 
-// ErrorCode says why a request was refused.
+// ErrorCode is the reason why a request was refused.
 type ErrorCode byte
 
 // The error codes. A root sends only ErrorIdentityCollision and ErrorUnsupported.

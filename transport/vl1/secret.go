@@ -84,9 +84,7 @@ func parseKeyPair(public PublicKey, secret string) (*keyPair, error) {
 
 func generateKeyPair() (*keyPair, error) {
 	var b [SecretKeyLen]byte
-	if _, err := rand.Read(b[:]); err != nil {
-		return nil, err
-	}
+	_, _ = rand.Read(b[:]) // never fails
 	return newKeyPair(&b)
 }
 
@@ -146,13 +144,11 @@ func (s *SecretIdentity) UnmarshalText([]byte) error {
 // Agree computes the key shared with the owner of peer, which takes tens of microseconds. It fails only for points of low order,
 // which no honest client uses.
 func (s *SecretIdentity) Agree(peer *PublicKey) (Key, error) {
-	h, err := s.keys.agree(peer[:32])
+	h, err := agree(s.keys.dh, peer[:32])
 	return Key(h[:48]), err
 }
 
 // agree returns the SHA-512 of the X25519 secret shared with the owner of the 32-byte public key.
-func (kp *keyPair) agree(public []byte) ([64]byte, error) { return agree(kp.dh, public) }
-
 func agree(secret *ecdh.PrivateKey, public []byte) ([64]byte, error) {
 	pub, err := ecdh.X25519().NewPublicKey(public)
 	if err != nil {
@@ -199,7 +195,6 @@ func ParseSigningKey(s string) (*SigningKey, error) {
 // Public returns the key that a world names as its update key.
 func (k *SigningKey) Public() PublicKey { return k.keys.public }
 
-// Sign signs msg.
 func (k *SigningKey) Sign(msg []byte) Signature { return k.keys.signMessage(msg) }
 
 // SecretString returns "public key:secret key". Nothing else reveals the secret.

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 )
 
-// Limits of a world, in clients too.
+// Limits of a world. Clients have the same limits.
 const (
 	MaxRoots     = 4
 	MaxEndpoints = 32 // of one root
@@ -237,7 +237,7 @@ func (w *World) ReplacedBy(next *World) error {
 	case next.Timestamp <= w.Timestamp:
 		return fmt.Errorf("update has timestamp %d, not later than %d: %w", next.Timestamp, w.Timestamp, ErrWorld)
 	case !next.Verify(&w.UpdateKey):
-		return fmt.Errorf("update is not signed with the update key of the world it shall replace: %w", ErrWorld)
+		return fmt.Errorf("update is not signed with the update key of the world that it replaces: %w", ErrWorld)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-// Package wait has the pauses that a context can end.
+// Package wait provides pauses that end early when a context ends.
 package wait
 
 import (

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Answer is what [Prober.Examine] finds out about an endpoint.
+// Answer is the result of [Prober.Examine].
 type Answer struct {
 	RoundTrip time.Duration  // of an ECHO if the root answers it, without the time that a root takes to check a new identity
 	Local     netip.AddrPort // address of the socket here
@@ -23,7 +23,7 @@ type Answer struct {
 	Largest int
 
 	Report *vl1.RootReport // nil: not a rootd, or an older one
-	Ahead  time.Duration   // of the member's clock, compared with the one here; only with a Report
+	Ahead  time.Duration   // how far the member's clock is ahead of this machine's; only with a Report
 }
 
 // sizes are tried from the first to the last when datagrams of the first size do not pass.
@@ -31,15 +31,15 @@ var sizes = [...]int{vl1.MTU, 1392, 1352, 1232, 548}
 
 const (
 	proofWait = 150 * time.Millisecond // for the ECHO by which rootd checks the address, after its answer
-	rounds    = 3                      // in which no datagram of the full size passes, but smaller ones do
+	rounds    = 3                      // tries before a size below the full size is reported
 
 	okEcho = vl1.HeaderLen + 9 // bytes of an answer to an ECHO, without its payload
 )
 
 // Examine sends a HELLO to an endpoint, and then ECHOs of the sizes that clients use. It takes about a second, up to four if there is no
 // answer.
-func (g *Prober) Examine(ctx context.Context, who vl1.Identity, at netip.AddrPort) (a Answer, err error) {
-	c, err := g.open(ctx, who, at)
+func (g *Prober) Examine(ctx context.Context, root vl1.Identity, at netip.AddrPort) (a Answer, err error) {
+	c, err := g.open(ctx, root, at)
 	if err != nil {
 		return a, err
 	}
@@ -57,7 +57,7 @@ func (g *Prober) Examine(ctx context.Context, who vl1.Identity, at netip.AddrPor
 	if !c.proved {
 		return a, nil
 	}
-	if !wait.For(ctx, time.Until(answered.Add(repeat))) { // a member describes itself once it knows that this address is not forged
+	if !wait.For(ctx, time.Until(answered.Add(helloEvery))) { // a member describes itself only after it has verified this address
 		return a, ctx.Err()
 	}
 	began := time.Now()
@@ -85,7 +85,7 @@ func (c *conversation) echoes(a *Answer) {
 			}
 		}
 		largest := 0
-		_ = c.await(began.Add(answer), func(verb vl1.Verb, id uint64, _ []byte) bool {
+		_ = c.await(began.Add(answerWait), func(verb vl1.Verb, id uint64, _ []byte) bool {
 			if verb != vl1.VerbEcho || sent[id] == 0 {
 				return false
 			}
@@ -101,7 +101,7 @@ func (c *conversation) echoes(a *Answer) {
 			return
 		}
 		if largest == 0 && round > 0 {
-			return // it answers no ECHO at all, or too many packets are lost to tell
+			return // it answers no ECHO at all, or too many packets are lost to decide
 		}
 		smaller = max(smaller, largest)
 	}

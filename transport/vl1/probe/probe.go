@@ -1,5 +1,5 @@
 // Package probe sends a HELLO to an endpoint of a root, as a client would, and returns the round trip or the reason for a missing
-// answer. [Prober.Examine] also finds out where the root sees this machine, which member answers, and how large packets may be.
+// answer. [Prober.Examine] also reports this machine's address as the root sees it, which member answers, and how large packets may be.
 //
 // A [Prober] generates its identity at the first use, which takes about a second. Roots recognize a probe and do not store it as a
 // peer. Any goroutine may use a Prober. It leaves no goroutines behind.
@@ -22,9 +22,9 @@ import (
 )
 
 const (
-	tries  = 3
-	answer = 700 * time.Millisecond // for each try
-	repeat = 1100 * time.Millisecond
+	tries      = 3
+	answerWait = 700 * time.Millisecond // for each try
+	helloEvery = 1100 * time.Millisecond
 
 	worldsTries = 2
 	worldsWait  = 3 * time.Second
@@ -76,14 +76,14 @@ func (g *Prober) identity() (*vl1.SecretIdentity, error) {
 
 // Hello sends a HELLO up to three times, a little more than a second apart, and returns the round trip of the first authentic
 // answer. It takes at most four seconds.
-func (g *Prober) Hello(ctx context.Context, who vl1.Identity, at netip.AddrPort) (time.Duration, error) {
-	_, rtt, err := g.Greet(ctx, who, at)
+func (g *Prober) Hello(ctx context.Context, root vl1.Identity, at netip.AddrPort) (time.Duration, error) {
+	_, rtt, err := g.Greet(ctx, root, at)
 	return rtt, err
 }
 
-// Greet is Hello, and also returns what the root answers.
-func (g *Prober) Greet(ctx context.Context, who vl1.Identity, at netip.AddrPort) (vl1.OKHello, time.Duration, error) {
-	c, err := g.open(ctx, who, at)
+// Greet is like Hello, and also returns the root's answer.
+func (g *Prober) Greet(ctx context.Context, root vl1.Identity, at netip.AddrPort) (vl1.OKHello, time.Duration, error) {
+	c, err := g.open(ctx, root, at)
 	if err != nil {
 		return vl1.OKHello{}, 0, err
 	}
@@ -91,16 +91,16 @@ func (g *Prober) Greet(ctx context.Context, who vl1.Identity, at netip.AddrPort)
 	return c.hello(ctx, tries)
 }
 
-// Worlds sends a HELLO with a planet, and returns the worlds that the root has instead, nil if there are none. It waits six seconds at most.
-func (g *Prober) Worlds(ctx context.Context, who vl1.Identity, at netip.AddrPort, ours *vl1.World) (worlds []byte, err error) {
-	c, err := g.open(ctx, who, at)
+// Worlds sends a HELLO with a planet, and returns the updated worlds that the root sends back, nil if there are none. It waits six seconds at most.
+func (g *Prober) Worlds(ctx context.Context, root vl1.Identity, at netip.AddrPort, ours *vl1.World) (worlds []byte, err error) {
+	c, err := g.open(ctx, root, at)
 	if err != nil {
 		return nil, err
 	}
 	defer c.close()
 	c.proves = true // a root sends them only to an address that is not forged
 	for range worldsTries {
-		if _, err := c.greet(&vl1.Hello{HasPlanet: true, PlanetID: ours.ID, PlanetTimestamp: ours.Timestamp}); err != nil {
+		if _, err := c.sendHello(&vl1.Hello{HasPlanet: true, PlanetID: ours.ID, PlanetTimestamp: ours.Timestamp}); err != nil {
 			return nil, err
 		}
 		_ = c.await(time.Now().Add(worldsWait), func(verb vl1.Verb, _ uint64, body []byte) bool {
@@ -119,26 +119,26 @@ func (g *Prober) Worlds(ctx context.Context, who vl1.Identity, at netip.AddrPort
 
 // conversation is the exchange of packets with one endpoint.
 type conversation struct {
-	conn net.Conn
-	stop func() bool
-	self *vl1.SecretIdentity
-	root vl1.Identity
-	at   netip.AddrPort
-	key  vl1.Key
-	buf  [vl1.MaxPacket]byte
-	rest *vl1.Assembler // of packets that came in several datagrams
+	conn      net.Conn
+	stop      func() bool
+	self      *vl1.SecretIdentity
+	root      vl1.Identity
+	at        netip.AddrPort
+	key       vl1.Key
+	buf       [vl1.MaxPacket]byte
+	assembler *vl1.Assembler // for packets that arrive in several datagrams
 
 	proves bool // answer the ECHO by which rootd checks an address
-	proved bool // it was answered
+	proved bool // that ECHO was answered
 }
 
-func (g *Prober) open(ctx context.Context, who vl1.Identity, at netip.AddrPort) (*conversation, error) {
+func (g *Prober) open(ctx context.Context, root vl1.Identity, at netip.AddrPort) (*conversation, error) {
 	self, err := g.identity()
 	if err != nil {
 		return nil, err
 	}
-	c := &conversation{self: self, root: who, at: at, rest: vl1.NewAssembler(4, 4)}
-	if c.key, err = self.Agree(&who.Key); err != nil {
+	c := &conversation{self: self, root: root, at: at, assembler: vl1.NewAssembler(4, 4)}
+	if c.key, err = self.Agree(&root.Key); err != nil {
 		return nil, err
 	}
 	if c.conn, err = g.dial(at); err != nil {
@@ -156,16 +156,16 @@ func (c *conversation) close() {
 	_ = c.conn.Close()
 }
 
-// hello sends a HELLO until it is answered. The error tells a silent endpoint from one where nothing listens.
+// hello sends a HELLO until it is answered. The error distinguishes a silent endpoint from one where nothing listens.
 func (c *conversation) hello(ctx context.Context, tries int) (ok vl1.OKHello, rtt time.Duration, err error) {
 	refused := ErrSilent
 	for range tries {
 		began := time.Now()
-		hello, err := c.greet(&vl1.Hello{})
+		hello, err := c.sendHello(&vl1.Hello{})
 		if err != nil {
 			return ok, 0, err
 		}
-		err = c.await(began.Add(answer), func(verb vl1.Verb, id uint64, body []byte) bool {
+		err = c.await(began.Add(answerWait), func(verb vl1.Verb, id uint64, body []byte) bool {
 			return verb == vl1.VerbHello && id == hello.ID() && vl1.DecodeOKHello(body, &ok) == nil
 		})
 		if err == nil {
@@ -174,15 +174,15 @@ func (c *conversation) hello(ctx context.Context, tries int) (ok vl1.OKHello, rt
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			refused = fmt.Errorf("rejected: %w", err)
 		}
-		if !wait.For(ctx, time.Until(began.Add(repeat))) { // a root answers one HELLO a second
+		if !wait.For(ctx, time.Until(began.Add(helloEvery))) { // a root answers one HELLO a second
 			return ok, 0, ctx.Err()
 		}
 	}
 	return ok, 0, refused
 }
 
-// greet completes and sends a HELLO.
-func (c *conversation) greet(h *vl1.Hello) (vl1.Packet, error) {
+// sendHello completes and sends a HELLO.
+func (c *conversation) sendHello(h *vl1.Hello) (vl1.Packet, error) {
 	h.Protocol, h.Clock, h.Identity, h.SentTo = 11, uint64(time.Now().UnixMilli()), c.self.Identity, c.at
 	p := vl1.AppendHello(c.packet(vl1.VerbHello), h, &c.key)
 	return p, c.send(p, vl1.SuitePoly1305)
@@ -208,7 +208,7 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 		if err != nil {
 			return err
 		}
-		p := c.whole(c.buf[:n])
+		p := c.assemble(c.buf[:n])
 		if p == nil || vl1.Dearmor(p, &c.key) != nil {
 			continue
 		}
@@ -220,7 +220,7 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 		switch p.Verb() {
 		case vl1.VerbEcho:
 			if c.proves {
-				_ = c.send(vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()), vl1.SuiteSalsa) // else it comes again
+				_ = c.send(vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()), vl1.SuiteSalsa) // if this fails, the root repeats the ECHO
 				c.proved = true
 				if take(vl1.VerbEcho, 0, nil) {
 					return nil
@@ -234,21 +234,21 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 	}
 }
 
-// whole returns the packet that a datagram is or completes, or nil.
-func (c *conversation) whole(b []byte) vl1.Packet {
+// assemble returns the packet that a datagram holds or completes, or nil.
+func (c *conversation) assemble(b []byte) vl1.Packet {
 	now := time.Now().UnixMilli()
 	if len(b) < vl1.MinDatagram {
 		return nil
 	}
 	if vl1.IsFragment(b) {
-		return c.rest.Fragment(vl1.Fragment(b), c.at.Addr(), now)
+		return c.assembler.Fragment(vl1.Fragment(b), c.at.Addr(), now)
 	}
 	p, err := vl1.ParsePacket(b)
 	switch {
 	case err != nil:
 		return nil
 	case p.Fragmented():
-		return c.rest.Head(p, c.at.Addr(), now)
+		return c.assembler.Head(p, c.at.Addr(), now)
 	}
 	return p
 }
