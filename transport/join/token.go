@@ -124,8 +124,9 @@ func ParseToken(s string) (*Token, error) {
 		if len(rest) < 1 || len(rest) < 1+int(rest[0]) {
 			return refuse("its addresses are cut short")
 		}
-		t.Addresses = append(t.Addresses, string(rest[1:1+rest[0]]))
-		rest = rest[1+rest[0]:]
+		end := 1 + int(rest[0])
+		t.Addresses = append(t.Addresses, string(rest[1:end]))
+		rest = rest[end:]
 	}
 	if len(rest) > 0 {
 		return refuse("it has extra data at the end")

@@ -80,6 +80,15 @@ func TestTokenRefused(t *testing.T) {
 	}
 }
 
+// The length of the longest address is 255, the largest value of its length byte.
+func TestTokenWithLongestAddress(t *testing.T) {
+	address := strings.Repeat("h", 253) + ":1"
+	made := must(join.NewToken(pki.Fingerprint{}, time.Now(), address, "a:1"))
+	if got, err := join.ParseToken(made.Text()); err != nil || got.Text() != made.Text() {
+		t.Errorf("got %v, %v; want the same token", got, err)
+	}
+}
+
 func TestAddresses(t *testing.T) {
 	for a, ok := range map[string]bool{
 		"192.0.2.1:9995": true, "[2001:db8::1]:1": true, "root.example.org:65535": true, "127.0.0.1:1": true,
