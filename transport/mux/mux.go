@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/transport/pki"
@@ -236,4 +237,115 @@ func (m *Mux) listenerOf(p Proto) *listener {
 		p = RPC // its server restricts the calls
 	}
 	return m.listeners[p]
+}
+
+type netConn = net.Conn // keeps the embedded field unexported
+
+// Conn is an established connection. One goroutine may read while another one writes.
+type Conn struct {
+	netConn          // *tls.Conn
+	raw     net.Conn // the connection below TLS
+	onClose func()   // may be called more than once
+
+	// The following fields are written under Mux.mu before Accept or Dial return the connection.
+
+	proto Proto
+	peer  pki.Peer // zero for guests
+	guest string   // source address of a guest, for its limit
+}
+
+// Peer returns the member at the other end. It returns false for a guest, which is a client of [Join].
+func (c *Conn) Peer() (pki.Peer, bool) { return c.peer, c.peer.ID != 0 }
+
+// Operator returns name and key hash of the operator at the other end, or false.
+func (c *Conn) Operator() (name string, key [32]byte, ok bool) {
+	return c.peer.Operator, c.peer.KeyHash, c.peer.Operator != ""
+}
+
+func (c *Conn) Proto() Proto { return c.proto }
+
+// Close closes the connection. It can take seconds to notify the other side.
+func (c *Conn) Close() error {
+	err := c.netConn.Close()
+	c.onClose()
+	return err
+}
+
+// cut closes the connection immediately, even while its owner uses it.
+func (c *Conn) cut() {
+	_ = c.raw.Close()
+	c.onClose()
+}
+
+// PeerOf returns the member at the other end of a connection from Listen or Dial. It returns false for other connections and for
+// guests.
+func PeerOf(c net.Conn) (pki.Peer, bool) {
+	if c, ok := c.(*Conn); ok {
+		return c.Peer()
+	}
+	return pki.Peer{}, false
+}
+
+// host returns the address without the port.
+func host(a net.Addr) string {
+	h, _, err := net.SplitHostPort(a.String())
+	if err != nil {
+		return a.String()
+	}
+	return h
+}
+
+// counters count handshakes and dials.
+type counters struct {
+	accepted, timeouts, notTLS, failed, cut, dialsFailed atomic.Uint64
+
+	refused [codes]atomic.Uint64       // by Code
+	served  [len(protos)]atomic.Uint64 // by index in protos
+}
+
+// Metrics holds the counters since the start and the current numbers of connections.
+type Metrics struct {
+	Accepted   uint64 // accepted TCP connections
+	Timeouts   uint64 // handshakes that timed out
+	NotTLS     uint64 // connections that did not speak TLS
+	Failed     uint64 // handshakes that failed for other reasons: no common protocol or version, no certificate, disconnected
+	Cut        uint64 // connections closed because their peer was removed or revoked
+	DialFailed uint64
+
+	RefusedBusy        uint64 // connections closed because there were too many
+	RefusedUntrusted   uint64 // certificates not signed by a trusted CA
+	RefusedNotAdmitted uint64 // certificates of removed members
+	RefusedTime        uint64 // expired certificates, or not yet valid
+	RefusedNotServed   uint64
+	RefusedSuperseded  uint64 // certificates of an old epoch of the cluster
+
+	Served     map[Proto]uint64 // connections passed to a listener
+	Open       map[Proto]int    // open connections, both directions
+	Handshakes int              // handshakes in progress as a server
+	Guests     int              // open connections without client certificate
+}
+
+// Metrics returns the current values.
+func (m *Mux) Metrics() Metrics {
+	c := &m.count
+	s := Metrics{
+		Accepted: c.accepted.Load(), Timeouts: c.timeouts.Load(), NotTLS: c.notTLS.Load(), Failed: c.failed.Load(),
+		Cut: c.cut.Load(), DialFailed: c.dialsFailed.Load(),
+		RefusedBusy: c.refused[Busy].Load(), RefusedUntrusted: c.refused[Untrusted].Load(),
+		RefusedNotAdmitted: c.refused[NotAdmitted].Load(), RefusedTime: c.refused[Expired].Load() + c.refused[NotYetValid].Load(),
+		RefusedNotServed: c.refused[NotServed].Load(), RefusedSuperseded: c.refused[Superseded].Load(),
+		Served: map[Proto]uint64{}, Open: map[Proto]int{},
+		Handshakes: m.handshakes.len(), Guests: m.guests.len(),
+	}
+	for i, p := range protos {
+		s.Served[p] = c.served[i].Load()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for c := range m.conns {
+		if c.proto != "" {
+			s.Open[c.proto]++
+		}
+	}
+	return s
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/transport/pki"
@@ -162,4 +164,149 @@ func (m *Mux) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// backlog is the number of unaccepted connections per protocol.
+const backlog = 64
+
+// listener returns the connections of one protocol.
+type listener struct {
+	mux   *Mux
+	proto Proto
+	queue chan *Conn
+	once  sync.Once
+	done  chan struct{} // closed by Close
+}
+
+// Accept waits for the next connection, a [*Conn].
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case <-l.done:
+		return nil, net.ErrClosed
+	default:
+	}
+	select {
+	case c := <-l.queue:
+		return c, nil
+	case <-l.done:
+		return nil, net.ErrClosed
+	}
+}
+
+// Close ends Accept and closes unaccepted connections. Accepted ones stay open.
+func (l *listener) Close() error {
+	l.once.Do(func() {
+		l.mux.mu.Lock()
+		delete(l.mux.listeners, l.proto)
+		l.mux.mu.Unlock()
+		close(l.done)
+	})
+	l.drain()
+	return nil
+}
+
+// drain closes unaccepted connections.
+func (l *listener) drain() {
+	for {
+		select {
+		case c := <-l.queue:
+			c.cut()
+		default:
+			return
+		}
+	}
+}
+
+func (l *listener) Addr() net.Addr { return l.mux.Addr() }
+
+// Serve calls f for each connection of a listener, in a goroutine of its own, until ctx ends or the listener is closed. Then it closes
+// the listener, waits for all calls and returns nil. The context of f ends at the same time.
+func Serve(ctx context.Context, ln net.Listener, f func(context.Context, net.Conn)) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	wg.Go(func() {
+		<-ctx.Done()
+		_ = ln.Close()
+	})
+	for {
+		c, err := ln.Accept()
+		switch {
+		case err == nil:
+			wg.Go(func() { f(ctx, c) })
+		case ctx.Err() != nil, errors.Is(err, net.ErrClosed):
+			return nil
+		default:
+			return fmt.Errorf("accept connections: %w", err)
+		}
+	}
+}
+
+// quota limits a number in total and per source address.
+type quota struct {
+	total, each int
+
+	mu   sync.Mutex // guards the following fields
+	all  int
+	held map[string]int // by source, without zeros
+}
+
+// take counts one more and returns false if the limit is reached.
+func (q *quota) take(source string) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.all >= q.total || q.held[source] >= q.each {
+		return false
+	}
+	q.all++
+	q.held[source]++
+	return true
+}
+
+// release undoes a take.
+func (q *quota) release(source string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.all--
+	if q.held[source]--; q.held[source] == 0 {
+		delete(q.held, source)
+	}
+}
+
+func (q *quota) len() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.all
+}
+
+// logKey identifies a log message about a member.
+type logKey struct {
+	member pki.MemberID
+	code   Code
+}
+
+// throttle limits repeated log messages, because a removed member may reconnect every second.
+type throttle struct {
+	mu   sync.Mutex
+	last map[logKey]time.Time
+}
+
+const (
+	logEvery   = 10 * time.Minute
+	maxLogKeys = 256
+)
+
+// allow reports whether the message should be logged now.
+func (t *throttle) allow(c logKey, now time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if at, ok := t.last[c]; ok && now.Sub(at) < logEvery {
+		return false
+	}
+	if len(t.last) >= maxLogKeys {
+		clear(t.last)
+	}
+	t.last[c] = now
+	return true
 }

@@ -5,7 +5,11 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"io"
+	"log/slog"
+	"sync/atomic"
 	"time"
 )
 
@@ -112,3 +116,73 @@ func (c *Credential) RenewAt() time.Time {
 func (c *Credential) TLS() *tls.Certificate {
 	return &tls.Certificate{Certificate: [][]byte{c.leaf.Raw, c.ca.Raw}, PrivateKey: c.key.key.Reveal(), Leaf: c.leaf}
 }
+
+// Keys are the certificate that a member presents and the CAs that it trusts.
+type Keys struct {
+	Credential *Credential
+	Bundle     *Bundle
+}
+
+// check returns an error if the keys do not belong together. It ignores the time.
+func (k *Keys) check() error {
+	if k.Credential == nil || k.Bundle == nil {
+		return errors.New("keys without certificate or CA bundle")
+	}
+	if self := k.Credential.self; !k.Bundle.Has(self.CA) {
+		return &Error{
+			Err:  ErrUntrusted,
+			Why:  fmt.Sprintf("certificate of this member is signed by CA %s, which is not in the CA bundle", self.CA.Short()),
+			Hint: "if the CA was rotated while this member was away: join again with a new token",
+		}
+	}
+	return nil
+}
+
+// Keychain holds a member's current keys. They can be replaced while connections exist: each handshake uses the current ones. Any
+// goroutine may use it.
+type Keychain struct {
+	current atomic.Pointer[Keys]
+}
+
+// NewKeychain returns a keychain with the keys.
+func NewKeychain(k Keys) (*Keychain, error) {
+	c := new(Keychain)
+	if err := c.Swap(k); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Keychain) Load() Keys { return *c.current.Load() }
+
+// Swap replaces the keys. If they do not belong together, it returns an error and keeps the old ones.
+func (c *Keychain) Swap(k Keys) error {
+	if err := k.check(); err != nil {
+		return err
+	}
+	c.current.Store(&k)
+	return nil
+}
+
+// Hidden is a secret that fmt, loggers and encoders cannot print, because a function returns it and reflection does not call
+// functions. It prints as "hidden". The zero value holds no secret.
+type Hidden[T any] struct {
+	reveal func() T
+}
+
+// Hide returns the hidden secret. The caller must not change it afterwards.
+func Hide[T any](secret T) Hidden[T] { return Hidden[T]{func() T { return secret }} }
+
+// Reveal returns the secret. The caller must not change it.
+func (h Hidden[T]) Reveal() (secret T) {
+	if h.reveal != nil {
+		secret = h.reveal()
+	}
+	return secret
+}
+
+func (Hidden[T]) Format(w fmt.State, _ rune)   { _, _ = io.WriteString(w, "hidden") }
+func (Hidden[T]) LogValue() slog.Value         { return slog.StringValue("hidden") }
+func (Hidden[T]) MarshalText() ([]byte, error) { return []byte("hidden"), nil }
+
+type secret = Hidden[ed25519.PrivateKey]

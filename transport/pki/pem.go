@@ -71,3 +71,11 @@ func parsePEM(what string, b []byte) (certs []*x509.Certificate, key ed25519.Pri
 func certificatePEM(cert *x509.Certificate) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: cert.Raw})
 }
+
+func keyPEM(key secret) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key.Reveal())
+	if err != nil {
+		return nil, fmt.Errorf("encode private key: %w", err)
+	}
+	return pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: der}), nil
+}

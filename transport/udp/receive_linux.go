@@ -1,6 +1,7 @@
 package udp
 
 import (
+	"net/netip"
 	"os"
 	"time"
 	"unsafe"
@@ -185,4 +186,153 @@ func (r *receiver) take(i int) {
 		m.Local, _ = s.ctl.read(int(h.hdr.Controllen))
 	}
 	r.rearm(i)
+}
+
+const (
+	groBuffers = maxCall // per call
+	groSize    = 1 << 16 // the largest that the kernel makes
+	// groStride is the distance between buffers. It is not a power of two: otherwise the first bytes of all buffers, often the
+	// only ones in use, would share a few cache lines.
+	groStride = groSize + 4096 + 64
+)
+
+// groState is the part of a receiver for coalesced datagrams (UDP_GRO): consecutive ones of one sender and size, of which the
+// last may be shorter. Those that do not fit the caller's batch stay here for the next Read. Memory that was never written
+// costs address space only.
+type groState struct {
+	buffers [][]byte
+	at, got int // buffers: at is being emptied, those before got are filled
+
+	// State of the buffer that is being emptied.
+	left    []byte
+	segment int // 0: read the header first
+	addr    netip.AddrPort
+	local   netip.Addr
+}
+
+// receiveCoalesced is receive for sockets on which the kernel coalesces datagrams.
+func (r *receiver) receiveCoalesced(fd uintptr) bool {
+	g := &r.gro
+	if g.buffers == nil {
+		r.grow(groBuffers)
+		all := make([]byte, groBuffers*groStride)
+		for i := range groBuffers {
+			g.buffers = append(g.buffers, all[i*groStride:][:groSize:groSize])
+			r.slots[i].point(g.buffers[i])
+		}
+	}
+	for failures := 0; ; {
+		r.unpack()
+		if r.n == len(r.batch) {
+			return true
+		}
+		want := min(len(r.batch)-r.n, groBuffers)
+		got, errno := r.call(fd, r.headers[:want])
+		switch {
+		case errno == 0:
+			failures = 0
+			g.at, g.got = 0, got
+			if got < want {
+				r.unpack()
+				return true
+			}
+		case errno == unix.EAGAIN:
+			if r.n > 0 || !r.c.blocking {
+				return r.n > 0 || r.c.noWait
+			}
+		case r.failed(errno, &failures):
+			return true
+		}
+	}
+}
+
+// unpack copies datagrams from the buffers to messages until either is used up.
+func (r *receiver) unpack() {
+	for g := &r.gro; g.at < g.got && r.n < len(r.batch); {
+		if g.segment == 0 {
+			r.open(g.at)
+		}
+		m := &r.batch[r.n]
+		r.n++
+		size := min(g.segment, len(g.left))
+		m.Addr, m.Local = g.addr, g.local
+		if m.N = copy(m.Buf, g.left[:size]); m.N < size {
+			r.c.truncated.Add(1)
+			m.N = 0
+		}
+		if g.left = g.left[size:]; len(g.left) == 0 {
+			g.at++
+			g.segment = 0
+		}
+	}
+}
+
+// open reads the header of buffer i.
+func (r *receiver) open(i int) {
+	g, h, s := &r.gro, &r.headers[i], &r.slots[i]
+	g.left, g.addr = g.buffers[i][:h.n], s.name.addr()
+	g.local, g.segment = s.ctl.read(int(h.hdr.Controllen))
+	if !r.c.pktinfo {
+		g.local = r.c.local.Addr()
+	}
+	if g.segment > 0 && g.segment < len(g.left) {
+		r.c.coalesced.Add(uint64((len(g.left) + g.segment - 1) / g.segment))
+	} else {
+		g.segment = max(len(g.left), 1) // an empty datagram counts too
+	}
+	r.rearm(i)
+}
+
+const (
+	// timerSlack is how late the kernel may wake a sleeping thread: PR_SET_TIMERSLACK(2const).
+	timerSlack = 50 * time.Microsecond
+
+	minGathered  = 2.5 // datagrams per sleep below which sleeping saves nothing: a timer costs as much as two wake-ups
+	fewGathered  = 4   // with fewer, a longer sleep is better
+	manyGathered = 8   // with more, half the time is nearly as good
+	meanOver     = 8   // approximate number of sleeps in the moving average
+	retryAfter   = 512 // waits without a sleep before sleeping is tried again
+)
+
+// batchWaiter decides how long a reader lets datagrams collect before it reads them. At a light load a datagram costs two or
+// three times as much as at full load, because each one wakes the reader. So where datagrams arrive often, the reader
+// sleeps for a moment and then reads several. It sleeps only as long as that saves work, and never longer than the limit.
+//
+// It needs no clock: the number of datagrams after a sleep shows how often they arrive.
+type batchWaiter struct {
+	limit time.Duration // 0: none
+	sleep time.Duration // the next one
+	mean  float32       // datagrams per sleep
+	awake int           // further waits without a sleep
+}
+
+func newBatchWaiter(limit time.Duration) batchWaiter {
+	return batchWaiter{limit: limit, sleep: limit, mean: fewGathered, awake: retryAfter}
+}
+
+// next returns how long to sleep; 0 means to wait for the next datagram instead.
+func (w *batchWaiter) next() time.Duration {
+	if w.limit == 0 {
+		return 0
+	}
+	if w.awake > 0 {
+		w.awake--
+		return 0
+	}
+	return w.sleep
+}
+
+// observe records that n datagrams had arrived after a sleep.
+func (w *batchWaiter) observe(n int) {
+	w.mean += (float32(n) - w.mean) / meanOver
+	switch {
+	case w.mean > manyGathered && w.sleep > timerSlack:
+		w.sleep, w.mean = w.sleep/2, w.mean/2
+	case w.mean < fewGathered && w.sleep < w.limit:
+		longer := min(2*w.sleep, w.limit)
+		w.mean *= float32(longer) / float32(w.sleep)
+		w.sleep = longer
+	case w.mean < minGathered:
+		w.mean, w.awake = fewGathered, retryAfter
+	}
 }

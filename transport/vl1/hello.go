@@ -2,6 +2,7 @@ package vl1
 
 import (
 	"encoding/binary"
+	"math"
 	"net/netip"
 )
 
@@ -162,4 +163,106 @@ func helloFieldCipher(p Packet, k *Key, b []byte) {
 	var s salsa12
 	s.init((*[32]byte)(k[:]), id)
 	s.xor(b, 0)
+}
+
+// OKHello answers HELLO.
+//
+//	37  8  clock of the HELLO
+//	45  1  protocol version, major (1), minor (1), revision (2)
+//	50  …  endpoint the HELLO came from
+//	 +  2  length of the worlds
+//	 +  …  worlds, one after the other
+//	 +  …  [RootReport], from rootd to a probe only
+type OKHello struct {
+	Clock                  uint64 // that of the HELLO, unchanged
+	Protocol, Major, Minor uint8
+	Revision               uint16
+	SeenAt                 netip.AddrPort // source of the HELLO as the answering socket saw it
+	Worlds                 []byte         // serialized worlds; aliases the packet after decoding
+	Report                 *RootReport    // nil: none
+}
+
+// RootReport describes the member of a root that answers a probe.
+//
+//	 0  1  1: format
+//	 1  8  clock of the member
+//	 9  8  ID of its planet, 0 if it has none
+//	17  8  timestamp of the planet
+//	25  1  length of the member's name
+//	26  …  name
+type RootReport struct {
+	Clock           uint64 // milliseconds since 1970
+	PlanetID        uint64
+	PlanetTimestamp uint64
+	Member          string // name, at most 255 bytes
+}
+
+const (
+	rootReportFormat = 1
+	offReportName    = 26
+)
+
+func (r *RootReport) append(p Packet) Packet {
+	p = binary.BigEndian.AppendUint64(append(p, rootReportFormat), r.Clock)
+	p = binary.BigEndian.AppendUint64(p, r.PlanetID)
+	p = binary.BigEndian.AppendUint64(p, r.PlanetTimestamp)
+	name := r.Member[:min(len(r.Member), math.MaxUint8)]
+	return append(append(p, byte(len(name))), name...)
+}
+
+// decodeRootReport returns nil if b does not start with a report.
+func decodeRootReport(b []byte) *RootReport {
+	if len(b) < offReportName || b[0] != rootReportFormat || len(b) < offReportName+int(b[offReportName-1]) {
+		return nil
+	}
+	return &RootReport{
+		Clock: binary.BigEndian.Uint64(b[1:]), PlanetID: binary.BigEndian.Uint64(b[9:]), PlanetTimestamp: binary.BigEndian.Uint64(b[17:]),
+		Member: string(b[offReportName:][:b[offReportName-1]]),
+	}
+}
+
+// AppendOKHello appends the answer to the HELLO with the given packet ID.
+func AppendOKHello(p Packet, helloID uint64, m *OKHello) Packet {
+	p = AppendOK(p, VerbHello, helloID)
+	p = binary.BigEndian.AppendUint64(p, m.Clock)
+	p = append(p, m.Protocol, m.Major, m.Minor)
+	p = binary.BigEndian.AppendUint16(p, m.Revision)
+	p = AppendEndpoint(p, m.SeenAt)
+	p = binary.BigEndian.AppendUint16(p, uint16(len(m.Worlds)))
+	p = append(p, m.Worlds...)
+	if m.Report != nil {
+		p = m.Report.append(p)
+	}
+	return p
+}
+
+// DecodeOKHello reads the body of an OK to a HELLO into m. The endpoint and the worlds may be missing.
+func DecodeOKHello(body []byte, m *OKHello) error {
+	if len(body) < 13 {
+		return ErrShort
+	}
+	*m = OKHello{
+		Clock:    binary.BigEndian.Uint64(body),
+		Protocol: body[8],
+		Major:    body[9],
+		Minor:    body[10],
+		Revision: binary.BigEndian.Uint16(body[11:]),
+	}
+	if body = body[13:]; len(body) == 0 {
+		return nil
+	}
+	at, n, err := DecodeEndpoint(body)
+	if err != nil {
+		return err
+	}
+	m.SeenAt = at
+	if body = body[n:]; len(body) < 2 {
+		return nil
+	}
+	n = int(binary.BigEndian.Uint16(body))
+	if len(body) < 2+n {
+		return ErrShort
+	}
+	m.Worlds, m.Report = body[2:2+n], decodeRootReport(body[2+n:])
+	return nil
 }

@@ -200,3 +200,97 @@ func DecodeFrame(p Packet) (Frame, error) {
 	}
 	return Frame{Network: binary.BigEndian.Uint64(b), EtherType: binary.BigEndian.Uint16(b[8:]), Payload: b[10:]}, nil
 }
+
+// offOK is where the body of an OK begins, and the code of an ERROR.
+//
+//	28  1  verb of the request
+//	29  8  packet ID of the request, as it was on the wire
+//	37  …  body
+const offOK = 37
+
+// AppendOK appends the start of every OK, which names the request.
+func AppendOK(p Packet, inRe Verb, inReID uint64) Packet {
+	return binary.BigEndian.AppendUint64(append(p, byte(inRe)), inReID)
+}
+
+// DecodeOK reads the start of an OK and returns the rest, which aliases the packet.
+func DecodeOK(p Packet) (inRe Verb, inReID uint64, body []byte, err error) {
+	if p.Verb() != VerbOK {
+		return 0, 0, nil, ErrVerb
+	}
+	return decodeInRe(p)
+}
+
+func decodeInRe(p Packet) (inRe Verb, inReID uint64, body []byte, err error) {
+	if len(p) < offOK {
+		return 0, 0, nil, ErrShort
+	}
+	return Verb(p[offPayload] & maskVerb), binary.BigEndian.Uint64(p[offPayload+1:]), p[offOK:], nil
+}
+
+// AppendOKWhois appends the answer to a WHOIS. Clients read only the first identity of an answer, so
+// a root sends one answer for each.
+func AppendOKWhois(p Packet, whoisID uint64, id *Identity) Packet {
+	return id.AppendBinary(AppendOK(p, VerbWhois, whoisID))
+}
+
+// DecodeOKWhois reads the first identity of the body of an OK to a WHOIS.
+func DecodeOKWhois(body []byte) (Identity, error) {
+	id, _, err := DecodeIdentity(body)
+	return id, err
+}
+
+// AppendOKEcho appends the answer to an ECHO, which has the same payload.
+func AppendOKEcho(p Packet, echoID uint64, payload []byte) Packet {
+	return append(AppendOK(p, VerbEcho, echoID), payload...)
+}
+
+// ErrorCode is the reason why a request was refused.
+type ErrorCode byte
+
+// The error codes. A root sends only ErrorIdentityCollision and ErrorUnsupported.
+const (
+	ErrorInvalidRequest      ErrorCode = 0x01
+	ErrorBadProtocol         ErrorCode = 0x02
+	ErrorNotFound            ErrorCode = 0x03 // from controllers
+	ErrorIdentityCollision   ErrorCode = 0x04 // another valid identity has the address: the client must create a new one
+	ErrorUnsupported         ErrorCode = 0x05 // payload: network ID
+	ErrorNeedMembership      ErrorCode = 0x06
+	ErrorAccessDenied        ErrorCode = 0x07
+	ErrorUnwantedMulticast   ErrorCode = 0x08
+	ErrorNeedsAuthentication ErrorCode = 0x09
+)
+
+// ErrorMessage refuses a request.
+//
+//	28  1  verb of the request
+//	29  8  packet ID of the request
+//	37  1  code
+//	38  …  payload
+type ErrorMessage struct {
+	InRe    Verb
+	InReID  uint64
+	Code    ErrorCode
+	Payload []byte // aliases the packet after decoding
+}
+
+// AppendError appends a refusal.
+func AppendError(p Packet, m *ErrorMessage) Packet {
+	p = AppendOK(p, m.InRe, m.InReID)
+	return append(append(p, byte(m.Code)), m.Payload...)
+}
+
+// DecodeError reads a refusal.
+func DecodeError(p Packet) (ErrorMessage, error) {
+	if p.Verb() != VerbError {
+		return ErrorMessage{}, ErrVerb
+	}
+	verb, id, body, err := decodeInRe(p)
+	if err != nil {
+		return ErrorMessage{}, err
+	}
+	if len(body) == 0 {
+		return ErrorMessage{}, ErrShort
+	}
+	return ErrorMessage{InRe: verb, InReID: id, Code: ErrorCode(body[0]), Payload: body[1:]}, nil
+}
