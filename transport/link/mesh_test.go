@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"runtime"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,7 +24,18 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800) // each link allocates megabytes on a small heap, which would start a collection every few links
+	goleak.VerifyTestMain(m)
+}
+
+// oneThread runs the rest of a test on one processor. In long stretches of virtual time, the goroutines mostly run one after the other,
+// and waking other threads for them costs more than their work.
+func oneThread(t *testing.T) {
+	t.Helper()
+	before := runtime.GOMAXPROCS(1)
+	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
+}
 
 var errUnreachable = errors.New("unreachable")
 
@@ -50,6 +63,7 @@ type node struct {
 	conns  []udp.Conn
 	stop   context.CancelFunc
 	result chan error
+	sender *link.Sender  // used by flow
 	sent   atomic.Uint64 // packets, where a test counts them
 
 	mu       sync.Mutex // guards the following
@@ -287,7 +301,10 @@ func (m *mesh) flow(nodes ...*node) error {
 		n.take()
 	}
 	for _, from := range nodes {
-		s := from.NewSender()
+		if from.sender == nil {
+			from.sender = from.NewSender()
+		}
+		s := from.sender
 		for _, to := range nodes {
 			if from == to {
 				continue

@@ -271,6 +271,7 @@ func TestOverload(t *testing.T) {
 
 // More than half of all datagrams are lost: relays take TCP most of the time, and do not switch every second.
 func TestLossyUDP(t *testing.T) {
+	oneThread(t)
 	synctest.Test(t, func(t *testing.T) {
 		m, a, b := streamed(t)
 		defer m.stop()
@@ -312,6 +313,7 @@ func TestShrinkingPath(t *testing.T) {
 // Keys change while one direction is blocked. The side that receives nothing by UDP learns by TCP that the other side has
 // the new keys.
 func TestRotationOneWay(t *testing.T) {
+	oneThread(t)
 	for _, cut := range [][2]uint16{{1, 2}, {2, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			m, a, b := streamed(t)
