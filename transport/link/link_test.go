@@ -206,10 +206,11 @@ func TestRoundTrips(t *testing.T) {
 		m := newMesh(t)
 		defer m.stop()
 		oneWay := map[bool]time.Duration{true: 40 * time.Millisecond, false: 15 * time.Millisecond}
-		lossy := udptest.Lossy(11, 0.1, 0, 0)
-		m.net.SetFate(func(from, to netip.AddrPort, p []byte) udptest.Fate {
+		sent := map[netip.AddrPort]int{} // random losses would depend on which member runs first
+		m.net.SetFate(func(from, _ netip.AddrPort, _ []byte) udptest.Fate {
 			is4 := from.Addr().Is4()
-			return udptest.Fate{Delay: oneWay[is4], Drop: is4 && lossy(from, to, p).Drop}
+			sent[from]++
+			return udptest.Fate{Delay: oneWay[is4], Drop: is4 && sent[from]%11 == 0}
 		})
 		a, b := m.start(1, v4(1), v6(1)), m.start(2, v4(2), v6(2))
 		m.join()

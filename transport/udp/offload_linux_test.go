@@ -233,7 +233,7 @@ func BenchmarkRuns(b *testing.B) {
 		name     string
 		runs     bool
 		coalesce bool
-	}{{"alone", false, false}, {"runs", true, false}, {"runs, joint receipt", true, true}, {"alone, joint receipt", false, true}} {
+	}{{"alone", false, false}, {"runs", true, false}, {"runs, coalesced", true, true}, {"alone, coalesced", false, true}} {
 		b.Run(tc.name, func(b *testing.B) {
 			o := udp.Options{RecvBuffer: 4 << 20, Coalesce: tc.coalesce}
 			from := listen(b, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{})
