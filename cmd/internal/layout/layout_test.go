@@ -79,9 +79,9 @@ func TestLogKeys(t *testing.T) {
 		listed[m[1]] = true
 	}
 	first := map[string]int{"Debug": 1, "Info": 1, "Warn": 1, "Error": 1, "DebugContext": 2, "InfoContext": 2, "WarnContext": 2, "ErrorContext": 2, "With": 0}
-	r.calls(func(file, _, name string, at token.Position, args []ast.Expr) {
+	r.calls(func(file, of, name string, at token.Position, args []ast.Expr) {
 		i, ok := first[name]
-		for ; ok && i+1 < len(args) && !strings.HasSuffix(file, "_test.go"); i += 2 {
+		for ; ok && of != "http" && i+1 < len(args) && !strings.HasSuffix(file, "_test.go"); i += 2 {
 			lit, ok := args[i].(*ast.BasicLit)
 			if !ok || lit.Kind != token.STRING {
 				return
