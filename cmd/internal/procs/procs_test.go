@@ -34,6 +34,12 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// hang waits until the process is killed. Without cgo, the runtime takes an empty select for a deadlock.
+func hang() int {
+	<-time.After(time.Hour)
+	return 1
+}
+
 // play is the child's side of the tests.
 func play(role string, args []string, out io.Writer) int {
 	switch role {
@@ -51,7 +57,7 @@ func play(role string, args []string, out io.Writer) int {
 	case "stubborn": // does not
 		signal.Ignore(syscall.SIGTERM)
 		fmt.Fprintln(out, "at your service")
-		select {}
+		return hang()
 	case "ready": // answers 503, then 200
 		asked := 0
 		err := http.ListenAndServe(args[0], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -68,7 +74,7 @@ func play(role string, args []string, out io.Writer) int {
 			return 1
 		}
 		fmt.Fprintf(out, "child %d\n", p.PID())
-		select {}
+		return hang()
 	case "chatty":
 		for i := range 80_000 {
 			fmt.Fprintf(out, "line %d\n", i)
@@ -80,7 +86,7 @@ func play(role string, args []string, out io.Writer) int {
 			fmt.Fprintln(out, ap.Port(), err)
 		}
 		fmt.Fprintln(out, "that is all")
-		select {}
+		return hang()
 	case "member": // stands in for rootd: prints its flags, answers /readyz
 		fmt.Fprintln(out, strings.Join(args, " "))
 		for i, a := range args {
