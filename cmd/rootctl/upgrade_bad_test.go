@@ -30,8 +30,7 @@ func TestBadVersions(t *testing.T) {
 		if v == forget {
 			h.leads("m2") // so the turn is m1's, which once began the log
 		}
-		bad, _ := h.variant(v)
-		h.builds(bad, h.rootd)
+		h.builds(h.variant(v, "rootd"), h.rootd)
 		fleet := h.fleet("60s")
 		h.well(fleet)
 		code, out := h.run(0, "upgrade", "--fleet", h.fleet(how.patience), "--yes", "--save", "")

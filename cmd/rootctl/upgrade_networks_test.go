@@ -20,7 +20,7 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	c := newRealCluster(t, 0, 15*time.Minute)
 	h := &hands{realCluster: c, ctx: c.ctx}
-	older, olderctl := h.variant(previous)
+	older, olderctl := h.variant(previous, "rootd"), h.variant(previous, "rootctl")
 	must := func(ctl string, code int, says string, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(h.ctx, ctl, args...)

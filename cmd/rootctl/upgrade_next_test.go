@@ -125,7 +125,7 @@ func TestNextVersion(t *testing.T) {
 	}
 	t.Parallel()
 	h := newHands(t, 0)
-	next, nextctl := h.variant(next)
+	next, nextctl := h.variant(next, "rootd"), h.variant(next, "rootctl")
 	fleet := h.fleet("60s")
 	h.well(fleet)
 	h.grow()

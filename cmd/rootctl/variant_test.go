@@ -121,13 +121,13 @@ func (v variant) overlay(t testing.TB, root string) string {
 	return filepath.Join(dir, "overlay.json")
 }
 
-// variant builds rootd and rootctl as a variant, whose name becomes their version.
-func (h *hands) variant(v variant) (rootd, rootctl string) {
+// variant builds rootd or rootctl as a variant, whose name becomes its version.
+func (h *hands) variant(v variant, program string) string {
 	h.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		h.Fatal(err)
 	}
-	dir := procs.Build(h, "-overlay="+v.overlay(h, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../rootd", ".")
-	return filepath.Join(dir, "rootd"), filepath.Join(dir, "rootctl")
+	dir := procs.Build(h, "-overlay="+v.overlay(h, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
+	return filepath.Join(dir, program)
 }
