@@ -18,6 +18,15 @@ VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev
 
 BUILD    := github.com/rootd/rootd/fsm/build
 
+# Programs, tests and the programs that tests start are compiled alike, so each package is compiled once. Like a release, they have no
+# debug information, which saves a sixth of the time. For a debugger, use go build.
+export CGO_ENABLED := 0
+export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false
+
+# make lint runs vet. Results are not cached, because Go does not see the sources of the programs that tests start.
+# Many tests wait, so more packages run than there are cores.
+TEST := $(GO) test -vet=off -count=1 -p $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+
 .PHONY: help
 help: ## Print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -25,7 +34,7 @@ help: ## Print this list
 .PHONY: build
 build: ## Build rootd, rootctl, rootswarm and the demo into bin/
 	@mkdir -p bin
-	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X $(BUILD).version=$(VERSION)' -o bin/ ./cmd/...
+	@$(GO) build -ldflags '-w -X $(BUILD).version=$(VERSION)' -o bin/ ./cmd/...
 
 .PHONY: run
 run: build ## Run a demo: a root of three members and a swarm of clients, with a live table [DURATION=60s] [CLIENTS=200] [RELAY=1]
@@ -33,15 +42,15 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 
 .PHONY: test
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
-	@$(GO) test -short $(PKGS)
+	@$(TEST) -short $(PKGS)
 
 .PHONY: test-all
 test-all: ## Run all tests [PKGS=./...]
-	@$(GO) test -parallel 4 -timeout 40m $(PKGS)
+	@$(TEST) -parallel 4 -timeout 40m $(PKGS)
 
 .PHONY: race
 race: ## Run the quick tests with the race detector, but for the main job: its processes are built without [PKGS=./...]
-	@$(GO) test -race -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
+	@CGO_ENABLED=1 $(TEST) -race -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
 
 .PHONY: bench
 bench: ## Run the benchmarks [PKGS=./...] [BENCH=regexp] [COUNT=1]

@@ -83,7 +83,7 @@ func pack(t *testing.T, release string) {
 		t.Skipf("needs Debian: %v", err)
 	}
 	c := exec.CommandContext(t.Context(), "../../scripts/package/build.sh", release, runtime.GOARCH, "0.4.0", release)
-	c.Env = append(os.Environ(), "GOFLAGS=", "SOURCE_DATE_EPOCH=1800000000")
+	c.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1800000000")
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("build the packages: %v\n%s", err, out)
 	}

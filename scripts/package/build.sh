@@ -17,5 +17,5 @@ cp "$dir/rootd" "$dir/rootctl" .
 gzip -n9 man/*/*
 for shell in bash fish zsh; do "$rootctl" completion $shell >rootctl.$shell; done
 for kind in deb rpm; do
-  GOFLAGS='' GOOS='' GOARCH='' "${GO:-go}" run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 package --packager $kind --target "$out/" >/dev/null
+  GOOS='' GOARCH='' "${GO:-go}" run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 package --packager $kind --target "$out/" >/dev/null
 done
