@@ -64,7 +64,7 @@ func ParseOverrides(s string) (list []Override, err error) {
 		}
 		o, e := ParseOverride(part)
 		if e == nil && slices.ContainsFunc(list, func(other Override) bool { return other.Prefix == o.Prefix }) {
-			e = fmt.Errorf("%s is there twice", o.Prefix)
+			e = fmt.Errorf("%s is listed twice", o.Prefix)
 		}
 		if e != nil {
 			err = errors.Join(err, e)

@@ -12,7 +12,7 @@ import (
 // NetworkServices handles the packets that devices send to the root inside their networks: frames, credentials, and related errors.
 type NetworkServices interface {
 	// Received takes an authentic packet. Workers call it, so it must not block. It must not retain the payload.
-	Received(device vl1.Identity, way Way, verb vl1.Verb, payload []byte)
+	Received(device vl1.Identity, back ReturnPath, verb vl1.Verb, payload []byte)
 	// FromMember takes a message that another member sent with [Messenger.Member]. It must not block or retain b.
 	FromMember(b []byte)
 	// Serve runs the services until ctx ends. The sockets stay open until it returns.
@@ -22,8 +22,8 @@ type NetworkServices interface {
 // SetServices makes the root a member of networks. Call it before [Root.Run], which runs the services, too.
 func (r *Root) SetServices(s NetworkServices) { r.services = s }
 
-// Way is where a packet came from. It is the return path to a device that reaches this root only through another root.
-type Way struct {
+// ReturnPath is where a packet came from. Replies need it if the device reaches this root only through another root.
+type ReturnPath struct {
 	from    origin
 	relayed bool
 }
@@ -33,12 +33,12 @@ func (w *worker) toServices(s *session, at *path, p vl1.Packet, from origin) {
 		w.inc(Ignored)
 		return
 	}
-	w.root.services.Received(s.id, Way{from, at == nil}, p.Verb(), p.Payload())
+	w.root.services.Received(s.id, ReturnPath{from, at == nil}, p.Verb(), p.Payload())
 }
 
-// Tell sends a packet of the root to a device: on its path, through the member that serves it, or else along way. It returns false if there
+// ToDevice sends a packet of the root to a device: on its path, through the member that serves it, or else along back. It returns false if there
 // is no route, or if the device would drop credentials now.
-func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload []byte) bool {
+func (m *Messenger) ToDevice(device *vl1.Identity, back ReturnPath, verb vl1.Verb, payload []byte) bool {
 	w := m.w
 	w.begin()
 	if w.root.fenced.Load() {
@@ -66,7 +66,7 @@ func (m *Messenger) Tell(device *vl1.Identity, way Way, verb vl1.Verb, payload [
 	if at := s.route(w.now); at != nil {
 		return w.seal(at.origin, s, append(w.packet(device.Address, verb), payload...)) != 0
 	}
-	return way.relayed && w.fromRoot(way.from) && w.seal(way.from, s, append(w.packet(device.Address, verb), payload...)) != 0
+	return back.relayed && w.fromRoot(back.from) && w.seal(back.from, s, append(w.packet(device.Address, verb), payload...)) != 0
 }
 
 // fromRoot reports whether an endpoint belongs to another root of the planet. Only those are trusted as relays, because anyone can replay a

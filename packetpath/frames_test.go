@@ -16,11 +16,13 @@ import (
 )
 
 // member is a service that records where the last packet came from.
-type member struct{ way chan packetpath.Way }
+type member struct{ way chan packetpath.ReturnPath }
 
-func (m member) Received(_ vl1.Identity, way packetpath.Way, _ vl1.Verb, _ []byte) { m.way <- way }
-func (m member) FromMember([]byte)                                                 {}
-func (m member) Serve(ctx context.Context, _ *packetpath.Root)                     { <-ctx.Done() }
+func (m member) Received(_ vl1.Identity, way packetpath.ReturnPath, _ vl1.Verb, _ []byte) {
+	m.way <- way
+}
+func (m member) FromMember([]byte)                             {}
+func (m member) Serve(ctx context.Context, _ *packetpath.Root) { <-ctx.Done() }
 
 // TestTellThroughAnotherRoot: a device that reaches the root only through another root gets its answer the same way. A third party that
 // replays the packet gets no answer.
@@ -40,7 +42,7 @@ func TestTellThroughAnotherRoot(t *testing.T) {
 			p.SetHops(1)
 			from.raw(p)
 			out := l.root.NewMessenger()
-			told := out.Tell(&c.id.Identity, <-l.services.(member).way, vl1.VerbFrame, []byte("0123456789"))
+			told := out.ToDevice(&c.id.Identity, <-l.services.(member).way, vl1.VerbFrame, []byte("0123456789"))
 			out.Flush()
 			if answer := from.next(); told != (from == c) || (answer != nil) != told {
 				t.Errorf("from %v: told %v, answer %v", from.addr, told, answer)
@@ -54,12 +56,14 @@ func TestCredentialsOneASecond(t *testing.T) {
 	inServices(t, func(l *lab) {
 		c := l.client(1, "10.0.1.1:9993").attach()
 		out := l.root.NewMessenger()
-		tell := func() bool { return out.Tell(&c.id.Identity, packetpath.Way{}, vl1.VerbNetworkCredentials, []byte{0}) }
-		if !out.Push(l.self.Address, c.id.Address, vl1.VerbNetworkCredentials, []byte{0}) || !l.root.Shown(c.id.Address) || tell() {
+		tell := func() bool {
+			return out.ToDevice(&c.id.Identity, packetpath.ReturnPath{}, vl1.VerbNetworkCredentials, []byte{0})
+		}
+		if !out.Push(l.self.Address, c.id.Address, vl1.VerbNetworkCredentials, []byte{0}) || !l.root.GotCredentials(c.id.Address) || tell() {
 			t.Error("services do not wait for the controller")
 		}
 		time.Sleep(1200 * time.Millisecond)
-		if l.root.Shown(c.id.Address) || !tell() || !l.root.Shown(c.id.Address) {
+		if l.root.GotCredentials(c.id.Address) || !tell() || !l.root.GotCredentials(c.id.Address) {
 			t.Error("the controller does not wait for services")
 		}
 	})
@@ -69,7 +73,7 @@ func inServices(t *testing.T, f func(*lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour)
-		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), services: member{make(chan packetpath.Way, 1)}}
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), services: member{make(chan packetpath.ReturnPath, 1)}}
 		l.start(1, nil)
 		f(l)
 	})

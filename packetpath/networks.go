@@ -131,9 +131,9 @@ func (r *Root) Reaches(device vl1.Address) bool {
 // and drops the others.
 const showEvery = 1100
 
-// Shown reports whether a device got credentials or revocations from the root so recently that it would drop more. Any goroutine may call
+// GotCredentials reports whether a device got credentials or revocations from the root so recently that it would drop more. Any goroutine may call
 // it.
-func (r *Root) Shown(device vl1.Address) bool {
+func (r *Root) GotCredentials(device vl1.Address) bool {
 	s := r.sessions.get(device)
 	return s != nil && s.shown(r.clock())
 }

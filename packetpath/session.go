@@ -91,7 +91,7 @@ type session struct {
 	introductions Bucket                  // introductions because of packets of this peer
 	awaited       [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
 	waits         atomic.Bool             // the handoff manager polls it
-	told          atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.Shown
+	told          atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.GotCredentials
 	spoke         atomic.Int64            // ms, of the last event that started the polling
 	leaving       [2]leaving              // by family
 	standby       atomic.Pointer[standby] // nil: this member is not the standby of the peer

@@ -175,12 +175,12 @@ func TestRefuses(t *testing.T) {
 		{"newer with new fields", meta(`"format": 1`, `"future": {}, "format": 7`), snapshot.ErrTooNew, "format 7"},
 		{"no format", meta(`"format": 1`, `"format": 0`), snapshot.ErrDamaged, "cannot be read"},
 		{"unknown field", meta(`"format": 1`, `"format": 1, "x": 1`), snapshot.ErrDamaged, "unknown field"},
-		{"unknown seal", meta(`"seal": "recipients"`, `"seal": "wax"`), snapshot.ErrDamaged, "which secrets"},
-		{"says it has none", meta(`"seal": "recipients"`, `"seal": "none"`), snapshot.ErrDamaged, "which secrets"},
+		{"unknown seal", meta(`"seal": "recipients"`, `"seal": "wax"`), snapshot.ErrDamaged, "does not list its secrets"},
+		{"says it has none", meta(`"seal": "recipients"`, `"seal": "none"`), snapshot.ErrDamaged, "does not list its secrets"},
 		{"other index", meta(fmt.Sprintf(`"index": %d`, c.index), `"index": 999`), snapshot.ErrDamaged, "not the one"},
 		{"other count", meta(`"peers": 20`, `"peers": 21`), snapshot.ErrDamaged, "not the one"},
 		{"other hash", meta(`"state_hash": "`+c.Hash().String(), `"state_hash": "`+fsm.Hash{}.String()), snapshot.ErrDamaged, "not the one"},
-		{"other time", meta(`"created": "2023-11-14T22:13:20Z"`, `"created": "2023-11-14T22:13:21Z"`), snapshot.ErrDamaged, "another time"},
+		{"other time", meta(`"created": "2023-11-14T22:13:20Z"`, `"created": "2023-11-14T22:13:21Z"`), snapshot.ErrDamaged, "differ in time"},
 		{"unknown entry", with(func(es []entry) []entry {
 			return append(es[:len(es)-1:len(es)-1], entry{"extra", nil}, es[len(es)-1])
 		}), snapshot.ErrDamaged, "next"},

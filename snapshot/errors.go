@@ -19,16 +19,16 @@ var (
 // Error describes what is wrong with an archive, with a hint.
 type Error struct {
 	Why string
-	Way string // see Hint
+	Fix string // see Hint
 	Err error  // one of the errors above
 }
 
 func (e *Error) Error() string { return e.Err.Error() + ": " + e.Why }
-func (e *Error) Hint() string  { return e.Way }
+func (e *Error) Hint() string  { return e.Fix }
 func (e *Error) Unwrap() error { return e.Err }
 
 func damaged(format string, a ...any) error {
-	return &Error{Err: ErrDamaged, Why: fmt.Sprintf(format, a...), Way: "nothing was changed. Use another copy or another backup; rootctl snapshot verify checks one"}
+	return &Error{Err: ErrDamaged, Why: fmt.Sprintf(format, a...), Fix: "nothing was changed. Use another copy or another backup; rootctl snapshot verify checks one"}
 }
 
 // truncated reports an archive that ends too early. Other errors of the reader do not mean that the archive is damaged.

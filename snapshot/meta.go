@@ -156,7 +156,7 @@ func decodeMeta(b []byte) (*Meta, error) {
 	if v.Format > Format {
 		return nil, &Error{
 			Err: ErrTooNew, Why: fmt.Sprintf("it has format %d, this version knows up to %d", v.Format, Format),
-			Way: fmt.Sprintf("use rootd %q, which made it, or a later one", v.Software),
+			Fix: fmt.Sprintf("use rootd %q, which made it, or a later one", v.Software),
 		}
 	}
 	m := new(Meta)
@@ -183,7 +183,7 @@ func (m *Meta) check() error {
 	case s.Seal != SealNone && s.Seal != SealRecipients && s.Seal != SealPassphrase,
 		!s.Any() && s.Identity+s.Authority+s.PlanetKey != "",
 		(s.Seal == SealRecipients) != (len(s.Recipients) > 0):
-		return damaged("%s does not say which secrets it has", entryMeta)
+		return damaged("%s does not list its secrets", entryMeta)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func Open(r io.Reader) (*Archive, error) {
 		return nil, err
 	}
 	if !a.tar.created.Equal(a.meta.Created) {
-		return nil, damaged("its headers have another time than %s", entryMeta)
+		return nil, damaged("its headers differ in time from %s", entryMeta)
 	}
 	a.sums.add(name, b)
 	a.sizes = [...]Section{{"metadata", size, size}, {Name: "state"}, {Name: "secrets"}, {Name: "checksums"}}
@@ -219,7 +219,7 @@ func (a *Archive) StateError(err error) error {
 		return a.err
 	}
 	if errors.Is(err, fsm.ErrTooNew) {
-		return &Error{Err: ErrTooNew, Why: err.Error(), Way: fmt.Sprintf("use rootd %q, which made it, or a later one", a.meta.Software)}
+		return &Error{Err: ErrTooNew, Why: err.Error(), Fix: fmt.Sprintf("use rootd %q, which made it, or a later one", a.meta.Software)}
 	}
 	if errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrMalformed) {
 		return damaged("%v", err)
@@ -236,7 +236,7 @@ func (a *Archive) OpenSecrets(k Key) (*Secrets, error) {
 	if a.secrets == nil {
 		return nil, &Error{
 			Err: ErrNoSecret, Why: "it was made without a recipient or passphrase",
-			Way: "take identity.secret, ca.key and planet.key from where they are kept, or an archive that has them: rootctl snapshot inspect lists the secrets of an archive",
+			Fix: "take identity.secret, ca.key and planet.key from where they are kept, or an archive that has them: rootctl snapshot inspect lists the secrets of an archive",
 		}
 	}
 	plain, err := k.open(a.secrets, a.meta.Secrets.Seal)

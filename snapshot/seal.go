@@ -50,7 +50,7 @@ func SealTo(recipients ...string) (Seal, error) {
 	if classic != "" && postQuantum != "" {
 		return Seal{}, &Error{
 			Err: ErrSeal, Why: fmt.Sprintf("recipient %.16s... is a classic key (X25519), recipient %.16s... a post-quantum key: age does not seal to both kinds", classic, postQuantum),
-			Way: "name keys of one kind: age-keygen makes classic ones (age1...), age-keygen -pq post-quantum ones (age1pq1...)",
+			Fix: "name keys of one kind: age-keygen makes classic ones (age1...), age-keygen -pq post-quantum ones (age1pq1...)",
 		}
 	}
 	return s, nil
@@ -64,10 +64,10 @@ const MinPassphrase = 12
 func SealWith(passphrase string) (Seal, error) {
 	typed, err := input.Line([]byte(passphrase))
 	if err != nil {
-		return Seal{}, &Error{Err: ErrSeal, Why: "passphrase: " + err.Error(), Way: input.Hint}
+		return Seal{}, &Error{Err: ErrSeal, Why: "passphrase: " + err.Error(), Fix: input.Hint}
 	}
 	if len(typed) < MinPassphrase {
-		return Seal{}, &Error{Err: ErrSeal, Why: fmt.Sprintf("the passphrase has fewer than %d bytes", MinPassphrase), Way: "use a longer one, or seal to a key: --recipient age1..."}
+		return Seal{}, &Error{Err: ErrSeal, Why: fmt.Sprintf("the passphrase has fewer than %d bytes", MinPassphrase), Fix: "use a longer one, or seal to a key: --recipient age1..."}
 	}
 	r, err := age.NewScryptRecipient(typed)
 	if err != nil {
@@ -173,7 +173,7 @@ func (k Key) open(b []byte, how string) ([]byte, error) {
 		if how == SealPassphrase {
 			hint = "give the passphrase that it was saved with: --passphrase-file FILE"
 		}
-		return &Error{Err: ErrSealed, Why: why, Way: hint}
+		return &Error{Err: ErrSealed, Why: why, Fix: hint}
 	}
 	if len(k.ids) == 0 {
 		return nil, refuse("no key was given")

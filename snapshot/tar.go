@@ -61,7 +61,7 @@ type tarReader struct {
 func (t *tarReader) next() (name string, size int64, err error) {
 	if n, err := io.ReadFull(t.r, t.block[:]); err != nil {
 		if n == 0 && !t.started && err == io.EOF { //nolint:errorlint // io.ReadFull returns it as it is
-			return "", 0, &Error{Err: ErrForeign, Why: "the file is empty", Way: "use another copy, or another backup: this one was never written"}
+			return "", 0, &Error{Err: ErrForeign, Why: "the file is empty", Fix: "use another copy, or another backup: this one was never written"}
 		}
 		if !t.started && !bytes.HasPrefix(t.block[:n], []byte(entryMeta)) {
 			return "", 0, foreign()
@@ -91,7 +91,7 @@ func (t *tarReader) next() (name string, size int64, err error) {
 func foreign() error {
 	return &Error{
 		Err: ErrForeign, Why: "it does not begin with " + entryMeta,
-		Way: "name a file that rootctl snapshot save or a scheduled backup made; Raft's snapshots in a data directory are not archives",
+		Fix: "name a file that rootctl snapshot save or a scheduled backup made; Raft's snapshots in a data directory are not archives",
 	}
 }
 

@@ -79,7 +79,7 @@ func (c *fakeCluster) serve(ctx context.Context, running *sync.WaitGroup) error 
 	if err != nil {
 		return err
 	}
-	s, err := join.NewServer(join.ServerOptions{Admitter: c, Features: func() (uint16, uint16) { return 1, build.FeatureLevel }, Now: time.Now, Logger: log})
+	s, err := join.NewServer(join.ServerOptions{Handler: c, Features: func() (uint16, uint16) { return 1, build.FeatureLevel }, Now: time.Now, Logger: log})
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (c *fakeCluster) Check(ctx context.Context, r *join.Request, note func(stri
 	defer c.mu.Unlock()
 	t := c.tokens[r.Token]
 	if t == nil || t.SecretHash() != r.SecretHash {
-		return nil, &join.Refusal{Code: join.CodeToken, Why: "the cluster does not know this token", Way: "make a new one: rootctl token create"}
+		return nil, &join.Refusal{Code: join.CodeToken, Why: "the cluster does not know this token", Fix: "make a new one: rootctl token create"}
 	}
 	p := &join.Plan{
 		Cluster: c.dir.Meta.Cluster, ClusterName: c.dir.Meta.ClusterLabel(), Root: c.dir.Identity.Address, Member: c.used[r.Token],
@@ -122,7 +122,7 @@ func (c *fakeCluster) Check(ctx context.Context, r *join.Request, note func(stri
 	for _, m := range c.members {
 		p.Members = append(p.Members, join.Member{ID: pki.MemberID(m.ID), Name: m.Name, Address: m.Address, Endpoints: m.Endpoints, Version: m.Version, Status: m.Status})
 		if m.Name == r.Name && pki.MemberID(m.ID) != p.Member {
-			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeName, Why: "another member has the name " + m.Name, Way: "choose another: --name NAME"})
+			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeName, Why: "another member has the name " + m.Name, Fix: "choose another: --name NAME"})
 		}
 	}
 	if r.Probe == nil {
@@ -134,14 +134,14 @@ func (c *fakeCluster) Check(ctx context.Context, r *join.Request, note func(stri
 		return nil, err
 	}
 	prober := probe.New(nil)
-	prober.Become(from)
+	prober.UseIdentity(from)
 	for _, ap := range r.Endpoints {
 		if ap.Addr().IsLoopback() {
 			rtt, err := prober.Hello(ctx, *r.Probe, ap)
 			p.Probes = append(p.Probes, join.Probe{Member: "m1", Endpoint: ap, OK: err == nil, RTTMillis: float64(rtt.Microseconds()) / 1000})
 		} else {
 			p.Probes = append(p.Probes, join.Probe{Member: "m1", Endpoint: ap, Why: "no answer"})
-			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeUnreachable, Why: fmt.Sprintf("nobody reaches %v", ap), Way: "open the port", Forceable: true})
+			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeUnreachable, Why: fmt.Sprintf("nobody reaches %v", ap), Fix: "open the port", Forceable: true})
 		}
 	}
 	return p, nil

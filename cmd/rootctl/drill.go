@@ -326,7 +326,7 @@ func (d *drilled) print(e *env) {
 		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the archive has",
 		"Archive", fmt.Sprintf("%s of %s, index %d, %s", d.File, d.Meta.Created.Format(time.DateTime), d.Meta.Index, plural(d.Meta.Counts.Peers, "peer", "peers")),
 		"Contents", d.Contents,
-		"RPO", span(s(d.RPO))+": what was committed since would be lost now",
+		"RPO", span(s(d.RPO))+": changes of this time would be lost now",
 		"RTO", fmt.Sprintf("%v until the first member served (verified %v, restored %v), %v until all had it", s(d.RTO), s(d.Verified), s(d.Restored), s(d.All)),
 	)
 }

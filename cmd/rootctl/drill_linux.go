@@ -38,7 +38,7 @@ func isolate(ctx context.Context, e *env, file string, o drillOptions) error {
 	case ran:
 		return exitCode(exitFailed) // the process has printed the reason
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EPERM), errors.Is(err, syscall.EINVAL), errors.Is(err, syscall.ENOSPC):
-		return &userError{what: "make a network for the drill", err: err, hint: "run it as root: this kernel does not let other users create network namespaces"}
+		return &userError{what: "cannot create a network namespace for the drill", err: err, hint: "run it as root: this kernel does not let other users create network namespaces"}
 	}
 	return fmt.Errorf("drill: %w", err)
 }

@@ -24,7 +24,7 @@ func TestOnlyTheFirstHelloWaitsLong(t *testing.T) {
 			go func() { _, _ = io.Copy(io.Discard, silent) }()
 			return here, nil
 		})}
-		c.prober.Become(ids[1])
+		c.prober.UseIdentity(ids[1])
 		for _, want := range []time.Duration{10 * time.Second, 3 * time.Second} {
 			began := time.Now()
 			_, err := c.hello(t.Context(), ids[0].Identity, netip.MustParseAddrPort("127.0.0.1:9993"))

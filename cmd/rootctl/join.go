@@ -346,7 +346,7 @@ func (e *env) showPlan(o *joinOptions, r *join.Options, p *join.Plan) error {
 	if blocker == nil {
 		return nil
 	}
-	return &userError{what: "would be refused", err: blocker, hint: blocker.Way}
+	return &userError{what: "would be refused", err: blocker, hint: blocker.Fix}
 }
 
 func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *admin.NextPlanet) {
@@ -394,8 +394,8 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 			e.printf("\n")
 		}
 		e.printf("! %s\n", problem.Why)
-		if problem.Way != "" {
-			e.printf("  %s\n", problem.Way)
+		if problem.Fix != "" {
+			e.printf("  %s\n", problem.Fix)
 		}
 		if problem.Forceable && !o.force {
 			e.printf("  use --force to override\n")

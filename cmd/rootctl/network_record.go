@@ -36,7 +36,7 @@ func newRecordAdd(e *env) *cobra.Command {
 			}
 			return e.print(n.Records, nil, func() {
 				if there {
-					e.printf("the record is there already\n")
+					e.printf("the record already exists\n")
 					return
 				}
 				if name, data, ok := strings.Cut(line, " "); ok && name != "@" && !strings.HasSuffix(name, ".") && n.DNS.Domain != "" {

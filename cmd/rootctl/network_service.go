@@ -95,7 +95,7 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 	}
 	return e.print(s, nil, func() {
 		if there {
-			e.printf("service %s is there already, at %s\n", name, joined(s.Addresses, " "))
+			e.printf("service %s already exists, at %s\n", name, joined(s.Addresses, " "))
 			return
 		}
 		e.printf("service %s answers at %s\n", name, joined(s.Addresses, " "))

@@ -341,7 +341,7 @@ func (r *rolling) record(ctx context.Context, cluster, format string, a ...any) 
 func (r *rolling) finish(ctx context.Context, seen []*sight) error {
 	for _, s := range seen {
 		if s.operation.Running && s.operation.ID == r.id {
-			if err := r.step(ctx, s.Cluster, admin.OperationStep{Phase: admin.PhaseEnd, Text: r.o.kind + " is through"}); err != nil {
+			if err := r.step(ctx, s.Cluster, admin.OperationStep{Phase: admin.PhaseEnd, Text: r.o.kind + " is complete"}); err != nil {
 				return err
 			}
 		}

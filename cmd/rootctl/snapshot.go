@@ -155,7 +155,7 @@ func newSnapshotInspect(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show what is in an archive",
-		Long: "inspect reads an archive to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, which secrets, and who can open them. It shows no " +
+		Long: "inspect reads an archive to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, the kinds of secrets, and who can open them. It shows no " +
 			"secrets, and needs neither rootd nor a key.",
 		Example: "  rootctl snapshot inspect alice.rootd\n  rootctl snapshot inspect alice.rootd -o json",
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -179,7 +179,7 @@ func (d *difference) print(e *env) {
 	t.row("removed", count(c.Removed))
 	t.row("changed", count(c.Changed))
 	t.row("  moved to another member", count(c.Moved))
-	t.row("  only seen at another time", count(c.SeenOnly))
+	t.row("  only the time last seen", count(c.SeenOnly))
 	t.row("  another identity", count(c.Identity))
 	t.row("unchanged", count(c.Unchanged))
 	t.flush()

@@ -183,7 +183,7 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 			}
 			if behind := v.behind(); v.Understood == v.Used && len(behind) > 0 {
 				return &userError{
-					what: fmt.Sprintf("the feature level stays at %d: %s understand no higher one", v.Used, strings.Join(behind, ", ")),
+					what: fmt.Sprintf("the feature level stays at %d: no higher level is supported by %s", v.Used, strings.Join(behind, ", ")),
 					hint: "upgrade them, then run this again",
 				}
 			}

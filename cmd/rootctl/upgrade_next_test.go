@@ -161,7 +161,7 @@ func (h *hands) mixed(at func(int, ...string) []string, nextctl string) {
 		}
 		h.must(1, why, at(i, "config", "set", "last_note", "5")...)
 		h.must(1, "understands 3, not 4: upgrade it, or remove it", at(i, "config", "set", "feature_level", "4")...)
-		h.must(1, "understand no higher one", at(i, "upgrade", "finalize")...)
+		h.must(1, "no higher level is supported by", at(i, "upgrade", "finalize")...)
 	}
 	h.leads("m2")
 	if err := h.members[1].Process().WaitOutput(h.ctx, "a note entry needs 4, the cluster uses 3: rootctl upgrade finalize"); err != nil {
@@ -245,7 +245,7 @@ func (h *hands) older(at func(int, ...string) []string, nextctl string) {
 	}
 	h.equal("restored")
 	refuses(h.compacted(before.Raft.AppliedIndex))
-	if out, err := h.join(h.machine("m5"), h.token()); err == nil || !strings.Contains(out.String(), "it knows feature level 3, the cluster uses 4") {
+	if out, err := h.join(h.machine("m5"), h.token()); err == nil || !strings.Contains(out.String(), "it supports feature level 3, the cluster uses 4") {
 		h.Errorf("an older machine joins: %v\n%s", err, out)
 	}
 	h.equal("in the end")

@@ -304,7 +304,7 @@ func (h *hands) stops(fleet string) {
 		h.Errorf("turns %s", turns)
 	}
 	_, out = h.run(0, "upgrade", "history", "--data-dir", h.members[0].DataDir)
-	for _, want := range []string{"begin alice/m2 ", "stopped at alice/m2: ", "taken back alice/m2 ", "rollback is through"} {
+	for _, want := range []string{"begin alice/m2 ", "stopped at alice/m2: ", "taken back alice/m2 ", "rollback is complete"} {
 		if !strings.Contains(out, want) {
 			h.Errorf("the history lacks %q:\n%s", want, out)
 		}

@@ -384,7 +384,7 @@ func checkListen(list []netip.AddrPort) string {
 	}
 	for i, ap := range list {
 		if ap.Port() != 0 && slices.Contains(list[:i], ap) {
-			return fmt.Sprintf("%s is there twice", ap)
+			return fmt.Sprintf("%s is listed twice", ap)
 		}
 		if ap.Addr().IsMulticast() {
 			return fmt.Sprintf("%s is a multicast address", ap)
@@ -400,7 +400,7 @@ func checkEndpoints(list []netip.AddrPort) string {
 	for i, ap := range list {
 		switch a := ap.Addr(); {
 		case slices.Contains(list[:i], ap):
-			return fmt.Sprintf("%s is there twice", ap)
+			return fmt.Sprintf("%s is listed twice", ap)
 		case ap.Port() == 0:
 			return fmt.Sprintf("%s has port 0: name the port that clients send to", ap)
 		case a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():

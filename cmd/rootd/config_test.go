@@ -99,7 +99,7 @@ func TestMistakes(t *testing.T) {
 		{"IPv6 without brackets", `listen = ["2001:db8::1:9993"]`, nil, []string{`two ways: write [2001:db8::1]:9993 if its last part is the port`}},
 		{"two bad endpoints at once", `endpoints = ["203.0.113.5", "host:1"]`, nil, []string{`"203.0.113.5" has no port: write 203.0.113.5:9993; "host:1" is not an IP`}},
 		{"unspecified endpoint", `endpoints = ["0.0.0.0:9993"]`, nil, []string{"0.0.0.0:9993 cannot be reached"}},
-		{"endpoint twice", `endpoints = ["192.0.2.1:1", "192.0.2.1:1"]`, nil, []string{"192.0.2.1:1 is there twice"}},
+		{"endpoint twice", `endpoints = ["192.0.2.1:1", "192.0.2.1:1"]`, nil, []string{"192.0.2.1:1 is listed twice"}},
 		{"zone", `endpoints = ["[fe80::1%eth0]:1"]`, nil, []string{"names an interface"}},
 		{"empty listen", `listen = []`, nil, []string{"needs at least one address"}},
 		{"number without unit", "[peers]\nkeep_warm = 25", nil, []string{`rootd.toml:2: peers.keep_warm: "25" has no unit: write 25s or 25m`}},

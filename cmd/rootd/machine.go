@@ -59,7 +59,7 @@ func watchAddresses(ctx context.Context, listen []netip.AddrPort, log *slog.Logg
 			log.Warn("configuration", "reason", m)
 		}
 		if len(now) == 0 {
-			log.Info("all listen addresses are there")
+			log.Info("all listen addresses are available")
 		}
 		logged = now
 	}

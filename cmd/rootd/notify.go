@@ -38,7 +38,7 @@ func newNotifier() (*notifier, error) {
 }
 
 // waiting reports that the service runs and waits for an operator. systemctl start returns then, and systemctl status shows why.
-func (n *notifier) waiting(why string, _ time.Duration) error {
+func (n *notifier) waiting(why string) error {
 	if n.send == nil {
 		return nil
 	}

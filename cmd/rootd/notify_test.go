@@ -36,7 +36,7 @@ func TestNotifySocket(t *testing.T) {
 		do   func() error
 		want string
 	}{
-		{func() error { return n.waiting("no log", time.Minute) }, "READY=1\nWATCHDOG=1\nSTATUS=not ready: no log"},
+		{func() error { return n.waiting("no log") }, "READY=1\nWATCHDOG=1\nSTATUS=not ready: no log"},
 		{func() error { return n.run(ctx, confirmed, func() string { return "no leader" }) }, "READY=1\nSTATUS=no leader"},
 		{n.stopping, "STOPPING=1"},
 	} {
@@ -63,7 +63,7 @@ func TestNoServiceManager(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(n.waiting("x", 0), n.run(t.Context(), nil, nil), n.keepAlive(t.Context(), nil), n.stopping()); err != nil {
+	if err := errors.Join(n.waiting("x"), n.run(t.Context(), nil, nil), n.keepAlive(t.Context(), nil), n.stopping()); err != nil {
 		t.Error(err)
 	}
 }

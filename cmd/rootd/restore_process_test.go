@@ -255,7 +255,7 @@ func (b binaries) newMachines(t *testing.T) {
 	peers[0].hello(t) // as above
 	f.waitAttached(3, peers[0], "r1")
 	code, err := old.Wait(deadline(t))
-	if err != nil || code != 1 || !strings.Contains(old.Output(), "epoch 0 of the cluster; member 4 (r1) is of epoch 1.") {
+	if err != nil || code != 1 || !strings.Contains(old.Output(), "epoch 0 of the cluster; member 4 (r1) belongs to epoch 1.") {
 		t.Errorf("the old member: exit code %d, %v; it said:\n%s", code, err, old.Output())
 	}
 	if err := m.Process().WaitOutput(deadline(t), "member of the previous epoch was running: stopped it"); err != nil {

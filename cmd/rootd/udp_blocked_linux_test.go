@@ -124,8 +124,8 @@ func (b binaries) udpBlocked(t *testing.T) {
 	run(t, enter[1]+"ip rule add pref 1 iif eth0 from 10.92.0.1 ipproto udp blackhole")
 	recovers("the block began")
 	for i, want := range []string{
-		"UDP between fra1 and ams1 is blocked; relays take TCP. Open UDP port 9995 on fra1 and ams1",
-		"UDP between ams1 and fra1 is blocked; relays take TCP. Open UDP port 9995 on ams1 and fra1",
+		"UDP between fra1 and ams1 is blocked; relays use TCP. Open UDP port 9995 on fra1 and ams1",
+		"UDP between ams1 and fra1 is blocked; relays use TCP. Open UDP port 9995 on ams1 and fra1",
 	} {
 		if err := f.members[i].Process().WaitOutput(ctx, want); err != nil {
 			t.Fatal(err)

@@ -384,7 +384,7 @@ func (s server) waitsForAddress(t *testing.T) {
 	t.Run("meanwhile", func(t *testing.T) { s.answers(t, "203.0.113.1:9993") })
 	s.run(t, "ip", "address", "add", "203.0.113.77/32", "dev", "lo")
 	t.Run("then", func(t *testing.T) { s.answers(t, "203.0.113.77:9993") })
-	eventually(t, "the log reports the address", func() bool { return strings.Contains(s.log(t), "all listen addresses are there") })
+	eventually(t, "the log reports the address", func() bool { return strings.Contains(s.log(t), "all listen addresses are available") })
 }
 
 // failsOften: systemd does not give up, so that rootd is back once the reason has gone.

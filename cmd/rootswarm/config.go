@@ -155,7 +155,7 @@ func (c *config) setNumbers(source, network string) (err error) {
 			errs = append(errs, fmt.Errorf("-source: %w", err))
 			continue
 		}
-		errs = append(errs, check(len(c.source) == 0 || c.source[0].Addr().Is4() == p.Addr().Is4(), "-source: %v and %v are of two families", c.source, p))
+		errs = append(errs, check(len(c.source) == 0 || c.source[0].Addr().Is4() == p.Addr().Is4(), "-source: %v and %v mix IPv4 and IPv6", c.source, p))
 		c.source = append(c.source, p)
 	}
 	if c.network, err = strconv.ParseUint(network, 16, 64); err != nil {

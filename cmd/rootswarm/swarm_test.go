@@ -253,7 +253,7 @@ func TestBadFlags(t *testing.T) {
 		{"-planet " + planet + " -fresh 0", "-fresh 0: need"},
 		{"-planet " + planet + " -source 10.0.0.0/99", "-source: netip"},
 		{"-planet " + planet + " -frame-size 3", "-frame-size 3: 20 to"},
-		{"-planet " + planet + " -source 127.0.0.1,::1", "are of two families"},
+		{"-planet " + planet + " -source 127.0.0.1,::1", "mix IPv4 and IPv6"},
 		{"-planet " + planet + " -bulk 500", "-bulk 500"},
 		{"-planet " + planet + " -at kill", "is not TIME ACTION SHARE"},
 		{"-planet " + planet + " extra", `unexpected argument "extra"`},

@@ -137,7 +137,7 @@ func readAccess(change *admin.AccessChange) (*fsm.SetAccess, error) {
 	slices.SortStableFunc(c.Rules, func(a, b fsm.AccessRule) int { return cmp.Compare(a.Address, b.Address) })
 	for i := 1; i < len(c.Rules); i++ {
 		if c.Rules[i].Address == c.Rules[i-1].Address {
-			return nil, fmt.Errorf("%s is there twice", c.Rules[i].Address)
+			return nil, fmt.Errorf("%s is listed twice", c.Rules[i].Address)
 		}
 	}
 	return c, nil

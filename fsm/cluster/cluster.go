@@ -61,7 +61,7 @@ type Options struct {
 	Places    LocatorOptions
 	Prober    *probe.Prober
 	// Waiting reports to the service manager that the start takes longer, and why.
-	Waiting func(why string, more time.Duration) error
+	Waiting func(why string) error
 }
 
 // self holds what all parts of the package need about this member.
@@ -287,7 +287,7 @@ func (c *Cluster) makeParts() {
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
 	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
-	c.Roots.client.Become(o.Dir.Identity)
+	c.Roots.client.UseIdentity(o.Dir.Identity)
 	c.Membership = &Membership{self: s, dir: o.Dir, incarnation: c.Incarnation, lost: lost, roots: c.Roots, operations: c.Operations}
 	c.Locator = &Locator{self: s, o: o.Places, members: c.Membership, reload: o.Platform.Reload, changed: func() { c.Proposer.Relocate() }}
 	c.Locator.open()
@@ -379,7 +379,7 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	}
 	calls, joins, operators, streams := listeners[0], listeners[1], listeners[2], listeners[3]
 	admission, err := join.NewServer(join.ServerOptions{
-		Admitter: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel }, Now: time.Now, Logger: c.self.logger,
+		Handler: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel }, Now: time.Now, Logger: c.self.logger,
 	})
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ const (
 )
 
 // removedHint is how a removed member comes back.
-const removedHint = "it stays out: to bring the machine back, empty the data directory and join with a new token (on a member: rootctl token create)"
+const removedHint = "this member cannot rejoin: to bring the machine back, empty the data directory and join with a new token (on a member: rootctl token create)"
 
 // expulsion records why this member must leave the cluster. Any goroutine may use it.
 type expulsion struct {
@@ -55,7 +55,7 @@ func (e *expulsion) checkRefusal(err error) {
 // superseded records that another member belongs to a newer epoch of the cluster.
 func (e *expulsion) superseded(p pki.Peer) {
 	own := e.keychain.Load().Credential.Self().Epoch
-	e.note(fmt.Errorf("%w: this member is of epoch %v of the cluster; %v is of epoch %v, in which this one is not a member", datadir.ErrSuperseded, own, p, p.Epoch))
+	e.note(fmt.Errorf("%w: this member belongs to epoch %v of the cluster; %v belongs to epoch %v, in which this one is not a member", datadir.ErrSuperseded, own, p, p.Epoch))
 }
 
 func (e *expulsion) run(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (e *expulsion) end(err error) error {
 	if err := e.dir.SetSuperseded(err.Error(), time.Now()); err != nil {
 		e.logger.Error("cannot record the end of the epoch", "error", err)
 	}
-	return &Hinted{err, datadir.SupersededWay}
+	return &Hinted{err, datadir.SupersededHint}
 }
 
 // checkEpoch refuses a log whose epoch differs from that of the certificate.
@@ -93,7 +93,7 @@ func (e *expulsion) checkEpoch(s *fsm.State) error {
 	own := e.keychain.Load().Credential.Self().Epoch
 	if s.Cluster.Bootstrapped() && s.Cluster.Epoch != own {
 		return &Hinted{
-			fmt.Errorf("the log in %s is of epoch %v of the cluster, the certificate of %v", e.dir.RaftDir(), s.Cluster.Epoch, own),
+			fmt.Errorf("the log in %s belongs to epoch %v of the cluster, the certificate of %v", e.dir.RaftDir(), s.Cluster.Epoch, own),
 			"one of the two was replaced: put the right pair back from a backup, or join again in a new directory",
 		}
 	}
@@ -140,7 +140,7 @@ func (e *expulsion) notify(ctx context.Context, m *mux.Mux, s *fsm.State, f data
 	}
 	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
 	defer cancel()
-	err := m.Herald(ctx, f.Address)
+	err := m.NotifySuperseded(ctx, f.Address)
 	if err == nil {
 		e.logger.Warn("member of the previous epoch was running: stopped it", "member", f.Name, "address", f.Address)
 		return true

@@ -33,8 +33,8 @@ type JoinHandler struct {
 }
 
 var (
-	_ join.Admitter = (*JoinHandler)(nil)
-	_ admin.Tokens  = (*JoinHandler)(nil)
+	_ join.Handler = (*JoinHandler)(nil)
+	_ admin.Tokens = (*JoinHandler)(nil)
 )
 
 const (
@@ -126,7 +126,7 @@ func unwrapRefusal(err error) error {
 			return &refusal
 		}
 	}
-	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster is unavailable: " + err.Error(), Way: "look at rootctl member list, then run the same command again"}
+	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster is unavailable: " + err.Error(), Fix: "look at rootctl member list, then run the same command again"}
 }
 
 func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
@@ -174,7 +174,7 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 			if !p.OK {
 				plan.Problems = append(plan.Problems, &join.Refusal{
 					Code: join.CodeUnreachable, Why: fmt.Sprintf("member %s does not reach %v: %s", p.Member, p.Endpoint, p.Why),
-					Way: "open the UDP port in the firewalls, or forward it; --force overrides this", Forceable: true,
+					Fix: "open the UDP port in the firewalls, or forward it; --force overrides this", Forceable: true,
 				})
 			}
 		}
@@ -186,7 +186,7 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, error) {
 	s, ca := j.view.State(), j.authority.signer()
 	if ca == nil {
-		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Way: "move leadership to a member that does: rootctl leader transfer"}
+		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Fix: "move leadership to a member that does: rootctl leader transfer"}
 	}
 	if refusal := checkRejoin(s, r); refusal != nil {
 		return nil, refusal
@@ -196,7 +196,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	case answer.Err != nil:
 		return nil, refusalOf(answer.Err)
 	case errors.Is(err, replica.ErrNotLeader), errors.Is(err, replica.ErrNotRunning):
-		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "leadership has just changed", Way: "run the same command again"}
+		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "leadership has just changed", Fix: "run the same command again"}
 	case err != nil:
 		return nil, err
 	}
@@ -237,7 +237,7 @@ func checkRejoin(s *fsm.State, r *join.Request) *join.Refusal {
 	refusal := func(code join.Code, what, flags string) *join.Refusal {
 		return &join.Refusal{
 			Code: code, Known: true, Why: fmt.Sprintf("this machine is member %d already, with %s", o.ID, what),
-			Way: fmt.Sprintf("run the same command again with %s; a different member begins with an empty data directory and a new token", flags),
+			Fix: fmt.Sprintf("run the same command again with %s; a different member begins with an empty data directory and a new token", flags),
 		}
 	}
 	order := func(e []netip.AddrPort) []netip.AddrPort {
@@ -283,7 +283,7 @@ func refusalOf(err error) *join.Refusal {
 		{fsm.ErrMemberKey, join.CodeRequest, "empty the data directory and use a new token"},
 	} {
 		if errors.Is(err, row.err) {
-			r.Code, r.Way = row.code, row.hint
+			r.Code, r.Fix = row.code, row.hint
 			if row.code == join.CodeToken {
 				r.Why = fsm.ErrTokenUnknown.Error() // an unknown token and a wrong secret look alike
 			}

@@ -38,7 +38,7 @@ func TestCheckRejoin(t *testing.T) {
 		got := checkRejoin(&fsm.State{Members: []fsm.Member{m}}, &r)
 		switch {
 		case got == nil && row.code == "":
-		case got == nil || got.Code != row.code || !strings.Contains(got.Way, row.hint):
+		case got == nil || got.Code != row.code || !strings.Contains(got.Fix, row.hint):
 			t.Errorf("%s: got %+v, want %q with %q", name, got, row.code, row.hint)
 		case got.Final():
 			t.Errorf("%s: the machine would throw away the key of a member", name)

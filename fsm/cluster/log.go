@@ -133,6 +133,6 @@ func (l *Log) CatchUp(ctx context.Context) {
 func noQuorum(what string) error {
 	return &admin.Error{
 		Status: 503, What: what, Why: "no quorum: most of the voters are down or unreachable, and --force cannot help",
-		Hint: "start voters until most of them run; if they are lost for good: rootctl recover, on the last survivor",
+		Hint: "start voters until most of them run; if they are lost permanently: rootctl recover, on the last survivor",
 	}
 }

@@ -158,7 +158,7 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 			return p.Planet(ctx) // published before: a second try is harmless
 		}
 		if err := s.Planet.World.ReplacedBy(w); err != nil {
-			return nil, admin.Refuse(what, fmt.Sprintf("clients would not take it: %v", err), "sign a newer version of the current planet with its key: rootctl planet make --from")
+			return nil, admin.Refuse(what, fmt.Sprintf("clients would reject it: %v", err), "sign a newer version of the current planet with its key: rootctl planet make --from")
 		}
 	}
 	if err := p.wouldReplace(s, w); err != nil {

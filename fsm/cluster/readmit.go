@@ -84,7 +84,7 @@ func (l *lostLogs) has(id table.MemberID, s *fsm.State) bool {
 }
 
 // waitReadmitted returns when this member, whose log is gone, may begin an empty one. waiting reports to the service manager.
-func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, waiting func(why string, more time.Duration) error) error {
+func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, waiting func(why string) error) error {
 	hint := fmt.Sprintf(readmitHint, s.name)
 	if s.calls == nil {
 		return &Hinted{fmt.Errorf("the log in %s is gone, and without a cluster port no other member can be asked", dir.RaftDir()), "set cluster.listen"}
@@ -105,7 +105,7 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, w
 			s.logger.Error("the log is gone: this member waits to be readmitted", "path", dir.RaftDir(), "reason", why)
 			logged = why
 		}
-		if err := waiting("its log is gone; "+hint, 30*askEvery); err != nil {
+		if err := waiting("its log is gone; " + hint); err != nil {
 			return err
 		}
 		if !wait.For(ctx, askEvery) {

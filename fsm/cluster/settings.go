@@ -92,7 +92,7 @@ func (e *SettingsEditor) ChangeSettings(ctx context.Context, set []admin.Setting
 	slices.SortFunc(c.Settings, func(a, b fsm.KeyValue) int { return strings.Compare(a.Key, b.Key) })
 	for i := range c.Settings[1:] {
 		if c.Settings[i].Key == c.Settings[i+1].Key {
-			return nil, admin.Refuse(what, c.Settings[i].Key+" is there twice", "")
+			return nil, admin.Refuse(what, c.Settings[i].Key+" is listed twice", "")
 		}
 	}
 	before := e.view.State().Settings

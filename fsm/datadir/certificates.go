@@ -155,7 +155,7 @@ func readAuthority(dir, name string, cluster pki.ClusterID) (*pki.Authority, err
 		return nil, broken(file, err, "restore it from a backup, or copy it from another member")
 	}
 	if cluster != (pki.ClusterID{}) && a.Cluster() != cluster {
-		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this member to %v", a.Cluster(), cluster), Way: hintReplaced}
+		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this member to %v", a.Cluster(), cluster), Fix: hintReplaced}
 	}
 	return a, nil
 }
@@ -192,7 +192,7 @@ func checkKeys(path string, m *Meta, k pki.Keys) error {
 	if self := k.Credential.Self(); self.Cluster != m.cluster() || self.ID != m.Member {
 		return &Error{
 			Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to %v of cluster %v, this is member %d of %s", self, self.Cluster, m.Member, m.Cluster),
-			Way: hintReplaced,
+			Fix: hintReplaced,
 		}
 	}
 	return nil

@@ -91,7 +91,7 @@ func (o *Options) sameAs(path string, d *Dir) error {
 	if w.ID != d.Planet.ID || w.UpdateKey != d.Planet.UpdateKey {
 		return &Error{
 			Path: filepath.Join(path, FilePlanet), Err: ErrForeign, Why: fmt.Sprintf("is world %016x, not the one given (%016x)", d.Planet.ID, w.ID),
-			Way: "use another directory, or leave out the planet to keep this one",
+			Fix: "use another directory, or leave out the planet to keep this one",
 		}
 	}
 	return nil // another version of the same planet: the log decides which is newer
@@ -100,7 +100,7 @@ func (o *Options) sameAs(path string, d *Dir) error {
 func otherIdentity(path string, other vl1.Address) error {
 	return &Error{
 		Path: path, Err: ErrForeign, Why: "already belongs to the root " + other.String(),
-		Way: "use another directory, or leave out the identity to keep this one",
+		Fix: "use another directory, or leave out the identity to keep this one",
 	}
 }
 
@@ -131,7 +131,7 @@ func (o *Options) checkPartial(path string) error {
 	id, err := readIdentity(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if planet := filepath.Join(path, FilePlanet); exists(planet) {
-			return &Error{Path: planet, Err: ErrForeign, Why: "is a planet without the identity of its root", Way: "copy its " + FileSecret + " into the directory, or move the planet away"}
+			return &Error{Path: planet, Err: ErrForeign, Why: "is a planet without the identity of its root", Fix: "copy its " + FileSecret + " into the directory, or move the planet away"}
 		}
 		_, err := readKey(filepath.Join(path, FileKey), nil)
 		return err
@@ -152,7 +152,7 @@ func (o *Options) checkPartial(path string) error {
 	case err != nil:
 		return Explain(planetPath, err)
 	case o.Planet != nil && !bytes.Equal(raw, o.Planet):
-		return &Error{Path: planetPath, Err: ErrForeign, Why: "is not the planet given", Way: "use another directory, or move this file away"}
+		return &Error{Path: planetPath, Err: ErrForeign, Why: "is not the planet given", Fix: "use another directory, or move this file away"}
 	}
 	var planet *vl1.World
 	if raw != nil {

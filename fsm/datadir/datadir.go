@@ -97,7 +97,7 @@ var (
 type Error struct {
 	Path string
 	Why  string
-	Way  string // the hint: what the operator can do
+	Fix  string // the hint: what the operator can do
 	Err  error  // one of the errors above
 }
 
@@ -105,7 +105,7 @@ type Error struct {
 func (e *Error) Error() string { return e.Path + ": " + e.Why }
 
 // Hint returns what the operator can do, "" if nothing is known.
-func (e *Error) Hint() string  { return e.Way }
+func (e *Error) Hint() string  { return e.Fix }
 func (e *Error) Unwrap() error { return e.Err }
 
 // Meta is the content of rootd.json.
@@ -279,12 +279,12 @@ func inspect(path string) (state, error) {
 		return 0, Explain(path, err)
 	}
 	if !fi.IsDir() {
-		return 0, &Error{Path: path, Err: ErrForeign, Why: "is not a directory", Way: "use another one: -data-dir"}
+		return 0, &Error{Path: path, Err: ErrForeign, Why: "is not a directory", Fix: "use another one: -data-dir"}
 	}
 	if fi.Mode().Perm()&0o002 != 0 {
 		return 0, &Error{
 			Path: path, Err: ErrPermission, Why: fmt.Sprintf("any user can put files into it (mode %04o)", fi.Mode().Perm()),
-			Way: "chmod 700 " + path,
+			Fix: "chmod 700 " + path,
 		}
 	}
 	entries, err := os.ReadDir(path)
@@ -317,10 +317,10 @@ func inspect(path string) (state, error) {
 	if len(foreign) > 0 {
 		e := &Error{
 			Path: path, Err: ErrForeign, Why: fmt.Sprintf("is not a rootd data directory: it holds %s", someOf(foreign)),
-			Way: "use an empty or a new directory: -data-dir",
+			Fix: "use an empty or a new directory: -data-dir",
 		}
 		if slices.Contains(foreign, "controller.d") || slices.Contains(foreign, "zerotier-one.port") {
-			e.Way = "it looks like the home of zerotier-one: copy its identity with rootctl init --data-dir NEW --identity " + filepath.Join(path, FileSecret)
+			e.Fix = "it looks like the home of zerotier-one: copy its identity with rootctl init --data-dir NEW --identity " + filepath.Join(path, FileSecret)
 		}
 		return 0, e
 	}
@@ -351,7 +351,7 @@ func Read(path string) (*Dir, error) {
 	case state == stateRestoring:
 		return nil, restoreUnfinished(path)
 	case state != stateReady:
-		return nil, &Error{Path: path, Err: ErrMissing, Why: "there is no rootd data directory yet", Way: "make one: rootctl init --data-dir " + path}
+		return nil, &Error{Path: path, Err: ErrMissing, Why: "there is no rootd data directory yet", Fix: "make one: rootctl init --data-dir " + path}
 	}
 	if err := checkSuperseded(path); err != nil {
 		return nil, err
@@ -398,10 +398,10 @@ func readMeta(path string) (Meta, error) {
 	case m.Format > Format:
 		return m, &Error{
 			Path: path, Err: ErrForeign, Why: fmt.Sprintf("has format %d, this rootd supports up to %d", m.Format, Format),
-			Way: "a newer rootd made this directory: use that version or a later one",
+			Fix: "a newer rootd made this directory: use that version or a later one",
 		}
 	case !m.complete():
-		return m, &Error{Path: path, Err: ErrBroken, Why: "damaged: fields are missing", Way: "restore it from a backup"}
+		return m, &Error{Path: path, Err: ErrBroken, Why: "damaged: fields are missing", Fix: "restore it from a backup"}
 	}
 	return m, nil
 }
@@ -420,7 +420,7 @@ func readIdentity(dir string) (*vl1.SecretIdentity, error) {
 		return nil, Explain(path, err)
 	}
 	if public, err := input.Word(b); err != nil || public != id.Identity.String() {
-		return nil, &Error{Path: path, Err: ErrBroken, Why: "belongs to another identity than " + FileSecret, Way: "one of the two files was replaced: restore both from a backup"}
+		return nil, &Error{Path: path, Err: ErrBroken, Why: "belongs to another identity than " + FileSecret, Fix: "one of the two files was replaced: restore both from a backup"}
 	}
 	return id, nil
 }
@@ -491,7 +491,7 @@ func broken(path string, err error, hint string) error {
 	if errors.Is(err, input.ErrText) {
 		hint = input.Hint
 	}
-	return &Error{Path: path, Err: ErrBroken, Why: err.Error(), Way: hint}
+	return &Error{Path: path, Err: ErrBroken, Why: err.Error(), Fix: hint}
 }
 
 // readKey reads the planet's signing key. It returns nil without an error if there is none.
@@ -503,7 +503,7 @@ func readKey(path string, planet *vl1.World) (*vl1.SigningKey, error) {
 		return nil, err
 	}
 	if planet != nil && k.Public() != planet.UpdateKey {
-		return nil, &Error{Path: path, Err: ErrBroken, Why: "is not the key that signs this planet", Way: "restore the right key, or move this one away"}
+		return nil, &Error{Path: path, Err: ErrBroken, Why: "is not the key that signs this planet", Fix: "restore the right key, or move this one away"}
 	}
 	return k, nil
 }
@@ -527,7 +527,7 @@ func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error)
 		return nil, broken(path, err, "restore it from a client or a backup; rootctl planet inspect shows what it holds")
 	}
 	if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == self }) {
-		return nil, &Error{Path: path, Err: ErrForeign, Why: "names other roots, not " + self.Address.String(), Way: "it belongs to another identity: restore planet and identity.secret from the same backup"}
+		return nil, &Error{Path: path, Err: ErrForeign, Why: "names other roots, not " + self.Address.String(), Fix: "it belongs to another identity: restore planet and identity.secret from the same backup"}
 	}
 	return w, nil
 }
@@ -535,7 +535,7 @@ func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error)
 // missingFile returns the error for a required file that cannot be read.
 func missingFile(path string, err error, hint string) error {
 	if errors.Is(err, fs.ErrNotExist) {
-		return &Error{Path: path, Err: fmt.Errorf("%w: %w", ErrBroken, fs.ErrNotExist), Why: "is missing", Way: hint}
+		return &Error{Path: path, Err: fmt.Errorf("%w: %w", ErrBroken, fs.ErrNotExist), Why: "is missing", Fix: hint}
 	}
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e

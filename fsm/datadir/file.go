@@ -154,7 +154,7 @@ func ReadSecret(path string) ([]byte, error) {
 		return nil, &Error{
 			Path: path, Err: ErrPermission,
 			Why: fmt.Sprintf("holds a secret but other users may open it (mode %04o)", fi.Mode().Perm()),
-			Way: "chmod 600 " + path + "    (and consider who may have read it)",
+			Fix: "chmod 600 " + path + "    (and consider who may have read it)",
 		}
 	}
 	if fi.Size() > maxFile {
@@ -200,11 +200,11 @@ func Explain(path string, err error) error {
 	case err == nil:
 		return nil
 	case hidden(path):
-		return &Error{Path: path, Err: ErrPermission, Why: "the systemd unit hides home directories from rootd", Way: "use another directory, such as one below /var/lib or /srv"}
+		return &Error{Path: path, Err: ErrPermission, Why: "the systemd unit hides home directories from rootd", Fix: "use another directory, such as one below /var/lib or /srv"}
 	case errors.Is(err, fs.ErrPermission):
 		return denied(path, filepath.Dir(path))
 	case errors.Is(err, syscall.EROFS):
-		return &Error{Path: path, Err: ErrPermission, Why: "read-only file system", Way: fmt.Sprintf(
+		return &Error{Path: path, Err: ErrPermission, Why: "read-only file system", Fix: fmt.Sprintf(
 			"if the systemd unit forbids it: sudo install -d -o %s -m 700 %s; sudo systemctl edit rootd, add the lines [Service] and ReadWritePaths=%[2]s; sudo systemctl restart rootd",
 			currentUser(), path)}
 	}
@@ -220,16 +220,16 @@ func denied(path, dir string) *Error {
 	if !exists(path) {
 		return &Error{
 			Path: path, Err: ErrPermission, Why: "permission denied: " + dir + " belongs to " + ownerName(dir),
-			Way: fmt.Sprintf("run the command with sudo, or make the directory first: sudo install -d -o %s -m 700 %s", me, path),
+			Fix: fmt.Sprintf("run the command with sudo, or make the directory first: sudo install -d -o %s -m 700 %s", me, path),
 		}
 	}
 	e := &Error{Path: path, Err: ErrPermission, Why: "permission denied: it belongs to " + ownerName(path)}
 	if ownerName(dir) == me {
 		e.Why += ", its directory to " + me
-		e.Way = fmt.Sprintf("sudo chown -R %s: %s", me, dir)
+		e.Fix = fmt.Sprintf("sudo chown -R %s: %s", me, dir)
 		return e
 	}
-	e.Way = fmt.Sprintf("run the command with sudo; if %s is the user of the service: sudo chown -R %s: %s", me, me, path)
+	e.Fix = fmt.Sprintf("run the command with sudo; if %s is the user of the service: sudo chown -R %s: %s", me, me, path)
 	return e
 }
 
@@ -297,7 +297,7 @@ func acquire(dir string) (*os.File, error) {
 		_ = f.Close()
 		return nil, &Error{
 			Path: dir, Err: ErrInUse, Why: holder + " uses this directory",
-			Way: "stop it first, or use another directory: -data-dir",
+			Fix: "stop it first, or use another directory: -data-dir",
 		}
 	}
 	if err = f.Truncate(0); err == nil {

@@ -73,7 +73,7 @@ func FindJoin(path string, ca pki.Fingerprint) (*JoinFound, error) {
 		if in.CA != ca.String() {
 			return nil, &Error{
 				Path: filepath.Join(path, FileJoin), Err: ErrForeign, Why: "a join into another cluster was begun here",
-				Way: "finish it with a token of that cluster, or use another directory: --data-dir",
+				Fix: "finish it with a token of that cluster, or use another directory: --data-dir",
 			}
 		}
 		k, err := readNodeKey(path)
@@ -93,12 +93,12 @@ func FindJoin(path string, ca pki.Fingerprint) (*JoinFound, error) {
 		}
 		return nil, &Error{
 			Path: path, Err: ErrForeign, Why: fmt.Sprintf("is the directory of member %s of another cluster (%s, root %s)", d.Meta.Name, d.Meta.ClusterLabel(), d.Identity.Address),
-			Way: "use an empty or a new directory: --data-dir; an existing root cannot join another cluster",
+			Fix: "use an empty or a new directory: --data-dir; an existing root cannot join another cluster",
 		}
 	}
 	return nil, &Error{
 		Path: path, Err: ErrForeign, Why: "holds an incomplete root",
-		Way: "complete it with rootctl init, or use an empty or a new directory: --data-dir",
+		Fix: "complete it with rootctl init, or use an empty or a new directory: --data-dir",
 	}
 }
 
@@ -245,7 +245,7 @@ func readIntent(path string) (intent, error) {
 		return in, Explain(file, err)
 	}
 	if err := json.Unmarshal(b, &in); err != nil || in.CA == "" {
-		return in, &Error{Path: file, Err: ErrBroken, Why: "damaged", Way: "use a new directory: --data-dir"}
+		return in, &Error{Path: file, Err: ErrBroken, Why: "damaged", Fix: "use a new directory: --data-dir"}
 	}
 	return in, nil
 }
@@ -253,14 +253,14 @@ func readIntent(path string) (intent, error) {
 func joinUnfinished(path string) error {
 	return &Error{
 		Path: path, Err: ErrMissing, Why: "a join was begun here and is not finished",
-		Way: "run the same rootctl join again: it continues",
+		Fix: "run the same rootctl join again: it continues",
 	}
 }
 
 func alreadyMember(path string, d *Dir) error {
 	return &Error{
 		Path: path, Err: fs.ErrExist, Why: fmt.Sprintf("is a member of this cluster already: %v", d.Keys.Credential.Self()),
-		Way: "start it: rootd -data-dir " + path,
+		Fix: "start it: rootd -data-dir " + path,
 	}
 }
 

@@ -206,8 +206,8 @@ func TestCheckWritable(t *testing.T) {
 		if e == nil {
 			e = &datadir.Error{}
 		}
-		if (err == nil) != (want.why == "") || e.Why != want.why || !strings.HasSuffix(e.Way, want.hint) {
-			t.Errorf("%s: %v, hint %q", name, err, e.Way)
+		if (err == nil) != (want.why == "") || e.Why != want.why || !strings.HasSuffix(e.Fix, want.hint) {
+			t.Errorf("%s: %v, hint %q", name, err, e.Fix)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func CheckRestore(path string) error {
 	}
 	return &Error{
 		Path: path, Err: ErrForeign, Why: "holds a root already, or a part of one",
-		Way: "use an empty or a new directory: --data-dir; to restore into a running cluster: rootctl snapshot restore",
+		Fix: "use an empty or a new directory: --data-dir; to restore into a running cluster: rootctl snapshot restore",
 	}
 }
 
@@ -88,7 +88,7 @@ func (j *Joining) clear() error {
 func restoreUnfinished(path string) error {
 	return &Error{
 		Path: path, Err: ErrMissing, Why: "a restore was begun here and is not finished",
-		Way: "run the same rootctl init --from again: it starts over",
+		Fix: "run the same rootctl init --from again: it starts over",
 	}
 }
 
@@ -115,12 +115,12 @@ func checkSuperseded(path string) error {
 	_ = json.Unmarshal(b, &o) // the file applies even if it is damaged
 	return &Error{
 		Path: path, Err: ErrSuperseded, Why: fmt.Sprintf("must not serve since %s: %s", o.Since.Format(time.RFC3339), o.Why),
-		Way: SupersededWay,
+		Fix: SupersededHint,
 	}
 }
 
-// SupersededWay is the hint for a member of a cluster that was restored without it.
-const SupersededWay = "the cluster was restored: move this data directory away, then join with a new token (on a member: rootctl token create)"
+// SupersededHint is the hint for a member of a cluster that was restored without it.
+const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a member: rootctl token create)"
 
 // dirRaftNew is where a recovery makes the new log.
 const dirRaftNew = "raft.new"
@@ -162,7 +162,7 @@ func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 	}
 	r.Old = DirRaft + ".old-" + before.String()
 	if exists(filepath.Join(d.Path, r.Old)) {
-		return "", &Error{Path: filepath.Join(d.Path, r.Old), Err: fs.ErrExist, Why: "already exists", Way: "move it away: it is the log from before an earlier recovery"}
+		return "", &Error{Path: filepath.Join(d.Path, r.Old), Err: fs.ErrExist, Why: "already exists", Fix: "move it away: it is the log from before an earlier recovery"}
 	}
 	giveAllToOwner(d.Path) // before the plan: the user of rootd may have to complete it
 	if err := writeJSON(put, d.Path, FileRecover, r, 0o600); err != nil {
@@ -185,7 +185,7 @@ func finishRecovery(path string) error {
 	}
 	var r Recovery
 	if err := json.Unmarshal(b, &r); err != nil || !strings.HasPrefix(r.Old, DirRaft+".old-") || len(r.Chain) == 0 {
-		return &Error{Path: file, Err: ErrBroken, Why: "damaged", Way: "copy the directory, then restore the cluster from an archive: rootctl init --from"}
+		return &Error{Path: file, Err: ErrBroken, Why: "damaged", Fix: "copy the directory, then restore the cluster from an archive: rootctl init --from"}
 	}
 	raft, next, old := filepath.Join(path, DirRaft), filepath.Join(path, dirRaftNew), filepath.Join(path, r.Old)
 	if exists(next) {

@@ -26,7 +26,7 @@ func (d *Dir) Token() (string, error) {
 		return "", Explain(path, err)
 	default:
 		if b = bytes.TrimSpace(b); len(b) == 0 {
-			return "", &Error{Path: path, Err: ErrBroken, Why: "is empty", Way: "write a token into it, or remove it to get a new one"}
+			return "", &Error{Path: path, Err: ErrBroken, Why: "is empty", Fix: "write a token into it, or remove it to get a new one"}
 		}
 		return string(b), nil
 	}

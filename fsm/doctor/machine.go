@@ -43,7 +43,7 @@ func (m *Machine) examineRootd(silence []Finding) []Finding {
 	if err != nil {
 		f := Finding{Kind: "data", Severity: Problem, Text: err.Error() + "."}
 		if e, ok := errors.AsType[*datadir.Error](err); ok {
-			f.Fix = e.Way
+			f.Fix = e.Fix
 		}
 		return []Finding{f}
 	}

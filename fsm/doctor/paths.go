@@ -58,7 +58,7 @@ func probeAll(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) 
 		}
 	}
 	prober := probe.New(func(to netip.AddrPort) (net.Conn, error) { return dial(to, 0) })
-	prober.Become(self)
+	prober.UseIdentity(self)
 	var wg sync.WaitGroup
 	for _, to := range p.all {
 		wg.Go(func() {
@@ -117,9 +117,9 @@ func (p *paths) findNAT(ctx context.Context, self *vl1.SecretIdentity) {
 		}
 		return c, err
 	})
-	prober.Become(self)
+	prober.UseIdentity(self)
 	for _, t := range to {
-		ok, _, err := prober.Greet(ctx, t.root, t.at)
+		ok, _, err := prober.Exchange(ctx, t.root, t.at)
 		if err != nil {
 			p.mapped = nil
 			return

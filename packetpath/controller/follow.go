@@ -158,7 +158,7 @@ func (f *follower) revoke(now time.Time) {
 	f.late = nil
 	for r, rs := range to {
 		rs = rs[max(0, len(rs)-maxRevocations):]
-		if r.controller == f.self.Address && f.root.Shown(r.device) {
+		if r.controller == f.self.Address && f.root.GotCredentials(r.device) {
 			if f.late == nil {
 				f.late = map[recipientOf][][]byte{}
 			}

@@ -95,7 +95,7 @@ func checkRecords(n *network.Network, lines []string) error {
 		}
 		r.Header().Ttl = 0
 		if other, ok := known[r.String()]; ok {
-			return fmt.Errorf("record %q is there already: %q", line, other)
+			return fmt.Errorf("record %q already exists: %q", line, other)
 		}
 		known[r.String()] = line
 	}

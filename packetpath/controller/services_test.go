@@ -88,7 +88,7 @@ func TestServices(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s", s.what, got, s.want)
 		}
 	}
-	for want, lines := range map[string][]string{"": {"nas A 10.7.0.9"}, "zone file": {"nas A"}, "there already": {"nas A 10.7.0.9", "NAS.lan. 60 IN A 10.7.0.9"}} {
+	for want, lines := range map[string][]string{"": {"nas A 10.7.0.9"}, "zone file": {"nas A"}, "already exists": {"nas A 10.7.0.9", "NAS.lan. 60 IN A 10.7.0.9"}} {
 		_, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"records"}, NetworkSettings: admin.NetworkSettings{Records: lines}})
 		if (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("records %q: %v", lines, err)

@@ -65,7 +65,7 @@ func (n *node) announceTo(a vl1.Address, out *packetpath.Messenger) bool {
 			return
 		}
 		p := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(n.id)), etherType)
-		sent = out.Tell(&vl1.Identity{Address: a, Key: d.Key}, packetpath.Way{}, vl1.VerbFrame, append(p, b...)) || sent
+		sent = out.ToDevice(&vl1.Identity{Address: a, Key: d.Key}, packetpath.ReturnPath{}, vl1.VerbFrame, append(p, b...)) || sent
 	}
 	for _, own := range c.Addresses(d) {
 		for ip := range c.owned {

@@ -24,7 +24,7 @@ import (
 )
 
 // Each TCP connection and UDP flow lives at one member, its owner. The device may be handed off at any time. Its new member then forwards
-// its packets to the owner. Replies need no such state: see [packetpath.Messenger.Tell].
+// its packets to the owner. Replies need no such state: see [packetpath.Messenger.ToDevice].
 //
 //   - A member announces the connections that it owns to all others, once they are a second old. It repeats the announcement, so a lost
 //     message does no harm.

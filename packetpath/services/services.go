@@ -92,7 +92,7 @@ var _ packetpath.NetworkServices = (*Services)(nil)
 // New returns services that start with [Services.Serve].
 func New(o Options) *Services { return &Services{Options: o} }
 
-func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Verb, payload []byte) {
+func (s *Services) Received(device vl1.Identity, back packetpath.ReturnPath, verb vl1.Verb, payload []byte) {
 	nodes := s.nodes.Load()
 	if nodes == nil {
 		return
@@ -104,7 +104,7 @@ func (s *Services) Received(device vl1.Identity, way packetpath.Way, verb vl1.Ve
 	if _, ok := (*nodes)[id]; !ok && verb != vl1.VerbNetworkCredentials {
 		return
 	}
-	s.worker(device.Address).take(received{device: device, way: way, verb: verb, payload: buffer.NewViewWithData(payload)})
+	s.worker(device.Address).take(received{device: device, back: back, verb: verb, payload: buffer.NewViewWithData(payload)})
 }
 
 func (s *Services) FromMember(b []byte) {

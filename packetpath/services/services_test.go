@@ -115,13 +115,13 @@ func TestWhoHasTheService(t *testing.T) {
 			t.Errorf("question %d: answer %x, %v", i, f.Payload, err)
 		}
 	}
-	if n := l.services.Stats().Counters[services.Shown]; n != 1 {
+	if n := l.services.Stats().Counters[services.CredentialsSent]; n != 1 {
 		t.Errorf("the root showed its certificate %d times", n)
 	}
 	m.send(vl1.VerbError, binary.BigEndian.AppendUint64([]byte{byte(vl1.VerbFrame), 1, 2, 3, 4, 5, 6, 7, 8, byte(vl1.ErrorNeedMembership)}, uint64(l.id)))
 	l.until("a device that asks for the certificate gets it again", func() bool {
 		m.send(vl1.VerbError, binary.BigEndian.AppendUint64([]byte{byte(vl1.VerbFrame), 1, 2, 3, 4, 5, 6, 7, 8, byte(vl1.ErrorNeedMembership)}, uint64(l.id)))
-		return l.services.Stats().Counters[services.Shown] == 2
+		return l.services.Stats().Counters[services.CredentialsSent] == 2
 	})
 }
 

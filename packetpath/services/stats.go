@@ -13,7 +13,7 @@ const (
 	Accepted Counter = iota
 	Answered
 	Sent
-	Shown
+	CredentialsSent
 	Lacked
 	Denied
 	Forged
@@ -30,21 +30,21 @@ const (
 
 // CounterDefs holds the metric label and the help text of each [Counter].
 var CounterDefs = [numCounters]struct{ Name, Help string }{
-	Accepted:       {"accepted", "IP packets of devices"},
-	Answered:       {"answered", "ARP and neighbour discovery requests for the address of a service"},
-	Sent:           {"sent", "IP packets to devices"},
-	Shown:          {"credentials", "packets with the root's credentials"},
-	Lacked:         {"credentials_lacked", "frames that a device refused because it lacked the root's credentials"},
-	Denied:         {"denied", "frames of devices that are not authorized"},
-	Forged:         {"forged", "packets with an IP address that is not the device's"},
-	Filtered:       {"filtered", "frames that the rules of the network drop"},
-	Malformed:      {"malformed", "packets that cannot be read"},
-	Ignored:        {"ignored", "frames that are not for a service"},
-	ReceiveDropped: {"receive_dropped", "packets from devices, dropped at a full queue"},
-	SendDropped:    {"send_dropped", "IP packets to devices, dropped at a full queue"},
-	SendUnknown:    {"send_unknown", "IP packets to an address that no device has"},
-	PassedOn:       {"passed_on", "IP packets of devices for a connection at another member"},
-	SendFailed:     {"send_failed", "packets to devices that no member reaches"},
+	Accepted:        {"accepted", "IP packets of devices"},
+	Answered:        {"answered", "ARP and neighbour discovery requests for the address of a service"},
+	Sent:            {"sent", "IP packets to devices"},
+	CredentialsSent: {"credentials", "packets with the root's credentials"},
+	Lacked:          {"credentials_lacked", "frames that a device refused because it lacked the root's credentials"},
+	Denied:          {"denied", "frames of devices that are not authorized"},
+	Forged:          {"forged", "packets with an IP address that is not the device's"},
+	Filtered:        {"filtered", "frames that the rules of the network drop"},
+	Malformed:       {"malformed", "packets that cannot be read"},
+	Ignored:         {"ignored", "frames that are not for a service"},
+	ReceiveDropped:  {"receive_dropped", "packets from devices, dropped at a full queue"},
+	SendDropped:     {"send_dropped", "IP packets to devices, dropped at a full queue"},
+	SendUnknown:     {"send_unknown", "IP packets to an address that no device has"},
+	PassedOn:        {"passed_on", "IP packets of devices for a connection at another member"},
+	SendFailed:      {"send_failed", "packets to devices that no member reaches"},
 }
 
 type counters [numCounters]atomic.Uint64

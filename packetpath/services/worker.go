@@ -36,7 +36,7 @@ type worker struct {
 // received is a packet from a device.
 type received struct {
 	device  vl1.Identity
-	way     packetpath.Way
+	back    packetpath.ReturnPath
 	verb    vl1.Verb
 	payload *buffer.View
 }
@@ -51,7 +51,7 @@ type outgoing struct {
 // device is a worker's state of one device.
 type device struct {
 	id     vl1.Identity
-	way    packetpath.Way
+	back   packetpath.ReturnPath
 	heard  int64                   // ms
 	sentAt int64                   // when it last got the root's credentials, ms
 	shown  map[vl2.NetworkID]int64 // issue time of the credentials that it got, by network
@@ -192,7 +192,7 @@ func (c *worker) receive(r *received) {
 		// A device sends its credentials before its first frame, also after a restart. So it may have forgotten those of the root.
 		if shared := c.shared(set, *nodes, &r.device, n); len(shared) > 0 {
 			d := c.remember(&r.device)
-			d.way = r.way
+			d.back = r.back
 			c.sendCredentials(d, shared)
 		}
 		return
@@ -211,7 +211,7 @@ func (c *worker) receive(r *received) {
 		return
 	}
 	d := c.remember(&r.device)
-	d.way = r.way
+	d.back = r.back
 	if c.frame(n, set, record, d, &f, b[f.start:]) {
 		left = nil
 		r.payload.TrimFront(f.start)
@@ -334,7 +334,7 @@ func (c *worker) sendFrame(n *node, set *network.Set, record *network.Device, d 
 			c.sendCredentials(d, c.shared(set, *nodes, &d.id, n))
 		}
 	}
-	if !c.root.Tell(&d.id, d.way, verb, p) {
+	if !c.root.ToDevice(&d.id, d.back, verb, p) {
 		c.counters.inc(SendFailed)
 		return false
 	}
@@ -378,10 +378,10 @@ func (c *worker) sendCredentials(d *device, nodes []*node) {
 		}
 		all, given[n.id] = append(all, &one), s.issued
 	}
-	if len(all) == 0 || !c.root.Tell(&d.id, d.way, vl1.VerbNetworkCredentials, vl2.AppendCredentials(nil, all)) {
+	if len(all) == 0 || !c.root.ToDevice(&d.id, d.back, vl1.VerbNetworkCredentials, vl2.AppendCredentials(nil, all)) {
 		return
 	}
-	c.counters.inc(Shown)
+	c.counters.inc(CredentialsSent)
 	d.sentAt = c.now
 	maps.Copy(d.shown, given)
 }

@@ -118,7 +118,7 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 		return nil, 0, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, 0, &datadir.Error{Path: a.o.Path, Err: fs.ErrInvalid, Why: "is not a regular file", Way: "name a file made by rootctl snapshot save"}
+		return nil, 0, &datadir.Error{Path: a.o.Path, Err: fs.ErrInvalid, Why: "is not a regular file", Fix: "name a file made by rootctl snapshot save"}
 	}
 	in, err := snapshot.Open(&progressReader{ctx: ctx, r: file, total: info.Size(), note: a.o.Progress})
 	if err != nil {
@@ -164,10 +164,10 @@ func (a *Archive) checkSecrets(st *fsm.State) error {
 	s.Authority = cmp.Or(given.Authority, s.Authority)
 	s.PlanetKey = cmp.Or(given.PlanetKey, s.PlanetKey)
 	missing := func(what, flag string) error {
-		return &datadir.Error{Path: a.o.Path, Err: snapshot.ErrNoSecret, Why: "does not contain " + what, Way: "name the file that contains it: " + flag}
+		return &datadir.Error{Path: a.o.Path, Err: snapshot.ErrNoSecret, Why: "does not contain " + what, Fix: "name the file that contains it: " + flag}
 	}
 	foreign := func(what string) error {
-		return &datadir.Error{Path: what, Err: datadir.ErrForeign, Why: "does not belong to the cluster in " + a.o.Path, Way: "name the right file, or leave out the flag"}
+		return &datadir.Error{Path: what, Err: datadir.ErrForeign, Why: "does not belong to the cluster in " + a.o.Path, Fix: "name the right file, or leave out the flag"}
 	}
 	switch {
 	case s.Identity == nil:
@@ -217,7 +217,7 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	case st.Planet != nil:
 		planet = st.Planet.Raw
 	default:
-		return nil, &datadir.Error{Path: a.o.Path, Err: datadir.ErrBroken, Why: "does not contain a planet", Way: "it was made before the cluster published one: use a later archive"}
+		return nil, &datadir.Error{Path: a.o.Path, Err: datadir.ErrBroken, Why: "does not contain a planet", Fix: "it was made before the cluster published one: use a later archive"}
 	}
 	if err := replica.Seed(replica.SeedOptions{
 		Dir: j.RaftDir(), ID: fmt.Sprint(a.self.id), Address: a.self.address, FSM: a.fsm, Term: a.plan.Archive.Term + 1, Last: a.plan.Archive.Index,
@@ -244,7 +244,7 @@ func withPath(path string, err error) error {
 		error
 		Hint() string
 	}](err); ok {
-		e.Way = h.Hint()
+		e.Fix = h.Hint()
 	}
 	return e
 }

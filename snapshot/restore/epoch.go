@@ -78,7 +78,7 @@ func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
 		if e, err := pki.ParseEpoch(o.Epoch); o.Alive && err == nil && e.Compare(epoch) > 0 {
 			return &datadir.Error{
 				Path: o.Name, Err: ErrAlive, Why: fmt.Sprintf("answers at %s with a newer epoch, %v: the cluster has already been restored", o.Address, e),
-				Way: "join that cluster: rootctl token create there, then rootctl join here in an empty directory",
+				Fix: "join that cluster: rootctl token create there, then rootctl join here in an empty directory",
 			}
 		}
 		if o.Voter {
@@ -103,7 +103,7 @@ func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
 	if self {
 		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
 	}
-	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running: %v answer, and %d of %d voters are a quorum", names, voters/2+1, voters), Way: hint}
+	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running: %v answer, and %d of %d voters are a quorum", names, voters/2+1, voters), Fix: hint}
 }
 
 // contacts returns the addresses at which members of the old epoch may start again.

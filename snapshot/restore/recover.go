@@ -77,7 +77,7 @@ type work struct {
 // examine reads the log, and refuses a recovery that cannot work or is not necessary.
 func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, error) {
 	refuse := func(why, hint string) (*work, error) {
-		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Way: hint}
+		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Fix: hint}
 	}
 	if d.Authority == nil {
 		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old members that theirs is over")

@@ -94,23 +94,23 @@ func explain(address string, err error) *Refusal {
 	case errors.Is(err, pki.ErrUntrusted), errors.Is(err, pki.ErrBroken):
 		r.Code = CodeCluster
 		r.Why = fmt.Sprintf("%s is not a member of the token's cluster; nothing secret was sent: %v", address, err)
-		r.Way = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
+		r.Fix = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
 	case errors.Is(err, pki.ErrExpired), errors.Is(err, pki.ErrNotYetValid):
 		r.Code = CodeClock
-		r.Way = "set this machine's clock (timedatectl set-ntp true), and check the member's"
+		r.Fix = "set this machine's clock (timedatectl set-ntp true), and check the member's"
 	case errors.Is(err, mux.ErrNotServed):
-		r.Way = "that rootd does not accept new members (yet): check that it is up and has the same version"
+		r.Fix = "that rootd does not accept new members (yet): check that it is up and has the same version"
 	case errors.Is(err, mux.ErrBusy):
-		r.Way = "try again in a moment"
+		r.Fix = "try again in a moment"
 	case errors.Is(err, errOffer):
 		r.Code = CodeInternal
-		r.Way = "nothing was written; check that all members run the same version"
+		r.Fix = "nothing was written; check that all members run the same version"
 	default:
 		if _, ok := errors.AsType[*mux.DialError](err); ok {
-			r.Way = "is rootd running there, and is its cluster port (TCP) open for this machine?"
+			r.Fix = "is rootd running there, and is its cluster port (TCP) open for this machine?"
 		} else {
 			r.Why = fmt.Sprintf("connection to %s was lost: %v", address, err)
-			r.Way = "run the same command again: it continues where it stopped"
+			r.Fix = "run the same command again: it continues where it stopped"
 		}
 	}
 	return r
@@ -128,7 +128,7 @@ func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
 	defer stop()
 	r := &Result{}
 	r.Server, _ = c.Peer()
-	o.Note(fmt.Sprintf("%v is of the cluster in the token", r.Server.Member))
+	o.Note(fmt.Sprintf("%v belongs to the cluster in the token", r.Server.Member))
 	hello, err := o.hello()
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
 				return r, fmt.Errorf("%w: it belongs to cluster %s, the CA to %v", errOffer, clean(r.Plan.Cluster), ca.Cluster())
 			}
 			for _, p := range r.Plan.Problems {
-				p.Why, p.Way = clean(p.Why), clean(p.Way)
+				p.Why, p.Fix = clean(p.Why), clean(p.Fix)
 			}
 			if o.DryRun {
 				return r, nil
@@ -171,7 +171,7 @@ func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
 			if err := json.Unmarshal(body, refusal); err != nil {
 				return r, fmt.Errorf("%w: refusal: %w", errFrame, err)
 			}
-			refusal.Why, refusal.Way = clean(refusal.Why), clean(refusal.Way)
+			refusal.Why, refusal.Fix = clean(refusal.Why), clean(refusal.Fix)
 			return r, refusal
 		default:
 			return r, fmt.Errorf("%w: of unknown kind %d", errFrame, k)

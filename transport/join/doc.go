@@ -2,7 +2,7 @@
 // between the machine and a member.
 //
 // On the machine, [Join] turns a token into a [Result] with a certificate and the cluster's secrets. On the member, a [Server] calls
-// an [Admitter], which reads and writes the log. The package stores nothing and makes no decisions about names or endpoints.
+// a [Handler], which reads and writes the log. The package stores nothing and makes no decisions about names or endpoints.
 //
 // # Token
 //
@@ -22,10 +22,10 @@
 //	  TCP, TLS 1.3, ALPN rootd-join/1        →
 //	  verifies the member's certificate with the CA of the token
 //	  hello: token ID, secret, request       →
-//	                                               checks token, clock, version, names, endpoints ([Admitter.Check])
+//	                                               checks token, clock, version, names, endpoints ([Handler.Check])
 //	                                         ←     note: progress (any number)
 //	                                         ←     plan: result and problems                      (dry run: the end)
-//	                                               writes the log ([Admitter.Admit])
+//	                                               writes the log ([Handler.Admit])
 //	                                         ←     offer: certificate, secrets                    (the end)
 //	                                         ←     refusal, instead of any of these               (the end)
 //

@@ -83,8 +83,8 @@ func TestRefusals(t *testing.T) {
 			m.o.Now = func() time.Time { return time.Now().Add(join.MaxClockSkew + 2*time.Second) }
 		}, join.CodeClock, "32s ahead of the cluster's", true},
 		{"clock behind", func(m *machine) { m.c.set(func() { m.c.skew = time.Hour }) }, join.CodeClock, "1h0m0s behind the cluster's", true},
-		{"too old", func(m *machine) { m.o.Feature = 2 }, join.CodeVersion, "rootd 1.2.3 is too old: it knows feature level 2, the cluster uses 3", true},
-		{"too new", func(m *machine) { m.o.Feature = 6 }, join.CodeVersion, "too new: it knows feature level 6, the members 4", true},
+		{"too old", func(m *machine) { m.o.Feature = 2 }, join.CodeVersion, "rootd 1.2.3 is too old: it supports feature level 2, the cluster uses 3", true},
+		{"too new", func(m *machine) { m.o.Feature = 6 }, join.CodeVersion, "too new: it supports feature level 6, the members 4", true},
 		{"name taken", func(m *machine) { m.o.Name = "m1" }, join.CodeName, "another member has the name m1", true},
 		{"name that cannot be", func(m *machine) { m.o.Name = "-m" }, join.CodeName, "is invalid", false},
 		{"endpoint taken", func(m *machine) { m.o.Endpoints = []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")} }, join.CodeEndpoint, "192.0.2.1:9993", true},
@@ -92,7 +92,7 @@ func TestRefusals(t *testing.T) {
 		{"too many endpoints", func(m *machine) { m.o.Endpoints = make([]netip.AddrPort, 33) }, join.CodeEndpoint, "at most 32", false},
 		{"address that cannot be", func(m *machine) { m.o.Address = "0.0.0.0:1" }, join.CodeAddress, "cannot dial it", false},
 		{"unreachable endpoint", func(m *machine) {
-			m.c.problems = []*join.Refusal{{Code: join.CodeUnreachable, Why: "m1 got no answer", Way: "open the port", Forceable: true}}
+			m.c.problems = []*join.Refusal{{Code: join.CodeUnreachable, Why: "m1 got no answer", Fix: "open the port", Forceable: true}}
 		}, join.CodeUnreachable, "m1 got no answer", true},
 		{"force does not help against the rest", func(m *machine) {
 			m.c.problems = []*join.Refusal{{Code: join.CodeUnreachable, Why: "no answer", Forceable: true}}

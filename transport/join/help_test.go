@@ -29,7 +29,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// cluster is a cluster of one member, whose log is a few maps. It is the Admitter of its server.
+// cluster is a cluster of one member, whose log is a few maps. It is the Handler of its server.
 type cluster struct {
 	t         testing.TB
 	ca        *pki.Authority
@@ -71,7 +71,7 @@ func newCluster(t testing.TB) *cluster {
 	c.planet = w.AppendBinary(nil)
 	c.members = []join.Member{{ID: 1, Name: "m1", Address: "192.0.2.1:9995", Endpoints: w.Roots[0].Endpoints, Status: "up"}}
 	c.server = must(join.NewServer(join.ServerOptions{
-		Admitter: c, Features: func() (uint16, uint16) { return c.used, c.known }, Logger: slog.New(slog.DiscardHandler),
+		Handler: c, Features: func() (uint16, uint16) { return c.used, c.known }, Logger: slog.New(slog.DiscardHandler),
 		Now: func() time.Time { c.mu.Lock(); defer c.mu.Unlock(); return time.Now().Add(c.skew) },
 	}))
 	return c

@@ -28,7 +28,7 @@ type Application struct {
 	Force  bool `json:"force,omitempty"`
 }
 
-// Request is the request of a machine, as the [Admitter] gets it. Its JSON form lets a follower forward it to the leader.
+// Request is the request of a machine, as the [Handler] gets it. Its JSON form lets a follower forward it to the leader.
 type Request struct {
 	Application
 	SecretHash [32]byte       `json:"secret_hash"` // SHA-256 of the received secret
@@ -164,7 +164,7 @@ const (
 type Refusal struct {
 	Code Code   `json:"code"`
 	Why  string `json:"why"`            // the reason
-	Way  string `json:"hint,omitempty"` // a hint; may be empty
+	Fix  string `json:"hint,omitempty"` // a hint; may be empty
 	// Forceable means that the operator can override the refusal.
 	Forceable bool `json:"forceable,omitempty"`
 	// Known means that the log has a member with this machine's key, so the machine must keep the key.
@@ -179,7 +179,7 @@ type Refusal struct {
 func (r *Refusal) Error() string { return r.Why }
 
 // Hint returns the hint, or "".
-func (r *Refusal) Hint() string { return r.Way }
+func (r *Refusal) Hint() string { return r.Fix }
 
 // Final reports whether a member refused permanently before it wrote anything to the log. Trying again is pointless, and the key can
 // be discarded.
@@ -193,5 +193,5 @@ func (r *Refusal) Unwrap() error { return r.cause }
 // Is matches refusals with the same code: errors.Is(err, &Refusal{Code: CodeClock}).
 func (r *Refusal) Is(target error) bool {
 	t, ok := target.(*Refusal)
-	return ok && t.Code == r.Code && t.Why == "" && t.Way == ""
+	return ok && t.Code == r.Code && t.Why == "" && t.Fix == ""
 }

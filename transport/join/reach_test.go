@@ -44,7 +44,7 @@ func TestResponder(t *testing.T) {
 	endpoints := []netip.AddrPort{freeUDP(t, "127.0.0.1"), freeUDP(t, "::1")}
 	r := respond(t, endpoints...)
 	p := probe.New(nil)
-	p.Become(must(join.NewProbeIdentity()))
+	p.UseIdentity(must(join.NewProbeIdentity()))
 	for _, at := range endpoints {
 		if rtt, err := p.Hello(t.Context(), *r.Identity(), at); err != nil || rtt <= 0 {
 			t.Errorf("%v: %v after %v", at, err, rtt)

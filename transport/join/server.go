@@ -29,9 +29,9 @@ const (
 	answerTimeout = 15 * time.Second // to write one frame
 )
 
-// Admitter decides which machines become members. Any goroutine may call it. The machine receives a [*Refusal] as it is, but no
+// Handler decides which machines become members. Any goroutine may call it. The machine receives a [*Refusal] as it is, but no
 // details of other errors.
-type Admitter interface {
+type Handler interface {
 	// Check returns the plan for a request, with all problems, and changes nothing. If the token is invalid, it returns a *Refusal
 	// with [CodeToken], [CodeTokenExpired] or [CodeTokenUsed] and no plan. The server has already checked the form of the request,
 	// the clock and the version. note reports progress to the machine; any goroutine may call it until Check returns.
@@ -43,7 +43,7 @@ type Admitter interface {
 
 // ServerOptions are the options of a [Server]. All are required.
 type ServerOptions struct {
-	Admitter Admitter
+	Handler Handler
 	// Features returns the feature level of the cluster and the highest one of this binary.
 	Features func() (used, known uint16)
 	Now      func() time.Time
@@ -57,7 +57,7 @@ type Server struct {
 
 // NewServer returns a server that has not started.
 func NewServer(o ServerOptions) (*Server, error) {
-	if o.Admitter == nil || o.Features == nil || o.Now == nil || o.Logger == nil {
+	if o.Handler == nil || o.Features == nil || o.Now == nil || o.Logger == nil {
 		return nil, errors.New("join server without admitter, features, clock or logger")
 	}
 	return &Server{o}, nil
@@ -97,7 +97,7 @@ func (s *Server) Serve(ctx context.Context, c net.Conn) error {
 		return out.refuse(refusal)
 	}
 	log := s.o.Logger.With("token", r.Token.String(), "name", r.Name, "source", c.RemoteAddr().String())
-	plan, err := s.o.Admitter.Check(ctx, r, out.note)
+	plan, err := s.o.Handler.Check(ctx, r, out.note)
 	if err != nil {
 		return refuse(log, out, err)
 	}
@@ -114,7 +114,7 @@ func (s *Server) Serve(ctx context.Context, c net.Conn) error {
 	if b := plan.Blocker(r.Force); b != nil {
 		return refuse(log, out, b)
 	}
-	offer, err := s.o.Admitter.Admit(ctx, r)
+	offer, err := s.o.Handler.Admit(ctx, r)
 	if refusal, ok := errors.AsType[*Refusal](err); ok && plan.Again {
 		refusal.Known = true
 	}
@@ -142,7 +142,7 @@ func refuse(log *slog.Logger, out *answers, err error) error {
 	r, ok := errors.AsType[*Refusal](err)
 	if !ok {
 		log.Error("join failed", "error", err)
-		r = &Refusal{Code: CodeInternal, Why: "the member could not do it", Way: "its log says why; then run the same command again"}
+		r = &Refusal{Code: CodeInternal, Why: "internal error at the member", Fix: "see its log; then run the same command again"}
 	} else {
 		log.Warn("join refused", "reason", r.Why)
 	}
@@ -167,10 +167,10 @@ func parseRequest(k kind, body []byte, from net.Addr) (*Request, *Refusal) {
 		return bad("%v", err)
 	}
 	if !ValidName(h.Name) {
-		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q is invalid", input.Clip(h.Name)), Way: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
+		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q is invalid", input.Clip(h.Name)), Fix: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
 	}
 	if err := CheckAddress(h.Address); err != nil {
-		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Way: "give the address at which the other members reach this machine: --address HOST:PORT"}
+		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Fix: "give the address at which the other members reach this machine: --address HOST:PORT"}
 	}
 	if len(h.Endpoints) > vl1.MaxEndpoints {
 		return nil, &Refusal{Code: CodeEndpoint, Why: fmt.Sprintf("%d endpoints, a planet holds at most %d per root", len(h.Endpoints), vl1.MaxEndpoints)}
@@ -209,7 +209,7 @@ func checkClock(theirs, ours time.Time) *Refusal {
 	}
 	return &Refusal{
 		Code: CodeClock, Why: fmt.Sprintf("the clock of this machine is %v %s the cluster's (%s)", skew.Abs().Round(time.Second), word, ours.UTC().Format("2006-01-02 15:04:05 MST")),
-		Way: "set the clock, and keep it synchronized with NTP (timedatectl set-ntp true)",
+		Fix: "set the clock, and keep it synchronized with NTP (timedatectl set-ntp true)",
 	}
 }
 
@@ -219,13 +219,13 @@ func (s *Server) checkVersion(r *Request) *Refusal {
 	switch {
 	case r.Feature < used:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too old: it knows feature level %d, the cluster uses %d", input.Clip(r.Version), r.Feature, used),
-			Way: "install the version of the other members on this machine",
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too old: it supports feature level %d, the cluster uses %d", input.Clip(r.Version), r.Feature, used),
+			Fix: "install the version of the other members on this machine",
 		}
 	case r.Feature > known+1:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it knows feature level %d, the members %d; a new member may be only one level ahead", input.Clip(r.Version), r.Feature, known),
-			Way: "upgrade the members first, or install their version on this machine",
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it supports feature level %d, the members %d; a new member may be only one level ahead", input.Clip(r.Version), r.Feature, known),
+			Fix: "upgrade the members first, or install their version on this machine",
 		}
 	}
 	return nil

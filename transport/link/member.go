@@ -305,7 +305,7 @@ func (m *member) problem() string {
 		return ""
 	}
 	if m.stream.Load() != nil {
-		return what + "; relays take TCP. " + hint
+		return what + "; relays use TCP. " + hint
 	}
 	if m.noStreams {
 		return what + "; relays are lost, because the version of " + m.String() + " does not take them over TCP. " + hint + ", or upgrade " + m.String()

@@ -71,7 +71,7 @@ func TestBlockedUDP(t *testing.T) {
 			})
 		}
 	}
-	const tcp = "; relays take TCP. "
+	const tcp = "; relays use TCP. "
 	for _, tt := range []struct {
 		name     string
 		block    func(*mesh)
@@ -269,7 +269,7 @@ func TestOverload(t *testing.T) {
 	})
 }
 
-// More than half of all datagrams are lost: relays take TCP most of the time, and do not switch every second.
+// More than half of all datagrams are lost: relays use TCP most of the time, and do not switch every second.
 func TestLossyUDP(t *testing.T) {
 	oneThread(t)
 	synctest.Test(t, func(t *testing.T) {

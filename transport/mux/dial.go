@@ -47,9 +47,9 @@ func (m *Mux) Dial(ctx context.Context, p Proto, address string, want pki.Member
 	return c, nil
 }
 
-// Herald notifies a member of an old epoch of the cluster that its epoch is over, by showing it the certificate of this member. It
+// NotifySuperseded notifies a member of an old epoch of the cluster that its epoch is over, by showing it the certificate of this member. It
 // returns nil once the other member has seen it.
-func (m *Mux) Herald(ctx context.Context, address string) error {
+func (m *Mux) NotifySuperseded(ctx context.Context, address string) error {
 	c, err := m.dial(ctx, RPC, address, func(chain []*x509.Certificate) (pki.Peer, error) {
 		p, err := m.o.Verifier.Verify(chain)
 		if err == nil {

@@ -91,9 +91,9 @@ func TestEpochs(t *testing.T) {
 			text     string
 			learns   bool
 		}{
-			{"new to old", second, first, pki.ErrSuperseded, "member 1 (m1) is of epoch 0 of the cluster, which is over", false},
-			{"old to new", first, second, pki.ErrSuperseded, "this member is of epoch 0 of the cluster, which is over: member 1 (m1) is of epoch 1.0700000000000000", true},
-			{"fork", second, fork, pki.ErrSuperseded, "this member is of epoch 1.0700000000000000", true},
+			{"new to old", second, first, pki.ErrSuperseded, "member 1 (m1) belongs to epoch 0 of the cluster, which is over", false},
+			{"old to new", first, second, pki.ErrSuperseded, "this member belongs to epoch 0 of the cluster, which is over: member 1 (m1) belongs to epoch 1.0700000000000000", true},
+			{"fork", second, fork, pki.ErrSuperseded, "this member belongs to epoch 1.0700000000000000", true},
 		} {
 			t.Run(string(proto)+" "+tc.name, func(t *testing.T) {
 				var learned met
@@ -120,12 +120,12 @@ func TestEpochs(t *testing.T) {
 		old := c.start(c.ofEpoch(1, first, now.Add(-40*24*time.Hour)), nil, learned.watch(t, func() {})) // its certificate has expired, too
 		echo(t, old, mux.RPC)
 		herald := c.start(c.ofEpoch(4, second, now), nil)
-		if err := herald.Herald(t.Context(), old.Addr().String()); err != nil {
+		if err := herald.NotifySuperseded(t.Context(), old.Addr().String()); err != nil {
 			t.Fatal(err)
 		}
 		learned.wait(t, 4)
 		same := c.start(c.ofEpoch(5, second, now), nil)
-		if err := herald.Herald(t.Context(), same.Addr().String()); err == nil {
+		if err := herald.NotifySuperseded(t.Context(), same.Addr().String()); err == nil {
 			t.Error("heralded to a member of the same epoch")
 		}
 	})
@@ -136,7 +136,7 @@ func TestEpochs(t *testing.T) {
 		ending.Store(old)
 		echo(t, old, mux.RPC)
 		herald := c.start(c.ofEpoch(4, second, now), nil)
-		if err := herald.Herald(t.Context(), old.Addr().String()); err != nil {
+		if err := herald.NotifySuperseded(t.Context(), old.Addr().String()); err != nil {
 			t.Fatal(err)
 		}
 		learned.wait(t, 4)

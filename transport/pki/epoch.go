@@ -73,13 +73,13 @@ func sameEpoch(own Epoch, p Peer) error {
 	case 1:
 		return &Error{
 			Err:  ErrSuperseded,
-			Why:  fmt.Sprintf("this member is of epoch %v of the cluster, which is over: %v is of epoch %v", own, p, p.Epoch),
+			Why:  fmt.Sprintf("this member belongs to epoch %v of the cluster, which is over: %v belongs to epoch %v", own, p, p.Epoch),
 			Hint: "the cluster was restored: stop this member, empty its data directory, join again with a new token",
 		}
 	case -1:
 		return &Error{
 			Err:  ErrSuperseded,
-			Why:  fmt.Sprintf("%v is of epoch %v of the cluster, which is over: this is epoch %v", p, p.Epoch, own),
+			Why:  fmt.Sprintf("%v belongs to epoch %v of the cluster, which is over: this is epoch %v", p, p.Epoch, own),
 			Hint: "the cluster was restored: stop that member, empty its data directory, join again with a new token",
 		}
 	}

@@ -103,7 +103,7 @@ func TestVerify(t *testing.T) {
 	}{
 		{"good", chain(t, good), start, nil, ""},
 		{"clock behind the signer's", chain(t, good), start.Add(-pki.Backdate), nil, ""},
-		{"clock further behind", chain(t, good), start.Add(-pki.Backdate - time.Second), pki.ErrNotYetValid, "begins at 2026-05-01 11:00:00 UTC, the clock here says 2026-05-01 10:59:59 UTC"},
+		{"clock further behind", chain(t, good), start.Add(-pki.Backdate - time.Second), pki.ErrNotYetValid, "begins at 2026-05-01 11:00:00 UTC, the local time is 2026-05-01 10:59:59 UTC"},
 		{"last second", chain(t, good), start.Add(pki.MemberLife), nil, ""},
 		{"expired", chain(t, good), start.Add(pki.MemberLife + time.Second), pki.ErrExpired, "certificate of member 3 (m3) expired at 2026-05-31"},
 		{"short life", chain(t, credential(t, ca, 3, start, day)), start.Add(2 * day), pki.ErrExpired, "expired"},

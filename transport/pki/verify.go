@@ -129,7 +129,7 @@ func verifyAs(b *Bundle, chain []*x509.Certificate, now time.Time, read func(*x5
 		switch {
 		case now.Before(cert.NotBefore):
 			return p, &Error{
-				Err: ErrNotYetValid, Why: fmt.Sprintf("certificate of %s begins at %s, the clock here says %s", who, stamp(cert.NotBefore), stamp(now)),
+				Err: ErrNotYetValid, Why: fmt.Sprintf("certificate of %s begins at %s, the local time is %s", who, stamp(cert.NotBefore), stamp(now)),
 				Hint: "check the clocks of both machines",
 			}
 		case now.After(cert.NotAfter):
@@ -148,7 +148,7 @@ func verifyAs(b *Bundle, chain []*x509.Certificate, now time.Time, read func(*x5
 
 func expired(who string, end, now time.Time) *Error {
 	return &Error{
-		Err: ErrExpired, Why: fmt.Sprintf("certificate of %s expired at %s, the clock here says %s", who, stamp(end), stamp(now)),
+		Err: ErrExpired, Why: fmt.Sprintf("certificate of %s expired at %s, the local time is %s", who, stamp(end), stamp(now)),
 		Hint: "check the clocks of both machines; a member that was away for too long joins again with a new token",
 	}
 }

@@ -54,8 +54,8 @@ func New(dial func(to netip.AddrPort) (net.Conn, error)) *Prober {
 	return &Prober{dial: dial}
 }
 
-// Become makes the prober use id instead of generating an identity.
-func (g *Prober) Become(id *vl1.SecretIdentity) {
+// UseIdentity makes the prober use id instead of generating an identity.
+func (g *Prober) UseIdentity(id *vl1.SecretIdentity) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.id = id
@@ -77,12 +77,12 @@ func (g *Prober) identity() (*vl1.SecretIdentity, error) {
 // Hello sends a HELLO up to three times, a little more than a second apart, and returns the round trip of the first authentic
 // answer. It takes at most four seconds.
 func (g *Prober) Hello(ctx context.Context, root vl1.Identity, at netip.AddrPort) (time.Duration, error) {
-	_, rtt, err := g.Greet(ctx, root, at)
+	_, rtt, err := g.Exchange(ctx, root, at)
 	return rtt, err
 }
 
-// Greet is like Hello, and also returns the root's answer.
-func (g *Prober) Greet(ctx context.Context, root vl1.Identity, at netip.AddrPort) (vl1.OKHello, time.Duration, error) {
+// Exchange is like Hello, and also returns the root's answer.
+func (g *Prober) Exchange(ctx context.Context, root vl1.Identity, at netip.AddrPort) (vl1.OKHello, time.Duration, error) {
 	c, err := g.open(ctx, root, at)
 	if err != nil {
 		return vl1.OKHello{}, 0, err

@@ -36,7 +36,7 @@ func TestWorlds(t *testing.T) {
 	}()
 
 	p := probe.New(nil)
-	p.Become(self)
+	p.UseIdentity(self)
 	got, err := p.Worlds(t.Context(), root.Identity, conn.LocalAddr().(*net.UDPAddr).AddrPort(), &vl1.World{ID: 7, Timestamp: 8})
 	if err != nil || !bytes.Equal(got, worlds) {
 		t.Errorf("%d bytes, %v", len(got), err)
