@@ -226,7 +226,6 @@ func (i *Incarnation) watch(ctx context.Context) error {
 // rejoin fences the packet path until there is a new epoch. self is nil if the member was removed.
 func (i *Incarnation) rejoin(ctx context.Context, self *fsm.Member) {
 	i.fence(true)
-	defer i.fence(false)
 	if self == nil || ctx.Err() != nil {
 		<-ctx.Done() // Raft notices the removal, too, and ends the process
 		return
@@ -234,7 +233,9 @@ func (i *Incarnation) rejoin(ctx context.Context, self *fsm.Member) {
 	i.logger.Warn("declared down by the cluster; rejoining", "epoch", self.Epoch)
 	if err := i.begin(ctx); err != nil {
 		i.logger.Error("member is not up", "error", err)
+		return // watch tries again
 	}
+	i.fence(false)
 }
 
 func (i *Incarnation) fence(on bool) {
