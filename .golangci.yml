@@ -34,7 +34,7 @@ linters:
   settings:
     depguard:
       rules:
-        # geo <- transport <- fsm <- packetpath <- snapshot <- cmd: a package imports only what is to its left.
+        # geo <- transport <- fsm <- packetpath <- snapshot <- cmd: a package imports only the packages to its left.
         geo:
           files: ["**/geo/**", "!$test"]
           deny:
@@ -66,7 +66,7 @@ linters:
           deny:
             - {pkg: github.com/rootd/rootd/cmd, desc: "snapshot does not import cmd"}
         logging:
-          files: ["!**/fsm/replica/hclog.go"] # the face that Raft logs through
+          files: ["!**/fsm/replica/hclog.go"] # Raft's logging adapter
           deny:
             - pkg: log$
               desc: take a *slog.Logger as a constructor argument
@@ -81,7 +81,7 @@ linters:
               desc: declare the interface that is needed
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
-        raft: # only what the log means, its replica and what carries it know Raft
+        raft: # only the state machine, replication and snapshot code may import Raft
           files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go"]
           deny:
             - pkg: github.com/hashicorp/raft
@@ -121,19 +121,19 @@ linters:
     govet:
       enable-all: true
       disable:
-        - fieldalignment # layout follows the reader; the hot structures are laid out by hand and say so
+        - fieldalignment # fields are ordered for readability; hot structures are laid out by hand, with a comment
         - shadow # `if err := …` inside a function that has an err is fine
     nakedret:
       max-func-lines: 5
     nolintlint:
       require-explanation: true
       require-specific: true
-      allow-unused: true # a directive for a linter that is excused here already
+      allow-unused: true # a directive may name a linter that this file already excludes
     revive:
       rules:
         - name: package-comments
         - name: exported
-          arguments: [disableChecksOnMethods] # those of interfaces need no comment
+          arguments: [disableChecksOnMethods] # methods that implement an interface need no comment
     sloglint:
       kv-only: true
       no-global: all
@@ -141,7 +141,7 @@ linters:
       key-naming-case: snake
     staticcheck:
       checks: ["all", "-ST1000", "-ST1003", "-ST1016", "-ST1020", "-ST1021", "-ST1022", "-QF1001", "-QF1008", "-QF1010"]
-    thelper: # the body of a subtest is no helper, and a fuzz target may call its testing.TB t
+    thelper: # the body of a subtest is not a helper, and a fuzz target may name its testing.TB t
       test: {first: true, name: false, begin: false}
       benchmark: {first: true, name: false, begin: false}
       fuzz: {first: true, name: false, begin: false}
@@ -155,13 +155,13 @@ linters:
       - common-false-positives
       - std-error-handling
     rules:
-      - path: ^fsm/replica/hclog\.go # the face that Raft logs through: its interface names log.Logger, its messages are Raft's
+      - path: ^fsm/replica/hclog\.go # Raft's logging adapter: the interface uses log.Logger, and the messages come from Raft
         linters: [forbidigo, sloglint]
-      - linters: [unparam] # a table of settings or metrics has columns that are all alike, today
+      - linters: [unparam] # in a table of settings or metrics, a column may have the same value in every row
         text: always receives
-      - linters: [revive] # a list of constants reads better with a few words behind each
+      - linters: [revive] # a list of constants is easier to read with short trailing comments
         text: exported const
-      - path: ^transport/vl1/ # the protocol is made of bare Salsa20 rounds
+      - path: ^transport/vl1/ # the protocol needs the low-level Salsa20 functions
         linters: [staticcheck]
         text: golang.org/x/crypto/salsa20/salsa is deprecated
       - path: _test\.go

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# dist.sh: release archives, packages and container images in dist/, the same bytes for the same commit and Go version. Run by `make dist`.
+# dist.sh: builds release archives, packages and container images in dist/. Run by `make dist`.
+# The same commit and Go version produce the same bytes.
 # PLATFORMS restricts it to some systems, as in "linux/amd64 darwin/arm64".
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -19,12 +20,12 @@ mkdir dist
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
-"$GO" build -trimpath -ldflags "$flags" -o "$stage/rootctl" ./cmd/rootctl # writes the man pages, so it must run here
+"$GO" build -trimpath -ldflags "$flags" -o "$stage/rootctl" ./cmd/rootctl # writes the man pages, so it is built for the host
 for platform in ${PLATFORMS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 freebsd/amd64 windows/amd64 windows/arm64}; do
   name=rootd-$version-${platform/\//-} arch=${platform#*/}
   mkdir "$stage/$name"
   programs=(./cmd/rootctl) files=(README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE docs)
-  if [[ $platform != windows/* ]]; then # no member runs there
+  if [[ $platform != windows/* ]]; then # rootd does not run on Windows
     programs+=(./cmd/rootd ./cmd/rootswarm) files+=(scripts/rootd.toml scripts/rootd.service scripts/sysctl.conf)
   fi
   CGO_ENABLED=0 GOOS=${platform%/*} GOARCH=$arch "$GO" build -buildvcs=true -trimpath -ldflags "$flags" -o "$stage/$name/" "${programs[@]}"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # fuzz.sh TIME [PACKAGE…]: fuzzes each target of the packages for TIME (30s, or 1000x). Run by `make fuzz`.
-# A failing input is written to the package's testdata/fuzz, from where `make test` repeats it.
+# A failing input is written to the package's testdata/fuzz, where `make test` replays it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# lint.sh: format, vet and linters, with pinned versions; nothing enters go.mod. Run by `make lint`.
+# lint.sh: checks the format and runs vet and the linters. Tool versions are pinned here, not in go.mod. Run by `make lint`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A list of devices is read as editors and spreadsheets save it.
+// TestAccessFile reads a list of devices in the formats that editors and spreadsheets write.
 func TestAccessFile(t *testing.T) {
 	text := "# my devices\n\n8a1b2c3d4e printer, second floor\n77AABBCCDD\t# laptop\n\"1122334455\";\"phone\"\n8a1b2c3d4e\n0011223344\n"
 	wide := []byte{0xff, 0xfe}
@@ -40,17 +40,17 @@ func TestAccessFile(t *testing.T) {
 	}
 }
 
-// closing is a rootd where one device relays, which any other mode than everybody refuses.
-type closing struct {
+// accessServer is a fake rootd with one device that uses the relay. Every mode except "everybody" refuses that device.
+type accessServer struct {
 	admin.Source
 	mode string
 }
 
-func (c *closing) Access(context.Context) (*admin.Access, error) {
+func (c *accessServer) Access(context.Context) (*admin.Access, error) {
 	return &admin.Access{Mode: c.mode}, nil
 }
 
-func (c *closing) ChangeAccess(_ context.Context, change *admin.AccessChange) (*admin.AccessEffect, error) {
+func (c *accessServer) ChangeAccess(_ context.Context, change *admin.AccessChange) (*admin.AccessEffect, error) {
 	done := &admin.AccessEffect{Mode: change.Mode, Changed: !change.DryRun}
 	if change.Mode != "everybody" {
 		done.Refused = []vl1.Address{0x8a1b2c3d4e}
@@ -61,14 +61,14 @@ func (c *closing) ChangeAccess(_ context.Context, change *admin.AccessChange) (*
 	return done, nil
 }
 
-// Access changes without a question only if nobody who relays now is refused, or with --yes.
+// rootctl prompts before a change that would refuse a device that uses the relay. --yes skips the prompt.
 func TestAccessAsksFirst(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := admin.Listen(socket)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rootd := &closing{mode: "everybody"}
+	rootd := &accessServer{mode: "everybody"}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- admin.NewServer(rootd, slog.New(slog.DiscardHandler)).Run(ctx, l) }()

@@ -52,10 +52,10 @@ func TestExitCodes(t *testing.T) {
 	} {
 		code, stdout, stderr := call(t, strings.Fields(c.args)...)
 		if code != c.want {
-			t.Errorf("rootctl %s ends with %d, want %d\n%s%s", c.args, code, c.want, stdout, stderr)
+			t.Errorf("rootctl %s: exit code %d, want %d\n%s%s", c.args, code, c.want, stdout, stderr)
 		}
 		if failed := code != exitOK; failed != strings.HasPrefix(stderr, "rootctl: ") {
-			t.Errorf("rootctl %s ends with %d and says %q", c.args, code, stderr)
+			t.Errorf("rootctl %s: exit code %d, stderr %q", c.args, code, stderr)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestIgnoredKinds(t *testing.T) {
 	}
 }
 
-// TestWindows: commands that need a member on this machine are refused there, and no others.
+// TestWindows checks that Windows refuses only the commands that need a local member.
 func TestWindows(t *testing.T) {
 	e := &env{getenv: func(string) string { return "" }}
 	root := newRoot(e)
@@ -141,7 +141,7 @@ func TestCommandReference(t *testing.T) {
 	}
 }
 
-// TestManual prints every page, and writes all of them for man.
+// TestManual prints every page of the manual and generates the man pages.
 func TestManual(t *testing.T) {
 	all, err := pages()
 	if err != nil || len(all) < 10 {
@@ -170,7 +170,7 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// TestSecretOnTheCommandLine: a secret given as an argument is not echoed, whatever is wrong with it.
+// TestSecretOnTheCommandLine checks that rootctl never prints a secret that it gets as an argument, even a malformed one.
 func TestSecretOnTheCommandLine(t *testing.T) {
 	ids, err := identities()
 	if err != nil {
@@ -237,12 +237,12 @@ func TestConfirm(t *testing.T) {
 			t.Errorf("%q: %v", answer, err)
 		}
 		if e.terminal() {
-			t.Error("a string is no terminal")
+			t.Error("a string reader counts as a terminal")
 		}
 	}
 }
 
-// TestStatusLine: written once per change where there is no terminal, rewritten in place on one.
+// TestStatusLine checks that a terminal gets the line rewritten in place, and any other writer gets one line per change.
 func TestStatusLine(t *testing.T) {
 	for live, want := range map[bool]string{false: "a\nb\n", true: "\r\x1b[Ka\r\x1b[Kb\r\x1b[K"} {
 		var b strings.Builder
@@ -264,6 +264,6 @@ func TestStoppedByContext(t *testing.T) {
 	var out strings.Builder
 	e := &env{stdin: strings.NewReader(""), stdout: &out, stderr: &out, getenv: func(string) string { return "" }, now: time.Now}
 	if code := run(ctx, e, []string{"status", "--data-dir", t.TempDir()}); code != exitFailed {
-		t.Errorf("ended with %d: %s", code, out.String())
+		t.Errorf("exit code %d: %s", code, out.String())
 	}
 }

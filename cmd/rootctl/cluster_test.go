@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// fakeCluster is the cluster that root 0's member belongs to: m1 leads, m2 votes, m3 is down. It admits machines.
+// fakeCluster is the cluster of root 0: m1 is the leader, m2 is a voter, m3 is down. New machines can join it.
 type fakeCluster struct {
 	mu        sync.Mutex // guards all
 	dir       *datadir.Dir
@@ -27,13 +27,13 @@ type fakeCluster struct {
 	removed   []admin.Former
 	tokens    map[join.TokenID]*join.Token
 	used      map[join.TokenID]pki.MemberID
-	keys      map[join.TokenID][32]byte // of who used it
+	keys      map[join.TokenID][32]byte // key hash of the machine that used the token
 	settings  []admin.Setting
 	operators []admin.Operator
-	rotation  int    // steps taken
+	rotation  int    // completed steps of the CA rotation
 	address   string // of the join server
 	state     *fakeState
-	polls     int // of Members, by the machine that has joined
+	polls     int // calls of Members on the machine that joined last
 }
 
 func newFakeCluster(d *datadir.Dir) *fakeCluster {
@@ -94,7 +94,7 @@ func (c *fakeCluster) serve(ctx context.Context, running *sync.WaitGroup) error 
 	return nil
 }
 
-// token makes a token that dials the address; "" = the join server.
+// token creates a join token that contains the address. An empty address means the join server.
 func (c *fakeCluster) token(address string) (*join.Token, error) {
 	if address == "" {
 		address = c.address
@@ -168,7 +168,7 @@ func (c *fakeCluster) Admit(_ context.Context, r *join.Request) (*join.Offer, er
 	}, err
 }
 
-// fakeMember is a Cluster with a fakeCluster behind it. One that is fresh is the machine that joined last.
+// fakeMember implements [admin.Cluster] on top of a fakeCluster. With fresh set, it acts as the machine that joined last.
 var _ admin.Cluster = (*fakeMember)(nil)
 
 func (s *fakeMember) Members(context.Context) (*admin.Members, error) {

@@ -17,13 +17,13 @@ import (
 
 const (
 	drained       = 50            // clients
-	drainVariable = "ROOTD_DRAIN" // set: the test runs. It wants a machine that is not too busy
+	drainVariable = "ROOTD_DRAIN" // enables the test, which needs a mostly idle machine
 )
 
 // drains is a real cluster with clients.
 type drains struct{ *realCluster }
 
-// ctl runs rootctl on the first member's machine. Killed after a time that is not 0, it has exit code -1.
+// ctl runs rootctl against the first member. If kill is not 0, it kills rootctl after that time, and the exit code is -1.
 func (d *drains) ctl(kill time.Duration, args ...string) (code int, stdout, stderr string) {
 	d.Helper()
 	ctx := d.ctx
@@ -32,41 +32,41 @@ func (d *drains) ctl(kill time.Duration, args ...string) (code int, stdout, stde
 		ctx, cancel = context.WithTimeout(ctx, kill)
 		defer cancel()
 	}
-	var out, said strings.Builder
+	var out, errs strings.Builder
 	cmd := exec.CommandContext(ctx, d.rootctl, append([]string{"--data-dir", d.members[0].DataDir}, args...)...)
-	cmd.Stdout, cmd.Stderr = &out, &said
+	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
 	var ended *exec.ExitError
 	if err != nil && !errors.As(err, &ended) {
 		d.Fatal(err)
 	}
-	return cmd.ProcessState.ExitCode(), out.String(), said.String()
+	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
 }
 
-// well runs rootctl, which must succeed.
-func (d *drains) well(args ...string) string {
+// succeeds runs rootctl and returns its stdout. The exit code must be 0.
+func (d *drains) succeeds(args ...string) string {
 	d.Helper()
-	code, out, said := d.ctl(0, args...)
+	code, out, errs := d.ctl(0, args...)
 	if code != 0 {
-		d.Fatalf("rootctl %q: exit code %d\n%s%s", args, code, out, said)
+		d.Fatalf("rootctl %q: exit code %d\n%s%s", args, code, out, errs)
 	}
 	return out
 }
 
-// fails runs rootctl, which must fail and say why.
+// fails runs rootctl, which must fail and print why on stderr.
 func (d *drains) fails(why string, args ...string) {
 	d.Helper()
-	code, out, said := d.ctl(0, args...)
-	if code <= 0 || out != "" || !strings.Contains(said, why) {
-		d.Errorf("rootctl %q: exit code %d\n%s%s", args, code, out, said)
+	code, out, errs := d.ctl(0, args...)
+	if code <= 0 || out != "" || !strings.Contains(errs, why) {
+		d.Errorf("rootctl %q: exit code %d\n%s%s", args, code, out, errs)
 	}
 }
 
-// at counts the clients of each member, by the log.
+// at returns the number of clients that the log records for each member.
 func (d *drains) at() map[string]int {
 	d.Helper()
 	var peers []admin.Peer
-	if err := json.Unmarshal([]byte(d.well("peer", "list", "-o", "json")), &peers); err != nil {
+	if err := json.Unmarshal([]byte(d.succeeds("peer", "list", "-o", "json")), &peers); err != nil {
 		d.Fatal(err)
 	}
 	n := map[string]int{}
@@ -81,7 +81,7 @@ func (d *drains) at() map[string]int {
 	return n
 }
 
-// until waits for the clients to be where they should.
+// until waits until the client counts meet the condition.
 func (d *drains) until(what string, met func(map[string]int) bool) map[string]int {
 	d.Helper()
 	for tick := time.NewTicker(200 * time.Millisecond); ; {
@@ -97,12 +97,12 @@ func (d *drains) until(what string, met func(map[string]int) bool) map[string]in
 	}
 }
 
-// published waits until the planet names all members, and returns its file.
+// published waits until the planet lists all members, and returns the path of the planet file.
 func (d *drains) published() string {
 	d.Helper()
 	planet := filepath.Join(d.members[0].DataDir, "planet")
 	d.eventually("all members are in the planet", func() error {
-		listed := d.well("planet", "inspect", planet)
+		listed := d.succeeds("planet", "inspect", planet)
 		for _, m := range d.members {
 			if !strings.Contains(listed, m.UDP.String()) {
 				return errors.New(listed)
@@ -115,7 +115,7 @@ func (d *drains) published() string {
 
 func total(n map[string]int) int { return n["m1"] + n["m2"] + n["m3"] }
 
-// TestDrain drains members of a real cluster, of real processes with clients, as an operator does, and does wrong.
+// TestDrain drains members of a cluster of real processes with clients. It includes mistakes that an operator might make.
 func TestDrain(t *testing.T) {
 	if os.Getenv(drainVariable) == "" {
 		t.Skip("a real cluster with 50 clients: run it with " + drainVariable + "=1, or make drain")
@@ -123,7 +123,7 @@ func TestDrain(t *testing.T) {
 	d := &drains{newRealCluster(t, 3, 10*time.Minute)}
 	d.table("m1", "m2", "m3")
 	bin := procs.Build(t, "../rootswarm")
-	d.well("config", "set", "steering", "off") // nobody moves but by a drain
+	d.succeeds("config", "set", "steering", "off") // only a drain moves clients
 	planet := d.published()
 	procs.StartTest(t, procs.Command{Path: filepath.Join(bin, "rootswarm"), Args: []string{
 		"-planet", planet, "-identities", "../internal/demo/identities.txt", "-loopback", "-quiet", "-clients", "50", "-mix", "1.14=3,1.10.6=1,1.4=1",
@@ -132,14 +132,14 @@ func TestDrain(t *testing.T) {
 	before := d.until("all attached", func(n map[string]int) bool { return total(n) == drained && n["m1"] > 0 && n["m2"] > 0 && n["m3"] > 0 })
 	t.Logf("at first: %v", before)
 
-	// Wrong, or only asked: nothing changes.
+	// Invalid commands and --plan change nothing.
 	d.fails("nobody", "member", "drain", "nobody")
 	d.fails("nobody", "member", "drain", "nobody", "--plan")
 	d.fails("nobody", "member", "undrain", "nobody")
 	d.fails("MEMBER", "member", "drain")
 	d.fails("invalid argument", "member", "drain", "m1", "--wait", "soon")
 	var plan admin.Drain
-	if err := json.Unmarshal([]byte(d.well("member", "drain", "m1", "--plan", "-o", "json")), &plan); err != nil {
+	if err := json.Unmarshal([]byte(d.succeeds("member", "drain", "m1", "--plan", "-o", "json")), &plan); err != nil {
 		t.Fatal(err)
 	}
 	shares := 0
@@ -152,33 +152,33 @@ func TestDrain(t *testing.T) {
 		t.Errorf("plan %+v, with %d peers there", plan, before["m1"])
 	}
 
-	// The leader is drained; the command is killed, and run again.
+	// Drain the leader. Kill the command and run it again.
 	if code, _, _ := d.ctl(700*time.Millisecond, "member", "drain", "m1"); code == 0 {
 		t.Log("drained before it was killed")
 	}
-	// Run again it says how far it is, or that all is done already.
-	if code, out, said := d.ctl(0, "member", "drain", "m1", "--wait", "1ns"); code != 0 && !strings.Contains(said, "not drained") {
-		t.Errorf("exit code %d\n%s%s", code, out, said)
+	// The second run reports the progress, or that the drain is complete.
+	if code, out, errs := d.ctl(0, "member", "drain", "m1", "--wait", "1ns"); code != 0 && !strings.Contains(errs, "not drained") {
+		t.Errorf("exit code %d\n%s%s", code, out, errs)
 	}
-	t.Log(d.well("member", "drain", "m1"))
-	t.Log(d.well("member", "drain", "m1")) // again: it is drained
-	after := d.until("all elsewhere", func(n map[string]int) bool { return n["m1"] == 0 && total(n) == drained })
+	t.Log(d.succeeds("member", "drain", "m1"))
+	t.Log(d.succeeds("member", "drain", "m1")) // already drained
+	after := d.until("all clients have left m1", func(n map[string]int) bool { return n["m1"] == 0 && total(n) == drained })
 	t.Logf("leader drained: %v", after)
 
-	// The last one that takes peers is not drained.
-	d.well("member", "drain", "m2", "--no-wait")
+	// The last member that accepts peers cannot be drained.
+	d.succeeds("member", "drain", "m2", "--no-wait")
 	d.fails("no other member", "member", "drain", "m3")
 	for range 2 {
-		d.well("member", "undrain", "m1")
-		d.well("member", "undrain", "m2")
+		d.succeeds("member", "undrain", "m1")
+		d.succeeds("member", "undrain", "m2")
 	}
 
-	// A clean stop drains first, but no longer than it may: peers that were moved a moment ago take no push yet.
+	// A clean stop drains first, but only up to its time limit: peers that have just moved do not accept another push yet.
 	m3 := d.members[2]
 	m3.Kill()
 	m3.Args = append(m3.Args, "-peers-drain-at-stop", "4s")
 	d.start(m3)
-	d.until("heard at m3 again", func(map[string]int) bool {
+	d.until("m3 has active clients again", func(map[string]int) bool {
 		heard, err := d.admin(2).Active(d.ctx)
 		return err == nil && heard["m3"] > 0
 	})
@@ -186,8 +186,8 @@ func TestDrain(t *testing.T) {
 	if err := m3.Stop(30 * time.Second); err != nil {
 		t.Error(err)
 	}
-	if said := rootd.Output(); !strings.Contains(said, "msg=drained") && !strings.Contains(said, "before all peers were handed off") {
-		t.Errorf("it did not drain:\n%s", said)
+	if output := rootd.Output(); !strings.Contains(output, "msg=drained") && !strings.Contains(output, "before all peers were handed off") {
+		t.Errorf("m3 did not drain before it stopped:\n%s", output)
 	}
 	t.Logf("m3 stopped after %v", time.Since(began).Round(100*time.Millisecond))
 }

@@ -30,7 +30,7 @@ type fakeState struct {
 	fsm     *fsm.FSM
 	index   uint64
 	backups admin.Backups
-	failing string // what goes wrong with the next snapshot
+	failing string // how the next snapshot fails
 }
 
 func newFakeState(d *datadir.Dir) (*fakeState, error) {
@@ -52,7 +52,7 @@ func newFakeState(d *datadir.Dir) (*fakeState, error) {
 	return s, s.do(fakePeers(1, 1000))
 }
 
-// fakePeers are up to 1000 peers.
+// fakePeers returns changes that create n peers. n is at most 1000.
 func fakePeers(first, n int) fsm.Changes {
 	c := make(fsm.Changes, 0, n)
 	for i := range cap(c) {

@@ -18,19 +18,19 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// written is a fleet that was made with the commands of docs/fleet.md: machines are directories and loopback addresses.
-type written struct {
+// documentedFleet is a fleet built with the commands in docs/fleet.md. Each machine is a directory and a loopback address.
+type documentedFleet struct {
 	*testing.T
 	ctx   context.Context
 	bin   string
 	dir   string
-	net   string                    // of the machines' addresses
+	net   string                    // prefix of the machines' addresses
 	rootd map[string]*procs.Process // by "MACHINE/CLUSTER"
 	token map[string]string         // by cluster
 }
 
-// commands returns the commands of docs/fleet.md that come after a comment.
-func (w *written) commands(after string) (lines []string) {
+// commands returns the commands in docs/fleet.md that follow the given comment.
+func (w *documentedFleet) commands(after string) (lines []string) {
 	w.Helper()
 	b, err := os.ReadFile("../../docs/fleet.md")
 	if err != nil {
@@ -55,8 +55,8 @@ func (w *written) commands(after string) (lines []string) {
 	return lines
 }
 
-// on runs commands on a machine. What they print comes back.
-func (w *written) on(machine int, commands ...string) (out string) {
+// on runs commands on a machine and returns their output.
+func (w *documentedFleet) on(machine int, commands ...string) (out string) {
 	w.Helper()
 	n := fmt.Sprint(machine)
 	at := filepath.Join(w.dir, n)
@@ -77,17 +77,17 @@ func (w *written) on(machine int, commands ...string) (out string) {
 		}
 		cmd := exec.CommandContext(w.ctx, filepath.Join(w.bin, args[0]), args[1:]...)
 		cmd.Dir = at
-		said, err := cmd.CombinedOutput()
+		output, err := cmd.CombinedOutput()
 		if err != nil {
-			w.Fatalf("machine %d: %s: %v\n%s", machine, c, err, said)
+			w.Fatalf("machine %d: %s: %v\n%s", machine, c, err, output)
 		}
-		out += string(said)
+		out += string(output)
 	}
 	return out
 }
 
-// eventually runs a command until it succeeds, and returns what it printed then.
-func (w *written) eventually(args ...string) string {
+// eventually runs a command until it succeeds, and returns the output of that run.
+func (w *documentedFleet) eventually(args ...string) string {
 	w.Helper()
 	for end := time.Now().Add(2 * time.Minute); ; {
 		out, err := w.try(args...)
@@ -100,27 +100,27 @@ func (w *written) eventually(args ...string) string {
 	}
 }
 
-func (w *written) try(args ...string) (string, error) {
+func (w *documentedFleet) try(args ...string) (string, error) {
 	out, err := exec.CommandContext(w.ctx, filepath.Join(w.bin, "rootctl"), args...).CombinedOutput()
 	return string(out), err
 }
 
-// refused runs a command that must fail, and say why.
-func (w *written) refused(why string, args ...string) {
+// refused runs a command that must fail and print why.
+func (w *documentedFleet) refused(why string, args ...string) {
 	w.Helper()
 	if out, err := w.try(args...); err == nil || !strings.Contains(out, why) {
-		w.Errorf("rootctl %s: %v, not because %q:\n%s", strings.Join(args, " "), err, why, out)
+		w.Errorf("rootctl %s: %v, want a failure with %q:\n%s", strings.Join(args, " "), err, why, out)
 	}
 }
 
-// TestDocumentedFleet makes the small fleet of docs/fleet.md with the commands that are written there: three machines, each with a
-// member of both clusters. Then what takes something away from one cluster is refused while the other one could not carry its clients.
+// TestDocumentedFleet builds the small fleet of docs/fleet.md with the commands on that page: three machines, each with a member of both
+// clusters. It then checks that disruptive commands on one cluster are refused while the other cluster cannot serve the clients.
 func TestDocumentedFleet(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	w := &written{T: t, ctx: t.Context(), bin: procs.Build(t, ".", "../rootd"), dir: t.TempDir(), net: freeNet(t), rootd: map[string]*procs.Process{}, token: map[string]string{}}
+	w := &documentedFleet{T: t, ctx: t.Context(), bin: procs.Build(t, ".", "../rootd"), dir: t.TempDir(), net: freeNet(t), rootd: map[string]*procs.Process{}, token: map[string]string{}}
 	w.on(1, w.commands("on machine 1: ")...)
 	for n := 2; n <= 3; n++ {
 		for i, c := range w.commands("again on machine 1, ") {
@@ -151,8 +151,8 @@ func TestDocumentedFleet(t *testing.T) {
 	w.guarded(fleet)
 }
 
-// publish hands all clusters the planet of the fleet. They would come to it by themselves in two minutes, and may be faster.
-func (w *written) publish(fleet string) {
+// publish publishes the fleet's planet to all clusters. The clusters do the same automatically within two minutes, so they may be first.
+func (w *documentedFleet) publish(fleet string) {
 	w.Helper()
 	key, next := filepath.Join(w.dir, "1", "planet.key"), filepath.Join(w.dir, "planet.new")
 	for end := time.Now().Add(time.Minute); ; {
@@ -178,8 +178,8 @@ func (w *written) publish(fleet string) {
 	}
 }
 
-// guarded: Bob loses two members, then all.
-func (w *written) guarded(fleet string) {
+// guarded kills two of Bob's three members and checks that disruptive commands on Alice are refused unless overridden.
+func (w *documentedFleet) guarded(fleet string) {
 	w.Helper()
 	alice := []string{"--data-dir", filepath.Join(w.dir, "1", "alice")}
 	drain := append([]string{"member", "drain", "a2", "--wait", "10s"}, alice...)
@@ -188,7 +188,7 @@ func (w *written) guarded(fleet string) {
 	w.eventually(drain...)
 	w.eventually(append([]string{"member", "undrain", "a2"}, alice...)...)
 	w.rootd["3/bob"].Kill()
-	w.eventually(drain...) // two of three carry
+	w.eventually(drain...) // two of Bob's three members are enough
 	w.eventually(append([]string{"member", "undrain", "a2"}, alice...)...)
 	w.rootd["2/bob"].Kill()
 	const why = "no other root of the planet could serve the clients: root "
@@ -205,7 +205,7 @@ func (w *written) guarded(fleet string) {
 	w.eventually(append(drain, "--alone")...)
 }
 
-// freeNet returns the first part of loopback addresses that nobody uses: "127.0.200.".
+// freeNet returns the prefix of an unused range of loopback addresses, such as "127.0.200.".
 func freeNet(t *testing.T) string {
 	t.Helper()
 	at, err := procs.FreePort(netip.MustParseAddr("127.0.0.1"))

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestFleetOverPorts: an entry of admin is a cluster port or a socket, and a port is asked with the cluster's own certificate.
+// TestFleetOverPorts checks that an "admin" entry can be a cluster port or a socket. For a port, rootctl prefers the certificate that the
+// fleet file names for that cluster.
 func TestFleetOverPorts(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "fleet.toml")

@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// A busy member needs seconds to check a new identity. A silent one must not slow down every later look.
+// A busy member needs seconds to validate a new identity. A member that does not answer must not slow down every later probe.
 func TestOnlyTheFirstHelloWaitsLong(t *testing.T) {
 	ids, err := identities()
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// zerotierHome makes the home directory of a zerotier-one that is the root of its clients, on port 19993.
+// zerotierHome creates the home directory of a zerotier-one that serves as a root on port 19993.
 func zerotierHome(t *testing.T, ids []*vl1.SecretIdentity) string {
 	t.Helper()
 	home := filepath.Join(t.TempDir(), "zerotier-one")
@@ -56,7 +56,7 @@ func zerotierHome(t *testing.T, ids []*vl1.SecretIdentity) string {
 			t.Fatal(err)
 		}
 	}
-	old := time.Now().Add(-3 * time.Hour) // went silent long before the stop
+	old := time.Now().Add(-3 * time.Hour) // last seen long before zerotier-one stopped
 	if err := os.Chtimes(filepath.Join(home, "peers.d", ids[3].Address.String()+".peer"), old, old); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func initIn(t *testing.T, dir string, args ...string) string {
 	var out, errs strings.Builder
 	e := &env{stdin: strings.NewReader(""), stdout: &out, stderr: &errs, getenv: func(string) string { return "" }, now: time.Now}
 	if code := run(t.Context(), e, append([]string{"init", "--data-dir", dir}, args...)); code != exitOK {
-		t.Fatalf("init ends with %d: %s", code, errs.String())
+		t.Fatalf("init: exit code %d: %s", code, errs.String())
 	}
 	return out.String()
 }
@@ -87,7 +87,7 @@ func TestInitTakesOverAZerotierOne(t *testing.T) {
 			"-listen 0.0.0.0:19993,[::]:19993", "change nothing, they have this planet", "2 clients", "1 file in", "takes over 1 network ", "moon not taken over: " + filepath.Join(home, "moons.d/000000000000000a.moon"),
 		} {
 			if !strings.Contains(out, want) {
-				t.Errorf("init prints no %q:\n%s", want, out)
+				t.Errorf("the output of init lacks %q:\n%s", want, out)
 			}
 		}
 		for _, name := range []string{"planet", "moons.d/0000000000000009.moon"} {
@@ -110,7 +110,7 @@ func TestInitTakesOverAZerotierOne(t *testing.T) {
 	}
 }
 
-// The clients of a zerotier-one that still runs are on disk once it has stopped. So init runs again, and takes them.
+// zerotier-one writes its clients to disk when it stops. A second init after the stop imports them.
 func TestInitAgainAfterTheStop(t *testing.T) {
 	ids, err := identities()
 	if err != nil {
@@ -125,7 +125,7 @@ func TestInitAgainAfterTheStop(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out := initIn(t, dir, "--identity", home); !strings.Contains(out, "still running") || !strings.Contains(out, "run this command again") {
-		t.Errorf("init does not tell to stop zerotier-one:\n%s", out)
+		t.Errorf("init prints no instruction to stop zerotier-one:\n%s", out)
 	}
 	if err := os.Rename(peers+".later", peers); err != nil {
 		t.Fatal(err)
@@ -143,7 +143,8 @@ func TestInitAgainAfterTheStop(t *testing.T) {
 	}
 }
 
-// Most zerotier-one have a planet with the roots of somebody else: then this root needs one of its own, and its clients the file.
+// Most zerotier-one installations have a planet that lists other roots. This root then needs its own planet, and its clients need that
+// file.
 func TestInitWithoutThePlanetOfTheRoot(t *testing.T) {
 	ids, err := identities()
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// rounds is how many machines join: few in a hurry.
+// rounds returns the number of machines that join.
 func rounds(t *testing.T) int {
 	t.Helper()
 	if testing.Short() {
@@ -27,8 +27,8 @@ func rounds(t *testing.T) int {
 	return 40
 }
 
-// TestJoinKilled kills rootctl join with SIGKILL at random moments, some more than once, and runs it again: always one member,
-// whose directory is whole. The cluster must not have heard of any other.
+// TestJoinKilled kills rootctl join with SIGKILL at random moments, up to twice per machine, and runs it again. Each machine must become
+// exactly one member and have a complete data directory.
 func TestJoinKilled(t *testing.T) {
 	t.Parallel()
 	ids, err := identities()

@@ -18,10 +18,10 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// killsVariable is how often the test kills rootctl join; see make soak-join.
+// killsVariable sets how often the test kills rootctl join; see make soak-join.
 const killsVariable = "ROOTD_JOIN_KILLS"
 
-// realCluster is a cluster of real processes, to which machines join with the real rootctl.
+// realCluster is a cluster of real processes. Machines join it with the real rootctl.
 type realCluster struct {
 	*testing.T
 	rootctl string
@@ -53,7 +53,7 @@ func newRealCluster(t *testing.T, members int, limit time.Duration) *realCluster
 	return c
 }
 
-// machine is one that may join.
+// machine prepares a machine that has not joined yet.
 func (c *realCluster) machine(name string) *procs.Member {
 	c.Helper()
 	m := procs.MemberTest(c.T, c.rootd, "-name", name)
@@ -86,7 +86,7 @@ func (c *realCluster) token() string {
 	return t.Text
 }
 
-// command is rootctl join for a machine: its endpoint is probed by all members.
+// command returns the rootctl join command for a machine. All members probe the machine's endpoint.
 func (c *realCluster) command(m *procs.Member, token string) (*exec.Cmd, *bytes.Buffer) {
 	out := new(bytes.Buffer)
 	cmd := exec.CommandContext(c.ctx, c.rootctl, "join", token, "--data-dir", m.DataDir, "--name", m.Args[1], "--address", m.Cluster.String(), "--endpoint", m.UDP.String())
@@ -99,8 +99,7 @@ func (c *realCluster) join(m *procs.Member, token string) (*bytes.Buffer, error)
 	return out, cmd.Run()
 }
 
-// table waits until all members that run have the members with these names, and returns them; whatever else somebody has in
-// the end is an error.
+// table waits until every member in c.members lists exactly the given names, and returns the list. It fails the test on timeout.
 func (c *realCluster) table(want ...string) []admin.Member {
 	c.Helper()
 	slices.Sort(want)
@@ -120,7 +119,7 @@ func (c *realCluster) table(want ...string) []admin.Member {
 				}
 				continue
 			}
-			err = fmt.Errorf("it has %v", got)
+			err = fmt.Errorf("it lists %v", got)
 		}
 		if time.Now().After(end) {
 			c.Fatalf("member %d: want %v: %v", i+1, want, err)
@@ -129,7 +128,7 @@ func (c *realCluster) table(want ...string) []admin.Member {
 	}
 }
 
-// kills is how many times join is killed: few but in a soak.
+// kills returns how often to kill rootctl join. A soak test raises the number.
 func kills(t *testing.T) int {
 	t.Helper()
 	text := os.Getenv(killsVariable)
@@ -143,9 +142,9 @@ func kills(t *testing.T) int {
 	return n
 }
 
-// TestJoinKilledForReal kills rootctl join at random moments of a join to a cluster of three real members, and runs it again:
-// always exactly one member more, on all members, the one whose directory it is. Every fifth machine starts its rootd, is killed
-// in turn, and comes up as the same member.
+// TestJoinKilledForReal kills rootctl join at random moments and runs it again, against three real members. All members must then list
+// exactly one new member, which matches the new data directory. Every fifth machine also starts rootd, which is killed and must come back
+// as the same member.
 func TestJoinKilledForReal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -193,10 +192,10 @@ func TestJoinKilledForReal(t *testing.T) {
 		members := c.table(append([]string{m.Args[1]}, old...)...)
 		at := slices.IndexFunc(members, func(o admin.Member) bool { return o.Name == m.Args[1] })
 		if got := members[at]; uint16(dir.Meta.Member) != got.ID || uint16(dir.Keys.Credential.Self().ID) != got.ID || got.Address != m.Cluster.String() {
-			t.Fatalf("round %d: the directory is of member %d, the log has %+v", round, dir.Meta.Member, got)
+			t.Fatalf("round %d: the directory belongs to member %d, the log has %+v", round, dir.Meta.Member, got)
 		}
 		if round%5 == 4 {
-			c.live(m, r)
+			c.startAndCrash(m, r)
 		}
 		if _, err := c.admin(0).RemoveMember(c.ctx, m.Args[1], admin.RemoveOptions{Force: true}); err != nil {
 			t.Fatal(err)
@@ -206,8 +205,8 @@ func TestJoinKilledForReal(t *testing.T) {
 	t.Logf("killed %d times, %d machines joined; %d times before it was admitted, %d times after that", killed, rerun, early, late)
 }
 
-// live starts the machine's rootd, kills it at a random moment, and starts it again.
-func (c *realCluster) live(m *procs.Member, r *rand.Rand) {
+// startAndCrash starts the machine's rootd, kills it at a random moment, and starts it again.
+func (c *realCluster) startAndCrash(m *procs.Member, r *rand.Rand) {
 	c.Helper()
 	if err := m.Start(); err != nil {
 		c.Fatal(err)

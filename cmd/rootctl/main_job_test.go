@@ -12,8 +12,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
-// TestMainJob is the product in one test, with real processes: a root grows to three members, every member answers clients, the doctor finds nothing, the
-// leader is killed and a change is still accepted, and a backup of the cluster verifies. It runs in `make test`, also with -short.
+// TestMainJob tests the main features end to end, with real processes. A root grows to three members, every member answers clients, and
+// the doctor finds no problem. After the leader is killed, the cluster still accepts a change and produces a valid backup. The test runs
+// in `make test`, also with -short.
 func TestMainJob(t *testing.T) {
 	t.Parallel()
 	c := newRealCluster(t, 3, 5*time.Minute)
@@ -36,7 +37,7 @@ func TestMainJob(t *testing.T) {
 		})
 	}
 
-	c.eventually("the doctor has no complaint", func() error {
+	c.eventually("the doctor finds no problem", func() error {
 		out, err := exec.CommandContext(c.ctx, c.rootctl, "doctor", "--data-dir", c.members[0].DataDir, "--ignore", "backup,machine,memory,disk").CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w\n%s", err, out)
@@ -51,7 +52,7 @@ func TestMainJob(t *testing.T) {
 		return err
 	})
 	if _, err := client.Hello(c.ctx, root, c.members[1].UDP); err != nil {
-		t.Errorf("after the leader's death: %v", err)
+		t.Errorf("HELLO after the leader was killed: %v", err)
 	}
 
 	archive := filepath.Join(t.TempDir(), "backup")

@@ -15,7 +15,7 @@ import (
 
 type networks = admin.Networks
 
-// oneNetwork is a rootd with one network. Before each of the first changes arrives, somebody else makes another one.
+// oneNetwork is a fake rootd with one network. It simulates a concurrent edit before each of the first changes; others is their number.
 type oneNetwork struct {
 	admin.Source
 	networks
@@ -61,7 +61,8 @@ func (s *oneNetwork) ChangeNetwork(_ context.Context, c *admin.Change) (*admin.N
 	return &n, nil
 }
 
-// TestServiceCommands: commands that are run again change nothing, and one that contradicts what is there says how to change it.
+// TestServiceCommands checks that a repeated command changes nothing. A command that conflicts with an existing service prints how to
+// change that service.
 func TestServiceCommands(t *testing.T) {
 	noDNS, err := admin.ParseRules([]byte("drop ipprotocol udp and dport 53 and ipdest 10.20.0.1/32;\naccept;"))
 	if err != nil {

@@ -39,7 +39,7 @@ func TestReadController(t *testing.T) {
 		n.DNS.Domain != "lan" || *n.Tags[0].Default != 5 || len(n.Capabilities[0].Rules) != 1 || string(n.Extra) != `{"ui":{"colour":"red"}}` {
 		t.Errorf("%+v", n.NetworkSettings)
 	}
-	if len(n.Devices) != 4 || !n.Devices[2].Waiting || n.Devices[2].Identity == "" { // of those that only asked, the one with an identity waits
+	if len(n.Devices) != 4 || !n.Devices[2].Waiting || n.Devices[2].Identity == "" { // an unauthorized device is imported as waiting only if it has an identity
 		t.Fatalf("%+v", n.Devices)
 	}
 	if d := n.Devices[3]; !d.Bridge || d.Name != "router" || len(d.Addresses) != 1 || d.Tags[0].Value != 9 || d.Capabilities[0] != 1 {
@@ -50,6 +50,6 @@ func TestReadController(t *testing.T) {
 	}
 	write("8056c2e21c000002.json", `{"name":`)
 	if _, err := readController(dir); err == nil || !strings.Contains(err.Error(), "8056c2e21c000002.json is damaged") {
-		t.Errorf("half a file: %v", err)
+		t.Errorf("truncated file: %v", err)
 	}
 }

@@ -55,7 +55,7 @@ func (s *fakeMember) RevokeOperator(_ context.Context, name string) (gone []admi
 	return gone, nil
 }
 
-// operator finds who was let in with a key.
+// operator returns the operator that has the given key.
 func (c *fakeCluster) operator(key [32]byte) (admin.Operator, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

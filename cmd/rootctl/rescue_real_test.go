@@ -18,13 +18,13 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Variables of make rescue: how many clients, and for how long to wait for those whom nobody rescues.
+// Variables of make rescue: the number of clients, and how long to wait for clients when failover is off.
 const (
 	rescueClientsVariable = "ROOTD_RESCUE_CLIENTS"
 	rescueAloneVariable   = "ROOTD_RESCUE_ALONE"
 )
 
-// realFleet is two clusters of three in one planet, and a swarm of clients that know both roots.
+// realFleet is two clusters in one planet, and a swarm of clients that use both roots.
 type realFleet struct {
 	*testing.T
 	ctx        context.Context
@@ -76,37 +76,37 @@ func newRealFleet(t *testing.T, clients int, limit time.Duration) *realFleet {
 		*c.into = r
 	}
 	f.run("rootctl", nil, args...)
-	for _, r := range []*realCluster{f.bob, f.alice} { // Bob first: Alice finds him there
-		f.found(r)
+	for _, r := range []*realCluster{f.bob, f.alice} { // Bob starts first, so that Alice can reach him at once
+		f.startCluster(r)
 	}
-	f.know()
+	f.importClients()
 	return f
 }
 
 func (f *realFleet) tool(name string) string { return filepath.Join(f.bin, name) }
 
-// run runs a program to its end and returns what it printed.
+// run runs a program until it exits, and returns its stdout.
 func (f *realFleet) run(program string, stdin []byte, args ...string) []byte {
 	f.Helper()
-	var wrong bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := exec.CommandContext(f.ctx, f.tool(program), args...)
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(stdin), &wrong
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(stdin), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		f.Fatalf("%s %v: %v\n%s", program, args, err, wrong.String())
+		f.Fatalf("%s %v: %v\n%s", program, args, err, stderr.String())
 	}
 	return out
 }
 
-// found starts a cluster: the planet lists all of its members from the beginning.
-func (f *realFleet) found(r *realCluster) {
+// startCluster starts a cluster. The planet lists all of its members from the beginning.
+func (f *realFleet) startCluster(r *realCluster) {
 	f.Helper()
 	name := map[bool]string{true: "alice", false: "bob"}[r == f.alice]
 	first := r.members[0]
 	f.run("rootctl", nil, "init", "--data-dir", first.DataDir, "--name", first.Args[1], "--cluster", name, "--identity", filepath.Join(f.dir, name),
 		"--planet", f.planet, "--key", filepath.Join(f.dir, "planet.key"))
 	r.start(first)
-	for _, key := range []string{"planet_auto", "steering"} { // whoever is redirected is rescued
+	for _, key := range []string{"planet_auto", "steering"} { // so that only a failover redirects clients
 		if _, err := r.admin(0).SetSetting(f.ctx, key, "off"); err != nil {
 			f.Fatal(err)
 		}
@@ -119,8 +119,8 @@ func (f *realFleet) found(r *realCluster) {
 	}
 }
 
-// know makes both clusters know the clients, who have identities that cost nothing.
-func (f *realFleet) know() {
+// importClients imports the clients into both clusters. Their identities are synthetic: they have no proof of work.
+func (f *realFleet) importClients() {
 	f.Helper()
 	list := f.run("rootswarm", nil, "-synthetic", "-clients", strconv.Itoa(f.clients), "-list")
 	for _, r := range []*realCluster{f.alice, f.bob} {
@@ -128,8 +128,8 @@ func (f *realFleet) know() {
 	}
 }
 
-// swarm starts the clients, a third each of releases 1.4, 1.10.2 and 1.14, and waits until all are served by Alice and the
-// members' logs have them.
+// swarm starts the clients, a third each of releases 1.4, 1.10.2 and 1.14. It waits until Alice serves all of them and her log records
+// them.
 func (f *realFleet) swarm() {
 	f.Helper()
 	file := filepath.Join(f.dir, "trace")
@@ -157,9 +157,10 @@ func (f *realFleet) swarm() {
 		if served == f.clients && known >= f.clients {
 			return ""
 		}
-		return fmt.Sprintf("of %d clients %d are served, %v are heard (%v)", f.clients, served, all, err)
+		return fmt.Sprintf("of %d clients %d are served, %v are active (%v)", f.clients, served, all, err)
 	})
-	// Nobody can rescue a client that the log does not have yet at the member that it uses. Older ones use many members.
+	// Failover works only if the log records the member that the client uses. Clients before 1.14 use several members, so they are not
+	// checked.
 	f.until(end, func() string {
 		f.trace.read(f.T, file)
 		at := map[string]netip.AddrPort{}
@@ -180,24 +181,24 @@ func (f *realFleet) swarm() {
 		if err == nil && astray == 0 {
 			return ""
 		}
-		return fmt.Sprintf("the log has %d clients elsewhere than they are (%v)", astray, err)
+		return fmt.Sprintf("the log records the wrong member for %d clients (%v)", astray, err)
 	})
 }
 
-// until waits for what says "" when it is true, else how it is.
-func (f *realFleet) until(end time.Time, is func() string) {
+// until polls check until it returns "". Any other result describes what is still missing.
+func (f *realFleet) until(end time.Time, check func() string) {
 	f.Helper()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	for how := is(); how != ""; how = is() {
+	for how := check(); how != ""; how = check() {
 		if time.Now().After(end) {
-			f.Fatalf("not in time: %s", how)
+			f.Fatalf("timed out: %s", how)
 		}
 		<-tick.C
 	}
 }
 
-// victim is a member of Alice that does not lead.
+// victim returns a member of Alice that is not the leader.
 func (f *realFleet) victim() *procs.Member {
 	f.Helper()
 	all, err := f.alice.admin(0).Members(f.ctx)
@@ -211,7 +212,7 @@ func (f *realFleet) victim() *procs.Member {
 	return f.alice.members[i]
 }
 
-// lose kills a member and waits until all of its clients are served by another one, or until a time has passed.
+// lose kills a member and waits until other members serve all of its clients, or until the limit.
 func (f *realFleet) lose(limit time.Duration) outcome {
 	f.Helper()
 	dead := f.victim()
@@ -226,7 +227,7 @@ func (f *realFleet) lose(limit time.Duration) outcome {
 		f.trace.read(f.T, "")
 	}
 	if f.clients >= 1000 {
-		limit = max(limit, 30*time.Second) // in which pushes are counted
+		limit = max(limit, 30*time.Second) // the period in which pushes are counted
 	} else {
 		limit = time.Since(began) + 2*time.Second
 	}
@@ -237,7 +238,8 @@ func (f *realFleet) lose(limit time.Duration) outcome {
 	return f.trace.outcome()
 }
 
-// shown checks what operators are told of a rescue. The log has some clients elsewhere than they think.
+// shown checks how the failover is reported to operators. The counts need not match the trace: the log records some clients at another
+// member than they use.
 func (f *realFleet) shown(o outcome) {
 	f.Helper()
 	i := slices.IndexFunc(f.alice.members, (*procs.Member).Running)
@@ -255,15 +257,15 @@ func (f *realFleet) shown(o outcome) {
 	}
 }
 
-// TestRescueForReal kills a member of Alice: her clients are at other members within seconds, by way of Bob, while those of
-// 1.14 would take minutes by themselves. In a long run it also measures that.
+// TestRescueForReal kills a member of Alice. With Bob's help, its clients move to other members within seconds. Without failover, 1.14
+// clients take minutes; ROOTD_RESCUE_ALONE measures that too.
 func TestRescueForReal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	text := os.Getenv(rescueClientsVariable)
 	if text == "" {
-		t.Skip("needs the machine for itself: make rescue; the rescues of whole members in virtual time run always")
+		t.Skip("needs an idle machine: run make rescue; the failover tests in virtual time always run")
 	}
 	clients, err := strconv.Atoi(text)
 	if err != nil {
@@ -289,12 +291,12 @@ func TestRescueForReal(t *testing.T) {
 	t.Log(o)
 	f.shown(o)
 	if o.lost == 0 {
-		t.Error("nobody lost his member: nothing was shown")
+		t.Error("no client used the killed member, so the test proves nothing")
 	}
 	if o.away > 0 {
 		t.Errorf("%d of %d clients of the dead member are not served by another one after a minute", o.away, o.lost)
 	}
 	if o.pushes > 8 || o.refused > 0 {
-		t.Errorf("%d pushes of one client, %d refused: want at most 8, all taken", o.pushes, o.refused)
+		t.Errorf("%d pushes to one client, %d refused: want at most 8, none refused", o.pushes, o.refused)
 	}
 }

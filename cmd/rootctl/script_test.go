@@ -34,12 +34,12 @@ func TestMain(m *testing.M) {
 //
 //	0.secret .. 5.secret, 0.public .. 5.public   identities
 //	data/                                        the data directory of root 0, named by ROOTD_DATA_DIR
-//	data/admin.sock                              a rootd that serves it and knows peers 1, 2 and 3
-//	broken.sock                                  a rootd that is not ready, and breaks off its lists
+//	data/admin.sock                              a rootd that serves it and has peers 1, 2 and 3
+//	broken.sock                                  a rootd that is not ready, and aborts its lists with an error
 //	fresh.sock                                   the rootd of the machine that joined last, which comes up step by step
 //
-// and in its environment TOKEN and TOKEN2, which admit a machine; DEAD, which dials nobody; FOREIGN, of another cluster;
-// PORT, the address of the cluster port; UDP1 .. UDP4, free ports.
+// Its environment has these join tokens: TOKEN and TOKEN2 are valid, DEAD has an unreachable address, FOREIGN is for another cluster.
+// PORT is the address of the cluster port. UDP1 .. UDP4 are free ports.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -86,7 +86,7 @@ func setup(t *testing.T, env *testscript.Env) error {
 		env.Setenv(fmt.Sprint("UDP", i+1), fmt.Sprint(free.Port()))
 	}
 	env.Setenv("ROOTD_DATA_DIR", data)
-	env.Setenv("GORACE", "atexit_sleep_ms=10") // with the race detector, each process would wait a second at its end
+	env.Setenv("GORACE", "atexit_sleep_ms=10") // by default, the race detector delays each exit by a second
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -221,7 +221,7 @@ func flip(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), b, 0o600))
 }
 
-// write makes a file with a line: write FILE TEXT.
+// write creates a file with one line: write FILE TEXT.
 func write(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: write FILE TEXT")
@@ -229,7 +229,7 @@ func write(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(args[1]+"\n"), 0o600))
 }
 
-// savedAs copies a file as a program or a person saves it: saved notepad|powershell|quoted|broken|latin1 FROM TO.
+// savedAs copies a file and changes its format as an editor or a user might: saved notepad|powershell|quoted|broken|latin1 FROM TO.
 func savedAs(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 3 {
 		ts.Fatalf("usage: saved FORM FROM TO")
@@ -376,7 +376,7 @@ func (s *fakeMember) PublishPlanet(ctx context.Context, raw []byte) (*admin.Plan
 	return s.Planet(ctx)
 }
 
-// understand LEVEL: all members of the fake cluster understand that feature level.
+// understand sets the feature level that all members of the fake cluster support: understand LEVEL.
 func understand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: understand LEVEL")

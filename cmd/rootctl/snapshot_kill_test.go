@@ -21,8 +21,8 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestSaveKilled kills rootctl snapshot save with SIGKILL at random moments: under the name there is never anything but a whole
-// archive, and the next save succeeds. ROOTD_KILLS sets how often.
+// TestSaveKilled kills rootctl snapshot save with SIGKILL at random moments. The target file must never be a partial archive, and the next
+// save must succeed. ROOTD_KILLS sets the number of kills.
 func TestSaveKilled(t *testing.T) {
 	kills := 15
 	if testing.Short() {
@@ -105,13 +105,13 @@ func TestSaveKilled(t *testing.T) {
 		case err == nil:
 			there++
 			if err := a.Verify(); err != nil {
-				t.Fatalf("after %d kills there is half an archive: %v", killed, err)
+				t.Fatalf("after %d kills the archive is incomplete: %v", killed, err)
 			}
 			_ = closer.Close()
 		case !errors.Is(err, fs.ErrNotExist) || had:
 			t.Fatalf("after %d kills: %v", killed, err)
 		}
-		if killed%10 == 0 { // and then it works
+		if killed%10 == 0 { // a save after the kills must succeed
 			begun := time.Now()
 			if err := save(0); err != nil {
 				t.Fatal(err)
@@ -119,5 +119,5 @@ func TestSaveKilled(t *testing.T) {
 			longest = time.Since(begun)
 		}
 	}
-	t.Logf("killed %d times; %d left a partial file, %d times there was an archive, always a whole one", killed, partial, there)
+	t.Logf("killed %d times; %d left a partial file, %d times a complete archive existed", killed, partial, there)
 }

@@ -18,12 +18,12 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// swarmTrace is what a trace of rootswarm says of the clients and one cluster.
+// swarmTrace follows the clients of one cluster through a rootswarm trace.
 type swarmTrace struct {
 	file    string
 	root    string // address of the cluster's root
 	offset  int64
-	members map[netip.AddrPort]bool // true: it lives
+	members map[netip.AddrPort]bool // true while the member runs
 	clients map[string]*traced
 	killed  int64 // ms since 1970; 0: not yet
 }
@@ -32,10 +32,10 @@ type swarmTrace struct {
 type traced struct {
 	family  string
 	uses    netip.AddrPort
-	heard   int64   // from there, ms since 1970
+	heard   int64   // last packet from that member, ms since 1970
 	lost    bool    // it used the member that was killed
-	back    int64   // when it was served by another one; 0: not yet
-	pushes  []int64 // when, since the kill
+	back    int64   // when another member first served it; 0: not yet
+	pushes  []int64 // times of the pushes since the kill
 	refused int     // since the kill
 }
 
@@ -47,7 +47,7 @@ func newSwarmTrace(root string, members []*procs.Member) *swarmTrace {
 	return s
 }
 
-// read takes in what was written since the last time. A file is named once.
+// read parses the lines written since the last call. Only the first call needs the file name.
 func (s *swarmTrace) read(t *testing.T, file string) {
 	t.Helper()
 	if file != "" {
@@ -113,7 +113,7 @@ func (s *swarmTrace) event(w []string) error {
 	return nil
 }
 
-// served is how many clients use a member that has answered them.
+// served returns the number of clients whose member has answered them.
 func (s *swarmTrace) served() (n int) {
 	for _, c := range s.clients {
 		if c.heard > 0 {
@@ -123,7 +123,7 @@ func (s *swarmTrace) served() (n int) {
 	return n
 }
 
-// kill notes that a member is killed now.
+// kill records that a member is killed now.
 func (s *swarmTrace) kill(member netip.AddrPort) {
 	s.killed = time.Now().UnixMilli()
 	s.members[member] = false
@@ -132,7 +132,7 @@ func (s *swarmTrace) kill(member netip.AddrPort) {
 	}
 }
 
-// away is how many clients of the member are not served by another one yet.
+// away returns the number of the killed member's clients that no other member serves yet.
 func (s *swarmTrace) away() (n int) {
 	for _, c := range s.clients {
 		if c.lost && c.back == 0 {
@@ -142,11 +142,11 @@ func (s *swarmTrace) away() (n int) {
 	return n
 }
 
-// outcome is what became of the clients.
+// outcome summarizes the effect of the kill on the clients.
 type outcome struct {
 	lost, away, disturbed int
-	pushes, refused       int         // the most of one client in 30 s; of all
-	spread                map[int]int // how many of the lost took how many pushes
+	pushes, refused       int         // most pushes to one client; refused pushes of all clients
+	spread                map[int]int // number of pushes -> number of the killed member's clients
 	back                  map[string][]time.Duration
 }
 
@@ -175,7 +175,7 @@ func (s *swarmTrace) outcome() outcome {
 
 func (o outcome) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d clients used the member that was killed, %d of them are not back; pushes of one: at most %d, refused in all %d; %d others redirected\n",
+	fmt.Fprintf(&b, "%d clients used the member that was killed, %d of them are not back; at most %d pushes per client, %d refused in total; %d others redirected\n",
 		o.lost, o.away, o.pushes, o.refused, o.disturbed)
 	fmt.Fprintf(&b, "pushes: clients %v\n", o.spread)
 	var all []time.Duration
@@ -187,7 +187,7 @@ func (o outcome) String() string {
 	return b.String()
 }
 
-// quantiles says how long it took; who is not back took for ever.
+// quantiles formats the recovery times. A client that has not recovered counts as infinitely slow.
 func quantiles(all []time.Duration) string {
 	if len(all) == 0 {
 		return "none"

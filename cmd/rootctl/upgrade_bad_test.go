@@ -12,27 +12,27 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// TestBadVersions: an upgrade to a build that crashes, that answers no HELLO, or that loses its log, stops at the first member, with the
-// others serving; a rollback brings it back, also if it is killed and run again.
+// TestBadVersions upgrades to builds that crash, answer no HELLO, or lose their log. The upgrade must stop at the first member while the
+// others keep serving. A rollback restores that member, even if the rollback is killed and run again.
 func TestBadVersions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	h := newHands(t, 0)
+	h := startOperator(t, 0)
 	h.grow()
 	stop := h.watch()
 	for v, how := range map[variant]struct{ patience, why string }{
 		crash:  {"6s", "it did not come back within 6s: "},
-		deaf:   {"20s", "it does not answer a HELLO at "}, // it takes its time on a busy machine
+		deaf:   {"20s", "it does not answer a HELLO at "}, // the start is slow on a busy machine
 		forget: {"60s", "it lost its log; use --rollback"},
 	} {
 		if v == forget {
-			h.leads("m2") // so the turn is m1's, which once began the log
+			h.leads("m2") // so that m1, which bootstrapped the log, is upgraded first
 		}
 		h.builds(h.variant(v, "rootd"), h.rootd)
 		fleet := h.fleet("60s")
-		h.well(fleet)
+		h.waitHealthy(fleet)
 		code, out := h.run(0, "upgrade", "--fleet", h.fleet(how.patience), "--yes", "--save", "")
 		if code != 1 || !strings.Contains(out, "stopped at member ") || !strings.Contains(out, how.why) || !strings.Contains(out, "--rollback") {
 			t.Fatalf("%s: exit code %d:\n%s", v, code, out)
@@ -49,15 +49,15 @@ func TestBadVersions(t *testing.T) {
 		if code != 0 || strings.Count(out, "devel -> devel")+strings.Count(out, string(v)+" -> devel") != 1 {
 			t.Fatalf("%s: rollback: exit code %d:\n%s", v, code, out)
 		}
-		h.well(fleet)
-		h.equal("taken back from " + string(v))
+		h.waitHealthy(fleet)
+		h.equal("rolled back from " + string(v))
 	}
-	t.Logf("from outside: %s", stop())
+	t.Logf("as seen by clients: %s", stop())
 }
 
-// forgotten: one member has lost its log. Whoever has not cannot be readmitted; who has waits until somebody says so, which is what a
-// rollback does, here one that is killed when it has.
-func (h *hands) forgotten(back []string) {
+// forgotten checks a cluster in which one member has lost its log. The other members cannot be readmitted. That member waits for an
+// explicit readmission, which a rollback performs. The rollback is killed right after that step.
+func (h *operator) forgotten(back []string) {
 	h.Helper()
 	look := func(is func(*admin.Member) bool) *admin.Member {
 		all, err := h.admin(0).Members(h.ctx)
@@ -92,7 +92,7 @@ func (h *hands) forgotten(back []string) {
 		cancel()
 		_ = cmd.Wait()
 	}()
-	// It gets its vote back after it has been stable for 10 s; the rollback waits for that.
+	// The member votes again after it has been stable for 10 s. The rollback waits for that.
 	readmitted := func(m *admin.Member) bool { return m.Name == lost.Name && m.Role == admin.RoleNonvoter }
 	for end := time.Now().Add(time.Minute); look(readmitted) == nil; {
 		if time.Now().After(end) || !wait.For(h.ctx, 20*time.Millisecond) {

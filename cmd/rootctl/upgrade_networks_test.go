@@ -10,23 +10,22 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// TestNetworksAfterUpgrade: members of the version before virtual networks and of this one are in one cluster. Networks are refused, with
-// what to do, until the new feature level is in use. Archives of the older version restore into this one; the older one refuses archives
-// with networks.
+// TestNetworksAfterUpgrade mixes this version with the one before virtual networks. Creating a network fails with a hint until the new
+// feature level is in use. This version restores archives of the older one. The older one refuses archives with networks.
 func TestNetworksAfterUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
 	c := newRealCluster(t, 0, 15*time.Minute)
-	h := &hands{realCluster: c, ctx: c.ctx}
+	h := &operator{realCluster: c, ctx: c.ctx}
 	older, olderctl := h.variant(previous, "rootd"), h.variant(previous, "rootctl")
-	must := func(ctl string, code int, says string, args ...string) {
+	must := func(ctl string, code int, want string, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(h.ctx, ctl, args...)
-		out, _ := cmd.CombinedOutput() // the code says it
-		if got := cmd.ProcessState.ExitCode(); got != code || !strings.Contains(string(out), says) {
-			t.Fatalf("%s %s: exit code %d, not %d with %q:\n%s", filepath.Base(filepath.Dir(ctl)), strings.Join(args, " "), got, code, says, out)
+		out, _ := cmd.CombinedOutput() // the exit code is checked below
+		if got := cmd.ProcessState.ExitCode(); got != code || !strings.Contains(string(out), want) {
+			t.Fatalf("%s %s: exit code %d, want %d with %q:\n%s", filepath.Base(filepath.Dir(ctl)), strings.Join(args, " "), got, code, want, out)
 		}
 	}
 	at := func(m *procs.Member, args ...string) []string { return append(args, "--data-dir", m.DataDir) }
@@ -52,13 +51,13 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 	}
 	m1.Binary = h.rootd
 	h.start(m1)
-	h.eventually("all members understand networks", func() error {
+	h.eventually("all members support networks", func() error {
 		return exec.CommandContext(h.ctx, h.rootctl, at(m2, "upgrade", "finalize")...).Run()
 	})
 	must(h.rootctl, 0, "created network", at(m2, "network", "create", "home")...)
 
 	must(h.rootctl, 0, "restored", at(m1, "snapshot", "restore", before, "--yes")...)
-	must(h.rootctl, 0, "home", at(m1, "network", "list")...) // the archive says nothing about networks
+	must(h.rootctl, 0, "home", at(m1, "network", "list")...) // the archive has no networks section
 	after := filepath.Join(t.TempDir(), "after.rootd")
 	must(h.rootctl, 0, "verified", at(m1, "snapshot", "save", after, "--no-secrets")...)
 	const newer = "written by a newer version of rootd"

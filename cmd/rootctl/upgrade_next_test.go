@@ -14,24 +14,24 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// builds says what the commands of the fleet's file install.
-func (h *hands) builds(upgrade, rollback string) {
+// builds sets the binaries that the fleet file's upgrade and rollback commands install.
+func (h *operator) builds(upgrade, rollback string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.build = map[string]string{"upgrade": upgrade, "rollback": rollback}
 }
 
-// must runs rootctl, which has to succeed, or to fail, and to say so.
-func (h *hands) must(code int, says string, args ...string) {
+// must runs rootctl and checks its exit code and a part of its output.
+func (h *operator) must(code int, want string, args ...string) {
 	h.Helper()
-	if got, out := h.run(0, args...); got != code || !strings.Contains(out, says) {
-		h.Fatalf("rootctl %s: exit code %d, not %d with %q:\n%s", strings.Join(args, " "), got, code, says, out)
+	if got, out := h.run(0, args...); got != code || !strings.Contains(out, want) {
+		h.Fatalf("rootctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, want, out)
 	}
 }
 
-// equal waits until all members have applied as much and have the same; the members look for differences, too. Raft counts an entry as
-// applied when it hands it over, so a member may have less for a moment.
-func (h *hands) equal(when string) {
+// equal waits until all members have the same applied index and the same state. It fails if a member reports a problem with its state.
+// Raft counts an entry as applied before the state machine has processed it, so a member may lag for a moment.
+func (h *operator) equal(when string) {
 	h.Helper()
 	end := time.Now().Add(30 * time.Second)
 	for {
@@ -58,13 +58,13 @@ func (h *hands) equal(when string) {
 			h.Logf("%s: %s", when, seen[0])
 			return
 		case time.Now().After(end) || !wait.For(h.ctx, 20*time.Millisecond):
-			h.Fatalf("%s: never the same at the same index: %v", when, seen)
+			h.Fatalf("%s: the members never reached the same index and state: %v", when, seen)
 		}
 	}
 }
 
 // leads moves leadership to a member.
-func (h *hands) leads(name string) {
+func (h *operator) leads(name string) {
 	h.Helper()
 	end := time.Now().Add(30 * time.Second)
 	for {
@@ -81,8 +81,8 @@ func (h *hands) leads(name string) {
 	}
 }
 
-// notes waits until the last note is beyond n.
-func (h *hands) notes(n int) int {
+// notes waits until the setting last_note exceeds n, and returns its value.
+func (h *operator) notes(n int) int {
 	h.Helper()
 	end := time.Now().Add(30 * time.Second)
 	for {
@@ -100,8 +100,8 @@ func (h *hands) notes(n int) int {
 	}
 }
 
-// grow makes the state larger by some peers.
-func (h *hands) grow() {
+// grow adds some peers to the state.
+func (h *operator) grow() {
 	h.Helper()
 	ids, err := identities()
 	if err != nil {
@@ -116,18 +116,18 @@ func (h *hands) grow() {
 	}
 }
 
-// TestNextVersion: a cluster goes to a version with a higher feature level, back, and there again, with rootctl upgrade and two real
-// builds. Side by side they have the same state; what only the newer one understands is refused until the level is in use; after that
-// the older one does not start any more.
+// TestNextVersion upgrades a cluster to a version with a higher feature level, rolls it back, and upgrades it again. It uses rootctl
+// upgrade and two real builds. Members of both versions must have the same state. New features are refused until the new level is in use.
+// After that, the older version no longer starts.
 func TestNextVersion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	h := newHands(t, 0)
+	h := startOperator(t, 0)
 	next, nextctl := h.variant(next, "rootd"), h.variant(next, "rootctl")
 	fleet := h.fleet("60s")
-	h.well(fleet)
+	h.waitHealthy(fleet)
 	h.grow()
 	h.builds(next, h.rootd)
 	at := func(i int, args ...string) []string { return append(args, "--data-dir", h.members[i].DataDir) }
@@ -135,7 +135,7 @@ func TestNextVersion(t *testing.T) {
 	h.must(0, "alice/m2: devel -> next", "upgrade", "--fleet", fleet, "--yes", "--canary", "m2", "--to", "next", "--save", "")
 	h.mixed(at, nextctl)
 	h.must(0, "alice/m2: next -> devel", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
-	h.equal("taken back")
+	h.equal("rolled back")
 
 	h.must(0, "upgrade: 4 members", "upgrade", "--fleet", fleet, "--yes", "--save", "")
 	h.equal("not finalized")
@@ -150,11 +150,11 @@ func TestNextVersion(t *testing.T) {
 	h.older(at, nextctl)
 }
 
-// mixed is a cluster whose member m2 alone is of the next version.
-func (h *hands) mixed(at func(int, ...string) []string, nextctl string) {
+// mixed checks a cluster in which only m2 runs the next version.
+func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 	h.Helper()
 	h.must(0, "next     4", at(0, "upgrade", "status")...)
-	for i := range h.members { // the old ones do not know it, the new one knows better
+	for i := range h.members { // the old members lack the setting; the new one reports the level that it needs
 		why := `there is no setting "last_note"`
 		if i == 1 {
 			why = "setting last_note needs 4, the cluster uses 3: rootctl upgrade finalize"
@@ -170,7 +170,7 @@ func (h *hands) mixed(at func(int, ...string) []string, nextctl string) {
 	h.must(0, "", at(0, "config", "set", "keep_alive", "5h")...)
 	h.equal("the next version leads")
 
-	// An old member gets the log from disk, the state from a snapshot of the new leader, and an archive.
+	// The old version must read its log from disk, an archive of the new version, and a snapshot from the new leader.
 	h.members[2].Kill()
 	h.start(h.members[2])
 	h.equal("an old member was killed")
@@ -194,8 +194,8 @@ func (h *hands) mixed(at func(int, ...string) []string, nextctl string) {
 	}
 }
 
-// compacted waits for a member whose log begins with a snapshot after an index.
-func (h *hands) compacted(index uint64) *procs.Member {
+// compacted waits for a member that has a snapshot after the given index.
+func (h *operator) compacted(index uint64) *procs.Member {
 	h.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && wait.For(h.ctx, 100*time.Millisecond); {
 		for i, m := range h.members {
@@ -208,9 +208,9 @@ func (h *hands) compacted(index uint64) *procs.Member {
 	return nil
 }
 
-// older are members of the old version after the level is in use: they do not start, be it in the log or in a snapshot that they find it,
-// and no such machine is let in.
-func (h *hands) older(at func(int, ...string) []string, nextctl string) {
+// older checks the old version once the new level is in use. A member refuses to start, whether it finds the level in the log or in a
+// snapshot. A new machine cannot join.
+func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 	h.Helper()
 	archive := filepath.Join(h.dir, "level4.rootd")
 	if out, err := exec.CommandContext(h.ctx, nextctl, at(0, "snapshot", "save", archive, "--no-secrets")...).CombinedOutput(); err != nil {

@@ -9,7 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestReadHistory: a later run of the tool learns from the history of its operation, and of no other, who has been touched and who had a turn.
+// TestReadHistory checks that a later run of rootctl reads from the history which members were started and which are done. It must ignore
+// the history of other operations.
 func TestReadHistory(t *testing.T) {
 	for _, c := range []struct{ history, begun, done, runs string }{
 		{},

@@ -20,25 +20,25 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// rollKillsVariable is how often the test kills a rolling restart; see make soak-upgrade.
+// rollKillsVariable sets how often the test kills a rolling restart; see make soak-upgrade.
 const rollKillsVariable = "ROOTD_UPGRADE_KILLS"
 
-// hands are an operator's for the commands of a fleet file: a command leaves the member's name and what is to be done in the
-// directory, and waits until the member was restarted.
-type hands struct {
+// operator executes the commands of a fleet file. Each command writes the member's name and the action to a file in dir, and waits until
+// the operator has restarted the member.
+type operator struct {
 	*realCluster
 	dir    string
 	ctx    context.Context
 	mu     sync.Mutex // guards the following
 	broken string     // member that does not start again
 	turns  []string
-	build  map[string]string // rootd after an "upgrade" or a "rollback"; none: the one that it had
+	build  map[string]string // binary to install for "upgrade" and "rollback"; without an entry, the binary stays
 }
 
-const askHands = `n=$(mktemp -u "$0/ask.XXXXXXXX"); echo "$1 $2" > "$n.new" && mv "$n.new" "$n"; while [ -e "$n" ]; do sleep 0.02; done; [ ! -e "$n.failed" ]`
+const requestScript = `n=$(mktemp -u "$0/ask.XXXXXXXX"); echo "$1 $2" > "$n.new" && mv "$n.new" "$n"; while [ -e "$n" ]; do sleep 0.02; done; [ ! -e "$n.failed" ]`
 
 // fleet writes a fleet file of one cluster.
-func (h *hands) fleet(patience string) string {
+func (h *operator) fleet(patience string) string {
 	h.Helper()
 	var sockets []string
 	for _, m := range h.members {
@@ -46,7 +46,7 @@ func (h *hands) fleet(patience string) string {
 	}
 	text := fmt.Sprintf("[rollout]\nsettle = \"100ms\"\nmax_elections = 20 # the machine is busy\nmax_slower = \"2s\"\npatience = %q\n\n[[cluster]]\nname = \"alice\"\nadmin = [%s]\n", patience, strings.Join(sockets, ", "))
 	for _, kind := range []string{"restart", "upgrade", "rollback"} {
-		text += fmt.Sprintf("%s = [\"sh\", \"-c\", '''%s''', %q, \"{member}\", %q]\n", kind, askHands, h.dir, kind)
+		text += fmt.Sprintf("%s = [\"sh\", \"-c\", '''%s''', %q, \"{member}\", %q]\n", kind, requestScript, h.dir, kind)
 	}
 	path := filepath.Join(h.dir, "fleet-"+patience+".toml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -55,8 +55,8 @@ func (h *hands) fleet(patience string) string {
 	return path
 }
 
-// work restarts members as commands ask, and looks from outside that no other one is down then.
-func (h *hands) work() error {
+// work restarts members as the commands request. Before each restart, it checks that no other member is down.
+func (h *operator) work() error {
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -80,7 +80,7 @@ func (h *hands) work() error {
 	}
 }
 
-func (h *hands) serve(file string) error {
+func (h *operator) serve(file string) error {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func (h *hands) serve(file string) error {
 		}
 	}
 	if member.Running() {
-		// One that was started a moment ago, for a command whose tool was killed, may not mind signals yet.
+		// If rootctl was killed, the member may have only just started and may not handle signals yet.
 		if err := member.Stop(20 * time.Second); err != nil && member.Running() {
 			return err
 		}
@@ -117,8 +117,8 @@ func (h *hands) serve(file string) error {
 	return os.Remove(file)
 }
 
-// up reports what is wrong with a member, as it says itself.
-func (h *hands) up(m *procs.Member) error {
+// up returns an error if a member does not answer or is not ready.
+func (h *operator) up(m *procs.Member) error {
 	a := admin.NewClient(m.Socket())
 	defer a.Close()
 	s, err := a.Status(h.ctx)
@@ -131,34 +131,34 @@ func (h *hands) up(m *procs.Member) error {
 	return nil
 }
 
-// rootctl runs it, and kills it after a while unless that is 0. It returns the exit code, -1 if it was killed.
-func (h *hands) run(killAfter time.Duration, args ...string) (code int, out string) {
+// run runs rootctl and kills it after killAfter, unless that is 0. The exit code is -1 if rootctl was killed.
+func (h *operator) run(killAfter time.Duration, args ...string) (code int, out string) {
 	h.Helper()
-	var said bytes.Buffer
+	var output bytes.Buffer
 	cmd := exec.CommandContext(h.ctx, h.rootctl, args...)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	cmd.WaitDelay = time.Second // its command may live on
+	cmd.Stdout, cmd.Stderr = &output, &output
+	cmd.WaitDelay = time.Second // a child process may outlive rootctl
 	if err := cmd.Start(); err != nil {
 		h.Fatal(err)
 	}
 	if killAfter > 0 {
 		defer time.AfterFunc(killAfter, func() { _ = cmd.Process.Kill() }).Stop()
 	}
-	_ = cmd.Wait() // the code says it
-	return cmd.ProcessState.ExitCode(), said.String()
+	_ = cmd.Wait() // the caller checks the exit code
+	return cmd.ProcessState.ExitCode(), output.String()
 }
 
-func newHands(t *testing.T, kills int) *hands {
+func startOperator(t *testing.T, kills int) *operator {
 	t.Helper()
 	return newRealCluster(t, 3, time.Duration(kills)*30*time.Second+15*time.Minute).operate()
 }
 
 // operate starts to serve the commands of a fleet file, for a cluster of three.
-func (c *realCluster) operate() *hands {
+func (c *realCluster) operate() *operator {
 	c.Helper()
 	c.table("m1", "m2", "m3")
 	ctx, cancel := context.WithCancel(c.ctx)
-	h := &hands{realCluster: c, dir: c.TempDir(), ctx: ctx}
+	h := &operator{realCluster: c, dir: c.TempDir(), ctx: ctx}
 	done := make(chan error)
 	go func() { done <- h.work() }()
 	c.Cleanup(func() {
@@ -170,8 +170,8 @@ func (c *realCluster) operate() *hands {
 	return h
 }
 
-// TestRollingRestart restarts a real cluster member by member. The tool is killed again and again and goes on where it was; a member
-// that does not come back stops it, and a rollback brings that one back. At no time are two members down.
+// TestRollingRestart restarts a real cluster member by member. rootctl is killed repeatedly and resumes each time. A member that does not
+// come back stops the operation, and a rollback restores that member. Two members must never be down at once.
 func TestRollingRestart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -184,9 +184,9 @@ func TestRollingRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h := newHands(t, kills)
+	h := startOperator(t, kills)
 	fleet := h.fleet("60s")
-	h.well(fleet)
+	h.waitHealthy(fleet)
 
 	stop := h.watch()
 
@@ -207,10 +207,10 @@ func TestRollingRestart(t *testing.T) {
 		}
 		code, out := h.run(after, run...)
 		switch {
-		case began && strings.Contains(out, "no operation to resume"): // its last step was taken when it was killed, and whom we asked did not know
+		case began && strings.Contains(out, "no operation to resume"): // rootctl was killed after its last step, and the member that we queried lagged behind
 			rounds++
 			began = false
-		case !began && code == 1 && strings.Contains(out, "is under way"): // it had begun, and whom we asked did not know yet
+		case !began && code == 1 && strings.Contains(out, "is under way"): // the operation had begun, but the member that we queried lagged behind
 			began = true
 		case code == -1:
 			killed++
@@ -232,7 +232,7 @@ func TestRollingRestart(t *testing.T) {
 			t.Fatal(out)
 		}
 	}
-	h.well(fleet)
+	h.waitHealthy(fleet)
 	h.mu.Lock()
 	seen := fmt.Sprint(h.turns)
 	h.mu.Unlock()
@@ -242,13 +242,13 @@ func TestRollingRestart(t *testing.T) {
 		}
 	}
 	t.Logf("killed %d times, %d rounds, turns %s", killed, rounds, seen)
-	t.Logf("from outside: %s", stop())
+	t.Logf("as seen by clients: %s", stop())
 
 	h.stops(fleet)
 }
 
-// watch watches the members from outside.
-func (h *hands) watch() (stop func() string) {
+// watch probes the members as a client does.
+func (h *operator) watch() (stop func() string) {
 	h.Helper()
 	s, err := h.admin(0).Status(h.ctx)
 	if err != nil {
@@ -261,8 +261,8 @@ func (h *hands) watch() (stop func() string) {
 	return watch(h.T, root, h.members)
 }
 
-// stops: a member that does not come back.
-func (h *hands) stops(fleet string) {
+// stops checks that an upgrade stops at a member that does not come back, and that a rollback recovers it.
+func (h *operator) stops(fleet string) {
 	h.Helper()
 	h.mu.Lock()
 	h.broken, h.turns = "m2", nil
@@ -282,13 +282,13 @@ func (h *hands) stops(fleet string) {
 		h.Errorf("fleet status: exit code %d:\n%s", code, out)
 	}
 	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--yes", "--save", ""); code != 1 || !strings.Contains(out, "is under way since") {
-		h.Errorf("another one begins: exit code %d:\n%s", code, out)
+		h.Errorf("second upgrade during the first: exit code %d:\n%s", code, out)
 	}
 	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--plan"); code != 1 || !strings.Contains(out, "\n! upgrade by ") {
-		h.Errorf("a plan that could not begin: exit code %d:\n%s", code, out)
+		h.Errorf("plan during an upgrade: exit code %d:\n%s", code, out)
 	}
 	if _, err := h.admin(0).RemoveMember(h.ctx, "m2", admin.RemoveOptions{}); err == nil || !strings.Contains(err.Error(), "upgrade by") {
-		h.Errorf("a member is removed meanwhile: %v", err)
+		h.Errorf("member removal during an upgrade: %v", err)
 	}
 	h.mu.Lock()
 	h.broken = ""
@@ -296,7 +296,7 @@ func (h *hands) stops(fleet string) {
 	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", ""); code != 0 {
 		h.Fatalf("rollback: exit code %d:\n%s", code, out)
 	}
-	h.well(fleet)
+	h.waitHealthy(fleet)
 	h.mu.Lock()
 	turns := fmt.Sprint(h.turns)
 	h.mu.Unlock()
@@ -311,8 +311,8 @@ func (h *hands) stops(fleet string) {
 	}
 }
 
-// well waits until fleet status is content.
-func (h *hands) well(fleet string) {
+// waitHealthy waits until rootctl fleet status succeeds.
+func (h *operator) waitHealthy(fleet string) {
 	h.Helper()
 	var out string
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
@@ -321,10 +321,10 @@ func (h *hands) well(fleet string) {
 			return
 		}
 	}
-	h.Fatalf("the fleet is not well:\n%s", out)
+	h.Fatalf("the fleet is not healthy:\n%s", out)
 }
 
-func (h *hands) operation() (o *admin.Operation, err error) {
+func (h *operator) operation() (o *admin.Operation, err error) {
 	for i := range h.members {
 		if o, err = h.admin(i).Operation(h.ctx); err == nil {
 			return o, nil

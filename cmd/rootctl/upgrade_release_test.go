@@ -49,7 +49,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 	h.builds(current, c.rootd)
 	fleet := h.fleet("3m")
 	c.voters(3)
-	d.well("config", "set", "keep_alive", "5h")
+	d.succeeds("config", "set", "keep_alive", "5h")
 	rootswarm := filepath.Join(procs.Build(t, "../rootswarm"), "rootswarm")
 	who := []string{"-synthetic", "-clients", strconv.Itoa(clients)}
 	ids := filepath.Join(h.dir, "identities")
@@ -57,16 +57,16 @@ func TestUpgradeFromRelease(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(ids, list, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	d.well("peer", "import", ids, "--unchecked", "--yes")
+	d.succeeds("peer", "import", ids, "--unchecked", "--yes")
 
 	swarm := procs.StartTest(t, procs.Command{Path: rootswarm, Args: append(who, "-planet", d.published(), "-loopback",
-		"-mix", "1.14=3,1.10.6=1", // older ones also send to a member that is drained
+		"-mix", "1.14=3,1.10.6=1", // older clients keep sending to a drained member
 		"-relay", "-frame-every", "200ms", "-max-loss", "0", "-min-online", "1",
 	)})
 	if err := swarm.WaitOutput(c.ctx, " 10s "); err != nil { // the warm-up is over, and frames count
 		t.Fatal(err)
 	}
-	h.well(fleet)
+	h.waitHealthy(fleet)
 	kept := func(when string) {
 		t.Helper()
 		t.Logf("%s: clients %v", when, d.until(when, func(n map[string]int) bool { return total(n) == clients }))

@@ -20,11 +20,11 @@ import (
 const (
 	watchEvery = 100 * time.Millisecond
 	watchWait  = 300 * time.Millisecond // for an answer
-	watchDeaf  = 5 * time.Second        // who is silent for longer is down; a busy machine is silent for less
+	watchDeaf  = 5 * time.Second        // a longer silence means down; a busy machine causes shorter ones
 )
 
-// watcher looks at members from outside, as clients do: it says HELLO at each endpoint all the time, and notes when nobody listens
-// there, or nobody answers for long. At no time may two be down.
+// watcher probes members as clients do: it keeps sending HELLOs to each endpoint. A member is down if its port is closed or it does not
+// answer for watchDeaf. Two members must never be down at once.
 type watcher struct {
 	root vl1.Identity
 
@@ -34,10 +34,10 @@ type watcher struct {
 	answers int
 	downs   int
 	longest time.Duration
-	both    []string // what must not be
+	both    []string // one message for each time that two members were down
 }
 
-// watch watches members until the returned function is called, which says what was seen.
+// watch probes members until stop is called. stop returns a summary.
 func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func() string) {
 	t.Helper()
 	ids, err := identities()
@@ -49,7 +49,7 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 	var wg sync.WaitGroup
 	for i, m := range members {
 		name, at := m.Args[1], m.UDP.String()
-		// The first answer waits for the check of the identity, which has a low priority.
+		// The first answer waits for identity validation, which has a low priority.
 		first, done := context.WithTimeout(ctx, time.Minute)
 		wait.Until(first, watchEvery, func() bool { return w.hello(ids[i%len(ids)], at) == nil })
 		done()
@@ -73,7 +73,7 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 func (w *watcher) look(ctx context.Context, self *vl1.SecretIdentity, name, at string) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
-	last := time.Now() // that it answered
+	last := time.Now() // time of the last answer
 	for {
 		asked := time.Now()
 		err := w.hello(self, at)
@@ -92,7 +92,7 @@ func (w *watcher) look(ctx context.Context, self *vl1.SecretIdentity, name, at s
 	}
 }
 
-// saw notes what came of a HELLO. Neither an answer nor a refusal proves nothing: roots answer one a second and client.
+// saw records the result of a HELLO. One timeout proves nothing: a root answers only one HELLO per second and client.
 func (w *watcher) saw(name string, asked time.Time, answered, down bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -118,7 +118,7 @@ func (w *watcher) saw(name string, asked time.Time, answered, down bool) {
 	}
 }
 
-// hello says HELLO once.
+// hello sends one HELLO and waits for the answer.
 func (w *watcher) hello(self *vl1.SecretIdentity, at string) error {
 	key, err := self.Agree(&w.root.Key)
 	if err != nil {

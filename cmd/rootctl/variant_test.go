@@ -16,10 +16,10 @@ import (
 type variant string
 
 const (
-	// next understands feature level 4, which adds the entry kind "note" and the setting "last_note". At a leader it proposes a note
-	// twice a second; the log refuses them until the level is in use.
+	// next supports feature level 4, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
+	// The log refuses notes until the level is in use.
 	next variant = "next"
-	// previous is like the release before virtual networks: it understands feature level 2.
+	// previous is like the release before virtual networks: it supports feature level 2.
 	previous variant = "previous"
 
 	crash  variant = "crash"  // exits at the start
@@ -27,7 +27,7 @@ const (
 	forget variant = "forget" // deletes its log at every start
 )
 
-// edit replaces a text that occurs once in a file. Without a text to replace, it creates the file.
+// edit replaces a text that occurs once in a file. If old is empty, it creates the file.
 type edit struct{ file, old, new string }
 
 var variants = map[variant][]edit{
@@ -82,7 +82,7 @@ func (c *Note) payload(w *wire) { num(w, 4, &c.N) }
 func (c *Note) apply(f *FSM) error { return f.set([]KeyValue{{"last_note", strconv.Itoa(int(c.N))}}) }
 `
 
-// TestVariants finds edits whose text has changed, without compiling.
+// TestVariants checks that all edits still match the sources. It compiles nothing.
 func TestVariants(t *testing.T) {
 	for v := range variants {
 		v.overlay(t, "../..")
@@ -101,7 +101,7 @@ func (v variant) overlay(t testing.TB, root string) string {
 			}
 		}
 		if n := bytes.Count(b, []byte(e.old)); e.old != "" && n != 1 {
-			t.Fatalf("variant %s: %s has the text that is to be replaced %d times, not once: change the edit: %q", v, e.file, n, e.old)
+			t.Fatalf("variant %s: %s contains the old text %d times, want once; update the edit: %q", v, e.file, n, e.old)
 		}
 		changed[e.file] = bytes.Replace(b, []byte(e.old), []byte(e.new), 1)
 		replace[filepath.Join(root, e.file)] = filepath.Join(dir, strings.ReplaceAll(e.file, "/", "_"))
@@ -122,7 +122,7 @@ func (v variant) overlay(t testing.TB, root string) string {
 }
 
 // variant builds rootd or rootctl as a variant, whose name becomes its version.
-func (h *hands) variant(v variant, program string) string {
+func (h *operator) variant(v variant, program string) string {
 	h.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// benchSwarm is a shard of clients that know a root and their partners, on a network that is a slice.
+// benchSwarm is a shard of clients that already have sessions with a root and their partners. A slice replaces the network.
 type benchSwarm struct {
 	s     *shard
 	wire  []udp.Message
-	local netip.Addr // that everything comes to; invalid: unknown
+	local netip.Addr // destination address of all packets; the zero value means unknown
 }
 
-// Write implements udp.Sender: it is the root that passes everything on.
+// Write implements udp.Sender. It acts as a root that relays every packet.
 func (w *benchSwarm) Write(msgs []udp.Message) (int, error) {
 	for i := range msgs {
 		m := &w.wire[i]
@@ -30,7 +30,7 @@ func (w *benchSwarm) Write(msgs []udp.Message) (int, error) {
 	return len(msgs), nil
 }
 
-// BenchmarkRelayedFrame is what a frame costs the swarm at both ends, without the kernel.
+// BenchmarkRelayedFrame measures the cost of sending and receiving one frame, without the kernel.
 func BenchmarkRelayedFrame(b *testing.B) {
 	for _, clients := range []int{400, 4_000} {
 		for _, fresh := range []uint32{1, 8} {

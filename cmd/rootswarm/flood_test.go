@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// What a flood sends is what it says: HELLOs whose MAC is right for strangers and wrong otherwise, from many addresses.
+// A flood sends HELLOs from many addresses. Their MAC is valid only in the mode "strangers".
 func TestFlood(t *testing.T) {
 	root, err := client.Synthetic(rand.NewPCG(7, 7))
 	if err != nil {
@@ -57,7 +57,7 @@ func TestFlood(t *testing.T) {
 				t.Fatal(err)
 			}
 			if genuine := vl1.Dearmor(p, &key) == nil; genuine != (as == "strangers") {
-				t.Fatalf("as %s: MAC right: %v", as, genuine)
+				t.Fatalf("as %s: MAC valid: %v", as, genuine)
 			}
 		}
 		if len(from) < 40 {

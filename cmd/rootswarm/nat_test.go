@@ -9,15 +9,14 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// TestShardNAT follows one client's flows through its NAT: which of the shard's ports they leave from, and what comes
-// back in.
+// TestShardNAT checks one client's NAT: which of the shard's ports its packets leave from, and which inbound packets pass.
 func TestShardNAT(t *testing.T) {
 	root := netip.MustParseAddrPort("127.0.0.1:9993")
 	other := netip.MustParseAddrPort("127.0.0.1:443")
 	far := netip.MustParseAddrPort("127.0.0.2:9993")
 	for _, tc := range []struct {
 		kind        sim.NATKind
-		other, far  bool // answered though they were not asked
+		other, far  bool // unsolicited packets from this endpoint pass
 		onePort     bool // all remotes see one port
 		afterSilent bool // an answer still comes in a minute later
 	}{

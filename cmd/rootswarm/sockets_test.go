@@ -24,7 +24,7 @@ func TestSourcesDealEveryAddressOnce(t *testing.T) {
 		for i := range tc.n {
 			a := s.deal()
 			if seen[a] || !s.prefix.Contains(a) {
-				t.Fatalf("%s: address %d is %v: dealt before, or outside", tc.prefix, i, a)
+				t.Fatalf("%s: address %d is %v: a duplicate, or outside the prefix", tc.prefix, i, a)
 			}
 			seen[a] = true
 			if i < 200 {
@@ -36,7 +36,7 @@ func TestSourcesDealEveryAddressOnce(t *testing.T) {
 			t.Errorf("%s: the first 200 addresses are in %d /24 networks, want %d", tc.prefix, len(nets), tc.nets)
 		}
 		if a := s.deal(); tc.n < 100_000 && !seen[a] {
-			t.Errorf("%s: %v after all had their turn", tc.prefix, a)
+			t.Errorf("%s: new address %v after all were used", tc.prefix, a)
 		}
 	}
 }
@@ -53,17 +53,17 @@ func TestSilentSocketsAreLookedAtLess(t *testing.T) {
 		return n
 	}
 	if n := looks(100, true); n != 100 {
-		t.Errorf("%d looks in 100 rounds at a busy socket, want all", n)
+		t.Errorf("%d polls in 100 rounds at a busy socket, want all", n)
 	}
 	if n := looks(800, false); n < 100 || n > 110 {
-		t.Errorf("%d looks in 800 rounds at a silent socket, want one of 8", n)
+		t.Errorf("%d polls in 800 rounds at a silent socket, want one of 8", n)
 	}
 	if n := looks(100, true); n < 92 {
-		t.Errorf("%d looks in 100 rounds at a socket that woke up, want nearly all", n)
+		t.Errorf("%d polls in 100 rounds at a socket that woke up, want nearly all", n)
 	}
 }
 
-// TestRoamedClientIsGone: what comes to the address that a client left reaches nobody.
+// TestRoamedClientIsGone checks that a packet to a client's former address is not delivered.
 func TestRoamedClientIsGone(t *testing.T) {
 	w := newBenchSwarm(t, 4, 8)
 	m := w.s.members[0]

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// startRoot runs a naive root on loopback until the test ends and returns a planet file that names it.
+// startRoot runs a simple root on loopback until the test ends, and returns a planet file that lists it.
 func startRoot(t *testing.T, change func(*sim.Member)) string {
 	t.Helper()
 	id, err := client.Synthetic(rand.NewPCG(7, 7))
@@ -80,7 +80,7 @@ func startRoot(t *testing.T, change func(*sim.Member)) string {
 	return file
 }
 
-// TestSwarmOnLoopback: with one frame buffer for all shards, the race detector reports a data race here.
+// TestSwarmOnLoopback runs a swarm against a root. With the race detector, it also fails if shards share a frame buffer.
 func TestSwarmOnLoopback(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
@@ -133,7 +133,7 @@ func TestSwarmOnLoopback(t *testing.T) {
 			},
 		},
 		{
-			// Who receives a frame does not know its sender yet when the root introduces them: it opens its NAT later.
+			// At the rendezvous, the receiver does not have the sender's identity yet, so it opens its NAT later.
 			name: "behind NATs that let only asked ones in", flags: "-nat port-restricted -frame-every 50ms -max-loss 0.3 -min-online 1",
 			check: func(t *testing.T, r *Report) {
 				if r.NATs["port-restricted"] != 40 || r.Filtered == 0 {

@@ -21,7 +21,7 @@ func TestAgendaIsInOrder(t *testing.T) {
 		}
 		top := a[0]
 		if top.due != least || want[top.m] != least {
-			t.Fatalf("the first is due at %d (%d), the least is %d", top.due, want[top.m], least)
+			t.Fatalf("the first is due at %d (%d), want %d", top.due, want[top.m], least)
 		}
 		if r.IntN(10) == 0 && len(a) > 1 {
 			delete(want, top.m)

@@ -30,14 +30,14 @@ func TestGrowFromOneToSix(t *testing.T) {
 		if got := s.leader().Stats().Timing.Heartbeat; got != 2*time.Second {
 			t.Errorf("heartbeat of a cluster with unknown round trips: %s", got)
 		}
-		// A voter that is lost for long is replaced by the standby, and is itself the standby when it comes back.
+		// The standby replaces a voter that stays down. That voter becomes the standby when it returns.
 		dir := s.running("3").dir
 		if err := s.stop(3); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(90 * time.Second)
 		if got := s.voters(); !slices.Contains(got, "3") {
-			t.Errorf("voters %v: it was lost for too short a time", got)
+			t.Errorf("voters %v: member 3 was replaced too early", got)
 		}
 		s.until("the standby took over", 2*time.Minute, func() bool { return slices.Equal(s.voters(), []string{"1", "2", "4", "5", "6"}) })
 		s.start(3, dir, addressOf(3), false)
@@ -52,7 +52,7 @@ func TestGrowFromOneToSix(t *testing.T) {
 		hash := s.leader().fsm.Hash()
 		for _, m := range s.members {
 			if m.fsm.Hash() != hash {
-				t.Errorf("member %d has another state", m.id)
+				t.Errorf("the state of member %d differs", m.id)
 			}
 		}
 	})
@@ -76,7 +76,7 @@ func TestRemovedMemberIsNoServer(t *testing.T) {
 		first := s.leader().id
 		for _, id := range []table.MemberID{first, first%4 + 1} { // the leader hands over first
 			s.do(&fsm.MemberRemove{ID: id, Force: true})
-			s.until("it is no server", time.Minute, func() bool { return !slices.Contains(s.voters(), fmt.Sprint(id)) && s.leader().id != id })
+			s.until("the member is removed from Raft", time.Minute, func() bool { return !slices.Contains(s.voters(), fmt.Sprint(id)) && s.leader().id != id })
 			gone := s.running(fmt.Sprint(id))
 			began := time.Now()
 			err := <-gone.done
@@ -88,7 +88,7 @@ func TestRemovedMemberIsNoServer(t *testing.T) {
 		if len(s.voters()) != 2 {
 			t.Errorf("voters %v", s.voters())
 		}
-		// Those that were removed unsettle nothing: no other leader, no other term.
+		// The removed members must not cause a change of leader or term.
 		term := s.leader().Stats().Term
 		time.Sleep(time.Minute)
 		if got := s.leader().Stats().Term; got != term {
@@ -97,7 +97,7 @@ func TestRemovedMemberIsNoServer(t *testing.T) {
 	})
 }
 
-// One that is removed while nobody can reach it does not know, and unsettles nobody when it is back.
+// A member that is removed during a partition misses its removal. It must not disrupt the cluster when the partition ends.
 func TestRemovedBehindAPartition(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(4)
@@ -110,7 +110,7 @@ func TestRemovedBehindAPartition(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		s.do(&fsm.MemberRemove{ID: x.id, Force: true})
-		s.until("it is no server", time.Minute, func() bool { return len(s.voters()) == 3 })
+		s.until("the member is removed from Raft", time.Minute, func() bool { return len(s.voters()) == 3 })
 		term := s.leader().Stats().Term
 		for _, m := range s.members {
 			if m != x {
@@ -124,7 +124,7 @@ func TestRemovedBehindAPartition(t *testing.T) {
 	})
 }
 
-// A voter reaches all but the leader: it asks for an election again and again, and nobody grants one.
+// A voter that reaches all members except the leader keeps requesting votes. No member grants one.
 func TestPartialPartition(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(3)
@@ -159,10 +159,10 @@ func TestCheckRemove(t *testing.T) {
 		_ = s.stop(lost)
 		time.Sleep(20 * time.Second)
 		if err := l.membership.CheckRemove(fmt.Sprint(other)); !errors.Is(err, replica.ErrQuorum) {
-			t.Errorf("a healthy one of two that are left: %v", err)
+			t.Errorf("removing one of the last two healthy voters: %v", err)
 		}
 		if err := l.membership.CheckRemove(fmt.Sprint(lost)); err != nil {
-			t.Errorf("the lost one: %v", err)
+			t.Errorf("removing the voter that is down: %v", err)
 		}
 	})
 }
@@ -182,7 +182,7 @@ func TestTransferLeadership(t *testing.T) {
 		if err != nil || got != fmt.Sprint(to) {
 			t.Errorf("leader %q, %v; want %d", got, err, to)
 		}
-		// One that cannot take it: the next in the list does.
+		// If the first candidate is down, the next one in the list becomes the leader.
 		old = s.running(got)
 		s.until("it leads", time.Minute, old.IsLeader)
 		deaf, next := old.id%4+1, (old.id+1)%4+1
@@ -196,18 +196,18 @@ func TestTransferLeadership(t *testing.T) {
 			t.Errorf("it took %s", took)
 		}
 		if _, err := s.leader().TransferLeadership(t.Context(), "9"); !errors.Is(err, replica.ErrNoTransfer) {
-			t.Errorf("to a stranger: %v", err)
+			t.Errorf("to an unknown server: %v", err)
 		}
 	})
 }
 
-// Who asks while a transfer is under way waits for its end, and is refused only if it went to another one than was named.
-// It fails if a transfer is refused while another one is in progress.
+// A second transfer waits for the one in progress. It is refused only if the leadership went to another member than it named. The test
+// fails if a transfer is refused just because another one is in progress.
 func TestTransferLeadershipTwice(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.rtt = func(a, b table.MemberID) time.Duration { return 20 * time.Millisecond }
 		s.grow(3)
-		// twice asks for two transfers at once. Either may begin first: each waits for an answer of its successor before.
+		// twice requests two transfers at once. Either may begin first, because each first waits for an answer from its successor.
 		twice := func(one, another string) (errOne, errAnother error) {
 			old, first := s.leader(), make(chan error, 1)
 			go func() {
@@ -221,7 +221,7 @@ func TestTransferLeadershipTwice(t *testing.T) {
 			return errOne, errAnother
 		}
 		if a, b := twice("", ""); a != nil || b != nil && !errors.Is(b, replica.ErrNotLeader) { // it had stepped down already
-			t.Errorf("two transfers to anybody: %v; %v", a, b)
+			t.Errorf("two transfers without a target: %v; %v", a, b)
 		}
 		id := s.leader().id
 		a, b := twice(fmt.Sprint(id%3+1), fmt.Sprint((id+1)%3+1))
@@ -243,7 +243,7 @@ func TestPreferredLeader(t *testing.T) {
 		began := time.Now()
 		s.until("the preferred one leads", 30*time.Minute, func() bool { return s.leader().id == 3 })
 		if took := time.Since(began); took < 8*time.Minute {
-			t.Errorf("after %s: it must have been quiet for 10 minutes", took)
+			t.Errorf("leadership moved after %s, want about 10 quiet minutes first", took)
 		}
 		term := s.leader().Stats().Term
 		time.Sleep(time.Hour)
@@ -253,8 +253,8 @@ func TestPreferredLeader(t *testing.T) {
 	})
 }
 
-// Who shall stand by gives up its vote, and the leadership first, and gets neither back by itself; who shall vote does, before
-// those for which it is left to the cluster.
+// A member set to standby gives up the leadership and then its vote, and gets neither back automatically. A member set to always vote
+// takes precedence over members in automatic mode.
 func TestWhoShallVote(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(5)
@@ -268,18 +268,18 @@ func TestWhoShallVote(t *testing.T) {
 		s.vote(leader, fsm.VoteStandby)
 		s.until("the leader stands by", time.Minute, func() bool { return s.leader().id != leader && !slices.Contains(s.voters(), fmt.Sprint(leader)) })
 		s.vote(5, fsm.VoteAlways)
-		s.until("who shall vote does", time.Minute, func() bool { return slices.Contains(s.voters(), "5") && len(s.voters()) == 3 })
+		s.until("member 5 votes", time.Minute, func() bool { return slices.Contains(s.voters(), "5") && len(s.voters()) == 3 })
 		want := s.voters()
 		time.Sleep(30 * time.Minute)
 		if got := s.voters(); !slices.Equal(got, want) || slices.Contains(got, fmt.Sprint(leader)) {
 			t.Errorf("voters %v, were %v", got, want)
 		}
-		for id := table.MemberID(1); id <= 5; id++ { // nobody is left who may vote: those that do go on
+		for id := table.MemberID(1); id <= 5; id++ { // with all members on standby, the cluster must keep a voter
 			s.vote(id, fsm.VoteStandby)
 		}
 		time.Sleep(10 * time.Minute)
 		if got := s.voters(); len(got) == 0 {
-			t.Error("nobody votes")
+			t.Error("no voter is left")
 		}
 		s.do(&fsm.Health{})
 		for id := table.MemberID(1); id <= 5; id++ {
@@ -289,7 +289,7 @@ func TestWhoShallVote(t *testing.T) {
 	})
 }
 
-// A leader that drains hands over at once, to whom leads best.
+// A draining leader transfers the leadership at once to the member with the highest priority.
 func TestDrainingLeaderHandsOver(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(3)
@@ -298,7 +298,7 @@ func TestDrainingLeaderHandsOver(t *testing.T) {
 		s.priority(best, 1)
 		time.Sleep(20 * time.Second)
 		s.do(&fsm.MemberSet{ID: leader, SetDrain: true, Drain: fsm.DrainOperator})
-		s.until("the best one leads", 30*time.Second, func() bool { return s.leader().id == best })
+		s.until("the preferred member leads", 30*time.Second, func() bool { return s.leader().id == best })
 		term := s.leader().Stats().Term
 		time.Sleep(30 * time.Minute)
 		if l := s.leader(); l.id != best || l.Stats().Term != term {
@@ -307,10 +307,10 @@ func TestDrainingLeaderHandsOver(t *testing.T) {
 	})
 }
 
-// Members report longer round trips: all become more patient, one by one, and somebody leads in the end.
-// It fails if one time limits both handing over the leadership and restarting Raft, or if the leader restarts first.
+// When members report longer round trips, all of them raise their timeouts, one by one, and the cluster still has a leader. The test fails
+// if the leadership transfer and the Raft restart share one deadline, or if the leader restarts first.
 func TestTimingFollowsTheRoundTrips(t *testing.T) {
-	for i := range 4 { // who is first is left to chance
+	for i := range 4 { // the order of the restarts is random
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			inSim(t, func(t *testing.T, s *sim) {
 				s.grow(3)
@@ -323,8 +323,8 @@ func TestTimingFollowsTheRoundTrips(t *testing.T) {
 						t.Errorf("member %d: %+v, restarted %d times", m.id, got.Timing, got.Restarts)
 					}
 				}
-				if got := s.leader().Stats().Term; got > term+1 { // the old leader comes last
-					t.Errorf("term %d, was %d: more than one handed over", got, term)
+				if got := s.leader().Stats().Term; got > term+1 { // the old leader restarts last
+					t.Errorf("term %d, was %d: more than one leadership transfer", got, term)
 				}
 				s.do(&fsm.Health{})
 			})
@@ -332,7 +332,7 @@ func TestTimingFollowsTheRoundTrips(t *testing.T) {
 	}
 }
 
-// When fewer may vote than do, the preferred ones keep their votes, and so does the leader.
+// When the voter limit is lowered, the preferred members and the leader keep their votes.
 func TestFewerVoters(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(5)
@@ -360,7 +360,7 @@ func TestServersAreIdempotent(t *testing.T) {
 		}{
 			{"add again", func() error { return l.AddNonvoter(t.Context(), other, addressOf(l.id%2+1)) }, nil},
 			{"promote again", func() error { return l.Promote(t.Context(), other) }, nil},
-			{"promote a stranger", func() error { return l.Promote(t.Context(), "9") }, replica.ErrNoServer},
+			{"promote an unknown server", func() error { return l.Promote(t.Context(), "9") }, replica.ErrNoServer},
 			{"demote", func() error { return l.Demote(t.Context(), other) }, nil},
 			{"demote again", func() error { return l.Demote(t.Context(), other) }, nil},
 			{"demote the last", func() error { return l.Demote(t.Context(), fmt.Sprint(l.id)) }, replica.ErrLastVoter},

@@ -20,17 +20,17 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 )
 
-// badDisk is a disk that fails or hangs when a test wants it to.
+// badDisk is a store whose writes can be made to fail or hang.
 type badDisk struct {
 	replica.Store
 	mu   sync.Mutex
-	err  error         // of writes; guarded by mu
-	hang chan struct{} // writes wait until it is closed; nil: they do not; guarded by mu
+	err  error         // returned by writes; guarded by mu
+	hang chan struct{} // if not nil, writes block until it is closed; guarded by mu
 
 	deleted atomic.Uint64 // the most entries that one transaction has deleted
 }
 
-// put returns a hook for a replica's options.
+// put installs the disk in a replica's options.
 func (d *badDisk) put(o *replica.Options) {
 	o.WrapStore(func(s replica.Store) replica.Store { d.Store = s; return d })
 }
@@ -81,8 +81,8 @@ func (d *badDisk) DeleteRange(from, to uint64) error {
 	return d.write(func() error { return d.Store.DeleteRange(from, to) })
 }
 
-// The disk of a single member is full for an hour: it holds no elections, says so a few times, refuses entries with the reason, and goes
-// on when there is room.
+// The disk of a single member is full for an hour. The member holds no elections, logs only a few lines, and refuses entries with the
+// reason. It recovers when space is free again.
 func TestFullDiskOfASingleMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(27 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the log's epoch
@@ -97,7 +97,7 @@ func TestFullDiskOfASingleMember(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took > time.Hour+time.Minute {
-			t.Errorf("entries were refused only after a while: %s in all", took)
+			t.Errorf("entries were not refused at once: %s in total", took)
 		}
 		if s := n.Stats(); s.Term != term || !errors.Is(s.Trouble, syscall.ENOSPC) || !n.Stats().Running {
 			t.Errorf("term %d, was %d; trouble %v", s.Term, term, s.Trouble)
@@ -109,12 +109,12 @@ func TestFullDiskOfASingleMember(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		n.must(t, newPeer(2))
 		if s := n.Stats(); s.Trouble != nil || s.Term != term {
-			t.Errorf("after the trouble: %+v", s)
+			t.Errorf("after the disk recovered: %+v", s)
 		}
 	})
 }
 
-// The disk of a leader hangs: another member leads, the old leader knows it, and follows when its disk is back.
+// When the leader's disk hangs, another member takes over. The old leader recognizes the new one, and catches up when its disk recovers.
 func TestHangingDiskOfALeader(t *testing.T) {
 	disks := map[string]*badDisk{}
 	nodes, _ := three(t, func(id string, o *replica.Options) {
@@ -170,7 +170,7 @@ func TestStopWithAHangingDisk(t *testing.T) {
 	if took := time.Since(began); took > 10*time.Second {
 		t.Errorf("stopped after %s", took)
 	}
-	if err := n.Close(); err != nil { // returns, too
+	if err := n.Close(); err != nil { // must not hang either
 		t.Error(err)
 	}
 	n.stop = func() error { return nil }
@@ -180,7 +180,7 @@ func TestStopWithAHangingDisk(t *testing.T) {
 	}
 }
 
-// What a snapshot that could not be written leaves behind goes, and so does what a crash left.
+// Temporary files of a snapshot are removed, both after a failed write and after a crash.
 func TestHalfASnapshot(t *testing.T) {
 	dir := t.TempDir()
 	crashed := filepath.Join(dir, "snapshots", "2-7-1700000000000.tmp")
@@ -192,7 +192,7 @@ func TestHalfASnapshot(t *testing.T) {
 		t.Errorf("after a start: %v", err)
 	}
 	n.must(t, newPeer(1))
-	// A snapshot that cannot be moved to its place, because something is there already.
+	// The snapshot cannot be renamed, because its target directory already exists.
 	store, err := replica.OpenSnapshots(&replica.Options{Dir: dir, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -205,14 +205,14 @@ func TestHalfASnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := sink.Close(); err == nil {
-		t.Error("it was moved there")
+		t.Error("Close succeeded although the target directory exists")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*.tmp")); len(left) > 0 {
 		t.Errorf("after a failure: %v", left)
 	}
 }
 
-// When there is no room for a snapshot, the older one of those that are kept makes room: the log no longer reaches back to it.
+// When a snapshot fails on a full disk, the older retained snapshot is deleted. The log no longer reaches back to it anyway.
 func TestNoRoomForASnapshot(t *testing.T) {
 	n := alone(t, t.TempDir(), nil)
 	for i := range 3 {
@@ -235,7 +235,7 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	}
 }
 
-// three runs three voters until the test ends. What Run returns comes through the channels.
+// three runs three voters until the test ends. The channels deliver the results of Run.
 func three(t *testing.T, change func(id string, o *replica.Options)) (map[string]*node, map[string]chan error) {
 	t.Helper()
 	ids := []string{"a", "b", "c"}

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 )
 
-// Raft restarts six times while entries are under way: each of them gets an answer. TestMain finds goroutines that remain.
+// Raft restarts six times while entries are in flight. Every entry must get an answer. TestMain detects leaked goroutines.
 func TestRestartAnswersEveryEntry(t *testing.T) {
 	n := alone(t, t.TempDir(), func(o *replica.Options) {
 		o.Heartbeat, o.Election, o.LeaderLease = 0, 0, 0 // the lease depends on the number of servers
@@ -51,7 +51,7 @@ func TestRestartAnswersEveryEntry(t *testing.T) {
 	}
 }
 
-// busyBounds is a store in which something happens right after a bound of the log was read.
+// busyBounds is a store that calls a hook right after each read of the first or last index.
 type busyBounds struct {
 	replica.Store
 	then atomic.Pointer[func()]
@@ -68,7 +68,7 @@ func (s *busyBounds) read(f func() (uint64, error)) (uint64, error) {
 	return i, err
 }
 
-// An entry that is appended while the log is compacted is part of the log: Raft would overwrite it after a restart.
+// An entry appended during compaction must count as part of the log. Otherwise Raft overwrites it after a restart.
 func TestAppendWhileTheLogIsCompacted(t *testing.T) {
 	store := new(busyBounds)
 	n := alone(t, t.TempDir(), func(o *replica.Options) {
@@ -122,7 +122,7 @@ func TestEntriesWhileALongLogIsCompacted(t *testing.T) {
 type lostHost struct {
 	*raft.InmemTransport
 	lost atomic.Pointer[raft.ServerID]
-	end  <-chan struct{} // of the test
+	end  <-chan struct{} // closed when the test ends
 }
 
 const noAnswer = 10 * time.Second // Raft's transport waits that long
@@ -185,7 +185,7 @@ func TestTransferToAVanishedVoter(t *testing.T) {
 	}
 }
 
-// A former leader does not report the values of its time as a leader forever.
+// The gauges of a leader are reset when it stops leading.
 func TestGaugesOfAFormerLeader(t *testing.T) {
 	sink := metrics.NewInmemSink(time.Hour, time.Hour)
 	conf := metrics.DefaultConfig("")
@@ -207,6 +207,6 @@ func TestGaugesOfAFormerLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := peers(); got != 0 {
-		t.Errorf("after its end it reports %v peers", got)
+		t.Errorf("after the stop it reports %v peers", got)
 	}
 }

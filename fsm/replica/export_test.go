@@ -3,7 +3,7 @@ package replica
 // Store is store for tests.
 type Store = store
 
-// WrapStore makes Open put the database that it opened into another store: a disk that tests can break.
+// WrapStore makes Open wrap its database with f, so that tests can inject disk faults.
 func (o *Options) WrapStore(f func(Store) Store) { o.wrapStore = f }
 
 // Pacer is pacer for tests.

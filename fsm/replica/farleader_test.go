@@ -14,13 +14,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// far is a leader that is far away and keeps changing: an entry takes 150 ms, and some fail, before or after they were applied.
+// far simulates a distant leader that changes often. An entry takes about 150 ms. Some entries fail, before or after they are applied.
 type far struct {
 	*memoryLog
 	mu   sync.Mutex
 	rnd  *rand.Rand // guarded by mu
 	bad  bool       // guarded by mu
-	lost int        // answers; guarded by mu
+	lost int        // number of lost answers; guarded by mu
 }
 
 func (f *far) IsLeader() bool { return false }
@@ -48,13 +48,13 @@ func (f *far) ProposeOnce(ctx context.Context, cmd fsm.Command) (fsm.Response, e
 	return r, err
 }
 
-// Each peer's planet counts up, so the order of what the log hears about a peer can be seen.
+// Each peer's planet timestamp counts up, so the test can check the order in which the log receives that peer's changes.
 func TestNothingIsLostOnTheWayToAFarLeader(t *testing.T) {
 	for seed := range uint64(5) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const peers = 3000
 			f := &far{rnd: rand.New(rand.NewPCG(seed, 1))}
-			in(t, func(o *replica.ProposerOptions) {
+			withProposer(t, func(o *replica.ProposerOptions) {
 				f.memoryLog = o.Log.(*memoryLog)
 				o.Log = f
 				o.MaxBatch = 200

@@ -13,11 +13,11 @@ import (
 	"github.com/rootd/rootd/transport/mux"
 )
 
-// line is what is between the members of a lab: half a round trip in each direction and, if rate is set, one uplink a member
-// that all its connections share, with a queue before it as routers have.
+// line simulates the network between the members of a lab. Each direction adds half a round trip. If rate is set, all connections of a
+// member share one uplink, which has a queue like a router.
 type line struct {
 	rtt   time.Duration
-	rate  float64       // bytes a second; 0: no limit
+	rate  float64       // bytes per second; 0: no limit
 	queue time.Duration // how much the queue holds at that rate
 }
 
@@ -28,7 +28,7 @@ func (l *line) roundTrip() time.Duration {
 	return l.rtt
 }
 
-// far puts a member behind the line: what it accepts and dials.
+// far returns a listener and a dialer whose connections use the line.
 func (l *line) far(ln net.Listener) (net.Listener, func(context.Context, string) (net.Conn, error)) {
 	up := &uplink{line: l}
 	return &farListener{ln, up}, func(ctx context.Context, at string) (net.Conn, error) {
@@ -40,14 +40,14 @@ func (l *line) far(ln net.Listener) (net.Listener, func(context.Context, string)
 	}
 }
 
-// uplink is the way out of one member.
+// uplink is the outbound link of one member.
 type uplink struct {
 	line *line
 	mu   sync.Mutex
-	busy time.Time // guarded by mu: when what is queued will have left
+	busy time.Time // when the queue will be empty; guarded by mu
 }
 
-// send takes n bytes into the queue, and returns when they arrive.
+// send queues n bytes and returns their arrival time.
 func (u *uplink) send(n int, deadline time.Time) (time.Time, error) {
 	for {
 		u.mu.Lock()
@@ -162,13 +162,13 @@ func (f *farConn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// beats are the longest delays of heartbeats since the last look.
+// beats holds the longest heartbeat delays since the last call of take.
 type beats struct {
 	trip atomic.Int64 // ns from a heartbeat to its answer, at the leader
 	gap  atomic.Int64 // ns between two heartbeats of the leader, at a follower
 }
 
-// take returns both, and begins anew.
+// take returns both delays and resets them.
 func (b *beats) take() (trip, gap time.Duration) {
 	return time.Duration(b.trip.Swap(0)), time.Duration(b.gap.Swap(0))
 }
@@ -178,7 +178,7 @@ func raise(v *atomic.Int64, to int64) {
 	}
 }
 
-// beatTransport is a transport that watches the heartbeats.
+// beatTransport is a transport that measures heartbeat delays.
 type beatTransport struct {
 	*raft.NetworkTransport
 	beats *beats

@@ -44,7 +44,7 @@ func options(dir, id string, tr raft.Transport, f *fsm.FSM) replica.Options {
 	}
 }
 
-// patient is for replicas of a cluster on a busy machine: with the timing of [options] these lose each other.
+// patient sets longer timeouts for clusters. On a busy machine, the timeouts of [options] cause needless elections.
 func patient(o *replica.Options) {
 	o.Heartbeat, o.Election, o.LeaderLease = time.Second, time.Second, 500*time.Millisecond
 }
@@ -89,7 +89,7 @@ func open(t testing.TB, dir, id string, change func(*replica.Options)) *node {
 	return n
 }
 
-// run runs it until the test ends or stop is called.
+// run runs the replica until the test ends or stop is called.
 func (n *node) run(t testing.TB) *node {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -143,7 +143,7 @@ func bootstrap() *fsm.Bootstrap {
 	return &fsm.Bootstrap{Name: "alice", Root: vl1.Identity{Address: 1}, Created: 1}
 }
 
-// newPeer makes peer i known.
+// newPeer returns a command that creates peer i.
 func newPeer(i int) fsm.Command {
 	return fsm.Changes{{Address: address(i), HasKey: true, Key: vl1.PublicKey{byte(i)}}}
 }

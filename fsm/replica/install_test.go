@@ -10,8 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// A server that comes late gets the state in a snapshot, because the log no longer begins at the beginning, and still
-// has it after a restart, alone.
+// A server that joins after log compaction gets the state as a snapshot. It still has the state after a restart without the leader.
 func TestNewServerBeginsWithASnapshot(t *testing.T) {
 	short := func(o *replica.Options) { patient(o); o.TrailingLogs = 1 }
 	first, second := transport("a"), transport("b")
@@ -47,9 +46,8 @@ func TestNewServerBeginsWithASnapshot(t *testing.T) {
 	}
 }
 
-// A restore into the running cluster makes a log that nobody is to begin with: not before it is shortened, which is known also after a
-// restart; then who joins gets a snapshot, and what came after.
-// It fails if a leader adds a server before it has shortened a log that contains a restore.
+// A new server must not replay a log that contains a restore. HoldsRestore reports such a log until it is compacted, also after a restart.
+// A server that joins after the compaction gets a snapshot and the later entries.
 func TestNewServerAfterARestore(t *testing.T) {
 	dir := t.TempDir()
 	n := alone(t, dir, nil)
@@ -72,12 +70,12 @@ func TestNewServerAfterARestore(t *testing.T) {
 		n.must(t, &c)
 	}
 	if n.HoldsRestore() {
-		t.Error("a log without a restore holds one")
+		t.Error("HoldsRestore is true without a restore")
 	}
 	step(fsm.RestoreBegin, fsm.Restore{Peers: 1})
 	step(fsm.RestorePart, fsm.Restore{Records: []table.Record{record}})
 	if n.HoldsRestore() {
-		t.Error("it is not done yet")
+		t.Error("HoldsRestore is true before the restore has ended")
 	}
 	step(fsm.RestoreEnd, fsm.Restore{Peers: 1, Sum: only.View().State().PeersSum()})
 	if st := n.fsm.View().State(); st.Peers != 1 || !n.HoldsRestore() {
@@ -92,11 +90,11 @@ func TestNewServerAfterARestore(t *testing.T) {
 	second.Connect("a", first)
 	n = open(t, dir, "a", func(o *replica.Options) { patient(o); o.Transport = first }).run(t).ready(t)
 	if !n.HoldsRestore() {
-		t.Fatal("after a restart it is forgotten")
+		t.Fatal("HoldsRestore is false after a restart")
 	}
 	n.must(t, newPeer(1))
 	if err := n.Compact(t.Context()); err != nil || n.HoldsRestore() {
-		t.Fatalf("shortened: %v, the log holds a restore: %v", err, n.HoldsRestore())
+		t.Fatalf("compaction: %v, the log holds a restore: %v", err, n.HoldsRestore())
 	}
 	n.must(t, newPeer(2))
 	late := open(t, t.TempDir(), "b", func(o *replica.Options) { patient(o); o.Transport = second }).run(t)
@@ -105,6 +103,6 @@ func TestNewServerAfterARestore(t *testing.T) {
 	}
 	until(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
 	if s := late.Stats(); s.SnapshotIndex == 0 || late.fsm.RestoredAt() != 0 || late.HoldsRestore() {
-		t.Errorf("it has replayed the restore: %+v", s)
+		t.Errorf("the new server replayed the restore: %+v", s)
 	}
 }

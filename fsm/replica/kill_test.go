@@ -19,14 +19,13 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// The test binary runs itself as a child that proposes without end; see TestMain.
+// The test binary runs itself as a child that proposes entries until it is killed; see TestMain.
 const (
 	childDir = "REPLICA_TEST_CHILD_DIR"
 	childID  = "REPLICA_TEST_CHILD_ID"
 )
 
-// child runs a replica that makes peers known as fast as it can, eight at a time, and prints the number of each after it
-// was acknowledged.
+// child runs a replica that creates peers as fast as it can, eight at a time. It prints the number of each acknowledged peer.
 func child(dir, id string) int {
 	f, err := fsm.New(fsm.Options{Table: table.Options{}})
 	if err != nil {
@@ -73,8 +72,8 @@ func fail(err error) int {
 	return 1
 }
 
-// TestKill9 kills a process under load, several times over on the same directory, and finds everything that was
-// acknowledged in the view of the next one at once: before Raft runs.
+// TestKill9 kills a process under load several times, always with the same directory. After each kill, all acknowledged entries must be in
+// the view right after Open, before Raft runs.
 func TestKill9(t *testing.T) {
 	dir := t.TempDir()
 	acked := map[int]bool{}
@@ -128,7 +127,7 @@ func runAndKill(t *testing.T, dir string, n int, acked map[int]bool) {
 	}
 }
 
-// TestAloneWithoutQuorum restarts one of three voters: what was committed is in its view, with nobody to ask.
+// TestAloneWithoutQuorum restarts each of three voters alone. Its view must contain all committed entries, without a quorum.
 func TestAloneWithoutQuorum(t *testing.T) {
 	ids := []string{"a", "b", "c"}
 	trs := map[string]*raft.InmemTransport{}
@@ -153,7 +152,7 @@ func TestAloneWithoutQuorum(t *testing.T) {
 			o.Heartbeat, o.Election, o.LeaderLease = time.Second, time.Second, time.Second
 		}).run(t)
 	}
-	lead := func(c fsm.Command) { // a busy machine may change its leader meanwhile
+	lead := func(c fsm.Command) { // retries, because the leader may change on a busy machine
 		t.Helper()
 		until(t, "committed", func() bool {
 			_, err := leaderOf(t, nodes).Apply(t.Context(), encode(c))
@@ -165,7 +164,7 @@ func TestAloneWithoutQuorum(t *testing.T) {
 	for i := range peers {
 		lead(newPeer(i))
 	}
-	for _, n := range nodes { // the idle log notes what is committed
+	for _, n := range nodes { // an idle replica persists its commit index
 		until(t, "last peer known", func() bool { return n.knows(peers - 1) })
 		until(t, "commit noted", func() bool { s := n.Stats(); return s.NotedIndex >= s.CommitIndex })
 	}

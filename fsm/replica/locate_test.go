@@ -13,19 +13,19 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// atlas is a locator whose places can be replaced.
-type atlas struct {
+// fakeLocator is a locator whose locations can be replaced.
+type fakeLocator struct {
 	at    atomic.Pointer[geo.Overrides]
 	asked atomic.Int64
 }
 
-func newAtlas(t *testing.T, lines ...string) *atlas {
-	a := new(atlas)
+func newFakeLocator(t *testing.T, lines ...string) *fakeLocator {
+	a := new(fakeLocator)
 	a.set(t, lines...)
 	return a
 }
 
-func (a *atlas) set(t *testing.T, lines ...string) {
+func (a *fakeLocator) set(t *testing.T, lines ...string) {
 	t.Helper()
 	var list []geo.Override
 	for _, line := range lines {
@@ -38,12 +38,12 @@ func (a *atlas) set(t *testing.T, lines ...string) {
 	a.at.Store(geo.NewOverrides(list, "test"))
 }
 
-func (a *atlas) Locate(addr netip.Addr) (geo.Place, bool) {
+func (a *fakeLocator) Locate(addr netip.Addr) (geo.Place, bool) {
 	a.asked.Add(1)
 	return a.at.Load().Locate(addr)
 }
 
-func withAtlas(a *atlas) func(*replica.ProposerOptions) {
+func withLocator(a *fakeLocator) func(*replica.ProposerOptions) {
 	return func(o *replica.ProposerOptions) { o.Locator, o.Member, o.RelocateRate = a, 1, 100 }
 }
 
@@ -57,8 +57,8 @@ func where(t *testing.T, c *memoryLog, a vl1.Address) string {
 }
 
 func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
-	a := newAtlas(t, "192.0.2.0/24 52.37,4.89,100", "198.51.100.0/24 52.09,5.12,100", "203.0.113.0/24 35.68,139.69", "2001:db8::/32 40.71,-74.01")
-	in(t, withAtlas(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89,100", "198.51.100.0/24 52.09,5.12,100", "203.0.113.0/24 35.68,139.69", "2001:db8::/32 40.71,-74.01")
+	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1"), seen(6, "[2001:db8::1]:1"), seen(7, "10.0.0.1:1")})
 		pass(time.Second)
 		if len(c.taken()) != 1 || where(t, c, 5) != "52.37,4.89" || where(t, c, 6) != "40.71,-74.01" || where(t, c, 7) != "" {
@@ -72,10 +72,10 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1"), seen(7, "10.0.0.1:1")})
 		pass(time.Second)
 		if a.asked.Load() != asked || len(c.taken()) != 0 {
-			t.Error("a sighting that says nothing new was located")
+			t.Error("an unchanged observation caused a lookup or an entry")
 		}
 
-		// IPv4 says where a peer with both families is, whichever came first.
+		// The IPv4 address determines the location of a dual-stack peer, whichever family came first.
 		p.Offer([]fsm.Sighting{seen(5, "[2001:db8::1]:1"), seen(6, "203.0.113.1:1")})
 		pass(time.Second)
 		if where(t, c, 5) != "52.37,4.89" || where(t, c, 6) != "35.68,139.69" {
@@ -83,7 +83,7 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 		}
 		c.taken()
 
-		// 35 km away within 100 km is the same place; Tokyo is another one.
+		// A move of 35 km within a radius of 100 km is ignored. A move to Tokyo is not.
 		pass(time.Hour)
 		p.Offer([]fsm.Sighting{seen(5, "198.51.100.1:1")})
 		pass(time.Second)
@@ -103,8 +103,8 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 }
 
 func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
-	a := newAtlas(t, "192.0.2.0/24 52.37,4.89")
-	in(t, withAtlas(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89")
+	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		var ss []fsm.Sighting
 		for i := range vl1.Address(300) {
 			ss = append(ss, seen(i+1, "192.0.2.1:1"))
@@ -139,7 +139,7 @@ func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
 			t.Error("a peer of another member was moved")
 		}
 		if after, _ := c.peer(7); after.LastSeen != before.LastSeen {
-			t.Error("relocation counts as a sign of life")
+			t.Error("relocation changed LastSeen")
 		}
 		c.taken()
 
@@ -149,7 +149,7 @@ func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
 			t.Errorf("%d entries", n)
 		}
 
-		a.set(t) // what nothing knows any more stays where it was
+		a.set(t) // a peer whose address has no location any more keeps its position
 		p.Relocate()
 		pass(10 * time.Second)
 		if len(c.taken()) != 0 || where(t, c, 7) != "35.68,139.69" {
@@ -159,8 +159,8 @@ func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
 }
 
 func TestRelocationSurvivesAFailedEntry(t *testing.T) {
-	a := newAtlas(t, "192.0.2.0/24 52.37,4.89")
-	in(t, withAtlas(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89")
+	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
 		c.set(func() { c.fail = errors.New("no leader") })
@@ -175,16 +175,16 @@ func TestRelocationSurvivesAFailedEntry(t *testing.T) {
 	})
 }
 
-// TestLocatedWhilePlacesChange: what was located among the old places may reach the log after the walk that looked for it.
-// It fails without the second pass over the peers.
+// TestLocatedWhilePlacesChange covers a peer that is located with the old data but reaches the log only after the relocation pass. It
+// fails without the second pass over the peers.
 func TestLocatedWhilePlacesChange(t *testing.T) {
-	a := newAtlas(t)
-	in(t, withAtlas(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	a := newFakeLocator(t)
+	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		p.Relocate()
 		pass(time.Second)
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
-		a.set(t, "192.0.2.0/24 52.37,4.89") // as if it had been located before the walk and applied after it
+		a.set(t, "192.0.2.0/24 52.37,4.89") // as if the peer had been located before the pass and applied after it
 		if at := where(t, c, 5); at != "" {
 			t.Fatalf("it is at %q", at)
 		}

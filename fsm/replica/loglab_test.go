@@ -21,22 +21,22 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// logLab is a cluster of three voters in this process: real stores, TLS over loopback, the timing of a LAN or of members
-// between whom there is a round trip. One of two labs keeps its log in memory.
+// logLab is a cluster of three voters in this process, with real stores and TLS over loopback. Options add a simulated network delay or
+// keep the log in memory.
 type logLab struct {
 	nodes  []*node
 	beats  *beats
 	leader *node
 	peers  int
-	turn   atomic.Uint64 // packs of changes made so far
+	turn   atomic.Uint64 // number of writers started so far; seeds each writer
 }
 
-// labOptions say what kind of cluster a lab is.
+// labOptions configure a lab.
 type labOptions struct {
-	memory bool // the log is not written
-	peers  int  // that the log knows before anything is measured
+	memory bool // keep the log in memory
+	peers  int  // number of peers created before the measurement
 	line   *line
-	late   bool // the last member is not started: it has the whole log to catch up with
+	late   bool // do not start the last member, so that it must catch up on the whole log
 }
 
 func newLogLab(t *testing.T, o labOptions) *logLab {
@@ -61,7 +61,7 @@ func newLogLab(t *testing.T, o labOptions) *logLab {
 		servers = append(servers, raft.Server{ID: raft.ServerID(id.String()), Address: tr.LocalAddr()})
 		starts = append(starts, func(servers []raft.Server) *node {
 			return open(t, t.TempDir(), id.String(), func(ro *replica.Options) {
-				timing := replica.TimingFor(max(o.line.roundTrip(), 300*time.Millisecond)) // patient: the machine is busy with it
+				timing := replica.TimingFor(max(o.line.roundTrip(), 300*time.Millisecond)) // long timeouts, because the test loads the machine
 				ro.Transport = &beatTransport{NetworkTransport: tr.NetworkTransport, beats: lab.beats}
 				ro.Bootstrap, ro.Voters = true, servers
 				ro.Heartbeat, ro.Election, ro.LeaderLease, ro.CommitTimeout = timing.Heartbeat, timing.Election, timing.Lease, timing.Commit
@@ -79,7 +79,7 @@ func newLogLab(t *testing.T, o labOptions) *logLab {
 	for _, start := range starts {
 		lab.nodes = append(lab.nodes, start(servers))
 	}
-	for i, n := range lab.nodes { // only now: all have the directory
+	for i, n := range lab.nodes { // start only now, when the addresses of all members are known
 		if !o.late || i < voters-1 {
 			n.run(t)
 		}
@@ -93,12 +93,12 @@ func newLogLab(t *testing.T, o labOptions) *logLab {
 	})
 	lab.leader.must(t, bootstrap())
 	lab.leader.must(t, &fsm.MemberUp{ID: 1, Name: "ams"})
-	lab.know(t, o.peers)
+	lab.addPeers(t, o.peers)
 	return lab
 }
 
-// know makes new peers known, in full entries of which eight at a time are under way.
-func (lab *logLab) know(t *testing.T, peers int) {
+// addPeers creates peers in full entries, with eight entries in flight.
+func (lab *logLab) addPeers(t *testing.T, peers int) {
 	t.Helper()
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 8)
@@ -156,7 +156,7 @@ func (lab *logLab) mux(t *testing.T, ca *pki.Authority, id pki.MemberID, l *line
 	return m, ln.Addr().String()
 }
 
-// labPeer spreads peers over the table as real addresses are.
+// labPeer returns the address of peer i. The addresses spread over the table like real ones.
 func labPeer(i int) vl1.Address { return 0x10<<32 | vl1.Address(uint32(i)*0x9e3779b1) }
 
 // labKey is the key of a lab's peer.
@@ -168,9 +168,9 @@ func labKey(i int) (k vl1.PublicKey) {
 // burst is one measurement.
 type burst struct {
 	entries int
-	size    int // changes an entry
+	size    int // changes per entry
 	took    time.Duration
-	late    []time.Duration // of each entry: from the proposal until it is applied at the leader
+	late    []time.Duration // latency of each entry, from the proposal until the leader applies it
 }
 
 func (b *burst) perSecond() float64 { return float64(b.entries*b.size) / b.took.Seconds() }
@@ -183,7 +183,7 @@ func (b *burst) quantile(q float64) time.Duration {
 	return b.late[min(int(q*float64(len(b.late))), len(b.late)-1)]
 }
 
-// run commits entries of so many endpoint changes of random known peers for a while, so many entries at a time.
+// run commits entries for the duration d, from concurrent writers. Each entry has size endpoint changes of random existing peers.
 func (lab *logLab) run(t *testing.T, size, writers int, d time.Duration) *burst {
 	t.Helper()
 	b := &burst{size: size}

@@ -14,8 +14,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 )
 
-// TestLogThroughput measures what a cluster of three commits, turn about with a cluster that keeps its log in memory: make
-// bench-log.
+// TestLogThroughput measures the commit rate of a cluster of three. It alternates with a cluster that keeps its log in memory. Run it with
+// make bench-log.
 func TestLogThroughput(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("ROOTD_LOG_ROUNDS"))
 	if rounds < 1 {
@@ -51,7 +51,7 @@ func TestLogThroughput(t *testing.T) {
 	memory.same(t)
 }
 
-// TestLogAfar measures the same between members far apart: entries of 1,000 changes, one after the other and many at a time.
+// TestLogAfar measures the commit rate between distant members. It sends entries of 1,000 changes, one at a time and concurrently.
 func TestLogAfar(t *testing.T) {
 	if os.Getenv("ROOTD_LOG_ROUNDS") == "" {
 		t.Skip("set ROOTD_LOG_ROUNDS to measure")
@@ -81,7 +81,7 @@ func TestLaggardOnASlowLine(t *testing.T) {
 	}
 	lab := newLogLab(t, labOptions{late: true, line: &line{rtt: 80 * time.Millisecond, rate: 20e6 / 8, queue: 100 * time.Millisecond}})
 	began := time.Now()
-	lab.know(t, 400*fsm.MaxChanges)
+	lab.addPeers(t, 400*fsm.MaxChanges)
 	last := lab.nodes[len(lab.nodes)-1]
 	t.Logf("400 entries committed after %v", time.Since(began))
 	lab.beats.take()
@@ -106,7 +106,7 @@ func middle(v []float64) float64 {
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 var (
-	labLength = flag.Duration("log.length", 2*time.Second, "of one measurement")
+	labLength = flag.Duration("log.length", 2*time.Second, "duration of one measurement")
 	labLoads  = flag.String("log.loads", "", "regular expression of loads, as in 1000x16")
-	labPeers  = flag.Int("log.peers", 1_000_000, "peers that the log knows")
+	labPeers  = flag.Int("log.peers", 1_000_000, "number of peers in the state")
 )

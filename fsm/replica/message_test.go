@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 )
 
-// sizes is a transport that notes the largest message.
+// sizes is a transport that records the size of the largest message.
 type sizes struct {
 	*raft.InmemTransport
 	entries, bytes atomic.Int64
@@ -30,8 +30,8 @@ func (*sizes) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.App
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// A server that has much to catch up with gets it in messages of a size that a slow line carries in time, and all of it.
-// It fails if only the number of entries in a message is limited, not their size.
+// A server that is far behind gets the whole log, in messages small enough for a slow link. The test fails if only the number of entries
+// in a message is limited, not their size.
 func TestMessagesAreBounded(t *testing.T) {
 	first, second := &sizes{InmemTransport: transport("a")}, transport("b")
 	first.Connect("b", second)

@@ -17,7 +17,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// memoryLog is a log of one member in memory: it applies at once, unless told to fail or to take its time.
+// memoryLog is the in-memory log of one member. It applies entries at once, unless fail or slow is set.
 type memoryLog struct {
 	t   testing.TB
 	fsm *fsm.FSM
@@ -27,7 +27,7 @@ type memoryLog struct {
 	fail    error
 	slow    time.Duration
 	flying  int
-	most    int // entries under way at a time
+	most    int // highest number of entries in flight
 	follows bool
 	entries []fsm.Entry
 }
@@ -111,8 +111,8 @@ func (c *memoryLog) peer(a vl1.Address) (r table.Record, ok bool) {
 	return r, ok
 }
 
-// in runs f in a bubble of fake time with a running proposer.
-func in(t *testing.T, change func(*replica.ProposerOptions), f func(t *testing.T, c *memoryLog, p *replica.Proposer)) {
+// withProposer runs f in a synctest bubble with a running proposer.
+func withProposer(t *testing.T, change func(*replica.ProposerOptions), f func(t *testing.T, c *memoryLog, p *replica.Proposer)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(25 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the log's epoch
 		c := newMemoryLog(t)
@@ -144,7 +144,7 @@ func seen(a vl1.Address, ep string) fsm.Sighting {
 func pass(d time.Duration) { time.Sleep(d); synctest.Wait() }
 
 func TestManyBecomeOneEntry(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		for a := range vl1.Address(100) {
 			p.Offer([]fsm.Sighting{seen(a+1, "192.0.2.1:1"), seen(a+1, "[2001:db8::1]:1")})
 		}
@@ -161,17 +161,17 @@ func TestManyBecomeOneEntry(t *testing.T) {
 		if !ok || r.V4Member != 1 || r.V6Member != 1 || r.Minor != 14 {
 			t.Errorf("%+v", r)
 		}
-		// All of that again costs nothing.
+		// Repeated observations produce no entry.
 		p.Offer([]fsm.Sighting{seen(7, "192.0.2.1:1"), seen(7, "[2001:db8::1]:1")})
 		pass(time.Minute)
 		if n := len(c.taken()); n != 0 {
-			t.Errorf("%d entries about what the view says already", n)
+			t.Errorf("%d entries for unchanged observations", n)
 		}
 	})
 }
 
 func TestFullEntriesGoAtOnceAndSeveralAtATime(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.slow, c.most = 100*time.Millisecond, 0 })
 		var ss []fsm.Sighting
 		for a := range vl1.Address(3500) {
@@ -194,9 +194,9 @@ func TestFullEntriesGoAtOnceAndSeveralAtATime(t *testing.T) {
 	})
 }
 
-// Entries may be committed in any order, so a peer is in one at a time.
+// Entries may be committed in any order, so only one entry per peer is in flight.
 func TestOneEntryAtATimePerPeer(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.slow, c.most = 200*time.Millisecond, 0 })
 		s := seen(5, "192.0.2.1:1")
 		for planet := range uint64(4) {
@@ -212,9 +212,9 @@ func TestOneEntryAtATimePerPeer(t *testing.T) {
 	})
 }
 
-// What goes into the log at once, what later, and what not.
+// TestRates checks which observations are proposed at once, which later, and which never.
 func TestRates(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		changes := func(what string, want int, s fsm.Sighting) {
 			t.Helper()
 			p.Offer([]fsm.Sighting{s})
@@ -247,7 +247,7 @@ func TestRates(t *testing.T) {
 		pass(time.Minute)
 		changes("another endpoint, later", 1, s)
 		s.Epoch = 7
-		changes("a life of a member that the log does not know", 0, s)
+		changes("a member epoch that is not in the log", 0, s)
 		s.Epoch = 1
 		other := s
 		other.Identity.Key[3] = 9
@@ -259,7 +259,7 @@ func TestRates(t *testing.T) {
 }
 
 func TestKeepAlivesAreCoarseLists(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		var ss []fsm.Sighting
 		for a := range vl1.Address(50) {
 			ss = append(ss, seen(a+1, "192.0.2.1:1"))
@@ -282,7 +282,7 @@ func TestKeepAlivesAreCoarseLists(t *testing.T) {
 }
 
 func TestNothingIsLostWithoutALeader(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.fail = errors.New("no leader") })
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
 		pass(time.Hour)
@@ -308,7 +308,7 @@ func TestNothingIsLostWithoutALeader(t *testing.T) {
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	in(t, func(o *replica.ProposerOptions) { o.MaxPending = 100 }, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, func(o *replica.ProposerOptions) { o.MaxPending = 100 }, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.fail = errors.New("no leader") })
 		for round := range 10 {
 			for a := range vl1.Address(1000) {
@@ -338,13 +338,13 @@ func TestStopProposesWhatIsLeft(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, ok := c.peer(5); !ok {
-			t.Error("it is lost")
+			t.Error("the pending peer was not proposed at the stop")
 		}
 	})
 }
 
 func TestExpiry(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		quiet, lively := seen(5, "192.0.2.1:1"), seen(6, "192.0.2.1:1")
 		p.Offer([]fsm.Sighting{quiet, lively})
 		pass(time.Second)
@@ -356,10 +356,10 @@ func TestExpiry(t *testing.T) {
 			pass(24 * time.Hour)
 		}
 		if _, ok := c.peer(5); ok {
-			t.Error("the quiet one is still known after 31 days")
+			t.Error("the silent peer is still known after 31 days")
 		}
 		if _, ok := c.peer(6); !ok {
-			t.Error("the lively one has expired")
+			t.Error("the active peer has expired")
 		}
 		if m := p.Metrics(); m.Expired != 1 {
 			t.Errorf("%+v", m)
@@ -367,9 +367,9 @@ func TestExpiry(t *testing.T) {
 	})
 }
 
-// A cluster that was restored from an old archive gives all peers the time to say that they are there.
+// After a restore from an old archive, every peer gets the full expiry period to contact the cluster.
 func TestExpiryAfterARestore(t *testing.T) {
-	in(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
+	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
 		c.set(func() { c.follows = true })
@@ -378,14 +378,14 @@ func TestExpiryAfterARestore(t *testing.T) {
 		c.set(func() { c.follows = false })
 		pass(29 * 24 * time.Hour)
 		if _, ok := c.peer(5); !ok {
-			t.Error("expired before it had the time of the setting")
+			t.Error("the peer expired before the expiry period ended")
 		}
-		c.must(&fsm.Set{Key: "max_peers", Value: "77"}) // the log's time goes on
+		c.must(&fsm.Set{Key: "max_peers", Value: "77"}) // advances the log's clock
 		pass(2 * 24 * time.Hour)
 		c.must(&fsm.Set{Key: "max_peers", Value: "78"})
 		pass(2 * time.Hour)
 		if _, ok := c.peer(5); ok {
-			t.Error("still known")
+			t.Error("the peer did not expire")
 		}
 	})
 }
@@ -401,7 +401,7 @@ func TestOfferDoesNotAllocateForWhatIsKnown(t *testing.T) {
 	}
 }
 
-// BenchmarkOffer offers what the view says already: nearly all there is.
+// BenchmarkOffer offers observations that the view already has. This is by far the most common case.
 func BenchmarkOffer(b *testing.B) {
 	c := newMemoryLog(b)
 	p := replica.NewProposer(replica.ProposerOptions{View: c.fsm.View(), Log: c})

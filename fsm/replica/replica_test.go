@@ -38,13 +38,13 @@ func TestRestartFromSnapshotAndLog(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	m.run(t).ready(t)
-	m.must(t, newPeer(80)) // it still knows that it is a voter, and applies what is new
+	m.must(t, newPeer(80)) // it is still a voter and applies new entries
 	if !m.knows(80) || m.fsm.View().State().Peers != 81 {
 		t.Error("the new peer is not known")
 	}
 }
 
-// More entries than Raft's own replay can take without a deadlock, and a configuration among them.
+// The log has a configuration entry, and more entries than Raft's own replay can handle without a deadlock.
 func TestLongReplay(t *testing.T) {
 	dir := t.TempDir()
 	n := alone(t, dir, func(o *replica.Options) { o.SnapshotThreshold = 1 << 40 })
@@ -176,7 +176,7 @@ func TestNotRunning(t *testing.T) {
 	if err := n.Barrier(t.Context()); !errors.Is(err, replica.ErrNotRunning) {
 		t.Errorf("barrier: %v", err)
 	}
-	n.run(t) // no configuration: it waits for a cluster and leads nothing
+	n.run(t) // without a configuration, it stays a follower and waits for a cluster
 	until(t, "raft runs", func() bool { return n.Stats().State == "follower" })
 	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotLeader) {
 		t.Errorf("apply: %v", err)
@@ -192,7 +192,7 @@ func TestRefusesToLogNonsense(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 	if !n.fsm.View().State().Voters.Servers[0].Voter {
-		t.Error("the state does not know the voter")
+		t.Error("the state does not list the server as a voter")
 	}
 }
 

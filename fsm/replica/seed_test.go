@@ -15,7 +15,7 @@ func epoch(n byte, id string) *fsm.NewEpoch {
 	return &fsm.NewEpoch{Epoch: fsm.Epoch{Number: uint32(n), ID: [8]byte{n}}, ID: 9, Name: "r1", Address: id + ":1", KeyHash: fsm.KeyHash{n}}
 }
 
-// A log that is seeded with a state begins there; who joins it gets the state, not a bare log.
+// A seeded log starts from the given state. A server that joins gets that state as a snapshot.
 func TestSeed(t *testing.T) {
 	old := alone(t, t.TempDir(), nil)
 	for i := range 100 {
@@ -41,7 +41,7 @@ func TestSeed(t *testing.T) {
 	second.Connect("9", first)
 	n := open(t, dir, "9", func(o *replica.Options) { patient(o); o.Transport, o.Bootstrap = first, true })
 	if n.fsm.Hash() != hash || n.fsm.View().State().Contents() != contents {
-		t.Error("it begins with another state")
+		t.Error("the state differs from the seed")
 	}
 	n.run(t).ready(t)
 	n.must(t, newPeer(100))
@@ -58,7 +58,7 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// Examine finds what is on the disk of a member that lost its cluster, the uncommitted part too, and changes nothing.
+// Examine reads the state on the disk of a member that lost its cluster, including uncommitted entries. It does not change the data.
 func TestExamine(t *testing.T) {
 	dir := t.TempDir()
 	first, second := transport("a"), transport("b")
@@ -81,7 +81,7 @@ func TestExamine(t *testing.T) {
 	}
 	first.Disconnect("b")
 	second.Disconnect("a")
-	_, _ = n.Apply(t.Context(), encode(newPeer(21))) // nobody else ever gets it
+	_, _ = n.Apply(t.Context(), encode(newPeer(21))) // never replicated
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestExamine(t *testing.T) {
 		t.Errorf("%d peers, %+v", f.View().State().Peers, s)
 	}
 	for name, b := range tree(t, dir) {
-		if before[name] != b && filepath.Base(name) != "raft.db" { // which counts the times it was opened
+		if before[name] != b && filepath.Base(name) != "raft.db" { // raft.db changes each time it is opened
 			t.Errorf("%s was changed", name)
 		}
 	}
@@ -105,7 +105,7 @@ func TestExamine(t *testing.T) {
 	}
 }
 
-// tree is every file below dir.
+// tree returns the contents of all files below dir, by path.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := map[string]string{}

@@ -18,15 +18,15 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// sim is a cluster of members in one process and, in a bubble, in virtual time. Members join as the design has it: an
-// entry of the log, after which Raft follows.
+// sim is a cluster in one process. In a synctest bubble it runs in virtual time. Members join as in production: first a log entry adds the
+// member, then the Raft configuration follows.
 type sim struct {
 	t    testing.TB
 	rtt  func(a, b table.MemberID) time.Duration // between members; nil: none
 	loss float64                                 // share of messages that TCP has to send again
 
 	mu      sync.Mutex
-	members map[table.MemberID]*simMember // those that run; guarded by mu
+	members map[table.MemberID]*simMember // running members; guarded by mu
 }
 
 type simMember struct {
@@ -57,7 +57,7 @@ func inSim(t *testing.T, f func(t *testing.T, s *sim)) {
 	})
 }
 
-// addressOf is where a member is reached once there is a cluster.
+// addressOf returns the cluster address of a member.
 func addressOf(id table.MemberID) string { return fmt.Sprintf("m%d:9995", id) }
 
 // start starts a member at a Raft address.
@@ -94,7 +94,7 @@ func (s *sim) start(id table.MemberID, dir, addr string, first bool) *simMember 
 	return m
 }
 
-// stop ends a member and returns what its Run returned.
+// stop stops a member and returns the result of its Run.
 func (s *sim) stop(id table.MemberID) error {
 	s.mu.Lock()
 	m := s.members[id]
@@ -139,7 +139,7 @@ func (s *sim) running(id string) *simMember {
 	return nil
 }
 
-// leader waits for a member that leads and commits.
+// leader waits for a leader and returns it.
 func (s *sim) leader() (leader *simMember) {
 	s.t.Helper()
 	s.until("a leader", time.Minute, func() bool {
@@ -156,7 +156,7 @@ func (s *sim) leader() (leader *simMember) {
 	return leader
 }
 
-// do proposes at the leader until the log has it.
+// do proposes a command at the leader, and retries until it is committed.
 func (s *sim) do(c fsm.Command) (resp fsm.Response) {
 	s.t.Helper()
 	s.until("committed", 2*time.Minute, func() bool {
@@ -170,7 +170,7 @@ func (s *sim) do(c fsm.Command) (resp fsm.Response) {
 	return resp
 }
 
-// join makes a machine a member: token, entry, start, up.
+// join adds a member: it creates a token, commits the join, starts the member and marks it up.
 func (s *sim) join(id table.MemberID) *simMember {
 	s.t.Helper()
 	token := fsm.TokenID{byte(id)}
@@ -187,7 +187,7 @@ func (s *sim) up(id table.MemberID) {
 	s.do(&fsm.MemberUp{ID: id, Name: fmt.Sprintf("m%d", id), Address: addressOf(id), KeyHash: fsm.KeyHash{byte(id)}})
 }
 
-// grow makes it a cluster of n members that all vote, as far as they may.
+// grow extends the cluster to n members and waits until all of them vote, up to the limit of five.
 func (s *sim) grow(n table.MemberID) {
 	s.t.Helper()
 	s.port()
@@ -208,7 +208,7 @@ func (s *sim) port() {
 	s.up(1)
 }
 
-// voters returns the IDs of the voters, as the leader's log has them.
+// voters returns the IDs of the voters in the leader's state.
 func (s *sim) voters() (ids []string) {
 	for _, v := range s.leader().fsm.View().State().Voters.Servers {
 		if v.Voter {

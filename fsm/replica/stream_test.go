@@ -17,7 +17,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-var _ raft.WithPreVote = (*raft.NetworkTransport)(nil) // else elections would go without
+var _ raft.WithPreVote = (*raft.NetworkTransport)(nil) // without it, Raft would skip pre-vote
 
 func others(nodes []*streamNode, but *streamNode) (rest []*streamNode) {
 	for _, n := range nodes {
@@ -57,7 +57,7 @@ func TestElection(t *testing.T) {
 	}
 }
 
-// TestRotation: Raft goes on while the CA is replaced under it, and never changes its term.
+// TestRotation checks that Raft keeps committing, in the same term, while the CA is replaced.
 func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newStreams(t, muxtest.NewNetwork(), 3)
@@ -124,7 +124,8 @@ func rotate(t *testing.T, c *streams) {
 	}
 }
 
-// TestVirtualTime: a cluster over the Atlantic and the Pacific, for twenty virtual minutes at 1 % loss without an election; then a partition.
+// TestVirtualTime runs an intercontinental cluster at 1 % loss for twenty virtual minutes, which must pass without an election. It then
+// cuts off the leader.
 func TestVirtualTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := muxtest.NewNetwork()
@@ -178,7 +179,7 @@ func TestVirtualTime(t *testing.T) {
 	})
 }
 
-// TestDial: Raft reaches the member it means, or none.
+// TestDial checks that Raft connects only to the intended member.
 func TestDial(t *testing.T) {
 	c := newStreams(t, nil, 2)
 	one, two := c.nodes[0], c.nodes[1]
@@ -192,7 +193,7 @@ func TestDial(t *testing.T) {
 			return
 		}
 	}()
-	if err := ask("2", "192.0.2.1:1"); err != nil || !resp.Granted { // the directory knows better than the configuration
+	if err := ask("2", "192.0.2.1:1"); err != nil || !resp.Granted { // the address lookup overrides the Raft configuration
 		t.Errorf("member 2: %v", err)
 	}
 	c.mu.Lock()

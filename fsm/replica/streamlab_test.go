@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// streams are members whose Raft has a state machine that counts.
+// streams is a cluster of plain Raft nodes whose state machine counts entries.
 type streams struct {
 	t     testing.TB
 	ca    *pki.Authority
@@ -172,7 +172,7 @@ func (c *streams) elect(timeout time.Duration) {
 	}
 }
 
-// leader waits for the leader of the nodes, which all must know.
+// leader waits until all given nodes agree on a leader, and returns it.
 func (c *streams) leader(within time.Duration, nodes ...*streamNode) *streamNode {
 	c.t.Helper()
 	var found *streamNode

@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// supervised runs f in a bubble of fake time with a supervisor at member 1 of two.
+// supervised runs f in a synctest bubble, with a supervisor on member 1 of two.
 func supervised(t *testing.T, f func(c *memoryLog, s *replica.Supervisor)) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(25 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the log's epoch
@@ -41,7 +41,7 @@ func (c *memoryLog) report(id table.MemberID) fsm.HealthReport {
 
 func (c *memoryLog) status(id table.MemberID) fsm.Status { return c.fsm.View().State().StatusOf(id) }
 
-// reporting reports for member 2 every two seconds for as long as given.
+// reporting sends a report for member 2 every two seconds, for the duration d.
 func (c *memoryLog) reporting(s *replica.Supervisor, d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(2 * time.Second) {
 		s.Report(c.report(2))
@@ -83,10 +83,10 @@ func TestSilentMemberIsDeclaredDown(t *testing.T) {
 		if down := time.Since(began); suspect < 9*time.Second || suspect > 16*time.Second || down < 29*time.Second || down > 36*time.Second {
 			t.Errorf("suspect after %s, down after %s", suspect, down)
 		}
-		s.Report(fsm.HealthReport{Member: 2, Epoch: 1}) // of its old life
+		s.Report(fsm.HealthReport{Member: 2, Epoch: 1}) // from its previous incarnation
 		time.Sleep(10 * time.Second)
 		if c.status(2) != fsm.StatusDown {
-			t.Errorf("a report of the old life revived it: %s", c.status(2))
+			t.Errorf("a report of the previous incarnation revived it: %s", c.status(2))
 		}
 		c.must(&fsm.MemberUp{ID: 2, Name: "nyc"})
 		c.reporting(s, 2*time.Minute)
@@ -96,12 +96,12 @@ func TestSilentMemberIsDeclaredDown(t *testing.T) {
 	})
 }
 
-// A new leader has heard of nobody for as long as there was none: it must not take that for their silence.
+// No reports arrive while the cluster has no leader. A new leader must not count that time as silence of the members.
 func TestNewLeaderDeclaresNobodyDownTooSoon(t *testing.T) {
 	supervised(t, func(c *memoryLog, s *replica.Supervisor) {
 		c.reporting(s, time.Minute)
 		c.set(func() { c.follows = true })
-		s.Report(c.report(2)) // that of a member which took this one for the leader
+		s.Report(c.report(2)) // from a member that wrongly treats this one as the leader
 		time.Sleep(10 * time.Minute)
 		c.taken()
 		c.set(func() { c.follows = false })
@@ -118,7 +118,7 @@ func TestNewLeaderDeclaresNobodyDownTooSoon(t *testing.T) {
 	})
 }
 
-// Without a quorum nothing gets into the log, and what was reported is not forgotten.
+// Without a quorum, entries fail. Their reports must be kept for the next entry.
 func TestReportsOutliveAFailedEntry(t *testing.T) {
 	supervised(t, func(c *memoryLog, s *replica.Supervisor) {
 		c.reporting(s, time.Minute)

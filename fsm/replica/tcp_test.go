@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 )
 
-// A log of one member that knew no network becomes that of a cluster over TCP: the configuration in the log has the old
-// address, which the member replaces once it leads.
+// A single member without a network grows into a cluster over TCP. The configuration in its log has the old address, which the member
+// replaces once it is the leader.
 func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 	dir := t.TempDir()
 	n := alone(t, dir, nil)
@@ -35,7 +35,7 @@ func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 	first, second := tcp(), tcp()
 	m := open(t, dir, "a", slow(first))
 	if m.fsm.Hash() != hash {
-		t.Error("another state after the restart")
+		t.Error("the state differs after the restart")
 	}
 	m.run(t).ready(t)
 	for range 2 { // idempotent
@@ -50,7 +50,7 @@ func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 	if err := m.AddNonvoter(t.Context(), "b", string(second.LocalAddr())); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the new one has it all", func() bool { return o.knows(49) })
+	until(t, "the new server has caught up", func() bool { return o.knows(49) })
 	if err := m.Promote(t.Context(), "b"); err != nil {
 		t.Fatal(err)
 	}
@@ -61,5 +61,5 @@ func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 	}
 	until(t, "the new one leads", o.IsLeader)
 	o.must(t, newPeer(51))
-	until(t, "back at the first", func() bool { return m.knows(51) })
+	until(t, "the first server has the new leader's entry", func() bool { return m.knows(51) })
 }

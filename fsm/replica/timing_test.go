@@ -20,7 +20,7 @@ func TestTimingFor(t *testing.T) {
 		case got.Lease > got.Heartbeat, got.Lease < 2*rtt:
 			t.Fatalf("%s: %+v: the lease does not fit", rtt, got)
 		case got.Heartbeat < last.Heartbeat || got.Lease < last.Lease || got.Commit < last.Commit:
-			t.Fatalf("%s: %+v, and %+v for less", rtt, got, last)
+			t.Fatalf("%s: %+v, but %+v for a shorter round trip", rtt, got, last)
 		}
 		last = got
 	}
@@ -44,7 +44,7 @@ func TestTimingGrowsAtOnceAndShrinksWithPatience(t *testing.T) {
 		{time.Second, 0, 4 * time.Second},
 		{time.Second, 10 * time.Millisecond, 4 * time.Second},
 		{9 * time.Minute, 10 * time.Millisecond, 4 * time.Second},
-		{time.Second, 170 * time.Millisecond, 4 * time.Second}, // near the border: no sign of ease
+		{time.Second, 170 * time.Millisecond, 4 * time.Second}, // close to the threshold, so the wait for shorter timeouts starts again
 		{9 * time.Minute, 10 * time.Millisecond, 4 * time.Second},
 		{9 * time.Minute, 10 * time.Millisecond, 4 * time.Second},
 		{time.Minute, 10 * time.Millisecond, time.Second},

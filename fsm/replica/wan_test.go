@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// farTransport is a network with round trips, of which some take longer because a segment was lost: TCP sends it again after
-// at least 200 ms.
+// farTransport delays each message by a round trip. Some messages take longer, as if a segment were lost: TCP retransmits after at least
+// 200 ms.
 type farTransport struct {
 	*raft.InmemTransport
 	sim  *sim
@@ -62,9 +62,8 @@ func (f *farTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, a
 	return f.InmemTransport.RequestPreVote(id, to, args, resp)
 }
 
-// Five voters on five continents with 1 % loss: nobody calls an election without need, and when the leader dies
-// another one commits within eight heartbeat timeouts. In 360 runs it took 9.3 s (median), 13.9 s (p99), 17.3 s at most: candidates wait at
-// random, and one in a thousand runs needs more than five.
+// Five distant voters with 1 % loss hold no needless elections. When the leader stops, another one commits within eight heartbeat
+// timeouts. The median is about 9 s, but candidates wait for a random time, and one run in a thousand needs more than five timeouts.
 func TestAFarClusterDoesNotFlap(t *testing.T) {
 	rtts := [5][5]int{ // ms: Amsterdam, New York, San Francisco, Singapore, Sao Paulo
 		{0, 82, 145, 160, 200}, {82, 0, 68, 230, 115}, {145, 68, 0, 170, 180}, {160, 230, 170, 0, 330}, {200, 115, 180, 330, 0},
@@ -98,10 +97,10 @@ func TestAFarClusterDoesNotFlap(t *testing.T) {
 	})
 }
 
-// farMinutes is how long the far cluster is watched: more does not find more.
+// farMinutes is how long the test watches the cluster. Longer runs find no more faults.
 const farMinutes = 30
 
-// healthOf is a health entry in which all members report their round trips.
+// healthOf returns a health entry in which all members report their round trips.
 func healthOf(s *sim, rtts [5][5]int) *fsm.Health {
 	h := new(fsm.Health)
 	for _, m := range s.leader().fsm.View().State().Members {

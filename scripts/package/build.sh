@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# build.sh DIR ARCH VERSION OUT [ROOTCTL]: packs rootd and rootctl of DIR into a deb and an rpm in OUT. ROOTCTL is a rootctl that runs on this
-# machine, if that of DIR does not. SOURCE_DATE_EPOCH is the time of all files.
+# build.sh DIR ARCH VERSION OUT [ROOTCTL]: packs rootd and rootctl from DIR into a deb and an rpm in OUT.
+# ROOTCTL is a rootctl for the build host, needed if DIR is cross-compiled. SOURCE_DATE_EPOCH is the timestamp of all files.
 set -euo pipefail
 umask 022
 dir=$(realpath "$1") out=$(realpath "$4") rootctl=$(realpath "${5:-$1/rootctl}")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# image.sh DIR ARCH VERSION OUT: packs rootd and rootctl of DIR into a container image, OUT/rootd-VERSION-image-ARCH.tar. It has the OCI
-# layout, with manifests of Docker's type: those of OCI have no health check. manifest.json is for older versions of docker load.
-# SOURCE_DATE_EPOCH is the time of all files.
+# image.sh DIR ARCH VERSION OUT: packs rootd and rootctl from DIR into a container image, OUT/rootd-VERSION-image-ARCH.tar. It has the OCI
+# layout, with Docker manifests, because OCI manifests have no health check. manifest.json is for older versions of docker load.
+# SOURCE_DATE_EPOCH is the timestamp of all files.
 set -euo pipefail
 umask 022
 dir=$1 arch=$2 version=$3 out=$4
@@ -11,7 +11,7 @@ trap 'rm -rf "$image"' EXIT
 
 archive() { (cd "$1" && tar --create --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -- *); }
 
-# blob FILE: moves a file to its place, and sets sum and size.
+# blob FILE: moves a file into the blob directory, and sets sum and size.
 blob() {
   sum=$(sha256sum "$1" | cut -d' ' -f1) size=$(stat -c %s "$1")
   mv "$1" "$image/layout/blobs/sha256/$sum"

@@ -35,5 +35,5 @@ overrides:
   rpm:
     depends: [/usr/sbin/useradd]
 rpm:
-  buildhost: localhost # the same bytes everywhere
+  buildhost: localhost # for reproducible builds
   summary: ZeroTier root server and network controller

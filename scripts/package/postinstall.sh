@@ -1,14 +1,14 @@
 #!/bin/sh
-# Runs after an installation and after an upgrade, by dpkg and by rpm. It never makes a root: rootctl init and rootctl join do.
+# dpkg and rpm run this after an installation or an upgrade. It never creates a root: rootctl init and rootctl join do.
 set -e
-case "$1" in abort-*) exit 0 ;; esac # dpkg has put the former version back
+case "$1" in abort-*) exit 0 ;; esac # dpkg has restored the previous version
 
 getent passwd rootd >/dev/null ||
   useradd --system --user-group --home-dir /var/lib/rootd --no-create-home --shell /usr/sbin/nologin rootd
 for dir in /var/lib/rootd /var/lib/rootd-backups; do
   [ -d $dir ] || install -d -o rootd -g rootd -m 700 $dir
 done
-# The packages do not own the configuration: dpkg would stop and ask at each upgrade that changes the defaults in it.
+# The packages do not own the configuration: otherwise dpkg would prompt at each upgrade that changes the default file.
 [ -e /etc/rootd/rootd.toml ] || install -D -m 644 /usr/share/rootd/rootd.toml /etc/rootd/rootd.toml
 
 old=
@@ -24,7 +24,7 @@ fi
 
 state=
 if [ -d /run/systemd/system ]; then
-  # Raise the limits of the kernel to those in the file, and lower none.
+  # Raise the kernel limits to the values in the file. Never lower them.
   sed -n 's/^\(net[^ ]*\) *= */\1 /p' /usr/lib/sysctl.d/30-rootd.conf | while read -r key value; do
     file=/proc/sys/$(echo "$key" | tr . /)
     [ ! -w "$file" ] || [ "$(cat "$file")" -ge "$value" ] || echo "$value" >"$file" || true
@@ -51,7 +51,7 @@ END
   ;;
 esac
 
-# An error ends here with a code other than 0, so that a script that upgrades machines in turn stops before the next one.
+# From here on, errors exit with a non-zero code, so that a rolling upgrade stops before the next machine.
 if [ -x /usr/sbin/policy-rc.d ] && ! /usr/sbin/policy-rc.d rootd restart >/dev/null 2>&1; then
   echo "rootd: not restarted, as policy-rc.d demands. The former version runs until: sudo systemctl restart rootd"
   exit 0

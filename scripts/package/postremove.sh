@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs after a removal, after "apt purge", and after an upgrade. It never deletes what rootd has written: without its keys, every
-# client of this root must be changed by hand.
+# Runs after a removal, after "apt purge", and after an upgrade. It never deletes rootd's data: without the keys, every
+# client of this root would have to be reconfigured by hand.
 set -e
 case "$1" in remove | purge | 0) ;; *) exit 0 ;; esac
 [ ! -d /run/systemd/system ] || systemctl daemon-reload

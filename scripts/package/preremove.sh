@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs before a removal, and before an upgrade, which leaves the service alone: postinstall.sh restarts it.
+# Runs before a removal or an upgrade. An upgrade does not stop the service here: postinstall.sh restarts it.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
 if [ -d /run/systemd/system ]; then

@@ -24,7 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// roleEnv makes the test binary play a process instead of running tests.
+// roleEnv makes the test binary act as a child process instead of running tests.
 const roleEnv = "PROCS_TEST_ROLE"
 
 func TestMain(m *testing.M) {
@@ -34,13 +34,13 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// hang waits until the process is killed. Without cgo, the runtime takes an empty select for a deadlock.
+// hang waits until the process is killed. It avoids an empty select, which the runtime reports as a deadlock without cgo.
 func hang() int {
 	<-time.After(time.Hour)
 	return 1
 }
 
-// play is the child's side of the tests.
+// play runs the child process in the given role.
 func play(role string, args []string, out io.Writer) int {
 	switch role {
 	case "exit":
@@ -54,7 +54,7 @@ func play(role string, args []string, out io.Writer) int {
 		<-stop
 		fmt.Fprintln(out, "goodbye")
 		return 0
-	case "stubborn": // does not
+	case "stubborn": // ignores SIGTERM
 		signal.Ignore(syscall.SIGTERM)
 		fmt.Fprintln(out, "at your service")
 		return hang()
@@ -81,7 +81,7 @@ func play(role string, args []string, out io.Writer) int {
 		}
 		return 0
 	case "ports": // reserves ports and keeps them
-		for range 300 { // of 12,000: without reservations, some would be given twice
+		for range 300 { // out of 12,000 ports; without reservations, some would repeat
 			ap, err := procs.FreePort(netip.MustParseAddr("127.0.0.1"))
 			fmt.Fprintln(out, ap.Port(), err)
 		}
@@ -126,7 +126,7 @@ func TestWaitReturnsTheExitCode(t *testing.T) {
 
 func TestStartOfNothing(t *testing.T) {
 	if _, err := procs.Start(procs.Command{Path: filepath.Join(t.TempDir(), "rootd")}); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("error %v, want one that says that there is no such file", err)
+		t.Errorf("error %v, want fs.ErrNotExist", err)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestStop(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := p.Stop(50 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "was killed") {
-			t.Errorf("error %v, want one that says it was killed", err)
+			t.Errorf("error %v, want one that reports the kill", err)
 		}
 		gone(t, p.PID())
 	})
@@ -168,7 +168,7 @@ func TestStop(t *testing.T) {
 func TestKill(t *testing.T) {
 	p := procs.StartTest(t, command("stubborn"))
 	p.Kill()
-	p.Kill() // nothing more to do
+	p.Kill() // a second kill does nothing
 	if code, err := p.Wait(deadline(t)); code != -1 || err != nil {
 		t.Errorf("exit code %d, %v; want -1", code, err)
 	}
@@ -188,7 +188,7 @@ func TestWaitReady(t *testing.T) {
 	p = procs.StartTest(t, command("exit", "1"))
 	err = p.WaitReady(deadline(t), "http://"+ap.String()+"0/")
 	if err == nil || !strings.Contains(err.Error(), "it ended (exit status 1)") || !strings.Contains(err.Error(), "leaving") {
-		t.Errorf("error %v, want how it ended and what it said", err)
+		t.Errorf("error %v, want the exit status and the output", err)
 	}
 }
 
@@ -201,10 +201,10 @@ func TestWaitOutputGivesUp(t *testing.T) {
 	}
 }
 
-// A starter that is killed takes its children along, so that nothing is left running.
+// When a parent is killed, its children die too, so no process is left running.
 func TestChildDiesWithItsStarter(t *testing.T) {
 	if !hasParentDeathSignal {
-		t.Skip("this system cannot tie a process to its starter")
+		t.Skip("this system has no parent-death signal")
 	}
 	parent := procs.StartTest(t, command("parent"))
 	if err := parent.WaitOutput(deadline(t), "\n"); err != nil {
@@ -255,7 +255,7 @@ func TestFreePort(t *testing.T) {
 	}
 }
 
-// TestPortsAreNotShared: a member that was stopped finds its ports free, whatever else was started meanwhile.
+// TestPortsAreNotShared checks that no two processes get the same port. A stopped member can therefore always reuse its ports.
 func TestPortsAreNotShared(t *testing.T) {
 	seen := map[string]bool{}
 	for range 3 {
@@ -299,7 +299,7 @@ func TestMemberLives(t *testing.T) {
 	}
 }
 
-// gone waits until no process has the ID, or only one that waits to be reaped.
+// gone waits until the process no longer exists or is a zombie.
 func gone(t *testing.T, pid int) {
 	t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
