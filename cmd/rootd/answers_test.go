@@ -6,7 +6,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 )
 
-// Clients take 1.1.0 for a release with a bug and fall back to HELLO as keep-alive.
+// Clients treat 1.1.0 as a release with a bug and fall back to HELLO as keep-alive.
 func TestSoftwareVersion(t *testing.T) {
 	for text, want := range map[string]packetpath.Version{
 		"":             {},

@@ -16,10 +16,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// recipient is a public key of age whose secret half nobody kept.
+// recipient is an age public key whose private key was discarded.
 const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 
-// state takes the state through a member and reads it to its end.
+// state fetches a snapshot of the state through a member and reads all of it.
 func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error) {
 	f.Helper()
 	var m snapshot.Meta
@@ -39,12 +39,12 @@ func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error)
 		return m, nil, err
 	}
 	if got := st.State().Hash().String(); got != m.StateHash {
-		err = fmt.Errorf("state hash is %s, announced was %s", got, m.StateHash)
+		err = fmt.Errorf("state hash is %s, but the header has %s", got, m.StateHash)
 	}
 	return m, st.State(), err
 }
 
-// archived: whichever member is asked gives the state of the leader, or, stale, its own.
+// archived checks that every member returns the leader's state, or its own state if a stale one is allowed.
 func (f *fleet) archived(*vl1.World, *device) {
 	leader := f.members[f.leader(0, "")]
 	for i := range f.members {
@@ -61,13 +61,13 @@ func (f *fleet) archived(*vl1.World, *device) {
 	}
 }
 
-// backups: the agent makes one at once, and an operator another; the cluster knows both.
+// backups checks that the agent makes a backup at once, and that the cluster records both this backup and one from an operator.
 func (b binaries) backups(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	m := procs.MemberTest(t, b.rootd(), "-backup-store", dir, "-backup-every", "1h", "-backup-recipients", recipient, "-udp-receive-buffer", "1GiB")
 	startAndWait(t, m)
-	if said := b.ctl(t, m, "status", "-o", "json"); !strings.Contains(said, "but the kernel grants only") {
-		t.Errorf("the status has no warning about a buffer that no kernel grants:\n%s", said)
+	if output := b.ctl(t, m, "status", "-o", "json"); !strings.Contains(output, "but the kernel grants only") {
+		t.Errorf("the status has no warning about a buffer that no kernel grants:\n%s", output)
 	}
 	eventually(t, "there is a backup", func() bool {
 		return strings.Contains(b.ctl(t, m, "planet", "key", "status", "-o", "json"), `"safe": true`)
@@ -77,23 +77,23 @@ func (b binaries) backups(t *testing.T) {
 		t.Fatalf("%d files in the directory, %v", len(es), err)
 	}
 	file := filepath.Join(dir, es[0].Name())
-	if said := b.ctl(t, m, "snapshot", "inspect", file); !strings.Contains(said, "identity, authority, planet key; sealed to 1 recipient") {
-		t.Errorf("the backup is\n%s", said)
+	if output := b.ctl(t, m, "snapshot", "inspect", file); !strings.Contains(output, "identity, authority, planet key; sealed to 1 recipient") {
+		t.Errorf("the backup is\n%s", output)
 	}
 	if ps := strings.Join(status(t, m).Problems, "; "); strings.Contains(ps, "backup") {
 		t.Errorf("problems: %s", ps)
 	}
 	mine := filepath.Join(dir, "mine.rootd")
 	b.ctl(t, m, "snapshot", "save", mine, "-r", recipient)
-	if said := b.ctl(t, m, "planet", "key", "status"); !strings.Contains(said, "mine.rootd") {
-		t.Errorf("the cluster does not know of the newest backup:\n%s", said)
+	if output := b.ctl(t, m, "planet", "key", "status"); !strings.Contains(output, "mine.rootd") {
+		t.Errorf("the cluster has not recorded the newest backup:\n%s", output)
 	}
 	b.ctl(t, m, "snapshot", "verify", mine)
 	b.ctl(t, m, "snapshot", "diff", file, mine)
 	b.drill(t, m)
 }
 
-// drill: real members in a network of their own get what the archive has, and nothing of them stays.
+// drill checks that real members in an isolated network restore the archive and leave no files behind.
 func (b binaries) drill(t *testing.T, m *procs.Member) {
 	t.Helper()
 	dir := t.TempDir()
@@ -109,11 +109,11 @@ func (b binaries) drill(t *testing.T, m *procs.Member) {
 	}
 	p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "drill", file, "--passphrase-file", phrase, "--rootd", released, "--dir", room, "--members", "2"}})
 	code, err := p.Wait(deadline(t))
-	switch said := p.Output(); {
-	case err == nil && code != 0 && strings.Contains(said, "make a network"):
-		t.Logf("no drill on this machine:\n%s", said)
-	case err != nil || code != 0 || !strings.Contains(said, "passed: 2 members"):
-		t.Errorf("drill: exit code %d, %v:\n%s", code, err, said)
+	switch output := p.Output(); {
+	case err == nil && code != 0 && strings.Contains(output, "make a network"):
+		t.Logf("drill skipped: cannot create a network:\n%s", output)
+	case err != nil || code != 0 || !strings.Contains(output, "passed: 2 members"):
+		t.Errorf("drill: exit code %d, %v:\n%s", code, err, output)
 	}
 	if es, err := os.ReadDir(room); err != nil || len(es) != 0 {
 		t.Errorf("a drill left %v, %v", es, err)

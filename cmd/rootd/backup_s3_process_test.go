@@ -28,31 +28,32 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// A pair of keys of age, made for tests.
+// An age key pair for tests only.
 const (
 	testRecipient = "age10x9qjps67a3lz7gwtlyeaw6fxth905wr8qq6esskc4xdwcq89c9skrlvns"
 	testKey       = "AGE-SECRET-KEY-1UDVZDA47SDMH2YGTERN3N6KQGQ7FYG52ECMS5THEK4HZ20GFN9WSAPD3LF"
 )
 
-// What may be wrong with a store.
+// Failure modes of a store.
 const (
 	storeWell    = "well"
-	storeRefuses = "refuses" // whatever is put there
+	storeRefuses = "refuses" // every upload
 	storeBreaks  = "breaks"  // in the middle of an upload
 	storeFull    = "full"
-	storeRots    = "rots" // what is read is not what was written
+	storeRots    = "rots" // reads return corrupted data
 )
 
-// bucket is an S3-compatible server on loopback, behind something that goes wrong when it is told to.
+// bucket is an S3-compatible server on loopback, behind a handler that injects failures.
 type bucket struct {
 	url, access, secret string
 
 	next  http.Handler
 	state atomic.Value // one of the above
-	parts atomic.Int64 // parts of multipart uploads that came
+	parts atomic.Int64 // number of parts received in multipart uploads
 }
 
-// newBucket starts a server with a bucket named backups: with ROOTD_S3_SERVER that program, a versitygw; else one in this process.
+// newBucket starts a server with a bucket named backups. It runs the versitygw binary that ROOTD_S3_SERVER names, or else an in-process
+// server.
 func newBucket(t *testing.T) *bucket {
 	t.Helper()
 	b := &bucket{access: "backup", secret: "correct-horse-battery", next: unchunked(gofakes3.New(s3mem.New()).Server())}
@@ -69,7 +70,7 @@ func newBucket(t *testing.T) *bucket {
 	return b
 }
 
-// unchunked takes the signatures out of the bodies of parts, which the server in this process does not do.
+// unchunked removes the chunk signatures from uploaded parts, because the in-process server does not.
 func unchunked(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("partNumber") && strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING") {
@@ -121,7 +122,7 @@ func (b *bucket) startServer(t *testing.T, binary string) http.Handler {
 		return err == nil
 	})
 	to := &url.URL{Scheme: "http", Host: addr}
-	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { // the host stays: it is signed
+	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { // keep the Host header: it is signed
 		r.Out.URL.Scheme, r.Out.URL.Host = to.Scheme, to.Host
 		r.Out.Host = r.In.Host
 	}}
@@ -172,8 +173,8 @@ func s3Error(w http.ResponseWriter, status int, code, why string) {
 	fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>%s</Code><Message>%s</Message></Error>", code, why)
 }
 
-// TestBackupsToS3 is rootd's own agent against an S3-compatible server: retention, uploads in parts, everything that goes wrong, the alarm, and a
-// new cluster from what is there.
+// TestBackupsToS3 runs the backup agent against an S3-compatible server. It covers retention, multipart uploads, store failures, the
+// alarm, and a restore into a new cluster.
 func TestBackupsToS3(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -201,11 +202,11 @@ func TestBackupsToS3(t *testing.T) {
 	eventually(t, "old ones are removed", func() bool { return len(b.stored(t, store, where)) == 3 })
 	list := b.stored(t, store, where)
 	if list[0].Bytes < 17<<20 || !list[0].Taken.After(list[1].Taken) || store.parts.Load() < 10 {
-		t.Fatalf("the store has %+v; %d parts came", list, store.parts.Load())
+		t.Fatalf("the store has %+v; %d parts were uploaded", list, store.parts.Load())
 	}
 	t.Logf("an archive of %d bytes; %d parts; the last took %v s", list[0].Bytes, store.parts.Load(), gauge(t, m, "rootd_backup_duration_seconds"))
-	if said := b.ctl(t, m, "planet", "key", "status", "-o", "json"); !strings.Contains(said, `"safe": true`) || !strings.Contains(said, where) {
-		t.Errorf("rootctl planet key status:\n%s", said)
+	if output := b.ctl(t, m, "planet", "key", "status", "-o", "json"); !strings.Contains(output, `"safe": true`) || !strings.Contains(output, where) {
+		t.Errorf("rootctl planet key status:\n%s", output)
 	}
 	for state, why := range map[string]string{storeRefuses: "the credentials need", storeBreaks: where, storeFull: "make room there", storeRots: "damaged"} {
 		good := b.stored(t, store, where)
@@ -214,15 +215,15 @@ func TestBackupsToS3(t *testing.T) {
 		eventually(t, "an alarm when the store "+state, func() bool {
 			return gauge(t, m, "rootd_backup_failures_total") > failures+1 && gauge(t, m, "rootd_backup_overdue") == 1
 		})
-		said := b.ctl(t, m, "status")
+		output := b.ctl(t, m, "status")
 		t.Logf("the store %s: %s", state, strings.Join(status(t, m).Problems, "; "))
-		if !strings.Contains(said, "the newest backup is") || !strings.Contains(said, why) || strings.Contains(said, store.secret) {
-			t.Errorf("the store %s, and rootctl status says:\n%s", state, said)
+		if !strings.Contains(output, "the newest backup is") || !strings.Contains(output, why) || strings.Contains(output, store.secret) {
+			t.Errorf("the store %s, and rootctl status prints:\n%s", state, output)
 		}
 		store.state.Store(storeWell)
 		left := b.stored(t, store, where)
 		if len(left) < 3 || left[0].Index < good[0].Index {
-			t.Errorf("the store %s: there were %+v, and are %+v", state, good, left)
+			t.Errorf("the store %s: backups before: %+v, after: %+v", state, good, left)
 		}
 		eventually(t, "no alarm", func() bool { return gauge(t, m, "rootd_backup_overdue") == 0 })
 	}
@@ -237,9 +238,9 @@ func TestBackupsToS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	archive := filepath.Join(secrets, "alice.rootd")
-	said := b.fetch(t, store, "fetch", where, archive)
-	if !strings.Contains(said, "verified") || strings.Contains(said, store.secret) {
-		t.Errorf("rootctl snapshot fetch:\n%s", said)
+	output := b.fetch(t, store, "fetch", where, archive)
+	if !strings.Contains(output, "verified") || strings.Contains(output, store.secret) {
+		t.Errorf("rootctl snapshot fetch:\n%s", output)
 	}
 	key := file("backup.key", testKey+"\n")
 	n := procs.MemberTest(t, b.rootd())
@@ -256,14 +257,15 @@ func TestBackupsToS3(t *testing.T) {
 	}
 }
 
-// TestSilentBackupStore: a store accepts connections and never answers. rootd says so, and stops long before the systemd unit would kill it.
+// TestSilentBackupStore: a store accepts connections and never answers. rootd reports this, and stops long before the systemd unit would
+// kill it.
 func TestSilentBackupStore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
 	b := binaries{procs.Build(t, ".")}
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // the system accepts connections, and nobody reads from them
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts connections, but nothing reads from them
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +293,7 @@ func TestSilentBackupStore(t *testing.T) {
 	}
 }
 
-// fetch runs rootctl snapshot with the store's credentials in the environment, as its users have them.
+// fetch runs rootctl snapshot with the store's credentials in the environment.
 func (b binaries) fetch(t *testing.T, s *bucket, args ...string) string {
 	t.Helper()
 	p := procs.StartTest(t, procs.Command{
@@ -311,7 +313,7 @@ type storedBackup struct {
 	Bytes int64     `json:"bytes"`
 }
 
-// stored is what the store has, the newest first.
+// stored lists the backups in the store, newest first.
 func (b binaries) stored(t *testing.T, s *bucket, where string) (list []storedBackup) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(b.fetch(t, s, "list", where, "-o", "json")), &list); err != nil {
@@ -320,7 +322,7 @@ func (b binaries) stored(t *testing.T, s *bucket, where string) (list []storedBa
 	return list
 }
 
-// gauge is a metric without labels; -1 if it is not there.
+// gauge returns the value of a metric, or -1 if the metric is missing.
 func gauge(t *testing.T, m *procs.Member, name string) (value float64) {
 	t.Helper()
 	r, err := http.Get(m.URL("/metrics"))

@@ -16,15 +16,15 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// rotated: the CA is replaced in three steps, of which none begins while a member is away; a member is killed in between, and
-// the rotation goes on from where it was. The cluster writes its log all the time.
+// rotated replaces the CA in three steps. No step starts while a member is down. A member is killed between the steps, and the rotation
+// resumes where it stopped. The cluster keeps writing its log throughout.
 func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	ctx := deadline(f.T)
 	leader := f.leader(0, "")
 	victim := (leader + 1) % 3
 	ann := f.operator(leader, leader, "ann", false)
 	if _, err := f.admin(leader).RotateCA(ctx, admin.RotateOptions{Begin: true}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "less than a day ago") {
-		f.Errorf("the CA is minutes old: %v", err)
+		f.Errorf("rotation of a new CA was not refused as expected: %v", err)
 	}
 	before, err := f.admin(victim).CAStatus(ctx)
 	if err != nil || len(before.CAs) != 1 || before.Step != admin.CAStepNone || len(before.Members) != 3 {
@@ -36,7 +36,7 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	o := admin.RotateOptions{Begin: true, Force: true}
 	for range 4 {
 		var st *admin.CAStatus
-		eventually(f.T, "a step of the rotation", func() bool { // for a moment nobody dials one that has just refused
+		eventually(f.T, "a step of the rotation", func() bool { // members wait briefly before they redial one that refused a connection
 			if st, err = f.admin(leader).RotateCA(ctx, o); err != nil {
 				f.Log(err)
 			}
@@ -49,13 +49,13 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 		o = admin.RotateOptions{}
 		f.members[victim].Kill()
 		if _, err := f.admin(leader).RotateCA(ctx, o); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), f.name(victim)) {
-			f.Errorf("a step without a member: %v", err)
+			f.Errorf("step with a member down was not refused as expected: %v", err)
 		}
 		f.start(victim)
 		if err := f.members[victim].WaitReady(ctx); err != nil {
 			f.Fatal(err)
 		}
-		d := f.device(17+len(steps), planet, victim) // what one sees all learn
+		d := f.device(17+len(steps), planet, victim) // the log still replicates new peers
 		d.hello(f.T)
 		waitKnown(f.T, f.members[leader], d.id.Address)
 	}
@@ -79,22 +79,22 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 			f.Errorf("on the disk of %s: %v, %v", m.Name, dir.Authority, dir.Keys.Credential)
 		}
 		if _, err := os.Stat(filepath.Join(f.members[i].DataDir, datadir.FileCANext)); !errors.Is(err, os.ErrNotExist) {
-			f.Errorf("%s keeps the key that was next: %v", m.Name, err)
+			f.Errorf("%s still has the file of the next CA key: %v", m.Name, err)
 		}
 	}
 	if st, err := f.admin(victim).RotateCA(ctx, admin.RotateOptions{}); err != nil || st.Step != admin.CAStepNone || st.CAs[0].Fingerprint != now {
-		f.Errorf("run again when it was done: %+v, %v", st, err)
+		f.Errorf("rotation repeated after it had finished: %+v, %v", st, err)
 	}
-	// What rested on the old CA is worth nothing, what is made now is good.
+	// Certificates of the old CA are rejected, and new certificates are accepted.
 	ann.Close()
 	if _, err := ann.Status(ctx); err == nil {
-		f.Error("an operator's certificate of the old CA is good")
+		f.Error("an operator's certificate of the old CA is still accepted")
 	}
 	again := f.operator(leader, victim, "ann", false)
-	eventually(f.T, "a new operator is let in", func() bool { _, err := again.Status(ctx); return err == nil })
+	eventually(f.T, "a new operator is accepted", func() bool { _, err := again.Status(ctx); return err == nil })
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 
-	// With all members there, no step fails, although members close connections that were made with certificates of the old CA.
+	// With all members up, no step fails, although members close connections that were made with certificates of the old CA.
 	for range 20 {
 		for o := (admin.RotateOptions{Begin: true, Force: true}); ; o = (admin.RotateOptions{}) {
 			st, err := f.admin(leader).RotateCA(ctx, o)
@@ -108,8 +108,8 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	}
 }
 
-// TestExpiredCertificates: all members were off until their certificates had expired, and only the first one has the CA's key. The others name the
-// problem in their status until it is back, and then the cluster works again without any command.
+// TestExpiredCertificates: all members were off until their certificates had expired, and only the first one has the CA's key. The
+// others report the problem in their status until the first one is back. Then the cluster recovers without any command.
 func TestExpiredCertificates(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")

@@ -22,7 +22,7 @@ import (
 
 var loadHellos = flag.Int("load.hellos", 0, "HELLO per second while the leader is killed, 5000 say; 0: the test is skipped")
 
-// caller is an endpoint that says HELLO a little less often than a root answers it, and notes what is answered.
+// caller is an endpoint that sends HELLOs just below the root's rate limit and records the answers.
 type caller struct {
 	*device
 	conn   *net.UDPConn
@@ -30,14 +30,14 @@ type caller struct {
 
 	mu      sync.Mutex // guards the following
 	open    map[uint64]time.Time
-	last    time.Time // an answer
+	last    time.Time // time of the last answer
 	asked   int
-	lost    []time.Time // when they were asked
+	lost    []time.Time // send times of unanswered HELLOs
 	longest time.Duration
 }
 
 const (
-	callEvery    = 1500 * time.Millisecond // a root answers one a second, and machines stumble
+	callEvery    = 1500 * time.Millisecond // a root answers one HELLO per second; the rest is margin
 	callPatience = 2 * time.Second
 )
 
@@ -103,7 +103,7 @@ func (c *caller) listen() {
 	}
 }
 
-// drops are the counters of members that run which say why somebody got no answer.
+// drops returns, for each running member, the counters that explain unanswered packets.
 func (f *fleet) drops() map[int]map[string]float64 {
 	f.Helper()
 	all := map[int]map[string]float64{}
@@ -167,7 +167,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	defer cancel()
 	var sent atomic.Int64
 	var wg sync.WaitGroup
-	wg.Go(func() { // all of them in turn, evenly
+	wg.Go(func() { // round robin, at an even rate
 		tick := time.NewTicker(5 * time.Millisecond)
 		defer tick.Stop()
 		began := time.Now()

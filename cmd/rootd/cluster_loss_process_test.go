@@ -16,13 +16,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// device returns the nth ready-made client, at a member.
+// device returns the nth pre-generated client, connected to a member.
 func (f *fleet) device(n int, planet *vl1.World, member int) *device {
 	f.Helper()
 	return devices(f.T, n+1, planet, f.members[member].UDP)[n]
 }
 
-// leader waits until a member knows a leader that is not the old one, and returns its place in the fleet.
+// leader waits until a member reports a leader other than old, and returns the leader's index in the fleet.
 func (f *fleet) leader(at int, old string) (place int) {
 	f.Helper()
 	eventually(f.T, "there is a leader", func() bool {
@@ -40,22 +40,22 @@ func (f *fleet) leader(at int, old string) (place int) {
 	return place
 }
 
-// talk asks one thing after the other until ctx ends: WHOIS, and now and then HELLO.
+// talk is the result of [device.talk], which sends WHOIS and an occasional HELLO until ctx ends.
 type talk struct {
-	asked, lost int           // requests, and those of them that got no answer
-	longest     time.Duration // that a request took
+	asked, lost int           // all requests, and the unanswered ones
+	longest     time.Duration // duration of the slowest request
 }
 
 func (d *device) talk(ctx context.Context, about vl1.Address) (sum talk) {
-	const patience = 3 * time.Second // on a machine that does a lot beside
-	greeted := time.Now()            // just before
+	const patience = 3 * time.Second // allows for a busy machine
+	lastHello := time.Now()          // the caller has just sent a HELLO
 	for ctx.Err() == nil {
 		p := vl1.AppendWhois(d.packet(vl1.VerbWhois), about)
 		suite := vl1.SuiteSalsa
-		if time.Since(greeted) > 2*time.Second { // a root answers one a second
+		if time.Since(lastHello) > 2*time.Second { // a root answers one HELLO per second
 			h := vl1.Hello{Protocol: 11, Major: 1, Minor: 12, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity}
 			p, suite = vl1.AppendHello(d.packet(vl1.VerbHello), &h, &d.key), vl1.SuitePoly1305
-			greeted = time.Now()
+			lastHello = time.Now()
 		}
 		id, began := p.ID(), time.Now()
 		d.send(p, suite)
@@ -103,7 +103,7 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 		for n := range 2 {
 			d := f.device(5+2*i+n, planet, i)
 			d.hello(f.T)
-			// Until it has answered the root's challenge it gets no answer longer than its question.
+			// Until the device has answered the root's challenge, it gets no answer larger than its request.
 			d.whois(f.T, known.id.Address)
 			go func() { sums <- d.talk(ctx, known.id.Address) }()
 		}
@@ -112,7 +112,7 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 	f.members[old].Kill()
 	now := f.leader(others[0], f.name(old))
 	elected := time.Since(began)
-	// The log goes on: who is new at one member is known at the other.
+	// The log still works: a new peer of one member reaches the other.
 	d := f.device(12, planet, others[0])
 	d.hello(f.T)
 	waitKnown(f.T, f.members[others[1]], d.id.Address)
@@ -146,18 +146,18 @@ func (f *fleet) start(i int) {
 	}
 }
 
-// noQuorum: the last member serves from what it knows, and learns; when the others return, they learn it from the log.
+// noQuorum: the last member serves from its last state and accepts new peers. When the others return, they get those peers from the log.
 func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 	const alone = 2
 	f.members[0].Kill()
 	f.members[1].Kill()
-	eventually(f.T, "it is known that there is no leader", func() bool {
+	eventually(f.T, "the status reports no leader", func() bool {
 		s, err := f.admin(alone).Status(f.Context())
 		return err == nil && s.Raft.Leader == "" && strings.Contains(strings.Join(s.Problems, " "), "no leader")
 	})
 	_, err := f.admin(alone).RemoveMember(f.Context(), "m1", admin.RemoveOptions{Force: true})
 	if e, ok := errors.AsType[*admin.Error](err); !ok || !strings.Contains(e.Why, "no quorum") || !strings.Contains(e.Hint, "rootctl recover") {
-		f.Errorf("remove a lost one by force: %v", err)
+		f.Errorf("forced removal without a quorum: %v", err)
 	}
 	if _, _, err := f.state(alone, false); err == nil || !strings.Contains(err.Error(), "no leader") {
 		f.Errorf("the leader's state without a leader: %v", err)
@@ -165,14 +165,14 @@ func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 	if m, _, err := f.state(alone, true); err != nil || !m.Stale {
 		f.Errorf("the state of a member without a quorum: %+v, %v", m, err)
 	}
-	a, b := f.device(13, planet, alone), f.device(14, planet, alone) // nobody has ever seen them
+	a, b := f.device(13, planet, alone), f.device(14, planet, alone) // both are unknown to the cluster
 	a.hello(f.T)
 	b.hello(f.T)
-	if got := a.whois(f.T, known.id.Address); got != known.id.Identity { // it was with another member
+	if got := a.whois(f.T, known.id.Address); got != known.id.Identity { // this peer was attached to another member
 		f.Errorf("WHOIS: %v", got)
 	}
 	if got := a.whois(f.T, b.id.Address); got != b.id.Identity {
-		f.Errorf("WHOIS of somebody new: %v", got)
+		f.Errorf("WHOIS of a new peer: %v", got)
 	}
 	p := vl1.NewPacket(make([]byte, 0, 100), 0x1234567890abcdef, b.id.Address, a.id.Address, vl1.VerbFrame)
 	p = append(p, "for the other one alone"...)
@@ -194,8 +194,7 @@ func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 	}
 }
 
-// removed: a member that was stopped and removed does not come back with what it has, and its certificate is worth
-// nothing.
+// removed: a member that was stopped and removed cannot rejoin with its old data, and its certificate is rejected.
 func (f *fleet) removed(*vl1.World, *device) {
 	out := (f.leader(0, "") + 1) % 3
 	in := (out + 1) % 3
@@ -217,8 +216,8 @@ func (f *fleet) removed(*vl1.World, *device) {
 	f.start(out)
 	p := f.members[out].Process()
 	code, err := p.Wait(ctx)
-	if said := p.Output(); err != nil || code != 1 || !strings.Contains(said, "removed from the cluster") || !strings.Contains(said, "hint: it stays out") {
-		f.Errorf("exit code %d, %v; it said:\n%s", code, err, said)
+	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: it stays out") {
+		f.Errorf("exit code %d, %v; output:\n%s", code, err, output)
 	}
 
 	dir, err := datadir.Read(f.members[out].DataDir)
@@ -256,7 +255,7 @@ func (f *fleet) removed(*vl1.World, *device) {
 			}
 		}
 	}
-	// The two that are left are a cluster.
+	// The two remaining members still work as a cluster.
 	d := f.device(15, readPlanet(f.T, f.members[in]), in)
 	d.hello(f.T)
 	for i := range f.members {

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// threeMembers starts a cluster of three that all vote.
+// threeMembers starts a cluster of three voters.
 func threeMembers(t *testing.T) *fleet {
 	t.Helper()
 	b := binaries{procs.Build(t, ".")}
@@ -26,7 +26,7 @@ func threeMembers(t *testing.T) *fleet {
 	return f
 }
 
-// move gives a member that does not run other ports.
+// move assigns new ports to a stopped member.
 func (f *fleet) move(i int) {
 	f.Helper()
 	host := netip.MustParseAddr("127.0.0.1")
@@ -38,7 +38,7 @@ func (f *fleet) move(i int) {
 	}
 }
 
-// waitAddresses waits until the log has the present addresses of all members, and returns how long that took.
+// waitAddresses waits until the log has the current addresses of all members, and returns how long that took.
 func (f *fleet) waitAddresses(via int) time.Duration {
 	f.Helper()
 	began := time.Now()
@@ -52,7 +52,7 @@ func (f *fleet) waitAddresses(via int) time.Duration {
 	return time.Since(began).Round(time.Millisecond)
 }
 
-// problems returns what is wrong by the status of a member.
+// problems returns the problems in the status of a member.
 func (f *fleet) problems(i int) string {
 	s, err := f.admin(i).Status(f.Context())
 	if err != nil {
@@ -61,8 +61,8 @@ func (f *fleet) problems(i int) string {
 	return strings.Join(s.Problems, "\n")
 }
 
-// waitWell waits until the status of a member names no problem.
-func (f *fleet) waitWell(i int) {
+// waitHealthy waits until the status of a member reports no problem.
+func (f *fleet) waitHealthy(i int) {
 	f.Helper()
 	last := ""
 	eventually(f.T, f.name(i)+" has no problem", func() bool {
@@ -83,8 +83,8 @@ func (f *fleet) stop(members ...int) {
 	}
 }
 
-// TestNewAddresses: one member comes back with other addresses, then two, then all three. Only then does anybody have to say where one
-// of them is, and the status says how.
+// TestNewAddresses: one member restarts with new addresses, then two, then all three. Only in the last case must the operator supply the
+// address of one member, and the status explains how.
 func TestNewAddresses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -110,14 +110,14 @@ func TestNewAddresses(t *testing.T) {
 		f.move(i)
 		f.start(i)
 	}
-	eventually(t, "the status says what to set", func() bool { return strings.Contains(f.problems(0), "-cluster-peers HOST:PORT") })
+	eventually(t, "the status names the flag to set", func() bool { return strings.Contains(f.problems(0), "-cluster-peers HOST:PORT") })
 	for _, i := range []int{1, 2} {
 		f.members[i].Kill()
 		f.members[i].Args = append(f.members[i].Args, "-cluster-peers", f.members[0].Cluster.String())
 		f.start(i)
 	}
 	t.Logf("all moved: %v", f.waitAddresses(0))
-	f.waitWell(0)
+	f.waitHealthy(0)
 }
 
 // copyDir copies the data directory of a member, as a snapshot of a virtual machine does.
@@ -149,8 +149,8 @@ func copyDir(t *testing.T, from, to string) {
 	}
 }
 
-// TestOldCopy: a member comes back with a data directory from before a setting that it confirmed. With the member that missed the
-// setting it would be a quorum that does not know it. It does not vote until an operator readmits it.
+// TestOldCopy: a member restarts with a data directory that is older than a setting it acknowledged. Together with the member that
+// missed the setting, it could form a quorum without that setting. So it must not vote until an operator readmits it.
 func TestOldCopy(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -177,18 +177,18 @@ func TestOldCopy(t *testing.T) {
 	copyDir(t, saved, f.members[1].DataDir)
 	f.start(1)
 	for i := range 2 {
-		eventually(t, "the status says that it is a copy, and what to do", func() bool {
+		eventually(t, "the status reports the old copy and the fix", func() bool {
 			return strings.Contains(f.problems(i), "old copy") && strings.Contains(f.problems(i), "rootctl member readmit m2")
 		})
 	}
 
-	f.members[0].Kill() // who knows the setting
+	f.members[0].Kill() // the only member that has the setting
 	f.start(2)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second) // several elections
 	defer cancel()
 	for tick := time.NewTicker(200 * time.Millisecond); ctx.Err() == nil; <-tick.C {
 		if all, err := f.admin(2).Members(ctx); err == nil && all.Leader != "" {
-			t.Fatalf("%s leads by the vote of a copy", all.Leader)
+			t.Fatalf("%s was elected with the vote of an old copy", all.Leader)
 		}
 	}
 
@@ -199,7 +199,7 @@ func TestOldCopy(t *testing.T) {
 	})
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	for i := range f.members {
-		f.waitWell(i)
+		f.waitHealthy(i)
 		all, err := f.admin(i).Settings(deadline(t))
 		if err != nil || !slices.ContainsFunc(all, func(s admin.Setting) bool { return s.Key == "keep_alive" && s.Value == "5h0m0s" }) {
 			t.Errorf("member %d has lost the setting: %v", i+1, err)
@@ -207,8 +207,8 @@ func TestOldCopy(t *testing.T) {
 	}
 }
 
-// TestTwoMachinesWithOneDirectory: a copy of a running member is started elsewhere. The first one goes on, the copy does not vote, and
-// all members say so until one of them is stopped.
+// TestTwoMachinesWithOneDirectory: a copy of a running member is started elsewhere. The original keeps working and the copy does not
+// vote. All members report the problem until one of the two is stopped.
 func TestTwoMachinesWithOneDirectory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -238,7 +238,7 @@ func TestTwoMachinesWithOneDirectory(t *testing.T) {
 	f.stop(3)
 	f.members = f.members[:3]
 	for i := range f.members {
-		f.waitWell(i)
+		f.waitHealthy(i)
 	}
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }

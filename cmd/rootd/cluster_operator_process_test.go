@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// operator lets somebody in at a member, and returns a client of another one, as rootctl has it.
+// operator creates an operator certificate at one member, and returns a remote client for another member, as rootctl does.
 func (f *fleet) operator(at, there int, name string, readOnly bool) *admin.Client {
 	f.Helper()
 	key, err := pki.NewKey()
@@ -43,14 +43,14 @@ func (f *fleet) operator(at, there int, name string, readOnly bool) *admin.Clien
 	return c
 }
 
-// forbidden reports whether an answer is no, not whoever asks.
+// forbidden reports whether err is an admin API error with status 403.
 func forbidden(err error) bool {
 	e, ok := errors.AsType[*admin.Error](err)
 	return ok && e.Status == http.StatusForbidden
 }
 
-// operators: an operator asks a member from afar, changes what the leader elsewhere has to write, and is shut out at once when it
-// is revoked; one who may only look does only that.
+// operators: a remote operator changes a setting through a follower, and loses access as soon as the certificate is revoked. A read-only
+// operator cannot change anything.
 func (f *fleet) operators(*vl1.World, *device) {
 	ctx := deadline(f.T)
 	leader := f.leader(0, "")
@@ -67,17 +67,17 @@ func (f *fleet) operators(*vl1.World, *device) {
 		f.Error(err)
 	}
 	if _, err := ann.CreateOperator(ctx, admin.OperatorRequest{Name: "bob"}); !forbidden(err) {
-		f.Errorf("an operator lets another one in: %v", err)
+		f.Errorf("creating an operator as an operator was not forbidden: %v", err)
 	}
 	watch := f.operator(there, there, "watch", true)
 	if m, err := watch.Members(ctx); err != nil || len(m.Members) != len(f.members) {
 		f.Errorf("%+v, %v", m, err)
 	}
 	if _, err := watch.SetSetting(ctx, "max_peers", "12345"); !forbidden(err) {
-		f.Errorf("who may only look changes a setting: %v", err)
+		f.Errorf("changing a setting as a read-only operator was not forbidden: %v", err)
 	}
 	if _, err := watch.TransferLeadership(ctx, ""); !forbidden(err) {
-		f.Errorf("who may only look moves the leadership: %v", err)
+		f.Errorf("transferring leadership as a read-only operator was not forbidden: %v", err)
 	}
 	list, err := watch.Operators(ctx)
 	if err != nil || len(list) != 2 {
@@ -88,15 +88,15 @@ func (f *fleet) operators(*vl1.World, *device) {
 		f.Errorf("%+v, %v", gone, err)
 	}
 	began := time.Now()
-	eventually(f.T, "the revoked operator is shut out", func() bool {
+	eventually(f.T, "the revoked operator is rejected", func() bool {
 		_, err := ann.Status(ctx)
 		return err != nil && strings.Contains(err.Error(), "revoked")
 	})
-	f.Logf("shut out after %v", time.Since(began).Round(time.Millisecond))
+	f.Logf("rejected after %v", time.Since(began).Round(time.Millisecond))
 	if _, err := watch.Status(ctx); err != nil {
-		f.Errorf("the other one: %v", err)
+		f.Errorf("the operator that was not revoked: %v", err)
 	}
 	if _, err := f.admin(there).RevokeOperator(ctx, "nobody"); !errors.Is(err, admin.ErrNotFound) {
-		f.Errorf("revoke nobody: %v", err)
+		f.Errorf("revoke an unknown operator: %v", err)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// planetByHand: a cluster that publishes by itself refuses what it would replace, and says how it is published all the same.
+// planetByHand: a cluster that publishes planets automatically refuses a manual planet that it would replace. The hint explains how to
+// publish it anyway.
 func (f *fleet) planetByHand(*vl1.World, *device) {
 	ctx := deadline(f.T)
 	dir, err := datadir.Read(f.members[0].DataDir)

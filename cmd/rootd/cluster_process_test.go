@@ -96,7 +96,7 @@ func joinWith(ctx context.Context, m *procs.Member, name, text string) error {
 	return joined.Close()
 }
 
-// waitMembers waits until every running member sees all of them as the list says: "name status role".
+// waitMembers waits until every running member reports the wanted member list. Each entry is "name status role".
 func (f *fleet) waitMembers(want ...string) {
 	f.Helper()
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -130,7 +130,7 @@ func (f *fleet) waitMembers(want ...string) {
 	}
 }
 
-// TestCluster is a cluster of real processes: it grows, serves as one root, loses a member and gets it back.
+// TestCluster runs a cluster of real processes: it grows, serves as one root, loses a member and gets it back.
 func TestCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -163,7 +163,7 @@ func TestCluster(t *testing.T) {
 		}
 	}
 
-	// Its death is noticed; the others go on; it comes back as the same member.
+	// The others detect that a member died and keep working. It returns as the same member.
 	f.members[0].Kill()
 	f.waitStatus(1, "m1", admin.StatusDown)
 	survivor := at(4, 1)
@@ -198,7 +198,7 @@ func TestCluster(t *testing.T) {
 			part.run(&sub, planet, known)
 		})
 		if !ok {
-			return // the members are not as the next part expects them
+			return // the next part needs a healthy cluster
 		}
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// leaderStopped: a leader that is told to stop hands over first, and says goodbye: it is down in the log when its process
-// ends, not when it has been silent for long enough.
+// leaderStopped: a leader that is stopped first transfers leadership and logs its shutdown. The log marks it as down when its process
+// ends, without waiting for a timeout.
 func (f *fleet) leaderStopped(*vl1.World, *device) {
 	old := f.leader(0, "")
 	other := (old + 1) % len(f.members)
@@ -21,10 +21,10 @@ func (f *fleet) leaderStopped(*vl1.World, *device) {
 	took := time.Since(began)
 	f.waitStatus(other, f.name(old), admin.StatusDown)
 	f.Logf("leader stopped in %v, down at another member after %v", took.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
-	said := f.members[old].Process().Output()
+	output := f.members[old].Process().Output()
 	for _, line := range []string{"leadership handed over", "member is down"} {
-		if !strings.Contains(said, line) {
-			f.Errorf("it did not say %q; it said:\n%s", line, said)
+		if !strings.Contains(output, line) {
+			f.Errorf("the output lacks %q; output:\n%s", line, output)
 		}
 	}
 	f.leader(other, f.name(old))

@@ -7,8 +7,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// votes: the leader is made to stand by, so it hands over and votes no more; and it gets its vote back when that is left to
-// the cluster. That it does not get it back by itself is tested in package replica, in virtual time.
+// votes: a demoted leader transfers leadership and stops voting. It votes again after it is promoted and set back to automatic. Package
+// replica tests, in virtual time, that it does not regain the vote by itself.
 func (f *fleet) votes(*vl1.World, *device) {
 	ctx := deadline(f.T)
 	leader := f.leader(0, "")
@@ -17,7 +17,7 @@ func (f *fleet) votes(*vl1.World, *device) {
 		f.Errorf("demote one of three voters: %v", err)
 	}
 	if _, err := f.admin(other).PreferLeaders(ctx, []string{f.name(third), "m9"}); !errors.Is(err, admin.ErrNotFound) {
-		f.Errorf("prefer a stranger: %v", err)
+		f.Errorf("prefer an unknown member: %v", err)
 	}
 	all, err := f.admin(other).PreferLeaders(ctx, []string{f.name(third), f.name(other)})
 	if err != nil || all.Members[third].Priority <= all.Members[other].Priority || all.Members[other].Priority == 0 || all.Members[leader].Priority != 0 {
@@ -39,12 +39,12 @@ func (f *fleet) votes(*vl1.World, *device) {
 	if err != nil || m.Vote != admin.VoteStandby {
 		f.Fatalf("%+v, %v", m, err)
 	}
-	eventually(f.T, "it votes no more, and another one leads", func() bool {
+	eventually(f.T, "the demoted member is a non-voter, and another one leads", func() bool {
 		all, err := f.admin(other).Members(ctx)
 		return err == nil && all.Members[leader].Role == admin.RoleNonvoter && all.Leader != "" && all.Leader != f.name(leader)
 	})
 	if _, err := f.admin(leader).PreferLeaders(ctx, []string{f.name(leader)}); !errors.Is(err, admin.ErrRefused) {
-		f.Errorf("prefer one that shall stand by: %v", err)
+		f.Errorf("prefer a demoted member: %v", err)
 	}
 	if m, err = f.admin(leader).PromoteMember(ctx, f.name(leader), false); err != nil || m.Vote != admin.VoteVoter {
 		f.Errorf("%+v, %v", m, err)

@@ -166,7 +166,7 @@ func TestCommandLine(t *testing.T) {
 	}
 }
 
-// TestTextRoundTrip: what is printed as a default can be given back, as a flag and in the file.
+// TestTextRoundTrip: every printed default is valid input, as a flag and in the file.
 func TestTextRoundTrip(t *testing.T) {
 	c := DefaultConfig()
 	var file strings.Builder
@@ -212,7 +212,7 @@ func TestDocuments(t *testing.T) {
 	compareFile(t, "../../docs/configuration.md", "<!-- generated from cmd/rootd/config.go -->\n", reference.String())
 }
 
-// compareFile compares what follows the marker in the file.
+// compareFile compares the text after the marker in the file with want.
 func compareFile(t *testing.T, path, marker, want string) {
 	t.Helper()
 	old, err := os.ReadFile(path)
@@ -233,7 +233,7 @@ func compareFile(t *testing.T, path, marker, want string) {
 		}
 		return
 	}
-	t.Errorf("%s is not what the settings say: run UPDATE_DOCS=1 go test ./cmd/rootd (-file +settings)\n%s", path, cmp.Diff(string(old), want))
+	t.Errorf("%s is out of date: run UPDATE_DOCS=1 go test ./cmd/rootd (-file +settings)\n%s", path, cmp.Diff(string(old), want))
 }
 
 func TestWarnings(t *testing.T) {
@@ -264,12 +264,12 @@ func FuzzConfig(f *testing.F) {
 		l := settings.NewLoader(allSettings(), &c)
 		l.Parse("f", data)
 		if err := l.Check(c.rules); err != nil && err.Error() == "" {
-			t.Error("mistakes without words")
+			t.Error("error with an empty message")
 		}
 	})
 }
 
-// TestFilesAsPeopleWriteThem: a configuration means the same, however it was saved and whether values have quotes or not.
+// TestFilesAsPeopleWriteThem: encoding, line endings and quotes around values do not change the meaning of a configuration.
 func TestFilesAsPeopleWriteThem(t *testing.T) {
 	want := DefaultConfig()
 	want.Name, want.Limits.HelloRate, want.Peers.HugePages, want.Position = "fra1", 3, false, "52,37 4,89"

@@ -93,7 +93,7 @@ func BenchmarkConsole(b *testing.B) {
 		}
 		propose(fsm.Devices{DeviceChanges: cs})
 	}
-	propose(fsm.Asked{AskedDevices: network.AskedDevices{{Network: lan, Device: vl1.Identity{Address: 0xe000000001}}}}) // the last one waits
+	propose(fsm.Asked{AskedDevices: network.AskedDevices{{Network: lan, Device: vl1.Identity{Address: 0xe000000001}}}}) // one device waits for authorization
 
 	link, err := m.logins.OpenConsole(ctx, admin.ConsoleRequest{Name: "ann"})
 	if err != nil {
@@ -123,7 +123,7 @@ func BenchmarkConsole(b *testing.B) {
 		"/devices", "/devices?search=" + one, "/devices?search=" + one[:4], "/devices?search=" + one[:9], "/devices?search=nobody", "/devices?old=1", "/devices/" + one,
 	} {
 		b.Run(path, func(b *testing.B) {
-			get(path) // the first one waits for counts that later ones have
+			get(path) // the first request waits for counts that later ones reuse
 			var took []time.Duration
 			before := processorTime()
 			for b.Loop() {
@@ -133,7 +133,7 @@ func BenchmarkConsole(b *testing.B) {
 				}
 				took = append(took, time.Since(began))
 			}
-			b.ReportMetric(float64((processorTime()-before).Microseconds())/1000/float64(len(took)), "cpu-ms/op") // also on a busy machine
+			b.ReportMetric(float64((processorTime()-before).Microseconds())/1000/float64(len(took)), "cpu-ms/op") // meaningful even on a busy machine
 			slices.Sort(took)
 			b.ReportMetric(float64(took[len(took)*95/100].Microseconds())/1000, "p95-ms")
 		})

@@ -26,7 +26,7 @@ import (
 func consoleFleet(t *testing.T, members int) *fleet {
 	t.Helper()
 	dir := procs.Build(t, ".")
-	// Each needs a port of its own.
+	// Each member needs its own console port.
 	binary := filepath.Join(dir, "with-console")
 	if err := os.WriteFile(binary, []byte("#!/bin/sh\nexec "+filepath.Join(dir, "rootd")+" \"$@\" -console-listen 127.0.0.1:0\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -48,7 +48,7 @@ func (f *fleet) consoleLink(i int, name, role string) string {
 	return link.URL
 }
 
-// TestConsole: the pages of a real member show and change what its cluster has, as forms without JavaScript do.
+// TestConsole: the pages of a real member show and change the cluster's state through plain forms, without JavaScript.
 func TestConsole(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two members")
@@ -124,12 +124,12 @@ func TestConsole(t *testing.T) {
 		eventually(t, path+" shows "+want, func() bool {
 			status, _, body := get(base+path, nil)
 			if strings.Contains(body, hostile) {
-				t.Errorf("%s has a name that is no text", path)
+				t.Errorf("%s contains an unescaped name", path)
 			}
 			return status == http.StatusOK && strings.Contains(body, want)
 		})
 	}
-	eventually(t, "the other member knows who did it", func() bool {
+	eventually(t, "the other member records the author of the change", func() bool {
 		changes, err := f.admin(0).Changes(deadline(t))
 		return err == nil && slices.ContainsFunc(changes, func(c admin.ChangeRecord) bool {
 			return c.By == "ann" && c.Member == "m2" && c.What == "Network "+hostile+" created"
@@ -152,7 +152,7 @@ func TestConsole(t *testing.T) {
 	}
 }
 
-// TestConsoleInBrowser: a person logs in, makes a network, lets a device in, and sees a member die, in a real browser.
+// TestConsoleInBrowser uses a real browser to log in, create a network, authorize a device, and see a member go down.
 func TestConsoleInBrowser(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three members and a browser")

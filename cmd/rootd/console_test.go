@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestConsoleWithWrongCertificate: whoever asks for a link learns which file is wrong.
+// TestConsoleWithWrongCertificate: the error for a login link names the certificate and key files.
 func TestConsoleWithWrongCertificate(t *testing.T) {
 	dir := t.TempDir()
 	pair, err := ownCertificate()

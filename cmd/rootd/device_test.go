@@ -13,21 +13,21 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// device is a simple ZeroTier client on a real socket. It sends HELLO and WHOIS, and answers the HELLO, ECHO and WHOIS by which a root
-// finds out whether a client is there.
+// device is a simple ZeroTier client on a real socket. It sends HELLO and WHOIS. It answers the HELLO, ECHO and WHOIS that a root uses
+// to probe a client.
 type device struct {
 	id    *vl1.SecretIdentity
 	root  vl1.Identity
 	world *vl1.World
 	key   vl1.Key
 	conn  net.Conn
-	deaf  atomic.Bool     // it hears nothing
-	heard chan vl1.Packet // what it does not answer, decrypted
-	held  uint64          // time of the network configuration that it has, ms
-	peers chan vl1.Packet // what comes from others by way of the root, as it came
+	deaf  atomic.Bool     // drop all incoming packets
+	heard chan vl1.Packet // decrypted packets from the root that listen does not answer
+	held  uint64          // timestamp of its current network configuration, ms
+	peers chan vl1.Packet // packets from other peers, as the root relayed them
 }
 
-// devices returns n clients of the root at addr, with identities that are ready made. They have not spoken yet.
+// devices returns n clients of the root at addr, with pre-generated identities. They have not sent anything yet.
 func devices(t *testing.T, n int, planet *vl1.World, addr netip.AddrPort) []*device {
 	t.Helper()
 	f, err := os.Open("../internal/demo/identities.txt")
@@ -55,7 +55,7 @@ func devices(t *testing.T, n int, planet *vl1.World, addr netip.AddrPort) []*dev
 	return list
 }
 
-// use makes the device speak through a socket.
+// use makes the device send and receive on conn.
 func (d *device) use(t *testing.T, conn net.Conn) {
 	t.Helper()
 	ended := make(chan struct{})
@@ -70,7 +70,7 @@ func (d *device) use(t *testing.T, conn net.Conn) {
 	})
 }
 
-// listen reads until the socket is closed. A root that is not there makes reads fail, which does not matter.
+// listen reads until the socket is closed. It ignores the read errors that occur while the root is down.
 func (d *device) listen() {
 	buf := make([]byte, 2048)
 	for {
@@ -107,13 +107,13 @@ func (d *device) listen() {
 			d.send(vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, p.Payload()), vl1.SuiteSalsa)
 			continue
 		}
-		if p.Verb() == vl1.VerbWhois { // of the root
+		if p.Verb() == vl1.VerbWhois { // assume that it asks for the root's identity
 			d.send(vl1.AppendOKWhois(d.packet(vl1.VerbOK), id, &d.root), vl1.SuiteSalsa)
 			continue
 		}
 		select {
 		case d.heard <- p:
-		default: // nobody is interested
+		default: // the channel is full: drop the packet
 		}
 	}
 }
@@ -137,10 +137,10 @@ func (d *device) packet(v vl1.Verb) vl1.Packet {
 
 func (d *device) send(p vl1.Packet, s vl1.Suite) {
 	vl1.Armor(p, &d.key, s)
-	_, _ = d.conn.Write(p) // lost, like any datagram
+	_, _ = d.conn.Write(p) // a failed write is like a lost datagram
 }
 
-// hello says HELLO until the root answers, and returns the answer.
+// hello sends HELLO until the root answers, and returns the answer.
 func (d *device) hello(t *testing.T) (ok vl1.OKHello) {
 	t.Helper()
 	_, _, body, err := vl1.DecodeOK(d.ask(t, vl1.SuitePoly1305, func() vl1.Packet {
@@ -172,8 +172,7 @@ func (d *device) whois(t *testing.T, a vl1.Address) vl1.Identity {
 	return id
 }
 
-// ask repeats a request until it is answered, and returns the OK or the ERROR. An answer may also come to an earlier request, late: that
-// one does not count.
+// ask repeats a request until it is answered, and returns the OK or the ERROR. It ignores late answers to requests from earlier calls.
 func (d *device) ask(t *testing.T, suite vl1.Suite, request func() vl1.Packet) vl1.Packet {
 	t.Helper()
 	again := time.NewTicker(1200 * time.Millisecond)

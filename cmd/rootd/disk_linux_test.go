@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	// diskEnv is set to a directory in the copy of the test that serves it as a file system, at disk beside it.
+	// diskEnv is set in the child process that serves the file system. It names the backing directory; the mount point is that path plus
+	// ".disk".
 	diskEnv = "ROOTD_TEST_DISK"
-	// hangEnv is how long the disk hangs, if that should not be the default.
+	// hangEnv overrides how long the disk hangs.
 	hangEnv = "ROOTD_TEST_DISK_HANGS"
 )
 
@@ -46,7 +47,7 @@ func TestHangingDisk(t *testing.T) {
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHangingDisk$", "-test.v", "-test.timeout=0")
 	inside.Env = append(os.Environ(), insideEnv+"="+dir)
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // as root of a namespace of its own
+	if os.Geteuid() != 0 { // become root in a new user namespace
 		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
 		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
 		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
@@ -54,7 +55,7 @@ func TestHangingDisk(t *testing.T) {
 	out, err := inside.CombinedOutput()
 	switch {
 	case bytes.Contains(out, []byte("--- SKIP")):
-		t.Skipf("no file system of its own:\n%s", out)
+		t.Skipf("cannot mount a FUSE file system:\n%s", out)
 	case err != nil:
 		t.Errorf("in the namespace: %v\n%s", err, out)
 	}
@@ -91,7 +92,7 @@ func disk(t *testing.T) (path string, server *procs.Process) {
 	for mounted := false; !mounted; time.Sleep(10 * time.Millisecond) {
 		select {
 		case <-server.Done():
-			t.Skipf("no file system of its own: %s", server.Output())
+			t.Skipf("cannot mount a FUSE file system: %s", server.Output())
 		default:
 		}
 		mounts, err := os.ReadFile("/proc/self/mounts")
@@ -106,7 +107,7 @@ func disk(t *testing.T) (path string, server *procs.Process) {
 
 func (b binaries) hangingDisk(t *testing.T) {
 	path, server := disk(t)
-	hangs := 25 * time.Second // longer than the root waits for a write before it takes the disk for a hanging one
+	hangs := 25 * time.Second // longer than the timeout after which the root reports a hanging disk
 	if s := os.Getenv(hangEnv); s != "" {
 		var err error
 		if hangs, err = time.ParseDuration(s); err != nil {
@@ -118,7 +119,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = server.Signal(syscall.SIGCONT) }) // before the process is killed: one that waits for a disk cannot die
+	t.Cleanup(func() { _ = server.Signal(syscall.SIGCONT) }) // runs before the kill: a process that is blocked on a disk cannot die
 	if err := m.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -130,12 +131,12 @@ func (b binaries) hangingDisk(t *testing.T) {
 	hang(t, server, true)
 	began := time.Now()
 	var worst time.Duration
-	greeted, sent, lost := 0, 0, 0
+	hellos, sent, lost := 0, 0, 0
 	for i := 2; i < len(ds) || time.Since(began) < hangs; i++ {
 		at := time.Now()
-		ds[i%len(ds)].hello(t) // of new devices, too
+		ds[i%len(ds)].hello(t) // includes new devices
 		worst = max(worst, time.Since(at))
-		greeted++
+		hellos++
 		for range 10 {
 			if sent++; !relayed(ds[0], ds[1]) {
 				lost++
@@ -143,7 +144,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Logf("in %v: %d HELLOs, the slowest answered after %v; %d packets relayed, %d of them lost", time.Since(began).Round(time.Second), greeted, worst, sent, lost)
+	t.Logf("in %v: %d HELLOs, the slowest answered after %v; %d packets relayed, %d of them lost", time.Since(began).Round(time.Second), hellos, worst, sent, lost)
 	if worst > 10*time.Second || lost > sent/1000 { // an answer that waited for a write would take 15 s
 		t.Error("clients noticed that the disk hung")
 	}
@@ -155,8 +156,8 @@ func (b binaries) hangingDisk(t *testing.T) {
 	if err := m.Process().WaitOutput(deadline(t), "writing the log again"); err != nil {
 		t.Error(err)
 	}
-	if said := m.Process().Output(); strings.Count(said, "level=ERROR") != 1+int((hangs-15*time.Second)/(10*time.Minute)) {
-		t.Errorf("it said:\n%s", said)
+	if output := m.Process().Output(); strings.Count(output, "level=ERROR") != 1+int((hangs-15*time.Second)/(10*time.Minute)) {
+		t.Errorf("output:\n%s", output)
 	}
 
 	hang(t, server, true)
@@ -180,7 +181,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 	})
 }
 
-// hang stops the process that serves the disk, or lets it go on.
+// hang stops or resumes the process that serves the disk.
 func hang(t *testing.T, server *procs.Process, stop bool) {
 	t.Helper()
 	s := syscall.SIGCONT

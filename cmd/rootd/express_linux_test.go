@@ -23,8 +23,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestExpress: two devices talk through a root that forwards their packets with its XDP program. The devices are behind another network
-// interface than rootd, because the program sees only packets that arrive at a card.
+// TestExpress: two devices talk through a root that forwards their packets with its XDP program. The devices are in another network
+// namespace than rootd, because the program sees only packets that arrive at a network interface.
 func TestExpress(t *testing.T) {
 	t.Parallel()
 	if dir := os.Getenv(insideEnv); dir != "" {
@@ -44,7 +44,7 @@ func elsewhere(t *testing.T, f func()) {
 	go func() {
 		defer close(done)
 		runtime.LockOSThread()
-		if unix.Gettid() == os.Getpid() { // the namespace of this thread is that of the process, so another one must leave
+		if unix.Gettid() == os.Getpid() { // the main thread defines the namespace of the process, so use another thread
 			defer runtime.UnlockOSThread()
 			elsewhere(t, f)
 			return
@@ -62,7 +62,7 @@ func elsewhere(t *testing.T, f func()) {
 	}
 }
 
-// wholeChecksums makes an interface compute the checksums of what it sends, as a card does.
+// wholeChecksums turns off checksum offload on an interface, so that its packets have complete checksums, as on a real wire.
 func wholeChecksums(t *testing.T, name string) {
 	t.Helper()
 	s, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -82,7 +82,7 @@ func wholeChecksums(t *testing.T, name string) {
 	}
 }
 
-// withoutChecksums makes a device send as the ZeroTier client does on Linux.
+// withoutChecksums turns off UDP checksums for a device, as the ZeroTier client does on Linux.
 func withoutChecksums(t *testing.T, d *device) {
 	t.Helper()
 	raw, err := d.conn.(syscall.Conn).SyscallConn()
@@ -169,7 +169,7 @@ func (b binaries) express(t *testing.T) {
 	t.Logf("figure: %d frames, the program forwarded %d of the last", l.sent, forwarded(t, m))
 }
 
-// expressTest is a device that talks to another one.
+// expressTest sends frames from one device to another.
 type expressTest struct {
 	*testing.T
 	m        *procs.Member
@@ -177,7 +177,7 @@ type expressTest struct {
 	sent     uint64
 }
 
-// talk sends a frame. It reports whether the frame arrives soon, and checks that it is the same.
+// talk sends a frame. It reports whether the frame arrives in time, and checks its content.
 func (l *expressTest) talk() bool {
 	l.sent++
 	p := append(vl1.NewPacket(nil, l.sent, l.to.id.Address, l.from.id.Address, vl1.VerbFrame), make([]byte, 100+l.sent%1000)...)
@@ -236,7 +236,7 @@ func forwarded(t *testing.T, m *procs.Member) int {
 	return int(n)
 }
 
-// loadsExpress: in the sandbox of the unit, rootd can load the program once it has what the comment in the unit names.
+// loadsExpress: in the unit's sandbox, rootd can load the program once the settings from the comment in the unit file are applied.
 func (s server) loadsExpress(t *testing.T) {
 	unit, err := os.ReadFile("../../scripts/rootd.service")
 	if err != nil {
@@ -252,7 +252,7 @@ func (s server) loadsExpress(t *testing.T) {
 	s.configure(t, `relay.express = "auto"`)
 	s.run(t, "systemctl", "restart", "rootd")
 	if out := s.run(t, "rootctl", "status", "-o", "json"); !strings.Contains(out, failure) {
-		t.Errorf("without capabilities, status does not say so:\n%s", out)
+		t.Errorf("without capabilities, status does not report the failure:\n%s", out)
 	}
 	dir := s.path("/etc/systemd/system/rootd.service.d")
 	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(dir+"/express.conf", []byte(more.String()), 0o644)); err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// frontEnds are the calls that front ends make, in their order: method, path, body, and after -> what the answer must have at least. NET is
-// the network that the front end created last.
+// frontEnds lists the calls of each front end in order. A line has method, path, body and, after ->, the fields that the answer must
+// contain. NET is the network that the front end created.
 var frontEnds = map[string]string{
 	"ztncui": `
 GET /status -> {"address": "ROOT", "version": "1.14.1"}
@@ -156,7 +156,7 @@ func (f *frontEnd) run(calls string) {
 	}
 }
 
-// has reports whether an answer has at least what is wanted. Lists must be the same.
+// has reports whether got contains all fields of want. Lists must be equal.
 func has(got, want any) bool {
 	w, object := want.(map[string]any)
 	if !object {
@@ -171,7 +171,7 @@ func has(got, want any) bool {
 	return ok
 }
 
-// TestFrontEnds: the front ends that people use work with any member, and with another one when it dies.
+// TestFrontEnds: common front ends work with any member, and with another member after one dies.
 func TestFrontEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three members")
@@ -190,7 +190,7 @@ func TestFrontEnds(t *testing.T) {
 	t.Run("loss", f.frontEndSurvives)
 }
 
-// frontEndSeesDevice: a device at one member appears in a front end at another one, which lets it in.
+// frontEndSeesDevice: a device at one member appears in a front end at another member, and the front end authorizes it.
 func (f *fleet) frontEndSeesDevice(t *testing.T) {
 	at := f.frontEnd(t, 0)
 	id := at.ok("POST", "/controller/network", `{"name": "home"}`)["id"].(string)
@@ -217,7 +217,7 @@ func (f *fleet) frontEndSeesDevice(t *testing.T) {
 	})
 }
 
-// frontEndSurvives: a change waits for the next leader, and what is known can be read without a quorum.
+// frontEndSurvives: a change waits for the next leader, and reads work without a quorum.
 func (f *fleet) frontEndSurvives(t *testing.T) {
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	leader := f.leader(0, "")

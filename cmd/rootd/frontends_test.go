@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 )
 
-// TestFrontendsPortTaken: rootd serves without the API for front ends, and says why it is missing.
+// TestFrontendsPortTaken: rootd runs without the API for front ends, and logs why it is missing.
 func TestFrontendsPortTaken(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// located says where the peers are, in the cluster's settings: all members know it, and the log has it of a peer that was
-// there already.
+// located sets the location of a prefix in the cluster's settings. All members use it, and the log gets the position of a peer that was
+// already attached.
 func (f *fleet) located(_ *vl1.World, known *device) {
 	ctx := deadline(f.T)
 	known.hello(f.T)
@@ -56,13 +56,13 @@ func (f *fleet) located(_ *vl1.World, known *device) {
 		f.Errorf("the place is still there: %v", err)
 	}
 	if _, err := f.admin(1).SetSetting(ctx, "geo/127.0.0.1/8", "1,1"); err == nil {
-		f.Error("a prefix with bits beyond its length was taken")
+		f.Error("a prefix with bits beyond its length was accepted")
 	}
 
-	// Settings change together or not at all, and the log remembers who changed them.
+	// Settings change atomically, and the log records who changed them.
 	set := []admin.SettingValue{{Key: "voters", Value: "3"}, {Key: "rescue_rate", Value: "many"}}
 	if c, err := f.admin(1).ChangeSettings(ctx, set); err == nil {
-		f.Errorf("taken: %+v", c)
+		f.Errorf("invalid settings were accepted: %+v", c)
 	}
 	set[1].Value = "100"
 	for _, want := range []int{2, 0} {

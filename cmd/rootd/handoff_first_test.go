@@ -15,8 +15,8 @@ import (
 
 var handoffSeeds = flag.Int("handoff.seeds", 4, "clients of each family that TestFirstHandoff hands off")
 
-// The first handoff of a client with both address families succeeds, at whatever moment it comes, and neither family waits long
-// for the other. An old client answers one ECHO a second, and has mostly greeted the target itself a moment before.
+// The first handoff of a dual-stack client succeeds whenever it starts, and neither address family waits long for the other. An old
+// client answers only one ECHO per second, and has usually sent its own HELLO to the target just before.
 func TestFirstHandoff(t *testing.T) {
 	for _, family := range redirected {
 		for seed := range *handoffSeeds {
@@ -24,7 +24,7 @@ func TestFirstHandoff(t *testing.T) {
 				t.Parallel()
 				withRoots(t, 3, func(r *roots) {
 					r.seed = uint64(seed)
-					s, from := r.homed(family, true, true)
+					s, from := r.joinAttached(family, true, true)
 					defer s.explain()
 					time.Sleep(time.Duration(seed) * 1_370 * time.Millisecond % (30 * time.Second))
 					to := r.other(from)
@@ -45,8 +45,8 @@ func TestFirstHandoff(t *testing.T) {
 	}
 }
 
-// deafen loses all that a member says to the client.
-func (s *seat) deafen(n *rootNode, deaf bool) {
+// blockFrom drops all packets from a member to the client, or lets them through again.
+func (s *labClient) blockFrom(n *rootNode, deaf bool) {
 	for _, c := range s.conns {
 		for _, m := range [2]netip.Addr{n.v4.Addr(), n.v6.Addr()} {
 			if deaf {
@@ -58,17 +58,17 @@ func (s *seat) deafen(n *rootNode, deaf bool) {
 	}
 }
 
-// A client that the target has heard before, and hears now, but that does not hear the target: it is taken back. An old client greets
-// all members at random, so the target knows it well.
-// It fails if an old confirmation of the path is enough, without a fresh answer.
+// The target receives the client's packets, but the client does not receive the target's. The handoff must be rolled back. An old client
+// sends HELLO to all members at random, so the target has confirmed its path before. The test fails if that old confirmation is accepted
+// without a fresh answer.
 func TestHandoffToTargetThatIsNotHeard(t *testing.T) {
 	for _, family := range []string{"1.4", "1.6.0", "1.14"} {
 		t.Run(family, func(t *testing.T) {
 			withRoots(t, 3, func(r *roots) {
-				s, from := r.homed(family, true, false)
+				s, from := r.joinAttached(family, true, false)
 				defer s.explain()
 				to := r.other(from)
-				if settledFamily(family) { // let it be at the target, and come back
+				if settledFamily(family) { // move it to the target and back first
 					r.target.Store(uint32(to.id))
 					r.until("at the target", 90*time.Second, func() bool { rec := s.record(); return rec.V4Member == to.id })
 					time.Sleep(time.Minute)
@@ -76,7 +76,7 @@ func TestHandoffToTargetThatIsNotHeard(t *testing.T) {
 					r.until("back again", 90*time.Second, func() bool { rec := s.record(); return rec.V4Member == from })
 				}
 				time.Sleep(time.Minute)
-				s.deafen(to, true)
+				s.blockFrom(to, true)
 				obeyed, _ := s.pushes()
 				r.target.Store(uint32(to.id))
 				r.until("redirected", 90*time.Second, func() bool { now, _ := s.pushes(); return len(now) > len(obeyed) })
@@ -90,26 +90,26 @@ func TestHandoffToTargetThatIsNotHeard(t *testing.T) {
 	}
 }
 
-// keeps reports whether the client has a living path to a member: one of its sockets may be at another member than the others.
-func (s *seat) keeps(id table.MemberID) bool {
+// keeps reports whether the client has a live path to a member. Its sockets may use different members.
+func (s *labClient) keeps(id table.MemberID) bool {
 	return slices.ContainsFunc(s.paths(), func(p client.PathInfo) bool { return p.Alive && s.owner(p.Endpoint) == id })
 }
 
-// An old client whose member it does not hear any more finds another one by itself, and greets both at random. The log follows it: its
-// keep-alives tell. (A client of 1.2.4 that was not redirected yet goes to whoever answered it last, several times a minute.)
-// It fails if random HELLOs of old clients count as a sign that they are attached here.
+// An old client that no longer receives packets from its member finds another one by itself, and sends HELLO to both at random. The log
+// follows the client based on its keep-alives. (A 1.2.4 client that was never redirected switches to the member that answered last,
+// several times a minute.) The test fails if random HELLOs of old clients count as a sign of attachment.
 func TestOldClientThatMovesByItself(t *testing.T) {
 	for _, family := range []string{"1.4", "1.6.0"} {
 		for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 			t.Run(family+" "+name, func(t *testing.T) {
 				withRoots(t, 3, func(r *roots) {
-					s, from := r.homed(family, !v6, v6)
+					s, from := r.joinAttached(family, !v6, v6)
 					defer s.explain()
 					time.Sleep(time.Minute)
-					s.deafen(r.nodes[from-1], true)
+					s.blockFrom(r.nodes[from-1], true)
 					r.until("elsewhere", time.Minute, func() bool { return s.at() != from && s.served() })
 					r.until("in the log", 2*time.Minute, func() bool { rec := s.record(); return member(&rec, v6) != from && s.keeps(member(&rec, v6)) })
-					s.deafen(r.nodes[from-1], false)
+					s.blockFrom(r.nodes[from-1], false)
 					for range 20 {
 						time.Sleep(30 * time.Second)
 						rec := s.record()
@@ -126,13 +126,13 @@ func TestOldClientThatMovesByItself(t *testing.T) {
 	}
 }
 
-// A client of protocol 4 answers no ECHO. It shows that it hears us by answering a WHOIS.
-// It fails if only an ECHO can confirm a path.
+// A client of protocol 4 does not answer ECHO. Its answer to a WHOIS confirms the path instead. The test fails if only an ECHO can
+// confirm a path.
 func TestClientWithoutEchoIsAttached(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			withRoots(t, 3, func(r *roots) {
-				s, from := r.homed("1.0", !v6, v6)
+				s, from := r.joinAttached("1.0", !v6, v6)
 				defer s.explain()
 				time.Sleep(10 * time.Minute)
 				if rec := s.record(); member(&rec, v6) != from || !(rec.V4.IsValid() || rec.V6.IsValid()) || s.at() != from {
@@ -143,10 +143,10 @@ func TestClientWithoutEchoIsAttached(t *testing.T) {
 	}
 }
 
-// If it cannot reach the target, it stays where it is.
+// A client without ECHO that cannot reach the target stays at its member.
 func TestHandoffByRendezvousToUnreachableTarget(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {
-		s, from := r.homed("1.0", true, false)
+		s, from := r.joinAttached("1.0", true, false)
 		defer s.explain()
 		to := r.other(from)
 		for _, c := range s.conns {
@@ -161,12 +161,12 @@ func TestHandoffByRendezvousToUnreachableTarget(t *testing.T) {
 	})
 }
 
-// It is moved by RENDEZVOUS, and stays at the target.
+// A client without ECHO is moved by RENDEZVOUS, and stays at the target.
 func TestHandoffByRendezvous(t *testing.T) {
 	for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 		t.Run(name, func(t *testing.T) {
 			withRoots(t, 3, func(r *roots) {
-				s, from := r.homed("1.0", !v6, v6)
+				s, from := r.joinAttached("1.0", !v6, v6)
 				defer s.explain()
 				to := r.other(from)
 				r.target.Store(uint32(to.id))

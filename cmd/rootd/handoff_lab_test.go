@@ -29,21 +29,21 @@ const (
 	oneWay   = 10 * time.Millisecond // between any two addresses
 	toCommit = 40 * time.Millisecond // from a proposal until the log has it
 	toFollow = 20 * time.Millisecond // until a member has applied it
-	lostIn   = 2 * time.Second       // from a crash until the log knows of it
+	lostIn   = 2 * time.Second       // from a crash until the others detect it
 )
 
-// roots is a root of three members with real packet paths on a network in memory, in virtual time. Its log has one
-// writer and no Raft; each member applies it a little later.
+// roots is a root of three members with real packet paths, on an in-memory network in virtual time. Its log has one writer and no Raft.
+// Each member applies the log with a short delay.
 type roots struct {
 	*testing.T
-	net    *udptest.Network
-	self   *vl1.SecretIdentity
-	world  *vl1.World
-	signs  *vl1.SigningKey
-	nodes  []*rootNode
-	seats  []*seat
-	target atomic.Uint32 // where all peers should be: what steering says; 0: where they are
-	stuck  atomic.Bool   // there is no quorum
+	net     *udptest.Network
+	self    *vl1.SecretIdentity
+	world   *vl1.World
+	signs   *vl1.SigningKey
+	nodes   []*rootNode
+	clients []*labClient
+	target  atomic.Uint32 // the member that steering picks for all peers; 0: peers stay
+	stuck   atomic.Bool   // there is no quorum
 
 	mu   sync.Mutex // guards log and ids
 	log  [][]byte
@@ -56,7 +56,7 @@ type rootNode struct {
 	*roots
 	id     table.MemberID
 	v4, v6 netip.AddrPort
-	second uint16 // a further port for clients; 0: none
+	second uint16 // an additional client port; 0: none
 	fsm    *fsm.FSM
 	links  *packetpath.Receiver
 	root   *packetpath.Root
@@ -64,20 +64,20 @@ type rootNode struct {
 	alive  atomic.Bool
 	stop   context.CancelFunc
 	ended  chan struct{}
-	grown  chan struct{} // holds one: the log has grown
+	grown  chan struct{} // capacity 1; signals new log entries
 }
 
-// withRoots runs f with members 1 to 3; the planet lists those that it should.
+// withRoots runs f with members 1 to 3. The planet lists only the first listed members.
 func withRoots(t *testing.T, listed int, f func(*roots)) {
 	t.Helper()
 	withRootsOn(t, [3]uint16{}, listed, f)
 }
 
-// withRootsOn does so with members that have a second port.
+// withRootsOn is like withRoots, but members can have a second port.
 func withRootsOn(t *testing.T, second [3]uint16, listed int, f func(*roots)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // the log counts from 2020 on, bubbles begin in 2000
+		time.Sleep(27 * 365 * 24 * time.Hour) // the log's clock starts in 2020, a synctest bubble in 2000
 		r := &roots{T: t, net: udptest.NewNetwork(), seed: 7}
 		r.identities()
 		r.self = r.ids[0]
@@ -107,7 +107,7 @@ func withRootsOn(t *testing.T, second [3]uint16, listed int, f func(*roots)) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		defer func() {
-			for _, s := range r.seats {
+			for _, s := range r.clients {
 				s.leave()
 			}
 			for _, n := range r.nodes {
@@ -191,7 +191,7 @@ func (n *rootNode) follow(ctx context.Context) {
 	}
 }
 
-// collectHealth is the leader's part: reports of who lives.
+// collectHealth acts as the leader: it proposes health reports for the live members.
 func (r *roots) collectHealth(ctx context.Context) {
 	for tick := time.NewTicker(2 * time.Second); ; {
 		select {
@@ -218,7 +218,7 @@ func (n *rootNode) endpoints() []netip.AddrPort {
 	return all
 }
 
-// start begins a life of the member.
+// start starts a new incarnation of the member.
 func (n *rootNode) start() {
 	n.Helper()
 	n.put(&fsm.MemberUp{ID: n.id, Name: fmt.Sprint("m", n.id), Endpoints: n.endpoints()})
@@ -246,7 +246,7 @@ func (n *rootNode) start() {
 	}()
 }
 
-// crash ends it without a word.
+// crash stops the member without notifying the others.
 func (n *rootNode) crash() {
 	if n.alive.Swap(false) {
 		n.stop()
@@ -254,7 +254,7 @@ func (n *rootNode) crash() {
 	}
 }
 
-// lose crashes the member, which the others notice.
+// lose crashes the member, and marks it as down in the log after lostIn.
 func (n *rootNode) lose() {
 	down := &fsm.MemberDown{ID: n.id, Epoch: uint16(n.epoch.Load()), Cause: fsm.DownLost}
 	for _, o := range n.nodes {
@@ -266,7 +266,7 @@ func (n *rootNode) lose() {
 	time.AfterFunc(lostIn, func() { n.propose(down) })
 }
 
-// steer sends everybody to the target, and the peers of a member that drains to whoever may take them.
+// steer sends all peers to the target. A draining member sends its peers to the first member that may take them.
 func (n *rootNode) steer(state *fsm.State, rec *table.Record, v6 bool) table.MemberID {
 	if m, ok := state.Member(n.id); ok && m.Draining() {
 		for _, o := range n.nodes {
@@ -339,8 +339,8 @@ func (w *nodeLink) Flush() {
 	w.queue = nil
 }
 
-// seat is a model of a real client on the network.
-type seat struct {
+// labClient is a model of a real client on the network.
+type labClient struct {
 	*roots
 	c      *client.Client
 	env    client.Env
@@ -353,11 +353,11 @@ type seat struct {
 	redirects []client.Notice
 	refused   []client.Notice
 	key       vl1.Key
-	packets   []string // to and from the client, the last of them
+	packets   []string // the most recent packets to and from the client
 }
 
-// join starts a client of a family in the given address families.
-func (r *roots) join(family string, v4, v6 bool) *seat {
+// join starts a client of a version family with the given address families.
+func (r *roots) join(family string, v4, v6 bool) *labClient {
 	r.Helper()
 	fam, err := client.FamilyByName(family)
 	if err != nil {
@@ -367,7 +367,7 @@ func (r *roots) join(family string, v4, v6 bool) *seat {
 	id := r.ids[len(r.ids)-1]
 	r.ids = r.ids[:len(r.ids)-1]
 	r.mu.Unlock()
-	s := &seat{roots: r, events: make(chan func()), done: make(chan struct{}), hellos: map[netip.AddrPort]int{}}
+	s := &labClient{roots: r, events: make(chan func()), done: make(chan struct{}), hellos: map[netip.AddrPort]int{}}
 	o := client.Options{Family: fam, Identity: id, Planet: r.world, Seed: r.seed}
 	var addrs []netip.AddrPort
 	n := byte(len(r.ids))
@@ -417,11 +417,11 @@ func (r *roots) join(family string, v4, v6 bool) *seat {
 		}
 	}
 	go s.live()
-	r.seats = append(r.seats, s)
+	r.clients = append(r.clients, s)
 	return s
 }
 
-func (s *seat) leave() {
+func (s *labClient) leave() {
 	select {
 	case <-s.done:
 		return
@@ -433,7 +433,7 @@ func (s *seat) leave() {
 	}
 }
 
-func (s *seat) live() {
+func (s *labClient) live() {
 	for {
 		s.env.Now = time.Now().UnixMilli()
 		s.c.Tick(&s.env)
@@ -449,7 +449,7 @@ func (s *seat) live() {
 	}
 }
 
-func (s *seat) read(conn udp.Conn, local int) {
+func (s *labClient) read(conn udp.Conn, local int) {
 	batch := []udp.Message{{Buf: make([]byte, 2*vl1.MaxPacket)}}
 	for {
 		n, err := conn.Read(batch)
@@ -469,11 +469,11 @@ func (s *seat) read(conn udp.Conn, local int) {
 	}
 }
 
-// keptPackets is how many packets a test that failed shows.
+// keptPackets is the minimum number of recent packets that are kept for the output of a failed test.
 const keptPackets = 400
 
-// saw keeps a line about a packet.
-func (s *seat) saw(way string, local int, remote netip.AddrPort, b []byte) {
+// saw records a packet for the output of a failed test.
+func (s *labClient) saw(way string, local int, remote netip.AddrPort, b []byte) {
 	if len(b) < vl1.HeaderLen {
 		return
 	}
@@ -499,40 +499,40 @@ func (s *seat) saw(way string, local int, remote netip.AddrPort, b []byte) {
 	}
 }
 
-// ask runs f while the client rests.
-func (s *seat) ask(f func()) {
+// ask runs f on the client's goroutine, between two events.
+func (s *labClient) ask(f func()) {
 	done := make(chan struct{})
 	s.events <- func() { f(); close(done) }
 	<-done
 }
 
-// greeted is how many HELLOs the client has sent to a member.
-func (s *seat) greeted(n *rootNode) int {
+// helloCount returns how many HELLOs the client has sent to a member.
+func (s *labClient) helloCount(n *rootNode) int {
 	s.notes.Lock()
 	defer s.notes.Unlock()
 	return s.hellos[n.v4] + s.hellos[n.v6]
 }
 
-// pushes are the redirects that the client obeyed, and what it refused.
-func (s *seat) pushes() (obeyed, refused []client.Notice) {
+// pushes returns the redirects that the client followed, and the pushes and endpoints that it refused.
+func (s *labClient) pushes() (obeyed, refused []client.Notice) {
 	s.notes.Lock()
 	defer s.notes.Unlock()
 	return slices.Clone(s.redirects), slices.Clone(s.refused)
 }
 
-func (s *seat) sent() bool {
+func (s *labClient) sent() bool {
 	obeyed, _ := s.pushes()
 	return len(obeyed) > 0
 }
 
 // paths are the client's paths to the root.
-func (s *seat) paths() (all []client.PathInfo) {
+func (s *labClient) paths() (all []client.PathInfo) {
 	s.ask(func() { all = s.c.Paths(s.self.Address, s.env.Now) })
 	return all
 }
 
 // at is the member that the client uses.
-func (s *seat) at() table.MemberID {
+func (s *labClient) at() table.MemberID {
 	for _, p := range s.paths() {
 		if p.Chosen {
 			return s.owner(p.Endpoint)
@@ -550,8 +550,8 @@ func (r *roots) owner(ep netip.AddrPort) table.MemberID {
 	return 0
 }
 
-// record is what the log says of the client, as a member that lives has it.
-func (s *seat) record() (rec table.Record) {
+// record returns the client's record from the state of a live member.
+func (s *labClient) record() (rec table.Record) {
 	for _, n := range s.nodes {
 		if n.alive.Load() {
 			n.fsm.View().Peer(s.c.Address(), &rec)
@@ -561,7 +561,7 @@ func (s *seat) record() (rec table.Record) {
 	return rec
 }
 
-// until waits for something to become true and returns how long that took; it fails after the limit.
+// until waits until f returns true, and returns how long that took. It fails the test after the limit.
 func (r *roots) until(what string, limit time.Duration, f func() bool) time.Duration {
 	r.Helper()
 	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
@@ -569,13 +569,13 @@ func (r *roots) until(what string, limit time.Duration, f func() bool) time.Dura
 		case f():
 			return d
 		case d > limit:
-			r.Fatalf("%s: not in %s", what, limit)
+			r.Fatalf("%s: timed out after %s", what, limit)
 		}
 	}
 }
 
-// homed starts a client and waits until it is attached; it returns the member.
-func (r *roots) homed(family string, v4, v6 bool) (*seat, table.MemberID) {
+// joinAttached starts a client and waits until it is attached. It returns the client and its member.
+func (r *roots) joinAttached(family string, v4, v6 bool) (*labClient, table.MemberID) {
 	r.Helper()
 	s := r.join(family, v4, v6)
 	r.until("attached", time.Minute, func() bool {
@@ -598,7 +598,7 @@ func (r *roots) counters() fsm.Counters {
 	return fsm.Counters{}
 }
 
-// other returns a member that is none of these.
+// other returns a member that is not one of the given ones.
 func (r *roots) other(than ...table.MemberID) *rootNode {
 	for _, n := range r.nodes {
 		found := false

@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-// A client that came by the second port of its member stays there if the target has only the first one, which its network may block. If its
-// member drains, it goes there anyway, and is taken back if the port is blocked.
+// A client on its member's second port stays there if the target has only the first port, which the client's network may block. If its
+// member drains, the client is redirected anyway. The handoff is rolled back if the port is blocked.
 func TestHandoffToMemberWithoutThePort(t *testing.T) {
 	const second = 443
 	withRootsOn(t, [3]uint16{0: second}, 3, func(r *roots) {
@@ -21,7 +21,7 @@ func TestHandoffToMemberWithoutThePort(t *testing.T) {
 			})
 		}
 		blocked(true)
-		s, from := r.homed("1.14", true, false)
+		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
 		r.target.Store(2)
 		time.Sleep(5 * time.Minute)

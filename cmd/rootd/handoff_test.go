@@ -9,14 +9,14 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// redirected are the families that obey redirects. Those since 1.10.3 stay with their first member; the others greet all
-// members at random for ever, and those of 1.6.3 to 1.10.2 place themselves by what they measure.
+// redirected lists the version families that follow redirects. Clients since 1.10.3 stay with their first member. Older ones keep
+// sending HELLO to all members at random, and 1.6.3 to 1.10.2 choose a member by their own measurements.
 var redirected = []string{"1.14", "1.10.6", "1.2.4", "1.4", "1.6.0", "1.8", "1.10.2"}
 
 func settledFamily(name string) bool { return name == "1.14" || name == "1.10.6" }
 
-// explain says what the client and the log think, if the test fails.
-func (s *seat) explain() {
+// explain logs the client's packets, paths and record if the test has failed.
+func (s *labClient) explain() {
 	if s.Failed() {
 		obeyed, refused := s.pushes()
 		s.notes.Lock()
@@ -35,14 +35,14 @@ func member(rec *table.Record, v6 bool) table.MemberID {
 	return rec.V4Member
 }
 
-// A client of each family is handed off and stays there; its old member is left alone by those that do not greet all members
-// at random.
+// A client of each family is handed off and stays at the target. It sends no more HELLOs to its old member, unless its family sends them
+// to all members at random.
 func TestHandoffOfEveryFamily(t *testing.T) {
 	for _, family := range redirected {
 		for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 			t.Run(family+" "+name, func(t *testing.T) {
 				withRoots(t, 3, func(r *roots) {
-					s, from := r.homed(family, !v6, v6)
+					s, from := r.joinAttached(family, !v6, v6)
 					defer s.explain()
 					to := r.other(from)
 					r.target.Store(uint32(to.id))
@@ -52,17 +52,17 @@ func TestHandoffOfEveryFamily(t *testing.T) {
 						return member(&rec, v6) == to.id
 					})
 					old := r.nodes[from-1]
-					before := s.greeted(old)
+					before := s.helloCount(old)
 					time.Sleep(5 * time.Minute)
-					if at := s.at(); at != to.id && family != "1.8" { // all are equally near
+					if at := s.at(); at != to.id && family != "1.8" { // 1.8 chooses by latency, and all members are equally near
 						r.Errorf("five minutes later it is at %d, want %d", at, to.id)
 					}
 					if c := r.counters(); family != "1.8" && c.HandoffsDone != 1 || c.HandoffsFailed+c.HandoffsVoid+c.HandoffsRefused != 0 {
 						r.Errorf("%+v", c)
 					}
-					greeted := s.greeted(old) - before
-					if settledFamily(family) && greeted > 0 {
-						r.Errorf("the old member was greeted %d times", greeted)
+					helloCount := s.helloCount(old) - before
+					if settledFamily(family) && helloCount > 0 {
+						r.Errorf("the client sent %d HELLOs to the old member", helloCount)
 					}
 					if _, refused := s.pushes(); len(refused) > 0 {
 						r.Errorf("the client refused %+v", refused)
@@ -74,17 +74,17 @@ func TestHandoffOfEveryFamily(t *testing.T) {
 	}
 }
 
-// Both families are moved, one after the other; the client keeps a live path in either.
+// Both address families are moved, one after the other. The client keeps a live path in each.
 func TestHandoffOfBothFamiliesOfAClient(t *testing.T) {
 	for _, family := range []string{"1.14", "1.4", "1.8"} {
 		t.Run(family, func(t *testing.T) {
 			withRoots(t, 3, func(r *roots) {
-				s, from := r.homed(family, true, true)
+				s, from := r.joinAttached(family, true, true)
 				defer s.explain()
 				to := r.other(from)
-				rounds := 2 // and again, over paths that were redirected before
+				rounds := 2 // the second round uses paths that were redirected before
 				if family == "1.8" {
-					rounds = 1 // it overwrites its own path with that of its other socket, and the priority is gone
+					rounds = 1 // 1.8 overwrites a path with that of its other socket, which loses the priority
 				}
 				for range rounds {
 					r.target.Store(uint32(to.id))
@@ -92,7 +92,7 @@ func TestHandoffOfBothFamiliesOfAClient(t *testing.T) {
 						rec := s.record()
 						return rec.V4Member == to.id && rec.V6Member == to.id && fsm.LevelRedirects(&rec, false)+fsm.LevelRedirects(&rec, true) == 0
 					})
-					time.Sleep(8 * time.Minute) // two visits of those that visit seldom
+					time.Sleep(8 * time.Minute) // two rounds of the clients with the longest contact interval
 					var live [2]int
 					for _, p := range s.paths() {
 						if p.Alive || time.Now().UnixMilli()-p.Learned < 243_000 {
@@ -116,8 +116,8 @@ func TestHandoffOfBothFamiliesOfAClient(t *testing.T) {
 	}
 }
 
-// served reports whether the client is answered now by a member that lives: it has a live path there, and no other is better.
-func (s *seat) served() bool {
+// served reports whether the client's chosen path is alive and leads to a live member.
+func (s *labClient) served() bool {
 	for _, p := range s.paths() {
 		if p.Chosen {
 			n := s.nodes[s.owner(p.Endpoint)-1]
@@ -127,13 +127,13 @@ func (s *seat) served() bool {
 	return false
 }
 
-// The target cannot be reached by this client alone: it is taken back within five seconds, for good, and not sent there again soon.
+// Only this client cannot reach the target. The handoff is rolled back within five seconds, and is not retried soon.
 func TestHandoffToUnreachableTarget(t *testing.T) {
 	for _, family := range []string{"1.14", "1.10.2", "1.4"} {
 		for name, v6 := range map[string]bool{"IPv4": false, "IPv6": true} {
 			t.Run(family+" "+name, func(t *testing.T) {
 				withRoots(t, 3, func(r *roots) {
-					s, from := r.homed(family, !v6, v6)
+					s, from := r.joinAttached(family, !v6, v6)
 					defer s.explain()
 					to := r.other(from)
 					for _, c := range s.conns {
@@ -156,7 +156,7 @@ func TestHandoffToUnreachableTarget(t *testing.T) {
 					obeyed, _ := s.pushes()
 					for _, n := range obeyed[1:] {
 						if r.owner(n.At) == to.id {
-							r.Error("it was sent there again")
+							r.Error("the client was redirected to the unreachable target again")
 						}
 					}
 					if !s.served() {
@@ -169,19 +169,19 @@ func TestHandoffToUnreachableTarget(t *testing.T) {
 	}
 }
 
-// crashes are the moments at which the target dies, from the redirect on.
+// crashes lists the delays from the redirect until a member dies.
 var crashes = map[string]time.Duration{
 	"with the redirect": 0, "before the HELLO": oneWay + time.Millisecond, "after the HELLO": 2*oneWay + 5*time.Millisecond,
 	"after the challenge": 5 * oneWay, "after it said so": 7 * oneWay, "once the log knows": 200 * time.Millisecond, "soon after": 5 * time.Second,
 }
 
-// The target dies at any step: the client is back within five seconds of when this could be known.
+// The target dies at any step. The client is served again within five seconds after the failure is detected.
 func TestTargetDiesDuringHandoff(t *testing.T) {
 	for _, family := range []string{"1.14", "1.4"} {
 		for name, after := range crashes {
 			t.Run(family+" "+name, func(t *testing.T) {
 				withRoots(t, 3, func(r *roots) {
-					s, from := r.homed(family, true, false)
+					s, from := r.joinAttached(family, true, false)
 					defer s.explain()
 					to := r.other(from)
 					r.target.Store(uint32(to.id))
@@ -192,7 +192,7 @@ func TestTargetDiesDuringHandoff(t *testing.T) {
 					back := r.until("served again", lostIn+5*time.Second, s.served)
 					time.Sleep(20 * time.Second)
 					if rec := s.record(); !s.served() || rec.V4Member == to.id || rec.Handoff.Target != 0 {
-						r.Errorf("it is not served for good: %+v", rec)
+						r.Errorf("the client has not recovered: %+v", rec)
 					}
 					r.Logf("served again after %s", back)
 				})
@@ -201,14 +201,13 @@ func TestTargetDiesDuringHandoff(t *testing.T) {
 	}
 }
 
-// The old member dies at any step: the client is either where it was, as if nothing had been, or at the target; and the
-// next handoff goes through.
+// The old member dies at any step after the redirect. The client ends up at the target, and the next handoff succeeds.
 func TestOldMemberDiesDuringHandoff(t *testing.T) {
 	for _, family := range []string{"1.14", "1.4"} {
 		for name, after := range crashes {
 			t.Run(family+" "+name, func(t *testing.T) {
 				withRoots(t, 3, func(r *roots) {
-					s, from := r.homed(family, true, false)
+					s, from := r.joinAttached(family, true, false)
 					defer s.explain()
 					to := r.other(from)
 					r.target.Store(uint32(to.id))
@@ -233,10 +232,10 @@ func TestOldMemberDiesDuringHandoff(t *testing.T) {
 	}
 }
 
-// The old member dies once the log has accepted the intent, before it could send the redirect. Nothing comes of it.
+// The old member dies after the log has accepted the handoff, but before it sends the redirect. The handoff has no effect.
 func TestOldMemberDiesBeforeRedirect(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {
-		s, from := r.homed("1.14", true, false)
+		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
 		to := r.other(from)
 		old := r.nodes[from-1]
@@ -257,7 +256,7 @@ func TestOldMemberDiesBeforeRedirect(t *testing.T) {
 		if s.sent() || r.nodes[to.id-1].fsm.View().State().HandoffUnderWay(&rec.Handoff) {
 			r.Errorf("record %+v", rec.Handoff)
 		}
-		r.until("attached to the new life", 10*time.Minute, func() bool {
+		r.until("attached after the restart", 10*time.Minute, func() bool {
 			rec := s.record()
 			m, ok := to.fsm.View().State().Attached(&rec, false)
 			return ok && m != 0 && s.served()
@@ -265,10 +264,10 @@ func TestOldMemberDiesBeforeRedirect(t *testing.T) {
 	})
 }
 
-// Without a quorum nobody is sent away; who is on the way arrives, or comes back.
+// Without a quorum no handoff starts. A client whose handoff has started is still served.
 func TestHandoffWithoutQuorum(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {
-		s, from := r.homed("1.14", true, false)
+		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
 		to := r.other(from)
 		r.stuck.Store(true)
@@ -292,10 +291,10 @@ func TestHandoffWithoutQuorum(t *testing.T) {
 	})
 }
 
-// A member that is not in the client's planet is never named to it; nor is one that drains.
+// A client is never redirected to a member that is missing from its planet, or to a draining member.
 func TestHandoffToUnpublishedMember(t *testing.T) {
 	withRoots(t, 2, func(r *roots) {
-		s, _ := r.homed("1.14", true, true)
+		s, _ := r.joinAttached("1.14", true, true)
 		defer s.explain()
 		r.target.Store(3)
 		time.Sleep(5 * time.Minute)
@@ -326,24 +325,24 @@ func TestHandoffToUnpublishedMember(t *testing.T) {
 	})
 }
 
-// A member that drains sends all its peers away; they arrive elsewhere.
+// A draining member hands off all its peers to other members.
 func TestDrainedMemberIsEmpty(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {
-		var seats []*seat
+		var clients []*labClient
 		for _, family := range append(append(redirected, redirected...), "1.0") {
-			s, _ := r.homed(family, true, false)
-			seats = append(seats, s)
+			s, _ := r.joinAttached(family, true, false)
+			clients = append(clients, s)
 		}
 		r.put(&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
 		defer func() {
-			for _, s := range seats {
+			for _, s := range clients {
 				if rec := s.record(); rec.V4Member == 1 {
 					s.explain()
 				}
 			}
 		}()
 		r.until("empty", time.Minute, func() bool {
-			for _, s := range seats {
+			for _, s := range clients {
 				if rec := s.record(); rec.V4Member == 1 {
 					return false
 				}
@@ -351,7 +350,7 @@ func TestDrainedMemberIsEmpty(t *testing.T) {
 			return true
 		})
 		time.Sleep(5 * time.Minute)
-		for _, s := range seats {
+		for _, s := range clients {
 			if rec := s.record(); rec.V4Member == 1 || !s.served() || s.c.Family().Index >= 5 && s.at() == 1 {
 				r.Errorf("%s: attached to %d, at %d", s.c.Family(), rec.V4Member, s.at())
 			}
@@ -362,7 +361,7 @@ func TestDrainedMemberIsEmpty(t *testing.T) {
 // A drain waits for a client that left the member and came back.
 func TestDrainCountsReturnedClients(t *testing.T) {
 	withRoots(t, 2, func(r *roots) {
-		s, from := r.homed("1.14", true, false)
+		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
 		for _, to := range []table.MemberID{r.other(from).id, from} {
 			r.target.Store(uint32(to))
@@ -375,10 +374,10 @@ func TestDrainCountsReturnedClients(t *testing.T) {
 	})
 }
 
-// Whatever happened before, a client is not sent more than eight pushes in a row.
+// A client never gets more than eight pushes in a row, however often the target changes.
 func TestPushesOfAFlappingTarget(t *testing.T) {
 	withRoots(t, 3, func(r *roots) {
-		s, _ := r.homed("1.14", true, true)
+		s, _ := r.joinAttached("1.14", true, true)
 		defer s.explain()
 		for i := range 24 {
 			r.target.Store(uint32(1 + i%3))

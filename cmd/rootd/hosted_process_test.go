@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// facing returns a device that speaks to a controller by way of the root of d. Call it once for each d.
+// facing returns a device that talks to a controller through the root of d. Call it only once for each d.
 func (d *device) facing(t *testing.T, controller vl1.Identity) *device {
 	t.Helper()
 	c := &device{id: d.id, root: controller, world: d.world, conn: d.conn, heard: make(chan vl1.Packet, 64)}
@@ -42,8 +42,8 @@ func (d *device) facing(t *testing.T, controller vl1.Identity) *device {
 	return c
 }
 
-// TestHostedController: a cluster takes over a controller with its networks. Any member answers in its place, also after the one that
-// served a device is gone, and after a restart of all.
+// TestHostedController: a cluster takes over a controller with its networks. Any member answers for the controller, also after the
+// device's member is killed, and after that member restarts.
 func TestHostedController(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts three members")
@@ -78,7 +78,7 @@ func TestHostedController(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := a.CreateNetwork(ctx, &admin.Change{ID: vl2.MakeNetworkID(ds[2].id.Address, 7)}); err == nil || !strings.Contains(err.Error(), "does not begin with the address of a controller") {
-		t.Errorf("a network of somebody else's: %v", err)
+		t.Errorf("a network of an unknown controller: %v", err)
 	}
 	if _, err := a.RemoveController(ctx, controller.Address); err == nil || !strings.Contains(err.Error(), "it has networks") {
 		t.Errorf("a controller with networks was removed: %v", err)
@@ -104,14 +104,14 @@ func TestHostedController(t *testing.T) {
 			return c != nil
 		})
 		if c.Text("n") != "old" || c.Uint("ts") <= last {
-			t.Errorf("configuration %q of %d; the last one was of %d", c.Text("n"), c.Uint("ts"), last)
+			t.Errorf("configuration %q has timestamp %d; the previous one had timestamp %d", c.Text("n"), c.Uint("ts"), last)
 		}
 		last = c.Uint("ts")
 		return asks
 	}
 	asks := served(d)
 	burst := map[uint64]bool{}
-	for range 5 { // as clients do that are in several networks
+	for range 5 { // like a client that is in several networks
 		p := vl1.AppendNetworkConfigRequest(asks.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}})
 		burst[p.ID()] = true
 		asks.send(p, vl1.SuiteSalsa)
@@ -123,7 +123,7 @@ func TestHostedController(t *testing.T) {
 				delete(burst, to)
 			}
 		case <-wait:
-			t.Fatalf("%d of 5 requests that came together are not answered", len(burst))
+			t.Fatalf("%d of 5 requests of a burst were not answered", len(burst))
 		}
 	}
 

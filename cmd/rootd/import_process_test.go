@@ -11,8 +11,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// imported: identities that no root would believe are in the log, so their clients are served from their first HELLO on,
-// without a single validation.
+// imported: imported identities are served from their first HELLO without validation. The test uses synthetic identities, which would
+// fail it.
 func (b binaries) imported(t *testing.T) {
 	m := start(t, b.rootd())
 	swarm := []string{"-synthetic", "-clients", "200", "-seed", "5"}

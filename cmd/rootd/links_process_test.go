@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// planetLinks fetches the planet as a device does, and asks a member for a link that does not serve any.
+// planetLinks requests a link from a member that has links turned off. Then it turns them on and fetches the planet as a device does.
 func (b binaries) planetLinks(t *testing.T) {
 	m := start(t, b.rootd())
 	p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: []string{"planet", "link", "--data-dir", m.DataDir}})

@@ -23,9 +23,9 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// runningCluster: the state is wrong, the cluster is well.
+// runningCluster restores an archive into a healthy cluster whose state is wrong.
 func (b binaries) runningCluster(t *testing.T) {
-	f, peers := peopled(t, b)
+	f, peers := clusterWithPeers(t, b)
 	archive := filepath.Join(t.TempDir(), "alice.rootd-snapshot")
 	b.ctl(t, f.members[1], "snapshot", "save", "--no-secrets", archive)
 	state := readArchive(t, archive)
@@ -58,38 +58,38 @@ func (b binaries) runningCluster(t *testing.T) {
 	wrong := f.contents(0, 1, 2)
 	refused("archive is damaged", cut, "--yes")
 	if _, err := f.admin(1).Restore(deadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
-		t.Errorf("half an archive, past rootctl: %v", err)
+		t.Errorf("truncated archive sent directly to the API: %v", err)
 	}
 	refused("not a terminal", archive)
 	if out := b.ctl(t, f.members[0], "snapshot", "restore", archive, "--dry-run"); !strings.Contains(out, "3, now 4") || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("dry run:\n%s", out)
 	}
 	if got := f.contents(0, 1, 2); got != wrong {
-		t.Fatal("something has changed")
+		t.Fatal("a refused restore or a dry run changed the state")
 	}
 
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	out := b.ctl(t, f.members[2], "snapshot", "restore", archive, "--yes") // whoever leads
+	out := b.ctl(t, f.members[2], "snapshot", "restore", archive, "--yes") // works through any member
 	t.Logf("rootctl snapshot restore:\n%s", out)
 	if !strings.Contains(out, "3 peers (4 before)") || !strings.Contains(out, "m1, m2, m3") {
-		t.Errorf("it said:\n%s", out)
+		t.Errorf("output:\n%s", out)
 	}
 	if got := f.contents(0, 1, 2); got != saved {
 		t.Errorf("contents %s, when it was saved %s", got, saved)
 	}
 	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	for i, d := range peers { // clients go on where they were
+	for i, d := range peers { // clients keep working with their members
 		if got := d.whois(t, peers[(i+1)%3].id.Address); got != peers[(i+1)%3].id.Identity {
 			t.Errorf("WHOIS: %v", got)
 		}
 	}
-	late.hello(t) // who is missing in the archive comes back by itself
+	late.hello(t) // a peer that is missing from the archive is learned again
 	for _, m := range f.members {
 		waitKnown(t, m, late.id.Address)
 	}
 	f.logShortened()
 
-	// A member that was away for the restore has it when it is back.
+	// A member that was down during the restore catches up when it returns.
 	f.members[2].Kill()
 	f.waitStatus(0, "m3", admin.StatusDown)
 	refused("voters are down: m3", archive, "--yes")
@@ -184,7 +184,7 @@ func (f *fleet) logShortened() {
 	})
 }
 
-// joinsRestored: who joins right after a restore begins with a snapshot of what was restored, and its log with what came after.
+// joinsRestored: a member that joins right after a restore starts from a snapshot of the restored state. Its log has only later entries.
 func (f *fleet) joinsRestored(b binaries, archive string) {
 	f.Helper()
 	var done struct {
@@ -206,26 +206,26 @@ func (f *fleet) joinsRestored(b binaries, archive string) {
 	}
 	survey, err := replica.Examine(replica.Options{Dir: filepath.Join(m.DataDir, "raft"), FSM: state})
 	if err != nil || survey.Snapshot < done.Index || survey.First != 0 && survey.First <= done.Index || state.RestoredAt() != 0 {
-		f.Errorf("the restore is entry %d; who joined after it has %+v, %v", done.Index, survey, err)
+		f.Errorf("the restore is entry %d; the member that joined later has %+v, %v", done.Index, survey, err)
 	}
-	f.Logf("restored at entry %d; who joined has a snapshot at %d and a log from %d to %d", done.Index, survey.Snapshot, survey.First, survey.Last)
+	f.Logf("restored at entry %d; the new member has a snapshot at %d and a log from %d to %d", done.Index, survey.Snapshot, survey.First, survey.Last)
 }
 
-// TestLiveRestoreKilled kills restores into a running cluster as often as ROOTD_KILLS says. `make kill-restore`.
+// TestLiveRestoreKilled interrupts ROOTD_KILLS restores into a running cluster. Run it with `make kill-restore`.
 func TestLiveRestoreKilled(t *testing.T) {
 	kills, err := strconv.Atoi(os.Getenv("ROOTD_KILLS"))
 	if err != nil {
 		t.Skip("ROOTD_KILLS is not set: make kill-restore; a few kills are in TestRestore")
 	}
 	b := binaries{procs.Build(t, ".", "../rootctl")}
-	f, _ := peopled(t, b)
+	f, _ := clusterWithPeers(t, b)
 	archive := filepath.Join(t.TempDir(), "alice.rootd-snapshot")
 	b.ctl(t, f.members[1], "snapshot", "save", "--no-secrets", archive)
 	f.restoreKilled(b, archive, kills)
 }
 
-// restoreKilled: while an archive of many peers is on its way into the log, rootctl is killed, or the leader, or a follower, or the first two at a
-// time, or all at a time. In the end all members have all of it, or nothing.
+// restoreKilled kills processes while a large archive is written to the log: rootctl, the leader, a follower, rootctl and the leader, or
+// all of them. Afterwards all members have either the whole archive or none of it.
 func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 	f.Helper()
 	const many, devices = 50_000, 20_000
@@ -235,7 +235,7 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 	b.ctl(f.T, f.members[0], "snapshot", "restore", archive, "--yes")
 	few := f.contents(0, 1, 2)
 	victims := []string{"rootctl", "leader", "follower", "rootctl and leader", "everything"}
-	outcome := map[string][2]int{} // nothing, all
+	outcome := map[string][2]int{} // rounds that restored nothing, and everything
 	patience := 3 * time.Second
 	for round := range kills {
 		p := procs.StartTest(f.T, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "restore", large, "--yes", "--data-dir", f.members[round%3].DataDir}})
@@ -246,8 +246,8 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 		case <-time.After(rand.N(patience)):
 		}
 		victim := victims[round%len(victims)]
-		f.strike(victim, p)
-		_, _ = p.Wait(deadline(f.T)) // that it fails is fine
+		f.killVictim(victim, p)
+		_, _ = p.Wait(deadline(f.T)) // rootctl may fail here
 		for i, m := range f.members {
 			if !m.Running() {
 				f.start(i)
@@ -282,8 +282,8 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 	}
 }
 
-// strike kills processes with SIGKILL.
-func (f *fleet) strike(victim string, tool *procs.Process) {
+// killVictim kills the named processes with SIGKILL.
+func (f *fleet) killVictim(victim string, tool *procs.Process) {
 	f.Helper()
 	leader := f.leader(0, "")
 	switch victim {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// TestStalledOutput: lines that find the queue full are lost and counted, and no write waits.
+// TestStalledOutput: when the queue is full, lines are dropped and counted, and no write blocks.
 func TestStalledOutput(t *testing.T) {
 	r, w := io.Pipe()
 	o := newOutput(w, DefaultConfig().Log)
@@ -47,9 +47,9 @@ func TestStalledOutput(t *testing.T) {
 	w.Close()
 }
 
-// TestLogReader: rootd serves on, and stops in order, when the reader of its log ends or stalls.
+// TestLogReader: rootd keeps running and shuts down cleanly when the reader of its log exits or stalls.
 func TestLogReader(t *testing.T) {
-	const argsEnv = "ROOTD_TEST_ARGS" // makes the test binary a rootd
+	const argsEnv = "ROOTD_TEST_ARGS" // makes the test binary run as rootd
 	if args := os.Getenv(argsEnv); args != "" {
 		os.Args = append([]string{"rootd"}, strings.Fields(args)...)
 		main()
@@ -80,7 +80,7 @@ func TestLogReader(t *testing.T) {
 			if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			reader, err := os.OpenFile(pipe, os.O_RDWR, 0) // a reader alone would wait for a writer
+			reader, err := os.OpenFile(pipe, os.O_RDWR, 0) // a read-only open would block until there is a writer
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,13 +97,13 @@ func TestLogReader(t *testing.T) {
 			if err := c.Start(); err != nil {
 				t.Fatal(err)
 			}
-			w.Close() // rootd has its own
+			w.Close() // rootd has its own copy of the descriptor
 			for s := bufio.NewScanner(reader); s.Scan() && !strings.Contains(s.Text(), "msg=\"member is up\""); {
 			}
 			if err := disturb(reader, pipe); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.Process.Signal(syscall.SIGTERM); err != nil { // which it logs
+			if err := c.Process.Signal(syscall.SIGTERM); err != nil { // makes rootd write to its log
 				t.Fatal(err)
 			}
 			if err := c.Wait(); err != nil {

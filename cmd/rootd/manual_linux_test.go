@@ -16,13 +16,14 @@ import (
 	"time"
 )
 
-// This file types the commands of the manual on real machines, as a reader would, and compares what they print with what the page
-// shows. manual_pages_linux_test.go has what the reader adds of his own. UPDATE_DOCS=1 writes the present output into the pages.
+// This file runs the commands of the manual on real machines, as a reader would, and compares their output with the page.
+// manual_pages_linux_test.go has the extra steps that the pages leave to the reader. UPDATE_DOCS=1 writes the current output into the
+// pages.
 
-// A tale is a number of pages that one reader reads one after another, on the same machines.
-type tale struct {
+// A scenario is a sequence of pages that one reader follows on the same machines.
+type scenario struct {
 	machines []string // servers; the first one is 203.0.113.1, and so on
-	clients  []string // machines with the ZeroTier client: only with ROOTD_ZEROTIER_ONE, which names its program
+	clients  []string // machines with the ZeroTier client; used only if ROOTD_ZEROTIER_ONE names its binary
 	chapters []chapter
 }
 
@@ -31,27 +32,27 @@ type chapter struct {
 	steps []step
 }
 
-// A step is about one command of a page, or one file that the page shows. All other commands are typed as they are, on the machine of
-// the command before, and must succeed.
+// A step customizes one command or file of a page. Commands without a step run unchanged on the machine of the previous command, and
+// must succeed.
 type step struct {
-	at      string        // how the command or the file begins
+	at      string        // prefix of the command or file
 	on      string        // the machine, for this command and those after it
-	before  string        // what else the reader has typed by then
-	do      func(*reader) // what else has happened by then
-	replace []string      // pairs: words of the page, and what this reader types instead
-	keep    string        // "WORD=REGEXP": what the output has there replaces WORD from now on
-	until   string        // type it again until it succeeds and the output contains this
-	answers string        // what the reader types when the command asks; yes if nothing else
+	before  string        // shell commands to run first
+	do      func(*reader) // function to call first
+	replace []string      // pairs: text on the page, and its replacement
+	keep    string        // "WORD=REGEXP": the match in the output replaces WORD from now on
+	until   string        // repeat the command until it succeeds and the output matches this
+	answers string        // input for the command's prompt; default: yes
 	fails   bool          // the exit code is not 0
-	save    string        // the file that this block goes to
-	not     string        // why a test cannot do it
+	save    string        // path to save this block to
+	not     string        // why the test skips this command
 }
 
-// reader is somebody who reads the pages of a tale and does what they say.
+// reader follows the pages of a scenario.
 type reader struct {
 	*testing.T
 	machines map[string]server
-	on       string   // the machine that the reader types at
+	on       string   // the machine that runs the commands
 	words    []string // pairs, as in step.replace
 }
 
@@ -61,11 +62,11 @@ type excerpt struct {
 	text       string
 	isFile     bool
 	shown      string
-	start, end int // of shown in the page
+	start, end int // offsets of shown in the page
 }
 
-// excerpts returns the commands and files in the code blocks of a page. Their language tells what they are: sh for commands, console for
-// commands behind "$ " with their output, and others for files.
+// excerpts returns the commands and files in the code blocks of a page. The language of a block gives its kind: sh for commands, console
+// for commands after "$ " with their output, and any other for files.
 func excerpts(t *testing.T, page string) (list []excerpt) {
 	t.Helper()
 	title, _, _ := strings.Cut(page, "\n")
@@ -109,20 +110,20 @@ func excerpts(t *testing.T, page string) (list []excerpt) {
 	return list
 }
 
-// varies has the kinds of words that an output has differently each time. Words of one kind match each other.
+// varies lists the kinds of words that differ from run to run. Words of one kind match each other.
 var varies = []string{
 	`\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?Z?`, // a time
 	`\d{8}T\d{6}Z-i\d+`,                              // a time and an index in the name of an archive
 	`\b(?:\d+(?:\.\d+)?(?:ns|µs|ms|s|m|h|d))+\b`,     // a duration
 	`\b\d+(?:\.\d+)? (?:B|KiB|MiB|GiB)\b`,            // a size
 	`\b(?:age1|AGE-SECRET-KEY-1|rootd-join-)[\w.-]+`, // a key, a token
-	`\b(?:\d+\.)?[0-9a-f]{8,}\b`,                     // an address of ZeroTier, an ID, a hash, an epoch
-	`\b10\.\d+\.\d+\.\d+(?:/\d+)?\b`,                 // an address in a network that was made here
+	`\b(?:\d+\.)?[0-9a-f]{8,}\b`,                     // a ZeroTier address, an ID, a hash, an epoch
+	`\b10\.\d+\.\d+\.\d+(?:/\d+)?\b`,                 // an address in a network that the test created
 	`\b\d\d+\b`,                                      // an index of the log
 }
 
-// looksLike reports whether an output is what a page shows, but for words that differ each time, and the width of columns.
-// Addresses of the machines are always the same.
+// looksLike reports whether an output matches what a page shows. It ignores column widths and words that differ from run to run. The
+// addresses of the machines must match exactly.
 func looksLike(got, shown string) bool {
 	kinds := append([]string{`203\.0\.113\.[\d:]+`}, append(varies, `\s*(?:…|\.\.\.)`, `\s+`)...)
 	allowed := append([]string{""}, append(varies, `.*`, `\s+`)...)
@@ -141,8 +142,8 @@ func looksLike(got, shown string) bool {
 	return regexp.MustCompile(`(?s)^` + pattern + `$`).MatchString(strings.TrimSpace(got))
 }
 
-// types types a command, and returns what it prints. A command in the background goes on.
-func (r *reader) types(command, answer string) (string, error) {
+// runCommand runs a command and returns its output. A background command keeps running.
+func (r *reader) runCommand(command, answer string) (string, error) {
 	r.Helper()
 	out, err := os.Create(filepath.Join(r.TempDir(), "output")) // not a pipe: a command in the background would keep it open
 	if err != nil {
@@ -150,7 +151,7 @@ func (r *reader) types(command, answer string) (string, error) {
 	}
 	defer out.Close()
 	args := []string{"env", "-i", "HOME=/root", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "timeout", "60", "bash", "-c", "cd /release\n" + command}
-	if answer != "" { // it must come from a terminal
+	if answer != "" { // the answer must come from a terminal
 		args = append(args[:len(args)-3], "script", "-qec", args[len(args)-1], "/dev/null")
 	}
 	c := r.machines[r.on].command(args...)
@@ -159,19 +160,19 @@ func (r *reader) types(command, answer string) (string, error) {
 	err = c.Run()
 	b, readErr := os.ReadFile(out.Name())
 	got := strings.ReplaceAll(string(b), "\r", "")
-	return strings.TrimPrefix(got, answer+"\n"), errors.Join(err, readErr) // a terminal shows what was typed
+	return strings.TrimPrefix(got, answer+"\n"), errors.Join(err, readErr) // a terminal echoes its input
 }
 
-// looks matches commands that change nothing.
-var looks = regexp.MustCompile(`rootctl (\w+ )*(list|show|status)\b`)
+// readOnlyCommand matches commands that change nothing.
+var readOnlyCommand = regexp.MustCompile(`rootctl (\w+ )*(list|show|status)\b`)
 
-// insists types a command until it prints what the step waits for. One that only looks is also typed until it prints what the
-// page shows: a test types faster than reports reach the log.
-func (r *reader) insists(command string, s step, shown string) (got string, err error) {
+// retryCommand repeats a command until it prints what the step waits for. A read-only command is also repeated until its output matches
+// the page, because the test runs faster than reports reach the log.
+func (r *reader) retryCommand(command string, s step, shown string) (got string, err error) {
 	r.Helper()
-	compare := shown != "" && looks.MatchString(command)
+	compare := shown != "" && readOnlyCommand.MatchString(command)
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		got, err = r.types(command, s.answers)
+		got, err = r.runCommand(command, s.answers)
 		arrived := s.until == "" || err == nil && regexp.MustCompile(s.until).MatchString(got)
 		if arrived && (!compare || looksLike(r.inWordsOfPage(got), shown)) {
 			break
@@ -188,8 +189,8 @@ func (r *reader) inWordsOfPage(output string) string {
 	return output
 }
 
-// reads does what a page says.
-func (r *reader) reads(c chapter) {
+// followPage runs the commands of a page and checks their output.
+func (r *reader) followPage(c chapter) {
 	r.Helper()
 	path := filepath.Join("../..", c.page)
 	b, err := os.ReadFile(path)
@@ -212,7 +213,7 @@ func (r *reader) reads(c chapter) {
 			s.do(r)
 		}
 		if s.before != "" && there {
-			if out, err := r.types("set -e; "+strings.NewReplacer(r.words...).Replace(s.before), ""); err != nil {
+			if out, err := r.runCommand("set -e; "+strings.NewReplacer(r.words...).Replace(s.before), ""); err != nil {
 				r.Errorf("%s:%d: before %q: %v\n%s", c.page, e.line, s.at, err, out)
 			}
 		}
@@ -229,7 +230,7 @@ func (r *reader) reads(c chapter) {
 			continue
 		}
 		began := time.Now()
-		got, err := r.insists(text, s, e.shown)
+		got, err := r.retryCommand(text, s, e.shown)
 		r.Logf("%s:%d %s, %.1f s: %s%s", c.page, e.line, r.on, time.Since(began).Seconds(), text, got)
 		if (err != nil) != s.fails {
 			r.Errorf("%s:%d: %s%v\n%s", c.page, e.line, text, err, got)
@@ -244,13 +245,13 @@ func (r *reader) reads(c chapter) {
 		got = r.inWordsOfPage(got)
 		if e.shown != "" && (err != nil) == s.fails && !looksLike(got, e.shown) {
 			if e.shown = got; os.Getenv("UPDATE_DOCS") == "" {
-				r.Errorf("%s:%d: %sdoes not print what the page shows, but (UPDATE_DOCS=1 writes it there)\n%s", c.page, e.line, text, got)
+				r.Errorf("%s:%d: %sprints this, which differs from the page (UPDATE_DOCS=1 updates the page):\n%s", c.page, e.line, text, got)
 			}
 			updates = append(updates, e)
 		}
 	}
 	if len(steps) > 0 {
-		r.Errorf("%s has no %q after the steps before", c.page, steps[0].at)
+		r.Errorf("%s has no %q after the previous steps", c.page, steps[0].at)
 	}
 	if len(updates) > 0 && os.Getenv("UPDATE_DOCS") != "" {
 		for _, u := range slices.Backward(updates) {
@@ -262,14 +263,14 @@ func (r *reader) reads(c chapter) {
 	}
 }
 
-// TestManual types every command of every page.
+// TestManual runs every command of every page.
 func TestManual(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
 	read := map[string]bool{}
-	for _, story := range tales {
+	for _, story := range scenarios {
 		for _, c := range story.chapters {
 			read[c.page] = true
 		}
@@ -284,11 +285,11 @@ func TestManual(t *testing.T) {
 			t.Fatal(err)
 		}
 		if all := excerpts(t, string(b)); !read["docs/"+filepath.Base(path)] && slices.ContainsFunc(all, func(e excerpt) bool { return !e.isFile }) {
-			t.Errorf("%s has commands, but is in no tale", path)
+			t.Errorf("%s has commands, but is in no scenario", path)
 		}
 	}
 	files := release(t)
-	for name, story := range tales {
+	for name, story := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := &reader{T: t, machines: map[string]server{}, on: story.machines[0]}
@@ -304,13 +305,13 @@ func TestManual(t *testing.T) {
 				r.machines[name].installClient(t)
 			}
 			for _, c := range story.chapters {
-				r.reads(c)
+				r.followPage(c)
 			}
 		})
 	}
 }
 
-// plug connects a machine to the network 203.0.113.0/24. The first one is its switch.
+// plug connects a machine to the network 203.0.113.0/24. The first machine acts as the switch.
 func (r *reader) plug(name string, n int) {
 	r.Helper()
 	m, hub := r.machines[name], r.machines[r.on]

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Why some commands are not typed.
+// Reasons to skip a command.
 const (
 	internet = "needs the internet"
 	minutes  = "takes minutes; CI runs it"
@@ -21,8 +21,8 @@ const (
 // wipe makes a machine ready for another rootctl init or join.
 const wipe = "systemctl stop rootd; rm -rf /var/lib/rootd; "
 
-// tales are all pages with commands, and what a reader adds to them.
-var tales = map[string]tale{
+// scenarios lists all pages with commands, and the extra steps that they need.
+var scenarios = map[string]scenario{
 	"first network": {machines: []string{"fra1"}, clients: []string{"laptop", "desktop"}, chapters: []chapter{
 		{"README.md", []step{
 			{at: "git clone", not: internet},
@@ -156,7 +156,8 @@ var tales = map[string]tale{
 	}},
 }
 
-// thirdMachine does what docs/fleet.md leaves to the reader: the same on the third machine. It also makes the program that restarts a member.
+// thirdMachine repeats the setup on the third machine, which docs/fleet.md leaves to the reader. It also writes the script that restarts
+// a member.
 func (r *reader) thirdMachine() {
 	b, err := os.ReadFile("../../docs/fleet.md")
 	if err != nil {
@@ -170,7 +171,7 @@ func (r *reader) thirdMachine() {
 	r.on = "three"
 	for _, e := range excerpts(r.T, string(b)) {
 		if strings.Contains(e.text, "$N") {
-			if out, err := r.types(strings.NewReplacer(words...).Replace(e.text), ""); err != nil {
+			if out, err := r.runCommand(strings.NewReplacer(words...).Replace(e.text), ""); err != nil {
 				r.Errorf("%s%v\n%s", e.text, err, out)
 			}
 		}
@@ -190,7 +191,7 @@ func (r *reader) install(machines ...string) {
 	}
 }
 
-// join makes a machine a member of the cluster of the first one.
+// join adds a machine to the cluster of the first machine.
 func (r *reader) join(name, endpoint string) {
 	r.Helper()
 	m := r.machines[name]
@@ -198,7 +199,7 @@ func (r *reader) join(name, endpoint string) {
 		rootctl join $token --yes --name `+name+` --endpoint `+endpoint+`; systemctl start rootd`)
 }
 
-// ask lets devices ask for the network, and calls them by names of the page.
+// ask makes devices request the network, and maps the names on the page to their addresses.
 func (r *reader) ask(names ...string) {
 	r.Helper()
 	id, err := vl2.ParseNetworkID(strings.NewReplacer(r.words...).Replace("NETWORK-ID"))
@@ -212,7 +213,7 @@ func (r *reader) ask(names ...string) {
 	}
 }
 
-// ping does on the desktop what the reader did on the laptop, and pings one from the other.
+// ping repeats the laptop's setup on the desktop, and pings the desktop from the laptop.
 func (r *reader) ping() {
 	desktop, ok := r.machines["desktop"]
 	if !ok {

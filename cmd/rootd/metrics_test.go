@@ -22,8 +22,8 @@ func metricDefs() []metricDef {
 	return defs
 }
 
-// TestMetricsDocument compares the list of metrics with docs/metrics.md; UPDATE_DOCS=1 rewrites it. What the text
-// above the list mentions must be in the list.
+// TestMetricsDocument compares the list of metrics with docs/metrics.md; UPDATE_DOCS=1 rewrites it. Every metric that the page mentions
+// must be in the list.
 func TestMetricsDocument(t *testing.T) {
 	const path, marker = "../../docs/metrics.md", "<!-- generated from cmd/rootd/metrics.go -->\n"
 	var b strings.Builder
@@ -38,10 +38,10 @@ func TestMetricsDocument(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "%s%s\n", name, labels)
 		if !strings.HasSuffix(d.help, ".") {
-			t.Errorf("%s: its help is no sentence: %q", name, d.help)
+			t.Errorf("%s: its help does not end with a period: %q", name, d.help)
 		}
 		if !regexp.MustCompile(`^[a-z][a-z0-9_]*$`).MatchString(d.name) || (d.kind == counter) != strings.HasSuffix(d.name, "_total") {
-			t.Errorf("%s: a name is snake_case, and ends with _total if and only if it counts", name)
+			t.Errorf("%s: a name is snake_case, and ends with _total if and only if it is a counter", name)
 		}
 	}
 	b.WriteString("```\n")

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// insideEnv is set to the directory of the binaries in the copy of the test that runs in a network namespace.
+	// insideEnv is set in the child process that runs in a namespace. It names the directory of the binaries.
 	insideEnv = "ROOTD_TEST_INSIDE_NAMESPACE"
-	// requireEnv makes a test fail, not skip, where there are no network namespaces.
+	// requireEnv makes a test fail instead of skip if network namespaces are not available.
 	requireEnv = "ROOTD_TEST_NAMESPACES"
 )
 
-// TestAnswersFromTheAddressAsked: a host with several addresses and ports answers each client from the one that it
-// asked; a client takes no answer from elsewhere. It needs addresses of its own, so it runs in a network namespace.
+// TestAnswersFromTheAddressAsked: a host with several addresses and ports answers from the one that the client sent to, because clients
+// ignore other answers. The test needs its own addresses, so it runs in a network namespace.
 func TestAnswersFromTheAddressAsked(t *testing.T) {
 	t.Parallel()
 	if dir := os.Getenv(insideEnv); dir != "" {
@@ -30,8 +30,8 @@ func TestAnswersFromTheAddressAsked(t *testing.T) {
 	inNamespace(t, []string{"ip"}, ".")
 }
 
-// inNamespace builds packages and runs the current test again, in a network namespace of its own. It skips the test where that cannot
-// work. Lines of the copy that contain "figure: " go to the log.
+// inNamespace builds packages and runs the current test again in a new network namespace. It skips the test if that is not possible. It
+// logs the child's output lines that contain "figure: ".
 func inNamespace(t *testing.T, tools []string, packages ...string) {
 	t.Helper()
 	if testing.Short() {
@@ -46,7 +46,7 @@ func inNamespace(t *testing.T, tools []string, packages ...string) {
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	inside.Env = append(os.Environ(), insideEnv+"="+dir)
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // as root of a namespace of its own
+	if os.Geteuid() != 0 { // become root in a new user namespace
 		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
 		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
 		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
@@ -73,8 +73,8 @@ func inNamespace(t *testing.T, tools []string, packages ...string) {
 func run(t *testing.T, command string) {
 	t.Helper()
 	args := strings.Fields(command)
-	if said, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", command, err, said)
+	if output, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, output)
 	}
 }
 
@@ -91,7 +91,7 @@ func (b binaries) answersFromTheAddressAsked(t *testing.T) {
 		for _, port := range []uint16{9993, 443} {
 			asked := netip.AddrPortFrom(netip.MustParseAddr(a), port)
 			t.Run(asked.String(), func(t *testing.T) {
-				d := devices(t, 1, planet, asked)[0] // its socket is connected, and so hears nobody else
+				d := devices(t, 1, planet, asked)[0] // its socket is connected, so it receives only from that address
 				d.hello(t)
 				d.whois(t, d.id.Address)
 			})

@@ -15,8 +15,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// flooded: thousands of unknown devices ask for a private network. Its device gets each configuration as before, and the log keeps a
-// bounded number of them.
+// flooded: thousands of unknown devices request a private network. The authorized device still gets every configuration, and the log
+// keeps only a bounded number of waiting devices.
 func (b binaries) flooded(t *testing.T) {
 	const unknown = 2500
 	m := start(t, b.rootd())

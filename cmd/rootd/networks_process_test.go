@@ -41,7 +41,7 @@ func (d *device) join(t *testing.T, id vl2.NetworkID) (vl1.ErrorCode, vl2.Dictio
 	return 0, d.config(t, body)
 }
 
-// pushed waits for a packet that the device did not ask for.
+// pushed waits for an unsolicited packet with the given verb.
 func (d *device) pushed(t *testing.T, verb vl1.Verb) vl1.Packet {
 	t.Helper()
 	ctx := deadline(t)
@@ -73,7 +73,7 @@ func (d *device) config(t *testing.T, chunk []byte) vl2.Dictionary {
 	return c
 }
 
-// TestNetwork: a network is made at one member and its devices are at another one, which tells them what happens.
+// TestNetwork: a network is managed at one member. Its devices are at another member, which pushes the changes to them.
 func TestNetwork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts two members")
@@ -119,7 +119,7 @@ func TestNetwork(t *testing.T) {
 		}
 		seen[string(ip)] = true
 		if _, c = d.join(t, n.ID); c.Uint("ts") <= times[i] || c.Text("n") != "home" {
-			t.Errorf("the second configuration is of %d, the first of %d", c.Uint("ts"), times[i])
+			t.Errorf("the second configuration has timestamp %d, the first %d", c.Uint("ts"), times[i])
 		}
 		times[i] = c.Uint("ts")
 	}
@@ -129,14 +129,14 @@ func TestNetwork(t *testing.T) {
 	authorized(false, ds[0])
 	r := ds[1].pushed(t, vl1.VerbNetworkCredentials).Payload()[7:]
 	if threshold := binary.BigEndian.Uint64(r[24:]); vl1.AddressFrom(r[40:]) != ds[0].id.Address || threshold < times[0] {
-		t.Errorf("revocation of %x up to %d; the last certificate is of %d", r[40:45], threshold, times[0])
+		t.Errorf("revocation of %x up to %d; the last certificate has timestamp %d", r[40:45], threshold, times[0])
 	}
 	if code, _ := ds[0].join(t, n.ID); code != vl1.ErrorAccessDenied {
-		t.Errorf("a device that was shut out gets %v", code)
+		t.Errorf("a deauthorized device gets %v", code)
 	}
 	authorized(true, ds[0])
 	if c := ds[0].config(t, ds[0].pushed(t, vl1.VerbNetworkConfig).Payload()); c.Uint("ts") <= binary.BigEndian.Uint64(r[24:]) {
-		t.Error("the new certificate is void already")
+		t.Error("the new certificate is already revoked")
 	}
 	for name, least := range map[string]float64{
 		"rootd_networks": 1, `rootd_network_devices{state="authorized"}`: 2, `rootd_network_log_total{what="asked"}`: 2, `rootd_network_log_total{what="assigned"}`: 2,
@@ -153,11 +153,11 @@ func TestNetwork(t *testing.T) {
 	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: 7, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "status says that a device has no address", func() bool { return strings.Contains(b.ctl(t, m2, "status"), full) })
+	eventually(t, "status reports that a device has no address", func() bool { return strings.Contains(b.ctl(t, m2, "status"), full) })
 	if _, err := a.DeleteNetwork(ctx, n.ID); err != nil {
 		t.Fatal(err)
 	}
-	configured := func(d *device, with bool) (time uint64) { // until a configuration has addresses, or none
+	configured := func(d *device, with bool) (time uint64) { // waits for a configuration with or without addresses
 		t.Helper()
 		for {
 			c := d.config(t, d.pushed(t, vl1.VerbNetworkConfig).Payload())
@@ -173,11 +173,11 @@ func TestNetwork(t *testing.T) {
 
 	out := b.ctl(t, m2, "snapshot", "restore", archive, "--network", "home", "--yes")
 	if !strings.Contains(out, "Networks  1 created") || !strings.Contains(out, "Devices   2 added") {
-		t.Errorf("it said:\n%s", out)
+		t.Errorf("output:\n%s", out)
 	}
 	for i, d := range ds {
 		if at := configured(d, true); at <= deleted[i] {
-			t.Errorf("the certificate after the restore is of %d, the one before of %d", at, deleted[i])
+			t.Errorf("the certificate after the restore has timestamp %d, the previous one %d", at, deleted[i])
 		}
 	}
 }
@@ -205,7 +205,7 @@ func frames(ctx context.Context, from, to *device) (sent, got int) {
 	return sent, got
 }
 
-// networkGoesOn kills the leader, and then another member. Devices of the last one go on, and those of the others with it.
+// networkGoesOn kills the leader, and then another member. The last member keeps serving its own devices and those that move to it.
 func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	t := f.T
 	ctx := deadline(t)
@@ -220,7 +220,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 		t.Helper()
 		code, c := d.join(t, n.ID)
 		if issued := c.Uint("ts"); issued <= times[d.id.Address] {
-			t.Errorf("%s got error %v, or a configuration of %d after that of %d", d.id.Address, code, issued, times[d.id.Address])
+			t.Errorf("%s got error %v, or a configuration with timestamp %d after %d", d.id.Address, code, issued, times[d.id.Address])
 		} else {
 			times[d.id.Address] = issued
 		}
@@ -235,11 +235,11 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	joins := func(number, member int) *device {
 		t.Helper()
 		d := comes(number, member)
-		eventually(t, "the device is let in", func() bool {
+		eventually(t, "the device is authorized", func() bool {
 			_, err = f.admin(member).ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}})
 			return err == nil
 		})
-		eventually(t, "the member knows that", func() bool { code, _ := d.join(t, n.ID); return code == 0 })
+		eventually(t, "the member has applied the authorization", func() bool { code, _ := d.join(t, n.ID); return code == 0 })
 		renews(d)
 		return d
 	}

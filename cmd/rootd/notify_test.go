@@ -75,7 +75,7 @@ func TestNotifyBadWatchdog(t *testing.T) {
 	}
 }
 
-// TestStatusAndWatchdog: the manager gets each new status once, and nothing more from the watchdog once the service hangs.
+// TestStatusAndWatchdog: the service manager gets each new status once. The watchdog pings stop when the service hangs.
 func TestStatusAndWatchdog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent []string
@@ -102,8 +102,8 @@ func TestStatusAndWatchdog(t *testing.T) {
 		}); err != nil {
 			t.Error(err)
 		}
-		if len(sent) != 5 { // the last one when the service goes on
-			t.Errorf("%d signs of life, want 5", len(sent))
+		if len(sent) != 5 { // the last one is sent when the service resumes
+			t.Errorf("%d watchdog pings, want 5", len(sent))
 		}
 	})
 }

@@ -23,10 +23,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// grace is how long a rootd may take to stop when asked to.
+// grace is how long rootd may take to shut down.
 const grace = 10 * time.Second
 
-// binaries are the real ones, built for a test and its subtests.
+// binaries locates the real programs that were built for a test and its subtests.
 type binaries struct{ dir string }
 
 func (b binaries) rootd() string     { return filepath.Join(b.dir, "rootd") }
@@ -52,7 +52,7 @@ func deadline(t *testing.T) context.Context {
 
 func isClosed(err error) bool { return errors.Is(err, net.ErrClosed) }
 
-// TestProcess runs real binaries: what an operator meets, and what a power cut does.
+// TestProcess runs the real binaries through an operator's tasks and through crashes.
 func TestProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -63,7 +63,7 @@ func TestProcess(t *testing.T) {
 	t.Run("refuses", b.refuses)
 	t.Run("second on the same directory", b.second)
 	t.Run("kill under load", b.killUnderLoad)
-	t.Run("kill at any moment of the first start", b.killAtBirth)
+	t.Run("kill at any moment of the first start", b.killDuringFirstStart)
 	t.Run("restart", b.restart)
 	t.Run("new planet", b.newPlanet)
 	t.Run("links to the planet", b.planetLinks)
@@ -74,7 +74,7 @@ func TestProcess(t *testing.T) {
 	t.Run("a client without UDP", b.withoutUDP)
 }
 
-// startsWithNothing is the first thing that anybody does.
+// startsWithNothing checks the first start in an empty directory.
 func (b binaries) startsWithNothing(t *testing.T) {
 	m := start(t, b.rootd())
 	planet := readPlanet(t, m)
@@ -87,9 +87,9 @@ func (b binaries) startsWithNothing(t *testing.T) {
 		}
 	}
 	for _, want := range []string{
-		planet.Roots[0].Identity.Address.String(), // what it made
-		filepath.Join(m.DataDir, "planet"),        // what a client needs
-		"rootctl planet install",                  // and how it gets it
+		planet.Roots[0].Identity.Address.String(), // the new root's address
+		filepath.Join(m.DataDir, "planet"),        // the file that clients need
+		"rootctl planet install",                  // the command that installs it
 	} {
 		if err := m.Process().WaitOutput(deadline(t), want); err != nil {
 			t.Errorf("the first start does not mention %q: %v", want, err)
@@ -105,7 +105,7 @@ func (b binaries) startsWithNothing(t *testing.T) {
 	devices(t, 1, planet, m.UDP)[0].hello(t)
 }
 
-// second starts another rootd on the directory of one that runs.
+// second starts another rootd on the directory of a running one.
 func (b binaries) second(t *testing.T) {
 	m := start(t, b.rootd())
 	other, err := procs.NewMember(b.rootd(), m.DataDir)
@@ -119,13 +119,13 @@ func (b binaries) second(t *testing.T) {
 	refused(t, other.Process(), m.DataDir, "uses this directory", "hint:", strconv.Itoa(m.Process().PID()))
 
 	if err := m.WaitReady(deadline(t)); err != nil {
-		t.Errorf("the first one suffered: %v", err)
+		t.Errorf("the first rootd is no longer ready: %v", err)
 	}
 	devices(t, 1, readPlanet(t, m), m.UDP)[0].hello(t)
 }
 
-// killUnderLoad kills rootd while a swarm talks. Afterwards it knows who it knew: somebody who asks for a peer gets
-// the answer without either of the two having said HELLO again.
+// killUnderLoad kills rootd under the load of a swarm. After the restart it still has its peers: it answers a WHOIS although neither
+// peer has sent a new HELLO.
 func (b binaries) killUnderLoad(t *testing.T) {
 	m := start(t, b.rootd())
 	planet := readPlanet(t, m)
@@ -156,9 +156,9 @@ func (b binaries) killUnderLoad(t *testing.T) {
 	}
 }
 
-// killAtBirth kills rootd in the middle of making its data directory, again and again in the same directory. What was
-// made is kept, what was not is made by the next start.
-func (b binaries) killAtBirth(t *testing.T) {
+// killDuringFirstStart repeatedly kills rootd while it creates its data directory. Each start keeps the existing files and creates the
+// missing ones.
+func (b binaries) killDuringFirstStart(t *testing.T) {
 	m := procs.MemberTest(t, b.rootd())
 	var identity []byte
 	for i := range 25 {
@@ -168,12 +168,12 @@ func (b binaries) killAtBirth(t *testing.T) {
 		select {
 		case <-time.After(time.Duration(i*i) * time.Millisecond):
 		case <-m.Process().Done():
-			t.Fatalf("start %d: it ended by itself", i)
+			t.Fatalf("start %d: rootd exited before it was killed", i)
 		}
 		m.Kill()
 		now, err := os.ReadFile(filepath.Join(m.DataDir, "identity.secret"))
 		if err == nil && identity != nil && string(now) != string(identity) {
-			t.Fatalf("start %d: the identity is another one", i)
+			t.Fatalf("start %d: the identity has changed", i)
 		} else if err == nil {
 			identity = now
 		}
@@ -182,7 +182,7 @@ func (b binaries) killAtBirth(t *testing.T) {
 	devices(t, 1, readPlanet(t, m), m.UDP)[0].hello(t)
 }
 
-// restart ends rootd as an operator does.
+// restart stops rootd cleanly and starts it again.
 func (b binaries) restart(t *testing.T) {
 	m := start(t, b.rootd())
 	d := devices(t, 1, readPlanet(t, m), m.UDP)[0]
@@ -208,16 +208,16 @@ func (b binaries) restart(t *testing.T) {
 	}
 }
 
-// newPlanet publishes a new version of the planet with rootctl: clients with the old one get it with the answer to
-// their next HELLO, the file for new clients is the new one, and a restart changes nothing about that.
+// newPlanet publishes a new version of the planet with rootctl. Clients with the old one get it with the answer to their next HELLO, and
+// the planet file is updated. The new planet survives a restart.
 func (b binaries) newPlanet(t *testing.T) {
 	m := start(t, b.rootd())
 	old := readPlanet(t, m)
 	d := devices(t, 1, old, m.UDP)[0]
 	d.hello(t)
 	waitKnown(t, m, d.id.Address)
-	if said := b.ctl(t, m, "peer", "list"); !strings.Contains(said, d.id.Address.String()) {
-		t.Errorf("rootctl peer list does not list %s:\n%s", d.id.Address, said)
+	if output := b.ctl(t, m, "peer", "list"); !strings.Contains(output, d.id.Address.String()) {
+		t.Errorf("rootctl peer list does not list %s:\n%s", d.id.Address, output)
 	}
 
 	file := filepath.Join(t.TempDir(), "planet.new")
@@ -237,7 +237,7 @@ func (b binaries) newPlanet(t *testing.T) {
 			return got != nil
 		})
 		if err := old.ReplacedBy(got); err != nil {
-			t.Errorf("a client would not take it: %v", err)
+			t.Errorf("a client would reject the new planet: %v", err)
 		}
 		if n := len(got.Roots[0].Endpoints); n != 2 {
 			t.Errorf("%d endpoints, want the old and the new", n)
@@ -278,7 +278,7 @@ func readPlanet(t *testing.T, m *procs.Member) *vl1.World {
 	return w
 }
 
-// swarmIdentities writes a file of ready-made identities that devices does not use.
+// swarmIdentities writes a file of pre-generated identities that devices does not use.
 func swarmIdentities(t *testing.T) string {
 	t.Helper()
 	all, err := os.ReadFile("../internal/demo/identities.txt")
@@ -304,7 +304,7 @@ func status(t *testing.T, m *procs.Member) *admin.Status {
 	return s
 }
 
-// eventually polls until met says yes.
+// eventually polls until met returns true.
 func eventually(t *testing.T, what string, met func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -313,13 +313,13 @@ func eventually(t *testing.T, what string, met func() bool) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			t.Fatalf("waited in vain: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
 
-// waitKnown waits until the log knows the peer: a list shows what the log says, while the member itself may know
-// somebody a moment earlier.
+// waitKnown waits until the peer is in the log. The peer list shows the log's state; the member itself may have seen the peer a moment
+// earlier.
 func waitKnown(t *testing.T, m *procs.Member, a vl1.Address) {
 	t.Helper()
 	c := admin.NewClient(m.Socket())
@@ -347,8 +347,8 @@ func waitRelaying(t *testing.T, m *procs.Member, peers int) (known int) {
 	return known
 }
 
-// refused waits for the process to refuse: it ends with a code that is not 0 and says all that is wanted, as "rootd:
-// what: why" and "hint:", in no more than a few lines.
+// refused waits for the process to exit with a non-zero code. The output must be short, have a line that starts with "rootd: ", and
+// contain all wanted texts.
 func refused(t *testing.T, p *procs.Process, want ...string) {
 	t.Helper()
 	code, err := p.Wait(deadline(t))
@@ -356,24 +356,23 @@ func refused(t *testing.T, p *procs.Process, want ...string) {
 		t.Fatal(err)
 	}
 	if code <= 0 {
-		t.Errorf("exit code %d, want one that says that it refused", code)
+		t.Errorf("exit code %d, want a positive one", code)
 	}
-	said := p.Output()
+	output := p.Output()
 	for _, w := range want {
-		if !strings.Contains(said, w) {
+		if !strings.Contains(output, w) {
 			t.Errorf("does not mention %q", w)
 		}
 	}
-	if !regexp.MustCompile(`(?m)^rootd: `).MatchString(said) || strings.Count(said, "\n") > 8 || strings.Contains(said, "goroutine ") {
+	if !regexp.MustCompile(`(?m)^rootd: `).MatchString(output) || strings.Count(output, "\n") > 8 || strings.Contains(output, "goroutine ") {
 		t.Errorf("not a short and clear refusal")
 	}
 	if t.Failed() {
-		t.Logf("it said:\n%s", said)
+		t.Logf("output:\n%s", output)
 	}
 }
 
-// tree is what is in a directory: mode and content of each file. Sockets and times are left out, and what the lock
-// says of who holds it.
+// tree returns the mode and content hash of each file in a directory. It ignores sockets, timestamps and the content of the lock file.
 func tree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}

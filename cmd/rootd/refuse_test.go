@@ -11,8 +11,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// refuses gives rootd everything that an operator may get wrong. Each time it must say what is wrong and how to get
-// out of it, end with a code that is not 0, and leave the disk as it was.
+// refuses starts rootd with common operator mistakes. Each time rootd must report the problem and the fix, exit with a non-zero code,
+// and leave the disk unchanged.
 func (b binaries) refuses(t *testing.T) {
 	made := start(t, b.rootd())
 	if err := made.Stop(grace); err != nil {
@@ -20,8 +20,8 @@ func (b binaries) refuses(t *testing.T) {
 	}
 	tests := []struct {
 		name  string
-		empty bool                                   // begin with an empty directory, not with one of a good rootd
-		spoil func(t *testing.T, m *procs.Member)    // what is wrong
+		empty bool                                   // start with an empty directory instead of a valid one
+		spoil func(t *testing.T, m *procs.Member)    // introduces the mistake
 		want  func(m *procs.Member) (words []string) // what the refusal must mention
 	}{
 		{
@@ -168,7 +168,7 @@ func (b binaries) refuses(t *testing.T) {
 	}
 }
 
-// clone gives m the files of another member, with their modes.
+// clone copies the files of another member to m, with their modes.
 func clone(t *testing.T, m, of *procs.Member) {
 	t.Helper()
 	from := os.DirFS(of.DataDir)
@@ -204,7 +204,7 @@ func remove(t *testing.T, m *procs.Member, file string) {
 	}
 }
 
-// edit changes a file of the data directory, or makes one, and keeps its mode.
+// edit changes or creates a file in the data directory. An existing file keeps its mode.
 func edit(t *testing.T, m *procs.Member, file string, change func(string) string) {
 	t.Helper()
 	path := filepath.Join(m.DataDir, filepath.FromSlash(file))

@@ -29,7 +29,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestRestore restores clusters of real processes, in the ways that docs/disaster-recovery.md has.
+// TestRestore restores clusters of real processes in each way that docs/disaster-recovery.md describes.
 func TestRestore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -38,14 +38,14 @@ func TestRestore(t *testing.T) {
 	b := binaries{procs.Build(t, ".", "../rootctl")}
 	for name, run := range map[string]func(*testing.T){"last survivor": b.lastSurvivor, "new machines": b.newMachines, "running cluster": b.runningCluster} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // most of it is waiting until members are promoted
+			t.Parallel() // the subtests mostly wait for members to be promoted
 			run(t)
 		})
 	}
 }
 
-// peopled is a cluster of three members with a peer at each.
-func peopled(t *testing.T, b binaries) (*fleet, []*device) {
+// clusterWithPeers starts a cluster of three members with one peer at each.
+func clusterWithPeers(t *testing.T, b binaries) (*fleet, []*device) {
 	t.Helper()
 	f := newFleet(t, b.rootd())
 	f.grow()
@@ -69,7 +69,7 @@ func peopled(t *testing.T, b binaries) (*fleet, []*device) {
 	return f, peers
 }
 
-// waitAttached waits until member i has a device at the named member.
+// waitAttached waits until member i reports the device as attached to the named member.
 func (f *fleet) waitAttached(i int, d *device, name string) {
 	f.Helper()
 	eventually(f.T, d.id.Address.String()+" is at "+name, func() (found bool) {
@@ -81,7 +81,7 @@ func (f *fleet) waitAttached(i int, d *device, name string) {
 	})
 }
 
-// contents waits until members agree, and returns the hash of what a restore keeps.
+// contents waits until the members agree, and returns the hash of the state that a restore preserves.
 func (f *fleet) contents(members ...int) (hash string) {
 	f.Helper()
 	eventually(f.T, "members have the same contents", func() bool {
@@ -98,29 +98,29 @@ func (f *fleet) contents(members ...int) (hash string) {
 	return hash
 }
 
-// fenced starts a member of the epoch before: it must end, say why, and not serve; so must every later start.
+// fenced starts a member of the previous epoch twice. Each time it must exit with the reason and must not serve.
 func (f *fleet) fenced(i int) {
 	f.Helper()
 	for n := range 2 {
 		f.start(i)
 		p := f.members[i].Process()
 		code, err := p.Wait(deadline(f.T))
-		said := p.Output()
-		if err != nil || code != 1 || !strings.Contains(said, "epoch 0") || !strings.Contains(said, "hint: the cluster was restored: move this data directory away") {
-			f.Errorf("start %d of %s: exit code %d, %v; it said:\n%s", n+1, f.name(i), code, err, said)
+		output := p.Output()
+		if err != nil || code != 1 || !strings.Contains(output, "epoch 0") || !strings.Contains(output, "hint: the cluster was restored: move this data directory away") {
+			f.Errorf("start %d of %s: exit code %d, %v; output:\n%s", n+1, f.name(i), code, err, output)
 		}
-		if strings.Contains(said, "msg=serving") {
+		if strings.Contains(output, "msg=serving") {
 			f.Errorf("start %d of %s: it served", n+1, f.name(i))
 		}
 		if n == 0 {
-			f.Logf("%s said:\n%s", f.name(i), said)
+			f.Logf("output of %s:\n%s", f.name(i), output)
 		}
 	}
 }
 
-// lastSurvivor: two of three machines are lost for ever.
+// lastSurvivor: two of three machines are lost permanently.
 func (b binaries) lastSurvivor(t *testing.T) {
-	f, peers := peopled(t, b)
+	f, peers := clusterWithPeers(t, b)
 	refused := func(want string, args ...string) {
 		t.Helper()
 		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: append([]string{"recover", "--data-dir", f.members[2].DataDir}, args...)})
@@ -153,11 +153,11 @@ func (b binaries) lastSurvivor(t *testing.T) {
 	if err := f.members[2].WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
-	if after := f.contents(2); after != plan.Contents { // nobody has spoken to it yet
+	if after := f.contents(2); after != plan.Contents { // no peer has contacted it yet
 		t.Errorf("contents %s, before %s", after, plan.Contents)
 	}
 	peers[2].deaf.Store(false)
-	peers[2].hello(t) // on a slow machine, the member has stopped asking
+	peers[2].hello(t) // on a slow machine, the member has already stopped probing the peer
 	f.waitAttached(2, peers[2], "m3")
 	if got := peers[2].whois(t, peers[0].id.Address); got != peers[0].id.Identity {
 		t.Errorf("WHOIS: %v", got)
@@ -170,7 +170,7 @@ func (b binaries) lastSurvivor(t *testing.T) {
 	f.joinAfter(2)
 }
 
-// joinAfter lets another machine join a restored cluster: it begins with the snapshot.
+// joinAfter adds a machine to a restored cluster. The new member must start from the snapshot.
 func (f *fleet) joinAfter(at int) {
 	f.Helper()
 	made, err := f.admin(at).CreateToken(deadline(f.T), admin.TokenRequest{Note: "new"})
@@ -196,14 +196,14 @@ func (f *fleet) joinAfter(at int) {
 
 // newMachines: all machines are lost; there is an archive.
 func (b binaries) newMachines(t *testing.T) {
-	f, peers := peopled(t, b)
+	f, peers := clusterWithPeers(t, b)
 	archive := filepath.Join(t.TempDir(), "m1.rootd-snapshot")
 	passphrase := filepath.Join(t.TempDir(), "passphrase")
 	if err := os.WriteFile(passphrase, []byte("correct horse\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	m := procs.MemberTest(t, b.rootd())
-	m.DataDir, m.UDP = filepath.Join(t.TempDir(), "new"), f.members[0].UDP // made by rootctl; an address of before
+	m.DataDir, m.UDP = filepath.Join(t.TempDir(), "new"), f.members[0].UDP // rootctl creates the directory; the endpoint is an old one
 	initFrom := []string{
 		"init", "--from", archive, "--passphrase-file", passphrase, "--name", "r1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(),
 		"--data-dir", m.DataDir, "--yes",
@@ -229,7 +229,7 @@ func (b binaries) newMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// An old member is up, and does not know where the new cluster is: that tells it.
+	// An old member is running and does not have the address of the new cluster. The new cluster must contact it and stop it.
 	f.start(2)
 	old := f.members[2].Process()
 	if err := old.WaitOutput(deadline(t), "msg=serving"); err != nil {
@@ -252,11 +252,11 @@ func (b binaries) newMachines(t *testing.T) {
 		t.Errorf("contents %s, before %s", after, before)
 	}
 	peers[0].deaf.Store(false)
-	peers[0].hello(t) // as above
+	peers[0].hello(t) // on a slow machine, the member has already stopped probing the peer
 	f.waitAttached(3, peers[0], "r1")
 	code, err := old.Wait(deadline(t))
 	if err != nil || code != 1 || !strings.Contains(old.Output(), "epoch 0 of the cluster; member 4 (r1) belongs to epoch 1.") {
-		t.Errorf("the old member: exit code %d, %v; it said:\n%s", code, err, old.Output())
+		t.Errorf("the old member: exit code %d, %v; output:\n%s", code, err, old.Output())
 	}
 	if err := m.Process().WaitOutput(deadline(t), "member of the previous epoch was running: stopped it"); err != nil {
 		t.Error(err)
@@ -277,7 +277,7 @@ func (b binaries) newMachines(t *testing.T) {
 	}
 }
 
-// save makes an archive of the directory of a member that does not run, and returns the hash of its contents.
+// save writes an archive from the directory of a stopped member, and returns the hash of its contents.
 func save(t *testing.T, dir, archive, passphrase string) string {
 	t.Helper()
 	d, err := datadir.Read(dir)
@@ -314,8 +314,8 @@ func save(t *testing.T, dir, archive, passphrase string) string {
 	return frozen.State().Contents().String()
 }
 
-// TestReleasedDirectory: a data directory of the first released version, whose member was killed, has a Raft snapshot, entries after it, and a
-// certificate that expires in January 2027.
+// TestReleasedDirectory starts from a data directory of the first release, whose member was killed. The directory has a Raft snapshot,
+// later entries, and a certificate that expires in January 2027.
 func TestReleasedDirectory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -334,19 +334,20 @@ func TestReleasedDirectory(t *testing.T) {
 	}
 }
 
-// crowd is a swarm of clients that lives through a disaster, untouched.
-type crowd struct {
+// clientSwarm is a swarm of clients that keeps running through a disaster without any reconfiguration.
+type clientSwarm struct {
 	t       *testing.T
 	p       *procs.Process
 	report  string          // file
 	clients map[string]bool // addresses
 }
 
-// patience is for how long the last client may look for a root: one that speaks to it rarely needs ten minutes and more to give a path up.
-const crowdPatience = 30 * time.Minute
+// swarmTimeout is how long the last client may take to find a root. A client that rarely contacts its root needs ten minutes or more to
+// give up a path.
+const swarmTimeout = 30 * time.Minute
 
-// swarm starts clients of several families, half of them known to send frames to each other by way of the members, and waits until all are online.
-func (f *fleet) swarm(b binaries) *crowd {
+// swarm starts clients of several families that exchange frames through the members, and waits until all are attached.
+func (f *fleet) swarm(b binaries) *clientSwarm {
 	f.Helper()
 	args := []string{"-synthetic", "-clients", "300", "-seed", "7"}
 	list, err := exec.CommandContext(deadline(f.T), b.rootswarm(), append(args, "-list")...).Output()
@@ -358,7 +359,7 @@ func (f *fleet) swarm(b binaries) *crowd {
 		f.Fatal(err)
 	}
 	b.ctl(f.T, f.members[0], "peer", "import", file, "--unchecked", "--yes")
-	c := &crowd{t: f.T, clients: map[string]bool{}, report: filepath.Join(f.TempDir(), "report.json")}
+	c := &clientSwarm{t: f.T, clients: map[string]bool{}, report: filepath.Join(f.TempDir(), "report.json")}
 	for line := range bytes.Lines(list) {
 		c.clients[string(line[:10])] = true
 	}
@@ -378,12 +379,12 @@ func (f *fleet) swarm(b binaries) *crowd {
 	for _, name := range []string{"m1", "m2", "m3"} {
 		f.Logf("%d clients at %s", len(c.attached(f, 0, name)), name)
 	}
-	time.Sleep(20 * time.Second) //nolint:forbidigo // they live: no state to wait for
+	time.Sleep(20 * time.Second) //nolint:forbidigo // lets the clients run: no state to wait for
 	return c
 }
 
-// attached are the clients that are at the named members, as member i knows.
-func (c *crowd) attached(f *fleet, i int, names ...string) (found []string) {
+// attached returns the clients that member i reports as attached to the named members.
+func (c *clientSwarm) attached(f *fleet, i int, names ...string) (found []string) {
 	for _, name := range names {
 		_ = f.admin(i).Peers(c.t.Context(), admin.PeerFilter{Member: name}, func(p *admin.Peer) error {
 			if a := p.Address.String(); c.clients[a] {
@@ -395,14 +396,14 @@ func (c *crowd) attached(f *fleet, i int, names ...string) (found []string) {
 	return found
 }
 
-// follow notes when each client is served again. The function that it returns waits for all, ends the swarm and says what it saw.
-func (c *crowd) follow(f *fleet, disaster time.Time) (wait func()) {
+// follow records when each client is served again. The returned function waits for all clients, stops the swarm and logs the results.
+func (c *clientSwarm) follow(f *fleet, disaster time.Time) (wait func()) {
 	at, done := map[string]time.Duration{}, make(chan struct{})
 	go func() {
 		defer close(done)
 		tick := time.NewTicker(time.Second)
 		defer tick.Stop()
-		for len(at) < len(c.clients) && time.Since(disaster) < crowdPatience {
+		for len(at) < len(c.clients) && time.Since(disaster) < swarmTimeout {
 			select {
 			case <-c.t.Context().Done():
 				return
@@ -424,12 +425,12 @@ func (c *crowd) follow(f *fleet, disaster time.Time) (wait func()) {
 		}
 		slices.Sort(times)
 		if len(times) < len(c.clients) {
-			c.t.Errorf("%d of %d clients are served again after %v", len(times), len(c.clients), crowdPatience)
+			c.t.Errorf("%d of %d clients are served again after %v", len(times), len(c.clients), swarmTimeout)
 		}
 		if n := len(times); n > 0 {
 			c.t.Logf("clients served again after the disaster: p10 %v, p50 %v, p90 %v, p99 %v, the last %v", times[n/10], times[n/2], times[n*9/10], times[n*99/100], times[n-1])
 		}
-		time.Sleep(time.Minute) //nolint:forbidigo // they live on
+		time.Sleep(time.Minute) //nolint:forbidigo // lets the clients run for a while
 		if err := c.p.Signal(syscall.SIGTERM); err != nil {
 			c.t.Error(err)
 		}
@@ -455,8 +456,8 @@ func (c *crowd) follow(f *fleet, disaster time.Time) (wait func()) {
 	}
 }
 
-// TestDiskFull saves, fetches and restores onto disks of all sizes up to one that is enough: what does not fit is refused with the
-// reason and the way out, and leaves nothing behind that could be taken for an archive or a member.
+// TestDiskFull saves, fetches and restores onto disks of growing size until one is large enough. On a full disk the command must fail
+// with the reason and a hint. It must leave no file that could be mistaken for an archive or a member.
 func TestDiskFull(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -466,19 +467,19 @@ func TestDiskFull(t *testing.T) {
 	if err := os.Mkdir(disk, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	// on runs a command with a disk of its own, and lists what is there afterwards.
-	on := func(kib int, args ...string) (code int, said string, left []string) {
+	// on runs a command with its own disk, and lists the files left on it.
+	on := func(kib int, args ...string) (code int, output string, left []string) {
 		t.Helper()
 		script := `mount -t tmpfs -o size="$1"k none "$0" && shift || exit 99; "$@"; code=$?; echo; echo left:; find "$0" -type f; exit $code`
 		c := exec.CommandContext(deadline(t), "unshare", append([]string{"-m", "--propagation", "private", "sh", "-c", script, disk, fmt.Sprint(kib)}, args...)...)
 		out, _ := c.CombinedOutput()
-		said, list, _ := strings.Cut(string(out), "\nleft:\n")
-		return c.ProcessState.ExitCode(), said, strings.Fields(list)
+		output, list, _ := strings.Cut(string(out), "\nleft:\n")
+		return c.ProcessState.ExitCode(), output, strings.Fields(list)
 	}
 	if os.Getuid() != 0 {
 		t.Skip("needs root: it mounts a disk")
-	} else if code, said, _ := on(64, "true"); code != 0 {
-		t.Skipf("no disk can be mounted: %s", said)
+	} else if code, output, _ := on(64, "true"); code != 0 {
+		t.Skipf("no disk can be mounted: %s", output)
 	}
 	b := binaries{procs.Build(t, ".", "../rootctl")}
 	f := newFleet(t, b.rootd())
@@ -497,15 +498,15 @@ func TestDiskFull(t *testing.T) {
 	} {
 		full, done := 0, false
 		for kib := 4; !done; kib += kib / 2 {
-			code, said, left := on(kib, append([]string{b.rootctl()}, args...)...)
+			code, output, left := on(kib, append([]string{b.rootctl()}, args...)...)
 			done = code == 0
 			if done || kib > 1<<20 {
-				t.Logf("%s: full at %d sizes; %d KiB are enough:\n%s", what, full, kib, said)
+				t.Logf("%s: full at %d sizes; %d KiB are enough:\n%s", what, full, kib, output)
 				break
 			}
 			full++
-			if code != 1 || !strings.Contains(said, "no space left on device") || !strings.Contains(said, "hint: the disk is full") {
-				t.Errorf("%s, %d KiB: exit code %d:\n%s", what, kib, code, said)
+			if code != 1 || !strings.Contains(output, "no space left on device") || !strings.Contains(output, "hint: the disk is full") {
+				t.Errorf("%s, %d KiB: exit code %d:\n%s", what, kib, code, output)
 			}
 			for _, file := range left {
 				if filepath.Base(file) != "lock" {
@@ -519,8 +520,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestRestoreScale is a disaster of as many peers as ROOTD_RESTORE_PEERS says, on this machine: save, lose all, init --from, two
-// joins; and, before that, the same archive back into the running member. `make scale-restore`.
+// TestRestoreScale measures a restore of ROOTD_RESTORE_PEERS peers. First it restores an archive into the running member. Then it saves
+// again, destroys all members, runs init --from, and joins two more. Run it with `make scale-restore`.
 func TestRestoreScale(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_RESTORE_PEERS"))
 	if err != nil {
@@ -607,13 +608,13 @@ func TestRestoreScale(t *testing.T) {
 	}
 	back()
 
-	// Nobody is missing, nobody is another: what differs is where the clients are.
+	// No peer should be missing or have another identity. Only the locations of the clients should differ.
 	again := filepath.Join(t.TempDir(), "again.rootd-snapshot")
 	run("save again", "snapshot", "save", again, "--data-dir", m.DataDir, "--no-secrets")
 	run("compare", "snapshot", "diff", archive, again, "--limit", "5")
 }
 
-// populate makes the data directory of a member that knows peers.
+// populate creates the data directory of a member with the given number of peers.
 func populate(t *testing.T, m *procs.Member, peers int) {
 	t.Helper()
 	d, err := datadir.Create(m.DataDir, datadir.Options{Name: "m1", Endpoints: []netip.AddrPort{m.UDP}, Now: time.Now()})
@@ -658,7 +659,7 @@ func populate(t *testing.T, m *procs.Member, peers int) {
 			c := &cs[j]
 			*c = fsm.Change{Address: vl1.Address(n*0x9e3779b9&0x7fffffffff | 1<<38), HasKey: true, Member: 1, Epoch: 1, Protocol: 11, Major: 1, Minor: 14}
 			c.V4 = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(n >> 16), byte(n >> 8), byte(n)}), 9993)
-			for k := 0; k < len(c.Key); k += 8 { // as random as keys are
+			for k := 0; k < len(c.Key); k += 8 { // random, like real keys
 				binary.BigEndian.PutUint64(c.Key[k:], rnd.Uint64())
 			}
 		}

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestSpareProcessors: they come with the first stranger, stay while strangers come, and go some time after the last.
+// TestSpareProcessors: the first identity validation adds the extra processors. They stay while validations continue, and are removed
+// some time after the last one.
 func TestSpareProcessors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
@@ -35,16 +36,16 @@ func TestSpareProcessors(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- s.run(ctx) }()
 		time.Sleep(time.Hour)
-		check("before anybody hashed", 4)
+		check("before the first validation", 4)
 		for range 100 {
 			s.want()
 			time.Sleep(10 * time.Second)
 		}
-		check("while somebody hashed", 4, 6)
+		check("during validations", 4, 6)
 		time.Sleep(2 * spareFor)
-		check("after all was quiet", 4, 6, 4)
+		check("after the last validation", 4, 6, 4)
 		s.want()
-		check("when the next one came", 4, 6, 4, 6)
+		check("at the next validation", 4, 6, 4, 6)
 		stop()
 		if err := <-done; err != nil {
 			t.Error(err)

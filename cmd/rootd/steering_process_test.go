@@ -7,7 +7,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// explained asks all members about a peer: they say the same, of all three members, and count what they decided.
+// explained checks that every member explains its steering decision for a peer, with costs for all three members, and reports steering
+// statistics.
 func (f *fleet) explained(_ *vl1.World, known *device) {
 	ctx := deadline(f.T)
 	for i := range f.members {

@@ -16,8 +16,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// takesOver starts a root from the home directory of a zerotier-one. Its client says nothing by itself, and is served within seconds, with
-// the planet that it has; and again after this root was killed.
+// takesOver starts a root from the home directory of a zerotier-one. Its client sends nothing by itself and keeps its planet, but is
+// served within seconds. The same holds after the root is killed and restarted.
 func (b binaries) takesOver(t *testing.T) {
 	m := procs.MemberTest(t, b.rootd())
 	home := t.TempDir()
@@ -51,7 +51,7 @@ func (b binaries) takesOver(t *testing.T) {
 	}
 }
 
-// makeRoot makes the files of a root that is the only one of its planet.
+// makeRoot writes the files of a root that is the only one in its planet.
 func makeRoot(t *testing.T, home string, at netip.AddrPort) (*vl1.SecretIdentity, *vl1.World) {
 	t.Helper()
 	id, err := vl1.NewHasher().Generate()
@@ -72,7 +72,7 @@ func makeRoot(t *testing.T, home string, at netip.AddrPort) (*vl1.SecretIdentity
 	return id, w
 }
 
-// writePeer writes what zerotier-one keeps of a client.
+// writePeer writes the file in which zerotier-one caches a peer.
 func writePeer(t *testing.T, home string, d *device) {
 	t.Helper()
 	b := d.id.Identity.AppendBinary([]byte{2})
@@ -93,7 +93,7 @@ func writeTo(t *testing.T, path string, b []byte) {
 	}
 }
 
-// waitServed waits until the member relays to a peer, and the log has it there with its planet.
+// waitServed waits until the member relays to a peer, and the log shows the peer as attached with the given planet.
 func waitServed(t *testing.T, m *procs.Member, a vl1.Address, planet uint64) {
 	t.Helper()
 	c := admin.NewClient(m.Socket())

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 )
 
-// withoutUDP: a client whose UDP is blocked speaks to the root through TCP. A port in use is no reason not to start.
+// withoutUDP: a client whose UDP is blocked reaches the root over TCP. A TCP port that is in use does not prevent the start.
 func (b binaries) withoutUDP(t *testing.T) {
 	taken, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -59,7 +59,7 @@ func (c overTCP) Write(b []byte) (int, error) {
 func (c overTCP) Read(b []byte) (int, error) {
 	head := make([]byte, 5+7)
 	if _, err := io.ReadFull(c.Conn, head); err != nil {
-		return 0, net.ErrClosed // nothing more comes
+		return 0, net.ErrClosed // ends the device's read loop
 	}
 	return io.ReadFull(c.Conn, b[:binary.BigEndian.Uint16(head[3:])-7])
 }

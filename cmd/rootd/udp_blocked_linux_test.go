@@ -20,8 +20,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestUDPBlocked: three members, each in a network namespace of its own. One is behind a path that drops packets of more than 1400
-// bytes. Then a firewall blocks UDP between the two others: packets between their peers take TCP, and the status names the port to open.
+// TestUDPBlocked runs three members, each in its own network namespace. One is behind a path that drops packets of more than 1400 bytes.
+// Then a firewall blocks UDP between the other two. Packets between their peers must use TCP, and the status must name the port to open.
 func TestUDPBlocked(t *testing.T) {
 	t.Parallel()
 	if dir := os.Getenv(insideEnv); dir != "" {
@@ -31,8 +31,8 @@ func TestUDPBlocked(t *testing.T) {
 	inNamespace(t, []string{"ip", "nsenter"}, ".", "../rootctl")
 }
 
-// separate gives a member a network namespace, with the address 10.92.0.n on a bridge that all share. It returns what to put before a
-// command that is to run there.
+// separate gives a member a network namespace, with the address 10.92.0.n on a shared bridge. It returns the prefix that runs a command
+// in that namespace.
 func separate(t *testing.T, m *procs.Member, n int) (enter string) {
 	t.Helper()
 	holder := exec.CommandContext(t.Context(), "sleep", "600")
@@ -51,7 +51,7 @@ func separate(t *testing.T, m *procs.Member, n int) (enter string) {
 	run(t, enter+fmt.Sprintf("ip addr add 10.92.0.%d/24 dev eth0", n))
 	run(t, enter+"ip link set lo up")
 	run(t, enter+"ip link set eth0 up")
-	run(t, enter+"ip rule add pref 100 lookup local") // so that rules of a firewall come first
+	run(t, enter+"ip rule add pref 100 lookup local") // so that the firewall rules come first
 	run(t, enter+"ip rule del pref 0")
 	script := filepath.Join(t.TempDir(), "rootd")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\nexec "+enter+m.Binary+" \"$@\"\n"), 0o700); err != nil {
@@ -111,9 +111,9 @@ func (b binaries) udpBlocked(t *testing.T) {
 		})
 		t.Logf("figure: %d frames lost after %s", lost, from)
 	}
-	recovers("the start") // the log knows a peer before its member, and the link needs keys
+	recovers("the start") // a peer is in the log before it is attached, and the link needs keys
 
-	// The bridge drops larger packets and tells nobody.
+	// The bridge drops larger packets silently.
 	run(t, "ip link set v3 mtu 1400")
 	recovers("the path became narrow")
 	for i, want := range map[int]string{0: `rootd_link_packet_size_bytes{member="lon1"} 1400`, 2: `rootd_link_packet_size_bytes{member="fra1"} 1400`} {
@@ -130,15 +130,15 @@ func (b binaries) udpBlocked(t *testing.T) {
 		if err := f.members[i].Process().WaitOutput(ctx, want); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "status says: "+want, func() bool { return strings.Contains(b.status(t, f.members[i]), want) })
+		eventually(t, "status reports: "+want, func() bool { return strings.Contains(b.status(t, f.members[i]), want) })
 	}
-	f.waitWell(2)
+	f.waitHealthy(2)
 	f.waitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
 
 	run(t, enter[0]+"ip rule del pref 1")
 	run(t, enter[1]+"ip rule del pref 1")
 	began := time.Now()
-	f.waitWell(0)
+	f.waitHealthy(0)
 	t.Logf("figure: no problem is reported %v after the block has ended", time.Since(began).Round(100*time.Millisecond))
 	recovers("the block ended")
 
@@ -148,9 +148,9 @@ func (b binaries) udpBlocked(t *testing.T) {
 	}
 	f.start(0)
 	eventually(t, "it answers without a leader", func() bool {
-		said := b.status(t, f.members[0])
-		return strings.Contains(said, "peers are served from the last known state") &&
-			strings.Contains(said, "member fra1 is not ready") && !strings.Contains(said, "not serve")
+		output := b.status(t, f.members[0])
+		return strings.Contains(output, "peers are served from the last known state") &&
+			strings.Contains(output, "member fra1 is not ready") && !strings.Contains(output, "not serve")
 	})
 	peers[0].hello(t)
 }
@@ -158,8 +158,8 @@ func (b binaries) udpBlocked(t *testing.T) {
 // status returns what rootctl status prints.
 func (b binaries) status(t *testing.T, m *procs.Member) string {
 	t.Helper()
-	said, _ := exec.CommandContext(t.Context(), b.rootctl(), "status", "--data-dir", m.DataDir).CombinedOutput() // fails if it is not ready
-	return string(said)
+	output, _ := exec.CommandContext(t.Context(), b.rootctl(), "status", "--data-dir", m.DataDir).CombinedOutput() // fails if it is not ready
+	return string(output)
 }
 
 func (f *fleet) metrics(i int) string {
@@ -190,7 +190,7 @@ func relays(ctx context.Context, peers []*device, d time.Duration) int {
 			}
 		}
 	}
-	drain() // what came late
+	drain() // discard late frames from an earlier call
 	got = 0
 	for range int(d / (50 * time.Millisecond)) {
 		for _, from := range peers {
@@ -210,7 +210,7 @@ func relays(ctx context.Context, peers []*device, d time.Duration) int {
 		}
 		drain()
 	}
-	for i := 0; i < 60 && got < sent; i++ { // the last ones are on their way
+	for i := 0; i < 60 && got < sent; i++ { // wait for frames in flight
 		<-tick.C
 		drain()
 	}

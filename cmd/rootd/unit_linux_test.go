@@ -23,10 +23,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// server is a machine of its own, as far as systemd and rootd can see: see testdata/systemd.sh.
+// server looks like a separate machine to systemd and rootd. See testdata/systemd.sh.
 type server struct{ pid int }
 
-// TestUnit installs rootd as docs/install.md says, and runs it as its unit does: in the real sandbox, by the real systemd.
+// TestUnit installs rootd as docs/install.md describes, and runs its unit under a real systemd with the real sandbox.
 func TestUnit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -96,9 +96,9 @@ func pack(t *testing.T, release string) {
 func boot(t *testing.T, release string) server {
 	t.Helper()
 	group := controlGroup(t)
-	var said bytes.Buffer
+	var output bytes.Buffer
 	c := exec.CommandContext(t.Context(), "unshare", "--cgroup", "bash", "testdata/systemd.sh", t.TempDir(), release)
-	c.Stdout, c.Stderr = &said, &said
+	c.Stdout, c.Stderr = &output, &output
 	c.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags:  syscall.CLONE_NEWNS | syscall.CLONE_NEWPID | syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 		UseCgroupFD: true, CgroupFD: int(group.Fd()), Setsid: true, Pdeathsig: syscall.SIGKILL,
@@ -106,7 +106,7 @@ func boot(t *testing.T, release string) server {
 	started, ended := make(chan error), make(chan struct{})
 	go func() {
 		defer close(ended)
-		runtime.LockOSThread() // the signal comes when this thread ends
+		runtime.LockOSThread() // Pdeathsig fires when this thread ends
 		err := c.Start()
 		started <- err
 		if err == nil {
@@ -124,17 +124,17 @@ func boot(t *testing.T, release string) server {
 	eventually(t, "systemd has started", func() bool {
 		select {
 		case <-ended:
-			t.Skipf("systemd does not start here: %s", said.String())
+			t.Skipf("systemd does not start here: %s", output.String())
 		default:
 		}
-		out, _ := s.command("systemctl", "is-system-running").Output() // "degraded" is an error
+		out, _ := s.command("systemctl", "is-system-running").Output() // exits with an error for "degraded"
 		state := strings.TrimSpace(string(out))
 		return state == "running" || state == "degraded"
 	})
 	return s
 }
 
-// controlGroup makes a control group for the machine: its systemd must not see the processes of this one.
+// controlGroup creates a control group for the machine, so that its systemd does not see the host's processes.
 func controlGroup(t *testing.T) *os.File {
 	t.Helper()
 	mounts, err := os.ReadFile("/proc/self/mounts")
@@ -183,7 +183,7 @@ func removeGroups(t *testing.T, path string) {
 	t.Errorf("%s is still in use", path)
 }
 
-// command is one that root types on the machine.
+// command returns a command that runs as root on the machine.
 func (s server) command(args ...string) *exec.Cmd {
 	return exec.Command("nsenter", append([]string{"--target", fmt.Sprint(s.pid), "--all", "--"}, args...)...)
 }
@@ -198,7 +198,7 @@ func (s server) run(t *testing.T, args ...string) string {
 	return string(out)
 }
 
-// path is where this machine sees a file of the other one.
+// path returns the host's path to a file on the machine.
 func (s server) path(name string) string { return fmt.Sprintf("/proc/%d/root%s", s.pid, name) }
 
 func (s server) log(t *testing.T) string {
@@ -210,7 +210,7 @@ func (s server) log(t *testing.T) string {
 	return string(b)
 }
 
-// configure replaces the configuration and empties the log, which a test that fails prints.
+// configure replaces the configuration and empties the log. The log is printed if the test fails.
 func (s server) configure(t *testing.T, lines ...string) {
 	t.Helper()
 	t.Cleanup(func() {
@@ -224,13 +224,13 @@ func (s server) configure(t *testing.T, lines ...string) {
 	}
 }
 
-// property returns what systemd knows of the service.
+// property returns a systemd property of the service.
 func (s server) property(t *testing.T, name string) string {
 	t.Helper()
 	return strings.TrimSpace(s.run(t, "systemctl", "show", "rootd", "--value", "--property", name))
 }
 
-// inside moves the test into the network of the machine. Its goroutine must not serve another test.
+// inside moves the calling goroutine into the machine's network namespace. The goroutine must not be used for another test.
 func (s server) inside(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread() // never unlocked: the thread ends with the test
@@ -259,7 +259,7 @@ func (s server) answers(t *testing.T, address string) {
 	devices(t, 1, planet, netip.MustParseAddrPort(address))[0].hello(t)
 }
 
-// install types the commands of docs/install.md, from one of them up to another one, or to the end.
+// install runs the commands of docs/install.md, starting at from and stopping before until. An empty until runs them to the end.
 func (s server) install(t *testing.T, from, until string) {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/install.md")
@@ -299,7 +299,7 @@ func (s server) installed(t *testing.T) {
 		}
 	}
 	if files := s.run(t, "find", "/var/lib/rootd", "!", "-user", "rootd"); files != "" {
-		t.Errorf("not of the service's user:\n%s", files)
+		t.Errorf("files not owned by the service's user:\n%s", files)
 	}
 	s.answers(t, "203.0.113.1:9993")
 	priorities := s.run(t, "bash", "-c", "cat /proc/$(systemctl show rootd --value --property MainPID)/task/*/stat")
@@ -315,7 +315,7 @@ func (s server) installed(t *testing.T) {
 	}
 }
 
-// backsUp: a directory of the unit takes backups. For another one, check, log and status name the setting that allows it.
+// backsUp: backups to the unit's own directory work. For any other directory, the log and the status name the setting that allows it.
 func (s server) backsUp(t *testing.T) {
 	archives := func(dir string) func() bool {
 		return func() bool {
@@ -376,7 +376,7 @@ func (s server) stopsWithSilentStore(t *testing.T) {
 	}
 }
 
-// waitsForAddress: rootd serves at its other addresses meanwhile, and at the late one as soon as it is there.
+// waitsForAddress: while one listen address is missing, rootd serves on the others. It serves on the missing one as soon as it appears.
 func (s server) waitsForAddress(t *testing.T) {
 	s.configure(t, `listen = ["203.0.113.1:9993", "203.0.113.77:9993"]`, `cluster.listen = "203.0.113.77:9995"`, `http.listen = "203.0.113.77:9994"`)
 	s.run(t, "systemctl", "restart", "rootd")
@@ -387,7 +387,7 @@ func (s server) waitsForAddress(t *testing.T) {
 	eventually(t, "the log reports the address", func() bool { return strings.Contains(s.log(t), "all listen addresses are available") })
 }
 
-// failsOften: systemd does not give up, so that rootd is back once the reason has gone.
+// failsOften: systemd keeps restarting rootd, so it is back once the cause is fixed.
 func (s server) failsOften(t *testing.T) {
 	s.configure(t, `lisen = "typing error"`)
 	if err := s.command("systemctl", "restart", "rootd").Run(); err == nil {
@@ -429,18 +429,19 @@ func (s server) startsWithoutQuorum(t *testing.T) {
 	s.answers(t, "203.0.113.1:9993")
 }
 
-// recovers: what rootctl writes as root, the service can read.
+// recovers: the service can read the files that rootctl writes as root.
 func (s server) recovers(t *testing.T) {
 	s.run(t, "systemctl", "stop", "rootd")
 	s.run(t, "rootctl", "recover", "--yes")
 	s.run(t, "systemctl", "start", "rootd")
 	eventually(t, "it leads", func() bool { return s.command("rootctl", "status").Run() == nil })
 	if files := s.run(t, "find", "/var/lib/rootd", "!", "-user", "rootd"); files != "" {
-		t.Errorf("not of the service's user:\n%s", files)
+		t.Errorf("files not owned by the service's user:\n%s", files)
 	}
 }
 
-// upgrades: the new package restarts the member. If it refuses the configuration, the old process serves on, and the upgrade fails.
+// upgrades: the new package restarts the member. If the new version rejects the configuration, the old process keeps serving and the
+// upgrade fails.
 func (s server) upgrades(t *testing.T) {
 	s.configure(t, `listen = ["203.0.113.1:9993"]`)
 	before := s.property(t, "MainPID")

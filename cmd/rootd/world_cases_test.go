@@ -18,8 +18,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// A member that stands still for a while is not farther away than before: Raft stays as quick as it was.
-// It fails if Raft timeouts follow the smoothed round trip instead of the shortest one.
+// A member that stalls for a while does not count as farther away, so the Raft timeouts stay short. The test fails if they follow the
+// smoothed round trip instead of the shortest one.
 func TestOneThatStandsStillIsNotFar(t *testing.T) {
 	inWorld(t, 1, 3, nil, func(w *world) {
 		time.Sleep(20 * time.Second) // round trips have been measured
@@ -55,7 +55,7 @@ func TestAMemberThatDoesNotComeBackIsDown(t *testing.T) {
 	})
 }
 
-// Members that stop at the same time have nobody to hand their clients to, and are back sooner if they do not wait for that.
+// Members that stop at the same time cannot hand off their clients, so they must not wait for handoffs.
 func TestMembersThatStopTogetherDoNotWait(t *testing.T) {
 	inWorld(t, 1, 3, nil, func(w *world) {
 		for _, h := range w.hosts {
@@ -69,13 +69,13 @@ func TestMembersThatStopTogetherDoNotWait(t *testing.T) {
 		}
 		wg.Wait()
 		if d := time.Since(began); d > 8*time.Second {
-			t.Errorf("they took %v", d)
+			t.Errorf("stopping all members took %v", d)
 		}
 	})
 }
 
-// Peers of any two members, the same one included, exchange packets in any combination of families, and are introduced
-// to each other, each by its own member, if they have a family in common.
+// Peers exchange packets in any combination of members and address families. If two peers share an address family, each gets a
+// RENDEZVOUS from its own member.
 func TestPeersOfAnyTwoMembersMeet(t *testing.T) {
 	inWorld(t, 1, 3, []int{amsterdam, newYork, singapore}, func(w *world) {
 		var all []*device
@@ -120,19 +120,18 @@ func TestPeersOfAnyTwoMembersMeet(t *testing.T) {
 			}
 			a.mu.Unlock()
 		}
-		w.say("%d ordered pairs exchanged packets, %d were told of each other", pairs, met)
+		w.logEvent("%d ordered pairs exchanged packets, %d were told of each other", pairs, met)
 	})
 }
 
-// deaths is what became of leaders that died.
+// deaths accumulates the results of killing leaders.
 type deaths struct {
 	elected, logged []time.Duration
 	asked, lost     int
 	gap             time.Duration
 }
 
-// TestLeaderDies kills the leader again and again, now the process, now the machine without a word. Clients of the other
-// members do not notice.
+// TestLeaderDies kills the leader repeatedly. Clients of the other members do not notice.
 func TestLeaderDies(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -140,7 +139,7 @@ func TestLeaderDies(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		cities []int
-		within time.Duration // a leader must have been replaced: some rounds of votes
+		within time.Duration // limit for a new leader; allows several election rounds
 	}{
 		{"LAN", []int{amsterdam, amsterdam, amsterdam}, 8 * time.Second},
 		{"Europe", []int{amsterdam, frankfurt, paris}, 8 * time.Second},
@@ -148,12 +147,12 @@ func TestLeaderDies(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inWorld(t, 1, len(c.cities), c.cities, func(w *world) {
-				time.Sleep(12 * time.Minute) // until Raft has the timing of these round trips
+				time.Sleep(12 * time.Minute) // until the Raft timeouts have adapted to the round trips
 				w.observe(time.Second, 100*time.Millisecond)
 				time.Sleep(20 * time.Second)
 				var sum deaths
 				for range *worldDeaths {
-					w.die(&sum)
+					w.killLeader(&sum)
 				}
 				if last := slices.Max(sum.elected); last > c.within {
 					t.Errorf("a new leader after %v", last)
@@ -161,7 +160,7 @@ func TestLeaderDies(t *testing.T) {
 				if sum.lost > 0 {
 					t.Errorf("%d of %d answers of the other members lost", sum.lost, sum.asked)
 				}
-				w.say("heartbeat %v; %d leaders died; a new one after %s; the next entry committed after %s; %d questions to the others, %d lost, longest pause between answers %v",
+				w.logEvent("heartbeat %v; %d leaders died; a new one after %s; the next entry committed after %s; %d questions to the others, %d lost, longest pause between answers %v",
 					w.leader().cluster.Replica.Stats().Timing.Heartbeat, len(sum.elected), spread(sum.elected), spread(sum.logged), sum.asked, sum.lost, sum.gap)
 				w.check()
 			})
@@ -182,19 +181,19 @@ func TestSnapshotDuringElection(t *testing.T) {
 		if err := other.answers().Snapshot(w.Context(), false, &out); err != nil {
 			w.Fatal(err)
 		}
-		_, _ = out.ReadBytes('\n') // the head
+		_, _ = out.ReadBytes('\n') // skip the header line
 		state, err := fsm.NewReader(&out)
 		if err == nil {
 			err = state.Peers(func(*table.Record) error { return nil })
 		}
 		if err != nil {
-			w.Errorf("the state is not whole: %v", err)
+			w.Errorf("the state is incomplete: %v", err)
 		}
 	})
 }
 
-// die kills the leader and adds up what it brought about.
-func (w *world) die(sum *deaths) {
+// killLeader kills the leader, adds the effects to sum, and restarts the member.
+func (w *world) killLeader(sum *deaths) {
 	w.Helper()
 	old := w.leader().host
 	before := w.countOf(old)
@@ -207,13 +206,13 @@ func (w *world) die(sum *deaths) {
 	old.kill()
 	w.until("there is a new leader", time.Minute, func() bool { l := w.leads(); return l != nil && l.host != old })
 	sum.elected = append(sum.elected, time.Since(began))
-	w.truth.mu.Lock()
-	known := len(w.truth.ledger)
-	w.truth.mu.Unlock()
+	w.checker.mu.Lock()
+	known := len(w.checker.ledger)
+	w.checker.mu.Unlock()
 	w.until("an entry is committed", time.Minute, func() bool {
-		w.truth.mu.Lock()
-		defer w.truth.mu.Unlock()
-		return len(w.truth.ledger) > known
+		w.checker.mu.Lock()
+		defer w.checker.mu.Unlock()
+		return len(w.checker.ledger) > known
 	})
 	sum.logged = append(sum.logged, time.Since(began))
 	time.Sleep(5 * time.Second)
@@ -235,18 +234,18 @@ func (w *world) die(sum *deaths) {
 
 type count struct{ asked, lost int }
 
-// countOf is what was asked of all members but one, and got no answer.
+// countOf counts the requests to all members but one, and how many were lost.
 func (w *world) countOf(but *host) (c count) {
-	w.truth.mu.Lock()
-	defer w.truth.mu.Unlock()
+	w.checker.mu.Lock()
+	defer w.checker.mu.Unlock()
 	for k := range askPass {
-		for i, n := range w.truth.asked[k] {
+		for i, n := range w.checker.asked[k] {
 			if i != but.number {
 				c.asked += n
 			}
 		}
 	}
-	for _, q := range w.truth.lost {
+	for _, q := range w.checker.lost {
 		if q.kind != askPass && q.from != but.number {
 			c.lost++
 		}
@@ -260,8 +259,8 @@ func spread(all []time.Duration) string {
 	return fmt.Sprintf("%v to %v, median %v", r(all[0]), r(all[len(all)-1]), r(all[len(all)/2]))
 }
 
-// TestNoQuorumForTenMinutes leaves one of three members alone. It serves on from what it knows; what it sees meanwhile is
-// in the log soon after the others are back.
+// TestNoQuorumForTenMinutes leaves one of three members alone. It keeps serving from its last state. The peers that it sees meanwhile
+// reach the log soon after the others are back.
 func TestNoQuorumForTenMinutes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -275,7 +274,7 @@ func TestNoQuorumForTenMinutes(t *testing.T) {
 		time.Sleep(time.Second)
 		before := w.countAt(alone)
 		var late []*device
-		for range 20 { // whom nobody has ever seen
+		for range 20 { // peers that are unknown to the cluster
 			d := w.device(alone, len(late)%2 == 1)
 			late = append(late, d)
 		}
@@ -292,7 +291,7 @@ func TestNoQuorumForTenMinutes(t *testing.T) {
 		after := w.countAt(alone)
 		for k := range after {
 			asked, lost := after[k].asked-before[k].asked, after[k].lost-before[k].lost
-			w.say("%s: %d of %d answered without a quorum", kindName(k), asked-lost, asked)
+			w.logEvent("%s: %d of %d answered without a quorum", kindName(k), asked-lost, asked)
 			if lost > 0 || asked == 0 {
 				t.Errorf("%s: %d of %d lost", kindName(k), lost, asked)
 			}
@@ -301,7 +300,7 @@ func TestNoQuorumForTenMinutes(t *testing.T) {
 		w.hosts[0].start()
 		w.hosts[1].start()
 		leader := w.leader()
-		w.say("%s leads after %v", leader.cluster.Name(), time.Since(began))
+		w.logEvent("%s leads after %v", leader.cluster.Name(), time.Since(began))
 		for _, h := range w.hosts {
 			for _, d := range late {
 				w.until(fmt.Sprintf("%s knows %v", h.name, d.id.Address), time.Minute, func() bool {
@@ -310,24 +309,24 @@ func TestNoQuorumForTenMinutes(t *testing.T) {
 				})
 			}
 		}
-		w.say("all %d newcomers are in the log of all, attached, after %v", len(late), time.Since(began))
+		w.logEvent("all %d new peers are attached in the log of all members after %v", len(late), time.Since(began))
 		cancel()
 		wg.Wait()
 		w.settle()
 		time.Sleep(passGrace)
 		w.check()
-		w.say(w.summary())
+		w.logEvent(w.summary())
 	})
 }
 
-// countAt is what was asked of one member, by kind, and what got no answer.
+// countAt counts the requests to one member by kind, and how many were lost.
 func (w *world) countAt(h *host) (c [askPass]count) {
-	w.truth.mu.Lock()
-	defer w.truth.mu.Unlock()
+	w.checker.mu.Lock()
+	defer w.checker.mu.Unlock()
 	for k := range c {
-		c[k].asked = w.truth.asked[k][h.number]
+		c[k].asked = w.checker.asked[k][h.number]
 	}
-	for _, q := range w.truth.lost {
+	for _, q := range w.checker.lost {
 		if q.kind != askPass && q.from == h.number {
 			c[q.kind].lost++
 		}
@@ -335,7 +334,7 @@ func (w *world) countAt(h *host) (c [askPass]count) {
 	return c
 }
 
-// TestCalm leaves members far apart alone, with 1 % of what they send each other lost: nobody calls an election.
+// TestCalm runs distant members with 1 % packet loss between them and no other fault. No election may happen.
 func TestCalm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -350,7 +349,7 @@ func TestCalm(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			inWorld(t, 1, len(c.cities), c.cities, func(w *world) {
 				w.setLoss(0.01)
-				time.Sleep(15 * time.Minute) // until Raft has the timing of these round trips
+				time.Sleep(15 * time.Minute) // until the Raft timeouts have adapted to the round trips
 				ctx, cancel := context.WithCancel(w.Context())
 				w.closers = append(w.closers, cancel)
 				w.ending.Go(func() { w.watch(ctx) })
@@ -362,15 +361,15 @@ func TestCalm(t *testing.T) {
 				}
 				w.settle()
 				w.check()
-				w.say("%s led in term %d all the time, heartbeat %v; %v of virtual time in %v", leader.cluster.Name(), term,
+				w.logEvent("%s led in term %d all the time, heartbeat %v; %v of virtual time in %v", leader.cluster.Name(), term,
 					leader.cluster.Replica.Stats().Timing.Heartbeat, *worldCalm, (now() - real).Round(time.Second))
 			})
 		})
 	}
 }
 
-// All members are off for longer than their certificates last. The one that has the CA's key renews its own at its start, and those of the others
-// as soon as they come.
+// All members are off until their certificates have expired. The member with the CA's key renews its own certificate when it starts, and
+// the other certificates as soon as those members connect.
 func TestCertificatesExpire(t *testing.T) {
 	inWorld(t, 1, 3, nil, func(w *world) {
 		for _, h := range w.hosts {
@@ -391,7 +390,7 @@ func TestCertificatesExpire(t *testing.T) {
 		began := time.Now()
 		w.hosts[0].start()
 		w.until("there is a leader", 30*time.Second, func() bool { return w.leads() != nil })
-		w.say("a leader %v after the member with the CA's key", time.Since(began))
+		w.logEvent("a leader %v after the member with the CA's key", time.Since(began))
 		w.settle()
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// device is a ZeroTier client of few words, in the city of the member that it speaks to: it asks, and notes what is
-// answered and when. Nothing between it and its member is ever lost, so that silence has a reason.
+// device is a minimal ZeroTier client in the same city as its member. It sends requests and records the answers. No packet between it
+// and its member is lost, so every missing answer needs an explanation.
 type device struct {
 	w    *world
 	n    int
@@ -28,13 +28,13 @@ type device struct {
 	mu     sync.Mutex // guards the following
 	out    udp.Sender
 	open   map[uint64]question
-	met    map[vl1.Address]netip.AddrPort // by RENDEZVOUS
-	gap    time.Duration                  // the longest between two answers of the root
-	joined *laptop                        // in a virtual network; nil: in none
-	last   time.Time                      // an answer of the root
+	met    map[vl1.Address]netip.AddrPort // endpoints learned from RENDEZVOUS
+	gap    time.Duration                  // longest time between two answers of the root
+	joined *laptop                        // its membership in a virtual network; nil: none
+	last   time.Time                      // time of the root's last answer
 }
 
-// question is a packet that should bring about another one.
+// question is a packet that should be answered or relayed.
 type question struct {
 	kind     int
 	from, to int // members
@@ -67,7 +67,7 @@ func (q *question) String() string {
 // deviceWait is how long a device waits for an answer.
 const deviceWait = 2 * time.Second
 
-// device puts a device next to a member, in a family.
+// device creates an IPv4 or IPv6 device next to a member.
 func (w *world) device(h *host, v6 bool) *device {
 	w.Helper()
 	n := w.devices
@@ -127,7 +127,7 @@ func (d *device) hear(b []byte) {
 	}
 	now := time.Now()
 	switch p.Verb() {
-	case vl1.VerbHello: // a member that remembers the device asks whether it is still there
+	case vl1.VerbHello: // a member probes a device that it remembers
 		var h vl1.Hello
 		if vl1.DecodeHello(p, &d.key, &h) == nil {
 			ok := vl1.OKHello{Clock: h.Clock, Protocol: 11, Major: 1, Minor: 12, SeenAt: d.root}
@@ -200,7 +200,7 @@ func (d *device) ask(k int, about *device) {
 	}
 }
 
-// carry notes who waits for a packet's arrival at another device.
+// carry records the sender of a packet that should arrive at another device.
 func (w *world) carry(id uint64, d *device) {
 	w.talking.Lock()
 	defer w.talking.Unlock()
@@ -213,7 +213,7 @@ func (w *world) arrived(id uint64) {
 	delete(w.carried, id)
 	w.talking.Unlock()
 	if d != nil {
-		go func() { // two devices are never locked at a time
+		go func() { // avoids holding the locks of two devices at once
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			delete(d.open, id)
@@ -221,7 +221,7 @@ func (w *world) arrived(id uint64) {
 	}
 }
 
-// gather counts the questions whose time is over.
+// gather records the questions that have timed out as lost.
 func (d *device) gather() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -233,23 +233,23 @@ func (d *device) gather() {
 		d.w.talking.Lock()
 		delete(d.w.carried, id)
 		d.w.talking.Unlock()
-		d.w.truth.lose(q)
+		d.w.checker.lose(q)
 	}
 }
 
-func (t *truth) lose(q question) {
+func (t *checker) lose(q question) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.lost = append(t.lost, q)
 }
 
-func (t *truth) ask(k, at int) {
+func (t *checker) ask(k, at int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.asked[k][at]++
 }
 
-// talk makes devices ask all the time, every kind of question once in the given time, until ctx ends.
+// talk makes each device send every kind of question once per interval, until ctx ends.
 func (w *world) talk(ctx context.Context, all []*device, every time.Duration) {
 	for i, d := range all {
 		w.ending.Go(func() {
@@ -262,7 +262,7 @@ func (w *world) talk(ctx context.Context, all []*device, every time.Duration) {
 					other := all[rnd.IntN(len(all))]
 					switch {
 					case k != askHello && time.Since(begun) < 15*time.Second:
-						other = nil // not everybody is known yet
+						other = nil // some devices are not in the log yet
 					case k == askRelay:
 						other = d.near(all)
 					case k == askPass && other.at == d.at:
@@ -270,7 +270,7 @@ func (w *world) talk(ctx context.Context, all []*device, every time.Duration) {
 					}
 					if other != nil && other != d {
 						d.ask(k, other)
-						w.truth.ask(k, d.at.number)
+						w.checker.ask(k, d.at.number)
 					}
 					if !wait.For(ctx, every/kinds) {
 						return

@@ -15,16 +15,16 @@ import (
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
-// earth is where worlds are: their networks in memory. Everything on it has a place, from which latencies follow.
+// earth holds the in-memory networks that worlds run on. Every address has a place, and the places determine the latencies.
 type earth struct {
 	seed  uint64
 	begun time.Time
-	ports []uint16 // of members for clients
-	shut  uint16   // the one that the networks of all clients block; 0: none
+	ports []uint16 // the members' client ports
+	shut  uint16   // the port that the networks of all clients block; 0: none
 	udp   *udptest.Network
 	tcp   *muxtest.Network
 
-	mu     sync.Mutex // guards the following; the networks are locked before it
+	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
 	rnd    *rand.Rand // of the network
 	rtt    func(a, b int) time.Duration
 	places map[netip.Addr]place
@@ -35,13 +35,13 @@ type earth struct {
 	bad    float64 // share of all datagrams that is lost
 }
 
-// place is where something runs. Everybody has a number of its own.
+// place is the location of a host or client. Each has a unique number.
 type place struct {
 	number, city int
 	member       bool
 }
 
-// newEarth must be called in a bubble.
+// newEarth must be called in a synctest bubble.
 func newEarth(t testing.TB, seed uint64) *earth {
 	e := &earth{
 		seed: seed, udp: udptest.NewNetwork(), tcp: muxtest.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
@@ -72,7 +72,7 @@ func (e *earth) oneWay(from, to place) time.Duration {
 	return e.rtt(from.city, to.city)/2 + 200*time.Microsecond
 }
 
-// fate is what happens to a datagram.
+// fate decides the delay of a datagram and whether it is dropped.
 func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -93,7 +93,7 @@ func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 	return f
 }
 
-// setLoss makes the given share of packets between members get lost. TCP sends them again.
+// setLoss sets the share of packets between members that is lost. TCP retransmits them.
 func (e *earth) setLoss(share float64) {
 	e.mu.Lock()
 	e.loss = share

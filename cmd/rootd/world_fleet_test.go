@@ -12,33 +12,33 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// fleet is two clusters of whole members in one planet, Alice and Bob, and models of clients that know both.
+// fleet is two clusters of complete members in one planet, Alice and Bob, with simulated clients that use both.
 type fleet struct {
 	*world   // Alice
 	bob      *world
 	planet   *vl1.World
-	visitors []*visitor
-	expected int // visitors that the logs know
+	clients  []*simClient
+	expected int // number of clients to preload into the logs
 }
 
-// far is the round trip between continents, near the one within: continents are numbers here.
+// far is the round trip between continents, and near the round trip within one. Continents are plain numbers here.
 const (
 	far  = 300 * time.Millisecond
 	near = 20 * time.Millisecond
 )
 
-// inFleet runs f in a bubble with two clusters, each with a member on each of the continents that are named.
-func inFleet(t *testing.T, seed uint64, alice, bob []int, visitors int, f func(*fleet)) {
+// inFleet runs f in a synctest bubble with two clusters. alice and bob list the continent of each member.
+func inFleet(t *testing.T, seed uint64, alice, bob []int, clients int, f func(*fleet)) {
 	t.Helper()
-	inFleetOn(t, func(*earth) {}, seed, alice, bob, visitors, f)
+	inFleetOn(t, func(*earth) {}, seed, alice, bob, clients, f)
 }
 
-// inFleetOn does so after it has changed the Earth.
-func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, visitors int, f func(*fleet)) {
+// inFleetOn is like inFleet, but first applies change to the earth.
+func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, clients int, f func(*fleet)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the log's epoch
+		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
 		e := newEarth(t, seed)
 		change(e)
 		e.rtt = func(a, b int) time.Duration {
@@ -47,11 +47,11 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 			}
 			return far
 		}
-		fl := &fleet{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1), expected: visitors}
+		fl := &fleet{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1), expected: clients}
 		defer fl.bob.stopAll()
 		defer fl.stopAll()
 		defer func() {
-			for _, g := range fl.visitors {
+			for _, g := range fl.clients {
 				g.leave()
 			}
 		}()
@@ -78,7 +78,7 @@ func (f *fleet) settleIn(alice, bob []int) {
 			w.addMember(city)
 		}
 		w.settle()
-		f.know(w)
+		f.preloadClients(w)
 	}
 	want := 2 * len(f.ports) * (len(alice) + len(bob))
 	f.until("both clusters hand out all endpoints", 10*time.Minute, func() bool {
@@ -94,7 +94,7 @@ func (f *fleet) settleIn(alice, bob []int) {
 		}
 		return true
 	})
-	time.Sleep(time.Minute) // round trips are measured, Raft has its timing, all have greeted the other roots
+	time.Sleep(time.Minute) // members measure round trips, adapt the Raft timeouts, and probe the other roots
 	f.settle()
 }
 
@@ -106,16 +106,16 @@ func (f *fleet) set(key, value string) {
 	}
 }
 
-// come lets visitors come, one after the other, and waits until all are attached.
-func (f *fleet) come(n int, families []string, cities int, nat func(i int) bool) {
+// addClients starts n clients one after the other, and waits until all are attached.
+func (f *fleet) addClients(n int, families []string, cities int, nat func(i int) bool) {
 	f.Helper()
 	began := time.Now()
 	for i := range n {
-		f.visitor(families[i%len(families)], i/len(families)%cities, nat(i))
+		f.simClient(families[i%len(families)], i/len(families)%cities, nat(i))
 		time.Sleep(50 * time.Millisecond)
 	}
 	f.until("all are served and attached", 5*time.Minute, func() bool {
-		for _, g := range f.visitors {
+		for _, g := range f.clients {
 			if g.attached(f.world) == 0 || !g.served(f.world, began) {
 				return false
 			}
@@ -125,23 +125,23 @@ func (f *fleet) come(n int, families []string, cities int, nat func(i int) bool)
 	time.Sleep(time.Minute)
 }
 
-// loss is what became of the visitors of members that were lost.
+// loss tracks the clients of lost members.
 type loss struct {
-	f        *fleet
-	at       time.Time
-	visitors []*visitor // that used them
-	others   []*visitor
-	back     map[*visitor]time.Duration
-	fell     map[*visitor]time.Duration // was back, and used a dead member again: for how long at most without a break
-	since    map[*visitor]time.Time     // it uses a dead member again
+	f       *fleet
+	at      time.Time
+	clients []*simClient // clients that used the lost members
+	others  []*simClient
+	back    map[*simClient]time.Duration
+	fell    map[*simClient]time.Duration // longest continuous use of a dead member after the client was back
+	since   map[*simClient]time.Time     // when the client began to use a dead member again
 }
 
-// lose notes who uses the members, and calls what happens to them.
+// lose records which clients use the hosts, and then calls happens for each host.
 func (f *fleet) lose(happens func(*host), hosts ...*host) *loss {
-	l := &loss{f: f, back: map[*visitor]time.Duration{}, fell: map[*visitor]time.Duration{}, since: map[*visitor]time.Time{}}
-	for _, g := range f.visitors {
+	l := &loss{f: f, back: map[*simClient]time.Duration{}, fell: map[*simClient]time.Duration{}, since: map[*simClient]time.Time{}}
+	for _, g := range f.clients {
 		if h, _ := g.uses(f.world); slices.Contains(hosts, h) {
-			l.visitors = append(l.visitors, g)
+			l.clients = append(l.clients, g)
 		} else if at := g.attached(f.world); !slices.ContainsFunc(hosts, func(h *host) bool { return h.running().cluster.ID() == at }) {
 			l.others = append(l.others, g)
 		}
@@ -153,10 +153,10 @@ func (f *fleet) lose(happens func(*host), hosts ...*host) *loss {
 	return l
 }
 
-// watch looks at the visitors for a while, or until all are back.
+// watch polls the clients for d. If all is set, it returns as soon as all clients are back.
 func (l *loss) watch(d time.Duration, all bool) {
-	for end := time.Now().Add(d); time.Now().Before(end) && !(all && len(l.back) == len(l.visitors)); time.Sleep(50 * time.Millisecond) {
-		for _, g := range l.visitors {
+	for end := time.Now().Add(d); time.Now().Before(end) && !(all && len(l.back) == len(l.clients)); time.Sleep(50 * time.Millisecond) {
+		for _, g := range l.clients {
 			_, was := l.back[g]
 			switch is := g.served(l.f.world, l.at); {
 			case is && !was:
@@ -177,8 +177,8 @@ func (l *loss) watch(d time.Duration, all bool) {
 	}
 }
 
-// pushes is the greatest number of pushes within 30 s that one of the visitors got, and how many were refused in all.
-func (l *loss) pushes(of []*visitor) (most, refused, pushed int) {
+// pushes returns the most pushes that one client got within 30 s, the total of refused pushes, and how many clients got a push.
+func (l *loss) pushes(of []*simClient) (most, refused, pushed int) {
 	for _, g := range of {
 		all := g.pushed(l.f.world, l.at)
 		if len(all) > 0 {
@@ -200,10 +200,10 @@ func (l *loss) pushes(of []*visitor) (most, refused, pushed int) {
 	return most, refused, pushed
 }
 
-// times says how long the visitors were away, by family.
+// times formats how long the clients were without service, by version family.
 func (l *loss) times() string {
 	by := map[string][]time.Duration{}
-	for _, g := range l.visitors {
+	for _, g := range l.clients {
 		d, ok := l.back[g]
 		if !ok {
 			d = 1 << 62

@@ -36,20 +36,20 @@ type host struct {
 	v4, v6 netip.Addr
 	ports  []uint16 // for clients
 	dir    string
-	lives  int
-	said   *tail
-	isDown func() // ends the trouble of being down; nil: it is not
+	starts int
+	logs   *tail
+	isDown func() // ends the recorded fault "down"; nil while the member is up
 
-	mu   sync.Mutex // guards life
-	life *presence  // nil: nothing runs here
+	mu      sync.Mutex   // guards current
+	current *incarnation // nil: nothing runs here
 }
 
-// presence is one life of a member, from its start to its end.
-type presence struct {
+// incarnation is one run of a member, from its start to its end.
+type incarnation struct {
 	*member
 	host   *host
 	cancel context.CancelFunc
-	done   chan error // what it returned, once
+	done   chan error // receives its result once
 
 	mu    sync.Mutex // guards the following
 	dead  bool
@@ -72,10 +72,10 @@ func (h *host) endpoints() (all []netip.AddrPort) {
 func (h *host) address() string { return netip.AddrPortFrom(h.v4, clusterPort).String() }
 
 // running returns the member that runs here, or nil.
-func (h *host) running() *presence {
+func (h *host) running() *incarnation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.life
+	return h.current
 }
 
 // hostAt is the machine of the n-th member of the root.
@@ -88,12 +88,12 @@ func (w *world) hostAt(n int) *host {
 	}
 }
 
-// addMember makes a machine in a city and its member: the first one of the cluster, or one that joins with a token.
+// addMember creates a host in a city and starts its member. The first member creates the cluster; later ones join with a token.
 func (w *world) addMember(city int) *host {
 	w.Helper()
 	n := len(w.hosts) + 1
 	h := w.hostAt(n)
-	h.w, h.dir, h.said = w, filepath.Join(w.memory(), "0"), new(tail)
+	h.w, h.dir, h.logs = w, filepath.Join(w.memory(), "0"), new(tail)
 	h.place = w.place(city, true, h.v4, h.v6)
 	if n == 1 {
 		d, err := datadir.Create(h.dir, datadir.Options{
@@ -110,12 +110,11 @@ func (w *world) addMember(city int) *host {
 	}
 	w.hosts = append(w.hosts, h)
 	h.start()
-	w.until(h.name+" is up", time.Minute, func() bool { return h.life.cluster.Epoch() != 0 })
+	w.until(h.name+" is up", time.Minute, func() bool { return h.current.cluster.Epoch() != 0 })
 	return h
 }
 
-// memory returns a directory in memory, where the system has one. Members write to their disk all the time, and a real one takes real
-// time for it.
+// memory returns a directory in memory if the system has one. Members write constantly, and a real disk would slow the test down.
 func (w *world) memory() string {
 	w.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "rootd-world-")
@@ -174,9 +173,9 @@ func (h *host) start() {
 	cfg.HTTP.Listen, cfg.Console.Listen, cfg.Frontends.Listen, cfg.TCP.Listen = netip.AddrPort{}, netip.AddrPort{}, nil, nil
 	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = 1, 1
 	cfg.Peers.HugePages, cfg.Peers.MaxSessions = false, 20_000
-	l := &presence{host: h, done: make(chan error, 1)}
-	log := slog.New(slog.NewTextHandler(h.said, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.lives)
-	h.lives++
+	l := &incarnation{host: h, done: make(chan error, 1)}
+	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
+	h.starts++
 	l.member = newMember(&cfg, l.platform(), log)
 	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
 	ctx, cancel := context.WithCancel(context.Background())
@@ -191,7 +190,7 @@ func (h *host) start() {
 		l.done <- errors.Join(err, l.close())
 	}()
 	h.mu.Lock()
-	h.life = l
+	h.current = l
 	h.mu.Unlock()
 	if h.isDown != nil {
 		h.isDown()
@@ -199,8 +198,8 @@ func (h *host) start() {
 	}
 }
 
-// platform is the machine in memory, for as long as this life lasts.
-func (l *presence) platform() *cluster.Platform {
+// platform returns the in-memory machine for this incarnation.
+func (l *incarnation) platform() *cluster.Platform {
 	h := l.host
 	listen := func(a netip.AddrPort, o udp.Options) (udp.Conn, error) {
 		l.mu.Lock()
@@ -244,13 +243,13 @@ func (l *presence) platform() *cluster.Platform {
 			return h.w.tcp.Host(h.v4).Dial(ctx, address)
 		},
 		ListenAdmin: func(string) (net.Listener, error) { return h.w.tcp.Host(h.v4).Listen(adminPort) },
-		Usage:       func() cluster.Usage { return cluster.Usage{} }, // the processor's time is not the bubble's
+		Usage:       func() cluster.Usage { return cluster.Usage{} }, // real CPU time is meaningless in virtual time
 	}
 }
 
-// dialed is a UDP socket with one other end.
+// dialed is a connected UDP socket.
 type dialed struct {
-	life *presence
+	owner *incarnation
 	udp.Conn
 	sender udp.Sender
 	to     netip.AddrPort
@@ -271,9 +270,9 @@ func (d *dialed) Write(b []byte) (int, error) {
 }
 
 func (d *dialed) Close() error {
-	d.life.mu.Lock()
-	defer d.life.mu.Unlock()
-	d.life.socks = slices.DeleteFunc(d.life.socks, func(c udp.Conn) bool { return c == d.Conn })
+	d.owner.mu.Lock()
+	defer d.owner.mu.Unlock()
+	d.owner.socks = slices.DeleteFunc(d.owner.socks, func(c udp.Conn) bool { return c == d.Conn })
 	return d.Conn.Close()
 }
 
@@ -282,20 +281,19 @@ func (d *dialed) RemoteAddr() net.Addr               { return net.UDPAddrFromAdd
 func (d *dialed) SetDeadline(t time.Time) error      { return d.SetReadDeadline(t) }
 func (d *dialed) SetWriteDeadline(t time.Time) error { return nil }
 
-// kill is kill -9: from this moment nothing that the member does leaves the machine or reaches its files. What it leaves
-// behind is what it had handed to the system.
+// kill simulates kill -9. From now on, nothing that the member does leaves the machine or reaches its files. Completed writes are kept.
 func (h *host) kill() {
 	h.w.Helper()
 	h.mu.Lock()
-	l := h.life
-	h.life = nil
+	l := h.current
+	h.current = nil
 	h.mu.Unlock()
 	if l == nil {
 		return
 	}
-	h.isDown = h.w.truth.trouble(down, h.number, -1)
-	synctest.Wait() // nobody is in the middle of writing a file
-	next := filepath.Join(filepath.Dir(h.dir), fmt.Sprint(h.lives))
+	h.isDown = h.w.checker.fault(down, h.number, -1)
+	synctest.Wait() // so that no file is half written
+	next := filepath.Join(filepath.Dir(h.dir), fmt.Sprint(h.starts))
 	if err := copyDir(h.dir, next); err != nil {
 		h.w.Fatal(err)
 	}
@@ -309,7 +307,7 @@ func (h *host) kill() {
 	l.mu.Unlock()
 	h.w.tcp.Reset(h.v4)
 	l.cancel()
-	h.w.ending.Go(func() { // it goes on for a moment, on files that nobody sees again
+	h.w.ending.Go(func() { // the member runs a moment longer, on files that are then deleted
 		<-l.done
 		_ = os.RemoveAll(old)
 	})
@@ -341,24 +339,24 @@ func copyDir(from, to string) error {
 func (h *host) stop() {
 	h.w.Helper()
 	h.mu.Lock()
-	l := h.life
-	h.life = nil
+	l := h.current
+	h.current = nil
 	h.mu.Unlock()
 	if l == nil {
 		return
 	}
-	h.isDown = h.w.truth.trouble(down, h.number, -1)
+	h.isDown = h.w.checker.fault(down, h.number, -1)
 	l.cancel()
 	if err := <-l.done; err != nil {
 		h.w.Errorf("%s ended: %v", h.name, err)
 	}
 }
 
-// stopAll ends the world.
+// stopAll stops the background goroutines and all members.
 func (w *world) stopAll() {
 	if w.Failed() {
 		for _, h := range w.hosts {
-			w.Logf("%s said at last:\n%s", h.name, h.said.String())
+			w.Logf("last log lines of %s:\n%s", h.name, h.logs.String())
 		}
 	}
 	for _, end := range slices.Backward(w.closers) {
@@ -373,7 +371,7 @@ func (w *world) stopAll() {
 }
 
 // leader waits for a member that leads.
-func (w *world) leader() (leader *presence) {
+func (w *world) leader() (leader *incarnation) {
 	w.Helper()
 	w.until("there is a leader", 2*time.Minute, func() bool {
 		leader = w.leads()
@@ -383,7 +381,7 @@ func (w *world) leader() (leader *presence) {
 }
 
 // leads returns the member that leads, or nil.
-func (w *world) leads() *presence {
+func (w *world) leads() *incarnation {
 	for _, h := range w.hosts {
 		if l := h.running(); l != nil && l.cluster.Replica.IsLeader() {
 			return l
@@ -392,13 +390,13 @@ func (w *world) leads() *presence {
 	return nil
 }
 
-// settle waits until all members run, are up and vote, and all agree on what the log says.
+// settle waits until all members are up and have caught up with the leader, and the cluster has enough voters.
 func (w *world) settle() {
 	w.Helper()
-	w.until("the cluster is whole", 5*time.Minute, w.whole)
+	w.until("the cluster is healthy", 5*time.Minute, w.healthy)
 }
 
-func (w *world) whole() bool {
+func (w *world) healthy() bool {
 	l := w.leads()
 	if l == nil {
 		return false
@@ -431,7 +429,7 @@ func (w *world) whole() bool {
 	return true
 }
 
-// tail keeps the last that a member logged.
+// tail keeps the last lines of a member's log.
 type tail struct {
 	mu    sync.Mutex // guards lines
 	lines [][]byte

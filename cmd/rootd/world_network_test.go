@@ -22,15 +22,15 @@ type laptop struct {
 	in vl2.NetworkID
 
 	// The device's mutex guards the following.
-	issued, window   int64 // of its certificate of membership, ms
+	issued, window   int64 // from its certificate of membership, ms
 	renewed, refused int
-	last             time.Time     // a configuration came
-	longest          time.Duration // between two
+	last             time.Time     // when the last configuration arrived
+	longest          time.Duration // longest time between two configurations
 	configured       int64         // time of the configuration, ms
 	backward         int           // configurations that were not later than the one before, or had an older certificate
 }
 
-// heard takes an answer of the controller, or what it sent unasked. An ERROR has no payload here.
+// heard processes an answer or a push from the controller. chunk is nil for an ERROR.
 func (l *laptop) heard(chunk []byte) {
 	if chunk == nil {
 		l.refused++
@@ -62,7 +62,7 @@ func (l *laptop) renew() {
 	l.send(vl1.AppendNetworkConfigRequest(l.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}), vl1.SuiteSalsa)
 }
 
-// live does what a client does, until ctx ends.
+// live sends HELLOs and renews the configuration like a client, until ctx ends.
 func (l *laptop) live(ctx context.Context) {
 	rnd := rand.New(rand.NewPCG(l.w.seed, uint64(l.n)))
 	for n := rnd.IntN(12); wait.For(ctx, 5*time.Second); n++ {
@@ -116,7 +116,7 @@ func (l *lan) change(c fsm.Command) {
 	}
 }
 
-// join makes a device ask for the network, and lets it in. It returns how long the device waited for its configuration.
+// join makes a device request the network, and authorizes it. It also returns how long the device waited for its configuration.
 func (l *lan) join(h *host) (*laptop, time.Duration) {
 	l.Helper()
 	d := &laptop{device: l.device(h, false), in: l.id}
@@ -143,9 +143,9 @@ func (l *lan) join(h *host) (*laptop, time.Duration) {
 // frames makes each device send frames to all others for a while, and returns how many there were and how many did not arrive.
 func (l *lan) frames(d, every time.Duration) (sent, lost int) {
 	rnd := rand.New(rand.NewPCG(l.seed, 9))
-	l.truth.mu.Lock()
-	before := len(l.truth.lost)
-	l.truth.mu.Unlock()
+	l.checker.mu.Lock()
+	before := len(l.checker.lost)
+	l.checker.mu.Unlock()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(every) {
 		for i, from := range l.laptops {
 			from.gather()
@@ -157,9 +157,9 @@ func (l *lan) frames(d, every time.Duration) (sent, lost int) {
 	for _, d := range l.laptops {
 		d.gather()
 	}
-	l.truth.mu.Lock()
-	defer l.truth.mu.Unlock()
-	for _, q := range l.truth.lost[before:] {
+	l.checker.mu.Lock()
+	defer l.checker.mu.Unlock()
+	for _, q := range l.checker.lost[before:] {
 		if q.kind == askPass {
 			lost++
 		}
@@ -170,8 +170,8 @@ func (l *lan) frames(d, every time.Duration) (sent, lost int) {
 // agree checks that each device accepts the certificates of all others.
 func (l *lan) agree() {
 	l.Helper()
-	// Devices renew every minute, and ask again after 5 s. The first two requests to a member that has just started may get no answer,
-	// because it checks first that the device is where it says.
+	// Devices renew every minute, and retry after 5 s. A member that has just started may ignore the first two requests, because it first
+	// confirms the device's endpoint.
 	const most = time.Minute + 4*5*time.Second
 	first, last, window := int64(1<<62), int64(0), int64(0)
 	for _, d := range l.laptops {
@@ -187,7 +187,8 @@ func (l *lan) agree() {
 	}
 }
 
-// TestNetworkSurvives: devices of a network go on while the leader dies, then another member, for hours, and while the last one restarts.
+// TestNetworkSurvives: the devices of a network keep working when the leader dies, when a second member is down for hours, and when the
+// last member restarts.
 func TestNetworkSurvives(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -217,11 +218,11 @@ func TestNetworkSurvives(t *testing.T) {
 		dead.kill()
 		moves(dead, second)
 		_, joined := l.join(alone)
-		time.Sleep(5 * time.Second) // until the new leader has written down where all devices went
+		time.Sleep(5 * time.Second) // until the new leader has logged the new members of all devices
 		sent, lost := l.frames(time.Minute, time.Second)
-		w.say("the leader died: a new device was in the network after %v; then %d of %d frames lost", joined, lost, sent)
+		w.logEvent("the leader died: a new device was in the network after %v; then %d of %d frames lost", joined, lost, sent)
 		if lost > 0 || joined > 30*time.Second {
-			t.Error("the network does not go on without a leader that died")
+			t.Error("the network did not keep working after the leader died")
 		}
 
 		second.kill()
@@ -229,7 +230,7 @@ func TestNetworkSurvives(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		const hours = 2
 		sent, lost = l.frames(hours*time.Hour, 10*time.Second)
-		w.say("no quorum for %d hours: %d of %d frames lost", hours, lost, sent)
+		w.logEvent("no quorum for %d hours: %d of %d frames lost", hours, lost, sent)
 		if lost > 0 {
 			t.Errorf("%d of %d frames lost without a quorum", lost, sent)
 		}

@@ -9,16 +9,15 @@ import (
 	"github.com/rootd/rootd/packetpath"
 )
 
-// Members listen on two ports, and the networks of all clients block the first one. Clients find the second one, and stay on it when their
-// member drains, when it dies, and when it restarts.
-// It fails if a redirect, or the HELLO of a member that restarts, uses the first port.
+// Members listen on two ports, and the networks of all clients block the first one. Clients find the second one, and stay on it when
+// their member drains, dies or restarts. The test fails if a redirect, or the HELLO of a restarted member, uses the first port.
 func TestClientsStayOnTheirPort(t *testing.T) {
 	const second = 443
 	inFleetOn(t, func(e *earth) { e.ports, e.shut = []uint16{clientPort, second}, clientPort }, 1, []int{0, 0, 0}, []int{0}, 6, func(f *fleet) {
 		f.set("steering", "off")
-		f.come(6, []string{"1.14", "1.10.2"}, 1, everySecond)
+		f.addClients(6, []string{"1.14", "1.10.2"}, 1, everyOther)
 		at := func(h *host) (n int) {
-			for _, g := range f.visitors {
+			for _, g := range f.clients {
 				if g.attached(f.world) == h.running().cluster.ID() {
 					n++
 				}
@@ -34,7 +33,7 @@ func TestClientsStayOnTheirPort(t *testing.T) {
 		}
 		moved := at(drained)
 		f.until("all have left the member that drains", time.Minute, func() bool { return at(drained) == 0 })
-		f.say("%d clients moved in %v", moved, time.Since(began))
+		f.logEvent("%d clients moved in %v", moved, time.Since(began))
 		if n := drained.running().root.Stats().Counters[packetpath.HandoffsRolledBack]; n > 0 {
 			t.Errorf("%d clients moved, %d were taken back", moved, n)
 		}
@@ -47,8 +46,8 @@ func TestClientsStayOnTheirPort(t *testing.T) {
 		dead := f.busiest()
 		l := f.lose((*host).kill, dead)
 		l.watch(time.Minute, true)
-		f.say("%s died: %s", dead.name, l.times())
-		l.judge(untilSilent)
+		f.logEvent("%s died: %s", dead.name, l.times())
+		l.verify(untilSilent)
 
 		dead.start()
 		f.settle()
@@ -57,7 +56,7 @@ func TestClientsStayOnTheirPort(t *testing.T) {
 		restarts.start()
 		began = time.Now()
 		f.until("the clients of a member that restarts are served again", 30*time.Second, func() bool {
-			return !slices.ContainsFunc(f.visitors, func(g *visitor) bool {
+			return !slices.ContainsFunc(f.clients, func(g *simClient) bool {
 				h, _ := g.uses(f.world)
 				return h == restarts && !g.served(f.world, began)
 			})
@@ -65,10 +64,10 @@ func TestClientsStayOnTheirPort(t *testing.T) {
 	})
 }
 
-// busiest is the member of Alice that most visitors use.
+// busiest returns the member of Alice that most clients use.
 func (f *fleet) busiest() *host {
 	users := map[*host]int{}
-	for _, g := range f.visitors {
+	for _, g := range f.clients {
 		h, _ := g.uses(f.world)
 		users[h]++
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// now is the time outside of the bubble.
+// now returns the real time, outside of the synctest bubble.
 func now() time.Duration {
 	var tv syscall.Timeval
 	_ = syscall.Gettimeofday(&tv)

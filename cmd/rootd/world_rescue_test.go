@@ -18,13 +18,13 @@ var (
 
 var families = []string{"1.4", "1.10.2", "1.14"} // F1, F4, F6
 
-// nobody and everySecond say who is behind a NAT.
-func nobody(int) bool { return false }
+// noNAT and everyOther select the clients that are behind a NAT.
+func noNAT(int) bool { return false }
 
-func everySecond(i int) bool { return i%2 == 0 }
+func everyOther(i int) bool { return i%2 == 0 }
 
-// A member of Alice dies. Members and clients are on three continents, and one of a hundred packets is lost.
-// It fails if the ECHO that keeps a NAT open is not repeated after a loss.
+// A member of Alice dies. Members and clients are on three continents, with 1 % packet loss. The test fails if the ECHO that keeps a NAT
+// open is not repeated after a loss.
 func TestRescueFarAway(t *testing.T) {
 	for seed := range *rescueSeeds {
 		n, calm := 45, 10*time.Minute // until steering has nothing more to do
@@ -39,29 +39,30 @@ func TestRescueFarAway(t *testing.T) {
 					f.set("rescue_rate", "0")
 				}
 				f.set("steering", "on")
-				f.come(n, families, 3, everySecond)
+				f.addClients(n, families, 3, everyOther)
 				time.Sleep(calm)
-				f.set("steering", "off") // or others are pushed, too
-				time.Sleep(time.Minute)  // handoffs that have begun come to their end
+				f.set("steering", "off") // otherwise other clients get pushes, too
+				time.Sleep(time.Minute)  // let running handoffs finish
 				dead := f.followers()[0]
 				l := f.lose((*host).kill, dead)
 				l.watch(max(time.Minute, *rescueAlone), true)
-				f.say("seed %d, %s dies: %s", seed, dead.name, l.times())
+				f.logEvent("seed %d, %s dies: %s", seed, dead.name, l.times())
 				if *rescueAlone > 0 {
 					return
 				}
 				l.watch(time.Minute, false)
-				l.judge(untilPinned)
+				l.verify(untilPinned)
 			})
 		})
 	}
 }
 
-// followers are the members that do not lead, the one first that most clients use who would not soon leave it by themselves.
+// followers returns the members that do not lead. The member with the most clients that would not soon leave it by themselves comes
+// first.
 func (f *fleet) followers() []*host {
 	leads := f.leader().host
 	patient := map[*host]int{}
-	for _, g := range f.visitors {
+	for _, g := range f.clients {
 		if h, _ := g.uses(f.world); h != nil && g.c.Family().Index >= 5 {
 			patient[h]++
 		}
@@ -71,18 +72,18 @@ func (f *fleet) followers() []*host {
 	return all
 }
 
-// For how long a client that was rescued may use a dead member again.
+// How long a client may use a dead member again after a failover.
 const (
 	untilPinned = 900 * time.Millisecond // until its new member has redirected it to itself often enough
 	untilSilent = 20 * time.Second       // until clients before 1.10.3 leave a dead path by themselves
 )
 
-// judge checks what must hold after a rescue. Clients before 1.10.3 may use a dead member again for so long.
-func (l *loss) judge(oldMayFall time.Duration) {
+// verify checks the result of a failover. Clients before 1.10.3 may use a dead member again for oldMayFall.
+func (l *loss) verify(oldMayFall time.Duration) {
 	t := l.f.T
 	t.Helper()
 	var fell []string
-	for _, g := range l.visitors {
+	for _, g := range l.clients {
 		if _, ok := l.back[g]; !ok {
 			t.Errorf("%v (%v, NAT %v) is not back; record %+v, pushes %+v", g.c.Address(), g.c.Family(), g.nat, g.record(l.f.world), g.pushed(l.f.world, l.at))
 		}
@@ -94,13 +95,13 @@ func (l *loss) judge(oldMayFall time.Duration) {
 			fell = append(fell, fmt.Sprintf("%v (%v) for %v", g.c.Address(), g.c.Family(), l.fell[g]))
 		}
 	}
-	// Clients do not acknowledge a redirect. Where packets get lost, one may have to find out by itself.
+	// Clients do not acknowledge a redirect. With packet loss, one client may have to detect the dead member by itself.
 	if len(fell) == 1 && l.f.bad > 0 {
-		l.f.say("fell back to a dead member: %s", fell[0])
+		l.f.logEvent("fell back to a dead member: %s", fell[0])
 	} else if len(fell) > 0 {
 		t.Errorf("fell back to a dead member: %q", fell)
 	}
-	most, refused, pushed := l.pushes(l.visitors)
+	most, refused, pushed := l.pushes(l.clients)
 	if most > 8 || refused > 0 {
 		t.Errorf("%d pushes in half a minute, %d refused", most, refused)
 	}
@@ -109,12 +110,11 @@ func (l *loss) judge(oldMayFall time.Duration) {
 			t.Errorf("%v (%v) of another member was pushed after the loss at %v: %v; record %+v", g.c.Address(), g.c.Family(), l.at, pushes, g.record(l.f.world).Handoff)
 		}
 	}
-	l.f.say("%d of %d were pushed, at most %d times", pushed, len(l.visitors), most)
+	l.f.logEvent("%d of %d were pushed, at most %d times", pushed, len(l.clients), most)
 }
 
-// The death of the leader is noticed by its successor; that of two of five members by those who are left, also of the peers that
-// the second was to rescue.
-// It fails with two pins (RescuePins) instead of three.
+// Failover works when the leader dies, and when two of five members die. That includes the peers that were failing over to the second
+// dead member. The test fails with two pins (RescuePins) instead of three.
 func TestRescueOfManyDeaths(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -129,37 +129,37 @@ func TestRescueOfManyDeaths(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if *rescueSeeds == 1 && c.members == 5 && name != "two of five, one leads" {
-				t.Skip("the other one of its kind is enough")
+				t.Skip("covered by the other case with five members")
 			}
 			inFleet(t, 1, make([]int, c.members), []int{0, 0}, 30, func(f *fleet) {
 				f.set("steering", "off")
-				f.come(30, families, 1, nobody)
+				f.addClients(30, families, 1, noNAT)
 				first := true
 				l := f.lose(func(h *host) {
 					if !first {
-						time.Sleep(4 * time.Second) // the first one's peers are being rescued
+						time.Sleep(4 * time.Second) // the failover of the first member's peers is in progress
 					}
 					first = false
 					h.kill()
 				}, c.lose(f)...)
 				l.watch(time.Minute, true)
-				f.say("%s: %s", name, l.times())
+				f.logEvent("%s: %s", name, l.times())
 				l.watch(time.Minute, false)
-				l.judge(untilSilent) // they may have come by themselves after the second death, with the redirects of the first saviour still in force
+				l.verify(untilSilent) // after the second death, clients may have moved by themselves while the redirects of the first failover still apply
 			})
 		})
 	}
 }
 
-// Bob cannot help: nothing passes between him and Alice. Clients that are behind no NAT follow a direct word; those behind one wait, and
-// that is shown. When he is back they are rescued by a later try.
+// Bob cannot help, because no packets pass between Bob and Alice. Clients without a NAT are contacted directly. Clients behind a NAT
+// wait, and the members count them. When Bob is reachable again, a retry completes their failover.
 func TestRescueWithoutBob(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
 	}
 	inFleet(t, 1, []int{0, 0, 0}, []int{0}, 20, func(f *fleet) {
 		f.set("steering", "off")
-		f.come(20, []string{"1.14"}, 1, everySecond)
+		f.addClients(20, []string{"1.14"}, 1, everyOther)
 		between := func(cut bool) {
 			for _, h := range f.hosts {
 				f.part(h.place, f.bob.hosts[0].place, cut)
@@ -171,7 +171,7 @@ func TestRescueWithoutBob(t *testing.T) {
 		l := f.lose((*host).kill, dead)
 		l.watch(25*time.Second, false)
 		open, waiting := 0, 0
-		for _, g := range l.visitors {
+		for _, g := range l.clients {
 			if _, back := l.back[g]; !g.nat && back {
 				open++
 			} else if g.nat && !back {
@@ -187,24 +187,24 @@ func TestRescueWithoutBob(t *testing.T) {
 			}
 		}
 		if open == 0 || waiting == 0 || shown != waiting {
-			t.Errorf("%d came by a direct word, %d wait, %d are shown to wait", open, waiting, shown)
+			t.Errorf("%d were contacted directly, %d wait, %d are reported as waiting", open, waiting, shown)
 		}
 		between(false)
 		l.watch(6*time.Minute, true)
-		f.say("%d came by a direct word, %d waited for Bob: %s", open, waiting, l.times())
-		l.judge(untilPinned)
+		f.logEvent("%d were contacted directly, %d waited for Bob: %s", open, waiting, l.times())
+		l.verify(untilPinned)
 	})
 }
 
-// A member that is cut off from the others, but not from clients, is declared dead: nobody is without a member for long, neither when
-// it falls silent nor when it is back, and nobody goes to and fro.
+// A member that is cut off from the others, but not from its clients, is declared down. No client is without a member for long, either
+// then or after the member returns. No client moves back and forth.
 func TestFalseAlarm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
 	}
 	inFleet(t, 1, []int{0, 0, 0}, []int{0, 0}, 30, func(f *fleet) {
 		f.set("steering", "off")
-		f.come(30, families, 1, everySecond)
+		f.addClients(30, families, 1, everyOther)
 		h := f.followers()[0]
 		cut := func(on bool) {
 			for _, o := range f.hosts {
@@ -219,23 +219,23 @@ func TestFalseAlarm(t *testing.T) {
 			m, _ := f.leads().cluster.View().State().Member(h.running().cluster.ID())
 			return m.Status != fsm.StatusUp
 		})
-		f.say("%s is declared down %v after it was cut off", h.name, time.Since(l.at))
+		f.logEvent("%s is declared down %v after it was cut off", h.name, time.Since(l.at))
 		time.Sleep(20 * time.Second)
 		moved := 0
-		for _, g := range l.visitors {
+		for _, g := range l.clients {
 			if now, _ := g.uses(f.world); now != h {
 				moved++
 			}
 		}
-		before, _, _ := l.pushes(l.visitors)
-		f.say("%d of %d clients were rescued from it, with at most %d pushes", moved, len(l.visitors), before)
+		before, _, _ := l.pushes(l.clients)
+		f.logEvent("%d of %d clients were rescued from it, with at most %d pushes", moved, len(l.clients), before)
 		cut(false)
 		back := time.Now()
 		f.settle()
-		f.say("it is back after %v", time.Since(back))
+		f.logEvent("it is back after %v", time.Since(back))
 		time.Sleep(time.Minute)
-		where := map[*visitor]table.MemberID{} // by the log: while members measure, clients know several for a moment
-		for _, g := range f.visitors {
+		where := map[*simClient]table.MemberID{} // taken from the log: during measurements, clients briefly have paths to several members
+		for _, g := range f.clients {
 			where[g] = g.attached(f.world)
 			if !g.served(f.world, back.Add(-5*time.Minute)) {
 				t.Errorf("%v (%v) is not served", g.c.Address(), g.c.Family())
@@ -243,17 +243,17 @@ func TestFalseAlarm(t *testing.T) {
 		}
 		time.Sleep(10 * time.Minute)
 		wandered := 0
-		for _, g := range f.visitors {
-			if at := g.attached(f.world); at != where[g] && g.c.Family().Index >= 5 { // the others greet all members for ever
-				f.say("%v (NAT %v) went from member %d to %d; record %+v", g.c.Address(), g.nat, where[g], at, g.record(f.world))
+		for _, g := range f.clients {
+			if at := g.attached(f.world); at != where[g] && g.c.Family().Index >= 5 { // older clients keep sending HELLO to all members
+				f.logEvent("%v (NAT %v) went from member %d to %d; record %+v", g.c.Address(), g.nat, where[g], at, g.record(f.world))
 				wandered++
 			}
 			if !g.served(f.world, time.Now().Add(-5*time.Minute)) {
 				t.Errorf("%v (%v) is not served ten minutes later", g.c.Address(), g.c.Family())
 			}
 		}
-		most, refused, _ := l.pushes(f.visitors)
-		f.say("%d clients wandered, %d pushes in half a minute, %d refused", wandered, most, refused)
+		most, refused, _ := l.pushes(f.clients)
+		f.logEvent("%d clients changed their member, %d pushes in half a minute, %d refused", wandered, most, refused)
 		if most > 8 || refused > 0 {
 			t.Errorf("%d pushes in half a minute, %d refused", most, refused)
 		}

@@ -11,39 +11,38 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A world is a cluster of whole members, with everything that cmd/rootd runs but the process around it, on networks in
-// memory and in virtual time: hours pass in seconds. Hosts have a place on Earth, from which latencies follow; between
-// any two of them packets can be lost, delayed or cut off, in one direction or both; members are killed and start again
-// from their files. The seed decides what happens to whom. It does not decide in which order goroutines run, so a run is
-// not repeated exactly by its seed, but its story is.
+// A world is a cluster of complete members on in-memory networks in virtual time, so hours pass in seconds. It runs everything in
+// cmd/rootd except the process itself. The location of each host determines its latencies. Packets between any two hosts can be lost,
+// delayed or blocked, in one direction or both. Members can be killed and restarted from their files. The seed determines the faults,
+// but not the order in which goroutines run, so it does not repeat a run exactly.
 type world struct {
 	*testing.T
 	*earth
 	seed     uint64
 	name     string              // of the cluster
-	number   int                 // of the root, of several on one Earth
+	number   int                 // index of the root among those on one earth
 	identity *vl1.SecretIdentity // the root's
-	planet   []byte              // that the first member begins with; nil: one of its own
-	signs    *vl1.SigningKey     // that planet
+	planet   []byte              // the first member's initial planet; nil: it creates one
+	signs    *vl1.SigningKey     // the key that signs that planet
 	hosts    []*host             // of members, in the order of their IDs
-	devices  int                 // made so far
-	compared int                 // decisions of two members
-	all      []*device           // that talk all the time
-	truth    truth               // what the members said, to be held against each other
-	ending   sync.WaitGroup      // who ends by himself
-	closers  []func()            // what ends before the members do, last one first
+	devices  int                 // number of devices created so far
+	compared int                 // number of decisions compared between members
+	all      []*device           // devices that send requests continuously
+	checker  checker             // collects what the members report, and compares it
+	ending   sync.WaitGroup      // goroutines that stopAll waits for
+	closers  []func()            // called in reverse order before the members stop
 
 	talking sync.Mutex         // guards carried
-	carried map[uint64]*device // by packet ID: who waits for it
+	carried map[uint64]*device // senders of relayed packets, by packet ID
 }
 
-// inWorld runs f in a bubble with a world that has members in the given cities; none means that all are in one. Worlds run side by side:
-// a busy machine does not change their time.
+// inWorld runs f in a synctest bubble with a world that has members in the given cities. nil puts all members in one city. Worlds run in
+// parallel, because a busy machine does not affect virtual time.
 func inWorld(t *testing.T, seed uint64, members int, cities []int, f func(*world)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a bubble begins in 2000, before the log's epoch
+		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
 		w := newWorld(t, newEarth(t, seed), "alice", 0)
 		defer w.stopAll()
 		for i := range members {
@@ -63,15 +62,15 @@ func newWorld(t *testing.T, e *earth, name string, number int) *world {
 		T: t, earth: e, seed: e.seed, name: name, number: number, carried: map[uint64]*device{},
 		identity: identities(t, identityOfRoot-number, 1)[0],
 	}
-	w.truth.begin()
+	w.checker.begin()
 	return w
 }
 
 // root is the identity of the root.
 func (w *world) root() vl1.Identity { return w.identity.Identity }
 
-// say logs what happens, with its time.
-func (w *world) say(format string, args ...any) {
+// logEvent logs an event with its virtual time.
+func (w *world) logEvent(format string, args ...any) {
 	w.Helper()
 	w.Logf("%10.3fs  "+format, append([]any{w.at().Seconds()}, args...)...)
 }
@@ -86,7 +85,7 @@ func (w *world) cut(a, b *host, cut bool) {
 	}
 }
 
-// stall holds everything that a host sends or is sent for a while, as if the machine stood still.
+// stall delays all packets to and from a host for d, as if the machine were frozen.
 func (w *world) stall(h *host, d time.Duration) {
 	w.mu.Lock()
 	w.stalls[h.number] = time.Now().Add(d)
@@ -111,12 +110,12 @@ func (w *world) until(what string, limit time.Duration, cond func() bool) {
 	w.Helper()
 	for end := time.Now().Add(limit); !cond(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(end) {
-			w.Fatalf("%.3fs: not within %v: %s", w.at().Seconds(), limit, what)
+			w.Fatalf("%.3fs: timed out after %v: %s", w.at().Seconds(), limit, what)
 		}
 	}
 }
 
-// identities returns ready-made ones: making and validating one takes a root's processor longer than anything else.
+// identities returns pre-generated identities, because generating and validating one is expensive.
 func identities(t testing.TB, from, n int) []*vl1.SecretIdentity {
 	t.Helper()
 	f, err := os.Open("../internal/demo/identities.txt")
@@ -141,10 +140,10 @@ func identities(t testing.TB, from, n int) []*vl1.SecretIdentity {
 	return list
 }
 
-// Who has which of the ready-made identities.
+// Indexes into the pre-generated identities.
 const (
-	identityOfProbers = 0  // and following, by the number of their place
-	identityOfRoot    = 19 // and those before, by the number of the root
+	identityOfProbers = 0  // plus the number of the host's place
+	identityOfRoot    = 19 // minus the number of the root
 	identityOfDevices = 20
 	identityOfClients = 200
 )

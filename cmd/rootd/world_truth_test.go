@@ -19,42 +19,42 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// truth collects what a world does and what its members say, and holds them against the promises of the design:
+// checker records the faults of a world and the state of its members, and checks the guarantees of the design:
 //
-//	P1  what was acknowledged is in every member's view
-//	P2  the same index is the same state
-//	P4  who runs and is not fenced answers, whatever the log does
-//	P5  who can reach both members reaches a peer of the other
+//	P1  every acknowledged entry is in every member's view
+//	P2  members at the same index have the same state
+//	P4  a running member that is not fenced answers, even if the log is unavailable
+//	P5  peers of two members reach each other if the members do
 //	P6  an address has one identity everywhere
 //
-// and Raft's own: a term has one leader.
-type truth struct {
-	mu       sync.Mutex // guards the following
-	hashes   map[uint64]claim
-	leaders  map[uint64]string // of a term
-	troubles []*trouble
-	lost     []question
-	asked    [kinds]map[int]int            // by member
-	ledger   map[vl1.Address]vl1.PublicKey // acknowledged
-	unsure   int                           // proposed, not acknowledged: may be in the log or not
-	silent   map[string]time.Duration      // fenced, by member
-	wrong    []string
+// It also checks Raft's guarantee that a term has only one leader.
+type checker struct {
+	mu      sync.Mutex // guards the following
+	hashes  map[uint64]claim
+	leaders map[uint64]string // by term
+	faults  []*fault
+	lost    []question
+	asked   [kinds]map[int]int            // by member
+	ledger  map[vl1.Address]vl1.PublicKey // acknowledged
+	unsure  int                           // proposed but not acknowledged; may or may not be in the log
+	silent  map[string]time.Duration      // time spent fenced, by member
+	wrong   []string
 }
 
-// claim is what a member said about an index first.
+// claim is the first state hash that any member reported for an index.
 type claim struct {
 	hash fsm.Hash
 	who  string
 }
 
-// trouble is what makes silence excusable, and for whom.
-type trouble struct {
+// fault is a period that can excuse lost packets for the affected members.
+type fault struct {
 	what     string
-	a, b     int // places of members; b < 0: a alone; a < 0: everybody
+	a, b     int // places of members; b < 0: only a; a < 0: all members
 	from, to time.Time
 }
 
-func (t *truth) begin() {
+func (t *checker) begin() {
 	for k := range t.asked {
 		t.asked[k] = map[int]int{}
 	}
@@ -72,14 +72,14 @@ const (
 )
 
 // silences reports whether a member cannot be expected to answer.
-func (x *trouble) silences() bool { return x.what == down || x.what == stalled || x.what == fenced }
+func (x *fault) silences() bool { return x.what == down || x.what == stalled || x.what == fenced }
 
-// trouble notes that something begins, and returns what notes its end.
-func (t *truth) trouble(what string, a, b int) (end func()) {
+// fault records the start of a fault, and returns a function that records its end.
+func (t *checker) fault(what string, a, b int) (end func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	x := &trouble{what: what, a: a, b: b, from: time.Now()}
-	t.troubles = append(t.troubles, x)
+	x := &fault{what: what, a: a, b: b, from: time.Now()}
+	t.faults = append(t.faults, x)
 	return sync.OnceFunc(func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -87,9 +87,9 @@ func (t *truth) trouble(what string, a, b int) (end func()) {
 	})
 }
 
-// troubled reports whether something that counts overlaps the time.
-func (t *truth) troubled(from, to time.Time, counts func(*trouble) bool) bool {
-	for _, x := range slices.Backward(t.troubles) {
+// hadFault reports whether a fault for which counts returns true overlaps the interval.
+func (t *checker) hadFault(from, to time.Time, counts func(*fault) bool) bool {
+	for _, x := range slices.Backward(t.faults) {
 		if x.from.Before(to) && (x.to.IsZero() || x.to.After(from)) && counts(x) {
 			return true
 		}
@@ -97,7 +97,7 @@ func (t *truth) troubled(from, to time.Time, counts func(*trouble) bool) bool {
 	return false
 }
 
-func (t *truth) failed(format string, args ...any) {
+func (t *checker) failed(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.wrong) < 20 {
@@ -105,9 +105,9 @@ func (t *truth) failed(format string, args ...any) {
 	}
 }
 
-// watch looks at all members until ctx ends.
+// watch polls all members until ctx ends.
 func (w *world) watch(ctx context.Context) {
-	ends, lives := map[string]func(){}, map[*presence]uint16{}
+	ends, epochs := map[string]func(){}, map[*incarnation]uint16{}
 	set := func(key string, on bool, begin func() func()) {
 		if end := ends[key]; on && end == nil {
 			ends[key] = begin()
@@ -123,14 +123,14 @@ func (w *world) watch(ctx context.Context) {
 			silent := m != nil && m.cluster.Fenced()
 			if m != nil {
 				epoch := m.cluster.Epoch()
-				silent = silent || lives[m] != 0 && lives[m] != epoch // for a moment between two looks
-				lives[m] = epoch
+				silent = silent || epochs[m] != 0 && epochs[m] != epoch // a new epoch means that it was fenced between two polls
+				epochs[m] = epoch
 			}
-			set("fenced "+h.name, silent, func() func() { return w.truth.trouble(fenced, h.number, -1) })
+			set("fenced "+h.name, silent, func() func() { return w.checker.fault(fenced, h.number, -1) })
 			if silent {
-				w.truth.mu.Lock()
-				w.truth.silent[h.name] += watchEvery
-				w.truth.mu.Unlock()
+				w.checker.mu.Lock()
+				w.checker.silent[h.name] += watchEvery
+				w.checker.mu.Unlock()
 			}
 			if m == nil {
 				continue
@@ -143,12 +143,12 @@ func (w *world) watch(ctx context.Context) {
 				w.states(h, m)
 			}
 		}
-		set(noLead, !led, func() func() { return w.truth.trouble(noLead, -1, -1) })
+		set(noLead, !led, func() func() { return w.checker.fault(noLead, -1, -1) })
 	}
 }
 
 func (w *world) leadsIn(h *host, term uint64) {
-	t := &w.truth
+	t := &w.checker
 	t.mu.Lock()
 	who, ok := t.leaders[term]
 	if !ok {
@@ -158,29 +158,29 @@ func (w *world) leadsIn(h *host, term uint64) {
 	if ok && who != h.name {
 		t.failed("%s leads in term %d, in which %s has led", h.name, term, who)
 	} else if !ok {
-		w.say("%s leads in term %d", h.name, term)
+		w.logEvent("%s leads in term %d", h.name, term)
 	}
 }
 
 // states checks P2.
-func (w *world) states(h *host, m *presence) {
+func (w *world) states(h *host, m *incarnation) {
 	s := m.cluster.View().State()
 	if s.Halted != "" {
-		w.truth.failed("%s halted: %s", h.name, s.Halted)
+		w.checker.failed("%s halted: %s", h.name, s.Halted)
 	}
-	hash, t := s.Hash(), &w.truth
+	hash, t := s.Hash(), &w.checker
 	t.mu.Lock()
-	said, ok := t.hashes[s.Index]
+	first, ok := t.hashes[s.Index]
 	if !ok {
 		t.hashes[s.Index] = claim{hash, h.name}
 	}
 	t.mu.Unlock()
-	if ok && said.hash != hash {
-		t.failed("P2: at index %d the state is %v at %s, %v at %s", s.Index, hash, h.name, said.hash, said.who)
+	if ok && first.hash != hash {
+		t.failed("P2: at index %d the state is %v at %s, %v at %s", s.Index, hash, h.name, first.hash, first.who)
 	}
 }
 
-// write proposes a new peer again and again, each at another member, until ctx ends.
+// write proposes a new peer at a random member once per interval, until ctx ends.
 func (w *world) write(ctx context.Context, every time.Duration) {
 	rnd := rand.New(rand.NewPCG(w.seed, 3))
 	for wait.For(ctx, every) {
@@ -195,20 +195,20 @@ func (w *world) write(ctx context.Context, every time.Duration) {
 		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
 		_, err = m.cluster.Replica.ProposeOnce(bounded, fsm.Changes{{Address: id.Address, Key: id.Key, HasKey: true}})
 		cancel()
-		w.truth.mu.Lock()
+		w.checker.mu.Lock()
 		if err == nil {
-			w.truth.ledger[id.Address] = id.Key
+			w.checker.ledger[id.Address] = id.Key
 		} else {
-			w.truth.unsure++
+			w.checker.unsure++
 		}
-		w.truth.mu.Unlock()
+		w.checker.mu.Unlock()
 	}
 }
 
-// check holds all members against P1 and P6. The cluster must be whole.
+// check verifies P1 and P6 on all members. The cluster must be healthy.
 func (w *world) check() {
 	w.Helper()
-	t := &w.truth
+	t := &w.checker
 	t.mu.Lock()
 	acknowledged := maps.Clone(t.ledger)
 	t.mu.Unlock()
@@ -227,17 +227,17 @@ func (w *world) check() {
 		for cursor, done := uint64(0), false; !done; {
 			cursor, done = s.Table().Scan(cursor, 1000, func(r *table.Record) {
 				if key, ok := known[r.Address]; ok && key != r.Key {
-					w.Errorf("P6: %v is another peer at %s", r.Address, h.name)
+					w.Errorf("P6: %v has a different key at %s", r.Address, h.name)
 				}
 				known[r.Address] = r.Key
 			})
 		}
 	}
 	w.decisions()
-	w.judge()
+	w.verify()
 }
 
-// decisions checks that all members who have applied the log to the same index would do the same with each device.
+// decisions checks that all members at the same log index make the same steering decision for each device.
 func (w *world) decisions() {
 	w.Helper()
 	differs := w.compare()
@@ -251,19 +251,19 @@ func (w *world) decisions() {
 	w.Error(differs)
 }
 
-// compare says which decision differs between two members, "" if none does.
+// compare describes a decision that differs between two members, or returns "" if none does.
 func (w *world) compare() (differs string) {
 	for _, d := range w.all {
 		for _, v6 := range []bool{false, true} {
-			said := map[uint64]packetpath.Answer{}
+			byIndex := map[uint64]packetpath.Answer{}
 			for _, h := range w.hosts {
 				m := h.running()
 				a, ok := m.root.Explain(packetpath.Question{Peer: d.id.Address, V6: v6})
 				if !ok || m.cluster.View().State().Index != a.Index {
 					continue // the peer's record may be of a later index
 				}
-				if other, ok := said[a.Index]; !ok {
-					said[a.Index] = a
+				if other, ok := byIndex[a.Index]; !ok {
+					byIndex[a.Index] = a
 				} else if w.compared++; !reflect.DeepEqual(a, other) {
 					differs = fmt.Sprintf("P2: at index %d %s decides about %v (IPv6: %v): %+v; another member: %+v", a.Index, h.name, d.id.Address, v6, a, other)
 				}
@@ -273,10 +273,10 @@ func (w *world) compare() (differs string) {
 	return differs
 }
 
-// judge reports what was wrong, and what was lost without an excuse.
-func (w *world) judge() {
+// verify reports the recorded violations, and the lost packets that no fault explains.
+func (w *world) verify() {
 	w.Helper()
-	t := &w.truth
+	t := &w.checker
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.wrong {
@@ -299,42 +299,42 @@ func (w *world) judge() {
 }
 
 // excused reports whether there was a reason for a question to remain unanswered.
-func (t *truth) excused(q *question) bool {
+func (t *checker) excused(q *question) bool {
 	const patience = deviceWait
-	about := func(x *trouble, h int) bool { return x.a == h || x.b == h }
+	about := func(x *fault, h int) bool { return x.a == h || x.b == h }
 	if q.kind == askHello {
-		if t.troubled(q.at.Add(-helloEvery), q.at, func(x *trouble) bool { return about(x, q.from) && x.what != fenced && x.silences() }) {
-			return true // one that had waited was answered just before
+		if t.hadFault(q.at.Add(-helloEvery), q.at, func(x *fault) bool { return about(x, q.from) && x.what != fenced && x.silences() }) {
+			return true // a delayed HELLO was answered just before, so this one hit the rate limit
 		}
-		return t.troubled(q.at.Add(-2*watchEvery), q.at.Add(patience), func(x *trouble) bool {
+		return t.hadFault(q.at.Add(-2*watchEvery), q.at.Add(patience), func(x *fault) bool {
 			return about(x, q.from) && x.silences()
 		})
 	}
 	if q.from == q.to {
-		return t.troubled(q.at.Add(-againGrace), q.at.Add(patience), func(x *trouble) bool {
+		return t.hadFault(q.at.Add(-againGrace), q.at.Add(patience), func(x *fault) bool {
 			return about(x, q.from) && x.silences()
 		})
 	}
-	return t.troubled(q.at.Add(-passGrace), q.at.Add(patience), func(x *trouble) bool {
+	return t.hadFault(q.at.Add(-passGrace), q.at.Add(patience), func(x *fault) bool {
 		return x.a < 0 || about(x, q.from) || about(x, q.to)
 	})
 }
 
 const (
-	// watchEvery is how often members are looked at.
+	// watchEvery is how often watch polls the members.
 	watchEvery = 100 * time.Millisecond
-	// helloEvery is how often a HELLO from one endpoint is answered, at most.
+	// helloEvery is the minimum interval between answered HELLOs from one endpoint.
 	helloEvery = time.Second
-	// againGrace is how long after a member has begun a new life its peers must have shown up, and have answered its
-	// challenge, to get answers longer than their questions and to be relayed to.
+	// againGrace is the time that peers get, after a member starts a new incarnation, to reconnect and answer its challenge. Until then they
+	// get no relayed packets and no answers larger than their requests.
 	againGrace = 5 * time.Second
-	// passGrace is how long after any trouble packets must pass between members again.
+	// passGrace is how soon after any fault packets must pass between members again.
 	passGrace = 30 * time.Second
 )
 
-// summary says what was asked and lost so far.
+// summary formats the totals of requests, entries and comparisons so far.
 func (w *world) summary() string {
-	t := &w.truth
+	t := &w.checker
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var parts []string
@@ -352,7 +352,7 @@ func (w *world) summary() string {
 		strings.Join(parts, ", "), len(t.ledger), t.unsure, len(t.hashes), w.compared, len(t.leaders))
 }
 
-// observe lets devices of all members and families talk, a writer write, and a watcher watch, until the world ends.
+// observe starts IPv4 and IPv6 devices at all members, a log writer and a watcher. They run until the world ends.
 func (w *world) observe(talk, write time.Duration) (all []*device) {
 	w.Helper()
 	ctx, cancel := context.WithCancel(w.Context())

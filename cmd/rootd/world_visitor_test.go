@@ -14,16 +14,16 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// natForgets is after how long a visitor's NAT lets an endpoint in no more that was not sent to.
+// natForgets is how long a client's NAT mapping stays open after the last outgoing packet.
 const natForgets = 30 * time.Second
 
-// visitor is a model of a real client in a city, behind a NAT or not. It knows all roots of its planet.
-type visitor struct {
+// simClient is a model of a real client in a city, optionally behind a NAT. It uses all roots of its planet.
+type simClient struct {
 	fleet  *fleet
 	c      *client.Client
 	env    client.Env
 	place  place
-	nat    bool // that lets in only whom it has sent to
+	nat    bool // its NAT admits only endpoints that it has sent to
 	conns  []udp.Conn
 	events chan func()
 	done   chan struct{}
@@ -33,13 +33,13 @@ type visitor struct {
 	pushes []push
 }
 
-// hole is what a NAT lets in.
+// hole is a NAT mapping.
 type hole struct {
 	socket int
 	from   netip.AddrPort
 }
 
-// push is a redirect that a visitor obeyed, or a push that it refused.
+// push is a redirect that a client followed, or a push that it refused.
 type push struct {
 	at      time.Time
 	root    vl1.Address
@@ -51,15 +51,15 @@ func (p push) String() string {
 	return fmt.Sprintf("%s to %v (refused: %v)", p.at.Format("15:04:05.000"), p.to, p.refused)
 }
 
-// visitor puts a client of a family into a city, with two sockets of IPv4.
-func (f *fleet) visitor(family string, city int, nat bool) *visitor {
+// simClient starts a client of a version family in a city, with two IPv4 sockets.
+func (f *fleet) simClient(family string, city int, nat bool) *simClient {
 	f.Helper()
 	fam, err := client.FamilyByName(family)
 	if err != nil {
 		f.Fatal(err)
 	}
-	n := len(f.visitors)
-	g := &visitor{
+	n := len(f.clients)
+	g := &simClient{
 		fleet: f, nat: nat, events: make(chan func()), done: make(chan struct{}), opened: map[hole]time.Time{},
 	}
 	o := client.Options{Family: fam, Identity: identities(f, identityOfClients+n, 1)[0], Planet: f.planet, Seed: f.seed + uint64(n), Sockets: [2]int{2, 0}, Jitter: 60}
@@ -87,30 +87,30 @@ func (f *fleet) visitor(family string, city int, nat bool) *visitor {
 	}
 	g.env.Notice = g.note
 	f.ending.Go(g.live)
-	f.visitors = append(f.visitors, g)
+	f.clients = append(f.clients, g)
 	return g
 }
 
-func (g *visitor) note(_ *client.Client, n client.Notice) {
+func (g *simClient) note(_ *client.Client, n client.Notice) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch n.Kind {
 	case client.Redirected, client.PushRefused, client.EndpointRefused:
 		now := time.Now()
-		if last := len(g.pushes) - 1; last < 0 || g.pushes[last].root != n.Peer || !g.pushes[last].at.Equal(now) { // else another endpoint in one packet
+		if last := len(g.pushes) - 1; last < 0 || g.pushes[last].root != n.Peer || !g.pushes[last].at.Equal(now) { // count several endpoints in one packet as one push
 			g.pushes = append(g.pushes, push{now, n.Peer, n.At, n.Kind != client.Redirected})
 		}
 	}
 }
 
-func (g *visitor) leave() {
+func (g *simClient) leave() {
 	close(g.done)
 	for _, c := range g.conns {
 		_ = c.Close()
 	}
 }
 
-func (g *visitor) live() {
+func (g *simClient) live() {
 	for {
 		g.env.Now = time.Now().UnixMilli()
 		g.c.Tick(&g.env)
@@ -127,7 +127,7 @@ func (g *visitor) live() {
 	}
 }
 
-func (g *visitor) read(conn udp.Conn, local int) {
+func (g *simClient) read(conn udp.Conn, local int) {
 	batch := []udp.Message{{Buf: make([]byte, 2*vl1.MaxPacket)}}
 	for {
 		n, err := conn.Read(batch)
@@ -147,14 +147,14 @@ func (g *visitor) read(conn udp.Conn, local int) {
 }
 
 // lets reports whether its NAT lets a packet in.
-func (g *visitor) lets(local int, from netip.AddrPort) bool {
+func (g *simClient) lets(local int, from netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.nat || time.Since(g.opened[hole{local, from}]) < natForgets
 }
 
-// ask runs f while the client rests.
-func (g *visitor) ask(f func()) {
+// ask runs f on the client's goroutine, between two events.
+func (g *simClient) ask(f func()) {
 	done := make(chan struct{})
 	select {
 	case g.events <- func() { f(); close(done) }:
@@ -163,22 +163,23 @@ func (g *visitor) ask(f func()) {
 	}
 }
 
-// uses is the member of a cluster to which the client's packets for its root go, nil if there is none, and when it was last heard.
-func (g *visitor) uses(w *world) (h *host, heard time.Time) {
+// uses returns the member of w to which the client sends its packets, or nil. It also returns when the client last heard from that
+// member.
+func (g *simClient) uses(w *world) (h *host, heard time.Time) {
 	var at netip.AddrPort
 	var ms int64
 	g.ask(func() { at, ms = g.c.Route(w.root().Address, g.env.Now) })
 	return w.owner(at), time.UnixMilli(ms)
 }
 
-// served reports whether the client uses a member that runs, and has heard it since.
-func (g *visitor) served(w *world, since time.Time) bool {
+// served reports whether the client uses a running member, and has heard from it after since.
+func (g *simClient) served(w *world, since time.Time) bool {
 	h, heard := g.uses(w)
 	return h != nil && h.running() != nil && !w.isCut(h, g) && heard.After(since)
 }
 
-// pushed are the pushes of a root since a time.
-func (g *visitor) pushed(w *world, since time.Time) (all []push) {
+// pushed returns the pushes from the root of w since the given time.
+func (g *simClient) pushed(w *world, since time.Time) (all []push) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, p := range g.pushes {
@@ -189,7 +190,7 @@ func (g *visitor) pushed(w *world, since time.Time) (all []push) {
 	return all
 }
 
-// owner is the member whose endpoint it is, or nil.
+// owner returns the member that has the endpoint, or nil.
 func (w *world) owner(at netip.AddrPort) *host {
 	for _, h := range w.hosts {
 		if slices.Contains(h.endpoints(), at) {
@@ -199,23 +200,23 @@ func (w *world) owner(at netip.AddrPort) *host {
 	return nil
 }
 
-// isCut reports whether nothing passes from a member to a visitor.
-func (e *earth) isCut(h *host, g *visitor) bool {
+// isCut reports whether packets from a member to a client are blocked.
+func (e *earth) isCut(h *host, g *simClient) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.cuts[[2]int{h.number, g.place.number}]
 }
 
-// record is what the log of a cluster says of the visitor.
-func (g *visitor) record(w *world) (rec table.Record) {
+// record returns the client's record from the leader's state.
+func (g *simClient) record(w *world) (rec table.Record) {
 	if l := w.leads(); l != nil {
 		l.cluster.View().Peer(g.c.Address(), &rec)
 	}
 	return rec
 }
 
-// attached is the member of a cluster that the log has the visitor at, 0 if none that lives.
-func (g *visitor) attached(w *world) table.MemberID {
+// attached returns the live member that the log attaches the client to, or 0.
+func (g *simClient) attached(w *world) table.MemberID {
 	rec := g.record(w)
 	l := w.leads()
 	if l == nil {
@@ -225,8 +226,9 @@ func (g *visitor) attached(w *world) table.MemberID {
 	return id
 }
 
-// know puts the visitors into a cluster's log: a root validates identities with a processor that virtual time does not have.
-func (f *fleet) know(w *world) {
+// preloadClients adds the clients' identities to a cluster's log, because validating them takes real CPU time, which virtual time does
+// not model.
+func (f *fleet) preloadClients(w *world) {
 	f.Helper()
 	var all fsm.Changes
 	for i := range f.expected {

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Boots a systemd on a copy of this system that only exists in memory. It must be the first process of its own namespaces
-# (cgroup, IPC, mount, network, PID, UTS). DIR is an empty directory, FILES are what the installation needs.
+# Boots systemd on an in-memory copy of the host system. It must be the first process of its own namespaces
+# (cgroup, IPC, mount, network, PID, UTS). DIR is an empty directory, FILES is the directory with the release files.
 # usage: systemd.sh DIR FILES
 set -e
 dir=$1 files=$2 system=$1/system
@@ -29,16 +29,16 @@ mount -t devpts -o newinstance,ptmxmode=0666 devpts "$system/dev/pts"
 ln -s pts/ptmx "$system/dev/ptmx"
 ln -s /proc/self/fd "$system/dev/fd"
 
-# No service of this machine starts: only the targets that a unit needs.
+# Start none of the host's services, only the targets that a unit needs.
 cp /lib/systemd/system/{basic,multi-user,network-online,shutdown,sysinit}.target "$dir/units/"
 mount --bind "$dir/units" "$system/usr/lib/systemd/system"
 mount -t tmpfs tmpfs "$system/etc/systemd"
 mkdir -p "$system/etc/systemd/system/rootd.service.d"
 printf '[Service]\nStandardOutput=append:/run/rootd.log\nStandardError=append:/run/rootd.log\n' >"$system/etc/systemd/system/rootd.service.d/log.conf"
-rm -rf "$system"/{etc,var/lib}/rootd # this machine may have a root of its own
+rm -rf "$system"/{etc,var/lib}/rootd # the host may have its own rootd installation
 cp -r "$files" "$system/release"
 cp testdata/bin/* "$system/usr/local/bin/"
-# Packages may restart services, which images of containers forbid, and make no index of all man pages, which takes a minute.
+# Let packages restart services, which container images forbid. Skip the man page index, which takes a minute to build.
 rm -f "$system/usr/sbin/policy-rc.d" "$system/var/lib/man-db/auto-update"
 
 ip link set lo up
