@@ -57,7 +57,7 @@ func TestBrokenNetworks(t *testing.T) {
 		{name: "no route", via: 2, roots: func(_ int, r *root) { r.down = true }, want: "offline"},
 		{name: "rootd is down", roots: func(_ int, r *root) { r.down = true }, want: "down", text: "nothing listens"},
 		{name: "one member is down", v6: true, hosts: 2, roots: func(host int, r *root) { r.down = host == 1 }, want: "endpoint", text: "Nothing listens"},
-		{name: "IPv6 leads nowhere", v6: true, breaks: func(p *place) { p.drop6("") }, want: "ipv6", text: "leads nowhere"},
+		{name: "IPv6 does not work", v6: true, breaks: func(p *place) { p.drop6("") }, want: "ipv6", text: "does not work"},
 		{name: "UDP over IPv6 is blocked", v6: true, breaks: func(p *place) { p.drop6("ipproto udp") }, want: "ipv6", text: "UDP over IPv6 is blocked"},
 		{name: "large packets are lost", via: 1, want: "mtu", text: "more than 1380 bytes"},
 		{name: "symmetric NAT", hosts: 2, roots: func(_ int, r *root) { r.nat = true }, want: "nat"},
