@@ -537,7 +537,7 @@ func (w *wire) uvarint(p *uint64) {
 	*p, w.b = v, w.b[n:]
 }
 
-// string is its length in size bytes, then that many bytes.
+// string reads or writes a text with its length before it. The length takes size bytes.
 func (w *wire) string(size int, p *string) {
 	n := len(*p)
 	if num(w, size, &n); w.put {

@@ -22,9 +22,9 @@ func TestFleetOverPorts(t *testing.T) {
 	}
 	defer c.close()
 	for cluster, want := range map[string]string{
-		"alice": "ask the member at 127.0.0.1:1: --cert: there is no file alice.pem",
-		"bob":   "ask the member at 127.0.0.1:1: --cert: there is no file mine.pem",
-		"carol": "ask rootd at /nowhere/admin.sock: there is no such socket",
+		"alice": "cannot reach the member at 127.0.0.1:1: --cert: there is no file alice.pem",
+		"bob":   "cannot reach the member at 127.0.0.1:1: --cert: there is no file mine.pem",
+		"carol": "cannot reach rootd at /nowhere/admin.sock: there is no such socket",
 	} {
 		if _, err := c.clients[cluster][0].Status(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", cluster, err, want)

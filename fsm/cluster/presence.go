@@ -156,7 +156,7 @@ func (p *Presence) found(id table.MemberID, address string) {
 	defer p.mu.Unlock()
 	k := p.recordOf(id)
 	if k.Address != address && logged != address {
-		p.logger.Info("member found at another address than the log has", "member", uint16(id), "address", address)
+		p.logger.Info("member found at a new address", "member", uint16(id), "address", address)
 	}
 	k.Address, k.Logged = address, logged
 }

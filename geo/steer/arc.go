@@ -77,7 +77,7 @@ func arcIndex(square uint64) (i, fraction, shift uint64) {
 	return shift*arcSteps + square>>(shift&63), square & (1<<(shift&63) - 1), shift
 }
 
-// at returns the time over the arc of a chord with this square.
+// at returns the travel time between two places along the surface. square is their straight-line distance, squared.
 func (t *arcTable) at(square uint64) int64 {
 	i, fraction, shift := arcIndex(square)
 	low, high := int64(t[i&arcMask]), int64(t[(i+1)&arcMask])

@@ -109,7 +109,7 @@ func (c *Client) unreachable(err error) error {
 	if c.remote {
 		return c.unreachableRemote(err)
 	}
-	e := &Error{What: "ask rootd at " + c.socket, Why: err.Error()}
+	e := &Error{What: "cannot reach rootd at " + c.socket, Why: err.Error()}
 	_, missing := os.Stat(c.socket) // Windows reports a missing socket in other ways
 	switch {
 	case errors.Is(err, os.ErrNotExist), errors.Is(missing, os.ErrNotExist):

@@ -129,7 +129,7 @@ func NewRemoteClient(address string, dial func(context.Context) (net.Conn, error
 
 // unreachableRemote explains why a member on another machine does not answer.
 func (c *Client) unreachableRemote(err error) error {
-	e := &Error{What: "ask the member at " + c.socket, Why: err.Error(), Hint: "check that it runs, and that TCP port " + portOf(c.socket) + " is open from here; or use another member"}
+	e := &Error{What: "cannot reach the member at " + c.socket, Why: err.Error(), Hint: "check that it runs, and that TCP port " + portOf(c.socket) + " is open from here; or use another member"}
 	if u, ok := err.(*url.Error); ok { //nolint:errorlint // it is always the outermost
 		e.Why = u.Err.Error()
 	}

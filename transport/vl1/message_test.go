@@ -277,7 +277,7 @@ func TestOKHelloForms(t *testing.T) {
 func TestPushedRecords(t *testing.T) {
 	p := append(packet(vl1.VerbPushDirectPaths), unhex(t, "0004"+
 		"02"+"0003aabbcc"+"04"+"06"+"cb0071092709"+ // an extension to skip
-		"00"+"0000"+"05"+"02"+"ffff"+ // a type to skip
+		"00"+"0000"+"05"+"02"+"ffff"+ // an unknown address type, which is skipped
 		"00"+"0000"+"04"+"05"+"cb00710927"+ // a wrong length
 		"01"+"0000"+"06"+"12"+"20010db800000000000000000000000901bb")...)
 	got, err := vl1.DecodePushDirectPaths(p, nil)
