@@ -18,6 +18,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // rollKillsVariable sets how often the test kills a rolling restart; see make soak-upgrade.
@@ -315,7 +316,7 @@ func (h *operator) stops(fleet string) {
 func (h *operator) waitHealthy(fleet string) {
 	h.Helper()
 	var out string
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end) && wait.For(h.ctx, 250*time.Millisecond); {
 		code := 0
 		if code, out = h.run(0, "fleet", "status", "--fleet", fleet); code == 0 {
 			return

@@ -91,6 +91,7 @@ func TestLogReader(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
+			context.AfterFunc(ctx, func() { reader.Close() }) // the pipe never ends, because this process can write to it
 			c := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestLogReader$")
 			c.Env = append(os.Environ(), argsEnv+"=-data-dir "+dir+"/data -listen 127.0.0.1:0 -endpoints 127.0.0.1:9 -cluster-listen off -http-listen off")
 			c.Stderr = w

@@ -485,16 +485,16 @@ func TestDiskFull(t *testing.T) {
 	f := newFleet(t, b.rootd())
 	store := t.TempDir()
 	archive := filepath.Join(store, "alice-00000000-20261122T170501Z-i1.rootd")
-	passphrase := filepath.Join(t.TempDir(), "passphrase")
-	if err := os.WriteFile(passphrase, []byte("correct horse\n"), 0o600); err != nil {
+	key := filepath.Join(t.TempDir(), "backup.key") // a passphrase would cost a second for each attempt
+	if err := os.WriteFile(key, []byte(testKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.ctl(t, f.members[0], "snapshot", "save", archive, "--passphrase-file", passphrase)
+	b.ctl(t, f.members[0], "snapshot", "save", archive, "--recipient", testRecipient)
 	m := procs.MemberTest(t, b.rootd())
 	for what, args := range map[string][]string{
-		"save":        {"snapshot", "save", disk + "/new.rootd", "--passphrase-file", passphrase, "--data-dir", f.members[0].DataDir},
+		"save":        {"snapshot", "save", disk + "/new.rootd", "--recipient", testRecipient, "--data-dir", f.members[0].DataDir},
 		"fetch":       {"snapshot", "fetch", archive, disk + "/new.rootd"},
-		"init --from": {"init", "--from", archive, "--passphrase-file", passphrase, "--data-dir", disk + "/new", "--name", "r1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(), "--yes", "--force"},
+		"init --from": {"init", "--from", archive, "--archive-key", key, "--data-dir", disk + "/new", "--name", "r1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(), "--yes", "--force"},
 	} {
 		full, done := 0, false
 		for kib := 4; !done; kib += kib / 2 {
