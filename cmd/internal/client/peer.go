@@ -111,8 +111,8 @@ func (r *peer) drop(i int) {
 
 // dropFunc removes the entries for which f returns true.
 func (r *peer) dropFunc(f func(slot) bool) {
-	for i := len(r.slots) - 1; i >= 0; i-- {
-		if f(r.slots[i]) {
+	for i, s := range slices.Backward(r.slots) {
+		if f(s) {
 			r.drop(i)
 		}
 	}
