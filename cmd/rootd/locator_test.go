@@ -31,7 +31,7 @@ func TestPlacesInTheConfiguration(t *testing.T) {
 	for text, want := range map[string]string{
 		`position = "Amsterdam"`:                                          "rootd.toml:1: position:",
 		"[geo]\noverrides = [\"10.0.0.1/8 1,1\"]":                         "bits beyond",
-		"[geo]\noverrides = [\"10.0.0.0/8 1,1\", \"10.0.0.0/8 2,2\"]":     "there twice",
+		"[geo]\noverrides = [\"10.0.0.0/8 1,1\", \"10.0.0.0/8 2,2\"]":     "listed twice",
 		"[geo]\noverrides = [\"10.0.0.0/8 1,1\", \"11.0.0.0/8 nowhere\"]": "rootd.toml:2: geo.overrides:",
 		"[geo]\noverrides = [1]":                                          "entry 1",
 	} {

@@ -99,7 +99,7 @@ func TestRefusals(t *testing.T) {
 			m.o.Force, m.o.Name = true, "m1"
 		}, join.CodeName, "", true},
 		{"no leader", func(m *machine) { m.c.fail = &join.Refusal{Code: join.CodeUnavailable, Why: "no leader"} }, join.CodeUnavailable, "no leader", true},
-		{"the member's own trouble", func(m *machine) { m.c.fail = errors.New("disk /var/secret is full") }, join.CodeInternal, "could not do it", true},
+		{"the member's own trouble", func(m *machine) { m.c.fail = errors.New("disk /var/secret is full") }, join.CodeInternal, "internal error", true},
 		{"other cluster", func(m *machine) {
 			m.o.Token = must(join.NewToken(pki.Fingerprint{1}, time.Now().Add(time.Hour), m.o.Token.Addresses...))
 		}, join.CodeCluster, "nothing secret was sent", false},
