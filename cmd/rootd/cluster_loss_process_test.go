@@ -216,7 +216,7 @@ func (f *fleet) removed(*vl1.World, *device) {
 	f.start(out)
 	p := f.members[out].Process()
 	code, err := p.Wait(ctx)
-	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: it stays out") {
+	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: this member cannot rejoin") {
 		f.Errorf("exit code %d, %v; output:\n%s", code, err, output)
 	}
 
