@@ -48,12 +48,12 @@ test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 test-all: ## Run all tests [PKGS=./...]
 	@$(TEST) -parallel 4 -timeout 40m $(PKGS)
 
-# With the race detector, each passphrase would take up to 40 s.
-NO_RACE := golang.org/x/crypto/scrypt=-race=false
+# These packages only compute, and the race detector slows them down: a passphrase would take up to 40 s.
+NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/... github.com/oasisprotocol/curve25519-voi/...
 
 .PHONY: race
 race: ## Run the quick tests with the race detector, but for the main job: its processes are built without [PKGS=./...]
-	@CGO_ENABLED=1 $(TEST) -race -gcflags='$(NO_RACE)' -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
+	@CGO_ENABLED=1 $(TEST) -race $(NO_RACE:%=-gcflags=%=-race=false) -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
 
 .PHONY: bench
 bench: ## Run the benchmarks [PKGS=./...] [BENCH=regexp] [COUNT=1]

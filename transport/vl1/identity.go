@@ -155,6 +155,8 @@ func (h *Hasher) Digest(k *PublicKey) [64]byte {
 	sum := sha512.Sum512(k[:])
 	stream := keyStream{key: (*[32]byte)(sum[:32]), nonce: binary.LittleEndian.Uint64(sum[32:]), buf: &h.stream}
 
+	// The race detector would slow the loops down sixty times, so they are exempt. It finds a shared hasher by this write.
+	h.touched = 0
 	h.fill(&stream)
 	d := h.mix(&stream, &sum)
 	var out [64]byte
@@ -165,6 +167,8 @@ func (h *Hasher) Digest(k *PublicKey) [64]byte {
 }
 
 // fill writes the running XOR of the blocks of the key stream to memory.
+//
+//go:norace
 func (h *Hasher) fill(s *keyStream) {
 	var b [8]uint64
 	for at := 0; at < hashWords; at += hashChunk / 8 {
@@ -182,6 +186,8 @@ func (h *Hasher) fill(s *keyStream) {
 
 // mix processes the memory in pairs of words. The first selects a word of the digest, the second the word of memory to swap it with.
 // After each swap, the next block is combined into the digest by XOR.
+//
+//go:norace
 func (h *Hasher) mix(s *keyStream, sum *[64]byte) [8]uint64 {
 	var d [8]uint64
 	for i := range d {
@@ -215,6 +221,8 @@ func (h *Hasher) mix(s *keyStream, sum *[64]byte) [8]uint64 {
 
 // touch reads the words of the next swaps in parallel, so that mix does not wait for each of them. An earlier swap can change a
 // pair; then mix waits.
+//
+//go:norace
 func (h *Hasher) touch(pairs []uint64) {
 	for i := 1; i < len(pairs); i += 2 {
 		h.touched ^= h.mem[memoryIndex(pairs[i])]
