@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
 )
 
 // call runs one command line in this process.
@@ -265,5 +267,27 @@ func TestStoppedByContext(t *testing.T) {
 	e := &env{stdin: strings.NewReader(""), stdout: &out, stderr: &out, getenv: func(string) string { return "" }, now: time.Now}
 	if code := run(ctx, e, []string{"status", "--data-dir", t.TempDir()}); code != exitFailed {
 		t.Errorf("exit code %d: %s", code, out.String())
+	}
+}
+
+// TestMembersOfPeer: a name that is a part of another one is listed, too.
+func TestMembersOfPeer(t *testing.T) {
+	p := &admin.Peer{Paths: []admin.Path{{Member: "ams2", Attached: true}, {Member: "ams", Attached: true}, {Member: "ams", Attached: true}, {Member: "fra"}}}
+	if got := members(p); got != "ams2/ams" {
+		t.Errorf("members %q, want ams2/ams", got)
+	}
+}
+
+func TestSplitURL(t *testing.T) {
+	for where, want := range map[string][2]string{
+		"a.rootd":             {".", "a.rootd"},
+		"/a.rootd":            {"/", "a.rootd"},
+		"/backups//a.rootd":   {"/backups", "a.rootd"},
+		"s3://bucket":         {"s3://bucket", ""},
+		"s3://bucket/a.rootd": {"s3://bucket", "a.rootd"},
+	} {
+		if store, name := splitURL(where); [2]string{store, name} != want {
+			t.Errorf("%s: store %q and name %q, want %q", where, store, name, want)
+		}
 	}
 }
