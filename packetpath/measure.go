@@ -367,5 +367,5 @@ func (w *worker) forgetExpected() {
 			return
 		}
 	}
-	w.root.expected.CompareAndSwap(all, nil) // unless there is a new one
+	w.root.expected.CompareAndSwap(all, nil) // fails if another probe has replaced the set meanwhile
 }

@@ -214,7 +214,7 @@ func (e *env) printRemoval(r *admin.Removal) {
 	if r.Done {
 		verb = "is removed"
 	}
-	e.printf("member %s (ID %d, %s) %s; %s attached to it; %s of %s voters that a quorum needs\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
+	e.printf("member %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
 		plural(r.Peers, "peer was", "peers were"), count(r.VotersLeft), count(r.VotersNeeded))
 	for _, p := range r.Problems {
 		e.printf("! %s\n", p)

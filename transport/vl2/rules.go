@@ -88,7 +88,7 @@ type Rule struct {
 	Flags      uint32       // tee, watch, redirect
 	Length     uint16       // tee, watch: bytes to copy, 0: all
 	MAC        [6]byte      // MACs
-	Prefix     netip.Prefix // IPs, with the bits after the prefix as given
+	Prefix     netip.Prefix // of rules that match IP addresses; the host bits are kept
 	From, To   uint64       // ranges: TOS, ports, frame size, integer
 	Mask       uint64       // traits, TOS
 	ID         uint32       // tags
