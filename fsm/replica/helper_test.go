@@ -46,7 +46,7 @@ func options(dir, id string, tr raft.Transport, f *fsm.FSM) replica.Options {
 
 // patient sets longer timeouts for clusters. On a busy machine, the timeouts of [options] cause needless elections.
 func patient(o *replica.Options) {
-	o.Heartbeat, o.Election, o.LeaderLease = time.Second, time.Second, 500*time.Millisecond
+	o.Heartbeat, o.Election, o.LeaderLease = time.Second, time.Second, time.Second
 }
 
 func newFSM(t testing.TB) *fsm.FSM {

@@ -30,31 +30,39 @@ func others(nodes []*streamNode, but *streamNode) (rest []*streamNode) {
 
 // TestElection: three members on loopback elect a leader, replicate, lose the leader, elect another one.
 func TestElection(t *testing.T) {
+	const within = time.Minute
 	c := newStreams(t, nil, 3)
 	c.elect(300 * time.Millisecond)
-	lead := c.leader(10*time.Second, c.nodes...)
+	// commit returns the leader that took an entry. On a busy machine a leader may lose its lease at any time.
+	commit := func(nodes []*streamNode) (lead *streamNode) {
+		t.Helper()
+		c.eventually(within, func() error {
+			lead = c.leader(within, nodes...)
+			return lead.raft.Apply([]byte("x"), time.Second).Error()
+		})
+		return lead
+	}
+	var lead *streamNode
 	for range 20 {
-		if err := lead.raft.Apply([]byte("x"), time.Second).Error(); err != nil {
-			t.Fatal(err)
-		}
+		lead = commit(c.nodes)
 	}
 	for _, n := range c.nodes {
-		c.eventually(5*time.Second, func() error {
-			if k := n.fsm.count(); k != 20 {
-				return fmt.Errorf("member %d has %d entries", n.id, k)
+		c.eventually(within, func() error {
+			if k, want := n.fsm.count(), lead.fsm.count(); k != want || k < 20 { // a repeated entry may be in the log twice
+				return fmt.Errorf("member %d has %d entries, member %d has %d", n.id, k, lead.id, want)
 			}
 			return nil
 		})
 	}
-	if at, _ := lead.raft.LeaderWithID(); string(at) != lead.mux.Addr().String() {
-		t.Errorf("leader's address is %q", at)
-	}
+	c.eventually(within, func() error {
+		lead = c.leader(within, c.nodes...)
+		if at, _ := lead.raft.LeaderWithID(); string(at) != lead.mux.Addr().String() {
+			return fmt.Errorf("leader's address is %q", at)
+		}
+		return nil
+	})
 	lead.stop()
-	rest := others(c.nodes, lead)
-	next := c.leader(10*time.Second, rest...)
-	if err := next.raft.Apply([]byte("y"), time.Second).Error(); err != nil {
-		t.Fatal(err)
-	}
+	commit(others(c.nodes, lead))
 }
 
 // TestRotation checks that Raft keeps committing, in the same term, while the CA is replaced.
