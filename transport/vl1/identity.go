@@ -155,7 +155,7 @@ func (h *Hasher) Digest(k *PublicKey) [64]byte {
 	sum := sha512.Sum512(k[:])
 	stream := keyStream{key: (*[32]byte)(sum[:32]), nonce: binary.LittleEndian.Uint64(sum[32:]), buf: &h.stream}
 
-	// The race detector would slow the loops down sixty times, so they are exempt. It finds a shared hasher by this write.
+	// The race detector would make the loops very slow, so they are exempt. It finds a shared hasher by this write.
 	h.touched = 0
 	h.fill(&stream)
 	d := h.mix(&stream, &sum)
