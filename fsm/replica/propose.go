@@ -131,9 +131,13 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 	}
 	answers := make(chan answer, 1)
 	go func() {
-		defer now.calls.Add(-1)
 		f := begin(now.node)
-		answers <- answer{f, f.Error()}
+		// begin has woken Raft, and Go would run it next. A new goroutine takes that turn, so other callers that are ready get their
+		// entries into the same write. With 64 callers, the log is a third slower without it (make bench-log).
+		go func() {
+			defer now.calls.Add(-1)
+			answers <- answer{f, f.Error()}
+		}()
 	}()
 	select {
 	case a := <-answers:
