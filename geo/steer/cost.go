@@ -53,15 +53,12 @@ func (t *Table) surveyBy(measured bool, p *Peer, s *survey) {
 		}
 		return access + t.distance(c, &at, p, placed)
 	}
-	var all measurements
-	if measured {
-		all = t.measurements(p)
-	}
 	s.unmeasured = !measured
 	if l.plain && placed && !measured {
 		t.surveyPlain(p, s, l, &at, barred)
 	} else {
-		best, bestKnown, m := int64(1)<<62, false, all
+		best, bestKnown, m := int64(1)<<62, false, t.measurements(p)
+		m.ignoreIf(!measured)
 		for i := range l.candidates {
 			c := &l.candidates[i]
 			rtt, dev, known := m.of(c.id)
@@ -83,7 +80,9 @@ func (t *Table) surveyBy(measured bool, p *Peer, s *survey) {
 	}
 	if !s.attached && p.Current != 0 {
 		if x := t.find(p.Current); x != nil {
-			rtt, dev, known := all.of(x.id)
+			m := t.measurements(p)
+			m.ignoreIf(!measured)
+			rtt, dev, known := m.of(x.id)
 			if !known {
 				rtt = estimate(&x.candidate)
 			}
@@ -175,6 +174,12 @@ func (t *Table) measurements(p *Peer) measurements {
 		return measurements{}
 	}
 	return measurements{near: p.RTT, wide: p.Wide, oldest: int64(p.Now) - t.rttAge}
+}
+
+func (m *measurements) ignoreIf(ignore bool) {
+	if ignore {
+		m.near, m.wide = nil, nil
+	}
 }
 
 // of returns the measurement of a member. IDs must ascend from call to call.
