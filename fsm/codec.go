@@ -58,15 +58,20 @@ type Entry struct {
 // Encode returns the entry of a command without a time. The leader adds it with [Stamp]. Encode returns an error for commands that
 // [Decode] would refuse.
 func Encode(c Command) ([]byte, error) {
-	w := wire{b: append([]byte(nil), EntryVersion, byte(c.Kind()), 0, 0, 0, 0, 0, 0, 0, 0), put: true, kind: c.Kind()}
+	buffer := encodeBuffers.Get().(*[MaxEntry]byte)
+	defer encodeBuffers.Put(buffer)
+	w := wire{b: append(buffer[:0], EntryVersion, byte(c.Kind()), 0, 0, 0, 0, 0, 0, 0, 0), put: true, kind: c.Kind()}
 	if c.payload(&w); w.err != nil {
 		return nil, fmt.Errorf("encode %s entry: %w", c.Kind(), w.err)
 	}
 	if n := len(w.b) + entryTrailer; n > MaxEntry {
 		return nil, fmt.Errorf("encode %s entry: %w: %d bytes, at most %d", c.Kind(), ErrMalformed, n, MaxEntry)
 	}
-	return binary.BigEndian.AppendUint32(w.b, crc(w.b)), nil
+	return slices.Clone(binary.BigEndian.AppendUint32(w.b, crc(w.b))), nil
 }
+
+// encodeBuffers spare the copies of a growing slice, which add up to four times the size of a large entry.
+var encodeBuffers = sync.Pool{New: func() any { return new([MaxEntry]byte) }}
 
 // Stamp writes the leader's time in ms since 1970 into an entry.
 func Stamp(entry []byte, ms int64) {
@@ -428,19 +433,20 @@ func (w *wire) take(n int) []byte {
 	return b
 }
 
-// num is a number of size bytes.
+// num is a number of size bytes. It moves eight bytes at once where it can: a loop over the bytes slows the log down.
 func num[T ~int | ~int16 | ~int64 | ~uint8 | ~uint16 | ~uint32 | ~uint64](w *wire, size int, p *T) {
-	if w.put {
-		for i := size - 1; i >= 0; i-- {
-			w.b = append(w.b, byte(uint64(*p)>>(8*i)))
-		}
-		return
+	unused := uint(64-8*size) % 64 // bits
+	switch {
+	case w.put:
+		w.b = binary.BigEndian.AppendUint64(w.b, uint64(*p)<<unused)[:len(w.b)+size]
+	case len(w.b) >= 8:
+		*p = T(binary.BigEndian.Uint64(w.b) >> unused)
+		w.b = w.b[size:]
+	default:
+		var padded [8]byte
+		copy(padded[8-size:], w.take(size))
+		*p = T(binary.BigEndian.Uint64(padded[:]))
 	}
-	var v uint64
-	for _, c := range w.take(size) {
-		v = v<<8 | uint64(c)
-	}
-	*p = T(v)
 }
 
 // list is the number of elements, in size bytes, then the elements.
