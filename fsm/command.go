@@ -8,9 +8,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Sighting is an observation that the packet path hands to the proposer: member M received an authenticated packet from peer P at
+// Observation is what the packet path hands to the proposer: member M received an authenticated packet from peer P at
 // endpoint E. The log stores the smaller [Change].
-type Sighting struct {
+type Observation struct {
 	Identity vl1.Identity
 	// Endpoint is where the peer was seen. If it is invalid, only the identity is known and nothing is attached.
 	Endpoint netip.AddrPort

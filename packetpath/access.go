@@ -194,7 +194,7 @@ func (w *worker) mayAsk(a vl1.Address) bool {
 // dropRefused removes refused devices from what this batch reports and steers.
 func (w *worker) dropRefused() {
 	w.steering = slices.DeleteFunc(w.steering, func(p toSteer) bool { return w.refuses(p.s.id.Address) })
-	w.sights = slices.DeleteFunc(w.sights, func(g fsm.Sighting) bool { return w.refuses(g.Identity.Address) })
+	w.observations = slices.DeleteFunc(w.observations, func(o fsm.Observation) bool { return w.refuses(o.Identity.Address) })
 }
 
 // readmit reports devices to the log that were refused and are allowed now. Some clients send nothing for minutes, and other members relay

@@ -241,7 +241,7 @@ func frameBetween(from, to *device) vl1.Packet {
 
 type nowhere struct{}
 
-func (nowhere) Offer([]fsm.Sighting) {}
+func (nowhere) Offer([]fsm.Observation) {}
 
 // On an open root, the guest rate limits relays to guests only.
 func TestGuestsAreSlower(t *testing.T) {

@@ -33,7 +33,7 @@ func (h hole) listen(netip.AddrPort, udp.Options) (udp.Conn, error) { return h, 
 
 type deaf struct{}
 
-func (deaf) Offer([]fsm.Sighting) {}
+func (deaf) Offer([]fsm.Observation) {}
 
 // bench is a worker with two attached peers, and packets from them that it can handle repeatedly.
 type bench struct {
@@ -90,7 +90,7 @@ func newBench(tb testing.TB) *bench {
 		}
 		b.froms[i] = origin{addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i)}), 9993)}
 		s, _ := b.attach(&session{id: ids[i+1].Identity, key: key}, b.froms[i])
-		s.sighted.Store(1 << 60)
+		s.observed.Store(1 << 60)
 		s.version.Store(packVersion(12, 1, 14, 0))
 		if i > 0 {
 			h := vl1.Hello{Protocol: 12, Major: 1, Minor: 14, Identity: ids[2].Identity, SentTo: addr}

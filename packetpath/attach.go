@@ -20,7 +20,7 @@ const probeProtocol = 9
 
 const (
 	helloPathEvery = 1_000 // ms between two answers to one endpoint
-	sightEvery     = 600_000
+	observeEvery   = 600_000
 )
 
 // hello handles a HELLO in suite 0, the only packet that an unknown peer can send.
@@ -107,7 +107,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	if ok.Worlds != nil && w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}
-	w.steerLater(s, at, changed || w.now-s.sighted.Load() > sightEvery)
+	w.steerLater(s, at, changed || w.now-s.observed.Load() > observeEvery)
 }
 
 // toSteer is a peer that sent something in this batch.
@@ -130,9 +130,9 @@ func (w *worker) steer() {
 		w.budget = p.budget
 		switch {
 		case p.at == nil || p.at.confirmed.Load():
-			w.place(p.s, p.at, p.news || p.s.sighted.Load() == 0)
-		case p.s.sighted.Load() == 0:
-			w.sight(p.s, p.at) // only the identity, because the path is not confirmed
+			w.place(p.s, p.at, p.news || p.s.observed.Load() == 0)
+		case p.s.observed.Load() == 0:
+			w.observe(p.s, p.at) // only the identity, because the path is not confirmed
 		}
 		w.consider(p.s)
 	}
@@ -176,21 +176,21 @@ func (w *worker) report(state *fsm.State) vl1.RootReport {
 	return r
 }
 
-// sight reports to the proposer where the peer is. The proposer drops what is in the log already.
-func (w *worker) sight(s *session, at *path) {
+// observe reports to the proposer where the peer is. The proposer drops what is in the log already.
+func (w *worker) observe(s *session, at *path) {
 	if s.probe.Load() || s.assumed.Load() || w.isRoot(s.id) {
 		return
 	}
-	s.sighted.Store(w.now)
+	s.observed.Store(w.now)
 	protocol, major, minor, revision := unpackVersion(s.version.Load())
-	g := fsm.Sighting{
+	o := fsm.Observation{
 		Identity: s.id, Protocol: protocol, Major: major, Minor: minor, Revision: revision,
 		Planet: s.planet.Load(), Validated: true,
 	}
 	if at != nil && at.confirmed.Load() {
-		g.Endpoint = at.addr
+		o.Endpoint = at.addr
 	}
-	w.sights = append(w.sights, g)
+	w.observations = append(w.observations, o)
 }
 
 // isRoot reports whether the planet lists an identity as a root. Other roots send HELLO to compare planets. They are not clients.
@@ -239,14 +239,14 @@ var (
 func (w *worker) place(s *session, at *path, due bool) {
 	if w.link == nil || at == nil {
 		if due {
-			w.sight(s, at)
+			w.observe(s, at)
 		}
 		return
 	}
 	state := w.root.view.State()
 	var words table.Words
 	if !w.root.view.PeerHot(s.id.Address, &words) {
-		w.sight(s, at)
+		w.observe(s, at)
 		return
 	}
 	member, attached := state.AttachedIn(&words, !at.addr.Addr().Is4())
@@ -255,12 +255,12 @@ func (w *worker) place(s *session, at *path, due bool) {
 		w.take(s, at)
 	case member == w.root.member:
 		if due {
-			w.sight(s, at)
+			w.observe(s, at)
 		}
 	default:
 		switch w.arrives(s, state, at) {
 		case arrived:
-			w.sight(s, at)
+			w.observe(s, at)
 		case notSent:
 			if s.settled() {
 				w.take(s, at)
@@ -423,7 +423,7 @@ const (
 // take attaches a peer to this member as soon as it has proved that it receives.
 func (w *worker) take(s *session, at *path) {
 	if w.prove(s, at) {
-		w.sight(s, at)
+		w.observe(s, at)
 	}
 }
 

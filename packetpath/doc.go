@@ -2,7 +2,7 @@
 // to each other, and relays packets between them until they have a direct path.
 //
 // Datagrams arrive from transport/udp in batches and leave in batches. The package reads what the cluster knows from an [fsm.View], without a
-// lock. It reports what this member learns as [fsm.Sighting] values through a [Sink]. It never waits for Raft, a disk or another goroutine.
+// lock. It reports what this member learns as [fsm.Observation] values through a [Sink]. It never waits for Raft, a disk or another goroutine.
 //
 // # Files
 //

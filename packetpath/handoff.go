@@ -475,7 +475,7 @@ func (c *handoffManager) checkArrival(state *fsm.State, s *session) (coming bool
 		}
 		switch w.arrives(s, state, at) {
 		case arrived:
-			w.sight(s, at)
+			w.observe(s, at)
 		case awaited:
 			coming = true
 		case notSent:

@@ -31,7 +31,7 @@ var (
 )
 
 // lab is a root with one or several members on a network in memory, in virtual time. Its log has one writer and no Raft: all members apply
-// a sighting at once.
+// an observation at once.
 type lab struct {
 	*testing.T
 	net   *udptest.Network
@@ -196,10 +196,10 @@ func (l *lab) apply(c fsm.Command) {
 }
 
 // Offer implements [packetpath.Sink].
-func (n *node) Offer(sightings []fsm.Sighting) {
-	changes := make(fsm.Changes, 0, len(sightings))
+func (n *node) Offer(observations []fsm.Observation) {
+	changes := make(fsm.Changes, 0, len(observations))
 	self, _ := n.fsm.View().State().Member(n.id)
-	for _, s := range sightings {
+	for _, s := range observations {
 		c := fsm.Change{
 			Address: s.Identity.Address, Key: s.Identity.Key, HasKey: true, Member: n.id, Epoch: self.Epoch,
 			Protocol: s.Protocol, Major: s.Major, Minor: s.Minor, Revision: s.Revision, Planet: s.Planet,

@@ -98,7 +98,7 @@ func greeters(tb testing.TB, b *bench, n, others int) []udp.Message {
 		s := &session{id: vl1.Identity{Address: peers[i].Address, Key: peers[i].Key}}
 		s.key[0] = byte(k)
 		b.attach(s, from)
-		s.sighted.Store(b.w.now)
+		s.observed.Store(b.w.now)
 		s.version.Store(packVersion(12, 1, 14, 0))
 		s.planet.Store(5)
 		h := vl1.Hello{

@@ -19,7 +19,7 @@ import (
 
 // Sink takes what this member learned about peers. Offer must not block or retain the slice.
 type Sink interface {
-	Offer(sightings []fsm.Sighting)
+	Offer(observations []fsm.Observation)
 }
 
 // Version is the software version that this root reports to clients.

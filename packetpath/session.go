@@ -75,10 +75,10 @@ type session struct {
 	main [2]atomic.Pointer[path]
 	key  vl1.Key
 
-	probe   atomic.Bool  // not a client: see probeProtocol
-	assumed atomic.Bool  // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	sighted atomic.Int64 // ms, last report to the proposer
-	worlds  atomic.Int64 // ms, last time that a world was sent
+	probe    atomic.Bool  // not a client: see probeProtocol
+	assumed  atomic.Bool  // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
+	observed atomic.Int64 // ms, last report to the proposer
+	worlds   atomic.Int64 // ms, last time that a world was sent
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
 	nudged  stamp         // last time that it was made to send a request

@@ -204,7 +204,7 @@ const (
 	PathsEvicted
 	KeepWarmSent
 	WorldsSent
-	SightingsOffered
+	ObservationsOffered
 	LinkSent
 	LinkReceived
 	LinkNoRoute
@@ -306,7 +306,7 @@ var CounterDefs = [numCounters]CounterDef{
 	PathsEvicted:         {"path_evicted_paths", "Paths removed because a peer had too many or they were silent."},
 	KeepWarmSent:         {"keep_warm_packets", "Requests (ECHO, or WHOIS for old clients) sent to keep the NAT mapping of an idle peer open."},
 	WorldsSent:           {"world_packets", "Planets and moons sent in answers to HELLOs."},
-	SightingsOffered:     {"sightings", "Observations of peers passed to the proposer."},
+	ObservationsOffered:  {"sightings", "Observations of peers passed to the proposer."},
 	LinkSent:             {"link_sent_packets", "Packets sent to the member that has their receiver."},
 	LinkReceived:         {"link_received_packets", "Packets received from other members for peers of this one."},
 	LinkNoRoute:          {"link_no_route_packets", "Packets from other members whose receiver is not at this member."},

@@ -38,16 +38,16 @@ type worker struct {
 	arena []byte // packets built since the last flush
 	used  int
 
-	plain    []byte // a decompressed payload
-	random   *mathrand.ChaCha8
-	link     LinkSender // nil: the root has no other members
-	sights   []fsm.Sighting
-	ahead    ahead
-	steering []toSteer
-	hints    []*session   // peers that another member should serve
-	waiting  []*session   // peers that the handoff manager should watch
-	rec      table.Record // scratch space for the record of a peer
-	manager  bool         // this worker belongs to the handoff manager, which may send to peers that are away
+	plain        []byte // a decompressed payload
+	random       *mathrand.ChaCha8
+	link         LinkSender // nil: the root has no other members
+	observations []fsm.Observation
+	ahead        ahead
+	steering     []toSteer
+	hints        []*session   // peers that another member should serve
+	waiting      []*session   // peers that the handoff manager should watch
+	rec          table.Record // scratch space for the record of a peer
+	manager      bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
 	now   int64      // ms, at the start of this batch
 	guard *fsm.State // decides who may use the root; nil: no rules apply, or the batch has ended
@@ -72,15 +72,15 @@ func (r *Root) newWorker(group int) *worker {
 	var seed [32]byte
 	_, _ = rand.Read(seed[:]) // never fails: it ends the program instead
 	w := &worker{
-		counters: &counters{},
-		root:     r,
-		arena:    make([]byte, arenaSize),
-		plain:    make([]byte, vl1.MaxPacket),
-		random:   mathrand.NewChaCha8(seed),
-		sights:   make([]fsm.Sighting, 0, 4*batchSize),
-		steering: make([]toSteer, 0, 4*batchSize),
-		hints:    make([]*session, 0, 4*batchSize),
-		waiting:  make([]*session, 0, 4*batchSize),
+		counters:     &counters{},
+		root:         r,
+		arena:        make([]byte, arenaSize),
+		plain:        make([]byte, vl1.MaxPacket),
+		random:       mathrand.NewChaCha8(seed),
+		observations: make([]fsm.Observation, 0, 4*batchSize),
+		steering:     make([]toSteer, 0, 4*batchSize),
+		hints:        make([]*session, 0, 4*batchSize),
+		waiting:      make([]*session, 0, 4*batchSize),
 	}
 	for _, l := range r.sockets.listeners {
 		w.out = append(w.out, outbox{
@@ -161,11 +161,11 @@ func (w *worker) end() {
 	if w.link != nil {
 		w.link.Flush()
 	}
-	if len(w.sights) > 0 {
-		w.add(SightingsOffered, len(w.sights))
-		w.root.sink.Offer(w.sights)
-		clear(w.sights)
-		w.sights = w.sights[:0]
+	if len(w.observations) > 0 {
+		w.add(ObservationsOffered, len(w.observations))
+		w.root.sink.Offer(w.observations)
+		clear(w.observations)
+		w.observations = w.observations[:0]
 	}
 	if len(w.hints)+len(w.waiting) > 0 {
 		w.passToManager()

@@ -70,8 +70,8 @@ func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f fu
 	return v, fmt.Errorf("cluster %s: %w", cluster, err)
 }
 
-// sight is the observed state of a cluster, for the status, for plans and for gates.
-type sight struct {
+// observation is the state of a cluster as rootctl last saw it, for the status, for plans and for gates.
+type observation struct {
 	rollout.View
 	metrics   rollout.Metrics
 	failovers []admin.Rescue
@@ -82,9 +82,9 @@ type sight struct {
 }
 
 // observe gets the state of a cluster from a member, if possible from one that has a leader, and sends HELLOs to its endpoints.
-func (c *fleetClients) observe(ctx context.Context, cluster string) (*sight, error) {
-	var best *sight
-	_, err := inCluster(ctx, c, cluster, func(a *admin.Client) (*sight, error) {
+func (c *fleetClients) observe(ctx context.Context, cluster string) (*observation, error) {
+	var best *observation
+	_, err := inCluster(ctx, c, cluster, func(a *admin.Client) (*observation, error) {
 		s, quorum, err := stateFrom(ctx, a, cluster)
 		if err != nil {
 			return nil, err
@@ -116,7 +116,7 @@ func (c *fleetClients) observe(ctx context.Context, cluster string) (*sight, err
 }
 
 // stateFrom returns the state of a cluster as one member reports it, and whether that member has a leader.
-func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*sight, bool, error) {
+func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*observation, bool, error) {
 	members, err := a.Members(ctx)
 	if err != nil {
 		return nil, false, err
@@ -133,7 +133,7 @@ func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*sight, bo
 	if err != nil {
 		return nil, false, err
 	}
-	s := &sight{View: rollout.View{Cluster: cluster, Leader: members.Leader}, failovers: members.Rescues, operation: operation, peers: status.Peers.Known}
+	s := &observation{View: rollout.View{Cluster: cluster, Leader: members.Leader}, failovers: members.Rescues, operation: operation, peers: status.Peers.Known}
 	if s.root, err = vl1.ParseIdentity(status.Identity); err != nil {
 		return nil, false, fmt.Errorf("cluster %s: root identity: %w", cluster, err)
 	}
@@ -175,7 +175,7 @@ func (c *fleetClients) problems(ctx context.Context, cluster string) map[string]
 }
 
 // probeEndpoints sends a HELLO to every endpoint of the members that are up.
-func (c *fleetClients) probeEndpoints(ctx context.Context, s *sight) {
+func (c *fleetClients) probeEndpoints(ctx context.Context, s *observation) {
 	s.metrics.RoundTrips = map[string]time.Duration{}
 	var mu sync.Mutex // guards the results
 	var wg sync.WaitGroup
@@ -215,7 +215,7 @@ func (c *fleetClients) hello(ctx context.Context, root vl1.Identity, at netip.Ad
 }
 
 // active returns the number of active peers that are attached to members that are up.
-func (c *fleetClients) active(ctx context.Context, s *sight) (n int, err error) {
+func (c *fleetClients) active(ctx context.Context, s *observation) (n int, err error) {
 	all, err := inCluster(ctx, c, s.Cluster, func(a *admin.Client) (map[string]int, error) { return a.Active(ctx) })
 	for _, k := range all {
 		n += k
@@ -265,7 +265,7 @@ func newFleetStatus(e *env) *cobra.Command {
 			}
 			defer c.close()
 			var all []clusterStatus
-			var sights []*sight
+			var observations []*observation
 			unhealthy := 0
 			for _, o := range c.fleet.Clusters {
 				s := clusterStatus{Cluster: o.Name, Wrong: []string{}, Members: []memberStatus{}}
@@ -273,7 +273,7 @@ func newFleetStatus(e *env) *cobra.Command {
 				if err != nil {
 					s.Wrong = append(s.Wrong, err.Error())
 				} else {
-					sights = append(sights, seen)
+					observations = append(observations, seen)
 					s.Wrong = append(s.Wrong, seen.Problems()...)
 					s.Leader, s.Level, s.Peers, s.Planet, s.Rescues = seen.Leader, seen.Level, seen.peers, seen.planet, seen.failovers
 					for _, m := range seen.Members {
@@ -291,7 +291,7 @@ func newFleetStatus(e *env) *cobra.Command {
 			if unhealthy > 0 {
 				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unhealthy, len(all)), hint: "run rootctl status on the members named above"}
 			}
-			if p := differentPlanets(sights); p != "" {
+			if p := differentPlanets(observations); p != "" {
 				return &userError{what: p, hint: "wait two minutes, then compare with rootctl fleet planet show"}
 			}
 			return nil
@@ -303,7 +303,7 @@ func newFleetStatus(e *env) *cobra.Command {
 
 // differentPlanets returns a message if the clusters hand out different planets. This is normal for up to two minutes after a
 // change.
-func differentPlanets(all []*sight) string {
+func differentPlanets(all []*observation) string {
 	for _, s := range all[1:] {
 		if s.planet != "" && all[0].planet != "" && s.planet != all[0].planet {
 			return fmt.Sprintf("%s and %s hand out different planets; the newer one reaches the other within two minutes, if both have the same signing key", all[0].Cluster, s.Cluster)

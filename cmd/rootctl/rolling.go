@@ -71,7 +71,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 	if o.abandon {
 		return r.abandon(ctx)
 	}
-	var seen []*sight
+	var seen []*observation
 	var plan *rollout.Plan
 	var wrong []string
 	for until := time.Now().Add(electionWait); ; {
@@ -128,7 +128,7 @@ func (e *env) roll(ctx context.Context, o rollOptions) error {
 	return r.run(ctx, plan, seen)
 }
 
-func (r *rolling) observeAll(ctx context.Context) (seen []*sight, err error) {
+func (r *rolling) observeAll(ctx context.Context) (seen []*observation, err error) {
 	for _, c := range r.clients.fleet.Clusters {
 		s, err := r.clients.observe(ctx, c.Name)
 		if err != nil {
@@ -139,7 +139,7 @@ func (r *rolling) observeAll(ctx context.Context) (seen []*sight, err error) {
 	return seen, nil
 }
 
-func (r *rolling) makePlan(seen []*sight) (*rollout.Plan, error) {
+func (r *rolling) makePlan(seen []*observation) (*rollout.Plan, error) {
 	o := rollout.Options{
 		Clusters: r.chosen, Canary: r.o.canary,
 		Command: func(c *rollout.Cluster) []string {
@@ -176,7 +176,7 @@ func (r *rolling) startedAt(t rollout.Turn) int {
 }
 
 // blockers returns the problems that prevent a member's turn. Problems of the member itself do not count if its turn was interrupted.
-func (r *rolling) blockers(seen []*sight, turn rollout.Turn) (wrong []string) {
+func (r *rolling) blockers(seen []*observation, turn rollout.Turn) (wrong []string) {
 	for _, s := range seen {
 		v := s.View
 		if s.operation.ID == r.id {
@@ -223,7 +223,7 @@ func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
 }
 
 // run executes all turns. An interrupt stops it after the current turn, a second one at once.
-func (r *rolling) run(ctx context.Context, p *rollout.Plan, seen []*sight) error {
+func (r *rolling) run(ctx context.Context, p *rollout.Plan, seen []*observation) error {
 	work, cancel := untilSecondInterrupt(ctx)
 	defer cancel()
 	if err := r.begin(work, seen); err != nil {
@@ -258,7 +258,7 @@ func (r *rolling) run(ctx context.Context, p *rollout.Plan, seen []*sight) error
 }
 
 // saveAll saves the state of every affected cluster, unless the operation is being resumed.
-func (r *rolling) saveAll(ctx context.Context, seen []*sight) error {
+func (r *rolling) saveAll(ctx context.Context, seen []*observation) error {
 	if r.o.save == "" || len(r.begun) > 0 {
 		return nil
 	}
@@ -302,7 +302,7 @@ func untilSecondInterrupt(ctx context.Context) (context.Context, context.CancelF
 }
 
 // begin registers the operation in all clusters, so that no other tool can work on them.
-func (r *rolling) begin(ctx context.Context, seen []*sight) error {
+func (r *rolling) begin(ctx context.Context, seen []*observation) error {
 	by := "unknown"
 	if u, err := user.Current(); err == nil {
 		by = u.Username
@@ -338,7 +338,7 @@ func (r *rolling) record(ctx context.Context, cluster, format string, a ...any) 
 	return r.step(ctx, cluster, admin.OperationStep{Phase: admin.PhaseStep, Text: text[:min(len(text), 500)]})
 }
 
-func (r *rolling) finish(ctx context.Context, seen []*sight) error {
+func (r *rolling) finish(ctx context.Context, seen []*observation) error {
 	for _, s := range seen {
 		if s.operation.Running && s.operation.ID == r.id {
 			if err := r.step(ctx, s.Cluster, admin.OperationStep{Phase: admin.PhaseEnd, Text: r.o.kind + " is complete"}); err != nil {
@@ -449,7 +449,7 @@ func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	return nil
 }
 
-func (s *sight) member(name string) *rollout.Member {
+func (s *observation) member(name string) *rollout.Member {
 	i := slices.IndexFunc(s.Members, func(m rollout.Member) bool { return m.Name == name })
 	if i < 0 {
 		return nil
@@ -458,13 +458,13 @@ func (s *sight) member(name string) *rollout.Member {
 }
 
 // awaitHealthy waits until all clusters are healthy and returns the state of the member's cluster.
-func (r *rolling) awaitHealthy(ctx context.Context, t rollout.Turn) (mine *sight, err error) {
+func (r *rolling) awaitHealthy(ctx context.Context, t rollout.Turn) (mine *observation, err error) {
 	var wrong []string
 	for until := time.Now().Add(r.pace.Patience); ; {
 		seen, err := r.observeAll(ctx)
 		if err == nil {
 			if wrong = r.blockers(seen, t); len(wrong) == 0 {
-				mine = seen[slices.IndexFunc(seen, func(s *sight) bool { return s.Cluster == t.Cluster })]
+				mine = seen[slices.IndexFunc(seen, func(s *observation) bool { return s.Cluster == t.Cluster })]
 				mine.metrics.Peers, err = r.clients.active(ctx, mine)
 			}
 		}
@@ -569,7 +569,7 @@ func (r *rolling) readmit(ctx context.Context, t rollout.Turn) error {
 
 // compareMetrics compares the cluster's metrics with those before the turn. Peers need time to return, so it retries for as long as a
 // member may take to come back.
-func (r *rolling) compareMetrics(ctx context.Context, t rollout.Turn, before *sight, leads bool) error {
+func (r *rolling) compareMetrics(ctx context.Context, t rollout.Turn, before *observation, leads bool) error {
 	r.line.set(fmt.Sprintf("%s: back; comparing metrics in %s", t.Name(), r.pace.Settle))
 	if !wait.For(ctx, r.pace.Settle) {
 		return ctx.Err()
@@ -606,7 +606,7 @@ const (
 
 // find determines the operation: a new one, or the one to continue. It is registered in all clusters of the fleet, and each cluster
 // has the history of its own members.
-func (r *rolling) find(seen []*sight) error {
+func (r *rolling) find(seen []*observation) error {
 	for _, s := range seen {
 		if s.operation.Running && (r.id == "" || r.id == s.operation.ID) {
 			r.id = s.operation.ID
@@ -614,7 +614,7 @@ func (r *rolling) find(seen []*sight) error {
 	}
 	switch {
 	case r.id != "" && !r.o.resume && r.o.kind != "rollback":
-		o := seen[slices.IndexFunc(seen, func(s *sight) bool { return s.operation.Running })].operation
+		o := seen[slices.IndexFunc(seen, func(s *observation) bool { return s.operation.Running })].operation
 		r.other = fmt.Sprintf("%s by %s is under way since %s, or was interrupted", o.Kind, o.By, o.Began.Local().Format(time.DateTime))
 		if !r.o.plan {
 			return &userError{what: r.other, hint: "--resume continues it, upgrade --rollback undoes it, --abandon ends it"}
@@ -656,7 +656,7 @@ func (r *rolling) find(seen []*sight) error {
 }
 
 // read restores the progress of an operation from a cluster's history.
-func (r *rolling) read(s *sight, id string) {
+func (r *rolling) read(s *observation, id string) {
 	for _, l := range s.operation.History {
 		if l.ID != id {
 			continue

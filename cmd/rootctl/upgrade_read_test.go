@@ -25,7 +25,7 @@ func TestReadHistory(t *testing.T) {
 		{"begin a/m1 0.4.0|command of a/m1: process 7 on h|stopped at a/m1: it is down", "a/m1", "", ""},
 		{"begin a/m1 0.4.0|command of a/m1: process 7 on h|begin a/m1 0.4.0|command of a/m1: process 9 on h", "a/m1 a/m1", "", "a/m1 process 9 on h"},
 	} {
-		s := &sight{operation: &admin.Operation{History: []admin.OperationLine{{ID: "other", Text: "begin a/m9 0.3.0"}}}}
+		s := &observation{operation: &admin.Operation{History: []admin.OperationLine{{ID: "other", Text: "begin a/m9 0.3.0"}}}}
 		for _, line := range []string{"upgrade, feature level 7", "begin b/m1 0.4.0", "done b/m1 0.5.0", "begin b/m2 0.4.0", "done b/m2 0.5.0"} {
 			s.operation.History = append(s.operation.History, admin.OperationLine{ID: "before", Text: line})
 		}

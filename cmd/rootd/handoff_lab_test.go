@@ -282,9 +282,9 @@ func (n *rootNode) steer(state *fsm.State, rec *table.Record, v6 bool) table.Mem
 }
 
 // Offer implements [packetpath.Sink].
-func (n *rootNode) Offer(sightings []fsm.Sighting) {
-	changes := make(fsm.Changes, 0, len(sightings))
-	for _, s := range sightings {
+func (n *rootNode) Offer(observations []fsm.Observation) {
+	changes := make(fsm.Changes, 0, len(observations))
+	for _, s := range observations {
 		c := fsm.Change{
 			Address: s.Identity.Address, Key: s.Identity.Key, HasKey: true, Member: n.id, Epoch: uint16(n.epoch.Load()),
 			Protocol: s.Protocol, Major: s.Major, Minor: s.Minor, Revision: s.Revision, Planet: s.Planet,

@@ -27,7 +27,7 @@ import (
 // An incarnation also ends when the cluster declares the member down. A member that learns this is fenced: it answers no clients
 // until it has a new epoch. A member that began without a log is fenced until it has caught up.
 //
-// It takes the sightings of the packet path and stamps them with member and epoch. Any goroutine may use it.
+// It takes the observations of the packet path and stamps them with member and epoch. Any goroutine may use it.
 type Incarnation struct {
 	self
 	dir       *datadir.Dir
@@ -36,7 +36,7 @@ type Incarnation struct {
 	address   func() string      // at which other members dial this one; nil: no cluster port
 	keyHash   func() fsm.KeyHash // of the member's certificate; nil: no cluster port
 	fencePath func(on bool)      // see [PacketPath]
-	next      *replica.Proposer  // takes the sightings
+	next      *replica.Proposer  // takes the observations
 
 	epoch   atomic.Uint32 // 0: none yet
 	fenced  atomic.Bool
@@ -45,11 +45,11 @@ type Incarnation struct {
 	moved   atomic.Bool // the configuration has changed the endpoints
 
 	mu    sync.Mutex // guards early
-	early []fsm.Sighting
+	early []fsm.Observation
 }
 
-// earlySightings is how many sightings are kept until there is an epoch.
-const earlySightings = 100_000
+// earlyObservations is how many observations are kept until there is an epoch.
+const earlyObservations = 100_000
 
 // Epoch returns the number of this incarnation, 0 while the log has none.
 func (i *Incarnation) Epoch() uint16 { return uint16(i.epoch.Load()) }
@@ -168,32 +168,32 @@ func (i *Incarnation) up() *fsm.MemberUp {
 	return up
 }
 
-// Offer takes sightings of the packet path. They wait until there is an epoch.
-func (i *Incarnation) Offer(sightings []fsm.Sighting) {
-	if i.epoch.Load() == 0 && i.buffer(sightings) {
+// Offer takes observations of the packet path. They wait until there is an epoch.
+func (i *Incarnation) Offer(observations []fsm.Observation) {
+	if i.epoch.Load() == 0 && i.buffer(observations) {
 		return
 	}
-	i.pass(sightings)
+	i.pass(observations)
 }
 
-// buffer keeps sightings until there is an epoch. It returns false if there is one already.
-func (i *Incarnation) buffer(sightings []fsm.Sighting) bool {
+// buffer keeps observations until there is an epoch. It returns false if there is one already.
+func (i *Incarnation) buffer(observations []fsm.Observation) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.epoch.Load() != 0 {
 		return false
 	}
-	room := earlySightings - len(i.early)
-	i.early = append(i.early, sightings[:min(room, len(sightings))]...)
+	room := earlyObservations - len(i.early)
+	i.early = append(i.early, observations[:min(room, len(observations))]...)
 	return true
 }
 
-func (i *Incarnation) pass(sightings []fsm.Sighting) {
+func (i *Incarnation) pass(observations []fsm.Observation) {
 	epoch := i.Epoch()
-	for k := range sightings {
-		sightings[k].Member, sightings[k].Epoch = i.id, epoch
+	for k := range observations {
+		observations[k].Member, observations[k].Epoch = i.id, epoch
 	}
-	i.next.Offer(sightings)
+	i.next.Offer(observations)
 }
 
 // watch compares this incarnation with the log, until ctx ends.
@@ -247,7 +247,7 @@ func (i *Incarnation) fence(on bool) {
 const endWithin = 3 * time.Second
 
 // End ends this incarnation in the log, so that the others need not wait for a timeout. Call it after the packet path has ended and all
-// sightings are in the log.
+// observations are in the log.
 func (i *Incarnation) End(ctx context.Context) {
 	if i.calls != nil {
 		defer i.calls.presence.reportStop(ctx)

@@ -65,7 +65,7 @@ func TestNothingIsLostOnTheWayToAFarLeader(t *testing.T) {
 				f.mu.Unlock()
 				last := make([]uint64, peers)
 				for range 400 {
-					var batch []fsm.Sighting
+					var batch []fsm.Observation
 					for range 20 {
 						i := rnd.IntN(peers)
 						last[i]++

@@ -59,7 +59,7 @@ func where(t *testing.T, c *memoryLog, a vl1.Address) string {
 func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89,100", "198.51.100.0/24 52.09,5.12,100", "203.0.113.0/24 35.68,139.69", "2001:db8::/32 40.71,-74.01")
 	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1"), seen(6, "[2001:db8::1]:1"), seen(7, "10.0.0.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1"), seen(6, "[2001:db8::1]:1"), seen(7, "10.0.0.1:1")})
 		pass(time.Second)
 		if len(c.taken()) != 1 || where(t, c, 5) != "52.37,4.89" || where(t, c, 6) != "40.71,-74.01" || where(t, c, 7) != "" {
 			t.Fatalf("they are at %q, %q, %q", where(t, c, 5), where(t, c, 6), where(t, c, 7))
@@ -69,14 +69,14 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 		}
 
 		asked := a.asked.Load()
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1"), seen(7, "10.0.0.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1"), seen(7, "10.0.0.1:1")})
 		pass(time.Second)
 		if a.asked.Load() != asked || len(c.taken()) != 0 {
 			t.Error("an unchanged observation caused a lookup or an entry")
 		}
 
 		// The IPv4 address determines the location of a dual-stack peer, whichever family came first.
-		p.Offer([]fsm.Sighting{seen(5, "[2001:db8::1]:1"), seen(6, "203.0.113.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "[2001:db8::1]:1"), seen(6, "203.0.113.1:1")})
 		pass(time.Second)
 		if where(t, c, 5) != "52.37,4.89" || where(t, c, 6) != "35.68,139.69" {
 			t.Errorf("they are at %q, %q", where(t, c, 5), where(t, c, 6))
@@ -85,13 +85,13 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 
 		// A move of 35 km within a radius of 100 km is ignored. A move to Tokyo is not.
 		pass(time.Hour)
-		p.Offer([]fsm.Sighting{seen(5, "198.51.100.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "198.51.100.1:1")})
 		pass(time.Second)
 		if es := c.taken(); len(es) != 1 || es[0].Command.(fsm.Changes)[0].HasPosition {
 			t.Errorf("%+v", es)
 		}
 		pass(time.Hour)
-		p.Offer([]fsm.Sighting{seen(5, "203.0.113.9:1")})
+		p.Offer([]fsm.Observation{seen(5, "203.0.113.9:1")})
 		pass(time.Second)
 		if where(t, c, 5) != "35.68,139.69" {
 			t.Errorf("it is at %q", where(t, c, 5))
@@ -105,7 +105,7 @@ func TestWhereAPeerIsGoesWithItsEndpoint(t *testing.T) {
 func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
 	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89")
 	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		var ss []fsm.Sighting
+		var ss []fsm.Observation
 		for i := range vl1.Address(300) {
 			ss = append(ss, seen(i+1, "192.0.2.1:1"))
 		}
@@ -161,7 +161,7 @@ func TestAnotherAtlasMovesPeersSlowly(t *testing.T) {
 func TestRelocationSurvivesAFailedEntry(t *testing.T) {
 	a := newFakeLocator(t, "192.0.2.0/24 52.37,4.89")
 	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
 		c.set(func() { c.fail = errors.New("no leader") })
 		a.set(t, "192.0.2.0/24 35.68,139.69")
@@ -182,7 +182,7 @@ func TestLocatedWhilePlacesChange(t *testing.T) {
 	withProposer(t, withLocator(a), func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		p.Relocate()
 		pass(time.Second)
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
 		a.set(t, "192.0.2.0/24 52.37,4.89") // as if the peer had been located before the pass and applied after it
 		if at := where(t, c, 5); at != "" {

@@ -16,9 +16,9 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Proposer turns many sightings of peers into few log entries.
+// Proposer turns many observations of peers into few log entries.
 //
-// Most sightings repeat what the view has: [Proposer.Offer] drops them. The others are merged, one fact a peer. They are proposed when
+// Most observations repeat what the view has: [Proposer.Offer] drops them. The others are merged, one fact a peer. They are proposed when
 // there are enough for an entry, or when the first of them has waited long enough. Several entries can be under way, but each peer is in
 // one of them at most, so they may be committed in any order.
 //
@@ -107,8 +107,8 @@ func NewProposer(o ProposerOptions) *Proposer {
 	}
 }
 
-// Offer takes the sightings of one worker of the packet path. It never waits, and does not keep the slice.
-func (p *Proposer) Offer(seen []fsm.Sighting) {
+// Offer takes the observations of one worker of the packet path. It never waits, and does not keep the slice.
+func (p *Proposer) Offer(seen []fsm.Observation) {
 	st := p.opts.View.State()
 	now := time.Now().UnixMilli()
 	var rec table.Record
@@ -367,7 +367,7 @@ const EndpointInterval = 10 * time.Minute
 // peersPerSecond is how many keep-alives a second the log of a whole cluster may take.
 const peersPerSecond = 20_000
 
-// fact merges the latest sightings of a peer that may not be in the log yet.
+// fact merges the latest observations of a peer that may not be in the log yet.
 type fact struct {
 	key                    vl1.PublicKey
 	v4, v6                 netip.AddrPort
@@ -380,7 +380,7 @@ type fact struct {
 	relocate               bool // a walk found that its position has changed
 }
 
-func factOf(s *fsm.Sighting) fact {
+func factOf(s *fsm.Observation) fact {
 	f := fact{
 		key: s.Identity.Key, planet: s.Planet & table.MaxPlanet, member: s.Member, epoch: s.Epoch,
 		protocol: s.Protocol, validated: s.Validated,
@@ -550,9 +550,9 @@ type proposerCounters struct {
 
 // ProposerMetrics are what a proposer did since it was made.
 type ProposerMetrics struct {
-	Deferred    uint64 // sightings of which only the endpoint was new, too soon after the last change
-	Collisions  uint64 // sightings of another identity than the one that holds the address
-	Unvalidated uint64 // sightings of unknown peers whose identity is not validated
+	Deferred    uint64 // observations of which only the endpoint was new, too soon after the last change
+	Collisions  uint64 // observations of another identity than the one that holds the address
+	Unvalidated uint64 // observations of unknown peers whose identity is not validated
 	Dropped     uint64 // changes dropped because too many waited
 	Entries     uint64 // proposed, without expiry
 	Failed      uint64 // entries that were not applied, and were proposed again

@@ -134,8 +134,8 @@ func withProposer(t *testing.T, change func(*replica.ProposerOptions), f func(t 
 	})
 }
 
-func seen(a vl1.Address, ep string) fsm.Sighting {
-	return fsm.Sighting{
+func seen(a vl1.Address, ep string) fsm.Observation {
+	return fsm.Observation{
 		Identity: vl1.Identity{Address: a, Key: vl1.PublicKey{byte(a), 1}}, Endpoint: netip.MustParseAddrPort(ep),
 		Protocol: 11, Major: 1, Minor: 14, Revision: 2, Member: 1, Epoch: 1, Validated: true,
 	}
@@ -146,7 +146,7 @@ func pass(d time.Duration) { time.Sleep(d); synctest.Wait() }
 func TestManyBecomeOneEntry(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		for a := range vl1.Address(100) {
-			p.Offer([]fsm.Sighting{seen(a+1, "192.0.2.1:1"), seen(a+1, "[2001:db8::1]:1")})
+			p.Offer([]fsm.Observation{seen(a+1, "192.0.2.1:1"), seen(a+1, "[2001:db8::1]:1")})
 		}
 		pass(20 * time.Millisecond)
 		if n := len(c.taken()); n != 0 {
@@ -162,7 +162,7 @@ func TestManyBecomeOneEntry(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 		// Repeated observations produce no entry.
-		p.Offer([]fsm.Sighting{seen(7, "192.0.2.1:1"), seen(7, "[2001:db8::1]:1")})
+		p.Offer([]fsm.Observation{seen(7, "192.0.2.1:1"), seen(7, "[2001:db8::1]:1")})
 		pass(time.Minute)
 		if n := len(c.taken()); n != 0 {
 			t.Errorf("%d entries for unchanged observations", n)
@@ -173,7 +173,7 @@ func TestManyBecomeOneEntry(t *testing.T) {
 func TestFullEntriesGoAtOnceAndSeveralAtATime(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.slow, c.most = 100*time.Millisecond, 0 })
-		var ss []fsm.Sighting
+		var ss []fsm.Observation
 		for a := range vl1.Address(3500) {
 			ss = append(ss, seen(a+1, "192.0.2.1:1"))
 		}
@@ -201,7 +201,7 @@ func TestOneEntryAtATimePerPeer(t *testing.T) {
 		s := seen(5, "192.0.2.1:1")
 		for planet := range uint64(4) {
 			s.Planet = planet + 1
-			p.Offer([]fsm.Sighting{s})
+			p.Offer([]fsm.Observation{s})
 			pass(50 * time.Millisecond)
 		}
 		pass(time.Second)
@@ -215,9 +215,9 @@ func TestOneEntryAtATimePerPeer(t *testing.T) {
 // TestRates checks which observations are proposed at once, which later, and which never.
 func TestRates(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		changes := func(what string, want int, s fsm.Sighting) {
+		changes := func(what string, want int, s fsm.Observation) {
 			t.Helper()
-			p.Offer([]fsm.Sighting{s})
+			p.Offer([]fsm.Observation{s})
 			pass(time.Second)
 			if got := len(c.taken()); got != want {
 				t.Fatalf("%s: %d entries, want %d", what, got, want)
@@ -260,7 +260,7 @@ func TestRates(t *testing.T) {
 
 func TestKeepAlivesAreCoarseLists(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		var ss []fsm.Sighting
+		var ss []fsm.Observation
 		for a := range vl1.Address(50) {
 			ss = append(ss, seen(a+1, "192.0.2.1:1"))
 		}
@@ -284,9 +284,9 @@ func TestKeepAlivesAreCoarseLists(t *testing.T) {
 func TestNothingIsLostWithoutALeader(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		c.set(func() { c.fail = errors.New("no leader") })
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1")})
 		pass(time.Hour)
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.2:1"), seen(5, "[2001:db8::1]:1"), seen(6, "192.0.2.3:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.2:1"), seen(5, "[2001:db8::1]:1"), seen(6, "192.0.2.3:1")})
 		pass(time.Hour)
 		m := p.Metrics()
 		if m.Failed == 0 || m.Entries > 2*3600 || m.Pending > 2 {
@@ -312,7 +312,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		c.set(func() { c.fail = errors.New("no leader") })
 		for round := range 10 {
 			for a := range vl1.Address(1000) {
-				p.Offer([]fsm.Sighting{seen(a+1, "192.0.2.1:1")})
+				p.Offer([]fsm.Observation{seen(a+1, "192.0.2.1:1")})
 			}
 			pass(time.Minute)
 			if m := p.Metrics(); m.Pending > 100 || m.Dropped < uint64(800*(round+1)) {
@@ -332,7 +332,7 @@ func TestStopProposesWhatIsLeft(t *testing.T) {
 		c := newMemoryLog(t)
 		p := replica.NewProposer(replica.ProposerOptions{View: c.fsm.View(), Log: c})
 		ctx, cancel := context.WithCancel(t.Context())
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1")})
 		cancel()
 		if err := p.Run(ctx); err != nil {
 			t.Fatal(err)
@@ -346,13 +346,13 @@ func TestStopProposesWhatIsLeft(t *testing.T) {
 func TestExpiry(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
 		quiet, lively := seen(5, "192.0.2.1:1"), seen(6, "192.0.2.1:1")
-		p.Offer([]fsm.Sighting{quiet, lively})
+		p.Offer([]fsm.Observation{quiet, lively})
 		pass(time.Second)
 		for day := range 31 {
 			if _, ok := c.peer(5); !ok {
 				t.Fatalf("expired after %d days", day)
 			}
-			p.Offer([]fsm.Sighting{lively})
+			p.Offer([]fsm.Observation{lively})
 			pass(24 * time.Hour)
 		}
 		if _, ok := c.peer(5); ok {
@@ -370,7 +370,7 @@ func TestExpiry(t *testing.T) {
 // After a restore from an old archive, every peer gets the full expiry period to contact the cluster.
 func TestExpiryAfterARestore(t *testing.T) {
 	withProposer(t, nil, func(t *testing.T, c *memoryLog, p *replica.Proposer) {
-		p.Offer([]fsm.Sighting{seen(5, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(5, "192.0.2.1:1")})
 		pass(time.Second)
 		c.set(func() { c.follows = true })
 		pass(40 * 24 * time.Hour)
@@ -395,7 +395,7 @@ func TestOfferDoesNotAllocateForWhatIsKnown(t *testing.T) {
 	p := replica.NewProposer(replica.ProposerOptions{View: c.fsm.View(), Log: c})
 	s := seen(5, "192.0.2.1:1")
 	c.must(fsm.Changes{{Address: 5, HasKey: true, Key: s.Identity.Key, Member: 1, Epoch: 1, V4: s.Endpoint, Protocol: 11, Major: 1, Minor: 14, Revision: 2}})
-	ss := []fsm.Sighting{s}
+	ss := []fsm.Observation{s}
 	if n := testing.AllocsPerRun(100, func() { p.Offer(ss) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -405,7 +405,7 @@ func TestOfferDoesNotAllocateForWhatIsKnown(t *testing.T) {
 func BenchmarkOffer(b *testing.B) {
 	c := newMemoryLog(b)
 	p := replica.NewProposer(replica.ProposerOptions{View: c.fsm.View(), Log: c})
-	var ss []fsm.Sighting
+	var ss []fsm.Observation
 	for a := range vl1.Address(1000) {
 		s := seen(a+1, "192.0.2.1:1")
 		c.must(fsm.Changes{{Address: a + 1, HasKey: true, Key: s.Identity.Key, Member: 1, Epoch: 1, V4: s.Endpoint, Protocol: 11, Major: 1, Minor: 14, Revision: 2}})
@@ -429,7 +429,7 @@ func BenchmarkNewPeers(b *testing.B) {
 	n := vl1.Address(0)
 	for b.Loop() {
 		n++
-		p.Offer([]fsm.Sighting{seen(n, "192.0.2.1:1")})
+		p.Offer([]fsm.Observation{seen(n, "192.0.2.1:1")})
 	}
 	cancel()
 	<-done

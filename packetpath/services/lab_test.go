@@ -218,7 +218,7 @@ func (m *member) start(options func(*services.Options)) {
 }
 
 // Offer implements [packetpath.Sink].
-func (l *lab) Offer([]fsm.Sighting) {}
+func (l *lab) Offer([]fsm.Observation) {}
 
 func (l *lab) apply(c fsm.Command) {
 	l.Helper()

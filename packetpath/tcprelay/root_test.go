@@ -129,10 +129,10 @@ func (c *cluster) apply(command fsm.Command) {
 }
 
 // Offer implements [packetpath.Sink].
-func (m *member) Offer(sightings []fsm.Sighting) {
-	changes := make(fsm.Changes, 0, len(sightings))
+func (m *member) Offer(observations []fsm.Observation) {
+	changes := make(fsm.Changes, 0, len(observations))
 	self, _ := m.fsm.View().State().Member(m.id)
-	for _, s := range sightings {
+	for _, s := range observations {
 		changes = append(changes, fsm.Change{
 			Address: s.Identity.Address, Key: s.Identity.Key, HasKey: true, Member: m.id, Epoch: self.Epoch, Protocol: s.Protocol,
 			Major: s.Major, Minor: s.Minor, Revision: s.Revision, Planet: s.Planet, V4: s.Endpoint,
