@@ -202,6 +202,10 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 		return opts, warnings, nil
 	}
 	if opts.Endpoints, warnings, err = chooseEndpoints(o.endpoints, port); err != nil {
+		if d, rerr := datadir.Read(e.dataDir); rerr == nil && len(o.endpoints) == 0 { // a second run needs no address
+			opts.Endpoints = rootEndpoints(d.Planet, d.Identity.Identity)
+			return opts, nil, nil
+		}
 		return opts, nil, err
 	}
 	opts.Endpoints, err = o.second.extend(opts.Endpoints, e.terminal())
