@@ -16,6 +16,9 @@ cp "$dir/rootd" "$dir/rootctl" .
 "$rootctl" man man >/dev/null
 gzip -n9 man/*/*
 for shell in bash fish zsh; do "$rootctl" completion $shell >rootctl.$shell; done
+# go run asks the proxy even for a version that it has. With the module cache first, a second build needs no network.
+GOPROXY="file://$("${GO:-go}" env GOMODCACHE)/cache/download,$("${GO:-go}" env GOPROXY)"
+export GOPROXY
 for kind in deb rpm; do
   GOOS='' GOARCH='' "${GO:-go}" run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0 package --packager $kind --target "$out/" >/dev/null
 done
