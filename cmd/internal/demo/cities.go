@@ -65,7 +65,15 @@ func (d *demo) mapCities(ctx context.Context) error {
 	defer cancel()
 	c := admin.NewClient(d.members[0].Socket())
 	defer c.Close()
-	set := [][2]string{{"steering_measured", "off"}}
+	set := [][2]string{
+		{"steering_measured", "off"},
+		// On a busy machine a member can stall, and its clients go to the second best one. By default they would stay there for ten
+		// minutes, or for good if the gain is small.
+		{"steering_dwell", "1m"},
+		{"steering_hold_down", "1m"},
+		{"steering_margin", "1ms"},
+		{"steering_margin_percent", "0"},
+	}
 	for i, city := range cities {
 		set = append(set, [2]string{"geo/" + source(i).String(), city.point().String() + " " + city.name})
 	}

@@ -31,6 +31,9 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
+// patience covers a slow start and a failed handoff, which is repeated after two minutes.
+const patience = 5 * time.Minute
+
 // TestDemo runs the real programs, and checks that they leave no files behind.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
@@ -51,7 +54,7 @@ func TestDemo(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			temp := t.TempDir()
 			t.Setenv("TMPDIR", temp)
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), patience+time.Minute)
 			defer cancel()
 			table, talk := &screen{}, &screen{}
 			ended := make(chan error, 1)
@@ -88,7 +91,7 @@ func waitFor(t *testing.T, s *screen, text string) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for timeout := time.After(2 * time.Minute); !strings.Contains(s.String(), text); {
+	for timeout := time.After(patience); !strings.Contains(s.String(), text); {
 		select {
 		case <-tick.C:
 		case <-timeout:
