@@ -31,8 +31,8 @@ func (s *screen) String() string {
 	return s.text.String()
 }
 
-// patience covers a slow start and a failed handoff, which is repeated after two minutes.
-const patience = 5 * time.Minute
+// patience covers a slow start and a member that was declared down: it gets no clients for five minutes.
+const patience = 8 * time.Minute
 
 // TestDemo runs the real programs, and checks that they leave no files behind.
 func TestDemo(t *testing.T) {
