@@ -176,6 +176,7 @@ func (t *Table) measurements(p *Peer) measurements {
 	return measurements{near: p.RTT, wide: p.Wide, oldest: int64(p.Now) - t.rttAge}
 }
 
+// ignoreIf empties m in place. Choosing between two values would copy the struct, which makes a decision up to a tenth slower.
 func (m *measurements) ignoreIf(ignore bool) {
 	if ignore {
 		m.near, m.wide = nil, nil
