@@ -2,15 +2,12 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
 	"github.com/rootd/rootd/transport/wait"
@@ -46,28 +43,6 @@ func (l *Log) handleCalls() {
 // Propose is [replica.Replica.Propose].
 func (l *Log) Propose(ctx context.Context, c fsm.Command) (fsm.Response, error) {
 	return l.replica.Propose(ctx, c)
-}
-
-// Change is [Log.Propose] for the admin API. Its error begins with the attempted action. After a refusal, the local view already shows the
-// state that caused it.
-func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
-	r, err := l.Propose(ctx, c)
-	if r.Err != nil {
-		l.CatchUp(ctx)
-		return r, admin.Refuse(what, r.Err.Error(), "")
-	}
-	return r, unavailable(what, err)
-}
-
-// unavailable marks temporary errors.
-func unavailable(what string, err error) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, replica.ErrNotLeader) || errors.Is(err, replica.ErrNotRunning) || errors.Is(err, context.DeadlineExceeded):
-		return fmt.Errorf("%s: %w: %w", what, admin.ErrUnavailable, err)
-	}
-	return fmt.Errorf("%s: %w", what, err)
 }
 
 // ProposeOnce is [replica.Replica.ProposeOnce].
@@ -108,31 +83,4 @@ func (l *Log) WaitLeader(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin/3)
 	defer cancel()
 	return wait.Until(ctx, 100*time.Millisecond, func() bool { return l.leaderID() != "" })
-}
-
-// catchUpWithin is how long [Log.CatchUp] waits.
-const catchUpWithin = 3 * time.Second
-
-// CatchUp waits a few seconds at most until this member has applied all entries that the leader has now.
-func (l *Log) CatchUp(ctx context.Context) {
-	if l.calls == nil || l.replica.IsLeader() {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
-	defer cancel()
-	leader, err := callStats.AskLeader(ctx, l.calls, None{})
-	if err == nil {
-		err = l.replica.WaitApplied(ctx, leader.LastIndex)
-	}
-	if err != nil {
-		l.logger.Debug("not caught up with the leader", "error", err)
-	}
-}
-
-// noQuorum explains why nothing can be changed without a leader, with or without force.
-func noQuorum(what string) error {
-	return &admin.Error{
-		Status: 503, What: what, Why: "no quorum: most of the voters are down or unreachable, and --force cannot help",
-		Hint: "start voters until most of them run; if they are lost permanently: rootctl recover, on the last survivor",
-	}
 }

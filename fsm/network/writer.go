@@ -20,13 +20,6 @@ const (
 	MaxWaitingAll = 200_000
 	WaitingExpiry = 7 * 24 * 3_600_000 // how long a device that no longer asks stays known, in ms
 	SeenEvery     = 24 * 3_600_000     // how old Seen of a waiting device must be for members to refresh it, in ms
-
-	// clockSkew is how far the clocks of members may differ, in ms. A revocation must also cover certificates from a member whose clock is
-	// ahead.
-	clockSkew = 10_000
-	// revocationsFor is how long revocations are repeated to returning devices, in ms. After that, the revoked certificates are too old anyway.
-	revocationsFor = int64(MaxWindow/1e6) + clockSkew
-	maxRevocations = 10_000
 )
 
 // Writer applies log entries. Only one goroutine may use it, but any goroutine may read the Sets that it returns.
@@ -298,16 +291,6 @@ func sameDevice(a, b *Device) bool {
 	x := *b
 	x.Revision, x.Changed = a.Revision, a.Changed
 	return string(appendDevice(nil, a)) == string(appendDevice(nil, &x))
-}
-
-// revoke voids all certificates that any member may have issued to the device so far.
-func (w *Writer) revoke(d *Device) {
-	d.VoidUntil = max(d.VoidUntil, w.now+clockSkew)
-	if len(w.s.revocations) >= maxRevocations {
-		w.s.revocations = slices.Clone(w.s.revocations[maxRevocations/10:])
-	}
-	w.s.revocations = append(w.s.revocations, Revocation{Index: w.index, Network: d.Network, Device: d.Address, Time: w.now, Threshold: d.VoidUntil})
-	w.touch()
 }
 
 // Expire removes old revocations and waiting devices. All members must call it at the same log entries.

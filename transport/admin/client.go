@@ -85,6 +85,7 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	if err != nil {
 		return nil, fmt.Errorf("admin request: %w", err)
 	}
+	setIdempotencyKey(req)
 	if !c.remote {
 		req.Header.Set(userHeader, localUser())
 	}
