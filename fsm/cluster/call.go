@@ -193,13 +193,17 @@ func (c *Calls) leader() (table.MemberID, error) {
 	}
 }
 
-// StreamFromLeader calls the leader, whose answer is a stream. The stream ends when it is closed, or with ctx.
-func (c *Calls) StreamFromLeader(ctx context.Context, name string) (io.ReadCloser, error) {
+func (c *Calls) leaderTarget() (rpc.Target, error) {
 	leader, err := c.leader()
 	if err != nil {
-		return nil, err
+		return rpc.Target{}, err
 	}
-	at, err := c.target(leader)
+	return c.target(leader)
+}
+
+// StreamFromLeader calls the leader, whose answer is a stream. The stream ends when it is closed, or with ctx.
+func (c *Calls) StreamFromLeader(ctx context.Context, name string) (io.ReadCloser, error) {
+	at, err := c.leaderTarget()
 	if err != nil {
 		return nil, err
 	}

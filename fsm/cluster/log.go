@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -25,6 +26,9 @@ const (
 	callApply Call[[]byte, applied]           = "apply/1" // a log entry for the leader
 	callStats Call[None, replica.ServerStats] = "stats/1"
 )
+
+// codeNotAppended is [replica.ErrNotAppended] between members. Leaders of feature level 3 and below never send it.
+const codeNotAppended rpc.Code = "not_appended"
 
 // applied is the result of an entry at the leader.
 type applied struct {
@@ -58,11 +62,18 @@ func (l *Log) leaderID() string {
 	return id
 }
 
-// forward puts an entry into the log of the leader, another member.
+// forward puts an entry into the log of the leader, another member. It sends the entry at most once.
 func (l *Log) forward(ctx context.Context, entry []byte) (fsm.Response, error) {
-	a, err := callApply.AskLeader(ctx, l.calls, entry)
-	if rpc.CodeOf(err) == rpc.CodeRefused {
+	leader, err := l.calls.leaderTarget()
+	if err != nil {
+		return fsm.Response{}, replica.NotAppended(err)
+	}
+	a, err := callApply.askWith(ctx, l.calls, l.calls.caller, leader, entry)
+	switch code := rpc.CodeOf(err); {
+	case code == rpc.CodeRefused:
 		return fsm.Response{Err: err}, err
+	case code == codeNotAppended, code == rpc.CodeBusy, errors.Is(err, rpc.ErrNotSent):
+		return fsm.Response{}, replica.NotAppended(err)
 	}
 	return fsm.Response{Epoch: a.Epoch, Member: a.Member, Index: a.Index}, err
 }
@@ -72,8 +83,11 @@ func (l *Log) handleApply(ctx context.Context, _ pki.Peer, entry []byte) (applie
 		return applied{}, &rpc.Error{Code: rpc.CodeRefused, Text: err.Error()}
 	}
 	r, err := l.replica.Apply(ctx, entry)
-	if r.Err != nil {
+	switch {
+	case r.Err != nil:
 		err = &rpc.Error{Code: rpc.CodeRefused, Text: r.Err.Error()}
+	case errors.Is(err, replica.ErrNotAppended):
+		err = &rpc.Error{Code: codeNotAppended, Text: err.Error()}
 	}
 	return applied{r.Epoch, r.Member, r.Index}, err
 }

@@ -16,7 +16,7 @@ import (
 const enqueueTimeout = 10 * time.Second
 
 // ProposeOnce implements [Log]. It is [Replica.Propose] with one attempt. If the state machine refuses the command, the response has the
-// error, too.
+// error, too. The error wraps [ErrNotAppended] if the entry surely reached no log.
 func (r *Replica) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response, error) {
 	entry, err := fsm.Encode(c)
 	if err != nil {
@@ -38,10 +38,10 @@ func (r *Replica) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response,
 
 // Apply appends an entry of [fsm.Encode] to the log of this member, the leader, and waits until it is committed and applied here. Apply
 // stamps the entry with the time and keeps it. Errors: [ErrNotLeader], [ErrNotRunning], [ErrDisk], that of ctx, and the refusal
-// of the state machine, which is also in the response.
+// of the state machine, which is also in the response. They also wrap [ErrNotAppended] if the entry surely is not in the log.
 func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error) {
 	if err := r.check.Check(entry); err != nil {
-		return fsm.Response{}, fmt.Errorf("refuse to log an entry: %w", err)
+		return fsm.Response{}, NotAppended(fmt.Errorf("refuse to log an entry: %w", err))
 	}
 	fsm.Stamp(entry, time.Now().UnixMilli())
 	timeout := enqueueTimeout
@@ -76,22 +76,22 @@ const (
 func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(*raft.Raft) F) (F, error) {
 	var none F
 	if err := ctx.Err(); err != nil {
-		return none, err
+		return none, NotAppended(err)
 	}
 	now := r.run.Load()
 	if now == nil {
-		return none, ErrNotRunning
+		return none, NotAppended(ErrNotRunning)
 	}
 	now.calls.Add(1)
 	if r.run.Load() != now { // Raft is shutting down, and may not wait for this call
 		now.calls.Add(-1)
-		return none, ErrNotRunning
+		return none, NotAppended(ErrNotRunning)
 	}
 	var trouble <-chan struct{}
 	if disk := r.stores.disk.state(); needs == needsDisk {
 		if disk.err != nil {
 			now.calls.Add(-1)
-			return none, fmt.Errorf("%w: %w", ErrNotLeader, disk.err)
+			return none, NotAppended(fmt.Errorf("%w: %w", ErrNotLeader, disk.err))
 		}
 		trouble = disk.changed
 	}
@@ -124,13 +124,24 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 // fromRaft wraps Raft's errors in those of this package.
 func fromRaft(err error) error {
 	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+		return NotAppended(fmt.Errorf("%w: %w", ErrNotLeader, err))
+	case errors.Is(err, raft.ErrEnqueueTimeout):
+		return NotAppended(err)
+	case errors.Is(err, raft.ErrLeadershipLost):
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return fmt.Errorf("%w: %w", ErrNotRunning, err)
 	}
 	return err
 }
+
+// NotAppended adds [ErrNotAppended] to an error and keeps its text.
+func NotAppended(err error) error { return notAppended{err} }
+
+type notAppended struct{ error }
+
+func (e notAppended) Unwrap() []error { return []error{e.error, ErrNotAppended} }
 
 // WaitApplied waits until the view shows the entry with the index. [fsm.Response] has the index of a command.
 func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {

@@ -48,6 +48,9 @@ var (
 	ErrNotLeader = errors.New("not the leader")
 	// ErrNotRunning is returned while Raft does not run.
 	ErrNotRunning = errors.New("replica is not running")
+	// ErrNotAppended is wrapped, together with the reason, when an attempt ended before the entry reached any log. The entry never takes
+	// effect. After any other error, except a refusal, the entry may or may not be committed.
+	ErrNotAppended = errors.New("the entry is in no log")
 	// ErrRemoved is returned by Run when the cluster has removed this member.
 	ErrRemoved = errors.New("this member was removed from the cluster")
 )
@@ -76,7 +79,8 @@ type Options struct {
 	TrailingLogs      uint64        // entries kept before a snapshot, for members that lag; 0: 10240
 
 	// Forward puts an entry into the log of the leader when that is another member. It returns when the entry is committed. The error of a
-	// command that the state machine refused is in the response, too. nil: there is no other member.
+	// command that the state machine refused is in the response, too. Forward sends the entry at most once, and uses [NotAppended] where that is
+	// certain. nil: there is no other member.
 	Forward func(ctx context.Context, entry []byte) (fsm.Response, error)
 
 	wrapStore func(store) store // for tests; may be nil

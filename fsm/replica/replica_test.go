@@ -170,7 +170,7 @@ func TestSecondProcessIsRefused(t *testing.T) {
 
 func TestNotRunning(t *testing.T) {
 	n := open(t, t.TempDir(), "a", nil)
-	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotRunning) {
+	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotRunning) || !errors.Is(err, replica.ErrNotAppended) {
 		t.Errorf("apply: %v", err)
 	}
 	if err := n.Barrier(t.Context()); !errors.Is(err, replica.ErrNotRunning) {
@@ -178,7 +178,7 @@ func TestNotRunning(t *testing.T) {
 	}
 	n.run(t) // without a configuration, it stays a follower and waits for a cluster
 	until(t, "raft runs", func() bool { return n.Stats().State == "follower" })
-	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotLeader) {
+	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotLeader) || !errors.Is(err, replica.ErrNotAppended) {
 		t.Errorf("apply: %v", err)
 	}
 }

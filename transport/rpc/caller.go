@@ -98,7 +98,7 @@ func (c *Caller) Run(ctx context.Context) error {
 }
 
 // Call calls a member and returns the answer. Errors wrap an [*Error] from the member, the context's error, [ErrLost], or an error
-// of [mux.Mux.Dial].
+// of [mux.Mux.Dial]. They also wrap [ErrNotSent] if nothing was sent. Call never repeats a call that may have been sent.
 func (c *Caller) Call(ctx context.Context, to Target, name string, body []byte) ([]byte, error) {
 	answer, err := c.call(ctx, to, name, body)
 	if err != nil {
@@ -109,16 +109,19 @@ func (c *Caller) Call(ctx context.Context, to Target, name string, body []byte) 
 
 func (c *Caller) call(ctx context.Context, to Target, name string, body []byte) ([]byte, error) {
 	if err := checkCall(name, body); err != nil {
-		return nil, err
+		return nil, notSent{err}
 	}
 	for try := 0; ; try++ {
 		k, err := c.connTo(ctx, to)
 		if err != nil {
-			return nil, err
+			return nil, notSent{err}
 		}
 		answer, sent, err := k.call(ctx, name, body)
-		if err == nil || sent || try > 0 || !errors.Is(err, ErrLost) {
+		if sent {
 			return answer, err
+		}
+		if try > 0 || !errors.Is(err, ErrLost) {
+			return nil, notSent{err}
 		}
 		// The connection had ended before anything was sent.
 	}

@@ -32,7 +32,7 @@
 // refuses with [CodeBusy]. If a call is in progress and nothing arrives for [SilenceLimit], not even answers to pings, the
 // connection is closed and its calls end with [ErrLost].
 //
-// A call that ended with ErrLost or with its context may have been executed.
+// A call that ended with ErrLost or with its context may have been executed, unless its error also wraps [ErrNotSent].
 //
 // # Concurrency
 //

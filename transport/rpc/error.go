@@ -57,10 +57,17 @@ var (
 	ErrClosed = errors.New("caller closed")
 	// ErrTooLarge: the body is larger than 1 MiB. Nothing was sent.
 	ErrTooLarge = errors.New("body too large")
+	// ErrNotSent: no part of the call left this member, so it was not executed. It is wrapped together with the reason.
+	ErrNotSent = errors.New("not sent")
 
 	errSilent = errors.New("no answer to calls or pings")
 	errIdle   = errors.New("idle for too long")
 )
+
+// notSent adds [ErrNotSent] to an error and keeps its text.
+type notSent struct{ error }
+
+func (e notSent) Unwrap() []error { return []error{e.error, ErrNotSent} }
 
 // errorOf converts the error of a handler for sending.
 func errorOf(err error) *Error {

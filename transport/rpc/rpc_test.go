@@ -198,7 +198,7 @@ func TestSilence(t *testing.T) {
 		}
 		n.Cut(server.at, client.at)
 		begin := time.Now()
-		if err := call(); !errors.Is(err, rpc.ErrLost) {
+		if err := call(); !errors.Is(err, rpc.ErrLost) || errors.Is(err, rpc.ErrNotSent) {
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(begin); took < rpc.SilenceLimit || took > rpc.SilenceLimit+4*time.Second {
