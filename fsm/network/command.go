@@ -2,6 +2,7 @@ package network
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -46,7 +47,27 @@ type Change struct {
 	Op  Op
 	Set Fields  // the fields of To that are applied
 	To  Network // its ID names the network
+	// Basis has the settings that the change was derived from, if Set has [NetworkBasis].
+	Basis Basis
 }
+
+// Basis identifies the values of some fields of a network. Unlike the revision, it stays valid while other fields change.
+type Basis struct {
+	fields Fields
+	digest [16]byte
+}
+
+// BasisOf returns the present values of some fields as a [Basis].
+func (n *Network) BasisOf(set Fields) Basis {
+	set &= 1<<len(networkFields) - 1
+	w := wire{put: true}
+	fields(&w, networkFields, n, set, false)
+	digest := sha256.Sum256(w.b)
+	return Basis{set, [16]byte(digest[:])}
+}
+
+// Level returns the feature level that the fields of the change need.
+func (c *Change) Level() uint16 { return levelOf(changeFields, c.Set) }
 
 func (c *Change) code(w *wire) {
 	octet(w, &c.Op)
@@ -54,7 +75,9 @@ func (c *Change) code(w *wire) {
 	if !w.put {
 		c.Set = networkSettable
 	}
-	c.Set = fields(w, networkFields, &c.To, c.Set, true)
+	if c.Set&^networkSettable == 0 {
+		c.Set = fields(w, changeFields, c, c.Set, true)
+	}
 	if c.Op > NetworkDelete || c.Set&^networkSettable != 0 || c.Op == NetworkDelete && c.Set != 0 {
 		w.fail("impossible change of a network")
 	}
@@ -62,9 +85,12 @@ func (c *Change) code(w *wire) {
 
 // With returns a copy of the network with the change applied.
 func (n *Network) With(c *Change) *Network {
-	next := *n
-	copyFields(networkFields, &next, &c.To, c.Set&^NetworkRevision)
-	return &next
+	next := Change{To: *n}
+	copyFields(changeFields, &next, c, c.Set&networkSettable&^(NetworkRevision|NetworkExtraPatch))
+	if c.Set&NetworkExtraPatch != 0 {
+		next.To.Extra = patchExtra(n.Extra, c.To.Extra)
+	}
+	return &next.To
 }
 
 // Network applies a change of a network.
@@ -87,10 +113,17 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	if known {
 		*next = *old.Network
 	}
-	if c.Set&NetworkRevision != 0 && c.To.Revision != next.Revision {
+	otherRevision := c.Set&NetworkRevision != 0 && c.To.Revision != next.Revision
+	if otherRevision || c.Set&NetworkBasis != 0 && c.Basis != next.BasisOf(c.Basis.fields) {
 		return fmt.Errorf("network %s: %w", id, ErrChanged)
 	}
+	nameBefore := next.Name
 	next = next.With(c)
+	if c.Set&NetworkUniqueName != 0 && next.Name != nameBefore {
+		if err := w.s.checkNameFree(next.Name); err != nil {
+			return err
+		}
+	}
 	if err := next.check(); err != nil {
 		return err
 	}
@@ -103,6 +136,16 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	next.Revision++
 	next.Changed = index
 	w.putNetwork(next)
+	return nil
+}
+
+// checkNameFree refuses a name that a network has. Any number of networks may be without a name.
+func (s *Set) checkNameFree(name string) error {
+	for n := range s.Networks() {
+		if name != "" && n.Name == name {
+			return fmt.Errorf("%w name: network %s is already called %s; choose another name", ErrInvalid, n.ID, name)
+		}
+	}
 	return nil
 }
 
@@ -133,11 +176,22 @@ func (cs *DeviceChanges) code(w *wire) {
 		if !w.put {
 			c.Set = deviceSettable
 		}
-		w.sized(func() { c.Set = fields(w, deviceFields, &c.To, c.Set, true) })
-		if c.Set&^deviceSettable != 0 || c.Forget && c.Set != 0 {
+		if c.Set&^deviceSettable == 0 {
+			w.sized(func() { c.Set = fields(w, deviceChangeFields, c, c.Set, true) })
+		}
+		if c.Set&^deviceSettable != 0 || c.Forget && c.Set&^DeviceRevoke != 0 {
 			w.fail("impossible change of a device")
 		}
 	})
+}
+
+// Level returns the feature level that the fields of the changes need.
+func (cs DeviceChanges) Level() uint16 {
+	var all Fields
+	for i := range cs {
+		all |= cs[i].Set
+	}
+	return levelOf(deviceChangeFields, all)
 }
 
 // several encodes or decodes a count (2 bytes) and that many elements.
@@ -155,14 +209,14 @@ func several[E any](w *wire, l *[]E, each func(*wire, *E)) {
 // Devices applies changes that operators made.
 func (w *Writer) Devices(index uint64, now int64, cs DeviceChanges) error {
 	w.begin(index, now)
-	before, published := w.share(), w.published
-	for i := range cs {
-		if err := w.device(&cs[i]); err != nil {
-			w.s, w.published, w.own = before, published, nil
-			return err
+	return w.Atomically(func() error {
+		for i := range cs {
+			if err := w.device(&cs[i]); err != nil {
+				return err
+			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 func (w *Writer) device(c *DeviceChange) error {
@@ -176,15 +230,24 @@ func (w *Writer) device(c *DeviceChange) error {
 		if !known {
 			return fmt.Errorf("device %s in network %s: %w", a, id, ErrUnknown)
 		}
-		if d.Authorized {
+		if d.Authorized || c.Set&DeviceRevoke != 0 {
 			w.revoke(d)
 		}
 		old, _ := w.s.Device(id, a)
 		w.drop(old)
 		return nil
 	}
+	if c.Set&DeviceRevision != 0 && c.To.Revision != d.Revision {
+		return fmt.Errorf("device %s in network %s: %w", a, id, ErrChanged)
+	}
 	was := d.Authorized
-	copyFields(deviceFields, d, &c.To, c.Set)
+	copyFields(deviceFields, d, &c.To, c.Set&(1<<len(deviceFields)-1))
+	if c.Set&DeviceExtraPatch != 0 {
+		d.Extra = patchExtra(d.Extra, c.To.Extra)
+	}
+	if c.Set&DevicePrivateOnly != 0 && n.Public && !d.Authorized {
+		return fmt.Errorf("device %s cannot be shut out: %w", a, ErrPublic)
+	}
 	d.Edited, d.Seen = true, 0
 	slices.SortFunc(d.Tags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
 	slices.Sort(d.Capabilities)
@@ -204,11 +267,26 @@ func (w *Writer) device(c *DeviceChange) error {
 	}
 	w.assign(n.Network, d)
 	w.store(d)
+	if c.Set&DeviceRevoke != 0 && !was && !d.Authorized {
+		w.revokeAgain(id, a)
+	}
 	return nil
+}
+
+// revokeAgain voids the certificates that a member with an old view may have issued since the device was shut out. The revision stays,
+// because no setting changes.
+func (w *Writer) revokeAgain(id vl2.NetworkID, a vl1.Address) {
+	d, _ := w.change(id, a)
+	w.revoke(d)
+	d.Changed = w.index
+	w.putDevice(d)
 }
 
 // assign gives the device the addresses that it lacks.
 func (w *Writer) assign(n *Network, d *Device) {
+	if d.Authorized && !d.NoAutoAssign {
+		w.unsharePools(n.ID)
+	}
 	ips, exhausted := w.s.assign(n, d)
 	if exhausted {
 		w.s.counters.Exhausted++

@@ -9,7 +9,10 @@
 //	writer.go       how log entries change it
 //	assign.go       which address a device gets
 //	command.go      the payloads of log entries
-//	fields.go       the encoding of records, in log entries and snapshots
+//	fields.go       the fields of records, in log entries and snapshots, with their feature levels
+//	wire.go         the encoding of values
+//	extra.go        fields that other programs store
+//	downgrade.go    changes for a cluster that still uses feature level 3
 //	persist.go      snapshots, and the sum for the state hash
 //
 // Package fsm applies entries in the order of the log, with the log's time, through a [Writer]. The same entries give the same

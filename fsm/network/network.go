@@ -20,6 +20,8 @@ var (
 	ErrExists = errors.New("already exists")
 	// ErrChanged is wrapped when a change was made for an earlier revision of a network.
 	ErrChanged = errors.New("it was changed meanwhile")
+	// ErrPublic is wrapped when a change asks for what only a private network can do.
+	ErrPublic = errors.New("the network is public, so its devices accept everybody")
 	// ErrInvalid is wrapped when a value is not valid.
 	ErrInvalid = errors.New("invalid")
 )

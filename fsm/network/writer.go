@@ -28,15 +28,22 @@ type Writer struct {
 	published *Set // nil: s has changed since
 	// own is the Entry that was changed last, if no Set shares it yet. It can be changed in place, which saves a copy per device in a restore.
 	own *Entry
+	// ownPools is the cache of full pools that was made last, if no Set shares it yet.
+	ownPools *fullPools
 
 	index uint64 // of the entry that is applied
 	now   int64  // the log's time, ms
 }
 
-// NewWriter returns a writer that starts from a Set.
+// NewWriter returns a writer that starts from a Set. It does not change the Set, so any goroutine may try changes on a published one.
 func NewWriter(from *Set) *Writer {
 	if from != nil && from.networks != nil {
-		return &Writer{s: from.clone()}
+		s := *from
+		// Clone writes to the header of a tree, and append to the room behind a slice.
+		s.networks, s.devices, s.holders = new(*s.networks), new(*s.devices), new(*s.holders)
+		s.changes, s.waiting, s.admitted = new(*s.changes), new(*s.waiting), new(*s.admitted)
+		s.revocations = slices.Clip(s.revocations)
+		return &Writer{s: s.clone()}
 	}
 	return &Writer{s: Set{
 		admissions: Admissions{new(byte)}, networks: btree.NewG(degree, byNetwork), devices: btree.NewG(degree, byDevice), holders: btree.NewG(degree, byIP),
@@ -63,8 +70,18 @@ func (w *Writer) Set() *Set {
 
 // share returns a copy of the state that later changes do not affect.
 func (w *Writer) share() Set {
-	w.own = nil
+	w.own, w.ownPools = nil, nil
 	return w.s.clone()
+}
+
+// Atomically calls change, and undoes what it did if it fails.
+func (w *Writer) Atomically(change func() error) error {
+	before, published := w.share(), w.published
+	err := change()
+	if err != nil {
+		w.s, w.published, w.own, w.ownPools = before, published, nil, nil
+	}
+	return err
 }
 
 func (w *Writer) begin(index uint64, now int64) { w.index, w.now = index, now }
@@ -243,6 +260,19 @@ func (w *Writer) released(id vl2.NetworkID) {
 	if e := w.entry(id); e != nil {
 		e.full = &fullPools{} // a new one, because readers of earlier Sets still write to the old one
 	}
+}
+
+// unsharePools gives a network its own cache of full pools. A change that fills the pools may still be undone, and then earlier Sets must
+// not take them for full.
+func (w *Writer) unsharePools(id vl2.NetworkID) {
+	e := w.entry(id)
+	if e == nil || e.full == w.ownPools {
+		return
+	}
+	w.ownPools = &fullPools{}
+	w.ownPools.v4.Store(e.full.v4.Load())
+	w.ownPools.v6.Store(e.full.v6.Load())
+	e.full = w.ownPools
 }
 
 type numbers struct{ devices, authorized, pending, bridges int }
