@@ -178,6 +178,9 @@ func (a *Access) updateRestricts() {
 // Empty reports whether nothing was ever set, or everything was reset.
 func (a *Access) Empty() bool { return a.Mode == AccessEverybody && len(a.Rules) == 0 }
 
+// Equal reports whether two values have the same mode and the same rules.
+func (a *Access) Equal(b *Access) bool { return a.Mode == b.Mode && a.sum == b.sum }
+
 // Rule returns the rule for a device.
 func (a *Access) Rule(of vl1.Address) (*AccessRule, bool) {
 	i, ok := findRule(a.Rules, of)

@@ -35,8 +35,8 @@ func (f *FSM) apply(data []byte) Response {
 	before := f.st.Time
 	f.st.Time = max(before, e.Time)
 	const minute = 60_000
-	if before/minute != f.st.Time/minute && !f.st.Networks.Empty() {
-		f.nets.Expire(f.at, f.st.Time)
+	if before/minute != f.st.Time/minute {
+		f.expire()
 	}
 	_, first := e.Command.(*Bootstrap)
 	f.resp = Response{}
@@ -53,6 +53,15 @@ func (f *FSM) apply(data []byte) Response {
 		f.st.Counters.Refused++
 	}
 	return f.resp
+}
+
+// expire removes what has become too old. It runs once per minute of log time.
+func (f *FSM) expire() {
+	if !f.st.Networks.Empty() {
+		f.nets.Expire(f.at, f.st.Time)
+		f.st.Networks = f.nets.Set()
+	}
+	f.st.requests.expire(f.st.Time)
 }
 
 func (c *Bootstrap) apply(f *FSM) error {

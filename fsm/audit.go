@@ -8,7 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// Audit adds at most [MaxAuditEntry] records to the audit log. A record is proposed after the change that it describes.
+// Audit adds at most [MaxAuditEntry] records to the audit log. A record is proposed after the change that it describes,
+// unless the change has carried it in its [Proposal].
 type Audit struct{ Records []AuditRecord }
 
 // AuditRecord is a change that a person or a tool made.
@@ -76,17 +77,20 @@ func NewAuditRecord(ms int64, by, member, what string) AuditRecord {
 
 // apply adds records in the order of their times. Repetitions are left out, so an entry may be proposed twice.
 func (c *Audit) apply(f *FSM) error {
-	next := AuditLog{slices.Clone(f.st.Audit.Records), f.st.Audit.sum}
 	for _, r := range c.Records {
-		if r.Time == 0 || r.Time > f.st.Time {
-			r.Time = f.st.Time
-		}
-		next.add(r)
+		f.record(r)
 	}
-	f.st.Audit = next
 	return nil
 }
 
+func (f *FSM) record(r AuditRecord) {
+	if r.Time == 0 || r.Time > f.st.Time {
+		r.Time = f.st.Time
+	}
+	f.st.Audit.add(r)
+}
+
+// add leaves the records that earlier states show as they are. It copies them only to insert a record that arrives late.
 func (a *AuditLog) add(r AuditRecord) {
 	at, _ := slices.BinarySearchFunc(a.Records, r.Time+1, func(r AuditRecord, t int64) int { return cmp.Compare(r.Time, t) })
 	for i := at - 1; i >= 0 && r.Time-a.Records[i].Time < auditRepeat; i-- {
@@ -104,10 +108,13 @@ func (a *AuditLog) add(r AuditRecord) {
 			return // older than all stored records
 		}
 		a.sum.minus(hashWire(a.Records[0].wire))
-		a.Records = slices.Delete(a.Records, 0, 1)
+		a.Records = a.Records[1:]
 		at--
 	}
 	a.sum.plus(hashWire(r.wire))
+	if at < len(a.Records) {
+		a.Records = slices.Clip(a.Records)
+	}
 	a.Records = slices.Insert(a.Records, at, r)
 }
 

@@ -113,6 +113,15 @@ func (d *decoder) decode(b []byte) (Entry, error) {
 	if err != nil {
 		return Entry{}, err
 	}
+	c, err := d.command(kind, payload)
+	if err != nil {
+		return Entry{}, err
+	}
+	return Entry{Time: ms, Command: c}, nil
+}
+
+// command decodes the payload of a known kind.
+func (d *decoder) command(kind Kind, payload []byte) (Command, error) {
 	d.w = wire{b: payload, kind: kind}
 	var c Command
 	switch kind {
@@ -137,9 +146,43 @@ func (d *decoder) decode(b []byte) (Entry, error) {
 		c.payload(&d.w)
 	}
 	if err := d.w.end(); err != nil {
-		return Entry{}, fmt.Errorf("%s entry: %w", kind, err)
+		return nil, fmt.Errorf("%s entry: %w", kind, err)
 	}
-	return Entry{Time: ms, Command: c}, nil
+	return c, nil
+}
+
+// known reports whether this binary can read entries of the kind.
+func (k Kind) known() bool { return k != 0 && int(k) < len(kinds) }
+
+// command is a command inside another: its kind (1), the size of its payload (4), and the payload.
+func (w *wire) command(c *Command) {
+	if w.put {
+		inner := wire{b: append(w.b, byte((*c).Kind()), 0, 0, 0, 0), put: true, kind: (*c).Kind()}
+		start := len(inner.b)
+		if (*c).payload(&inner); inner.err != nil {
+			w.refuse(fmt.Errorf("%s entry: %w", inner.kind, inner.err))
+		}
+		w.b = inner.b
+		binary.BigEndian.PutUint32(w.b[start-4:], uint32(len(w.b)-start))
+		return
+	}
+	var kind Kind
+	var size uint32
+	num(w, 1, &kind)
+	num(w, 4, &size)
+	payload := w.take(int(min(size, MaxRequest+1)))
+	switch {
+	case w.err != nil:
+	case !kind.known():
+		w.refuse(fmt.Errorf("command of kind %d: %w", kind, ErrTooNew))
+	case kind == KindRequest, kind == KindRequestPart, kind == KindBatch && w.kind == KindBatch:
+		w.fail("a " + kind.String() + " entry inside another")
+	default:
+		var err error
+		if *c, err = new(decoder).command(kind, payload); err != nil {
+			w.refuse(err)
+		}
+	}
 }
 
 // splitEntry checks everything except the payload.
@@ -154,7 +197,7 @@ func splitEntry(b []byte) (k Kind, ms int64, payload []byte, err error) {
 	if v := body[0]; v != EntryVersion {
 		return 0, 0, nil, fmt.Errorf("log entry of version %d: %w", v, ErrTooNew)
 	}
-	if k = Kind(body[1]); int(k) >= len(kinds) || k == 0 {
+	if k = Kind(body[1]); !k.known() {
 		return 0, 0, nil, fmt.Errorf("log entry of kind %d: %w", k, ErrTooNew)
 	}
 	if ms = int64(binary.BigEndian.Uint64(body[2:])); ms < 0 || ms > maxTime {

@@ -89,6 +89,13 @@ const (
 	KindRestoreNetworks Kind = 28
 	KindAudit           Kind = 29
 	KindAccess          Kind = 30
+
+	// The following kinds need feature level 4.
+
+	KindRequest     Kind = 31
+	KindRequestPart Kind = 32
+	KindBatch       Kind = 33
+	KindAnswer      Kind = 34
 )
 
 // kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
@@ -128,6 +135,11 @@ var kinds = [...]struct {
 	KindRestoreNetworks: {"restore_networks", func() Command { return new(RestoreNetworks) }},
 	KindAudit:           {"audit", func() Command { return new(Audit) }},
 	KindAccess:          {"access", func() Command { return new(SetAccess) }},
+
+	KindRequest:     {"request", func() Command { return new(Request) }},
+	KindRequestPart: {"request_part", func() Command { return new(RequestPart) }},
+	KindBatch:       {"batch", func() Command { return new(Batch) }},
+	KindAnswer:      {"answer", func() Command { return new(Answer) }},
 }
 
 // String returns the name of the kind for logs and metrics.

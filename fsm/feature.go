@@ -15,9 +15,12 @@ import (
 var ErrFeature = errors.New("feature level")
 
 // Level returns the feature level that entries of the kind need. A new kind gets the level of the release that adds it, and so does
-// a new setting ([SettingKey]). New fields or values that older software cannot read need a new kind or a new setting.
+// a new setting ([SettingKey]) and a new field of a network or a device. Other values that older software cannot read need a new kind.
 func (k Kind) Level() uint16 {
-	if k >= KindNetwork && k <= KindAccess {
+	switch {
+	case k >= KindRequest && k <= KindAnswer:
+		return 4
+	case k >= KindNetwork && k <= KindAccess:
 		return 3
 	}
 	return 1
@@ -32,18 +35,40 @@ func (s *State) CheckLevel(entry []byte) error {
 	if k.Level() > s.Feature() {
 		return s.levelTooLow(fmt.Sprintf("a %s entry", k), k.Level())
 	}
-	if k != KindSetting && k != KindSettings {
-		return nil
+	if s.Feature() >= build.FeatureLevel {
+		return nil // the cluster uses everything that this binary can write
 	}
-	e, err := Decode(entry)
-	if err != nil {
-		return err
+	switch k {
+	case KindSetting, KindSettings, KindNetwork, KindDevices, KindBatch:
+		e, err := Decode(entry)
+		if err != nil {
+			return err
+		}
+		return s.CheckCommand(e.Command)
 	}
-	switch c := e.Command.(type) {
+	return nil
+}
+
+// CheckCommand is [State.CheckLevel] for a command that is not encoded. It looks at the kind, at settings and at fields.
+func (s *State) CheckCommand(c Command) error {
+	if k := c.Kind(); k.Level() > s.Feature() {
+		return s.levelTooLow(fmt.Sprintf("a %s entry", k), k.Level())
+	}
+	switch c := c.(type) {
 	case *Set:
 		return s.checkKeys([]KeyValue{{c.Key, c.Value}})
 	case *SetMany:
 		return s.checkKeys(c.Settings)
+	case *Batch:
+		for _, inner := range c.Commands {
+			if err := s.CheckCommand(inner); err != nil {
+				return err
+			}
+		}
+	case interface{ Level() uint16 }:
+		if level := c.Level(); level > s.Feature() {
+			return s.levelTooLow("a field of this change", level)
+		}
 	}
 	return nil
 }
@@ -74,7 +99,10 @@ func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 // format returns the version of the snapshots to write. Until the feature level is raised, members may still run the previous version or
 // return to it.
 func (s *State) format() uint16 {
-	if s.Networks.Empty() && len(s.Audit.Records) == 0 && s.Access.Empty() {
+	switch {
+	case !s.requests.empty():
+		return requestsVersion
+	case s.Networks.Empty() && len(s.Audit.Records) == 0 && s.Access.Empty():
 		return snapshotVersion
 	}
 	return networksVersion

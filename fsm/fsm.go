@@ -44,6 +44,9 @@ type Response struct {
 	Epoch  uint16         // the new epoch, after a [MemberUp]
 	Index  uint64         // the index of the entry, set by the replica that appended it
 	Member table.MemberID // the ID of the new member, after a [MemberJoin]
+	// Before and After are the state just before and just after a change, so that its answer does not show the effects of other changes.
+	// Only a [Watch] and the methods that propose set them.
+	Before, After *State
 }
 
 // FSM is the state machine.
@@ -65,6 +68,7 @@ type FSM struct {
 	resp   Response      // response to the current entry
 	nets   *network.Writer
 
+	watches    watches
 	hashes     hashRing
 	restoredAt atomic.Uint64 // see [FSM.RestoredAt]
 }
@@ -107,6 +111,7 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 		out[i] = f.applyLog(l)
 	}
 	f.publish()
+	f.watches.notify()
 	return out
 }
 

@@ -30,6 +30,8 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //	..  networks: see [network.Set.AppendHash]
 //	16  sum over the audit log
 //	17  access mode (1), sum over the rules (16)
+//
+// Once the log has had a [Request], the digit is 6, and the memory of requests follows: see [requests.appendHash].
 func (s *State) Hash() Hash {
 	b := append([]byte("rootd state "), '0'+byte(s.format()))
 	b = s.sum.append(b)
@@ -46,6 +48,9 @@ func (s *State) Hash() Hash {
 	}
 	if !s.Access.Empty() {
 		b = s.Access.sum.append(append(b, byte(s.Access.Mode)))
+	}
+	if !s.requests.empty() {
+		b = s.requests.appendHash(b)
 	}
 	return sha256.Sum256(b)
 }

@@ -22,7 +22,7 @@ import (
 //
 //	offset size
 //	0      8    "rootdfsm"
-//	8      2    version of the format: 5 with virtual networks, an audit log or access rules, else 4
+//	8      2    version of the format: 6 with requests, 5 with virtual networks, an audit log or access rules, else 4
 //	10     8    index of the last entry applied
 //	18     8    number of peers
 //	26     4    CRC-32C of all bytes before it
@@ -42,6 +42,7 @@ import (
 //	'N'  any number    whole records of package network, in its order
 //	'A'  at most once  the records of [AuditLog]
 //	'U'  at most once  see [Access.write]
+//	'Q'  any number    whole records of the memory of requests: see [requests.write]
 //	'P'  any number    1 to 8192 peers, in any order: see recordSize
 //	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
 const (
@@ -49,14 +50,16 @@ const (
 	snapshotHeader  = 30
 	snapshotVersion = 4
 	networksVersion = 5 // with virtual networks, an audit log or access rules; their feature level ensures that all members can read it
+	requestsVersion = 6 // with the memory of requests
 
-	blockMeta   = 'M'
-	blockPeers  = 'P'
-	blockRTTs   = 'R'
-	blockNets   = 'N'
-	blockAudit  = 'A'
-	blockAccess = 'U'
-	blockEnd    = 'E'
+	blockMeta     = 'M'
+	blockPeers    = 'P'
+	blockRTTs     = 'R'
+	blockNets     = 'N'
+	blockAudit    = 'A'
+	blockAccess   = 'U'
+	blockRequests = 'Q'
+	blockEnd      = 'E'
 
 	blockHeader  = 5
 	blockTrailer = 4
@@ -134,6 +137,7 @@ func (s *Frozen) Write(w io.Writer) error {
 	writeNetworks(out, st.Networks)
 	out.write(blockAudit, st.Audit.write)
 	out.write(blockAccess, st.Access.write)
+	st.requests.write(out)
 	n := 0
 	s.peers.Range(func(r *table.Record) bool {
 		out.b = appendRecord(out.b, r)
@@ -556,7 +560,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 		return 0, fmt.Errorf("%w: checksum of the header does not match", ErrDamaged)
 	}
 	switch sr.version = binary.BigEndian.Uint16(b[8:]); {
-	case sr.version > networksVersion:
+	case sr.version > requestsVersion:
 		return 0, fmt.Errorf("snapshot of version %d: %w", sr.version, ErrTooNew)
 	case sr.version < snapshotVersion:
 		return 0, fmt.Errorf("%w: snapshot of version %d, from before the first release", ErrMalformed, sr.version)
@@ -572,7 +576,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 // maxBlock has the largest payload of each type of block.
 var maxBlock = map[byte]int{
 	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
-	blockAccess: maxAccessBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
+	blockAccess: maxAccessBlock, blockRequests: maxRequestsBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
 }
 
 // block is a block as it was read. Its method payload verifies the checksum.
@@ -660,6 +664,8 @@ func (sr *snapshotReader) body(s *State, peers func(block) error) error {
 			err = s.Audit.read(b)
 		case blockAccess:
 			err = s.Access.read(b)
+		case blockRequests:
+			err = s.requests.read(b)
 		case blockEnd:
 			if sr.nets != nil {
 				s.Networks = sr.nets.Set()

@@ -42,8 +42,9 @@ type State struct {
 	// a newer binary or more memory, and a restart.
 	Halted string
 
-	peers *table.Table
-	sum   sum // hash sum over the peers at Index
+	peers    *table.Table
+	sum      sum // hash sum over the peers at Index
+	requests requests
 }
 
 // ClusterInfo is set by [Bootstrap] and by the last [NewEpoch]. The zero value means not bootstrapped.
