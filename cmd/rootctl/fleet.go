@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -68,6 +69,12 @@ func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f fu
 		}
 	}
 	return v, fmt.Errorf("cluster %s: %w", cluster, err)
+}
+
+// changeInCluster is [inCluster] for one change. All members get it with the same idempotency key, so it takes effect once.
+func changeInCluster[T any](ctx context.Context, c *fleetClients, cluster string, f func(context.Context, *admin.Client) (T, error)) (T, error) {
+	ctx = admin.WithIdempotencyKey(ctx, rand.Text())
+	return inCluster(ctx, c, cluster, func(a *admin.Client) (T, error) { return f(ctx, a) })
 }
 
 // observation is the state of a cluster as rootctl last saw it, for the status, for plans and for gates.

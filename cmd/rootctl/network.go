@@ -92,23 +92,36 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	if err != nil {
 		return nil, err
 	}
-	var found []*admin.Network
-	for i := range all {
+	var byName, byPrefix []*admin.Network
+	for i := 0; i < len(all) && text != ""; i++ {
 		n := &all[i]
-		if n.Name == text || n.ID.String() == strings.ToLower(text) {
+		switch id := n.ID.String(); {
+		case id == strings.ToLower(text):
 			return n, nil
-		}
-		if text != "" && strings.HasPrefix(n.ID.String(), strings.ToLower(text)) {
-			found = append(found, n)
+		case n.Name == text:
+			byName = append(byName, n)
+		case strings.HasPrefix(id, strings.ToLower(text)):
+			byPrefix = append(byPrefix, n)
 		}
 	}
-	switch len(found) {
-	case 0:
+	switch {
+	case len(byName) == 1:
+		return byName[0], nil
+	case len(byName) > 1:
+		ids := make([]vl2.NetworkID, len(byName))
+		for i, n := range byName {
+			ids[i] = n.ID
+		}
+		return nil, &userError{
+			what: fmt.Sprintf("%d networks are called %s: %s", len(ids), text, joined(ids, ", ")),
+			hint: "write the ID; to rename one: rootctl network set ID --name NAME",
+		}
+	case len(byPrefix) == 1:
+		return byPrefix[0], nil
+	case len(byPrefix) == 0:
 		return nil, &userError{what: "there is no network " + text, hint: "rootctl network list shows them"}
-	case 1:
-		return found[0], nil
 	}
-	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(found)), hint: "write the name or the whole ID"}
+	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(byPrefix)), hint: "write the name or the whole ID"}
 }
 
 // inNetwork looks up the network in the first argument and passes it to run.

@@ -64,11 +64,22 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 		}
 		e.note("warning: "+running+": stop it before you adopt its networks", dir, pid)
 	}
-	have, err := e.rootd().Networks(ctx)
+	controller, secret, err := controllerOf(ctx, e, dir, all, o)
 	if err != nil {
 		return err
 	}
-	controller, err := takeController(ctx, e, dir, all, o)
+	// zerotier-one stores networks of other controllers, but does not serve them.
+	served := slices.DeleteFunc(slices.Clone(all), func(n admin.Adopted) bool { return n.ID.Controller() != controller })
+	existing, err := adoptAll(ctx, e, served, true) // so that a mistake in any network changes nothing
+	if err == nil && secret != nil {
+		err = takeController(ctx, e, secret, o.dryRun)
+	}
+	if err == nil && !o.dryRun {
+		existing, err = adoptAll(ctx, e, served, false)
+	}
+	if err == nil && !o.dryRun {
+		err = admin.Introduce(ctx, served, e.rootd())
+	}
 	if err != nil {
 		return err
 	}
@@ -82,23 +93,14 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 			}
 		}
 		switch {
-		case n.ID.Controller() != controller: // zerotier-one stores such networks, but does not serve them
+		case n.ID.Controller() != controller:
 			a.State, a.Warnings = "left out", []string{"its ID does not begin with " + controller.String() + ", the address of the controller, so no device can be in it"}
-		case slices.ContainsFunc(have, func(h admin.Network) bool { return h.ID == n.ID }):
+		case existing[n.ID]:
 			a.State = "exists"
 		case o.dryRun:
 			a.State = "would be adopted"
-		default:
-			if err := n.Create(ctx, e.rootd()); err != nil {
-				return err
-			}
 		}
 		done = append(done, a)
-	}
-	if !o.dryRun {
-		if err := admin.Introduce(ctx, all, e.rootd()); err != nil {
-			return err
-		}
 	}
 	return e.print(done, nil, func() {
 		for a, row := range rows(e, done, "ID", "NAME", "DEVICES", "STATE") {
@@ -112,6 +114,43 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	})
 }
 
+// adoptAll creates the networks, each of them whole, and returns those that existed already.
+func adoptAll(ctx context.Context, e *env, all []admin.Adopted, dryRun bool) (map[vl2.NetworkID]bool, error) {
+	const devicesPerChange = 100_000 // unless one network has more
+	existing := map[vl2.NetworkID]bool{}
+	for len(all) > 0 {
+		n, devices := 1, len(all[0].Devices)
+		for ; n < len(all) && devices+len(all[n].Devices) <= devicesPerChange; n++ {
+			devices += len(all[n].Devices)
+		}
+		ids, err := e.rootd().AdoptNetworks(ctx, &admin.NetworksAdoption{Networks: all[:n], DryRun: dryRun})
+		if errors.Is(err, admin.ErrNotFound) {
+			ids, err = adoptInSteps(ctx, e, all[:n], dryRun)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range ids {
+			existing[id] = true
+		}
+		all = all[n:]
+	}
+	return existing, nil
+}
+
+// adoptInSteps is [admin.Client.AdoptNetworks] for an older rootd, which lacks that route.
+func adoptInSteps(ctx context.Context, e *env, all []admin.Adopted, dryRun bool) (existing []vl2.NetworkID, err error) {
+	have, err := e.rootd().Networks(ctx)
+	for i := 0; i < len(all) && err == nil; i++ {
+		if slices.ContainsFunc(have, func(h admin.Network) bool { return h.ID == all[i].ID }) {
+			existing = append(existing, all[i].ID)
+		} else if !dryRun {
+			err = all[i].Create(ctx, e.rootd())
+		}
+	}
+	return existing, err
+}
+
 // runningIn returns the process ID of the zerotier-one that uses a home directory, 0 if none does on this machine.
 func runningIn(dir string) int {
 	pid := readNumber(filepath.Join(dir, ztPID))
@@ -121,43 +160,48 @@ func runningIn(dir string) int {
 	return pid
 }
 
-// takeController makes sure that the cluster serves the controller of a directory, and returns its address.
-func takeController(ctx context.Context, e *env, dir string, all []admin.Adopted, o *networkAdoptOptions) (vl1.Address, error) {
+// controllerOf returns the address of the controller of a directory. It also returns its identity, unless the cluster serves it already.
+func controllerOf(ctx context.Context, e *env, dir string, all []admin.Adopted, o *networkAdoptOptions) (vl1.Address, *vl1.SecretIdentity, error) {
 	known, err := e.rootd().Controllers(ctx)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	path := filepath.Join(dir, datadir.FileSecret)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && len(all) > 0 {
 		for i := range known {
 			if known[i].Address == all[0].ID.Controller() {
-				return known[i].Address, nil
+				return known[i].Address, nil, nil
 			}
 		}
-		return 0, &userError{what: fmt.Sprintf("%s is missing: it is the identity of controller %s, without which no device accepts an answer", path, all[0].ID.Controller()), hint: "copy it there from the machine of the controller"}
+		return 0, nil, &userError{what: fmt.Sprintf("%s is missing: it is the identity of controller %s, without which no device accepts an answer", path, all[0].ID.Controller()), hint: "copy it there from the machine of the controller"}
 	}
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	id, err := vl1.ParseSecretIdentity(strings.TrimSpace(string(text)))
 	if err != nil {
-		return 0, &userError{what: "cannot use " + path, err: err, hint: "restore it from a backup"}
+		return 0, nil, &userError{what: "cannot use " + path, err: err, hint: "restore it from a backup"}
 	}
 	if slices.ContainsFunc(known, func(c admin.NetworkController) bool { return c.Identity == id.Identity.String() }) {
-		return id.Address, nil
+		return id.Address, nil, nil
 	}
 	if w, _, err := readWorld(filepath.Join(dir, datadir.FilePlanet)); err == nil && !o.force && hasRoot(w, id.Identity) {
-		return 0, &userError{
+		return 0, nil, &userError{
 			what: fmt.Sprintf("%s is the controller and the root of its devices, and this cluster is another root: they would not find it", id.Address),
 			hint: "make a cluster with that identity: rootctl init --identity " + dir + "; or give the devices the planet of this cluster, then use --force",
 		}
 	}
-	c, err := e.rootd().AddController(ctx, &admin.NewController{Identity: id.SecretString(), DryRun: o.dryRun})
+	return id.Address, id, nil
+}
+
+// takeController makes the cluster serve the identity of a controller.
+func takeController(ctx context.Context, e *env, id *vl1.SecretIdentity, dryRun bool) error {
+	c, err := e.rootd().AddController(ctx, &admin.NewController{Identity: id.SecretString(), DryRun: dryRun})
 	if err != nil {
-		return 0, err
+		return err
 	}
-	if o.dryRun {
+	if dryRun {
 		e.note("the cluster would take over the identity of controller %s", c.Address)
 	} else {
 		e.note("the cluster is controller %s now", c.Address)
@@ -165,7 +209,7 @@ func takeController(ctx context.Context, e *env, dir string, all []admin.Adopted
 	if c.Problem != "" {
 		e.note("warning: %s", c.Problem)
 	}
-	return c.Address, nil
+	return nil
 }
 
 // readController reads the networks that a zerotier-one stored.
@@ -216,6 +260,9 @@ func readRecord(path string) (map[string]any, error) {
 func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
 	n := admin.Adopted{Change: *controllerapi.ReadNetwork(m, nil)}
 	n.ID = id
+	for _, what := range controllerapi.NetworkExcess(m) {
+		n.Warnings = append(n.Warnings, "too large, so it is cut: "+what)
+	}
 	for _, part := range []struct {
 		key, what string
 		taken     int
@@ -260,8 +307,11 @@ func readDevices(n *admin.Adopted, dir string) error {
 			}
 			continue
 		}
+		for _, what := range controllerapi.DeviceExcess(m) {
+			n.Warnings = append(n.Warnings, fmt.Sprintf("device %s: too large, so it is cut: %s", a, what))
+		}
 		if d.Identity != "" {
-			d.Set = append(d.Set, "identity")
+			d.Mark(&d.Identity)
 		}
 		d.Addresses = slices.DeleteFunc(d.Addresses, func(ip netip.Addr) bool {
 			other, taken := held[ip]
@@ -273,6 +323,9 @@ func readDevices(n *admin.Adopted, dir string) error {
 			return taken
 		})
 		n.Devices = append(n.Devices, d)
+	}
+	if waiting > network.MaxWaiting {
+		n.Warnings = append(n.Warnings, fmt.Sprintf("%d devices wait for authorization; only the first %d are listed here", waiting, network.MaxWaiting))
 	}
 	return nil
 }

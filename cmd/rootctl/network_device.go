@@ -103,6 +103,8 @@ func deviceState(d *admin.Device) string {
 		return "offline"
 	case d.Waiting:
 		return "waiting"
+	case d.NotKeptOut:
+		return "not kept out (public)"
 	}
 	return "shut out"
 }
@@ -160,7 +162,40 @@ func matchDevice(known []admin.Device, name string) (vl1.Address, error) {
 	case 1:
 		return found[0], nil
 	}
-	return 0, &userError{what: fmt.Sprintf("%d devices match %s", len(found), name), hint: "write the whole address"}
+	return 0, &userError{what: fmt.Sprintf("%d devices match %s: %s", len(found), name, someOf(found)), hint: "write the whole address"}
+}
+
+// someOf lists the first few addresses.
+func someOf(all []vl1.Address) string {
+	const most = 5
+	if len(all) > most {
+		return joined(all[:most], ", ") + ", …"
+	}
+	return joined(all, ", ")
+}
+
+// devicesAt returns the devices with the addresses. An unknown one has nothing but its address.
+func (e *env) devicesAt(ctx context.Context, n *admin.Network, addresses []vl1.Address) (map[vl1.Address]admin.Device, error) {
+	const mostRequests = 20 // for more devices, one list of the whole network is quicker
+	devices, prefixes := map[vl1.Address]admin.Device{}, []string{}
+	for _, a := range addresses {
+		devices[a], prefixes = admin.Device{Address: a}, append(prefixes, a.String())
+	}
+	if len(prefixes) > mostRequests {
+		prefixes = []string{""}
+	}
+	for _, prefix := range prefixes {
+		err := e.rootd().Devices(ctx, n.ID, prefix, func(d *admin.Device) error {
+			if _, wanted := devices[d.Address]; wanted {
+				devices[d.Address] = *d
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return devices, nil
 }
 
 // changeDevices applies one change to several devices and returns their state before and after it.
@@ -173,22 +208,16 @@ func (e *env) changeDevices(ctx context.Context, network string, names []string,
 	if err != nil {
 		return nil, nil, err
 	}
-	before = map[vl1.Address]admin.Device{}
+	if before, err = e.devicesAt(ctx, n, addresses); err != nil {
+		return nil, nil, err
+	}
 	var changes []admin.DeviceChange
+	listed := map[vl1.Address]bool{}
 	for _, a := range addresses {
-		if _, twice := before[a]; twice {
-			continue
+		if !listed[a] {
+			change.Address, listed[a] = a, true
+			changes = append(changes, change)
 		}
-		was, err := e.devices(ctx, n, a.String())
-		if err != nil {
-			return nil, nil, err
-		}
-		before[a] = admin.Device{Address: a}
-		if len(was) == 1 {
-			before[a] = was[0]
-		}
-		change.Address = a
-		changes = append(changes, change)
 	}
 	after, err = e.rootd().ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: changes})
 	return before, after, err
@@ -202,7 +231,8 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 		Example:           "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := admin.DeviceChange{Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}
+			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Authorized: true}}
+			change.Mark(&change.Authorized)
 			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], change)
 			if err != nil {
 				return err
@@ -221,13 +251,17 @@ func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
 
 func newDeviceDeauthorize(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:               "deauthorize NETWORK DEVICE...",
-		Short:             "Revoke the access of devices to a network",
-		Long:              "deauthorize revokes the access of devices: all other devices in the network refuse them at once. They keep their names and addresses, in case you authorize them again.",
+		Use:   "deauthorize NETWORK DEVICE...",
+		Short: "Revoke the access of devices to a network",
+		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them at once. " +
+			"They keep their names and addresses, in case you authorize them again.\n\n" +
+			"A public network keeps nobody out, so deauthorize is refused there.",
 		Example:           "  rootctl network device deauthorize home laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], admin.DeviceChange{Set: []string{"authorized"}})
+			var change admin.DeviceChange
+			change.Mark(&change.Authorized)
+			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], change)
 			if err != nil {
 				return err
 			}
@@ -248,7 +282,8 @@ func newDeviceName(e *env) *cobra.Command {
 		Example:           "  rootctl network device name home 8a1b2c3d4e laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := admin.DeviceChange{Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: args[2]}}
+			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Name: args[2]}}
+			change.Mark(&change.Name)
 			_, after, err := e.changeDevices(cmd.Context(), args[0], args[1:2], change)
 			return e.print(after, err, func() { e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name)) })
 		},
@@ -259,17 +294,20 @@ func newDeviceForget(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "forget NETWORK DEVICE...",
 		Short:             "Remove devices from a network, with their names and addresses",
-		Long:              "forget deauthorizes devices and deletes all their data. A device that still tries to join waits for authorization like a new one.",
+		Long:              "forget deauthorizes devices and deletes all their data. A device that still tries to join is treated like a new one.",
 		Example:           "  rootctl network device forget home 8a1b2c3d4e",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			before, _, err := e.changeDevices(cmd.Context(), args[0], args[1:], admin.DeviceChange{Forget: true})
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
+			before, _, err := e.changeDevices(cmd.Context(), n.ID.String(), args[1:], admin.DeviceChange{Forget: true})
 			if err != nil {
 				return err
 			}
 			gone := slices.SortedFunc(maps.Values(before), func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
+			if n.Public {
+				e.note("warning: network %s is public, so it keeps nobody out: a device that still runs is back within a minute", nameOf(n))
+			}
 			return e.printDevices(gone, func(*admin.Device) string { return "forgotten" })
-		},
+		}),
 	}
 }
 

@@ -27,7 +27,8 @@ func newRecordAdd(e *env) *cobra.Command {
 			line, there := recordOf(args[1:]), false
 			_, n, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
 				if there = slices.Contains(n.Records, line); !there {
-					c.Set, c.Records = []string{"records"}, append(slices.Clone(n.Records), line)
+					c.Records = append(slices.Clone(n.Records), line)
+					c.Mark(&c.Records)
 				}
 				return nil
 			})
@@ -98,7 +99,8 @@ func newRecordRemove(e *env) *cobra.Command {
 				gone, c.Records = []string{}, []string{}
 				for _, line := range n.Records {
 					if has := strings.Fields(line); len(has) >= len(words) && slices.EqualFunc(has[:len(words)], words, strings.EqualFold) {
-						gone, c.Set = append(gone, line), []string{"records"}
+						gone = append(gone, line)
+						c.Mark(&c.Records)
 					} else {
 						c.Records = append(c.Records, line)
 					}

@@ -72,7 +72,8 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 		}
 		was, ok := n.Service(name)
 		if !ok {
-			c.Set, c.Services = append(c.Set, "services"), append(slices.Clone(n.Services), s)
+			c.Services = append(slices.Clone(n.Services), s)
+			c.Mark(&c.Services)
 			return nil
 		}
 		same := was.DNS == s.DNS && was.Proxy == s.Proxy && sameElements(was.Forwards, s.Forwards) && (!given("address") || sameElements(was.Addresses, s.Addresses)) &&
@@ -182,7 +183,7 @@ func (o *serviceOptions) apply(given func(string) bool, s *admin.NetworkService,
 	if !s.DNS {
 		return usageError("--resolver is for the DNS server of a network, but %s is not a DNS service", s.Name)
 	}
-	c.Set = append(c.Set, "resolvers")
+	c.Mark(&c.Resolvers)
 	if len(o.resolvers) == 1 && (o.resolvers[0] == "off" || o.resolvers[0] == "none") {
 		return nil
 	}
@@ -282,7 +283,7 @@ func newServiceSet(e *env) *cobra.Command {
 					return noService(n, name)
 				}
 				if c.Services = services; given("to") || given("dns") || given("address") || given("proxy-protocol") {
-					c.Set = append(c.Set, "services")
+					c.Mark(&c.Services)
 				}
 				return o.apply(given, &services[i], c)
 			})
@@ -329,7 +330,7 @@ func newServiceRemove(e *env) *cobra.Command {
 				for _, name := range args[1:] {
 					i := slices.IndexFunc(c.Services, func(s admin.NetworkService) bool { return s.Name == strings.ToLower(name) })
 					if i >= 0 {
-						c.Set = []string{"services"}
+						c.Mark(&c.Services)
 						gone, c.Services = append(gone, c.Services[i]), slices.Delete(c.Services, i, i+1)
 					}
 				}

@@ -77,23 +77,34 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	})
 }
 
-func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, error) {
-	c := &admin.Change{NetworkSettings: admin.NetworkSettings{Name: o.name, Public: o.public, Broadcast: o.broadcast, MTU: o.mtu, MulticastLimit: o.multicastLimit}}
-	for _, f := range [][2]string{
-		{"name", "name"},
-		{"public", "public"},
-		{"broadcast", "broadcast"},
-		{"mtu", "mtu"},
-		{"multicast-limit", "multicast_limit"},
-		{"assign", "assign"},
-		{"route", "routes"},
-		{"pool", "pools"},
-		{"dns", "dns"},
-	} {
-		if given(f[0]) {
-			c.Set = append(c.Set, f[1])
+// flagSetting is a flag, and a pointer to the setting that it sets in a change.
+type flagSetting struct {
+	flag    string
+	setting any
+}
+
+// markGiven marks the settings whose flags were given.
+func markGiven(mark func(...any), given func(string) bool, all []flagSetting) {
+	for _, f := range all {
+		if given(f.flag) {
+			mark(f.setting)
 		}
 	}
+}
+
+func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, error) {
+	c := &admin.Change{NetworkSettings: admin.NetworkSettings{Name: o.name, Public: o.public, Broadcast: o.broadcast, MTU: o.mtu, MulticastLimit: o.multicastLimit}}
+	markGiven(c.Mark, given, []flagSetting{
+		{"name", &c.Name},
+		{"public", &c.Public},
+		{"broadcast", &c.Broadcast},
+		{"mtu", &c.MTU},
+		{"multicast-limit", &c.MulticastLimit},
+		{"assign", &c.Assign},
+		{"route", &c.Routes},
+		{"pool", &c.Pools},
+		{"dns", &c.DNS},
+	})
 	for _, a := range o.assign {
 		switch a {
 		case "ipv4":
@@ -173,11 +184,9 @@ func newDeviceSet(e *env) *cobra.Command {
 
 func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*admin.DeviceChange, error) {
 	c := &admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Bridge: o.bridge, NoAutoAssign: !o.autoAssign}}
-	for _, f := range [][2]string{{"bridge", "bridge"}, {"auto-assign", "no_auto_assign"}, {"address", "addresses"}, {"tag", "tags"}, {"capability", "capabilities"}} {
-		if given(f[0]) {
-			c.Set = append(c.Set, f[1])
-		}
-	}
+	markGiven(c.Mark, given, []flagSetting{
+		{"bridge", &c.Bridge}, {"auto-assign", &c.NoAutoAssign}, {"address", &c.Addresses}, {"tag", &c.Tags}, {"capability", &c.Capabilities},
+	})
 	var err error
 	if c.Addresses, err = admin.ReadAll(o.addresses, admin.ParseIP); err != nil {
 		return nil, &userError{err: err, usage: true}

@@ -329,7 +329,9 @@ func (r *rolling) begin(ctx context.Context, seen []*observation) error {
 
 func (r *rolling) step(ctx context.Context, cluster string, s admin.OperationStep) error {
 	s.ID = r.id
-	_, err := inCluster(ctx, r.clients, cluster, func(a *admin.Client) (*admin.Operation, error) { return a.Operate(ctx, s) })
+	_, err := changeInCluster(ctx, r.clients, cluster, func(ctx context.Context, a *admin.Client) (*admin.Operation, error) {
+		return a.Operate(ctx, s)
+	})
 	return err
 }
 
@@ -413,7 +415,7 @@ func (r *rolling) turn(ctx context.Context, t rollout.Turn) error {
 	leads := before.Leader == t.Member
 	if leads && len(before.Members) > 1 {
 		r.line.set(name + ": transferring the leadership")
-		if _, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Member, error) {
+		if _, err := changeInCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Member, error) {
 			return a.TransferLeadership(ctx, "")
 		}); err != nil {
 			return fmt.Errorf("move leadership: %w", err)
@@ -504,7 +506,7 @@ func (r *rolling) drain(ctx context.Context, t rollout.Turn) error {
 }
 
 func (r *rolling) setDrain(ctx context.Context, t rollout.Turn, on bool) error {
-	_, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Drain, error) {
+	_, err := changeInCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Drain, error) {
 		return a.SetDrain(ctx, t.Member, on, admin.DrainOptions{Operation: r.id})
 	})
 	return err
@@ -557,7 +559,7 @@ func (r *rolling) awaitReturn(ctx context.Context, t rollout.Turn, was *rollout.
 
 // readmit lets a member that lost its log start with an empty one.
 func (r *rolling) readmit(ctx context.Context, t rollout.Turn) error {
-	if _, err := inCluster(ctx, r.clients, t.Cluster, func(a *admin.Client) (*admin.Member, error) {
+	if _, err := changeInCluster(ctx, r.clients, t.Cluster, func(ctx context.Context, a *admin.Client) (*admin.Member, error) {
 		return a.ReadmitMember(ctx, t.Member)
 	}); err != nil {
 		return err

@@ -63,20 +63,18 @@ func (e *AccessEditor) ChangeAccess(ctx context.Context, change *admin.AccessCha
 		return nil, admin.Refuse(whatAccess, err.Error(), "")
 	}
 	before := e.view.State()
-	c.Rules = slices.DeleteFunc(c.Rules, func(r fsm.AccessRule) bool { // rules that change nothing
-		is, ok := before.Access.Rule(r.Address)
-		return !ok && r.Verdict == fsm.AccessForget || ok && is.Verdict == r.Verdict && is.Note == r.Note
-	})
-	c.SetMode = c.SetMode && c.Mode != before.Access.Mode
-	if !c.SetMode {
-		c.Mode = 0
+	for i := range c.Rules {
+		r := &c.Rules[i]
+		if is, ok := before.Access.Rule(r.Address); ok && is.Verdict == r.Verdict && is.Note == r.Note {
+			r.Since = is.Since
+		}
 	}
 	after, err := before.WithAccess(c)
 	if err != nil {
 		return nil, admin.Refuse(whatAccess, err.Error(), "rootctl access lists them")
 	}
 	done := &admin.AccessEffect{Mode: after.Access.Mode.String(), Rules: len(after.Access.Rules), Refused: []vl1.Address{}}
-	if !c.SetMode && len(c.Rules) == 0 {
+	if after.Access.Equal(&before.Access) {
 		return done, nil
 	}
 	if after.Restricts() {
@@ -91,23 +89,33 @@ func (e *AccessEditor) ChangeAccess(ctx context.Context, change *admin.AccessCha
 	if change.DryRun {
 		return done, nil
 	}
-	err = e.propose(ctx, c)
-	done.Changed = err == nil
-	return done, err
+	done.Changed = true
+	admin.Expect(ctx, done)
+	r, err := e.log.Change(ctx, whatAccess, accessBatch(c))
+	if err != nil {
+		return nil, err
+	}
+	done.Mode, done.Rules = r.After.Access.Mode.String(), len(r.After.Access.Rules)
+	return done, nil
 }
 
-// propose puts the change into the log, in several entries if it has many rules. The last one has the mode, so that a list is complete
-// before it takes effect.
-func (e *AccessEditor) propose(ctx context.Context, c *fsm.SetAccess) error {
-	rest := c.Rules
-	for len(rest) > fsm.MaxAccessEntry {
-		if _, err := e.log.Change(ctx, whatAccess, &fsm.SetAccess{Rules: rest[:fsm.MaxAccessEntry]}); err != nil {
-			return err
-		}
-		rest = rest[fsm.MaxAccessEntry:]
+// accessBatch splits a change into commands of the largest size. Removals come first, so that they make room in a full list. The mode
+// comes last, for clusters that cannot apply a batch at once: a list is complete before it takes effect.
+func accessBatch(c *fsm.SetAccess) *fsm.Batch {
+	if len(c.Rules) <= fsm.MaxAccessEntry {
+		return &fsm.Batch{Commands: []fsm.Command{c}}
 	}
-	_, err := e.log.Change(ctx, whatAccess, &fsm.SetAccess{SetMode: c.SetMode, Mode: c.Mode, Rules: rest})
-	return err
+	batch := new(fsm.Batch)
+	for _, removals := range []bool{true, false} {
+		rules := slices.DeleteFunc(slices.Clone(c.Rules), func(r fsm.AccessRule) bool { return (r.Verdict == fsm.AccessForget) != removals })
+		for part := range slices.Chunk(rules, fsm.MaxAccessEntry) {
+			batch.Commands = append(batch.Commands, &fsm.SetAccess{Rules: part})
+		}
+	}
+	if c.SetMode {
+		batch.Commands = append(batch.Commands, &fsm.SetAccess{SetMode: true, Mode: c.Mode})
+	}
+	return batch
 }
 
 // readAccess checks a change and sorts its rules.

@@ -4,21 +4,76 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
-// Change is [Log.Propose] for the admin API. Its error begins with the attempted action. After a refusal, the local view already shows the
+// Change makes a change for an operator or a tool. It takes effect once and whole, together with its record and its idempotency key if
+// ctx has an [admin.Attempt]. After a success, the response has the states before and after it.
+//
+// The error begins with the attempted action, and tells a refusal from an unknown outcome. After a refusal, the view already shows the
 // state that caused it.
 func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
-	r, err := l.Propose(ctx, c)
-	if r.Err != nil {
-		l.CatchUp(ctx)
-		return r, admin.Refuse(what, r.Err.Error(), "")
+	attempt, state := admin.AttemptOf(ctx), l.view.State()
+	if attempt != nil && attempt.Repeated {
+		return fsm.Response{Index: state.Index, Before: state, After: state}, nil
 	}
-	return r, unavailable(what, err)
+	if attempt == nil {
+		attempt = new(admin.Attempt)
+	}
+	var r fsm.Response
+	var err error
+	if state.Feature() < fsm.KindRequest.Level() {
+		r, err = l.changeWithoutRequests(ctx, what, c, attempt)
+	} else {
+		p := &fsm.Proposal{Command: c, Key: keyOf(ctx)}
+		if attempt.What != "" && !attempt.Recorded {
+			p.Audit = new(fsm.NewAuditRecord(0, attempt.By, l.name, attempt.What))
+		}
+		if r, err = l.replica.Submit(ctx, p); err == nil {
+			attempt.Made, attempt.Recorded = true, true
+		}
+	}
+	return r, changeError(what, r, err)
+}
+
+func changeError(what string, r fsm.Response, err error) error {
+	_, explained := errors.AsType[*admin.Error](err)
+	switch {
+	case err == nil, explained:
+		return err
+	case errors.Is(err, replica.ErrOutcomeUnknown):
+		return admin.Unknown(what, err)
+	case r.Err == nil, errors.Is(r.Err, fsm.ErrIncomplete), errors.Is(r.Err, fsm.ErrRepeated):
+		return &admin.Error{
+			Status: http.StatusServiceUnavailable, What: what, Why: err.Error() + "; nothing was changed",
+			Hint: "try again when rootctl status shows a leader and no problem",
+		}
+	}
+	return admin.Refuse(what, r.Err.Error(), "")
+}
+
+// confirmEvery is the pause between two attempts of [Log.Confirm].
+const confirmEvery = 100 * time.Millisecond
+
+// Confirm implements [admin.Committer]. It is [Log.Sync] for a change, which waits for the end of an election.
+func (l *Log) Confirm(ctx context.Context, what string) error {
+	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin)
+	defer cancel()
+	for l.Sync(ctx) != nil {
+		if why := l.view.State().Halted; why != "" {
+			return admin.Refuse(what, fmt.Sprintf("%v: %s", fsm.ErrHalted, why), "use another member")
+		}
+		if !wait.For(ctx, confirmEvery) {
+			return noQuorum(what)
+		}
+	}
+	return nil
 }
 
 // unavailable marks temporary errors.

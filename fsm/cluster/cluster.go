@@ -89,6 +89,7 @@ type Cluster struct {
 	*Authority
 	*Operations
 	*Auditor
+	*Idempotency
 	*Locator
 	Roots       *OtherRoots
 	Consistency *ConsistencyChecker
@@ -123,7 +124,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 		return nil, err
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
-	c.Log = &Log{view: c.self.view, logger: o.Logger}
+	c.Log = &Log{view: c.self.view, logger: o.Logger, merging: make(chan struct{}, 1)}
 	c.self.log = c.Log
 	var transport raft.Transport
 	var forward func(context.Context, []byte) (fsm.Response, error)
@@ -158,6 +159,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	if c.nameProblem != "" {
 		o.Logger.Warn("name not changed", "reason", c.nameProblem)
 	}
+	c.Log.name = c.self.name
 	c.makeParts()
 	return c, nil
 }
@@ -286,6 +288,7 @@ func (c *Cluster) makeParts() {
 	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
+	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString())}
 	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
 	c.Roots.client.UseIdentity(o.Dir.Identity)
 	c.Membership = &Membership{self: s, dir: o.Dir, incarnation: c.Incarnation, lost: lost, roots: c.Roots, operations: c.Operations}
@@ -464,13 +467,12 @@ func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.I
 	if free := st.Settings.MaxPeers - st.Peers; len(cs) > free {
 		return nil, fmt.Errorf("%w: %d peers more than the setting max_peers allows (rootctl config set max_peers)", admin.ErrRefused, len(cs)-free)
 	}
-	for chunk := range slices.Chunk(cs, fsm.MaxChanges) {
-		if _, err := c.Propose(ctx, chunk); errors.Is(err, replica.ErrRefused) {
-			return nil, fmt.Errorf("%w: %w", admin.ErrRefused, err)
-		} else if err != nil {
-			return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
+	r.Created = len(cs)
+	admin.Expect(ctx, &r)
+	for chunk := range slices.Chunk(cs, fsm.MaxChanges) { // the API takes no more than fits into one entry
+		if _, err := c.Change(ctx, "import peers", chunk); err != nil {
+			return nil, err
 		}
 	}
-	r.Created = len(cs)
 	return &r, nil
 }

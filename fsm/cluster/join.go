@@ -363,11 +363,12 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 		return nil, err
 	}
 	c := &fsm.TokenCreate{ID: fsm.TokenID(t.ID), SecretHash: t.SecretHash(), Expires: t.Expires.UnixMilli(), Name: r.Note}
+	n := &admin.NewToken{Text: t.Text(), CA: ca.String(), Addresses: addresses}
+	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, time.Now().UTC(), t.Expires.UTC(), admin.TokenOpen
+	admin.Expect(ctx, n)
 	if _, err := j.log.Change(ctx, what, c); err != nil {
 		return nil, err
 	}
-	n := &admin.NewToken{Text: t.Text(), CA: ca.String(), Addresses: addresses}
-	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, time.Now().UTC(), t.Expires.UTC(), admin.TokenOpen
 	return n, nil
 }
 
@@ -383,6 +384,7 @@ func (j *JoinHandler) RevokeToken(ctx context.Context, text string) (*admin.Toke
 		return nil, fmt.Errorf("%s %s: %w", what, text, admin.ErrNotFound)
 	}
 	a := describeToken(state, t)
+	admin.Expect(ctx, &a)
 	_, err = j.log.Change(ctx, what, &fsm.TokenRevoke{ID: fsm.TokenID(id)})
 	return &a, err
 }

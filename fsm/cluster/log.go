@@ -20,6 +20,9 @@ type Log struct {
 	replica *replica.Replica // set once it is open
 	calls   *Calls
 	logger  *slog.Logger
+
+	name    string        // of this member, for the records of changes
+	merging chan struct{} // a lock: see [Log.changeWithoutRequests]
 }
 
 const (

@@ -174,6 +174,8 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if outage != nil {
 		return nil, outage
 	}
+	removal.Done = true
+	admin.Expect(ctx, removal)
 	if _, err := m.log.Change(ctx, what, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); err != nil {
 		return nil, err
 	}
@@ -182,7 +184,6 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	following, cancel := context.WithTimeout(ctx, followWithin)
 	defer cancel()
 	wait.Until(following, 50*time.Millisecond, func() bool { return !votes(m.view.State(), gone.ID) })
-	removal.Done = true
 	return removal, nil
 }
 

@@ -87,12 +87,13 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
 	o := &fsm.SetOperator{KeyHash: key, Name: r.Name, Expires: now.Add(life).UnixMilli(), ReadOnly: r.ReadOnly}
-	if _, err := a.log.Change(ctx, what, o); err != nil {
-		return nil, err
-	}
 	n := &admin.NewOperator{
 		Operator: describeOperator(o), Chain: chain, CAs: a.network.keychain.Load().Bundle.PEM(),
 		Addresses: a.network.addresses(a.view.State(), len(a.view.State().Members)),
+	}
+	admin.Expect(ctx, n)
+	if _, err := a.log.Change(ctx, what, o); err != nil {
+		return nil, err
 	}
 	a.logger.Info("operator created", "name", r.Name, "expires", n.Expires)
 	return n, nil
@@ -101,17 +102,19 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 func (a *OperatorAccess) RevokeOperator(ctx context.Context, name string) ([]admin.Operator, error) {
 	const what = "revoke operator"
 	var gone []admin.Operator
+	batch := new(fsm.Batch)
 	for _, o := range a.view.State().Operators {
-		if o.Name != name {
-			continue
+		if o.Name == name {
+			batch.Commands = append(batch.Commands, &fsm.SetOperator{KeyHash: o.KeyHash, Name: o.Name})
+			gone = append(gone, describeOperator(&o))
 		}
-		if _, err := a.log.Change(ctx, what, &fsm.SetOperator{KeyHash: o.KeyHash, Name: o.Name}); err != nil {
-			return gone, err
-		}
-		gone = append(gone, describeOperator(&o))
 	}
 	if len(gone) == 0 {
 		return nil, fmt.Errorf("%s %s: %w", what, name, admin.ErrNotFound)
+	}
+	admin.Expect(ctx, gone)
+	if _, err := a.log.Change(ctx, what, batch); err != nil {
+		return nil, err
 	}
 	return gone, nil
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -164,10 +162,8 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 	if err := p.wouldReplace(s, w); err != nil {
 		return nil, err
 	}
-	if _, err := p.log.Propose(ctx, &fsm.PublishPlanet{World: world}); errors.Is(err, replica.ErrNotLeader) || errors.Is(err, replica.ErrNotRunning) {
-		return nil, fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
-	} else if err != nil {
-		return nil, admin.Refuse(what, err.Error(), "")
+	if _, err := p.log.Change(ctx, what, &fsm.PublishPlanet{World: world}); err != nil {
+		return nil, err
 	}
 	return p.Planet(ctx)
 }

@@ -64,12 +64,11 @@ func (e *SettingsEditor) SetSetting(ctx context.Context, key, value string) (*ad
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
-	if _, err := e.log.Change(ctx, what, &fsm.SetMany{By: e.by(ctx), Settings: []fsm.KeyValue{kv}}); err != nil {
+	r, err := e.log.Change(ctx, what, &fsm.SetMany{By: e.by(ctx), Settings: []fsm.KeyValue{kv}})
+	if err != nil {
 		return nil, err
 	}
-	settings := e.view.State().Settings
-	a := describeSetting(&settings, k)
-	return &a, nil
+	return new(describeSetting(&r.After.Settings, k)), nil
 }
 
 // ChangeSettings implements [admin.SettingsEditor]. All settings are checked together before the log gets them, so the operator sees
@@ -96,20 +95,26 @@ func (e *SettingsEditor) ChangeSettings(ctx context.Context, set []admin.Setting
 		}
 	}
 	before := e.view.State().Settings
-	if _, err := before.WithAll(c.Settings); err != nil {
+	expected, err := before.WithAll(c.Settings)
+	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "rootctl config list shows all settings")
 	}
-	if _, err := e.log.Change(ctx, what, c); err != nil {
+	admin.Expect(ctx, settingChanges(c, &before, &expected))
+	r, err := e.log.Change(ctx, what, c)
+	if err != nil {
 		return nil, err
 	}
-	after := e.view.State().Settings
+	return settingChanges(c, &r.Before.Settings, &r.After.Settings), nil
+}
+
+func settingChanges(c *fsm.SetMany, before, after *fsm.Settings) []admin.SettingChange {
 	changes := []admin.SettingChange{}
 	for _, kv := range c.Settings {
 		if was, is := before.ExplicitValue(kv.Key), after.ExplicitValue(kv.Key); was != is {
 			changes = append(changes, admin.SettingChange{Key: kv.Key, Old: was, New: is, By: c.By})
 		}
 	}
-	return changes, nil
+	return changes
 }
 
 // by names the author of a change: this member, or an operator on another machine.

@@ -168,7 +168,7 @@ func (v *Votes) set(ctx context.Context, what string, id table.MemberID, vote fs
 	return err
 }
 
-// PreferLeaders implements [admin.Membership]. Each member is one entry: an interrupted command can be repeated.
+// PreferLeaders implements [admin.Membership].
 func (v *Votes) PreferLeaders(ctx context.Context, names []string) (*admin.Members, error) {
 	const what = "prefer leaders"
 	if len(names) > topPriority {
@@ -187,15 +187,17 @@ func (v *Votes) PreferLeaders(ctx context.Context, names []string) (*admin.Membe
 		}
 		order = append(order, o.ID)
 	}
+	batch, differs := new(fsm.Batch), false
 	for _, o := range v.view.State().Members {
 		var p uint8
 		if i := slices.Index(order, o.ID); i >= 0 {
 			p = uint8(topPriority - i)
 		}
-		if o.Priority == p {
-			continue
-		}
-		if _, err := v.log.Change(ctx, what, &fsm.MemberSet{ID: o.ID, SetPriority: true, Priority: p}); err != nil {
+		differs = differs || o.Priority != p
+		batch.Commands = append(batch.Commands, &fsm.MemberSet{ID: o.ID, SetPriority: true, Priority: p})
+	}
+	if differs {
+		if _, err := v.log.Change(ctx, what, batch); err != nil {
 			return nil, err
 		}
 	}

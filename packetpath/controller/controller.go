@@ -12,7 +12,9 @@
 //	devices.go       which devices are online, here and at other members
 //	identities.go    controller identities other than the root's
 //	inherit.go       imports the networks of a zerotier-one that the root replaced
-//	admin.go         the admin API for networks and devices
+//	admin.go         the admin API: lists of networks and devices
+//	change.go        the admin API: changes of networks; change_devices.go has those of devices, adopt.go whole networks
+//	settings.go      the settings of a network, in the admin API and in the log
 //	services.go      the admin API for services
 //	find.go          searches for devices
 //	frontend.go      the source of the HTTP API for front ends
@@ -59,6 +61,8 @@ type Controller struct {
 
 	hosted atomic.Pointer[identities]
 	root   atomic.Pointer[packetpath.Root] // nil before Serve
+
+	takeoverProblem atomic.Pointer[string] // nil: none
 
 	cluster  *cluster.Cluster   // nil: tests
 	names    *names.Names       // nil: none

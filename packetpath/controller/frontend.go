@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"maps"
@@ -30,7 +31,10 @@ type FrontEnds struct {
 	refreshing chan struct{} // closed when the refresh ends; nil: none is running
 }
 
-var _ controllerapi.Source = (*FrontEnds)(nil)
+var (
+	_ controllerapi.Source = (*FrontEnds)(nil)
+	_ admin.Committer      = (*FrontEnds)(nil)
+)
 
 const (
 	// connectedEvery is how long the answers of other members are cached.
@@ -43,39 +47,57 @@ func NewFrontEnds(c *Controller, listen []netip.AddrPort) *FrontEnds {
 	return &FrontEnds{Controller: c, listen: listen}
 }
 
-// The following methods wrap those of the admin API, and record each change in the audit log.
-
-func (f *FrontEnds) CreateNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
-	n, err := f.Controller.CreateNetwork(ctx, q)
-	f.record(ctx, err, "create network", q.Detail())
-	return n, err
+// Confirm implements [admin.Committer].
+func (f *FrontEnds) Confirm(ctx context.Context, what string) error {
+	if f.cluster == nil {
+		return nil
+	}
+	return f.cluster.Confirm(ctx, what)
 }
 
-// ChangeNetwork implements [admin.Networks]. Front ends set routes and pools one after the other, so pools do not follow routes.
-func (f *FrontEnds) ChangeNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
-	n, err := f.changeNetwork(ctx, q)
-	if len(q.Set) > 0 {
-		f.record(ctx, err, "change network", q.Detail())
+// Once implements [admin.Committer].
+func (f *FrontEnds) Once(ctx context.Context, what string, q *admin.KeyedRequest, run func(context.Context) admin.Reply) (admin.Reply, error) {
+	if f.cluster == nil {
+		return run(ctx), nil
 	}
-	return n, err
+	return f.cluster.Once(ctx, what, q, run)
+}
+
+func (f *FrontEnds) CreateNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
+	return recorded(ctx, f, "create network", q.Detail(), func(ctx context.Context) (*admin.Network, error) {
+		return f.createNetwork(ctx, q, fromFrontEnd)
+	})
+}
+
+func (f *FrontEnds) ChangeNetwork(ctx context.Context, q *admin.Change) (*admin.Network, error) {
+	return recorded(ctx, f, "change network", q.Detail(), func(ctx context.Context) (*admin.Network, error) {
+		return f.changeNetwork(ctx, q, fromFrontEnd)
+	})
 }
 
 func (f *FrontEnds) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin.Network, error) {
-	n, err := f.Controller.DeleteNetwork(ctx, id)
-	f.record(ctx, err, "delete network", id.String())
-	return n, err
+	return recorded(ctx, f, "delete network", id.String(), func(ctx context.Context) (*admin.Network, error) {
+		return f.Controller.DeleteNetwork(ctx, id)
+	})
 }
 
 func (f *FrontEnds) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
-	all, err := f.Controller.ChangeDevices(ctx, q)
-	f.record(ctx, err, "change devices", q.Detail())
-	return all, err
+	return recorded(ctx, f, "change devices", q.Detail(), func(ctx context.Context) ([]admin.Device, error) {
+		return f.changeDevices(ctx, q, fromFrontEnd)
+	})
 }
 
-func (f *FrontEnds) record(ctx context.Context, err error, what, detail string) {
-	if err == nil && detail != "" && f.cluster != nil {
-		f.cluster.Record(ctx, "a front end", what+": "+detail)
+// recorded makes a change, and adds it to the record of changes unless detail is "".
+func recorded[A any](ctx context.Context, f *FrontEnds, what, detail string, change func(context.Context) (A, error)) (A, error) {
+	attempt := cmp.Or(admin.AttemptOf(ctx), new(admin.Attempt))
+	if attempt.By, attempt.What = "a front end", ""; detail != "" {
+		attempt.What = what + ": " + detail
 	}
+	answer, err := change(admin.WithAttempt(ctx, attempt))
+	if attempt.Made && !attempt.Recorded && detail != "" && f.cluster != nil {
+		f.cluster.Record(ctx, attempt.By, attempt.What)
+	}
+	return answer, err
 }
 
 func (f *FrontEnds) Describe() (*controllerapi.Controller, error) {

@@ -57,9 +57,20 @@ func (l *memoryLog) Change(ctx context.Context, what string, c fsm.Command) (fsm
 		l.entered <- struct{}{}
 		<-l.proceed
 	}
-	r, err := l.Propose(ctx, c)
+	parts, request, err := (&fsm.Proposal{Command: c}).Entries()
 	if err != nil {
-		return r, admin.Refuse(what, err.Error(), "")
+		return fsm.Response{Err: err}, admin.Refuse(what, err.Error(), "")
+	}
+	request.Seen = l.machine.View().State().RequestsSeen()
+	watch := l.machine.Watch(request.ID)
+	defer watch.Stop()
+	for _, part := range parts {
+		_, _ = l.Propose(ctx, part)
+	}
+	_, _ = l.Propose(ctx, request)
+	r, _ := watch.Result()
+	if r.Err != nil {
+		return r, admin.Refuse(what, r.Err.Error(), "")
 	}
 	return r, nil
 }
@@ -75,7 +86,7 @@ func newMemoryLog(t testing.TB) (*fsm.FSM, *memoryLog) {
 	l := &memoryLog{machine: machine}
 	for _, c := range []fsm.Command{
 		&fsm.Bootstrap{ID: [16]byte{1}, Created: 1, Root: identity(t).Identity, Name: "test"},
-		&fsm.Set{Key: "feature_level", Value: "3"},
+		&fsm.Set{Key: "feature_level", Value: "4"},
 	} {
 		if _, err := l.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)

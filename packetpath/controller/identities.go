@@ -169,6 +169,7 @@ func (c *Controller) RemoveController(ctx context.Context, a vl1.Address) (*admi
 	was := c.describeController(known)
 	command := &fsm.Controller{}
 	command.Identity = known.Identity
+	admin.Expect(ctx, &was)
 	_, err := c.log.Change(ctx, what, command)
 	return &was, err
 }

@@ -1,9 +1,11 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,9 +22,8 @@ import (
 const FileNetworks = "known-networks"
 
 // inherit creates the networks in FileNetworks, and then removes the file. It retries until it succeeds. Meanwhile, devices keep their old
-// configuration.
+// configuration, and [Controller.Problems] has the reason.
 func (c *Controller) inherit(ctx context.Context) {
-	const every = 200 * time.Millisecond
 	file := filepath.Join(c.cluster.DataDir(), FileNetworks)
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -33,52 +34,67 @@ func (c *Controller) inherit(ctx context.Context) {
 		err = json.Unmarshal(b, &all)
 	}
 	if err != nil {
-		c.out.Error("cannot read the networks of the root that was taken over: use rootctl network adopt", "path", file, "error", err)
+		c.takeoverFails(fmt.Errorf("read %s: %w", file, err), file)
 		return
 	}
-	for last := ""; ; {
-		// A new cluster uses its highest feature level a moment after it has a leader.
-		if c.view.State().Feature() >= fsm.KindNetwork.Level() {
-			err := c.createInherited(ctx, all)
-			if err == nil {
-				break
-			}
-			if why := err.Error(); why != last && ctx.Err() == nil {
-				last = why
-				c.out.Warn("the networks of the root that was taken over are not here yet", "error", err)
-			}
+	// A new cluster uses its highest feature level a moment after it has a leader.
+	if !wait.Until(ctx, 200*time.Millisecond, func() bool { return c.view.State().Feature() >= fsm.KindNetwork.Level() }) {
+		return
+	}
+	for pause := 200 * time.Millisecond; ; pause = min(2*pause, maxInheritPause) {
+		err := c.createInherited(ctx, all)
+		if err == nil {
+			break
 		}
-		if !wait.For(ctx, every) {
+		if starting := c.cluster.Epoch() == 0; !starting && ctx.Err() == nil {
+			c.takeoverFails(err, file)
+		}
+		if !wait.For(ctx, pause) {
 			return
 		}
 	}
+	c.takeoverProblem.Store(nil)
 	if err := os.Remove(file); err != nil {
 		c.out.Warn("file not removed", "error", err)
 	}
 }
 
-func (c *Controller) createInherited(ctx context.Context, all []admin.Adopted) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute) // without a quorum, a change would block
-	defer cancel()
-	for i := range all {
-		n := &all[i]
-		nets := c.view.State().Networks
-		if _, ok := nets.Network(n.ID); !ok {
-			if err := n.Create(ctx, c); err != nil {
-				return err
-			}
-			continue
-		}
-		// The network exists, so an earlier attempt was interrupted.
-		missing := slices.DeleteFunc(slices.Clone(n.Devices), func(d admin.DeviceChange) bool {
-			_, ok := nets.Device(n.ID, d.Address)
-			return ok
-		})
-		if len(missing) > 0 {
-			if _, err := c.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: missing}); err != nil {
-				return err
-			}
-		}
+const maxInheritPause = 10 * time.Second
+
+func (c *Controller) takeoverFails(err error, file string) {
+	problem := fmt.Sprintf("the takeover of the old root's networks fails: %v; correct the old controller's files, "+
+		"run rootctl network adopt with its directory, then remove %s", err, file)
+	if last := c.takeoverProblem.Swap(&problem); last == nil || *last != problem {
+		c.out.Warn("the networks of the root that was taken over are not here yet", "error", err)
 	}
-	return admin.Introduce(ctx, all, c.cluster)
+}
+
+// createInherited creates each network as one change, so that one with a mistake does not keep the others away.
+func (c *Controller) createInherited(ctx context.Context, all []admin.Adopted) (first error) {
+	for i := range all {
+		existing, err := c.AdoptNetworks(ctx, &admin.NetworksAdoption{Networks: all[i : i+1]})
+		if len(existing) > 0 && err == nil {
+			err = c.addMissing(ctx, &all[i])
+		}
+		if err != nil && !errors.Is(err, admin.ErrRefused) {
+			return err
+		}
+		first = cmp.Or(first, err)
+	}
+	return cmp.Or(admin.Introduce(ctx, all, c.cluster), first)
+}
+
+// addMissing completes a network whose creation was interrupted. From feature level 4 a network is created whole, so a device that is
+// missing was forgotten on purpose.
+func (c *Controller) addMissing(ctx context.Context, n *admin.Adopted) error {
+	state := c.view.State()
+	if state.Feature() >= fsm.KindBatch.Level() {
+		return nil
+	}
+	missing := slices.DeleteFunc(slices.Clone(n.Devices), func(d admin.DeviceChange) bool {
+		_, ok := state.Networks.Device(n.ID, d.Address)
+		return ok
+	})
+	_, err := c.changeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: missing}, fromFrontEnd)
+	return err
 }

@@ -58,7 +58,7 @@ func (c *Controller) complete(n *network.Network, q *network.Change, services []
 		if q.To.Services, err = c.services(n, services); err != nil {
 			return err
 		}
-	} else if q.Set&(network.NetworkRoutes|network.NetworkPools|network.NetworkAssign) == 0 || len(n.Services) == 0 {
+	} else if q.Set&addressing == 0 || len(n.Services) == 0 {
 		return nil
 	}
 	next := n.With(q)

@@ -73,6 +73,9 @@ func (c *Controller) Problems() (all []string) {
 	if h := c.hosted.Load(); h != nil && h.closed != nil {
 		all = append(all, "the networks of a controller are not served: "+h.closed.Error())
 	}
+	if problem := c.takeoverProblem.Load(); problem != nil {
+		all = append(all, *problem)
+	}
 	const most = 3
 	nets, more := c.view.State().Networks, 0
 	for n := range nets.Networks() {

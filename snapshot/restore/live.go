@@ -135,7 +135,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 		return r.networks, err
 	}
 	done := r.networks
-	if _, err = l.cluster.Change(ctx, whatRestore, &fsm.RestoreNetworks{ID: r.id, Step: fsm.RestoreBegin}); err == nil {
+	if err = r.prepare(ctx, &fsm.RestoreNetworks{ID: r.id, Step: fsm.RestoreBegin}); err == nil {
 		done.Index, err = r.sendNetworks(ctx, nets)
 	}
 	if err != nil {
@@ -279,7 +279,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 		c := u.step(fsm.RestorePart)
 		c.Seq, c.Records = u.seq, u.part
 		u.seq, u.part = u.seq+1, nil
-		g.Go(func() error { _, err := u.cluster.Change(parts, whatRestore, c); return err })
+		g.Go(func() error { return u.prepare(parts, c) })
 		return parts.Err()
 	}
 	err = a.Peers(func(st *fsm.State) error {
@@ -308,7 +308,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 		if err := u.plan(nets); err != nil {
 			return 0, err
 		}
-		if _, err := u.sendNetworks(ctx, nets); err != nil {
+		if _, err := u.sendNetworks(admin.WithAttempt(ctx, nil), nets); err != nil {
 			return 0, err
 		}
 	}
@@ -347,7 +347,7 @@ func (u *upload) sendNetworks(ctx context.Context, nets *network.Set) (index uin
 	var rest []byte
 	send := func(n int) error {
 		c.Data = rest[:n]
-		_, err := u.cluster.Change(ctx, whatRestore, c)
+		err := u.prepare(ctx, c)
 		c.Seq++
 		rest = rest[n:]
 		return err
@@ -384,7 +384,7 @@ func (u *upload) sendAccess(ctx context.Context, archived *fsm.Access) error {
 	for {
 		n := min(len(rules), fsm.MaxAccessEntry)
 		c.Rules, rules = rules[:n], rules[n:]
-		if _, err := u.cluster.Change(ctx, whatRestore, c); err != nil || len(rules) == 0 {
+		if err := u.prepare(ctx, c); err != nil || len(rules) == 0 {
 			return err
 		}
 	}
@@ -415,7 +415,12 @@ func (u *upload) begin(ctx context.Context, st *fsm.State, peers uint64) error {
 	}
 	c := u.step(fsm.RestoreBegin)
 	c.Peers, c.Settings = peers, st.Settings.Explicit()
-	_, err := u.cluster.Change(ctx, whatRestore, c)
+	return u.prepare(ctx, c)
+}
+
+// prepare proposes a step that changes nothing yet. Only the last step is recorded, and uses up the idempotency key of the request.
+func (u *upload) prepare(ctx context.Context, c fsm.Command) error {
+	_, err := u.cluster.Change(admin.WithAttempt(ctx, nil), whatRestore, c)
 	return err
 }
 

@@ -44,27 +44,30 @@ type previewer interface{ preview() bool }
 
 func (q *removal) preview() bool                { return q.DryRun }
 func (q *NewController) preview() bool          { return q.DryRun }
+func (q *NetworksAdoption) preview() bool       { return q.DryRun }
 func (q *AccessChange) preview() bool           { return q.DryRun }
 func (q *restoreNetworksRequest) preview() bool { return q.DryRun }
 
-// record adds a successful request to the record of changes.
-func (s *Server) record(r *route, req *http.Request, q any) {
-	to, ok := s.source.(Recorder)
-	if !ok || r.method == http.MethodGet {
-		return
-	}
+// recordOf returns the record of a request, or "" if it changes nothing.
+func recordOf(what string, q any) string {
 	if p, ok := q.(previewer); ok && p.preview() {
-		return
+		return ""
 	}
-	what := r.title(req.PathValue)
-	if d, ok := q.(detailer); ok {
-		detail := d.Detail()
-		if detail == "" {
-			return
-		}
-		what += ": " + detail
+	d, ok := q.(detailer)
+	if !ok {
+		return what
 	}
-	to.Record(req.Context(), author(req), what)
+	if detail := d.Detail(); detail != "" {
+		return what + ": " + detail
+	}
+	return ""
+}
+
+// record adds a successful request to the record of changes, unless the log has stored the record with the change.
+func (s *Server) record(ctx context.Context, a *Attempt) {
+	if to, ok := s.source.(Recorder); ok && a.What != "" && !a.Recorded && !a.Repeated {
+		to.Record(ctx, a.By, a.What)
+	}
 }
 
 // userHeader names the sender of a request through the unix socket. Callers on that socket are trusted.
@@ -101,6 +104,7 @@ func (c *Change) Detail() string {
 func (c *DeviceChanges) Detail() string {
 	const most = 5
 	var all []string
+	more := 0
 	for i := range c.Devices {
 		d := &c.Devices[i]
 		did := strings.Join(d.Set, ", ")
@@ -114,13 +118,17 @@ func (c *DeviceChanges) Detail() string {
 		case did == "":
 			continue
 		}
+		if len(all) == most {
+			more++
+			continue
+		}
 		all = append(all, d.Address.String()+" "+did)
 	}
 	if len(all) == 0 {
 		return ""
 	}
-	if more := len(all) - most; more > 0 {
-		all = append(all[:most], fmt.Sprintf("%d more", more))
+	if more > 0 {
+		all = append(all, fmt.Sprintf("%d more", more))
 	}
 	return "network " + c.Network.String() + ": " + strings.Join(all, "; ")
 }

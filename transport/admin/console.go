@@ -35,7 +35,8 @@ type ConsoleLink struct {
 	Fingerprint string    `json:"fingerprint,omitempty"` // SHA-256 of a self-signed certificate, hexadecimal
 }
 
-var openConsole = value("POST /v1/console", "open console", "Make a link that logs in to the web console once", Console.OpenConsole)
+var openConsole = value("POST /v1/console", "open console", "Make a link that logs in to the web console once", Console.OpenConsole).
+	dependsOn(ownState)
 
 func (c *Client) OpenConsole(ctx context.Context, q ConsoleRequest) (*ConsoleLink, error) {
 	return openConsole.do(ctx, c, &q)
@@ -65,7 +66,8 @@ type PlanetLink struct {
 	Pin     string    `json:"pin,omitempty"` // for curl's --pinnedpubkey, if the certificate is self-signed
 }
 
-var planetLink = value("POST /v1/planet/link", "make planet link", "Make a link from which devices download the planet", Links.PlanetLink)
+var planetLink = value("POST /v1/planet/link", "make planet link", "Make a link from which devices download the planet", Links.PlanetLink).
+	dependsOn(ownState)
 
 func (c *Client) PlanetLink(ctx context.Context, q PlanetLinkRequest) (*PlanetLink, error) {
 	return planetLink.do(ctx, c, &q)

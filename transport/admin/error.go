@@ -12,6 +12,32 @@ type Error struct {
 	What   string `json:"what"`
 	Why    string `json:"why"`
 	Hint   string `json:"hint,omitempty"`
+	// Outcome is set if a change may have an effect in spite of the error: [OutcomeUnknown] or [OutcomeMade].
+	Outcome string `json:"outcome,omitempty"`
+}
+
+// Outcomes of a change that was answered with an error.
+const (
+	OutcomeUnknown = "unknown" // it may have been made, or may still be made
+	OutcomeMade    = "made"    // it was made, and something after it failed
+)
+
+// withOutcome returns a copy of the error that names the outcome, also for people and for older clients.
+func (e *Error) withOutcome(outcome string) *Error {
+	c := *e
+	if c.Outcome = outcome; outcome == OutcomeMade {
+		c.Why += "; the change itself was made"
+		c.Status = max(c.Status, http.StatusInternalServerError) // a status 4xx means that nothing has changed
+		return &c
+	}
+	c.Why += "; it is unknown whether the change was made"
+	c.Hint = "rootctl changes lists it if it was made; until the cluster is well again, it may still take effect"
+	return &c
+}
+
+// Unknown returns the error for a change that may or may not take effect.
+func Unknown(what string, why error) error {
+	return (&Error{Status: http.StatusServiceUnavailable, What: what, Why: why.Error()}).withOutcome(OutcomeUnknown)
 }
 
 // Error returns "what: why"; without the hint.

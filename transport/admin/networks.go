@@ -3,10 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -110,7 +108,8 @@ type NetworkCapability struct {
 	Rules   []vl2.Rule `json:"rules"`
 }
 
-// Change changes the settings that Set lists by their JSON names, such as "name" or "routes". All others stay.
+// Change changes the settings that Set lists by their JSON names, such as "name", "routes" or "assign.ipv4". All others
+// stay. [Change.Mark] fills in the list.
 type Change struct {
 	Set []string      `json:"set"`
 	ID  vl2.NetworkID `json:"id,omitzero"` // of a new network; zero: a free one is chosen
@@ -118,6 +117,8 @@ type Change struct {
 	// any.
 	Revision uint64 `json:"revision,omitempty"`
 	NetworkSettings
+	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
+	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
 }
 
 // Device is a ZeroTier node in a network, or one that tries to join it.
@@ -135,6 +136,8 @@ type Device struct {
 	Seen         time.Time      `json:"last_seen,omitzero"` // time of its last request
 	Version      string         `json:"version,omitempty"`  // software version that it reports
 	Member       string         `json:"member,omitempty"`   // the member that received its last request
+	// NotKeptOut is true for a device that is not authorized in a public network. It gets no configuration, but the others accept it.
+	NotKeptOut bool `json:"not_kept_out,omitempty"`
 }
 
 // DeviceSettings are the properties of a device that operators can change.
@@ -165,6 +168,10 @@ type DeviceChange struct {
 	// Waiting adds a device, with its Identity, that waited for authorization at another controller. It has no settings.
 	Waiting bool `json:"waiting,omitempty"`
 	DeviceSettings
+	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
+	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
+	// Revision is the revision of the device that the change is based on. If the device has another one, the change is refused. Zero: any.
+	Revision uint64 `json:"revision,omitempty"`
 }
 
 // DeviceChanges are changes of several devices of a network.
@@ -173,8 +180,14 @@ type DeviceChanges struct {
 	Devices []DeviceChange `json:"devices"`
 }
 
-// maxNetworkChange is the size limit in bytes of a change.
-const maxNetworkChange = 8 << 20
+// MaxDeviceChanges is the largest number of devices in one change.
+const MaxDeviceChanges = 250_000
+
+// Size limits of requests in bytes.
+const (
+	maxNetworkChange = 8 << 20
+	maxDeviceChanges = 128 << 20
+)
 
 type deviceFilter struct {
 	ID     vl2.NetworkID `path:"id"`
@@ -184,11 +197,13 @@ type deviceFilter struct {
 var (
 	networks      = plain("GET /v1/networks", "list networks", "The virtual networks", Networks.Networks).in("networks")
 	showNetwork   = value("GET /v1/networks/{id}", "network {id}", "One network", Networks.ShowNetwork)
-	createNetwork = declare("POST /v1/networks", "create network", "Create a network", Networks.CreateNetwork).limit(maxNetworkChange)
-	changeNetwork = declare("PATCH /v1/networks", "change network", "Change some settings of a network", Networks.ChangeNetwork).limit(maxNetworkChange)
+	createNetwork = declare("POST /v1/networks", "create network", "Create a network", Networks.CreateNetwork).
+			limit(maxNetworkChange).dependsOn(decidedInLog)
+	changeNetwork = declare("PATCH /v1/networks", "change network", "Change some settings of a network", Networks.ChangeNetwork).
+			limit(maxNetworkChange).dependsOn(decidedInLog)
 	deleteNetwork = value("DELETE /v1/networks/{id}", "delete network {id}", "Delete a network with its devices", Networks.DeleteNetwork)
 	changeDevices = declare("PATCH /v1/networks/devices", "change devices", "Change, add or remove devices of a network, all or none",
-		Networks.ChangeDevices).in("devices").limit(maxNetworkChange)
+		Networks.ChangeDevices).in("devices").limit(maxDeviceChanges).dependsOn(decidedInLog)
 	networkDevices = stream("GET /v1/networks/{id}/devices", "list devices", "Devices of a network",
 		"lines `{\"device\": Device}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", serveDevices)
 )
@@ -305,45 +320,4 @@ func (c *Client) AddController(ctx context.Context, n *NewController) (*NetworkC
 
 func (c *Client) RemoveController(ctx context.Context, a vl1.Address) (*NetworkController, error) {
 	return removeController.do(ctx, c, &a)
-}
-
-// Adopted is a network with its devices, as another controller had it.
-type Adopted struct {
-	Change
-	Devices  []DeviceChange `json:"devices"`
-	Warnings []string       `json:"-"` // differences from the original network
-}
-
-// Create creates the network with its devices. If it fails half-way, it removes the network, so that the next try begins again.
-func (a *Adopted) Create(ctx context.Context, to Networks) error {
-	if _, err := to.CreateNetwork(ctx, &a.Change); err != nil {
-		return err
-	}
-	for part := range slices.Chunk(a.Devices, MaxImport) {
-		if _, err := to.ChangeDevices(ctx, &DeviceChanges{Network: a.ID, Devices: part}); err != nil {
-			_, left := to.DeleteNetwork(context.WithoutCancel(ctx), a.ID)
-			return errors.Join(err, left)
-		}
-	}
-	return nil
-}
-
-// Introduce puts the identities of all devices into the log, so that the root can decrypt their next request. Otherwise they would have to
-// send a HELLO first, which they do only every few minutes. The other controller has validated the identities.
-func Introduce(ctx context.Context, all []Adopted, to Importer) error {
-	var ids []vl1.Identity
-	seen := map[vl1.Address]bool{}
-	for i := range all {
-		for _, d := range all[i].Devices {
-			if id, err := vl1.ParseIdentity(d.Identity); err == nil && !seen[d.Address] {
-				ids, seen[d.Address] = append(ids, id), true
-			}
-		}
-	}
-	for part := range slices.Chunk(ids, MaxImport) {
-		if _, err := to.ImportPeers(ctx, part); err != nil {
-			return err
-		}
-	}
-	return nil
 }

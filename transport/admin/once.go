@@ -2,21 +2,112 @@ package admin
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"hash"
+	"io"
 	"net/http"
 )
 
-// IdempotencyHeader carries a key that the caller chooses for a change. Requests with the same key take effect once.
-const IdempotencyHeader = "Idempotency-Key"
+const (
+	// IdempotencyHeader carries a key that the caller chooses for a change. Requests with the same key take effect once, and get the
+	// same answer.
+	IdempotencyHeader = "Idempotency-Key"
+	replayedHeader    = "Idempotent-Replayed"
 
-type idempotencyKey struct{}
+	maxKey = 255 // bytes
+)
 
-// WithIdempotencyKey returns a context in which a [Client] sends its change with this key.
-func WithIdempotencyKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, idempotencyKey{}, key)
+// hashedBody computes the fingerprint of a request while its body is read.
+type hashedBody struct {
+	io.ReadCloser
+	sum hash.Hash
 }
 
-func setIdempotencyKey(req *http.Request) {
-	if key, ok := req.Context().Value(idempotencyKey{}).(string); ok && req.Method != http.MethodGet {
-		req.Header.Set(IdempotencyHeader, key)
+func (b *hashedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.sum.Write(p[:n])
+	return n, err
+}
+
+// RunOnce prepares the answer to a change. Call it before the body is read, and call the function that it returns after that. The function
+// calls run with an [Attempt], through [Committer.Once] if the request has an idempotency key. target is the URL without secrets.
+func RunOnce(source any, req *http.Request, caller, target string) func(context.Context, string, func(context.Context) Reply) (Reply, error) {
+	key, body := req.Header.Get(IdempotencyHeader), &hashedBody{req.Body, sha256.New()}
+	committer, ok := source.(Committer)
+	keyed := ok && key != ""
+	if keyed {
+		fmt.Fprintf(body.sum, "%s %s\n", req.Method, target)
+		req.Body = body
 	}
+	return func(ctx context.Context, what string, run func(context.Context) Reply) (Reply, error) {
+		ctx = WithAttempt(ctx, new(Attempt))
+		switch {
+		case !keyed:
+			return run(ctx), nil
+		case len(key) > maxKey:
+			why := fmt.Sprintf("the %s has %d bytes, at most %d", IdempotencyHeader, len(key), maxKey)
+			return Reply{}, &Error{Status: http.StatusBadRequest, What: what, Why: why}
+		}
+		return committer.Once(ctx, what, &KeyedRequest{caller, key, body.sum.Sum(nil)}, run)
+	}
+}
+
+// change answers a request that is not a GET. answer returns the body of a success.
+func (s *Server) change(r *route, w http.ResponseWriter, req *http.Request, q any, answer func(context.Context) (any, error)) {
+	source, caller, what := any(s.source), "socket", r.title(req.PathValue)
+	if c, remote := CallerOf(req.Context()); remote {
+		caller = "operator " + c.Name
+	}
+	if r.access == ownState {
+		source = nil
+	}
+	once := RunOnce(source, req, caller, req.URL.RequestURI())
+	if bad := r.read(w, req, q); bad != nil {
+		s.fail(w, bad)
+		return
+	}
+	if p, ok := q.(previewer); ok && p.preview() {
+		once = RunOnce(nil, req, caller, "") // a dry run leaves no trace, not even its key
+	}
+	reply, err := once(req.Context(), what, func(ctx context.Context) Reply {
+		attempt := AttemptOf(ctx)
+		attempt.By, attempt.What = author(req), recordOf(what, q)
+		var body any
+		var err error
+		if committer, ok := source.(Committer); ok && r.access == confirmedState {
+			err = committer.Confirm(ctx, what)
+		}
+		if err == nil {
+			body, err = answer(ctx)
+		}
+		if err != nil {
+			return s.failure(attempt.Failure(what, err))
+		}
+		s.record(ctx, attempt)
+		return jsonReply(http.StatusOK, body)
+	})
+	if err != nil {
+		reply = s.failure(errorFor(what, err))
+	}
+	if r.long { // a client reads the answer only after it has sent everything
+		_, _ = io.Copy(io.Discard, deadlineReader{req.Body, http.NewResponseController(w)})
+	}
+	reply.Send(w)
+}
+
+func (s *Server) failure(e *Error) Reply {
+	if e.Status >= http.StatusInternalServerError {
+		s.log.Warn("admin request failed", "request", e.What, "error", e.Why)
+	}
+	return jsonReply(e.Status, e)
+}
+
+func jsonReply(status int, body any) Reply {
+	b, err := json.Marshal(body)
+	if err != nil {
+		return jsonReply(http.StatusInternalServerError, &Error{Status: http.StatusInternalServerError, Why: "encode the answer: " + err.Error()})
+	}
+	return Reply{Status: status, Body: append(b, '\n')}
 }

@@ -75,7 +75,8 @@ func ParseDNS(words []string) (d DNS, err error) {
 
 // NewNetwork returns the change that creates a network with addresses from a subnet. "" chooses a free subnet; "none" assigns no addresses.
 func NewNetwork(name, subnet string, public bool, all []Network) (*Change, error) {
-	c := &Change{Set: []string{"name", "public"}, NetworkSettings: NetworkSettings{Name: name, Public: public}}
+	c := &Change{NetworkSettings: NetworkSettings{Name: name, Public: public}}
+	c.Mark(&c.Name, &c.Public)
 	for i := range all {
 		if all[i].Name == name {
 			return nil, Refuse("create network", fmt.Sprintf("network %s is already called %s", all[i].ID, name), "choose another name")
@@ -85,7 +86,7 @@ func NewNetwork(name, subnet string, public bool, all []Network) (*Change, error
 	if err != nil || !p.IsValid() {
 		return c, err
 	}
-	c.Set = append(c.Set, "assign", "routes", "pools")
+	c.Mark(&c.Assign, &c.Routes, &c.Pools)
 	c.Assign.IPv4, c.Assign.IPv6 = p.Addr().Is4(), p.Addr().Is6()
 	c.Routes = []NetworkRoute{{Target: p}}
 	c.Pools = []AddressPool{WholePool(p)}

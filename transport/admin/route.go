@@ -35,8 +35,18 @@ type route struct {
 	list         string                         // the answer is an object with this one field, so that others can be added
 	maxBody      int64                          // size limit in bytes
 	long         bool                           // the body is an archive, which may take any time
+	access       stateAccess                    // of a change
 	handler      func(*Server) http.HandlerFunc // nil if the source does not answer this route
 }
+
+// stateAccess is what the answer to a change depends on.
+type stateAccess uint8
+
+const (
+	confirmedState stateAccess = iota // the source reads its state first, so the server makes sure that it is current
+	decidedInLog                      // the log makes all decisions, which saves a round trip to the leader
+	ownState                          // the change does not touch the log, and works without a quorum
+)
 
 // routes holds every route that was declared.
 var routes []*route
@@ -46,22 +56,33 @@ const defaultMaxBody = 4 << 10
 
 // declare adds a route that S answers. The pattern is one of [http.ServeMux].
 func declare[S, Q, A any](pattern, what, help string, answer func(S, context.Context, *Q) (A, error)) call[Q, A] {
-	var r *route
-	r = newRoute(pattern, what, help, "`"+typeName(reflect.TypeFor[A]())+"`", func(s *Server, source S, q *Q, w http.ResponseWriter, req *http.Request) error {
-		v, err := answer(source, req.Context(), q)
-		if err != nil {
-			if r.long { // a client reads the answer only after it has sent everything
-				_, _ = io.Copy(io.Discard, deadlineReader{req.Body, http.NewResponseController(w)})
+	r := newRoute[Q](pattern, what, help, "`"+typeName(reflect.TypeFor[A]())+"`")
+	body := func(ctx context.Context, source S, q *Q) (any, error) {
+		v, ok := Expected[A](ctx)
+		if !ok {
+			var err error
+			if v, err = answer(source, ctx, q); err != nil {
+				return nil, err
 			}
-			return err
 		}
-		s.record(r, req, q)
-		var body any = v
 		if r.list != "" {
-			body = map[string]any{r.list: v}
+			return map[string]any{r.list: v}, nil
 		}
-		s.write(w, r.what, body)
-		return nil
+		return v, nil
+	}
+	if r.method != http.MethodGet {
+		handle(r, func(s *Server, source S, w http.ResponseWriter, req *http.Request) {
+			q := new(Q)
+			s.change(r, w, req, q, func(ctx context.Context) (any, error) { return body(ctx, source, q) })
+		})
+		return call[Q, A]{r}
+	}
+	handleGet(r, func(s *Server, source S, q *Q, w http.ResponseWriter, req *http.Request) error {
+		v, err := body(req.Context(), source, q)
+		if err == nil {
+			s.write(w, r.what, v)
+		}
+		return err
 	})
 	return call[Q, A]{r}
 }
@@ -84,31 +105,47 @@ type serveFunc[S, Q any] func(s *Server, source S, q *Q, w http.ResponseWriter, 
 
 // stream adds a GET route whose answer is too large for memory.
 func stream[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q]) call[Q, io.ReadCloser] {
-	return call[Q, io.ReadCloser]{newRoute(pattern, what, help, answer, serve)}
+	r := newRoute[Q](pattern, what, help, answer)
+	handleGet(r, serve)
+	return call[Q, io.ReadCloser]{r}
 }
 
-func newRoute[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q]) *route {
+func newRoute[Q any](pattern, what, help, answer string) *route {
 	method, path, _ := strings.Cut(pattern, " ")
 	r := &route{method: method, path: path, what: what, help: help, request: reflect.TypeFor[Q](), answer: answer, maxBody: defaultMaxBody}
 	if r.request.Kind() == reflect.Struct {
 		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
 	}
+	routes = append(routes, r)
+	return r
+}
+
+// handle makes servers whose source is an S answer the route.
+func handle[S any](r *route, serve func(*Server, S, http.ResponseWriter, *http.Request)) {
 	r.handler = func(s *Server) http.HandlerFunc {
 		source, ok := s.source.(S)
 		if !ok {
 			return nil
 		}
-		return func(w http.ResponseWriter, req *http.Request) {
-			q := new(Q)
-			if bad := r.read(w, req, q); bad != nil {
-				s.fail(w, bad)
-			} else if err := serve(s, source, q, w, req); err != nil {
-				s.fail(w, errorFor(r.title(req.PathValue), err))
-			}
-		}
+		return func(w http.ResponseWriter, req *http.Request) { serve(s, source, w, req) }
 	}
-	routes = append(routes, r)
-	return r
+}
+
+func handleGet[S, Q any](r *route, serve serveFunc[S, Q]) {
+	handle(r, func(s *Server, source S, w http.ResponseWriter, req *http.Request) {
+		q := new(Q)
+		if bad := r.read(w, req, q); bad != nil {
+			s.fail(w, bad)
+		} else if err := serve(s, source, q, w, req); err != nil {
+			s.fail(w, errorFor(r.title(req.PathValue), err))
+		}
+	})
+}
+
+// dependsOn sets what the answer to a change depends on.
+func (c call[Q, A]) dependsOn(access stateAccess) call[Q, A] {
+	c.access = access
+	return c
 }
 
 // in makes the answer an object with one field.
@@ -124,13 +161,24 @@ func (c call[Q, A]) limit(n int64) call[Q, A] {
 }
 
 // do sends the request and decodes the answer.
-func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (A, error) {
-	var v A
+func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (v A, err error) {
 	if to.Timeout > 0 && !c.long {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
 	}
+	if c.method == http.MethodGet || c.access == ownState {
+		return c.exchange(ctx, to, q)
+	}
+	err = to.change(ctx, !c.long, func(ctx context.Context) (err error) {
+		v, err = c.exchange(ctx, to, q)
+		return err
+	})
+	return v, err
+}
+
+// exchange sends the request once.
+func (c call[Q, A]) exchange(ctx context.Context, to *Client, q *Q) (v A, err error) {
 	r, err := c.open(ctx, to, q)
 	if err != nil {
 		return v, err
@@ -179,7 +227,7 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	}
 	v := reflect.ValueOf(q).Elem()
 	if r.isBody() {
-		b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
+		b, err := r.readBody(w, req)
 		if err != nil {
 			return refuse(err.Error())
 		}
@@ -208,7 +256,7 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 			field.Set(reflect.ValueOf(deadlineReader{req.Body, http.NewResponseController(w)}))
 			continue
 		case f.Tag.Get("body") != "":
-			b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
+			b, err := r.readBody(w, req)
 			if err != nil {
 				return refuse(err.Error())
 			}
@@ -225,6 +273,14 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 		}
 	}
 	return nil
+}
+
+func (r *route) readBody(w http.ResponseWriter, req *http.Request) ([]byte, error) {
+	b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		return nil, fmt.Errorf("request body too large: at most %d bytes", r.maxBody)
+	}
+	return b, err
 }
 
 // maxPause is the timeout of each read or write of a large body.

@@ -26,7 +26,8 @@ type RuleFile struct {
 // include the line number.
 func ParseRules(b []byte) (*Change, error) {
 	var err error
-	c := &Change{Set: []string{"rules", "tags", "capabilities", "rules_source"}}
+	c := new(Change)
+	c.Mark(&c.Rules, &c.Tags, &c.Capabilities, &c.RulesSource)
 	text := bytes.TrimSpace(b)
 	if len(text) > 0 && (text[0] == '[' || text[0] == '{') {
 		var f RuleFile

@@ -128,14 +128,15 @@ func networkDevices() *page {
 		},
 		do: map[string]action{
 			"authorize": {networks, changeDevices("%s authorized", authorize)},
-			"shut-out":  {networks, changeDevices("%s shut out", func(c *admin.DeviceChange) { c.Set = []string{"authorized"} })},
+			"shut-out":  {networks, changeDevices("%s shut out", func(c *admin.DeviceChange) { c.Mark(&c.Authorized) })},
 			"forget":    {networks, changeDevices("%s forgotten", func(c *admin.DeviceChange) { c.Forget = true })},
 		},
 	}
 }
 
 func authorize(c *admin.DeviceChange) {
-	c.Set, c.Authorized = []string{"authorized"}, true
+	c.Authorized = true
+	c.Mark(&c.Authorized)
 }
 
 // changeDevices returns an action that applies one change to all selected devices.
@@ -162,8 +163,13 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		if len(c.Devices) > 1 {
 			what = plural(len(c.Devices), "device", "devices")
 		}
-		_, err = q.ChangeDevices(q.Context(), &c)
-		return fmt.Sprintf(done, what), err
+		if _, err = q.ChangeDevices(q.Context(), &c); err != nil {
+			return "", err
+		}
+		if n, err := q.ShowNetwork(q.Context(), id); err == nil && n.Public && c.Devices[0].Forget {
+			return fmt.Sprintf(done, what) + ". The network is public, so a device that still runs comes back", nil
+		}
+		return fmt.Sprintf(done, what), nil
 	}
 }
 
@@ -195,7 +201,8 @@ func saveNetwork(q *request) (string, error) {
 		return "", err
 	}
 	f := q.PostForm
-	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"name", "public", "broadcast", "mtu", "multicast_limit", "assign", "routes", "pools", "dns"}}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign, &c.Routes, &c.DNS)
 	c.Name, c.Public, c.Broadcast = strings.TrimSpace(f.Get("name")), f.Has("public"), f.Has("broadcast")
 	c.Assign = admin.Assign{IPv4: f.Has("ipv4"), IPv6: f.Has("ipv6"), RFC4193: f.Has("rfc4193"), SixPlane: f.Has("6plane")}
 	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
@@ -206,8 +213,8 @@ func saveNetwork(q *request) (string, error) {
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
 	c.Routes, err1 = admin.ReadAll(lines(f.Get("routes")), admin.ParseRoute)
 	c.Pools, err2 = admin.ReadAll(lines(f.Get("pools")), admin.ParsePool)
-	if slices.Equal(c.Pools, n.Pools) { // then they follow the routes
-		c.Set = slices.DeleteFunc(c.Set, func(s string) bool { return s == "pools" })
+	if !slices.Equal(c.Pools, n.Pools) { // else they follow the routes
+		c.Mark(&c.Pools)
 	}
 	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
 	if err := errors.Join(err1, err2, err); err != nil {
@@ -348,8 +355,18 @@ func saveDevice(q *request, n *admin.Network) (string, error) {
 		return "", badInput(err)
 	}
 	f := q.PostForm
-	c := admin.DeviceChange{Address: a, Set: []string{"name", "authorized", "bridge", "no_auto_assign", "addresses", "tags", "capabilities"}}
+	// The form has all settings. Without the revision, a page that was open for long would undo later changes, such as a deauthorization.
+	c := admin.DeviceChange{Address: a}
+	c.Revision, _ = strconv.ParseUint(f.Get("revision"), 10, 64) // 0: any
+	c.Mark(&c.Name, &c.Bridge, &c.NoAutoAssign, &c.Addresses, &c.Tags, &c.Capabilities)
 	c.Name, c.Authorized, c.Bridge, c.NoAutoAssign = strings.TrimSpace(f.Get("name")), f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
+	found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: a.String()})
+	if err != nil {
+		return "", err
+	}
+	if len(found.Devices) != 1 || found.Devices[0].Authorized != c.Authorized { // naming a device that is out does not revoke it again
+		c.Mark(&c.Authorized)
+	}
 	var err1, err2, err3 error
 	c.Addresses, err1 = admin.ReadAll(strings.Fields(strings.ReplaceAll(f.Get("addresses"), ",", " ")), admin.ParseIP)
 	c.Tags, err2 = admin.ReadAll(strings.Fields(f.Get("tags")), n.ParseTag)

@@ -36,7 +36,8 @@ func addService(q *request, n *admin.Network) (string, error) {
 	if _, ok := n.Service(s.Name); ok {
 		return "", admin.Refuse("", "service "+s.Name+" already exists", "remove it first")
 	}
-	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.Services)
 	c.Services = append(slices.Clone(n.Services), s)
 	_, err = q.ChangeNetwork(q.Context(), c)
 	return "Service " + s.Name + " added to " + n.Name, err
@@ -44,7 +45,11 @@ func addService(q *request, n *admin.Network) (string, error) {
 
 func removeService(q *request, n *admin.Network) (string, error) {
 	name := q.PostForm.Get("device") // change stores the button's argument in this field
-	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"services"}}
+	if !slices.ContainsFunc(n.Services, func(s admin.NetworkService) bool { return s.Name == name }) {
+		return "", admin.Refuse("", "there is no service "+name, "another user may have removed it")
+	}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.Services)
 	c.Services = slices.DeleteFunc(slices.Clone(n.Services), func(s admin.NetworkService) bool { return s.Name == name })
 	_, err := q.ChangeNetwork(q.Context(), c)
 	return "Service " + name + " removed from " + n.Name, err
@@ -55,7 +60,8 @@ func saveNames(q *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	c := &admin.Change{ID: n.ID, Revision: n.Revision, Set: []string{"records", "resolvers"}}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.Records, &c.Resolvers)
 	for _, line := range lines(q.PostForm.Get("records")) {
 		c.Records = append(c.Records, strings.ReplaceAll(line, "\t", " "))
 	}

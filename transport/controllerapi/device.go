@@ -99,10 +99,20 @@ func millis(t time.Time) int64 {
 // ReadDevice converts the body of a request, or a device file of ZeroTier's controller, to a change. was is the current device, or nil if it
 // is new.
 func ReadDevice(body map[string]any, was *Device) *admin.DeviceChange {
-	c, extra := &admin.DeviceChange{}, extras{}
+	c, extra := readDevice(body)
 	if was == nil {
 		was = &Device{}
 	}
+	if c.Extra = extra.add(was.Extra); !bytes.Equal(c.Extra, was.Extra) {
+		c.Mark(&c.Extra)
+	}
+	slices.Sort(c.Set)
+	return c
+}
+
+// readDevice returns the change of the settings that rootd knows, and the other fields.
+func readDevice(body map[string]any) (*admin.DeviceChange, extras) {
+	c, extra := &admin.DeviceChange{}, extras{}
 	for key, v := range body {
 		l, isList := v.([]any)
 		switch {
@@ -135,11 +145,8 @@ func ReadDevice(body map[string]any, was *Device) *admin.DeviceChange {
 		}
 		c.Set = append(c.Set, key)
 	}
-	if c.Extra = extra.add(was.Extra); !bytes.Equal(c.Extra, was.Extra) {
-		c.Set = append(c.Set, "extra")
-	}
 	slices.Sort(c.Set)
-	return c
+	return c, extra
 }
 
 // maxDeviceAddresses leaves room for the two computed addresses.

@@ -91,11 +91,27 @@ func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 		c.Broadcast, c.Rules, c.Set = true, vl2.AcceptAll(), []string{"broadcast", "rules"} // as in ZeroTier's controller, all frames pass
 	}
 	c.Assign, c.TraceTarget, c.TraceLevel = was.Assign, was.TraceTarget, was.TraceLevel
+	for key, v := range body {
+		if set, _ := readSetting(c, key, v, was); set != "" {
+			c.Set = append(c.Set, set)
+		}
+	}
+	if was.RulesSource != "" && (slices.Contains(c.Set, "rules") || slices.Contains(c.Set, "tags") || slices.Contains(c.Set, "capabilities")) {
+		c.Set = append(c.Set, "rules_source") // the stored source text no longer matches the rules
+	}
+	if c.Extra = networkExtras(body).add(was.Extra); !bytes.Equal(c.Extra, was.Extra) {
+		c.Set = append(c.Set, "extra")
+	}
+	slices.Sort(c.Set)
+	c.Set = slices.Compact(c.Set)
+	return c
+}
+
+// networkExtras returns the fields of a body that only front ends understand.
+func networkExtras(body map[string]any) extras {
 	extra := extras{}
 	for key, v := range body {
-		switch set, known := readSetting(c, key, v, was); {
-		case set != "":
-			c.Set = append(c.Set, set)
+		switch _, known := readSetting(&admin.Change{}, key, nil, &admin.Network{}); {
 		case key == "authTokens":
 			extra[key] = nil // anything but an object removes the tokens
 			if tokens, ok := v.(map[string]any); ok {
@@ -105,15 +121,7 @@ func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 			extra[key] = v
 		}
 	}
-	if was.RulesSource != "" && (slices.Contains(c.Set, "rules") || slices.Contains(c.Set, "tags") || slices.Contains(c.Set, "capabilities")) {
-		c.Set = append(c.Set, "rules_source") // the stored source text no longer matches the rules
-	}
-	if c.Extra = extra.add(was.Extra); !bytes.Equal(c.Extra, was.Extra) {
-		c.Set = append(c.Set, "extra")
-	}
-	slices.Sort(c.Set)
-	c.Set = slices.Compact(c.Set)
-	return c
+	return extra
 }
 
 // readSetting reads one field. It returns the name of the changed setting ("": no change), and whether rootd supports the field. A value of
@@ -331,10 +339,19 @@ func text(v any) string {
 // extras are fields that only front ends understand. They are stored and returned unchanged.
 type extras map[string]any
 
-// maxExtras is how many bytes of extras a network or a device can store. A change beyond that is ignored. ZeroTier's controller stores none.
+// maxExtras is how many bytes of extras a network or a device can store. ZeroTier's controller stores none.
 const maxExtras = 16 << 10
 
-// add merges the fields of a request into the stored ones. A null value removes a field.
+// patch returns the fields as a JSON object, or nil if there are none.
+func (e extras) patch() json.RawMessage {
+	if len(e) == 0 {
+		return nil
+	}
+	b, _ := json.Marshal(e) // they were read from JSON
+	return b
+}
+
+// add merges the fields of a request into the stored ones. A null value removes a field. If the result is too large, it returns was.
 func (e extras) add(was json.RawMessage) json.RawMessage {
 	if len(e) == 0 {
 		return was

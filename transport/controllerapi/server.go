@@ -2,18 +2,20 @@
 // ZTNET and zero-ui, and scripts, work with any member of a cluster.
 //
 //	server.go   access, limits, and the routes
+//	change.go   requests that change something
+//	limits.go   what is too large for a network or a device
 //	network.go  networks as JSON
 //	device.go   devices in networks, which the API calls members, and peers
 //
 // Reads are answered from the member's own view, with or without a quorum. Changes go through the log, and are in the view before the response
 // is sent. Some front ends crash on an error. So this API accepts whatever ZeroTier's controller accepts, and ignores invalid values.
+// It refuses what it cannot store whole.
 //
 // [NewServer] starts nothing. [Server.Run] serves until its context ends. A Server may be used from any goroutine.
 package controllerapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/subtle"
 	"encoding/json"
@@ -22,11 +24,9 @@ import (
 	"io"
 	"iter"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
 	"time"
 
@@ -88,14 +88,13 @@ type Server struct {
 	mux    *http.ServeMux
 
 	changes chan struct{} // semaphore for maxChanges
-	merging chan struct{} // lock for read-modify-write changes
 }
 
 // NewServer returns a server that has not started. Callers need the token.
 func NewServer(source Source, token string, log *slog.Logger) *Server {
 	s := &Server{
 		source: source, token: token, log: log, mux: http.NewServeMux(),
-		changes: make(chan struct{}, maxChanges), merging: make(chan struct{}, 1),
+		changes: make(chan struct{}, maxChanges),
 	}
 	get := func(path string, answer func(r *http.Request) (any, error)) {
 		s.mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -103,13 +102,8 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 			s.answer(w, r, v, err)
 		})
 	}
-	change := func(method, path string, answer func(ctx context.Context, r *http.Request, body map[string]any) (any, error)) {
-		s.mux.HandleFunc(method+" "+path, func(w http.ResponseWriter, r *http.Request) {
-			ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
-			defer cancel()
-			v, err := s.change(ctx, w, r, answer)
-			s.answer(w, r, v, err)
-		})
+	change := func(method, path string, answer changeFunc) {
+		s.mux.HandleFunc(method+" "+path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, answer).Send(w) })
 	}
 	get("/status", s.status)
 	get("/health", s.health)
@@ -201,32 +195,35 @@ var (
 
 // answer writes the answer to a request: v, or an error.
 func (s *Server) answer(w http.ResponseWriter, r *http.Request, v any, err error) {
-	status := http.StatusOK
+	long, ok := v.(list)
+	if !ok || err != nil {
+		s.reply(r, v, err).Send(w)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	out := &buffered{to: w}
+	long(out)
+	out.flush()
+}
+
+// reply encodes v, or an error.
+func (s *Server) reply(r *http.Request, v any, err error) admin.Reply {
+	reply := admin.Reply{Status: http.StatusOK}
 	if err != nil {
 		f := asFailure(err)
-		if status, v = f.status, f.body; f.why != "" {
+		if reply.Status, v = f.status, f.body; f.why != "" {
 			s.log.Warn("request of a front end failed", "request", r.Method+" "+r.URL.Path, "error", f.why)
 			v = object{"error": f.status, "description": f.why}
 		}
 	}
-	if v != nil {
-		w.Header().Set("Content-Type", "application/json")
+	if v == nil {
+		return reply
 	}
-	if long, ok := v.(list); ok {
-		out := &buffered{to: w}
-		long(out)
-		out.flush()
-		return
+	if reply.Body, err = json.Marshal(v); err != nil {
+		s.log.Error("cannot encode the answer to a front end", "request", r.Method+" "+r.URL.Path, "error", err)
+		reply.Status = http.StatusInternalServerError
 	}
-	var b []byte
-	if v != nil {
-		if b, err = json.Marshal(v); err != nil {
-			s.log.Error("cannot encode the answer to a front end", "request", r.Method+" "+r.URL.Path, "error", err)
-			status = http.StatusInternalServerError
-		}
-	}
-	w.WriteHeader(status)
-	_, _ = w.Write(b) // the client may have disconnected
+	return reply
 }
 
 func asFailure(err error) *failure {
@@ -272,57 +269,6 @@ func (b *buffered) value(v any) {
 func (b *buffered) flush() {
 	_, _ = b.to.Write(b.Bytes()) // the client may have disconnected
 	b.Reset()
-}
-
-// change reads the body of a request, if it has one, and makes the change.
-func (s *Server) change(ctx context.Context, w http.ResponseWriter, r *http.Request, answer func(context.Context, *http.Request, map[string]any) (any, error)) (any, error) {
-	select {
-	case s.changes <- struct{}{}:
-		defer func() { <-s.changes }()
-	case <-ctx.Done():
-		return nil, fmt.Errorf("too many changes at once: %w", ctx.Err())
-	}
-	var body map[string]any
-	if r.Method != http.MethodDelete {
-		b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
-		if err != nil {
-			status := http.StatusBadRequest
-			if _, large := errors.AsType[*http.MaxBytesError](err); large {
-				status = http.StatusRequestEntityTooLarge
-			}
-			return nil, &failure{status: status, why: err.Error()}
-		}
-		if body, err = parseBody(b); err != nil && !strings.HasPrefix(r.URL.Path, "/network/") {
-			return nil, &failure{status: http.StatusInternalServerError, why: err.Error()} // the status that ZeroTier's controller returns
-		}
-	}
-	return answer(ctx, r, body)
-}
-
-// parseBody reads an object. Another valid JSON value counts as an empty one.
-func parseBody(b []byte) (map[string]any, error) {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.UseNumber()
-	var v any
-	if err := d.Decode(&v); err != nil {
-		return nil, fmt.Errorf("the body is not JSON: %w", err)
-	}
-	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("the body is not JSON: something follows the first value")
-	}
-	m, _ := v.(map[string]any)
-	return m, nil
-}
-
-// merge serializes changes that depend on the current state.
-func (s *Server) merge(ctx context.Context, change func() error) error {
-	select {
-	case s.merging <- struct{}{}:
-		defer func() { <-s.merging }()
-		return change()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func networkID(r *http.Request) (vl2.NetworkID, error) {
@@ -459,77 +405,6 @@ func (s *Server) allNetworks(r *http.Request) (any, error) {
 	}), nil
 }
 
-// setNetwork changes a network, or creates it.
-func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[string]any) (any, error) {
-	c, err := s.source.Describe()
-	if err != nil {
-		return nil, err
-	}
-	text := cmp.Or(r.PathValue("id"), c.Identity.Address.String()+"______")
-	var id vl2.NetworkID
-	if controller, choose := strings.CutSuffix(text, "______"); choose {
-		a, err := vl1.ParseAddress(controller)
-		if err != nil {
-			return nil, errNotFound
-		}
-		if id, err = s.freeID(ctx, a); err != nil {
-			return nil, err
-		}
-	} else if id, err = networkID(r); err != nil {
-		return nil, err
-	}
-	var n *admin.Network
-	err = s.merge(ctx, func() error {
-		for try := 0; ; try++ {
-			was, err := s.source.ShowNetwork(ctx, id)
-			switch {
-			case err == nil:
-				change := ReadNetwork(body, was)
-				change.ID = id
-				n, err = s.source.ChangeNetwork(ctx, change)
-				return err
-			case asFailure(err).status != http.StatusNotFound:
-				return err
-			}
-			change := ReadNetwork(body, nil)
-			change.ID = id
-			if n, err = s.source.CreateNetwork(ctx, change); err == nil || try > 0 || asFailure(err).status != http.StatusBadRequest {
-				return err
-			}
-			// Another member created it a moment ago. It is in the view now.
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	return networkRecord(n), nil
-}
-
-// freeID chooses the ID of a new network.
-func (s *Server) freeID(ctx context.Context, controller vl1.Address) (vl2.NetworkID, error) {
-	for {
-		id := vl2.MakeNetworkID(controller, 1+rand.Uint32N(1<<24-1))
-		switch _, err := s.source.ShowNetwork(ctx, id); {
-		case err == nil:
-		case asFailure(err).status == http.StatusNotFound:
-			return id, nil
-		default:
-			return 0, err
-		}
-	}
-}
-
-func (s *Server) deleteNetwork(ctx context.Context, r *http.Request, _ map[string]any) (any, error) {
-	n, err := s.find(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := s.source.DeleteNetwork(ctx, n.ID); err != nil && asFailure(err).status != http.StatusNotFound {
-		return nil, err
-	}
-	return networkRecord(n), nil
-}
-
 func (s *Server) memberRevisions(r *http.Request) (any, error) {
 	n, err := s.find(r.Context(), r)
 	if err != nil {
@@ -570,19 +445,6 @@ func (s *Server) allMembers(r *http.Request) (any, error) {
 	}), nil
 }
 
-// findMember returns the device that a request names, or nil if the network does not have it.
-func (s *Server) findMember(ctx context.Context, r *http.Request) (vl2.NetworkID, vl1.Address, *Device, error) {
-	a, err := deviceAddress(r)
-	if err != nil {
-		return 0, 0, nil, err
-	}
-	n, err := s.find(ctx, r)
-	if err != nil {
-		return 0, 0, nil, err
-	}
-	return n.ID, a, s.one(n.ID, a), nil
-}
-
 func (s *Server) one(id vl2.NetworkID, a vl1.Address) *Device {
 	for d := range s.source.Members(id, a, a) {
 		return d
@@ -591,75 +453,19 @@ func (s *Server) one(id vl2.NetworkID, a vl1.Address) *Device {
 }
 
 func (s *Server) member(r *http.Request) (any, error) {
-	id, _, d, err := s.findMember(r.Context(), r)
-	if err = cmp.Or(err, missing(d)); err != nil {
+	a, err := deviceAddress(r)
+	if err != nil {
 		return nil, err
 	}
-	return deviceRecord(id, d), nil
-}
-
-func missing(d *Device) error {
+	n, err := s.find(r.Context(), r)
+	if err != nil {
+		return nil, err
+	}
+	d := s.one(n.ID, a)
 	if d == nil {
-		return errNotFound
+		return nil, errNotFound
 	}
-	return nil
-}
-
-func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string]any) (any, error) {
-	id, a, d, err := s.findMember(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	set := func() error {
-		change := ReadDevice(body, s.one(id, a))
-		change.Address = a
-		change.Addresses = s.unheld(id, a, change.Addresses)
-		_, err := s.source.ChangeDevices(ctx, &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{*change}})
-		return err
-	}
-	if slices.Contains(ReadDevice(body, d).Set, "extra") {
-		alone := set
-		set = func() error { return s.merge(ctx, alone) }
-	}
-	if err = set(); err != nil && asFailure(err).status == http.StatusBadRequest {
-		err = set() // another device may have taken an address a moment ago
-	}
-	if err != nil {
-		return nil, err
-	}
-	if d = s.one(id, a); d == nil { // zero-ui deletes and changes a device at the same time, and crashes if either fails
-		d = &Device{Device: admin.Device{Address: a, DeviceSettings: admin.DeviceSettings{Addresses: []netip.Addr{}, Capabilities: []uint32{}}}}
-	}
-	return deviceRecord(id, d), nil
-}
-
-// unheld removes addresses that other devices or services have. The response shows which addresses the device got.
-func (s *Server) unheld(id vl2.NetworkID, a vl1.Address, ips []netip.Addr) []netip.Addr {
-	free := ips[:0]
-	for _, ip := range ips {
-		if other, held := s.source.Holder(id, ip); held && other != a {
-			holder := "device " + other.String()
-			if other == 0 {
-				holder = "a service"
-			}
-			s.log.Warn("address of a front end left out", "peer", a.String(), "reason", fmt.Sprintf("%s of network %s has %s", holder, id, ip))
-			continue
-		}
-		free = append(free, ip)
-	}
-	return free
-}
-
-func (s *Server) deleteMember(ctx context.Context, r *http.Request, _ map[string]any) (any, error) {
-	id, a, d, err := s.findMember(ctx, r)
-	if err = cmp.Or(err, missing(d)); err != nil {
-		return nil, err
-	}
-	_, err = s.source.ChangeDevices(ctx, &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{{Address: a, Forget: true}}})
-	if err != nil && s.one(id, a) != nil { // otherwise another request or an earlier attempt has deleted it
-		return nil, err
-	}
-	return deviceRecord(id, d), nil
+	return deviceRecord(n.ID, d), nil
 }
 
 func (s *Server) peers(r *http.Request) (any, error) {

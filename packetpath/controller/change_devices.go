@@ -1,0 +1,186 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// deviceSettings maps the names in [admin.DeviceChange.Set] to fields of the log.
+var deviceSettings = func() map[string]network.Fields {
+	var d admin.DeviceChange
+	byName := map[string]network.Fields{}
+	for setting, field := range map[any]network.Fields{
+		&d.Name: network.DeviceName, &d.Authorized: network.DeviceAuthorized, &d.Bridge: network.DeviceBridge,
+		&d.NoAutoAssign: network.DeviceNoAutoAssign, &d.Addresses: network.DeviceAddresses, &d.Identity: network.DeviceKey,
+		&d.Tags: network.DeviceTags, &d.Capabilities: network.DeviceCapabilities,
+		&d.Extra: network.DeviceExtra, &d.ExtraPatch: network.DeviceExtraPatch,
+	} {
+		d.Mark(setting)
+		byName[d.Set[len(d.Set)-1]] = field
+	}
+	return byName
+}()
+
+func (c *Controller) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
+	return c.changeDevices(ctx, q, fromOperator)
+}
+
+func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, from origin) ([]admin.Device, error) {
+	const what = "change devices"
+	changes, waiting, err := logDevices(q.Network, q.Devices)
+	if err != nil {
+		return nil, refusal(what, err)
+	}
+	for i := range changes {
+		addRevocation(&changes[i], from)
+	}
+	commands := deviceCommands(changes, waiting)
+	seen := c.seenMeanwhile(ctx, changes, from)
+	r, err := c.decide(ctx, what, func(state *fsm.State) ([]fsm.Command, error) {
+		if _, ok := state.Networks.Network(q.Network); !ok {
+			return nil, notFound(q.Network)
+		}
+		return commands, nil
+	}, nil)
+	if errors.Is(r.Err, network.ErrPublic) {
+		return nil, admin.Refuse(what, r.Err.Error(), fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network))
+	}
+	if err != nil {
+		return nil, orNotFound(q.Network, r, err)
+	}
+	n, ok := r.After.Networks.Network(q.Network)
+	if !ok {
+		return nil, notFound(q.Network)
+	}
+	list, observed := []admin.Device{}, seen()
+	for i := range changes {
+		if d, ok := r.After.Networks.Device(n.ID, changes[i].To.Address); ok {
+			list = append(list, c.describeDevice(n, d, observed))
+		}
+	}
+	return list, nil
+}
+
+// addRevocation makes a change that shuts a device out revoke it even if the log has it as out: a member that was cut off may have
+// given it a certificate.
+func addRevocation(c *network.DeviceChange, from origin) {
+	deauthorizes := c.Set&network.DeviceAuthorized != 0 && !c.To.Authorized
+	if deauthorizes || c.Forget {
+		c.Set |= network.DeviceRevoke
+	}
+	if deauthorizes && from == fromOperator {
+		c.Set |= network.DevicePrivateOnly
+	}
+}
+
+// seenMeanwhile asks the members about the devices while the log makes the change. The function that it returns waits for the answers.
+func (c *Controller) seenMeanwhile(ctx context.Context, changes network.DeviceChanges, from origin) func() map[vl1.Address]observation {
+	nets := c.view.State().Networks
+	var asking []vl1.Address // a device without a key has never sent a request
+	for i := range changes {
+		if d, ok := nets.Device(changes[i].To.Network, changes[i].To.Address); ok && d.HasKey && !changes[i].Forget {
+			asking = append(asking, d.Address)
+		}
+	}
+	if len(asking) == 0 || from == fromFrontEnd { // records of front ends do not show it
+		return func() map[vl1.Address]observation { return nil }
+	}
+	n, _ := nets.Network(changes[0].To.Network)
+	answer := make(chan map[vl1.Address]observation, 1)
+	go func() { answer <- c.seen(ctx, n, slices.Min(asking), slices.Max(asking)) }()
+	return func() map[vl1.Address]observation { return <-answer }
+}
+
+// logDevices converts changes of devices to the form that the log stores.
+func logDevices(id vl2.NetworkID, all []admin.DeviceChange) (changes network.DeviceChanges, waiting network.AskedDevices, err error) {
+	if len(all) > admin.MaxDeviceChanges {
+		return nil, nil, fmt.Errorf("%d devices in one change, at most %d", len(all), admin.MaxDeviceChanges)
+	}
+	changes = make(network.DeviceChanges, 0, len(all))
+	for i := range all {
+		d := &all[i]
+		change, err := logDevice(id, d)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case !d.Waiting:
+			changes = append(changes, change)
+		case !change.To.HasKey:
+			return nil, nil, fmt.Errorf("device %s waits, but its identity is missing", d.Address)
+		default:
+			waiting = append(waiting, network.Asked{Network: id, Device: vl1.Identity{Address: d.Address, Key: change.To.Key}})
+		}
+	}
+	if len(waiting) > network.MaxWaiting {
+		return nil, nil, fmt.Errorf("%d devices wait, at most %d can in one network", len(waiting), network.MaxWaiting)
+	}
+	return changes, waiting, nil
+}
+
+func logDevice(id vl2.NetworkID, d *admin.DeviceChange) (c network.DeviceChange, err error) {
+	c = network.DeviceChange{Forget: d.Forget, To: network.Device{
+		Network: id, Address: d.Address, Revision: d.Revision, Name: d.Name, Authorized: d.Authorized, Bridge: d.Bridge,
+		NoAutoAssign: d.NoAutoAssign, Addresses: d.Addresses, Capabilities: d.Capabilities,
+	}}
+	for _, name := range d.Set {
+		field, ok := deviceSettings[name]
+		if !ok {
+			return c, fmt.Errorf("there is no setting %q", name)
+		}
+		c.Set |= field
+	}
+	if d.Revision != 0 && !d.Forget {
+		c.Set |= network.DeviceRevision
+	}
+	switch c.Set & (network.DeviceExtra | network.DeviceExtraPatch) {
+	case 0:
+	case network.DeviceExtra:
+		c.To.Extra, err = network.CanonicalExtra(d.Extra)
+	case network.DeviceExtraPatch:
+		c.To.Extra, err = network.CanonicalExtra(d.ExtraPatch)
+	default:
+		err = errExtraTwice
+	}
+	if err != nil {
+		return c, fmt.Errorf("device %s: %w", d.Address, err)
+	}
+	for _, t := range d.Tags {
+		c.To.Tags = append(c.To.Tags, vl2.Tag(t))
+	}
+	if d.Identity != "" {
+		identity, err := vl1.ParseIdentity(d.Identity)
+		if err != nil || identity.Address != d.Address {
+			return c, fmt.Errorf("%q is not the identity of device %s", d.Identity, d.Address)
+		}
+		c.To.Key, c.To.HasKey = identity.Key, true
+	}
+	return c, nil
+}
+
+// deviceCommands splits changes into commands. Each fits into an entry, because clusters below feature level 4 take them one by one.
+func deviceCommands(changes network.DeviceChanges, waiting network.AskedDevices) (commands []fsm.Command) {
+	const room = fsm.MaxEntry - 1024
+	var encoded []byte
+	for len(changes) > 0 {
+		n, size := 0, 0
+		for ; n < min(len(changes), network.MaxDeviceChanges); n++ {
+			encoded, _ = network.Append(encoded[:0], new(changes[n:n+1])) // the log refuses what cannot be encoded
+			if size += len(encoded); size > room && n > 0 {
+				break
+			}
+		}
+		commands, changes = append(commands, fsm.Devices{DeviceChanges: changes[:n]}), changes[n:]
+	}
+	for part := range slices.Chunk(waiting, network.MaxDeviceChanges) {
+		commands = append(commands, fsm.Asked{AskedDevices: part})
+	}
+	return commands
+}
