@@ -166,7 +166,7 @@ linters:
         text: golang.org/x/crypto/salsa20/salsa is deprecated
       - path: _test\.go
         linters: [unparam, errcheck, bodyclose]
-      - path: ^cmd/
+      - path: ^(cmd|scripts)/
         linters: [forbidigo]
         text: context.Background|os.Exit
       - path: _test\.go

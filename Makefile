@@ -67,6 +67,14 @@ fuzz: ## Fuzz every target in turn [PKGS=./...] [FUZZTIME=30s]
 lint: ## Check format, vet, linters, import arrows
 	@GO=$(GO) scripts/lint.sh
 
+.PHONY: api
+api: ## Check that the exported Go API is compatible with the promised one
+	@GO=$(GO) scripts/api.sh
+
+.PHONY: api-promise
+api-promise: api ## Promise the exported Go API as it is now, for a release
+	@GO=$(GO) scripts/api.sh promise
+
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
 	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm' ./cmd/rootd \
