@@ -161,6 +161,12 @@ linters:
         text: always receives
       - linters: [revive] # a list of constants is easier to read with short trailing comments
         text: exported const
+      - path: /deprecated\.go$ # an alias is documented at its target
+        linters: [revive]
+        text: comment on exported type
+      - path: ^cmd/internal/compat/ # tests the deprecated names
+        linters: [staticcheck]
+        text: SA1019
       - path: ^transport/vl1/ # the protocol needs the low-level Salsa20 functions
         linters: [staticcheck]
         text: golang.org/x/crypto/salsa20/salsa is deprecated

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"os"
 	"reflect"
 	"slices"
@@ -12,9 +11,6 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 )
-
-// Handler returns the routes, for the tests in package admin_test.
-func (s *Server) Handler() http.Handler { return s.mux }
 
 // TestReference compares the table of docs/admin-api.md with the routes; UPDATE_DOCS=1 rewrites it.
 func TestReference(t *testing.T) {

@@ -1,0 +1,6 @@
+package join
+
+// Admitter is the former name of [Handler].
+//
+// Deprecated: Use [Handler].
+type Admitter = Handler
