@@ -161,12 +161,18 @@ linters:
         text: always receives
       - linters: [revive] # a list of constants is easier to read with short trailing comments
         text: exported const
+      - path: /deprecated\.go$ # an alias is documented at its target
+        linters: [revive]
+        text: comment on exported type
+      - path: ^cmd/internal/compat/ # tests the deprecated names
+        linters: [staticcheck]
+        text: SA1019
       - path: ^transport/vl1/ # the protocol needs the low-level Salsa20 functions
         linters: [staticcheck]
         text: golang.org/x/crypto/salsa20/salsa is deprecated
       - path: _test\.go
         linters: [unparam, errcheck, bodyclose]
-      - path: ^cmd/
+      - path: ^(cmd|scripts)/
         linters: [forbidigo]
         text: context.Background|os.Exit
       - path: _test\.go
