@@ -325,6 +325,9 @@ func operation(id byte, phase fsm.OperationPhase) *fsm.Operate {
 func examples() []fsm.Command {
 	return []fsm.Command{
 		bootstrap(),
+		&fsm.Request{ID: fsm.RequestID{1}, Seen: 2, Parts: 3, Tail: []byte{4}},
+		&fsm.Batch{Commands: []fsm.Command{authorize(5), &fsm.SetAccess{SetMode: true, Mode: fsm.AccessList}}},
+		&fsm.Answer{Key: fsm.Key{ID: fsm.KeyID{1}}, Made: true, Data: []byte{2}},
 		&fsm.Backup{Index: 6, Taken: began, Holds: 5, PlanetKey: [32]byte{9}, Where: "a.rootd"},
 		&fsm.MemberUp{ID: 1, Name: "ams", Version: "0.1", Endpoints: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")}},
 		fsm.Changes{

@@ -76,7 +76,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	damaged(t, snapshotOf(t, populated(t).FSM))
 
 	newer := bytes.Clone(good)
-	newer[9] = 6
+	newer[9] = 7
 	binary.BigEndian.PutUint32(newer[26:], checksum(newer[:26]))
 	refused("newer version", newer, fsm.ErrTooNew)
 
@@ -165,6 +165,9 @@ func FuzzRestore(f *testing.F) {
 	f.Add(snapshotOf(f, filled(f, 3).FSM))
 	f.Add(snapshotOf(f, newFSM(f)))
 	f.Add(snapshotOf(f, populated(f).FSM))
+	keyed := withRequests(f)
+	keyed.submit(&fsm.Proposal{Command: authorize(1), Key: &fsm.Key{ID: fsm.KeyID{1}, Expected: []byte{2}}})
+	f.Add(snapshotOf(f, keyed.FSM))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= 30 {
 			binary.BigEndian.PutUint64(b[18:], binary.BigEndian.Uint64(b[18:])%100)

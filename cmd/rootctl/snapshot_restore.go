@@ -172,22 +172,24 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 }
 
 // archivedNetwork returns the ID of a network of an archive.
-func archivedNetwork(v *verified, name string) (id string, err error) {
+func archivedNetwork(v *verified, name string) (string, error) {
+	var ids []string
 	for n := range v.state.Networks.Networks() {
 		if n.ID.String() == strings.ToLower(name) {
 			return n.ID.String(), nil
 		}
 		if n.Name == name {
-			if id != "" {
-				return "", &userError{what: fmt.Sprintf("%s has several networks with the name %s", v.File, name), hint: "use the ID"}
-			}
-			id = n.ID.String()
+			ids = append(ids, n.ID.String())
 		}
 	}
-	if id == "" {
+	switch len(ids) {
+	case 0:
 		return "", &userError{what: fmt.Sprintf("%s has no network %s", v.File, name), hint: "rootctl snapshot diff OLD NEW shows how networks changed"}
+	case 1:
+		return ids[0], nil
 	}
-	return id, nil
+	what := fmt.Sprintf("%s has several networks with the name %s: %s", v.File, name, strings.Join(ids, ", "))
+	return "", &userError{what: what, hint: "use the ID"}
 }
 
 func (e *env) sendNetworks(ctx context.Context, file string, o admin.NetworksRestoreOptions) (*admin.NetworksRestoration, error) {

@@ -16,7 +16,7 @@ import (
 type variant string
 
 const (
-	// next supports feature level 4, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
+	// next supports feature level 5, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
 	// The log refuses notes until the level is in use.
 	next variant = "next"
 	// previous is like the release before virtual networks: it supports feature level 2.
@@ -32,14 +32,14 @@ type edit struct{ file, old, new string }
 
 var variants = map[variant][]edit{
 	next: {
-		{"fsm/build/build.go", "const FeatureLevel = 3\n", "const FeatureLevel = 4\n"},
+		{"fsm/build/build.go", "const FeatureLevel = 4\n", "const FeatureLevel = 5\n"},
 
 		{"fsm/note.go", "", note},
-		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 4\n\t}\n"},
+		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 5\n\t}\n"},
 		{"fsm/command.go", "return new(Restore) }},\n", "return new(Restore) }},\n\tKindNote: {\"note\", func() Command { return new(Note) }},\n"},
 		{
 			"fsm/settings.go", "\t\tduration(1, \"keep_alive\", ",
-			"\t\tnumber(4, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
+			"\t\tnumber(5, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
 		},
 		{"fsm/settings.go", "\tFeatureLevel       int\n", "\tFeatureLevel int\n\tLastNote int\n"},
 
@@ -49,9 +49,9 @@ var variants = map[variant][]edit{
 			"\t\t\t\te.logger.Warn(\"note refused\", \"error\", err)\n\t\t\t}\n\t\t}\n\t\tlevel, due := raiseDue(e.view.State())\n"},
 	},
 	previous: {
-		{"fsm/build/build.go", "const FeatureLevel = 3\n", "const FeatureLevel = 2\n"},
-		{"fsm/codec.go", "; int(k) >= len(kinds) ||", "; k >= KindNetwork ||"},
-		{"fsm/persist.go", "networksVersion = 5 ", "networksVersion = 4 "},
+		{"fsm/build/build.go", "const FeatureLevel = 4\n", "const FeatureLevel = 2\n"},
+		{"fsm/codec.go", "&& int(k) < len(kinds) }", "&& k < KindNetwork }"},
+		{"fsm/persist.go", "sr.version > requestsVersion:", "sr.version > snapshotVersion:"},
 	},
 	crash: {{"cmd/rootd/main.go", "func main() {\n", "func main() {\n\tpanic(\"a bug\")\n"}},
 	deaf: {

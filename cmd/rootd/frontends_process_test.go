@@ -81,7 +81,7 @@ GET /status -> {"address": "ROOT"}
 POST /controller/network/ROOT______ {"name": "vpn1", "private": true, "enableBroadcast": true, "mtu": 2800, "multicastLimit": 32, "v4AssignMode": {"zt": false}, "routes": [{"target": "10.98.1.0/24", "via": ""}], "ipAssignmentPools": [{"ipRangeEnd": "10.98.1.255", "ipRangeStart": "10.98.1.1"}]} -> {"id": "NET", "routes": [{"target": "10.98.1.0/24", "via": null}]}
 POST /network/NET {} -> {"id": "NET"}
 POST /controller/network/NET/member/ROOT {"authorized": true, "activeBridge": true, "ipAssignments": ["10.98.1.1"]} -> {"ipAssignments": ["10.98.1.1"]}
-POST /controller/network/NET/member/1122334455 {"authorized": true, "activeBridge": true, "ipAssignments": ["10.98.1.1", "10.98.1.2"]} -> {"ipAssignments": ["10.98.1.2"]}
+POST /controller/network/NET/member/1122334455 {"authorized": true, "activeBridge": true, "ipAssignments": ["10.98.1.2"]} -> {"ipAssignments": ["10.98.1.2"]}
 POST /controller/network/NET {"private": true, "capabilities": [], "tags": [], "remoteTraceTarget": null, "remoteTraceLevel": 0, "dns": [], "rules": [{"not": false, "or": false, "type": "ACTION_ACCEPT"}], "name": "vpn1b"} -> {"id": "NET", "name": "vpn1b", "revision": 2, "dns": []}
 DELETE /controller/network/NET/member/1122334455 -> {}
 DELETE /controller/network/NET -> {}

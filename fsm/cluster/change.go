@@ -26,9 +26,12 @@ func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Respo
 	if attempt == nil {
 		attempt = new(admin.Attempt)
 	}
+	takesRequests, err := l.takesRequests(ctx, what)
+	if err != nil {
+		return fsm.Response{}, err
+	}
 	var r fsm.Response
-	var err error
-	if state.Feature() < fsm.KindRequest.Level() {
+	if !takesRequests {
 		r, err = l.changeWithoutRequests(ctx, what, c, attempt)
 	} else {
 		p := &fsm.Proposal{Command: c, Key: keyOf(ctx)}
@@ -40,6 +43,17 @@ func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Respo
 		}
 	}
 	return r, changeError(what, r, err)
+}
+
+// takesRequests reports whether the cluster uses feature level 4. A lower level counts only in a confirmed view: the empty view of a new
+// member has one, too.
+func (l *Log) takesRequests(ctx context.Context, what string) (bool, error) {
+	if l.view.State().Feature() < fsm.KindRequest.Level() {
+		if err := l.Confirm(ctx, what); err != nil {
+			return false, err
+		}
+	}
+	return l.view.State().Feature() >= fsm.KindRequest.Level(), nil
 }
 
 func changeError(what string, r fsm.Response, err error) error {

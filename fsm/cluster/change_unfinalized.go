@@ -13,7 +13,7 @@ import (
 // Until an upgrade to feature level 4 is finalized, the log takes no requests, batches or instructions. This file comes as close to them
 // as the older entries allow.
 
-// changeWithoutRequests is [Log.Change] below feature level 4.
+// changeWithoutRequests is [Log.Change] below feature level 4. The view was confirmed a moment ago.
 func (l *Log) changeWithoutRequests(ctx context.Context, what string, c fsm.Command, attempt *admin.Attempt) (fsm.Response, error) {
 	batch, isBatch := c.(*fsm.Batch)
 	if !isBatch {
@@ -30,9 +30,6 @@ func (l *Log) changeWithoutRequests(ctx context.Context, what string, c fsm.Comm
 		case <-ctx.Done():
 			return fsm.Response{}, ctx.Err()
 		}
-	}
-	if err := l.Confirm(ctx, what); err != nil {
-		return fsm.Response{}, err
 	}
 	for {
 		before := l.view.State()

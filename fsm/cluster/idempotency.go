@@ -49,10 +49,10 @@ func keyOf(ctx context.Context) *fsm.Key {
 
 // Once implements [admin.Committer]. Below feature level 4, the log cannot store keys, and Once ignores them.
 func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedRequest, run func(context.Context) admin.Reply) (admin.Reply, error) {
-	if !o.remembers() {
-		o.log.CatchUp(ctx) // the upgrade may have been finalized a moment ago
-	}
-	if !o.remembers() {
+	switch remembers, err := o.log.takesRequests(ctx, what); {
+	case err != nil:
+		return admin.Reply{}, err
+	case !remembers:
 		return run(ctx), nil
 	}
 	k, err := o.newAttempt(q)
@@ -87,8 +87,6 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 		}
 	}
 }
-
-func (o *Idempotency) remembers() bool { return o.view.State().Feature() >= fsm.KindAnswer.Level() }
 
 // newAttempt derives the ID of a key and the secret of its answers. Neither can be guessed from the log or an archive, however weak the key.
 func (o *Idempotency) newAttempt(q *admin.KeyedRequest) (*keyedAttempt, error) {

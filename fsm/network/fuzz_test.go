@@ -27,6 +27,11 @@ func FuzzCommands(f *testing.F) {
 	add(0, b, err)
 	b, err = network.Append(nil, &network.Change{Set: network.NetworkRevision | network.NetworkServices, To: network.Network{ID: home, Revision: 7}})
 	add(0, b, err)
+	instructions := network.NetworkAssignParts | network.NetworkExtraPatch | network.NetworkUniqueName | network.NetworkBasis
+	b, err = network.Append(nil, &network.Change{Set: instructions, To: n.To, Basis: n.To.BasisOf(network.NetworkPools)})
+	add(0, b, err)
+	b, err = network.Append(nil, &network.DeviceChanges{{Set: network.DeviceRevision | network.DeviceRevoke, To: network.Device{Revision: 3}}})
+	add(1, b, err)
 	devices := append(authorize(home, 1, 2), network.DeviceChange{Forget: true, To: network.Device{Network: home, Address: 9}})
 	b, err = network.Append(nil, &devices)
 	add(1, b, err)

@@ -31,8 +31,8 @@ func (e outcomeUnknown) Unwrap() []error { return []error{e.error, ErrOutcomeUnk
 // Propose puts a command into the log, wherever the leader is, and returns when it is applied here: then the view shows it. While there
 // is no leader it tries again for some seconds.
 //
-// From feature level 4 it is [Replica.Submit], so the command takes effect once. Before, it may be in the log twice: where that is not
-// harmless, use [Replica.ProposeAtMostOnce].
+// Once the view has feature level 4 it is [Replica.Submit], so the command takes effect once. Before, it may be in the log twice:
+// where that is not harmless, use [Replica.ProposeAtMostOnce].
 //
 // Errors: [ErrRefused]; [ErrDisk] while this member is the only voter and cannot write; all others are temporary. They wrap
 // [ErrOutcomeUnknown] unless the command surely has no effect.

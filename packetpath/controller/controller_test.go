@@ -190,12 +190,12 @@ func TestNoMulticast(t *testing.T) {
 	self := identity(t)
 	_, id, to := lan(t, self, 1)
 	for _, set := range [][]string{nil, {"multicast_limit"}} {
-		n, fields, err := record(&admin.Change{ID: id, Set: set})
+		q, err := logChange(&admin.Change{ID: id, Set: set})
 		if err != nil {
 			t.Fatal(err)
 		}
 		w := network.NewWriter(nil)
-		if err := w.Network(1, 1000, &network.Change{Op: network.NetworkCreate, Set: fields, To: *n}); err != nil {
+		if err := w.Network(1, 1000, &network.Change{Op: network.NetworkCreate, Set: q.Set, To: q.To}); err != nil {
 			t.Fatal(err)
 		}
 		e, _ := w.Set().Network(id)
