@@ -68,8 +68,8 @@ func TestEverySettingRoundTrips(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	comparable := cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}, netip.AddrPort{}, vl2.Rule{})
-	if diff := cmp.Diff(change.NetworkSettings, n.NetworkSettings, comparable); diff != "" {
+	addresses := cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{}, netip.AddrPort{})
+	if diff := cmp.Diff(change.NetworkSettings, n.NetworkSettings, addresses, cmp.AllowUnexported(vl2.Rule{})); diff != "" {
 		t.Errorf("settings (-sent +stored):\n%s", diff)
 	}
 }
