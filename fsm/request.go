@@ -19,6 +19,8 @@ var (
 	ErrIncomplete = errors.New("parts of the change have expired")
 	// ErrRepeated is the result of a request whose [Key] another attempt has used. It was not applied.
 	ErrRepeated = errors.New("another attempt has used the idempotency key")
+	// ErrRolesChanged is the result of a request that was decided for other [Roles]. It was not applied.
+	ErrRolesChanged = errors.New("another change of the members came between")
 	// ErrRefusedEarlier is the result of a request whose first copy was refused. The state does not keep the reason, because versions
 	// may word it differently.
 	ErrRefusedEarlier = errors.New("the log has refused it")
@@ -39,6 +41,7 @@ type Proposal struct {
 	Command Command
 	Audit   *AuditRecord // is added if the command succeeds; may be nil
 	Key     *Key         // is used up if the command succeeds; may be nil
+	Roles   *Roles       // the command is applied only while the state has these; nil: any
 }
 
 // Request carries a [Proposal], or the end of a large one. Its result goes to the [Watch] of the member that proposed it. The entry itself
@@ -94,6 +97,7 @@ func decodeProposal(b []byte) (*Proposal, error) {
 func (p *Proposal) wire(w *wire) {
 	optional(w, &p.Audit, (*AuditRecord).wire)
 	optional(w, &p.Key, (*Key).wire)
+	optional(w, &p.Roles, func(r *Roles, w *wire) { w.bytes(r[:]) })
 	w.command(&p.Command)
 }
 
@@ -181,6 +185,9 @@ func (f *FSM) applyProposal(body []byte) error {
 	}
 	if p.Key != nil && f.st.keyTaken(p.Key) {
 		return ErrRepeated
+	}
+	if p.Roles != nil && *p.Roles != f.st.Roles() {
+		return ErrRolesChanged
 	}
 	if err := p.Command.apply(f); err != nil {
 		return err

@@ -251,7 +251,7 @@ func TestProposalsThatCannotBeEncoded(t *testing.T) {
 
 func TestUnknownKindInARequestHalts(t *testing.T) {
 	m := withRequests(t)
-	if r := m.do(&fsm.Request{Tail: []byte{0, 0, 200, 0, 0, 0, 0}}); !errors.Is(r.Err, fsm.ErrHalted) {
+	if r := m.do(&fsm.Request{Tail: []byte{0, 0, 0, 200, 0, 0, 0, 0}}); !errors.Is(r.Err, fsm.ErrHalted) {
 		t.Errorf("a request with kind 200: %v, want %v", r.Err, fsm.ErrHalted)
 	}
 }
@@ -278,6 +278,18 @@ func TestKeyBelongsToTheFirstAttempt(t *testing.T) {
 	m.must(&fsm.Answer{Key: first, Made: true, Data: []byte("later")})
 	if use, _ := m.restarted().View().State().KeyUse(first.ID); string(use.Answer) != "first" || m.authorized() != 2 {
 		t.Errorf("answer %q, %d devices; want the first true answer and 2", use.Answer, m.authorized())
+	}
+}
+
+// TestOnlyOneOfTwoDrainsPasses: each was checked while the other member still served.
+func TestOnlyOneOfTwoDrainsPasses(t *testing.T) {
+	m := withRequests(t)
+	m.must(&fsm.MemberUp{ID: 2, Name: "nyc"})
+	checked := m.View().State().Roles()
+	first := m.submit(&fsm.Proposal{Command: &fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator}, Roles: &checked})
+	second := m.submit(&fsm.Proposal{Command: &fsm.MemberSet{ID: 2, SetDrain: true, Drain: fsm.DrainOperator}, Roles: &checked})
+	if first.Err != nil || !errors.Is(second.Err, fsm.ErrRolesChanged) {
+		t.Errorf("results %v and %v, want nil and %v", first.Err, second.Err, fsm.ErrRolesChanged)
 	}
 }
 

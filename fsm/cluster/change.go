@@ -19,6 +19,17 @@ import (
 // The error begins with the attempted action, and tells a refusal from an unknown outcome. After a refusal, the view already shows the
 // state that caused it.
 func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
+	return l.change(ctx, what, &fsm.Proposal{Command: c})
+}
+
+// ChangeMember is [Log.Change] for a command whose safety checks have read a state. If the roles of members have changed since, nothing
+// happens and outdated is true: check again.
+func (l *Log) ChangeMember(ctx context.Context, what string, checked *fsm.State, c fsm.Command) (outdated bool, err error) {
+	r, err := l.change(ctx, what, &fsm.Proposal{Command: c, Roles: new(checked.Roles())})
+	return errors.Is(r.Err, fsm.ErrRolesChanged), err
+}
+
+func (l *Log) change(ctx context.Context, what string, p *fsm.Proposal) (fsm.Response, error) {
 	attempt, state := admin.AttemptOf(ctx), l.view.State()
 	if attempt != nil && attempt.Repeated {
 		return fsm.Response{Index: state.Index, Before: state, After: state}, nil
@@ -32,9 +43,9 @@ func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Respo
 	}
 	var r fsm.Response
 	if !takesRequests {
-		r, err = l.changeWithoutRequests(ctx, what, c, attempt)
+		r, err = l.changeWithoutRequests(ctx, what, p.Command, attempt)
 	} else {
-		p := &fsm.Proposal{Command: c, Key: keyOf(ctx)}
+		p.Key = keyOf(ctx)
 		if attempt.What != "" && !attempt.Recorded {
 			p.Audit = new(fsm.NewAuditRecord(0, attempt.By, l.name, attempt.What))
 		}

@@ -474,5 +474,13 @@ func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.I
 			return nil, err
 		}
 	}
+	for i := range cs { // other peers may have taken an address, or the last room, meanwhile
+		switch known := c.View().Peer(cs[i].Address, &rec); {
+		case !known:
+			return nil, fmt.Errorf("peer %s and maybe others were not imported: the setting max_peers is reached", cs[i].Address)
+		case rec.Key != cs[i].Key:
+			r.Created, r.Collisions = r.Created-1, append(r.Collisions, cs[i].Address)
+		}
+	}
 	return &r, nil
 }

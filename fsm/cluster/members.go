@@ -176,7 +176,10 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	}
 	removal.Done = true
 	admin.Expect(ctx, removal)
-	if _, err := m.log.Change(ctx, what, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); err != nil {
+	switch outdated, err := m.log.ChangeMember(ctx, what, state, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); {
+	case outdated:
+		return m.RemoveMember(ctx, name, o)
+	case err != nil:
 		return nil, err
 	}
 	// Raft's configuration follows within seconds. Until then the member still counts as a voter, and a failure of the leader could

@@ -118,7 +118,10 @@ func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admi
 		}
 	}
 	if o.Drain != want {
-		if _, err := s.cluster.Change(ctx, what, &fsm.MemberSet{ID: o.ID, SetDrain: true, Drain: want}); err != nil {
+		switch outdated, err := s.cluster.ChangeMember(ctx, what, state, &fsm.MemberSet{ID: o.ID, SetDrain: true, Drain: want}); {
+		case outdated:
+			return s.SetDrain(ctx, name, on, opts)
+		case err != nil:
 			return nil, err
 		}
 	}
