@@ -20,6 +20,7 @@ type Log struct {
 	replica *replica.Replica // set once it is open
 	calls   *Calls
 	logger  *slog.Logger
+	rounds  syncRounds
 
 	name    string        // of this member, for the records of changes
 	merging chan struct{} // a lock: see [Log.changeWithoutRequests]
@@ -42,6 +43,7 @@ type applied struct {
 
 func (l *Log) handleCalls() {
 	callApply.Handle(l.calls, l.handleApply)
+	callReadIndex.Handle(l.calls, l.handleReadIndex)
 	callStats.Handle(l.calls, func(context.Context, pki.Peer, None) (replica.ServerStats, error) {
 		return l.replica.ServerStats(), nil
 	})

@@ -98,11 +98,13 @@ type Replica struct {
 	pacer     pacer                  // belongs to the goroutine of Run
 	count     counters
 	check     fsm.Checker
+	reads     confirmations
 }
 
 // run is Raft from one start to its end.
 type run struct {
 	node   *raft.Raft
+	began  time.Time
 	calls  atomic.Int64  // calls that wait for an answer
 	ending chan struct{} // closed before the shutdown
 	ended  chan struct{} // closed after the shutdown
@@ -253,7 +255,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())
 		}
-		now := &run{node: node, ending: make(chan struct{}), ended: make(chan struct{})}
+		now := &run{node: node, began: time.Now(), ending: make(chan struct{}), ended: make(chan struct{})}
 		r.run.Store(now)
 		noting, stopNoting := context.WithCancel(ctx)
 		noted := make(chan struct{})
