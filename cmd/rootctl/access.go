@@ -109,6 +109,9 @@ func newAccessPreview(e *env) *cobra.Command {
 		Example: "  rootctl access preview networks\n  rootctl access preview list -o json", Args: wantArgs("everybody, networks or list"),
 		ValidArgs: []string{"everybody", "networks", "list"},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if _, err := e.rootd().Access(cmd.Context()); err != nil { // a read brings the member up to date, or reports its age
+				return err
+			}
 			effect, err := e.rootd().ChangeAccess(cmd.Context(), &admin.AccessChange{Mode: args[0], DryRun: true})
 			return e.print(effect, err, func() { e.printf("%s", e.refusedText(cmd.Context(), effect)) })
 		},

@@ -56,6 +56,9 @@ type env struct {
 	timeout time.Duration
 
 	calls *admin.Client // see rootd
+
+	reads        admin.Reads // of the running command
+	staleHandled bool        // the output has the age of an old state already, or does not need it
 }
 
 // rootd returns the client of the rootd that the flags name.
@@ -96,6 +99,9 @@ func usageError(format string, a ...any) error {
 
 // run executes one command line and returns the exit code.
 func run(ctx context.Context, e *env, args []string) int {
+	e.reads = admin.Reads{}
+	ctx = admin.WithReads(ctx, &e.reads)
+	defer e.noteStale()
 	root := newRoot(e)
 	args, cmd, err := protectValues(root, args)
 	if err == nil {
@@ -200,6 +206,7 @@ func newRoot(e *env) *cobra.Command {
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra would report a failure, not wrong usage
 				return &userError{err: err, usage: true}
 			}
+			e.watchReads(cmd)
 			return nil
 		},
 	}

@@ -86,6 +86,7 @@ type observation struct {
 	root      vl1.Identity
 	peers     int
 	planet    string
+	stale     *admin.Stale // nil: the state is current
 }
 
 // observe gets the state of a cluster from a member, if possible from one that has a leader, and sends HELLOs to its endpoints.
@@ -107,6 +108,7 @@ func (c *fleetClients) observe(ctx context.Context, cluster string) (*observatio
 	if best == nil {
 		return nil, err
 	}
+	admin.ReadsOf(ctx).Note(best.stale)
 	problems := c.problems(ctx, cluster)
 	for i := range best.Members {
 		m := &best.Members[i]
@@ -122,8 +124,10 @@ func (c *fleetClients) observe(ctx context.Context, cluster string) (*observatio
 	return best, nil
 }
 
-// stateFrom returns the state of a cluster as one member reports it, and whether that member has a leader.
+// stateFrom returns the state of a cluster as one member reports it, and whether that member has a leader and a current state.
 func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*observation, bool, error) {
+	var reads admin.Reads // the caller may prefer the state of another member
+	ctx = admin.WithReads(ctx, &reads)
 	members, err := a.Members(ctx)
 	if err != nil {
 		return nil, false, err
@@ -157,12 +161,16 @@ func stateFrom(ctx context.Context, a *admin.Client, cluster string) (*observati
 		s.Members = append(s.Members, rollout.Member{Member: m})
 	}
 	s.metrics.Term, s.metrics.Failed = status.Raft.Term, status.Cluster.HandoffsFailed
-	return s, members.Quorum, nil
+	if s.stale = reads.Stale(); s.stale != nil {
+		s.Leader = "" // no leader has confirmed this state, so no step may rely on it
+	}
+	return s, members.Quorum && s.stale == nil, nil
 }
 
 // problems returns the problems that the members in the fleet file report, by member. Members that do not answer are skipped,
 // because the others report them.
 func (c *fleetClients) problems(ctx context.Context, cluster string) map[string][]string {
+	ctx = admin.WithReads(ctx, new(admin.Reads)) // a member's own problems are never old
 	found := map[string][]string{}
 	var mu sync.Mutex // guards found
 	var wg sync.WaitGroup

@@ -50,6 +50,9 @@ func (e *env) printMembers(m *admin.Members) {
 			strconv.Itoa(int(o.Epoch)), applied, lag, ago(e.now(), o.LastReport))
 	}
 	e.printFailovers(m.Rescues)
+	for _, text := range m.Notices {
+		e.note("! %s", text)
+	}
 	switch {
 	case m.Leader == "":
 		e.note("! no leader: nothing can be changed until a majority of voters is back")

@@ -26,7 +26,7 @@ func (e *env) print(v any, err error, text func()) error {
 		return err
 	}
 	if e.output == "json" {
-		return e.printJSON(v)
+		return e.printJSON(e.withStale(v))
 	}
 	text()
 	return nil

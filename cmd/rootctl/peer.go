@@ -26,14 +26,15 @@ func newPeerList(e *env) *cobra.Command {
 		Short: "List peers",
 		Long: "list prints all peers in the log, in no particular order.\n\n" +
 			"PLANET is current, old or unknown, by the peer's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
-			"unconfirmed (not yet) or log (this member has not heard it). With -o json, the output is one array.",
+			"elsewhere (another member serves it), unconfirmed (it has not answered yet) or log (it has not been heard lately). " +
+			"The addresses are the present ones, from the member that serves the peer. With -o json, the output is one array.",
 		Example: "  rootctl peer list\n  rootctl peer list --prefix 8a --limit 20\n  rootctl peer list --member ams -o json | jq length",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")
 	c.Flags().StringVar(&f.Member, "member", "", "only peers attached to this member")
 	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many peers; 0: all")
-	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only peers without a confirmed path at this member")
+	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only peers that no member serves on a confirmed path")
 	return c
 }
 
@@ -147,7 +148,7 @@ func members(p *admin.Peer) string {
 	return strings.Join(names, "/")
 }
 
-// endpointOf returns the endpoint in a family. rootd lists the attached path first.
+// endpointOf returns the endpoint in a family. rootd lists the present path first.
 func endpointOf(p *admin.Peer, family string) string {
 	for _, path := range p.Paths {
 		if path.Family == family && path.Endpoint.IsValid() {
@@ -169,10 +170,12 @@ func planetWord(p *admin.Peer) string {
 
 func stateWord(p *admin.Peer) string {
 	switch {
+	case p.State != "": // older members do not send it
+		return p.State
 	case p.Confirmed:
-		return "confirmed"
+		return admin.PeerConfirmed
 	case p.Session:
-		return "unconfirmed"
+		return admin.PeerUnconfirmed
 	}
-	return "log"
+	return admin.PeerInLog
 }

@@ -358,6 +358,9 @@ func (r *rolling) abandon(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if s.stale != nil && !s.operation.Running {
+			return &userError{what: fmt.Sprintf("cluster %s: %v", c.Name, s.stale), hint: "start the members that are down"}
+		}
 		if r.id = s.operation.ID; s.operation.Running {
 			if err := r.step(ctx, c.Name, admin.OperationStep{Phase: admin.PhaseEnd, Text: "abandoned"}); err != nil {
 				return err

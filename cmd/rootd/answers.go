@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"net/netip"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/table"
@@ -56,6 +54,8 @@ var _ interface {
 	admin.Links
 	admin.PeerPager
 	admin.PeerMapper
+	admin.Syncer
+	admin.Committer
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
@@ -142,6 +142,8 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 		st.Drain = cluster.DrainName(self.Drain)
 	}
 	st.Ready, st.Problems = m.ready()
+	st.Notices, st.MembersDown = memberNotices(state)
+	st.Notices = append(st.Notices, upgradeNotices(state)...)
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string
@@ -166,92 +168,50 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 }
 
 // Peer implements [admin.Source].
-func (a answers) Peer(_ context.Context, who vl1.Address) (*admin.Peer, error) {
+func (a answers) Peer(ctx context.Context, who vl1.Address) (*admin.Peer, error) {
 	var rec table.Record
 	state := a.View().State()
-	if state.Peer(who, &rec) {
-		return a.peer(state, &rec), nil
+	if !state.Peer(who, &rec) {
+		info, ok := a.m.root.Peer(who)
+		if !ok {
+			return nil, fmt.Errorf("peer %v: %w: it never sent a HELLO here, or has expired", who, admin.ErrNotFound)
+		}
+		rec = table.Record{Address: who, Key: info.Identity.Key}
 	}
-	if info, ok := a.m.root.Peer(who); ok {
-		return a.peer(state, &table.Record{Address: who, Key: info.Identity.Key}), nil
-	}
-	return nil, fmt.Errorf("peer %v: %w: it never sent a HELLO here, or has expired", who, admin.ErrNotFound)
+	return &a.m.newPeerDescriber(state).describe(ctx, rec)[0], nil
 }
 
 // Peers implements [admin.Source].
 func (a answers) Peers(ctx context.Context, f admin.PeerFilter, yield func(*admin.Peer) error) error {
-	const slice = 1000
-	var err error
-	state, n := a.View().State(), 0
-	for cursor, done := uint64(0), false; !done && err == nil && ctx.Err() == nil; {
-		var page []table.Record
-		cursor, done = state.Table().Scan(cursor, slice, func(r *table.Record) { page = append(page, *r) })
-		for i := range page {
-			r := &page[i]
-			if !strings.HasPrefix(r.Address.String(), strings.ToLower(f.Prefix)) {
+	state, prefix, n := a.View().State(), strings.ToLower(f.Prefix), 0
+	describer := a.m.newPeerDescriber(state)
+	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
+		var batch []table.Record
+		for !done && len(batch) < sessionsAtOnce/2 && ctx.Err() == nil { // each batch costs a round trip to the other members
+			cursor, done = state.Table().Scan(cursor, sessionsAtOnce/2, func(r *table.Record) {
+				if strings.HasPrefix(r.Address.String(), prefix) {
+					batch = append(batch, *r)
+				}
+			})
+		}
+		for _, p := range describer.describe(ctx, batch...) {
+			served := p.State == admin.PeerConfirmed || p.State == admin.PeerElsewhere
+			if f.Unconfirmed && served || f.Member != "" && !attachedTo(&p, f.Member) {
 				continue
 			}
-			p := a.peer(state, r)
-			if f.Unconfirmed && p.Confirmed || f.Member != "" && !attachedTo(p, f.Member) {
-				continue
-			}
-			if err = yield(p); err != nil {
-				break
+			if err := yield(&p); err != nil {
+				return err
 			}
 			if n++; n == f.Limit {
 				return nil
 			}
 		}
 	}
-	return errors.Join(err, ctx.Err())
+	return ctx.Err()
 }
 
 func attachedTo(p *admin.Peer, member string) bool {
 	return slices.ContainsFunc(p.Paths, func(at admin.Path) bool { return at.Attached && at.Member == member })
-}
-
-// peer combines the record of a peer in the log with its session at this member.
-func (a answers) peer(state *fsm.State, r *table.Record) *admin.Peer {
-	p := &admin.Peer{
-		Address: r.Address, Identity: vl1.Identity{Address: r.Address, Key: r.Key}.String(),
-		Protocol: r.Protocol, Version: versionText(r.Protocol, r.Major, r.Minor, r.Revision), Planet: r.Planet,
-	}
-	if r.LastSeen != 0 {
-		p.LastSeen = table.Epoch.Add(time.Duration(r.LastSeen) * time.Second)
-	}
-	if info, ok := a.m.root.Peer(r.Address); ok {
-		p.Session, p.LastSeen = true, info.LastHeard
-		p.Protocol, p.Version = info.Protocol, versionText(info.Protocol, info.Major, info.Minor, info.Revision)
-		if info.PlanetTimestamp != 0 {
-			p.Planet = info.PlanetTimestamp
-		}
-		for _, at := range info.Paths {
-			p.Confirmed = p.Confirmed || at.Confirmed
-			id, ok := state.Attached(r, at.Endpoint.Addr().Is6())
-			p.Paths = append(p.Paths, admin.Path{
-				Family: family(at.Endpoint), Endpoint: at.Endpoint, Member: a.Name(), MemberID: uint16(a.ID()),
-				Epoch: a.Epoch(), Attached: ok && id == a.ID(), Live: true, Confirmed: at.Confirmed,
-				LastReceived: at.LastHeard, RTTMillis: float64(at.RTT) / float64(time.Millisecond), TCP: at.TCP,
-			})
-		}
-	}
-	for _, at := range []struct {
-		endpoint netip.AddrPort
-		member   table.MemberID
-		epoch    uint16
-	}{{r.V4, r.V4Member, r.V4Epoch}, {r.V6, r.V6Member, r.V6Epoch}} {
-		known := func(x admin.Path) bool { return x.Endpoint == at.endpoint && x.MemberID == uint16(at.member) }
-		if at.endpoint.IsValid() && !slices.ContainsFunc(p.Paths, known) {
-			p.Paths = append(p.Paths, admin.Path{
-				Family: family(at.endpoint), Endpoint: at.endpoint, Member: state.MemberName(at.member),
-				MemberID: uint16(at.member), Epoch: at.epoch, Attached: true,
-			})
-		}
-	}
-	// Clients before 1.10.3 send HELLOs to all members, so being heard here does not mean that the peer is attached here.
-	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int { return cmp.Compare(yes(b.Attached), yes(a.Attached)) })
-	p.OnPlanet = state.Planet != nil && p.Planet == state.Planet.World.Timestamp
-	return p
 }
 
 func family(e netip.AddrPort) string {
@@ -305,25 +265,22 @@ func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerP
 	if state.Planet != nil {
 		current = state.Planet.World.Timestamp
 	}
-	for done := false; !done && ctx.Err() == nil; skip = 0 {
-		var part []table.Record // the records that fit on the page
-		from, n, room := cursor, 0, limit-len(page.Peers)
+	var records []table.Record // those that fit on the page
+	for done := false; !done && page.Next == "" && ctx.Err() == nil; skip = 0 {
+		from, n, room := cursor, 0, limit-len(records)
 		cursor, done = state.Table().ScanRange(first, last, cursor, 1, func(r *table.Record) {
 			if q.Old && r.Planet == current {
 				return
 			}
-			if n++; n > skip && len(part) < room {
-				part = append(part, *r)
+			if n++; n > skip && len(records) < limit {
+				records = append(records, *r)
 			}
 		})
-		for i := range part {
-			page.Peers = append(page.Peers, *a.peer(state, &part[i]))
-		}
 		if n > skip+room {
 			page.Next = fmt.Sprintf("%x-%d", from, skip+room)
-			return page, nil
 		}
 	}
+	page.Peers = a.m.newPeerDescriber(state).describe(ctx, records...)
 	return page, ctx.Err()
 }
 

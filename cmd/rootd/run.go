@@ -277,6 +277,7 @@ func (m *member) wire() error {
 	})
 	m.root.SetServices(m.services)
 	c.Attach(m.root, m.root.NewReceiver())
+	callSessions.Handle(c.Calls, m.handleSessions)
 	return nil
 }
 

@@ -268,7 +268,11 @@ func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnd
 	}
 	token, err := m.dir.Token()
 	if err == nil {
-		err = controllerapi.NewServer(source, token, m.log).Run(ctx, m.frontends...)
+		synced := struct {
+			*controller.FrontEnds
+			admin.Syncer
+		}{source, m.cluster}
+		err = controllerapi.NewServer(synced, token, m.log).Run(ctx, m.frontends...)
 	}
 	if err != nil {
 		m.log.Warn("no API for front ends", "error", err)

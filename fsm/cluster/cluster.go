@@ -107,6 +107,7 @@ type Cluster struct {
 	supervisor  *replica.Supervisor
 	health      *health
 	detector    *detector
+	age         *viewAge
 }
 
 // DataDir returns the path of this member's data directory.
@@ -305,6 +306,7 @@ func (c *Cluster) makeParts() {
 	c.JoinHandler = &JoinHandler{self: s, dir: o.Dir, network: c.Network, authority: c.Authority, prober: p}
 	c.OperatorAccess = &OperatorAccess{self: s, network: c.Network, authority: c.Authority}
 	c.Consistency = newConsistencyChecker(s, c.FSM)
+	c.age = openViewAge(c.Log, o.Dir.RaftDir())
 	if c.Network == nil {
 		return
 	}
@@ -364,6 +366,7 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	run(c.Publisher.run)
 	run(c.Publisher.watchAdoption)
 	run(c.Auditor.run)
+	run(c.age.run)
 	run(func(ctx context.Context) error { return c.Locator.follow(ctx, c.Incarnation) })
 	if c.Locator.file != nil {
 		run(c.Locator.file.Run)

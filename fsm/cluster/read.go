@@ -38,7 +38,7 @@ var errSyncTimeout = fmt.Errorf("this member has not caught up with a quorum in 
 //
 // Errors wrap [replica.ErrNotLeader], [context.DeadlineExceeded], or that of ctx.
 func (l *Log) Sync(ctx context.Context) error {
-	round, patience := l.rounds.join(l.syncOnce)
+	round, patience := l.rounds.join(ctx, l.syncOnce)
 	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
 	select {
@@ -74,7 +74,7 @@ type syncRound struct {
 }
 
 // join returns the next round, and how long the caller should wait for it.
-func (s *syncRounds) join(syncOnce func(context.Context) error) (*syncRound, time.Duration) {
+func (s *syncRounds) join(ctx context.Context, syncOnce func(context.Context) error) (*syncRound, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -82,7 +82,7 @@ func (s *syncRounds) join(syncOnce func(context.Context) error) (*syncRound, tim
 	}
 	if s.began.IsZero() {
 		s.began = time.Now()
-		go s.run(syncOnce)
+		go s.run(context.WithoutCancel(ctx), syncOnce)
 	}
 	if time.Since(s.timedOut) < impatientFor {
 		return s.next, impatientWait - time.Since(s.began)
@@ -91,9 +91,9 @@ func (s *syncRounds) join(syncOnce func(context.Context) error) (*syncRound, tim
 }
 
 // run runs rounds until no caller waits. A round goes on after its callers have left, so that later callers profit from its result.
-func (s *syncRounds) run(syncOnce func(context.Context) error) {
+func (s *syncRounds) run(ctx context.Context, syncOnce func(context.Context) error) {
 	for round := s.begin(); round != nil; round = s.begin() {
-		ctx, cancel := context.WithTimeout(context.Background(), syncWithin)
+		ctx, cancel := context.WithTimeout(ctx, syncWithin)
 		round.err = syncOnce(ctx)
 		s.mu.Lock()
 		if round.err == nil {

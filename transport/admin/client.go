@@ -89,9 +89,9 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	if !c.remote {
 		req.Header.Set(userHeader, localUser())
 	}
-	resp, err := c.http.Do(req)
+	resp, err := c.exchange(req)
 	if err != nil {
-		return nil, c.unreachable(err)
+		return nil, err
 	}
 	if resp.StatusCode/100 == 2 {
 		return resp.Body, nil

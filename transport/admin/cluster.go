@@ -165,6 +165,7 @@ type Members struct {
 	Members     []Member  `json:"members"`      // ascending by ID
 	Removed     []Former  `json:"removed,omitzero"`
 	Rescues     []Rescue  `json:"rescues,omitzero"` // failovers of the last hour, the latest first
+	Notices     []string  `json:"notices,omitzero"` // work that is not finished, such as an upgrade or a takeover; one sentence each
 }
 
 // Rescue is the failover of the peers of a member that died, or of all members that were lost before a restore. Members send them

@@ -47,7 +47,7 @@ func NewServer(source Source, log *slog.Logger) *Server {
 	s := &Server{source: source, log: log, mux: http.NewServeMux()}
 	for _, r := range routes {
 		if h := r.handler(s); h != nil {
-			s.mux.HandleFunc(r.method+" "+r.path, h)
+			s.mux.HandleFunc(r.method+" "+r.path, s.syncFirst(r, h))
 		}
 	}
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
@@ -142,6 +142,7 @@ type line struct {
 	Device *Device `json:"device,omitempty"`
 	End    *end    `json:"end,omitempty"`
 	Error  *Error  `json:"error,omitempty"`
+	Stale  *Stale  `json:"stale,omitempty"` // only in the last line
 }
 
 type end struct {
@@ -177,13 +178,14 @@ func writeLines(w http.ResponseWriter, what string, limit int, list func(yield f
 	if err != nil && !errors.Is(err, errLimit) {
 		last = line{Error: errorFor(what, err)}
 	}
+	last.Stale = staleOf(w.Header())
 	_ = enc.Encode(last) // the client may have disconnected
 }
 
 // write answers with v as JSON.
 func (s *Server) write(w http.ResponseWriter, what string, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	if err := json.NewEncoder(w).Encode(v); err != nil {
+	if err := json.NewEncoder(w).Encode(withStale(w.Header(), v)); err != nil {
 		s.log.Debug("admin answer not written", "request", what, "error", err)
 	}
 }
@@ -194,7 +196,7 @@ func (s *Server) fail(w http.ResponseWriter, e *Error) {
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(e.Status)
-	_ = json.NewEncoder(w).Encode(e) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(withStale(w.Header(), e)) // the client may have disconnected
 }
 
 // listenPrivate creates the socket in a private directory, restricts its mode and moves it into place, so that no other user can

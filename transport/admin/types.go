@@ -5,6 +5,8 @@
 // routes that it answers; [Client] implements all of them. Each route is declared once, beside its interface, see [call].
 // docs/admin-api.md lists them. Paths begin with a version: fields may be added to the types of /v1, never removed or changed.
 //
+// A GET request shows every change that was acknowledged before, or its answer is marked as [Stale].
+//
 // An answer that is not 2xx carries an [Error]. A list without its end line was cut short, and the client reports that.
 //
 // The server calls its Source from many goroutines. [Server.Run] blocks until its context ends and all requests are done. A Client
@@ -37,6 +39,11 @@ type Status struct {
 	Problems []string `json:"problems,omitzero"` // for the operator to fix, one sentence each
 	Targets  []string `json:"targets,omitzero"`  // service targets that this member cannot reach; they do not stop an upgrade
 	Warnings []string `json:"warnings,omitzero"` // what the machine or the configuration lacked at the start, one sentence each
+
+	// Notices are about the whole cluster, one sentence each: members that do not serve clients, and an upgrade that is not finished.
+	// They are not in Problems, because a problem stops a rolling upgrade.
+	Notices     []string `json:"notices,omitzero"`
+	MembersDown []string `json:"members_down,omitzero"` // names
 
 	Cluster   ClusterStatus    `json:"cluster"`
 	Raft      RaftStatus       `json:"raft"`
@@ -115,7 +122,7 @@ type Totals struct {
 	Refused         uint64 `json:"identities_refused"`
 }
 
-// Peer is one peer, from the log and from the member that answers.
+// Peer is one peer, from the log, from the member that answers, and from the members that it is attached to.
 type Peer struct {
 	Address   vl1.Address `json:"address"`
 	Identity  string      `json:"identity"` // public text form
@@ -126,8 +133,17 @@ type Peer struct {
 	OnPlanet  bool        `json:"on_planet"`        // has the current planet
 	Session   bool        `json:"session"`          // has soft state at the member that answers
 	Confirmed bool        `json:"confirmed"`        // has a confirmed path there
-	Paths     []Path      `json:"paths"`            // attached ones first
+	State     string      `json:"state,omitempty"`  // in the whole cluster, such as [PeerConfirmed]; older members leave it out
+	Paths     []Path      `json:"paths"`            // the first one of a family has the present address
 }
+
+// States of a peer.
+const (
+	PeerConfirmed   = "confirmed"   // it has answered a challenge of the member that answers
+	PeerElsewhere   = "elsewhere"   // another member serves it
+	PeerUnconfirmed = "unconfirmed" // it was heard, but has not answered a challenge yet
+	PeerInLog       = "log"         // neither this member nor its own one has heard it lately
+)
 
 // Path is one way to reach a peer.
 type Path struct {
@@ -169,5 +185,5 @@ type PeerFilter struct {
 	Prefix      string `query:"prefix"`      // leading hexadecimal digits of the address
 	Member      string `query:"member"`      // attached to this member, by name
 	Limit       int    `query:"limit"`       // 0 = no limit
-	Unconfirmed bool   `query:"unconfirmed"` // only peers without a confirmed path here
+	Unconfirmed bool   `query:"unconfirmed"` // only peers that no member serves on a confirmed path
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -168,6 +169,11 @@ func problems(d *overviewData, backups *admin.Backups) (all []problem) {
 			with.Do, with.Button = "undrain", "Take clients again"
 		}
 		all = append(all, with)
+	}
+	for _, text := range d.Members.Notices {
+		if !slices.Contains(d.Status.Problems, text) {
+			all = append(all, problem{Problem: admin.Problem{ID: "unfinished", Text: admin.Sentence(text)}})
+		}
 	}
 	return all
 }

@@ -140,7 +140,25 @@ type request struct {
 	Source
 	server  *Server
 	session *session
-	next    string // where the browser goes after a change; "": it stays
+	next    string       // where the browser goes after a change; "": it stays
+	stale   *admin.Stale // nil: the page shows every change that was acknowledged before the request
+}
+
+// sync waits until the source is current, or else notes the age of its state for the page.
+func (q *request) sync() {
+	if source, ok := q.Source.(admin.Syncer); ok {
+		q.stale = source.Staleness(q.Context())
+	}
+}
+
+// run runs an action on a current state, so that it does not report success for something that only an old state shows.
+func (q *request) run(a action) (done string, err error) {
+	if source, ok := q.Source.(admin.Committer); ok {
+		if err := source.Confirm(q.Context(), "change"); err != nil {
+			return "", err
+		}
+	}
+	return a.run(q)
 }
 
 // view is what a template gets.
@@ -153,6 +171,7 @@ type view struct {
 	Path     string // of the page, without the form's values
 	Live     bool
 	Done     string
+	Stale    *admin.Stale
 	Error    *admin.Error
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
@@ -282,6 +301,8 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, p *page) {
 		s.stream(w, q, p)
 		return
 	}
+	q.sync()
+	q.stale.SetHeader(w.Header())
 	data, err := p.show(q)
 	if err != nil {
 		s.explain(w, q, err)
@@ -317,7 +338,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	case q.session.role < a.needs:
 		err = q.forbidden(a.needs)
 	default:
-		done, err = a.run(q)
+		done, err = q.run(a)
 	}
 	if err != nil {
 		s.refuse(w, q, p, err)
@@ -335,6 +356,8 @@ func (q *request) forbidden(needs role) error {
 
 func (s *Server) refuse(w http.ResponseWriter, q *request, p *page, why error) {
 	e := errorOf(why)
+	q.sync()
+	q.stale.SetHeader(w.Header())
 	if data, err := p.show(q); err == nil {
 		s.render(w, e.Status, q, p, data, e)
 		return
@@ -373,7 +396,7 @@ func (s *Server) view(q *request, p *page, data any) *view {
 	role := q.session.role
 	return &view{
 		Options: &s.logins.o, User: q.session.user, Role: role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
-		Data: data, Networks: role >= networks, All: role >= everything,
+		Data: data, Networks: role >= networks, All: role >= everything, Stale: q.stale,
 	}
 }
 
@@ -407,9 +430,10 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 	seed, last, silent := maphash.MakeSeed(), uint64(0), 0
 	for first := true; ; first = false {
 		var b bytes.Buffer
+		q.sync()
 		data, err := p.show(q)
 		if err == nil {
-			err = p.parsed.ExecuteTemplate(&b, "live", s.view(q, p, data))
+			err = p.parsed.ExecuteTemplate(&b, "update", s.view(q, p, data))
 		}
 		if err != nil {
 			if first {

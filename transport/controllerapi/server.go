@@ -146,6 +146,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "{}") // the client may have disconnected
 		return
 	}
+	if r.Method == http.MethodGet && r.URL.Path != "/health" {
+		admin.SyncQuickly(r.Context(), s.source, w.Header())
+	}
 	s.mux.ServeHTTP(w, r)
 }
 

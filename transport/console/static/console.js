@@ -25,11 +25,18 @@ const live = document.getElementById('live');
 if (live) {
   let source, latest;
   const lost = document.getElementById('lost');
+  const stale = document.getElementById('stale');
+  const parse = html => new DOMParser().parseFromString('<div>' + html + '</div>', 'text/html').body.firstChild;
+  // The banner is above the live part, so each update carries its text.
+  const showAge = () => {
+    stale.textContent = parse(latest).querySelector('[data-stale]')?.textContent ?? '';
+    stale.hidden = !stale.textContent;
+  };
   const show = () => {
     // Do not move a button that the user is about to press.
     if (!latest || live.querySelector('button:hover, button:focus-visible, input:focus, select:focus')) return;
     const chosen = new Set([...live.querySelectorAll('input:checked')].map(box => box.value));
-    sync(live, new DOMParser().parseFromString('<div>' + latest + '</div>', 'text/html').body.firstChild);
+    sync(live, parse(latest));
     for (const box of live.querySelectorAll('input[name=device]')) box.checked = chosen.has(box.value);
     latest = undefined;
   };
@@ -39,7 +46,7 @@ if (live) {
       source = undefined;
     } else if (!source) {
       source = new EventSource(live.dataset.page);
-      source.onmessage = e => { lost.hidden = true; latest = e.data; show(); };
+      source.onmessage = e => { lost.hidden = true; latest = e.data; showAge(); show(); };
       source.onerror = () => {
         if (source.readyState === EventSource.CLOSED) location.reload(); // the session ended
         setTimeout(() => { lost.hidden = source?.readyState !== EventSource.CONNECTING; }, 2000);

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// Members implements [admin.Membership]. It adds the work that is not finished in the cluster.
+func (a answers) Members(ctx context.Context) (*admin.Members, error) {
+	all, err := a.Cluster.Members(ctx)
+	if err == nil {
+		all.Notices = append(upgradeNotices(a.View().State()), a.m.networks.Problems()...)
+	}
+	return all, err
+}
+
+// memberNotices returns a sentence for each member that does not serve clients, and the names of those that are down.
+func memberNotices(state *fsm.State) (notices, down []string) {
+	for i := range state.Members {
+		m := &state.Members[i]
+		switch status := state.StatusOf(m.ID); {
+		case status == fsm.StatusDown:
+			down = append(down, m.Name)
+			notices = append(notices, fmt.Sprintf("member %s is down: start it; if it is lost: rootctl member remove %[1]s", m.Name))
+		case status == fsm.StatusSuspect:
+			notices = append(notices, fmt.Sprintf("member %s has been silent for %s", m.Name, state.Silence(m).Round(time.Second)))
+		case status == fsm.StatusJoining:
+			notices = append(notices, fmt.Sprintf("member %s has joined, but was never started: start rootd there", m.Name))
+		case m.Drain == fsm.DrainOperator:
+			notices = append(notices, fmt.Sprintf("member %s is drained: rootctl member undrain %[1]s lets it serve again", m.Name))
+		}
+	}
+	return notices, down
+}
+
+// upgradeNotices returns a sentence about an upgrade or a restart that has begun and is not finished, also if it was made by hand.
+func upgradeNotices(state *fsm.State) []string {
+	if op := &state.Operation; op.Running() {
+		command := "upgrade"
+		if op.Kind == "restart" {
+			command = "restart"
+		}
+		began := time.UnixMilli(op.Began).UTC().Format("2006-01-02 15:04:05Z")
+		return []string{fmt.Sprintf("%s by %s is under way since %s, or was interrupted: see rootctl upgrade history; "+
+			"rootctl %s --resume continues it, --abandon ends it", op.Kind, op.By, began, command)}
+	}
+	var versions []string
+	for i := range state.Members {
+		m := &state.Members[i]
+		version := fmt.Sprintf("%s (feature level %d)", m.Version, state.FeatureOf(m))
+		if m.Version != "" && !slices.Contains(versions, version) {
+			versions = append(versions, version)
+		}
+	}
+	if len(versions) > 1 {
+		return []string{"an upgrade is not finished: members run " + strings.Join(versions, " and ") + "; see rootctl upgrade status"}
+	}
+	if understood, _ := state.Understood(); understood > state.Feature() {
+		return []string{fmt.Sprintf("an upgrade is not finalized: the cluster uses feature level %d, and all members understand %d; "+
+			"run rootctl upgrade finalize", state.Feature(), understood)}
+	}
+	return nil
+}
