@@ -83,7 +83,7 @@ func (m *Mux) dial(ctx context.Context, p Proto, address string, verify verifyFu
 		ctx, cancel = context.WithTimeout(ctx, m.o.HandshakeTimeout)
 		defer cancel()
 	}
-	raw, err := m.o.Dial(ctx, address)
+	raw, err := dialPromptly(ctx, m.o.Dial, address)
 	if err != nil {
 		return nil, err
 	}
