@@ -92,6 +92,7 @@ func (r *Replica) transfer(ctx context.Context, s raft.Server) error {
 	}
 	for begun, overtaken := false, false; ; {
 		if !begun {
+			r.transport.transferMS.Store(time.Now().UnixMilli())
 			_, err := ask(ctx, r, withoutDisk, func(node *raft.Raft) raft.Future { return node.LeadershipTransferToServer(s.ID, s.Address) })
 			begun = !errors.Is(err, raft.ErrLeadershipTransferInProgress)
 			if begun && err != nil && r.IsLeader() {

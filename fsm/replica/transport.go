@@ -31,6 +31,8 @@ type transport struct {
 
 	leader atomic.Pointer[heardLeader] // set while Raft cannot store its term; may be nil
 
+	transferMS atomic.Int64 // when the last transfer of the leadership began: see awaitContact
+
 	mu    sync.Mutex                  // guards heard
 	heard map[raft.ServerID]time.Time // when a server last answered this leader
 }
@@ -82,6 +84,8 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.heard[id] = time.Now()
+	} else if args.PrevLogEntry > 0 || len(args.Entries) > 0 { // not a heartbeat
+		t.awaitContact(id, args.Term)
 	}
 	return err
 }
@@ -132,7 +136,11 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 	if err := t.mayLead(); err != nil {
 		return err
 	}
-	return t.Transport.InstallSnapshot(id, to, args, resp, data)
+	err := t.Transport.InstallSnapshot(id, to, args, resp, data)
+	if err != nil {
+		t.awaitContact(id, args.Term)
+	}
+	return err
 }
 
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
