@@ -24,6 +24,10 @@ type Membership struct {
 	Issued   int64 // ms
 	MaxDelta int64 // ms
 	Device   vl1.Identity
+	// Renewed, if not 0, is a second time in ms. Devices then compare Issued only with revocations and with earlier certificates of the
+	// device, and apply MaxDelta to Renewed: they read the first tuple with an ID for the former, and the last one for the latter. Clients
+	// before 1.6.6 compare tuples by position, so they refuse such a certificate.
+	Renewed int64
 }
 
 // Qualifiers of a certificate of membership.
@@ -35,8 +39,13 @@ const (
 	anyDelta         = 1<<64 - 1
 )
 
-// membershipLen is the size of a certificate of membership.
-const membershipLen = 272
+// Sizes of a certificate of membership.
+const (
+	membershipLen = 272
+	tupleLen      = 24
+	// MaxMembership is the size with a second time. Clients accept no more tuples than that.
+	MaxMembership = membershipLen + tupleLen
+)
 
 // AppendMembership appends a signed certificate of membership, 272 bytes:
 //
@@ -45,15 +54,23 @@ const membershipLen = 272
 //	3   ..  tuples of 24 bytes: ID, value, largest difference; ascending by ID
 //	171 5   signer
 //	176 96  signature of the tuples
+//
+// [Membership.Renewed] adds an eighth tuple.
 func AppendMembership(b []byte, m *Membership, signer Signer) []byte {
-	b = append(slices.Grow(b, membershipLen), 1, 0, 7)
+	b = append(slices.Grow(b, MaxMembership), 1, 0, 7)
 	start := len(b)
 	tuple := func(id, value, delta uint64) {
 		b = binary.BigEndian.AppendUint64(b, id)
 		b = binary.BigEndian.AppendUint64(b, value)
 		b = binary.BigEndian.AppendUint64(b, delta)
 	}
-	tuple(qualifierTime, uint64(m.Issued), uint64(m.MaxDelta))
+	if m.Renewed == 0 {
+		tuple(qualifierTime, uint64(m.Issued), uint64(m.MaxDelta))
+	} else {
+		b[start-1]++
+		tuple(qualifierTime, uint64(m.Issued), anyDelta)
+		tuple(qualifierTime, uint64(m.Renewed), uint64(m.MaxDelta))
+	}
 	tuple(qualifierNetwork, uint64(m.Network), 0)
 	tuple(qualifierDevice, uint64(m.Device.Address), anyDelta)
 	print := Fingerprint(&m.Device)
@@ -62,6 +79,45 @@ func AppendMembership(b []byte, m *Membership, signer Signer) []byte {
 	}
 	sig := signer.Sign(b[start:])
 	return append(m.Network.Controller().Append(b), sig[:]...)
+}
+
+// SignedMembership is a certificate of membership as a device presents it. Its signature is not checked yet.
+type SignedMembership struct {
+	Network NetworkID
+	Device  vl1.Address
+	Issued  int64 // ms
+
+	tuples    []byte
+	signature vl1.Signature
+}
+
+// DecodeMembership reads the certificate of membership at the start of b. It reports false if there is none. The result refers to b.
+func DecodeMembership(b []byte) (m SignedMembership, ok bool) {
+	const header = 3
+	if len(b) < header || b[0] != 1 {
+		return m, false
+	}
+	end := header + tupleLen*int(binary.BigEndian.Uint16(b[1:]))
+	if len(b) < end+vl1.AddressLen+len(m.signature) {
+		return m, false
+	}
+	m.tuples, m.signature = b[header:end], vl1.Signature(b[end+vl1.AddressLen:])
+	for at := end - tupleLen; at >= header; at -= tupleLen { // backwards, because the first tuple with an ID counts
+		switch value := binary.BigEndian.Uint64(b[at+8:]); binary.BigEndian.Uint64(b[at:]) {
+		case qualifierTime:
+			m.Issued = int64(value)
+		case qualifierNetwork:
+			m.Network = NetworkID(value)
+		case qualifierDevice:
+			m.Device = vl1.Address(value)
+		}
+	}
+	return m, true
+}
+
+// SignedBy reports whether the certificate has the signature of a controller.
+func (m *SignedMembership) SignedBy(controller *vl1.PublicKey) bool {
+	return controller.Verify(m.tuples, &m.signature)
 }
 
 // Fingerprint is the hash by which certificates of membership name an identity.
