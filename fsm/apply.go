@@ -32,6 +32,7 @@ func (f *FSM) apply(data []byte) Response {
 		f.st.Halted = err.Error()
 		return Response{Err: err}
 	}
+	f.nets.SetLevel(f.st.Feature())
 	before := f.st.Time
 	f.st.Time = max(before, e.Time)
 	const minute = 60_000
@@ -58,6 +59,7 @@ func (f *FSM) apply(data []byte) Response {
 // expire removes what has become too old. It runs once per minute of log time.
 func (f *FSM) expire() {
 	if !f.st.Networks.Empty() {
+		f.nets.SetAllHeard(f.st.AllHeardUntil())
 		f.nets.Expire(f.at, f.st.Time)
 		f.st.Networks = f.nets.Set()
 	}

@@ -33,6 +33,9 @@ type Writer struct {
 
 	index uint64 // of the entry that is applied
 	now   int64  // the log's time, ms
+
+	level    uint16 // see [Writer.SetLevel]
+	allHeard int64  // see [Writer.SetAllHeard]
 }
 
 // NewWriter returns a writer that starts from a Set. It does not change the Set, so any goroutine may try changes on a published one.
@@ -327,7 +330,7 @@ func sameDevice(a, b *Device) bool {
 func (w *Writer) Expire(index uint64, now int64) {
 	w.begin(index, now)
 	old := 0
-	for old < len(w.s.revocations) && w.s.revocations[old].Time < now-revocationsFor {
+	for old < len(w.s.revocations) && w.expired(&w.s.revocations[old]) {
 		old++
 	}
 	if old > 0 {
