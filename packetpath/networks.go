@@ -20,7 +20,25 @@ type NetworkController interface {
 }
 
 // SetController makes the root a controller of networks. Call it before [Root.Run], which runs the controller, too.
-func (r *Root) SetController(c NetworkController) { r.controller = c }
+func (r *Root) SetController(c NetworkController) {
+	r.controller = c
+	r.credentials, _ = c.(CredentialsReceiver)
+}
+
+// CredentialsReceiver is implemented by a [NetworkController] that reads the credentials that devices send to it.
+type CredentialsReceiver interface {
+	// Presented takes the payload of an authentic NETWORK_CREDENTIALS. Workers call it, so it must not block or retain the payload.
+	Presented(device vl1.Address, payload []byte)
+}
+
+func (w *worker) presented(device vl1.Address, p vl1.Packet) {
+	if w.root.credentials != nil {
+		w.root.credentials.Presented(device, p.Payload())
+	}
+}
+
+// Fenced reports whether the root is silent: see [Root.Fence].
+func (r *Root) Fenced() bool { return r.fenced.Load() }
 
 // NetworkRequest is an authentic request for the configuration of a network. It shares no memory with the packet.
 type NetworkRequest struct {

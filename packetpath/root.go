@@ -76,10 +76,11 @@ type Root struct {
 	hashing  func()
 	moons    map[uint64]Moon // by world ID; never changes
 
-	roundTrips func([]fsm.RoundTrip)
-	controller NetworkController       // nil: none
-	services   NetworkServices         // nil: none
-	hosting    atomic.Pointer[hosting] // nil: no identity beside the root's own
+	roundTrips  func([]fsm.RoundTrip)
+	controller  NetworkController       // nil: none
+	credentials CredentialsReceiver     // the controller, or nil
+	services    NetworkServices         // nil: none
+	hosting     atomic.Pointer[hosting] // nil: no identity beside the root's own
 
 	handoffs HandoffSink
 	steer    Steer

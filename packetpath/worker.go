@@ -460,7 +460,10 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	case vl1.VerbNetworkConfigRequest:
 		w.networkConfig(s, p, from)
 	case vl1.VerbNop:
-	case vl1.VerbFrame, vl1.VerbExtFrame, vl1.VerbMulticastFrame, vl1.VerbNetworkCredentials, vl1.VerbError:
+	case vl1.VerbNetworkCredentials:
+		w.presented(s.id.Address, p)
+		w.toServices(s, at, p, from)
+	case vl1.VerbFrame, vl1.VerbExtFrame, vl1.VerbMulticastFrame, vl1.VerbError:
 		w.toServices(s, at, p, from)
 	default:
 		w.inc(Ignored)

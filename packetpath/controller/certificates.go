@@ -15,7 +15,8 @@ import (
 // Only the signatures are kept. Each contains the hash of what it signs, so a changed certificate finds no match. Then all certificates are
 // signed again, with a later time.
 type certificates struct {
-	time            int64  // of issue, ms
+	time            int64 // of issue, ms
+	membership      membershipTimes
 	network, device uint64 // revisions at the time of signing
 	signatures      []vl1.Signature
 }
@@ -39,7 +40,9 @@ func (d *device) usable(n *network.Entry, to *recipient) *certificates {
 	switch {
 	case c == nil,
 		to.time-c.time > maxAge(n, r.Address),
-		c.time <= max(r.VoidUntil, r.AuthorizedAt), // it was shut out since
+		c.membership.issued <= max(r.VoidUntil, r.AuthorizedAt),                          // it was shut out since
+		c.membership.issued < d.membership.Load(),                                        // it has presented a later one
+		c.membership.widened > 0 && c.membership.issued < network.Horizon(to.state.Time), // the view no longer stands still
 		// A change and its reversal may have given the device other certificates in between.
 		n.Revision-c.network > 1, r.Revision-c.device > 1, n.Revision != c.network && r.Revision != c.device:
 		return nil
@@ -120,15 +123,17 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 	to.time = c.issue(seen, to.record, held)
 	if old := seen.usable(n, to); old != nil && last {
 		s := &cachedSigner{made: old.signatures}
+		to.membership = old.membership
 		if d := configuration(n, to, old.time, s); !s.missing {
 			if old.network != n.Revision || old.device != to.record.Revision {
-				c.devices.keep(seen, &certificates{old.time, n.Revision, to.record.Revision, old.signatures})
+				c.devices.keep(seen, &certificates{old.time, old.membership, n.Revision, to.record.Revision, old.signatures})
 			}
 			return d
 		}
 	}
 	s := &recordingSigner{Signer: signer, made: make([]vl1.Signature, 0, 2)}
+	to.membership = c.dateMembership(n, to, seen)
 	d := configuration(n, to, to.time, s)
-	c.devices.keep(seen, &certificates{to.time, n.Revision, to.record.Revision, s.made})
+	c.devices.keep(seen, &certificates{to.time, to.membership, n.Revision, to.record.Revision, s.made})
 	return d
 }

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -51,7 +52,8 @@ func (a *asker) ask(c *Controller, held int64) int64 {
 	if held != pushed {
 		seen.asked.Store(time.Now().UnixMilli())
 	}
-	next := c.configure(n, &recipient{id: vl1.Identity{Address: 1, Key: a.self.Key}, record: d}, seen, held, a.self)
+	state := &fsm.State{Time: time.Now().UnixMilli(), Networks: a.w.Set()}
+	next := c.configure(n, &recipient{id: vl1.Identity{Address: 1, Key: a.self.Key}, record: d, state: state}, seen, held, a.self)
 	issued, before := a.issued(next), a.held
 	if a.held = next; before != nil {
 		if next.Uint("ts") <= before.Uint("ts") || issued < a.issued(before) {

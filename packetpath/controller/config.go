@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -15,22 +16,28 @@ import (
 type recipient struct {
 	id     vl1.Identity
 	record *network.Device
-	time   int64 // ms, of the configuration
-	plain  bool  // its software has no rules engine
+	state  *fsm.State // that has the record
+	plain  bool       // its software has no rules engine
+
+	time       int64 // ms, of the configuration
+	membership membershipTimes
 }
 
-// configuration returns the network configuration of a device, with certificates that are issued at the given time. It depends on nothing
-// but its arguments.
+// configuration returns the network configuration of a device. Its tags, capabilities and certificates of ownership are issued at the
+// given time. It depends on nothing but its arguments.
 func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Signer) vl2.Dictionary {
 	d, window := to.record, n.EffectiveWindow().Milliseconds()
 	issue := vl2.Issue{Network: n.ID, Time: issued, Device: to.id.Address}
 	addresses := n.Addresses(d)
+	membership := vl2.Membership{
+		Network: n.ID, Device: to.id, Issued: to.membership.issued, Renewed: to.membership.renewed, MaxDelta: window + to.membership.widened,
+	}
 	c := vl2.Config{
 		Network: n.ID, Device: to.id.Address, Time: to.time, MaxDelta: window, Revision: n.Revision,
 		TraceTarget: n.TraceTarget, TraceLevel: uint64(n.TraceLevel), MulticastLimit: uint64(n.EffectiveMulticastLimit()),
 		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses, Rules: n.Rules,
 		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers,
-		Membership: vl2.AppendMembership(nil, &vl2.Membership{Network: n.ID, Issued: issued, MaxDelta: window, Device: to.id}, signer),
+		Membership: vl2.AppendMembership(nil, &membership, signer),
 	}
 	if !n.NoBroadcast {
 		c.Flags |= vl2.FlagBroadcast

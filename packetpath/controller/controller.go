@@ -6,10 +6,15 @@
 //	controller.go    queues and answers requests
 //	config.go        builds the configuration of one device
 //	certificates.go  caches signed certificates
-//	follow.go        pushes changes and revocations to single devices
+//	membership.go    dates certificates of membership, so that every revocation covers them
+//	presented.go     checks the certificate that a device brings to a cut-off member
+//	follow.go        pushes changes to single devices
+//	shutout.go       lists the devices whose certificates must be revoked
+//	revoke.go        sends and repeats revocations
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       which devices are online, here and at other members
+//	rollcall.go      finds the online devices after a start or a takeover
 //	identities.go    controller identities other than the root's
 //	inherit.go       imports the networks of a zerotier-one that the root replaced
 //	admin.go         the admin API: lists of networks and devices
@@ -78,6 +83,13 @@ type Controller struct {
 	sources *packetpath.PrefixLimiter // limits unknown devices by source prefix
 	waiting packetpath.Bucket         // limits replacements in full lists of waiting devices
 
+	reminders  chan reminder
+	anyShutOut atomic.Bool // there are revocations to repeat
+
+	presented    chan presented
+	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this time, ms
+	oldClients   oldClients
+
 	devices  deviceTable
 	spreader *spreader
 	counters counters
@@ -109,7 +121,8 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 		self: self, view: view, log: log, out: out,
 		known: make(chan *packetpath.NetworkRequest, knownQueue), others: make(chan *packetpath.NetworkRequest, otherQueue),
 		pushes: make(chan push, 64), bulk: make(chan push, 64), spreader: newSpreader(), news: make(chan network.Asked, newsQueue),
-		sources: packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
+		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
+		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
 	}
 }
 
@@ -143,6 +156,8 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	wg.Go(func() { c.follow(ctx, root) })
 	wg.Go(func() { c.spread(ctx, root) })
 	wg.Go(func() { c.report(ctx) })
+	wg.Go(func() { c.rollCall(ctx, root) })
+	wg.Go(func() { c.readPresented(ctx) })
 	if c.cluster != nil {
 		wg.Go(func() { c.inherit(ctx) })
 	}
@@ -162,7 +177,7 @@ func (w *worker) run(ctx context.Context) {
 			w.request(q)
 			continue
 		case p := <-w.pushes:
-			w.push(&p)
+			w.deliver(ctx, &p)
 			continue
 		default:
 		}
@@ -175,9 +190,9 @@ func (w *worker) run(ctx context.Context) {
 		case q := <-w.known:
 			w.request(q)
 		case p := <-w.pushes:
-			w.push(&p)
+			w.deliver(ctx, &p)
 		case p := <-w.bulk:
-			w.push(&p)
+			w.deliver(ctx, &p)
 		case q := <-w.others:
 			w.request(q)
 		}
@@ -185,7 +200,8 @@ func (w *worker) run(ctx context.Context) {
 }
 
 func (w *worker) request(q *packetpath.NetworkRequest) {
-	nets, now := w.view.State().Networks, time.Now().UnixMilli()
+	state, now := w.view.State(), time.Now().UnixMilli()
+	nets := state.Networks
 	signer := w.signer(q.Network)
 	if signer == nil || q.Controller != signer.Address {
 		atomic.AddUint64(&w.counters.Foreign, 1)
@@ -209,11 +225,12 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	case d == nil || !d.Authorized || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.out.Refuse(q, vl1.ErrorAccessDenied)
+	case w.askForCertificate(state, q, seen):
 	default:
-		to := &recipient{id: q.Device, record: d, plain: !q.RulesEngine}
+		w.remind(q, seen)
+		to := &recipient{id: q.Device, record: d, state: state, plain: !q.RulesEngine}
 		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 		atomic.AddUint64(&w.counters.Answered, 1)
-		w.remind(nets, q)
 	}
 }
 

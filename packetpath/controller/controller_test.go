@@ -53,7 +53,8 @@ func lan(t testing.TB, self *vl1.SecretIdentity, devices int) (*network.Set, vl2
 		}
 	}
 	d, _ := w.Set().Device(id, 1)
-	return w.Set(), id, &recipient{id: vl1.Identity{Address: 1, Key: self.Key}, record: d, time: 1_700_000_000_000}
+	state := &fsm.State{Time: time.Now().Add(time.Hour).UnixMilli()} // its horizon outlasts a benchmark
+	return w.Set(), id, &recipient{id: vl1.Identity{Address: 1, Key: self.Key}, record: d, state: state, time: 1_700_000_000_000}
 }
 
 // TestDefaultsReachDevices: a configuration has the device's addresses, and both its own and the default tags and capabilities.

@@ -29,7 +29,9 @@ type device struct {
 	plain   atomic.Bool // it has no rules engine
 	in      atomic.Bool // it was authorized when it asked
 	android atomic.Bool
+	called  atomic.Bool // see [Controller.rollCall]
 
+	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
 }
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -19,21 +20,22 @@ func TestRevocationsInRounds(t *testing.T) {
 	if err := w.Devices(9, 9000, out); err != nil {
 		t.Fatal(err)
 	}
-	f, now, seen := &follower{old: w.Set(), revoked: set.Changed()}, time.Now(), map[vl1.Address]bool{}
+	list, now, seen := shutOut{}, time.Now().UnixMilli(), map[vl1.Address]bool{}
+	list.update(set, &fsm.State{Time: 9000, Networks: w.Set()})
 	for range 3 {
-		round := f.due(now)
+		round := list[id].nextRound(now)
 		if len(round) == 0 || len(round) > maxRevocations {
 			t.Errorf("%d in one round", len(round))
 		}
-		for i := range round {
-			seen[round[i].Device] = true
+		for _, r := range round {
+			seen[r.device] = true
 		}
-		if len(f.due(now.Add(revokeEvery/2))) != 0 {
+		if len(list[id].nextRound(now+revokeEvery/2)) != 0 {
 			t.Error("devices take one packet a second")
 		}
-		now = now.Add(revokeEvery)
+		now += revokeEvery
 	}
-	if len(seen) != devices || len(f.due(now)) != 0 {
+	if len(seen) != devices || len(list[id].nextRound(now)) != 0 {
 		t.Errorf("%d of %d devices were revoked", len(seen), devices)
 	}
 }

@@ -1,0 +1,90 @@
+package controller
+
+import (
+	"context"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// A device may come to a cut-off member with a certificate of membership that is dated after this member's horizon. Other devices would
+// refuse an earlier one. The member may sign the same time again, because a revocation that covers one certificate covers both. But a device
+// that was shut out could report any time. So the member asks the device for the certificate, and checks the signature.
+
+const (
+	// presentWithin is how long a request waits for the certificate. The device repeats its request after five seconds.
+	presentWithin  = time.Second
+	presentedQueue = 4096
+)
+
+// presented is the start of a device's credentials, where the certificate of membership is.
+type presented struct {
+	device vl1.Address
+	size   int
+	start  [vl2.MaxMembership]byte
+}
+
+// askForCertificate asks a device for its certificate if that may be dated after the horizon. It reports whether it has asked. The request
+// then returns to the queue a moment later.
+func (w *worker) askForCertificate(state *fsm.State, q *packetpath.NetworkRequest, seen *device) bool {
+	if q.Time <= network.Horizon(state.Time) || q.Time == seen.issued.Load() {
+		return false
+	}
+	w.expectCertificates()
+	w.out.Refuse(q, vl1.ErrorNeedMembership)
+	again := *q
+	again.Time = 0 // so that it gets an answer
+	time.AfterFunc(presentWithin, func() { w.Asked(&again) })
+	return true
+}
+
+// expectCertificates makes the controller read the credentials that devices send in the next seconds.
+func (c *Controller) expectCertificates() {
+	c.presentUntil.Store(time.Now().Add(3 * presentWithin).UnixMilli())
+}
+
+// Presented implements [packetpath.CredentialsReceiver].
+func (c *Controller) Presented(device vl1.Address, payload []byte) {
+	if time.Now().UnixMilli() > c.presentUntil.Load() {
+		return // devices send their credentials to the services of the root, too
+	}
+	p := presented{device: device}
+	p.size = copy(p.start[:], payload)
+	select {
+	case c.presented <- p:
+	default:
+	}
+}
+
+// readPresented checks the certificates that devices present, until ctx ends.
+func (c *Controller) readPresented(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case p := <-c.presented:
+			c.acceptCertificate(p.device, p.start[:p.size])
+		}
+	}
+}
+
+func (c *Controller) acceptCertificate(from vl1.Address, certificate []byte) {
+	m, ok := vl2.DecodeMembership(certificate)
+	if !ok || m.Device != from {
+		return
+	}
+	state, signer := c.view.State(), c.signer(m.Network)
+	record, known := state.Networks.Device(m.Network, from)
+	if !known || signer == nil {
+		return
+	}
+	seen := c.devices.get(deviceKey{m.Network, from})
+	c.answeredCall(seen, record)
+	if m.Issued > network.Horizon(state.Time) && m.SignedBy(&signer.Key) {
+		seen.raiseMembership(m.Issued)
+	}
+}

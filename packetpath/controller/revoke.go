@@ -1,0 +1,170 @@
+package controller
+
+import (
+	"encoding/binary"
+	"hash/fnv"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// A revocation goes to all devices of its network at once. Devices keep it only in memory, and only while they hear from the revoked
+// device. So they get it again as a reminder with their configurations, until the revoked certificates are too old.
+
+const (
+	// revokeEvery is the pause, in ms, between two packets with revocations. Devices accept one per second from a controller.
+	revokeEvery = 1200
+	// maxRevocations fit into one packet.
+	maxRevocations = 60
+	// routineReminders fit into one datagram. If a network has more, they take turns.
+	routineReminders = 9
+	// maxQueued limits the revocations that wait for one device.
+	maxQueued = 10 * maxRevocations
+)
+
+// reminder is a request that was answered with a configuration.
+type reminder struct {
+	deviceKey
+	routine bool // the device asks this member every minute, so it has not missed a revocation or restarted
+}
+
+type recipientOf struct{ controller, device vl1.Address }
+
+// outbox holds the revocations for one device from one controller.
+type outbox struct {
+	queued []*revocation // the last ones are sent first
+	since  int64         // time of the log entry with the latest of them, ms; 0: they are only reminders
+	sentMS int64
+}
+
+// remind makes the follower repeat revocations to a device. Call it before the device gets its next configuration.
+func (c *Controller) remind(q *packetpath.NetworkRequest, seen *device) {
+	if !c.anyShutOut.Load() {
+		return
+	}
+	const early, late = askEvery - 1000, askEvery + 15_000 // devices check every five seconds whether it is time to ask
+	age := c.clock.now(time.Now()) - q.Time
+	routine := q.Time == seen.issued.Load() && early < age && age < late
+	select {
+	case c.reminders <- reminder{deviceKey{q.Network, q.Device.Address}, routine}:
+	default: // the device asks again in a minute
+	}
+}
+
+// nextRound returns as many unsent revocations as fit into a packet, or none if the last round was a moment ago. The latest go first, so
+// that a single device is shut out at once, also while thousands wait.
+func (l *revocations) nextRound(nowMS int64) (round []*revocation) {
+	if nowMS >= l.sentMS && nowMS-l.sentMS < revokeEvery {
+		return nil
+	}
+	if round, l.unsent = takePacket(l.unsent); len(round) > 0 {
+		l.sentMS = nowMS
+	}
+	return round
+}
+
+// takePacket takes the revocations for one packet from the end of a queue.
+func takePacket(queue []*revocation) (packet, rest []*revocation) {
+	for len(queue) > 0 && len(packet) < maxRevocations {
+		r := queue[len(queue)-1]
+		if queue = queue[:len(queue)-1]; !r.withdrawn && !slices.Contains(packet, r) {
+			packet = append(packet, r)
+		}
+	}
+	return packet, queue
+}
+
+// toRepeat returns the revocations of a reminder.
+func (l *revocations) toRepeat(routine bool) (list []*revocation) {
+	if l.tidy(); !routine {
+		list, _ = takePacket(l.all)
+		return list
+	}
+	for range min(len(l.all), routineReminders) {
+		l.turn = (l.turn + 1) % len(l.all)
+		list = append(list, l.all[l.turn])
+	}
+	return list
+}
+
+func (f *follower) outbox(id vl2.NetworkID, device vl1.Address) *outbox {
+	to := recipientOf{id.Controller(), device}
+	if f.outboxes[to] == nil {
+		f.outboxes[to] = &outbox{}
+	}
+	return f.outboxes[to]
+}
+
+// queueReminder queues a reminder behind the revocations that wait for the device.
+func (f *follower) queueReminder(r reminder) {
+	if list := f.shutOut[r.network]; list != nil {
+		if box := f.outbox(r.network, r.device); len(box.queued) < maxQueued {
+			box.queued = append(list.toRepeat(r.routine), box.queued...)
+		}
+	}
+}
+
+// revoke sends the revocations that are due.
+func (f *follower) revoke(nowMS int64) {
+	for id, list := range f.shutOut {
+		round := list.nextRound(nowMS)
+		if len(round) == 0 {
+			continue
+		}
+		for d := range f.old.Devices(id) {
+			if d.Authorized && f.root.Reaches(d.Address) {
+				box := f.outbox(id, d.Address)
+				box.queued = append(box.queued[max(0, len(box.queued)-maxQueued):], round...)
+				box.since = round[0].noticed
+			}
+		}
+	}
+	for to, box := range f.outboxes {
+		recent := nowMS >= box.sentMS && nowMS-box.sentMS < revokeEvery
+		switch {
+		case recent:
+		case len(box.queued) == 0:
+			delete(f.outboxes, to)
+		case to.controller != f.self.Address || !f.root.GotCredentials(to.device): // services send credentials, too
+			f.sendOutbox(to, box)
+		}
+	}
+}
+
+func (f *follower) sendOutbox(to recipientOf, box *outbox) {
+	var packet []*revocation
+	packet, box.queued = takePacket(box.queued)
+	var signed [][]byte
+	for _, r := range packet {
+		if b := f.sign(r, box.since != 0); b != nil {
+			signed = append(signed, b)
+		}
+	}
+	if len(signed) > 0 {
+		id := vl2.MakeNetworkID(to.controller, 0)
+		f.enqueue(push{network: id, device: to.device, revocations: vl2.AppendRevocations(nil, signed), since: box.since})
+		box.sentMS = time.Now().UnixMilli()
+	}
+	if len(box.queued) == 0 {
+		box.since = 0
+	}
+}
+
+// sign returns a signed revocation, or nil if the cluster no longer controls the network. Devices pass a first one on to their peers. They
+// do not pass on a reminder, because it would flood the network each time that they have forgotten it.
+func (c *Controller) sign(r *revocation, first bool) []byte {
+	signed := &r.repeated
+	if first {
+		signed = &r.first
+	}
+	if signer := c.signer(r.network); signer != nil && *signed == nil {
+		h := fnv.New32a()
+		_, _ = h.Write(r.device.Append(binary.BigEndian.AppendUint64(nil, uint64(r.threshold))))
+		content := vl2.Revocation{ID: h.Sum32(), Network: r.network, Device: r.device, Threshold: r.threshold, Spread: first}
+		*signed = vl2.AppendRevocation(nil, &content, signer)
+	}
+	return *signed
+}
