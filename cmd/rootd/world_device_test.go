@@ -25,6 +25,9 @@ type device struct {
 	addr netip.AddrPort
 	conn udp.Conn
 
+	minor uint8          // of the version that it reports
+	parts *vl1.Assembler // belongs to listen
+
 	mu     sync.Mutex // guards the following
 	out    udp.Sender
 	open   map[uint64]question
@@ -74,6 +77,7 @@ func (w *world) device(h *host, v6 bool) *device {
 	w.devices++
 	d := &device{
 		w: w, n: n, at: h, id: identities(w, identityOfDevices+n, 1)[0], open: map[uint64]question{}, met: map[vl1.Address]netip.AddrPort{},
+		minor: 12, parts: vl1.NewAssembler(2, 2),
 		root: h.endpoints()[0], addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(n >> 8), byte(n)}), clientPort),
 	}
 	if v6 {
@@ -109,9 +113,24 @@ func (d *device) listen() {
 	}
 }
 
-func (d *device) hear(b []byte) {
+// assemble returns the packet that a datagram completes, or nil.
+func (d *device) assemble(b []byte) vl1.Packet {
+	if vl1.IsFragment(b) {
+		return d.parts.Fragment(vl1.Fragment(b), d.addr.Addr(), time.Now().UnixMilli())
+	}
 	p, err := vl1.ParsePacket(b)
 	if err != nil {
+		return nil
+	}
+	if p.Fragmented() {
+		return d.parts.Head(p, d.addr.Addr(), time.Now().UnixMilli())
+	}
+	return p
+}
+
+func (d *device) hear(b []byte) {
+	p := d.assemble(b)
+	if p == nil {
 		return
 	}
 	rootOf := d.w.root().Address
@@ -130,7 +149,7 @@ func (d *device) hear(b []byte) {
 	case vl1.VerbHello: // a member probes a device that it remembers
 		var h vl1.Hello
 		if vl1.DecodeHello(p, &d.key, &h) == nil {
-			ok := vl1.OKHello{Clock: h.Clock, Protocol: 11, Major: 1, Minor: 12, SeenAt: d.root}
+			ok := vl1.OKHello{Clock: h.Clock, Protocol: 11, Major: 1, Minor: d.minor, SeenAt: d.root}
 			d.send(vl1.AppendOKHello(d.packet(vl1.VerbOK), id, &ok), vl1.SuiteSalsa)
 		}
 	case vl1.VerbEcho:
@@ -140,10 +159,16 @@ func (d *device) hear(b []byte) {
 			d.met[r.Peer] = r.Endpoint
 		}
 	case vl1.VerbNetworkConfig:
-		d.joined.heard(p.Payload())
-	case vl1.VerbError:
 		if d.joined != nil {
-			d.joined.heard(nil)
+			d.joined.heard(p.Payload())
+		}
+	case vl1.VerbError:
+		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
+			d.joined.heardError(m.Code)
+		}
+	case vl1.VerbNetworkCredentials:
+		if d.joined != nil {
+			d.joined.membership.Revoke(now.UnixMilli(), p.Payload())
 		}
 	case vl1.VerbOK:
 		inRe, to, body, err := vl1.DecodeOK(p)
@@ -181,7 +206,7 @@ func (d *device) ask(k int, about *device) {
 	switch k {
 	case askHello:
 		h := vl1.Hello{
-			Protocol: 11, Major: 1, Minor: 12, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity, SentTo: d.root,
+			Protocol: 11, Major: 1, Minor: d.minor, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity, SentTo: d.root,
 			HasPlanet: true, PlanetID: 1, PlanetTimestamp: 1,
 		}
 		p := vl1.AppendHello(d.packet(vl1.VerbHello), &h, &d.key)

@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
@@ -22,7 +24,8 @@ type laptop struct {
 	in vl2.NetworkID
 
 	// The device's mutex guards the following.
-	issued, window   int64 // from its certificate of membership, ms
+	membership       client.Membership
+	issued, window   int64 // the times in its certificate of membership that other devices compare, ms
 	renewed, refused int
 	last             time.Time     // when the last configuration arrived
 	longest          time.Duration // longest time between two configurations
@@ -30,14 +33,21 @@ type laptop struct {
 	backward         int           // configurations that were not later than the one before, or had an older certificate
 }
 
-// heard processes an answer or a push from the controller. chunk is nil for an ERROR.
-func (l *laptop) heard(chunk []byte) {
-	if chunk == nil {
+// heardError processes an ERROR from the controller.
+func (l *laptop) heardError(code vl1.ErrorCode) {
+	if code != vl1.ErrorNeedMembership {
 		l.refused++
-		return
+	} else if l.membership.Certificate() != nil {
+		l.send(append(l.packet(vl1.VerbNetworkCredentials), l.membership.Credentials()...), vl1.SuiteSalsa)
 	}
+}
+
+// heard processes an answer or a push from the controller.
+func (l *laptop) heard(chunk []byte) {
 	config := vl2.Dictionary(chunk[10 : 10+binary.BigEndian.Uint16(chunk[8:])])
-	c, _ := config.Bytes("C")
+	l.membership.Configure(slices.Clone(config))
+	c := l.membership.Certificate()
+	c = c[24*(int(c[2])-7):] // with two times, the second one counts
 	issued := int64(binary.BigEndian.Uint64(c[11:]))
 	if at := int64(config.Uint("ts")); at <= l.configured || issued < l.issued {
 		l.backward++
@@ -58,7 +68,7 @@ func (l *laptop) renew() {
 	defer l.mu.Unlock()
 	metadata := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("revr", 1)
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
-	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, 1), uint64(l.issued))
+	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, 1), uint64(l.configured))
 	l.send(vl1.AppendNetworkConfigRequest(l.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}), vl1.SuiteSalsa)
 }
 
@@ -119,7 +129,13 @@ func (l *lan) change(c fsm.Command) {
 // join makes a device request the network, and authorizes it. It also returns how long the device waited for its configuration.
 func (l *lan) join(h *host) (*laptop, time.Duration) {
 	l.Helper()
-	d := &laptop{device: l.device(h, false), in: l.id}
+	return l.joinAs(l.device(h, false))
+}
+
+// joinAs is join for a device that exists.
+func (l *lan) joinAs(device *device) (*laptop, time.Duration) {
+	l.Helper()
+	d, h := &laptop{device: device, in: l.id}, device.at
 	d.mu.Lock()
 	d.joined = d
 	d.mu.Unlock()

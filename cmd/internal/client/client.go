@@ -24,9 +24,11 @@
 //
 // # What is left out
 //
-// The model has no certificates, rules or multicast in virtual networks: it trusts any frame of a network that both sides have joined. It
-// also has no bonding, low-bandwidth mode, TCP fallback, moons, or memory-hard validation of other identities. A real client accepts an OK
-// for about 8,000 packet IDs; the model accepts one for its last 64 requests.
+// A Client has no certificates, rules or multicast in virtual networks: it trusts any frame of a network that both sides have joined.
+// [Membership] models certificates and revocations separately.
+//
+// The model also has no bonding, low-bandwidth mode, TCP fallback, moons, or memory-hard validation of other identities. A real client
+// accepts an OK for about 8,000 packet IDs; the model accepts one for its last 64 requests.
 package client
 
 import (

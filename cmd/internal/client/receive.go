@@ -69,7 +69,7 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		c.onOK(e, p, r, pkt)
 	case vl1.VerbError:
 		if m, err := vl1.DecodeError(pkt); err == nil {
-			if m.InRe == vl1.VerbNetworkConfigRequest {
+			if m.InRe == vl1.VerbNetworkConfigRequest && m.Code != vl1.ErrorNeedMembership {
 				e.notice(c, Notice{Kind: Denied, Peer: r.id.Address, Value: int64(m.Code)})
 			}
 			c.heard(e, p, r, pkt.Hops(), v)
