@@ -11,8 +11,8 @@ import (
 )
 
 // A member cannot know whether its view lacks a revocation. So it never dates a certificate of membership later than the horizon of its
-// view: see [network.Horizon]. This needs no clock and no contact with other members, so it also holds for a member that has just restarted,
-// or still believes that it leads.
+// view: see [network.Horizon]. This needs no clock and no contact with other members, so it also holds for a member that has just
+// restarted, or still believes that it leads.
 //
 // The horizon stands still while the member is cut off. Devices would then refuse its certificates once the window has passed. So these
 // certificates get the running time as well, which revocations ignore: see [vl2.Membership.Renewed].

@@ -12,8 +12,8 @@ import (
 )
 
 // A device may come to a cut-off member with a certificate of membership that is dated after this member's horizon. Other devices would
-// refuse an earlier one. The member may sign the same time again, because a revocation that covers one certificate covers both. But a device
-// that was shut out could report any time. So the member asks the device for the certificate, and checks the signature.
+// refuse an earlier one. The member may sign the same time again, because a revocation that covers one certificate covers both. But a
+// device that was shut out could report any time. So the member asks the device for the certificate, and checks the signature.
 
 const (
 	// presentWithin is how long a request waits for the certificate. The device repeats its request after five seconds.

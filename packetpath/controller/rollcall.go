@@ -13,8 +13,8 @@ import (
 )
 
 // Devices count as online when they ask for their configuration, and they do that only once a minute. After a start or a takeover, working
-// devices would be listed as offline until then. Contact with the root does not show that a device is still in a network. So the member asks
-// each device for its certificate of membership, which only a device in the network presents.
+// devices would be listed as offline until then. Contact with the root does not show that a device is still in a network. So the member
+// asks each device for its certificate of membership, which only a device in the network presents.
 
 const (
 	rollCallEvery = time.Second
