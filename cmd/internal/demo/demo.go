@@ -157,8 +157,8 @@ func (d *demo) crash(ctx context.Context) error {
 	}
 	began := time.Now()
 	m.Kill()
-	if err := d.startMember(ctx, m); err != nil {
-		return unlessStopped(ctx, fmt.Errorf("start again after kill %d: %w", d.kills+1, err))
+	if err := d.startMember(context.WithoutCancel(ctx), m); err != nil { // also after Ctrl-C, because the summary asks every member
+		return fmt.Errorf("start again after kill %d: %w", d.kills+1, err)
 	}
 	d.kills++
 	after, err := statusOf(m)
