@@ -60,6 +60,7 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 // Barrier waits until all entries committed before are applied here. It works at the leader only.
 func (r *Replica) Barrier(ctx context.Context) error {
 	_, err := ask(ctx, r, needsDisk, func(node *raft.Raft) raft.Future { return node.Barrier(enqueueTimeout) })
+	r.notifyCommit()
 	return err
 }
 
@@ -142,15 +143,6 @@ func NotAppended(err error) error { return notAppended{err} }
 type notAppended struct{ error }
 
 func (e notAppended) Unwrap() []error { return []error{e.error, ErrNotAppended} }
-
-// WaitApplied waits until the view shows the entry with the index. [fsm.Response] has the index of a command.
-func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
-	view := r.opts.FSM.View()
-	if !wait.Until(ctx, 2*time.Millisecond, func() bool { return view.State().Index >= index }) {
-		return fmt.Errorf("wait for entry %d: %w", index, ctx.Err())
-	}
-	return nil
-}
 
 // WaitReady waits until there is a leader and this member has applied all entries that it knows to be committed. The view can be read before
 // that.

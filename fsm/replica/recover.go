@@ -109,7 +109,7 @@ func (r *replay) run(first, last uint64, apply bool) error {
 		if l.Type == raft.LogConfiguration {
 			r.conf = raft.DecodeConfiguration(l.Data)
 		}
-		if apply && (l.Type == raft.LogCommand || l.Type == raft.LogConfiguration) {
+		if apply && changesState(l) {
 			if batch = append(batch, l); len(batch) == replayBatch {
 				flush()
 			}

@@ -99,6 +99,8 @@ type Replica struct {
 	count     counters
 	check     fsm.Checker
 	reads     confirmations
+	committed wait.Signal // the leader's commit index has risen
+	applied   wait.Signal // the view shows more entries
 }
 
 // run is Raft from one start to its end.
@@ -248,9 +250,10 @@ func (r *Replica) Run(ctx context.Context) error {
 	helpers.Go(func() { r.transport.answer(helping) })
 	defer helpers.Wait()
 	defer stopHelpers()
+	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
 	for {
 		t := r.startTiming()
-		node, err := raft.NewRaft(r.config(t), r.opts.FSM, r.stores.log, r.stores.disk, r.stores.snapshots, r.transport)
+		node, err := raft.NewRaft(r.config(t), machine, log, r.stores.disk, r.stores.snapshots, r.transport)
 		if err != nil {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())
@@ -260,6 +263,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		noting, stopNoting := context.WithCancel(ctx)
 		noted := make(chan struct{})
 		go func() { defer close(noted); r.noteCommits(noting, node) }() // it writes, so it hangs if the disk hangs
+		helpers.Go(func() { r.notifyFirstCommits(noting, node) })
 		why := r.watch(ctx, node, t)
 		stopNoting()
 		r.shutdown(ctx, now)

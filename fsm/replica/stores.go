@@ -220,7 +220,7 @@ func explain(path string, err error) error {
 // That misses the last append, which is committed later. So when the log is idle, the index is also stored under a key of its own. An
 // index never becomes wrong, wherever the entry came from: committed entries are never removed or replaced.
 //
-// It must be the outermost wrapper of the store: Raft checks the type of the store that it gets. Any goroutine may call note and persisted.
+// A wrapper must keep its methods: Raft checks the type of the store that it gets. Any goroutine may call note and persisted.
 type commitLog struct {
 	raft.LogStore
 	disk *disk

@@ -33,8 +33,9 @@ type transport struct {
 
 	transferMS atomic.Int64 // when the last transfer of the leadership began: see awaitContact
 
-	mu    sync.Mutex                  // guards heard
-	heard map[raft.ServerID]time.Time // when a server last answered this leader
+	mu       sync.Mutex                                  // guards the following
+	heard    map[raft.ServerID]time.Time                 // when a server last answered this leader
+	accepted map[raft.ServerID]raft.AppendEntriesRequest // where the next pipeline to a server begins
 }
 
 // heardLeader is a leader that sent a heartbeat while Raft waited for the disk.
@@ -49,7 +50,7 @@ var (
 )
 
 func newTransport(t raft.Transport, r *Replica) *transport {
-	return &transport{Transport: t, replica: r, heard: map[raft.ServerID]time.Time{}}
+	return &transport{Transport: t, replica: r, heard: map[raft.ServerID]time.Time{}, accepted: map[raft.ServerID]raft.AppendEntriesRequest{}}
 }
 
 func (t *transport) close() {
@@ -79,46 +80,32 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 		return err
 	}
 	shorten(args)
-	err := t.Transport.AppendEntries(id, to, args, resp)
-	if err == nil {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.heard[id] = time.Now()
-	} else if args.PrevLogEntry > 0 || len(args.Entries) > 0 { // not a heartbeat
-		t.awaitContact(id, args.Term)
+	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
+	if err := t.Transport.AppendEntries(id, to, args, resp); err != nil {
+		if !heartbeat {
+			t.awaitContact(id, args.Term)
+		}
+		return err
 	}
-	return err
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heard[id] = time.Now()
+	if resp.Success && !heartbeat {
+		t.accepted[id] = afterMessage(args)
+	}
+	return nil
+}
+
+func (t *transport) lastAccepted(id raft.ServerID) raft.AppendEntriesRequest {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.accepted[id]
 }
 
 func (t *transport) lastAnswer(id raft.ServerID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.heard[id]
-}
-
-func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := t.mayLead(); err != nil {
-		return nil, err
-	}
-	p, err := t.Transport.AppendEntriesPipeline(id, to)
-	if err != nil {
-		return nil, err
-	}
-	return &pipeline{p, t}, nil
-}
-
-// pipeline holds messages back, too: followers treat any message as a heartbeat, even one without entries.
-type pipeline struct {
-	raft.AppendPipeline
-	transport *transport
-}
-
-func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	if err := p.transport.mayLead(); err != nil {
-		return nil, err
-	}
-	shorten(args)
-	return p.AppendPipeline.AppendEntries(args, resp)
 }
 
 // shorten removes entries from the end of a message that is too long.

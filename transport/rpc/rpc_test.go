@@ -205,7 +205,7 @@ func TestSilence(t *testing.T) {
 			t.Errorf("noticed after %v", took)
 		}
 		begin = time.Now()
-		if err := call(); !errors.Is(err, context.DeadlineExceeded) { // the dial fails
+		if err := call(); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, rpc.ErrNotSent) { // the dial fails
 			t.Errorf("got %v", err)
 		}
 		if took := time.Since(begin); took != 10*time.Second {
