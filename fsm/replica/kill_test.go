@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"testing"
@@ -21,8 +22,9 @@ import (
 
 // The test binary runs itself as a child that proposes entries until it is killed; see TestMain.
 const (
-	childDir = "REPLICA_TEST_CHILD_DIR"
-	childID  = "REPLICA_TEST_CHILD_ID"
+	childDir   = "REPLICA_TEST_CHILD_DIR"
+	childID    = "REPLICA_TEST_CHILD_ID"
+	childLevel = "REPLICA_TEST_CHILD_LEVEL"
 )
 
 // child runs a replica that creates peers as fast as it can, eight at a time. It prints the number of each acknowledged peer.
@@ -47,6 +49,9 @@ func child(dir, id string) int {
 		if _, err := r.Apply(ctx, encode(bootstrap())); err != nil {
 			return fail(err)
 		}
+	}
+	if _, err := r.Apply(ctx, encode(&fsm.Set{Key: "feature_level", Value: os.Getenv(childLevel)})); err != nil {
+		return fail(err)
 	}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -73,12 +78,15 @@ func fail(err error) int {
 }
 
 // TestKill9 kills a process under load several times, always with the same directory. After each kill, all acknowledged entries must be in
-// the view right after Open, before Raft runs.
+// the view right after Open, before Raft runs. The journal is used only after the upgrade to feature level 4 is finalized.
 func TestKill9(t *testing.T) {
 	dir := t.TempDir()
 	acked := map[int]bool{}
-	for round := range 4 {
-		runAndKill(t, dir, 300+100*round, acked)
+	for round, level := range []int{3, 3, 4, 4} {
+		runAndKill(t, dir, level, 300+100*round, acked)
+		if _, err := os.Stat(filepath.Join(dir, "raft.journal")); (err == nil) != (level == 4) {
+			t.Errorf("raft.journal at feature level %d: %v", level, err)
+		}
 		n := open(t, copyDir(t, dir), "a", nil)
 		for i := range acked {
 			if !n.knows(i) {
@@ -93,14 +101,14 @@ func TestKill9(t *testing.T) {
 }
 
 // runAndKill runs the child until it has acknowledged n more, and kills it.
-func runAndKill(t *testing.T, dir string, n int, acked map[int]bool) {
+func runAndKill(t *testing.T, dir string, level, n int, acked map[int]bool) {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(exe)
-	cmd.Env = append(os.Environ(), childDir+"="+dir, childID+"=a")
+	cmd.Env = append(os.Environ(), childDir+"="+dir, childID+"=a", childLevel+"="+strconv.Itoa(level))
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {

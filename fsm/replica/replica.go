@@ -21,6 +21,7 @@
 // Files, in the directory that Open gets:
 //
 //	raft.db          the log, with Raft's term and vote (bbolt)
+//	raft.journal     the last entries of the log, until they are moved into raft.db (journal.go)
 //	snapshots/<id>/  the last two snapshots: meta.json and state.bin (docs/log-format.md)
 package replica
 

@@ -36,6 +36,7 @@ const (
 type stores struct {
 	path      string // of raft.db
 	bolt      *raftboltdb.BoltStore
+	journal   *journal   // on top of bolt
 	disk      *disk      // repeats writes that fail; also Raft's stable store
 	log       *commitLog // on top of disk
 	snapshots *snapshots
@@ -49,7 +50,7 @@ func (s *stores) close() error {
 	if !s.closed.CompareAndSwap(false, true) {
 		return nil
 	}
-	if err := s.bolt.Close(); err != nil {
+	if err := errors.Join(s.journal.close(), s.bolt.Close()); err != nil {
 		return fmt.Errorf("close Raft log %s: %w", s.path, err)
 	}
 	return nil
@@ -103,8 +104,13 @@ func openStores(o Options) (*stores, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.wrap(&o); err != nil {
+	finalized := func() bool { return o.FSM != nil && o.FSM.View().State().Feature() >= journalLevel }
+	if s.journal, err = openJournal(s.bolt, o.Dir, finalized); err != nil {
 		_ = s.bolt.Close()
+		return nil, err
+	}
+	if err := s.wrap(&o); err != nil {
+		_ = s.close()
 		return nil, err
 	}
 	return s, nil
@@ -112,7 +118,7 @@ func openStores(o Options) (*stores, error) {
 
 // wrap puts the retries, the cache and the commit index on top of the database, and opens the snapshots.
 func (s *stores) wrap(o *Options) (err error) {
-	file := store(s.bolt)
+	file := store(s.journal)
 	if o.wrapStore != nil {
 		file = o.wrapStore(file)
 	}

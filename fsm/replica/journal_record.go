@@ -1,0 +1,103 @@
+package replica
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A record of the journal holds the entries of one append (docs/log-format.md). It fills whole blocks, so a write that a power cut
+// interrupts cannot damage an earlier record.
+const (
+	blockSize      = 4096
+	recordHeadSize = 4 + 8 + 4             // checksum, round, length of the entries
+	entryHeadSize  = 8 + 8 + 8 + 1 + 4 + 4 // index, term, time, type, lengths of data and extensions
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func wholeBlocks(size int) int { return (size + blockSize - 1) / blockSize * blockSize }
+
+func entriesSize(entries []*raft.Log) (size int) {
+	for _, e := range entries {
+		size += entryHeadSize + len(e.Data) + len(e.Extensions)
+	}
+	return size
+}
+
+func recordSize(entries []*raft.Log) int { return wholeBlocks(recordHeadSize + entriesSize(entries)) }
+
+func appendRecord(b []byte, round uint64, entries []*raft.Log) []byte {
+	start := len(b)
+	b = binary.BigEndian.AppendUint32(b, 0)
+	b = binary.BigEndian.AppendUint64(b, round)
+	b = binary.BigEndian.AppendUint32(b, uint32(entriesSize(entries)))
+	for _, e := range entries {
+		var appendedNs int64
+		if !e.AppendedAt.IsZero() {
+			appendedNs = e.AppendedAt.UnixNano()
+		}
+		b = binary.BigEndian.AppendUint64(b, e.Index)
+		b = binary.BigEndian.AppendUint64(b, e.Term)
+		b = binary.BigEndian.AppendUint64(b, uint64(appendedNs))
+		b = append(b, byte(e.Type))
+		b = binary.BigEndian.AppendUint32(b, uint32(len(e.Data)))
+		b = binary.BigEndian.AppendUint32(b, uint32(len(e.Extensions)))
+		b = append(append(b, e.Data...), e.Extensions...)
+	}
+	binary.BigEndian.PutUint32(b[start:], crc32.Checksum(b[start+4:], castagnoli))
+	return append(b, make([]byte, start+recordSize(entries)-len(b))...)
+}
+
+// readRecords returns the entries of a round, and the offset after its last record. A broken record at the end was never acknowledged. A
+// broken record before an intact one is damage.
+func readRecords(content []byte, round uint64) (entries []*raft.Log, end int, err error) {
+	for offset := 0; offset < len(content); {
+		body, ok := recordAt(content[offset:], round)
+		if !ok {
+			offset += blockSize
+			continue
+		}
+		if offset != end {
+			return nil, 0, fmt.Errorf("%w: the record at byte %d is broken", ErrDamaged, end)
+		}
+		if entries, ok = appendEntries(entries, body); !ok {
+			return nil, 0, fmt.Errorf("%w: the record at byte %d has an incomplete entry", ErrDamaged, offset)
+		}
+		offset += wholeBlocks(recordHeadSize + len(body))
+		end = offset
+	}
+	return entries, end, nil
+}
+
+// recordAt returns the encoded entries, if b begins with an intact record of the round.
+func recordAt(b []byte, round uint64) (body []byte, ok bool) {
+	if len(b) < recordHeadSize || binary.BigEndian.Uint64(b[4:]) != round {
+		return nil, false
+	}
+	end := recordHeadSize + uint64(binary.BigEndian.Uint32(b[12:]))
+	if end > uint64(len(b)) || crc32.Checksum(b[4:end], castagnoli) != binary.BigEndian.Uint32(b) {
+		return nil, false
+	}
+	return b[recordHeadSize:end], true
+}
+
+func appendEntries(entries []*raft.Log, b []byte) (_ []*raft.Log, ok bool) {
+	for len(b) >= entryHeadSize {
+		e := &raft.Log{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:]), Type: raft.LogType(b[24])}
+		if appendedNs := int64(binary.BigEndian.Uint64(b[16:])); appendedNs != 0 {
+			e.AppendedAt = time.Unix(0, appendedNs)
+		}
+		dataEnd := entryHeadSize + uint64(binary.BigEndian.Uint32(b[25:]))
+		end := dataEnd + uint64(binary.BigEndian.Uint32(b[29:]))
+		if end > uint64(len(b)) {
+			return nil, false
+		}
+		e.Data, e.Extensions = append(e.Data, b[entryHeadSize:dataEnd]...), append(e.Extensions, b[dataEnd:end]...)
+		entries, b = append(entries, e), b[end:]
+	}
+	return entries, len(b) == 0
+}
