@@ -30,3 +30,9 @@ func (r *Replica) Bounds() (first, last uint64) {
 	last, _ = r.stores.disk.LastIndex()
 	return first, last
 }
+
+// MaxMessage is maxMessage for tests.
+const MaxMessage = maxMessage
+
+// CommitIndexIn is commitIndexIn for tests.
+func (r *Replica) CommitIndexIn(term uint64) uint64 { return r.commitIndexIn(term) }

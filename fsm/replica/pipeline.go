@@ -7,21 +7,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pipeline is the stream of messages from the leader to one follower that keeps up.
+// pipeline is the stream of messages from the leader to one follower that keeps up. It sends two kinds of messages earlier than Raft would:
 //
-// Raft sends its commit index only with the next entries, or after the commit timeout: up to half a second later. So the pipeline adds a
-// commit notice as soon as the index rises. A notice is the message without entries that Raft would send after the timeout. Followers of
-// every version check it against their log, like any other message.
+//   - New entries. Raft sends them after the leader has written them, so a commit would wait for two disks in a row. The pipeline sends them
+//     when the write begins (section 10.2.1 of Ongaro's thesis). Raft gets the answer only after the write.
+//   - The commit index. Raft sends it with the next entries, or after the commit timeout: up to half a second later. The pipeline sends a
+//     notice, a message without entries, as soon as the index rises.
+//
+// Both are ordinary messages of Raft. Followers of every version check them against their log.
 type pipeline struct {
 	inner     raft.AppendPipeline
 	transport *transport
+	replica   *Replica
 	answers   chan raft.AppendFuture // for Raft
 	ctx       context.Context        // ends with Close
 	cancel    context.CancelFunc
 	helpers   sync.WaitGroup
 
-	sending chan struct{}             // a lock that may be held during I/O: it guards sent, and keeps the messages in order
-	sent    raft.AppendEntriesRequest // see afterMessage
+	sending     chan struct{}             // a lock that may be held during I/O: it guards the following, and keeps the messages in order
+	next        raft.AppendEntriesRequest // continues the last message that was sent
+	earlyIndex  uint64                    // of the last entry that was sent early
+	earlyFuture raft.AppendFuture         // of its message
 }
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
@@ -32,25 +38,30 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	if err != nil {
 		return nil, err
 	}
-	p := &pipeline{inner: inner, transport: t, answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), sent: t.lastAccepted(id)}
+	p := &pipeline{
+		inner: inner, transport: t, replica: t.replica,
+		answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), next: t.lastAccepted(id),
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.helpers.Go(p.sendNotices)
+	p.helpers.Go(p.keepSendingEarly)
 	p.helpers.Go(p.passAnswers)
 	return p, nil
 }
 
-// afterMessage returns a message without entries that continues the given one. It has the same term and commit index.
+// afterMessage returns a message without entries that continues the given one.
 func afterMessage(m *raft.AppendEntriesRequest) raft.AppendEntriesRequest {
 	next := *m
 	next.Entries = nil
 	if n := len(m.Entries); n > 0 {
 		next.PrevLogEntry, next.PrevLogTerm = m.Entries[n-1].Index, m.Entries[n-1].Term
 	}
+	// The follower compares its log only up to the last entry that was sent, but it would commit entries after that, too.
 	next.LeaderCommitIndex = min(next.LeaderCommitIndex, next.PrevLogEntry)
 	return next
 }
 
-// AppendEntries holds messages back while the log cannot be written: followers treat any message as a heartbeat, even one without entries.
+// AppendEntries sends a message of Raft, without the entries that were sent early. It holds the message back while the log cannot be
+// written: followers treat any message as a heartbeat, even one without entries.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if err := p.transport.mayLead(); err != nil {
 		return nil, err
@@ -58,52 +69,59 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	shorten(args)
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
-	p.sent = afterMessage(args)
-	p.sent.LeaderCommitIndex = max(p.sent.LeaderCommitIndex, p.commitIndex()) // it may have risen since Raft made the message
-	args.LeaderCommitIndex = p.sent.LeaderCommitIndex
-	return p.inner.AppendEntries(args, resp)
+	message := *args // Raft continues after the entries of args
+	if args.PrevLogEntry < p.earlyIndex {
+		sent := min(p.earlyIndex-args.PrevLogEntry, uint64(len(args.Entries)))
+		if sent > 0 && sent == uint64(len(args.Entries)) {
+			return p.earlyFuture, nil
+		}
+		message.PrevLogEntry, message.PrevLogTerm, message.Entries = p.next.PrevLogEntry, p.next.PrevLogTerm, args.Entries[sent:]
+	}
+	return p.send(&message, resp)
 }
 
-// commitIndex returns how far the follower may commit after the messages that were sent, or 0. The caller holds sending.
-func (p *pipeline) commitIndex() uint64 {
-	node := p.transport.replica.node()
+// send sends a message with the newest commit index. The caller holds sending.
+func (p *pipeline) send(message *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	message.LeaderCommitIndex = max(message.LeaderCommitIndex, p.replica.commitIndexIn(message.Term))
+	p.next = afterMessage(message)
+	message.LeaderCommitIndex = p.next.LeaderCommitIndex
+	return p.inner.AppendEntries(message, resp)
+}
+
+// commitIndexIn returns the commit index, or 0 if the term is over. A later leader may have replaced entries of the term, and its commit
+// index is not valid for them.
+func (r *Replica) commitIndexIn(term uint64) uint64 {
+	node := r.node()
 	if node == nil {
 		return 0
 	}
-	// The term is read last. A later leader may have replaced the entries that were sent, and its commit index is not valid for them.
 	index := node.CommitIndex()
-	if node.CurrentTerm() != p.sent.Term {
+	if node.CurrentTerm() != term { // read last, because Raft changes it first
 		return 0
 	}
-	// The follower compares its log only up to the last entry that was sent, but it would commit entries after that, too.
-	return min(index, p.sent.PrevLogEntry)
+	return index
 }
 
-// sendNotices runs until the pipeline is closed or broken. Raft finds a broken pipeline with its own next message.
-func (p *pipeline) sendNotices() {
-	for {
-		committed := p.transport.replica.committed.Next()
-		if err := p.sendNotice(); err != nil {
-			return
-		}
-		select {
-		case <-committed:
-		case <-p.ctx.Done():
-			return
-		}
-	}
+// keepSendingEarly runs until the pipeline is closed or broken. Raft finds a broken pipeline with its own next message.
+func (p *pipeline) keepSendingEarly() {
+	p.replica.toSend.Until(p.ctx, func() bool { return p.replica.Trouble() == nil && p.sendEarly() != nil })
 }
 
-func (p *pipeline) sendNotice() error {
+// sendEarly sends the entries that the leader is writing, if they are the next ones. Otherwise it sends a notice, if one is due.
+func (p *pipeline) sendEarly() (err error) {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
-	index := p.commitIndex()
-	if index <= p.sent.LeaderCommitIndex || p.transport.replica.Trouble() != nil {
-		return nil
+	message := p.next
+	writing := p.replica.beingWritten()
+	switch {
+	case len(writing) > 0 && writing[0].Index == message.PrevLogEntry+1 && writing[0].Term == message.Term:
+		message.Entries = writing
+		shorten(&message)
+		p.earlyFuture, err = p.send(&message, new(raft.AppendEntriesResponse))
+		p.earlyIndex = p.next.PrevLogEntry
+	case min(p.replica.commitIndexIn(message.Term), message.PrevLogEntry) > message.LeaderCommitIndex:
+		_, err = p.send(&message, new(raft.AppendEntriesResponse))
 	}
-	p.sent.LeaderCommitIndex = index
-	notice := p.sent
-	_, err := p.inner.AppendEntries(&notice, new(raft.AppendEntriesResponse))
 	return err
 }
 
@@ -118,9 +136,12 @@ func (p *pipeline) passAnswers() {
 		case <-p.ctx.Done():
 			return
 		}
-		accepted, notice := answer.Response().Success, answer.Request().Entries == nil
-		if accepted && notice {
+		accepted, entries := answer.Response().Success, answer.Request().Entries
+		if accepted && entries == nil { // Raft's own messages have an empty list
 			continue
+		}
+		if accepted && len(entries) > 0 && !p.waitWritten(entries[len(entries)-1].Index) {
+			return
 		}
 		select {
 		case p.answers <- answer:
@@ -131,6 +152,14 @@ func (p *pipeline) passAnswers() {
 			return
 		}
 	}
+}
+
+// waitWritten waits for the leader's own write of an entry. Raft cannot handle a follower that is ahead of its log.
+func (p *pipeline) waitWritten(index uint64) bool {
+	return p.replica.written.Until(p.ctx, func() bool {
+		writing := p.replica.beingWritten()
+		return len(writing) == 0 || writing[0].Index > index
+	})
 }
 
 func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }

@@ -100,8 +100,7 @@ type Replica struct {
 	count     counters
 	check     fsm.Checker
 	reads     confirmations
-	committed wait.Signal // the leader's commit index has risen
-	applied   wait.Signal // the view shows more entries
+	progress
 }
 
 // run is Raft from one start to its end.

@@ -21,7 +21,7 @@ import (
 const (
 	messageTimeout   = 10 * time.Second // of a dial and of a message; a snapshot gets more, by its size
 	connsPerMember   = 4                // idle connections that are kept open
-	messagesInFlight = 8                // in a pipeline
+	messagesInFlight = 16               // in a pipeline; half of them may be commit notices
 )
 
 // NewTransport returns the transport between the members of a cluster: Raft's own, over the connections of a mux. They end when the
