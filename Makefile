@@ -104,6 +104,10 @@ restores: ## Compare a restore with reading the same snapshot in C [PEERS=100000
 bench-log: ## Measure what three voters commit, on disk and in memory turn about [ROUNDS=5] [PEERS=1000000]
 	@ROOTD_LOG_ROUNDS=$(or $(ROUNDS),5) $(GO) test ./fsm/replica -run TestLogThroughput -count 1 -v -timeout 1h -log.peers $(or $(PEERS),1000000)
 
+.PHONY: bench-writes
+bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH [ROUNDS=15]
+	@bin/writebench -rounds $(or $(ROUNDS),15)
+
 .PHONY: scale-restore
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]
 	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/rootd -run TestRestoreScale -count 1 -v -timeout 1h

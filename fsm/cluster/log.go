@@ -31,7 +31,7 @@ const (
 	callStats Call[None, replica.ServerStats] = "stats/1"
 )
 
-// codeNotAppended is [replica.ErrNotAppended] between members. Leaders of feature level 3 and below never send it.
+// codeNotAppended is [replica.ErrNotAppended] between members. Leaders of the previous release never send it.
 const codeNotAppended rpc.Code = "not_appended"
 
 // applied is the result of an entry at the leader.

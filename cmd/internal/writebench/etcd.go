@@ -6,8 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -57,9 +55,7 @@ func (e *etcd) start(ctx context.Context, binary, dir string) error {
 			return err
 		}
 		e.members = append(e.members, p)
-		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(home, etcdSocket))
-		}
+		dial := dialUnix(filepath.Join(home, etcdSocket))
 		var http2 http.Protocols
 		http2.SetUnencryptedHTTP2(true)
 		e.grpc = append(e.grpc, &http.Client{Transport: &http.Transport{DialContext: dial, Protocols: &http2, DisableCompression: true}})
@@ -124,14 +120,4 @@ func (e *etcd) write(ctx context.Context, member, writer int, value string) erro
 		return fmt.Errorf("put failed with gRPC status %q: %s", trailer.Get("Grpc-Status"), trailer.Get("Grpc-Message"))
 	}
 	return err
-}
-
-func exchange(client *http.Client, req *http.Request) (body []byte, trailer http.Header, err error) {
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer resp.Body.Close()
-	body, err = io.ReadAll(resp.Body)
-	return body, resp.Trailer, err
 }

@@ -34,8 +34,8 @@ type options struct {
 func main() {
 	var o options
 	flag.StringVar(&o.bin, "bin", "bin", "directory with rootd and rootctl")
-	flag.IntVar(&o.rounds, "rounds", 9, "turns of each cluster under each load")
-	flag.DurationVar(&o.turn, "turn", 500*time.Millisecond, "length of a turn")
+	flag.IntVar(&o.rounds, "rounds", 15, "turns of each cluster under each load")
+	flag.DurationVar(&o.turn, "turn", 200*time.Millisecond, "length of a turn")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx, o, os.Stdout)
@@ -63,7 +63,7 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	if err := ours.start(starting, o.bin, filepath.Join(dir, "rootd")); err != nil {
 		return fmt.Errorf("start rootd: %w", err)
 	}
-	clusters := []cluster{ours}
+	clusters := []cluster{rename{rootd: ours}, rename{rootd: ours, joined: true}, rename{rootd: ours, joined: true, keyed: true}}
 	if binary, err := exec.LookPath("etcd"); err != nil {
 		fmt.Fprintln(out, "etcd is not in PATH: the comparison is skipped")
 	} else {
@@ -76,7 +76,7 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	}
 
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "writers\tat\t\tp50, ms\tp99, ms\twrites/s\tCPU of members, ms/write\tof the client")
+	fmt.Fprintln(table, "writers\tat\t\tp50, ms\tp99, ms\twrites/s\tCPU of members, ms/write\tof the client\tp50 / etcd\tp99 / etcd\twrites / etcd")
 	for _, l := range []load{{1, true}, {1, false}, {manyWriters, true}, {manyWriters, false}} {
 		if err := compare(ctx, o, l, clusters, table); err != nil {
 			return err
@@ -87,7 +87,7 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 
 // compare prints the medians of all rounds. A ratio is taken within each round, because the speed of a shared machine varies.
 func compare(ctx context.Context, o options, l load, clusters []cluster, table io.Writer) error {
-	const settle = 200 * time.Millisecond // both clusters go on writing to their databases after a turn
+	const settle = 100 * time.Millisecond // etcd writes its database this long after a put
 	results := make([][]figures, len(clusters))
 	for round := range o.rounds {
 		for i := range clusters {
@@ -104,21 +104,30 @@ func compare(ctx context.Context, o options, l load, clusters []cluster, table i
 	if l.atLeader {
 		at = "leader"
 	}
+	last := len(clusters) - 1
+	_, hasEtcd := clusters[last].(*etcd)
 	for i, c := range clusters {
 		m := medians(results[i])
-		fmt.Fprintf(table, "%d\t%s\t%v\t%.2f\t%.2f\t%.0f\t%.2f\t%.2f\n", l.writers, at, c, m[p50], m[p99], m[rate], m[memberCPU], m[clientCPU])
-	}
-	if len(clusters) == 2 {
-		ratios := slices.Clone(results[0])
-		for round := range ratios {
-			for i, theirs := range results[1][round] {
-				ratios[round][i] /= theirs
-			}
+		fmt.Fprintf(table, "%d\t%s\t%v\t%.2f\t%.2f\t%.0f\t%.2f\t%.2f\t", l.writers, at, c, m[p50], m[p99], m[rate], m[memberCPU], m[clientCPU])
+		if hasEtcd && i != last {
+			m = medians(ratios(results[i], results[last]))
+			fmt.Fprintf(table, "%.2f\t%.2f\t%.2f", m[p50], m[p99], m[rate])
+		} else {
+			fmt.Fprint(table, "\t\t") // keeps the columns aligned
 		}
-		m := medians(ratios)
-		fmt.Fprintf(table, "\t\tratio\t%.2f\t%.2f\t%.2f\t%.2f\t%.2f\n", m[p50], m[p99], m[rate], m[memberCPU], m[clientCPU])
+		fmt.Fprintln(table)
 	}
 	return nil
+}
+
+func ratios(ours, theirs []figures) []figures {
+	all := slices.Clone(ours)
+	for round := range all {
+		for i := range all[round] {
+			all[round][i] /= theirs[round][i]
+		}
+	}
+	return all
 }
 
 func medians(rounds []figures) (m figures) {

@@ -4,25 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// rootd is a cluster of three voters with one network. A write renames a device of that network.
+// rootd is a cluster of three voters with one network.
 type rootd struct {
 	members []*procs.Member
-	clients [members][manyWriters]*admin.Client // one for each writer, so that each keeps its connection
+	admin   *admin.Client  // of the first member
+	writers []*http.Client // by member
 	network vl2.NetworkID
 }
-
-func (*rootd) String() string { return "rootd" }
 
 func (r *rootd) start(ctx context.Context, bin, dir string) error {
 	for i := range members {
@@ -31,7 +30,7 @@ func (r *rootd) start(ctx context.Context, bin, dir string) error {
 		}
 	}
 	allVote := func() bool {
-		list, err := r.clients[0][0].Members(ctx)
+		list, err := r.admin.Members(ctx)
 		return err == nil && !slices.ContainsFunc(list.Members, func(m admin.Member) bool {
 			return m.Role != admin.RoleVoter && m.Role != admin.RoleLeader
 		})
@@ -39,11 +38,14 @@ func (r *rootd) start(ctx context.Context, bin, dir string) error {
 	if !wait.Until(ctx, 200*time.Millisecond, allVote) {
 		return fmt.Errorf("wait for three voters: %w", ctx.Err())
 	}
-	network, err := r.clients[0][0].CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "bench"}})
+	network, err := r.admin.CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "bench"}})
 	if err != nil {
 		return err
 	}
 	r.network = network.ID
+	if _, err := r.admin.ChangeDevices(ctx, &admin.DeviceChanges{Network: r.network, Devices: joinedDevices()}); err != nil {
+		return err
+	}
 	// Members restart Raft once they have measured their round trips, and the leader hands over for that.
 	const retimedAfter = 35 * time.Second
 	wait.For(ctx, retimedAfter)
@@ -58,11 +60,13 @@ func (r *rootd) addMember(ctx context.Context, bin, dir string, i int) error {
 	}
 	m.Args = []string{"-name", name}
 	r.members = append(r.members, m)
-	for writer := range manyWriters {
-		r.clients[i][writer] = admin.NewClient(m.Socket())
-	}
-	if i > 0 {
-		token, err := r.clients[0][0].CreateToken(ctx, admin.TokenRequest{})
+	r.writers = append(r.writers, &http.Client{Transport: &http.Transport{
+		DialContext: dialUnix(m.Socket()), MaxIdleConnsPerHost: manyWriters, DisableCompression: true,
+	}})
+	if i == 0 {
+		r.admin = admin.NewClient(m.Socket())
+	} else {
+		token, err := r.admin.CreateToken(ctx, admin.TokenRequest{})
 		if err != nil {
 			return err
 		}
@@ -90,7 +94,7 @@ func (r *rootd) pids() (pids []int) {
 }
 
 func (r *rootd) leader(ctx context.Context) (int, error) {
-	list, err := r.clients[0][0].Members(ctx)
+	list, err := r.admin.Members(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -98,15 +102,4 @@ func (r *rootd) leader(ctx context.Context) (int, error) {
 		return i, nil
 	}
 	return 0, errors.New("no member leads")
-}
-
-func (r *rootd) write(ctx context.Context, member, writer int, value string) error {
-	const firstDevice = 0x10_0000_0000
-	rename := admin.DeviceChange{Address: firstDevice + vl1.Address(writer), Set: []string{"name"}}
-	rename.Name = value
-	devices, err := r.clients[member][writer].ChangeDevices(ctx, &admin.DeviceChanges{Network: r.network, Devices: []admin.DeviceChange{rename}})
-	if err == nil && (len(devices) != 1 || devices[0].Name != value) {
-		return fmt.Errorf("rename a device to %s: the answer is %+v", value, devices)
-	}
-	return err
 }
