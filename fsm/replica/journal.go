@@ -31,8 +31,8 @@ const (
 // roundKey is the key of the journal's round in the stable store. Without it, or with 0, raft.db has the whole log.
 var roundKey = []byte("RootdJournal")
 
-// journal makes small appends cheap. A transaction of bbolt writes several pages and syncs twice. The journal writes one block into a file of
-// fixed size, and syncs once. When the file is full, one transaction moves its entries into the database, and the next round begins.
+// journal makes small appends cheap. A transaction of bbolt writes several pages and syncs twice. The journal writes one block into a
+// file of fixed size, and syncs once. When the file is full, one transaction moves its entries into the database, and a new round begins.
 //
 // A round has a random number, which is stored in the database and in each record. Records of other rounds do not count.
 type journal struct {

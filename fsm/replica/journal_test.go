@@ -48,7 +48,8 @@ func always() bool { return true }
 
 func journalEntry(index, term uint64, size int) *raft.Log {
 	return &raft.Log{
-		Index: index, Term: term, Data: bytes.Repeat([]byte{byte(index)}, size), Extensions: []byte{byte(term)}, AppendedAt: time.Unix(1e9, 1),
+		Index: index, Term: term, Data: bytes.Repeat([]byte{byte(index)}, size),
+		Extensions: []byte{byte(term)}, AppendedAt: time.Unix(1e9, 1),
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 
 // pipeline is the stream of messages from the leader to one follower that keeps up. It sends two kinds of messages earlier than Raft would:
 //
-//   - New entries. Raft sends them after the leader has written them, so a commit would wait for two disks in a row. The pipeline sends them
-//     when the write begins (section 10.2.1 of Ongaro's thesis). Raft gets the answer only after the write.
+//   - New entries. Raft sends them after the leader has written them, so a commit would wait for two disks in a row. The pipeline sends
+//     them when the write begins (section 10.2.1 of Ongaro's thesis). Raft gets the answer only after the write.
 //   - The commit index. Raft sends it with the next entries, or after the commit timeout: up to half a second later. The pipeline sends a
 //     notice, a message without entries, as soon as the index rises.
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// progress wakes the goroutines that wait for a step of an entry. Raft has no callbacks for that. So this file derives the steps from Raft's
-// calls to the log and the state machine.
+// progress wakes the goroutines that wait for a step of an entry. Raft has no callbacks for that. So this file derives the steps from
+// Raft's calls to the log and the state machine.
 type progress struct {
 	writing atomic.Pointer[[]*raft.Log] // the append that is running, or nil
 	toSend  wait.Signal                 // an append has begun, or the commit index has risen

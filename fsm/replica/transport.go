@@ -50,7 +50,10 @@ var (
 )
 
 func newTransport(t raft.Transport, r *Replica) *transport {
-	return &transport{Transport: t, replica: r, heard: map[raft.ServerID]time.Time{}, accepted: map[raft.ServerID]raft.AppendEntriesRequest{}}
+	return &transport{
+		Transport: t, replica: r,
+		heard: map[raft.ServerID]time.Time{}, accepted: map[raft.ServerID]raft.AppendEntriesRequest{},
+	}
 }
 
 func (t *transport) close() {

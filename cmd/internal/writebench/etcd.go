@@ -19,7 +19,8 @@ import (
 
 // etcd is a cluster of three members with etcd's defaults. As with rootd, members use TLS between them, and clients use a unix socket.
 //
-// A write is a Put of the native gRPC API, not of the slower JSON gateway. All writers share one HTTP/2 connection, as in etcd's own client.
+// A write is a Put of the native gRPC API, not of the slower JSON gateway. All writers share one HTTP/2 connection, as in etcd's
+// own client.
 type etcd struct {
 	members []*procs.Process
 	grpc    []*http.Client

@@ -76,7 +76,8 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	}
 
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "writers\tat\t\tp50, ms\tp99, ms\twrites/s\tCPU of members, ms/write\tof the client\tp50 / etcd\tp99 / etcd\twrites / etcd")
+	fmt.Fprintln(table, "writers\tat\t\tp50, ms\tp99, ms\twrites/s\tCPU of members, ms/write\tof the client\t"+
+		"p50 / etcd\tp99 / etcd\twrites / etcd")
 	for _, l := range []load{{1, true}, {1, false}, {manyWriters, true}, {manyWriters, false}} {
 		if err := compare(ctx, o, l, clusters, table); err != nil {
 			return err
@@ -108,7 +109,8 @@ func compare(ctx context.Context, o options, l load, clusters []cluster, table i
 	_, hasEtcd := clusters[last].(*etcd)
 	for i, c := range clusters {
 		m := medians(results[i])
-		fmt.Fprintf(table, "%d\t%s\t%v\t%.2f\t%.2f\t%.0f\t%.2f\t%.2f\t", l.writers, at, c, m[p50], m[p99], m[rate], m[memberCPU], m[clientCPU])
+		fmt.Fprintf(table, "%d\t%s\t%v\t%.2f\t%.2f\t%.0f\t%.2f\t%.2f\t",
+			l.writers, at, c, m[p50], m[p99], m[rate], m[memberCPU], m[clientCPU])
 		if hasEtcd && i != last {
 			m = medians(ratios(results[i], results[last]))
 			fmt.Fprintf(table, "%.2f\t%.2f\t%.2f", m[p50], m[p99], m[rate])
