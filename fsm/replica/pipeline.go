@@ -42,7 +42,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 		inner: inner, transport: t, replica: t.replica,
 		answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), next: t.lastAccepted(id),
 	}
-	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.ctx, p.cancel = context.WithCancel(context.Background()) //nolint:forbidigo // Raft passes no context, and calls Close
 	p.helpers.Go(p.keepSendingEarly)
 	p.helpers.Go(p.passAnswers)
 	return p, nil
