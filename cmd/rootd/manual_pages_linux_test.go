@@ -108,6 +108,7 @@ var scenarios = map[string]scenario{
 		{"docs/metrics.md", nil},
 		{"docs/versions.md", nil},
 		{"docs/admin-api.md", nil},
+		{"docs/consistency.md", nil},
 		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
 	}},
 	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet.md", []step{

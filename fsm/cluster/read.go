@@ -206,7 +206,7 @@ func (l *Log) syncWithVoters(ctx context.Context, leader string) error {
 			agreed++
 		}
 		if agreed > voters/2 {
-			return l.replica.WaitCommitted(ctx, leaderLog.LastIndex)
+			return l.replica.WaitApplied(ctx, leaderLog.LastIndex)
 		}
 	}
 	return fmt.Errorf("%w: no quorum has confirmed member %s as the leader", replica.ErrNotLeader, leader)

@@ -51,21 +51,6 @@ func (r *Replica) DecidesAlone() bool {
 	return len(voters) == 1 && string(voters[0].ID) == r.opts.ID && r.onlyVoter()
 }
 
-// WaitCommitted is [Replica.WaitApplied] for any index of the log, also that of an entry that the view does not count.
-func (r *Replica) WaitCommitted(ctx context.Context, index uint64) error {
-	if !wait.Until(ctx, readPoll, func() bool {
-		node := r.node()
-		return r.opts.FSM.View().State().Index >= index || node != nil && node.CommitIndex() >= index
-	}) {
-		return fmt.Errorf("wait for the commit of entry %d: %w", index, ctx.Err())
-	}
-	index, err := r.viewIndexFor(index)
-	if err != nil {
-		return err
-	}
-	return r.WaitApplied(ctx, index)
-}
-
 // ExpectsLeader reports whether this member had a leader, or started Raft, within the given time. Then the lack of a leader is probably
 // short.
 func (r *Replica) ExpectsLeader(within time.Duration) bool {
@@ -106,7 +91,7 @@ func (r *Replica) viewIndexFor(committed uint64) (uint64, error) {
 		} else if err != nil {
 			return 0, fmt.Errorf("read entry %d of the log: %w", i, err)
 		}
-		if entry.Type == raft.LogCommand || entry.Type == raft.LogConfiguration {
+		if changesState(&entry) {
 			return i, nil
 		}
 	}

@@ -44,8 +44,8 @@ func TestReadIndexSkipsNoOpsAndBarriers(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := former.WaitCommitted(ctx, last); err != nil {
-			t.Errorf("WaitCommitted(%d), a barrier: %v", last, err)
+		if err := former.WaitApplied(ctx, last); err != nil {
+			t.Errorf("WaitApplied(%d), a barrier: %v", last, err)
 		}
 	})
 }
