@@ -233,6 +233,9 @@ func readController(dir string) ([]admin.Adopted, error) {
 		if err != nil {
 			return nil, err
 		}
+		if err := controllerapi.CheckRules(m); err != nil {
+			return nil, &userError{what: filepath.Join(root, f.Name()), err: err, hint: "correct it in a copy of the directory, and adopt the copy"}
+		}
 		n := adoptNetwork(id, m)
 		if err := readDevices(&n, filepath.Join(root, text, "member")); err != nil {
 			return nil, err

@@ -58,7 +58,7 @@ func newRulesSet(e *env) *cobra.Command {
 				return err
 			}
 			change.ID = n.ID
-			n, err = e.rootd().ChangeNetwork(cmd.Context(), change)
+			n, err = e.sendNetworkChange(cmd.Context(), change)
 			return e.print(n, err, func() { e.printf("network %s has %s\n", orDash(n.Name), what) })
 		},
 	}

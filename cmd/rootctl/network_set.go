@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -62,7 +63,7 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 		return err
 	}
 	c.ID = before.ID
-	after, err := e.rootd().ChangeNetwork(cmd.Context(), c)
+	after, err := e.sendNetworkChange(cmd.Context(), c)
 	return e.print(after, err, func() {
 		was, is, changed := networkFields(before), networkFields(after), false
 		for i := range is {
@@ -75,6 +76,21 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 			e.printf("nothing changed\n")
 		}
 	})
+}
+
+// sendNetworkChange changes a network, and prints the warnings in the answer.
+func (e *env) sendNetworkChange(ctx context.Context, c *admin.Change) (*admin.Network, error) {
+	n, err := e.rootd().ChangeNetwork(ctx, c)
+	if err == nil {
+		e.printWarnings(n.Warnings)
+	}
+	return n, err
+}
+
+func (e *env) printWarnings(all []string) {
+	for _, w := range all {
+		e.note("warning: %s", w)
+	}
 }
 
 // flagSetting is a flag, and a pointer to the setting that it sets in a change.

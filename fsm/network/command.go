@@ -127,6 +127,11 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	if err := next.check(); err != nil {
 		return err
 	}
+	if known && c.Set&NetworkKeepMeaning != 0 {
+		if err := w.s.checkMeaning(old.Network, next); err != nil {
+			return err
+		}
+	}
 	if err := w.checkAddresses(next, old); err != nil {
 		return err
 	}

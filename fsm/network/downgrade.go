@@ -22,7 +22,7 @@ func (s *Set) Downgrade(c *Change) Change {
 	if c.Set&NetworkExtraPatch != 0 {
 		plain.Set |= NetworkExtra
 	}
-	if c.Op == NetworkSet && c.Set&instructions&^NetworkUniqueName != 0 {
+	if c.Op == NetworkSet && c.Set&instructions&^(NetworkUniqueName|NetworkKeepMeaning) != 0 {
 		plain.Set |= NetworkRevision
 	}
 	return plain

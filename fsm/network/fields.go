@@ -79,9 +79,10 @@ const (
 	NetworkSixPlane
 	NetworkTraceTarget // the two parts of NetworkTrace
 	NetworkTraceLevel
-	NetworkExtraPatch // Extra has the keys to replace; null removes a key
-	NetworkUniqueName // refuse a new name that another network has
-	NetworkBasis      // refuse the change unless [Change.Basis] still holds
+	NetworkExtraPatch  // Extra has the keys to replace; null removes a key
+	NetworkUniqueName  // refuse a new name that another network has
+	NetworkBasis       // refuse the change unless [Change.Basis] still holds
+	NetworkKeepMeaning // refuse to give another meaning to a tag or a capability that a device has
 )
 
 // NetworkAssignParts are the instructions that set one kind of assignment each.
@@ -130,6 +131,7 @@ var changeFields = changeTable(networkFields, func(c *Change) *Network { return 
 	{NetworkExtraPatch, 4, func(w *wire, c *Change) { w.object(&c.To.Extra) }},
 	{NetworkUniqueName, 4, func(*wire, *Change) {}},
 	{NetworkBasis, 4, func(w *wire, c *Change) { uvarint(w, &c.Basis.fields); w.bytes(c.Basis.digest[:]) }},
+	{NetworkKeepMeaning, 4, func(*wire, *Change) {}},
 })
 
 var deviceFields = []field[Device]{

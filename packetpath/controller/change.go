@@ -162,7 +162,11 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 	if err != nil {
 		return nil, orNotFound(change.ID, r, err)
 	}
-	return c.networkIn(r.After, change.ID)
+	n, err := c.networkIn(r.After, change.ID)
+	if err == nil && from == fromOperator && r.Before != nil {
+		n.Warnings = ruleWarnings(r.Before.Networks, n, change)
+	}
+	return n, err
 }
 
 func sameAddresses(a, b network.Service) bool { return slices.Equal(a.Addresses, b.Addresses) }
@@ -193,6 +197,9 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	}
 	if from == fromOperator && q.Set&network.NetworkName != 0 {
 		q.Set |= network.NetworkUniqueName
+	}
+	if from == fromOperator && q.Set&(network.NetworkTags|network.NetworkCapabilities) != 0 {
+		q.Set |= network.NetworkKeepMeaning
 	}
 	if basis != 0 {
 		q.Set, q.Basis = q.Set|network.NetworkBasis, n.BasisOf(basis)

@@ -153,6 +153,9 @@ func logDevice(id vl2.NetworkID, d *admin.DeviceChange) (c network.DeviceChange,
 		return c, fmt.Errorf("device %s: %w", d.Address, err)
 	}
 	for _, t := range d.Tags {
+		if slices.ContainsFunc(c.To.Tags, func(o vl2.Tag) bool { return o.ID == t.ID }) {
+			return c, fmt.Errorf("device %s: tag %d is given twice, but it has one value; commas join flags", d.Address, t.ID)
+		}
 		c.To.Tags = append(c.To.Tags, vl2.Tag(t))
 	}
 	if d.Identity != "" {

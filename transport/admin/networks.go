@@ -34,6 +34,8 @@ type Network struct {
 	Devices    int `json:"devices"` // all that are known
 	Authorized int `json:"authorized"`
 	Waiting    int `json:"waiting"` // devices that wait for authorization
+	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // NetworkSettings are the properties of a network that operators can change.

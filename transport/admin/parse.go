@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -129,35 +130,52 @@ func WholePool(p netip.Prefix) AddressPool {
 	return AddressPool{First: p.Addr(), Last: a}
 }
 
-// ParseTag reads NAME=VALUE by the names in the rules of the network, or by numbers. Commas join the bits of several values.
+// ParseTag reads NAME=VALUE by the names in the rules of the network, in any case, or by numbers. Commas join the bits of several flags.
 func (n *Network) ParseTag(text string) (t DeviceTag, err error) {
 	name, value, ok := strings.Cut(text, "=")
 	if !ok {
 		return t, fmt.Errorf("tag %q: write NAME=VALUE", text)
 	}
-	for i := range n.Tags {
-		k := &n.Tags[i]
-		if k.Name != name && fmt.Sprint(k.ID) != name {
-			continue
-		}
-		t.ID = k.ID
-		for part := range strings.SplitSeq(value, ",") {
-			bits, known := uint64(0), false
-			for _, v := range k.Values {
-				if v.Name == part {
-					bits, known = uint64(v.Value), true
-				}
-			}
-			if !known {
-				if bits, err = strconv.ParseUint(part, 0, 32); err != nil {
-					return t, fmt.Errorf("tag %s has no value %s", name, part)
-				}
-			}
-			t.Value |= uint32(bits)
-		}
-		return t, nil
+	i := slices.IndexFunc(n.Tags, func(k NetworkTag) bool { return isCalled(name, k.Name, k.ID) })
+	if i < 0 {
+		return t, fmt.Errorf("the rules have no tag %s", name)
 	}
-	return t, fmt.Errorf("the rules have no tag %s", name)
+	t.ID = n.Tags[i].ID
+	parts := strings.Split(value, ",")
+	for _, part := range parts {
+		v, ok := n.Tags[i].value(strings.TrimSpace(part))
+		if !ok {
+			return t, fmt.Errorf("tag %s has no value %q", name, part)
+		}
+		if len(parts) > 1 && !v.Flag {
+			return t, fmt.Errorf("tag %s: %s is not a flag, so it cannot be combined with other values: give one value", name, part)
+		}
+		t.Value |= v.Value
+	}
+	return t, nil
+}
+
+// isCalled reports whether a text is the name or the ID of a tag or a capability. The rules language ignores case.
+func isCalled(text, name string, id uint32) bool {
+	text = strings.TrimSpace(text)
+	return name != "" && strings.EqualFold(text, name) || text == fmt.Sprint(id)
+}
+
+// value reads a name or a number. A number counts as a flag if the tag has no other kind of value.
+func (t *NetworkTag) value(text string) (TagValue, bool) {
+	onlyFlags := true
+	for _, v := range t.Values {
+		if strings.EqualFold(v.Name, text) {
+			return v, true
+		}
+		onlyFlags = onlyFlags && v.Flag
+	}
+	digits, base := text, 10 // as in the rules, 010 is ten
+	if hex, ok := strings.CutPrefix(strings.ToLower(text), "0x"); ok {
+		digits, base = hex, 16
+	}
+	number, err := strconv.ParseUint(digits, base, 32)
+	return TagValue{Value: uint32(number), Flag: onlyFlags}, err == nil
 }
 
 // TagText is the reverse of [Network.ParseTag].
@@ -178,7 +196,7 @@ func (n *Network) TagText(t DeviceTag) string {
 // ParseCapability returns the number of a capability that the rules of the network name.
 func (n *Network) ParseCapability(text string) (uint32, error) {
 	for i := range n.Capabilities {
-		if k := &n.Capabilities[i]; k.Name == text || fmt.Sprint(k.ID) == text {
+		if k := &n.Capabilities[i]; isCalled(text, k.Name, k.ID) {
 			return k.ID, nil
 		}
 	}

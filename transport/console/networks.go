@@ -220,8 +220,20 @@ func saveNetwork(q *request) (string, error) {
 	if err := errors.Join(err1, err2, err); err != nil {
 		return "", badInput(err)
 	}
-	_, err = q.ChangeNetwork(q.Context(), c)
-	return "Settings of " + c.Name + " saved. Devices that are online follow within a second", err
+	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
+}
+
+// saveChange changes a network, and returns the message for success with the warnings in the answer.
+func (q *request) saveChange(c *admin.Change, done string) (string, error) {
+	n, err := q.ChangeNetwork(q.Context(), c)
+	if err != nil || n == nil {
+		return done, err
+	}
+	return withWarnings(done, n.Warnings), nil
+}
+
+func withWarnings(done string, warnings []string) string {
+	return strings.Join(append([]string{done}, warnings...), ". Warning: ")
 }
 
 // lines returns the non-empty lines of a text, trimmed.
@@ -261,8 +273,7 @@ func networkRules() *page {
 				return "", badInput(err)
 			}
 			c.ID = n.ID
-			_, err = q.ChangeNetwork(q.Context(), c)
-			return plural(len(c.Rules), "rule", "rules") + " saved. Devices that are online use them within a second", err
+			return q.saveChange(c, plural(len(c.Rules), "rule", "rules")+" saved. Devices that are online use them within a second")
 		})}},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/internal/rulejson"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -93,7 +94,7 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseExcess(NetworkExcess(body)); err != nil {
+	if err := cmp.Or(refuseExcess(NetworkExcess(body)), refuseUnreadable(CheckRules(body))); err != nil {
 		return nil, err
 	}
 	text := cmp.Or(r.PathValue("id"), c.Identity.Address.String()+"______")
@@ -119,6 +120,13 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 			return nil, err
 		}
 	}
+}
+
+func refuseUnreadable(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &failure{status: http.StatusBadRequest, why: "nothing was changed: " + err.Error()}
 }
 
 // current returns a network as this member has it, or nil.
@@ -202,7 +210,7 @@ func memberID(r *http.Request) (vl2.NetworkID, vl1.Address, error) {
 
 func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string]any) (any, error) {
 	id, a, err := memberID(r)
-	if err = cmp.Or(err, refuseExcess(DeviceExcess(body))); err != nil {
+	if err = cmp.Or(err, refuseExcess(DeviceExcess(body)), refuseUnreadable(rulejson.CheckDevice(body))); err != nil {
 		return nil, err
 	}
 	change, extra := readDevice(body)

@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/internal/rulejson"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/loose"
@@ -215,17 +216,17 @@ func readList(c *admin.Change, key string, l []any, was *admin.Network) string {
 // maxPools is the maximum number of address pools in a network.
 const maxPools = 64
 
+// readRules returns rules that drop everything if one of them cannot be read. Without that one, the others could accept more.
 func readRules(l []any) []vl2.Rule {
-	rules := []vl2.Rule{}
-	for _, v := range l {
-		b, err := json.Marshal(v)
-		var r vl2.Rule
-		if err == nil && json.Unmarshal(b, &r) == nil {
-			rules = append(rules, r)
-		}
+	rules, err := rulejson.Read(l)
+	if err != nil {
+		return []vl2.Rule{{Type: vl2.ActionDrop}}
 	}
 	return rules
 }
+
+// CheckRules returns an error if the rules, tags or capabilities in a network's record cannot be read exactly. Call it before [ReadNetwork].
+func CheckRules(body map[string]any) error { return rulejson.CheckNetwork(body) }
 
 // readTags reads tag definitions. Existing tags keep the names that rootctl gave them.
 func readTags(l []any, was []admin.NetworkTag) []admin.NetworkTag {

@@ -107,6 +107,11 @@ func (c *compiler) matches(words []word) (rules []vl2.Rule, err error) {
 	for len(words) > 0 {
 		w := &words[0]
 		words = words[1:]
+		// Without its match, the action would apply to more frames than were meant.
+		dangles := w.lower() == "not" || w.lower() == "or" || w.lower() == "and" && (len(rules) == 0 || not || or)
+		if dangles && len(words) == 0 {
+			return nil, w.errorf("%s needs a match after it", w.text)
+		}
 		switch w.lower() {
 		case "and":
 			continue

@@ -91,9 +91,12 @@ func (w *word) errorf(format string, a ...any) error {
 	return &Error{w.Place, fmt.Sprintf(format, a...)}
 }
 
+// plainSpaces replaces the line ends and spaces that editors and web pages leave. An unknown line end would hide rules in a comment.
+var plainSpaces = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\u0085", "\n", "\u2028", "\n", "\u2029", "\n", "\u00a0", " ", "\ufeff", "")
+
 // split cuts a text into words. Within parentheses spaces do not count.
 func split(text string) (words []word) {
-	for n, line := range strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n") {
+	for n, line := range strings.Split(plainSpaces.Replace(text), "\n") {
 		column, start, open := 0, 0, false
 		end := func(i int) {
 			if start < i {
@@ -166,6 +169,9 @@ func blocks(words []word) (list []block, err error) {
 			if end < len(words) && words[end].text != ";" {
 				return nil, words[end].errorf("%s begins before %s (line %d) has ended: a semicolon is missing", words[end].text, b.text, b.Line)
 			}
+			if end == len(words) && !action && countActions(words) > 1 {
+				return nil, b.errorf("%s has no end, so all rules below belong to it: a semicolon is missing after its last rule", b.text)
+			}
 			b.body = words[:end]
 			words = words[min(end+1, len(words)):]
 		default:
@@ -174,6 +180,15 @@ func blocks(words []word) (list []block, err error) {
 		list = append(list, b)
 	}
 	return list, nil
+}
+
+func countActions(words []word) (n int) {
+	for i := range words {
+		if _, ok := actions[words[i].lower()]; ok {
+			n++
+		}
+	}
+	return n
 }
 
 // closing returns the index of the semicolon that ends a block. Inside an action, it stops early at the next action keyword.
@@ -344,6 +359,9 @@ func (c *compiler) tag(b *block, p *Program) error {
 		if len(words) <= arguments {
 			return w.errorf("%s needs %d more words", w.text, arguments+1-len(words))
 		}
+		if w.lower() == "id" && hasID || w.lower() == "default" && standard != nil {
+			return w.errorf("tag %s has %s twice", name, w.lower())
+		}
 		switch w.lower() {
 		case "id":
 			t.ID, err = number(&words[1], 1<<32-1)
@@ -430,6 +448,9 @@ func (c *compiler) rules(list []block, parameters map[string]string) (rules []vl
 	for i := range list {
 		b := &list[i]
 		if b.lower() != "include" {
+			if _, ok := actions[b.lower()]; !ok {
+				return nil, nil, b.errorf("%s begins inside a cap or a macro: a semicolon is missing before it", b.text)
+			}
 			var r []vl2.Rule
 			if r, err = c.action(b, parameters); err != nil {
 				return nil, nil, err
