@@ -92,7 +92,7 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	if err != nil {
 		return nil, err
 	}
-	var byName, byPrefix []*admin.Network
+	var byName, anyCase, byPrefix []*admin.Network
 	for i := 0; i < len(all) && text != ""; i++ {
 		n := &all[i]
 		switch id := n.ID.String(); {
@@ -100,9 +100,14 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 			return n, nil
 		case n.Name == text:
 			byName = append(byName, n)
+		case strings.EqualFold(n.Name, text):
+			anyCase = append(anyCase, n)
 		case strings.HasPrefix(id, strings.ToLower(text)):
 			byPrefix = append(byPrefix, n)
 		}
+	}
+	if len(byName) == 0 {
+		byName = anyCase
 	}
 	switch {
 	case len(byName) == 1:

@@ -101,10 +101,12 @@ func deviceState(d *admin.Device) string {
 		return "online"
 	case d.Authorized:
 		return "offline"
-	case d.Waiting:
+	case d.Waiting, d.Prepared && d.Identity != "" && !d.NotKeptOut:
 		return "waiting"
 	case d.NotKeptOut:
 		return "not kept out (public)"
+	case d.Prepared:
+		return "prepared"
 	}
 	return "shut out"
 }
@@ -117,61 +119,78 @@ func ipsOf(d *admin.Device) string {
 	return strings.Join(s, " ")
 }
 
+// deviceArgs are the arguments that name devices.
+type deviceArgs struct {
+	texts []string
+	lists bool // an argument may be a list, such as "$(cat devices.txt)"
+}
+
+func oneDevice(text string) deviceArgs      { return deviceArgs{texts: []string{text}} }
+func manyDevices(texts []string) deviceArgs { return deviceArgs{texts: texts, lists: true} }
+
 // findDevices returns the addresses of devices that are named by address, name, or the beginning of an address. A whole address need not
 // be known yet.
-func (e *env) findDevices(ctx context.Context, n *admin.Network, names []string) ([]vl1.Address, error) {
-	var found []vl1.Address
-	var known []admin.Device
-	for _, name := range names {
-		if a, err := vl1.ParseAddress(strings.ToLower(name)); err == nil {
-			found = append(found, a)
-			continue
+func (e *env) findDevices(ctx context.Context, n *admin.Network, args deviceArgs) (found []vl1.Address, err error) {
+	known, err := e.candidates(ctx, n, args.texts)
+	if err != nil {
+		return nil, err
+	}
+	named := map[string]bool{} // spares a search through all devices for each address
+	for i := range known {
+		named[strings.ToLower(strings.TrimSpace(known[i].Name))] = true
+	}
+	for _, text := range args.texts {
+		items := []string{text}
+		if args.lists {
+			items = splitDevices(text, named)
 		}
-		if known == nil {
-			var err error
-			if known, err = e.devices(ctx, n, ""); err != nil {
-				return nil, err
+		for _, item := range items {
+			a, err := vl1.ParseAddress(item)
+			if err != nil || named[strings.ToLower(item)] {
+				if a, err = admin.MatchDevice(known, item); err != nil {
+					return nil, err
+				}
 			}
+			found = append(found, a)
 		}
-		a, err := matchDevice(known, name)
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, a)
 	}
 	return found, nil
 }
 
-func matchDevice(known []admin.Device, name string) (vl1.Address, error) {
-	var byName, byPrefix []vl1.Address
-	for i := range known {
-		if known[i].Name == name {
-			byName = append(byName, known[i].Address)
+// splitDevices splits a list of devices, but not a name. Spaces separate only whole addresses: the words of a mistyped name could be the
+// beginnings of other addresses.
+func splitDevices(text string, named map[string]bool) (items []string) {
+	if named[strings.ToLower(strings.TrimSpace(text))] || len(admin.SplitList(text)) == 0 {
+		return []string{text}
+	}
+	for _, item := range admin.SplitList(text) {
+		if words := strings.Fields(item); allAddresses(words) && !named[strings.ToLower(item)] {
+			items = append(items, words...)
+		} else {
+			items = append(items, item)
 		}
-		if strings.HasPrefix(known[i].Address.String(), strings.ToLower(name)) {
-			byPrefix = append(byPrefix, known[i].Address)
-		}
 	}
-	found := byName
-	if len(found) == 0 {
-		found = byPrefix
-	}
-	switch len(found) {
-	case 0:
-		return 0, &userError{what: fmt.Sprintf("no device has the name or address %s", name), hint: "for a device that has not asked to join, give the whole address: zerotier-cli info shows it"}
-	case 1:
-		return found[0], nil
-	}
-	return 0, &userError{what: fmt.Sprintf("%d devices match %s: %s", len(found), name, someOf(found)), hint: "write the whole address"}
+	return items
 }
 
-// someOf lists the first few addresses.
-func someOf(all []vl1.Address) string {
-	const most = 5
-	if len(all) > most {
-		return joined(all[:most], ", ") + ", …"
+func allAddresses(texts []string) bool {
+	return !slices.ContainsFunc(texts, func(text string) bool { _, err := vl1.ParseAddress(text); return err != nil })
+}
+
+// candidates returns at least the devices that the texts can mean. One address does not need the list of a large network.
+func (e *env) candidates(ctx context.Context, n *admin.Network, texts []string) (known []admin.Device, err error) {
+	if len(texts) != 1 || !allAddresses(texts) {
+		return e.devices(ctx, n, "")
 	}
-	return joined(all, ", ")
+	// A search for a whole address ignores names, so this one leaves out the last digit.
+	found, err := e.rootd().FindDevices(ctx, &admin.DeviceQuery{Network: n.ID, Search: texts[0][:len(texts[0])-1]})
+	if err != nil || found.More {
+		return e.devices(ctx, n, "")
+	}
+	for i := range found.Devices {
+		known = append(known, found.Devices[i].Device)
+	}
+	return known, nil
 }
 
 // devicesAt returns the devices with the addresses. An unknown one has nothing but its address.
@@ -199,7 +218,7 @@ func (e *env) devicesAt(ctx context.Context, n *admin.Network, addresses []vl1.A
 }
 
 // changeDevices applies one change to several devices and returns their state before and after it.
-func (e *env) changeDevices(ctx context.Context, network string, names []string, change admin.DeviceChange) (before map[vl1.Address]admin.Device, after []admin.Device, err error) {
+func (e *env) changeDevices(ctx context.Context, network string, names deviceArgs, change admin.DeviceChange) (before map[vl1.Address]admin.Device, after []admin.Device, err error) {
 	n, err := e.findNetwork(ctx, network)
 	if err != nil {
 		return nil, nil, err
@@ -220,6 +239,9 @@ func (e *env) changeDevices(ctx context.Context, network string, names []string,
 		}
 	}
 	after, err = e.rootd().ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: changes})
+	for i := range after {
+		e.printWarnings(after[i].Warnings)
+	}
 	return before, after, err
 }
 
@@ -233,7 +255,7 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Authorized: true}}
 			change.Mark(&change.Authorized)
-			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], change)
+			before, after, err := e.changeDevices(cmd.Context(), args[0], manyDevices(args[1:]), change)
 			if err != nil {
 				return err
 			}
@@ -261,12 +283,14 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var change admin.DeviceChange
 			change.Mark(&change.Authorized)
-			before, after, err := e.changeDevices(cmd.Context(), args[0], args[1:], change)
+			before, after, err := e.changeDevices(cmd.Context(), args[0], manyDevices(args[1:]), change)
 			if err != nil {
 				return err
 			}
 			return e.printDevices(after, func(d *admin.Device) string {
-				if was := before[d.Address]; !was.Authorized {
+				if was := before[d.Address]; was.Created.IsZero() {
+					return "was not authorized: the network did not know this address"
+				} else if !was.Authorized {
 					return "was not authorized"
 				}
 				return "shut out"
@@ -284,7 +308,7 @@ func newDeviceName(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Name: args[2]}}
 			change.Mark(&change.Name)
-			_, after, err := e.changeDevices(cmd.Context(), args[0], args[1:2], change)
+			_, after, err := e.changeDevices(cmd.Context(), args[0], oneDevice(args[1]), change)
 			return e.print(after, err, func() { e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name)) })
 		},
 	}
@@ -298,7 +322,7 @@ func newDeviceForget(e *env) *cobra.Command {
 		Example:           "  rootctl network device forget home 8a1b2c3d4e",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			before, _, err := e.changeDevices(cmd.Context(), n.ID.String(), args[1:], admin.DeviceChange{Forget: true})
+			before, _, err := e.changeDevices(cmd.Context(), n.ID.String(), manyDevices(args[1:]), admin.DeviceChange{Forget: true})
 			if err != nil {
 				return err
 			}

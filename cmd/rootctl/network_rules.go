@@ -129,7 +129,7 @@ func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*
 		d, _ := n.ServiceDevice(name, s.Address)
 		return d, nil
 	}
-	a, err := e.findDevices(ctx, n, []string{name})
+	a, err := e.findDevices(ctx, n, oneDevice(name))
 	if err != nil {
 		return nil, err
 	}

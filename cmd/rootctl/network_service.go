@@ -228,7 +228,7 @@ func (e *env) changeServices(ctx context.Context, network string, change func(*a
 		if err := change(n, c); err != nil || len(c.Set) == 0 {
 			return n, n, err
 		}
-		after, err := e.rootd().ChangeNetwork(ctx, c)
+		after, err := e.sendNetworkChange(ctx, c)
 		if errors.Is(err, admin.ErrRefused) {
 			if now, again := e.findNetwork(ctx, n.ID.String()); again == nil && now.Revision != n.Revision {
 				continue

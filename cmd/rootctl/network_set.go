@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -121,7 +120,7 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 		{"pool", &c.Pools},
 		{"dns", &c.DNS},
 	})
-	for _, a := range o.assign {
+	for _, a := range admin.SplitWords(o.assign...) {
 		switch a {
 		case "ipv4":
 			c.Assign.IPv4 = true
@@ -131,16 +130,16 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 			c.Assign.RFC4193 = true
 		case "6plane":
 			c.Assign.SixPlane = true
-		case "", "none":
+		case "none":
 		default:
 			return nil, usageError("--assign %s: choose from ipv4, ipv6, rfc4193, 6plane, none", a)
 		}
 	}
 	var err error
-	if c.Routes, err = admin.ReadAll(o.routes, admin.ParseRoute); err != nil {
+	if c.Routes, err = admin.ReadAll(admin.SplitList(o.routes...), admin.ParseRoute); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
-	if c.Pools, err = admin.ReadAll(o.pools, admin.ParsePool); err != nil {
+	if c.Pools, err = admin.ReadAll(admin.SplitList(o.pools...), admin.ParsePool); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	if c.DNS, err = admin.ParseDNS(o.dns); err != nil {
@@ -174,7 +173,7 @@ func newDeviceSet(e *env) *cobra.Command {
 			if len(change.Set) == 0 {
 				return usageError("name what to change, such as --address or --tag")
 			}
-			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), args[1:], *change)
+			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), oneDevice(args[1]), *change)
 			if err != nil {
 				return err
 			}
@@ -182,8 +181,8 @@ func newDeviceSet(e *env) *cobra.Command {
 				return err
 			}
 			for _, a := range change.Addresses {
-				if !slices.ContainsFunc(after[0].IPs, func(p netip.Prefix) bool { return p.Addr() == a }) {
-					e.note("warning: no route of network %s covers %s, so the device does not use it: rootctl network set %[1]s --route RANGE", orDash(n.Name), a)
+				if !slices.ContainsFunc(n.Routes, func(r admin.NetworkRoute) bool { return r.Target.Bits() > 0 && r.Target.Contains(a) }) {
+					e.note("warning: no route of network %s covers %s, so the device does not use it: add one to the network's routes", nameOf(n), a)
 				}
 			}
 			return nil
@@ -204,14 +203,14 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 		{"bridge", &c.Bridge}, {"auto-assign", &c.NoAutoAssign}, {"address", &c.Addresses}, {"tag", &c.Tags}, {"capability", &c.Capabilities},
 	})
 	var err error
-	if c.Addresses, err = admin.ReadAll(o.addresses, admin.ParseIP); err != nil {
+	if c.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	const names = "rootctl network rules show prints the names"
-	if c.Tags, err = admin.ReadAll(o.tags, n.ParseTag); err != nil {
+	if c.Tags, err = admin.ReadAll(admin.SplitTags(o.tags...), n.ParseTag); err != nil {
 		return nil, &userError{err: err, hint: names}
 	}
-	if c.Capabilities, err = admin.ReadAll(o.capabilities, n.ParseCapability); err != nil {
+	if c.Capabilities, err = admin.ReadAll(admin.SplitWords(o.capabilities...), n.ParseCapability); err != nil {
 		return nil, &userError{err: err, hint: names}
 	}
 	return c, nil
@@ -220,6 +219,9 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 // describeDevice formats the settings of a device.
 func describeDevice(n *admin.Network, d *admin.Device) string {
 	parts := []string{orNone(ipsOf(d))}
+	if !d.Authorized && len(d.Addresses) > 0 {
+		parts[0] = joined(d.Addresses, " ") + " once it is authorized"
+	}
 	for _, t := range d.Tags {
 		parts = append(parts, "tag "+n.TagText(t))
 	}

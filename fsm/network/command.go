@@ -253,7 +253,13 @@ func (w *Writer) device(c *DeviceChange) error {
 	if c.Set&DevicePrivateOnly != 0 && n.Public && !d.Authorized {
 		return fmt.Errorf("device %s cannot be shut out: %w", a, ErrPublic)
 	}
+	if c.Set&DeviceKeepAccess != 0 && n.Public && d.Pending() {
+		d.Authorized = true // the network admits by itself only devices that no operator has changed
+	}
 	d.Edited, d.Seen = true, 0
+	if c.Set&DeviceRefuse != 0 && !was && d.Prepared() {
+		d.DeauthorizedAt = w.now
+	}
 	slices.SortFunc(d.Tags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
 	slices.Sort(d.Capabilities)
 	d.Capabilities = slices.Compact(d.Capabilities)

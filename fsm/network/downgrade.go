@@ -40,6 +40,11 @@ func (s *Set) DowngradeDevices(cs DeviceChanges) DeviceChanges {
 			}
 			c.Set, c.To.Extra = c.Set|DeviceExtra, patchExtra(stored, c.To.Extra)
 		}
+		if n, ok := s.Network(c.To.Network); ok && n.Public && c.Set&DeviceKeepAccess != 0 {
+			if d, known := s.Device(n.ID, c.To.Address); !known || d.Pending() {
+				c.Set, c.To.Authorized = c.Set|DeviceAuthorized, true
+			}
+		}
 		c.Set &^= instructions
 	}
 	return plain

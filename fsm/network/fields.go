@@ -94,6 +94,8 @@ const (
 	DeviceRevision                                            // refuse the change unless the device has this revision
 	DeviceRevoke                                              // revoke the certificates of a device that is out already, too
 	DevicePrivateOnly                                         // refuse to shut a device out of a public network
+	DeviceKeepAccess                                          // a change of other settings does not keep a device out of a public network
+	DeviceRefuse                                              // record that an operator has shut out a device that was never authorized
 )
 
 var networkFields = []field[Network]{
@@ -161,6 +163,8 @@ var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device
 	{DeviceRevision, 4, func(w *wire, c *DeviceChange) { number(w, &c.To.Revision) }},
 	{DeviceRevoke, 4, func(*wire, *DeviceChange) {}},
 	{DevicePrivateOnly, 4, func(*wire, *DeviceChange) {}},
+	{DeviceKeepAccess, 4, func(*wire, *DeviceChange) {}},
+	{DeviceRefuse, 4, func(*wire, *DeviceChange) {}},
 })
 
 // The fields that a change can have.

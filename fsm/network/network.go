@@ -269,6 +269,11 @@ const maxDeviceAddresses = vl2.MaxAddresses - 2
 // Pending reports whether the device waits for authorization and no operator has changed it. Such devices expire.
 func (d *Device) Pending() bool { return !d.Authorized && !d.Edited }
 
+// Prepared reports whether an operator has changed the device, but has never authorized it or shut it out.
+func (d *Device) Prepared() bool {
+	return d.Edited && !d.Authorized && d.AuthorizedAt == 0 && d.DeauthorizedAt == 0
+}
+
 func (d *Device) check() error {
 	switch {
 	case d.Address.Reserved():

@@ -65,7 +65,7 @@ func (c *Controller) Devices(ctx context.Context, id vl2.NetworkID, prefix strin
 func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen map[vl1.Address]observation) admin.Device {
 	a := admin.Device{
 		Address: d.Address, Created: time.UnixMilli(d.Created).UTC(), Revision: d.Revision, Waiting: d.Pending(),
-		NotKeptOut: n.Public && !d.Authorized,
+		NotKeptOut: n.Public && !d.Authorized, Prepared: d.Prepared(),
 		DeviceSettings: admin.DeviceSettings{
 			Name: d.Name, Authorized: d.Authorized, Bridge: d.Bridge, NoAutoAssign: d.NoAutoAssign,
 			Addresses: orEmpty(d.Addresses), Capabilities: orEmpty(d.Capabilities), Tags: []admin.DeviceTag{}, Extra: d.Extra,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -164,7 +165,7 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 	}
 	n, err := c.networkIn(r.After, change.ID)
 	if err == nil && from == fromOperator && r.Before != nil {
-		n.Warnings = ruleWarnings(r.Before.Networks, n, change)
+		n.Warnings = append(ruleWarnings(r.Before.Networks, n, change), names.NetworkConflicts(r.Before.Networks, r.After.Networks, n.ID)...)
 	}
 	return n, err
 }

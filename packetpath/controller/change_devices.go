@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -41,6 +42,9 @@ func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, 
 	}
 	for i := range changes {
 		addRevocation(&changes[i], from)
+		if change := &changes[i]; !change.Forget && change.Set&network.DeviceAuthorized == 0 {
+			change.Set |= network.DeviceKeepAccess
+		}
 	}
 	commands := deviceCommands(changes, waiting)
 	seen := c.seenMeanwhile(ctx, changes, from)
@@ -61,13 +65,20 @@ func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, 
 		return nil, notFound(q.Network)
 	}
 	list, observed := []admin.Device{}, seen()
+	var conflicts map[vl1.Address][]string
+	if from == fromOperator && r.Before != nil {
+		conflicts = names.DeviceConflicts(r.Before.Networks, r.After.Networks, n.ID, each(q.Devices, addressOfChange))
+	}
 	for i := range changes {
 		if d, ok := r.After.Networks.Device(n.ID, changes[i].To.Address); ok {
 			list = append(list, c.describeDevice(n, d, observed))
+			list[len(list)-1].Warnings = conflicts[d.Address]
 		}
 	}
 	return list, nil
 }
+
+func addressOfChange(c admin.DeviceChange) vl1.Address { return c.Address }
 
 // addRevocation makes a change that shuts a device out revoke it even if the log has it as out: a member that was cut off may have
 // given it a certificate.
@@ -78,6 +89,9 @@ func addRevocation(c *network.DeviceChange, from origin) {
 	}
 	if deauthorizes && from == fromOperator {
 		c.Set |= network.DevicePrivateOnly
+	}
+	if from == fromFrontEnd { // front ends send "authorized": false with the name of a device that waits
+		c.Set &^= network.DeviceRefuse
 	}
 }
 
@@ -136,6 +150,9 @@ func logDevice(id vl2.NetworkID, d *admin.DeviceChange) (c network.DeviceChange,
 			return c, fmt.Errorf("there is no setting %q", name)
 		}
 		c.Set |= field
+	}
+	if c.Set&network.DeviceAuthorized != 0 && !d.Authorized {
+		c.Set |= network.DeviceRefuse
 	}
 	if d.Revision != 0 && !d.Forget {
 		c.Set |= network.DeviceRevision

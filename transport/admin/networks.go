@@ -140,6 +140,10 @@ type Device struct {
 	Member       string         `json:"member,omitempty"`   // the member that received its last request
 	// NotKeptOut is true for a device that is not authorized in a public network. It gets no configuration, but the others accept it.
 	NotKeptOut bool `json:"not_kept_out,omitempty"`
+	// Prepared is true for a device that has settings, but was never authorized or shut out. It has an Identity if it has tried to join.
+	Prepared bool `json:"prepared,omitempty"`
+	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // DeviceSettings are the properties of a device that operators can change.

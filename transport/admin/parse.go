@@ -24,6 +24,33 @@ func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err 
 	return all, err
 }
 
+// SplitList returns the items in texts that commas, semicolons or line ends separate. Items may have spaces, as routes do.
+func SplitList(texts ...string) (items []string) {
+	for item := range strings.FieldsFuncSeq(strings.Join(texts, "\n"), func(c rune) bool { return strings.ContainsRune(",;\r\n\ufeff", c) }) {
+		if item = strings.Join(strings.Fields(item), " "); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// SplitWords is [SplitList] for items that spaces separate, too.
+func SplitWords(texts ...string) []string {
+	return strings.Fields(strings.Join(SplitList(texts...), " "))
+}
+
+// SplitTags is [SplitWords] for tags. A word without "=" is a further flag of the tag before it.
+func SplitTags(texts ...string) (tags []string) {
+	for _, word := range SplitWords(texts...) {
+		if len(tags) > 0 && !strings.Contains(word, "=") {
+			tags[len(tags)-1] += "," + word
+		} else {
+			tags = append(tags, word)
+		}
+	}
+	return tags
+}
+
 // String returns "10.20.0.0/16", or "192.168.1.0/24 via 10.20.0.5".
 func (r NetworkRoute) String() string {
 	if r.Via.IsValid() {
@@ -62,12 +89,12 @@ func ParsePool(text string) (p AddressPool, err error) {
 
 // ParseDNS reads a domain and the addresses of servers, in any order.
 func ParseDNS(words []string) (d DNS, err error) {
-	for _, w := range words {
+	for _, w := range SplitWords(words...) {
 		if a, err := netip.ParseAddr(w); err == nil {
 			d.Servers = append(d.Servers, a)
-		} else if d.Domain != "" && w != "" {
+		} else if d.Domain != "" {
 			return d, fmt.Errorf("%s and %s are both domains: a network can have only one", d.Domain, w)
-		} else if w != "" {
+		} else {
 			d.Domain = w
 		}
 	}

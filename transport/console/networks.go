@@ -147,8 +147,8 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 			return "", badInput(err)
 		}
 		c := admin.DeviceChanges{Network: id}
-		for _, text := range q.PostForm["device"] {
-			a, err := vl1.ParseAddress(strings.ToLower(strings.TrimSpace(text)))
+		for _, text := range admin.SplitWords(q.PostForm["device"]...) {
+			a, err := vl1.ParseAddress(strings.ToLower(text))
 			if err != nil {
 				return "", badInput(fmt.Errorf("%q is not the address of a device: it has ten digits, which zerotier-cli info shows", text))
 			}
@@ -163,14 +163,22 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		if len(c.Devices) > 1 {
 			what = plural(len(c.Devices), "device", "devices")
 		}
-		if _, err = q.ChangeDevices(q.Context(), &c); err != nil {
+		changed, err := q.ChangeDevices(q.Context(), &c)
+		if err != nil {
 			return "", err
 		}
 		if n, err := q.ShowNetwork(q.Context(), id); err == nil && n.Public && c.Devices[0].Forget {
 			return fmt.Sprintf(done, what) + ". The network is public, so a device that still runs comes back", nil
 		}
-		return fmt.Sprintf(done, what), nil
+		return withWarnings(fmt.Sprintf(done, what), deviceWarnings(changed)), nil
 	}
+}
+
+func deviceWarnings(changed []admin.Device) (all []string) {
+	for i := range changed {
+		all = append(all, changed[i].Warnings...)
+	}
+	return all
 }
 
 // networkSettings is the page with everything that devices get from a network.
@@ -211,8 +219,8 @@ func saveNetwork(q *request) (string, error) {
 		return "", badInput(errors.New("the largest frame and the multicast limit must be numbers"))
 	}
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
-	c.Routes, err1 = admin.ReadAll(lines(f.Get("routes")), admin.ParseRoute)
-	c.Pools, err2 = admin.ReadAll(lines(f.Get("pools")), admin.ParsePool)
+	c.Routes, err1 = admin.ReadAll(admin.SplitList(f.Get("routes")), admin.ParseRoute)
+	c.Pools, err2 = admin.ReadAll(admin.SplitList(f.Get("pools")), admin.ParsePool)
 	if !slices.Equal(c.Pools, n.Pools) { // else they follow the routes
 		c.Mark(&c.Pools)
 	}
@@ -379,13 +387,13 @@ func saveDevice(q *request, n *admin.Network) (string, error) {
 		c.Mark(&c.Authorized)
 	}
 	var err1, err2, err3 error
-	c.Addresses, err1 = admin.ReadAll(strings.Fields(strings.ReplaceAll(f.Get("addresses"), ",", " ")), admin.ParseIP)
-	c.Tags, err2 = admin.ReadAll(strings.Fields(f.Get("tags")), n.ParseTag)
-	c.Capabilities, err3 = admin.ReadAll(strings.Fields(f.Get("capabilities")), n.ParseCapability)
+	c.Addresses, err1 = admin.ReadAll(admin.SplitWords(f.Get("addresses")), admin.ParseIP)
+	c.Tags, err2 = admin.ReadAll(admin.SplitTags(f.Get("tags")), n.ParseTag)
+	c.Capabilities, err3 = admin.ReadAll(admin.SplitWords(f.Get("capabilities")), n.ParseCapability)
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return "", badInput(err)
 	}
-	_, err = q.ChangeDevices(q.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
+	changed, err := q.ChangeDevices(q.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
 	q.next = "/networks/" + n.ID.String()
-	return "Settings of device " + a.String() + " saved", err
+	return withWarnings("Settings of device "+a.String()+" saved", deviceWarnings(changed)), err
 }

@@ -39,8 +39,7 @@ func addService(q *request, n *admin.Network) (string, error) {
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
 	c.Mark(&c.Services)
 	c.Services = append(slices.Clone(n.Services), s)
-	_, err = q.ChangeNetwork(q.Context(), c)
-	return "Service " + s.Name + " added to " + n.Name, err
+	return q.saveChange(c, "Service "+s.Name+" added to "+n.Name)
 }
 
 func removeService(q *request, n *admin.Network) (string, error) {
@@ -65,9 +64,8 @@ func saveNames(q *request) (string, error) {
 	for _, line := range lines(q.PostForm.Get("records")) {
 		c.Records = append(c.Records, strings.ReplaceAll(line, "\t", " "))
 	}
-	if c.Resolvers, err = admin.ReadAll(strings.Fields(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
+	if c.Resolvers, err = admin.ReadAll(admin.SplitWords(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
 		return "", badInput(err)
 	}
-	_, err = q.ChangeNetwork(q.Context(), c)
-	return "Names of " + n.Name + " saved", err
+	return q.saveChange(c, "Names of "+n.Name+" saved")
 }
