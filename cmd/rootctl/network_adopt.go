@@ -234,7 +234,8 @@ func readController(dir string) ([]admin.Adopted, error) {
 			return nil, err
 		}
 		if err := controllerapi.CheckRules(m); err != nil {
-			return nil, &userError{what: filepath.Join(root, f.Name()), err: err, hint: "correct it in a copy of the directory, and adopt the copy"}
+			const hint = "correct it in a copy of the directory, and adopt the copy"
+			return nil, &userError{what: filepath.Join(root, f.Name()), err: err, hint: hint}
 		}
 		n := adoptNetwork(id, m)
 		if err := readDevices(&n, filepath.Join(root, text, "member")); err != nil {

@@ -182,7 +182,7 @@ func newDeviceSet(e *env) *cobra.Command {
 			}
 			for _, a := range change.Addresses {
 				if !slices.ContainsFunc(n.Routes, func(r admin.NetworkRoute) bool { return r.Target.Bits() > 0 && r.Target.Contains(a) }) {
-					e.note("warning: no route of network %s covers %s, so the device does not use it: add one to the network's routes", nameOf(n), a)
+					e.note("warning: no route of network %s covers %s, so the device does not use it: add one", nameOf(n), a)
 				}
 			}
 			return nil

@@ -27,7 +27,8 @@ func (s *Set) checkMeaning(old, next *Network) error {
 			changes = append(changes, tags[t.ID], values[t])
 		}
 		if i := slices.IndexFunc(changes, func(change string) bool { return change != "" }); i >= 0 {
-			return fmt.Errorf("%w rules: device %s has %s; keep the old number, or take it from the devices first", ErrInvalid, d.Address, changes[i])
+			return fmt.Errorf("%w rules: device %s has %s; keep the old number, or take it from the devices first",
+				ErrInvalid, d.Address, changes[i])
 		}
 	}
 	return nil
@@ -68,7 +69,8 @@ func reusedTag(was *Tag, next *Network, tags map[uint32]string, values map[vl2.T
 			continue
 		}
 		if successor := is.Values[j].Name; is.hasValue(v.Name) || was.hasValue(successor) {
-			values[vl2.Tag{ID: was.ID, Value: v.Value}] = fmt.Sprintf("%s=%s (%d), which would become %s", was.Name, v.Name, v.Value, successor)
+			held := vl2.Tag{ID: was.ID, Value: v.Value}
+			values[held] = fmt.Sprintf("%s=%s (%d), which would become %s", was.Name, v.Name, v.Value, successor)
 		}
 	}
 }

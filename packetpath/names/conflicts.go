@@ -40,7 +40,8 @@ func DeviceConflicts(before, after *network.Set, id vl2.NetworkID, changed []vl1
 			case is[name].Address != a:
 				warning = fmt.Sprintf("%s.%s leads to device %s, not to %s: rename one of them", name, domain, is[name].Address, a)
 			case was[name] != nil && claimOf(after, id, was[name].Address, domain) == name:
-				warning = fmt.Sprintf("%s.%s now leads to %s, no longer to device %s: rename one of them", name, domain, a, was[name].Address)
+				warning = fmt.Sprintf("%s.%s now leads to %s, no longer to device %s: rename one of them",
+					name, domain, a, was[name].Address)
 			default:
 				continue
 			}

@@ -26,7 +26,8 @@ func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err 
 
 // SplitList returns the items in texts that commas, semicolons or line ends separate. Items may have spaces, as routes do.
 func SplitList(texts ...string) (items []string) {
-	for item := range strings.FieldsFuncSeq(strings.Join(texts, "\n"), func(c rune) bool { return strings.ContainsRune(",;\r\n\ufeff", c) }) {
+	separates := func(c rune) bool { return strings.ContainsRune(",;\r\n\ufeff", c) }
+	for item := range strings.FieldsFuncSeq(strings.Join(texts, "\n"), separates) {
 		if item = strings.Join(strings.Fields(item), " "); item != "" {
 			items = append(items, item)
 		}

@@ -225,7 +225,8 @@ func readRules(l []any) []vl2.Rule {
 	return rules
 }
 
-// CheckRules returns an error if the rules, tags or capabilities in a network's record cannot be read exactly. Call it before [ReadNetwork].
+// CheckRules returns an error if the rules, tags or capabilities in a network's record cannot be read exactly.
+// Call it before [ReadNetwork].
 func CheckRules(body map[string]any) error { return rulejson.CheckNetwork(body) }
 
 // readTags reads tag definitions. Existing tags keep the names that rootctl gave them.

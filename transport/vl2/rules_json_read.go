@@ -16,8 +16,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2/loose"
 )
 
-// UnmarshalJSON implements [json.Unmarshaler]. Numbers and booleans may be texts. A value that cannot be read exactly is an error, because a
-// guess could let other frames pass.
+// UnmarshalJSON implements [json.Unmarshaler]. Numbers and booleans may be texts. A value that cannot be read exactly is an error, because
+// a guess could let other frames pass.
 func (r *Rule) UnmarshalJSON(b []byte) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()

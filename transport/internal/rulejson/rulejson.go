@@ -1,5 +1,5 @@
-// Package rulejson reads rules, tags and capabilities in the JSON of ZeroTier's controller, for files and for front ends. It refuses what it
-// cannot read exactly, and names the place. Values are those of a [json.Decoder] with UseNumber.
+// Package rulejson reads rules, tags and capabilities in the JSON of ZeroTier's controller, for files and for front ends. It refuses what
+// it cannot read exactly, and names the place. Values are those of a [json.Decoder] with UseNumber.
 package rulejson
 
 import (
