@@ -58,7 +58,7 @@ func newRulesSet(e *env) *cobra.Command {
 				return err
 			}
 			change.ID = n.ID
-			n, err = e.rootd().ChangeNetwork(cmd.Context(), change)
+			n, err = e.sendNetworkChange(cmd.Context(), change)
 			return e.print(n, err, func() { e.printf("network %s has %s\n", orDash(n.Name), what) })
 		},
 	}
@@ -129,7 +129,7 @@ func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*
 		d, _ := n.ServiceDevice(name, s.Address)
 		return d, nil
 	}
-	a, err := e.findDevices(ctx, n, []string{name})
+	a, err := e.findDevices(ctx, n, oneDevice(name))
 	if err != nil {
 		return nil, err
 	}

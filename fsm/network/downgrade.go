@@ -22,7 +22,7 @@ func (s *Set) Downgrade(c *Change) Change {
 	if c.Set&NetworkExtraPatch != 0 {
 		plain.Set |= NetworkExtra
 	}
-	if c.Op == NetworkSet && c.Set&instructions&^NetworkUniqueName != 0 {
+	if c.Op == NetworkSet && c.Set&instructions&^(NetworkUniqueName|NetworkKeepMeaning) != 0 {
 		plain.Set |= NetworkRevision
 	}
 	return plain
@@ -39,6 +39,11 @@ func (s *Set) DowngradeDevices(cs DeviceChanges) DeviceChanges {
 				stored = d.Extra
 			}
 			c.Set, c.To.Extra = c.Set|DeviceExtra, patchExtra(stored, c.To.Extra)
+		}
+		if n, ok := s.Network(c.To.Network); ok && n.Public && c.Set&DeviceKeepAccess != 0 {
+			if d, known := s.Device(n.ID, c.To.Address); !known || d.Pending() {
+				c.Set, c.To.Authorized = c.Set|DeviceAuthorized, true
+			}
 		}
 		c.Set &^= instructions
 	}

@@ -79,9 +79,10 @@ const (
 	NetworkSixPlane
 	NetworkTraceTarget // the two parts of NetworkTrace
 	NetworkTraceLevel
-	NetworkExtraPatch // Extra has the keys to replace; null removes a key
-	NetworkUniqueName // refuse a new name that another network has
-	NetworkBasis      // refuse the change unless [Change.Basis] still holds
+	NetworkExtraPatch  // Extra has the keys to replace; null removes a key
+	NetworkUniqueName  // refuse a new name that another network has
+	NetworkBasis       // refuse the change unless [Change.Basis] still holds
+	NetworkKeepMeaning // refuse to give another meaning to a tag or a capability that a device has
 )
 
 // NetworkAssignParts are the instructions that set one kind of assignment each.
@@ -93,6 +94,8 @@ const (
 	DeviceRevision                                            // refuse the change unless the device has this revision
 	DeviceRevoke                                              // revoke the certificates of a device that is out already, too
 	DevicePrivateOnly                                         // refuse to shut a device out of a public network
+	DeviceKeepAccess                                          // a change of other settings does not keep a device out of a public network
+	DeviceRefuse                                              // record that an operator has shut out a device that was never authorized
 )
 
 var networkFields = []field[Network]{
@@ -130,6 +133,7 @@ var changeFields = changeTable(networkFields, func(c *Change) *Network { return 
 	{NetworkExtraPatch, 4, func(w *wire, c *Change) { w.object(&c.To.Extra) }},
 	{NetworkUniqueName, 4, func(*wire, *Change) {}},
 	{NetworkBasis, 4, func(w *wire, c *Change) { uvarint(w, &c.Basis.fields); w.bytes(c.Basis.digest[:]) }},
+	{NetworkKeepMeaning, 4, func(*wire, *Change) {}},
 })
 
 var deviceFields = []field[Device]{
@@ -159,6 +163,8 @@ var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device
 	{DeviceRevision, 4, func(w *wire, c *DeviceChange) { number(w, &c.To.Revision) }},
 	{DeviceRevoke, 4, func(*wire, *DeviceChange) {}},
 	{DevicePrivateOnly, 4, func(*wire, *DeviceChange) {}},
+	{DeviceKeepAccess, 4, func(*wire, *DeviceChange) {}},
+	{DeviceRefuse, 4, func(*wire, *DeviceChange) {}},
 })
 
 // The fields that a change can have.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -162,7 +163,11 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 	if err != nil {
 		return nil, orNotFound(change.ID, r, err)
 	}
-	return c.networkIn(r.After, change.ID)
+	n, err := c.networkIn(r.After, change.ID)
+	if err == nil && from == fromOperator && r.Before != nil {
+		n.Warnings = append(ruleWarnings(r.Before.Networks, n, change), names.NetworkConflicts(r.Before.Networks, r.After.Networks, n.ID)...)
+	}
+	return n, err
 }
 
 func sameAddresses(a, b network.Service) bool { return slices.Equal(a.Addresses, b.Addresses) }
@@ -193,6 +198,9 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	}
 	if from == fromOperator && q.Set&network.NetworkName != 0 {
 		q.Set |= network.NetworkUniqueName
+	}
+	if from == fromOperator && q.Set&(network.NetworkTags|network.NetworkCapabilities) != 0 {
+		q.Set |= network.NetworkKeepMeaning
 	}
 	if basis != 0 {
 		q.Set, q.Basis = q.Set|network.NetworkBasis, n.BasisOf(basis)

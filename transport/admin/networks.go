@@ -34,6 +34,8 @@ type Network struct {
 	Devices    int `json:"devices"` // all that are known
 	Authorized int `json:"authorized"`
 	Waiting    int `json:"waiting"` // devices that wait for authorization
+	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // NetworkSettings are the properties of a network that operators can change.
@@ -138,6 +140,10 @@ type Device struct {
 	Member       string         `json:"member,omitempty"`   // the member that received its last request
 	// NotKeptOut is true for a device that is not authorized in a public network. It gets no configuration, but the others accept it.
 	NotKeptOut bool `json:"not_kept_out,omitempty"`
+	// Prepared is true for a device that has settings, but was never authorized or shut out. It has an Identity if it has tried to join.
+	Prepared bool `json:"prepared,omitempty"`
+	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // DeviceSettings are the properties of a device that operators can change.

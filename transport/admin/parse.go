@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -21,6 +22,34 @@ func ReadAll[T any](texts []string, read func(string) (T, error)) (all []T, err 
 		all, err = append(all, v), errors.Join(err, wrong)
 	}
 	return all, err
+}
+
+// SplitList returns the items in texts that commas, semicolons or line ends separate. Items may have spaces, as routes do.
+func SplitList(texts ...string) (items []string) {
+	separates := func(c rune) bool { return strings.ContainsRune(",;\r\n\ufeff", c) }
+	for item := range strings.FieldsFuncSeq(strings.Join(texts, "\n"), separates) {
+		if item = strings.Join(strings.Fields(item), " "); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// SplitWords is [SplitList] for items that spaces separate, too.
+func SplitWords(texts ...string) []string {
+	return strings.Fields(strings.Join(SplitList(texts...), " "))
+}
+
+// SplitTags is [SplitWords] for tags. A word without "=" is a further flag of the tag before it.
+func SplitTags(texts ...string) (tags []string) {
+	for _, word := range SplitWords(texts...) {
+		if len(tags) > 0 && !strings.Contains(word, "=") {
+			tags[len(tags)-1] += "," + word
+		} else {
+			tags = append(tags, word)
+		}
+	}
+	return tags
 }
 
 // String returns "10.20.0.0/16", or "192.168.1.0/24 via 10.20.0.5".
@@ -61,12 +90,12 @@ func ParsePool(text string) (p AddressPool, err error) {
 
 // ParseDNS reads a domain and the addresses of servers, in any order.
 func ParseDNS(words []string) (d DNS, err error) {
-	for _, w := range words {
+	for _, w := range SplitWords(words...) {
 		if a, err := netip.ParseAddr(w); err == nil {
 			d.Servers = append(d.Servers, a)
-		} else if d.Domain != "" && w != "" {
+		} else if d.Domain != "" {
 			return d, fmt.Errorf("%s and %s are both domains: a network can have only one", d.Domain, w)
-		} else if w != "" {
+		} else {
 			d.Domain = w
 		}
 	}
@@ -129,35 +158,52 @@ func WholePool(p netip.Prefix) AddressPool {
 	return AddressPool{First: p.Addr(), Last: a}
 }
 
-// ParseTag reads NAME=VALUE by the names in the rules of the network, or by numbers. Commas join the bits of several values.
+// ParseTag reads NAME=VALUE by the names in the rules of the network, in any case, or by numbers. Commas join the bits of several flags.
 func (n *Network) ParseTag(text string) (t DeviceTag, err error) {
 	name, value, ok := strings.Cut(text, "=")
 	if !ok {
 		return t, fmt.Errorf("tag %q: write NAME=VALUE", text)
 	}
-	for i := range n.Tags {
-		k := &n.Tags[i]
-		if k.Name != name && fmt.Sprint(k.ID) != name {
-			continue
-		}
-		t.ID = k.ID
-		for part := range strings.SplitSeq(value, ",") {
-			bits, known := uint64(0), false
-			for _, v := range k.Values {
-				if v.Name == part {
-					bits, known = uint64(v.Value), true
-				}
-			}
-			if !known {
-				if bits, err = strconv.ParseUint(part, 0, 32); err != nil {
-					return t, fmt.Errorf("tag %s has no value %s", name, part)
-				}
-			}
-			t.Value |= uint32(bits)
-		}
-		return t, nil
+	i := slices.IndexFunc(n.Tags, func(k NetworkTag) bool { return isCalled(name, k.Name, k.ID) })
+	if i < 0 {
+		return t, fmt.Errorf("the rules have no tag %s", name)
 	}
-	return t, fmt.Errorf("the rules have no tag %s", name)
+	t.ID = n.Tags[i].ID
+	parts := strings.Split(value, ",")
+	for _, part := range parts {
+		v, ok := n.Tags[i].value(strings.TrimSpace(part))
+		if !ok {
+			return t, fmt.Errorf("tag %s has no value %q", name, part)
+		}
+		if len(parts) > 1 && !v.Flag {
+			return t, fmt.Errorf("tag %s: %s is not a flag, so it cannot be combined with other values: give one value", name, part)
+		}
+		t.Value |= v.Value
+	}
+	return t, nil
+}
+
+// isCalled reports whether a text is the name or the ID of a tag or a capability. The rules language ignores case.
+func isCalled(text, name string, id uint32) bool {
+	text = strings.TrimSpace(text)
+	return name != "" && strings.EqualFold(text, name) || text == fmt.Sprint(id)
+}
+
+// value reads a name or a number. A number counts as a flag if the tag has no other kind of value.
+func (t *NetworkTag) value(text string) (TagValue, bool) {
+	onlyFlags := true
+	for _, v := range t.Values {
+		if strings.EqualFold(v.Name, text) {
+			return v, true
+		}
+		onlyFlags = onlyFlags && v.Flag
+	}
+	digits, base := text, 10 // as in the rules, 010 is ten
+	if hex, ok := strings.CutPrefix(strings.ToLower(text), "0x"); ok {
+		digits, base = hex, 16
+	}
+	number, err := strconv.ParseUint(digits, base, 32)
+	return TagValue{Value: uint32(number), Flag: onlyFlags}, err == nil
 }
 
 // TagText is the reverse of [Network.ParseTag].
@@ -178,7 +224,7 @@ func (n *Network) TagText(t DeviceTag) string {
 // ParseCapability returns the number of a capability that the rules of the network name.
 func (n *Network) ParseCapability(text string) (uint32, error) {
 	for i := range n.Capabilities {
-		if k := &n.Capabilities[i]; k.Name == text || fmt.Sprint(k.ID) == text {
+		if k := &n.Capabilities[i]; isCalled(text, k.Name, k.ID) {
 			return k.ID, nil
 		}
 	}
