@@ -40,7 +40,8 @@ func newInit(e *env) *cobra.Command {
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
 			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
 			"the planet, the moons, the addresses of the clients and the networks of the controller. It changes nothing there. rootd contacts these clients when it starts, so they " +
-			"reach the root again within seconds. Add the signing --key of the planet, or the planet can never change.\n\n" +
+			"reach the root again within seconds. init also finds the planet and its signing key where docker-zerotier-planet and ZTNET keep them. " +
+			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
 			"After a disaster, --from rebuilds the first member of a lost cluster from an archive: same identity, planet key, peers and settings, in a " +
 			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back.",
 		Example: "  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
@@ -92,10 +93,10 @@ type initResult struct {
 }
 
 func initialize(e *env, o *initOptions) error {
-	var from *takeover
+	var from *oldRoot
 	if o.identity != "" {
 		var err error
-		if from, err = readTakeover(o.identity); err != nil {
+		if from, err = readOldRoot(o.identity); err != nil {
 			return err
 		}
 	}
@@ -116,6 +117,10 @@ func initialize(e *env, o *initOptions) error {
 	if !d.Created {
 		warnings = nil
 	}
+	keyAdded, err := addKey(d, opts.Key)
+	if err != nil {
+		return err
+	}
 	if from != nil {
 		if err := from.install(d); err != nil {
 			return err
@@ -126,27 +131,48 @@ func initialize(e *env, o *initOptions) error {
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
-	if !d.Created && (len(o.endpoints) > 0 || o.second.text != "") && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
+	planetExisted := !d.Created || opts.Planet != nil
+	if planetExisted && (len(o.endpoints) > 0 || o.second.text != "") && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
 		warnings = append(warnings, "the planet already exists and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
 	}
 	if e.output == "json" {
-		from = cmp.Or(from, &takeover{})
+		from = cmp.Or(from, &oldRoot{})
 		return e.printJSON(initResult{
 			DataDir: d.Path, Created: d.Created, Name: d.Meta.Name, Cluster: d.Meta.Cluster, ClusterName: d.Meta.ClusterLabel(), Address: d.Identity.Address,
 			Identity: d.Identity.Identity.String(), WorldID: worldID(d.Planet.ID), Timestamp: d.Planet.Timestamp,
 			Fingerprint: d.Fingerprint(), Endpoints: own, SigningKey: d.SigningKey != nil,
-			Clients: from.count, Networks: len(from.networks), Port: from.port, Warnings: warnings,
+			Clients: from.peers.Count, Networks: len(from.networks), Port: from.port, Warnings: warnings,
 		})
 	}
-	e.printInit(d, own, warnings)
-	if d.Created || from != nil {
+	e.printInit(d, own, keyAdded, warnings)
+	if d.Created || from != nil && from.isHome {
 		e.printNext(d, from, opts.Planet != nil)
 	}
 	return nil
 }
 
+// addKey stores the signing key in a directory that was made without it. key may be nil.
+func addKey(d *datadir.Dir, key *vl1.SigningKey) (added bool, err error) {
+	switch {
+	case key == nil:
+		return false, nil
+	case key.Public() != d.Planet.UpdateKey:
+		return false, &userError{
+			what: "the given key does not sign the planet in " + d.Path,
+			hint: "leave out --key; or, if the key belongs to the planet of your clients, run init with an empty --data-dir and --planet FILE",
+		}
+	case d.SigningKey != nil:
+		return false, nil
+	}
+	if err := datadir.CreateFile(filepath.Join(d.Path, datadir.FileKey), []byte(key.SecretString()+"\n"), 0o600); err != nil {
+		return false, fmt.Errorf("write %s: %w", datadir.FileKey, err)
+	}
+	d.SigningKey = key
+	return true, nil
+}
+
 // initOptions reads and checks all input files before anything is written.
-func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []string, error) {
+func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []string, error) {
 	opts := datadir.Options{Name: o.name, Cluster: o.cluster, Now: e.now()}
 	if len(o.cluster) > 64 || !utf8.ValidString(o.cluster) {
 		return opts, nil, usageError("--cluster: up to 64 bytes of text")
@@ -166,40 +192,31 @@ func (e *env) initOptions(o *initOptions, from *takeover) (datadir.Options, []st
 	if o.planet != "" && (len(o.endpoints) > 0 || o.second.text != "") {
 		return opts, nil, usageError("--endpoint and --second-port cannot be used with --planet: that planet already has its endpoints")
 	}
-	if from != nil {
-		o.identity = from.identity
-	}
-	if o.identity != "" {
-		if opts.Identity, err = datadir.ReadIdentity(o.identity); err != nil {
-			return opts, nil, err
-		}
-	}
-	port := uint16(defaultPort)
-	if from != nil {
-		port = cmp.Or(from.port, port)
-		if o.planet == "" && len(o.endpoints) == 0 && o.worldID == "" {
-			o.planet = from.usePlanet(opts.Identity.Identity)
-		}
-	}
 	if o.key != "" {
 		if opts.Key, err = datadir.ReadKey(o.key); err != nil {
 			return opts, nil, err
 		}
 	}
-	var warnings []string
-	if o.planet != "" {
-		w, raw, err := readWorld(o.planet)
-		if err != nil {
+	port := uint16(defaultPort)
+	if from != nil {
+		opts.Identity, port = from.identity, cmp.Or(from.port, port)
+		if err := from.choosePlanet(o, &opts, e.dataDir); err != nil {
 			return opts, nil, err
 		}
-		if w.ID == vl1.WorldIDEarth || w.ID == vl1.WorldIDMars {
+	}
+	var warnings []string
+	if opts.Planet != nil {
+		if id := from.planet.ID; id == vl1.WorldIDEarth || id == vl1.WorldIDMars {
 			warnings = append(warnings, "the planet has an ID that is built into clients: a client that loses its planet file falls back to ZeroTier's roots")
 		}
-		if opts.Key == nil {
-			warnings = append(warnings, "without its signing key (--key) this planet can be served but never changed")
+		if len(o.endpoints) > 0 { // only to compare them with those of the planet
+			opts.Endpoints, _, err = chooseEndpoints(o.endpoints, port)
 		}
-		opts.Planet = raw
-		return opts, warnings, nil
+		return opts, warnings, err
+	}
+	if known := from.moonEndpoints(); len(known) > 0 && len(o.endpoints) == 0 {
+		opts.Endpoints, err = o.second.extend(known, e.terminal())
+		return opts, datadir.EndpointWarnings(known), err
 	}
 	if opts.Endpoints, warnings, err = chooseEndpoints(o.endpoints, port); err != nil {
 		if d, rerr := datadir.Read(e.dataDir); rerr == nil && len(o.endpoints) == 0 { // a second run needs no address
@@ -232,10 +249,13 @@ func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, w
 	return endpoints, warnings, nil
 }
 
-func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, warnings []string) {
-	if d.Created {
+func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, warnings []string) {
+	switch {
+	case d.Created:
 		e.printf("Made a root in %s\n\n", d.Path)
-	} else {
+	case keyAdded:
+		e.printf("%s already holds a root; its signing key was added. If rootd runs, restart it\n\n", d.Path)
+	default:
 		e.printf("%s already holds a root; nothing was changed\n\n", d.Path)
 	}
 	key := "kept elsewhere"
@@ -256,13 +276,20 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, warnings []string)
 }
 
 // printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
-func (e *env) printNext(d *datadir.Dir, from *takeover, given bool) {
-	e.printf("\nNext:\n  1. start it:       systemctl enable --now rootd, or rootd -data-dir %s%s\n", d.Path, from.listen())
+func (e *env) printNext(d *datadir.Dir, from *oldRoot, given bool) {
+	flags, settings := from.listen()
+	e.printf("\nNext:\n  1. start it:       systemctl enable --now rootd, or rootd -data-dir %s%s\n", d.Path, flags)
+	if settings != "" {
+		e.printf("                     for systemctl, first set in rootd.toml: %s\n", settings)
+	}
 	switch {
-	case given && from != nil:
-		e.printf("  2. clients:        change nothing, they have this planet. rootd contacts %s when it starts\n", plural(from.count, "client", "clients"))
+	case given && from.isHome && from.planetInUse:
+		e.printf("  2. clients:        change nothing, they have this planet. rootd contacts %s when it starts\n", plural(from.peers.Count, "client", "clients"))
 	case given:
 		e.printf("  2. clients:        change nothing on those that have this planet; others need the file %s\n", filepath.Join(d.Path, datadir.FilePlanet))
+	case len(from.moonEndpoints()) > 0:
+		e.printf("  2. clients:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
+			plural(from.peers.Count, "client", "clients"))
 	default:
 		e.printf("  2. on each client: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
 	}

@@ -1,13 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,13 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/takeover"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/controllerapi"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
-	"github.com/rootd/rootd/transport/vl2/loose"
 )
 
 type networkAdoptOptions struct{ dryRun, force bool }
@@ -33,7 +28,7 @@ func newNetworkAdopt(e *env) *cobra.Command {
 		Short: "Take over the networks of a zerotier-one",
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
 			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
-			"adopt changes nothing in the directory, and nothing needs to be done on the devices.\n\n" +
+			"adopt changes nothing in the directory. The devices need the planet of this cluster, and no other change.\n\n" +
 			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.",
 		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one",
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkAdopt(cmd.Context(), e, args[0], &o) },
@@ -53,11 +48,21 @@ type adoption struct {
 }
 
 func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOptions) error {
-	all, err := readController(dir)
+	home := takeover.Home{Dir: dir}
+	if !home.HasNetworks() {
+		return &userError{
+			what: "there are no networks in " + dir,
+			hint: "name the home directory of the zerotier-one that is the controller, such as /var/lib/zerotier-one",
+		}
+	}
+	all, err := home.Networks()
 	if err != nil {
 		return err
 	}
-	if pid := runningIn(dir); pid != 0 {
+	if err := warnOfOtherRoots(ctx, e, home.Worlds(), all); err != nil {
+		return err
+	}
+	if pid := home.Running(); pid != 0 {
 		const running = "the zerotier-one in %s still runs (process %d)"
 		if !o.dryRun {
 			return &userError{what: fmt.Sprintf(running, dir, pid), hint: "stop it permanently, for example: systemctl disable --now zerotier-one"}
@@ -151,13 +156,53 @@ func adoptInSteps(ctx context.Context, e *env, all []admin.Adopted, dryRun bool)
 	return existing, err
 }
 
-// runningIn returns the process ID of the zerotier-one that uses a home directory, 0 if none does on this machine.
-func runningIn(dir string) int {
-	pid := readNumber(filepath.Join(dir, ztPID))
-	if name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); err != nil || !strings.HasPrefix(string(name), "zerotier") {
-		return 0
+// warnOfOtherRoots warns if nothing shows that the devices use this cluster as their root. Devices find their controller only through
+// their roots.
+func warnOfOtherRoots(ctx context.Context, e *env, worlds takeover.Worlds, all []admin.Adopted) error {
+	controllers, err := e.rootd().Controllers(ctx)
+	if err != nil {
+		return err
 	}
-	return pid
+	for _, c := range controllers {
+		if root, err := vl1.ParseIdentity(c.Identity); err == nil && c.Root && worlds.HasRoot(root) {
+			return nil
+		}
+	}
+	sample, unknown := sampleDevices(all), 0
+	for _, a := range sample {
+		if _, err := e.rootd().Peer(ctx, a); errors.Is(err, admin.ErrNotFound) {
+			unknown++
+		} else if err != nil {
+			return err
+		}
+	}
+	var reasons []string
+	if planet, ok := worlds.FirstPlanet(); ok && unknown == len(sample) {
+		reasons = append(reasons, planet.Path+" names other roots")
+	}
+	if unknown > 0 {
+		reasons = append(reasons, fmt.Sprintf("this root does not know %d of %s checked", unknown, plural(len(sample), "device", "devices")))
+	}
+	if len(reasons) > 0 {
+		e.note("warning: %s.\nA device that uses other roots never reaches this controller: it gets no changes, and you cannot shut it out.\n"+
+			"Give each device the planet of this cluster: rootctl planet install", strings.Join(reasons, ", and "))
+	}
+	return nil
+}
+
+// sampleDevices returns some authorized devices. Each costs a request, so their number is limited.
+func sampleDevices(all []admin.Adopted) (sample []vl1.Address) {
+	const limit = 100
+	for i := range all {
+		for j := range all[i].Devices {
+			d := &all[i].Devices[j]
+			isController := d.Address == all[i].ID.Controller()
+			if len(sample) < limit && d.Authorized && !isController && !slices.Contains(sample, d.Address) {
+				sample = append(sample, d.Address)
+			}
+		}
+	}
+	return sample
 }
 
 // controllerOf returns the address of the controller of a directory. It also returns its identity, unless the cluster serves it already.
@@ -186,7 +231,7 @@ func controllerOf(ctx context.Context, e *env, dir string, all []admin.Adopted, 
 	if slices.ContainsFunc(known, func(c admin.NetworkController) bool { return c.Identity == id.Identity.String() }) {
 		return id.Address, nil, nil
 	}
-	if w, _, err := readWorld(filepath.Join(dir, datadir.FilePlanet)); err == nil && !o.force && hasRoot(w, id.Identity) {
+	if planets := (takeover.Home{Dir: dir}).Worlds().Planets(id.Identity); len(planets) > 0 && !o.force {
 		return 0, nil, &userError{
 			what: fmt.Sprintf("%s is the controller and the root of its devices, and this cluster is another root: they would not find it", id.Address),
 			hint: "make a cluster with that identity: rootctl init --identity " + dir + "; or give the devices the planet of this cluster, then use --force",
@@ -208,124 +253,6 @@ func takeController(ctx context.Context, e *env, id *vl1.SecretIdentity, dryRun 
 	}
 	if c.Problem != "" {
 		e.note("warning: %s", c.Problem)
-	}
-	return nil
-}
-
-// readController reads the networks that a zerotier-one stored.
-func readController(dir string) ([]admin.Adopted, error) {
-	root := filepath.Join(dir, ztNetworks)
-	files, err := os.ReadDir(root)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &userError{what: "there are no networks in " + dir, hint: "name the home directory of the zerotier-one that is the controller, such as /var/lib/zerotier-one"}
-	}
-	if err != nil {
-		return nil, err
-	}
-	var all []admin.Adopted
-	for _, f := range files {
-		text, ok := strings.CutSuffix(f.Name(), ".json")
-		id, err := vl2.ParseNetworkID(text)
-		if !ok || err != nil {
-			continue
-		}
-		m, err := readRecord(filepath.Join(root, f.Name()))
-		if err != nil {
-			return nil, err
-		}
-		n := adoptNetwork(id, m)
-		if err := readDevices(&n, filepath.Join(root, text, "member")); err != nil {
-			return nil, err
-		}
-		all = append(all, n)
-	}
-	return all, nil
-}
-
-func readRecord(path string) (map[string]any, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.UseNumber()
-	var m map[string]any
-	if err := d.Decode(&m); err != nil {
-		return nil, &userError{what: path + " is damaged", err: err, hint: "restore the file from a backup, or remove it to continue without it"}
-	}
-	return m, nil
-}
-
-// adoptNetwork reads the record of a network as the API for front ends does, and reports what rootd cannot take over.
-func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
-	n := admin.Adopted{Change: *controllerapi.ReadNetwork(m, nil)}
-	n.ID = id
-	for _, what := range controllerapi.NetworkExcess(m) {
-		n.Warnings = append(n.Warnings, "too large, so it is cut: "+what)
-	}
-	for _, part := range []struct {
-		key, what string
-		taken     int
-	}{
-		{"routes", "routes", len(n.Routes)},
-		{"ipAssignmentPools", "address pools", len(n.Pools)},
-		{"rules", "rules", len(n.Rules)},
-		{"tags", "tags", len(n.Tags)},
-		{"capabilities", "capabilities", len(n.Capabilities)},
-	} {
-		if all, _ := m[part.key].([]any); part.taken < len(all) {
-			n.Warnings = append(n.Warnings, fmt.Sprintf("%d of %d %s left out: they are not valid", len(all)-part.taken, len(all), part.what))
-		}
-	}
-	return n
-}
-
-// readDevices reads the devices of a network. There may be none.
-func readDevices(n *admin.Adopted, dir string) error {
-	files, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	held, waiting := map[netip.Addr]vl1.Address{}, 0
-	for _, f := range files {
-		text, ok := strings.CutSuffix(f.Name(), ".json")
-		a, err := vl1.ParseAddress(strings.ToLower(text))
-		if !ok || err != nil {
-			continue
-		}
-		m, err := readRecord(filepath.Join(dir, f.Name()))
-		if err != nil {
-			return err
-		}
-		d := *controllerapi.ReadDevice(m, nil)
-		d.Address, d.Identity = a, loose.String(m["identity"], "")
-		if !d.Authorized && d.Name == "" && len(d.Addresses) == 0 {
-			// The device sends its requests to the old machine for up to four minutes. With its identity, the cluster can reach it as soon as it is
-			// authorized.
-			if waiting++; d.Identity != "" && waiting <= network.MaxWaiting {
-				n.Devices = append(n.Devices, admin.DeviceChange{Address: a, Identity: d.Identity, Waiting: true})
-			}
-			continue
-		}
-		for _, what := range controllerapi.DeviceExcess(m) {
-			n.Warnings = append(n.Warnings, fmt.Sprintf("device %s: too large, so it is cut: %s", a, what))
-		}
-		if d.Identity != "" {
-			d.Mark(&d.Identity)
-		}
-		d.Addresses = slices.DeleteFunc(d.Addresses, func(ip netip.Addr) bool {
-			other, taken := held[ip]
-			if taken {
-				n.Warnings = append(n.Warnings, fmt.Sprintf("devices %s and %s both have %s: %s gets another address", other, a, ip, a))
-			} else {
-				held[ip] = a
-			}
-			return taken
-		})
-		n.Devices = append(n.Devices, d)
-	}
-	if waiting > network.MaxWaiting {
-		n.Warnings = append(n.Warnings, fmt.Sprintf("%d devices wait for authorization; only the first %d are listed here", waiting, network.MaxWaiting))
 	}
 	return nil
 }

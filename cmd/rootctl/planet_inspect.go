@@ -170,6 +170,9 @@ func (e *definitionError) world() (*vl1.World, error) {
 			return broken(err)
 		}
 		for _, s := range r.Endpoints {
+			if s == "" || s[0] == '/' { // a script found no address of this family
+				continue
+			}
 			ap, err := input.AddrPort(s, defaultPort)
 			if err != nil {
 				return broken(err)

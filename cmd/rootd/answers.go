@@ -60,7 +60,7 @@ var _ interface {
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m, m.cfg.risks()}
+	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m, append(m.cfg.risks(), m.cfg.portClashes()...)}
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}

@@ -412,7 +412,7 @@ func checkEndpoints(list []netip.AddrPort) string {
 
 // Warnings returns what is allowed but probably unintended, one sentence each.
 func (c *Config) Warnings() []string {
-	return append(datadir.EndpointWarnings(c.Endpoints), c.risks()...)
+	return slices.Concat(datadir.EndpointWarnings(c.Endpoints), c.risks(), c.portClashes())
 }
 
 // risks returns what is allowed, but makes the root less safe.

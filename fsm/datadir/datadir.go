@@ -455,14 +455,15 @@ func ReadKey(path string) (*vl1.SigningKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	k, err := parseKey(b)
+	k, err := ParseKey(b)
 	if err != nil {
 		return nil, broken(path, err, "check that this is the signing key; if it is damaged, restore it from a backup: with a new key, every client needs a new planet file")
 	}
 	return k, nil
 }
 
-func parseKey(b []byte) (*vl1.SigningKey, error) {
+// ParseKey reads the content of a key file, in the formats of [ReadKey].
+func ParseKey(b []byte) (*vl1.SigningKey, error) {
 	if len(b) == rawKeyLen {
 		return vl1.ParseSigningKey(hex.EncodeToString(b[:rawKeyLen/2]) + ":" + hex.EncodeToString(b[rawKeyLen/2:]))
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/bits"
 	"net/netip"
 )
 
@@ -47,6 +48,10 @@ func (t WorldType) String() string {
 type Root struct {
 	Identity  Identity
 	Endpoints []netip.AddrPort // at most MaxEndpoints; order matters, see [Interleave]
+
+	// EmptyEntries has bit i set if entry i of the serialized list is empty. ZeroTier's tools write such an entry for an address that they
+	// cannot parse. It is not in Endpoints, but the signature covers it.
+	EmptyEntries uint32
 }
 
 // World is a planet or moon: the signed list of roots that clients use. This is the format of a planet or moon file, and of the
@@ -58,7 +63,7 @@ type Root struct {
 //	 17  64  key that must sign the next update
 //	 81  96  signature
 //	177   1  number of roots, at most 4
-//	178   …  each: identity (71), number of endpoints (1), endpoints (7 or 19)
+//	178   …  each: identity (71), number of endpoints (1), endpoints (7 or 19; 1 if empty)
 //	  +   2  moons only: length of the dictionary
 //	  +   …  dictionary
 type World struct {
@@ -142,7 +147,12 @@ func decodeRoot(b []byte) (Root, int, error) {
 		return Root{}, 0, fmt.Errorf("root %s has %d endpoints, at most %d are possible", id.Address, n, MaxEndpoints)
 	}
 	r := Root{Identity: id}
-	for range n {
+	for i := range n {
+		if at < len(b) && b[at] == endpointNone {
+			r.EmptyEntries |= 1 << i
+			at++
+			continue
+		}
 		ap, size, err := DecodeEndpoint(b[at:])
 		if err == nil && !ap.IsValid() {
 			err = ErrEndpoint
@@ -201,14 +211,30 @@ func (w *World) append(b []byte, withSignature bool) []byte {
 	b = append(b, byte(len(w.Roots)))
 	for _, r := range w.Roots {
 		b = r.Identity.AppendBinary(b)
-		b = append(b, byte(len(r.Endpoints)))
-		for _, ap := range r.Endpoints {
-			b = AppendEndpoint(b, ap)
-		}
+		b = r.appendEndpoints(b)
 	}
 	if w.Type == WorldMoon {
 		b = binary.BigEndian.AppendUint16(b, uint16(len(w.Dictionary)))
 		b = append(b, w.Dictionary...)
+	}
+	return b
+}
+
+// appendEndpoints appends the number of entries and the entries. Endpoints may have been added since the root was decoded: then empty
+// entries that no longer fit are left out.
+func (r *Root) appendEndpoints(b []byte) []byte {
+	empty, rest := r.EmptyEntries, r.Endpoints
+	if len(rest)+bits.OnesCount32(empty) > MaxEndpoints {
+		empty = 0
+	}
+	entries := len(rest) + bits.OnesCount32(empty)
+	b = append(b, byte(entries))
+	for i := range entries {
+		if empty>>i&1 == 1 || len(rest) == 0 {
+			b = append(b, endpointNone)
+			continue
+		}
+		b, rest = AppendEndpoint(b, rest[0]), rest[1:]
 	}
 	return b
 }

@@ -138,7 +138,7 @@ func TestWorldLimits(t *testing.T) {
 		"33 endpoints":          {world(1, 33), false, false},
 		"a root twice":          {twice, false, true},
 		"reserved address":      {reserved, false, false},
-		"invalid endpoint":      {invalid, false, false},
+		"invalid endpoint":      {invalid, false, true}, // written as an empty entry
 		"planet and dictionary": {withDictionary, false, true},
 		"null world":            {null, false, false},
 	} {
@@ -208,5 +208,34 @@ func TestMoonDictionary(t *testing.T) {
 	b[len(b)-2] ^= 1
 	if decodeWorld(t, b).Verify(&public) {
 		t.Error("the dictionary is not signed")
+	}
+}
+
+// An empty entry is not an endpoint, but it must stay in its place: the signature covers it.
+func TestWorldWithEmptyEntries(t *testing.T) {
+	key, err := vl1.GenerateSigningKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := netip.MustParseAddrPort("203.0.113.1:9993")
+	written := &vl1.World{Type: vl1.WorldPlanet, ID: 7, UpdateKey: key.Public()}
+	written.Roots = []vl1.Root{{Identity: vl1.Identity{Address: 0x1122334455}, Endpoints: []netip.AddrPort{{}, at, {}}}}
+	written.Sign(key)
+	raw := written.AppendBinary(nil)
+	w, _, err := vl1.DecodeWorld(raw)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := w.Roots[0].Endpoints; !slices.Equal(got, []netip.AddrPort{at}) {
+		t.Errorf("DecodeWorld: endpoints %v, want only %v", got, at)
+	}
+	if w.Check() != nil || !w.Verify(&w.UpdateKey) || !bytes.Equal(w.AppendBinary(nil), raw) {
+		t.Errorf("the decoded world %+v is invalid, or differs from its file", w)
+	}
+	for _, n := range []int{0, 2, vl1.MaxEndpoints} {
+		w.Roots[0].Endpoints = slices.Repeat([]netip.AddrPort{at}, n)
+		if next, _, err := vl1.DecodeWorld(w.AppendBinary(nil)); err != nil || len(next.Roots[0].Endpoints) != n {
+			t.Errorf("after a change to %d endpoints: DecodeWorld = %+v, %v", n, next, err)
+		}
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package takeover
 
 import (
 	"os"
@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestReadController reads records as zerotier-one 1.14.1 stores them, with some that it skips or that contradict each other.
-func TestReadController(t *testing.T) {
+// TestNetworks reads records as zerotier-one 1.14.1 stores them, with some that it skips or that contradict each other.
+func TestNetworks(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
 		t.Helper()
@@ -30,7 +30,7 @@ func TestReadController(t *testing.T) {
 	write(id+"/member/1122334466.json", `{"authorized":true,"ipAssignments":["10.147.17.8"]}`)
 	write(id+"/member/1122334477.json", `{"authorized":false,"ipAssignments":[]}`)
 	write(id+"/member/1122334488.json", `{"authorized":false,"identity":"1122334488:0:00"}`)
-	all, err := readController(dir)
+	all, err := (Home{dir}).Networks()
 	if err != nil || len(all) != 1 {
 		t.Fatalf("%v: %+v", err, all)
 	}
@@ -49,7 +49,7 @@ func TestReadController(t *testing.T) {
 		t.Errorf("warnings: %s", w)
 	}
 	write("8056c2e21c000002.json", `{"name":`)
-	if _, err := readController(dir); err == nil || !strings.Contains(err.Error(), "8056c2e21c000002.json is damaged") {
+	if _, err := (Home{dir}).Networks(); err == nil || !strings.Contains(err.Error(), "8056c2e21c000002.json is damaged") {
 		t.Errorf("truncated file: %v", err)
 	}
 }
