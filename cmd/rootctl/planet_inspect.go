@@ -16,6 +16,7 @@ import (
 	"rsc.io/qr"
 
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -49,7 +50,8 @@ func newPlanetExport(e *env) *cobra.Command {
 		Use:   "export FILE|current|-",
 		Short: "Convert a planet or moon",
 		Long: "export writes to standard output, or to --out. Formats: file (the binary that clients read), base64, hex, definition " +
-			"(the JSON of zerotier-idtool, without any secret), and qr (a QR code with the base64 form; with --out a PNG picture).",
+			"(the JSON of zerotier-idtool, without any secret), qr (a QR code with the base64 form; with --out a PNG picture), " +
+			"link (for the ZeroTier app on a phone), and link-qr (that link as a QR code).",
 		Example: "  rootctl planet export current --out planet\n  rootctl planet export current --format base64\n  rootctl planet export current --format qr --out planet.png",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, raw, err := e.world(cmd.Context(), args[0])
@@ -59,17 +61,17 @@ func newPlanetExport(e *env) *cobra.Command {
 			return planetExport(e, w, raw, format, out)
 		},
 	}
-	c.Flags().StringVar(&format, "format", "file", "file, base64, hex, definition or qr")
+	c.Flags().StringVar(&format, "format", "file", "file, base64, hex, definition, qr, link or link-qr")
 	c.Flags().StringVar(&out, "out", "", "file to write instead of standard output")
 	_ = c.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(exportFormats, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-var exportFormats = []string{"file", "base64", "hex", "definition", "qr"}
+var exportFormats = []string{"file", "base64", "hex", "definition", "qr", "link", "link-qr"}
 
 func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 	if !slices.Contains(exportFormats, format) {
-		return usageError("--format %s: choose file, base64, hex, definition or qr", format)
+		return usageError("--format %s: choose file, base64, hex, definition, qr, link or link-qr", format)
 	}
 	content := raw
 	switch format {
@@ -83,8 +85,14 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 			return err
 		}
 		content = append(b, '\n')
-	case "qr":
-		c, err := qr.Encode(base64.StdEncoding.EncodeToString(raw), qr.L)
+	case "link":
+		content = []byte(install.PhoneLink(raw) + "\n")
+	case "qr", "link-qr":
+		text := base64.StdEncoding.EncodeToString(raw)
+		if format == "link-qr" {
+			text = install.PhoneLink(raw)
+		}
+		c, err := qr.Encode(text, qr.L)
 		if err != nil {
 			return &userError{what: fmt.Sprintf("the planet has %d bytes, which is too much for a QR code", len(raw)), hint: "use --format base64"}
 		}

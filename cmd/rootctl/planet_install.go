@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"rsc.io/qr"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
@@ -13,7 +15,7 @@ import (
 )
 
 // deviceSystems are the values of --for.
-var deviceSystems = []string{"linux", "macos", "windows", "android", "freebsd"}
+var deviceSystems = []string{"linux", "macos", "windows", "android", "ios", "freebsd"}
 
 func newPlanetInstall(e *env) *cobra.Command {
 	var system string
@@ -22,7 +24,8 @@ func newPlanetInstall(e *env) *cobra.Command {
 		Short: "Print a script that gives a device the planet",
 		Long: "install prints a script to paste into a terminal of the device. It keeps the old planet, installs the new one, restarts ZeroTier, and waits until " +
 			"the root answers. It also prints the line that undoes all this. It can run again at any time.\n\n" +
-			"The script finds ZeroTier as a package, a snap, a container, and on OpenWrt.",
+			"The script finds ZeroTier as a package, a snap, a container, and on OpenWrt.\n\n" +
+			"For android and ios, install prints a link, its QR code, and the planet as text. ZeroTier's apps take these from version 1.16.0 on.",
 		Example: "  rootctl planet install --for windows\n  rootctl planet install --for linux | ssh root@laptop sh\n  rootctl planet install --for macos planet > install.sh",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := current
@@ -32,29 +35,38 @@ func newPlanetInstall(e *env) *cobra.Command {
 			return planetInstall(cmd.Context(), e, system, name)
 		},
 	}
-	c.Flags().StringVar(&system, "for", "linux", "system of the device: linux (also OpenWrt), macos, windows, android or freebsd")
+	c.Flags().StringVar(&system, "for", "linux", "system of the device: linux (also OpenWrt), macos, windows, android, ios or freebsd")
 	_ = c.RegisterFlagCompletionFunc("for", cobra.FixedCompletions(deviceSystems, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-// onAndroid is the text for Android, which has no install script.
-const onAndroid = `The official ZeroTier app for Android cannot use a root of your own. There are three ways around it:
+// phoneSteps has a place for the QR code, the link, and the planet in base64.
+const phoneSteps = `The ZeroTier app takes a planet from version 1.16.0 on. These steps follow ZeroTier's manual; they were not tried on a phone.
 
-1. Other apps, such as ZerotierFix, import a planet from a file. Check yourself whether you trust them. Write the file, and send it to the phone:
-     rootctl planet export current --out planet
-2. On a phone with root access, ZeroTier can run as a module of Magisk or KernelSU. Replace its file /data/zerotier-one/planet, and restart it.
-3. A router or a computer with your planet can route between the phone's network and your ZeroTier network.
+Scan the code with the phone's camera, or open the link on the phone:
+
+%s
+%s
+
+If a browser opens the link, it sends your planet, with the addresses of your roots, to joinzt.com.
+To avoid that, copy this text to the phone, and paste it in the app under Settings, Add Planet File:
+
+%s
 `
+
+func printPhoneSteps(e *env, planet []byte) {
+	link, picture := install.PhoneLink(planet), "(The planet is too large for a QR code.)\n"
+	if code, err := qr.Encode(link, qr.L); err == nil {
+		picture = qrText(code)
+	}
+	e.printf(phoneSteps, picture, link, base64.StdEncoding.EncodeToString(planet))
+}
 
 func planetInstall(ctx context.Context, e *env, system, name string) error {
 	if !slices.Contains(deviceSystems, system) {
-		return usageError("--for %s: choose linux, macos, windows, android or freebsd", system)
+		return usageError("--for %s: choose linux, macos, windows, android, ios or freebsd", system)
 	}
-	if system == "android" {
-		e.printf("%s", onAndroid)
-		return nil
-	}
-	w, _, err := e.world(ctx, name)
+	w, raw, err := e.world(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -66,6 +78,10 @@ func planetInstall(ctx context.Context, e *env, system, name string) error {
 	}
 	for _, warning := range worldWarnings(w) {
 		e.note("warning: %s", warning)
+	}
+	if system == "android" || system == "ios" {
+		printPhoneSteps(e, raw)
+		return nil
 	}
 	device := install.Planet{World: w}
 	if p, err := e.rootd().Planet(ctx); err == nil && p.WorldID == worldID(w.ID) { // only rootd has the TCP endpoint

@@ -17,12 +17,13 @@ type planetData struct {
 	*admin.Planet
 	Adoption *admin.Adoption
 	Members  []admin.Member // members that clients cannot find, because they are not in the planet
-	QR       string         // the path of an SVG picture; "": the planet is too large
+	QR       string         // the link for phones, as the path of an SVG picture; "": the planet is too large
 	QRSize   int
 	Curve    string       // adoption over time: points of an SVG polyline in a box of 100 by 24
 	Old      []admin.Peer // some peers that do not have the planet yet
 
 	Shell, PowerShell string // scripts that install it
+	PhoneLink, Base64 string // the forms that the apps for phones take
 }
 
 // planet is the page with the file that every device needs, and how many have it.
@@ -59,7 +60,8 @@ func planet() *page {
 				device := install.Planet{World: w, TCP: p.TCP}
 				d.Shell, d.PowerShell = install.Shell(device), install.PowerShell(device)
 			}
-			d.QR, d.QRSize = qrCode(base64.StdEncoding.EncodeToString(p.Raw))
+			d.PhoneLink, d.Base64 = install.PhoneLink(p.Raw), base64.StdEncoding.EncodeToString(p.Raw)
+			d.QR, d.QRSize = qrCode(d.PhoneLink)
 			return d, nil
 		},
 	}
