@@ -158,6 +158,29 @@ func TestInstallAndUndo(t *testing.T) {
 	}
 }
 
+// TestOpenWrt checks that the planet survives a firmware upgrade, and that ZeroTier does not begin to write to flash.
+func TestOpenWrt(t *testing.T) {
+	for name, ownPath := range map[string]bool{"etc/zerotier": false, "etc/mine": true} {
+		d := newDevice(t, name, map[string]string{"etc/init.d/zerotier": "", "etc/config/zerotier": "", "etc/sysupgrade.conf": "/etc/other"})
+		options := "zerotier.off.config_path='/nowhere'\nzerotier.global.enabled='1'\n"
+		if ownPath {
+			options += "zerotier.global.config_path='" + d.home + "'\n"
+		}
+		d.write("uci", options)
+		for range 2 {
+			if out, err := d.run("sh", install.Shell(planet())); err != nil || strings.Contains(out, "flash memory") != ownPath {
+				t.Fatalf("%s: %v; want advice on flash memory: %t\n%s", name, err, ownPath, out)
+			}
+		}
+		if got, want := d.read("etc/sysupgrade.conf"), "/etc/other\n"+d.home+"/\n"; got != want {
+			t.Errorf("%s: sysupgrade.conf is %q, want %q", name, got, want)
+		}
+		if got := d.read("uci"); strings.Contains(got, "zerotier.global.copy_config_path='1'") == ownPath {
+			t.Errorf("%s: want copy_config_path only with a new config_path:\n%s", name, got)
+		}
+	}
+}
+
 // TestShells runs the script in each shell that this machine has.
 func TestShells(t *testing.T) {
 	for _, shell := range []string{"dash", "bash", "busybox sh", "zsh", "ksh", "mksh", "yash"} {

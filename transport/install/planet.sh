@@ -48,15 +48,34 @@ find_client() {
 
 # OpenWrt empties the directory of ZeroTier at each start, except for what is in config_path.
 find_openwrt_home() {
-  home=$(uci -q show zerotier | sed -n "s/^zerotier\.[^.]*\.config_path='\(.*\)'/\1/p" | head -n 1)
-  [ -z "$home" ] || return 0
   section=$(uci -q show zerotier | sed -n "s/^zerotier\.\([^.]*\)\.enabled='1'/\1/p" | head -n 1)
+  [ -n "$section" ] || section=$(uci -q show zerotier | sed -n 's/^zerotier\.\([^.]*\)\.config_path=.*/\1/p' | head -n 1)
   [ -n "$section" ] || fail 'ZeroTier is off: enable it in /etc/config/zerotier, then run this again.'
-  home=/etc/zerotier
-  if mkdir -p "$home" && uci set "zerotier.$section.config_path=$home" && uci commit zerotier; then
-    return 0
+  configured=$(openwrt_option config_path)
+  home=${configured:-/etc/zerotier}
+  keep_in_firmware_upgrade
+  if [ -z "$configured" ]; then
+    # Without the copy, ZeroTier runs in this directory, and writes its metrics to flash every five seconds.
+    if mkdir -p "$home" && uci set "zerotier.$section.config_path=$home" && uci set "zerotier.$section.copy_config_path=1"; then
+      uci commit zerotier && return 0
+    fi
+    fail 'Cannot set config_path in /etc/config/zerotier.'
+  elif [ "$(openwrt_option copy_config_path)" != 1 ]; then # the owner may rely on what ZeroTier stores there
+    echo "ZeroTier writes to $home every few seconds. If that is flash memory, let it run in RAM:"
+    echo "  uci set zerotier.$section.copy_config_path=1 && uci commit zerotier && $restart"
   fi
-  fail 'Cannot set config_path in /etc/config/zerotier.'
+}
+
+openwrt_option() {
+  uci -q show zerotier | grep -F "zerotier.$section.$1=" | sed "s/^[^=]*='\(.*\)'/\1/" | tail -n 1
+}
+
+# A firmware upgrade keeps config_path but not its directory. ZeroTier does not start without the directory.
+keep_in_firmware_upgrade() {
+  kept=/etc/sysupgrade.conf
+  ! grep -qsxF -e "${home%/}" -e "${home%/}/" "$kept" || return 0
+  [ -z "$(tail -c 1 "$kept" 2>/dev/null)" ] || echo >>"$kept"
+  echo "${home%/}/" >>"$kept" || fail "Cannot write $kept. Nothing was changed."
 }
 
 main() {
