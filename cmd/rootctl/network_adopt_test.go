@@ -12,10 +12,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+type controllers = admin.Controllers
+
 // adopter is a fake rootd that knows one peer.
 type adopter struct {
 	admin.Source
 	networks
+	controllers
 	root vl1.Identity
 	peer vl1.Address
 }
