@@ -52,6 +52,10 @@ func mainExit(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		for _, w := range slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems()) {
 			fmt.Fprintln(stdout, "warning:", w)
 		}
+		if err := checkGeoDatabase(inv.Config.Geo.Database, stdout); err != nil {
+			complain(stderr, err)
+			return exitUsage
+		}
 		fmt.Fprintln(stdout, "configuration is good")
 		return exitOK
 	}

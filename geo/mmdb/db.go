@@ -1,5 +1,6 @@
 // Package mmdb looks up positions in a database file in the MaxMind format: GeoLite2 City, GeoIP2 City, DB-IP City and others whose
-// records have a location. It downloads nothing. The operator provides the file and may replace it at any time.
+// records have a location, or a latitude and a longitude as in ip-location-db. It downloads nothing. The operator provides the file and
+// may replace it at any time.
 //
 // A [DB] is an immutable, verified database. A [File] follows a file and always has the last good DB of it. Any goroutine may call
 // anything.
@@ -9,6 +10,7 @@
 package mmdb
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -52,6 +54,16 @@ type record struct {
 		Longitude float64 `maxminddb:"longitude"`
 		Radius    uint16  `maxminddb:"accuracy_radius"`
 	} `maxminddb:"location"`
+
+	// The flat layout of ip-location-db.
+	Latitude  float64 `maxminddb:"latitude"`
+	Longitude float64 `maxminddb:"longitude"`
+}
+
+// flatNames are the names of a place in the flat layout.
+type flatNames struct {
+	City    string `maxminddb:"city"`
+	Country string `maxminddb:"country_code"`
 }
 
 // Parse verifies a database and keeps b. This takes a second or two for a large one.
@@ -65,20 +77,14 @@ func Parse(b []byte) (db *DB, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDatabase, err)
 	}
-	// The verifier also requires descriptions, which some databases lack.
-	if m := &reader.Metadata; len(m.Description) == 0 {
-		m.Description = map[string]string{"en": ""}
-	}
-	if m := &reader.Metadata; m.DatabaseType == "" {
-		m.DatabaseType = "unnamed"
-	}
-	if err := reader.Verify(); err != nil {
-		return nil, fmt.Errorf("%w: it is damaged: %w", ErrDatabase, err)
+	if v := reader.Metadata.BinaryFormatMajorVersion; v != 2 {
+		return nil, fmt.Errorf("%w: it has format version %d, not 2", ErrDatabase, v)
 	}
 	db = &DB{
 		reader: reader,
 		Info: Info{
-			Type: reader.Metadata.DatabaseType, Built: reader.Metadata.BuildTime().UTC(), Size: len(b), SHA256: sha256.Sum256(b),
+			Type: cmp.Or(reader.Metadata.DatabaseType, "unnamed"), Built: reader.Metadata.BuildTime().UTC(),
+			Size: len(b), SHA256: sha256.Sum256(b),
 		},
 		records: sync.Pool{New: func() any { return new(record) }},
 	}
@@ -88,10 +94,16 @@ func Parse(b []byte) (db *DB, err error) {
 	return db, nil
 }
 
-// holdsPositions decodes all records and refuses a database without positions.
+// holdsPositions walks the whole tree, decodes the position of every record, and refuses a database without positions. That is all that
+// [DB.Locate] reads. The library's Verify also decodes all names in all languages, which takes seven times as long.
 func (db *DB) holdsPositions() error {
 	found, rec := false, new(record)
+	seen := map[uintptr]bool{} // millions of networks share far fewer records
 	for r := range db.reader.Networks() {
+		if r.Err() == nil && seen[r.Offset()] {
+			continue
+		}
+		seen[r.Offset()] = true
 		_, ok, err := db.read(r, rec)
 		if err != nil {
 			return fmt.Errorf("%w: the record of %s: %w", ErrDatabase, r.Prefix(), err)
@@ -116,8 +128,13 @@ func (db *DB) Locate(a netip.Addr) (geo.Place, bool) {
 func (db *DB) read(r maxminddb.Result, rec *record) (geo.Place, bool, error) {
 	l := &rec.Location
 	l.Latitude, l.Longitude, l.Radius = math.NaN(), math.NaN(), 0
+	rec.Latitude, rec.Longitude = math.NaN(), math.NaN()
 	if err := r.Decode(rec); err != nil {
 		return geo.Place{}, false, err
+	}
+	flatIsZero := rec.Latitude == 0 && rec.Longitude == 0 // a converter's default for an empty column
+	if math.IsNaN(l.Latitude) && !flatIsZero {
+		l.Latitude, l.Longitude = rec.Latitude, rec.Longitude
 	}
 	if !(math.Abs(l.Latitude) <= 90 && math.Abs(l.Longitude) <= 180) { // also false for NaN
 		return geo.Place{}, false, nil
@@ -132,9 +149,20 @@ func (db *DB) City(a netip.Addr) (geo.Place, netip.Prefix, bool) {
 		return p, netip.Prefix{}, false
 	}
 	r := db.reader.Lookup(a.Unmap().WithZone(""))
-	var full geoip2.City
-	if r.Decode(&full) == nil {
-		p.City, p.Country = full.City.Names.English, full.Country.ISOCode
-	}
+	p.City, p.Country = names(r)
 	return p, r.Prefix(), true
+}
+
+// names returns empty names if they are damaged: [Parse] does not check them.
+func names(r maxminddb.Result) (city, country string) {
+	defer func() { _ = recover() }() // the library can panic on a damaged file
+	var flat flatNames
+	if r.Decode(&flat) == nil && flat != (flatNames{}) {
+		return flat.City, flat.Country
+	}
+	var full geoip2.City
+	if r.Decode(&full) != nil {
+		return "", ""
+	}
+	return full.City.Names.English, full.Country.ISOCode
 }

@@ -130,6 +130,38 @@ func TestLocate(t *testing.T) {
 	}
 }
 
+// TestFlatLayout reads the records of ip-location-db, which have no map "location".
+func TestFlatLayout(t *testing.T) {
+	w, err := mmdbwriter.New(mmdbwriter.Options{IPVersion: 4, RecordSize: 24, IncludeReservedNetworks: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, record := range []mmdbtype.Map{
+		{"latitude": mmdbtype.Float32(52.37), "longitude": mmdbtype.Float32(4.89), "city": mmdbtype.String("Amsterdam")},
+		{"latitude": mmdbtype.Float64(0), "longitude": mmdbtype.Float64(0)},
+		{},
+	} {
+		record["country_code"] = mmdbtype.String("NL")
+		if err := w.Insert(&net.IPNet{IP: net.IP{10, byte(i), 0, 0}, Mask: net.CIDRMask(16, 32)}, record); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var b bytes.Buffer
+	if _, err := w.WriteTo(&b); err != nil {
+		t.Fatal(err)
+	}
+	db := parse(t, b.Bytes())
+	p, _, ok := db.City(netip.MustParseAddr("10.0.0.1"))
+	if !ok || geo.Km(p.Unit, geo.Point{Lat: 52.37, Lon: 4.89}.Unit()) > 1 || p.City != "Amsterdam" || p.Country != "NL" {
+		t.Errorf("City(10.0.0.1) = %+v, %t, want Amsterdam, NL", p, ok)
+	}
+	for _, unknown := range []string{"10.1.0.1", "10.2.0.1", "2001:db8::1"} {
+		if p, ok := db.Locate(netip.MustParseAddr(unknown)); ok {
+			t.Errorf("Locate(%s) = %+v, want no place", unknown, p)
+		}
+	}
+}
+
 func TestLocateAllocatesNothing(t *testing.T) {
 	db := parse(t, makeDB(t, 1, city{"192.0.2.0/24", 52.37, 4.89, 20, "Amsterdam"}))
 	in, out := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("192.0.3.7")

@@ -1,0 +1,24 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/rootd/rootd/geo/mmdb"
+)
+
+// checkGeoDatabase reads the database for -check. A missing file is only a warning, because rootd reads it as soon as it appears.
+func checkGeoDatabase(path string, warnings io.Writer) error {
+	if path == "" {
+		return nil
+	}
+	switch _, err := mmdb.Open(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		fmt.Fprintf(warnings, "warning: geo.database: %s does not exist; rootd reads it as soon as it does\n", path)
+	case err != nil:
+		return fmt.Errorf("geo.database: %w; name a readable, unpacked City database (.mmdb)", err)
+	}
+	return nil
+}
