@@ -47,16 +47,31 @@ func (o Order) Locate(a netip.Addr) (Place, bool) {
 }
 
 // ParsePlace reads "POSITION[,RADIUS_KM][ CITY[, CC]]", the position as in [ParsePoint]. Without a radius it is 1 km.
+// The position is rounded to two decimals, about 1 km.
 func ParsePlace(s string) (Place, error) {
 	p, err := readPlace(s)
 	if err == nil {
-		// [Place.Text] omits zero decimals. A name such as "7 Oaks" must not be read as a number.
-		if again, aerr := readPlace(p.Text()); aerr != nil || again != p {
-			err = fmt.Errorf("%w: the name begins like a number", ErrPlace)
-		}
+		p, err = p.rounded()
 	}
 	if err != nil {
 		return Place{}, fmt.Errorf("%q: %w", s, err)
+	}
+	return p, nil
+}
+
+// rounded returns the place that its own [Place.Text] describes. Near the poles that can take more than one step.
+func (p Place) rounded() (Place, error) {
+	const maxSteps = 8
+	for range maxSteps {
+		again, err := readPlace(p.Text())
+		// Text omits zero decimals. A name such as "7 Oaks" must not be read as a number.
+		if err != nil || again.City != p.City || again.Country != p.Country || again.RadiusKm != p.RadiusKm {
+			return Place{}, fmt.Errorf("%w: the name begins like a number", ErrPlace)
+		}
+		if again == p {
+			break
+		}
+		p = again
 	}
 	return p, nil
 }

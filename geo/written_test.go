@@ -182,3 +182,18 @@ func FuzzParsePoint(f *testing.F) {
 		}
 	})
 }
+
+// TestEveryPositionIsAPlace uses as many decimals as maps copy.
+func TestEveryPositionIsAPlace(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		at := geo.Point{Lat: rapid.Float64Range(-90, 90).Draw(t, "lat"), Lon: rapid.Float64Range(-180, 180).Draw(t, "lon")}
+		text := fmt.Sprintf("%.6f, %.6f Amsterdam, NL", at.Lat, at.Lon)
+		p, err := geo.ParsePlace(text)
+		if err != nil || geo.Km(p.Unit, at.Unit()) > 2 {
+			t.Fatalf("ParsePlace(%q) = %q, %v, want a place within 2 km", text, p.Text(), err)
+		}
+		if again, err := geo.ParsePlace(p.Text()); err != nil || again != p {
+			t.Fatalf("ParsePlace(%q) = %q, %v, want the same place", p.Text(), again.Text(), err)
+		}
+	})
+}
