@@ -40,7 +40,8 @@ func newInit(e *env) *cobra.Command {
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
 			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
 			"the planet, the moons, the addresses of the clients and the networks of the controller. It changes nothing there. rootd contacts these clients when it starts, so they " +
-			"reach the root again within seconds. init also finds the planet and its signing key where docker-zerotier-planet and ZTNET keep them. " +
+			"reach the root again within seconds. init also finds the planet and its signing key " +
+			"where docker-zerotier-planet and ZTNET keep them. " +
 			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
 			"After a disaster, --from rebuilds the first member of a lost cluster from an archive: same identity, planet key, peers and settings, in a " +
 			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back.",
@@ -132,7 +133,8 @@ func initialize(e *env, o *initOptions) error {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
 	planetExisted := !d.Created || opts.Planet != nil
-	if planetExisted && (len(o.endpoints) > 0 || o.second.text != "") && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
+	endpointsGiven := len(o.endpoints) > 0 || o.second.text != ""
+	if planetExisted && endpointsGiven && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
 		warnings = append(warnings, "the planet already exists and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
 	}
 	if e.output == "json" {
@@ -159,7 +161,7 @@ func addKey(d *datadir.Dir, key *vl1.SigningKey) (added bool, err error) {
 	case key.Public() != d.Planet.UpdateKey:
 		return false, &userError{
 			what: "the given key does not sign the planet in " + d.Path,
-			hint: "leave out --key; or, if the key belongs to the planet of your clients, run init with an empty --data-dir and --planet FILE",
+			hint: "leave out --key; if it signs your clients' planet, run init with an empty --data-dir and --planet FILE",
 		}
 	case d.SigningKey != nil:
 		return false, nil
@@ -284,7 +286,8 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given bool) {
 	}
 	switch {
 	case given && from.isHome && from.planetInUse:
-		e.printf("  2. clients:        change nothing, they have this planet. rootd contacts %s when it starts\n", plural(from.peers.Count, "client", "clients"))
+		e.printf("  2. clients:        change nothing, they have this planet. rootd contacts %s when it starts\n",
+			plural(from.peers.Count, "client", "clients"))
 	case given:
 		e.printf("  2. clients:        change nothing on those that have this planet; others need the file %s\n", filepath.Join(d.Path, datadir.FilePlanet))
 	case len(from.moonEndpoints()) > 0:

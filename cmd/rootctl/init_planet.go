@@ -84,7 +84,8 @@ func (r *oldRoot) warnOfNewPlanet(found []takeover.WorldFile, dataDir string, fi
 	const fix = "remove %s before rootd starts, and run init again with --planet %s"
 	switch {
 	case len(found) > 0:
-		r.warn("this root has a new planet, not %s: clients with that one get no updates. To keep it, "+fix, found[0].Path, dataDir, found[0].Path)
+		r.warn("this root has a new planet, not %s: clients with that one get no updates. To keep it, "+fix,
+			found[0].Path, dataDir, found[0].Path)
 	case firstRun:
 		r.warn("found no planet of this root, and made a new planet. If clients have one already, "+fix, dataDir, "FILE")
 	}

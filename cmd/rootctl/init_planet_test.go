@@ -87,7 +87,8 @@ func (s *oldServer) wantCopy(name, of string) {
 }
 
 func TestInitFindsPlanetAndKey(t *testing.T) {
-	for planet, key := range map[string]string{"dist/planet": "one/moon.json", "one/zt-mkworld/planet.custom": "one/zt-mkworld/current.c25519"} {
+	layouts := map[string]string{"dist/planet": "one/moon.json", "one/zt-mkworld/planet.custom": "one/zt-mkworld/current.c25519"}
+	for planet, key := range layouts {
 		s := newOldServer(t)
 		s.writeWorld("one/world.bin", vl1.WorldPlanet, 7, 1) // an older version
 		path := s.writeWorld(planet, vl1.WorldPlanet, 7, 2)

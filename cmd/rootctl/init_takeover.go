@@ -174,7 +174,7 @@ func (r *oldRoot) listen() (flags, settings string) {
 	return flags, settings
 }
 
-// ports returns the port of the zerotier-one. It adds the port that clients send to, if a container or a router has mapped one to the other.
+// ports returns the port of the zerotier-one. It adds the port that clients send to, if a container or a router maps it.
 func (r *oldRoot) ports() []uint16 {
 	if r == nil || !r.isHome {
 		return nil

@@ -184,7 +184,8 @@ func warnOfOtherRoots(ctx context.Context, e *env, worlds takeover.Worlds, all [
 		reasons = append(reasons, fmt.Sprintf("this root does not know %d of %s checked", unknown, plural(len(sample), "device", "devices")))
 	}
 	if len(reasons) > 0 {
-		e.note("warning: %s.\nA device that uses other roots never reaches this controller: it gets no changes, and you cannot shut it out.\n"+
+		e.note("warning: %s.\n"+
+			"A device that uses other roots never reaches this controller: it gets no changes, and you cannot shut it out.\n"+
 			"Give each device the planet of this cluster: rootctl planet install", strings.Join(reasons, ", and "))
 	}
 	return nil

@@ -25,7 +25,8 @@ func newPlanetInstall(e *env) *cobra.Command {
 		Long: "install prints a script to paste into a terminal of the device. It keeps the old planet, installs the new one, restarts ZeroTier, and waits until " +
 			"the root answers. It also prints the line that undoes all this. It can run again at any time.\n\n" +
 			"The script finds ZeroTier as a package, a snap, a container, and on OpenWrt.\n\n" +
-			"For android and ios, install prints a link, its QR code, and the planet as text. ZeroTier's apps take these from version 1.16.0 on.",
+			"For android and ios, install prints a link, its QR code, and the planet as text. " +
+			"ZeroTier's apps take these from version 1.16.0 on.",
 		Example: "  rootctl planet install --for windows\n  rootctl planet install --for linux | ssh root@laptop sh\n  rootctl planet install --for macos planet > install.sh",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := current
@@ -41,7 +42,8 @@ func newPlanetInstall(e *env) *cobra.Command {
 }
 
 // phoneSteps has a place for the QR code, the link, and the planet in base64.
-const phoneSteps = `The ZeroTier app takes a planet from version 1.16.0 on. These steps follow ZeroTier's manual; they were not tried on a phone.
+const phoneSteps = `The ZeroTier app takes a planet from version 1.16.0 on.
+These steps follow ZeroTier's manual; they were not tried on a phone.
 
 Scan the code with the phone's camera, or open the link on the phone:
 

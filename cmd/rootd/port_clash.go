@@ -19,8 +19,8 @@ func (c *Config) portClashes() (warnings []string) {
 			}
 			sameAddress := api.Addr() == other.at.Addr() || api.Addr().IsUnspecified() || other.at.Addr().IsUnspecified()
 			if api.Port() != 0 && api.Port() == other.at.Port() && sameAddress {
-				warnings = append(warnings, fmt.Sprintf("%s and the API for front ends both need TCP %s: give %[1]s or frontends.listen another port",
-					other.key, api))
+				warnings = append(warnings, fmt.Sprintf(
+					"%s and the API for front ends both need TCP %s: give %[1]s or frontends.listen another port", other.key, api))
 				break
 			}
 		}

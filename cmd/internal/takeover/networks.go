@@ -89,7 +89,8 @@ func adoptNetwork(id vl2.NetworkID, m map[string]any) admin.Adopted {
 		{"capabilities", "capabilities", len(n.Capabilities)},
 	} {
 		if all, _ := m[part.key].([]any); part.taken < len(all) {
-			n.Warnings = append(n.Warnings, fmt.Sprintf("%d of %d %s left out: they are not valid", len(all)-part.taken, len(all), part.what))
+			n.Warnings = append(n.Warnings,
+				fmt.Sprintf("%d of %d %s left out: they are not valid", len(all)-part.taken, len(all), part.what))
 		}
 	}
 	return n
@@ -115,8 +116,8 @@ func readDevices(n *admin.Adopted, dir string) error {
 		d := *controllerapi.ReadDevice(m, nil)
 		d.Address, d.Identity = a, loose.String(m["identity"], "")
 		if !d.Authorized && d.Name == "" && len(d.Addresses) == 0 {
-			// The device sends its requests to the old machine for up to four minutes. With its identity, the cluster can reach it as soon as it is
-			// authorized.
+			// The device sends its requests to the old machine for up to four minutes. With its identity, the cluster can reach it
+			// as soon as it is authorized.
 			if waiting++; d.Identity != "" && waiting <= network.MaxWaiting {
 				n.Devices = append(n.Devices, admin.DeviceChange{Address: a, Identity: d.Identity, Waiting: true})
 			}
@@ -140,7 +141,8 @@ func readDevices(n *admin.Adopted, dir string) error {
 		n.Devices = append(n.Devices, d)
 	}
 	if waiting > network.MaxWaiting {
-		n.Warnings = append(n.Warnings, fmt.Sprintf("%d devices wait for authorization; only the first %d are listed here", waiting, network.MaxWaiting))
+		n.Warnings = append(n.Warnings,
+			fmt.Sprintf("%d devices wait for authorization; only the first %d are listed here", waiting, network.MaxWaiting))
 	}
 	return nil
 }
