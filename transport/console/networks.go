@@ -42,12 +42,13 @@ func createNetwork(q *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	n, err := q.CreateNetwork(q.Context(), c)
+	done := "Network " + name + " created"
+	n, err := q.CreateNetwork(q.recordedAs(done), c)
 	if err != nil {
 		return "", err
 	}
 	q.next = "/networks/" + n.ID.String()
-	return "Network " + name + " created", nil
+	return done, nil
 }
 
 // badInput returns the error for invalid input in a form.
@@ -163,7 +164,7 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		if len(c.Devices) > 1 {
 			what = plural(len(c.Devices), "device", "devices")
 		}
-		changed, err := q.ChangeDevices(q.Context(), &c)
+		changed, err := q.ChangeDevices(q.recordedAs(fmt.Sprintf(done, what)), &c)
 		if err != nil {
 			return "", err
 		}
@@ -195,9 +196,10 @@ func networkSettings() *page {
 				if q.PostForm.Get("id") != n.ID.String() {
 					return "", badInput(errors.New("to delete the network, write its ID"))
 				}
-				_, err := q.DeleteNetwork(q.Context(), n.ID)
+				done := "Network " + n.Name + " deleted"
+				_, err := q.DeleteNetwork(q.recordedAs(done), n.ID)
 				q.next = "/networks"
-				return "Network " + n.Name + " deleted", err
+				return done, err
 			})},
 		},
 	}
@@ -233,7 +235,7 @@ func saveNetwork(q *request) (string, error) {
 
 // saveChange changes a network, and returns the message for success with the warnings in the answer.
 func (q *request) saveChange(c *admin.Change, done string) (string, error) {
-	n, err := q.ChangeNetwork(q.Context(), c)
+	n, err := q.ChangeNetwork(q.recordedAs(done), c)
 	if err != nil || n == nil {
 		return done, err
 	}
@@ -393,7 +395,8 @@ func saveDevice(q *request, n *admin.Network) (string, error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return "", badInput(err)
 	}
-	changed, err := q.ChangeDevices(q.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
+	done := "Settings of device " + a.String() + " saved"
+	changed, err := q.ChangeDevices(q.recordedAs(done), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
 	q.next = "/networks/" + n.ID.String()
-	return withWarnings("Settings of device "+a.String()+" saved", deviceWarnings(changed)), err
+	return withWarnings(done, deviceWarnings(changed)), err
 }

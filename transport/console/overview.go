@@ -28,8 +28,10 @@ func overview() *page {
 				return done("%s starts with an empty log, and catches up", err, func() any { return m.Name })
 			}},
 			"remove": {everything, func(q *request) (string, error) {
-				m, err := q.RemoveMember(q.Context(), q.PostForm.Get("member"), admin.RemoveOptions{})
-				return done("%s is removed from the cluster", err, func() any { return m.Member.Name })
+				member := q.PostForm.Get("member")
+				done := member + " is removed from the cluster"
+				_, err := q.RemoveMember(q.recordedAs(done), member, admin.RemoveOptions{})
+				return done, err
 			}},
 		},
 	}
@@ -45,12 +47,13 @@ func done(format string, err error, what func() any) (string, error) {
 
 func drain(on bool) func(*request) (string, error) {
 	return func(q *request) (string, error) {
-		d, err := q.SetDrain(q.Context(), q.PostForm.Get("member"), on, admin.DrainOptions{})
-		format := "%s takes clients again"
+		member := q.PostForm.Get("member")
+		done := member + " takes clients again"
 		if on {
-			format = "%s hands its clients to other members"
+			done = member + " hands its clients to other members"
 		}
-		return done(format, err, func() any { return d.Member })
+		_, err := q.SetDrain(q.recordedAs(done), member, on, admin.DrainOptions{})
+		return done, err
 	}
 }
 

@@ -140,8 +140,9 @@ type request struct {
 	Source
 	server  *Server
 	session *session
-	next    string       // where the browser goes after a change; "": it stays
-	stale   *admin.Stale // nil: the page shows every change that was acknowledged before the request
+	next    string        // where the browser goes after a change; "": it stays
+	attempt admin.Attempt // of a change: see [request.recordedAs]
+	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
 }
 
 // sync waits until the source is current, or else notes the age of its state for the page.
@@ -159,6 +160,12 @@ func (q *request) run(a action) (done string, err error) {
 		}
 	}
 	return a.run(q)
+}
+
+// recordedAs returns the context for a change that the log stores together with its record.
+func (q *request) recordedAs(what string) context.Context {
+	q.attempt.By, q.attempt.What = q.session.user, what
+	return admin.WithAttempt(q.Context(), &q.attempt)
 }
 
 // view is what a template gets.
@@ -345,7 +352,9 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 		return
 	}
 	q.session.setNotice(done)
-	s.source.Record(r.Context(), q.session.user, done)
+	if !q.attempt.Recorded {
+		s.source.Record(r.Context(), q.session.user, done)
+	}
 	http.Redirect(w, r, cmp.Or(q.next, r.URL.RequestURI()), http.StatusSeeOther)
 }
 

@@ -50,8 +50,7 @@ func removeService(q *request, n *admin.Network) (string, error) {
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
 	c.Mark(&c.Services)
 	c.Services = slices.DeleteFunc(slices.Clone(n.Services), func(s admin.NetworkService) bool { return s.Name == name })
-	_, err := q.ChangeNetwork(q.Context(), c)
-	return "Service " + name + " removed from " + n.Name, err
+	return q.saveChange(c, "Service "+name+" removed from "+n.Name)
 }
 
 func saveNames(q *request) (string, error) {

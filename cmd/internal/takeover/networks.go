@@ -63,7 +63,9 @@ func (damagedError) Hint() string {
 // rulesError is the error for a network whose rules would change their meaning here.
 type rulesError struct{ error }
 
-func (rulesError) Hint() string { return "correct it in a copy of the directory, and take over the copy" }
+func (rulesError) Hint() string {
+	return "correct it in a copy of the directory, and take over the copy"
+}
 
 func readRecord(path string) (map[string]any, error) {
 	b, err := os.ReadFile(path)
