@@ -13,7 +13,7 @@ RELAY    ?=
 BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
-RELEASE  ?= ba6ac78
+RELEASE  ?= f0d80a9
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -120,12 +120,23 @@ soak-join: ## Kill rootctl join at random moments of joins to a real cluster, an
 soak-upgrade: ## Kill a rolling restart of a real cluster at random moments, and resume it [KILLS=50]
 	@ROOTD_UPGRADE_KILLS=$(or $(KILLS),50) $(GO) test ./cmd/rootctl -count=1 -timeout 2h -run TestRollingRestart -v
 
+# $(call build-release,COMMIT) begins a shell command. It builds the commit into $$dir/bin, which goes away when the command ends.
+build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; git archive $(1) | tar -x -C "$$dir"; $(MAKE) -C "$$dir" build VERSION=$(1)
+
 .PHONY: upgrade-from
-upgrade-from: ## Upgrade a real cluster from a release to this version and back, and count lost frames [RELEASE=ba6ac78]
-	@dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; \
-	git archive $(RELEASE) | tar -x -C "$$dir"; \
-	$(MAKE) -C "$$dir" build VERSION=$(RELEASE); \
-	ROOTD_RELEASE=$$dir/bin $(GO) test ./cmd/rootctl -count=1 -timeout 40m -run TestUpgradeFromRelease -v
+upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=f0d80a9]
+	@$(call build-release,$(RELEASE)); \
+	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl -timeout 40m -run 'Release$$' -v
+
+.PHONY: check
+check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLEL=4] [OUTAGE=20s] [FAULTS=kill,pause] [BIN=directory]
+	@$(TEST) ./cmd/internal/e2e -timeout 0 -run TestAnswersAreTrue -v -parallel $(or $(PARALLEL),4) -check.seeds $(or $(SEEDS),1-50) \
+		$(if $(OUTAGE),-check.outage $(OUTAGE)) $(if $(FAULTS),-check.faults $(FAULTS)) $(if $(BIN),-check.bin $(abspath $(BIN)))
+
+.PHONY: check-checker
+check-checker: ## Show that make check finds the known faults of release f0d80a9
+	@$(call build-release,f0d80a9); \
+	ROOTD_FAULTY_RELEASE=$$dir/bin $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]

@@ -1,6 +1,7 @@
 package procs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ type Member struct {
 	UDP     netip.AddrPort // for clients
 	HTTP    netip.AddrPort // metrics and health
 	Cluster netip.AddrPort // for other members
+	Proxy   netip.AddrPort // where other members reach Cluster; zero: directly
 	TCP     string         // for clients without UDP; "": no flag, because the first release has none
 	Args    []string       // further flags, which override the others
 	Tee     io.Writer      // receives a copy of the output; may be nil
@@ -69,6 +71,9 @@ func (m *Member) Start() error {
 	if m.TCP != "" {
 		args = append(args, "-tcp-listen", m.TCP)
 	}
+	if m.Proxy.IsValid() {
+		args = append(args, "-cluster-address", m.Proxy.String())
+	}
 	p, err := Start(Command{Path: m.Binary, Args: append(args, m.Args...), Tee: m.Tee})
 	if err != nil {
 		return err
@@ -104,7 +109,7 @@ func (m *Member) WaitReady(ctx context.Context) error {
 // Join makes the member part of a cluster, with the token of another member. It does not start it.
 func (m *Member) Join(ctx context.Context, rootctl, name, token string) error {
 	cmd := exec.CommandContext(ctx, rootctl, "join", "-", "--data-dir", m.DataDir, "--name", name,
-		"--address", m.Cluster.String(), "--endpoint", m.UDP.String(), "--yes", "--wait", "0")
+		"--address", cmp.Or(m.Proxy, m.Cluster).String(), "--endpoint", m.UDP.String(), "--yes", "--wait", "0")
 	cmd.Stdin = strings.NewReader(token)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s joins: %w\n%s", name, err, out)
