@@ -8,7 +8,7 @@
 //	network.go  proxies between the members, which hold back or drop traffic
 //	dialer.go   which process opened a connection
 //	faults.go   the faults
-//	objects.go  what clients change and read
+//	objects.go  what clients change and read; objects_*.go have the requests for each
 //	client.go   how they do it: timeouts, keys, retries
 //	request.go  one HTTP request
 //	history.go  what they saw
