@@ -63,8 +63,8 @@ func TestBesideRelease(t *testing.T) {
 		_, err := c.try(c.release, 0, "upgrade", "finalize")
 		return err
 	})
-	if got, want := strings.TrimSpace(c.ctl(c.current, 0, "config", "get", "feature_level")), strconv.Itoa(build.FeatureLevel); got != want {
-		t.Fatalf("feature_level after finalize = %s, want %s", got, want)
+	if got := strings.TrimSpace(c.ctl(c.current, 0, "config", "get", "feature_level")); got != strconv.Itoa(build.FeatureLevel) {
+		t.Fatalf("feature_level after finalize = %s, want %d", got, build.FeatureLevel)
 	}
 	c.changeEverywhere("finalized")
 	c.compact(c.current, 0)
@@ -122,8 +122,9 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 		c.add(c.release)
 	}
 	c.voters(3)
+	twin := &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "twin"}}
 	for i := range c.twins {
-		n, err := c.admin(0).CreateNetwork(c.ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "twin"}})
+		n, err := c.admin(0).CreateNetwork(c.ctx, twin)
 		if err != nil {
 			t.Fatalf("create network %d with the name twin: %v", i+1, err)
 		}

@@ -39,7 +39,10 @@ func socketInode(localPort, remotePort int) string {
 	local, remote := fmt.Sprintf(":%04X", localPort), fmt.Sprintf(":%04X", remotePort)
 	for lines := bufio.NewScanner(list); lines.Scan(); {
 		columns := strings.Fields(lines.Text())
-		if len(columns) > inodeColumn && strings.HasSuffix(columns[localColumn], local) && strings.HasSuffix(columns[remoteColumn], remote) {
+		if len(columns) <= inodeColumn {
+			continue
+		}
+		if strings.HasSuffix(columns[localColumn], local) && strings.HasSuffix(columns[remoteColumn], remote) {
 			return columns[inodeColumn]
 		}
 	}

@@ -65,7 +65,8 @@ func networkMTU(id string) *object {
 		mtu := 1400 + 100*r.IntN(2)
 		c.sets[0] = strconv.Itoa(mtu)
 		if c.request = n.frontEnd(http.MethodPost, jsonObject{"mtu": mtu}); r.IntN(2) == 0 {
-			c.request = request{adminAPI, http.MethodPatch, "/v1/networks", jsonObject{"id": id, "set": []string{"mtu"}, "mtu": mtu}, n.parse}
+			body := jsonObject{"id": id, "set": []string{"mtu"}, "mtu": mtu}
+			c.request = request{adminAPI, http.MethodPatch, "/v1/networks", body, n.parse}
 		}
 		return c
 	}
