@@ -1,8 +1,8 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -167,6 +167,8 @@ func (c *client) change(ctx context.Context, o *object) {
 	case answer.succeeded():
 		op.outcome = done
 		c.recordAnswer(op, &q, answer)
+	case op.key == "" && q.api == adminAPI && c.cluster.hasKeys && answer.status != 0:
+		op.outcome = answer.namedOutcome()
 	}
 	c.history.add(op)
 	if op.key != "" && op.outcome != unknown && (c.finished == nil || c.random.IntN(2) == 0) {
@@ -202,13 +204,8 @@ func (c *client) attempt(ctx context.Context, op *operation, q *request, place i
 	at := c.cluster.endpoint(place)
 	answer, err := at.send(ctx, q, op.key)
 	op.attempts = append(op.attempts, describeAttempt(at, answer))
-	if answer.status < http.StatusInternalServerError {
-		return answer, err
-	}
-	c.history.tally(func(w *Work) { w.ServerErrors++ })
-	var body struct{ Outcome string }
-	if q.api == adminAPI && c.cluster.hasKeys && (json.Unmarshal(answer.body, &body) != nil || body.Outcome != "unknown") {
-		c.history.addFinding(BadAnswer, op, fmt.Sprintf(`the error lacks "outcome": "unknown": %s`, answer.body))
+	if answer.status >= http.StatusInternalServerError {
+		c.history.tally(func(w *Work) { w.ServerErrors++ })
 	}
 	return answer, err
 }
@@ -223,7 +220,11 @@ func (c *client) repeat(ctx context.Context) {
 	if !answer.succeeded() && !answer.refused() {
 		return
 	}
-	c.history.tally(func(w *Work) { w.Repeated++ })
+	c.history.tally(func(w *Work) {
+		if w.Repeated++; !bytes.Equal(answer.body, first.answer.body) {
+			w.OtherBodies++ // allowed: the log may lack the first answer, if it was too large or the quorum was lost
+		}
+	})
 	same := answer.status == first.answer.status
 	if same && answer.succeeded() && first.creates {
 		created, err := first.parse(answer.body)

@@ -16,7 +16,7 @@ import (
 
 const (
 	clusterSize = 3
-	onceLevel   = 4 // the feature level that adds idempotency keys
+	onceLevel   = 4 // the feature level that adds idempotency keys, and outcomes in errors
 )
 
 // cluster is three voters behind proxies. Only [cluster.endpoint] may be called from other goroutines.
@@ -28,7 +28,7 @@ type cluster struct {
 	endpoints [clusterSize]atomic.Pointer[endpoint]
 	all       []*member // includes those that were replaced
 	token     string    // for front ends
-	hasKeys   bool      // the cluster supports Idempotency-Key
+	hasKeys   bool      // the cluster uses onceLevel or a later one
 }
 
 // member is one rootd.

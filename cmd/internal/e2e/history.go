@@ -23,6 +23,7 @@ const (
 	done    outcome = iota // 2xx: it took effect exactly once
 	refused                // 4xx: it took no effect
 	unknown                // 5xx, or no answer: it may take effect once, at any later time
+	failed                 // 5xx of the admin API that names no outcome: it took no effect
 )
 
 // effect is what a change means in the model.
@@ -48,6 +49,10 @@ type operation struct {
 	seen     record  // by a read or in an answer
 }
 
+func (op *operation) mayTakeEffect() bool {
+	return op.kind == kindChange && (op.outcome == done || op.outcome == unknown)
+}
+
 // String returns a line for a report.
 func (op *operation) String() string {
 	return fmt.Sprintf("%7.3fs to %7.3fs  client %d  %s  [%s API: %s]",
@@ -67,7 +72,7 @@ func (op *operation) summary() string {
 		if op.key != "" {
 			text += " with key " + op.key
 		}
-		return text + [...]string{done: ": done", refused: ": refused", unknown: ": unknown"}[op.outcome]
+		return text + [...]string{done: ": done", refused: ": refused", unknown: ": unknown", failed: ": failed"}[op.outcome]
 	case kindAnswer:
 		return "its answer shows " + op.object.describe(op.seen)
 	}
@@ -86,11 +91,12 @@ func (e Event) String() string {
 
 // Work counts what clients did.
 type Work struct {
-	Done, Refused, Unknown int // changes by their outcome
-	Retried                int // changes with a key whose first attempt had an unknown outcome
-	Repeated               int // changes that were sent again after a definite answer, and got one again
-	ServerErrors           int // attempts of changes that were answered with 5xx
-	Reads, StaleReads      int // only the first are checked
+	Done, Refused, Unknown, Failed int // changes by their outcome
+	Retried                        int // changes with a key whose first attempt had an unknown outcome
+	Repeated                       int // changes that were sent again after a definite answer, and got one again
+	OtherBodies                    int // repetitions whose answer has the first status, but another body
+	ServerErrors                   int // attempts of changes that were answered with 5xx
+	Reads, StaleReads              int // only the first are checked
 }
 
 func (w *Work) count(op *operation) {
@@ -102,6 +108,8 @@ func (w *Work) count(op *operation) {
 		w.Done++
 	case op.outcome == refused:
 		w.Refused++
+	case op.outcome == failed:
+		w.Failed++
 	default:
 		w.Unknown++
 	}

@@ -33,6 +33,8 @@ func strict(s state, op *operation) (bool, state) {
 	}
 	possible := !op.invalid && (op.requires == "" || op.requires == s.values[0])
 	switch {
+	case op.outcome == failed:
+		return true, s
 	case op.outcome == refused:
 		return !possible, s
 	case !possible:
@@ -77,7 +79,7 @@ func (s state) observe(op *operation) (bool, state) {
 // atMostOnce ignores values. It requires only that the revision does not rise more often than clients sent changes.
 func atMostOnce(s state, op *operation) (bool, state) {
 	switch {
-	case op.kind == kindChange && op.outcome != refused:
+	case op.mayTakeEffect():
 		s.revision++
 	case op.kind != kindChange && op.seen.revision > s.revision:
 		return false, s
@@ -91,7 +93,7 @@ func atMostOnce(s state, op *operation) (bool, state) {
 func ownFieldsOnly(s state, op *operation) (bool, state) {
 	s.revision = 0
 	ok, s := strict(s, op)
-	if op.kind == kindChange && op.outcome != refused {
+	if op.mayTakeEffect() {
 		for i, v := range op.sets {
 			if v == "" {
 				s.values[i] = anyValue

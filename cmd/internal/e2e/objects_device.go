@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strconv"
+	"strings"
 )
 
 // deviceJSON is a device in the form of either API.
@@ -107,7 +108,7 @@ func deviceFields(network string) *object {
 	return &object{name: objectDeviceFields, fields: fields, reads: d.reads(), newChange: newChange}
 }
 
-// manyDevices are renamed together. There are more of them than one ordinary log entry holds.
+// manyDevices are renamed together. With long names, the change needs more than one log entry.
 func manyDevices(network string) *object {
 	const count, firstAddress = 1100, 0x8b00000000
 	parse := func(body []byte) (record, error) {
@@ -122,13 +123,17 @@ func manyDevices(network string) *object {
 		if names[all[0].Name] != count {
 			return record{}, fmt.Errorf("%w: %v", errHalfChanged, names)
 		}
-		return record{values{all[0].Name}, all[0].Revision}, nil
+		return record{values{strings.TrimRight(all[0].Name, "x")}, all[0].Revision}, nil
 	}
 	newChange := func(r *rand.Rand, serial int) (c change) {
 		c.sets[0], c.invalid = unique(serial), serial != 0 && r.IntN(5) == 0
+		name := c.sets[0]
+		if serial != 0 && r.IntN(2) == 0 {
+			name += strings.Repeat("x", 115)
+		}
 		var devices []jsonObject
 		for i := range uint64(count) {
-			devices = append(devices, jsonObject{"address": fmt.Sprintf("%x", firstAddress+i), "set": []string{"name"}, "name": c.sets[0]})
+			devices = append(devices, jsonObject{"address": fmt.Sprintf("%x", firstAddress+i), "set": []string{"name"}, "name": name})
 		}
 		if c.invalid { // only the state shows that this device is unknown
 			devices = append(devices, jsonObject{"address": "8c00000000", "forget": true})

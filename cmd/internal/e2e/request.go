@@ -46,6 +46,19 @@ func (r response) reason() string {
 	return body.Why + body.Description
 }
 
+// namedOutcome returns what a server error of the admin API states about the change.
+func (r response) namedOutcome() outcome {
+	var body struct{ Outcome string }
+	_ = json.Unmarshal(r.body, &body) // an error without a body names no outcome
+	switch body.Outcome {
+	case "":
+		return failed
+	case "made":
+		return done
+	}
+	return unknown
+}
+
 // endpoint is the two APIs of one member.
 type endpoint struct {
 	member     string

@@ -39,6 +39,7 @@ func TestClassify(t *testing.T) {
 		"refused and applied": {
 			[]*operation{provided("9", write(0, 1, 2, "1", "", refused)), see(kindFinalRead, 3, "1", "0", 2)}, AppliedTwice,
 		},
+		"failed and applied": {[]*operation{write(0, 1, 2, "1", "", failed), see(kindFinalRead, 3, "1", "0", 2)}, AppliedTwice},
 		"one field undoes the other": {
 			[]*operation{write(0, 1, 3, "1", "", done), write(1, 2, 4, "", "1", done), see(kindFinalRead, 5, "0", "1", 3)}, FieldUndone,
 		},
