@@ -210,21 +210,20 @@ func (c *client) attempt(ctx context.Context, op *operation, q *request, place i
 	return answer, err
 }
 
-// repeat sends a finished change again. The history does not get it, so the search fails if it has any effect.
+// repeat sends a finished change again. It must have no effect, and get the first answer.
 func (c *client) repeat(ctx context.Context) {
 	first := c.finished
 	again := *first.op
-	again.attempts, again.start = nil, c.history.now()
+	again.outcome, again.attempts, again.start = repeated, nil, c.history.now()
 	answer, _ := c.attempt(ctx, &again, &first.request, c.random.IntN(clusterSize))
 	again.end = c.history.now()
+	c.history.add(&again)
 	if !answer.succeeded() && !answer.refused() {
 		return
 	}
-	c.history.tally(func(w *Work) {
-		if w.Repeated++; !bytes.Equal(answer.body, first.answer.body) {
-			w.OtherBodies++ // allowed: the log may lack the first answer, if it was too large or the quorum was lost
-		}
-	})
+	if !bytes.Equal(answer.body, first.answer.body) { // allowed: the log lacks an answer that is too large, or after a loss of the quorum
+		c.history.tally(func(w *Work) { w.OtherBodies++ })
+	}
 	same := answer.status == first.answer.status
 	if same && answer.succeeded() && first.creates {
 		created, err := first.parse(answer.body)

@@ -20,11 +20,14 @@ const (
 type outcome int
 
 const (
-	done    outcome = iota // 2xx: it took effect exactly once
-	refused                // 4xx: it took no effect
-	unknown                // 5xx, or no answer: it may take effect once, at any later time
-	failed                 // 5xx of the admin API that names no outcome: it took no effect
+	done     outcome = iota // 2xx: it took effect exactly once
+	refused                 // 4xx: it took no effect
+	unknown                 // 5xx, or no answer: it may take effect once, at any later time
+	failed                  // 5xx of the admin API that names no outcome: it took no effect
+	repeated                // the change was sent again after a definite answer: it took no further effect
 )
+
+var outcomeNames = [...]string{done: "done", refused: "refused", unknown: "unknown", failed: "failed", repeated: "repeated"}
 
 // effect is what a change means in the model.
 type effect struct {
@@ -72,7 +75,7 @@ func (op *operation) summary() string {
 		if op.key != "" {
 			text += " with key " + op.key
 		}
-		return text + [...]string{done: ": done", refused: ": refused", unknown: ": unknown", failed: ": failed"}[op.outcome]
+		return text + ": " + outcomeNames[op.outcome]
 	case kindAnswer:
 		return "its answer shows " + op.object.describe(op.seen)
 	}
@@ -93,7 +96,7 @@ func (e Event) String() string {
 type Work struct {
 	Done, Refused, Unknown, Failed int // changes by their outcome
 	Retried                        int // changes with a key whose first attempt had an unknown outcome
-	Repeated                       int // changes that were sent again after a definite answer, and got one again
+	Repeated                       int // changes that were sent again after a definite answer
 	OtherBodies                    int // repetitions whose answer has the first status, but another body
 	ServerErrors                   int // attempts of changes that were answered with 5xx
 	Reads, StaleReads              int // only the first are checked
@@ -108,6 +111,8 @@ func (w *Work) count(op *operation) {
 		w.Done++
 	case op.outcome == refused:
 		w.Refused++
+	case op.outcome == repeated:
+		w.Repeated++
 	case op.outcome == failed:
 		w.Failed++
 	default:

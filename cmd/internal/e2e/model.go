@@ -33,7 +33,7 @@ func strict(s state, op *operation) (bool, state) {
 	}
 	possible := !op.invalid && (op.requires == "" || op.requires == s.values[0])
 	switch {
-	case op.outcome == failed:
+	case op.outcome == failed, op.outcome == repeated:
 		return true, s
 	case op.outcome == refused:
 		return !possible, s
