@@ -199,7 +199,9 @@ func (c *client) recordAnswer(op *operation, q *change, answer response) {
 
 // attempt sends a change once.
 func (c *client) attempt(ctx context.Context, op *operation, q *request, place int) (response, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeouts[c.random.IntN(len(changeTimeouts))])
+	// Each retry waits longer. On a busy machine, attempts that are given up early would only add to the load.
+	choice := max(c.random.IntN(len(changeTimeouts)), len(op.attempts))
+	ctx, cancel := context.WithTimeout(ctx, changeTimeouts[min(choice, len(changeTimeouts)-1)])
 	defer cancel()
 	at := c.cluster.endpoint(place)
 	answer, err := at.send(ctx, q, op.key)
