@@ -72,7 +72,9 @@ func inCluster[T any](ctx context.Context, c *fleetClients, cluster string, f fu
 }
 
 // changeInCluster is [inCluster] for one change. All members get it with the same idempotency key, so it takes effect once.
-func changeInCluster[T any](ctx context.Context, c *fleetClients, cluster string, f func(context.Context, *admin.Client) (T, error)) (T, error) {
+func changeInCluster[T any](
+	ctx context.Context, c *fleetClients, cluster string, f func(context.Context, *admin.Client) (T, error),
+) (T, error) {
 	ctx = admin.WithIdempotencyKey(ctx, rand.Text())
 	return inCluster(ctx, c, cluster, func(a *admin.Client) (T, error) { return f(ctx, a) })
 }

@@ -171,6 +171,7 @@ func newNetworkList(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := e.rootd().Networks(cmd.Context())
 			return e.print(all, err, func() {
+				defer e.noteUnfinished(cmd.Context())
 				if len(all) == 0 {
 					e.note("no networks: rootctl network create NAME makes one")
 					return
@@ -180,6 +181,15 @@ func newNetworkList(e *env) *cobra.Command {
 				}
 			})
 		},
+	}
+}
+
+// noteUnfinished names work that has not ended, such as a failing takeover, because networks may be missing for that reason.
+func (e *env) noteUnfinished(ctx context.Context) {
+	if members, err := e.rootd().Members(ctx); err == nil { // the list is useful without it
+		for _, text := range members.Notices {
+			e.note("! %s", text)
+		}
 	}
 }
 

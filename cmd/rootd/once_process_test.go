@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -63,6 +64,7 @@ func TestOnceAndWhole(t *testing.T) {
 	t.Run("new member", f.keyCountsAtANewMember)
 	t.Run("first answer", f.retriesGetTheFirstAnswer)
 	t.Run("side by side", f.attemptsSideBySide)
+	t.Run("failing takeover", f.failingTakeoverIsNamed)
 	t.Run("killed half way", f.killedDuringLargeChange)
 }
 
@@ -135,9 +137,11 @@ func (f *fleet) retriesGetTheFirstAnswer(t *testing.T) {
 	if now := status(t, f.members[0]).Cluster.Contents; err != nil || now != contents || len(later) != len(changes) {
 		t.Errorf("the retries have changed something: contents %s, were %s; %d records, were %d; %v", now, contents, len(later), len(changes), err)
 	}
-	log, err := os.ReadFile(filepath.Join(f.members[0].DataDir, "raft", "raft.db"))
-	if err != nil || strings.Contains(string(log), "rootd-join-") {
-		t.Errorf("the log has the text of the token, or cannot be read: %v", err)
+	for _, name := range []string{"raft.db", "raft.journal"} {
+		log, err := os.ReadFile(filepath.Join(f.members[0].DataDir, "raft", name))
+		if err != nil || strings.Contains(string(log), "rootd-join-") {
+			t.Errorf("%s has the text of the token, or cannot be read: %v", name, err)
+		}
 	}
 }
 
@@ -168,6 +172,28 @@ func (f *fleet) attemptsSideBySide(t *testing.T) {
 	}
 	if made := count() - before; made != rounds {
 		t.Errorf("%d networks and tokens were made, want %d", made, rounds)
+	}
+}
+
+// failingTakeoverIsNamed gives a member two networks to take over. The one with a mistake stays away whole, and the status says why.
+func (f *fleet) failingTakeoverIsNamed(t *testing.T) {
+	m, root := f.members[1], f.frontEnd(t, 0).root
+	const device = `{"address": "%s", "set": ["addresses"], "addresses": ["10.0.0.1"]}`
+	networks := fmt.Sprintf(`[{"id": "%[1]s0000b1", "devices": [%[2]s, %[3]s]}, {"id": "%[1]s0000b2", "devices": [%[2]s]}]`,
+		root, fmt.Sprintf(device, "1122334455"), fmt.Sprintf(device, "6677889900"))
+	m.Kill()
+	if err := os.WriteFile(filepath.Join(m.DataDir, controller.FileNetworks), []byte(networks), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startAndWait(t, m)
+	eventually(t, "the status names the takeover", func() bool {
+		problems := strings.Join(status(t, m).Problems, "\n")
+		return strings.Contains(problems, "takeover") && strings.Contains(problems, "10.0.0.1")
+	})
+	for id, want := range map[string]string{"0000b1": "404", "0000b2": "200"} {
+		if got := f.keyed(t, 0, "", "GET /v1/networks/"+root+id); !strings.HasPrefix(got, want) {
+			t.Errorf("network %s: %s, want status %s", id, got, want)
+		}
 	}
 }
 

@@ -107,7 +107,8 @@ func accessBatch(c *fsm.SetAccess) *fsm.Batch {
 	}
 	batch := new(fsm.Batch)
 	for _, removals := range []bool{true, false} {
-		rules := slices.DeleteFunc(slices.Clone(c.Rules), func(r fsm.AccessRule) bool { return (r.Verdict == fsm.AccessForget) != removals })
+		otherKind := func(r fsm.AccessRule) bool { return (r.Verdict == fsm.AccessForget) != removals }
+		rules := slices.DeleteFunc(slices.Clone(c.Rules), otherKind)
 		for part := range slices.Chunk(rules, fsm.MaxAccessEntry) {
 			batch.Commands = append(batch.Commands, &fsm.SetAccess{Rules: part})
 		}

@@ -48,7 +48,7 @@ func keyOf(ctx context.Context) *fsm.Key {
 }
 
 // Once implements [admin.Committer]. Below feature level 4, the log cannot store keys, and Once ignores them.
-func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedRequest, run func(context.Context) admin.Reply) (admin.Reply, error) {
+func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedRequest, run admin.RunFunc) (admin.Reply, error) {
 	switch remembers, err := o.log.takesRequests(ctx, what); {
 	case err != nil:
 		return admin.Reply{}, err
@@ -67,7 +67,8 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 		switch {
 		case used && use.Fingerprint != k.Fingerprint:
 			return admin.Reply{}, &admin.Error{
-				Status: http.StatusUnprocessableEntity, What: what, Why: "this " + admin.IdempotencyHeader + " was used for another request",
+				Status: http.StatusUnprocessableEntity, What: what,
+				Why:  "this " + admin.IdempotencyHeader + " was used for another request",
 				Hint: "choose a new key for each change, such as a UUID",
 			}
 		case len(use.Answer) > 0:
@@ -88,7 +89,8 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 	}
 }
 
-// newAttempt derives the ID of a key and the secret of its answers. Neither can be guessed from the log or an archive, however weak the key.
+// newAttempt derives the ID of a key and the secret of its answers. Neither can be guessed from the log or an archive,
+// however weak the key.
 func (o *Idempotency) newAttempt(q *admin.KeyedRequest) (*keyedAttempt, error) {
 	k := new(keyedAttempt)
 	derived, err := hkdf.Key(sha256.New, o.secret, nil, fmt.Sprintf("rootd idempotency key %q %q", q.Caller, q.Key), len(k.ID)+32)

@@ -55,7 +55,8 @@ func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, 
 		return commands, nil
 	}, nil)
 	if errors.Is(r.Err, network.ErrPublic) {
-		return nil, admin.Refuse(what, r.Err.Error(), fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network))
+		hint := fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network)
+		return nil, admin.Refuse(what, r.Err.Error(), hint)
 	}
 	if err != nil {
 		return nil, orNotFound(q.Network, r, err)

@@ -72,13 +72,13 @@ func capabilityText(n *admin.Network, id uint32) string {
 
 // tagText lists the flags of a value that has no name of its own.
 func tagText(n *admin.Network, t vl2.Tag) string {
-	text := "tag " + n.TagText(admin.DeviceTag(t))
+	parts := []string{"tag " + n.TagText(admin.DeviceTag(t))}
 	for i := range n.Tags {
 		for _, v := range n.Tags[i].Values {
 			if n.Tags[i].ID == t.ID && v.Flag && v.Value != t.Value && v.Value&t.Value == v.Value {
-				text += " +" + v.Name
+				parts = append(parts, v.Name)
 			}
 		}
 	}
-	return text
+	return strings.Join(parts, " +")
 }

@@ -56,7 +56,7 @@ func (f *FrontEnds) Confirm(ctx context.Context, what string) error {
 }
 
 // Once implements [admin.Committer].
-func (f *FrontEnds) Once(ctx context.Context, what string, q *admin.KeyedRequest, run func(context.Context) admin.Reply) (admin.Reply, error) {
+func (f *FrontEnds) Once(ctx context.Context, what string, q *admin.KeyedRequest, run admin.RunFunc) (admin.Reply, error) {
 	if f.cluster == nil {
 		return run(ctx), nil
 	}

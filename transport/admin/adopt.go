@@ -29,8 +29,9 @@ func (q *NetworksAdoption) Detail() string {
 	return fmt.Sprintf("%d networks", len(q.Networks))
 }
 
-var adoptNetworks = declare("POST /v1/networks/adopt", "adopt networks", "Create networks with their devices, all or none; skip those that exist",
-	Adopter.AdoptNetworks).in("existing").limit(maxDeviceChanges)
+var adoptNetworks = declare("POST /v1/networks/adopt", "adopt networks",
+	"Create networks with their devices, all or none; skip those that exist", Adopter.AdoptNetworks).
+	in("existing").limit(maxDeviceChanges)
 
 func (c *Client) AdoptNetworks(ctx context.Context, q *NetworksAdoption) ([]vl2.NetworkID, error) {
 	return adoptNetworks.do(ctx, c, q)

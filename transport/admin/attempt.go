@@ -13,8 +13,11 @@ type Committer interface {
 	Confirm(ctx context.Context, what string) error
 	// Once calls run so that all requests with one key change something at most once, and returns the first reply to any of them. ctx has
 	// an [Attempt].
-	Once(ctx context.Context, what string, q *KeyedRequest, run func(context.Context) Reply) (Reply, error)
+	Once(ctx context.Context, what string, q *KeyedRequest, run RunFunc) (Reply, error)
 }
+
+// RunFunc makes a change and returns the reply.
+type RunFunc func(context.Context) Reply
 
 // KeyedRequest identifies a request with an idempotency key.
 type KeyedRequest struct {

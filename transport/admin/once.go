@@ -31,27 +31,37 @@ func (b *hashedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// RunOnce prepares the answer to a change. Call it before the body is read, and call the function that it returns after that. The function
-// calls run with an [Attempt], through [Committer.Once] if the request has an idempotency key. target is the URL without secrets.
-func RunOnce(source any, req *http.Request, caller, target string) func(context.Context, string, func(context.Context) Reply) (Reply, error) {
-	key, body := req.Header.Get(IdempotencyHeader), &hashedBody{req.Body, sha256.New()}
+// Once answers one request for a change. The zero value is for a request without an idempotency key.
+type Once struct {
+	committer   Committer // nil: there is no key, or the source cannot remember it
+	caller, key string
+	body        *hashedBody
+}
+
+// NewOnce must be called before the body of the request is read. target is its URL without secrets.
+func NewOnce(source any, req *http.Request, caller, target string) Once {
 	committer, ok := source.(Committer)
-	keyed := ok && key != ""
-	if keyed {
-		fmt.Fprintf(body.sum, "%s %s\n", req.Method, target)
-		req.Body = body
+	key := req.Header.Get(IdempotencyHeader)
+	if !ok || key == "" {
+		return Once{}
 	}
-	return func(ctx context.Context, what string, run func(context.Context) Reply) (Reply, error) {
-		ctx = WithAttempt(ctx, new(Attempt))
-		switch {
-		case !keyed:
-			return run(ctx), nil
-		case len(key) > maxKey:
-			why := fmt.Sprintf("the %s has %d bytes, at most %d", IdempotencyHeader, len(key), maxKey)
-			return Reply{}, &Error{Status: http.StatusBadRequest, What: what, Why: why}
-		}
-		return committer.Once(ctx, what, &KeyedRequest{caller, key, body.sum.Sum(nil)}, run)
+	body := &hashedBody{req.Body, sha256.New()}
+	fmt.Fprintf(body.sum, "%s %s\n", req.Method, target)
+	req.Body = body
+	return Once{committer, caller, key, body}
+}
+
+// Run calls run with an [Attempt] in its context, through [Committer.Once] if the request has a key.
+func (o Once) Run(ctx context.Context, what string, run RunFunc) (Reply, error) {
+	ctx = WithAttempt(ctx, new(Attempt))
+	switch {
+	case o.committer == nil:
+		return run(ctx), nil
+	case len(o.key) > maxKey:
+		why := fmt.Sprintf("the %s has %d bytes, at most %d", IdempotencyHeader, len(o.key), maxKey)
+		return Reply{}, &Error{Status: http.StatusBadRequest, What: what, Why: why}
 	}
+	return o.committer.Once(ctx, what, &KeyedRequest{o.caller, o.key, o.body.sum.Sum(nil)}, run)
 }
 
 // change answers a request that is not a GET. answer returns the body of a success.
@@ -63,15 +73,15 @@ func (s *Server) change(r *route, w http.ResponseWriter, req *http.Request, q an
 	if r.access == ownState {
 		source = nil
 	}
-	once := RunOnce(source, req, caller, req.URL.RequestURI())
+	once := NewOnce(source, req, caller, req.URL.RequestURI())
 	if bad := r.read(w, req, q); bad != nil {
 		s.fail(w, bad)
 		return
 	}
 	if p, ok := q.(previewer); ok && p.preview() {
-		once = RunOnce(nil, req, caller, "") // a dry run leaves no trace, not even its key
+		once = Once{} // a dry run leaves no trace, not even its key
 	}
-	reply, err := once(req.Context(), what, func(ctx context.Context) Reply {
+	reply, err := once.Run(req.Context(), what, func(ctx context.Context) Reply {
 		attempt := AttemptOf(ctx)
 		attempt.By, attempt.What = author(req), recordOf(what, q)
 		var body any
@@ -107,7 +117,8 @@ func (s *Server) failure(e *Error) Reply {
 func jsonReply(status int, body any) Reply {
 	b, err := json.Marshal(body)
 	if err != nil {
-		return jsonReply(http.StatusInternalServerError, &Error{Status: http.StatusInternalServerError, Why: "encode the answer: " + err.Error()})
+		e := errorFor("encode the answer", err)
+		return jsonReply(e.Status, e)
 	}
 	return Reply{Status: status, Body: append(b, '\n')}
 }

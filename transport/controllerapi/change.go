@@ -33,12 +33,12 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, answer changeFun
 	case <-ctx.Done():
 		return s.reply(r, nil, fmt.Errorf("too many changes at once: %w", ctx.Err()))
 	}
-	once := admin.RunOnce(s.source, r, "front end", r.URL.Path) // the query may have the token
+	once := admin.NewOnce(s.source, r, "front end", r.URL.Path) // the query may have the token
 	body, err := readBody(w, r)
 	if err != nil {
 		return s.reply(r, nil, err)
 	}
-	reply, err := once(ctx, "change", func(ctx context.Context) admin.Reply {
+	reply, err := once.Run(ctx, "change", func(ctx context.Context) admin.Reply {
 		v, err := answer(ctx, r, body)
 		if attempt := admin.AttemptOf(ctx); err != nil && (attempt.Made || attempt.Repeated) {
 			err = attempt.Failure("change", err)
@@ -58,7 +58,8 @@ func readBody(w http.ResponseWriter, r *http.Request) (map[string]any, error) {
 	}
 	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return nil, &failure{status: http.StatusRequestEntityTooLarge, why: fmt.Sprintf("request body too large: at most %d bytes", maxBody)}
+		why := fmt.Sprintf("request body too large: at most %d bytes", maxBody)
+		return nil, &failure{status: http.StatusRequestEntityTooLarge, why: why}
 	}
 	if err != nil {
 		return nil, &failure{status: http.StatusBadRequest, why: err.Error()}
@@ -229,7 +230,8 @@ func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string
 }
 
 func blankDevice(a vl1.Address) *Device {
-	return &Device{Device: admin.Device{Address: a, DeviceSettings: admin.DeviceSettings{Addresses: []netip.Addr{}, Capabilities: []uint32{}}}}
+	settings := admin.DeviceSettings{Addresses: []netip.Addr{}, Capabilities: []uint32{}}
+	return &Device{Device: admin.Device{Address: a, DeviceSettings: settings}}
 }
 
 func (s *Server) deleteMember(ctx context.Context, r *http.Request, _ map[string]any) (any, error) {
