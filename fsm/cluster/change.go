@@ -76,7 +76,7 @@ func changeError(what string, r fsm.Response, err error) error {
 		return admin.Unknown(what, err)
 	case r.Err == nil, errors.Is(r.Err, fsm.ErrIncomplete), errors.Is(r.Err, fsm.ErrRepeated):
 		return &admin.Error{
-			Status: http.StatusServiceUnavailable, What: what, Why: err.Error() + "; nothing was changed",
+			Status: http.StatusServiceUnavailable, What: what, Why: err.Error() + "; this request changed nothing",
 			Hint: "try again when rootctl status shows a leader and no problem",
 		}
 	}
