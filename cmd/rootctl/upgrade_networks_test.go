@@ -37,7 +37,9 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 	must(olderctl, 0, "verified", at(m1, "snapshot", "save", before, "--no-secrets")...)
 
 	m2 := h.machine("m2")
-	if out, err := h.join(m2, h.token()); err != nil {
+	join, out := h.command(m2, h.token())
+	join.Path = olderctl // a new member may be only one level ahead, so m2 joins with the older version and is upgraded before its start
+	if err := join.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	h.start(m2)
