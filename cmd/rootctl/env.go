@@ -238,6 +238,7 @@ func newRoot(e *env) *cobra.Command {
 		newConsole(e),
 		newNetwork(e),
 		newAccess(e),
+		newChanges(e),
 		newMember(e),
 		newToken(e),
 		newOperator(e),

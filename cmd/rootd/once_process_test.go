@@ -56,13 +56,19 @@ func TestOnceAndWhole(t *testing.T) {
 		t.Skip("starts two members")
 	}
 	t.Parallel()
-	b := binaries{procs.Build(t, ".")}
+	b := binaries{procs.Build(t, ".", "../rootctl")}
 	f := newFleet(t, b.rootd(), func(m *procs.Member) { m.Args = append(m.Args, "-frontends-listen", m.UDP.String()) })
 	if _, err := f.admin(0).SetSetting(deadline(t), "voters", "1"); err != nil {
 		t.Fatal(err)
 	}
 	t.Run("new member", f.keyCountsAtANewMember)
 	t.Run("first answer", f.retriesGetTheFirstAnswer)
+	t.Run("listed", func(t *testing.T) {
+		list := b.ctl(t, f.members[1], "changes", "--limit", "3")
+		if lines := strings.Split(strings.TrimSpace(list), "\n"); len(lines) != 4 || !strings.Contains(lines[1], "6677889900 forgotten") {
+			t.Errorf("rootctl changes --limit 3:\n%s\nwant a header and three changes, the latest first", list)
+		}
+	})
 	t.Run("side by side", f.attemptsSideBySide)
 	t.Run("failing takeover", f.failingTakeoverIsNamed)
 	t.Run("killed half way", f.killedDuringLargeChange)
