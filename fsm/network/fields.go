@@ -52,6 +52,7 @@ const (
 	NetworkServices  Fields = 1 << (iota + 18)
 	NetworkRecords          // additional DNS records
 	NetworkResolvers        // upstream DNS servers
+	NetworkRelays
 )
 
 // Fields of a device that operators set.
@@ -121,6 +122,7 @@ var networkFields = []field[Network]{
 	{NetworkServices, 3, func(w *wire, n *Network) { list(w, &n.Services, (*wire).service) }},
 	{NetworkRecords, 3, func(w *wire, n *Network) { list(w, &n.Records, (*wire).string) }},
 	{NetworkResolvers, 3, func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) }},
+	{NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) }},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{

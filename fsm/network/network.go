@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -60,8 +61,9 @@ type Network struct {
 	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
 	Services                              []Service
-	Records                               []string // additional DNS records, as in a zone file
-	Resolvers                             []string // upstream DNS servers (IP address and port) for all other names; may be empty
+	Records                               []string      // additional DNS records, as in a zone file
+	Resolvers                             []string      // upstream DNS servers (IP address and port) for all other names; may be empty
+	Relays                                []vl1.Address // nodes that clients from 1.16 on stay in contact with
 	TraceTarget                           vl1.Address
 	TraceLevel                            uint32
 	Extra                                 []byte // a JSON object of fields that other programs stored with the network; nil: none
@@ -185,10 +187,25 @@ func (n *Network) check() error {
 			return refuse("tag", "%d is a duplicate, or out of order", n.Tags[i].ID)
 		}
 	}
-	if err := n.checkServices(); err != nil {
+	if err := cmp.Or(n.checkRelays(), n.checkServices()); err != nil {
 		return err
 	}
 	return n.checkRules()
+}
+
+func (n *Network) checkRelays() error {
+	if len(n.Relays) > vl2.MaxSpecialists {
+		return fmt.Errorf("%w relays: %d, at most %d", ErrInvalid, len(n.Relays), vl2.MaxSpecialists)
+	}
+	for i, a := range n.Relays {
+		if a.Reserved() {
+			return fmt.Errorf("%w relay %s: this address is reserved", ErrInvalid, a)
+		}
+		if slices.Contains(n.Relays[:i], a) {
+			return fmt.Errorf("%w relay %s: it is named twice", ErrInvalid, a)
+		}
+	}
+	return nil
 }
 
 func (n *Network) checkRules() error {

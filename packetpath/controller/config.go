@@ -45,9 +45,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if n.RFC4193 || n.SixPlane {
 		c.Flags |= vl2.FlagNDP
 	}
-	for _, a := range n.Bridges[:min(len(n.Bridges), vl2.MaxSpecialists)] {
-		c.Specialists = append(c.Specialists, vl2.Bridge|vl2.Specialist(a))
-	}
+	c.Specialists = specialists(n)
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
 	} else {
@@ -60,6 +58,22 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		c.Ownerships = vl2.AppendOwnership(c.Ownerships, &issue, id, ips, signer)
 	}
 	return vl2.AppendConfig(nil, &c)
+}
+
+// specialists returns the bridges of a network, then its relays. A node with both roles has one entry.
+func specialists(n *network.Entry) (all []vl2.Specialist) {
+	bridges := n.Bridges[:min(len(n.Bridges), vl2.MaxSpecialists)]
+	for _, a := range bridges {
+		all = append(all, vl2.Bridge|vl2.Specialist(a))
+	}
+	for _, a := range n.Relays {
+		if i := slices.Index(bridges, a); i >= 0 {
+			all[i] |= vl2.Relay
+		} else if len(all) < vl2.MaxSpecialists {
+			all = append(all, vl2.Relay|vl2.Specialist(a))
+		}
+	}
+	return all
 }
 
 // credentials returns the signed tags and capabilities of a device: its own, and the defaults of the network.

@@ -70,7 +70,28 @@ func (s shutOut) update(old *network.Set, state *fsm.State) (forgotten []deviceK
 	s.addLogged(state, old.Changed())
 	forgotten = s.addForgotten(old, state, gained)
 	s.postpone(keyless)
+	s.addWidened(old, state)
 	return forgotten
+}
+
+// addWidened lists devices again whose certificates had become too old, but are accepted in the larger window of their network.
+func (s shutOut) addWidened(old *network.Set, state *fsm.State) {
+	nets, since := state.Networks, oldestAccepted(state)
+	for n := range nets.Networks() {
+		if was, known := old.Network(n.ID); !known || n.EffectiveWindow() <= was.EffectiveWindow() {
+			continue
+		}
+		for _, r := range nets.Revocations(0) {
+			if _, kept := nets.Device(n.ID, r.Device); r.Network == n.ID && !kept {
+				s.add(n.ID, r.Device, r.Threshold, state.Time)
+			}
+		}
+		for d := range nets.Devices(n.ID) {
+			if !d.Authorized && d.DeauthorizedAt != 0 && d.VoidUntil > since {
+				s.add(n.ID, d.Address, d.VoidUntil, state.Time)
+			}
+		}
+	}
 }
 
 // addChanged handles the devices that have a record in the new state. It returns how many authorized devices each network has gained by

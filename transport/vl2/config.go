@@ -36,6 +36,9 @@ type Specialist uint64
 // Bridge is the role of a device that connects a network to others.
 const Bridge Specialist = 0x020000000000
 
+// Relay is the role of a node that clients from 1.16 on stay in contact with. Older clients ignore it.
+const Relay Specialist = 0x100000000000
+
 // Route is a route that devices install.
 type Route struct {
 	Target netip.Prefix
