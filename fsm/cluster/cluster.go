@@ -424,6 +424,7 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 
 // RunLog runs this member's replica of the log until ctx ends. It ends after everything that writes to the log.
 func (c *Cluster) RunLog(ctx context.Context) error {
+	defer c.rounds.stop()
 	err := c.Replica.Run(ctx)
 	if errors.Is(err, replica.ErrRemoved) {
 		return &Hinted{err, removedHint}

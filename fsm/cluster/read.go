@@ -66,6 +66,10 @@ type syncRounds struct {
 	began     time.Time  // of the running round; zero: none runs
 	timedOut  time.Time  // end of the last round, if it timed out
 	confirmed time.Time  // start of the last successful round: the view has all changes up to then
+
+	stopped bool               // no round begins any more
+	cancel  context.CancelFunc // ends the rounds that run; nil: none has run
+	running sync.WaitGroup
 }
 
 type syncRound struct {
@@ -77,12 +81,22 @@ type syncRound struct {
 func (s *syncRounds) join(ctx context.Context, syncOnce func(context.Context) error) (*syncRound, time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.stopped {
+		refused := &syncRound{done: make(chan struct{}), err: fmt.Errorf("%w: %w", replica.ErrNotLeader, replica.ErrNotRunning)}
+		close(refused.done)
+		return refused, syncWithin
+	}
 	if s.next == nil {
 		s.next = &syncRound{done: make(chan struct{})}
 	}
 	if s.began.IsZero() {
 		s.began = time.Now()
-		go s.run(context.WithoutCancel(ctx), syncOnce)
+		rounds, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		s.cancel = cancel
+		s.running.Go(func() {
+			defer cancel()
+			s.run(rounds, syncOnce)
+		})
 	}
 	if time.Since(s.timedOut) < impatientFor {
 		return s.next, impatientWait - time.Since(s.began)
@@ -105,6 +119,17 @@ func (s *syncRounds) run(ctx context.Context, syncOnce func(context.Context) err
 		cancel()
 		close(round.done)
 	}
+}
+
+// stop ends the rounds, which outlive their callers, and waits for that. Later callers are refused.
+func (s *syncRounds) stop() {
+	s.mu.Lock()
+	s.stopped = true
+	if s.cancel != nil {
+		s.cancel()
+	}
+	s.mu.Unlock()
+	s.running.Wait()
 }
 
 // begin takes the next round. It returns nil if there is none.
