@@ -157,6 +157,9 @@ func TestLeaderDies(t *testing.T) {
 				if last := slices.Max(sum.elected); last > c.within {
 					t.Errorf("a new leader after %v", last)
 				}
+				if slices.Sort(sum.elected); sum.elected[(len(sum.elected)-1)/2] > 5*time.Second {
+					t.Errorf("new leaders after %v, want a median of 5s or less", sum.elected)
+				}
 				if sum.lost > 0 {
 					t.Errorf("%d of %d answers of the other members lost", sum.lost, sum.asked)
 				}
@@ -166,6 +169,29 @@ func TestLeaderDies(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Followers that have lost the leader start no election while it has a quorum.
+func TestMinorityStartsNoElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	inWorld(t, 1, 5, []int{amsterdam, newYork, sanFrancisco, singapore, saoPaulo}, func(w *world) {
+		time.Sleep(90 * time.Second) // until the Raft timeouts have adapted to the round trips
+		leader := w.leader()
+		term := leader.cluster.Replica.Stats().Term
+		followers := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == leader.host })
+		for _, cut := range []bool{true, false} {
+			for _, h := range followers[:2] {
+				w.cut(leader.host, h, cut)
+				w.cut(h, leader.host, cut)
+			}
+			time.Sleep(20 * time.Second)
+		}
+		if now := w.leader().cluster.Replica.Stats().Term; now != term {
+			t.Errorf("the term rose from %d to %d", term, now)
+		}
+	})
 }
 
 // TestSnapshotDuringElection: a backup that begins just after the death of the leader waits for the next one.

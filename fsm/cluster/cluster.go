@@ -411,6 +411,7 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	run(c.Calls.expulsion.run)
 	run(func(ctx context.Context) error { return c.Calls.expulsion.notifyFormer(ctx, n.Mux, c.self.view) })
 	run(c.servers.Run)
+	run(c.servers.RunSuccession)
 	run(c.supervisor.Run)
 	run(c.health.run)
 	run(c.health.probeOthers)

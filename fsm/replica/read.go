@@ -177,10 +177,7 @@ func (r *Replica) countOrSend(voters []raft.Server, term, read uint64) (confirme
 
 // sendHeartbeat sends the same message as Raft does, so members of all versions answer it. It ends with the transport at the latest.
 func (r *Replica) sendHeartbeat(to raft.Server, v *confirmation, read uint64) {
-	self := r.transport.EncodePeer(raft.ServerID(r.opts.ID), r.transport.LocalAddr())
-	heartbeat := raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.opts.ID), Addr: self}, Term: v.term,
-	}
+	heartbeat := raft.AppendEntriesRequest{RPCHeader: r.rpcHeader(), Term: v.term}
 	var answer raft.AppendEntriesResponse
 	err := r.transport.AppendEntries(to.ID, to.Address, &heartbeat, &answer)
 

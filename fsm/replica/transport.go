@@ -203,3 +203,9 @@ func (t *transport) respond(rpc raft.RPC) {
 	resp.Term, resp.Success = a.Term, true
 	rpc.Respond(resp, nil)
 }
+
+// rpcHeader returns the header of the messages that this member sends beside Raft's own.
+func (r *Replica) rpcHeader() raft.RPCHeader {
+	self := r.transport.EncodePeer(raft.ServerID(r.opts.ID), r.transport.LocalAddr())
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(r.opts.ID), Addr: self}
+}
