@@ -125,7 +125,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 		return nil, err
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
-	c.Log = &Log{view: c.self.view, logger: o.Logger, merging: make(chan struct{}, 1)}
+	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
 	c.self.log = c.Log
 	var transport raft.Transport
 	var forward func(context.Context, []byte) (fsm.Response, error)

@@ -20,7 +20,7 @@ type Log struct {
 	replica *replica.Replica // set once it is open
 	calls   *Calls
 	logger  *slog.Logger
-	rounds  syncRounds
+	rounds  *syncRounds
 
 	name    string        // of this member, for the records of changes
 	merging chan struct{} // a lock: see [Log.changeWithoutRequests]

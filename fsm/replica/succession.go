@@ -96,10 +96,10 @@ func (m *Membership) nominate(ctx context.Context, node *raft.Raft, last reign) 
 	if !ok || string(nominator.ID) != r.opts.ID || !m.overdue(node, last) {
 		return false
 	}
-	m.log.Info("the leader is silent; starting an election", "leader", string(last.leader), "successor", string(successor.ID))
+	m.log.Info("the leader is silent; starting an election", "leader", string(last.leader), "to", string(successor.ID))
 	order := raft.TimeoutNowRequest{RPCHeader: r.rpcHeader()}
 	if err := r.transport.TimeoutNow(successor.ID, successor.Address, &order, new(raft.TimeoutNowResponse)); err != nil {
-		m.log.Info("election not started; Raft's timeouts apply", "successor", string(successor.ID), "error", err)
+		m.log.Info("election not started; Raft's timeouts apply", "to", string(successor.ID), "error", err)
 	}
 	return true
 }
