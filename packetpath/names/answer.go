@@ -225,7 +225,7 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 			return f
 		}
 	}
-	if !ours {
+	if !ours || len(ix.resolvers) > 0 && inLAN(set, ix.network, p) {
 		return f
 	}
 	f.zone = reverseName(top)

@@ -51,8 +51,13 @@ func DeviceConflicts(before, after *network.Set, id vl2.NetworkID, changed []vl1
 	return warnings
 }
 
-// NetworkConflicts returns a warning for each DNS name that a new service or record takes from a device or a service.
+// NetworkConflicts returns a warning for each DNS name that a new service or record takes from a device or a service, and for each record
+// that leads nowhere after a change.
 func NetworkConflicts(before, after *network.Set, id vl2.NetworkID) (warnings []string) {
+	return append(movedNames(before, after, id), recordWarnings(before, after, id)...)
+}
+
+func movedNames(before, after *network.Set, id vl2.NetworkID) (warnings []string) {
 	old, servedBefore := served(before, id)
 	n, ok := served(after, id)
 	if !ok || !servedBefore {

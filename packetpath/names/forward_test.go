@@ -1,6 +1,7 @@
 package names
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/netip"
@@ -149,7 +150,7 @@ func TestPanic(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.answer(q, netip.MustParseAddr("10.1.0.1"), false, func([]byte) { panic("odd") })
+		s.answer(q, netip.MustParseAddr("10.1.0.1"), false, func([]byte) { panic("odd") }, s.running.Go)
 		s.running.Wait()
 		if n := c.names.Counters().Failed; n != uint64(i+1) {
 			t.Errorf("%s: %d queries failed", name, n)
@@ -172,4 +173,56 @@ func TestForwardCircle(t *testing.T) {
 	if got := text(c.from(z, "example.com.", dns.TypeA, false)); got != "SERVFAIL" || asked.Load() > minAttempts {
 		t.Errorf("%s after %d questions", got, asked.Load())
 	}
+}
+
+// TestSlowQueryOverTCP: a query that waits for a resolver holds up no other, and is answered although the device has closed its side.
+func TestSlowQueryOverTCP(t *testing.T) {
+	slow, release := context.WithCancel(t.Context())
+	defer release()
+	upstream := resolver(t, func(w dns.ResponseWriter, q *dns.Msg) {
+		if q.Question[0].Name == "slow.example.com." {
+			<-slow.Done()
+		}
+		outside(w, q)
+	})
+	c := newCluster(t)
+	c.names.timeout = time.Minute
+	c.lan(network.Network{ID: home, Name: "home", Resolvers: []string{upstream}}, "laptop")
+	udp, l := sockets(t)
+	defer udp.Close()
+	defer l.Close()
+	conn, err := dns.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	accepted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &server{zone: c.names.open(home), ctx: t.Context()}
+	s.running.Go(func() {
+		defer accepted.Close()
+		s.connection(accepted, netip.MustParseAddr("10.1.0.1")) // not from loopback: a resolver's own queries are refused
+	})
+	t.Cleanup(s.running.Wait)
+	_ = conn.SetDeadline(time.Now().Add(time.Minute))
+	send := func(name string) {
+		if err := conn.WriteMsg(new(dns.Msg).SetQuestion(name, dns.TypeA)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(name string) {
+		if r, err := conn.ReadMsg(); err != nil || r.Question[0].Name != name || len(r.Answer) != 1 {
+			t.Fatalf("the next answer is %v, %v; want one for %s", r, err, name)
+		}
+	}
+	send("slow.example.com.")
+	for _, name := range []string{"laptop.home.zt.", "quick.example.com."} {
+		send(name)
+		expect(name)
+	}
+	_ = conn.Conn.(*net.TCPConn).CloseWrite()
+	release()
+	expect("slow.example.com.")
 }

@@ -121,6 +121,17 @@ func (n *Names) follow(z *zone) (*network.Set, *index) {
 	return set, &next
 }
 
+// snapshotOf returns a zone that has the names of one state, and does not follow the log.
+func snapshotOf(set *network.Set, n *network.Network) (*zone, *index) {
+	z := &zone{id: n.ID, tree: btree.NewG(degree, byHash)}
+	ix := &index{devices: z.tree}
+	ix.configure(n, slog.New(slog.DiscardHandler))
+	for d := range set.Devices(n.ID) {
+		z.add(d, ix.domain)
+	}
+	return z, ix
+}
+
 // add indexes the name of a device.
 func (z *zone) add(d *network.Device, domain string) {
 	if !d.Authorized || d.Name == "" {

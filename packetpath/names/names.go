@@ -7,6 +7,7 @@
 //	label.go    converts display names to DNS names
 //	index.go    finds devices by name, and follows the log
 //	records.go  the operator's additional records
+//	check.go    refuses records that would not be answered as they were meant
 //	reverse.go  reverse lookups
 //	limits.go   limits per device
 package names

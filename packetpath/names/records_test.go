@@ -24,6 +24,22 @@ func TestParseRecord(t *testing.T) {
 		"5.1.168.192.in-addr.arpa. PTR nas":    "5.1.168.192.in-addr.arpa. 60 IN PTR nas.home.zt.",
 		"web HTTPS 1 . alpn=h2":                `web.home.zt. 60 IN HTTPS 1 . alpn="h2"`,
 
+		"files.home.zt A 10.1.0.9":          "files.home.zt. 60 IN A 10.1.0.9",
+		"www.Home.ZT CNAME box.home.zt":     "www.home.zt. 60 IN CNAME box.home.zt.",
+		"home.zt MX 10 home.zt":             "home.zt. 60 IN MX 10 home.zt.",
+		"@ MX 0 .":                          "home.zt. 60 IN MX 0 .",
+		"www CNAME @":                       "www.home.zt. 60 IN CNAME home.zt.",
+		"myhome.zt A 10.1.0.9":              "myhome.zt.home.zt. 60 IN A 10.1.0.9",
+		"a.home.zt.home.zt. A 10.1.0.9":     "a.home.zt.home.zt. 60 IN A 10.1.0.9",
+		"web HTTPS 1 box.home.zt":           "web.home.zt. 60 IN HTTPS 1 box.home.zt.",
+		"5.1.168.192.in-addr.arpa PTR nas":  "5.1.168.192.in-addr.arpa. 60 IN PTR nas.home.zt.",
+		"_dmarc TXT v=DMARC1; p=none":       `_dmarc.home.zt. 60 IN TXT "v=DMARC1; p=none"`,
+		"@ 300 in txt v=spf1 -all":          `home.zt. 300 IN TXT "v=spf1 -all"`,
+		`@ TXT "a; b" ; a comment`:          `home.zt. 60 IN TXT "a; b"`,
+		"txt TXT txt (1)":                   `txt.home.zt. 60 IN TXT "txt (1)"`,
+		"k TXT " + strings.Repeat("x", 256): `k.home.zt. 60 IN TXT "` + strings.Repeat("x", 255) + `" "x"`,
+
+		"home.zt CNAME laptop":                "cannot be an alias",
 		`www CNAME "laptop"`:                  "write it as in a zone file",
 		"'www' CNAME laptop":                  "not a name",
 		"www CNAME 'laptop'":                  "not a name",
@@ -132,7 +148,10 @@ func FuzzParseRecord(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		rr, err := ParseRecord("home.zt", s)
-		if err != nil {
+		if refused := CheckRecords("home.zt", []string{s}, nil); err != nil {
+			if refused == nil {
+				t.Errorf("%q is accepted, but not served: %v", s, err)
+			}
 			return
 		}
 		b := make([]byte, dns.MaxMsgSize)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const (
@@ -97,6 +98,46 @@ func authority(n *network.Network, p netip.Prefix) (zone netip.Prefix, ok bool) 
 		}
 	}
 	return zone, false
+}
+
+// shortestLAN is the length of the shortest route to a LAN. Shorter ones, such as 0.0.0.0/0 and 128.0.0.0/1, lead to the internet.
+const shortestLAN = 7
+
+// inLAN reports whether addresses are in a LAN that is routed or bridged to the network. Its own DNS server has their names.
+func inLAN(set *network.Set, n *network.Network, p netip.Prefix) bool {
+	var route *vl2.Route
+	for i := range n.Routes {
+		r := &n.Routes[i]
+		covers := r.Target.Bits() >= shortestLAN && r.Target.Bits() <= p.Bits() && r.Target.Contains(p.Addr())
+		if covers && (route == nil || r.Target.Bits() > route.Target.Bits()) {
+			route = r
+		}
+	}
+	if route == nil {
+		return false
+	}
+	e, ok := set.Network(n.ID)
+	return route.Via.IsValid() || ok && len(e.Bridges) > 0 && p.IsSingleIP()
+}
+
+// ReverseZones returns the reverse zones, without final dots, that hold the addresses of a route and no others. It returns none for a route
+// to the internet.
+func ReverseZones(route netip.Prefix) (zones []string) {
+	step := 4
+	if route.Addr().Is4() {
+		step = 8
+	}
+	bits := (route.Bits() + step - 1) / step * step
+	if route.Bits() < shortestLAN {
+		return nil
+	}
+	b := route.Masked().Addr().AsSlice()
+	for range 1 << (bits - route.Bits()) {
+		first, _ := netip.AddrFromSlice(b)
+		zones = append(zones, strings.TrimSuffix(reverseName(netip.PrefixFrom(first, bits)), "."))
+		b[(bits-1)/8] += 1 << (-bits & 7)
+	}
+	return zones
 }
 
 // holder returns the device or the service that has an address.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -48,7 +49,7 @@ func (s *server) packets(c net.PacketConn) {
 		}
 		s.answer(buf[:n], addressOfPeer(from), false, func(b []byte) {
 			_, _ = c.WriteTo(b, from) // the device asks again
-		})
+		}, s.running.Go)
 	}
 }
 
@@ -74,15 +75,32 @@ func (s *server) connections(l net.Listener) {
 			defer release()
 			defer c.Close()
 			defer context.AfterFunc(s.ctx, func() { c.Close() })()
-			conn := &dns.Conn{Conn: c}
-			for {
-				_ = c.SetDeadline(time.Now().Add(idle + s.names.timeout))
-				b, err := conn.ReadMsgHeader(nil)
-				if err != nil || !s.answer(b, from, true, func(b []byte) { _, err = conn.Write(b) }) || err != nil {
-					return
-				}
-			}
+			s.connection(c, from)
 		})
+	}
+}
+
+// connection answers the queries of one connection. Answers from resolvers are sent when they arrive, in any order (RFC 7766).
+func (s *server) connection(c net.Conn, from netip.Addr) {
+	conn := &dns.Conn{Conn: c}
+	var writing sync.Mutex // keeps each answer in one piece
+	send := func(b []byte) {
+		writing.Lock()
+		defer writing.Unlock()
+		if _, err := conn.Write(b); err != nil {
+			c.Close()
+		}
+	}
+	// A device that reads no answers must not pile up goroutines. The limit is above that of forward, which fails further queries at once.
+	var pending errgroup.Group
+	pending.SetLimit(2 * maxDeviceForwards)
+	defer pending.Wait() //nolint:errcheck // always nil; the device may have closed only its own side
+	later := func(f func()) { pending.Go(func() error { f(); return nil }) }
+	for {
+		_ = c.SetDeadline(time.Now().Add(idle + s.names.timeout))
+		if b, err := conn.ReadMsgHeader(nil); err != nil || !s.answer(b, from, true, send, later) {
+			return
+		}
 	}
 }
 
@@ -91,8 +109,9 @@ func (s *server) ended(err error) bool {
 	return s.ctx.Err() != nil || errors.Is(err, net.ErrClosed) || !wait.For(s.ctx, 10*time.Millisecond)
 }
 
-// answer sends the answer to a message, now or later. It returns false if the device exceeds its rate limit. The caller may reuse b.
-func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) bool {
+// answer sends the answer to a message. If that needs a resolver, it passes the work to later, which starts a goroutine. It returns false
+// if the device exceeds its rate limit. The caller may reuse b.
+func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte), later func(func())) bool {
 	c, q := &s.names.counters, new(dns.Msg)
 	client := s.names.client(s.id, from)
 	if !client.allow(1) {
@@ -131,19 +150,15 @@ func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte)) 
 		return false
 	}
 	r, elsewhere := s.reply(q)
-	switch {
-	case elsewhere == "":
+	if elsewhere == "" {
 		reply(r)
-	case tcp:
+		return true
+	}
+	later(func() {
+		defer s.recover(q)
 		s.forward(s.ctx, q, r, elsewhere, from, tcp)
 		reply(r)
-	default:
-		s.running.Go(func() {
-			defer s.recover(q)
-			s.forward(s.ctx, q, r, elsewhere, from, tcp)
-			reply(r)
-		})
-	}
+	})
 	return true
 }
 

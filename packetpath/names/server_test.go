@@ -174,7 +174,7 @@ func FuzzQuery(f *testing.F) {
 			if err := new(dns.Msg).Unpack(p); err != nil || len(p) > maxPacket || p[2]>>7 == 0 || [2]byte(p) != [2]byte(b) {
 				t.Errorf("%v\n%x\n%x", err, b, p)
 			}
-		})
+		}, s.running.Go)
 		if n := c.names.Counters().Failed; n > 0 {
 			t.Errorf("%x is too much for it", b)
 		}
@@ -208,7 +208,7 @@ func BenchmarkAnswer(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				from := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)}) // a single device would hit its rate limit
-				s.answer(packets[i%len(packets)], from, false, func([]byte) {})
+				s.answer(packets[i%len(packets)], from, false, func([]byte) {}, s.running.Go)
 			}
 		})
 	}
