@@ -326,6 +326,19 @@ func TestHealth(t *testing.T) {
 	}
 }
 
+// TestProbeOfUDPTarget: a target that expects the PROXY protocol gets a header with each check.
+func TestProbeOfUDPTarget(t *testing.T) {
+	for proxy, want := range map[bool]string{false: "", true: "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00"} {
+		target := packets(t)
+		f, _ := forwarder(t, proxy, to(network.UDP, 0, target.LocalAddr().String()))
+		run(t, f)
+		b := make([]byte, 100)
+		if n, _, err := target.ReadFrom(b); err != nil || string(b[:n]) != want {
+			t.Errorf("with proxy %v the target gets %q, %v; want %q", proxy, b[:n], err, want)
+		}
+	}
+}
+
 // TestPace: a target is unhealthy within a second after a device fails to reach it. The more often it fails, the later it recovers.
 func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pires/go-proxyproto"
+
 	"github.com/rootd/rootd/fsm/network"
 )
 
@@ -74,7 +76,9 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 			s := &n.Services[i]
 			for _, w := range s.Forwards {
 				if to, ok := Target(s, w.Protocol, w.Port, f.member); ok {
-					wanted[Port{n.ID, s.Name, w.Protocol, w.Port}] = target{to: to, network: n.Network, optional: Optional(s, w.Protocol, w.Port, f.member)}
+					wanted[Port{n.ID, s.Name, w.Protocol, w.Port}] = target{
+						to: to, proxy: s.Proxy, network: n.Network, optional: Optional(s, w.Protocol, w.Port, f.member),
+					}
 				}
 			}
 		}
@@ -82,7 +86,7 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for p, c := range f.checks {
-		if t, ok := wanted[p]; !ok || t.to != c.to || t.optional != c.optional || !slices.EqualFunc(t.network.Services, c.network.Services, sameAddresses) {
+		if t, ok := wanted[p]; !ok || !t.equal(&c.target) {
 			c.stop()
 			delete(f.checks, p)
 		}
@@ -96,6 +100,12 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 		f.checks[p] = c
 		running.Go(func() { f.watch(one, c, func() error { return c.try(one, &f.timing) }) })
 	}
+}
+
+// equal reports whether two targets are checked in the same way.
+func (t *target) equal(o *target) bool {
+	sameSettings := t.to == o.to && t.proxy == o.proxy && t.optional == o.optional
+	return sameSettings && slices.EqualFunc(t.network.Services, o.network.Services, sameAddresses)
 }
 
 func sameAddresses(a, b network.Service) bool { return slices.Equal(a.Addresses, b.Addresses) }
@@ -175,7 +185,7 @@ func (c *check) try(ctx context.Context, p *timing) error {
 	if c.Protocol == network.TCP {
 		at, err = answersTCP(ctx, *all, p.timeout)
 	} else {
-		at, err = answersUDP(*all, p.refusal)
+		at, err = answersUDP(*all, c.probe(), p.refusal)
 	}
 	if err != nil {
 		c.looked = time.Time{} // the name may have a new address
@@ -198,17 +208,27 @@ func answersTCP(ctx context.Context, all []netip.AddrPort, timeout time.Duration
 	return at, err
 }
 
-// answersUDP sends an empty packet. Silence counts as success, because only a closed port causes an ICMP error.
-func answersUDP(all []netip.AddrPort, wait time.Duration) (at int, err error) {
+// probe returns the packet that checks a UDP target. It has no payload. A target that expects the PROXY protocol treats a packet without
+// a header as an error, so it gets the header that the protocol has for health checks.
+func (t *target) probe() []byte {
+	if !t.proxy {
+		return nil
+	}
+	b, _ := (&proxyproto.Header{Version: 2, Command: proxyproto.LOCAL, TransportProtocol: proxyproto.UNSPEC}).Format() // a valid header
+	return b
+}
+
+// answersUDP sends a probe. Silence counts as success, because only a closed port causes an ICMP error.
+func answersUDP(all []netip.AddrPort, probe []byte, wait time.Duration) (at int, err error) {
 	for i, addr := range all {
-		if err = refused(addr, wait); err == nil {
+		if err = refused(addr, probe, wait); err == nil {
 			return i, nil
 		}
 	}
 	return 0, err
 }
 
-func refused(addr netip.AddrPort, wait time.Duration) error {
+func refused(addr netip.AddrPort, probe []byte, wait time.Duration) error {
 	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(addr))
 	if err != nil {
 		return err
@@ -217,7 +237,7 @@ func refused(addr netip.AddrPort, wait time.Duration) error {
 	if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}
-	if _, err = c.Write(nil); err == nil {
+	if _, err = c.Write(probe); err == nil {
 		_, err = c.Read(make([]byte, 1))
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
