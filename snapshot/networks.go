@@ -169,6 +169,7 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.add(fmt.Sprint(a.Tags) != fmt.Sprint(b.Tags), "tags", join(a.Tags, tagText), join(b.Tags, tagText))
 	c.add(a.RulesSource != b.RulesSource && bytes.Equal(a.Rules, b.Rules), "text of the rules", "", "")
 	c.add(fmt.Sprint(a.Services) != fmt.Sprint(b.Services), "services", join(a.Services, serviceText), join(b.Services, serviceText))
+	c.text("tags of services", join(a.ServiceTags, tagValueText), join(b.ServiceTags, tagValueText))
 	c.text("DNS records", strings.Join(a.Records, "; "), strings.Join(b.Records, "; "))
 	c.text("DNS servers for other names", strings.Join(a.Resolvers, " "), strings.Join(b.Resolvers, " "))
 	c.add(a.TraceTarget != b.TraceTarget || a.TraceLevel != b.TraceLevel, "trace", traceText(a), traceText(b))

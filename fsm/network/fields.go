@@ -53,6 +53,7 @@ const (
 	NetworkRecords          // additional DNS records
 	NetworkResolvers        // upstream DNS servers
 	NetworkRelays
+	NetworkServiceTags
 )
 
 // Fields of a device that operators set.
@@ -123,6 +124,7 @@ var networkFields = []field[Network]{
 	{NetworkRecords, 3, func(w *wire, n *Network) { list(w, &n.Records, (*wire).string) }},
 	{NetworkResolvers, 3, func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) }},
 	{NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) }},
+	{NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) }},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{
@@ -144,9 +146,7 @@ var deviceFields = []field[Device]{
 	{DeviceNoAutoAssign, 3, func(w *wire, d *Device) { w.on(&d.NoAutoAssign) }},
 	{DeviceName, 3, func(w *wire, d *Device) { w.text(&d.Name) }},
 	{DeviceAddresses, 3, func(w *wire, d *Device) { list(w, &d.Addresses, (*wire).ip) }},
-	{DeviceTags, 3, func(w *wire, d *Device) {
-		list(w, &d.Tags, func(w *wire, t *vl2.Tag) { uvarint(w, &t.ID); uvarint(w, &t.Value) })
-	}},
+	{DeviceTags, 3, func(w *wire, d *Device) { list(w, &d.Tags, (*wire).heldTag) }},
 	{DeviceCapabilities, 3, func(w *wire, d *Device) { list(w, &d.Capabilities, uvarint[uint32]) }},
 	{DeviceExtra, 3, func(w *wire, d *Device) { w.object(&d.Extra) }},
 	{DeviceKey, 3, (*wire).key},
@@ -320,6 +320,11 @@ func (w *wire) tag(t *Tag) {
 		w.flag(&v.Flag)
 		w.string(&v.Name)
 	})
+}
+
+func (w *wire) heldTag(t *vl2.Tag) {
+	uvarint(w, &t.ID)
+	uvarint(w, &t.Value)
 }
 
 func (w *wire) service(s *Service) {

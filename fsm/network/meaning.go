@@ -2,6 +2,7 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -17,6 +18,11 @@ func (s *Set) checkMeaning(old, next *Network) error {
 	}
 	if len(capabilities)+len(tags)+len(values) == 0 {
 		return nil
+	}
+	for _, t := range old.ServiceTags {
+		if change := cmp.Or(tags[t.ID], values[t]); change != "" && slices.Contains(next.ServiceTags, t) {
+			return fmt.Errorf("%w rules: the services have %s; keep the old number, or take it from them first", ErrInvalid, change)
+		}
 	}
 	for d := range s.Devices(old.ID) {
 		var changes []string

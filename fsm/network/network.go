@@ -61,6 +61,7 @@ type Network struct {
 	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
 	Services                              []Service
+	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
 	Records                               []string      // additional DNS records, as in a zone file
 	Resolvers                             []string      // upstream DNS servers (IP address and port) for all other names; may be empty
 	Relays                                []vl1.Address // nodes that clients from 1.16 on stay in contact with

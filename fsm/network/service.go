@@ -109,7 +109,19 @@ func (n *Network) checkServices() error {
 	case size > maxServices:
 		return fmt.Errorf("%w services: %d bytes, at most %d", ErrInvalid, size, maxServices)
 	}
-	return errors.Join(n.checkRecords(), n.checkResolvers())
+	return errors.Join(n.checkServiceTags(), n.checkRecords(), n.checkResolvers())
+}
+
+func (n *Network) checkServiceTags() error {
+	if len(n.ServiceTags) > vl2.MaxTags {
+		return fmt.Errorf("%w tags of services: %d, at most %d", ErrInvalid, len(n.ServiceTags), vl2.MaxTags)
+	}
+	for i, t := range n.ServiceTags {
+		if i > 0 && t.ID <= n.ServiceTags[i-1].ID {
+			return fmt.Errorf("%w tags of services: tag %d has two values, or is out of order", ErrInvalid, t.ID)
+		}
+	}
+	return nil
 }
 
 func (s *Service) check() error {
@@ -237,7 +249,7 @@ func (n *Network) Reaches(ip netip.Addr) bool {
 }
 
 // FreeAddresses returns addresses for a new service of n, one for each family in use. n may have newer settings than s. Computed IPv6
-// addresses derive from root, the identity that answers for services.
+// addresses derive from root, the identity that answers for services. In what may be a LAN, it skips the usual addresses of routers.
 func (s *Set) FreeAddresses(n *Network, root vl1.Address) (ips []netip.Addr) {
 	s = s.get() // n may be the first network
 	if ip := s.freeInPools(n, true); ip.IsValid() {
@@ -278,7 +290,7 @@ func (s *Set) freeInPools(n *Network, v4 bool) netip.Addr {
 	for _, p := range pools {
 		for _, part := range routedParts(n, p) {
 			for ip := s.gap(n, part.first, part.last); ip.IsValid(); ip = s.gap(n, ip.Next(), part.last) {
-				if !n.mentions(ip) {
+				if !n.mentions(ip) && (!n.UsualForRouter(ip) || !s.mayBeLAN(n, ip)) {
 					return ip
 				}
 				if ip == part.last {
@@ -288,6 +300,32 @@ func (s *Set) freeInPools(n *Network, v4 bool) netip.Addr {
 		}
 	}
 	return netip.Addr{}
+}
+
+// Pooled reports whether the controller assigns an address from a pool. Machines may have other addresses without its knowledge.
+func (n *Network) Pooled(ip netip.Addr) bool {
+	assigns := ip.Is4() && n.AssignV4 || ip.Is6() && n.AssignV6
+	return assigns && slices.ContainsFunc(n.Pools, func(p Pool) bool { return !ip.Less(p.First) && !p.Last.Less(ip) })
+}
+
+// homeLANs is the range that home routers use.
+var homeLANs = netip.MustParsePrefix("192.168.0.0/16")
+
+// mayBeLAN reports whether an address may be in a LAN that is bridged to the network, now or later.
+func (s *Set) mayBeLAN(n *Network, ip netip.Addr) bool {
+	e, known := s.Network(n.ID)
+	return known && len(e.Bridges) > 0 || !n.Pooled(ip) || homeLANs.Contains(ip)
+}
+
+// UsualForRouter reports whether routers tend to have an address: the first or last of a subnet. In IPv4 that goes for each /24, too,
+// because bridged networks often have a route that is wider than their LAN.
+func (n *Network) UsualForRouter(ip netip.Addr) bool {
+	subnet, routed := n.Subnet(ip)
+	if !routed || ip.BitLen()-subnet.Bits() < 3 { // too small for a LAN
+		return false
+	}
+	firstOrLast := ip == subnet.Addr().Next() || ip == lastOf(subnet).Prev()
+	return firstOrLast || ip.Is4() && (ip.As4()[3] == 1 || ip.As4()[3] == 254)
 }
 
 // mentions reports whether the network's settings use an address for a service, a DNS server or a gateway.

@@ -203,14 +203,16 @@ func TestFreeAddresses(t *testing.T) {
 		first, two string // addresses of the first and the second service
 	}{
 		{"pool", network.Network{AssignV4: true, Routes: []vl2.Route{route("10.1.0.0/24")}, Pools: []network.Pool{pool("10.1.0.10", "10.1.0.20")}}, "10.1.0.10", "10.1.0.11"},
-		{"no pool", network.Network{Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.1", "10.1.0.2"},
+		{"whole pool", network.Network{AssignV4: true, Routes: []vl2.Route{route("10.1.0.0/24")}, Pools: []network.Pool{pool("10.1.0.1", "10.1.0.254")}}, "10.1.0.1", "10.1.0.2"},
+		{"home LAN", network.Network{AssignV4: true, Routes: []vl2.Route{route("192.168.6.0/23")}, Pools: []network.Pool{pool("192.168.7.1", "192.168.7.9")}}, "192.168.7.2", "192.168.7.3"},
+		{"no pool", network.Network{Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.2", "10.1.0.3"},
 		{"gateway", network.Network{Routes: []vl2.Route{route("10.1.0.0/24"), {Target: netip.MustParsePrefix("10.2.0.0/24"), Via: netip.MustParseAddr("10.1.0.1")}}, DNSServers: ips("10.1.0.2"), Resolvers: []string{"10.1.0.3:53"}}, "10.1.0.4", "10.1.0.5"},
 		{"one address", network.Network{Routes: []vl2.Route{route("10.1.0.4/32")}}, "10.1.0.4", ""},
 		{"nothing", network.Network{}, "", ""},
-		{"IPv6 alone", network.Network{Routes: []vl2.Route{route("fd00:1::/64")}}, "fd00:1::1", "fd00:1::2"},
-		{"both", network.Network{AssignV6: true, Routes: []vl2.Route{route("10.1.0.0/24"), route("fd00:1::/64")}}, "10.1.0.1 fd00:1::1", "10.1.0.2 fd00:1::2"},
-		{"6PLANE", network.Network{SixPlane: true, Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.1 fc9c:56c2:e380:56c2:e21c::1", "10.1.0.2 fc9c:56c2:e380:56c2:e21c::2"},
-		{"RFC4193", network.Network{RFC4193: true, Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.1 fd80:56c2:e21c:0:199:9380:56c2:e21c", "10.1.0.2"},
+		{"IPv6 alone", network.Network{Routes: []vl2.Route{route("fd00:1::/64")}}, "fd00:1::2", "fd00:1::3"},
+		{"both", network.Network{AssignV6: true, Routes: []vl2.Route{route("10.1.0.0/24"), route("fd00:1::/64")}}, "10.1.0.2 fd00:1::2", "10.1.0.3 fd00:1::3"},
+		{"6PLANE", network.Network{SixPlane: true, Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.2 fc9c:56c2:e380:56c2:e21c::1", "10.1.0.3 fc9c:56c2:e380:56c2:e21c::2"},
+		{"RFC4193", network.Network{RFC4193: true, Routes: []vl2.Route{route("10.1.0.0/24")}}, "10.1.0.2 fd80:56c2:e21c:0:199:9380:56c2:e21c", "10.1.0.3"},
 	} {
 		w := network.NewWriter(nil)
 		c.to.ID = home

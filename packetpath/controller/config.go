@@ -111,8 +111,9 @@ func owned(ps []netip.Prefix) []netip.Addr {
 	return ips
 }
 
-// Credentials returns the certificates that make devices accept frames from the root. They have the default tags and capabilities, and
-// prove ownership of the given addresses. It returns nil if the cluster is not the network's controller.
+// Credentials returns the certificates that make devices accept frames from the root. They have the tags of the services and the
+// default capabilities, and prove ownership of the given addresses. It returns nil if the cluster is not the network's
+// controller.
 func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *vl2.Credentials, issued int64) {
 	signer := c.signer(n.ID)
 	if signer == nil {
@@ -121,7 +122,7 @@ func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *v
 	issue := vl2.Issue{Network: n.ID, Time: c.clock.now(time.Now()), Device: c.self.Address}
 	m := vl2.Membership{Network: n.ID, Issued: issue.Time, MaxDelta: n.EffectiveWindow().Milliseconds(), Device: c.self.Identity}
 	creds = &vl2.Credentials{Membership: vl2.AppendMembership(nil, &m, signer)}
-	creds.Tags, creds.Capabilities = credentials(n, &network.Device{}, &issue, signer)
+	creds.Tags, creds.Capabilities = credentials(n, &network.Device{Tags: n.ServiceTags}, &issue, signer)
 	for part := range slices.Chunk(ips, vl2.MaxThings) {
 		creds.Ownerships = append(creds.Ownerships, vl2.AppendOwnership(nil, &issue, uint32(len(creds.Ownerships)+1), part, signer))
 	}

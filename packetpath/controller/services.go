@@ -50,7 +50,7 @@ func (c *Controller) uses(s *network.Service, f *network.Forward) bool {
 // change applies only to the current revision of the network.
 func (c *Controller) complete(n *network.Network, q *network.Change, services []admin.NetworkService) (err error) {
 	if q.Set&network.NetworkRecords != 0 {
-		if err := checkRecords(n, q.To.Records); err != nil {
+		if err := names.CheckRecords(names.Domain(n.With(q)), q.To.Records, n.Records); err != nil {
 			return err
 		}
 	}
@@ -78,26 +78,6 @@ func (c *Controller) complete(n *network.Network, q *network.Change, services []
 	if q.Set&network.NetworkRevision == 0 && q.Op == network.NetworkSet {
 		q.To.Revision = n.Revision
 		q.Set |= network.NetworkRevision
-	}
-	return nil
-}
-
-// checkRecords refuses new records that the network's DNS server could not read.
-func checkRecords(n *network.Network, lines []string) error {
-	known := map[string]string{}
-	for _, line := range lines {
-		r, err := names.ParseRecord(names.Domain(n), line)
-		if err != nil && !slices.Contains(n.Records, line) {
-			return err
-		}
-		if err != nil {
-			continue
-		}
-		r.Header().Ttl = 0
-		if other, ok := known[r.String()]; ok {
-			return fmt.Errorf("record %q already exists: %q", line, other)
-		}
-		known[r.String()] = line
 	}
 	return nil
 }
@@ -163,10 +143,16 @@ func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 	if len(s.Addresses) > 0 && !slices.ContainsFunc(s.Addresses, lost) {
 		return nil
 	}
-	free := c.view.State().Networks.FreeAddresses(next, c.self.Address)
+	set := c.view.State().Networks
+	free := set.FreeAddresses(next, c.self.Address)
 	if len(s.Addresses) == 0 {
 		if s.Addresses = free; len(free) == 0 {
 			return fmt.Errorf("there is no free address for service %s: the network needs a route, and pools that are not used up", s.Name)
+		}
+		if e, ok := set.Network(n.ID); ok && len(e.Bridges) > 0 && slices.ContainsFunc(free, unmanagedIn(next)) {
+			why := fmt.Sprintf("cannot choose an address for service %s: the network has a bridge and no pool, "+
+				"so any address may be in use in the LAN", s.Name)
+			return admin.Refuse("", why, "name one that the LAN's DHCP server does not give out, with --address")
 		}
 		return nil
 	}
@@ -186,6 +172,14 @@ func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 	}
 	s.Addresses = addresses
 	return nil
+}
+
+// unmanagedIn returns a test for the addresses that a machine may have without the controller's knowledge.
+func unmanagedIn(n *network.Network) func(netip.Addr) bool {
+	return func(ip netip.Addr) bool {
+		_, routed := n.Subnet(ip)
+		return routed && !n.Pooled(ip)
+	}
 }
 
 // followDNS updates the DNS settings of next when a DNS service is added, moved or removed. Values that an operator set stay.

@@ -73,9 +73,9 @@ func TestServices(t *testing.T) {
 		{"a service with one", "services", admin.NetworkSettings{Services: []admin.NetworkService{web, dns, service(t, "b", "192.0.2.5:1")}}, "b [10.7.0.3 " + six + "] [192.0.2.5:1]; dns [10.7.0.1] []; web [10.7.0.2] [192.0.2.5:443 80=192.0.2.5:8080/tcp]; DNS home.zt [10.7.0.1]"},
 		{"no computed addresses", "assign", admin.NetworkSettings{}, "b [10.7.0.3] [192.0.2.5:1]; dns [10.7.0.1] []; web [10.7.0.2] [192.0.2.5:443 80=192.0.2.5:8080/tcp]; DNS home.zt [10.7.0.1]"},
 		{"no service", "services", admin.NetworkSettings{}, "DNS  []"},
-		{"two families", "assign services", admin.NetworkSettings{Assign: admin.Assign{SixPlane: true}, Services: []admin.NetworkService{dns}}, "dns [10.7.0.1 " + six + "] []; DNS home.zt [10.7.0.1 " + six + "]"},
-		{"one moves", "routes", admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.8.0.0/24")}}}, "dns [10.8.0.1 " + six + "] []; DNS home.zt [10.8.0.1 " + six + "]"},
-		{"one goes", "routes assign", admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.7.0.0/24")}}}, "dns [10.7.0.1] []; DNS home.zt [10.7.0.1]"},
+		{"two families", "assign services", admin.NetworkSettings{Assign: admin.Assign{SixPlane: true}, Services: []admin.NetworkService{dns}}, "dns [10.7.0.2 " + six + "] []; DNS home.zt [10.7.0.2 " + six + "]"},
+		{"one moves", "routes", admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.8.0.0/24")}}}, "dns [10.8.0.2 " + six + "] []; DNS home.zt [10.8.0.2 " + six + "]"},
+		{"one goes", "routes assign", admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.7.0.0/24")}}}, "dns [10.7.0.2] []; DNS home.zt [10.7.0.2]"},
 		{"no service again", "services", admin.NetworkSettings{}, "DNS  []"},
 		{"own DNS", "dns", admin.NetworkSettings{DNS: admin.DNS{Domain: "lan", Servers: []netip.Addr{netip.MustParseAddr("10.7.0.1")}}}, "DNS lan [10.7.0.1]"},
 		{"both", "services", admin.NetworkSettings{Services: []admin.NetworkService{dns}}, "dns [10.7.0.2] []; DNS lan [10.7.0.1]"},
@@ -105,6 +105,33 @@ func TestServices(t *testing.T) {
 	}
 	if _, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Revision: n.Revision - 1, Set: []string{"name"}}); err == nil || !strings.Contains(err.Error(), "meanwhile") {
 		t.Errorf("a change of an earlier revision: %v", err)
+	}
+}
+
+// TestServiceInBridgedLAN: a service does not take the router's address, and without a pool it takes none by itself.
+func TestServiceInBridgedLAN(t *testing.T) {
+	c, l := newAdminAPI(t)
+	n := createHome(t, c, false)
+	bridge := network.DeviceChange{
+		Set: network.DeviceAuthorized | network.DeviceBridge, To: network.Device{Network: n.ID, Address: 7, Authorized: true, Bridge: true},
+	}
+	if _, err := l.Propose(t.Context(), fsm.Devices{DeviceChanges: network.DeviceChanges{bridge}}); err != nil {
+		t.Fatal(err)
+	}
+	change := func(set string, services ...admin.NetworkService) (*admin.Network, error) {
+		q := &admin.Change{ID: n.ID, Set: strings.Fields(set), NetworkSettings: admin.NetworkSettings{Services: services}}
+		return c.ChangeNetwork(t.Context(), q)
+	}
+	dns, web := service(t, "dns"), service(t, "web", "192.0.2.5:443")
+	if n, err := change("services", dns); err != nil || n.Services[0].Addresses[0].String() != "10.1.0.2" {
+		t.Errorf("with a pool: %+v, %v; want 10.1.0.2", n, err)
+	}
+	if _, err := change("services pools", dns, web); err == nil || !strings.Contains(err.Error(), "in use in the LAN") {
+		t.Errorf("without a pool: %v, want a refusal", err)
+	}
+	web.Addresses = []netip.Addr{netip.MustParseAddr("10.1.0.80")}
+	if _, err := change("services pools", dns, web); err != nil {
+		t.Errorf("with an address: %v", err)
 	}
 }
 
