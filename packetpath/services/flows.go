@@ -173,6 +173,9 @@ func (f *flows) divert(n *node, device vl1.Address, packet *buffer.View) bool {
 	case v.asked == nil && v.member == f.Member:
 		return false
 	case v.asked == nil:
+		if t.opens(flags) {
+			f.introduce(v.owner, n, &t)
+		}
 		f.pass(v.member, device, &t, packet)
 	case len(v.held) < maxHeld:
 		v.held = append(v.held, packet)
@@ -496,6 +499,7 @@ func handshake(t *tuple) []byte {
 //	answer    1 yes, 0 no | tuple
 //	list      tuples: the device's connections that the sender owns
 //	out       (network 8 | protocol 1 | port 2 | length 1 | service)...: targets that the sender does not reach
+//	machine   MAC 6 | tuple: the machine that has the tuple's device IP, which the controller did not assign; MAC 0: the device itself
 //
 // A tuple: network 8 | protocol 1 | length of an IP address 1 | device IP, port 2 | service IP, port 2.
 const (
@@ -507,6 +511,7 @@ const (
 	kindAnswer   = 3
 	kindList     = 4
 	kindOut      = 5
+	kindMachine  = 6
 
 	maxMessage = 10 << 10
 )
@@ -603,6 +608,8 @@ func (f *flows) handleMessage(b []byte) {
 		}
 	case kindList:
 		f.listed(device, from, &r)
+	case kindMachine:
+		f.introduced(device, &r)
 	}
 }
 
@@ -613,7 +620,12 @@ func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 	if n == nil || !ok || !n.conf.Load().owns(t.service.Addr()) {
 		return
 	}
-	if d, _ := f.recall(f.View.State().Networks, id, device); d == nil {
+	set := f.View.State().Networks
+	if d, _ := f.recall(set, id, device); d == nil {
+		return
+	}
+	if user, _, known := n.find(set, t.device.Addr()); known && user != device {
+		f.counters.inc(Forged) // each member learns addresses on its own
 		return
 	}
 	v := f.get(device, &t)

@@ -44,11 +44,13 @@ type node struct {
 	ctx     context.Context // for the sockets; it ends when the node is closed
 	stop    context.CancelFunc
 	wg      sync.WaitGroup
-	bridged bridged
+	learned learned
 	ports   ports
 
 	signing sync.Mutex // lets only one goroutine sign new credentials
 	shown   atomic.Pointer[signedCredentials]
+
+	retagSent time.Time // only the goroutine of retag uses it
 }
 
 // conf is derived from one revision of a network. It is immutable.
@@ -57,6 +59,8 @@ type conf struct {
 	owned  map[netip.Addr]bool // addresses of services
 	wanted map[socket]bool     // sockets that should be open
 	rules  rules
+	// retagged is when this member saw the root's tags change; zero: never.
+	retagged time.Time
 }
 
 // maxMTU is the largest IP packet that fits into one datagram as a FRAME. A larger packet needs two datagrams, and is lost if either is.
@@ -139,10 +143,16 @@ func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 
 // update makes the node match the settings of a network.
 func (n *node) update(e *network.Entry) {
-	if old := n.conf.Load(); old != nil && old.Network == e.Network {
+	old := n.conf.Load()
+	if old != nil && old.Network == e.Network {
 		return
 	}
 	c := &conf{Network: e.Network, owned: map[netip.Addr]bool{}, wanted: map[socket]bool{}, rules: newRules(e.Network)}
+	if old != nil {
+		if c.retagged = old.retagged; !maps.Equal(old.rules.rootTags, c.rules.rootTags) {
+			c.retagged = time.Now()
+		}
+	}
 	for i := range e.Services {
 		s := &e.Services[i]
 		for _, ip := range n.addressesOf(e.Network, s) {
@@ -315,23 +325,27 @@ func destination(p *stack.PacketBuffer) netip.Addr {
 // find returns the device that receives packets for an IP address. If the device is a bridge, it also returns the MAC of the machine behind
 // it.
 func (n *node) find(set *network.Set, ip netip.Addr) (device vl1.Address, behind mac, ok bool) {
-	if device, ok = holder(set, n.conf.Load().Network, ip); ok {
+	c := n.conf.Load()
+	if device, ok = assignee(set, c.Network, ip); ok {
+		return device, mac{}, device != 0
+	}
+	if device, ok = gateway(set, c.Network, ip); ok {
 		return device, mac{}, true
 	}
-	m, ok := n.bridged.at(ip)
+	m, ok := n.learned.at(ip)
 	return m.device, m.mac, ok
 }
 
-// holder returns the device that may use an IP address in a network: the one that has it, or a gateway to it.
-func holder(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
-	if a, ok := set.Holder(n.ID, ip); ok {
-		return a, a != 0
+// assignee returns the device that has an IP address from the controller, or 0 for a service.
+func assignee(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
+	if a, ok := set.Holder(n.ID, ip); ok || !n.RFC4193 && !n.SixPlane {
+		return a, ok
 	}
-	if n.RFC4193 || n.SixPlane {
-		if a, ok := n.ID.AddressOf(ip); ok {
-			return a, true
-		}
-	}
+	return n.ID.AddressOf(ip)
+}
+
+// gateway returns the device through which the routes of a network lead to an IP address.
+func gateway(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
 	var via netip.Addr
 	bits := -1
 	for i := range n.Routes {

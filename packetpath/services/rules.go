@@ -16,6 +16,7 @@ type rules struct {
 	all          []vl2.Rule
 	capabilities []capability
 	tags         map[uint32]uint32 // default values
+	rootTags     map[uint32]uint32
 	// simple holds the verdict for each EtherType if the rules match on nothing else. That is true for most networks.
 	simple map[uint16]bool
 }
@@ -33,6 +34,7 @@ func newRules(n *network.Network) rules {
 			r.tags[t.ID] = t.Default
 		}
 	}
+	r.rootTags = r.tagsOf(n.ServiceTags)
 	r.all, _ = vl2.DecodeRules(n.Rules) // the log accepts only valid rules
 	for i := range n.Capabilities {
 		c := &n.Capabilities[i]
@@ -53,12 +55,12 @@ func newRules(n *network.Network) rules {
 	return r
 }
 
-// flow describes the sender and the recipient of a frame. The root has the default tags.
+// flow describes the sender and the recipient of a frame.
 type flow struct {
 	device  *network.Device
 	to      mac  // of the frame; zero: that of the recipient
 	inbound bool // to the root
-	owned   bool // the sender may use its IP address
+	owned   bool // the sender has a certificate of ownership for its IP address
 }
 
 // pass reports whether the rules let a frame pass between a device and the root.
@@ -67,7 +69,7 @@ func (c *conf) pass(self vl1.Address, selfMAC mac, f flow, etherType uint16, con
 		return c.rules.simple[etherType]
 	}
 	v := vl2.Frame{
-		From: f.device.Address, To: self, FromTags: c.rules.tagsOf(f.device.Tags), ToTags: c.rules.tagsOf(nil),
+		From: f.device.Address, To: self, FromTags: c.rules.tagsOf(f.device.Tags), ToTags: c.rules.rootTags,
 		MACFrom: [6]byte(c.ID.MAC(f.device.Address)), MACTo: selfMAC, EtherType: etherType, Size: len(content),
 	}
 	own := f.device.Capabilities

@@ -60,3 +60,20 @@ func TestRules(t *testing.T) {
 		}
 	}
 }
+
+// TestServiceTags: with a tag, services pass rules that isolate devices from each other.
+func TestServiceTags(t *testing.T) {
+	p, err := language.Compile("tag server id 7 default 0; break not tor server 1; accept;")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, tags := range map[bool][]vl2.Tag{false: nil, true: {{ID: 7, Value: 1}}} {
+		n := &network.Network{Rules: vl2.AppendRules(nil, p.Rules), Tags: []network.Tag{{ID: 7, HasDefault: true}}, ServiceTags: tags}
+		c := &conf{Network: n, rules: newRules(n)}
+		for _, inbound := range []bool{true, false} {
+			if got := c.pass(1, mac{2}, flow{device: &network.Device{Address: 2}, inbound: inbound}, etherIPv4, nil); got != want {
+				t.Errorf("tags %v, inbound %v: pass() = %v, want %v", tags, inbound, got, want)
+			}
+		}
+	}
+}

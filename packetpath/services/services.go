@@ -6,7 +6,8 @@
 //	flows.go     keeps connections alive when a device moves to another member
 //	frame.go     frames, ARP and neighbour discovery
 //	rules.go     the rules of a network
-//	bridge.go    machines behind bridges
+//	retag.go     sends devices new tags of the root
+//	learned.go   addresses that the controller did not assign: static, from DHCP, behind bridges
 //	node.go      the IP stack of one network
 //	ports.go     the sockets in that stack
 //	announce.go  unsolicited ARP answers and neighbour advertisements for Android
@@ -151,6 +152,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 		}
 		out := root.NewMessenger()
 		wg.Go(func() { s.announce(ctx, out) })
+		wg.Go(func() { s.retag(ctx) })
 	}
 	for {
 		if set := s.View.State().Networks; set != seen {

@@ -420,3 +420,42 @@ func TestBridge(t *testing.T) {
 		t.Errorf("%d answers", n)
 	}
 }
+
+// TestStaticAddress: a device reaches services from an address of the network that it has set itself, also at another member. Other devices
+// cannot use that address until the device is shut out.
+func TestStaticAddress(t *testing.T) {
+	all := targets{out: map[int]bool{1: true}}
+	l := newCluster(t, 2, forwards, all.options)
+	m, other := l.machine(1, nil), l.machine(2, nil)
+	change := func(set network.Fields) {
+		d := network.Device{Network: l.id, Address: m.id.Address}
+		l.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: set, To: d}}})
+	}
+	change(network.DeviceAddresses) // its IP stack keeps them
+	exchange(t, connect(t, m), 1000)
+	if all.last() != 2 {
+		t.Errorf("the connection is at member %d, want 2", all.last())
+	}
+	counted := func(c services.Counter, from netip.Addr) {
+		t.Helper()
+		before := l.services.Stats().Counters[c]
+		other.frame(0x0800, ping(from))
+		l.until("a ping counts as "+services.CounterDefs[c].Name, func() bool { return l.services.Stats().Counters[c] > before })
+	}
+	counted(services.Forged, m.ip)
+	change(network.DeviceAuthorized)
+	counted(services.Sent, m.ip)
+}
+
+// TestNewTagsReachSilentDevices: a device gets the root's new tags although it sends no frame, which the old tags may prevent.
+func TestNewTagsReachSilentDevices(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, func(n *network.Network) { n.Tags = []network.Tag{{ID: 7, HasDefault: true}} }, nil)
+	m := l.machine(1, nil)
+	tags := network.Network{ID: l.id, ServiceTags: []vl2.Tag{{ID: 7, Value: 1}}}
+	l.apply(&fsm.Network{Change: network.Change{Set: network.NetworkServiceTags, To: tags}})
+	shown, ok := vl2.DecodeMembership(m.expect(vl1.VerbNetworkCredentials).Payload())
+	if !ok || shown.Issued != 2 { // the issuer of tests takes the revision as the time
+		t.Errorf("the device gets the credentials of revision %d, want 2", shown.Issued)
+	}
+}

@@ -21,10 +21,11 @@ import (
 // worker handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
 type worker struct {
 	*Services
-	in     chan received
-	out    chan outgoing
-	heard  chan []byte                         // messages from other members
-	queued [256]struct{ in, out atomic.Int32 } // packets in the queues, by device
+	in       chan received
+	out      chan outgoing
+	heard    chan []byte // messages from other members
+	outdated chan outdated
+	queued   [256]struct{ in, out atomic.Int32 } // packets in the queues, by device
 
 	root    *packetpath.Messenger
 	devices map[vl1.Address]*device
@@ -72,7 +73,7 @@ const (
 func newWorker(s *Services, root *packetpath.Messenger) *worker {
 	c := &worker{
 		Services: s, in: make(chan received, queueSize), out: make(chan outgoing, queueSize), heard: make(chan []byte, queueSize),
-		root: root, devices: map[vl1.Address]*device{},
+		outdated: make(chan outdated), root: root, devices: map[vl1.Address]*device{},
 	}
 	c.flows = &flows{worker: c, of: map[vl1.Address]*deviceFlows{}}
 	return c
@@ -125,6 +126,8 @@ func (c *worker) run(ending <-chan struct{}) {
 		case b := <-c.heard:
 			c.now = time.Now().UnixMilli()
 			c.flows.handleMessage(b)
+		case o := <-c.outdated:
+			c.retagDevice(o)
 		case now := <-maintain.C:
 			c.now = now.UnixMilli()
 			c.flows.maintain()
@@ -237,12 +240,6 @@ func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *dev
 		c.counters.inc(Forged)
 		return false
 	}
-	owns := func(ip netip.Addr) bool {
-		if a, ok := holder(set, conf.Network, ip); ok {
-			return a == record.Address
-		}
-		return behind != (mac{}) && !conf.owns(ip) && n.bridged.claim(ip, record.Address, behind, c.now)
-	}
 	var source, dest netip.Addr
 	var answer []byte
 	question := false
@@ -266,8 +263,11 @@ func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *dev
 		c.counters.inc(Ignored)
 		return false
 	}
-	owned := !source.IsValid() || owns(source) // neighbour solicitations have no source to check
-	if !question && !owned {
+	allowed, owned := true, true // neighbour solicitations have no source to check
+	if source.IsValid() {
+		allowed, owned = n.sender(set, record, behind, source, c.now)
+	}
+	if !question && !allowed {
 		c.counters.inc(Forged)
 		return false
 	}
