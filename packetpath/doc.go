@@ -18,7 +18,8 @@
 //	maintain.go   periodic work for all sessions            networks.go   packets from and to controllers
 //	limits.go     rate limits                               hosted.go     controllers with their own identity
 //	access.go     devices that may not use the root         frames.go     packets from and to services
-//	stats.go      counters and rates
+//	stats.go      counters and rates                        roam.go       peers that change their address
+//	partners.go   introduces them to their partners again   reset.go      makes a client test its direct paths
 //
 // # Goroutines
 //
@@ -26,7 +27,7 @@
 //
 //   - a reader for each socket. It reads a batch, answers and relays all packets of it, and then decides where the peers of the batch should be;
 //   - workers for packets that are too expensive for a reader, with one queue for known peers and one for unknown peers;
-//   - one maintenance loop. It keeps paths open, removes silent sessions, and collects round trips;
+//   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, and follows peers that roam;
 //   - one handoff manager, if there are other members.
 //
 // Each of them owns a worker with its buffers, random source and counters. Workers share none of these.

@@ -210,6 +210,7 @@ func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 		var space [32]byte
 		w.notify(member, kindMain, vl1.AppendEndpoint(s.id.Address.Append(space[:0]), o.addr))
 	}
+	w.sendPartners(member, s)
 	return true
 }
 

@@ -26,9 +26,21 @@ func (w *worker) maintain(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case r := <-w.root.roams:
+			w.begin()
+			w.beginRoam(book.roams, r)
+			w.end()
+			continue
+		case e := <-w.root.roamedPartners:
+			w.begin()
+			w.partnerRoamed(book.roams, e)
+			w.end()
+			continue
 		case <-tick.C:
 		}
 		w.begin()
+		w.advanceRoams(book.roams)
+		w.watchMembers(book)
 		w.keepLane()
 		w.readmit()
 		w.collectRTTs(book)
@@ -72,6 +84,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 		}
 		return
 	}
+	w.checkOtherFamily(book.roams, s)
 	w.keepWarm(s)
 	w.keepStandbyOpen(s)
 	w.askStandby(s, book)

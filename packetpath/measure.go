@@ -56,6 +56,10 @@ type rttBook struct {
 	planets  int              // planets that may be sent without a HELLO in this tick
 	standbys int              // messages to standbys that may be sent in this tick
 	probed   map[probed]int64 // ms
+
+	roams            *roamBook
+	membersHash      uint64 // see watchMembers
+	membersChangedMs int64
 }
 
 // rttEntry is the smoothed round trip of one area, computed as in TCP.
@@ -66,7 +70,7 @@ type rttEntry struct {
 }
 
 func newRTTBook() *rttBook {
-	return &rttBook{areas: map[geo.Area]*rttEntry{}, probed: map[probed]int64{}}
+	return &rttBook{areas: map[geo.Area]*rttEntry{}, probed: map[probed]int64{}, roams: newRoamBook()}
 }
 
 // add adds a sample to the near and the wide area of its address.

@@ -1,6 +1,8 @@
 package packetpath
 
 import (
+	"net/netip"
+
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -116,20 +118,25 @@ func (w *worker) askPlanet(s *session, at *path) {
 }
 
 // challengeWithHello sends a HELLO whose answer confirms the path, like the answer to an ECHO.
-func (w *worker) challengeWithHello(s *session, at *path) {
+func (w *worker) challengeWithHello(s *session, at *path) { w.challengeWithReport(s, at, at.addr) }
+
+// challengeWithReport is the same, but reports seen as the external endpoint of the peer.
+func (w *worker) challengeWithReport(s *session, at *path, seen netip.AddrPort) {
 	at.earlierID.Store(at.echoID.Load())
 	at.earlier.Store(at.echoed.Swap(w.now))
-	at.echoID.Store(w.sendHello(at.origin, s))
+	at.echoID.Store(w.sendHelloReporting(at.origin, s, seen))
 	w.inc(Challenges)
 }
 
 // sendHello sends a HELLO as another client would, and returns the packet ID. Clients of all versions answer it, without a rate limit. The
 // answer has their version, and their planet if it is newer than the one in s.
-func (w *worker) sendHello(to origin, s *session) uint64 {
+func (w *worker) sendHello(to origin, s *session) uint64 { return w.sendHelloReporting(to, s, to.addr) }
+
+func (w *worker) sendHelloReporting(to origin, s *session, seen netip.AddrPort) uint64 {
 	r := w.root
 	h := vl1.Hello{
 		Protocol: ProtocolVersion, Major: r.version.Major, Minor: r.version.Minor, Revision: r.version.Revision,
-		Clock: uint64(w.now), Identity: r.self.Identity, SentTo: to.addr,
+		Clock: uint64(w.now), Identity: r.self.Identity, SentTo: seen,
 	}
 	if p := r.view.State().Planet; p != nil {
 		h.HasPlanet, h.PlanetID, h.PlanetTimestamp = true, p.World.ID, s.planet.Load()

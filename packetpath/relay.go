@@ -17,6 +17,9 @@ const (
 // relayHead relays a packet or its first fragment, and introduces the sender and the receiver to each other.
 func (w *worker) relayHead(p vl1.Packet, from origin) {
 	first, mark := p.Hops() == 0, w.mark(p.Dest())
+	if first {
+		w.checkSender(p, from)
+	}
 	switch s := w.relay(p, headHops, from); {
 	case s == nil || !first:
 	case w.introductionDue(p.Source(), s.id.Address):
@@ -121,9 +124,10 @@ func (w *worker) relayFromView(dest vl1.Address, b []byte, hopByte int, from ori
 // introduce sends the sender and the receiver of a relayed packet the endpoint of the other, so that they find a direct path.
 func (w *worker) introduce(source vl1.Address, d *session, from origin) {
 	s := w.mayIntroduce(source, d.id.Address, from)
-	if s == nil || s == d {
+	if s == nil || s == d || w.meet(s, d.id.Address, from) {
 		return
 	}
+	d.addPartner(source)
 	met := w.introduceOn(s, d, live(&s.v4, w.now), live(&d.v4, w.now))
 	met = w.introduceOn(s, d, live(&s.v6, w.now), live(&d.v6, w.now)) || met
 	if met {
@@ -192,7 +196,7 @@ type LinkSender interface {
 
 // Messages between members. Addresses have 5 bytes, and endpoints have 7 or 19, encoded as in VL1. A family is one byte, 4 or 6.
 //
-//	introduce  flags 1 (1: introduce back) | to 5 | about 5 | endpoint of about
+//	introduce  flags 1 (1: introduce back, 2: about has roamed) | to 5 | about 5 | endpoint of about
 //	like       peer 5 | groups, each network 8, MAC 6, ADI 4
 //	gather     asker 5 | packet ID of its request 8 | group 18 | limit 2
 //	gathered   asker 5 | packet ID 8 | group 18 | total 4 | members, 5 each
@@ -205,6 +209,8 @@ type LinkSender interface {
 //	standby    peer 5 | family: you are the standby of my peer; the answer is ready if the NAT is not open
 //	follow     peer 5 | family: this member has this family of the peer; check whether the other one should follow
 //	main       peer 5 | endpoint: where the member that sent the peer used to reach it
+//	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
+//	partners   peer 5 | partners, 5 each
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -219,9 +225,16 @@ const (
 	kindKept       byte = 11
 	kindFollow     byte = 12
 	kindStandby    byte = 13
+
+	kindStandbyAgain byte = 14
+	kindPartners     byte = 15
 )
 
-const introduceBack = 1 // a flag
+// Flags of kindIntroduce.
+const (
+	introduceBack   = 1
+	introduceRoamed = 2
+)
 
 // peerFamily is one address family of a peer. Most messages between members are about one.
 type peerFamily struct {
@@ -305,7 +318,7 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 	if w.root.fenced.Load() {
 		return
 	}
-	if kind >= kindClaim && kind != kindStandby && len(body) >= vl1.AddressLen {
+	if kind >= kindClaim && kind < kindStandby && len(body) >= vl1.AddressLen {
 		w.revoke(vl1.AddressFrom(body)) // the peer may be on the way to another member
 	}
 	member := table.MemberID(from)
@@ -320,6 +333,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.gatheredAtMember(body)
 	case kindMain:
 		w.mainPath(body)
+	case kindPartners:
+		w.partnersFromMember(body)
 	default:
 		if len(body) == vl1.AddressLen+1 {
 			w.messageAbout(member, kind, peerFamily{vl1.AddressFrom(body), body[vl1.AddressLen] != 4})
@@ -344,8 +359,8 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 		w.probeForMember(from, f)
 	case kindProbeReady:
 		w.readyAtMember(from, f)
-	case kindStandby:
-		w.becomeStandby(from, f)
+	case kindStandby, kindStandbyAgain:
+		w.becomeStandby(from, f, kind == kindStandbyAgain)
 	}
 }
 
@@ -397,7 +412,7 @@ func (w *worker) handOver(to table.MemberID, peer vl1.Address, b []byte) bool {
 // that member gets through the NAT of the peer. The other member answers with the endpoint of its peer.
 func (w *worker) introduceAcross(source, dest vl1.Address, at table.MemberID, from origin) {
 	s := w.mayIntroduce(source, dest, from)
-	if s == nil {
+	if s == nil || w.meet(s, dest, from) {
 		return
 	}
 	for _, p := range [2]*path{live(&s.v4, w.now), live(&s.v6, w.now)} {
@@ -435,12 +450,19 @@ func (w *worker) introducedByMember(from table.MemberID, b []byte) {
 	if err != nil || !where.IsValid() || s == nil {
 		return
 	}
+	if b[0]&introduceRoamed != 0 {
+		w.queueRoamedPartner(roamedPartner{of: s, partner: about, where: where, member: from})
+		return
+	}
 	p := live(s.bestFor(where.Addr()), w.now)
 	if p == nil || p.tcp {
 		return
 	}
 	w.rendezvous(s, p, about, where)
+	s.addPartner(about)
 	if b[0]&introduceBack != 0 {
 		w.notifyIntroduce(from, 0, about, to, p.addr)
+	} else {
+		s.partnersOrNew().introduced(about)
 	}
 }

@@ -88,6 +88,9 @@ type Root struct {
 	arrivals chan *session // to the handoff manager: peers that arrive or have arrived
 	wake     chan struct{} // wakes the handoff manager; holds one
 
+	roams          chan roam          // to the maintenance loop
+	roamedPartners chan roamedPartner // to the maintenance loop
+
 	started   time.Time
 	startedMS int64
 
@@ -132,6 +135,7 @@ func New(o Options) *Root {
 		assembler: vl1.NewAssembler(assemblies, perSource),
 		moons:     make(map[uint64]Moon, len(o.Moons)),
 	}
+	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	if o.Handoffs != nil && o.Link != nil {
 		r.hints, r.arrivals, r.wake = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
 	}

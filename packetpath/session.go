@@ -88,13 +88,14 @@ type session struct {
 	whois         Bucket
 	echoes        Bucket
 	gathers       Bucket
-	introductions Bucket                  // introductions because of packets of this peer
-	awaited       [2]atomic.Int64         // ms, by family: until then this member takes the peer if it proves that it receives
-	waits         atomic.Bool             // the handoff manager polls it
-	told          atomic.Uint32           // low bits of the ms of the last credentials of the root, see Root.GotCredentials
-	spoke         atomic.Int64            // ms, of the last event that started the polling
-	leaving       [2]leaving              // by family
-	standby       atomic.Pointer[standby] // nil: this member is not the standby of the peer
+	introductions Bucket                   // introductions because of packets of this peer
+	awaited       [2]atomic.Int64          // ms, by family: until then this member takes the peer if it proves that it receives
+	waits         atomic.Bool              // the handoff manager polls it
+	told          atomic.Uint32            // low bits of the ms of the last credentials of the root, see Root.GotCredentials
+	spoke         atomic.Int64             // ms, of the last event that started the polling
+	leaving       [2]leaving               // by family
+	standby       atomic.Pointer[standby]  // nil: this member is not the standby of the peer
+	partners      atomic.Pointer[partners] // nil: none so far
 
 	// The maintenance loop reads these in every visit.
 	asked      stamp         // last decision whether another member should measure it
@@ -105,7 +106,7 @@ type session struct {
 
 	mu     sync.Mutex // guards the following fields
 	paths  []*path
-	few    [3]*path // memory of paths while there are no more than three
+	few    [2]*path // memory of paths while there are no more than two
 	replay replayWindow
 }
 

@@ -3,6 +3,7 @@ package packetpath
 import (
 	"sync/atomic"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -34,37 +35,60 @@ type standby struct {
 	at    atomic.Pointer[path] // where the peer answers; nil: it has sent nothing yet
 }
 
-// askStandby notifies the standby of a peer now and then.
-func (w *worker) askStandby(s *session, b *rttBook) {
-	r := w.root
-	if b.standbys == 0 || r.link == nil || r.keepWarm == 0 || s.stood.since(w.now) < standbyEvery || !s.settled() || !s.answersEcho() {
-		return
+// watchMembers notes when a member starts, stops or drains. Peers may have another standby then, or one that has forgotten them.
+func (w *worker) watchMembers(b *rttBook) {
+	state, hash := w.root.view.State(), uint64(0)
+	for i := range state.Members {
+		if m := &state.Members[i]; m.Status == fsm.StatusUp && !m.Draining() {
+			hash += mix(uint64(m.ID)<<16 | uint64(m.Epoch))
+		}
 	}
-	state := r.view.State()
-	at := s.route(w.now)
-	if len(state.Members) < 2 || state.Planet == nil || len(state.Planet.World.Roots) > 1 || state.Settings.RescueRate == 0 || at == nil || at.tcp {
-		return
-	}
-	var rec table.Record
-	if !state.PeerKeyless(s.id.Address, &rec) {
-		return
-	}
-	v6 := !at.addr.Addr().Is4()
-	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
-		return
-	}
-	if other, ok := state.Attached(&rec, !v6); ok && other != r.member {
-		return // that member reaches the peer
-	}
-	s.stood.set(w.now)
-	if to := r.successorFor(state, &rec, !v6, v6, r.member); to != 0 {
-		b.standbys--
-		w.notifyAbout(to, kindStandby, s.familyOf(at))
+	if hash != b.membersHash {
+		b.membersHash, b.membersChangedMs = hash, w.now
 	}
 }
 
-// becomeStandby makes this member the standby of a peer of another one.
-func (w *worker) becomeStandby(from table.MemberID, f peerFamily) {
+// askStandby notifies the standby of a peer now and then, and after a change of the members.
+func (w *worker) askStandby(s *session, b *rttBook) {
+	due := s.stood.since(w.now) >= min(standbyEvery, w.now-b.membersChangedMs)
+	if due && b.standbys > 0 && w.notifyStandby(s, s.route(w.now), kindStandby) {
+		b.standbys--
+	}
+}
+
+// notifyStandby sends a message to the standby of a peer, and reports whether the peer has one. at may be nil.
+func (w *worker) notifyStandby(s *session, at *path, kind byte) bool {
+	r := w.root
+	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp {
+		return false
+	}
+	state := r.view.State()
+	if len(state.Members) < 2 || state.Planet == nil || len(state.Planet.World.Roots) > 1 || state.Settings.RescueRate == 0 {
+		return false
+	}
+	var rec table.Record
+	if !state.PeerKeyless(s.id.Address, &rec) {
+		return false
+	}
+	v6 := !at.addr.Addr().Is4()
+	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
+		return false
+	}
+	if other, ok := state.Attached(&rec, !v6); ok && other != r.member {
+		return false // that member reaches the peer
+	}
+	s.stood.set(w.now)
+	to := r.successorFor(state, &rec, !v6, v6, r.member)
+	if to == 0 {
+		return false
+	}
+	w.notifyAbout(to, kind, s.familyOf(at))
+	w.sendPartners(to, s)
+	return true
+}
+
+// becomeStandby makes this member the standby of a peer of another one. If the peer has roamed, its NAT must be opened again.
+func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 	r := w.root
 	if r.keepWarm == 0 {
 		return
@@ -91,7 +115,10 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily) {
 	}
 	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
 	s.standby.Store(sb)
-	if sb.at.Load() == nil && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
+	if roamed && w.now > s.awaited[index(f.v6)].Load() && !w.attachedHere(s, f.v6) {
+		s.forget(f.v6) // paths from an earlier visit lead to the old address
+	}
+	if (roamed || sb.at.Load() == nil) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
 		w.notifyAbout(from, kindProbeReady, f)
 	}
 }

@@ -239,6 +239,9 @@ const (
 	HandoffMuted
 	HandoffHintsDropped
 	AccessRefused
+	Roams
+	RoamsDropped
+	PathResets
 	numCounters
 )
 
@@ -327,6 +330,9 @@ var CounterDefs = [numCounters]CounterDef{
 	HandoffMuted:         {"handoff_muted_packets", "Packets from and to peers in a handoff that were dropped."},
 	HandoffHintsDropped:  {"handoff_dropped_hints", "Handoffs postponed because too many were waiting."},
 	RescuesGivenUp:       {"rescue_given_up_peers", "Stranded peers that did not arrive: they are offline or unreachable."},
+	Roams:                {"roamed_peers", "Peers that changed their external endpoint."},
+	RoamsDropped:         {"roam_dropped_steps", "Steps for peers that changed their endpoint, dropped because too many were waiting."},
+	PathResets:           {"path_reset_peers", "Peers made to test their direct paths, because they or a partner changed the endpoint."},
 	Decisions:            {"steering_decisions", "Steering decisions."},
 	DecisionsToMove:      {"steering_move_decisions", "Steering decisions to move a peer."},
 	DecisionsHeld:        {"steering_held_decisions", "Decisions to move a peer that were not executed because steering is off or in shadow mode."},

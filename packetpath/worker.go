@@ -501,7 +501,7 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 		return
 	}
 	news := inRe == vl1.VerbHello && w.helloAnswered(s, body)
-	route := s.best.Load()
+	route, before := s.best.Load(), s.bestFor(from.addr.Addr()).Load()
 	rtt, fresh := s.confirm(from, id, w.now)
 	w.rerouted(s, route)
 	if rtt != 0 && !from.tcp {
@@ -512,6 +512,7 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 			s.main[family(from.addr.Addr())].Store(at)
 		}
 		w.inc(PathsConfirmed)
+		w.noticeRoam(s, at, before)
 		w.budget = unlimited
 		w.steerLater(s, at, true)
 		w.lateWorlds(s, at)
@@ -613,9 +614,7 @@ func prefetchVisit(s *session, lines *prefetch.Lines) {
 // prefetchRelay loads the limits that apply to the relay of a packet.
 func (w *worker) prefetchRelay(b []byte, m *udp.Message, lines *prefetch.Lines) {
 	r := w.root
-	if r.limits.RelayFrom != 0 {
-		lines.Add(unsafe.Pointer(r.sources.bucket(m.Addr)))
-	}
+	lines.Add(unsafe.Pointer(r.sources.bucket(m.Addr)))
 	if p := vl1.Packet(b); r.limits.IntroductionInterval != 0 && !vl1.IsFragment(b) && p.Hops() == 0 {
 		set, _ := r.pairs.set(p.Source(), p.Dest())
 		lines.Add(unsafe.Pointer(set))

@@ -84,6 +84,8 @@ type Options struct {
 	Jitter int64
 	// Repeats lets [Client.Repeat] work, and lets the client recognise frames that are repeated to it.
 	Repeats bool
+	// Announces makes the client send its multicast groups to its partners once a minute, as real clients do. Load tests leave it out.
+	Announces bool
 }
 
 // Client is the model of one client. The fields that every packet needs come first: with thousands of clients, each cache line that a
@@ -95,6 +97,7 @@ type Client struct {
 	dual     bool
 	loopback bool
 	repeats  bool
+	unbound  bool        // see ChangeLAN
 	peers    []peerEntry // roots first, in address order
 	recent   *path       // of the last datagram received
 
@@ -109,6 +112,9 @@ type Client struct {
 	silent   int64 // ms, when the wait for an answer of a root began; 0: no wait
 	fam      *Family
 	rng      rand.PCG
+
+	announces    bool
+	nextAnnounce int64
 
 	id       *vl1.SecretIdentity
 	jitter   int64
@@ -142,7 +148,7 @@ func New(o Options) (*Client, error) {
 		fam: o.Family, id: o.Identity, addr: o.Identity.Address,
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
-		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks,
+		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces,
 	}
 	return c, c.adoptRoots()
 }
@@ -217,6 +223,9 @@ func (c *Client) Next() int64 {
 func (c *Client) Tick(e *Env) {
 	if e.Now >= c.nextTick {
 		c.tick(e)
+		if c.announces && e.Now >= c.nextAnnounce {
+			c.announce(e)
+		}
 		c.nextTick = e.Now + tickPeriod
 		if c.fam.Ancient {
 			c.nextTick = e.Now + ancientTick
@@ -231,6 +240,9 @@ func (c *Client) Tick(e *Env) {
 	if e.Now >= c.nextCleanUp {
 		c.nextCleanUp = e.Now + housekeeping
 		c.cleanUp(e.Now)
+		if c.unbound {
+			c.rebind()
+		}
 	}
 }
 

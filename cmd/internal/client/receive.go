@@ -9,6 +9,9 @@ import (
 
 // Receive handles one datagram that arrived on a socket. It may change b.
 func (c *Client) Receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
+	if c.unbound {
+		return
+	}
 	p := c.path(s, from)
 	p.lastIn = e.Now // any datagram shows that the path is alive
 	if len(b) < vl1.MinDatagram {

@@ -25,6 +25,9 @@ func (c *Client) suite(r *peer) vl1.Suite {
 // emit hands one datagram to the caller. A datagram for a socket of the other address family is lost, as it is in
 // real clients.
 func (c *Client) emit(e *Env, s Socket, to netip.AddrPort, ttl uint8, b []byte) {
+	if c.unbound {
+		return
+	}
 	n4, n := Socket(c.sockets[0]), Socket(c.sockets[0]+c.sockets[1])
 	first, last := Socket(0), n4
 	if familyOf(to) == 1 && !c.dual {
