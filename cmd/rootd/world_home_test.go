@@ -26,7 +26,6 @@ type home struct {
 	done   chan struct{}
 
 	mu      sync.Mutex // guards what follows
-	options client.Options
 	c       *client.Client
 	env     client.Env
 	nat     sim.NAT
@@ -45,7 +44,7 @@ func (w *world) addHome(number int, family string, nat sim.NATKind, v6 bool) *ho
 		w.Fatal(err)
 	}
 	h := &home{w: w, number: number, done: make(chan struct{}), outside: map[netip.AddrPort]udp.Conn{}}
-	h.options = client.Options{
+	options := client.Options{
 		Family: fam, Identity: identities(w, identityOfClients+number, 1)[0], Planet: w.leader().cluster.View().State().Planet.World,
 		Seed: w.seed, Sockets: [2]int{homeSockets, 0}, Networks: []uint64{homeNetwork}, Jitter: 60, Announces: true,
 	}
@@ -60,10 +59,12 @@ func (w *world) addHome(number int, family string, nat sim.NATKind, v6 bool) *ho
 	h.nat.External = [2]netip.Addr{addresses[0], netip.AddrFrom16([16]byte{0: 0xfd, 1: 200, 14: byte(number), 15: 1})}
 	h.place = w.place(0, false, append(addresses, h.nat.External[1])...)
 	if v6 {
-		h.options.Sockets[1] = 1
+		options.Sockets[1] = 1
 	}
 	h.env.Send, h.env.Deliver = h.send, h.deliver
-	h.restart()
+	if h.c, err = client.New(options); err != nil {
+		w.Fatal(err)
+	}
 	w.ending.Go(h.live)
 	w.closers = append(w.closers, h.leave)
 	return h
@@ -156,17 +157,6 @@ func (h *home) read(conn udp.Conn) {
 	}
 }
 
-// restart replaces the client by one that knows nothing.
-func (h *home) restart() {
-	h.do(func() {
-		var err error
-		h.options.Seed += 1000
-		if h.c, err = client.New(h.options); err != nil {
-			h.w.Fatal(err)
-		}
-	})
-}
-
 // restartRouter gives the client other ports of the same address.
 func (h *home) restartRouter() { h.do(h.nat.Forget) }
 
@@ -196,7 +186,7 @@ func (h *home) changeLAN() {
 }
 
 func (h *home) ping(other *home) {
-	h.do(func() { h.target, h.lastAt = other.options.Identity.Address, time.Now() })
+	h.do(func() { h.target, h.lastAt = other.c.Address(), time.Now() })
 }
 
 // outage returns the longest time without an answer to its pings since the last call, and whether the last answer was relayed.

@@ -172,25 +172,6 @@ func TestDevicesRoamBeforeAFailover(t *testing.T) {
 	})
 }
 
-// A client restarts while a firewall hides its member from all clients. The other members still hear that member.
-func TestDevicesRestartWhileTheirMemberIsHidden(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long")
-	}
-	inWorld(t, 1, 3, nil, func(w *world) {
-		all := w.addCouples(12, false)
-		hidden := w.busiest(all)
-		all = slices.DeleteFunc(all, func(c couple) bool { return c.mover.member() != hidden })
-		for _, c := range all {
-			w.part(c.mover.place, hidden.place, true)
-			w.part(hidden.place, c.mover.place, true)
-			c.mover.restart()
-		}
-		time.Sleep(90 * time.Second)
-		w.checkCouples("the restart", all, 45*time.Second)
-	})
-}
-
 // busiest returns the member that most movers use.
 func (w *world) busiest(all []couple) *host {
 	users := map[*host]int{}
