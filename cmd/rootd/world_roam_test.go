@@ -137,17 +137,17 @@ func TestDevicesRoamInTheFamilyThatTheRootDoesNotHear(t *testing.T) {
 // Routers get new addresses, and a member is killed 1 to 120 s later, twice in a row. A device that sends nothing through the root needs up
 // to five seconds to show its new address, so it gets that time.
 func TestDevicesRoamBeforeAFailover(t *testing.T) {
-	leads := []time.Duration{120, 60, 30, 15, 10, 8, 6}
+	leadSeconds := []int{120, 60, 30, 15, 10, 8, 6}
 	couples := 20
 	if testing.Short() {
-		leads, couples = leads[3:], 6
+		leadSeconds, couples = leadSeconds[3:], 6
 	}
 	inWorld(t, 1, 3, nil, func(w *world) {
 		all := w.addCouples(couples, false)
 		for round := range 2 {
-			killAt := time.Now().Add(leads[0] * time.Second)
+			killAt := time.Now().Add(time.Duration(leadSeconds[0]) * time.Second)
 			for i, c := range all {
-				lead := leads[(i+round)%len(leads)] * time.Second
+				lead := time.Duration(leadSeconds[(i+round)%len(leadSeconds)]) * time.Second
 				if !c.direct && c.pinger == c.mover {
 					lead = time.Second
 				}
