@@ -24,7 +24,7 @@ func newDoctor(e *env) *cobra.Command {
 		Use:   "doctor [PLANET|current|-]",
 		Short: "Find out why a root cannot be reached from here, and how to fix it",
 		Long: "doctor sends a HELLO to every endpoint in a planet, as a client on this machine would. It finds blocked UDP, ports that another program uses, " +
-			"NATs, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows what " +
+			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows what " +
 			"is wrong with the cluster and its machines.\n\n" +
 			"Without PLANET it uses the planet of the rootd or ZeroTier client on this machine. It changes nothing.\n\n" +
 			"Exit codes for monitoring: 0 healthy, 3 only warnings, 4 problems. 1: the check could not run.",

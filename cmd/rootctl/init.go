@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -129,6 +130,12 @@ func initialize(e *env, o *initOptions) error {
 		warnings = append(warnings, from.warnings...)
 	}
 	own := rootEndpoints(d.Planet, d.Identity.Identity)
+	if d.Created {
+		guessed := len(o.endpoints) == 0 && opts.Planet == nil && len(from.moonEndpoints()) == 0
+		if err := d.RecordEndpoints(own, guessed); err != nil {
+			return err
+		}
+	}
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
@@ -233,19 +240,19 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 
 // chooseEndpoints returns the given endpoints. Without any, it guesses them from the network interfaces, with the port.
 func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, warnings []string, err error) {
+	machine, machineErr := datadir.ReadInterfaces()
 	if len(given) > 0 {
 		if endpoints, err = parseEndpoints(strings.Join(given, ",")); err != nil {
 			return nil, nil, err
 		}
 		endpoints = vl1.Interleave(endpoints)
-		return endpoints, datadir.EndpointWarnings(endpoints), nil
+		return endpoints, slices.Concat(datadir.EndpointWarnings(endpoints), machine.Warnings(endpoints)), nil
 	}
-	addrs, err := datadir.InterfaceAddrs()
-	if err != nil {
-		return nil, nil, err
+	if machineErr != nil {
+		return nil, nil, machineErr
 	}
 	listen := []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), port), netip.AddrPortFrom(netip.IPv6Unspecified(), port)}
-	if endpoints, warnings = datadir.GuessEndpoints(listen, addrs); len(endpoints) == 0 {
+	if endpoints, warnings = datadir.GuessEndpoints(listen, machine.Lasting); len(endpoints) == 0 {
 		return nil, nil, &userError{what: "no address found where clients could reach this machine", hint: "name one: --endpoint ADDRESS:9993"}
 	}
 	return endpoints, warnings, nil

@@ -77,6 +77,13 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if err != nil {
 		return err
 	}
+	d, err := datadir.Read(e.dataDir)
+	if err != nil {
+		return err
+	}
+	if err := d.RecordEndpoints(d.Meta.Endpoints, len(o.endpoints) == 0); err != nil {
+		return err
+	}
 	return e.showFounding(done)
 }
 

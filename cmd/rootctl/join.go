@@ -203,7 +203,11 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 			return nil, err
 		}
 	}
-	return e.joinAndStore(ctx, r, line)
+	d, err := e.joinAndStore(ctx, r, line)
+	if err != nil {
+		return nil, err
+	}
+	return d, d.RecordEndpoints(r.Endpoints, len(o.endpoints) == 0)
 }
 
 // joinAndStore joins the cluster and writes the data directory.

@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
 )
@@ -42,6 +44,10 @@ func newTokenCreate(e *env) *cobra.Command {
 					"dials", strings.Join(t.Addresses, " "),
 					"trusts", t.CA,
 				)
+				if onlyPrivate(t.Addresses) {
+					e.printf("! only machines in the same private network can join with this token. For others, set cluster.address in " +
+						"rootd.toml to the public address of this member, and restart rootd\n")
+				}
 				name := "NAME"
 				if join.ValidName(note) {
 					name = note
@@ -54,6 +60,17 @@ func newTokenCreate(e *env) *cobra.Command {
 	c.Flags().DurationVar(&life, "expires", 24*time.Hour, "how long the token is valid")
 	c.Flags().StringVar(&note, "note", "", "a note for rootctl token list, such as the name of the new member; up to 64 bytes")
 	return c
+}
+
+// onlyPrivate reports whether all addresses are IP addresses of a private network.
+func onlyPrivate(addresses []string) bool {
+	for _, address := range addresses {
+		at, err := netip.ParseAddrPort(address)
+		if err != nil || !at.Addr().IsGlobalUnicast() || datadir.IsPublic(at.Addr()) {
+			return false
+		}
+	}
+	return len(addresses) > 0
 }
 
 func newTokenList(e *env) *cobra.Command {

@@ -22,6 +22,9 @@ import (
 // configured.
 func (c *Config) machineWarnings() []string {
 	ws := slices.Concat(missingAddresses(c.Listen), bufferWarnings(&c.UDP))
+	if machine, err := datadir.ReadInterfaces(); err == nil {
+		ws = append(ws, machine.Warnings(c.Endpoints)...)
+	}
 	if w := c.Backup.unwritable(); w != "" {
 		ws = append(ws, w)
 	}

@@ -35,6 +35,9 @@ func (c *Config) reach(d *datadir.Dir) (r reach) {
 	case len(r.endpoints) > 0:
 	case d.Meta.Joined:
 		r.endpoints = d.Meta.Endpoints
+		if record, _ := d.ReadAddresses(); len(record.Endpoints) > 0 { // the start reports a damaged file
+			r.endpoints = record.Endpoints
+		}
 	case d.Meta.Founds():
 		for _, root := range d.Planet.Roots {
 			if root.Identity == d.Identity.Identity {
@@ -71,7 +74,7 @@ func wildcard(v4 bool, port uint16) netip.AddrPort {
 func (m *member) reachProblems() []string {
 	r := m.cfg.reach(m.dir)
 	r.endpoints, r.listen = m.cluster.Endpoints(), slices.Concat(m.cfg.Listen, m.further)
-	return r.problems()
+	return slices.Concat(r.problems(), m.addresses.lost())
 }
 
 // problems returns why others cannot reach this member, one sentence each, with the setting that fixes it.

@@ -48,6 +48,7 @@ type member struct {
 	spare    *spare // nil in tests, where members share a process
 	prober   *probe.Prober
 
+	addresses *ownAddresses // nil in tests, where members share a machine
 	sockets   *packetpath.Sockets
 	further   []netip.AddrPort // addresses of sockets in addition to those in listen
 	http      net.Listener     // nil: none
@@ -81,6 +82,7 @@ type member struct {
 func run(ctx context.Context, cfg *Config, stderr io.Writer) (err error) {
 	m := newMember(cfg, cluster.ThisMachine(), newLogger(cfg.Log, stderr))
 	m.spare = newSpare(cfg.ValidationWorkers())
+	m.addresses = &ownAddresses{m: m}
 	defer func() { err = errors.Join(err, m.close()) }()
 	if err := m.open(ctx, stderr); err != nil {
 		return err
@@ -107,7 +109,8 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	}
 	if m.cluster, err = cluster.Open(ctx, cluster.Options{
 		Dir: m.dir, Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
-		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers), Endpoints: cfg.Endpoints, Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
+		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers), Endpoints: m.startEndpoints(),
+		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
 		Places: cluster.LocatorOptions{Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database},
 	}); err != nil {
 		return err
@@ -151,7 +154,7 @@ func (m *member) listen(ctx context.Context) (err error) {
 
 func (m *member) listenUDP(addrs []netip.AddrPort) (*packetpath.Sockets, error) {
 	c := &m.cfg.UDP
-	s, err := packetpath.Listen(addrs, m.cfg.Workers(), m.platform.ListenUDP, udp.Options{
+	s, err := packetpath.Listen(addrs, m.cfg.Workers(), m.listenForClients, udp.Options{
 		RecvBuffer: int(c.ReceiveBuffer), SendBuffer: int(c.SendBuffer),
 		Coalesce: c.Offload, Alone: !c.Offload, Blocking: m.spare != nil, BatchWait: c.BatchWait,
 	})
@@ -188,11 +191,11 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 	o := datadir.Options{Name: m.cfg.MemberName(), Endpoints: m.cfg.Endpoints, WorldID: m.cfg.Planet.WorldID, Now: time.Now()}
 	var warnings []string
 	if len(o.Endpoints) == 0 {
-		addrs, err := datadir.InterfaceAddrs()
+		machine, err := datadir.ReadInterfaces()
 		if err != nil {
 			return err
 		}
-		o.Endpoints, warnings = datadir.GuessEndpoints(m.sockets.Addrs(), addrs)
+		o.Endpoints, warnings = datadir.GuessEndpoints(m.sockets.Addrs(), machine.Lasting)
 	}
 	if m.dir, err = datadir.OpenOrCreate(m.cfg.DataDir, o); err != nil {
 		return err
@@ -200,6 +203,7 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 	if m.dir.Created {
 		m.dir.Warnings = append(warnings, m.dir.Warnings...)
 		welcome(stderr, m.dir)
+		return m.dir.RecordEndpoints(o.Endpoints, len(m.cfg.Endpoints) == 0)
 	}
 	return nil
 }
@@ -301,6 +305,10 @@ func (m *member) serve(ctx context.Context) error {
 	}
 	answers := m.answers()
 	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
+	if m.addresses != nil {
+		m.addresses.start() // before the first packet is sent
+		g.Go(func() error { return m.addresses.run(serving) })
+	}
 	g.Go(func() error {
 		defer stopProposing()
 		return m.root.Run(packets)

@@ -42,7 +42,9 @@ type Incarnation struct {
 	fenced  atomic.Bool
 	behind  atomic.Bool // the member began without a log, and is fenced until it has caught up
 	leaving atomic.Bool // a normal shutdown has begun
-	moved   atomic.Bool // the configuration has changed the endpoints
+	moved   atomic.Bool // the configuration or the machine has changed the endpoints
+
+	followed atomic.Pointer[[]netip.AddrPort] // see SetEndpoints; nil: never called
 
 	mu    sync.Mutex // guards early
 	early []fsm.Observation
@@ -70,6 +72,9 @@ func (i *Incarnation) CaughtUp(what string) error {
 
 // Endpoints returns where clients reach this member: from the configuration, else from the join. The first member falls back to the planet.
 func (i *Incarnation) Endpoints() []netip.AddrPort {
+	if followed := i.followed.Load(); followed != nil {
+		return *followed
+	}
 	if len(i.endpoints) > 0 {
 		return i.endpoints
 	}
@@ -90,6 +95,25 @@ func (i *Incarnation) Endpoints() []netip.AddrPort {
 		}
 	}
 	return nil
+}
+
+// SetEndpoints changes the endpoints of a member that is up, and reports whether they differ from those before. The planet follows as it
+// does after a change of the configuration. After an error, call it again. Only one goroutine may call it.
+func (i *Incarnation) SetEndpoints(ctx context.Context, endpoints []netip.AddrPort) (changed bool, err error) {
+	before := i.Endpoints()
+	if i.leaving.Load() || i.fenced.Load() {
+		return false, errors.New("this member is not up")
+	}
+	i.followed.Store(&endpoints)
+	me, ok := i.view.State().Member(i.id)
+	if logged := ok && slices.Equal(me.Endpoints, endpoints) && me.Epoch == i.Epoch(); !logged {
+		if err := i.begin(ctx); err != nil {
+			i.followed.Store(&before)
+			return false, err
+		}
+	}
+	i.moved.Store(true)
+	return !slices.Equal(before, endpoints), nil
 }
 
 // Announce puts this incarnation into the log, and bootstraps a new log first. It tries until there is a leader, and returns an error only

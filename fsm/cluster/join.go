@@ -174,12 +174,21 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 			if !p.OK {
 				plan.Problems = append(plan.Problems, &join.Refusal{
 					Code: join.CodeUnreachable, Why: fmt.Sprintf("member %s does not reach %v: %s", p.Member, p.Endpoint, p.Why),
-					Fix: "open the UDP port in the firewalls, or forward it; --force overrides this", Forceable: true,
+					Fix: unreachedHint(p.Endpoint), Forceable: true,
 				})
 			}
 		}
 	}
 	return plan, nil
+}
+
+// unreachedHint returns what to do about an endpoint of a joining machine that does not answer.
+func unreachedHint(endpoint netip.AddrPort) string {
+	const open = "open the UDP port in the firewalls, or forward it; --force overrides this"
+	if a := endpoint.Addr(); a.IsGlobalUnicast() && !datadir.IsPublic(a) {
+		return "this is a private address: behind a NAT, as at most cloud providers, give the public one with --endpoint. Otherwise " + open
+	}
+	return open
 }
 
 // admit makes the machine a member, at the leader. It can be repeated, for example after a crash of either side.
@@ -324,8 +333,8 @@ func (j *JoinHandler) askProbe(ctx context.Context, member table.MemberID, q pro
 	return found
 }
 
-// tokenAddresses is the maximum number of addresses in a token.
-const tokenAddresses = 3
+// tokenMembers is the maximum number of members whose addresses are in a token.
+const tokenMembers = 3
 
 func (j *JoinHandler) Tokens(context.Context) ([]admin.Token, error) {
 	state := j.view.State()
@@ -356,7 +365,7 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 	if life < time.Minute || life > 365*24*time.Hour {
 		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and a year", life), "")
 	}
-	addresses := j.network.addresses(j.view.State(), tokenAddresses)
+	addresses := j.network.addresses(j.view.State(), tokenMembers)
 	ca := j.network.keychain.Load().Credential.Self().CA
 	t, err := join.NewToken(ca, time.Now().Add(life), addresses...)
 	if err != nil {

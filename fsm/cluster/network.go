@@ -57,8 +57,8 @@ func (p *Ports) guessAddress() string {
 	if !at.Addr().IsUnspecified() {
 		return at.String()
 	}
-	if addrs, err := datadir.InterfaceAddrs(); err == nil {
-		if guess, _ := datadir.GuessEndpoints([]netip.AddrPort{at}, addrs); len(guess) > 0 {
+	if machine, err := datadir.ReadInterfaces(); err == nil {
+		if guess, _ := datadir.GuessEndpoints([]netip.AddrPort{at}, machine.Lasting); len(guess) > 0 {
 			at = guess[0]
 		}
 	}
@@ -91,12 +91,34 @@ func (n *Network) setAddress(at string) {
 
 // candidates returns the addresses at which others may reach this member, the best first. The address of an interface can change while
 // the process runs.
-func (n *Network) candidates() []string {
+func (n *Network) candidates(s *fsm.State) []string {
 	all := []string{n.Address()}
 	if n.fixed {
 		return all
 	}
-	return appendNew(all, n.joined, n.ports.guessAddress())
+	return appendNew(all, n.joined, n.ports.guessAddress(), n.behindNAT(s))
+}
+
+// behindNAT returns the cluster port at the public address of this member's endpoints, if its interfaces have only a private address.
+// Most cloud providers map all ports of the public address to the private one. It returns "" if there is no such address.
+func (n *Network) behindNAT(s *fsm.State) string {
+	inside, err := netip.ParseAddrPort(n.ports.guessAddress())
+	if n.fixed || err != nil || !inside.Addr().IsGlobalUnicast() || datadir.IsPublic(inside.Addr()) {
+		return ""
+	}
+	var endpoints []netip.AddrPort
+	if me, ok := s.Member(n.id); ok {
+		endpoints = me.Endpoints
+	}
+	if len(s.Members) == 1 { // the operator of a single root may have added the public address to the planet only
+		endpoints = slices.Concat(endpoints, ownInPlanet(s, n.id))
+	}
+	for _, e := range endpoints {
+		if e.Addr().Is4() == inside.Addr().Is4() && datadir.IsPublic(e.Addr()) {
+			return netip.AddrPortFrom(e.Addr(), inside.Port()).String()
+		}
+	}
+	return ""
 }
 
 // appendNew appends the addresses that are not empty and not in the list yet.
@@ -147,11 +169,12 @@ func noClusterPort(what string) error {
 	return admin.Refuse(what, errAlone.Error(), "set cluster.listen and restart rootd")
 }
 
-func (n *Network) addresses(s *fsm.State, most int) []string {
-	all := []string{n.Address()}
+// addresses returns where a new machine may reach the cluster: at this member, and at others up to the given number of members.
+func (n *Network) addresses(s *fsm.State, members int) []string {
+	all := appendNew([]string{n.Address()}, n.behindNAT(s))
 	for i := range s.Members {
-		if o := &s.Members[i]; o.ID != n.id && o.Address != "" && len(all) < most {
-			all = append(all, o.Address)
+		if o := &s.Members[i]; o.ID != n.id && o.Address != "" && members > 1 {
+			all, members = appendNew(all, o.Address), members-1
 		}
 	}
 	return all

@@ -73,15 +73,19 @@ func (p *Publisher) maySign(s *fsm.State) bool {
 func (p *Publisher) automatic(s *fsm.State) bool { return len(s.Members) > 1 && p.maySign(s) }
 
 // due returns the planet that this member should publish, nil if there is none. A single member keeps its planet until the
-// endpoints in its configuration change.
+// endpoints in its configuration change, or the addresses of its machine.
 func (p *Publisher) due() *admin.NextPlanet {
+	moved := p.incarnation.moved.Load() // before the state, which then has the new endpoints
 	s := p.view.State()
-	moved := p.incarnation.moved.Load() && p.maySign(s)
-	if !p.log.IsLeader() || !p.automatic(s) && !moved {
+	if follows := p.automatic(s) || moved && p.maySign(s); !follows || !p.log.IsLeader() {
 		return nil
 	}
 	next, err := p.next(s, s.Planet.World)
-	if err != nil || !next.Changed() {
+	if err != nil {
+		return nil
+	}
+	if !next.Changed() {
+		p.incarnation.moved.CompareAndSwap(moved, false) // from now on, a planet that the operator publishes stays
 		return nil
 	}
 	return next
@@ -100,6 +104,26 @@ func (p *Publisher) unpublished() string {
 		}
 	}
 	return ""
+}
+
+// PlanetIsDue reports whether the cluster will publish the present endpoints of this member by itself, if the planet lacks them.
+func (p *Publisher) PlanetIsDue() bool { return p.automatic(p.view.State()) || p.due() != nil }
+
+// OwnInPlanet returns the endpoints of this root in the planet that belong to no other member.
+func (p *Publisher) OwnInPlanet() []netip.AddrPort { return ownInPlanet(p.view.State(), p.id) }
+
+func ownInPlanet(s *fsm.State, self table.MemberID) (own []netip.AddrPort) {
+	if s.Planet == nil {
+		return nil
+	}
+	for _, r := range s.Planet.World.Roots {
+		if r.Identity == s.Cluster.Root {
+			own = slices.Clone(r.Endpoints)
+		}
+	}
+	return slices.DeleteFunc(own, func(e netip.AddrPort) bool {
+		return slices.ContainsFunc(s.Members, func(m fsm.Member) bool { return m.ID != self && slices.Contains(m.Endpoints, e) })
+	})
 }
 
 // next returns the successor of a planet, with the current endpoints of the members.

@@ -292,8 +292,9 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 }
 
 func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.Stats) {
+	addresses := p.network.candidates(p.view.State())
 	p.mu.Lock()
-	q := presence{Run: p.run, Active: p.active, Stale: p.stale, Addresses: p.network.candidates(), Committed: min(stats.CommitIndex, stats.LastIndex)}
+	q := presence{Run: p.run, Active: p.active, Stale: p.stale, Addresses: addresses, Committed: min(stats.CommitIndex, stats.LastIndex)}
 	p.mu.Unlock()
 	var wg sync.WaitGroup
 	for _, o := range others {
@@ -452,7 +453,7 @@ func (p *Presence) decide(ctx context.Context, others []*other, last uint64, wai
 		p.problem = fmt.Sprintf("another machine, at %s, runs with a copy of this data directory: stop it", twin)
 	case alone && callBackFailed && reached == "":
 		p.problem = fmt.Sprintf("other members cannot connect to %s: open this TCP and UDP port, or set cluster.address to the host and port at which they reach this member",
-			strings.Join(p.network.candidates(), " or "))
+			strings.Join(p.network.candidates(p.view.State()), " or "))
 	case alone && len(silent) > 0:
 		p.problem = fmt.Sprintf("no answer from %s; if members have new addresses, name one of them here: cluster.peers = \"HOST:PORT\" in the configuration, or rootd -cluster-peers HOST:PORT",
 			strings.Join(silent, ", "))

@@ -12,6 +12,7 @@
 //	node.key          0600  the private key of this member; it never leaves this directory
 //	authtoken.secret  0600  the token of the HTTP API for front ends
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
+//	addresses.json    0644  which endpoints were on an interface, and which of them were guessed
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
 //	restore.json      0644  the same for a restore from an archive
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it

@@ -2,39 +2,14 @@ package datadir
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// InterfaceAddrs returns the addresses of this machine's interfaces that are up.
-func InterfaceAddrs() ([]netip.Addr, error) {
-	ifs, err := net.Interfaces()
-	if err != nil {
-		return nil, fmt.Errorf("list network interfaces: %w", err)
-	}
-	var out []netip.Addr
-	for _, i := range ifs {
-		if i.Flags&net.FlagUp == 0 {
-			continue
-		}
-		addrs, err := i.Addrs()
-		if err != nil {
-			continue // the interface has disappeared
-		}
-		for _, a := range addrs {
-			if p, err := netip.ParsePrefix(a.String()); err == nil {
-				out = append(out, p.Addr().Unmap())
-			}
-		}
-	}
-	return out, nil
-}
-
-// GuessEndpoints returns where clients can reach a member that listens on listen, from the addresses of its machine: the
-// global addresses of each family, or the private ones if there are none. It returns loopback and link-local addresses only
+// GuessEndpoints returns where clients can reach a member that listens on listen, from the lasting addresses of its machine: the
+// public addresses of each family, or the private ones if there are none. It returns loopback and link-local addresses only
 // if listen names them. Families alternate. Warnings are for the operator, one sentence each.
 func GuessEndpoints(listen []netip.AddrPort, addrs []netip.Addr) (endpoints []netip.AddrPort, warnings []string) {
 	var v4, v6 []netip.AddrPort
@@ -47,6 +22,9 @@ func GuessEndpoints(listen []netip.AddrPort, addrs []netip.Addr) (endpoints []ne
 			*family = append(*family, ap)
 		}
 	}
+	hasPublic := slices.ContainsFunc(addrs, func(a netip.Addr) bool {
+		return IsPublic(a) && slices.ContainsFunc(listen, func(l netip.AddrPort) bool { return l.Addr().Is4() == a.Is4() })
+	})
 	for _, l := range listen {
 		if l.Port() == 0 {
 			continue // the port is not known yet
@@ -56,7 +34,9 @@ func GuessEndpoints(listen []netip.AddrPort, addrs []netip.Addr) (endpoints []ne
 			continue
 		}
 		for _, a := range preferred(addrs, l.Addr().Is4()) {
-			add(netip.AddrPortFrom(a, l.Port()))
+			if !hasPublic || IsPublic(a) || a.Is4() && a.IsPrivate() { // a router may forward a port to a private IPv4 address
+				add(netip.AddrPortFrom(a, l.Port()))
+			}
 		}
 	}
 	for i := range max(len(v4), len(v6)) {
@@ -85,34 +65,30 @@ func EndpointWarnings(endpoints []netip.AddrPort) []string {
 		switch a := ap.Addr(); {
 		case a.IsLoopback():
 			out = append(out, fmt.Sprintf("endpoint %s is a loopback address: real clients refuse it", ap))
-		case !global(a):
+		case sharedSpace.Contains(a):
+			out = append(out, fmt.Sprintf("endpoint %s is a private address behind a provider's NAT (CGNAT): it changes, and "+
+				"clients in the internet do not reach it; set a public address", ap))
+		case !IsPublic(a):
 			out = append(out, fmt.Sprintf("endpoint %s is a private address: only clients in the same network reach it; behind a NAT, set the public address", ap))
 		}
 	}
 	return out
 }
 
-// preferred returns the global addresses of a family, or the private ones if there are none, sorted.
+// preferred returns the best kind of addresses that a family has, sorted: public, else private, else behind a provider's NAT.
 func preferred(addrs []netip.Addr, v4 bool) []netip.Addr {
-	var good, private []netip.Addr
-	for _, a := range addrs {
-		switch {
-		case a.Is4() != v4, !a.IsGlobalUnicast():
-		case global(a):
-			good = append(good, a)
-		default:
-			private = append(private, a)
+	for _, isKind := range []func(netip.Addr) bool{IsPublic, netip.Addr.IsPrivate, sharedSpace.Contains} {
+		found := slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is4() != v4 || !isKind(a) })
+		if len(found) > 0 {
+			slices.SortFunc(found, netip.Addr.Compare)
+			return slices.Compact(found)
 		}
 	}
-	if len(good) == 0 {
-		good = private
-	}
-	slices.SortFunc(good, netip.Addr.Compare)
-	return slices.Compact(good)
+	return nil
 }
 
-// global reports whether a is an address of the public Internet.
-func global(a netip.Addr) bool {
+// IsPublic reports whether a is an address of the public Internet.
+func IsPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 

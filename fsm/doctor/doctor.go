@@ -1,8 +1,8 @@
 // Package doctor finds out why a root cannot be reached from this machine, or works badly, and how to fix it.
 //
-// [Examine] sends a HELLO to every endpoint of a planet, as a client would, and interprets the results (paths.go). It checks the programs on
-// this machine (machine.go), and what a member reports about itself and its cluster (member.go). It changes nothing: roots do not store its
-// identity, and a running client is not affected.
+// [Examine] sends a HELLO to every endpoint of a planet, as a client would, and interprets the results (paths.go, nat.go). It checks the
+// programs on this machine (machine.go), and what a member reports about itself and its cluster (member.go). It changes nothing: roots do
+// not store its identity, and a running client is not affected.
 package doctor
 
 import (
@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -38,8 +37,9 @@ const (
 
 // Kinds lists the kinds of findings. The names are stable, for scripts.
 var Kinds = []string{
-	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "ipv4", "ipv6", "log-gone", "machine", "member",
-	"memory", "mtu", "nat", "offline", "planet", "planet-key", "port", "port-taken", "quorum", "rootd", "silent", "udp", "unreachable", "unstarted",
+	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "hairpin", "ipv4", "ipv6",
+	"log-gone", "machine", "member", "memory", "mtu", "nat", "offline", "planet", "planet-key", "port", "port-taken", "proxy", "quorum",
+	"rootd", "silent", "target", "udp", "unreachable", "unstarted",
 }
 
 // Finding is something to fix.
@@ -90,13 +90,15 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 	var members *admin.Members
 	var consequences []Finding
 	var stopped []netip.Addr
+	around := lookAround()
 	switch {
 	case o.Member != nil:
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
-		found, all := examineMember(ctx, o.Member, r)
+		found, status, all := examineMember(ctx, o.Member, r)
 		if members = all; members != nil {
 			if consequences = found; o.Machine.DataDir != "" {
+				around.rootd = status
 				consequences = append(consequences, o.Machine.examineMemory()...)
 			}
 			break
@@ -106,7 +108,7 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 			break
 		}
 		r.Findings = o.Machine.examineRootd(found)
-		stopped, _ = datadir.InterfaceAddrs() // on an error, the endpoints of the stopped rootd are reported too
+		stopped = around.machine.All
 	case o.Machine.Client != "":
 		found, own := o.Machine.examineClient(o.Planet)
 		r.Findings = found
@@ -118,13 +120,16 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 		return nil, ErrNothing
 	}
 	if o.Planet != nil {
-		p, err := probeAll(ctx, o.Planet, o.Identity)
+		p, err := probeAll(ctx, o.Planet, o.Identity, around)
 		if err != nil {
 			return nil, err
 		}
 		p.members, p.stopped = members, stopped
 		r.Findings = append(r.Findings, p.judge()...)
 		r.Endpoints = p.endpoints()
+	}
+	if isProxy := func(f Finding) bool { return f.Kind == "proxy" }; slices.ContainsFunc(r.Findings, isProxy) {
+		consequences = slices.DeleteFunc(consequences, isProxy) // the member has seen the same proxy
 	}
 	r.Findings = append(r.Findings, consequences...)
 	r.Findings = slices.DeleteFunc(r.Findings, func(f Finding) bool { return slices.Contains(o.Ignore, f.Kind) })

@@ -61,6 +61,7 @@ func TestBrokenNetworks(t *testing.T) {
 		{name: "UDP over IPv6 is blocked", v6: true, breaks: func(p *place) { p.drop6("ipproto udp") }, want: "ipv6", text: "UDP over IPv6 is blocked"},
 		{name: "large packets are lost", via: 1, want: "mtu", text: "more than 1380 bytes"},
 		{name: "symmetric NAT", hosts: 2, roots: func(_ int, r *root) { r.nat = true }, want: "nat"},
+		{name: "a proxy for IPv6", v6: true, roots: func(_ int, r *root) { r.proxy = true }, want: "proxy", text: "sees this machine as 172.17.0.1"},
 		{name: "the clock here", hosts: 2, roots: func(_ int, r *root) { r.clock = time.Hour }, want: "clock", text: "this machine is wrong: it is 1h0m0s behind"},
 		{name: "the clock of a member", hosts: 3, roots: func(host int, r *root) { r.clock = time.Duration(host/2) * -time.Hour }, want: "clock", text: "member m2 is wrong: it is 1h0m0s behind"},
 		{name: "an old planet", roots: func(_ int, r *root) { r.planet += day }, want: "planet", text: "the roots have one from"},
@@ -303,6 +304,7 @@ type root struct {
 	clock         time.Duration // how far its clock is ahead
 	down          bool          // no socket
 	nat           bool          // simulate a symmetric NAT: each socket reports a different port
+	proxy         bool          // simulate a proxy that passes IPv6 on as IPv4
 }
 
 func (w *world) serve(r *root, at netip.AddrPort) {
@@ -358,6 +360,9 @@ func (w *world) serve(r *root, at netip.AddrPort) {
 				if r.nat {
 					last := at.Addr().As4()[3]
 					ok.SeenAt = netip.AddrPortFrom(netip.MustParseAddr("198.51.100.7"), 20000+uint16(last))
+				}
+				if r.proxy && at.Addr().Is6() {
+					ok.SeenAt = netip.AddrPortFrom(netip.MustParseAddr("172.17.0.1"), from.Port())
 				}
 				if proved[from] {
 					ok.Report = &vl1.RootReport{Clock: uint64(time.Now().Add(r.clock).UnixMilli()), PlanetID: r.world, PlanetTimestamp: r.planet, Member: r.member}

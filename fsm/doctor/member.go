@@ -21,9 +21,9 @@ const (
 	logsOnDisk = 2       // a snapshot is written while the log grows
 )
 
-// examineMember returns the findings that the member and its cluster report. members is nil if the member does not answer. It also sets
-// r.Express.
-func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, members *admin.Members) {
+// examineMember returns the findings that the member and its cluster report. status and members are nil if the member does not
+// answer. It also sets r.Express.
+func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, status *admin.Status, members *admin.Members) {
 	status, err := m.Status(ctx)
 	var backups *admin.Backups
 	if err == nil {
@@ -37,7 +37,7 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, m
 		if e, ok := errors.AsType[*admin.Error](err); ok {
 			f.Text, f.Fix = "rootd does not answer: "+e.Why+".", e.Hint
 		}
-		return []Finding{f}, nil
+		return []Finding{f}, nil, nil
 	}
 	r.Express = status.Express
 	for _, p := range admin.Problems(status, members, backups) {
@@ -65,5 +65,5 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, m
 			})
 		}
 	}
-	return found, members
+	return append(found, examineSources(ctx, m, status)...), status, members
 }

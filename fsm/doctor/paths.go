@@ -37,6 +37,7 @@ type path struct {
 // paths are the results for all endpoints of a planet.
 type paths struct {
 	planet  *vl1.World
+	here    surroundings
 	all     []*path
 	mapped  []netip.AddrPort // addresses of one socket here, as several endpoints see it; empty: not behind a NAT, or unknown
 	members *admin.Members   // nil: unknown
@@ -44,14 +45,14 @@ type paths struct {
 }
 
 // probeAll sends a HELLO to all endpoints.
-func probeAll(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity) (*paths, error) {
+func probeAll(ctx context.Context, planet *vl1.World, self *vl1.SecretIdentity, around surroundings) (*paths, error) {
 	if self == nil {
 		var err error
 		if self, err = vl1.NewHasher().Generate(); err != nil {
 			return nil, fmt.Errorf("make an identity: %w", err)
 		}
 	}
-	p := &paths{planet: planet}
+	p := &paths{planet: planet, here: around}
 	for _, r := range planet.Roots {
 		for _, at := range r.Endpoints {
 			p.all = append(p.all, &path{root: r.Identity, at: at})
@@ -102,7 +103,7 @@ func (p *paths) findNAT(ctx context.Context, self *vl1.SecretIdentity) {
 	var to []*path
 	for _, t := range p.all {
 		behind := t.err == nil && t.at.Addr().Is4() && t.answer.SeenAt.IsValid() && t.answer.SeenAt.Addr() != t.answer.Local.Addr()
-		if behind && !slices.ContainsFunc(to, func(o *path) bool { return o.at.Addr() == t.at.Addr() }) && len(to) < 2 {
+		if behind && !p.isProxied(t) && !slices.ContainsFunc(to, func(o *path) bool { return o.at.Addr() == t.at.Addr() }) && len(to) < 2 {
 			to = append(to, t)
 		}
 	}
@@ -161,15 +162,19 @@ func (p *path) reason() reason {
 func (p *paths) judge() (found []Finding) {
 	answered, lost := pick(p.all, func(t *path) bool { return t.err == nil })
 	lost = slices.DeleteFunc(lost, func(t *path) bool { return slices.Contains(p.stopped, t.at.Addr()) })
+	forwarded, lost := pick(lost, p.isForwarded)
+	found = p.judgeForwarded(forwarded, answered)
 	switch {
 	case len(answered)+len(lost) == 0 && len(p.all) > 0:
-		return nil
+		return found
 	case len(p.all) == 0:
 		return []Finding{{"planet", Problem, "The planet names no endpoint of a root.", "make another one: rootctl planet make --help"}}
+	case len(answered) == 0 && len(forwarded) > 0: // the member on this machine runs, so not all roots are down
+		return append(found, p.judgeSilent(slices.DeleteFunc(lost, func(t *path) bool { return t.reason() == noRoute }), nil)...)
 	case len(answered) == 0:
 		return []Finding{p.explainNoAnswer(lost)}
 	}
-	found = p.judgePlanet(answered)
+	found = slices.Concat(found, p.judgePlanet(answered), p.judgeProxies(answered))
 	var single []*path
 	for _, v4 := range []bool{true, false} {
 		is := func(t *path) bool { return t.at.Addr().Is4() == v4 }
@@ -253,7 +258,8 @@ func (p *paths) explainNoAnswer(lost []*path) Finding {
 	}
 	f := Finding{
 		"unreachable", Problem, "Nothing answers at " + list(routed) + ", neither UDP nor TCP.",
-		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its current planet to this machine",
+		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its current planet " +
+			"to this machine. If the root is behind the same router, the router may not forward from inside (hairpin)",
 	}
 	if w := datadir.EndpointWarnings([]netip.AddrPort{routed[0].at}); len(w) > 0 {
 		f.Fix = w[0]

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"net/netip"
 	"os"
 	"sync"
@@ -16,8 +17,8 @@ import (
 	"github.com/rootd/rootd/geo"
 )
 
-// maxSize is the largest accepted file in bytes.
-const maxSize = 2 << 30
+// maxSize is the largest accepted file in bytes. A 32-bit process has room for half of it.
+const maxSize int64 = min(2<<30, math.MaxInt/2+1)
 
 // Options configure a [File].
 type Options struct {

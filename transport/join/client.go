@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/mux"
@@ -59,15 +60,28 @@ func Join(ctx context.Context, o Options) (*Result, error) {
 	}
 	var worst *Refusal // the most informative temporary refusal
 	var learned *Result
-	for _, address := range o.Token.Addresses {
-		r, err := o.ask(ctx, address)
+	answered := false
+	for left := slices.Clone(o.Token.Addresses); len(left) > 0; {
+		first, failed := o.dialFirst(ctx, left)
+		for _, f := range failed {
+			left = slices.DeleteFunc(left, func(address string) bool { return address == f.address })
+			if !answered { // the refusal of a member is more informative than an address that only other networks reach
+				worst, learned = explain(f.address, f.err), nil
+				worst.Fix = dialHint(o.Token.Addresses, f.err)
+			}
+		}
+		if first.conn == nil {
+			break
+		}
+		left = slices.DeleteFunc(left, func(address string) bool { return address == first.address })
+		r, err := o.ask(ctx, first.address, first.conn)
 		if err == nil {
 			return r, nil
 		}
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
-		refusal := explain(address, err)
+		refusal := explain(first.address, err)
 		if !refusal.tryNext() {
 			refusal.unsure = worst != nil
 			return r, refusal
@@ -75,6 +89,10 @@ func Join(ctx context.Context, o Options) (*Result, error) {
 		if worst == nil || worst.Code == CodeUnavailable {
 			worst, learned = refusal, r
 		}
+		answered = true
+	}
+	if ctx.Err() != nil {
+		return nil, ctx.Err()
 	}
 	return learned, worst
 }
@@ -116,10 +134,10 @@ func explain(address string, err error) *Refusal {
 	return r
 }
 
-// ask runs the exchange with the member at the address.
-func (o *Options) ask(ctx context.Context, address string) (*Result, error) {
-	o.Note("dialing " + address)
-	c, ca, err := mux.DialJoin(ctx, o.Dial, address, o.Token.CA) // verifies the CA before anything is sent
+// ask runs the exchange with the member at the address, and closes the connection.
+func (o *Options) ask(ctx context.Context, address string, conn net.Conn) (*Result, error) {
+	open := func(context.Context, string) (net.Conn, error) { return conn, nil }
+	c, ca, err := mux.DialJoin(ctx, open, address, o.Token.CA) // verifies the CA before anything is sent
 	if err != nil {
 		return nil, err
 	}

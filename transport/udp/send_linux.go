@@ -131,8 +131,14 @@ func (s *sender) put(m *Message) bool {
 	sl.iovs[0].SetLen(len(payload))
 	h.SetIovlen(1)
 	sl.local = 0
-	if s.c.pktinfo && m.Local.IsValid() && m.Local.Is4() == s.c.v4 {
-		sl.local = sl.ctl.putLocal(m.Local)
+	if s.c.pktinfo {
+		local := m.Local
+		if !local.IsValid() || local.Is4() != s.c.v4 {
+			local = s.c.sources.to(to)
+		}
+		if local.IsValid() {
+			sl.local = sl.ctl.putLocal(local)
+		}
 	}
 	h.SetControllen(sl.local)
 	h.Flags = 0

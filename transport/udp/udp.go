@@ -42,8 +42,8 @@ type Message struct {
 	// Addr is the other end: the sender of a received datagram, the destination of one to be sent.
 	Addr netip.AddrPort
 	// Local is the address that a datagram came to, or must leave from. When sending, it matters only on sockets bound to
-	// the wildcard address; if it is invalid or of the other family, the kernel chooses. A reply in the Message of its
-	// request therefore leaves from the address that the client used.
+	// the wildcard address; if it is invalid or of the other family, the kernel chooses, or see [SourceSetter]. A reply
+	// in the Message of its request therefore leaves from the address that the client used.
 	Local netip.Addr
 	// Whole makes the system reject the message if it would send it in fragments. This shows how large the packets of a
 	// path may be. Linux only.

@@ -26,6 +26,8 @@ type conn struct {
 	v4      bool
 	pktinfo bool // bound to the wildcard: each datagram has its local address
 
+	sources sources // for messages without a local address
+
 	coalesce bool // the kernel coalesces datagrams, see groState
 	blocking bool // Read waits in the kernel, without the poller
 	noWait   bool // Read does not wait, and the poller is not used
@@ -174,6 +176,9 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 }
 
 func (c *conn) LocalAddr() netip.AddrPort { return c.local }
+
+// SetSources implements [SourceSetter].
+func (c *conn) SetSources(addrs []netip.Addr) { c.sources.set(addrs, c.v4) }
 
 func (c *conn) Close() error {
 	c.countOverflow() // this needs the open socket
