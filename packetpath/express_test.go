@@ -50,7 +50,7 @@ func newExpressBench(t *testing.T, lane *express.Table, peers int, change func(*
 		if i%2 != 0 {
 			from = origin{port: 1, addr: netip.AddrPortFrom(netip.AddrFrom16([16]byte{0x20, 1, 13: byte(i >> 16), byte(i >> 8), byte(i)}), uint16(1000+i))}
 		}
-		s := r.sessions.insert(&session{id: vl1.Identity{Address: vl1.Address(0x1000000000 + i*0x10001)}})
+		s := r.sessions.insert(&session{id: vl1.Identity{Address: 0x1000000000 + vl1.Address(i)*0x10001}})
 		at, _ := s.heardFrom(from, uint64(i)+1, b.w.now)
 		at.confirmed.Store(true)
 		b.hops[s.id.Address] = 1 + uint32(i/8%2) // the program runs on the first

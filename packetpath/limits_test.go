@@ -181,7 +181,7 @@ func TestPairTableUnderPressure(t *testing.T) {
 		tab := newPairTable(slots)
 		missed, again := 0, 0
 		for i := range c.pairs {
-			a, b := vl1.Address(i+1), vl1.Address(1<<39+i)
+			a, b := vl1.Address(i+1), 1<<39+vl1.Address(i)
 			if !tab.Due(a, b, limitStart+int64(i), interval) {
 				missed++
 			}
@@ -190,7 +190,7 @@ func TestPairTableUnderPressure(t *testing.T) {
 			}
 		}
 		for i := range c.pairs {
-			if tab.Stale(vl1.Address(i+1), vl1.Address(1<<39+i), limitStart+int64(c.pairs), interval) {
+			if tab.Stale(vl1.Address(i+1), 1<<39+vl1.Address(i), limitStart+int64(c.pairs), interval) {
 				again++
 			}
 		}

@@ -49,7 +49,7 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 		return
 	}
 	var space [maxGathered]vl1.Address
-	want := min(int(g.Limit), l.GatherMax, len(space))
+	want := min(int(min(g.Limit, maxGathered)), l.GatherMax) // a limit of 2^31 or more is negative as an int of 32 bits
 	if w.budget == unlimited {
 		w.gatherAtHome(s.id.Address, p.ID(), &g.Group, want)
 	}

@@ -21,14 +21,15 @@ stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
 "$GO" build -trimpath -ldflags "$flags" -o "$stage/rootctl" ./cmd/rootctl # writes the man pages, so it is built for the host
-for platform in ${PLATFORMS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 freebsd/amd64 windows/amd64 windows/arm64}; do
+for platform in ${PLATFORMS:-linux/amd64 linux/arm64 linux/arm darwin/amd64 darwin/arm64 freebsd/amd64 windows/amd64 windows/arm64}; do
   name=rootd-$version-${platform/\//-} arch=${platform#*/}
   mkdir "$stage/$name"
   programs=(./cmd/rootctl) files=(README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE docs)
   if [[ $platform != windows/* ]]; then # rootd does not run on Windows
     programs+=(./cmd/rootd ./cmd/rootswarm) files+=(scripts/rootd.toml scripts/rootd.service scripts/sysctl.conf)
   fi
-  CGO_ENABLED=0 GOOS=${platform%/*} GOARCH=$arch "$GO" build -buildvcs=true -trimpath -ldflags "$flags" -o "$stage/$name/" "${programs[@]}"
+  # ARMv6, so that the armhf package also runs on the first Raspberry Pi and the Zero.
+  CGO_ENABLED=0 GOARM=6 GOOS=${platform%/*} GOARCH=$arch "$GO" build -buildvcs=true -trimpath -ldflags "$flags" -o "$stage/$name/" "${programs[@]}"
   if [[ $platform == linux/* ]]; then
     scripts/package/build.sh "$stage/$name" "$arch" "$package" dist "$stage/rootctl"
     scripts/package/image.sh "$stage/$name" "$arch" "${version#v}" dist

@@ -1,3 +1,7 @@
+//go:build !(arm || 386)
+
+// go-fuse does not compile for 32 bits.
+
 package main_test
 
 import (

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net"
 	"net/netip"
 	"slices"
@@ -246,7 +247,7 @@ func (m *member) wire() error {
 			EchoRate: cfg.Limits.EchoRate, EchoBurst: cfg.Limits.EchoBurst,
 			GatherRate: cfg.Multicast.GatherRate, GatherBurst: cfg.Multicast.GatherBurst, GatherMax: cfg.Multicast.GatherMax,
 			PlanetInterval: cfg.Limits.PlanetInterval,
-			RelayFrom:      float64(cfg.Relay.SourceRate), RelayTo: float64(cfg.Relay.DestinationRate),
+			RelayFrom:      byteRate(cfg.Relay.SourceRate), RelayTo: byteRate(cfg.Relay.DestinationRate),
 			IntroductionInterval: cfg.Relay.IntroductionInterval, IntroductionRate: cfg.Relay.IntroductionRate,
 			IntroductionBurst: cfg.Relay.IntroductionBurst,
 			MaxSessions:       cfg.Peers.MaxSessions,
@@ -284,6 +285,9 @@ func (m *member) wire() error {
 	callSessions.Handle(c.Calls, m.handleSessions)
 	return nil
 }
+
+// byteRate converts a limit for the packet path. The bytes of one second are also its burst, which must fit into an int.
+func byteRate(perSecond settings.Bytes) float64 { return float64(min(perSecond, math.MaxInt)) }
 
 // serve runs all parts until they have ended. Shutdown has five steps: hand over clients and leadership ([member.windDown]), stop the
 // packet path, propose its last changes, log the end of this incarnation, close the log. The admin socket and the metrics stay up until

@@ -75,7 +75,7 @@ func TestWholePool(t *testing.T) {
 		}
 		seen := map[netip.Addr]bool{}
 		for i := range 520 {
-			a := vl1.Address(0x1000000000 + 7919*i)
+			a := 0x1000000000 + vl1.Address(7919*i)
 			if err := w.Devices(2, 2000, authorize(home, a)); err != nil {
 				t.Fatal(err)
 			}

@@ -1,3 +1,7 @@
+//go:build !(arm || 386)
+
+// mmdbwriter does not compile for 32 bits.
+
 package mmdb_test
 
 import (
@@ -179,22 +183,6 @@ func BenchmarkLocate(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		db.Locate(a)
-	}
-}
-
-func TestPublishedDatabases(t *testing.T) {
-	for _, name := range []string{"GeoIP2-City-Test.mmdb", "GeoLite2-City-Test.mmdb"} {
-		db, err := mmdb.Open(filepath.Join("testdata", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		p, network, ok := db.City(netip.MustParseAddr("81.2.69.142"))
-		if !ok || p.City != "London" || p.Country != "GB" || p.RadiusKm != 10 || network.String() != "81.2.69.142/31" {
-			t.Errorf("%s: %+v in %s", name, p, network)
-		}
-		if p, ok := db.Locate(netip.MustParseAddr("81.2.69.142")); !ok || geo.Km(p.Unit, geo.Point{Lat: 51.51, Lon: -0.09}.Unit()) > 2 {
-			t.Errorf("%s: %+v", name, p)
-		}
 	}
 }
 

@@ -66,13 +66,13 @@ func BenchmarkFloor(b *testing.B) {
 		rows[i] = row{[3]int32{int32(u[0]), int32(u[1]), int32(u[2])}, true}
 	}
 	p := spot(500)
-	best, who := 0, 0
+	best, who := int64(0), 0
 	for b.Loop() {
 		best, who = -1<<40, 0
-		x, y, z := int(p[0]), int(p[1]), int(p[2])
+		x, y, z := int64(p[0]), int64(p[1]), int64(p[2])
 		for i := range rows {
 			r := &rows[i]
-			if d := x*int(r.at[0]) + y*int(r.at[1]) + z*int(r.at[2]); d > best && r.up {
+			if d := x*int64(r.at[0]) + y*int64(r.at[1]) + z*int64(r.at[2]); d > best && r.up {
 				best, who = d, i
 			}
 		}

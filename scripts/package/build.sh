@@ -6,6 +6,7 @@ umask 022
 dir=$(realpath "$1") out=$(realpath "$4") rootctl=$(realpath "${5:-$1/rootctl}")
 cd "$(dirname "$0")/../.."
 export ARCH=$2 VERSION=$3 SOURCE_DATE_EPOCH TZ=UTC # manual pages have a date
+if [[ $ARCH == arm ]]; then ARCH=arm6; fi # nfpm calls that armhf for deb, and armv6hl for rpm
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 

@@ -6,6 +6,8 @@ set -euo pipefail
 umask 022
 dir=$1 arch=$2 version=$3 out=$4
 created=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
+platform="\"architecture\":\"$arch\",\"os\":\"linux\""
+if [[ $arch == arm ]]; then platform+=',"variant":"v6"'; fi
 image=$(mktemp -d)
 trap 'rm -rf "$image"' EXIT
 
@@ -28,7 +30,7 @@ blob "$image/layer.gz"
 layer=$sum layer_size=$size
 
 cat >"$image/config" <<END
-{"created":"$created","architecture":"$arch","os":"linux",
+{"created":"$created",$platform,
 "config":{"User":"65532:65532","Env":["PATH=/usr/bin"],"Cmd":["rootd"],"WorkingDir":"/","StopSignal":"SIGTERM",
 "Volumes":{"/var/lib":{}},"ExposedPorts":{"9993/udp":{},"9995/tcp":{},"9995/udp":{}},
 "Healthcheck":{"Test":["CMD","rootctl","status"],"Interval":30000000000,"Timeout":10000000000,"StartPeriod":60000000000},
@@ -45,7 +47,7 @@ END
 blob "$image/manifest"
 cat >"$image/layout/index.json" <<END
 {"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[
-{"mediaType":"application/vnd.docker.distribution.manifest.v2+json","digest":"sha256:$sum","size":$size,"platform":{"architecture":"$arch","os":"linux"},
+{"mediaType":"application/vnd.docker.distribution.manifest.v2+json","digest":"sha256:$sum","size":$size,"platform":{$platform},
 "annotations":{"io.containerd.image.name":"docker.io/library/rootd:$version","org.opencontainers.image.ref.name":"$version"}}]}
 END
 echo '{"imageLayoutVersion":"1.0.0"}' >"$image/layout/oci-layout"
