@@ -55,7 +55,8 @@ type env struct {
 	output  string
 	timeout time.Duration
 
-	calls *admin.Client // see rootd
+	calls  *admin.Client // see rootd
+	change changeOptions // see changing
 
 	reads        admin.Reads // of the running command
 	staleHandled bool        // the output has the age of an old state already, or does not need it

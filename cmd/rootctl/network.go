@@ -20,8 +20,11 @@ func newNetwork(e *env) *cobra.Command {
 	return group("network", "Create and manage virtual networks",
 		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every member answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
-		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e), newNetworkAdopt(e), newNetworkController(e), newNetworkDevice(e), newNetworkRules(e),
-		newNetworkService(e), newNetworkRecord(e))
+		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e), newNetworkAdopt(e), newNetworkController(e), newNetworkDevice(e),
+		e.changingBelow(newNetworkRules(e), "set"),
+		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
+		e.changingBelow(newNetworkRecord(e), "add", "remove"),
+	)
 }
 
 type networkCreateOptions struct {
@@ -47,7 +50,7 @@ func newNetworkCreate(e *env) *cobra.Command {
 	f.StringVar(&o.id, "id", "", "ID of the new network: the address of a controller and six digits (default: a free one)")
 	f.StringVar(&o.controller, "controller", "", "address of the controller, one of rootctl network controller list (default: the root)")
 	c.MarkFlagsMutuallyExclusive("id", "controller")
-	return c
+	return e.changing(c)
 }
 
 func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOptions) error {
@@ -79,7 +82,16 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 		return err
 	}
 	c.ID = id
+	show := func(p *admin.ChangePreview) {
+		e.printf("would create network %s: devices get addresses from %s\n", name, orDash(subnets(p.After)))
+	}
+	if err := e.review(ctx, &admin.Proposal{Create: c}, show); err != nil {
+		return err
+	}
 	n, err := e.rootd().CreateNetwork(ctx, c)
+	if err == nil {
+		e.printWarnings(n.Warnings)
+	}
 	return e.print(n, err, func() {
 		e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(c.Routes, ", ")))
 		e.note("next: on each device, zerotier-cli join %s; then here, rootctl network device list %s", n.ID, name)
@@ -219,7 +231,13 @@ func newNetworkShow(e *env) *cobra.Command {
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := e.findNetwork(cmd.Context(), args[0])
-			return e.print(n, err, func() { e.showNetwork(n) })
+			return e.print(n, err, func() {
+				e.showNetwork(n)
+				flaws, _ := e.rootd().NetworkFlaws(cmd.Context(), n.ID) // an older rootd does not check networks
+				for _, f := range flaws {
+					e.printf("! %s\n", f.Text)
+				}
+			})
 		},
 	}
 }
@@ -269,15 +287,19 @@ func networkFields(n *admin.Network) [][2]string {
 }
 
 func newNetworkDelete(e *env) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	return e.changing(&cobra.Command{
 		Use:               "delete NETWORK",
 		Short:             "Delete a network",
 		Long:              "delete removes a network with all its devices and addresses. Devices that are online lose their addresses in it at once.",
 		Example:           "  rootctl network delete home",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			if !yes && n.Authorized > 0 {
+			if e.change.dryRun {
+				return e.review(cmd.Context(), &admin.Proposal{Delete: n.ID}, func(p *admin.ChangePreview) {
+					e.printf("would delete network %s (%s) with %s\n", n.ID, orDash(n.Name), plural(p.Before.Devices, "device", "devices"))
+				})
+			}
+			if !e.change.yes && n.Authorized > 0 {
 				warning := fmt.Sprintf("Network %s (%s) has %s.", n.ID, orDash(n.Name), plural(n.Authorized, "device", "devices"))
 				if err := e.confirmTyped(warning, n.ID.String()); err != nil {
 					return err
@@ -288,7 +310,5 @@ func newNetworkDelete(e *env) *cobra.Command {
 				e.printf("deleted network %s (%s) with %s\n", gone.ID, orDash(gone.Name), plural(gone.Devices, "device", "devices"))
 			})
 		}),
-	}
-	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
-	return c
+	})
 }

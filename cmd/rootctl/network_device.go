@@ -19,7 +19,8 @@ import (
 func newNetworkDevice(e *env) *cobra.Command {
 	return group("device", "List, authorize and deauthorize the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
-		newDeviceList(e), newDeviceAuthorize(e), newDeviceDeauthorize(e), newDeviceName(e), newDeviceSet(e), newDeviceForget(e))
+		newDeviceList(e), e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
+		newDeviceSet(e), e.changing(newDeviceForget(e)))
 }
 
 func newDeviceList(e *env) *cobra.Command {
@@ -238,7 +239,11 @@ func (e *env) changeDevices(ctx context.Context, network string, names deviceArg
 			changes = append(changes, change)
 		}
 	}
-	after, err = e.rootd().ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: changes})
+	q := &admin.DeviceChanges{Network: n.ID, Devices: changes}
+	if err := e.review(ctx, &admin.Proposal{Devices: q}, func(p *admin.ChangePreview) { e.printDevicesPreview(changes, before, p) }); err != nil {
+		return nil, nil, err
+	}
+	after, err = e.rootd().ChangeDevices(ctx, q)
 	for i := range after {
 		e.printWarnings(after[i].Warnings)
 	}

@@ -2,9 +2,7 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,6 +19,7 @@ type networkSetOptions struct {
 	assign         []string
 	routes, pools  []string
 	dns            []string
+	items          networkItemOptions
 }
 
 func newNetworkSet(e *env) *cobra.Command {
@@ -29,10 +28,13 @@ func newNetworkSet(e *env) *cobra.Command {
 		Use:   "set NETWORK",
 		Short: "Change the settings of a network",
 		Long: "set changes only the settings whose flags you give, and shows the differences. Devices that are online apply them within a second.\n\n" +
-			"--route, --pool and --dns replace the whole list; an empty value clears it. If no route covers the pool any more, the first new route becomes the pool.",
+			"--add-route, --remove-route and the like change one item. --route, --pool, --dns and --assign replace the whole list; " +
+			"an empty value clears it. If no route covers the pool any more, the first new subnet becomes the pool.\n\n" +
+			"If the change cuts devices off or cannot work, set asks on a terminal, and warns in a script.",
 		Example: "  rootctl network set home --name office\n" +
-			"  rootctl network set home --route 10.20.0.0/16 --route \"192.168.1.0/24 via 10.20.0.5\"\n" +
-			"  rootctl network set home --dns home.lan --dns 10.20.0.53",
+			"  rootctl network set home --add-route \"192.168.1.0/24 via 10.20.0.5\"\n" +
+			"  rootctl network set home --route 10.20.0.0/16 --dry-run\n" +
+			"  rootctl network set home --dns-domain home.lan --add-dns 10.20.0.53",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE:              func(cmd *cobra.Command, args []string) error { return networkSet(cmd, e, args[0], &o) },
 	}
@@ -46,7 +48,9 @@ func newNetworkSet(e *env) *cobra.Command {
 	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or \"RANGE via ADDRESS\" behind one of its devices; can be repeated")
 	f.StringArrayVar(&o.pools, "pool", nil, "FIRST-LAST: addresses for devices; can be repeated")
 	f.StringArrayVar(&o.dns, "dns", nil, "domain or address of a DNS server; can be repeated")
-	return c
+	o.items.flags(f)
+	c.MarkFlagsMutuallyExclusive("dns", "dns-domain")
+	return e.changing(c)
 }
 
 func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) error {
@@ -61,35 +65,13 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if err != nil {
 		return err
 	}
-	c.ID = before.ID
+	c.ID, e.change.hint = before.ID, replacementHint(before, c)
 	after, err := e.sendNetworkChange(cmd.Context(), c)
 	return e.print(after, err, func() {
-		was, is, changed := networkFields(before), networkFields(after), false
-		for i := range is {
-			if was[i] != is[i] {
-				e.printf("%s: %s -> %s\n", is[i][0], orDash(was[i][1]), orDash(is[i][1]))
-				changed = true
-			}
-		}
-		if !changed {
+		if !e.printNetworkDiff(before, after) {
 			e.printf("nothing changed\n")
 		}
 	})
-}
-
-// sendNetworkChange changes a network, and prints the warnings in the answer.
-func (e *env) sendNetworkChange(ctx context.Context, c *admin.Change) (*admin.Network, error) {
-	n, err := e.rootd().ChangeNetwork(ctx, c)
-	if err == nil {
-		e.printWarnings(n.Warnings)
-	}
-	return n, err
-}
-
-func (e *env) printWarnings(all []string) {
-	for _, w := range all {
-		e.note("warning: %s", w)
-	}
 }
 
 // flagSetting is a flag, and a pointer to the setting that it sets in a change.
@@ -120,20 +102,15 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 		{"pool", &c.Pools},
 		{"dns", &c.DNS},
 	})
-	for _, a := range admin.SplitWords(o.assign...) {
-		switch a {
-		case "ipv4":
-			c.Assign.IPv4 = true
-		case "ipv6":
-			c.Assign.IPv6 = true
-		case "rfc4193":
-			c.Assign.RFC4193 = true
-		case "6plane":
-			c.Assign.SixPlane = true
-		case "none":
-		default:
-			return nil, usageError("--assign %s: choose from ipv4, ipv6, rfc4193, 6plane, none", a)
+	for _, word := range admin.SplitWords(o.assign...) {
+		if word == "none" {
+			continue
 		}
+		setting, err := assignKind(&c.Assign, word)
+		if err != nil {
+			return nil, usageError("--assign %v, none", err)
+		}
+		*setting = true
 	}
 	var err error
 	if c.Routes, err = admin.ReadAll(admin.SplitList(o.routes...), admin.ParseRoute); err != nil {
@@ -145,7 +122,7 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 	if c.DNS, err = admin.ParseDNS(o.dns); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
-	return c, nil
+	return c, o.items.apply(given, c)
 }
 
 type deviceSetOptions struct {
@@ -154,6 +131,7 @@ type deviceSetOptions struct {
 	addresses    []string
 	tags         []string
 	capabilities []string
+	items        deviceItemOptions
 }
 
 func newDeviceSet(e *env) *cobra.Command {
@@ -161,9 +139,10 @@ func newDeviceSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK DEVICE",
 		Short: "Change the addresses, tags and capabilities of a device",
-		Long:  "set changes only the settings whose flags you give. --address, --tag and --capability replace the whole list; an empty value clears it.",
+		Long: "set changes only the settings whose flags you give. --add-address, --remove-tag and the like change one item. " +
+			"--address, --tag and --capability replace the whole list; an empty value clears it.",
 		Example: "  rootctl network device set home printer --address 10.20.0.9\n" +
-			"  rootctl network device set home laptop --tag department=sales --capability admin",
+			"  rootctl network device set home laptop --add-tag department=sales --add-capability admin",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			change, err := o.change(n, cmd.Flags().Changed)
@@ -177,15 +156,7 @@ func newDeviceSet(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := e.printDevices(after, func(d *admin.Device) string { return "has " + describeDevice(n, d) }); err != nil {
-				return err
-			}
-			for _, a := range change.Addresses {
-				if !slices.ContainsFunc(n.Routes, func(r admin.NetworkRoute) bool { return r.Target.Bits() > 0 && r.Target.Contains(a) }) {
-					e.note("warning: no route of network %s covers %s, so the device does not use it: add one", nameOf(n), a)
-				}
-			}
-			return nil
+			return e.printDevices(after, func(d *admin.Device) string { return "has " + describeDevice(n, d) })
 		}),
 	}
 	f := c.Flags()
@@ -194,7 +165,8 @@ func newDeviceSet(e *env) *cobra.Command {
 	f.BoolVar(&o.bridge, "bridge", false, "let it send and receive frames for other hardware addresses")
 	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE of a tag in the rules; can be repeated")
 	f.StringArrayVar(&o.capabilities, "capability", nil, "name of a capability in the rules; can be repeated")
-	return c
+	o.items.flags(f)
+	return e.changing(c)
 }
 
 func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*admin.DeviceChange, error) {
@@ -213,7 +185,7 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 	if c.Capabilities, err = admin.ReadAll(admin.SplitWords(o.capabilities...), n.ParseCapability); err != nil {
 		return nil, &userError{err: err, hint: names}
 	}
-	return c, nil
+	return c, o.items.apply(n, c)
 }
 
 // describeDevice formats the settings of a device.

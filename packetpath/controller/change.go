@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -69,13 +67,52 @@ func orNotFound(id vl2.NetworkID, r fsm.Response, err error) error {
 	return err
 }
 
+// outcome is a change that was made or tried.
+type outcome struct {
+	id            vl2.NetworkID
+	before, after *fsm.State
+	// review adds to the effects what only the request shows, and drops those that it asks for. It may be nil.
+	review func([]admin.Effect) []admin.Effect
+}
+
+func (o *outcome) effects() []admin.Effect {
+	effects := effectsOf(o.before.Networks, o.after.Networks, o.id)
+	if o.review != nil {
+		return o.review(effects)
+	}
+	return effects
+}
+
+// changedNetwork returns the answer to a change of a network. Front ends do not show warnings, so theirs go to the log.
+func (c *Controller) changedNetwork(o *outcome, from origin) (*admin.Network, error) {
+	n, err := c.networkIn(o.after, o.id)
+	if err != nil {
+		return nil, err
+	}
+	warnings := admin.Warnings(o.effects())
+	if from == fromOperator {
+		n.Warnings = warnings
+	} else if len(warnings) > 0 {
+		c.out.Warn("a front end changed a network in a way that may be a mistake", "network", o.id, "effects", warnings)
+	}
+	return n, nil
+}
+
 func (c *Controller) CreateNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
 	return c.createNetwork(ctx, change, fromOperator)
 }
 
 func (c *Controller) createNetwork(ctx context.Context, change *admin.Change, from origin) (*admin.Network, error) {
+	o, err := c.create(ctx, c.decide, change, from)
+	if err != nil {
+		return nil, err
+	}
+	return c.changedNetwork(o, from)
+}
+
+func (c *Controller) create(ctx context.Context, decide decider, change *admin.Change, from origin) (*outcome, error) {
 	id := change.ID
-	r, err := c.decide(ctx, "create network", func(state *fsm.State) ([]fsm.Command, error) {
+	r, err := decide(ctx, "create network", func(state *fsm.State) ([]fsm.Command, error) {
 		if change.ID == 0 {
 			id = c.freeID(state)
 		}
@@ -97,10 +134,7 @@ func (c *Controller) createNetwork(ctx context.Context, change *admin.Change, fr
 		}
 		return commands, err
 	}, func(r fsm.Response) bool { return change.ID == 0 && errors.Is(r.Err, network.ErrExists) })
-	if err != nil {
-		return nil, err
-	}
-	return c.networkIn(r.After, id)
+	return &outcome{id: id, before: r.Before, after: r.After}, err
 }
 
 func (c *Controller) freeID(state *fsm.State) vl2.NetworkID {
@@ -133,6 +167,14 @@ func (c *Controller) ChangeNetwork(ctx context.Context, change *admin.Change) (*
 }
 
 func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, from origin) (*admin.Network, error) {
+	o, err := c.change(ctx, c.decide, change, from)
+	if err != nil {
+		return nil, err
+	}
+	return c.changedNetwork(o, from)
+}
+
+func (c *Controller) change(ctx context.Context, decide decider, change *admin.Change, from origin) (*outcome, error) {
 	var planned *network.Change
 	var plannedFor *network.Network
 	// outdated reports whether the change was refused for what this member has derived, and not for what the caller asked.
@@ -143,7 +185,7 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 		again, err := c.update(plannedFor, change, from) // a device may have taken the address that was chosen for a service
 		return err == nil && !slices.EqualFunc(again.To.Services, planned.To.Services, sameAddresses)
 	}
-	r, err := c.decide(ctx, "change network", func(state *fsm.State) ([]fsm.Command, error) {
+	r, err := decide(ctx, "change network", func(state *fsm.State) ([]fsm.Command, error) {
 		n, ok := state.Networks.Network(change.ID)
 		switch {
 		case !ok:
@@ -163,11 +205,13 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 	if err != nil {
 		return nil, orNotFound(change.ID, r, err)
 	}
-	n, err := c.networkIn(r.After, change.ID)
-	if err == nil && from == fromOperator && r.Before != nil {
-		n.Warnings = append(ruleWarnings(r.Before.Networks, n, change), names.NetworkConflicts(r.Before.Networks, r.After.Networks, n.ID)...)
+	review := func(effects []admin.Effect) []admin.Effect {
+		if old, ok := r.Before.Networks.Network(change.ID); ok {
+			return reviewRemovals(effects, old.Network, change)
+		}
+		return effects
 	}
-	return n, err
+	return &outcome{id: change.ID, before: r.Before, after: r.After, review: review}, nil
 }
 
 func sameAddresses(a, b network.Service) bool { return slices.Equal(a.Addresses, b.Addresses) }
@@ -177,6 +221,8 @@ const addressing = network.NetworkRoutes | network.NetworkPools | network.Networ
 
 // update returns the change of the network n for the log. Where it is derived from n, it applies only while those settings are the same.
 func (c *Controller) update(n *network.Network, change *admin.Change, from origin) (*network.Change, error) {
+	dropsRoutes := slices.Contains(change.Set, "routes") || len(marked(change.Set, setRemove, change.Remove).Routes) > 0
+	change, basis := withWholeLists(n, change)
 	q, err := logChange(change)
 	if err != nil {
 		return nil, err
@@ -188,11 +234,10 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	if n.MulticastLimit == 0 && q.To.MulticastLimit == network.DefaultMulticastLimit {
 		q.To.MulticastLimit = 0
 	}
-	var basis network.Fields
 	if q.Set&addressing != 0 {
 		basis |= network.NetworkServices
 	}
-	if from == fromOperator && q.Set&(network.NetworkRoutes|network.NetworkPools) == network.NetworkRoutes {
+	if from == fromOperator && dropsRoutes && q.Set&network.NetworkPools == 0 {
 		basis |= network.NetworkPools
 		poolsFollow(q, n.Pools)
 	}
@@ -208,25 +253,39 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	return q, c.complete(n, q, change.Services)
 }
 
-// poolsFollow replaces the pools with the first subnet if the new routes cover none of them. Otherwise devices would get no addresses.
+// poolsFollow replaces the pools of a family with its first subnet if the new routes cover none of them. Otherwise devices would get no
+// addresses.
 func poolsFollow(q *network.Change, pools []network.Pool) {
-	var subnet netip.Prefix
-	for _, r := range slices.Backward(q.To.Routes) {
-		if r.Via.IsValid() {
+	next, usable := slices.Clone(pools), false
+	for _, f := range families {
+		own, subnets := f.pools(pools), f.subnets(q.To.Routes)
+		if len(own) == 0 || len(subnets) == 0 {
 			continue
 		}
-		subnet = r.Target
-		if slices.ContainsFunc(pools, func(p network.Pool) bool { return subnet.Contains(p.First) || subnet.Contains(p.Last) }) {
-			return
+		if usable = true; !slices.ContainsFunc(own, func(p network.Pool) bool { return covered(p, subnets) }) {
+			next = slices.DeleteFunc(next, func(p network.Pool) bool { return familyOf(p.First) == f })
+			next = append(next, network.Pool(admin.WholePool(subnets[0])))
 		}
 	}
-	if subnet.IsValid() && len(pools) > 0 {
-		q.Set, q.To.Pools = q.Set|network.NetworkPools, []network.Pool{network.Pool(admin.WholePool(subnet))}
+	subnets := slices.Concat(ipv4.subnets(q.To.Routes), ipv6.subnets(q.To.Routes))
+	if !usable && len(pools) > 0 && len(subnets) > 0 { // the network moves to the other family
+		next = []network.Pool{network.Pool(admin.WholePool(subnets[0]))}
+	}
+	if !slices.Equal(next, pools) {
+		q.Set, q.To.Pools = q.Set|network.NetworkPools, next
 	}
 }
 
 func (c *Controller) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin.Network, error) {
-	r, err := c.decide(ctx, "delete network", func(state *fsm.State) ([]fsm.Command, error) {
+	o, err := c.delete(ctx, c.decide, id)
+	if err != nil {
+		return nil, err
+	}
+	return c.networkIn(o.before, id)
+}
+
+func (c *Controller) delete(ctx context.Context, decide decider, id vl2.NetworkID) (*outcome, error) {
+	r, err := decide(ctx, "delete network", func(state *fsm.State) ([]fsm.Command, error) {
 		was, err := c.networkIn(state, id)
 		if err != nil {
 			return nil, err
@@ -237,5 +296,5 @@ func (c *Controller) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admi
 	if err != nil {
 		return nil, orNotFound(id, r, err)
 	}
-	return c.networkIn(r.Before, id)
+	return &outcome{id: id, before: r.Before, after: r.After}, nil
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -35,25 +34,71 @@ func (c *Controller) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) 
 }
 
 func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, from origin) ([]admin.Device, error) {
-	const what = "change devices"
-	changes, waiting, err := logDevices(q.Network, q.Devices)
+	seen := c.seenMeanwhile(ctx, q, from)
+	o, err := c.applyToDevices(ctx, c.decide, q, from)
 	if err != nil {
-		return nil, refusal(what, err)
+		return nil, err
 	}
-	for i := range changes {
-		addRevocation(&changes[i], from)
-		if change := &changes[i]; !change.Forget && change.Set&network.DeviceAuthorized == 0 {
-			change.Set |= network.DeviceKeepAccess
+	if _, ok := o.after.Networks.Network(q.Network); !ok {
+		return nil, notFound(q.Network)
+	}
+	list := c.describeChanged(o, q, seen())
+	if from == fromOperator && len(list) > 0 {
+		for _, e := range o.effects() {
+			i := slices.IndexFunc(list, func(d admin.Device) bool { return d.Address == e.Device })
+			i = max(i, 0) // the first device carries the effects on the network
+			list[i].Warnings = append(list[i].Warnings, e.Text)
 		}
 	}
-	commands := deviceCommands(changes, waiting)
-	seen := c.seenMeanwhile(ctx, changes, from)
-	r, err := c.decide(ctx, what, func(state *fsm.State) ([]fsm.Command, error) {
+	return list, nil
+}
+
+// describeChanged returns the devices of a change that still exist after it.
+func (c *Controller) describeChanged(o *outcome, q *admin.DeviceChanges, seen map[vl1.Address]observation) []admin.Device {
+	list := []admin.Device{}
+	n, _ := o.after.Networks.Network(q.Network)
+	for i := range q.Devices {
+		if d, ok := o.after.Networks.Device(q.Network, q.Devices[i].Address); ok && !q.Devices[i].Waiting {
+			list = append(list, c.describeDevice(n, d, seen))
+		}
+	}
+	return list
+}
+
+func (c *Controller) applyToDevices(ctx context.Context, decide decider, q *admin.DeviceChanges, from origin) (*outcome, error) {
+	const what = "change devices"
+	var read map[vl1.Address]uint64 // the revisions of the devices whose lists the plan has read
+	outdated := func(r fsm.Response) bool {
+		now := c.view.State().Networks
+		for a, revision := range read {
+			if storedDevice(now, q.Network, a).Revision != revision {
+				return errors.Is(r.Err, network.ErrChanged)
+			}
+		}
+		return false
+	}
+	r, err := decide(ctx, what, func(state *fsm.State) ([]fsm.Command, error) {
+		var whole []admin.DeviceChange
+		whole, read = devicesWithWholeLists(state.Networks, q)
+		changes, waiting, err := logDevices(q.Network, whole)
+		if err != nil {
+			return nil, err
+		}
 		if _, ok := state.Networks.Network(q.Network); !ok {
 			return nil, notFound(q.Network)
 		}
-		return commands, nil
-	}, nil)
+		for i := range changes {
+			change := &changes[i]
+			addRevocation(change, from)
+			if !change.Forget && change.Set&network.DeviceAuthorized == 0 {
+				change.Set |= network.DeviceKeepAccess
+			}
+			if revision, ok := read[change.To.Address]; ok && !change.Forget && change.Set&network.DeviceRevision == 0 {
+				change.Set, change.To.Revision = change.Set|network.DeviceRevision, revision
+			}
+		}
+		return deviceCommands(changes, waiting), nil
+	}, outdated)
 	if errors.Is(r.Err, network.ErrPublic) {
 		hint := fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network)
 		return nil, admin.Refuse(what, r.Err.Error(), hint)
@@ -61,25 +106,11 @@ func (c *Controller) changeDevices(ctx context.Context, q *admin.DeviceChanges, 
 	if err != nil {
 		return nil, orNotFound(q.Network, r, err)
 	}
-	n, ok := r.After.Networks.Network(q.Network)
-	if !ok {
-		return nil, notFound(q.Network)
+	review := func(effects []admin.Effect) []admin.Effect {
+		return append(effects, idleRemovals(r.Before.Networks, r.After.Networks, q)...)
 	}
-	list, observed := []admin.Device{}, seen()
-	var conflicts map[vl1.Address][]string
-	if from == fromOperator && r.Before != nil {
-		conflicts = names.DeviceConflicts(r.Before.Networks, r.After.Networks, n.ID, each(q.Devices, addressOfChange))
-	}
-	for i := range changes {
-		if d, ok := r.After.Networks.Device(n.ID, changes[i].To.Address); ok {
-			list = append(list, c.describeDevice(n, d, observed))
-			list[len(list)-1].Warnings = conflicts[d.Address]
-		}
-	}
-	return list, nil
+	return &outcome{id: q.Network, before: r.Before, after: r.After, review: review}, nil
 }
-
-func addressOfChange(c admin.DeviceChange) vl1.Address { return c.Address }
 
 // addRevocation makes a change that shuts a device out revoke it even if the log has it as out: a member that was cut off may have
 // given it a certificate.
@@ -97,18 +128,18 @@ func addRevocation(c *network.DeviceChange, from origin) {
 }
 
 // seenMeanwhile asks the members about the devices while the log makes the change. The function that it returns waits for the answers.
-func (c *Controller) seenMeanwhile(ctx context.Context, changes network.DeviceChanges, from origin) func() map[vl1.Address]observation {
+func (c *Controller) seenMeanwhile(ctx context.Context, q *admin.DeviceChanges, from origin) func() map[vl1.Address]observation {
 	nets := c.view.State().Networks
 	var asking []vl1.Address // a device without a key has never sent a request
-	for i := range changes {
-		if d, ok := nets.Device(changes[i].To.Network, changes[i].To.Address); ok && d.HasKey && !changes[i].Forget {
+	for i := range q.Devices {
+		if d, ok := nets.Device(q.Network, q.Devices[i].Address); ok && d.HasKey && !q.Devices[i].Forget {
 			asking = append(asking, d.Address)
 		}
 	}
 	if len(asking) == 0 || from == fromFrontEnd { // records of front ends do not show it
 		return func() map[vl1.Address]observation { return nil }
 	}
-	n, _ := nets.Network(changes[0].To.Network)
+	n, _ := nets.Network(q.Network)
 	answer := make(chan map[vl1.Address]observation, 1)
 	go func() { answer <- c.seen(ctx, n, slices.Min(asking), slices.Max(asking)) }()
 	return func() map[vl1.Address]observation { return <-answer }

@@ -121,6 +121,9 @@ type Change struct {
 	NetworkSettings
 	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
 	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
+	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
+	Add    *NetworkItems `json:"add,omitempty"`
+	Remove *NetworkItems `json:"remove,omitempty"`
 }
 
 // Device is a ZeroTier node in a network, or one that tries to join it.
@@ -176,6 +179,9 @@ type DeviceChange struct {
 	DeviceSettings
 	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
 	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
+	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
+	Add    *DeviceItems `json:"add,omitempty"`
+	Remove *DeviceItems `json:"remove,omitempty"`
 	// Revision is the revision of the device that the change is based on. If the device has another one, the change is refused. Zero: any.
 	Revision uint64 `json:"revision,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
 )
 
 // This file parses routes, pools, DNS settings, subnets and tags from commands and forms. Errors show the right syntax.
@@ -93,6 +94,8 @@ func ParseDNS(words []string) (d DNS, err error) {
 	for _, w := range SplitWords(words...) {
 		if a, err := netip.ParseAddr(w); err == nil {
 			d.Servers = append(d.Servers, a)
+		} else if err := CheckDomain(w); err != nil {
+			return d, err
 		} else if d.Domain != "" {
 			return d, fmt.Errorf("%s and %s are both domains: a network can have only one", d.Domain, w)
 		} else {
@@ -100,6 +103,22 @@ func ParseDNS(words []string) (d DNS, err error) {
 		}
 	}
 	return d, nil
+}
+
+// CheckDomain returns an error if a text cannot be the DNS domain of a network. Most such texts are mistyped addresses of servers.
+func CheckDomain(text string) error {
+	labels := strings.Split(strings.Trim(text, "."), ".")
+	isNumber := func(label string) bool { return label != "" && strings.Trim(label, "0123456789") == "" }
+	isForeign := func(c rune) bool {
+		return !unicode.In(c, unicode.L, unicode.M, unicode.Nd) && !strings.ContainsRune("-_.", c)
+	}
+	isName := func(label string) bool { return !isNumber(label) }
+	beginsAsIPv4 := len(labels) == 4 && !slices.ContainsFunc(labels[:3], isName) && strings.ContainsAny(labels[3], "0123456789")
+	mistypedIPv4 := isNumber(labels[len(labels)-1]) || beginsAsIPv4
+	if mistypedIPv4 || slices.Contains(labels, "") || strings.ContainsFunc(text, isForeign) {
+		return fmt.Errorf("%q is neither a DNS domain such as home.lan, nor an IP address such as 10.20.0.53 (without a port)", text)
+	}
+	return nil
 }
 
 // NewNetwork returns the change that creates a network with addresses from a subnet. "" chooses a free subnet; "none" assigns no addresses.

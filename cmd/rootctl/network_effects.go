@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// changeOptions belong to a command that changes a network or its devices.
+type changeOptions struct {
+	dryRun, yes bool
+
+	hint   string          // printed once, after the first warnings
+	warned map[string]bool // a preview and the answer to the change have the same warnings
+}
+
+// errDryRun ends a command after its preview, with success.
+const errDryRun = exitCode(exitOK)
+
+// changing adds --dry-run and --yes to a command.
+func (e *env) changing(c *cobra.Command) *cobra.Command {
+	e.change = changeOptions{}
+	c.Flags().BoolVar(&e.change.dryRun, "dry-run", false, "show the result and its effects on devices; change nothing")
+	c.Flags().BoolVar(&e.change.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+// changingBelow applies [env.changing] to the commands of a group that have one of the names.
+func (e *env) changingBelow(group *cobra.Command, names ...string) *cobra.Command {
+	for _, c := range group.Commands() {
+		if slices.Contains(names, c.Name()) {
+			e.changing(c)
+		}
+	}
+	return group
+}
+
+// asks reports whether the operator can answer a question, and wants to.
+func (e *env) asks() bool { return !e.change.yes && !e.change.dryRun && e.terminal() }
+
+// confirmEffects prints the effects of a change. On a terminal it asks before a change that cuts devices off or cannot work.
+func (e *env) confirmEffects(effects []admin.Effect) error {
+	e.printWarnings(admin.Warnings(effects))
+	if e.asks() && slices.ContainsFunc(effects, func(x admin.Effect) bool { return !x.Minor }) {
+		return e.confirm("Make this change?")
+	}
+	return nil
+}
+
+func (e *env) printWarnings(all []string) {
+	if e.change.warned == nil {
+		e.change.warned = map[string]bool{}
+	}
+	for _, w := range all {
+		if !e.change.warned[w] {
+			e.change.warned[w] = true
+			e.note("warning: %s", w)
+		}
+	}
+	if len(all) > 0 && e.change.hint != "" {
+		e.note("hint: %s", e.change.hint)
+		e.change.hint = ""
+	}
+}
+
+// review comes before a change. With --dry-run it prints the result with show, and returns [errDryRun]. A script gets its warnings from
+// the answer to the change, which saves a request.
+func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.ChangePreview)) error {
+	answerLacksWarnings := p.Devices != nil && slices.ContainsFunc(p.Devices.Devices, func(c admin.DeviceChange) bool { return c.Forget })
+	if !e.change.dryRun && !e.asks() && !answerLacksWarnings {
+		return nil
+	}
+	preview, err := e.rootd().PreviewChange(ctx, p)
+	switch {
+	case errors.Is(err, admin.ErrNotFound) && !e.change.dryRun:
+		return nil // an older rootd has no previews; if the network is missing, the change reports that
+	case err != nil:
+		return err
+	case !e.change.dryRun:
+		return e.confirmEffects(preview.Effects)
+	}
+	if err := e.print(preview, nil, func() { show(preview) }); err != nil {
+		return err
+	}
+	e.printWarnings(admin.Warnings(preview.Effects))
+	if e.output != "json" {
+		e.printf("Nothing was changed (--dry-run).\n")
+	}
+	return errDryRun
+}
+
+// sendNetworkChange changes a network after its review, and prints the warnings in the answer.
+func (e *env) sendNetworkChange(ctx context.Context, c *admin.Change) (*admin.Network, error) {
+	if err := e.review(ctx, &admin.Proposal{Change: c}, func(p *admin.ChangePreview) { e.printNetworkDiff(p.Before, p.After) }); err != nil {
+		return nil, err
+	}
+	n, err := e.rootd().ChangeNetwork(ctx, c)
+	if err == nil {
+		e.printWarnings(n.Warnings)
+	}
+	return n, err
+}
+
+// printNetworkDiff prints a line for each difference, and reports whether there is one.
+func (e *env) printNetworkDiff(before, after *admin.Network) (differs bool) {
+	was, is := networkFields(before), networkFields(after)
+	for i := range is {
+		if was[i] != is[i] {
+			e.printf("%s: %s -> %s\n", is[i][0], orDash(was[i][1]), orDash(is[i][1]))
+			differs = true
+		}
+	}
+	old, next := networkDetails(before), networkDetails(after)
+	for _, line := range old {
+		if !slices.Contains(next, line) {
+			e.printf("- %s\n", line)
+			differs = true
+		}
+	}
+	for _, line := range next {
+		if !slices.Contains(old, line) {
+			e.printf("+ %s\n", line)
+			differs = true
+		}
+	}
+	if !reflect.DeepEqual(rulesOf(before), rulesOf(after)) {
+		e.printf("the rules, tags or capabilities differ\n")
+		differs = true
+	}
+	return differs
+}
+
+func rulesOf(n *admin.Network) admin.RuleFile {
+	return admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities}
+}
+
+// networkDetails returns what [networkFields] only counts or names.
+func networkDetails(n *admin.Network) (lines []string) {
+	for i := range n.Services {
+		lines = append(lines, "service "+n.Services[i].Name+": "+n.ServiceText(&n.Services[i]))
+	}
+	for _, record := range n.Records {
+		lines = append(lines, "record "+record)
+	}
+	return lines
+}
+
+// printDevicesPreview prints what a change would make of each device.
+func (e *env) printDevicesPreview(changes []admin.DeviceChange, before map[vl1.Address]admin.Device, p *admin.ChangePreview) {
+	after := map[vl1.Address]*admin.Device{}
+	for i := range p.Devices {
+		after[p.Devices[i].Address] = &p.Devices[i]
+	}
+	for i := range changes {
+		was, from, to := before[changes[i].Address], "unknown", "forgotten"
+		if !was.Created.IsZero() {
+			from = deviceSummary(p.Before, &was)
+		}
+		if d := after[was.Address]; d != nil {
+			to = deviceSummary(p.After, d)
+		}
+		if from == to {
+			e.printf("%s stays: %s\n", was.Address, from)
+		} else {
+			e.printf("%s: %s -> %s\n", was.Address, from, to)
+		}
+	}
+}
+
+func deviceSummary(n *admin.Network, d *admin.Device) string {
+	text := "authorized"
+	if !d.Authorized {
+		text = deviceState(d)
+	}
+	if d.Name != "" {
+		text += ", called " + d.Name
+	}
+	if d.NoAutoAssign {
+		text += ", no auto-assign"
+	}
+	return text + ", " + describeDevice(n, d)
+}

@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"context"
+	"net/netip"
+
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Effect is something that a change does to devices, and that its author may not have meant. It cuts devices off, or it cannot work.
+type Effect struct {
+	Kind    string      `json:"kind"`              // for programs, such as "address-lost"
+	Subject string      `json:"subject,omitempty"` // the route, pool or address that it is about
+	Text    string      `json:"text"`              // one sentence for people
+	Device  vl1.Address `json:"device,omitzero"`   // the affected device, or the first of several
+	Devices int         `json:"devices,omitempty"` // how many devices it stands for; 0: it is about the network
+	Minor   bool        `json:"minor,omitempty"`   // it is good to know, but not a reason to stop the change
+}
+
+// Warnings returns the texts of effects.
+func Warnings(effects []Effect) (texts []string) {
+	for _, e := range effects {
+		texts = append(texts, e.Text)
+	}
+	return texts
+}
+
+// Previews is implemented by a [Source] that can try changes of networks without making them.
+type Previews interface {
+	// PreviewChange returns what a change would do now, or the error with which it would be refused.
+	PreviewChange(ctx context.Context, p *Proposal) (*ChangePreview, error)
+	// NetworkFlaws returns the settings of a network and of its devices that cannot work.
+	NetworkFlaws(ctx context.Context, id vl2.NetworkID) ([]Effect, error)
+}
+
+// Proposal is a change to try. Exactly one field is set.
+type Proposal struct {
+	Create  *Change        `json:"create,omitempty"`
+	Change  *Change        `json:"change,omitempty"`
+	Delete  vl2.NetworkID  `json:"delete,omitzero"`
+	Devices *DeviceChanges `json:"devices,omitempty"`
+}
+
+func (*Proposal) preview() bool { return true }
+
+// ChangePreview is what a change would do.
+type ChangePreview struct {
+	Before  *Network `json:"before"`            // nil: the change creates the network
+	After   *Network `json:"after"`             // nil: the change deletes it
+	Devices []Device `json:"devices,omitempty"` // the changed devices afterwards, without the forgotten ones
+	Effects []Effect `json:"effects"`
+}
+
+// NetworkItems are single elements of the lists of a network.
+type NetworkItems struct {
+	Routes     []NetworkRoute `json:"routes,omitempty"` // to remove a route, its target is enough
+	Pools      []AddressPool  `json:"pools,omitempty"`
+	DNSServers []netip.Addr   `json:"dns_servers,omitempty"`
+}
+
+// DeviceItems are single elements of the lists of a device.
+type DeviceItems struct {
+	Addresses    []netip.Addr `json:"addresses,omitempty"`
+	Tags         []DeviceTag  `json:"tags,omitempty"` // adding a tag replaces its value; removing one ignores the value
+	Capabilities []uint32     `json:"capabilities,omitempty"`
+}
+
+// A preview has its own route, because an older rootd would ignore a field "dry_run" and make the change.
+var (
+	previewChange = declare("POST /v1/networks/preview", "preview change",
+		"What a change of a network or its devices would do; changes nothing", Previews.PreviewChange).
+		limit(maxDeviceChanges).dependsOn(decidedInLog)
+	networkFlaws = value("GET /v1/networks/{id}/flaws", "check network {id}", "Settings of a network and its devices that cannot work",
+		Previews.NetworkFlaws).in("flaws")
+
+	_ Previews = (*Client)(nil)
+)
+
+// PreviewChange implements [Previews].
+func (c *Client) PreviewChange(ctx context.Context, p *Proposal) (*ChangePreview, error) {
+	if c.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+	}
+	return previewChange.exchange(ctx, c, p) // do would report a lost answer as a change with an unknown outcome
+}
+
+// NetworkFlaws implements [Previews].
+func (c *Client) NetworkFlaws(ctx context.Context, id vl2.NetworkID) ([]Effect, error) {
+	return networkFlaws.do(ctx, c, &id)
+}
