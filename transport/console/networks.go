@@ -42,13 +42,16 @@ func createNetwork(q *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if _, err := q.review(&admin.Proposal{Create: c}); err != nil {
+		return "", err
+	}
 	done := "Network " + name + " created"
 	n, err := q.CreateNetwork(q.recordedAs(done), c)
 	if err != nil {
 		return "", err
 	}
 	q.next = "/networks/" + n.ID.String()
-	return done, nil
+	return withWarnings(done, n.Warnings), nil
 }
 
 // badInput returns the error for invalid input in a form.
@@ -67,6 +70,7 @@ type networkData struct {
 	First   bool        // this is the first page
 	Rules   rulesData
 	Device  *admin.Device
+	Flaws   []admin.Effect
 }
 
 // Title returns the name of the network.
@@ -164,22 +168,12 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		if len(c.Devices) > 1 {
 			what = plural(len(c.Devices), "device", "devices")
 		}
-		changed, err := q.ChangeDevices(q.recordedAs(fmt.Sprintf(done, what)), &c)
-		if err != nil {
-			return "", err
-		}
+		text := fmt.Sprintf(done, what)
 		if n, err := q.ShowNetwork(q.Context(), id); err == nil && n.Public && c.Devices[0].Forget {
-			return fmt.Sprintf(done, what) + ". The network is public, so a device that still runs comes back", nil
+			text += ". The network is public, so a device that still runs comes back"
 		}
-		return withWarnings(fmt.Sprintf(done, what), deviceWarnings(changed)), nil
+		return q.saveDevices(&c, text)
 	}
-}
-
-func deviceWarnings(changed []admin.Device) (all []string) {
-	for i := range changed {
-		all = append(all, changed[i].Warnings...)
-	}
-	return all
 }
 
 // networkSettings is the page with everything that devices get from a network.
@@ -188,7 +182,11 @@ func networkSettings() *page {
 		path: "/networks/{id}/settings", template: "settings.html", tab: "/networks",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
-			return &networkData{Network: n, Part: "settings"}, err
+			if err != nil {
+				return nil, err
+			}
+			flaws, err := q.flaws(n)
+			return &networkData{Network: n, Part: "settings", Flaws: flaws}, err
 		},
 		do: map[string]action{
 			"save": {networks, saveNetwork},
@@ -231,19 +229,6 @@ func saveNetwork(q *request) (string, error) {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
-}
-
-// saveChange changes a network, and returns the message for success with the warnings in the answer.
-func (q *request) saveChange(c *admin.Change, done string) (string, error) {
-	n, err := q.ChangeNetwork(q.recordedAs(done), c)
-	if err != nil || n == nil {
-		return done, err
-	}
-	return withWarnings(done, n.Warnings), nil
-}
-
-func withWarnings(done string, warnings []string) string {
-	return strings.Join(append([]string{done}, warnings...), ". Warning: ")
 }
 
 // lines returns the non-empty lines of a text, trimmed.
@@ -395,8 +380,6 @@ func saveDevice(q *request, n *admin.Network) (string, error) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return "", badInput(err)
 	}
-	done := "Settings of device " + a.String() + " saved"
-	changed, err := q.ChangeDevices(q.recordedAs(done), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}})
 	q.next = "/networks/" + n.ID.String()
-	return withWarnings(done, deviceWarnings(changed)), err
+	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, "Settings of device "+a.String()+" saved")
 }

@@ -142,6 +142,7 @@ type request struct {
 	session *session
 	next    string        // where the browser goes after a change; "": it stays
 	attempt admin.Attempt // of a change: see [request.recordedAs]
+	held    *heldChange   // nil: no change waits for its confirmation
 	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
 }
 
@@ -180,6 +181,7 @@ type view struct {
 	Done     string
 	Stale    *admin.Stale
 	Error    *admin.Error
+	Held     *heldChange
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
 	Networks bool // the user may change networks
@@ -405,7 +407,7 @@ func (s *Server) view(q *request, p *page, data any) *view {
 	role := q.session.role
 	return &view{
 		Options: &s.logins.o, User: q.session.user, Role: role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
-		Data: data, Networks: role >= networks, All: role >= everything, Stale: q.stale,
+		Data: data, Networks: role >= networks, All: role >= everything, Stale: q.stale, Held: q.held,
 	}
 }
 
