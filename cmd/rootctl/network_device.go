@@ -240,7 +240,8 @@ func (e *env) changeDevices(ctx context.Context, network string, names deviceArg
 		}
 	}
 	q := &admin.DeviceChanges{Network: n.ID, Devices: changes}
-	if err := e.review(ctx, &admin.Proposal{Devices: q}, func(p *admin.ChangePreview) { e.printDevicesPreview(changes, before, p) }); err != nil {
+	show := func(p *admin.ChangePreview) { e.printDevicesPreview(changes, before, p) }
+	if err := e.review(ctx, &admin.Proposal{Devices: q}, show); err != nil {
 		return nil, nil, err
 	}
 	after, err = e.rootd().ChangeDevices(ctx, q)

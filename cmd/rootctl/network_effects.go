@@ -97,7 +97,8 @@ func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.Ch
 
 // sendNetworkChange changes a network after its review, and prints the warnings in the answer.
 func (e *env) sendNetworkChange(ctx context.Context, c *admin.Change) (*admin.Network, error) {
-	if err := e.review(ctx, &admin.Proposal{Change: c}, func(p *admin.ChangePreview) { e.printNetworkDiff(p.Before, p.After) }); err != nil {
+	show := func(p *admin.ChangePreview) { e.printNetworkDiff(p.Before, p.After) }
+	if err := e.review(ctx, &admin.Proposal{Change: c}, show); err != nil {
 		return nil, err
 	}
 	n, err := e.rootd().ChangeNetwork(ctx, c)

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,7 +42,7 @@ func newNetworkSet(e *env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name that devices show")
 	f.BoolVar(&o.public, "public", false, "authorize every device that knows the ID; --public=false: only authorized ones")
-	f.BoolVar(&o.broadcast, "broadcast", true, "carry Ethernet broadcasts, which IPv4 needs")
+	f.BoolVar(&o.broadcast, "broadcast", true, "carry Ethernet broadcasts, as for DHCP; ARP works without")
 	f.Uint16Var(&o.mtu, "mtu", 2800, "largest frame in bytes, 1280 to 10000")
 	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches")
 	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get automatically: ipv4 and ipv6 from the pools, rfc4193, 6plane")
@@ -151,6 +152,9 @@ func newDeviceSet(e *env) *cobra.Command {
 			}
 			if len(change.Set) == 0 {
 				return usageError("name what to change, such as --address or --tag")
+			}
+			if slices.ContainsFunc([]string{"tag", "capability"}, cmd.Flags().Changed) {
+				e.change.hint = "--tag and --capability replace the whole list; --add-tag and --add-capability keep it"
 			}
 			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), oneDevice(args[1]), *change)
 			if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -93,7 +94,7 @@ func (c *Controller) changedNetwork(o *outcome, from origin) (*admin.Network, er
 	if from == fromOperator {
 		n.Warnings = warnings
 	} else if len(warnings) > 0 {
-		c.out.Warn("a front end changed a network in a way that may be a mistake", "network", o.id, "effects", warnings)
+		c.out.Warn("a change by a front end may be a mistake", "network", o.id, "reason", strings.Join(warnings, "; "))
 	}
 	return n, nil
 }

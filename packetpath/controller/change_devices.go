@@ -107,7 +107,7 @@ func (c *Controller) applyToDevices(ctx context.Context, decide decider, q *admi
 		return nil, orNotFound(q.Network, r, err)
 	}
 	review := func(effects []admin.Effect) []admin.Effect {
-		return append(effects, idleRemovals(r.Before.Networks, r.After.Networks, q)...)
+		return append(effects, reviewDeviceLists(r.Before.Networks, r.After.Networks, q)...)
 	}
 	return &outcome{id: q.Network, before: r.Before, after: r.After, review: review}, nil
 }

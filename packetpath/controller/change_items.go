@@ -1,9 +1,11 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
@@ -176,34 +178,67 @@ func devicesWithWholeLists(set *network.Set, q *admin.DeviceChanges) (all []admi
 	return all, read
 }
 
-// idleRemovals names the items that a change removes from devices to no effect.
-func idleRemovals(before, after *network.Set, q *admin.DeviceChanges) []admin.Effect {
+// reviewDeviceLists names what only the request shows: removals that remove nothing, and what a new list drops in passing.
+func reviewDeviceLists(before, after *network.Set, q *admin.DeviceChanges) []admin.Effect {
+	n, ok := after.Network(q.Network)
+	if !ok {
+		return nil
+	}
 	var list effectList
 	for i := range q.Devices {
 		c := &q.Devices[i]
-		if c.Remove == nil || !slices.Contains(c.Set, setRemove) {
-			continue
-		}
-		was, d := storedDevice(before, q.Network, c.Address), storedDevice(after, q.Network, c.Address)
-		add := func(e admin.Effect) {
-			e.Device, e.Devices = d.Address, 1
-			list.add(e)
-		}
-		for _, ip := range c.Remove.Addresses {
-			switch {
-			case !slices.Contains(was.Addresses, ip):
-				add(notThere(deviceText(d), "address", ip))
-			case slices.Contains(d.Addresses, ip):
-				text := fmt.Sprintf("%s gets %s again from the pools: give it another address, or turn auto-assign off", deviceText(d), ip)
-				add(admin.Effect{Kind: "address-returns", Subject: ip.String(), Text: text})
-			}
-		}
-		for _, t := range absent(tagsOf(was), c.Remove.Tags, sameTag) {
-			add(notThere(deviceText(d), "value of its own for tag", t.ID))
-		}
-		for _, id := range absent(was.Capabilities, c.Remove.Capabilities, equal) {
-			add(notThere(deviceText(d), "capability", id))
+		if was, known := before.Device(n.ID, c.Address); known || c.Remove != nil {
+			was = cmp.Or(was, new(network.Device))
+			d := storedDevice(after, n.ID, c.Address)
+			list.addIdleRemovals(was, d, marked(c.Set, setRemove, c.Remove))
+			list.addDropped(n.Network, was, d, c)
 		}
 	}
 	return list.finish()
+}
+
+func (l *effectList) addIdleRemovals(was, d *network.Device, remove *admin.DeviceItems) {
+	add := func(e admin.Effect) {
+		e.Device, e.Devices = d.Address, 1
+		l.add(e)
+	}
+	for _, ip := range remove.Addresses {
+		switch {
+		case !slices.Contains(was.Addresses, ip):
+			add(notThere(deviceText(d), "address", ip))
+		case slices.Contains(d.Addresses, ip):
+			text := fmt.Sprintf("%s gets %s again from the pools: give it another address, or turn auto-assign off", deviceText(d), ip)
+			add(admin.Effect{Kind: "address-returns", Subject: ip.String(), Text: text})
+		}
+	}
+	for _, t := range absent(tagsOf(was), remove.Tags, sameTag) {
+		add(notThere(deviceText(d), "value of its own for tag", t.ID))
+	}
+	for _, id := range absent(was.Capabilities, remove.Capabilities, equal) {
+		add(notThere(deviceText(d), "capability", id))
+	}
+}
+
+// addDropped names what a device loses because a list with a new item replaces its old list. Its author may have meant to add the item.
+func (l *effectList) addDropped(n *network.Network, was, d *network.Device, c *admin.DeviceChange) {
+	if slices.Contains(c.Set, "addresses") && len(c.Addresses) > 0 && d.Authorized {
+		for _, f := range families {
+			given := slices.ContainsFunc(c.Addresses, func(ip netip.Addr) bool { return familyOf(ip) == f })
+			has := addressesIn(n, d, f)
+			if lost := absent(has, addressesIn(n, was, f), equal); !given && len(lost) > 0 && len(has) > 0 {
+				l.addChangedAddress(d, lost, has)
+			}
+		}
+	}
+	described := sync.OnceValue(func() *admin.Network { return &admin.Network{NetworkSettings: describeSettings(n)} })
+	if slices.Contains(c.Set, "tags") && len(absent(tagsOf(was), c.Tags, sameTag)) > 0 {
+		for _, t := range absent(c.Tags, tagsOf(was), sameTag) {
+			l.addDevice("tag-lost", d.Address, func() string { return deviceText(d) + " loses tag " + described().TagText(t) })
+		}
+	}
+	if slices.Contains(c.Set, "capabilities") && len(absent(was.Capabilities, c.Capabilities, equal)) > 0 {
+		for _, id := range absent(c.Capabilities, was.Capabilities, equal) {
+			l.addDevice("capability-lost", d.Address, func() string { return deviceText(d) + " loses " + capabilityText(described(), id) })
+		}
+	}
 }

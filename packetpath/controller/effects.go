@@ -1,10 +1,8 @@
 package controller
 
 import (
-	"bytes"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
@@ -59,7 +57,7 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 		list.addLostServers(old.Network, n.Network)
 		list.addMovedServices(old.Network, n.Network)
 		list.addOpening(after, old, n)
-		list.addRules(before, old.Network, n.Network)
+		list.addRules(before, after, old.Network, n.Network)
 	}
 	list.addNames(before, after, id, changed)
 	return list.finish()
@@ -155,9 +153,7 @@ func (l *effectList) addLostAddresses(old, n *network.Network, was, d *network.D
 				return fmt.Sprintf("%s loses %s, and has no %s address then", deviceText(d), addressList(lost), f)
 			})
 		case len(lost) > 0:
-			l.addDevice("address-changed", d.Address, func() string {
-				return fmt.Sprintf("%s loses %s, and has %s then", deviceText(d), addressList(lost), addressList(has))
-			})
+			l.addChangedAddress(d, lost, has)
 		case !lacks(n, d, f) || lacks(old, was, f):
 		case !was.Authorized || f.hasUsablePool(n): // otherwise the flaw of the pools says it for all devices
 			l.addDevice("no-address", d.Address, func() string {
@@ -165,6 +161,12 @@ func (l *effectList) addLostAddresses(old, n *network.Network, was, d *network.D
 			})
 		}
 	}
+}
+
+func (l *effectList) addChangedAddress(d *network.Device, lost, has []netip.Addr) {
+	l.addDevice("address-changed", d.Address, func() string {
+		return fmt.Sprintf("%s loses %s, and has %s then", deviceText(d), addressList(lost), addressList(has))
+	})
 }
 
 // addBadAddresses names the addresses of a device that cannot work, if that is new.
@@ -239,16 +241,6 @@ func (l *effectList) addOpening(set *network.Set, old, n *network.Entry) {
 				return deviceText(d) + " is not authorized, but a public network does not keep it out"
 			})
 		}
-	}
-}
-
-func (l *effectList) addRules(before *network.Set, old, n *network.Network) {
-	if bytes.Equal(old.Rules, n.Rules) && reflect.DeepEqual(old.Tags, n.Tags) && reflect.DeepEqual(old.Capabilities, n.Capabilities) {
-		return
-	}
-	described := &admin.Network{ID: n.ID, NetworkSettings: describeSettings(n)}
-	for _, text := range ruleWarnings(before, described, &admin.Change{Set: []string{"rules"}}) {
-		l.add(admin.Effect{Kind: "rules", Text: text})
 	}
 }
 

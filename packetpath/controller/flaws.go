@@ -179,12 +179,13 @@ func overlapFlaw(n *network.Network, r admin.NetworkRoute, earlier []vl2.Route) 
 	for _, subnet := range familyOf(r.Via).subnets(n.Routes) {
 		if subnet.Overlaps(r.Target) && subnet.Bits() <= r.Target.Bits() {
 			return newFlaw(broken, "route-overlap", r,
-				"route %s overlaps the network's own subnet %s, which cuts off the devices in that range: use separate ranges", r, subnet), true
+				"route %s overlaps the subnet %s, which cuts off the devices in that range: use separate ranges", r, subnet), true
 		}
 	}
 	for _, e := range earlier {
 		if e.Target == r.Target && e.Via.IsValid() && e.Via != r.Via {
-			return newFlaw(broken, "route-twice", r, "devices ignore route %s: they use only the first route to that range, via %s", r, e.Via), true
+			return newFlaw(broken, "route-twice", r,
+				"devices ignore route %s: they use only the first route to that range, via %s", r, e.Via), true
 		}
 	}
 	return flaw{}, false
@@ -237,7 +238,7 @@ func deviceText(d *network.Device) string {
 func dnsFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 	switch domain := n.DNSDomain; {
 	case domain == "" && len(n.DNSServers) > 0:
-		all = append(all, newFlaw(doubtful, "dns-no-domain", "", "macOS and Windows ignore the DNS servers, because the network has no DNS domain"))
+		all = append(all, newFlaw(doubtful, "dns-no-domain", "", "macOS and Windows ignore DNS servers without a DNS domain: set one"))
 	case domain != "" && admin.CheckDomain(domain) != nil:
 		all = append(all, newFlaw(broken, "dns-domain", domain, "%v", admin.CheckDomain(domain)))
 	case domain != "" && len(n.DNSServers) == 0:

@@ -107,6 +107,9 @@ func ParseDNS(words []string) (d DNS, err error) {
 
 // CheckDomain returns an error if a text cannot be the DNS domain of a network. Most such texts are mistyped addresses of servers.
 func CheckDomain(text string) error {
+	if _, err := netip.ParseAddr(text); err == nil {
+		return fmt.Errorf("%s is an IP address, not a DNS domain such as home.lan", text)
+	}
 	labels := strings.Split(strings.Trim(text, "."), ".")
 	isNumber := func(label string) bool { return label != "" && strings.Trim(label, "0123456789") == "" }
 	isForeign := func(c rune) bool {
