@@ -219,6 +219,7 @@ func memberMetrics() metrics {
 	prop("proposer_pending_peers", gauge, "Peers with changes that are not proposed yet.", func(s *replica.ProposerMetrics) float64 { return float64(s.Pending) })
 	prop("proposer_dropped_total", counter, "Changes dropped because too many were waiting; the peers are observed again later.", func(s *replica.ProposerMetrics) float64 { return float64(s.Dropped) })
 	prop("proposer_deferred_total", counter, "Endpoint changes delayed because they followed too soon after the last one.", func(s *replica.ProposerMetrics) float64 { return float64(s.Deferred) })
+	operationMetrics(&all)
 	clusterMetrics(&all)
 	networkMetrics(&all)
 	tcpMetrics(&all)

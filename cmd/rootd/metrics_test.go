@@ -28,7 +28,7 @@ func TestMetricsDocument(t *testing.T) {
 	const path, marker = "../../docs/metrics.md", "<!-- generated from cmd/rootd/metrics.go -->\n"
 	var b strings.Builder
 	exists := map[string]bool{}
-	b.WriteString("```text\n")
+	b.WriteString("| metric | meaning |\n|---|---|\n")
 	for _, d := range metricDefs() {
 		name := "rootd_" + d.name
 		exists[name] = true
@@ -36,7 +36,7 @@ func TestMetricsDocument(t *testing.T) {
 		if len(d.labels) > 0 {
 			labels = "{" + strings.Join(d.labels, ",") + "}"
 		}
-		fmt.Fprintf(&b, "%s%s\n", name, labels)
+		fmt.Fprintf(&b, "| `%s%s` | %s |\n", name, labels, d.help)
 		if !strings.HasSuffix(d.help, ".") {
 			t.Errorf("%s: its help does not end with a period: %q", name, d.help)
 		}
@@ -44,7 +44,6 @@ func TestMetricsDocument(t *testing.T) {
 			t.Errorf("%s: a name is snake_case, and ends with _total if and only if it is a counter", name)
 		}
 	}
-	b.WriteString("```\n")
 	compareFile(t, path, marker, b.String())
 
 	text, err := os.ReadFile(path)

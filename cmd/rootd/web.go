@@ -283,6 +283,11 @@ func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnd
 func serveHTTP(ctx context.Context, m *member, registry *prometheus.Registry, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	if err != nil {
+		return err
+	}
+	mux.Handle("GET /targets", serveTargets(m.cluster.View(), m.cluster.ID(), port))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		ready, problems := m.ready()

@@ -1,0 +1,152 @@
+# Alert rules for Prometheus. docs/monitoring.md says how to load them, and what to do about each.
+groups:
+  - name: rootd
+    rules:
+      - alert: RootdUnreachable
+        expr: up{job="rootd"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot read the metrics of {{ $labels.instance }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdunreachable
+
+      - alert: RootdNotReady
+        expr: rootd_ready == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} runs, but does not serve clients"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnotready
+
+      - alert: RootdNoLeader
+        expr: max by (root) (rootd_log_has_leader) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Root {{ $labels.root }} has no leader: nothing can be changed"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnoleader
+
+      - alert: RootdMemberDown
+        expr: max by (root) (rootd_members{status="down"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A member of root {{ $labels.root }} is down"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdmemberdown
+
+      - alert: RootdLogHalted
+        expr: rootd_log_halted == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped applying the log"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdloghalted
+
+      - alert: RootdStateDiffers
+        expr: rootd_state_hash_mismatch == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has another state than the leader"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdstatediffers
+
+      - alert: RootdDiskHangs
+        expr: rootd_log_pending_write_seconds > 5
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its log"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootddiskhangs
+
+      - alert: RootdCertificateExpires
+        expr: rootd_certificate_expires_seconds - time() < 5 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} is not being renewed"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdcertificateexpires
+
+      - alert: RootdNoBackups
+        expr: >-
+          time() - max by (root) (rootd_backup_timestamp_seconds) > 2 * 86400
+          unless max by (root) (rootd_backup_scheduled) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Root {{ $labels.root }} makes no backups"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnobackups
+
+      - alert: RootdBackupOverdue
+        expr: max by (root) (rootd_backup_overdue) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The newest backup of root {{ $labels.root }} is too old"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupoverdue
+
+      - alert: RootdUpgradeStopped
+        expr: >-
+          max by (root) (rootd_operation_running) == 1
+          and time() - max by (root) (rootd_operation_step_timestamp_seconds) > 2 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "An upgrade of root {{ $labels.root }} has stopped half way"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupgradestopped
+
+      - alert: RootdVersionsDiffer
+        expr: count by (root) (count by (root, version) (rootd_build_info)) > 1
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "Members of root {{ $labels.root }} run different versions"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdversionsdiffer
+
+      - alert: RootdLeftDrained
+        expr: rootd_draining == 1
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has been drained for six hours"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdleftdrained
+
+      - alert: RootdLinkUsesTCP
+        expr: rootd_link_tcp == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "UDP from {{ $labels.instance }} to {{ $labels.member }} is blocked"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdlinkusestcp
+
+      - alert: RootdPacketsDropped
+        expr: >-
+          sum without (listen) (rate(rootd_socket_overflow_packets_total[5m])) > 0.01 * rate(rootd_received_packets_total[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} loses more than 1 % of the packets that arrive"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpacketsdropped
+
+      - alert: RootdNewDevicesWait
+        expr: rate(rootd_newcomer_dropped_packets_total[5m]) + rate(rootd_rekey_dropped_packets_total[5m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot check devices as fast as they arrive"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnewdeviceswait
+
+      - alert: RootdPoolExhausted
+        expr: max by (root) (increase(rootd_network_log_total{what="exhausted"}[1h])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Devices of root {{ $labels.root }} get no IP address"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpoolexhausted
+
+      - alert: RootdServiceTargetOut
+        expr: rootd_network_service_targets{state="out"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A target of a service does not answer {{ $labels.instance }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdservicetargetout
