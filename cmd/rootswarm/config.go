@@ -60,6 +60,7 @@ type config struct {
 	active     int
 	network    uint64
 	configs    bool
+	join       bool
 
 	warmup, duration, ramp time.Duration
 	script                 []action
@@ -110,6 +111,7 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	})
 	fs.IntVar(&c.active, "active", 0, "number of clients that send frames; 0: all")
 	fs.StringVar(&network, "network", "8056c2e21c000001", "network `ID` of the frames")
+	fs.BoolVar(&c.join, "join", false, "beside sending frames, ask the controller of -network for its configuration every 10 s")
 	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
 	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")

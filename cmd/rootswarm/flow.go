@@ -24,6 +24,8 @@ const (
 	frameMagic = 0x7377726d
 	frameMin   = 20
 	bulkSize   = 1350 // fits into one datagram
+
+	joinEvery = 10_000 // ms between the requests of -join; real clients wait a minute
 )
 
 // flow is the traffic that a client sends to its partner.
@@ -36,12 +38,14 @@ type flow struct {
 	begun  bool  // the last new frame was made after measuring began
 	size   int   // payload of a frame, bytes
 	asked  int64 // when its client asked for a configuration, ns since traffic.start; 0: it has been answered
+	rejoin int64 // when its client asks next with -join, ms
 }
 
 // traffic holds the settings of all flows. It is set before the shards run. Only [swarm.phase] changes it later.
 type traffic struct {
 	network uint64
 	configs bool          // requests for configurations take the place of frames
+	join    bool          // clients ask for the configuration beside their frames
 	roots   []vl1.Address // in the planet's order
 	size    int           // of the largest frame, bytes
 	fresh   uint32
@@ -82,6 +86,10 @@ func (s *shard) drive(m *member) {
 			s.request(m)
 			continue
 		}
+		if s.traffic.join && s.env.Now >= f.rejoin {
+			f.rejoin = s.env.Now + joinEvery
+			m.c.RequestConfig(&s.env, vl2.NetworkID(s.traffic.network))
+		}
 		if f.seq%s.traffic.fresh == 0 || f.begun != s.traffic.measure || !m.c.Repeat(&s.env, f.to) {
 			f.begun = s.traffic.measure
 			s.make(m)
@@ -100,7 +108,7 @@ func (s *shard) request(m *member) {
 
 // answered takes the controller's answer. The latency is that of the first request since the last answer.
 func (s *shard) answered(m *member) {
-	if !s.traffic.measure {
+	if !s.traffic.measure || !s.traffic.configs {
 		return
 	}
 	s.count.framesReceived++

@@ -31,7 +31,10 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 			_ = s.trace.close()
 		}
 	}()
-	s.traffic = traffic{network: cfg.network, configs: cfg.configs, fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now()}
+	s.traffic = traffic{
+		network: cfg.network, configs: cfg.configs, join: cfg.join,
+		fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now(),
+	}
 	for _, r := range cfg.planet.Roots {
 		s.traffic.roots = append(s.traffic.roots, r.Identity.Address)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const (
@@ -39,6 +40,7 @@ type demo struct {
 
 	dir     string // temporary; removed at the end
 	members []*procs.Member
+	network vl2.NetworkID
 	swarm   *procs.Process
 	kills   int
 	ended   chan *procs.Member // members whose process ended
@@ -54,9 +56,16 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.startRoot(ctx); err != nil {
 		return unlessStopped(ctx, err)
 	}
+	known, err := d.knownClients()
+	if err != nil {
+		return err
+	}
+	if err := d.createNetwork(ctx, known); err != nil {
+		return unlessStopped(ctx, err)
+	}
 	d.printMembers()
 
-	if err := d.startSwarm(ctx); err != nil {
+	if err := d.startSwarm(ctx, known); err != nil {
 		return unlessStopped(ctx, err)
 	}
 	defer d.swarm.Kill()
@@ -81,10 +90,10 @@ func unlessStopped(ctx context.Context, err error) error {
 }
 
 // startSwarm starts the clients with the root's planet.
-func (d *demo) startSwarm(ctx context.Context) (err error) {
+func (d *demo) startSwarm(ctx context.Context, known []vl1.Identity) (err error) {
 	args := []string{
 		"-planet", filepath.Join(d.members[0].DataDir, "planet"), "-loopback", "-source", sources(),
-		"-clients", strconv.Itoa(d.clients), "-frame-every", "200ms",
+		"-clients", strconv.Itoa(d.clients), "-frame-every", "200ms", "-network", d.network.String(), "-join",
 		"-pid", strconv.Itoa(d.members[0].Process().PID()),
 	}
 	if d.relay {
@@ -95,12 +104,12 @@ func (d *demo) startSwarm(ctx context.Context) (err error) {
 		ramp, warmup := min(2*time.Second, d.duration/5), min(5*time.Second, d.duration/5)
 		args = append(args, "-ramp", ramp.String(), "-warmup", warmup.String(), "-duration", (d.duration - ramp - warmup).String(), "-min-online", "0.99")
 	}
-	if d.clients <= strings.Count(readyMade, "\n") {
+	if len(known) > 0 {
 		file := filepath.Join(d.dir, "identities")
 		if err := os.WriteFile(file, []byte(readyMade), 0o600); err != nil {
 			return err
 		}
-		if err := d.importIdentities(ctx); err != nil {
+		if err := d.importIdentities(ctx, known); err != nil {
 			return err
 		}
 		args = append(args, "-identities", file)
@@ -193,6 +202,8 @@ func (d *demo) printMembers() {
 		fmt.Fprintf(d.stderr, "  m%d     %s, process %d, metrics %s\n", i+1, m.UDP, m.Process().PID(), m.URL("/metrics"))
 	}
 	fmt.Fprintf(d.stderr, "look     %s member list --data-dir %s\n", d.rootctl(), d.members[0].DataDir)
+	fmt.Fprintf(d.stderr, "console  %s\n", d.consoleLink())
+	fmt.Fprintf(d.stderr, "network  %s (%s); some devices wait for you to let them in\n", networkName, d.network)
 	fmt.Fprintf(d.stderr, "clients  %d, simulated, on loopback\n\n", d.clients)
 }
 
@@ -207,6 +218,7 @@ func (d *demo) summary() {
 		fmt.Fprintf(d.stderr, "m%d: %d peers known, %d here, %d packets received, %d sent, %d relayed, %d dropped\n",
 			i+1, s.Peers.Known, s.Peers.Confirmed, s.Totals.PacketsReceived, s.Totals.PacketsSent, s.Totals.Relayed, s.Totals.Dropped)
 	}
+	d.printNetwork()
 }
 
 // readyMade has secret identities, one per line, because generating one takes about a second. The secrets are public, so only the demo may
@@ -215,16 +227,24 @@ func (d *demo) summary() {
 //go:embed identities.txt
 var readyMade string
 
-// importIdentities adds the clients to the log in advance. On a busy machine, validating them takes longer than a short demo.
-func (d *demo) importIdentities(ctx context.Context) error {
-	var all []vl1.Identity
-	for _, line := range strings.Fields(readyMade)[:d.clients] {
+// knownClients returns the identities of the clients. It returns none if there are too many, because then the swarm makes its own.
+func (d *demo) knownClients() (all []vl1.Identity, err error) {
+	lines := strings.Fields(readyMade)
+	if d.clients > len(lines) {
+		return nil, nil
+	}
+	for _, line := range lines[:d.clients] {
 		id, err := vl1.ParseSecretIdentity(line)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		all = append(all, id.Identity)
 	}
+	return all, nil
+}
+
+// importIdentities adds the clients to the log in advance. On a busy machine, validating them takes longer than a short demo.
+func (d *demo) importIdentities(ctx context.Context, all []vl1.Identity) error {
 	c := admin.NewClient(d.members[0].Socket())
 	defer c.Close()
 	_, err := c.ImportPeers(ctx, all)
@@ -268,7 +288,9 @@ func (d *demo) newMember(i int) (*procs.Member, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Args = []string{"-name", fmt.Sprintf("m%d", i+1), "-log-level", "error", "-position", cities[i].point().String()}
+	m.Args = []string{
+		"-name", fmt.Sprintf("m%d", i+1), "-log-level", "error", "-position", cities[i].point().String(), "-console-listen", "127.0.0.1:0",
+	}
 	return m, nil
 }
 

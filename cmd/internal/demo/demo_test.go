@@ -46,7 +46,9 @@ func TestDemo(t *testing.T) {
 		stop string // the test sends Ctrl-C after this output; "": never
 		want []string
 	}{
-		{"ends by itself", []string{"-members", "1", "-duration", "5s"}, "", []string{"m1: 10 peers known"}},
+		{"ends by itself", []string{"-members", "1", "-duration", "5s"}, "", []string{
+			"console  http://127.0.0.1:", "m1: 10 peers known", "network home: 8 devices are in",
+		}},
 		{"steers", nil, ": 10 of 10 clients are at the member nearest to them", []string{"3 members", "metrics http://127.0.0.1:", "at the start: ", "stopping", "m3: 10 peers known"}},
 		{"kills rootd", []string{"-members", "1", "-kill-every", "3s"}, "killed rootd, 1: serves again", []string{"knew 10 peers, knows 10", "m1: "}},
 	}
