@@ -34,8 +34,9 @@ type attachments struct {
 
 type attachment struct {
 	Interface
-	link link.Link // nil: not attached
-	busy bool      // the interface has another program
+	notNative string    // why it has only generic mode
+	link      link.Link // nil: not attached
+	busy      bool      // the interface has another program
 }
 
 func newAttachments(xdp *ebpf.Program, o Options) *attachments {
@@ -93,7 +94,7 @@ func (s *attachments) try(c *card) *attachment {
 	for _, mode := range modes {
 		l, err := link.AttachXDP(link.XDPOptions{Program: s.xdp, Interface: int(c.index), Flags: flags[mode]})
 		if err == nil {
-			a.link, a.Mode, a.Reason = l, mode, ""
+			a.link, a.Mode, a.notNative, a.Reason = l, mode, a.Reason, ""
 			break
 		}
 		if errors.Is(err, unix.EBUSY) || errors.Is(err, unix.EEXIST) {
@@ -138,6 +139,8 @@ func (s *attachments) publish() {
 		case slices.Contains(s.Interfaces(), a.Interface):
 		case a.Mode == "":
 			s.o.Logger.Warn("relay.express does not work on an interface", "component", a.Name, "reason", a.Reason)
+		case a.notNative != "":
+			s.o.Logger.Info("relay.express works on an interface", "component", a.Name, "type", a.Mode, "reason", a.notNative)
 		default:
 			s.o.Logger.Info("relay.express works on an interface", "component", a.Name, "type", a.Mode)
 		}
