@@ -52,6 +52,16 @@ func (f *fleet) votes(*vl1.World, *device) {
 	if m, err = f.admin(leader).LeaveVote(ctx, f.name(leader)); err != nil || m.Vote != admin.VoteAuto {
 		f.Errorf("%+v, %v", m, err)
 	}
+	for _, percent := range []int{250, 250, 100} {
+		if m, err = f.admin(other).SetWeight(ctx, f.name(third), percent); err != nil || m.Weight != percent {
+			f.Errorf("SetWeight(%d) = %+v, %v", percent, m, err)
+		}
+	}
+	for _, percent := range []int{0, admin.MaxWeight + 1} {
+		if _, err = f.admin(other).SetWeight(ctx, f.name(third), percent); !errors.Is(err, admin.ErrRefused) {
+			f.Errorf("SetWeight(%d) = %v, want a refusal", percent, err)
+		}
+	}
 	if _, err := f.admin(other).PreferLeaders(ctx, nil); err != nil {
 		f.Error(err)
 	}

@@ -215,6 +215,7 @@ type Member struct {
 	Role         string           `json:"role"`
 	Vote         string           `json:"vote"`     // as chosen: auto, voter, standby
 	Priority     uint8            `json:"priority"` // the voter with the highest priority should lead
+	Weight       int              `json:"weight"`   // for steering, in percent of a usual member; 0: the rootd is too old to say
 	Version      string           `json:"version"`
 	Feature      uint16           `json:"feature"`
 	Address      string           `json:"address"` // host:port of its cluster port, "" = none
