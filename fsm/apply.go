@@ -32,9 +32,9 @@ func (f *FSM) apply(data []byte) Response {
 		f.st.Halted = err.Error()
 		return Response{Err: err}
 	}
-	f.nets.SetLevel(f.st.Feature())
+	f.prepareNetworks()
 	before := f.st.Time
-	f.st.Time = max(before, e.Time)
+	f.st.Time = max(before, min(e.Time+f.st.Offsets.Date, maxTime))
 	const minute = 60_000
 	if before/minute != f.st.Time/minute {
 		f.expire()
@@ -56,6 +56,12 @@ func (f *FSM) apply(data []byte) Response {
 	return f.resp
 }
 
+// prepareNetworks gives the writer of networks what it needs from the rest of the state.
+func (f *FSM) prepareNetworks() {
+	f.nets.SetLevel(f.st.Feature())
+	f.nets.SetCertificateLead(f.st.CertificateTime() - f.st.Time)
+}
+
 // expire removes what has become too old. It runs once per minute of log time.
 func (f *FSM) expire() {
 	if !f.st.Networks.Empty() {
@@ -63,7 +69,7 @@ func (f *FSM) expire() {
 		f.nets.Expire(f.at, f.st.Time)
 		f.st.Networks = f.nets.Set()
 	}
-	f.st.requests.expire(f.st.Time)
+	f.st.requests.expire(f.st.Steady())
 }
 
 func (c *Bootstrap) apply(f *FSM) error {
@@ -144,7 +150,7 @@ func (f *FSM) change(at *table.Cursor, c *Change, seen uint32) {
 	n.Changes++
 	w := at.Words()
 	if !c.onlyPosition() {
-		w.SetLastSeen(seen) // log time never decreases
+		w.SetLastSeen(seen)
 	}
 	if c.V4.IsValid() || c.V6.IsValid() {
 		f.attach(at, c, seen)

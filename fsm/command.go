@@ -96,6 +96,9 @@ const (
 	KindRequestPart Kind = 32
 	KindBatch       Kind = 33
 	KindAnswer      Kind = 34
+
+	KindSetClock             Kind = 35
+	KindRaiseCertificateTime Kind = 36
 )
 
 // kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
@@ -140,6 +143,9 @@ var kinds = [...]struct {
 	KindRequestPart: {"request_part", func() Command { return new(RequestPart) }},
 	KindBatch:       {"batch", func() Command { return new(Batch) }},
 	KindAnswer:      {"answer", func() Command { return new(Answer) }},
+
+	KindSetClock:             {"set_clock", func() Command { return new(SetClock) }},
+	KindRaiseCertificateTime: {"raise_certificate_time", func() Command { return new(RaiseCertificateTime) }},
 }
 
 // String returns the name of the kind for logs and metrics.

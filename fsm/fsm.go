@@ -23,6 +23,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -35,6 +36,8 @@ import (
 type Options struct {
 	Logger *slog.Logger  // nil: no logging
 	Table  table.Options // options of the peer table
+	// Now returns the machine's time, for the [Clock] of the view. nil: [time.Now].
+	Now func() time.Time
 }
 
 // Response is the result of applying an entry, returned by raft.ApplyFuture.Response.
@@ -88,6 +91,10 @@ func New(o Options) (*FSM, error) {
 		return nil, fmt.Errorf("make peer table: %w", err)
 	}
 	f := &FSM{log: o.Logger, opts: o, st: State{Settings: DefaultSettings(), peers: t}, nets: network.NewWriter(nil)}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	f.view.clock.view, f.view.clock.machine = &f.view, o.Now
 	f.publish()
 	return f, nil
 }
@@ -157,5 +164,6 @@ func (f *FSM) configure(index uint64, c raft.Configuration) {
 // publish makes f.st visible to readers. Its slices and pointers are never changed afterwards, only replaced.
 func (f *FSM) publish() {
 	st := f.st
+	f.view.clock.follow(st.Steady())
 	f.view.state.Store(&st)
 }

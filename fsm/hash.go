@@ -31,7 +31,8 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //	16  sum over the audit log
 //	17  access mode (1), sum over the rules (16)
 //
-// Once the log has had a [Request], the digit is 6, and the memory of requests follows: see [requests.appendHash].
+// Once the log has had a [Request], the digit is 6, and the memory of requests follows: see [requests.appendHash]. It is also 6
+// once a time was corrected, and then the [Offsets] come last.
 func (s *State) Hash() Hash {
 	b := append([]byte("rootd state "), '0'+byte(s.format()))
 	b = s.sum.append(b)
@@ -52,7 +53,9 @@ func (s *State) Hash() Hash {
 	if !s.requests.empty() {
 		b = s.requests.appendHash(b)
 	}
-	return sha256.Sum256(b)
+	w.b = b
+	s.Offsets.write(&w)
+	return sha256.Sum256(w.b)
 }
 
 // sum is the hash of a set of records: the sum of their hashes, modulo 2^64 in both lanes. It does not depend on the order. It

@@ -22,7 +22,7 @@ import (
 //
 //	offset size
 //	0      8    "rootdfsm"
-//	8      2    version of the format: 6 with requests, 5 with virtual networks, an audit log or access rules, else 4
+//	8      2    version of the format: 6 with requests or a corrected time, 5 with virtual networks, an audit log or access rules, else 4
 //	10     8    index of the last entry applied
 //	18     8    number of peers
 //	26     4    CRC-32C of all bytes before it
@@ -43,6 +43,7 @@ import (
 //	'A'  at most once  the records of [AuditLog]
 //	'U'  at most once  see [Access.write]
 //	'Q'  any number    whole records of the memory of requests: see [requests.write]
+//	'C'  at most once  the [Offsets]
 //	'P'  any number    1 to 8192 peers, in any order: see recordSize
 //	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
 const (
@@ -59,6 +60,7 @@ const (
 	blockAudit    = 'A'
 	blockAccess   = 'U'
 	blockRequests = 'Q'
+	blockOffsets  = 'C'
 	blockEnd      = 'E'
 
 	blockHeader  = 5
@@ -138,6 +140,7 @@ func (s *Frozen) Write(w io.Writer) error {
 	out.write(blockAudit, st.Audit.write)
 	out.write(blockAccess, st.Access.write)
 	st.requests.write(out)
+	out.write(blockOffsets, st.Offsets.write)
 	n := 0
 	s.peers.Range(func(r *table.Record) bool {
 		out.b = appendRecord(out.b, r)
@@ -577,6 +580,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 var maxBlock = map[byte]int{
 	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
 	blockAccess: maxAccessBlock, blockRequests: maxRequestsBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
+	blockOffsets: offsetsSize,
 }
 
 // block is a block as it was read. Its method payload verifies the checksum.
@@ -666,6 +670,8 @@ func (sr *snapshotReader) body(s *State, peers func(block) error) error {
 			err = s.Access.read(b)
 		case blockRequests:
 			err = s.requests.read(b)
+		case blockOffsets:
+			err = s.Offsets.read(b)
 		case blockEnd:
 			if sr.nets != nil {
 				s.Networks = sr.nets.Set()

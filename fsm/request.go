@@ -133,7 +133,7 @@ func (c *RequestPart) payload(w *wire) {
 
 func (c *RequestPart) apply(f *FSM) error {
 	if _, applied := f.st.requests.results.get(c.ID); !applied {
-		f.st.requests.addPart(c, f.st.Time)
+		f.st.requests.addPart(c, f.st.Steady())
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func (c *Request) applyOnce(f *FSM) Response {
 	if err != nil {
 		f.st.Counters.Refused++
 	}
-	memory.results.add(c.ID, f.st.Time, result{refused: err != nil, epoch: f.resp.Epoch, member: f.resp.Member}, resultLimits)
+	memory.results.add(c.ID, f.st.Steady(), result{refused: err != nil, epoch: f.resp.Epoch, member: f.resp.Member}, resultLimits)
 	return Response{Err: err, Epoch: f.resp.Epoch, Member: f.resp.Member}
 }
 

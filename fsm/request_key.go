@@ -43,7 +43,7 @@ func (s *State) keyTaken(k *Key) bool {
 
 func (f *FSM) useKey(k *Key) {
 	if _, used := f.st.KeyUse(k.ID); !used {
-		f.st.requests.keys.add(k.ID, f.st.Time, KeyUse{Key: *k}, keyLimits)
+		f.st.requests.keys.add(k.ID, f.st.Steady(), KeyUse{Key: *k}, keyLimits)
 	}
 }
 
@@ -53,7 +53,7 @@ func (c *Answer) apply(f *FSM) error {
 	use, used := f.st.KeyUse(c.Key.ID)
 	switch {
 	case !used:
-		f.st.requests.keys.add(c.Key.ID, f.st.Time, KeyUse{Key: c.Key, Answer: c.Data}, keyLimits)
+		f.st.requests.keys.add(c.Key.ID, f.st.Steady(), KeyUse{Key: c.Key, Answer: c.Data}, keyLimits)
 	case c.Made && len(use.Answer) == 0 && use.Fingerprint == c.Key.Fingerprint:
 		use.Expected, use.Answer = nil, c.Data
 		f.st.requests.keys.replace(c.Key.ID, use, keyLimits)

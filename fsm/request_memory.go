@@ -53,7 +53,7 @@ func (r result) response() Response {
 // upload has the parts of a request that has not arrived yet.
 type upload struct {
 	id    RequestID
-	at    int64          // log time of the last part
+	at    int64          // steady time of the last part
 	parts []*RequestPart // ascending by number
 	sum   sum            // over the parts
 }

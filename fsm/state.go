@@ -17,7 +17,8 @@ import (
 // behind [State.Peer], which is live: it may already have changes of later entries.
 type State struct {
 	Index      uint64 // last applied entry
-	Time       int64  // ms since 1970: log time, the latest leader time up to Index
+	Time       int64  // ms since 1970: log time, the date of the last entry. Only [SetClock] moves it back
+	Offsets    Offsets
 	Cluster    ClusterInfo
 	Members    []Member   // ascending by ID
 	Removed    []Removed  // former members, ascending by ID
@@ -180,6 +181,7 @@ func (s *State) current(id table.MemberID, epoch uint16) bool {
 // all of them see the same members.
 type View struct {
 	state atomic.Pointer[State]
+	clock Clock
 }
 
 // State returns the current state. It is never nil.

@@ -93,13 +93,13 @@ func (m *member) ready() (ready bool, problems []string) {
 	}
 	problems = append(problems, c.Problems()...)
 	problems = append(problems, m.networks.Problems()...)
-	if why := c.Authority.Problem(time.Now()); why != "" {
+	if why := c.Authority.Problem(c.View().Clock().Now()); why != "" {
 		problems = append(problems, why)
 	}
 	if state.Planet == nil {
 		problems = append(problems, "no planet is published")
 	}
-	if why := m.backups.Problem(time.Now()); why != "" {
+	if why := m.backups.Problem(c.View().Clock().Now()); why != "" {
 		problems = append(problems, why)
 	}
 	if err := c.Replica.Stats().Trouble; err != nil {

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing/synctest"
 	"time"
@@ -39,6 +40,8 @@ type host struct {
 	starts int
 	logs   *tail
 	isDown func() // ends the recorded fault "down"; nil while the member is up
+
+	clockError atomic.Int64 // by how many ms the machine's clock is ahead
 
 	mu      sync.Mutex   // guards current
 	current *incarnation // nil: nothing runs here
@@ -214,6 +217,7 @@ func (l *incarnation) platform() *cluster.Platform {
 		return c, err
 	}
 	return &cluster.Platform{
+		Now:       func() time.Time { return time.UnixMilli(time.Now().UnixMilli() + h.clockError.Load()) },
 		ListenUDP: listen,
 		DialUDP: func(to netip.AddrPort) (net.Conn, error) {
 			from := h.v4

@@ -31,6 +31,7 @@ type laptop struct {
 	longest          time.Duration // longest time between two configurations
 	configured       int64         // time of the configuration, ms
 	backward         int           // configurations that were not later than the one before, or had an older certificate
+	lowBandwidth     bool          // it asks only every 64 minutes
 }
 
 // heardError processes an ERROR from the controller.
@@ -80,7 +81,7 @@ func (l *laptop) live(ctx context.Context) {
 			l.ask(askHello, nil)
 		}
 		l.mu.Lock()
-		due := l.renewed == 0 || time.Since(l.last) >= time.Minute
+		due := l.renewed == 0 || time.Since(l.last) >= 64*time.Minute || !l.lowBandwidth && time.Since(l.last) >= time.Minute
 		l.mu.Unlock()
 		if due {
 			l.renew()

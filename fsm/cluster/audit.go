@@ -54,7 +54,7 @@ func openAuditor(s self, dir *datadir.Dir) *Auditor {
 
 // Record implements [admin.Recorder].
 func (a *Auditor) Record(ctx context.Context, by, what string) {
-	r := fsm.NewAuditRecord(time.Now().UnixMilli(), by, a.name, what)
+	r := fsm.NewAuditRecord(a.now().UnixMilli(), by, a.name, what)
 	err := a.propose(context.WithoutCancel(ctx), []fsm.AuditRecord{r})
 	if err == nil {
 		return

@@ -105,7 +105,7 @@ func (a *Authority) handleCalls() {
 
 // handleRenew signs a new certificate for a member that calls over a connection made with its old one.
 func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte) (renewal, error) {
-	ca, now := a.signer(), time.Now()
+	ca, now := a.signer(), a.now()
 	if ca == nil {
 		return renewal{}, &rpc.Error{Code: "no_authority", Text: "this member does not keep the CA's key"}
 	}
@@ -123,7 +123,7 @@ func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte
 // members refuse an expired certificate.
 func (a *Authority) renewAtStart(now time.Time) error {
 	k := a.keychain.Load()
-	if a.signer() == nil || now.Before(k.Credential.RenewAt()) {
+	if a.signer() == nil || !k.Credential.Due(now) {
 		return nil
 	}
 	var err error
@@ -141,11 +141,11 @@ func (a *Authority) renewAtStart(now time.Time) error {
 func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bundle, error) {
 	k := a.keychain.Load()
 	if ca := a.signer(); ca != nil {
-		chain, err := ca.Sign(request, k.Credential.Self().Member, time.Now(), 0)
+		chain, err := ca.Sign(request, k.Credential.Self().Member, a.now(), 0)
 		return chain, k.Bundle, err
 	}
 	caller := a.calls.caller
-	if time.Now().After(k.Credential.Self().NotAfter) {
+	if a.now().After(k.Credential.Self().NotAfter) {
 		caller = caller.Expired()
 		stop := startCaller(ctx, caller)
 		defer stop()
@@ -179,12 +179,32 @@ func (a *Authority) Problem(now time.Time) string {
 	if a.calls == nil {
 		return ""
 	}
+	if why := a.caProblem(now); why != "" {
+		return why
+	}
 	const hint = "start a member that has " + datadir.FileCAKey + " in its data directory, or copy that file to this member and restart it"
 	switch end := a.keychain.Load().Credential.Self().NotAfter; {
 	case now.After(end):
 		return fmt.Sprintf("this member's certificate expired at %s, so the other members refuse it: %s", end.UTC().Format(time.DateTime), hint)
 	case now.After(end.Add(-renewalMargin)):
 		return fmt.Sprintf("this member's certificate expires at %s and cannot be renewed: %s", end.UTC().Format(time.DateTime), hint)
+	}
+	return ""
+}
+
+// caProblem explains that the CA is not valid now, "" if it is.
+func (a *Authority) caProblem(now time.Time) string {
+	k := a.keychain.Load()
+	for _, ca := range k.Bundle.Certificates() {
+		switch {
+		case pki.FingerprintOf(ca) != k.Credential.Self().CA || now.Before(table.Epoch): // a clock that was never set has its own message
+		case now.After(ca.NotAfter):
+			return fmt.Sprintf("the cluster's CA expired at %s, so no machine can join: rootctl ca rotate",
+				ca.NotAfter.UTC().Format(time.DateTime))
+		case now.Before(ca.NotBefore):
+			return fmt.Sprintf("the cluster's CA begins only at %s, so remote operators are refused: if the clock is right now, run rootctl ca rotate",
+				ca.NotBefore.UTC().Format(time.DateTime))
+		}
 	}
 	return ""
 }
@@ -319,7 +339,7 @@ func (a *Authority) signedBy(ctx context.Context, from pki.MemberID, r *caReques
 // reissue returns a new certificate for the key of old. If this member cannot sign it, the member signer does.
 func (a *Authority) reissue(ctx context.Context, signer pki.MemberID, old *pki.Credential) (*pki.Credential, error) {
 	if ca := a.signer(); ca != nil {
-		k, _, err := ca.Issue(old.Key(), old.Self().Member, time.Now())
+		k, _, err := ca.Issue(old.Key(), old.Self().Member, a.now())
 		return k, err
 	}
 	request, err := pki.NewRequest(old.Key())
@@ -484,11 +504,12 @@ func (a *Authority) begin(r *caRequest, force bool) error {
 	if a.signer() == nil {
 		return noCAKey(whatRotate)
 	}
-	if made := a.signer().Certificate().NotBefore.Add(pki.Backdate).UTC(); time.Since(made) < freshCA && !force {
+	made := a.signer().Certificate().NotBefore.Add(pki.Backdate).UTC()
+	if age := a.now().Sub(made); -pki.Backdate <= age && age < freshCA && !force { // a CA from the future needs no force
 		return admin.Refuse(whatRotate, fmt.Sprintf("the CA was made at %s, less than a day ago: the cluster is new, or a rotation has just been completed", made.Format(time.DateTime)),
 			fmt.Sprintf("use --force to replace it now; from %s on that is not necessary", made.Add(freshCA).Format(time.DateTime)))
 	}
-	ca, err := pki.NewAuthority(a.signer().Cluster(), a.dir.Meta.ClusterLabel(), time.Now())
+	ca, err := pki.NewAuthority(a.signer().Cluster(), a.dir.Meta.ClusterLabel(), a.now())
 	if err != nil {
 		return err
 	}

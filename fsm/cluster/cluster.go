@@ -25,7 +25,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
@@ -121,12 +120,13 @@ const newerHint = "install the version of the other members: an older version ca
 func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	lost := o.Dir.LogIsGone()
 	c := &Cluster{o: o}
-	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table}); err != nil {
+	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table, Now: o.Platform.Now}); err != nil {
 		return nil, err
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
 	c.self.log = c.Log
+	c.timekeeper = &timekeeper{self: &c.self}
 	var transport raft.Transport
 	var forward func(context.Context, []byte) (fsm.Response, error)
 	if o.Ports == nil {
@@ -145,7 +145,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.Replica, err = replica.Open(replica.Options{
 		Dir: o.Dir.RaftDir(), ID: fmt.Sprint(c.self.id), FSM: c.FSM, Transport: transport, Forward: forward, Logger: o.Logger,
-		Bootstrap: o.Dir.Meta.Founds(),
+		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime,
 	})
 	if errors.Is(err, fsm.ErrTooNew) {
 		return nil, &Hinted{err, newerHint}
@@ -182,11 +182,12 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	c.Calls.presence = c.Presence
 	c.Authority = &Authority{self: c.self, dir: o.Dir, keychain: n.keychain, recheck: func() { n.Mux.Recheck() }}
 	c.signs.Store(o.Dir.Authority)
-	if err := c.renewAtStart(time.Now()); err != nil {
+	if err := c.renewAtStart(c.self.now()); err != nil {
 		c.self.logger.Error("certificate not renewed", "error", err, "expires", n.keychain.Load().Credential.Self().NotAfter)
 	}
 	verifier, err := pki.NewVerifier(pki.VerifierOptions{
-		Keychain: n.keychain, Now: time.Now, Admit: func(p pki.Peer) error { return admitted(c.self.view.State(), p) },
+		Keychain: n.keychain, Now: c.self.now, MemberTime: c.self.memberTime,
+		Admit: func(p pki.Peer) error { return admitted(c.self.view.State(), p) },
 	})
 	if err != nil {
 		return err
@@ -272,7 +273,7 @@ func nameOf(s *fsm.State, id table.MemberID, configured, created string) (name, 
 
 // Problems returns what is wrong between this member, its configuration and the others, and what to do.
 func (c *Cluster) Problems() []string {
-	all := c.Presence.Problems()
+	all := append(c.Presence.Problems(), c.timekeeper.problems()...)
 	if c.nameProblem != "" {
 		all = append(all, c.nameProblem)
 	}
@@ -327,6 +328,7 @@ func (c *Cluster) makeParts() {
 	c.Readmission.handleCalls()
 	c.JoinHandler.handleCalls()
 	c.health.handleCalls()
+	c.timekeeper.handleCalls()
 	c.detector.handleCalls()
 	c.Presence.handleCalls()
 	c.AccessEditor.handleCalls()
@@ -367,6 +369,7 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	run(c.Publisher.watchAdoption)
 	run(c.Auditor.run)
 	run(c.age.run)
+	run(func(ctx context.Context) error { return c.timekeeper.run(ctx, c.Incarnation) })
 	run(func(ctx context.Context) error { return c.Locator.follow(ctx, c.Incarnation) })
 	if c.Locator.file != nil {
 		run(c.Locator.file.Run)
@@ -385,12 +388,15 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	}
 	calls, joins, operators, streams := listeners[0], listeners[1], listeners[2], listeners[3]
 	admission, err := join.NewServer(join.ServerOptions{
-		Handler: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel }, Now: time.Now, Logger: c.self.logger,
+		Handler: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel },
+		Now: c.self.now, Logger: c.self.logger,
 	})
 	if err != nil {
 		return err
 	}
-	renewer, err := pki.NewRenewer(pki.RenewerOptions{Keychain: n.keychain, Ask: c.renew, Save: c.save, Logger: c.self.logger})
+	renewer, err := pki.NewRenewer(pki.RenewerOptions{
+		Keychain: n.keychain, Ask: c.renew, Save: c.save, Logger: c.self.logger, Now: c.self.now,
+	})
 	if err != nil {
 		return err
 	}

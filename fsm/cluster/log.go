@@ -22,6 +22,8 @@ type Log struct {
 	logger  *slog.Logger
 	rounds  *syncRounds
 
+	timekeeper *timekeeper
+
 	name    string        // of this member, for the records of changes
 	merging chan struct{} // a lock: see [Log.changeWithoutRequests]
 }

@@ -26,7 +26,7 @@ type OperatorAccess struct {
 var _ admin.Operators = (*OperatorAccess)(nil)
 
 func operatorAdmitted(s *fsm.State, p pki.Peer) error {
-	if o, ok := s.Operator(p.KeyHash, time.Now().UnixMilli()); !ok || o.Name != p.Operator {
+	if o, ok := s.Operator(p.KeyHash, s.Time); !ok || o.Name != p.Operator {
 		return errors.New("revoked or expired: make a new certificate on a member (rootctl operator create)")
 	}
 	return nil
@@ -42,7 +42,7 @@ func (a *OperatorAccess) caller(conn net.Conn) (admin.Caller, bool) {
 	if !ok {
 		return admin.Caller{}, false
 	}
-	o, ok := a.view.State().Operator(key, time.Now().UnixMilli())
+	o, ok := a.view.State().Operator(key, a.now().UnixMilli())
 	if !ok || o.Name != name {
 		return admin.Caller{}, false
 	}
@@ -77,7 +77,7 @@ func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorReq
 	case life < time.Minute || life > pki.OperatorLifeMax:
 		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and %v", life, pki.OperatorLifeMax), "")
 	}
-	now := time.Now()
+	now := a.now()
 	chain, err := ca.SignOperator(r.Request, r.Name, now, life)
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")

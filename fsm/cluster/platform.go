@@ -16,7 +16,7 @@ import (
 )
 
 // Platform gives a member access to the network and to the resource usage of its process. [ThisMachine] is the real one. Tests replace it
-// to run many members in memory, in virtual time. They need no replacement for files or for package time.
+// to run many members in memory, in virtual time. They need no replacement for files or for timers.
 type Platform struct {
 	ListenUDP   udp.ListenFunc
 	DialUDP     func(to netip.AddrPort) (net.Conn, error)
@@ -24,6 +24,7 @@ type Platform struct {
 	DialTCP     func(ctx context.Context, address string) (net.Conn, error)
 	ListenAdmin func(path string) (net.Listener, error)
 	Usage       func() Usage
+	Now         func() time.Time // the machine's clock; nil: [time.Now]
 	// Reload returns a channel of reload requests (SIGHUP), and a function that stops them. May be nil.
 	Reload func() (<-chan os.Signal, func())
 }

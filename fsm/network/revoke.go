@@ -14,8 +14,8 @@ const (
 	HorizonLevel = 4
 )
 
-// Horizon returns an issue time, in ms, that all revocations cover which are logged after logTime. A member signs no later certificate of
-// membership, because its view may lack such a revocation.
+// Horizon returns an issue time, in ms, that all revocations cover which are logged after logTime. Both are in the time of certificates. A
+// member signs no later certificate of membership, because its view may lack such a revocation.
 func Horizon(logTime int64) int64 { return logTime + clockSkew }
 
 // SetLevel sets the feature level of the cluster for the next entries.
@@ -26,9 +26,9 @@ func (w *Writer) SetAllHeard(until int64) { w.allHeard = until }
 
 // revoke voids all certificates that any member may have issued to the device so far.
 func (w *Writer) revoke(d *Device) {
-	threshold := Horizon(w.now)
+	threshold := Horizon(w.certificateTime())
 	if w.level >= HorizonLevel {
-		// The log's time stands still while the clock of the leader is behind it. The horizon is not enough then.
+		// Several entries can have the same time. The horizon is not enough then.
 		if d.AuthorizedAt != 0 {
 			threshold = max(threshold, d.VoidUntil+1) // it has got certificates after its last threshold
 		}

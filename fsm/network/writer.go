@@ -36,6 +36,8 @@ type Writer struct {
 
 	level    uint16 // see [Writer.SetLevel]
 	allHeard int64  // see [Writer.SetAllHeard]
+
+	certificateLead int64 // see [Writer.SetCertificateLead]
 }
 
 // NewWriter returns a writer that starts from a Set. It does not change the Set, so any goroutine may try changes on a published one.
@@ -304,7 +306,7 @@ func (w *Writer) change(id vl2.NetworkID, a vl1.Address) (next *Device, known bo
 		return &c, true
 	}
 	next = &Device{Network: id, Address: a, Created: w.now}
-	if r := w.s.revocations; len(r) > 0 && r[len(r)-1].Threshold > w.now {
+	if r := w.s.revocations; len(r) > 0 && r[len(r)-1].Threshold > w.certificateTime() {
 		next.VoidUntil = r[len(r)-1].Threshold // the device may have been revoked and forgotten a moment ago
 	}
 	return next, false

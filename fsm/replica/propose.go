@@ -43,7 +43,7 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 	if err := r.check.Check(entry); err != nil {
 		return fsm.Response{}, NotAppended(fmt.Errorf("refuse to log an entry: %w", err))
 	}
-	fsm.Stamp(entry, time.Now().UnixMilli())
+	fsm.Stamp(entry, r.entryTime(ctx))
 	timeout := enqueueTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(min(timeout, time.Until(d)), time.Millisecond)
@@ -55,6 +55,14 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 	resp, _ := f.Response().(fsm.Response)
 	resp.Index = f.Index()
 	return resp, resp.Err
+}
+
+// entryTime returns the time for the next entry, in ms.
+func (r *Replica) entryTime(ctx context.Context) int64 {
+	if r.opts.EntryTime != nil {
+		return r.opts.EntryTime(ctx)
+	}
+	return max(0, r.opts.FSM.View().State().SteadyAt(time.Now().UnixMilli()))
 }
 
 // Barrier waits until all entries committed before are applied here. It works at the leader only.

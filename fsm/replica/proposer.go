@@ -110,7 +110,7 @@ func NewProposer(o ProposerOptions) *Proposer {
 // Offer takes the observations of one worker of the packet path. It never waits, and does not keep the slice.
 func (p *Proposer) Offer(seen []fsm.Observation) {
 	st := p.opts.View.State()
-	now := time.Now().UnixMilli()
+	now := p.opts.View.Clock().Now().UnixMilli()
 	var rec table.Record
 	var c fsm.Change
 	var keep []offered
@@ -264,7 +264,7 @@ func (p *Proposer) launch(ctx context.Context, wg *sync.WaitGroup, all bool) {
 // batch takes the changes of one entry from pending, and compares them with the view again. Peers in an entry under way stay.
 func (p *Proposer) batch() (fsm.Changes, map[vl1.Address]*fact) {
 	st := p.opts.View.State()
-	now := time.Now().UnixMilli()
+	now := p.opts.View.Clock().Now().UnixMilli()
 	var cs fsm.Changes
 	facts := make(map[vl1.Address]*fact)
 	var rec table.Record
@@ -610,7 +610,7 @@ func (p *Proposer) walk(ctx context.Context) (proposed int, err error) {
 	if c := st.Cluster; c.Restored != 0 && st.Time-c.Restored < st.Settings.PeerExpiry.Milliseconds() {
 		return 0, nil // peers could not be seen before the restore
 	}
-	if cutoff <= 0 {
+	if cutoff <= 0 || st.AgesInflated(st.Settings.PeerExpiry) {
 		return 0, nil
 	}
 	var cursor uint64

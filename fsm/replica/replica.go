@@ -84,6 +84,9 @@ type Options struct {
 	// certain. nil: there is no other member.
 	Forward func(ctx context.Context, entry []byte) (fsm.Response, error)
 
+	// EntryTime returns the steady time, in ms, that this member stamps on an entry as leader. nil: it follows the machine's clock.
+	EntryTime func(ctx context.Context) int64
+
 	wrapStore func(store) store // for tests; may be nil
 }
 

@@ -75,7 +75,7 @@ func Seed(o SeedOptions) error {
 		if err != nil {
 			return err
 		}
-		fsm.Stamp(entry, o.Now)
+		fsm.Stamp(entry, max(0, o.FSM.View().State().SteadyAt(o.Now)))
 		index++
 		if r, ok := o.FSM.Apply(&raft.Log{Index: index, Term: o.Term, Type: raft.LogCommand, Data: entry}).(fsm.Response); !ok || r.Err != nil {
 			return fmt.Errorf("seed log: apply %v: %w", c.Kind(), r.Err)

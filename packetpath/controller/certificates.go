@@ -2,7 +2,6 @@ package controller
 
 import (
 	"crypto/sha512"
-	"time"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
@@ -40,9 +39,9 @@ func (d *device) usable(n *network.Entry, to *recipient) *certificates {
 	switch {
 	case c == nil,
 		to.time-c.time > maxAge(n, r.Address),
-		c.membership.issued <= max(r.VoidUntil, r.AuthorizedAt),                          // it was shut out since
-		c.membership.issued < d.membership.Load(),                                        // it has presented a later one
-		c.membership.widened > 0 && c.membership.issued < network.Horizon(to.state.Time), // the view no longer stands still
+		c.membership.issued <= max(r.VoidUntil, to.authorizedAt()),                                    // it was shut out since
+		c.membership.issued < d.membership.Load(),                                                     // it has presented a later one
+		c.membership.widened > 0 && c.membership.issued < network.Horizon(to.state.CertificateTime()), // the view no longer stands still
 		// A change and its reversal may have given the device other certificates in between.
 		n.Revision-c.network > 1, r.Revision-c.device > 1, n.Revision != c.network && r.Revision != c.device:
 		return nil
@@ -118,7 +117,7 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 	// Another member may have issued newer certificates than those cached here.
 	last := held != 0 && held == seen.issued.Load()
 	if held == pushed {
-		held, last = 0, time.Now().UnixMilli()-seen.asked.Load() < askEvery // too early for it to have asked another member
+		held, last = 0, c.steady()-seen.asked.Load() < askEvery // too early for it to have asked another member
 	}
 	to.time = c.issue(seen, to.record, held)
 	if old := seen.usable(n, to); old != nil && last {

@@ -102,8 +102,7 @@ func (a *asker) network(set network.Fields, to network.Network) {
 // or if another member has issued newer ones.
 func TestCertificatesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, here, behind := newAsker(t), &Controller{}, &Controller{}
-		behind.clock.ahead.Store(2000) // so its clock is 2 s behind
+		a, here, behind := newAsker(t), lone(t, new(time.Duration)), lone(t, new(-2*time.Second))
 		first, again := a.ask(here, 0), 0
 		for again < 10 && a.refresh(here) == first {
 			again++

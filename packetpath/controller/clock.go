@@ -1,69 +1,135 @@
 package controller
 
 import (
-	"math"
-	"sync/atomic"
+	"context"
+	"sync"
 	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/wait"
 )
 
-// clock provides the issue time of certificates. Devices reject a certificate that is older than the one they have, and any member may issue
-// the next one. So all members follow the leader's clock, whose time is in each log entry.
+// clock provides the issue time of certificates, in ms. Devices refuse a certificate that is older than the last one that they saw, and any
+// member may issue the next one. So all members follow the cluster's time for certificates, which never goes back.
 //
-// Entries arrive with a delay, so the clock uses the smallest difference of the last one or two minutes.
+// Devices can still get later certificates: from a member that starts alone with a wrong clock, or from the controller before a takeover or
+// a restore. Then the cluster's time must catch up with them: see [Controller.keepUp].
 type clock struct {
-	ahead atomic.Int64 // estimated ms by which this machine's clock is ahead of the leader's
-	last  atomic.Int64 // the latest time that now returned, ms
+	view   *fsm.View
+	opened time.Time
 
-	// The rest belongs to the goroutine that calls observe.
-	log               int64 // the log's time at the last call
-	began             time.Time
-	current, previous int64 // smallest differences of this minute and the previous one
-	steady            int64 // the difference has been about this since steadySince
-	steadySince       time.Time
+	mu       sync.Mutex // guards the following
+	latest   int64      // the latest time that was issued or presented here; 0: the cluster's time is as late
+	latestAt int64      // when that was, by [wait.Millis]
 }
 
-// A member that catches up applies old entries, which look like a wrong clock. But their age shrinks fast. So a large difference counts only
-// once it is steady.
 const (
-	largeDifference = 30_000 // ms
-	steadyWithin    = 1500   // ms
-	steadyFor       = 3 * time.Second
+	// confirmWithin is how long a member that has started waits for the cluster's time. Then it trusts the clock of its machine.
+	confirmWithin = 10 * time.Second
+	// maxPresented is how far, in ms, a regular certificate can be ahead, such as that of a device that was just let in again.
+	maxPresented = 30_000
+	// largeStep is a step of the time, in ms, after which all devices get new certificates at once.
+	largeStep = 60_000
 )
 
-// observe updates the estimate from the log's time. Call it soon after entries were applied.
-func (c *clock) observe(log int64, now time.Time) {
-	first := c.log == 0
-	if log == c.log {
-		return
-	}
-	if c.log = log; first { // that entry may have been applied long ago
-		c.began, c.current, c.previous = now, math.MaxInt64, math.MaxInt64
-		return
-	}
-	difference := now.UnixMilli() - log
-	if max(difference-c.steady, c.steady-difference) > steadyWithin {
-		c.steady, c.steadySince = difference, now
-	}
-	if difference-c.ahead.Load() > largeDifference && now.Sub(c.steadySince) < steadyFor {
-		return
-	}
-	if now.Sub(c.began) > time.Minute {
-		c.began, c.previous, c.current = now, c.current, math.MaxInt64
-	}
-	c.current = min(c.current, difference)
-	c.ahead.Store(min(c.current, c.previous))
+// doubtful reports whether this member has just started, and only its machine's clock claims that much time has passed.
+func (c *clock) doubtful() bool {
+	cluster := c.view.Clock()
+	return !cluster.Confirmed() && time.Since(c.opened) < confirmWithin && cluster.Steady()-cluster.Proven() > maxHeld
 }
 
-// now returns the time in ms since 1970. It never goes back.
-func (c *clock) now(machine time.Time) int64 {
-	t := machine.UnixMilli() - c.ahead.Load()
-	for {
-		last := c.last.Load()
-		if t <= last {
-			return last
+// peek returns the time without the promise that it never goes back.
+func (c *clock) peek() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(c.cluster(), c.running())
+}
+
+// now returns the time for a certificate.
+func (c *clock) now() int64 { return c.atLeast(0) }
+
+// atLeast moves the clock forward to t, and returns its time.
+func (c *clock) atLeast(t int64) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.latest, c.latestAt = max(t, c.cluster(), c.running()), wait.Millis()
+	return c.latest
+}
+
+func (c *clock) cluster() int64 {
+	if c.doubtful() {
+		return c.view.Clock().Proven() + c.view.State().Offsets.Certificates
+	}
+	return c.view.Clock().Certificates()
+}
+
+// running returns the latest time plus what has passed since, or 0. The lock is held.
+func (c *clock) running() int64 {
+	if c.latest == 0 {
+		return 0
+	}
+	return c.latest + wait.Millis() - c.latestAt
+}
+
+// ahead returns this member's time if that is ahead of the cluster's. It drops a small lead, which would otherwise grow by drift.
+func (c *clock) ahead() (t int64, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t = c.running(); t > c.cluster()+maxHeld {
+		return t, true
+	}
+	c.latest = 0
+	return 0, false
+}
+
+// sawLater handles a time that a device's certificates have, or must exceed. Before the cluster can follow, this member keeps to the
+// cluster's time, because its devices must agree with those of the others.
+func (c *clock) sawLater(t int64) {
+	if !c.view.Clock().Confirmed() || c.view.State().Feature() >= fsm.ClockLevel {
+		c.atLeast(t)
+	}
+}
+
+// keepUp raises the cluster's time for certificates whenever this member is ahead of it, until ctx ends.
+func (c *Controller) keepUp(ctx context.Context) {
+	const every, within = time.Second, 5 * time.Second
+	for wait.For(ctx, every) {
+		if !c.view.Clock().Confirmed() {
+			continue
 		}
-		if c.last.CompareAndSwap(last, t) {
-			return t
+		to, ahead := c.clock.ahead()
+		if !ahead || c.view.State().Feature() < fsm.ClockLevel {
+			continue
+		}
+		by := time.Duration(to-c.view.Clock().Certificates()) * time.Millisecond
+		attempt, cancel := context.WithTimeout(ctx, within)
+		_, err := c.log.Propose(attempt, &fsm.RaiseCertificateTime{To: to})
+		cancel()
+		if err == nil {
+			c.out.Warn("devices have certificates from the future: all certificates are now dated later", "duration", by)
 		}
 	}
 }
+
+// followTime gives all devices new certificates after a step of the time, because they refuse those from before it.
+func (f *follower) followTime(state *fsm.State) {
+	if state.Offsets.Certificates != f.certificateOffset {
+		f.certificateOffset = state.Offsets.Certificates
+		for id := range f.shutOut { // a device that is out may have one of the later certificates, too
+			f.shutOut.repeat(id, state.CertificateTime())
+		}
+	}
+	lead := f.clock.peek() - wait.Millis()
+	if lead-f.clockLead > largeStep {
+		for n := range state.Networks.Networks() {
+			f.spreader.add(n.ID, 0, nil)
+		}
+	}
+	f.clockLead = lead
+}
+
+// steady returns the time, in ms, by which members record and compare when they heard a device.
+func (c *Controller) steady() int64 { return c.view.Clock().Steady() }
+
+// date returns the cluster's date, in ms since 1970.
+func (c *Controller) date() int64 { return c.view.Clock().Now().UnixMilli() }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
@@ -119,7 +118,7 @@ func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *v
 	if signer == nil {
 		return nil, 0
 	}
-	issue := vl2.Issue{Network: n.ID, Time: c.clock.now(time.Now()), Device: c.self.Address}
+	issue := vl2.Issue{Network: n.ID, Time: c.clock.now(), Device: c.self.Address}
 	m := vl2.Membership{Network: n.ID, Issued: issue.Time, MaxDelta: n.EffectiveWindow().Milliseconds(), Device: c.self.Identity}
 	creds = &vl2.Credentials{Membership: vl2.AppendMembership(nil, &m, signer)}
 	creds.Tags, creds.Capabilities = credentials(n, &network.Device{Tags: n.ServiceTags}, &issue, signer)

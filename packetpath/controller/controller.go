@@ -14,7 +14,7 @@
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       which devices are online, here and at other members
-//	rollcall.go      finds the online devices after a start or a takeover
+//	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
 //	identities.go    controller identities other than the root's
 //	inherit.go       imports the networks of a zerotier-one that the root replaced
 //	admin.go         the admin API: lists of networks and devices
@@ -47,6 +47,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Log is the cluster's log. [cluster.Log] implements it.
@@ -87,7 +88,7 @@ type Controller struct {
 	anyShutOut atomic.Bool // there are revocations to repeat
 
 	presented    chan presented
-	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this time, ms
+	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this [wait.Millis]; 0: they were not
 	oldClients   oldClients
 
 	devices  deviceTable
@@ -118,7 +119,7 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 
 func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.Logger) *Controller {
 	return &Controller{
-		self: self, view: view, log: log, out: out,
+		self: self, view: view, log: log, out: out, clock: clock{view: view, opened: time.Now()},
 		known: make(chan *packetpath.NetworkRequest, knownQueue), others: make(chan *packetpath.NetworkRequest, otherQueue),
 		pushes: make(chan push, 64), bulk: make(chan push, 64), spreader: newSpreader(), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
@@ -156,8 +157,9 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	wg.Go(func() { c.follow(ctx, root) })
 	wg.Go(func() { c.spread(ctx, root) })
 	wg.Go(func() { c.report(ctx) })
-	wg.Go(func() { c.rollCall(ctx, root) })
+	wg.Go(func() { c.rollCall(ctx) })
 	wg.Go(func() { c.readPresented(ctx) })
+	wg.Go(func() { c.keepUp(ctx) })
 	if c.cluster != nil {
 		wg.Go(func() { c.inherit(ctx) })
 	}
@@ -200,7 +202,7 @@ func (w *worker) run(ctx context.Context) {
 }
 
 func (w *worker) request(q *packetpath.NetworkRequest) {
-	state, now := w.view.State(), time.Now().UnixMilli()
+	state := w.view.State()
 	nets := state.Networks
 	signer := w.signer(q.Network)
 	if signer == nil || q.Controller != signer.Address {
@@ -215,16 +217,17 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 		return
 	}
 	d, _ := nets.Device(q.Network, q.Device.Address)
-	if nets.News(n, d, &q.Device, now) {
-		w.note(n, d, q, now)
+	if nets.News(n, d, &q.Device, w.date()) {
+		w.note(n, d, q, wait.Millis())
 	}
-	seen := w.devices.asked(q, now)
+	seen := w.devices.asked(q, w.steady())
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
 	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
 	case d == nil || !d.Authorized || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.out.Refuse(q, vl1.ErrorAccessDenied)
+	case w.clock.doubtful(): // the device asks again in five seconds
 	case w.askForCertificate(state, q, seen):
 	default:
 		w.remind(q, seen)
@@ -253,7 +256,11 @@ func (c *Controller) admit(n *network.Entry, q *packetpath.NetworkRequest, now i
 
 // issue returns the time for a device's next certificates. It is later than its previous certificates and its last revocation.
 func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
-	now := c.clock.now(time.Now())
+	if d.VoidUntil > c.clock.peek()+maxPresented { // from an archive of a cluster with a later time
+		c.clock.sawLater(d.VoidUntil)
+	}
+	seen.configured.Store(c.steady())
+	now := c.clock.now()
 	next := max(now, d.VoidUntil+1)
 	if held <= now+maxHeld { // trust the time that the device reports only if it is plausible
 		next = max(next, held+1)

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"log/slog"
 	"net/netip"
 	"slices"
 	"testing"
@@ -86,39 +87,25 @@ func TestDefaultsReachDevices(t *testing.T) {
 	}
 }
 
-// TestClockWhileCatchingUp: a member that catches up applies old entries. That must not backdate its certificates.
-func TestClockWhileCatchingUp(t *testing.T) {
-	now := time.UnixMilli(1_700_000_000_000)
-	var c clock
-	for age := 2 * time.Hour; age > time.Hour; age -= time.Minute {
-		now = now.Add(100 * time.Millisecond)
-		c.observe(now.Add(-age).UnixMilli(), now)
+// lone returns a controller without a log, on a machine whose clock is ahead by some time.
+func lone(t testing.TB, ahead *time.Duration) *Controller {
+	t.Helper()
+	machine, err := fsm.New(fsm.Options{Now: func() time.Time { return time.Now().Add(*ahead) }})
+	if err != nil {
+		t.Fatal(err)
 	}
-	if behind := now.Sub(time.UnixMilli(c.now(now))); behind != 0 {
-		t.Errorf("certificates are dated back by %v", behind)
-	}
+	return newController(nil, machine.View(), nil, slog.New(slog.DiscardHandler))
 }
 
-// TestClocksAgree: even if the members' clocks are hours apart, their issue times differ only by the replication delay. A device never gets an
-// older certificate than before.
-func TestClocksAgree(t *testing.T) {
-	began := time.UnixMilli(1_700_000_000_000)
-	var early, late clock
-	for i := range 100 {
-		at := began.Add(time.Duration(i) * time.Second)
-		delay := time.Duration(5+i*37%200) * time.Millisecond
-		early.observe(at.UnixMilli(), at.Add(delay-3*time.Hour))
-		late.observe(at.UnixMilli(), at.Add(delay+2*time.Hour))
-	}
-	at := began.Add(100 * time.Second)
-	a, b := early.now(at.Add(-3*time.Hour)), late.now(at.Add(2*time.Hour))
-	if apart := max(a, b) - min(a, b); apart > 50 || at.UnixMilli()-a > 50 || at.UnixMilli() < a {
-		t.Errorf("%d ms apart, %d ms behind the leader", apart, at.UnixMilli()-a)
-	}
-	if again := early.now(at.Add(-4 * time.Hour)); again < a {
+// TestIssueTimes: a device never gets an older certificate than before, and cannot choose a later one.
+func TestIssueTimes(t *testing.T) {
+	var ahead time.Duration
+	c := lone(t, &ahead)
+	before := c.clock.now()
+	if ahead = -4 * time.Hour; c.clock.now() < before {
 		t.Error("the clock went back")
 	}
-	c := &Controller{}
+	ahead = 0
 	seen := &device{}
 	now := time.Now().UnixMilli()
 	first := c.issue(seen, &network.Device{VoidUntil: now + 8000}, 0)
@@ -157,7 +144,7 @@ func BenchmarkRefresh(b *testing.B) {
 	to.record = &record
 	for _, name := range []string{"again", "new"} {
 		b.Run(name, func(b *testing.B) {
-			c, seen := &Controller{}, &device{}
+			c, seen := lone(b, new(time.Duration)), &device{}
 			for b.Loop() {
 				held := seen.issued.Load()
 				if name == "new" {
@@ -172,7 +159,7 @@ func BenchmarkRefresh(b *testing.B) {
 // TestManyDevicesAreSeen: a list shows all 100,000 devices as online, although they do not fit into one answer between members.
 func TestManyDevicesAreSeen(t *testing.T) {
 	const devices = 100_000
-	c := &Controller{}
+	c := lone(t, new(time.Duration))
 	id := vl2.MakeNetworkID(1, 1)
 	for i := range vl1.Address(devices) {
 		c.devices.get(deviceKey{id, (i + 1) * 0x9e3779b9 % 0xff00000000}).asked.Store(1)

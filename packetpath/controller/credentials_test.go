@@ -16,7 +16,8 @@ func TestCredentialsOfRoot(t *testing.T) {
 	self := identity(t)
 	set, id, _ := lan(t, self, 1)
 	n, _ := set.Network(id)
-	c := &Controller{self: self}
+	c := lone(t, new(time.Duration))
+	c.self = self
 	ips := make([]netip.Addr, 17) // one more than a certificate can have
 	for i := range ips {
 		ips[i] = netip.AddrFrom4([4]byte{10, 0, 0, byte(i)})
@@ -36,7 +37,7 @@ func TestCredentialsOfRoot(t *testing.T) {
 }
 
 func TestAndroids(t *testing.T) {
-	c := &Controller{}
+	c := lone(t, new(time.Duration))
 	id := vl2.MakeNetworkID(1, 1)
 	for i, system := range []string{"", "linux/x86_64", "android/arm64"} {
 		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: id, System: system}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}

@@ -23,13 +23,16 @@ import (
 
 // device is the local state of a device that has asked this member for a network.
 type device struct {
-	asked   atomic.Int64 // ms since 1970
+	asked   atomic.Int64 // ms, in steady time: its last request, or answer to a call
 	issued  atomic.Int64 // time of its last certificates, ms
 	version atomic.Uint64
 	plain   atomic.Bool // it has no rules engine
 	in      atomic.Bool // it was authorized when it asked
 	android atomic.Bool
-	called  atomic.Bool // see [Controller.rollCall]
+
+	configured atomic.Int64 // ms, in steady time: when it last got a configuration
+	nextCall   atomic.Int64 // the same: when the roll call may call it again
+	calls      atomic.Int32 // of the roll call, without an answer
 
 	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
@@ -120,6 +123,7 @@ func (t *deviceTable) get(k deviceKey) *device {
 func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d := t.get(deviceKey{q.Network, q.Device.Address})
 	d.asked.Store(now)
+	d.calls.Store(0)
 	d.version.Store(uint64(q.Major)<<32 | uint64(q.Minor)<<16 | uint64(q.Patch))
 	d.plain.Store(!q.RulesEngine)
 	d.android.Store(strings.HasPrefix(q.System, "android/"))
@@ -135,7 +139,7 @@ func (c *Controller) Androids(id vl2.NetworkID) (list []vl1.Address) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	for a, d := range n.m {
-		if d.android.Load() && d.in.Load() && time.Now().UnixMilli()-d.asked.Load() < onlineFor {
+		if d.android.Load() && d.in.Load() && c.steady()-d.asked.Load() < onlineFor {
 			list = append(list, a)
 		}
 	}
@@ -155,7 +159,8 @@ func (t *deviceTable) expire(now int64) (online int) {
 				d.certificates.Store(nil)
 			}
 			signatures += d.certificates.Load().size()
-			if now-max(d.asked.Load(), d.issued.Load()) > forgetAfter {
+			// A time in the future is from a start with a wrong clock.
+			if age := now - max(d.asked.Load(), d.configured.Load(), d.nextCall.Load()); age > forgetAfter || age < -forgetAfter {
 				delete(n.m, a)
 				t.count.Add(-1)
 			}
@@ -176,7 +181,8 @@ type observation struct {
 }
 
 // callSeen returns the devices that send requests to a member. The question is "NETWORK FIRST LAST": a network (0: all) and a range of
-// addresses. The answer has for each device: address (5), time of the last request in ms (8), version (8), round trip in ms (2).
+// addresses. The answer has for each device: address (5), time of the last request in ms of steady time (8),
+// version (8), round trip in ms (2).
 const callSeen cluster.Call[string, []byte] = "devices/1"
 
 const (
@@ -243,13 +249,14 @@ func (c *Controller) seenHere(question string) (b []byte, err error) {
 // seen returns the last request of each device with an address from first to last. It asks all members that are up.
 func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1.Address) map[vl1.Address]observation {
 	all := map[vl1.Address]observation{}
+	dateOffset := c.view.State().Offsets.Date
 	var mu sync.Mutex // guards all
 	add := func(member string, b []byte) {
 		mu.Lock()
 		defer mu.Unlock()
 		for ; len(b) >= seenSize; b = b[seenSize:] {
 			asked, version, ms := binary.BigEndian.Uint64(b[5:]), binary.BigEndian.Uint64(b[13:]), binary.BigEndian.Uint16(b[21:])
-			s := observation{int64(asked), version, member, time.Duration(ms) * time.Millisecond}
+			s := observation{int64(asked) + dateOffset, version, member, time.Duration(ms) * time.Millisecond}
 			if a := vl1.AddressFrom(b); s.asked > all[a].asked {
 				all[a] = s
 			}

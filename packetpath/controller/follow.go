@@ -40,7 +40,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
-	f.lastReturn = lastReturn(state)
+	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
 	f.shutOut.load(state)
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
@@ -56,7 +56,6 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 				every = followEvery
 				tick.Reset(every)
 			}
-			c.clock.observe(state.Time, time.Now())
 			if root.Fenced() {
 				continue // it would send nothing
 			}
@@ -64,7 +63,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 			if now.Sub(cleaned) > cleanEvery {
 				cleaned = now
 				f.shutOut.expire(state)
-				c.counters.online.Store(int64(c.devices.expire(now.UnixMilli())))
+				c.counters.online.Store(int64(c.devices.expire(c.steady())))
 			}
 		}
 	}
@@ -78,14 +77,25 @@ type follower struct {
 	lastReturn int64        // when a member last came up in that state, ms
 	shutOut    shutOut
 	outboxes   map[recipientOf]*outbox
+
+	certificateOffset int64 // of that state
+	clockLead         int64 // of the clock over [wait.Millis], in the last round
 }
 
 // send queues a push that the last change has caused, if the device is attached here.
 func (f *follower) send(p push) {
 	if f.root.Reaches(p.device) {
-		p.since = f.old.ChangedAt()
+		p.since = f.changedAt()
 		f.enqueue(p)
 	}
+}
+
+// changedAt returns the time of the last change, as certificates count it.
+func (f *follower) changedAt() int64 {
+	if f.old.ChangedAt() == 0 {
+		return 0
+	}
+	return f.view.State().CertificateTimeAt(f.old.ChangedAt())
 }
 
 func (f *follower) enqueue(p push) {
@@ -100,11 +110,12 @@ func (f *follower) notify(state *fsm.State) {
 	if state.Networks != f.old {
 		f.changes(state)
 	}
+	f.followTime(state)
 	if up := lastReturn(state); up != f.lastReturn {
 		f.lastReturn = up
 		if state.Feature() < network.HorizonLevel { // the member may have signed later certificates while it was away
 			for id := range f.shutOut {
-				f.shutOut.repeat(id, state.Time)
+				f.shutOut.repeat(id, state.CertificateTime())
 			}
 		}
 	}
@@ -112,7 +123,7 @@ func (f *follower) notify(state *fsm.State) {
 		f.spreader.add(id, 0, nil)
 	}
 	f.anyShutOut.Store(len(f.shutOut) > 0)
-	f.revoke(time.Now().UnixMilli())
+	f.revoke(wait.Millis())
 }
 
 // lastReturn returns when a member last came up, in ms.
@@ -132,13 +143,13 @@ func (f *follower) changes(state *fsm.State) {
 	for n := range next.Networks() {
 		was, existed := old.Network(n.ID)
 		if existed && was != n && (was.Network != n.Network || !slices.Equal(was.Bridges, n.Bridges)) {
-			f.spreader.add(n.ID, next.ChangedAt(), nil)
+			f.spreader.add(n.ID, f.changedAt(), nil)
 		}
 		if !existed || was.Public && !n.Public { // its devices did not get the revocations, or did not need them
-			f.shutOut.repeat(n.ID, state.Time)
+			f.shutOut.repeat(n.ID, state.CertificateTime())
 		}
 	}
-	f.revoke(time.Now().UnixMilli()) // before the pushes, which take seconds after a large change
+	f.revoke(wait.Millis()) // before the pushes, which take seconds after a large change
 	for d := range next.ChangedDevices(old.Changed()) {
 		was, _ := old.Device(d.Network, d.Address)
 		switch {
@@ -153,7 +164,7 @@ func (f *follower) changes(state *fsm.State) {
 	}
 	for n := range old.Networks() {
 		if _, ok := next.Network(n.ID); !ok {
-			f.spreader.add(n.ID, next.ChangedAt(), old)
+			f.spreader.add(n.ID, f.changedAt(), old)
 		}
 	}
 }
@@ -200,13 +211,14 @@ func (w *worker) push(p *push) {
 		return
 	}
 	id := vl1.Identity{Address: d.Address, Key: d.Key}
-	if nets.News(n, d, &id, time.Now().UnixMilli()) {
+	if nets.News(n, d, &id, w.date()) {
 		select {
 		case w.news <- network.Asked{Network: p.network, Device: id}: // it needs an address; the assignment causes another push
 		default:
 		}
 	}
 	seen := w.devices.get(deviceKey{p.network, p.device})
+	w.callBeforePush(seen, p)
 	to := &recipient{id: id, record: d, state: state, plain: seen.plain.Load()}
 	sent := true
 	chunks(n.ID, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) { sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent })
@@ -220,7 +232,7 @@ func (w *worker) sent(ok bool, counter *uint64, p *push) {
 	}
 	atomic.AddUint64(counter, 1)
 	if p.since != 0 {
-		w.counters.delay(w.clock.now(time.Now()) - p.since)
+		w.counters.delay(w.clock.peek() - p.since)
 	}
 }
 

@@ -162,7 +162,7 @@ func (f *FrontEnds) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) 
 }
 
 func (f *FrontEnds) Online(ctx context.Context, only vl1.Address) []controllerapi.Peer {
-	online, state, now := f.connected(ctx), f.view.State(), time.Now().UnixMilli()
+	online, state, now := f.connected(ctx), f.view.State(), f.date()
 	addresses := []vl1.Address{only}
 	if only == 0 {
 		addresses = slices.Sorted(maps.Keys(online))

@@ -27,8 +27,8 @@ type membershipTimes struct {
 // dateMembership returns the times for a device's next certificate of membership.
 func (c *Controller) dateMembership(n *network.Entry, to *recipient, seen *device) membershipTimes {
 	record := to.record
-	issued := min(to.time, network.Horizon(to.state.Time))
-	issued = seen.raiseMembership(max(issued, record.VoidUntil+1, record.AuthorizedAt))
+	issued := min(to.time, network.Horizon(to.state.CertificateTime()))
+	issued = seen.raiseMembership(max(issued, record.VoidUntil+1, to.authorizedAt()))
 	lag := to.time - issued
 	switch {
 	case lag <= n.EffectiveWindow().Milliseconds()/4: // the window has room for it; the idle log of a single member lags by a minute
@@ -39,6 +39,11 @@ func (c *Controller) dateMembership(n *network.Entry, to *recipient, seen *devic
 		return membershipTimes{issued: issued, widened: lag}
 	}
 	return membershipTimes{issued: issued, renewed: to.time}
+}
+
+// authorizedAt returns when the device was authorized, in the time of certificates.
+func (to *recipient) authorizedAt() int64 {
+	return to.state.CertificateTimeAt(min(to.record.AuthorizedAt, to.state.Time))
 }
 
 // raiseMembership records the issue time of a certificate of membership that the device has, and returns the latest one so far. Other
@@ -66,7 +71,7 @@ const oldClientFor = 7 * 24 * time.Hour
 func (o *oldClients) in(state *fsm.State, id vl2.NetworkID) bool {
 	o.mu.Lock()
 	found, known := o.networks[id]
-	known = known && o.logTime == state.Time
+	known = known && o.logTime == state.Steady()
 	o.mu.Unlock()
 	if known {
 		return found
@@ -74,8 +79,8 @@ func (o *oldClients) in(state *fsm.State, id vl2.NetworkID) bool {
 	found = hasOldClient(state, id)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.networks == nil || o.logTime != state.Time {
-		o.logTime, o.networks = state.Time, map[vl2.NetworkID]bool{}
+	if o.networks == nil || o.logTime != state.Steady() {
+		o.logTime, o.networks = state.Steady(), map[vl2.NetworkID]bool{}
 	}
 	o.networks[id] = found
 	return found
@@ -85,7 +90,7 @@ func (o *oldClients) in(state *fsm.State, id vl2.NetworkID) bool {
 func (o *oldClients) overtaken(state *fsm.State) (list []vl2.NetworkID) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.logTime >= state.Time {
+	if o.logTime >= state.Steady() {
 		return nil
 	}
 	for id, found := range o.networks {

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // A device may come to a cut-off member with a certificate of membership that is dated after this member's horizon. Other devices would
@@ -31,7 +32,7 @@ type presented struct {
 // askForCertificate asks a device for its certificate if that may be dated after the horizon. It reports whether it has asked. The request
 // then returns to the queue a moment later.
 func (w *worker) askForCertificate(state *fsm.State, q *packetpath.NetworkRequest, seen *device) bool {
-	if q.Time <= network.Horizon(state.Time) || q.Time == seen.issued.Load() {
+	if q.Time <= network.Horizon(state.CertificateTime()) || q.Time == seen.issued.Load() {
 		return false
 	}
 	w.expectCertificates()
@@ -44,12 +45,19 @@ func (w *worker) askForCertificate(state *fsm.State, q *packetpath.NetworkReques
 
 // expectCertificates makes the controller read the credentials that devices send in the next seconds.
 func (c *Controller) expectCertificates() {
-	c.presentUntil.Store(time.Now().Add(3 * presentWithin).UnixMilli())
+	c.presentUntil.Store(wait.Millis() + 3*presentWithin.Milliseconds())
+}
+
+// endExpecting stops that when the time is over. So the packet path need not read a clock.
+func (c *Controller) endExpecting() {
+	if until := c.presentUntil.Load(); wait.Millis() > until {
+		c.presentUntil.CompareAndSwap(until, 0)
+	}
 }
 
 // Presented implements [packetpath.CredentialsReceiver].
 func (c *Controller) Presented(device vl1.Address, payload []byte) {
-	if time.Now().UnixMilli() > c.presentUntil.Load() {
+	if c.presentUntil.Load() == 0 {
 		return // devices send their credentials to the services of the root, too
 	}
 	p := presented{device: device}
@@ -83,8 +91,15 @@ func (c *Controller) acceptCertificate(from vl1.Address, certificate []byte) {
 		return
 	}
 	seen := c.devices.get(deviceKey{m.Network, from})
-	c.answeredCall(seen, record)
-	if m.Issued > network.Horizon(state.Time) && m.SignedBy(&signer.Key) {
-		seen.raiseMembership(m.Issued)
+	beyondHorizon, fromFuture := m.Issued > network.Horizon(state.CertificateTime()), m.Latest > c.clock.peek()+maxPresented
+	if (beyondHorizon || fromFuture) && m.SignedBy(&signer.Key) {
+		if beyondHorizon {
+			seen.raiseMembership(m.Issued)
+		}
+		if fromFuture && record.Authorized {
+			c.clock.sawLater(m.Latest)
+		}
 	}
+	n, _ := state.Networks.Network(m.Network)
+	c.answeredCall(seen, n, record, &m)
 }

@@ -4,11 +4,11 @@ import (
 	"encoding/binary"
 	"hash/fnv"
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // A revocation goes to all devices of its network at once. Devices keep it only in memory, and only while they hear from the revoked
@@ -42,14 +42,19 @@ type outbox struct {
 
 // remind makes the follower repeat revocations to a device. Call it before the device gets its next configuration.
 func (c *Controller) remind(q *packetpath.NetworkRequest, seen *device) {
+	const early, late = askEvery - 1000, askEvery + 15_000 // devices check every five seconds whether it is time to ask
+	age := c.clock.peek() - q.Time
+	routine := q.Time == seen.issued.Load() && early < age && age < late
+	c.passReminder(reminder{deviceKey{q.Network, q.Device.Address}, routine})
+}
+
+// passReminder passes a reminder to the follower.
+func (c *Controller) passReminder(r reminder) {
 	if !c.anyShutOut.Load() {
 		return
 	}
-	const early, late = askEvery - 1000, askEvery + 15_000 // devices check every five seconds whether it is time to ask
-	age := c.clock.now(time.Now()) - q.Time
-	routine := q.Time == seen.issued.Load() && early < age && age < late
 	select {
-	case c.reminders <- reminder{deviceKey{q.Network, q.Device.Address}, routine}:
+	case c.reminders <- r:
 	default: // the device asks again in a minute
 	}
 }
@@ -146,7 +151,7 @@ func (f *follower) sendOutbox(to recipientOf, box *outbox) {
 	if len(signed) > 0 {
 		id := vl2.MakeNetworkID(to.controller, 0)
 		f.enqueue(push{network: id, device: to.device, revocations: vl2.AppendRevocations(nil, signed), since: box.since})
-		box.sentMS = time.Now().UnixMilli()
+		box.sentMS = wait.Millis()
 	}
 	if len(box.queued) == 0 {
 		box.since = 0

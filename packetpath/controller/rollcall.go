@@ -6,26 +6,33 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// Devices count as online when they ask for their configuration, and they do that only once a minute. After a start or a takeover, working
-// devices would be listed as offline until then. Contact with the root does not show that a device is still in a network. So the member
-// asks each device for its certificate of membership, which only a device in the network presents.
+// Devices ask for their configuration once a minute. That shows that they are online, renews their certificates, and repeats revocations.
+// Two cases need more: after a start or a takeover no device has asked yet, and a client in low-bandwidth mode asks only every 64 minutes.
+//
+// Contact with the root does not show that a device is still in a network. So the member calls silent devices: it asks for the certificate
+// of membership, which only a device in the network presents. An answer counts like a request.
 
 const (
-	rollCallEvery = time.Second
-	rollCallFor   = 70 * time.Second // by then, each device has asked by itself
+	rollCallEvery = time.Second      // in networks that are new at this member
+	rollCallFor   = 70 * time.Second // by then, each ordinary device has asked by itself
+	quietEvery    = 10 * time.Second // in all networks
+
+	quietAfter = askEvery + 10_000 // ms without a request or an answer, after which a device is called
+	quickCalls = 3                 // are repeated in each round, in case one is lost; later ones only after quietAfter
 )
 
-// rollCall asks the silent devices of networks that are new at this member, until ctx ends.
-func (c *Controller) rollCall(ctx context.Context, root *packetpath.Root) {
+// rollCall calls silent devices, until ctx ends.
+func (c *Controller) rollCall(ctx context.Context) {
 	var old *network.Set
+	var nextQuiet time.Time
 	until := map[vl2.NetworkID]time.Time{}
 	for pause := rollCallEvery; wait.For(ctx, pause); {
+		c.endExpecting()
 		nets, began := c.view.State().Networks, time.Now()
 		if nets != old {
 			for n := range nets.Networks() {
@@ -37,21 +44,46 @@ func (c *Controller) rollCall(ctx context.Context, root *packetpath.Root) {
 		}
 		maps.DeleteFunc(until, func(_ vl2.NetworkID, end time.Time) bool { return began.After(end) })
 		for id := range until {
-			c.callDevices(ctx, root, nets, id)
+			c.callDevices(ctx, nets, id, (*device).dueFirst)
 		}
 		pause = max(rollCallEvery, 20*time.Since(began)) // at most 5 % of a processor, however many devices there are
+		if began = time.Now(); !began.Before(nextQuiet) {
+			for n := range nets.Networks() {
+				c.callDevices(ctx, nets, n.ID, (*device).dueQuiet)
+			}
+			nextQuiet = began.Add(max(quietEvery, min(20*time.Since(began), rollCallFor/2)))
+		}
 	}
 }
 
-// callDevices asks each device once that is attached here and has not asked for the network.
-func (c *Controller) callDevices(ctx context.Context, root *packetpath.Root, nets *network.Set, id vl2.NetworkID) {
+// dueFirst reports whether a device has neither asked nor been called.
+func (d *device) dueFirst(int64) bool { return d.asked.Load() == 0 && d.calls.Load() == 0 }
+
+// dueQuiet reports whether a device has been silent for longer than an ordinary one. A device that has just come from another member gets
+// that time, too. If the device is due, dueQuiet plans the call after this one.
+func (d *device) dueQuiet(now int64) bool {
+	if d.asked.Load() == 0 {
+		d.nextCall.CompareAndSwap(0, now+quietAfter)
+	}
+	due := now-d.asked.Load() > quietAfter && now >= d.nextCall.Load()
+	if due && d.calls.Load()+1 >= quickCalls {
+		d.nextCall.Store(now + quietAfter)
+	}
+	return due
+}
+
+// callDevices calls the devices of a network that are attached here and due.
+func (c *Controller) callDevices(ctx context.Context, nets *network.Set, id vl2.NetworkID, due func(*device, int64) bool) {
+	now, root := c.steady(), c.root.Load()
 	for d := range nets.Devices(id) {
 		if !d.Authorized || !d.HasKey || !root.Reaches(d.Address) {
 			continue
 		}
-		if seen := c.devices.get(deviceKey{id, d.Address}); seen.asked.Load() != 0 || seen.called.Swap(true) {
+		seen := c.devices.get(deviceKey{id, d.Address})
+		if !due(seen, now) {
 			continue
 		}
+		seen.calls.Add(1)
 		select {
 		case c.bulk <- push{network: id, device: d.Address, rollCall: true}:
 		case <-ctx.Done():
@@ -64,17 +96,47 @@ func (c *Controller) callDevices(ctx context.Context, root *packetpath.Root, net
 func (w *worker) call(p *push) {
 	w.expectCertificates()
 	if !w.out.PushRefusal(p.device, p.network, vl1.ErrorNeedMembership) {
-		w.devices.get(deviceKey{p.network, p.device}).called.Store(false)
+		w.devices.get(deviceKey{p.network, p.device}).calls.Store(0)
 	}
 }
 
-// answeredCall records that a device is in its network, unless it has asked already.
-func (c *Controller) answeredCall(seen *device, record *network.Device) {
-	if !seen.called.Load() || !seen.asked.CompareAndSwap(0, time.Now().UnixMilli()) {
+// callBeforePush calls a device early whose turn in the first roll call has not come. It may have a certificate from the future, which the
+// push would replace before this member has seen it.
+func (w *worker) callBeforePush(seen *device, p *push) {
+	if time.Since(w.clock.opened) < rollCallFor && seen.asked.Load() == 0 && seen.calls.CompareAndSwap(0, 1) {
+		w.call(p)
+	}
+}
+
+// answeredCall records that a device which was called is in its network, and sends it what a request would have brought.
+func (c *Controller) answeredCall(seen *device, n *network.Entry, record *network.Device, held *vl2.SignedMembership) {
+	if seen.calls.Swap(0) == 0 {
 		return
 	}
+	now := c.steady()
+	before := seen.asked.Swap(now)
 	seen.in.Store(record.Authorized)
 	if peer, ok := c.root.Load().Peer(record.Address); ok {
 		seen.version.Store(uint64(peer.Major)<<32 | uint64(peer.Minor)<<16 | uint64(peer.Revision))
 	}
+	if !record.Authorized {
+		return
+	}
+	key := deviceKey{n.ID, record.Address}
+	c.passReminder(reminder{key, now-before < onlineFor})
+	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
+		select {
+		case c.bulk <- push{network: n.ID, device: record.Address}:
+		default: // the next call is in a minute
+		}
+	}
+}
+
+// needsRenewal reports whether a device has a certificate that was signed before a time. A certificate can be dated earlier than it was
+// signed: see [Controller.dateMembership].
+func (d *device) needsRenewal(held *vl2.SignedMembership, before int64) bool {
+	if c := d.certificates.Load(); c != nil && max(c.membership.issued, c.membership.renewed) == held.Latest {
+		return c.time < before
+	}
+	return held.Latest < before
 }

@@ -22,12 +22,12 @@ type revocations struct {
 	byDevice map[vl1.Address]*revocation
 	all      []*revocation // oldest first
 	unsent   []*revocation // the last one is sent first
-	sentMS   int64         // when the last round was sent, by this machine's clock
+	sentMS   int64         // when the last round was sent, by [wait.Millis]
 	turn     int           // index in all of the next reminder
 	untidy   bool          // all and unsent have withdrawn revocations
 }
 
-// revocation voids the certificates of membership of one device. Times are in ms, in log time.
+// revocation voids the certificates of membership of one device. Times are in ms, as certificates count them.
 type revocation struct {
 	network   vl2.NetworkID
 	device    vl1.Address
@@ -50,7 +50,7 @@ func (s shutOut) load(state *fsm.State) {
 		}
 		for d := range nets.Devices(n.ID) {
 			if !d.Authorized && d.DeauthorizedAt != 0 && d.VoidUntil > since {
-				s.add(n.ID, d.Address, d.VoidUntil, state.Time)
+				s.add(n.ID, d.Address, d.VoidUntil, state.CertificateTime())
 			}
 		}
 	}
@@ -61,7 +61,7 @@ func (s shutOut) load(state *fsm.State) {
 
 // oldestAccepted returns a time, in ms, before which revocations no longer matter in any network.
 func oldestAccepted(state *fsm.State) int64 {
-	return state.AllHeardUntil() - acceptedFor(network.MaxWindow.Milliseconds())
+	return state.CertificateTimeAt(state.AllHeardUntil()) - acceptedFor(network.MaxWindow.Milliseconds())
 }
 
 // update lists the devices that were shut out between two states. It returns those that were forgotten.
@@ -83,12 +83,12 @@ func (s shutOut) addWidened(old *network.Set, state *fsm.State) {
 		}
 		for _, r := range nets.Revocations(0) {
 			if _, kept := nets.Device(n.ID, r.Device); r.Network == n.ID && !kept {
-				s.add(n.ID, r.Device, r.Threshold, state.Time)
+				s.add(n.ID, r.Device, r.Threshold, state.CertificateTime())
 			}
 		}
 		for d := range nets.Devices(n.ID) {
 			if !d.Authorized && d.DeauthorizedAt != 0 && d.VoidUntil > since {
-				s.add(n.ID, d.Address, d.VoidUntil, state.Time)
+				s.add(n.ID, d.Address, d.VoidUntil, state.CertificateTime())
 			}
 		}
 	}
@@ -111,12 +111,12 @@ func (s shutOut) addChanged(old *network.Set, state *fsm.State) (gained map[vl2.
 		case wasIn:
 			gained[d.Network]--
 			// A device that was forgotten and has asked again has a new record, which may lack the threshold.
-			s.add(d.Network, d.Address, max(d.VoidUntil, state.Time-1), state.Time)
+			s.add(d.Network, d.Address, max(d.VoidUntil, state.CertificateTime()-1), state.CertificateTime())
 			if !d.HasKey {
 				keyless = append(keyless, d)
 			}
 		case d.DeauthorizedAt != 0 && d.VoidUntil > voidBefore: // it was let in between, or revoked again
-			s.add(d.Network, d.Address, d.VoidUntil, state.Time)
+			s.add(d.Network, d.Address, d.VoidUntil, state.CertificateTime())
 		}
 	}
 	return gained, keyless
@@ -147,7 +147,7 @@ func (s shutOut) addForgotten(old *network.Set, state *fsm.State, gained map[vl2
 			if _, kept := next.Device(d.Network, d.Address); kept || !d.Authorized || logged[key] {
 				continue
 			}
-			s.add(d.Network, d.Address, threshold, state.Time) // also if the network is gone, because it may be created again
+			s.add(d.Network, d.Address, threshold, state.CertificateTime()) // also if the network is gone, because it may be created again
 			if exists {
 				forgotten = append(forgotten, key)
 			}
@@ -160,16 +160,16 @@ func (s shutOut) addForgotten(old *network.Set, state *fsm.State, gained map[vl2
 // any certificate that the device can get if it is authorized again.
 func lostThreshold(old *network.Set, state *fsm.State) int64 {
 	if later := state.Networks.Revocations(old.Changed()); len(later) > 0 {
-		return max(later[0].Threshold, state.Time-1)
+		return max(later[0].Threshold, state.CertificateTime()-1)
 	}
-	return state.Time - 1
+	return state.CertificateTime() - 1
 }
 
 // addLogged lists the revocations that the log has after an index.
 func (s shutOut) addLogged(state *fsm.State, index uint64) {
 	for _, r := range state.Networks.Revocations(index) {
 		if d, known := state.Networks.Device(r.Network, r.Device); !known || !d.Authorized {
-			s.add(r.Network, r.Device, r.Threshold, state.Time)
+			s.add(r.Network, r.Device, r.Threshold, state.CertificateTime())
 		}
 	}
 }
@@ -228,7 +228,7 @@ func (s shutOut) repeat(id vl2.NetworkID, logTime int64) {
 
 // expire removes the revocations whose certificates no device accepts any longer.
 func (s shutOut) expire(state *fsm.State) {
-	heard := state.AllHeardUntil()
+	heard := state.CertificateTimeAt(state.AllHeardUntil())
 	for id, list := range s {
 		window := network.DefaultWindow
 		if n, ok := state.Networks.Network(id); ok {
@@ -236,9 +236,9 @@ func (s shutOut) expire(state *fsm.State) {
 		}
 		for _, r := range list.byDevice {
 			if r.settled == 0 && heard > r.noticed {
-				r.settled = state.Time
+				r.settled = state.CertificateTime()
 			}
-			if r.settled != 0 && state.Time-r.settled > acceptedFor(window.Milliseconds()) {
+			if r.settled != 0 && state.CertificateTime()-r.settled > acceptedFor(window.Milliseconds()) {
 				s.withdraw(id, r.device)
 			}
 		}

@@ -77,9 +77,9 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case now := <-tick.C:
-			f.connections.sweep(now)
-			f.flows.sweep(now)
+		case <-tick.C:
+			f.connections.sweep()
+			f.flows.sweep()
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Limits per device.
@@ -52,10 +53,10 @@ func newTable(perDevice, most int, evictAfter time.Duration) *table {
 	return &table{perDevice: perDevice, most: most, evictAfter: evictAfter, devices: map[owner]map[*open]struct{}{}}
 }
 
-func (o *open) touch() { o.used.Store(time.Now().UnixMilli()) }
+func (o *open) touch() { o.used.Store(wait.Millis()) }
 
-func (o *open) silence(now time.Time) time.Duration {
-	return time.Duration(now.UnixMilli()-o.used.Load()) * time.Millisecond
+func (o *open) silence(nowMS int64) time.Duration {
+	return time.Duration(nowMS-o.used.Load()) * time.Millisecond
 }
 
 // add registers a connection or flow. If the table is full, it closes the one that was idle longest. It returns false if none was idle long
@@ -97,7 +98,7 @@ func (t *table) add(of owner, closer func()) (*open, bool) {
 
 // evict closes up to n entries that have been idle longest. It returns false if none has been idle long enough.
 func (t *table) evict(from map[*open]struct{}, n int) bool {
-	now := time.Now()
+	now := wait.Millis()
 	var old []*open
 	for o := range from {
 		if o.silence(now) >= t.evictAfter {
@@ -137,7 +138,8 @@ func (t *table) len() int {
 }
 
 // sweep closes entries that have exceeded their idle timeout.
-func (t *table) sweep(now time.Time) {
+func (t *table) sweep() {
+	now := wait.Millis()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, mine := range t.devices {

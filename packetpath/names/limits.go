@@ -5,10 +5,10 @@ import (
 	"net"
 	"net/netip"
 	"sync/atomic"
-	"time"
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Limits on the load that one device can cause. Normal use stays far below them, and so do most benchmarks.
@@ -39,7 +39,7 @@ func (n *Names) client(id vl2.NetworkID, ip netip.Addr) *client {
 
 // allow reports whether a device may ask now. A query that is expensive counts as several.
 func (c *client) allow(queries int) bool {
-	return c.queries.Take(time.Now().UnixMilli(), queries, queryRate, queryBurst)
+	return c.queries.Take(wait.Millis(), queries, queryRate, queryBurst)
 }
 
 // connect counts a connection of a device until release is called. It returns false if there are too many.

@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Each TCP connection and UDP flow lives at one member, its owner. The device may be handed off at any time. Its new member then forwards
@@ -687,12 +688,12 @@ func (o *unhealthyPorts) has(id table.MemberID, p *forward.Port) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	m := o.of[id]
-	return m.ports[*p] && time.Now().UnixMilli()-m.at < forgetUnhealthy
+	return m.ports[*p] && wait.Millis()-m.at < forgetUnhealthy
 }
 
 // update replaces the list of a member.
 func (o *unhealthyPorts) update(id table.MemberID, r *reader) {
-	m := memberPorts{ports: map[forward.Port]bool{}, at: time.Now().UnixMilli()}
+	m := memberPorts{ports: map[forward.Port]bool{}, at: wait.Millis()}
 	for r.at < len(r.b) {
 		head := r.next(12)
 		if head == nil {

@@ -373,7 +373,11 @@ type signedCredentials struct {
 func (n *node) credentials() *signedCredentials {
 	c := n.conf.Load()
 	fresh := func(s *signedCredentials) bool {
-		return s != nil && s.conf == c && time.Since(s.made) < c.EffectiveWindow()/4
+		if s == nil || s.conf != c {
+			return false
+		}
+		overtaken := s.issued != 0 && n.View.State().CertificateTime()-s.issued > c.EffectiveWindow().Milliseconds()/4 // by a step of the time
+		return time.Since(s.made) < c.EffectiveWindow()/4 && !overtaken
 	}
 	if s := n.shown.Load(); fresh(s) {
 		return s

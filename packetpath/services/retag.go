@@ -67,7 +67,7 @@ func (n *node) retagDevices(ctx context.Context) {
 
 // retagDevice sends a device the root's credentials.
 func (c *worker) retagDevice(o outdated) {
-	c.now = time.Now().UnixMilli()
+	c.now = wait.Millis()
 	set, nodes := c.View.State().Networks, c.nodes.Load()
 	if d, _ := c.flows.recall(set, o.node.id, o.device); d != nil && nodes != nil {
 		c.sendCredentials(d, c.shared(set, *nodes, &d.id, o.node))

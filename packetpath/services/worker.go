@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // worker handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
@@ -124,16 +125,16 @@ func (c *worker) run(ending <-chan struct{}) {
 		case l := <-c.out:
 			c.deliver(&l)
 		case b := <-c.heard:
-			c.now = time.Now().UnixMilli()
+			c.now = wait.Millis()
 			c.flows.handleMessage(b)
 		case o := <-c.outdated:
 			c.retagDevice(o)
-		case now := <-maintain.C:
-			c.now = now.UnixMilli()
+		case <-maintain.C:
+			c.now = wait.Millis()
 			c.flows.maintain()
-		case now := <-tick.C:
+		case <-tick.C:
 			for a, d := range c.devices {
-				if now.UnixMilli()-d.heard > forgetAfter {
+				if wait.Millis()-d.heard > forgetAfter {
 					delete(c.devices, a)
 				}
 			}
@@ -171,7 +172,7 @@ func member(set *network.Set, id vl2.NetworkID, who *vl1.Identity) (*network.Dev
 // receive handles a packet from a device.
 func (c *worker) receive(r *received) {
 	c.queued[byte(r.device.Address)].in.Add(-1)
-	c.now = time.Now().UnixMilli()
+	c.now = wait.Millis()
 	left := r.payload // nil once the packet is handed on
 	defer func() {
 		if left != nil {
@@ -287,7 +288,7 @@ func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *dev
 // deliver sends a packet from an IP stack to a device.
 func (c *worker) deliver(l *outgoing) {
 	c.queued[byte(l.to)].out.Add(-1)
-	c.now = time.Now().UnixMilli()
+	c.now = wait.Millis()
 	defer l.packet.DecRef()
 	set := c.View.State().Networks
 	record, ok := set.Device(l.node.id, l.to)

@@ -209,7 +209,7 @@ func checkClock(theirs, ours time.Time) *Refusal {
 	}
 	return &Refusal{
 		Code: CodeClock, Why: fmt.Sprintf("the clock of this machine is %v %s the cluster's (%s)", skew.Abs().Round(time.Second), word, ours.UTC().Format("2006-01-02 15:04:05 MST")),
-		Fix: "set the clock, and keep it synchronized with NTP (timedatectl set-ntp true)",
+		Fix: "set the clock of this machine, or those of the members if the cluster's time is the wrong one (timedatectl set-ntp true)",
 	}
 }
 

@@ -14,8 +14,8 @@
 //
 // The certificate of a CA has the URI rootd://CLUSTER. People and join tokens name it by its [Fingerprint].
 //
-// Certificates are backdated, so a member whose clock is up to [Backdate] behind accepts them at once. There is no further allowance for clocks
-// when a certificate is verified, because that would only prolong the life of expired ones.
+// Certificates are backdated, so a member whose clock is up to [Backdate] behind accepts them at once. Members go further
+// among themselves: see [VerifierOptions.MemberTime].
 //
 // # Rotation of the CA
 //

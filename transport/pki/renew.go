@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// RenewerOptions are the options of a [Renewer]. All are required.
+// RenewerOptions are the options of a [Renewer]. All but Now are required.
 type RenewerOptions struct {
 	Keychain *Keychain
 	// Ask sends a request (DER) to a member that can sign. It returns the chain (PEM) and the current bundle.
@@ -19,6 +19,8 @@ type RenewerOptions struct {
 	// Save stores the new keys before they are used.
 	Save   func(Keys) error
 	Logger *slog.Logger
+	// Now, if set, is a clock that may be corrected at any time. The renewer then reads it every few seconds.
+	Now func() time.Time
 }
 
 // Renewer replaces the certificate in a keychain before it expires.
@@ -30,6 +32,7 @@ const (
 	renewRetryMin = 30 * time.Second
 	renewRetryMax = time.Hour
 	renewExpired  = 5 * time.Second // pause between tries after the expiry, when other members refuse this one
+	renewWatch    = 5 * time.Second // between two readings of [RenewerOptions.Now]
 )
 
 // NewRenewer returns a renewer. It does nothing before Run.
@@ -47,14 +50,14 @@ func (r *Renewer) Run(ctx context.Context) error {
 	for {
 		old := r.o.Keychain.Load().Credential
 		pause := retry
-		if retry == 0 {
-			pause = max(0, time.Until(old.RenewAt()))
+		if retry == 0 && !old.Due(r.now()) {
+			pause = old.RenewAt().Sub(r.now())
 		}
 		pause += rand.N(pause/10 + 1)
 		if retry > 0 { // no later than the expiry
-			pause = min(pause, max(time.Until(old.self.NotAfter), renewExpired))
+			pause = min(pause, max(old.self.NotAfter.Sub(r.now()), renewExpired))
 		}
-		if !wait.For(ctx, pause) {
+		if !r.sleep(ctx, pause) {
 			return nil
 		}
 		old = r.o.Keychain.Load().Credential // a rotation of the CA may have replaced it
@@ -72,11 +75,40 @@ func (r *Renewer) Run(ctx context.Context) error {
 			retry = 0
 			c := r.o.Keychain.Load().Credential
 			r.o.Logger.Info("certificate renewed", "expires", c.self.NotAfter, "ca", c.self.CA.Short())
-			if !time.Now().Before(c.RenewAt()) { // due again at once: the signer's clock is far behind, or its CA expires soon
+			if c.Due(r.now()) { // due again at once: the signer's clock is far behind, or its CA expires soon
 				retry = renewRetryMax
 			}
 		}
 	}
+}
+
+// Due reports whether the certificate should be replaced: it is old, or was signed with a clock that was ahead.
+func (c *Credential) Due(now time.Time) bool {
+	return !now.Before(c.RenewAt()) || now.Before(c.leaf.NotBefore)
+}
+
+func (r *Renewer) now() time.Time {
+	if r.o.Now == nil {
+		return time.Now()
+	}
+	return r.o.Now()
+}
+
+// sleep waits for d, or until the clock was corrected and the certificate is due. It returns false if ctx has ended.
+func (r *Renewer) sleep(ctx context.Context, d time.Duration) bool {
+	if r.o.Now == nil {
+		return wait.For(ctx, d)
+	}
+	for ; d > 0; d -= renewWatch {
+		expected := r.now().Add(min(d, renewWatch))
+		if !wait.For(ctx, min(d, renewWatch)) {
+			return false
+		}
+		if now := r.now(); now.Sub(expected).Abs() > time.Minute && r.o.Keychain.Load().Credential.Due(now) {
+			break
+		}
+	}
+	return ctx.Err() == nil
 }
 
 func (r *Renewer) renew(ctx context.Context) error {

@@ -9,13 +9,16 @@ import (
 	"github.com/rootd/rootd/transport/input"
 )
 
-// VerifierOptions are the options of a [Verifier]. All are required.
+// VerifierOptions are the options of a [Verifier]. All but MemberTime are required.
 type VerifierOptions struct {
 	Keychain *Keychain
 	Now      func() time.Time
 	// Admit returns why a peer with a valid certificate is not a member, or nil. It is called for every handshake, by any goroutine,
 	// and must not block. It should identify members by ID and key, which a renewal does not change.
 	Admit func(Peer) error
+	// MemberTime, if set, replaces Now for the certificates of members, and only their end is checked. Members need each other to find
+	// the right time, so a wrong clock must not separate them.
+	MemberTime func() time.Time
 }
 
 // Verifier verifies the certificates of peers. Any goroutine may use it.
@@ -34,13 +37,32 @@ func NewVerifier(o VerifierOptions) (*Verifier, error) {
 // Verify verifies a peer by its certificate chain, its own certificate first. TLS has checked that the peer has the private key. The
 // error is an [*Error]. If a trusted CA has signed the certificate, the peer is returned even with an error, for log messages.
 func (v *Verifier) Verify(chain []*x509.Certificate) (Peer, error) {
-	return v.verifyAt(chain, v.o.Now())
+	return v.verifyAt(chain, v.memberTime(chain))
+}
+
+// memberTime returns the time at which the certificates of a member must be valid.
+func (v *Verifier) memberTime(chain []*x509.Certificate) time.Time {
+	if v.o.MemberTime == nil {
+		return v.o.Now()
+	}
+	return AfterStart(chain, v.o.MemberTime())
+}
+
+// AfterStart returns now, or the latest start of the certificates if that is later. A certificate that begins in the future was signed, or
+// is checked, with a wrong clock. Its signature proves as much as before.
+func AfterStart(chain []*x509.Certificate, now time.Time) time.Time {
+	for _, cert := range chain {
+		if now.Before(cert.NotBefore) {
+			now = cert.NotBefore
+		}
+	}
+	return now
 }
 
 // VerifyRenewal is Verify for a peer that requests its next certificate: the present one may have expired. A member that was off for longer
 // than [MemberLife] still has its private key, and Admit refuses the key of a removed member.
 func (v *Verifier) VerifyRenewal(chain []*x509.Certificate) (Peer, error) {
-	now := v.o.Now()
+	now := v.memberTime(chain)
 	if len(chain) > 0 && now.After(chain[0].NotAfter) {
 		now = chain[0].NotAfter
 	}
@@ -67,7 +89,11 @@ func (v *Verifier) Recheck(p Peer) error {
 	if !v.o.Keychain.Load().Bundle.Has(p.CA) {
 		return untrusted(fmt.Sprintf("%v: CA %s is not trusted any more", p, p.CA.Short()))
 	}
-	if now := v.o.Now(); now.After(p.NotAfter) {
+	now := v.memberTime(nil)
+	if p.Operator != "" {
+		now = v.o.Now()
+	}
+	if now.After(p.NotAfter) {
 		return expired(p.String(), p.NotAfter, now)
 	}
 	return v.admit(p)

@@ -86,6 +86,7 @@ type SignedMembership struct {
 	Network NetworkID
 	Device  vl1.Address
 	Issued  int64 // ms
+	Latest  int64 // ms: [Membership.Renewed] if the certificate has it, else Issued
 
 	tuples    []byte
 	signature vl1.Signature
@@ -105,7 +106,7 @@ func DecodeMembership(b []byte) (m SignedMembership, ok bool) {
 	for at := end - tupleLen; at >= header; at -= tupleLen { // backwards, because the first tuple with an ID counts
 		switch value := binary.BigEndian.Uint64(b[at+8:]); binary.BigEndian.Uint64(b[at:]) {
 		case qualifierTime:
-			m.Issued = int64(value)
+			m.Issued, m.Latest = int64(value), max(m.Latest, int64(value))
 		case qualifierNetwork:
 			m.Network = NetworkID(value)
 		case qualifierDevice:
