@@ -381,7 +381,7 @@ func (w *worker) elsewhere(peer vl1.Address, s *session) (table.MemberID, bool) 
 	if s != nil {
 		if at := s.route(w.now); at != nil {
 			here := ok4 && v4 == r.member || ok6 && v6 == r.member
-			if here || s.answered(at, seenMillis(words.LastSeen()), w.now) {
+			if here || s.answered(at, w.seenMillis(words.LastSeen()), w.now) {
 				return 0, false
 			}
 		}
@@ -395,8 +395,11 @@ func (w *worker) elsewhere(peer vl1.Address, s *session) (table.MemberID, bool) 
 	return 0, false
 }
 
-// seenMillis converts the LastSeen of a record to ms since 1970.
-func seenMillis(lastSeen uint32) int64 { return table.Epoch.UnixMilli() + int64(lastSeen)*1000 }
+// seenMillis converts the LastSeen of a record from the cluster's date to the worker's clock.
+func (w *worker) seenMillis(lastSeen uint32) int64 {
+	age := w.root.view.Clock().Now().UnixMilli() - (table.Epoch.UnixMilli() + int64(lastSeen)*1000)
+	return w.now - age
+}
 
 // handOver sends a datagram to the member that has its receiver.
 func (w *worker) handOver(to table.MemberID, peer vl1.Address, b []byte) bool {

@@ -77,13 +77,18 @@ type PathInfo struct {
 	TCP       bool // it is a TCP connection, because UDP is blocked
 }
 
+// date converts a time of [Root.clock], which keeps the error that the machine's clock had at the start.
+func (r *Root) date(ms int64) time.Time {
+	return r.view.Clock().Now().Add(time.Duration(ms-r.clock()) * time.Millisecond)
+}
+
 // Peer returns what this member knows about a peer, or false if there is no session.
 func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 	s := r.sessions.get(a)
 	if s == nil {
 		return PeerInfo{}, false
 	}
-	p := PeerInfo{Identity: s.id, PlanetTimestamp: s.planet.Load(), LastHeard: time.UnixMilli(s.heard.Load())}
+	p := PeerInfo{Identity: s.id, PlanetTimestamp: s.planet.Load(), LastHeard: r.date(s.heard.Load())}
 	p.Protocol, p.Major, p.Minor, p.Revision = unpackVersion(s.version.Load())
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +101,7 @@ func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 		}
 		p.Paths = append(p.Paths, PathInfo{
 			Endpoint: at.addr, Local: local, TCP: at.tcp,
-			LastHeard: time.UnixMilli(at.heard.Load()), RTT: time.Duration(at.rtt.Load()) * time.Millisecond,
+			LastHeard: r.date(at.heard.Load()), RTT: time.Duration(at.rtt.Load()) * time.Millisecond,
 			Confirmed: at.confirmed.Load(), Preferred: at == best,
 		})
 	}

@@ -95,6 +95,9 @@ type initResult struct {
 }
 
 func initialize(e *env, o *initOptions) error {
+	if err := e.checkClock(); err != nil {
+		return err
+	}
 	var from *oldRoot
 	if o.identity != "" {
 		var err error

@@ -142,7 +142,7 @@ func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
 
 // check returns what a join would do. It runs at the leader.
 func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
-	s, now := j.view.State(), time.Now().UnixMilli()
+	s, now := j.view.State(), j.now().UnixMilli()
 	_, again := s.MemberByKeyHash(r.KeyHash)
 	if err := s.TokenValid(fsm.TokenID(r.Token), r.SecretHash, now); err != nil && !(again && errors.Is(err, fsm.ErrTokenUsed)) {
 		refusal := refusalOf(err)
@@ -215,7 +215,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 		return nil, refusalOf(fsm.ErrMemberRemoved) // removed right after the join
 	}
 	id := pki.MemberID(o.ID)
-	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, time.Now(), 0)
+	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, j.now(), 0)
 	if err != nil {
 		return nil, err
 	}
@@ -340,17 +340,17 @@ func (j *JoinHandler) Tokens(context.Context) ([]admin.Token, error) {
 	state := j.view.State()
 	all := []admin.Token{}
 	for i := range state.Tokens {
-		all = append(all, describeToken(state, &state.Tokens[i]))
+		all = append(all, describeToken(state, &state.Tokens[i], j.now()))
 	}
 	return all, nil
 }
 
-func describeToken(state *fsm.State, t *fsm.Token) admin.Token {
+func describeToken(state *fsm.State, t *fsm.Token, now time.Time) admin.Token {
 	a := admin.Token{ID: hex.EncodeToString(t.ID[:]), Note: t.Name, Created: millis(t.Created), Expires: millis(t.Expires), State: admin.TokenOpen}
 	switch {
 	case t.Used != 0:
 		a.State, a.Used, a.Member = admin.TokenUsed, millis(t.Used), state.MemberName(t.Member)
-	case time.Now().UnixMilli() >= t.Expires:
+	case now.UnixMilli() >= t.Expires:
 		a.State = admin.TokenExpired
 	}
 	return a
@@ -367,13 +367,14 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 	}
 	addresses := j.network.addresses(j.view.State(), tokenMembers)
 	ca := j.network.keychain.Load().Credential.Self().CA
-	t, err := join.NewToken(ca, time.Now().Add(life), addresses...)
+	j.log.timekeeper.catchUp(ctx)
+	t, err := join.NewToken(ca, j.now().Add(life), addresses...)
 	if err != nil {
 		return nil, err
 	}
 	c := &fsm.TokenCreate{ID: fsm.TokenID(t.ID), SecretHash: t.SecretHash(), Expires: t.Expires.UnixMilli(), Name: r.Note}
 	n := &admin.NewToken{Text: t.Text(), CA: ca.String(), Addresses: addresses}
-	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, time.Now().UTC(), t.Expires.UTC(), admin.TokenOpen
+	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, j.now().UTC(), t.Expires.UTC(), admin.TokenOpen
 	admin.Expect(ctx, n)
 	if _, err := j.log.Change(ctx, what, c); err != nil {
 		return nil, err
@@ -392,7 +393,7 @@ func (j *JoinHandler) RevokeToken(ctx context.Context, text string) (*admin.Toke
 	if !ok {
 		return nil, fmt.Errorf("%s %s: %w", what, text, admin.ErrNotFound)
 	}
-	a := describeToken(state, t)
+	a := describeToken(state, t, j.now())
 	admin.Expect(ctx, &a)
 	_, err = j.log.Change(ctx, what, &fsm.TokenRevoke{ID: fsm.TokenID(id)})
 	return &a, err
