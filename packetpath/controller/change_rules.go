@@ -24,6 +24,10 @@ func ruleWarnings(before *network.Set, n *admin.Network, change *admin.Change) (
 		if r.Or && !r.IsAction() && (i == 0 || n.Rules[i-1].IsAction()) {
 			warnings = append(warnings, fmt.Sprintf(`rule %d has "or" and no match before it, so it is true for every frame`, i+1))
 		}
+		if r.MatchesNoAddress() {
+			warnings = append(warnings, fmt.Sprintf("devices find no address in %s, because it has bits after its prefix: write %s",
+				r.Prefix, r.Prefix.Masked()))
+		}
 		if i == len(n.Rules)-1 && !r.IsAction() {
 			warnings = append(warnings, "the last match has no effect: in JSON, matches stand before their action")
 		}

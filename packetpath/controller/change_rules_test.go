@@ -17,6 +17,7 @@ func TestNewRulesKeepWhatDevicesHave(t *testing.T) {
 		"tag team id 5 enum 1 admins enum 2 shop; " + printing + "accept;": "team=shop (1), which would become admins",
 		"tag floor id 5 enum 1 first; " + printing + "accept;":             "tag team (id 5), which would become floor",
 		team + "cap printing id 1 accept dport 9100;; accept;":             "<nil> [devices such as aa00000001 had capability 1 print, and now",
+		team + printing + "drop ipdest fd00::1/64; accept;":                "<nil> [devices find no address in fd00::1/64",
 		team + "accept;":          "now have the undefined capability 1",
 		team + printing + "drop;": "<nil> [no rule of the network accepts",
 	} {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
@@ -17,6 +18,8 @@ type RuleVerdict struct {
 	Frame  string `json:"frame"`
 	Passes bool   `json:"passes"`
 	Why    string `json:"why"`
+	// FirstDiffers is true if the opposite holds until the sender has the tags of the receiver. It gets them with the first frame from there.
+	FirstDiffers bool `json:"first_differs,omitempty"`
 }
 
 // ExplainRules applies the rules of the network to frames from one device to another: arp, icmp, tcp/PORT or udp/PORT. If frames is empty, it
@@ -32,8 +35,9 @@ func (n *Network) ExplainRules(from, to *Device, frames []string) ([]RuleVerdict
 		if err != nil {
 			return nil, err
 		}
-		passes, why := places.judge(f, from, to)
-		list = append(list, RuleVerdict{text, passes, why})
+		v := places.verdict(f, from, to)
+		v.Frame = text
+		list = append(list, v)
 	}
 	return list, nil
 }
@@ -113,21 +117,64 @@ func newRulePlaces(n *Network) *rulePlaces {
 	return &rulePlaces{n, p}
 }
 
-// judge applies the rules as both devices do.
-func (p *rulePlaces) judge(f *vl2.Frame, from, to *Device) (passes bool, why string) {
-	sender, receiver := vl2.Filter{Before114: before114(from)}, vl2.Filter{Inbound: true, Before114: before114(to)}
+// verdict judges a frame between devices that know each other, and adds what could change the result.
+func (p *rulePlaces) verdict(f *vl2.Frame, from, to *Device) (v RuleVerdict) {
+	if f.Traits&vl2.TraitMulticast != 0 && p.n.MulticastLimit == 0 && p.n.Revision != 0 { // a network that is not stored has no limit yet
+		return RuleVerdict{Why: "sender: the multicast limit of the network is 0"}
+	}
+	usual := exchange{p, vl2.Filter{Before114: before114(from)}, vl2.Filter{Inbound: true, Before114: before114(to)}, from, f.ToTags}
+	first, otherGuess := usual, usual
+	first.knownTags, otherGuess.sender.OtherGuess, otherGuess.receiver.OtherGuess = nil, true, true
+	v.Passes, v.Why = usual.judge(f)
+	if passes, why := first.judge(f); passes != v.Passes {
+		v.FirstDiffers = true
+		v.Why += fmt.Sprintf("; %s until the receiver has sent a frame to the sender (%s)", outcome(passes), why)
+	}
+	if passes, why := otherGuess.judge(f); passes != v.Passes {
+		v.Why += fmt.Sprintf("; %s if a random or integer match turns out differently (%s)", outcome(passes), why)
+	}
+	return v
+}
+
+func outcome(passes bool) string {
+	if passes {
+		return "it passes"
+	}
+	return "it is dropped"
+}
+
+// exchange is the way of a frame through the filters of two devices.
+type exchange struct {
+	*rulePlaces
+	sender, receiver vl2.Filter
+	from             *Device
+	knownTags        map[uint32]uint32 // those of the receiver that the sender has
+}
+
+func (x *exchange) judge(f *vl2.Frame) (passes bool, why string) {
+	if leaves, why := x.send(f); !leaves {
+		return false, "sender" + versionNote(x.sender) + why
+	}
+	d := x.filter(x.receiver, f, x.from)
+	return d.passes, "receiver" + versionNote(x.receiver) + ": " + d.why
+}
+
+// send reports whether the sender sends the frame to the receiver.
+func (x *exchange) send(f *vl2.Frame) (leaves bool, why string) {
 	if f.Traits&vl2.TraitBroadcast != 0 {
 		unaddressed := *f
 		unaddressed.To, unaddressed.ToTags = 0, nil
-		if passes, why = p.filter(sender, &unaddressed, from); !passes {
-			return false, "sender" + versionNote(sender) + ", for a broadcast without a receiver: " + why
+		switch d := x.filter(x.sender, &unaddressed, x.from); {
+		case slices.Contains(d.targets, f.To):
+			return true, ""
+		case !d.passes:
+			return false, ", for a broadcast without a receiver: " + d.why
 		}
 	}
-	if passes, why = p.filter(sender, f, from); !passes {
-		return false, "sender" + versionNote(sender) + ": " + why
-	}
-	passes, why = p.filter(receiver, f, from)
-	return passes, "receiver" + versionNote(receiver) + ": " + why
+	addressed := *f
+	addressed.ToTags = x.knownTags
+	d := x.filter(x.sender, &addressed, x.from)
+	return d.passes, ": " + d.why
 }
 
 // before114 is false for a device whose version is unknown.
@@ -144,28 +191,39 @@ func versionNote(at vl2.Filter) string {
 	return ""
 }
 
+// decision is what one device does with a frame.
+type decision struct {
+	passes  bool
+	why     string
+	targets []vl1.Address // get the frame by a tee or a redirect
+}
+
 // filter applies the rules of the network at one device, then the capabilities of the sender.
-func (p *rulePlaces) filter(at vl2.Filter, f *vl2.Frame, from *Device) (passes bool, why string) {
-	v := at.Apply(p.n.Rules, f)
-	if v.Action != vl2.ActionBreak {
-		return v.Action == vl2.ActionAccept, p.text(v)
+func (p *rulePlaces) filter(at vl2.Filter, f *vl2.Frame, from *Device) decision {
+	v, copyTo := at.ApplyWithCopy(p.n.Rules, f)
+	switch v.Action {
+	case vl2.ActionDrop:
+		return decision{why: p.text(v)}
+	case vl2.ActionAccept, vl2.ActionRedirect:
+		return decision{v.Action == vl2.ActionAccept, p.text(v), []vl1.Address{copyTo, p.n.Rules[v.Rule].Address}}
 	}
 	for i := range p.n.Capabilities {
 		c := &p.n.Capabilities[i]
 		if !c.Default && !slices.Contains(from.Capabilities, c.ID) {
 			continue
 		}
-		switch at.Apply(c.Rules, f).Action {
+		why := fmt.Sprintf("capability %s of the sender", orID(c.Name, c.ID))
+		switch v, alsoTo := at.ApplyWithCopy(c.Rules, f); v.Action {
 		case vl2.ActionAccept:
-			return true, fmt.Sprintf("capability %s of the sender", orID(c.Name, c.ID))
+			return decision{true, why, []vl1.Address{copyTo, alsoTo}}
 		case vl2.ActionRedirect:
-			return false, fmt.Sprintf("redirect in capability %s of the sender", orID(c.Name, c.ID))
+			return decision{false, "redirect in " + why, []vl1.Address{copyTo, alsoTo, c.Rules[v.Rule].Address}}
 		}
 	}
 	if v.Rule >= 0 {
-		return false, "no rule accepts it before the " + p.text(v)
+		return decision{why: "no rule accepts it before the " + p.text(v)}
 	}
-	return false, "no rule accepts it"
+	return decision{why: "no rule accepts it"}
 }
 
 func (p *rulePlaces) text(v vl2.Verdict) string {

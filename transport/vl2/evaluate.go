@@ -73,9 +73,9 @@ func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 	case MatchMACDest:
 		return f.MACTo == r.MAC, true
 	case MatchIPv4Source, MatchIPv6Source:
-		return r.Prefix.Masked().Contains(f.Source), isIP && f.Source.Is4() == r.Prefix.Addr().Is4()
+		return r.contains(f.Source), isIP && f.Source.Is4() == r.Prefix.Addr().Is4()
 	case MatchIPv4Dest, MatchIPv6Dest:
-		return r.Prefix.Masked().Contains(f.Dest), isIP && f.Dest.Is4() == r.Prefix.Addr().Is4()
+		return r.contains(f.Dest), isIP && f.Dest.Is4() == r.Prefix.Addr().Is4()
 	case MatchTOS:
 		return in(uint64(f.TOS) & r.Mask), isIP
 	case MatchProtocol:
@@ -89,9 +89,9 @@ func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 		}
 		return f.ICMPCode == r.Code, about
 	case MatchSourcePort:
-		return f.HasPorts && in(uint64(f.SourcePort)), isIP
+		return f.hasPort(f.SourcePort) && in(uint64(f.SourcePort)), isIP
 	case MatchDestPort:
-		return f.HasPorts && in(uint64(f.DestPort)), isIP
+		return f.hasPort(f.DestPort) && in(uint64(f.DestPort)), isIP
 	case MatchTraits:
 		traits := f.Traits
 		if inbound {
@@ -107,6 +107,15 @@ func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 	}
 	return f.compareTags(r)
 }
+
+// MatchesNoAddress reports whether the rule has an IPv6 range with bits after its prefix, such as fd00::1/64. Clients ignore such bits in
+// IPv4, but not in IPv6.
+func (r *Rule) MatchesNoAddress() bool { return r.Prefix.Addr().Is6() && r.Prefix != r.Prefix.Masked() }
+
+func (r *Rule) contains(ip netip.Addr) bool { return r.Prefix.Contains(ip) && !r.MatchesNoAddress() }
+
+// hasPort is false for port 0 in IPv6, which clients take for no port.
+func (f *Frame) hasPort(port uint16) bool { return f.HasPorts && (port != 0 || f.Source.Is4()) }
 
 func (f *Frame) compareTags(r *Rule) (matches, concerned bool) {
 	from, ok := f.FromTags[r.ID]
