@@ -95,7 +95,7 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(refuseExcess(NetworkExcess(body)), refuseUnreadable(CheckRules(body))); err != nil {
+	if err := cmp.Or(refuseExcess(NetworkExcess(body)), refuseUnreadable(rulejson.CheckNetwork(body))); err != nil {
 		return nil, err
 	}
 	text := cmp.Or(r.PathValue("id"), c.Identity.Address.String()+"______")
@@ -107,6 +107,9 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 		admin.Expect(ctx, nil) // an earlier round may have expected to create it
 		was := s.current(ctx, id)
 		change, write := networkPatch(body, was), s.source.ChangeNetwork
+		if err := refuseUnreadable(checkRuleTypes(change)); err != nil {
+			return nil, err
+		}
 		if change.ID = id; was == nil {
 			write = s.source.CreateNetwork
 		}

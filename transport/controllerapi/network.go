@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -227,7 +228,30 @@ func readRules(l []any) []vl2.Rule {
 
 // CheckRules returns an error if the rules, tags or capabilities in a network's record cannot be read exactly.
 // Call it before [ReadNetwork].
-func CheckRules(body map[string]any) error { return rulejson.CheckNetwork(body) }
+func CheckRules(body map[string]any) error {
+	return cmp.Or(rulejson.CheckNetwork(body), checkRuleTypes(ReadNetwork(body, nil)))
+}
+
+// checkRuleTypes refuses new rules of the types that clients know, and ZeroTier's controller skips. They would let other frames pass here.
+func checkRuleTypes(c *admin.Change) error {
+	check := func(place string, rules []vl2.Rule) error {
+		i := slices.IndexFunc(rules, func(r vl2.Rule) bool { return r.Type == vl2.ActionPriority || r.Type == vl2.MatchInteger })
+		if i < 0 {
+			return nil
+		}
+		return fmt.Errorf("%srule %d: zerotier-one skips %s, and rootd would apply it: remove it", place, i+1, rules[i].Type)
+	}
+	var err error
+	if slices.Contains(c.Set, "rules") {
+		err = check("", c.Rules)
+	}
+	if slices.Contains(c.Set, "capabilities") {
+		for _, k := range c.Capabilities {
+			err = cmp.Or(err, check(fmt.Sprintf("capability %d: ", k.ID), k.Rules))
+		}
+	}
+	return err
+}
 
 // readTags reads tag definitions. Existing tags keep the names that rootctl gave them.
 func readTags(l []any, was []admin.NetworkTag) []admin.NetworkTag {

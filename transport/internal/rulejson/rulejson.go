@@ -28,18 +28,26 @@ func Read(list []any) ([]vl2.Rule, error) {
 	for i, v := range list {
 		fields, _ := v.(map[string]any)
 		ip := loose.String(fields["ip"], "")
-		// Without a length, rootd matches one address and ZeroTier's controller matches all. rootd must not be the one that accepts more.
-		if rules[i].Prefix.IsValid() && !strings.Contains(ip, "/") && accepts(rules[i:]) == rules[i].Not {
+		// Without a length, rootd matches one address. ZeroTier's controller matches all in IPv4, and none in IPv6. rootd must not be the
+		// one that accepts more.
+		lacksLength := rules[i].Prefix.IsValid() && !strings.Contains(ip, "/")
+		if lacksLength && (rules[i].Prefix.Addr().Is6() || !narrowerPassesLess(rules[i:])) {
 			return nil, fmt.Errorf("rule %d: ip: %s has no prefix length: write %s for this one address", i+1, ip, rules[i].Prefix)
 		}
 	}
 	return rules, nil
 }
 
-// accepts reports whether the first action accepts.
-func accepts(rules []vl2.Rule) bool {
+// narrowerPassesLess reports whether fewer frames pass if the first match has a smaller range.
+func narrowerPassesLess(rules []vl2.Rule) bool {
 	i := slices.IndexFunc(rules, func(r vl2.Rule) bool { return r.IsAction() })
-	return i >= 0 && rules[i].Type == vl2.ActionAccept
+	if i < 0 {
+		return rules[0].Not
+	}
+	if rules[0].Not {
+		return rules[i].Type == vl2.ActionDrop || rules[i].Type == vl2.ActionBreak
+	}
+	return rules[i].Type == vl2.ActionAccept
 }
 
 // CheckNetwork checks the rules, tags and capabilities in the record of a network.
