@@ -1,0 +1,217 @@
+// Rulelab compares rootd with real ZeroTier clients, and records what they do as test vectors. It runs in a network namespace of its own,
+// and needs root.
+//
+//	rulelab -bin DIR [-cases 200] [-damaged 200] [-seed 1] [-record DIR] ZEROTIER-ONE...
+//
+// Two clients of each binary exchange frames under random rules, and the result is compared with rootctl network rules explain. Damaged
+// rules go to the API of rootd and to that of the first binary, which needs a controller.
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// lab is a root and its clients.
+type lab struct {
+	bin, dir, record string
+	cases, damaged   int
+	rand             *rand.Rand
+	processes        []*exec.Cmd
+}
+
+func main() {
+	var l lab
+	flag.StringVar(&l.bin, "bin", "bin", "directory with rootd and rootctl")
+	flag.StringVar(&l.record, "record", "", "directory for the test vectors")
+	flag.IntVar(&l.cases, "cases", 200, "number of rule sets")
+	flag.IntVar(&l.damaged, "damaged", 200, "number of damaged rules")
+	seed := flag.Uint64("seed", 1, "of the random cases")
+	flag.Parse()
+	l.rand = rand.New(rand.NewPCG(*seed, 0))
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	run := l.run
+	if os.Getenv(isolatedVariable) == "" {
+		run = isolate
+	}
+	err := run(ctx)
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "rulelab:", err)
+		os.Exit(1)
+	}
+}
+
+const isolatedVariable = "RULELAB_ISOLATED"
+
+// isolate runs this program again in a new network namespace, because clients try to reach ZeroTier's public roots.
+func isolate(ctx context.Context) error {
+	c := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
+	c.Env, c.Stdout, c.Stderr = append(os.Environ(), isolatedVariable+"=1"), os.Stdout, os.Stderr
+	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
+	return c.Run()
+}
+
+func (l *lab) run(ctx context.Context) (err error) {
+	if flag.NArg() == 0 {
+		return errors.New("name at least one zerotier-one binary")
+	}
+	if l.dir, err = os.MkdirTemp("", "rulelab"); err != nil {
+		return err
+	}
+	defer l.close()
+	root, err := l.startRoot(ctx)
+	if err != nil {
+		return err
+	}
+	pairs := make([]pair, flag.NArg())
+	for i, binary := range flag.Args() {
+		for side := range pairs[i] {
+			if pairs[i][side], err = l.startClient(ctx, binary, 20_000+2*i+side); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(l.compareAPIs(ctx, root, pairs[0][0]), l.compareFilters(ctx, pairs))
+}
+
+func (l *lab) close() {
+	for _, c := range l.processes {
+		_ = c.Process.Kill() // it may have ended
+		_ = c.Wait()
+	}
+	_ = os.RemoveAll(l.dir)
+}
+
+// setUp gives the namespace an address that clients accept. The kernel must not answer on their devices: an answer carries tags.
+const setUp = `ip link set lo up
+echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6
+echo 8 >/proc/sys/net/ipv4/conf/all/arp_ignore
+ip link add eth0 type veth peer name eth1
+ip address add 10.60.0.1/24 dev eth0
+ip link set eth0 up
+ip link set eth1 up`
+
+func (l *lab) startRoot(ctx context.Context) (*node, error) {
+	if out, err := exec.CommandContext(ctx, "sh", "-ec", setUp).CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("set up the namespace: %w: %s", err, out)
+	}
+	if err := l.ctl(ctx, nil, "init", "--name", "lab", "--endpoint", "10.60.0.1:9993"); err != nil {
+		return nil, err
+	}
+	home := filepath.Join(l.dir, "root")
+	return l.start(ctx, home, 9993, filepath.Join(l.bin, "rootd"), "-data-dir", home, "-http-listen", "off", "-cluster-listen", "off")
+}
+
+func (l *lab) startClient(ctx context.Context, binary string, port int) (*node, error) {
+	const settings = `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "allowSecondaryPort": false}}`
+	home := filepath.Join(l.dir, strconv.Itoa(port))
+	planet, err := os.ReadFile(filepath.Join(l.dir, "root", "planet"))
+	err = errors.Join(err, os.Mkdir(home, 0o700), os.WriteFile(filepath.Join(home, "planet"), planet, 0o600),
+		os.WriteFile(filepath.Join(home, "local.conf"), []byte(settings), 0o600))
+	if err != nil {
+		return nil, err
+	}
+	return l.start(ctx, home, port, binary, "-U", "-p"+strconv.Itoa(port), home)
+}
+
+// node is the HTTP API of a client or of the root.
+type node struct {
+	Address, Version string
+	url, token       string
+}
+
+func (l *lab) start(ctx context.Context, home string, port int, binary string, args ...string) (*node, error) {
+	c := exec.Command(binary, args...)
+	if err := c.Start(); err != nil {
+		return nil, err
+	}
+	l.processes = append(l.processes, c)
+	n := &node{url: "http://127.0.0.1:" + strconv.Itoa(port)}
+	return n, retry(ctx, "start "+binary, func() error {
+		token, err := os.ReadFile(filepath.Join(home, "authtoken.secret"))
+		n.token = strings.TrimSpace(string(token))
+		return cmp.Or(err, n.call(ctx, http.MethodGet, "/status", "", n))
+	})
+}
+
+// errRefused is wrapped when an API answers with an error.
+var errRefused = errors.New("refused")
+
+func (n *node) call(ctx context.Context, method, path, body string, answer any) error {
+	q, err := http.NewRequestWithContext(ctx, method, n.url+path, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	q.Header.Set("X-ZT1-Auth", n.token)
+	q.Close = true // a client has only a few threads for connections
+	r, err := http.DefaultClient.Do(q)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	b, err := io.ReadAll(r.Body)
+	if r.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s %s: %w: %s", method, path, errRefused, b)
+	}
+	if err != nil || answer == nil {
+		return err
+	}
+	return json.Unmarshal(b, answer)
+}
+
+// ctl runs rootctl, and decodes its output unless answer is nil.
+func (l *lab) ctl(ctx context.Context, answer any, args ...string) error {
+	var messages bytes.Buffer
+	c := exec.CommandContext(ctx, filepath.Join(l.bin, "rootctl"), append(args, "--data-dir", filepath.Join(l.dir, "root"), "-o", "json")...)
+	c.Stderr = &messages
+	out, err := c.Output()
+	if err != nil {
+		return fmt.Errorf("rootctl %s: %w: %s", strings.Join(args, " "), err, &messages)
+	}
+	if answer == nil {
+		return nil
+	}
+	return json.Unmarshal(out, answer)
+}
+
+func retry(ctx context.Context, what string, try func() error) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	if !wait.Until(ctx, 200*time.Millisecond, func() bool { err = try(); return err == nil }) {
+		return fmt.Errorf("%s: %w", what, cmp.Or(err, ctx.Err()))
+	}
+	return nil
+}
+
+// save writes a test vector with one case on each line.
+func save[T any](l *lab, name string, cases []T) error {
+	if l.record == "" {
+		return nil
+	}
+	var b bytes.Buffer
+	for i := range cases {
+		if err := json.NewEncoder(&b).Encode(cases[i]); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(filepath.Join(l.record, name), b.Bytes(), 0o644)
+}
