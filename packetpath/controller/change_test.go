@@ -56,7 +56,8 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		Services: []admin.NetworkService{
 			{Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.53")}, Forwards: []admin.ServiceForward{}},
 		},
-		Records: []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
+		ServiceTags: []admin.DeviceTag{{ID: 1, Value: 3}},
+		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 	}}
 	for field, value := range reflect.ValueOf(&change.NetworkSettings).Elem().Fields() {

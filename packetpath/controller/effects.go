@@ -59,6 +59,7 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 		list.addOpening(after, old, n)
 		list.addRules(before, after, old.Network, n.Network)
 	}
+	list.addServices(before, after, old, n)
 	list.addNames(before, after, id, changed)
 	return list.finish()
 }

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -111,6 +112,20 @@ func (c *Controller) services(n *network.Network, all []admin.NetworkService) ([
 	}
 	slices.SortFunc(list, func(a, b network.Service) int { return strings.Compare(a.Name, b.Name) })
 	return list, nil
+}
+
+func serviceTagsToLog(all []admin.DeviceTag, n *network.Network) error {
+	n.ServiceTags = each(all, func(t admin.DeviceTag) vl2.Tag { return vl2.Tag(t) })
+	slices.SortFunc(n.ServiceTags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
+	n.ServiceTags = slices.Compact(n.ServiceTags)
+	return nil
+}
+
+func serviceTagsFromLog(n *network.Network) (all []admin.DeviceTag) {
+	for _, t := range n.ServiceTags {
+		all = append(all, admin.DeviceTag(t))
+	}
+	return all
 }
 
 // memberOf returns the member with a name or ID, or 0 (all members) for "". It accepts the ID of a removed member if a service of the network

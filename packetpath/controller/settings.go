@@ -66,6 +66,7 @@ var networkSettings = []setting{
 	converted(network.NetworkCapabilities, func(a inAPI) *[]admin.NetworkCapability { return &a.Capabilities },
 		capabilitiesToLog, capabilitiesFromLog),
 	converted(network.NetworkResolvers, func(a inAPI) *[]netip.AddrPort { return &a.Resolvers }, resolversToLog, resolversFromLog),
+	converted(network.NetworkServiceTags, func(a inAPI) *[]admin.DeviceTag { return &a.ServiceTags }, serviceTagsToLog, serviceTagsFromLog),
 	// Services name members, so services.go converts them with the state of the cluster.
 	converted(network.NetworkServices, func(a inAPI) *[]admin.NetworkService { return &a.Services },
 		func([]admin.NetworkService, inLog) error { return nil }, nil),

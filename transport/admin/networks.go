@@ -54,9 +54,10 @@ type NetworkSettings struct {
 	Tags           []NetworkTag        `json:"tags"`
 	Capabilities   []NetworkCapability `json:"capabilities"`
 	Services       []NetworkService    `json:"services"`
-	Records        []string            `json:"records"`               // additional DNS records, as lines of a zone file
-	Resolvers      []netip.AddrPort    `json:"resolvers"`             // DNS servers that answer for names outside of the network; empty: such queries are refused
-	TraceTarget    vl1.Address         `json:"trace_target,omitzero"` // gets traces of the devices, for debugging
+	ServiceTags    []DeviceTag         `json:"service_tags,omitempty"` // of all services; a change of them needs feature level 4
+	Records        []string            `json:"records"`                // additional DNS records, as lines of a zone file
+	Resolvers      []netip.AddrPort    `json:"resolvers"`              // DNS servers that answer for names outside of the network; empty: such queries are refused
+	TraceTarget    vl1.Address         `json:"trace_target,omitzero"`  // gets traces of the devices, for debugging
 	TraceLevel     uint32              `json:"trace_level,omitempty"`
 	Extra          json.RawMessage     `json:"extra,omitempty"` // a JSON object that front ends store with the network
 }

@@ -40,13 +40,14 @@ func (n *Network) Service(name string) (*NetworkService, bool) {
 	return nil, false
 }
 
-// ServiceDevice returns a service as a device to evaluate rules with: the root, with the addresses of the service and the default tags.
+// ServiceDevice returns a service as a device to evaluate rules with: the root, with the addresses of the service and the tags of all
+// services.
 func (n *Network) ServiceDevice(name string, root vl1.Address) (*Device, bool) {
 	s, ok := n.Service(name)
 	if !ok {
 		return nil, false
 	}
-	d := &Device{Address: root, DeviceSettings: DeviceSettings{Name: name, Authorized: true}}
+	d := &Device{Address: root, DeviceSettings: DeviceSettings{Name: name, Authorized: true, Tags: n.ServiceTags}}
 	for _, ip := range s.Addresses {
 		d.IPs = append(d.IPs, netip.PrefixFrom(ip, ip.BitLen()))
 	}
@@ -95,10 +96,22 @@ func (n *Network) ServiceText(s *NetworkService) string {
 	if s.Proxy {
 		parts = append(parts, "(PROXY protocol)")
 	}
+	if len(n.ServiceTags) > 0 {
+		parts = append(parts, "(tags "+n.ServiceTagsText()+")")
+	}
 	for _, to := range s.Down {
 		parts = append(parts, "(this member does not reach "+to+")")
 	}
 	return strings.Join(parts, " ")
+}
+
+// ServiceTagsText formats the tags of the services for [SplitTags] and [Network.ParseTag].
+func (n *Network) ServiceTagsText() string {
+	all := make([]string, len(n.ServiceTags))
+	for i, t := range n.ServiceTags {
+		all[i] = n.TagText(t)
+	}
+	return strings.Join(all, " ")
 }
 
 // ParseForward reads [PORT=]ADDRESS:PORT[/tcp|/udp][@MEMBER]. Without a protocol it returns both.

@@ -16,7 +16,10 @@ func networkServices() *page {
 			n, err := q.network()
 			return &networkData{Network: n, Part: "services"}, err
 		},
-		do: map[string]action{"add": {networks, inNetwork(addService)}, "remove": {networks, inNetwork(removeService)}, "save": {networks, saveNames}},
+		do: map[string]action{
+			"add": {networks, inNetwork(addService)}, "remove": {networks, inNetwork(removeService)},
+			"save": {networks, saveNames}, "tags": {networks, saveServiceTags},
+		},
 	}
 }
 
@@ -27,6 +30,9 @@ func addService(q *request, n *admin.Network) (string, error) {
 		return "", badInput(err)
 	}
 	s.Forwards = slices.Concat(forwards...)
+	if s.Addresses, err = admin.ReadAll(admin.SplitWords(q.PostForm.Get("address")), admin.ParseIP); err != nil {
+		return "", badInput(err)
+	}
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
 		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target"))
 	}
@@ -67,4 +73,17 @@ func saveNames(q *request) (string, error) {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Names of "+n.Name+" saved")
+}
+
+func saveServiceTags(q *request) (string, error) {
+	n, err := q.shownNetwork()
+	if err != nil {
+		return "", err
+	}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.ServiceTags)
+	if c.ServiceTags, err = admin.ReadAll(admin.SplitTags(q.PostForm.Get("tags")), n.ParseTag); err != nil {
+		return "", badInput(err)
+	}
+	return q.saveChange(c, "Tags of the services of "+n.Name+" saved")
 }
