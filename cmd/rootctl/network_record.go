@@ -5,14 +5,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miekg/dns"
 	"github.com/spf13/cobra"
 
+	dnsnames "github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 func newNetworkRecord(e *env) *cobra.Command {
 	return group("record", "Add DNS records to the names of a network",
-		"Devices and services get DNS names automatically. Records add more names. They are lines of a zone file, with names relative to the domain of the network.",
+		"Devices and services get DNS names automatically. Records add more names. They are lines of a zone file, "+
+			"with whole names or names relative to the domain of the network. A name outside the network ends with a dot.",
 		newRecordAdd(e), newRecordList(e), newRecordRemove(e))
 }
 
@@ -25,8 +28,9 @@ func newRecordAdd(e *env) *cobra.Command {
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			line, there := recordOf(args[1:]), false
-			_, n, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
-				if there = slices.Contains(n.Records, line); !there {
+			_, after, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
+				same := func(other string) bool { return other == line || sameRecord(n, other, line, true) }
+				if there = slices.ContainsFunc(n.Records, same); !there {
 					c.Records = append(slices.Clone(n.Records), line)
 					c.Mark(&c.Records)
 				}
@@ -35,28 +39,63 @@ func newRecordAdd(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.print(n.Records, nil, func() {
+			return e.print(after.Records, nil, func() {
 				if there {
 					e.printf("the record already exists\n")
 					return
 				}
-				if name, data, ok := strings.Cut(line, " "); ok && name != "@" && !strings.HasSuffix(name, ".") && n.DNS.Domain != "" {
-					line = name + "." + n.DNS.Domain + " " + data // the full name that devices use
-				}
-				e.printf("added %s\n", line)
-				e.noteNames(n)
+				e.printf("added %s\n", wholeRecord(after, line))
+				e.noteNames(after)
 			})
 		},
 	}
 }
 
-// recordOf joins the words of a record, with one space between them. Texts in quotes stay as they are.
+// recordOf joins the words of a record, with one space between them. Texts stay as they are.
 func recordOf(words []string) string {
 	line := strings.Join(words, " ")
-	if strings.Contains(line, `"`) {
+	if strings.Contains(line, `"`) || strings.Contains(strings.ToUpper(line), " TXT ") {
 		return strings.TrimSpace(strings.ReplaceAll(line, "\t", " "))
 	}
 	return strings.Join(strings.Fields(line), " ")
+}
+
+// wholeRecord returns a record as devices get it, with whole names.
+func wholeRecord(n *admin.Network, line string) string {
+	rr, err := dnsnames.ParseRecord(domainOf(n), line)
+	if err != nil {
+		return line
+	}
+	h := rr.Header()
+	data := strings.TrimPrefix(rr.String(), h.String())
+	return strings.TrimSuffix(h.Name, ".") + " " + dns.Type(h.Rrtype).String() + " " + data
+}
+
+// sameRecord reports whether two lines are spellings of one record.
+func sameRecord(n *admin.Network, a, b string, compareTTL bool) bool {
+	first, err1 := dnsnames.ParseRecord(domainOf(n), a)
+	second, err2 := dnsnames.ParseRecord(domainOf(n), b)
+	return err1 == nil && err2 == nil && dns.IsDuplicate(first, second) && (!compareTTL || first.Header().Ttl == second.Header().Ttl)
+}
+
+// selectsRecord reports whether words are a record in any spelling, its name with or without its type, or the start of its line.
+func selectsRecord(n *admin.Network, words []string, line string) bool {
+	if len(words) == 0 {
+		return false
+	}
+	has := strings.Fields(line)
+	if len(has) >= len(words) && slices.EqualFunc(has[:len(words)], words, strings.EqualFold) {
+		return true
+	}
+	if len(words) > 2 {
+		return sameRecord(n, line, strings.Join(words, " "), false)
+	}
+	rr, err1 := dnsnames.ParseRecord(domainOf(n), line)
+	named, err2 := dnsnames.ParseRecord(domainOf(n), words[0]+" PTR @") // any name may have this type
+	if err1 != nil || err2 != nil || named.Header().Name != rr.Header().Name {
+		return false
+	}
+	return len(words) == 1 || strings.EqualFold(words[1], dns.Type(rr.Header().Rrtype).String())
 }
 
 // noteNames prints how to turn on DNS for a network, if it is off.
@@ -98,7 +137,7 @@ func newRecordRemove(e *env) *cobra.Command {
 			n, _, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
 				gone, c.Records = []string{}, []string{}
 				for _, line := range n.Records {
-					if has := strings.Fields(line); len(has) >= len(words) && slices.EqualFunc(has[:len(words)], words, strings.EqualFold) {
+					if selectsRecord(n, words, line) {
 						gone = append(gone, line)
 						c.Mark(&c.Records)
 					} else {

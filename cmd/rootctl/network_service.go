@@ -19,12 +19,12 @@ import (
 func newNetworkService(e *env) *cobra.Command {
 	return group("service", "Offer DNS and forwarded ports to the devices of a network",
 		"A service has an address in the network. Every member of the cluster answers there, so devices reach it as long as one member runs.",
-		newServiceAdd(e), newServiceList(e), newServiceSet(e), newServiceRemove(e))
+		newServiceAdd(e), newServiceList(e), newServiceSet(e), newServiceRemove(e), newServiceInstall(e))
 }
 
 type serviceOptions struct {
-	to, addresses, resolvers []string
-	dns, proxy               bool
+	to, addresses, resolvers, tags []string
+	dns, proxy                     bool
 }
 
 func (o *serviceOptions) flags(c *cobra.Command) {
@@ -33,6 +33,7 @@ func (o *serviceOptions) flags(c *cobra.Command) {
 	f.BoolVar(&o.dns, "dns", false, "answer DNS queries about the network")
 	f.StringArrayVar(&o.resolvers, "resolver", nil, "DNS server that answers for all other names, or \"off\"; can be repeated")
 	f.StringArrayVar(&o.addresses, "address", nil, "address of the service in the network (default: a free one); can be repeated")
+	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE: a tag of the rules, for all services of the network; can be repeated")
 	f.BoolVar(&o.proxy, "proxy-protocol", false, "begin connections with a PROXY protocol header, which holds the address of the device")
 }
 
@@ -67,7 +68,7 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 	there := false
 	before, after, err := e.changeServices(cmd.Context(), network, func(n *admin.Network, c *admin.Change) error {
 		s := admin.NetworkService{Name: name, DNS: o.dns}
-		if err := o.apply(given, &s, c); err != nil {
+		if err := o.apply(given, n, &s, c); err != nil {
 			return err
 		}
 		was, ok := n.Service(name)
@@ -77,7 +78,7 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 			return nil
 		}
 		same := was.DNS == s.DNS && was.Proxy == s.Proxy && sameElements(was.Forwards, s.Forwards) && (!given("address") || sameElements(was.Addresses, s.Addresses)) &&
-			(!given("resolver") || sameElements(n.Resolvers, c.Resolvers))
+			(!given("resolver") || sameElements(n.Resolvers, c.Resolvers)) && (!given("tag") || sameElements(n.ServiceTags, c.ServiceTags))
 		if !same {
 			return &userError{
 				what: fmt.Sprintf("network %s has a service %s with other settings: %s", nameOf(n), name, n.ServiceText(was)),
@@ -153,11 +154,16 @@ func (e *env) serviceNext(n *admin.Network, s *admin.NetworkService) {
 	}
 	e.note("next: on a device of the network, nslookup %s.%s %s", s.Name, n.DNS.Domain, at)
 	e.note("macOS and Windows use it for names in %s after  zerotier-cli set %s allowDNS=1", n.DNS.Domain, n.ID)
-	e.note("Linux with systemd-resolved:  i=$(sudo zerotier-cli get %s portDeviceName); sudo resolvectl dns $i %s; sudo resolvectl domain $i '~%s'", n.ID, at, n.DNS.Domain)
+	e.note("Linux does after the script that this prints:  rootctl network service install %s", nameOf(n))
 }
 
 // apply reads the flags that were given into a service, and into the change of its network.
-func (o *serviceOptions) apply(given func(string) bool, s *admin.NetworkService, c *admin.Change) error {
+func (o *serviceOptions) apply(given func(string) bool, n *admin.Network, s *admin.NetworkService, c *admin.Change) error {
+	if given("tag") {
+		if err := o.applyTags(n, c); err != nil {
+			return err
+		}
+	}
 	if given("dns") {
 		s.DNS = o.dns
 	}
@@ -190,6 +196,23 @@ func (o *serviceOptions) apply(given func(string) bool, s *admin.NetworkService,
 	if c.Resolvers, err = admin.ReadAll(o.resolvers, admin.ParseResolver); err != nil {
 		return &userError{what: "--resolver", err: err, usage: true}
 	}
+	return nil
+}
+
+// applyTags keeps the tags that are not named, because another service may need them.
+func (o *serviceOptions) applyTags(n *admin.Network, c *admin.Change) error {
+	c.Mark(&c.ServiceTags)
+	words, kept := slices.DeleteFunc(slices.Clone(o.tags), func(text string) bool { return text == "none" }), n.ServiceTags
+	if len(words) < len(o.tags) {
+		kept = nil
+	}
+	named, err := admin.ReadAll(admin.SplitTags(words...), n.ParseTag)
+	if err != nil {
+		return &userError{what: "--tag", err: err, hint: "rootctl network rules show " + nameOf(n) + " lists the tags", usage: true}
+	}
+	c.ServiceTags = append(slices.DeleteFunc(slices.Clone(kept), func(t admin.DeviceTag) bool {
+		return slices.ContainsFunc(named, func(o admin.DeviceTag) bool { return o.ID == t.ID })
+	}), named...)
 	return nil
 }
 
@@ -267,13 +290,16 @@ func newServiceSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK NAME",
 		Short: "Change a service",
-		Long:  "set changes only the settings whose flags you give. --to, --address and --resolver replace the whole list.\n\n" + serviceTo,
+		Long: "set changes only the settings whose flags you give. --to, --address and --resolver replace the whole list.\n\n" +
+			"Devices see all services of a network as one machine, so the services share their tags. --tag sets one and keeps the " +
+			"others; --tag none removes all.\n\n" + serviceTo,
 		Example: "  rootctl network service set home dns --resolver 9.9.9.9\n" +
+			"  rootctl network service set home dns --tag role=server\n" +
 			"  rootctl network service set home web --to 10.0.0.6:443",
 		ValidArgsFunction: e.completeServices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given, name := cmd.Flags().Changed, strings.ToLower(args[1])
-			if !slices.ContainsFunc([]string{"to", "dns", "resolver", "address", "proxy-protocol"}, given) {
+			if !slices.ContainsFunc([]string{"to", "dns", "resolver", "address", "proxy-protocol", "tag"}, given) {
 				return usageError("name what to change, such as --to or --resolver")
 			}
 			before, after, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
@@ -285,7 +311,7 @@ func newServiceSet(e *env) *cobra.Command {
 				if c.Services = services; given("to") || given("dns") || given("address") || given("proxy-protocol") {
 					c.Mark(&c.Services)
 				}
-				return o.apply(given, &services[i], c)
+				return o.apply(given, n, &services[i], c)
 			})
 			if err != nil {
 				return o.explain(cmd.Context(), e, before, err)

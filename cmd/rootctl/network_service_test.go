@@ -51,6 +51,8 @@ func (s *oneNetwork) ChangeNetwork(_ context.Context, c *admin.Change) (*admin.N
 			s.n.Services = c.Services
 		case "records":
 			s.n.Records = c.Records
+		case "service_tags":
+			s.n.ServiceTags = c.ServiceTags
 		case "resolvers":
 			s.n.Resolvers = c.Resolvers
 		}
@@ -71,6 +73,7 @@ func TestServiceCommands(t *testing.T) {
 	s := &oneNetwork{others: 2, n: admin.Network{ID: 0x8056c2e21c000001, Revision: 7, NetworkSettings: admin.NetworkSettings{
 		Name: "home", DNS: admin.DNS{Domain: "home.zt", Servers: []netip.Addr{netip.MustParseAddr("10.20.0.1")}},
 		Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.20.0.0/24")}}, Rules: noDNS.Rules,
+		Tags: []admin.NetworkTag{{ID: 7, Name: "role", Values: []admin.TagValue{{Name: "server", Value: 1}}}},
 	}}}
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := admin.Listen(socket)
@@ -96,6 +99,12 @@ func TestServiceCommands(t *testing.T) {
 		{"service add home dns --resolver 9.9.9.9", "!hint: to change them: rootctl network service set home dns --resolver 9.9.9.9\n", 0},
 		{"service set home dns --resolver 9.9.9.9", "others from 9.9.9.9:53", 1},
 		{"service set home dns --resolver off", "names in home.zt\n", 1},
+		{"service set home dns --tag role=server", "names in home.zt (tags role=server)", 1},
+		{"service add home dns --tag role=server", "already exists", 0},
+		{"service add home dns --tag role=2", "!service set home dns --tag role=2", 0},
+		{"service set home dns --tag team=lab", "!the rules have no tag team", 0},
+		{"service set home dns --tag none", "names in home.zt\n", 1},
+		{"service install home", `domains='"~home.zt" "~0.20.10.in-addr.arpa"'`, 0},
 		{"service set home dns", "!name what to change", 0},
 		{"service add home web", "!--to is missing", 0},
 		{"service add home web --to 10.0.0.5:443 --to 10.1.0.5:443/tcp@fra1", "connect to web.home.zt", 1},
@@ -110,12 +119,20 @@ func TestServiceCommands(t *testing.T) {
 		{"service remove home web", "has no service web", 0},
 		{"record add home nas A 10.0.0.7", "added nas.home.zt A 10.0.0.7", 1},
 		{"record add home nas  A\t10.0.0.7", "already exists", 0},
+		{"record add home NAS.home.zt A 10.0.0.7", "already exists", 0},
+		{"record remove home ", "there is no record", 0},
+		{"record add home www.home.zt CNAME nas.home.zt", "added www.home.zt CNAME nas.home.zt.\n", 1},
+		{"record remove home www A", "there is no record", 0},
+		{"record remove home www CNAME nas", "removed www.home.zt CNAME nas.home.zt", 1},
+		{"record add home _dmarc TXT v=DMARC1;  p=none", `added _dmarc.home.zt TXT "v=DMARC1;  p=none"`, 1},
+		{"record remove home _dmarc.home.zt", "removed _dmarc TXT", 1},
 		{"record add home nas A 10.0.0.8", "added", 1},
 		{"record remove home NAS a 10.0.0.8", "removed nas A 10.0.0.8", 1},
 		{"record list home", "nas A 10.0.0.7\n", 0},
 		{"record remove home nas", "removed nas A 10.0.0.7", 1},
 		{"record remove home nas", "there is no record nas", 0},
 		{"service remove home dns", "removed", 1},
+		{"service install home", "!has no DNS service", 0},
 		{"record add home www CNAME nas", "no DNS server yet: rootctl network service add home dns", 1},
 	} {
 		before := s.changes

@@ -42,7 +42,7 @@ func TestEffectsOnServices(t *testing.T) {
 		{"rules tags", admin.NetworkSettings{Rules: isolation.Rules, Tags: isolation.Tags}, "from the DNS service dns"},
 		{"service_tags", admin.NetworkSettings{ServiceTags: []admin.DeviceTag{{ID: 1, Value: 1}}}, ""},
 		{"service_tags", admin.NetworkSettings{}, "from the DNS service dns"},
-		{"assign", admin.NetworkSettings{}, ""},
+		{"assign pools", admin.NetworkSettings{}, ""},
 		{"services", admin.NetworkSettings{Services: []admin.NetworkService{dns, named}}, ""},
 		{"services", admin.NetworkSettings{Services: []admin.NetworkService{dns, web}}, "takes 10.1.0.2, which may be in use"},
 		{"service_tags", admin.NetworkSettings{ServiceTags: []admin.DeviceTag{{ID: 1, Value: 1}}}, "those of all: dns, web"},

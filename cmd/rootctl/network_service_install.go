@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/fsm/network"
+	dnsnames "github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/install"
+)
+
+func newServiceInstall(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "install NETWORK",
+		Short: "Print a script that makes a Linux device use the names of a network",
+		Long: "install prints a script to paste into a terminal of a Linux device with systemd-resolved. It adds a systemd unit that " +
+			"sends the network's domain and its reverse names to the DNS service, also after a reboot. " +
+			"Other names are looked up as before. The script tests the result, and prints the line that undoes it.\n\n" +
+			"Run it again if the domain or the address of the DNS service changes. Other systems need no script.",
+		Example:           "  rootctl network service install home\n  rootctl network service install home | ssh root@laptop sh",
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(_ *cobra.Command, n *admin.Network, _ []string) error {
+			script, err := namesScript(n)
+			return e.print(map[string]string{"script": script}, err, func() { e.printf("%s", script) })
+		}),
+	}
+}
+
+func namesScript(n *admin.Network) (string, error) {
+	i := slices.IndexFunc(n.Services, func(s admin.NetworkService) bool { return s.DNS })
+	if i < 0 {
+		return "", &userError{
+			what: fmt.Sprintf("network %s has no DNS service", nameOf(n)),
+			hint: fmt.Sprintf("rootctl network service add %s dns", nameOf(n)),
+		}
+	}
+	s, domain := &n.Services[i], domainOf(n)
+	settings := install.Names{Network: n.ID, Servers: s.Addresses, Domains: []string{domain}, Known: s.Name + "." + domain}
+	for _, r := range n.Routes {
+		if !r.Via.IsValid() || len(n.Resolvers) > 0 { // only a resolver has the names of a routed LAN
+			settings.Domains = append(settings.Domains, dnsnames.ReverseZones(r.Target)...)
+		}
+	}
+	return install.NamesShell(&settings)
+}
+
+// domainOf returns the domain in which the DNS service of a network answers, or would answer.
+func domainOf(n *admin.Network) string {
+	return dnsnames.Domain(&network.Network{ID: n.ID, Name: n.Name, DNSDomain: n.DNS.Domain})
+}

@@ -1,0 +1,88 @@
+{ tr -d '\r' | $(sh -c '[ "$(id -u)" = 0 ] || command -v sudo') sh; } <<'END_OF_SCRIPT'
+# Makes this device use the DNS server of a ZeroTier network, now and after each reboot, and prints how to undo it.
+# For Linux with systemd-resolved. Paste all of it into a terminal, or run it with sh.
+
+network='@NETWORK@'
+servers='@SERVERS@'
+domains='@DOMAINS@'
+test_name='@TEST_NAME@'
+
+fail() {
+  echo "$1" >&2
+  exit 1
+}
+
+# find_client finds the command-line tool and the unit of ZeroTier, and the interface of the network.
+find_client() {
+  cli=zerotier-cli
+  client=zerotier-one.service
+  if ! command -v $cli >/dev/null && command -v zerotier >/dev/null; then
+    cli=zerotier
+    client=snap.zerotier.one.service
+  fi
+  command -v $cli >/dev/null || fail 'zerotier-cli was not found. Install ZeroTier first: https://www.zerotier.com/download/'
+  interface=$($cli get "$network" portDeviceName 2>/dev/null)
+  case $interface in
+  '' | *[!a-zA-Z0-9_.-]*) fail "ZeroTier does not run, or has not joined the network: run $cli join $network. Nothing was changed." ;;
+  esac
+}
+
+# systemd-resolved forgets the settings of an interface when either of them restarts. So the unit runs after each start of both.
+# Containers have no device units: there it follows ZeroTier, and retries until the interface exists.
+unit_text() {
+  cat <<END_OF_UNIT
+[Unit]
+Description=DNS names of ZeroTier network $network
+After=$client systemd-resolved.service
+StartLimitIntervalSec=10min
+StartLimitBurst=100
+
+[Service]
+ExecStart=/bin/sh -c 'resolvectl domain $interface $domains && resolvectl dns $interface $servers'
+Restart=on-failure
+RestartSec=2
+
+[Install]
+WantedBy=$client systemd-resolved.service $(systemd-escape --path --suffix=device "/sys/subsystem/net/devices/$interface")
+END_OF_UNIT
+}
+
+main() {
+  PATH=$PATH:/usr/sbin:/sbin:/usr/local/sbin:/usr/local/bin:/snap/bin
+  [ "$(id -u)" = 0 ] || fail 'Run this as root.'
+  umask 022
+  if ! command -v resolvectl >/dev/null || ! systemctl is-active --quiet systemd-resolved 2>/dev/null; then
+    fail "systemd-resolved does not run. Turn it on, or make your resolver send ${test_name#*.} to $servers. Nothing was changed."
+  fi
+  find_client
+  unit=zerotier-names-$network.service
+  file=/etc/systemd/system/$unit
+  if ! unit_text >"$file.new" || ! mv -f "$file.new" "$file"; then
+    rm -f "$file.new"
+    fail "Cannot write $file. Nothing was changed."
+  fi
+
+  sudo=$(command -v sudo >/dev/null && echo 'sudo ')
+  echo "$unit is installed. This line undoes it:"
+  echo
+  echo "  ${sudo}systemctl disable --now $unit && ${sudo}rm $file && ${sudo}resolvectl revert $interface"
+  echo
+  systemctl reset-failed "$unit" 2>/dev/null
+  if ! systemctl reenable --quiet "$unit" || ! systemctl restart "$unit"; then
+    fail "$unit did not start: see journalctl -u $unit"
+  fi
+
+  echo "Looking up $test_name..."
+  tries=5
+  until resolvectl query "$test_name" >/dev/null 2>&1; do
+    tries=$((tries - 1))
+    [ "$tries" -gt 0 ] || fail "$servers does not answer. Is this device authorized, and do the rules of the network let it reach port 53?"
+    sleep 1
+  done
+  getent hosts "$test_name" >/dev/null ||
+    fail 'systemd-resolved finds the name, but programs do not use it: link /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf.'
+  echo 'The names work.'
+}
+
+main
+END_OF_SCRIPT
