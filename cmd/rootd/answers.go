@@ -50,6 +50,7 @@ var _ interface {
 	admin.Snapshots
 	admin.Restores
 	admin.Networks
+	admin.Previews
 	admin.Controllers
 	admin.Links
 	admin.PeerPager
@@ -143,7 +144,7 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = append(st.Notices, upgradeNotices(state)...)
+	st.Notices = slices.Concat(st.Notices, upgradeNotices(state), m.networks.Flaws())
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string

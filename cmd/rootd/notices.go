@@ -15,7 +15,7 @@ import (
 func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
-		all.Notices = append(upgradeNotices(a.View().State()), a.m.networks.Problems()...)
+		all.Notices = slices.Concat(upgradeNotices(a.View().State()), a.m.networks.Problems(), a.m.networks.Flaws())
 	}
 	return all, err
 }

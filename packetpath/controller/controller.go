@@ -68,7 +68,8 @@ type Controller struct {
 	hosted atomic.Pointer[identities]
 	root   atomic.Pointer[packetpath.Root] // nil before Serve
 
-	takeoverProblem atomic.Pointer[string] // nil: none
+	takeoverProblem atomic.Pointer[string]      // nil: none
+	flaws           atomic.Pointer[flawNotices] // see [Controller.Flaws]
 
 	cluster  *cluster.Cluster   // nil: tests
 	names    *names.Names       // nil: none

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"weak"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
@@ -57,4 +58,32 @@ func leftOver(n *network.Network, d *network.Device, ip netip.Addr) bool {
 	}
 	getsAnother := !d.NoAutoAssign && familyOf(ip).assignedIn(n) && familyOf(ip).hasUsablePool(n)
 	return getsAnother || len(n.Addresses(d)) > 0
+}
+
+// flawNotices are the sentences of [Controller.Flaws] for one state.
+type flawNotices struct {
+	of    weak.Pointer[network.Set] // it must not keep an old state in memory
+	texts []string
+}
+
+// Flaws returns the first few settings of networks that cannot work, one sentence each. Front ends cannot show warnings, so this is where
+// their users learn of them. Unlike [Controller.Problems], flaws do not stop an upgrade.
+func (c *Controller) Flaws() []string {
+	const most = 5
+	set := c.view.State().Networks
+	if last := c.flaws.Load(); last != nil && last.of == weak.Make(set) {
+		return slices.Clone(last.texts)
+	}
+	var texts []string
+	for n := range set.Networks() {
+		for _, e := range brokenIn(set, n) {
+			texts = append(texts, fmt.Sprintf("network %s (%s): %s", n.ID, n.Name, e.Text))
+		}
+		if len(texts) > most {
+			texts = append(texts[:most], "more settings of networks cannot work: rootctl network show NETWORK lists them")
+			break
+		}
+	}
+	c.flaws.Store(&flawNotices{weak.Make(set), texts})
+	return slices.Clone(texts)
 }
