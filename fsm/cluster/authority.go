@@ -202,7 +202,7 @@ func (a *Authority) caProblem(now time.Time) string {
 			return fmt.Sprintf("the cluster's CA expired at %s, so no machine can join: rootctl ca rotate",
 				ca.NotAfter.UTC().Format(time.DateTime))
 		case now.Before(ca.NotBefore):
-			return fmt.Sprintf("the cluster's CA begins only at %s, so remote operators are refused: if the clock is right now, run rootctl ca rotate",
+			return fmt.Sprintf("the cluster's CA begins only at %s, so no machine can join: if the clock is right now, run rootctl ca rotate",
 				ca.NotBefore.UTC().Format(time.DateTime))
 		}
 	}

@@ -115,7 +115,7 @@ func explain(address string, err error) *Refusal {
 		r.Fix = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
 	case errors.Is(err, pki.ErrExpired), errors.Is(err, pki.ErrNotYetValid):
 		r.Code = CodeClock
-		r.Fix = "set this machine's clock (timedatectl set-ntp true), and check the member's"
+		r.Fix = "set this machine's clock (timedatectl set-ntp true); if it is right, rootctl status on a member names the cause"
 	case errors.Is(err, mux.ErrNotServed):
 		r.Fix = "that rootd does not accept new members (yet): check that it is up and has the same version"
 	case errors.Is(err, mux.ErrBusy):

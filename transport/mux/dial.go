@@ -119,7 +119,7 @@ func (m *Mux) dial(ctx context.Context, p Proto, address string, verify verifyFu
 func DialJoin(ctx context.Context, dial dialFunc, address string, pin pki.Fingerprint) (*Conn, *pki.Bundle, error) {
 	var ca *pki.Bundle
 	c, err := dialAlone(ctx, dial, address, Join, nil, func(chain []*x509.Certificate) (peer pki.Peer, err error) {
-		peer, ca, err = pki.VerifyPinned(pin, chain, pki.AfterStart(chain, time.Now())) // the member compares the clocks
+		peer, ca, err = pki.VerifyPinned(pin, chain, time.Now())
 		return peer, err
 	})
 	return c, ca, err

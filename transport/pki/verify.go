@@ -45,12 +45,12 @@ func (v *Verifier) memberTime(chain []*x509.Certificate) time.Time {
 	if v.o.MemberTime == nil {
 		return v.o.Now()
 	}
-	return AfterStart(chain, v.o.MemberTime())
+	return afterStart(chain, v.o.MemberTime())
 }
 
-// AfterStart returns now, or the latest start of the certificates if that is later. A certificate that begins in the future was signed, or
+// afterStart returns now, or the latest start of the certificates if that is later. A certificate that begins in the future was signed, or
 // is checked, with a wrong clock. Its signature proves as much as before.
-func AfterStart(chain []*x509.Certificate, now time.Time) time.Time {
+func afterStart(chain []*x509.Certificate, now time.Time) time.Time {
 	for _, cert := range chain {
 		if now.Before(cert.NotBefore) {
 			now = cert.NotBefore
