@@ -1,0 +1,196 @@
+package devicetable
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/rootd/rootd/transport/input"
+)
+
+// column is a kind of column.
+type column int
+
+const (
+	columnAddress column = iota
+	columnName
+	columnIP
+	columnIPv4
+	columnIPv6
+	columnAuthorized
+	columnTags
+	columnCapabilities
+	columnBridge
+	columnNoAutoAssign
+	columnKinds
+)
+
+// titles are the headers of each kind of column, as [titleKey] returns them. If a table has several of one kind, the first in this list
+// wins: beside "node id", "address" is a street or an IP address.
+var titles = [columnKinds][]string{
+	columnAddress: {
+		"nodeid", "nodeaddress", "zerotieraddress", "zerotierid", "zerotiernodeid", "ztaddress", "ztid", "memberid", "memberaddress",
+		"address", "addr", "deviceaddress", "deviceid", "id", "node", "member", "device",
+	},
+	columnName: {"name", "devicename", "membername", "nodename", "hostname", "computername", "host", "computer", "device", "label"},
+	columnIP: {
+		"managedips", "managedip", "zerotierip", "ztip", "ipassignments", "assignedips", "assignedip", "staticip",
+		"ip", "ips", "ipaddress", "ipaddresses", "ipaddr",
+	},
+	columnIPv4:         {"ipv4", "ipv4address", "ip4"},
+	columnIPv6:         {"ipv6", "ipv6address", "ip6"},
+	columnAuthorized:   {"authorized", "authorised", "authorize", "authorise", "isauthorized", "auth", "approved", "allowed", "enabled"},
+	columnTags:         {"tags", "tag"},
+	columnCapabilities: {"capabilities", "capability", "caps"},
+	columnBridge:       {"bridge", "activebridge"},
+	columnNoAutoAssign: {"noautoassign", "noautoassignips"},
+}
+
+// titleKey reduces a header to its letters and digits. A remark in brackets does not count: "Name (optional)".
+func titleKey(title string) string {
+	title, _, _ = strings.Cut(title, "(")
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, title)
+}
+
+// header is the row that names the columns.
+type header struct {
+	separator rune
+	row       int
+	cells     []string
+	index     [columnKinds]int // in cells; -1: the table lacks the column
+	known     int              // number of columns that are imported
+	ignored   []string         // the others, quoted
+	// aboveDevice is true if the next row has a device. It tells the header from a line such as "Device,router" above it.
+	aboveDevice bool
+}
+
+func (h *header) has(c column) bool { return h.index[c] >= 0 }
+
+// cell returns a cell of a row without blanks around it. A dash is an empty cell.
+func (h *header) cell(cells []string, c column) string {
+	if !h.has(c) || h.index[c] >= len(cells) {
+		return ""
+	}
+	if text := trim(cells[h.index[c]]); text != "-" {
+		return text
+	}
+	return ""
+}
+
+const (
+	maxRowsAbove = 50      // rows with titles above the header
+	maxBytesHead = 1 << 20 // of a file, in which the header is searched
+)
+
+// findHeader tries each separator on the first rows, and returns the row that is most like a header.
+func findHeader(text string) (*header, error) {
+	text = text[:min(len(text), maxBytesHead)]
+	var best *header
+	for _, separator := range ",;\t|" {
+		for _, h := range candidates(text, separator) {
+			if best == nil || h.beats(best) {
+				best = h
+			}
+		}
+	}
+	if best == nil {
+		return nil, noHeader(text)
+	}
+	return best, best.check()
+}
+
+func (h *header) beats(other *header) bool {
+	if h.known != other.known {
+		return h.known > other.known
+	}
+	return h.aboveDevice && !other.aboveDevice
+}
+
+// candidates returns those of the first rows that name a column of addresses.
+func candidates(text string, separator rune) (all []*header) {
+	var above *header
+	for rec := range records(text, separator) {
+		if rec.row > maxRowsAbove+2 {
+			break
+		}
+		if rec.err != nil || isBlank(rec.cells) {
+			continue
+		}
+		if above != nil {
+			_, err := parseAddress(above.cell(rec.cells, columnAddress))
+			above.aboveDevice, above = err == nil, nil
+		}
+		if h := newHeader(rec, separator); h.has(columnAddress) {
+			all, above = append(all, h), h
+		}
+	}
+	return all
+}
+
+func newHeader(rec record, separator rune) *header {
+	h := &header{separator: separator, row: rec.row, cells: slices.Clone(rec.cells)}
+	keys := make([]string, len(h.cells))
+	for i, cell := range h.cells {
+		keys[i] = titleKey(cell)
+	}
+	for c := range columnKinds {
+		h.index[c] = -1
+		for _, title := range titles[c] {
+			if i := slices.Index(keys, title); i >= 0 {
+				h.index[c], keys[i] = i, ""
+				h.known++
+				break
+			}
+		}
+	}
+	return h
+}
+
+// check refuses a header that can be misread, and lists the columns that are not imported.
+func (h *header) check() error {
+	const mostIgnored = 30
+	for i, cell := range h.cells {
+		if slices.Contains(h.index[:], i) || trim(cell) == "" {
+			continue
+		}
+		key, title := titleKey(cell), input.Clip(trim(cell))
+		for _, used := range h.index {
+			if used >= 0 && titleKey(h.cells[used]) == key {
+				return fmt.Errorf("row %d: columns %d and %d are both called %q: rename or remove one", h.row, used+1, i+1, title)
+			}
+		}
+		if !h.has(columnAuthorized) && likeAuthorized(key) {
+			return fmt.Errorf("row %d: the column %q is not known, and without it every device would be authorized: "+
+				"call it \"authorized\", or remove it", h.row, title)
+		}
+		if len(h.ignored) < mostIgnored {
+			h.ignored = append(h.ignored, fmt.Sprintf("%q", title))
+		}
+	}
+	return nil
+}
+
+// likeAuthorized reports whether a header is a misspelling, a translation or the opposite of "authorized".
+func likeAuthorized(key string) bool {
+	if slices.Contains([]string{"blocked", "disabled", "revoked", "denied", "shutout", "unauthorized", "deauthorized"}, key) {
+		return true
+	}
+	isRecord := slices.ContainsFunc([]string{"by", "at", "on", "date"}, func(end string) bool { return strings.HasSuffix(key, end) })
+	return strings.HasPrefix(key, "au") && len(key) >= 8 && !isRecord && input.Similar(key, []string{"authorized"}) != ""
+}
+
+func noHeader(text string) error {
+	first, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
+	if strings.HasPrefix(first, "{") || strings.HasPrefix(first, "[") {
+		return errors.New("the file is JSON or TOML, not a table: rootctl network device list NETWORK -o csv writes one")
+	}
+	return fmt.Errorf("no row names a column \"address\" or \"node id\": put a header such as address,name,ip above the devices, "+
+		"with commas, semicolons or tabs; the file begins with %q", input.Clip(first))
+}
