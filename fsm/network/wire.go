@@ -239,7 +239,7 @@ func counted[E any](w *wire, l *[]E, each func(*wire, *E)) {
 
 func elements[E any](w *wire, l *[]E, n uint64, each func(*wire, *E)) {
 	if !w.put {
-		*l = nil
+		*l = slices.Grow([]E(nil), int(min(n, MaxDeviceChanges, uint64(len(w.b))))) // n is not checked yet
 	}
 	for i := uint64(0); i < n && w.bad == ""; i++ {
 		if !w.put {

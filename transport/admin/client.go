@@ -98,12 +98,15 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 	}
 	defer resp.Body.Close()
 	e := &Error{}
-	if json.NewDecoder(io.LimitReader(resp.Body, maxWorld)).Decode(e) != nil || e.Why == "" {
+	if json.NewDecoder(io.LimitReader(resp.Body, maxError)).Decode(e) != nil || e.Why == "" {
 		e = &Error{What: method + " " + path, Why: resp.Status}
 	}
 	e.Status = resp.StatusCode
 	return nil, e
 }
+
+// maxError is the size limit of an error in bytes. That of a table lists its bad rows.
+const maxError = 16 << 20
 
 // unreachable explains why there is no answer, and what to do.
 func (c *Client) unreachable(err error) error {
