@@ -201,7 +201,11 @@ func newRoot(e *env) *cobra.Command {
 		SilenceUsage:  true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			if e.output != "table" && e.output != "json" {
+			_, writesCSV := cmd.Annotations[csvAnnotation]
+			if writesCSV && !slices.Contains([]string{"table", "json", "csv"}, e.output) {
+				return usageError("-o %s: choose table, json or csv", e.output)
+			}
+			if !writesCSV && e.output != "table" && e.output != "json" {
 				return usageError("-o %s: choose table or json", e.output)
 			}
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra would report a failure, not wrong usage

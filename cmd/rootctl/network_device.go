@@ -19,19 +19,28 @@ import (
 func newNetworkDevice(e *env) *cobra.Command {
 	return group("device", "List, authorize and deauthorize the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
-		newDeviceList(e), e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
+		newDeviceList(e), newDeviceImport(e),
+		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
 		newDeviceSet(e), e.changing(newDeviceForget(e)))
 }
 
 func newDeviceList(e *env) *cobra.Command {
 	var watch bool
 	c := &cobra.Command{
-		Use:               "list NETWORK",
-		Short:             "List the devices of a network, including those that wait for authorization",
-		Example:           "  rootctl network device list home\n  rootctl network device list home --watch",
+		Use:   "list NETWORK",
+		Short: "List the devices of a network, including those that wait for authorization",
+		Example: "  rootctl network device list home\n  rootctl network device list home --watch\n" +
+			"  rootctl network device list home -o csv > devices.csv",
+		Long:              "list prints the devices of a network. With -o csv, it writes a table for spreadsheets, which import reads.",
+		Annotations:       map[string]string{csvAnnotation: ""},
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			if watch {
+			switch {
+			case watch && e.output == "csv":
+				return usageError("--watch does not write CSV")
+			case e.output == "csv":
+				return e.printDeviceTable(cmd.Context(), n)
+			case watch:
 				return watchDevices(cmd.Context(), e, n)
 			}
 			devices, err := e.devices(cmd.Context(), n, "")

@@ -101,18 +101,22 @@ var files embed.FS
 
 // page is one URL of the console. [pages] lists them all.
 type page struct {
-	path     string // a pattern of [http.ServeMux]
-	template string // file in pages/; "": it shows a [file]
-	title    string
-	tab      string        // the menu item that it belongs to
-	every    time.Duration // how often its live part is refreshed; 0: it has none
-	show     func(*request) (any, error)
-	do       map[string]action // by the form's value "do"
-	parsed   *template.Template
+	path      string // a pattern of [http.ServeMux]
+	template  string // file in pages/; "": it shows a [file]
+	title     string
+	tab       string        // the menu item that it belongs to
+	every     time.Duration // how often its live part is refreshed; 0: it has none
+	show      func(*request) (any, error)
+	do        map[string]action // by the form's value "do"
+	maxUpload int64             // size limit, in bytes, of a form with a file; 0: the page takes none
+	parsed    *template.Template
 }
 
 func pages() []*page {
-	return []*page{overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList()}
+	return []*page{
+		overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), deviceImport(), deviceExport(),
+		peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList(),
+	}
 }
 
 // item is an entry of the menu.
@@ -141,6 +145,7 @@ type request struct {
 	server  *Server
 	session *session
 	next    string        // where the browser goes after a change; "": it stays
+	result  any           // what the page shows after an action, instead of a redirect; may be nil
 	attempt admin.Attempt // of a change: see [request.recordedAs]
 	held    *heldChange   // nil: no change waits for its confirmation
 	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
@@ -329,8 +334,11 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, p *page) {
 // change runs the action of a submitted form. If the action fails, it shows the page again with the submitted values.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	q := s.request(r)
-	r.Body = http.MaxBytesReader(w, r.Body, 1<<20)
-	if err := r.ParseForm(); err != nil {
+	if p.maxUpload > 0 && q.session.role < networks { // before the upload takes memory
+		s.refuse(w, q, p, q.forbidden(networks))
+		return
+	}
+	if err := q.parseForm(w, p); err != nil {
 		s.explain(w, q, &admin.Error{Status: http.StatusBadRequest, Why: "the form was not understood: " + err.Error()})
 		return
 	}
@@ -353,11 +361,28 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 		s.refuse(w, q, p, err)
 		return
 	}
+	if q.result != nil {
+		s.render(w, http.StatusOK, q, p, q.result, nil)
+		return
+	}
 	q.session.setNotice(done)
 	if !q.attempt.Recorded {
 		s.source.Record(r.Context(), q.session.user, done)
 	}
 	http.Redirect(w, r, cmp.Or(q.next, r.URL.RequestURI()), http.StatusSeeOther)
+}
+
+// maxForm is the size limit of a form without a file, in bytes.
+const maxForm = 1 << 20
+
+// parseForm reads the submitted form. A file stays in memory, because rootd writes only to its data directory.
+func (q *request) parseForm(w http.ResponseWriter, p *page) error {
+	if p.maxUpload == 0 || !strings.HasPrefix(q.Header.Get("Content-Type"), "multipart/") {
+		q.Body = http.MaxBytesReader(w, q.Body, maxForm)
+		return q.ParseForm()
+	}
+	q.Body = http.MaxBytesReader(w, q.Body, p.maxUpload)
+	return q.ParseMultipartForm(p.maxUpload)
 }
 
 // forbidden explains that a change needs another role.
