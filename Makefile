@@ -96,6 +96,10 @@ scale: ## Save and restore the state of many peers, with applies and lookups goi
 scale-networks: ## Apply, save and restore 10,000 virtual networks with many devices [DEVICES=1000000]
 	@ROOTD_SCALE_DEVICES=$(or $(DEVICES),1000000) $(GO) test ./fsm -run TestNetworksScale -count 1 -v -timeout 1h
 
+.PHONY: scale-import
+scale-import: ## Import a table of devices, and a tenth of it, through a follower of three members [DEVICES=100000]
+	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/rootd -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
+
 .PHONY: lookups
 lookups: ## Compare lookups and decisions with random reads in C [PEERS=1000000]
 	@ROOTD_LOOKUP_PEERS=$(or $(PEERS),1000000) $(GO) test ./fsm -run TestLookupFloor -count 1 -v -timeout 1h

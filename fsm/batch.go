@@ -39,7 +39,7 @@ func (c *Batch) apply(f *FSM) error {
 	before := f.st
 	err := f.nets.Atomically(func() error {
 		for _, inner := range c.Commands {
-			if err := inner.apply(f); err != nil {
+			if err := applyInBatch(f, inner); err != nil {
 				return err
 			}
 		}
@@ -49,6 +49,13 @@ func (c *Batch) apply(f *FSM) error {
 		f.st = before
 	}
 	return err
+}
+
+func applyInBatch(f *FSM, c Command) error {
+	if c, ok := c.(Devices); ok {
+		return f.nets.DevicesInBatch(f.at, f.st.Time, c.DeviceChanges)
+	}
+	return c.apply(f)
 }
 
 // Try returns the state as it would be after a batch, or why the batch would be refused. It runs the code that applies the log, so a dry

@@ -43,6 +43,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
 				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},
 		}},
+		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
 			{at: "ping laptop", not: "needs a system resolver on the device"},

@@ -213,15 +213,19 @@ func several[E any](w *wire, l *[]E, each func(*wire, *E)) {
 
 // Devices applies changes that operators made.
 func (w *Writer) Devices(index uint64, now int64, cs DeviceChanges) error {
+	return w.Atomically(func() error { return w.DevicesInBatch(index, now, cs) })
+}
+
+// DevicesInBatch is [Writer.Devices] within [Writer.Atomically]. A second point to return to would copy most of each tree again, for every
+// command of a large batch.
+func (w *Writer) DevicesInBatch(index uint64, now int64, cs DeviceChanges) error {
 	w.begin(index, now)
-	return w.Atomically(func() error {
-		for i := range cs {
-			if err := w.device(&cs[i]); err != nil {
-				return err
-			}
+	for i := range cs {
+		if err := w.device(&cs[i]); err != nil {
+			return err
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 func (w *Writer) device(c *DeviceChange) error {
@@ -242,7 +246,8 @@ func (w *Writer) device(c *DeviceChange) error {
 		w.drop(old)
 		return nil
 	}
-	if c.Set&DeviceRevision != 0 && c.To.Revision != d.Revision {
+	otherRevision := c.Set&DeviceRevision != 0 && c.To.Revision != d.Revision
+	if otherRevision || c.Set&DeviceKeepOut != 0 && d.ShutOut() {
 		return fmt.Errorf("device %s in network %s: %w", a, id, ErrChanged)
 	}
 	was := d.Authorized

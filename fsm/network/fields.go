@@ -98,6 +98,7 @@ const (
 	DevicePrivateOnly                                         // refuse to shut a device out of a public network
 	DeviceKeepAccess                                          // a change of other settings does not keep a device out of a public network
 	DeviceRefuse                                              // record that an operator has shut out a device that was never authorized
+	DeviceKeepOut                                             // refuse the change if the device is shut out
 )
 
 var networkFields = []field[Network]{
@@ -167,6 +168,7 @@ var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device
 	{DevicePrivateOnly, 4, func(*wire, *DeviceChange) {}},
 	{DeviceKeepAccess, 4, func(*wire, *DeviceChange) {}},
 	{DeviceRefuse, 4, func(*wire, *DeviceChange) {}},
+	{DeviceKeepOut, 4, func(*wire, *DeviceChange) {}},
 })
 
 // The fields that a change can have.

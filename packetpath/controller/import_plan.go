@@ -113,8 +113,7 @@ func (p *tableImport) setAccess(e *edit, old *network.Device) error {
 			p.dismissed = append(p.dismissed, e.row)
 		}
 	case !old.ShutOut():
-		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized|network.DeviceRevision, true
-		e.To.Revision = old.Revision
+		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized|network.DeviceKeepOut, true
 	case p.readmit:
 		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized, true
 		p.readmitted = append(p.readmitted, e.row)
