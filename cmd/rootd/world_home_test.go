@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/client"
 	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -196,6 +198,14 @@ func (h *home) outage() (longest time.Duration, relayed bool) {
 		h.longest, h.lastAt = 0, time.Now()
 	})
 	return longest, relayed
+}
+
+// describe returns the client's paths to the root and its record, for a failed test.
+func (h *home) describe() (text string) {
+	var rec table.Record
+	h.w.leader().cluster.View().Peer(h.c.Address(), &rec)
+	h.do(func() { text = fmt.Sprintf("paths %+v, record %+v", h.c.Paths(h.w.root().Address, h.env.Now), rec) })
+	return text
 }
 
 // member returns the member that the client uses, or nil.

@@ -161,7 +161,7 @@ func TestDevicesRoamBeforeAFailover(t *testing.T) {
 			for _, c := range all {
 				for _, h := range []*home{c.mover, c.partner} {
 					if h.member() == dead {
-						t.Errorf("after death %d: home %d of %s still uses the dead member %s", round+1, h.number, c.name, dead.name)
+						t.Errorf("after death %d: home %d of %s still uses the dead member %s: %s", round+1, h.number, c.name, dead.name, h.describe())
 					}
 				}
 			}
