@@ -329,6 +329,9 @@ func (w *worker) probing(s *session, p vl1.Packet, from origin) bool {
 	}
 	switch p.Verb() {
 	case vl1.VerbEcho:
+		if sb := s.standby.Load(); sb != nil {
+			w.standbyPacket(s, sb, p, from) // the same ECHO may open the NAT for the standby
+		}
 		if e.id.Load() == 0 && e.left.Load() > 0 { // the peer sends it from all of its sockets
 			w.probe(s, e, from)
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A peer roams when its router gets a new address, or when it joins another LAN. Neither the peer nor its partners notice that: they send on
+// A peer roams when its router gets a new address, or when it joins another LAN. Neither the peer nor its partners notice that. They use
 // their dead direct paths for four minutes. The root does notice, because a client sends it something every five seconds.
 //
 //	peer                           member                          partner

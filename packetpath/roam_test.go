@@ -175,3 +175,26 @@ func FuzzMemberMessage(f *testing.F) {
 		})
 	})
 }
+
+// A new address often makes another member measure the peer. Both that and the standby begin with an ECHO of the peer.
+func TestAStandbyLearnsTheNewAddressWhileItMeasuresThePeer(t *testing.T) {
+	inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+		l.rescue(nil)
+		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000")}
+		c.hello(nil)
+		c.live(10 * time.Second)
+		const kindProbe = 9
+		standby := l.nodes[1].links
+		standby.Begin()
+		standby.Message(1, kindProbe, append(c.id.Address.Append(nil), 4))
+		standby.End()
+		_ = c.conn.Close()
+		moved := &probedClient{client: c.roam("198.51.100.7:40000")}
+		moved.live(4 * time.Second)
+		l.nodes[0].stop()
+		l.lose(1)
+		if moved.live(time.Second); len(moved.redirects) == 0 {
+			t.Error("the new address got no redirect from the standby")
+		}
+	})
+}

@@ -167,7 +167,7 @@ func TestDevicesRoamBeforeAFailover(t *testing.T) {
 			}
 			dead.start()
 			w.settle()
-			time.Sleep(10 * time.Second) // clients follow the redirects of only one failover in 35 s
+			time.Sleep(20 * time.Second) // clients follow the redirects of only one failover in 35 s
 		}
 	})
 }
