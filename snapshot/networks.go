@@ -164,6 +164,7 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.text("DNS", dnsText(a), dnsText(b))
 	c.text("certificate window", a.EffectiveWindow().String(), b.EffectiveWindow().String())
 	c.text("relays", join(a.Relays, vl1.Address.String), join(b.Relays, vl1.Address.String))
+	c.text("tests", strings.Join(a.Tests, "; "), strings.Join(b.Tests, "; "))
 	c.add(!bytes.Equal(a.Rules, b.Rules), "rules", rulesText(a.Rules), rulesText(b.Rules))
 	c.add(fmt.Sprint(a.Capabilities) != fmt.Sprint(b.Capabilities), "capabilities", join(a.Capabilities, capabilityText), join(b.Capabilities, capabilityText))
 	c.add(fmt.Sprint(a.Tags) != fmt.Sprint(b.Tags), "tags", join(a.Tags, tagText), join(b.Tags, tagText))

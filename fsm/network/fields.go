@@ -54,6 +54,7 @@ const (
 	NetworkResolvers        // upstream DNS servers
 	NetworkRelays
 	NetworkServiceTags
+	NetworkTests
 )
 
 // Fields of a device that operators set.
@@ -126,6 +127,7 @@ var networkFields = []field[Network]{
 	{NetworkResolvers, 3, func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) }},
 	{NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) }},
 	{NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) }},
+	{NetworkTests, 4, func(w *wire, n *Network) { list(w, &n.Tests, (*wire).string) }},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{

@@ -29,6 +29,8 @@ func FuzzCommands(f *testing.F) {
 	add(0, b, err)
 	b, err = network.Append(nil, &network.Change{Set: network.NetworkRelays, To: network.Network{ID: home, Relays: []vl1.Address{7, 5}}})
 	add(0, b, err)
+	b, err = network.Append(nil, &network.Change{Set: network.NetworkTests, To: network.Network{Tests: []string{"a reaches b on icmp"}}})
+	add(0, b, err)
 	b, err = network.Append(nil, &network.Change{Set: network.NetworkServiceTags, To: network.Network{ServiceTags: []vl2.Tag{{ID: 7}}}})
 	add(0, b, err)
 	instructions := network.NetworkAssignParts | network.NetworkExtraPatch | network.NetworkUniqueName | network.NetworkBasis

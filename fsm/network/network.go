@@ -60,6 +60,7 @@ type Network struct {
 	DNSServers                            []netip.Addr
 	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
+	Tests                                 []string      // who must reach whom, and who must not; package controller runs them
 	Services                              []Service
 	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
 	Records                               []string      // additional DNS records, as in a zone file
@@ -189,6 +190,9 @@ func (n *Network) check() error {
 		}
 	}
 	if err := cmp.Or(n.checkRelays(), n.checkServices()); err != nil {
+		return err
+	}
+	if err := n.checkTests(); err != nil {
 		return err
 	}
 	return n.checkRules()
