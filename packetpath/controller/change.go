@@ -127,6 +127,9 @@ func (c *Controller) create(ctx context.Context, decide decider, change *admin.C
 		if from == fromOperator {
 			create.Set |= network.NetworkUniqueName
 		}
+		if err := c.checkTests(state, &network.Network{ID: id}, &create.Change); err != nil {
+			return nil, err
+		}
 		commands := []fsm.Command{create}
 		expected, err := state.Try(&fsm.Batch{Commands: commands}, time.Now())
 		if err == nil {
@@ -200,6 +203,9 @@ func (c *Controller) change(ctx context.Context, decide decider, change *admin.C
 		if err != nil {
 			return nil, err
 		}
+		if err := c.checkTests(state, n.Network, q); err != nil {
+			return nil, err
+		}
 		planned, plannedFor = q, n.Network
 		return []fsm.Command{&fsm.Network{Change: *q}}, nil
 	}, outdated)
@@ -247,6 +253,18 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	}
 	if from == fromOperator && q.Set&(network.NetworkTags|network.NetworkCapabilities) != 0 {
 		q.Set |= network.NetworkKeepMeaning
+	}
+	if n.Window == 0 && q.To.Window == network.DefaultWindow {
+		q.To.Window = 0
+	}
+	if len(n.Relays)+len(q.To.Relays) == 0 {
+		q.Set &^= network.NetworkRelays // it needs feature level 4
+	}
+	if len(n.Tests)+len(q.To.Tests) == 0 {
+		q.Set &^= network.NetworkTests // it needs feature level 4
+	}
+	if q.Set&tested != 0 {
+		basis |= tested &^ q.Set
 	}
 	if basis != 0 {
 		q.Set, q.Basis = q.Set|network.NetworkBasis, n.BasisOf(basis)

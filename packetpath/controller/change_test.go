@@ -50,7 +50,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.1.0.0/24")}},
 		Pools:  []admin.AddressPool{admin.WholePool(netip.MustParsePrefix("10.1.0.0/24"))},
 		DNS:    admin.DNS{Domain: "home.arpa", Servers: []netip.Addr{netip.MustParseAddr("10.1.0.53")}},
-		Rules:  vl2.AcceptAll(), RulesSource: "accept;",
+		Rules:  vl2.AcceptAll(), RulesSource: "accept;", Tests: []string{"everybody reaches dns on udp/53"},
 		Tags:         []admin.NetworkTag{{ID: 1, Name: "team", Default: new(uint32(2)), Values: []admin.TagValue{{Name: "lab", Value: 2}}}},
 		Capabilities: []admin.NetworkCapability{{ID: 1, Name: "admin", Default: true, Rules: vl2.AcceptAll()}},
 		Services: []admin.NetworkService{
@@ -58,6 +58,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		},
 		ServiceTags: []admin.DeviceTag{{ID: 1, Value: 3}},
 		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
+		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 	}}
 	for field, value := range reflect.ValueOf(&change.NetworkSettings).Elem().Fields() {

@@ -65,7 +65,7 @@ func (c *Controller) complete(n *network.Network, q *network.Change, services []
 	next := n.With(q)
 	next.Services = slices.Clone(next.Services)
 	for i := range next.Services {
-		if err := c.place(n, next, &next.Services[i]); err != nil {
+		if err := c.place(c.view.State().Networks, n, next, &next.Services[i]); err != nil {
 			return err
 		}
 	}
@@ -150,7 +150,7 @@ func memberOf(state *fsm.State, n *network.Network, text string) (uint16, bool) 
 }
 
 // place assigns free addresses to a service of next if it has none, or if routes no longer cover those that it had in n.
-func (c *Controller) place(n, next *network.Network, s *network.Service) error {
+func (c *Controller) place(set *network.Set, n, next *network.Network, s *network.Service) error {
 	lost := func(ip netip.Addr) bool {
 		_, had := n.Service(ip)
 		return had && !next.Reaches(ip)
@@ -158,7 +158,6 @@ func (c *Controller) place(n, next *network.Network, s *network.Service) error {
 	if len(s.Addresses) > 0 && !slices.ContainsFunc(s.Addresses, lost) {
 		return nil
 	}
-	set := c.view.State().Networks
 	free := set.FreeAddresses(next, c.self.Address)
 	if len(s.Addresses) == 0 {
 		if s.Addresses = free; len(free) == 0 {

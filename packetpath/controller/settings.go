@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
@@ -37,6 +38,11 @@ var networkSettings = []setting{
 	same(network.NetworkRFC4193, func(a inAPI, n inLog) (*bool, *bool) { return &a.Assign.RFC4193, &n.RFC4193 }),
 	same(network.NetworkSixPlane, func(a inAPI, n inLog) (*bool, *bool) { return &a.Assign.SixPlane, &n.SixPlane }),
 	same(network.NetworkRulesSource, func(a inAPI, n inLog) (*string, *string) { return &a.RulesSource, &n.RulesSource }),
+	same(network.NetworkTests, func(a inAPI, n inLog) (*[]string, *[]string) { return &a.Tests, &n.Tests }),
+	same(network.NetworkRelays, func(a inAPI, n inLog) (*[]vl1.Address, *[]vl1.Address) { return &a.Relays, &n.Relays }),
+	converted(network.NetworkWindow, func(a inAPI) *uint32 { return &a.CertificateWindowSeconds },
+		func(seconds uint32, n inLog) error { n.Window = time.Duration(seconds) * time.Second; return nil },
+		func(n inLog) uint32 { return uint32(n.EffectiveWindow() / time.Second) }),
 	same(network.NetworkTraceTarget, func(a inAPI, n inLog) (*vl1.Address, *vl1.Address) { return &a.TraceTarget, &n.TraceTarget }),
 	same(network.NetworkTraceLevel, func(a inAPI, n inLog) (*uint32, *uint32) { return &a.TraceLevel, &n.TraceLevel }),
 	converted(network.NetworkNoBroadcast, func(a inAPI) *bool { return &a.Broadcast },

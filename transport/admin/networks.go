@@ -51,6 +51,7 @@ type NetworkSettings struct {
 	DNS            DNS                 `json:"dns"`
 	Rules          []vl2.Rule          `json:"rules"`
 	RulesSource    string              `json:"rules_source,omitempty"` // the text that they were made from
+	Tests          []string            `json:"tests,omitempty"`        // such as "laptop reaches nas on tcp/445"
 	Tags           []NetworkTag        `json:"tags"`
 	Capabilities   []NetworkCapability `json:"capabilities"`
 	Services       []NetworkService    `json:"services"`
@@ -60,6 +61,10 @@ type NetworkSettings struct {
 	TraceTarget    vl1.Address         `json:"trace_target,omitzero"`  // gets traces of the devices, for debugging
 	TraceLevel     uint32              `json:"trace_level,omitempty"`
 	Extra          json.RawMessage     `json:"extra,omitempty"` // a JSON object that front ends store with the network
+
+	// CertificateWindowSeconds is how far apart the certificates of two devices may be issued: 300 to 7,200. 0 in a change: the default.
+	CertificateWindowSeconds uint32        `json:"certificate_window_seconds,omitempty"`
+	Relays                   []vl1.Address `json:"relays,omitempty"` // nodes that clients from 1.16 on stay in contact with
 }
 
 // Assign selects the IP addresses that devices get automatically.

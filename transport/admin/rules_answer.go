@@ -1,0 +1,27 @@
+package admin
+
+import "github.com/rootd/rootd/transport/vl2"
+
+// ExplainAnswer is [Network.ExplainRules] for the frame that comes back: the ARP reply, the echo reply, the SYN-ACK, or a UDP datagram to
+// the port of the sender. Rules have no state, so they may drop the answer to a frame that they pass.
+func (n *Network) ExplainAnswer(from, to *Device, frame string) (RuleVerdict, error) {
+	const tcpACK, echoReply4, echoReply6 = 1 << 4, 0, 129
+	f, err := frameOf(n, to, from, frame)
+	if err != nil {
+		return RuleVerdict{}, err
+	}
+	copy(f.MACTo[:], n.ID.MAC(from.Address))
+	f.Traits &^= vl2.TraitBroadcast | vl2.TraitMulticast
+	f.SourcePort, f.DestPort = f.DestPort, f.SourcePort
+	switch f.Protocol {
+	case 1:
+		f.ICMPType = echoReply4
+	case 6:
+		f.Traits |= tcpACK
+	case 58:
+		f.ICMPType = echoReply6
+	}
+	v := newRulePlaces(n).verdict(f, to, from)
+	v.Frame = frame
+	return v, nil
+}
