@@ -21,7 +21,8 @@ func newNetwork(e *env) *cobra.Command {
 		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every member answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
 		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
-		newNetworkAdopt(e), newNetworkController(e), newNetworkDevice(e),
+		newNetworkAdopt(e), newNetworkController(e),
+		newNetworkExport(e), newNetworkApply(e), newNetworkDevice(e),
 		e.changingBelow(newNetworkRules(e), "set"),
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
 		e.changingBelow(newNetworkRecord(e), "add", "remove"),
@@ -263,7 +264,10 @@ func networkFields(n *admin.Network) [][2]string {
 		}
 	}
 	var services []string
-	records := ""
+	records, tests := "", ""
+	if len(n.Tests) > 0 {
+		tests = count(len(n.Tests))
+	}
 	if len(n.Records) > 0 {
 		records = count(len(n.Records))
 	}
@@ -284,6 +288,7 @@ func networkFields(n *admin.Network) [][2]string {
 		{"broadcast", yesNo(n.Broadcast)},
 		{"multicast limit", fmt.Sprint(n.MulticastLimit)},
 		{"rules", plural(len(n.Rules), "rule", "rules")},
+		{"tests", tests},
 	}
 }
 

@@ -49,6 +49,10 @@ var scenarios = map[string]scenario{
 			{at: "ping laptop", not: "needs a system resolver on the device"},
 			{at: "sudo rootctl network service add home files", replace: []string{"@ams1", "@fra1"}},
 		}},
+		{"docs/network-files.md", []step{
+			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
+			{at: "sudo rootctl network apply office.toml --prune", fails: true},
+		}},
 		{"docs/testing.md", []step{
 			{at: "bin/rootd", before: "pkill -x rootd; while pgrep -x rootd; do sleep 0.1; done"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
