@@ -19,6 +19,7 @@
 //	inherit.go       imports the networks of a zerotier-one that the root replaced
 //	admin.go         the admin API: lists of networks and devices
 //	change.go        the admin API: changes of networks; change_devices.go has those of devices, adopt.go whole networks
+//	file.go          the admin API: networks as files; file_plan.go makes the commands for one, tests.go runs the tests of networks
 //	settings.go      the settings of a network, in the admin API and in the log
 //	services.go      the admin API for services
 //	find.go          searches for devices

@@ -72,7 +72,7 @@ func failingTests(nets *network.Set, id vl2.NetworkID) []reach.Failure {
 
 // loggedDevices yields the devices of a network without what members have observed, so that all members come to the same result.
 func loggedDevices(nets *network.Set, n *network.Entry) iter.Seq[*admin.Device] {
-	detached := new(Controller)
+	detached := new(Controller) // it has no DNS names to look up
 	return func(yield func(*admin.Device) bool) {
 		for d := range nets.Devices(n.ID) {
 			if !yield(new(detached.describeDevice(n, d, nil))) {
