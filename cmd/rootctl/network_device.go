@@ -54,8 +54,12 @@ func newDeviceList(e *env) *cobra.Command {
 				if named {
 					header = append(header, "DNS NAME")
 				}
+				var clones cloneNotes
+				defer clones.print(e)
 				for d, row := range rows(e, devices, header...) {
-					cells := []string{d.Address.String(), orDash(d.Name), deviceState(d), orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen)}
+					clones.add(d.Address, d.CloneSources)
+					state := withClones(deviceState(d), d.CloneSources)
+					cells := []string{d.Address.String(), orDash(d.Name), state, orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen)}
 					if named {
 						cells = append(cells, orDash(d.DNSName))
 					}
@@ -81,7 +85,7 @@ func watchDevices(ctx context.Context, e *env, n *admin.Network) error {
 		}
 		for i := range devices {
 			d := &devices[i]
-			line := fmt.Sprintf("%s  %s  %s  %s", d.Address, orDash(d.Name), deviceState(d), orDash(ipsOf(d)))
+			line := fmt.Sprintf("%s  %s  %s  %s", d.Address, orDash(d.Name), withClones(deviceState(d), d.CloneSources), orDash(ipsOf(d)))
 			if seen[d.Address] != line {
 				seen[d.Address] = line
 				e.printf("%s  %s\n", e.now().Format("15:04:05"), line)

@@ -27,6 +27,7 @@ func newPeerList(e *env) *cobra.Command {
 		Long: "list prints all peers in the log, in no particular order.\n\n" +
 			"PLANET is current, old or unknown, by the peer's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
 			"elsewhere (another member serves it), unconfirmed (it has not answered yet) or log (it has not been heard lately). " +
+			"It adds cloned if two machines use the identity. " +
 			"The addresses are the present ones, from the member that serves the peer. With -o json, the output is one array.",
 		Example: "  rootctl peer list\n  rootctl peer list --prefix 8a --limit 20\n  rootctl peer list --member ams -o json | jq length",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
@@ -59,10 +60,13 @@ func peerList(ctx context.Context, e *env, f admin.PeerFilter) error {
 		return err
 	}
 	n, t := 0, newTable(e.stdout, "ADDRESS", "VERSION", "MEMBER", "IPV4", "IPV6", "LAST SEEN", "PLANET", "STATE")
+	var clones cloneNotes
+	defer clones.print(e)
 	err := e.rootd().Peers(ctx, f, func(p *admin.Peer) error {
 		n++
+		clones.add(p.Address, p.CloneSources)
 		t.row(p.Address.String(), orDash(p.Version), orDash(members(p)), endpointOf(p, "v4"), endpointOf(p, "v6"),
-			ago(e.now(), p.LastSeen), planetWord(p), stateWord(p))
+			ago(e.now(), p.LastSeen), planetWord(p), withClones(stateWord(p), p.CloneSources))
 		return nil
 	})
 	if n > 0 {
@@ -112,8 +116,11 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			"version", fmt.Sprintf("%s, protocol %d", orDash(p.Version), p.Protocol),
 			"last seen", ago(e.now(), p.LastSeen),
 			"planet", planet,
-			"state", stateWord(p),
+			"state", withClones(stateWord(p), p.CloneSources),
 		)
+		var clones cloneNotes
+		clones.add(p.Address, p.CloneSources)
+		defer clones.print(e)
 		if len(p.Paths) == 0 {
 			e.printf("no paths\n")
 			return

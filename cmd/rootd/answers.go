@@ -51,6 +51,7 @@ var _ interface {
 	admin.Restores
 	admin.Networks
 	admin.Previews
+	admin.DeviceImporter
 	admin.Controllers
 	admin.Links
 	admin.PeerPager
@@ -144,7 +145,7 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(st.Notices, upgradeNotices(state), m.networks.Flaws())
+	st.Notices = slices.Concat(st.Notices, upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices())
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string

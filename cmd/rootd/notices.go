@@ -15,7 +15,8 @@ import (
 func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
-		all.Notices = slices.Concat(upgradeNotices(a.View().State()), a.m.networks.Problems(), a.m.networks.Flaws())
+		networks := a.m.networks
+		all.Notices = slices.Concat(upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices())
 	}
 	return all, err
 }

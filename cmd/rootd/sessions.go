@@ -188,6 +188,7 @@ func (d *peerDescriber) peer(r *table.Record) admin.Peer {
 	}
 	d.addLoggedPaths(&p, r)
 	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int { return cmp.Compare(d.rank(&a), d.rank(&b)) })
+	p.CloneSources = d.m.networks.CloneSources(p.Address)
 	p.OnPlanet = d.state.Planet != nil && p.Planet == d.state.Planet.World.Timestamp
 	return p
 }

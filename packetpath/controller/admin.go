@@ -74,6 +74,7 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 	if d.Authorized {
 		a.IPs = n.Addresses(d)
 	}
+	a.CloneSources = c.CloneSources(d.Address)
 	if c.names != nil {
 		a.DNSName = c.names.Name(d.Network, d.Address)
 	}

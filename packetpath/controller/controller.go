@@ -14,12 +14,14 @@
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       which devices are online, here and at other members
+//	clones.go        finds two machines with one identity
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
 //	identities.go    controller identities other than the root's
 //	inherit.go       imports the networks of a zerotier-one that the root replaced
 //	admin.go         the admin API: lists of networks and devices
 //	change.go        the admin API: changes of networks; change_devices.go has those of devices, adopt.go whole networks
 //	file.go          the admin API: networks as files; file_plan.go makes the commands for one, tests.go runs the tests of networks
+//	import.go        the admin API: tables of devices; import_plan.go compares their rows with the network
 //	settings.go      the settings of a network, in the admin API and in the log
 //	services.go      the admin API for services
 //	find.go          searches for devices
@@ -94,6 +96,7 @@ type Controller struct {
 	oldClients   oldClients
 
 	devices  deviceTable
+	clones   cloneTable
 	spreader *spreader
 	counters counters
 }
@@ -115,6 +118,7 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 	c := newController(self, cl.View(), cl.Log, out)
 	c.cluster = cl
 	callSeen.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, id string) ([]byte, error) { return c.seenHere(id) })
+	callClones.Handle(cl.Calls, c.handleCloneNews)
 	callRuns.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 	return c
 }
@@ -164,6 +168,7 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	wg.Go(func() { c.keepUp(ctx) })
 	if c.cluster != nil {
 		wg.Go(func() { c.inherit(ctx) })
+		wg.Go(func() { c.compareWithMembers(ctx) })
 	}
 	wg.Wait()
 }
@@ -235,6 +240,7 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 		w.remind(q, seen)
 		to := &recipient{id: q.Device, record: d, state: state, plain: !q.RulesEngine}
 		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
+		w.noteAnswer(q, seen, to.time)
 		atomic.AddUint64(&w.counters.Answered, 1)
 	}
 }

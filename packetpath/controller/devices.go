@@ -36,6 +36,7 @@ type device struct {
 
 	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
+	answered     atomic.Pointer[answered]     // its last request that named a configuration; nil: none
 }
 
 // issue returns t, or a later time if t is not after the last issue time.

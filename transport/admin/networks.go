@@ -151,6 +151,8 @@ type Device struct {
 	NotKeptOut bool `json:"not_kept_out,omitempty"`
 	// Prepared is true for a device that has settings, but was never authorized or shut out. It has an Identity if it has tried to join.
 	Prepared bool `json:"prepared,omitempty"`
+	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
+	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
 	Warnings []string `json:"warnings,omitempty"`
 }

@@ -135,6 +135,8 @@ type Peer struct {
 	Confirmed bool        `json:"confirmed"`        // has a confirmed path there
 	State     string      `json:"state,omitempty"`  // in the whole cluster, such as [PeerConfirmed]; older members leave it out
 	Paths     []Path      `json:"paths"`            // the first one of a family has the present address
+	// CloneSources are the IP addresses of two machines that both use the identity: see [Device.CloneSources].
+	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 }
 
 // States of a peer.

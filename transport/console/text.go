@@ -15,11 +15,13 @@ import (
 var functions = template.FuncMap{
 	"ago": ago, "span": span, "count": count[int], "bytes": size, "percent": percent, "plural": plural, "menu": menu,
 	"count32": count[uint32], "count64": count[uint64], "cpu": func(f float64) int { return int(100 * f) },
-	"stamp":   func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") },
-	"made":    func(planet uint64) string { return time.UnixMilli(int64(planet)).UTC().Format("2006-01-02 15:04 UTC") },
-	"join":    join,
-	"words":   func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
-	"service": func(s admin.NetworkService) *admin.NetworkService { return &s },
+	"stamp":     func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") },
+	"made":      func(planet uint64) string { return time.UnixMilli(int64(planet)).UTC().Format("2006-01-02 15:04 UTC") },
+	"join":      join,
+	"clones":    admin.CloneText,
+	"cloneHint": func() string { return admin.CloneHint },
+	"words":     func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
+	"service":   func(s admin.NetworkService) *admin.NetworkService { return &s },
 	"dns": func(d admin.DNS) string {
 		return strings.TrimSpace(d.Domain + " " + strings.ReplaceAll(join(d.Servers), "\n", " "))
 	},
