@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -101,7 +102,9 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 	return e.print(operatorJSON{made.Operator, out, made.Addresses}, nil, func() {
 		e.printf("wrote %s: operator %s, %s, until %s\n", out, name, mayText(made.ReadOnly), stamp(made.Expires))
 		if len(made.Addresses) > 0 {
-			e.note("next: copy it to the operator's machine, and try  rootctl status --address %s --cert %s", made.Addresses[0], out)
+			public := slices.IndexFunc(made.Addresses, func(a string) bool { return !onlyPrivate([]string{a}) })
+			address := made.Addresses[max(public, 0)]
+			e.note("next: copy it to the operator's machine, and try  rootctl status --address %s --cert %s", address, out)
 		}
 	})
 }

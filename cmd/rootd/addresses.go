@@ -59,6 +59,7 @@ func (m *member) listensEverywhere() bool {
 // start sets the source addresses for the packets with which a member contacts its former clients.
 func (o *ownAddresses) start() {
 	if machine, err := datadir.ReadInterfaces(); err == nil {
+		o.m.cluster.Network.ObserveMachine(machine.All)
 		o.setSources(machine)
 	}
 }
@@ -79,8 +80,9 @@ func (o *ownAddresses) check(ctx context.Context) {
 		return // the next check may work
 	}
 	c := o.m.cluster
+	c.Network.ObserveMachine(machine.All)
+	o.setSources(machine) // first, because follow may wait for the log
 	o.follow(ctx, machine)
-	o.setSources(machine)
 	inUse := slices.Concat(c.Endpoints(), c.OwnInPlanet())
 	if c.Epoch() == 0 && len(o.record.Guessed) > 0 {
 		return // a lost address is replaced as soon as this member is up
@@ -118,6 +120,7 @@ func (o *ownAddresses) follow(ctx context.Context, machine datadir.Interfaces) {
 	defer cancel()
 	changed, err := c.SetEndpoints(ctx, next)
 	if changed {
+		o.setSources(machine)
 		o.unsaved = true
 		if o.m.dir.Meta.Joined {
 			o.record.Endpoints = next

@@ -157,3 +157,34 @@ func TestJoinThroughNAT(t *testing.T) {
 		return errMembers == nil && errStatus == nil && all.Members[0].Address == "203.0.113.1:9995" && len(s.Problems) == 0
 	})
 }
+
+// TestMemberMovesWhileItRuns: a member with guessed addresses gets another one. Its connections to the leader are from the old one.
+func TestMemberMovesWhileItRuns(t *testing.T) {
+	t.Parallel()
+	dir := os.Getenv(insideEnv)
+	if dir == "" {
+		inNamespace(t, []string{"ip", "nsenter"}, ".", "../rootctl")
+		return
+	}
+	b := binaries{dir}
+	for _, command := range []string{"link set lo up", "link add br0 type bridge", "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
+		run(t, "ip "+command)
+	}
+	fixed, home := procs.MemberTest(t, b.rootd()), procs.MemberTest(t, b.rootd())
+	separate(t, fixed, 1)
+	c := startAt(t, fixed, "-name", "fixed")
+	token, err := c.CreateToken(t.Context(), admin.TokenRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.ctl(t, home, "join", token.Text, "--name", "home", "--yes", "--wait", "0")
+	startAt(t, home)
+
+	run(t, "ip addr del 10.92.0.254/24 dev br0")
+	run(t, "ip addr add 10.92.0.77/24 dev br0")
+	moved := netip.MustParseAddrPort("10.92.0.77:9993")
+	eventually(t, "the new addresses in the log and in the planet", func() bool {
+		all, err := c.Members(t.Context())
+		return err == nil && all.Members[1].Address == "10.92.0.77:9995" && slices.Equal(all.Members[1].Published, []netip.AddrPort{moved})
+	})
+}

@@ -77,6 +77,9 @@ type Network struct {
 	Link     *link.Link
 	raft     *replica.Transport
 	receiver Receiver // takes what comes over the link; set before anything runs
+
+	machine []netip.Addr                 // at the last call of ObserveMachine
+	lost    atomic.Pointer[[]netip.Addr] // addresses of this member that the machine had, and does not have now
 }
 
 // Address returns host and port at which other members reach this one.
@@ -96,7 +99,36 @@ func (n *Network) candidates(s *fsm.State) []string {
 	if n.fixed {
 		return all
 	}
-	return appendNew(all, n.joined, n.ports.guessAddress(), n.behindNAT(s))
+	all = appendNew(all, n.joined)
+	if lost := n.lost.Load(); lost != nil { // others would keep the address at which they last reached this run
+		all = slices.DeleteFunc(all, func(at string) bool { return slices.Contains(*lost, hostOf(at)) })
+	}
+	return appendNew(all, n.ports.guessAddress(), n.behindNAT(s))
+}
+
+// ObserveMachine takes the present addresses of the interfaces. If one is gone, this member closes the connections from it, and no longer
+// offers it to the others. One goroutine may call it. n may be nil.
+func (n *Network) ObserveMachine(now []netip.Addr) {
+	if n == nil {
+		return
+	}
+	gone := n.machine
+	if lost := n.lost.Load(); lost != nil {
+		gone = slices.Concat(gone, *lost)
+	}
+	gone = slices.DeleteFunc(gone, func(a netip.Addr) bool { return slices.Contains(now, a) })
+	if len(gone) > 0 {
+		n.Mux.CutFrom(gone)
+	}
+	own := slices.DeleteFunc(gone, func(a netip.Addr) bool { return a != hostOf(n.Address()) && a != hostOf(n.joined) })
+	n.lost.Store(&own)
+	n.machine = slices.Clone(now)
+}
+
+// hostOf returns the IP address in host:port. It is invalid for a name.
+func hostOf(address string) netip.Addr {
+	at, _ := netip.ParseAddrPort(address)
+	return at.Addr()
 }
 
 // behindNAT returns the cluster port at the public address of this member's endpoints, if its interfaces have only a private address.
