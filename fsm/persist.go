@@ -605,7 +605,7 @@ func (sr *snapshotReader) block() (block, error) {
 		return block{}, truncated(fmt.Sprintf("block %d", sr.n), err)
 	}
 	kind, size := h[0], int(binary.BigEndian.Uint32(h[1:]))
-	if size == 0 || size > maxBlock[kind] {
+	if size <= 0 || size > maxBlock[kind] { // negative if an int has 32 bits
 		return block{}, fmt.Errorf("%w: block %d has type %#02x and %d bytes", ErrDamaged, sr.n, kind, size)
 	}
 	if need := blockHeader + size + blockTrailer; cap(sr.buf) < need {
