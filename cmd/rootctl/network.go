@@ -287,6 +287,8 @@ func networkFields(n *admin.Network) [][2]string {
 		{"MTU", fmt.Sprint(n.MTU)},
 		{"broadcast", yesNo(n.Broadcast)},
 		{"multicast limit", fmt.Sprint(n.MulticastLimit)},
+		{"certificate window", n.CertificateWindow()},
+		{"relays", joined(n.Relays, " ")},
 		{"rules", plural(len(n.Rules), "rule", "rules")},
 		{"tests", tests},
 	}

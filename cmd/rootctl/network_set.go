@@ -21,6 +21,7 @@ type networkSetOptions struct {
 	routes, pools  []string
 	dns            []string
 	items          networkItemOptions
+	advanced       advancedOptions
 }
 
 func newNetworkSet(e *env) *cobra.Command {
@@ -44,12 +45,13 @@ func newNetworkSet(e *env) *cobra.Command {
 	f.BoolVar(&o.public, "public", false, "authorize every device that knows the ID; --public=false: only authorized ones")
 	f.BoolVar(&o.broadcast, "broadcast", true, "carry Ethernet broadcasts, as for DHCP; ARP works without")
 	f.Uint16Var(&o.mtu, "mtu", 2800, "largest frame in bytes, 1280 to 10000")
-	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches")
+	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches; 0: none, which stops ARP")
 	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get automatically: ipv4 and ipv6 from the pools, rfc4193, 6plane")
 	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or \"RANGE via ADDRESS\" behind one of its devices; can be repeated")
 	f.StringArrayVar(&o.pools, "pool", nil, "FIRST-LAST: addresses for devices; can be repeated")
 	f.StringArrayVar(&o.dns, "dns", nil, "domain or address of a DNS server; can be repeated")
 	o.items.flags(f)
+	o.advanced.addFlags(f)
 	c.MarkFlagsMutuallyExclusive("dns", "dns-domain")
 	return e.changing(c)
 }
@@ -122,6 +124,9 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 	}
 	if c.DNS, err = admin.ParseDNS(o.dns); err != nil {
 		return nil, &userError{err: err, usage: true}
+	}
+	if err := o.advanced.addTo(c, given); err != nil {
+		return nil, err
 	}
 	return c, o.items.apply(given, c)
 }

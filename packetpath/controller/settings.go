@@ -40,8 +40,7 @@ var networkSettings = []setting{
 	same(network.NetworkRulesSource, func(a inAPI, n inLog) (*string, *string) { return &a.RulesSource, &n.RulesSource }),
 	same(network.NetworkTests, func(a inAPI, n inLog) (*[]string, *[]string) { return &a.Tests, &n.Tests }),
 	same(network.NetworkRelays, func(a inAPI, n inLog) (*[]vl1.Address, *[]vl1.Address) { return &a.Relays, &n.Relays }),
-	converted(network.NetworkWindow, func(a inAPI) *uint32 { return &a.CertificateWindowSeconds },
-		func(seconds uint32, n inLog) error { n.Window = time.Duration(seconds) * time.Second; return nil },
+	converted(network.NetworkWindow, func(a inAPI) *uint32 { return &a.CertificateWindowSeconds }, windowToLog,
 		func(n inLog) uint32 { return uint32(n.EffectiveWindow() / time.Second) }),
 	same(network.NetworkTraceTarget, func(a inAPI, n inLog) (*vl1.Address, *vl1.Address) { return &a.TraceTarget, &n.TraceTarget }),
 	same(network.NetworkTraceLevel, func(a inAPI, n inLog) (*uint32, *uint32) { return &a.TraceLevel, &n.TraceLevel }),
@@ -149,6 +148,14 @@ func describeSettings(n *network.Network) admin.NetworkSettings {
 func rules(b []byte) []vl2.Rule {
 	r, _ := vl2.DecodeRules(b) // the log accepts only valid rules
 	return orEmpty(r)
+}
+
+// windowToLog stores the default in one form, so that sending it back does not count as a change.
+func windowToLog(seconds uint32, n *network.Network) error {
+	if n.Window = time.Duration(seconds) * time.Second; n.Window == network.DefaultWindow {
+		n.Window = 0
+	}
+	return nil
 }
 
 func extraToLog(object json.RawMessage, n *network.Network) (err error) {

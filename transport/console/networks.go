@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -225,10 +226,26 @@ func saveNetwork(q *request) (string, error) {
 		c.Mark(&c.Pools)
 	}
 	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
-	if err := errors.Join(err1, err2, err); err != nil {
+	if err := errors.Join(err1, err2, err, readAdvanced(f, n, c)); err != nil {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
+}
+
+// readAdvanced adds the certificate window and the relays to a change if they differ, because older members refuse them.
+func readAdvanced(f url.Values, n *admin.Network, c *admin.Change) (err error) {
+	if text := strings.TrimSpace(f.Get("window")); f.Has("window") && text != n.CertificateWindow() {
+		if c.Mark(&c.CertificateWindowSeconds); text != "" { // else the default
+			c.CertificateWindowSeconds, err = admin.ParseCertificateWindow(text)
+		}
+	}
+	if err != nil || !f.Has("relays") {
+		return err
+	}
+	if c.Relays, err = admin.ParseRelays(f.Get("relays")); !slices.Equal(c.Relays, n.Relays) {
+		c.Mark(&c.Relays)
+	}
+	return err
 }
 
 // lines returns the non-empty lines of a text, trimmed.

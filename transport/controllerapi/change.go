@@ -173,9 +173,6 @@ func networkPatch(body map[string]any, was *admin.Network) *admin.Change {
 			c.Mark(fields...)
 		}
 	}
-	if was == nil && c.MulticastLimit == 0 { // in a new network, 0 selects the default
-		c.Set = slices.DeleteFunc(c.Set, func(name string) bool { return name == "multicast_limit" })
-	}
 	if c.ExtraPatch = networkExtras(body).patch(); c.ExtraPatch != nil {
 		c.Mark(&c.ExtraPatch)
 	}

@@ -18,6 +18,7 @@ func NetworkExcess(body map[string]any) []string {
 	e.list("dns.servers", dns["servers"], vl2.MaxDNSServers)
 	e.list("routes", body["routes"], vl2.MaxRoutes)
 	e.list("ipAssignmentPools", body["ipAssignmentPools"], maxPools)
+	e.list("relays", body["relays"], vl2.MaxSpecialists)
 	e.extras(networkExtras(body))
 	return e
 }

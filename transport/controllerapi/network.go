@@ -38,6 +38,13 @@ var computed = map[string]bool{
 	"remoteTraceTarget": true, "remoteTraceLevel": true, // ZeroTier's controller resets these at the device's next request
 }
 
+// Default and limits of the certificate window, in seconds.
+const (
+	defaultWindow = 30 * 60
+	minWindow     = 5 * 60
+	maxWindow     = 2 * 60 * 60
+)
+
 // networkRecord returns a network as the API writes it.
 func networkRecord(n *admin.Network) object {
 	m := unpack(n.Extra, networkDefaults)
@@ -70,6 +77,15 @@ func networkRecord(n *admin.Network) object {
 	if m["remoteTraceTarget"], m["remoteTraceLevel"] = nil, n.TraceLevel; n.TraceTarget != 0 {
 		m["remoteTraceTarget"] = n.TraceTarget
 	}
+	// ZeroTier's controller has these two only if they are set. An older rootd stored them with the extras, where they have no effect.
+	delete(m, "relays")
+	delete(m, "certificateTimeoutWindowSize")
+	if len(n.Relays) > 0 {
+		m["relays"] = n.Relays
+	}
+	if seconds := cmp.Or(n.CertificateWindowSeconds, defaultWindow); seconds != defaultWindow {
+		m["certificateTimeoutWindowSize"] = 1000 * seconds
+	}
 	return m
 }
 
@@ -89,7 +105,7 @@ func unpack(extra json.RawMessage, defaults object) object {
 func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 	c := &admin.Change{}
 	if was == nil {
-		was = &admin.Network{NetworkSettings: admin.NetworkSettings{Broadcast: true}}
+		was = &admin.Network{NetworkSettings: admin.NetworkSettings{Broadcast: true, MulticastLimit: 32}}
 		c.Broadcast, c.Rules, c.Set = true, vl2.AcceptAll(), []string{"broadcast", "rules"} // as in ZeroTier's controller, all frames pass
 	}
 	c.Assign, c.TraceTarget, c.TraceLevel = was.Assign, was.TraceTarget, was.TraceLevel
@@ -147,6 +163,13 @@ func readSetting(c *admin.Change, key string, v any, was *admin.Network) (set st
 			return "", true
 		}
 		return "multicast_limit", true
+	case "certificateTimeoutWindowSize":
+		c.CertificateWindowSeconds = uint32(min(max(loose.Uint(v, 1000*defaultWindow)/1000, minWindow), maxWindow))
+		return "certificate_window_seconds", true
+	case "relays":
+		if c.Relays = relays(v); len(c.Relays)+len(was.Relays) == 0 {
+			return "", true // the setting needs feature level 4, even if it is empty
+		}
 	case "v4AssignMode":
 		m, _ := v.(map[string]any)
 		c.Assign.IPv4 = v == "zt" || loose.Bool(m["zt"], false)
@@ -301,6 +324,18 @@ func route(m map[string]any) (r admin.NetworkRoute, ok bool) {
 		r.Via = via
 	}
 	return r, true
+}
+
+// relays reads a list of ZeroTier addresses. It skips invalid entries.
+func relays(v any) (all []vl1.Address) {
+	l, _ := v.([]any)
+	for _, v := range l[:min(len(l), vl2.MaxSpecialists)] {
+		a, err := vl1.ParseAddress(strings.ToLower(strings.TrimSpace(loose.String(v, ""))))
+		if err == nil && !a.Reserved() && !slices.Contains(all, a) {
+			all = append(all, a)
+		}
+	}
+	return all
 }
 
 // modes reads kinds of assignment: an object, or a text such as "rfc4193,zt".
