@@ -28,7 +28,8 @@ func newNetworkAdopt(e *env) *cobra.Command {
 		Short: "Take over the networks of a zerotier-one",
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
 			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
-			"adopt changes nothing in the directory. The devices need the planet of this cluster, and no other change.\n\n" +
+			"adopt checks everything first, then takes all of it or nothing. It warns of what it cannot take over. " +
+			"It changes nothing in the directory. The devices need the planet of this cluster, and no other change.\n\n" +
 			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.",
 		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one",
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkAdopt(cmd.Context(), e, args[0], &o) },
@@ -75,22 +76,13 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	}
 	// zerotier-one stores networks of other controllers, but does not serve them.
 	served := slices.DeleteFunc(slices.Clone(all), func(n admin.Adopted) bool { return n.ID.Controller() != controller })
-	existing, err := adoptAll(ctx, e, served, true) // so that a mistake in any network changes nothing
-	if err == nil && secret != nil {
-		err = takeController(ctx, e, secret, o.dryRun)
-	}
-	if err == nil && !o.dryRun {
-		existing, err = adoptAll(ctx, e, served, false)
-	}
-	if err == nil && !o.dryRun {
-		err = admin.Introduce(ctx, served, e.rootd())
-	}
+	foreign := slices.DeleteFunc(all, func(n admin.Adopted) bool { return n.ID.Controller() == controller })
+	existing, err := adoptAll(ctx, e, served, secret, o.dryRun)
 	if err != nil {
 		return err
 	}
 	var done []adoption
-	for i := range all {
-		n := &all[i]
+	for _, n := range slices.Concat(served, foreign) {
 		a := adoption{ID: n.ID, Name: n.Name, State: "adopted", Warnings: n.Warnings}
 		for i := range n.Devices {
 			if !n.Devices[i].Waiting {
@@ -101,7 +93,7 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 		case n.ID.Controller() != controller:
 			a.State, a.Warnings = "left out", []string{"its ID does not begin with " + controller.String() + ", the address of the controller, so no device can be in it"}
 		case existing[n.ID]:
-			a.State = "exists"
+			a.State, a.Warnings = "exists", []string{"it exists here already, so its settings and devices stay as they are"}
 		case o.dryRun:
 			a.State = "would be adopted"
 		}
@@ -119,41 +111,100 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	})
 }
 
-// adoptAll creates the networks, each of them whole, and returns those that existed already.
-func adoptAll(ctx context.Context, e *env, all []admin.Adopted, dryRun bool) (map[vl2.NetworkID]bool, error) {
-	const devicesPerChange = 100_000 // unless one network has more
+// adoptAll checks the networks, then takes them over together with the identity of their controller, which may be nil. It returns the
+// networks that existed already.
+func adoptAll(ctx context.Context, e *env, all []admin.Adopted, id *vl1.SecretIdentity, dryRun bool) (map[vl2.NetworkID]bool, error) {
+	changes, adopt := adoptionChanges(all), e.rootd().AdoptNetworks
+	existing, err := sendAdoption(ctx, changes, adopt, true)
+	older := errors.Is(err, admin.ErrNotFound)
+	if older {
+		dropNewSettings(all)
+		adopt = func(ctx context.Context, q *admin.NetworksAdoption) ([]vl2.NetworkID, error) {
+			return adoptInSteps(ctx, e, q)
+		}
+		existing, err = sendAdoption(ctx, changes, adopt, true)
+	}
+	if err == nil && id != nil && (dryRun || older) {
+		err = takeController(ctx, e, id, dryRun)
+	}
+	if err != nil || dryRun {
+		return existing, err
+	}
+	if len(changes) > 1 {
+		e.note("there are too many devices for one change, so the networks are adopted in %d: if one fails, run adopt again", len(changes))
+	}
+	if id != nil {
+		changes[0].Identity = id.SecretString()
+	}
+	if existing, err = sendAdoption(ctx, changes, adopt, false); err != nil {
+		return nil, err
+	}
+	if id != nil && !older {
+		e.note("the cluster is controller %s now", id.Address)
+	}
+	if err := admin.Introduce(ctx, all, e.rootd()); err != nil {
+		const what = "the networks are adopted, but the root did not get the identities of their devices"
+		return nil, &userError{what: what, err: err, hint: "run adopt again; else the devices need a few minutes more to get changes"}
+	}
+	return existing, nil
+}
+
+// adoptionChanges returns one change, or several if the devices do not fit into one. A network is never split.
+func adoptionChanges(all []admin.Adopted) (changes []admin.NetworksAdoption) {
+	const devicesPerChange = 200_000
+	first, devices := 0, 0
+	for i := range all {
+		if devices += len(all[i].Devices); devices > devicesPerChange && i > first {
+			changes = append(changes, admin.NetworksAdoption{Networks: all[first:i]})
+			first, devices = i, len(all[i].Devices)
+		}
+	}
+	return append(changes, admin.NetworksAdoption{Networks: all[first:]})
+}
+
+type adoptFunc = func(context.Context, *admin.NetworksAdoption) (existing []vl2.NetworkID, err error)
+
+func sendAdoption(ctx context.Context, changes []admin.NetworksAdoption, adopt adoptFunc, dryRun bool) (map[vl2.NetworkID]bool, error) {
 	existing := map[vl2.NetworkID]bool{}
-	for len(all) > 0 {
-		n, devices := 1, len(all[0].Devices)
-		for ; n < len(all) && devices+len(all[n].Devices) <= devicesPerChange; n++ {
-			devices += len(all[n].Devices)
-		}
-		ids, err := e.rootd().AdoptNetworks(ctx, &admin.NetworksAdoption{Networks: all[:n], DryRun: dryRun})
-		if errors.Is(err, admin.ErrNotFound) {
-			ids, err = adoptInSteps(ctx, e, all[:n], dryRun)
-		}
+	for _, q := range changes {
+		q.DryRun = dryRun
+		ids, err := adopt(ctx, &q)
 		if err != nil {
 			return nil, err
 		}
 		for _, id := range ids {
 			existing[id] = true
 		}
-		all = all[n:]
 	}
 	return existing, nil
 }
 
 // adoptInSteps is [admin.Client.AdoptNetworks] for an older rootd, which lacks that route.
-func adoptInSteps(ctx context.Context, e *env, all []admin.Adopted, dryRun bool) (existing []vl2.NetworkID, err error) {
+func adoptInSteps(ctx context.Context, e *env, q *admin.NetworksAdoption) (existing []vl2.NetworkID, err error) {
 	have, err := e.rootd().Networks(ctx)
-	for i := 0; i < len(all) && err == nil; i++ {
-		if slices.ContainsFunc(have, func(h admin.Network) bool { return h.ID == all[i].ID }) {
-			existing = append(existing, all[i].ID)
-		} else if !dryRun {
-			err = all[i].Create(ctx, e.rootd())
+	for i := 0; i < len(q.Networks) && err == nil; i++ {
+		if n := &q.Networks[i]; slices.ContainsFunc(have, func(h admin.Network) bool { return h.ID == n.ID }) {
+			existing = append(existing, n.ID)
+		} else if !q.DryRun {
+			err = n.Create(ctx, e.rootd())
 		}
 	}
 	return existing, err
+}
+
+// dropNewSettings removes the settings that an older rootd refuses.
+func dropNewSettings(all []admin.Adopted) {
+	for i := range all {
+		n := &all[i]
+		n.Set = slices.DeleteFunc(n.Set, func(name string) bool {
+			isNew := name == "certificate_window_seconds" || name == "relays"
+			if isNew {
+				n.Warnings = append(n.Warnings, name+" is left out, because rootd is too old for it: upgrade, then use rootctl network set")
+			}
+			return isNew
+		})
+		n.CertificateWindowSeconds, n.Relays = 0, nil
+	}
 }
 
 // warnOfOtherRoots warns if nothing shows that the devices use this cluster as their root. Devices find their controller only through

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -18,15 +20,22 @@ var _ admin.Adopter = (*Controller)(nil)
 
 // AdoptNetworks implements [admin.Adopter]. Networks keep their names, even if others have them.
 func (c *Controller) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption) (existing []vl2.NetworkID, err error) {
+	takeover, err := c.takeover(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	_, err = c.decide(ctx, "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
-		existing = []vl2.NetworkID{}
+		if existing = []vl2.NetworkID{}; takeover != nil {
+			commands = append(commands, takeover)
+		}
 		for i := range q.Networks {
 			n := &q.Networks[i]
 			if _, ok := state.Networks.Network(n.ID); ok {
 				existing = append(existing, n.ID)
 				continue
 			}
-			if !q.DryRun && !c.controls(n.ID.Controller()) {
+			takenOver := takeover != nil && takeover.Identity.Address == n.ID.Controller()
+			if !q.DryRun && !takenOver && !c.controls(n.ID.Controller()) {
 				return nil, foreignID(n.ID)
 			}
 			more, err := c.adoption(n)
@@ -44,6 +53,22 @@ func (c *Controller) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoptio
 		return errors.Is(r.Err, network.ErrExists) && createdMeanwhile(r, q, len(existing))
 	})
 	return existing, err
+}
+
+// takeover returns the command that makes the cluster the controller of the networks, or nil if none is needed.
+func (c *Controller) takeover(ctx context.Context, q *admin.NetworksAdoption) (command *fsm.Controller, err error) {
+	if q.Identity == "" {
+		return nil, nil
+	}
+	if command, err = c.hosting(q.Identity); err != nil {
+		return nil, err
+	}
+	if a := command.Identity.Address; !q.DryRun && !c.controls(a) {
+		if runs := c.stillRuns(ctx, a); runs != "" {
+			return nil, admin.Refuse("take over controller", runs, stopHint)
+		}
+	}
+	return command, nil
 }
 
 // createdMeanwhile reports whether more of the networks exist than a plan has skipped.
@@ -66,15 +91,37 @@ func (c *Controller) adoption(n *admin.Adopted) ([]fsm.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append([]fsm.Command{create}, deviceCommands(changes, waiting)...), nil
+	return append([]fsm.Command{create}, deviceCommands(poolsLast(&create.To, changes), waiting)...), nil
+}
+
+// poolsLast orders the changes so that all devices have their old addresses before one gets a new address from a pool.
+func poolsLast(n *network.Network, changes network.DeviceChanges) network.DeviceChanges {
+	var first, last network.DeviceChanges
+	for _, c := range changes {
+		has := func(v4 bool) bool {
+			return slices.ContainsFunc(c.To.Addresses, func(ip netip.Addr) bool { _, routed := n.Subnet(ip); return routed && ip.Is4() == v4 })
+		}
+		if lacksOne := n.AssignV4 && !has(true) || n.AssignV6 && !has(false); !lacksOne || !c.To.Authorized {
+			first = append(first, c)
+			continue
+		}
+		if last = append(last, c); len(c.To.Addresses) > 0 {
+			first = append(first, network.DeviceChange{Set: c.Set & network.DeviceAddresses, To: c.To})
+		}
+	}
+	return append(first, last...)
 }
 
 // tryAdoption returns why the commands would be refused, or why [admin.Introduce] would fail after them.
 func tryAdoption(state *fsm.State, commands []fsm.Command, all []admin.Adopted) error {
-	if len(commands) > 0 {
-		if err := state.CheckCommand(new(fsm.Network)); err != nil {
-			return err
+	for _, c := range commands {
+		if n, ok := c.(*fsm.Network); ok {
+			if err := state.CheckCommand(&fsm.Network{Change: state.Networks.Downgrade(&n.Change)}); err != nil {
+				return fmt.Errorf("network %s: %w", n.To.ID, err)
+			}
 		}
+	}
+	if len(commands) > 0 {
 		if _, err := state.Try(&fsm.Batch{Commands: commands}, time.Now()); err != nil {
 			return err
 		}

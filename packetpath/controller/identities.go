@@ -92,12 +92,40 @@ func (c *Controller) describeController(k *network.Controller) admin.NetworkCont
 
 func (c *Controller) AddController(ctx context.Context, q *admin.NewController) (*admin.NetworkController, error) {
 	const what = "take over controller"
-	id, err := vl1.ParseSecretIdentity(q.Identity)
+	command, err := c.hosting(q.Identity)
+	if err != nil {
+		return nil, err
+	}
+	id := command.Identity
+	if known, ok := c.view.State().Networks.Controller(id.Address); ok && known.Identity == id {
+		return new(c.describeController(known)), nil
+	}
+	runs := c.stillRuns(ctx, id.Address)
+	if q.DryRun {
+		return &admin.NetworkController{Address: id.Address, Identity: id.String(), Problem: runs}, nil
+	}
+	if runs != "" {
+		return nil, admin.Refuse(what, runs, stopHint)
+	}
+	if _, err := c.log.Change(ctx, what, command); err != nil {
+		return nil, err
+	}
+	if known, ok := c.view.State().Networks.Controller(id.Address); ok {
+		return new(c.describeController(known)), nil
+	}
+	return nil, notHosted(id.Address)
+}
+
+// hosting returns the command that takes over an identity.
+func (c *Controller) hosting(secret string) (*fsm.Controller, error) {
+	const what = "take over controller"
+	id, err := vl1.ParseSecretIdentity(secret)
 	if err == nil {
 		err = vl1.NewHasher().Validate(&id.Identity)
 	}
 	if err != nil {
-		return nil, admin.Refuse(what, "this is not a ZeroTier identity with its secret key: "+err.Error(), "it is in the file identity.secret of the zerotier-one")
+		why := "this is not a ZeroTier identity with its secret key: " + err.Error()
+		return nil, admin.Refuse(what, why, "it is in the file identity.secret of the zerotier-one")
 	}
 	state := c.view.State()
 	if err := c.mayHost(state, id.Identity); err != nil {
@@ -108,33 +136,20 @@ func (c *Controller) AddController(ctx context.Context, q *admin.NewController) 
 	if command.Sealed, err = network.Seal(c.self, id); err != nil {
 		return nil, err
 	}
-	entry, err := fsm.Encode(command)
-	if err != nil {
-		return nil, err
-	}
-	if err := state.CheckLevel(entry); err != nil {
+	if err := state.CheckCommand(command); err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
-	if known, ok := state.Networks.Controller(id.Address); ok && known.Identity == id.Identity {
-		return new(c.describeController(known)), nil
+	return command, nil
+}
+
+const stopHint = "stop it permanently, for example: systemctl disable --now zerotier-one"
+
+// stillRuns returns "" unless another machine answers for an identity.
+func (c *Controller) stillRuns(ctx context.Context, a vl1.Address) string {
+	if at := c.runsAt(ctx, a); at != "" {
+		return fmt.Sprintf("the zerotier-one with the identity %s still runs: it answers at %s", a, at)
 	}
-	var runs string
-	if at := c.runsAt(ctx, id.Address); at != "" {
-		runs = fmt.Sprintf("the zerotier-one with the identity %s still runs: it answers at %s", id.Address, at)
-	}
-	if q.DryRun {
-		return &admin.NetworkController{Address: id.Address, Identity: id.Identity.String(), Problem: runs}, nil
-	}
-	if runs != "" {
-		return nil, admin.Refuse(what, runs, "stop it permanently, for example: systemctl disable --now zerotier-one")
-	}
-	if _, err := c.log.Change(ctx, what, command); err != nil {
-		return nil, err
-	}
-	if known, ok := c.view.State().Networks.Controller(id.Address); ok {
-		return new(c.describeController(known)), nil
-	}
-	return nil, notHosted(id.Address)
+	return ""
 }
 
 // mayHost refuses identities that already have another role.

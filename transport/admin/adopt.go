@@ -20,6 +20,8 @@ type Adopter interface {
 type NetworksAdoption struct {
 	Networks []Adopted `json:"networks"`
 	DryRun   bool      `json:"dry_run,omitempty"` // only check; the cluster need not serve their controller yet
+	// Identity is that of their controller, with the secret key, if the cluster does not serve it yet. It is taken over in the same change.
+	Identity string `json:"identity,omitempty"`
 }
 
 func (q *NetworksAdoption) Detail() string {

@@ -1,9 +1,11 @@
 // Package takeover reads the home directory of a zerotier-one, for rootctl init and rootctl network adopt. It never writes there.
 //
-//	home.go      the directory, its port and its process
-//	worlds.go    planets, moons and their signing keys, also where containers keep them
-//	peers.go     the clients of a root
-//	networks.go  the networks and devices of a controller
+//	home.go         the directory, its port and its process
+//	worlds.go       planets, moons and their signing keys, also where containers keep them
+//	peers.go        the clients of a root
+//	networks.go     the networks of a controller
+//	devices.go      their devices, and which of them keeps an address
+//	differences.go  warnings of what rootd cannot take over
 package takeover
 
 import (
