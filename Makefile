@@ -49,9 +49,10 @@ test-all: ## Run all tests [PKGS=./...]
 	@$(TEST) -parallel 4 -timeout 40m $(PKGS)
 
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
+# TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
 .PHONY: test-arm
 test-arm: ## Run the quick tests for 32-bit ARM; needs qemu-user-static [PKGS=./...]
-	@GOARCH=arm GOARM=6 $(TEST) -exec qemu-arm-static -short -skip '^TestMainJob$$' -timeout 2h $(PKGS)
+	@GOARCH=arm GOARM=6 $(TEST) -exec qemu-arm-static -short -skip '^(TestMainJob|TestBuffers)$$' -timeout 2h $(PKGS)
 
 # These packages only compute, and the race detector slows them down: a passphrase would take up to 40 s.
 NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/... github.com/oasisprotocol/curve25519-voi/...
