@@ -96,13 +96,20 @@ func (b binaries) importDevices(t *testing.T, size int) time.Duration {
 	t.Logf("before: peak memory of the members %s; %s", f.peakMemory(), idle)
 	took := run("import", table, fmt.Sprintf("%d added, 0 changed", size))
 	run("the same table again", table, fmt.Sprintf("0 added, 0 changed, %d unchanged", size))
-	exported := b.ctl(t, f.members[1], "network", "device", "list", "fleet", "-o", "csv")
-	run("its export", []byte(exported), fmt.Sprintf("0 added, 0 changed, %d unchanged", size+1))
+	export := func() []byte { // binaries.ctl keeps only the end of a long output
+		args := []string{"--socket", f.members[1].Socket(), "network", "device", "list", "fleet", "-o", "csv"}
+		out, err := exec.CommandContext(t.Context(), b.rootctl(), args...).Output()
+		if err != nil {
+			t.Fatalf("export: %v", err)
+		}
+		return out
+	}
+	run("its export", export(), fmt.Sprintf("0 added, 0 changed, %d unchanged", size+1))
 	run("dry run of new names", bytes.ReplaceAll(table, []byte("device-"), []byte("=")), fmt.Sprintf("%d changed", size), "--dry-run")
 
 	changes, err := f.admin(0).Changes(deadline(t))
 	imports := slices.DeleteFunc(changes, func(c admin.ChangeRecord) bool { return !strings.HasPrefix(c.What, "import devices") })
-	if err != nil || len(imports) != 1 || strings.Contains(b.ctl(t, follower, "network", "device", "list", "fleet"), "=1") {
+	if err != nil || len(imports) != 1 || bytes.Contains(export(), []byte("=1")) {
 		t.Errorf("the records of imports are %v (%v); want only the first import to have changed something", imports, err)
 	}
 	return took
