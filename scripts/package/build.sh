@@ -11,6 +11,8 @@ stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 
 cp LICENSE CHANGELOG.md scripts/{rootd.toml,sysctl.conf} scripts/package/*.* "$stage/"
+mkdir "$stage/monitoring"
+cp scripts/monitoring/{prometheus.yml,alerts.yml,dashboard.json} "$stage/monitoring/"
 sed 's|/usr/local/bin/|/usr/bin/|' scripts/rootd.service >"$stage/rootd.service"
 cd "$stage"
 cp "$dir/rootd" "$dir/rootctl" .

@@ -17,6 +17,7 @@ contents:
   - {src: rootd.service, dst: /usr/lib/systemd/system/rootd.service, file_info: {mode: 0644}}
   - {src: sysctl.conf, dst: /usr/lib/sysctl.d/30-rootd.conf, file_info: {mode: 0644}}
   - {src: rootd.toml, dst: /usr/share/rootd/rootd.toml, file_info: {mode: 0644}} # postinstall.sh copies it to /etc
+  - {src: "monitoring/*", dst: /usr/share/rootd/monitoring, file_info: {mode: 0644}}
   - {src: "man/man1/*", dst: /usr/share/man/man1, file_info: {mode: 0644}}
   - {src: "man/man7/*", dst: /usr/share/man/man7, file_info: {mode: 0644}}
   - {src: rootctl.bash, dst: /usr/share/bash-completion/completions/rootctl, file_info: {mode: 0644}}
