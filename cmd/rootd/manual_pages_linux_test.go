@@ -115,6 +115,7 @@ var scenarios = map[string]scenario{
 		{"docs/admin-api.md", nil},
 		{"docs/consistency.md", nil},
 		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
+		{"docs/access.md", nil},
 	}},
 	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet.md", []step{
 		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
