@@ -70,7 +70,7 @@ func TestPrometheus(t *testing.T) {
 	operator := admin.NewClient(members[0].Socket())
 	err := eventually(t.Context(), "drain m2, demote m3", func(ctx context.Context) error {
 		_, drain := operator.SetDrain(ctx, "m2", true, admin.DrainOptions{})
-		_, demote := operator.DemoteMember(ctx, "m3", false) // so that the quorum survives it, whoever votes by now
+		_, demote := operator.DemoteMember(ctx, "m3", true) // so that the quorum survives it, whoever votes by now
 		return errors.Join(drain, demote)
 	})
 	if err != nil {
