@@ -14,7 +14,7 @@ import (
 // therefore takes the machine's date if that is later.
 type Clock struct {
 	view    *View
-	machine func() time.Time
+	machine MachineClock
 
 	lead      atomic.Int64 // steady time minus [wait.Millis]
 	started   atomic.Bool  // lead is set
@@ -25,7 +25,7 @@ type Clock struct {
 func (v *View) Clock() *Clock { return &v.clock }
 
 // Machine returns the time of this machine, which may be wrong.
-func (c *Clock) Machine() time.Time { return c.machine() }
+func (c *Clock) Machine() time.Time { return c.machine.Now() }
 
 // Now returns the cluster's date. Use it for everything that is compared with dates in the state.
 func (c *Clock) Now() time.Time { return time.UnixMilli(c.Steady() + c.view.State().Offsets.Date) }
@@ -38,14 +38,14 @@ func (c *Clock) Steady() int64 {
 	if c.confirmed.Load() {
 		return c.Proven()
 	}
-	return max(c.Proven(), c.view.State().SteadyAt(c.machine().UnixMilli()))
+	return max(c.Proven(), c.view.State().SteadyAt(c.machine.Now().UnixMilli()))
 }
 
 // Proven returns the steady time that has passed for certain, in ms. Leaders stamp entries with it. With an empty log, it is the machine's
 // time.
 func (c *Clock) Proven() int64 {
 	if !c.started.Load() {
-		return c.machine().UnixMilli()
+		return c.machine.Now().UnixMilli()
 	}
 	return wait.Millis() + c.lead.Load()
 }
@@ -81,4 +81,18 @@ func (c *Clock) follow(steady int64) {
 	for old := c.lead.Load(); lead > old && !c.lead.CompareAndSwap(old, lead); {
 		old = c.lead.Load()
 	}
+}
+
+// MachineClock is the clock of a machine. It is an interface so that [Options] and [View] stay comparable.
+type MachineClock interface{ Now() time.Time }
+
+// MachineClockFunc makes a function a [MachineClock]. nil is [time.Now].
+type MachineClockFunc func() time.Time
+
+// Now implements [MachineClock].
+func (f MachineClockFunc) Now() time.Time {
+	if f == nil {
+		return time.Now()
+	}
+	return f()
 }

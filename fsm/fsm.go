@@ -23,7 +23,6 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -36,8 +35,8 @@ import (
 type Options struct {
 	Logger *slog.Logger  // nil: no logging
 	Table  table.Options // options of the peer table
-	// Now returns the machine's time, for the [Clock] of the view. nil: [time.Now].
-	Now func() time.Time
+	// Machine is the clock of this machine, for the [Clock] of the view. nil: [time.Now].
+	Machine MachineClock
 }
 
 // Response is the result of applying an entry, returned by raft.ApplyFuture.Response.
@@ -91,10 +90,10 @@ func New(o Options) (*FSM, error) {
 		return nil, fmt.Errorf("make peer table: %w", err)
 	}
 	f := &FSM{log: o.Logger, opts: o, st: State{Settings: DefaultSettings(), peers: t}, nets: network.NewWriter(nil)}
-	if o.Now == nil {
-		o.Now = time.Now
+	if o.Machine == nil {
+		o.Machine = MachineClockFunc(nil)
 	}
-	f.view.clock.view, f.view.clock.machine = &f.view, o.Now
+	f.view.clock.view, f.view.clock.machine = &f.view, o.Machine
 	f.publish()
 	return f, nil
 }

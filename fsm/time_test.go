@@ -148,7 +148,7 @@ func TestClocksAgree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(27 * 365 * 24 * time.Hour)
 		for _, wrong := range []time.Duration{-3 * time.Hour, 0, 2 * time.Hour} {
-			f, err := fsm.New(fsm.Options{Now: func() time.Time { return time.Now().Add(wrong) }})
+			f, err := fsm.New(fsm.Options{Machine: fsm.MachineClockFunc(func() time.Time { return time.Now().Add(wrong) })})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -120,7 +120,7 @@ const newerHint = "install the version of the other members: an older version ca
 func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	lost := o.Dir.LogIsGone()
 	c := &Cluster{o: o}
-	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table, Now: o.Platform.Now}); err != nil {
+	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table, Machine: fsm.MachineClockFunc(o.Platform.Now)}); err != nil {
 		return nil, err
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}

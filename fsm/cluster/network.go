@@ -78,7 +78,7 @@ type Network struct {
 	raft     *replica.Transport
 	receiver Receiver // takes what comes over the link; set before anything runs
 
-	machine []netip.Addr                 // at the last call of ObserveMachine
+	machine *[]netip.Addr                // at the last call of ObserveMachine
 	lost    atomic.Pointer[[]netip.Addr] // addresses of this member that the machine had, and does not have now
 }
 
@@ -112,7 +112,10 @@ func (n *Network) ObserveMachine(now []netip.Addr) {
 	if n == nil {
 		return
 	}
-	gone := n.machine
+	var gone []netip.Addr
+	if n.machine != nil {
+		gone = *n.machine
+	}
 	if lost := n.lost.Load(); lost != nil {
 		gone = slices.Concat(gone, *lost)
 	}
@@ -122,7 +125,7 @@ func (n *Network) ObserveMachine(now []netip.Addr) {
 	}
 	own := slices.DeleteFunc(gone, func(a netip.Addr) bool { return a != hostOf(n.Address()) && a != hostOf(n.joined) })
 	n.lost.Store(&own)
-	n.machine = slices.Clone(now)
+	n.machine = new(slices.Clone(now))
 }
 
 // hostOf returns the IP address in host:port. It is invalid for a name.

@@ -90,7 +90,7 @@ func TestDefaultsReachDevices(t *testing.T) {
 // lone returns a controller without a log, on a machine whose clock is ahead by some time.
 func lone(t testing.TB, ahead *time.Duration) *Controller {
 	t.Helper()
-	machine, err := fsm.New(fsm.Options{Now: func() time.Time { return time.Now().Add(*ahead) }})
+	machine, err := fsm.New(fsm.Options{Machine: fsm.MachineClockFunc(func() time.Time { return time.Now().Add(*ahead) })})
 	if err != nil {
 		t.Fatal(err)
 	}
