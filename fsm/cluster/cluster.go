@@ -126,7 +126,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
 	c.self.log = c.Log
-	c.timekeeper = &timekeeper{self: &c.self}
+	c.timekeeper = &timekeeper{self: &c.self, reading: make(chan struct{}, 1)}
 	var transport raft.Transport
 	var forward func(context.Context, []byte) (fsm.Response, error)
 	if o.Ports == nil {

@@ -20,7 +20,9 @@ import (
 type timekeeper struct {
 	*self // the name is known only after the log is open
 
-	reading sync.Mutex // held during a round of calls, so that two rounds cannot correct the same error
+	// reading is a lock for a round of calls, so that two rounds cannot correct the same error. It is a channel because virtual time
+	// stands still while a goroutine waits for a mutex.
+	reading chan struct{}
 
 	mu        sync.Mutex // guards the following
 	lastRound time.Time  // as leader; zero: none yet
@@ -142,8 +144,8 @@ func (k *timekeeper) due(maxAge time.Duration) bool {
 
 // round compares the clocks, and returns the entry that corrects the date, or nil.
 func (k *timekeeper) round(ctx context.Context, maxAge time.Duration) *fsm.SetClock {
-	k.reading.Lock()
-	defer k.reading.Unlock()
+	k.reading <- struct{}{} // a round takes clockWithin at most
+	defer func() { <-k.reading }()
 	if !k.due(maxAge) {
 		return nil
 	}
