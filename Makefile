@@ -83,8 +83,8 @@ api-promise: api ## Promise the exported Go API as it is now, for a release
 
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
-	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm' ./cmd/rootd \
-		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h
+	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode' ./cmd/rootd \
+		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]

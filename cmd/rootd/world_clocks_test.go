@@ -185,7 +185,7 @@ func TestTimePassesWhileAllAreOff(t *testing.T) {
 // It learns of a revocation at once, and is shut out at once.
 func TestLowBandwidthMode(t *testing.T) {
 	inPrivateNetwork(t, 3, func(l *lan) {
-		window, span := network.DefaultWindow, 3*time.Hour
+		window, span := network.DefaultWindow, *worldQuiet
 		if testing.Short() {
 			window, span = network.MinWindow, 12*time.Minute
 		}

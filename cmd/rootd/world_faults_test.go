@@ -16,6 +16,7 @@ import (
 
 var (
 	worldSeed   = flag.Uint64("world.seed", 1, "seed of the random worlds; 0: another one each time")
+	worldQuiet  = flag.Duration("world.quiet", 40*time.Minute, "virtual time that a device spends in low-bandwidth mode")
 	worldCalm   = flag.Duration("world.calm", 10*time.Minute, "virtual time in which nothing happens")
 	worldDeaths = flag.Int("world.deaths", 2, "how many leaders die")
 	worldTime   = flag.Duration("world.time", 3*time.Minute, "virtual time that each random world runs with faults")

@@ -186,7 +186,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 		c.self.logger.Error("certificate not renewed", "error", err, "expires", n.keychain.Load().Credential.Self().NotAfter)
 	}
 	verifier, err := pki.NewVerifier(pki.VerifierOptions{
-		Keychain: n.keychain, Now: c.self.now, MemberTime: c.self.memberTime,
+		Keychain: n.keychain, Now: c.self.now, MemberTime: c.Authority.memberTime,
 		Admit: func(p pki.Peer) error { return admitted(c.self.view.State(), p) },
 	})
 	if err != nil {

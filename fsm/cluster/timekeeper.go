@@ -57,8 +57,13 @@ func (s *self) now() time.Time { return s.view.Clock().Now() }
 
 // memberTime returns the time at which the certificates of other members must not have expired. Either clock may be far ahead, and the
 // members can correct that only while they talk to each other.
-func (s *self) memberTime() time.Time {
-	clock := s.view.Clock()
+//
+// A member without the CA's key trusts its machine at a start. Otherwise such members could revive a cluster whose certificates have ended.
+func (a *Authority) memberTime() time.Time {
+	clock := a.view.Clock()
+	if a.signer() == nil && !clock.Confirmed() {
+		return clock.Machine()
+	}
 	return slices.MinFunc([]time.Time{clock.Machine(), clock.ProvenDate()}, time.Time.Compare)
 }
 
