@@ -170,12 +170,19 @@ func (f *follower) changes(state *fsm.State) {
 }
 
 // deliver sends a push once the root answers. A member that returns from a partition is fenced for a moment, just when it has the most to
-// push.
+// push. A configuration also waits until a member that has just started knows the time: it could be older than the one that the device has.
 func (w *worker) deliver(ctx context.Context, p *push) {
 	const every = 10 * time.Millisecond
-	if root := w.root.Load(); !root.Fenced() || wait.Until(ctx, every, func() bool { return !root.Fenced() }) {
+	root := w.root.Load()
+	ready := func() bool { return !root.Fenced() && (!p.configures() || !w.clock.doubtful()) }
+	if ready() || wait.Until(ctx, every, ready) {
 		w.push(p)
 	}
+}
+
+// configures reports whether the push sends a configuration.
+func (p *push) configures() bool {
+	return p.deleted || !p.ask && !p.rollCall && p.revocations == nil && p.refuse == 0
 }
 
 // push sends one push. It uses the current configuration, which may be newer than the push.
