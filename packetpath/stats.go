@@ -71,6 +71,8 @@ type PathInfo struct {
 	Endpoint  netip.AddrPort
 	Local     netip.AddrPort // the end at this member; the address is unspecified if the socket has only one
 	LastHeard time.Time
+	// HeardTick rises with each millisecond in which a packet came. Compare this between calls: LastHeard follows the cluster's date.
+	HeardTick int64
 	RTT       time.Duration // of the last answered ECHO; 0: unknown
 	Confirmed bool
 	Preferred bool // relays use it
@@ -102,7 +104,7 @@ func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 		p.Paths = append(p.Paths, PathInfo{
 			Endpoint: at.addr, Local: local, TCP: at.tcp,
 			LastHeard: r.date(at.heard.Load()), RTT: time.Duration(at.rtt.Load()) * time.Millisecond,
-			Confirmed: at.confirmed.Load(), Preferred: at == best,
+			HeardTick: at.heard.Load(), Confirmed: at.confirmed.Load(), Preferred: at == best,
 		})
 	}
 	return p, true

@@ -225,7 +225,11 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, runsWithin)
 	defer cancel()
-	before, _ := root.Peer(a)
+	peer, _ := root.Peer(a)
+	var before int64
+	for _, at := range peer.Paths {
+		before = max(before, at.HeardTick)
+	}
 	for i := 0; ; i++ {
 		if i%10 == 0 {
 			select {
@@ -237,11 +241,10 @@ func (c *Controller) runsHere(ctx context.Context, a vl1.Address) string {
 		if !wait.For(ctx, runsWithin/30) {
 			return ""
 		}
-		if now, _ := root.Peer(a); now.LastHeard.After(before.LastHeard) {
-			for _, at := range now.Paths {
-				if at.LastHeard.After(before.LastHeard) {
-					return at.Endpoint.String()
-				}
+		peer, _ = root.Peer(a)
+		for _, at := range peer.Paths {
+			if at.HeardTick > before {
+				return at.Endpoint.String()
 			}
 		}
 	}
