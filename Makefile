@@ -57,9 +57,11 @@ test-arm: ## Run the quick tests for 32-bit ARM; needs qemu-user-static [PKGS=./
 # These packages only compute, and the race detector slows them down: a passphrase would take up to 40 s.
 NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/... github.com/oasisprotocol/curve25519-voi/...
 
+# One processor: in Go 1.26 all timers of a synctest bubble share one context of the race detector, which crashes if two threads use it.
+# The detector compares the order of accesses, so it finds races on one processor, too.
 .PHONY: race
 race: ## Run the quick tests with the race detector, but for the main job: its processes are built without [PKGS=./...]
-	@CGO_ENABLED=1 $(TEST) -race $(NO_RACE:%=-gcflags=%=-race=false) -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
+	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
 
 .PHONY: bench
 bench: ## Run the benchmarks [PKGS=./...] [BENCH=regexp] [COUNT=1]
