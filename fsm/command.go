@@ -99,6 +99,9 @@ const (
 
 	KindSetClock             Kind = 35
 	KindRaiseCertificateTime Kind = 36
+
+	KindOperatePlan  Kind = 37 // an [Operate] with a plan
+	KindMemberResume Kind = 38
 )
 
 // kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
@@ -146,6 +149,9 @@ var kinds = [...]struct {
 
 	KindSetClock:             {"set_clock", func() Command { return new(SetClock) }},
 	KindRaiseCertificateTime: {"raise_certificate_time", func() Command { return new(RaiseCertificateTime) }},
+
+	KindOperatePlan:  {"operate", func() Command { return new(Operate) }},
+	KindMemberResume: {"member_resume", func() Command { return new(MemberResume) }},
 }
 
 // String returns the name of the kind for logs and metrics.

@@ -18,7 +18,7 @@ var ErrFeature = errors.New("feature level")
 // a new setting ([SettingKey]) and a new field of a network or a device. Other values that older software cannot read need a new kind.
 func (k Kind) Level() uint16 {
 	switch {
-	case k >= KindRequest && k <= KindRaiseCertificateTime:
+	case k >= KindRequest && k <= KindMemberResume:
 		return 4
 	case k >= KindNetwork && k <= KindAccess:
 		return 3
@@ -100,7 +100,7 @@ func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 // return to it.
 func (s *State) format() uint16 {
 	switch {
-	case !s.requests.empty() || s.Offsets != Offsets{}:
+	case !s.requests.empty() || s.Offsets != Offsets{} || s.OperationPlan != "":
 		return requestsVersion
 	case s.Networks.Empty() && len(s.Audit.Records) == 0 && s.Access.Empty():
 		return snapshotVersion
@@ -133,6 +133,9 @@ func (s *State) FeatureOf(m *Member) uint16 {
 func (s *State) checkRaise(next *Settings) error {
 	if next.FeatureLevel < s.Settings.FeatureLevel {
 		return fmt.Errorf("%w: the cluster uses %d, which cannot be lowered to %d: entries of it may be in the log", ErrFeature, s.Settings.FeatureLevel, next.FeatureLevel)
+	}
+	if next.FeatureLevel > s.Settings.FeatureLevel && s.OperationPlan != "" && s.Operation.Running() {
+		return fmt.Errorf("%w: an upgrade is under way, and may have to go back: wait for its end", ErrFeature)
 	}
 	for i := range s.Members {
 		if m := &s.Members[i]; next.FeatureLevel > s.Settings.FeatureLevel && m.Feature != 0 && int(m.Feature) < next.FeatureLevel {

@@ -24,7 +24,7 @@ type Member struct {
 	Feature   uint16 // highest feature level of its software
 	Status    Status // joining, up or down, as set by entries. [State.StatusOf] also returns suspect
 	Joined    int64  // ms since 1970: when it was admitted; 0: it began the cluster
-	Up        int64  // ms since 1970: when its current epoch began; 0: never
+	Up        int64  // ms since 1970: when it last started; 0: never
 	Position  geo.Unit
 
 	Drain      Drain

@@ -15,6 +15,9 @@ const MaxOperationSteps = 256
 // maxStep is the longest text of a step, in bytes.
 const maxStep = 512
 
+// MaxOperationPlan is the longest plan of an operation, in bytes.
+const MaxOperationPlan = 16 << 10
+
 // OperationID identifies an operation. It is random and not zero.
 type OperationID = [8]byte
 
@@ -47,6 +50,8 @@ type Operate struct {
 	What  string // kind of the operation; What and By are only in the first step
 	By    string
 	Text  string // description of the step, at most 512 bytes
+	// Plan is only in the first step, of an operation that the leader performs itself. The log does not interpret it.
+	Plan string
 }
 
 // OperationPhase is the position of a step in an operation. The numbers are part of the log format.
@@ -59,7 +64,12 @@ const (
 	OperationEnd   OperationPhase = 3
 )
 
-func (*Operate) Kind() Kind { return KindOperate }
+func (c *Operate) Kind() Kind {
+	if c.Plan != "" {
+		return KindOperatePlan
+	}
+	return KindOperate
+}
 
 func (c *Operate) apply(f *FSM) error {
 	o := f.st.Operation
@@ -72,6 +82,7 @@ func (c *Operate) apply(f *FSM) error {
 		return fmt.Errorf("%w: this %s has ended", ErrOperation, o.Kind)
 	case c.Phase == OperationBegin:
 		o = Operation{ID: c.ID, Kind: c.What, By: c.By, Began: f.st.Time}
+		f.st.OperationPlan = c.Plan
 	case !o.Running() || o.ID != c.ID:
 		return fmt.Errorf("%w: it is not under way", ErrOperation)
 	}
@@ -92,6 +103,28 @@ func (c *Operate) payload(w *wire) {
 	}
 	w.string(2, &c.Text)
 	w.need(len(c.Text) <= maxStep, "step of an operation too long")
+	if w.kind == KindOperatePlan {
+		w.plan(&c.Plan)
+		w.need(c.Phase == OperationBegin, "plan in a later step of an operation")
+	}
+}
+
+func (w *wire) plan(p *string) {
+	w.string(2, p)
+	w.need(*p != "" && len(*p) <= MaxOperationPlan, "plan of an operation is empty or too long")
+}
+
+// writePlan writes nothing without a plan, so that the state of an older version keeps its hash.
+func (s *State) writePlan(w *wire) {
+	if s.OperationPlan != "" {
+		w.plan(&s.OperationPlan)
+	}
+}
+
+func (s *State) readPlan(b []byte) error {
+	w := wire{b: b}
+	w.plan(&s.OperationPlan)
+	return w.end()
 }
 
 // operation encodes or decodes the last operation and the history of all operations.

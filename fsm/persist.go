@@ -44,6 +44,7 @@ import (
 //	'U'  at most once  see [Access.write]
 //	'Q'  any number    whole records of the memory of requests: see [requests.write]
 //	'C'  at most once  the [Offsets]
+//	'O'  at most once  the plan of the latest operation
 //	'P'  any number    1 to 8192 peers, in any order: see recordSize
 //	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
 const (
@@ -61,6 +62,7 @@ const (
 	blockAccess   = 'U'
 	blockRequests = 'Q'
 	blockOffsets  = 'C'
+	blockPlan     = 'O'
 	blockEnd      = 'E'
 
 	blockHeader  = 5
@@ -87,17 +89,28 @@ var _ raft.FSMSnapshot = (*Frozen)(nil)
 func (f *FSM) Freeze() (*Frozen, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	return f.freeze()
+}
+
+func (f *FSM) freeze() (*Frozen, error) {
 	if f.st.Halted != "" {
 		return nil, fmt.Errorf("take snapshot: %w: %s", ErrHalted, f.st.Halted)
 	}
 	return &Frozen{state: f.st, peers: f.st.peers.Freeze()}, nil
 }
 
-func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
+// FreezeWhole is [FSM.Freeze] for a state machine that will continue from the result. It fails during a restore.
+func (f *FSM) FreezeWhole() (*Frozen, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.staged != nil {
 		return nil, fmt.Errorf("take snapshot: %w: a snapshot cannot include an unfinished restore", ErrRestoring)
 	}
-	s, err := f.Freeze()
+	return f.freeze()
+}
+
+func (f *FSM) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := f.FreezeWhole()
 	if err != nil {
 		return nil, err // avoids a nil *Frozen in a non-nil interface
 	}
@@ -141,6 +154,7 @@ func (s *Frozen) Write(w io.Writer) error {
 	out.write(blockAccess, st.Access.write)
 	st.requests.write(out)
 	out.write(blockOffsets, st.Offsets.write)
+	out.write(blockPlan, st.writePlan)
 	n := 0
 	s.peers.Range(func(r *table.Record) bool {
 		out.b = appendRecord(out.b, r)
@@ -580,7 +594,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 var maxBlock = map[byte]int{
 	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
 	blockAccess: maxAccessBlock, blockRequests: maxRequestsBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
-	blockOffsets: offsetsSize,
+	blockOffsets: offsetsSize, blockPlan: 2 + MaxOperationPlan,
 }
 
 // block is a block as it was read. Its method payload verifies the checksum.
@@ -672,6 +686,8 @@ func (sr *snapshotReader) body(s *State, peers func(block) error) error {
 			err = s.requests.read(b)
 		case blockOffsets:
 			err = s.Offsets.read(b)
+		case blockPlan:
+			err = s.readPlan(b)
 		case blockEnd:
 			if sr.nets != nil {
 				s.Networks = sr.nets.Set()

@@ -32,6 +32,7 @@ type State struct {
 	// Operation is the latest operation. OperationSteps is the history of all, oldest first.
 	Operation      Operation
 	OperationSteps []OperationStep
+	OperationPlan  string // of the latest operation: see [Operate]
 	RTTs           RTTs
 	Networks       *network.Set // virtual networks; may be nil or empty
 	Audit          AuditLog     // who changed what

@@ -11,7 +11,7 @@ import (
 // The partners of a peer are the last peers that it was introduced to. When it roams, each of them gets a reset and a new introduction. The
 // root must remember them, because it sees nothing of a partner that sends on a dead direct path.
 //
-// The list goes with the peer to its standby and to the target of a handoff. It is not in the log, so a restart of the member loses it.
+// The list goes with the peer to its standby and to the target of a handoff. It is not in the log, so it is lost when the member stops.
 // Partners that are not in the list are found when the peer sends them something through the root.
 const (
 	maxPartners = 16

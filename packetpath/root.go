@@ -49,6 +49,8 @@ type Options struct {
 	Moons      []Moon         // sent to clients that have an older version
 	TCP        TCP            // clients whose UDP is blocked; nil: none. [Root.Run] closes it
 	Lane       *express.Table // relays packets in the kernel; nil: none
+	// Start is closed when the root may read from its sockets and send by itself. Until then another process does. nil: at once.
+	Start <-chan struct{}
 }
 
 // Moon is a signed world that clients orbit beside their planet.
@@ -91,6 +93,11 @@ type Root struct {
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
 
+	start     <-chan struct{}                 // see [Options.Start]
+	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
+	answer    func([]byte) []byte             // see [Root.SetAnswers]
+	questions chan question
+
 	started   time.Time
 	startedMS int64
 
@@ -121,7 +128,7 @@ func New(o Options) *Root {
 	r := &Root{
 		sockets: o.Sockets, tcp: o.TCP, lane: o.Lane, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink,
 		groups: o.Groups, limits: o.Limits, version: o.Version, keepWarm: o.KeepWarm, aes: o.AES, hashing: o.Hashing,
-		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer,
+		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start,
 		started: now, startedMS: now.UnixMilli(),
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
@@ -159,6 +166,41 @@ func (r *Root) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
+	if r.controller != nil {
+		wg.Go(func() { r.controller.Serve(ctx, r) })
+	}
+	served := make(chan struct{})
+	go func() {
+		defer close(served)
+		if r.services != nil {
+			r.services.Serve(ctx, r)
+		}
+	}()
+	if r.start != nil {
+		select {
+		case <-r.start:
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() == nil {
+		r.startWorkers(ctx, &wg, cancel)
+	}
+
+	<-ctx.Done()
+	<-served              // the services reset their connections first
+	_ = r.sockets.Close() // ends the readers
+	if r.tcp != nil {
+		_ = r.tcp.Close()
+	}
+	wg.Wait()
+	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// startWorkers starts all that read, and all that send by themselves. They cancel ctx if a socket fails.
+func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel context.CancelCauseFunc) {
 	for port, l := range r.sockets.listeners {
 		for group, conn := range l.conns {
 			w := r.newWorker(group)
@@ -196,28 +238,10 @@ func (r *Root) Run(ctx context.Context) error {
 	}
 	maintenance := r.newWorker(0)
 	wg.Go(func() { maintenance.maintain(ctx) })
-	if r.controller != nil {
-		wg.Go(func() { r.controller.Serve(ctx, r) })
+	if r.questions != nil {
+		w := r.newWorker(0)
+		wg.Go(func() { w.answerQuestions(ctx) })
 	}
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		if r.services != nil {
-			r.services.Serve(ctx, r)
-		}
-	}()
-
-	<-ctx.Done()
-	<-served              // the services reset their connections first
-	_ = r.sockets.Close() // ends the readers
-	if r.tcp != nil {
-		_ = r.tcp.Close()
-	}
-	wg.Wait()
-	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
-		return err
-	}
-	return nil
 }
 
 // Fence stops or resumes all answers to clients. A member that the cluster declared down must be silent, because others take its peers.

@@ -417,6 +417,7 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 		return
 	}
 	if !at.confirmed.Load() {
+		w.root.noteChange(s)
 		w.challenge(s, at)
 		w.await(s) // another member may have sent the peer here: clients before 1.2.6 arrive with an ECHO
 	} else if s.showsKeptPath(p.Verb()) {
@@ -459,6 +460,8 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 		w.gather(s, p, from)
 	case vl1.VerbNetworkConfigRequest:
 		w.networkConfig(s, p, from)
+	case vl1.VerbUserMessage:
+		w.question(s, at, p, from)
 	case vl1.VerbNop:
 	case vl1.VerbNetworkCredentials:
 		w.presented(s.id.Address, p)
@@ -512,6 +515,7 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 			s.main[family(from.addr.Addr())].Store(at)
 		}
 		w.inc(PathsConfirmed)
+		w.root.noteChange(s)
 		w.noticeRoam(s, at, before)
 		w.budget = unlimited
 		w.steerLater(s, at, true)

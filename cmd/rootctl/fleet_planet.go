@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/rollout"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -61,7 +62,7 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 		Long:    "show compares the planets of the clusters with each other and with the endpoints of their members. The exit code is 1 if anything differs.",
 		Example: "  rootctl fleet planet show --fleet fleet.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.withPlanets(cmd.Context(), path, func(_ *fleetClients, all []heldPlanet) error {
+			return e.withPlanets(cmd.Context(), path, func(_ *rollout.Clients, all []heldPlanet) error {
 				wrong := wrongPlanets(all, e.now())
 				out := []fleetPlanet{}
 				for _, h := range all {
@@ -98,15 +99,15 @@ func (e *env) printPlanets(all []heldPlanet, wrong []string) {
 }
 
 // withPlanets opens the fleet, gets its planets, and calls f.
-func (e *env) withPlanets(ctx context.Context, path string, f func(*fleetClients, []heldPlanet) error) error {
+func (e *env) withPlanets(ctx context.Context, path string, f func(*rollout.Clients, []heldPlanet) error) error {
 	c, err := openFleet(e, path)
 	if err != nil {
 		return err
 	}
-	defer c.close()
-	all := make([]heldPlanet, len(c.fleet.Clusters))
-	for i, o := range c.fleet.Clusters {
-		if all[i], err = inCluster(ctx, c, o.Name, func(a *admin.Client) (heldPlanet, error) { return planetFrom(ctx, a, o.Name) }); err != nil {
+	defer c.Close()
+	all := make([]heldPlanet, len(c.Fleet.Clusters))
+	for i, o := range c.Fleet.Clusters {
+		if all[i], err = rollout.InCluster(ctx, c, o.Name, func(a *admin.Client) (heldPlanet, error) { return planetFrom(ctx, a, o.Name) }); err != nil {
 			return err
 		}
 	}
@@ -122,7 +123,7 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 			"Sign it with planet sign where the key is, then publish it with fleet planet publish.",
 		Example: "  rootctl fleet planet prepare --fleet fleet.toml --out planet.new\n  rootctl planet sign planet.new --key planet.key\n  rootctl fleet planet publish planet.new --fleet fleet.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.withPlanets(cmd.Context(), path, func(_ *fleetClients, all []heldPlanet) error {
+			return e.withPlanets(cmd.Context(), path, func(_ *rollout.Clients, all []heldPlanet) error {
 				held, next, err := nextFleetPlanet(all, e.now())
 				if err != nil {
 					return err
@@ -199,7 +200,7 @@ func newFleetPlanetPublish(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.withPlanets(cmd.Context(), path, func(c *fleetClients, all []heldPlanet) error {
+			return e.withPlanets(cmd.Context(), path, func(c *rollout.Clients, all []heldPlanet) error {
 				return e.publishToFleet(cmd.Context(), c, all, args[0], w, raw)
 			})
 		},
@@ -208,7 +209,7 @@ func newFleetPlanetPublish(e *env) *cobra.Command {
 	return c
 }
 
-func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPlanet, name string, w *vl1.World, raw []byte) error {
+func (e *env) publishToFleet(ctx context.Context, c *rollout.Clients, all []heldPlanet, name string, w *vl1.World, raw []byte) error {
 	if err := requireValid(name, w); err != nil {
 		return err
 	}
@@ -226,7 +227,7 @@ func (e *env) publishToFleet(ctx context.Context, c *fleetClients, all []heldPla
 			e.note("%s already has this planet", h.cluster)
 			continue
 		}
-		p, err := inCluster(ctx, c, h.cluster, func(a *admin.Client) (*admin.Planet, error) {
+		p, err := rollout.InCluster(ctx, c, h.cluster, func(a *admin.Client) (*admin.Planet, error) {
 			p, err := a.PublishPlanet(ctx, raw)
 			if now, lookErr := a.Planet(ctx); err != nil && lookErr == nil && now.Fingerprint == fingerprint {
 				return now, nil // the cluster got the planet from the other cluster meanwhile

@@ -20,15 +20,16 @@ import (
 )
 
 type initOptions struct {
-	name      string
-	cluster   string
-	endpoints []string
-	identity  string
-	planet    string
-	key       string
-	worldID   string
-	second    secondPort
-	from      initFrom
+	name       string
+	cluster    string
+	endpoints  []string
+	identity   string
+	planet     string
+	key        string
+	worldID    string
+	second     secondPort
+	from       initFrom
+	upgradeKey upgradeKeyFlag
 }
 
 func newInit(e *env) *cobra.Command {
@@ -52,6 +53,9 @@ func newInit(e *env) *cobra.Command {
 			"  rootctl init --identity identity.secret --planet planet --key planet.key\n" +
 			"  rootctl init --from alice.rootd-snapshot --endpoint 203.0.113.9:9993 --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.upgradeKey.parse(); err != nil {
+				return err
+			}
 			if o.from.path != "" {
 				return initializeFrom(cmd.Context(), e, o)
 			}
@@ -70,6 +74,7 @@ func newInit(e *env) *cobra.Command {
 	f.StringVar(&o.planet, "planet", "", "use this planet file instead of a new one; needs --identity")
 	f.StringVar(&o.key, "key", "", "use this signing key (text, mkworld's .c25519, or a world definition with signingKey_SECRET)")
 	f.StringVar(&o.worldID, "world-id", "", "world ID of a new planet, hexadecimal (default: random)")
+	o.upgradeKey.add(c, "a key that init makes on this machine")
 	o.from.flags(c)
 	return c
 }
@@ -91,6 +96,7 @@ type initResult struct {
 	Clients     int              `json:"clients,omitzero"`  // of the zerotier-one that this root replaces
 	Networks    int              `json:"networks,omitzero"` // of its controller
 	Port        uint16           `json:"port,omitzero"`     // UDP port of that zerotier-one
+	Upgrades    string           `json:"upgrades,omitzero"` // which programs a new root runs
 	Warnings    []string         `json:"warnings,omitzero"`
 }
 
@@ -133,7 +139,11 @@ func initialize(e *env, o *initOptions) error {
 		warnings = append(warnings, from.warnings...)
 	}
 	own := rootEndpoints(d.Planet, d.Identity.Identity)
+	upgrades := ""
 	if d.Created {
+		if upgrades, err = e.trustAtInit(&o.upgradeKey); err != nil {
+			return err
+		}
 		guessed := len(o.endpoints) == 0 && opts.Planet == nil && len(from.moonEndpoints()) == 0
 		if err := d.RecordEndpoints(own, guessed); err != nil {
 			return err
@@ -153,10 +163,10 @@ func initialize(e *env, o *initOptions) error {
 			DataDir: d.Path, Created: d.Created, Name: d.Meta.Name, Cluster: d.Meta.Cluster, ClusterName: d.Meta.ClusterLabel(), Address: d.Identity.Address,
 			Identity: d.Identity.Identity.String(), WorldID: worldID(d.Planet.ID), Timestamp: d.Planet.Timestamp,
 			Fingerprint: d.Fingerprint(), Endpoints: own, SigningKey: d.SigningKey != nil,
-			Clients: from.peers.Count, Networks: len(from.networks), Port: from.port, Warnings: warnings,
+			Clients: from.peers.Count, Networks: len(from.networks), Port: from.port, Upgrades: upgrades, Warnings: warnings,
 		})
 	}
-	e.printInit(d, own, keyAdded, warnings)
+	e.printInit(d, own, keyAdded, upgrades, warnings)
 	if d.Created || from != nil && from.isHome {
 		e.printNext(d, from, opts.Planet != nil)
 	}
@@ -261,7 +271,7 @@ func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, w
 	return endpoints, warnings, nil
 }
 
-func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, warnings []string) {
+func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upgrades string, warnings []string) {
 	switch {
 	case d.Created:
 		e.printf("Made a root in %s\n\n", d.Path)
@@ -281,6 +291,7 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, war
 		"planet", filepath.Join(d.Path, datadir.FilePlanet)+", world "+worldID(d.Planet.ID)+", fingerprint "+d.Fingerprint(),
 		"endpoints", joinAddrs(own),
 		"signing key", key,
+		"upgrades", upgrades,
 	)
 	for _, w := range warnings {
 		e.printf("! %s\n", w)

@@ -84,6 +84,11 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if err := d.RecordEndpoints(d.Meta.Endpoints, len(o.endpoints) == 0); err != nil {
 		return err
 	}
+	upgrades, err := e.trustAtInit(&o.upgradeKey)
+	if err != nil {
+		return err
+	}
+	e.note("upgrades: this member %s", upgrades)
 	return e.showFounding(done)
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/program"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
@@ -43,6 +44,8 @@ type joinOptions struct {
 	start     bool
 	wait      time.Duration
 	mustWait  bool // --wait was given
+
+	upgradeKey upgradeKeyFlag
 }
 
 func newJoin(e *env) *cobra.Command {
@@ -70,6 +73,9 @@ func newJoin(e *env) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.mustWait = cmd.Flags().Changed("wait")
+			if err := o.upgradeKey.parse(); err != nil {
+				return err
+			}
 			return joinCluster(cmd.Context(), e, &o, args)
 		},
 	}
@@ -78,6 +84,7 @@ func newJoin(e *env) *cobra.Command {
 	f.StringVar(&o.address, "address", "", "host:port where other members reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
 	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for clients; may be repeated (default: guessed from the network interfaces)")
 	o.second.flag(f)
+	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
 	f.BoolVar(&o.force, "force", false, "join without testing the endpoints")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
@@ -203,7 +210,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 			return nil, err
 		}
 	}
-	d, err := e.joinAndStore(ctx, r, line)
+	d, err := e.joinAndStore(ctx, r, &o.upgradeKey, line)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +218,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 }
 
 // joinAndStore joins the cluster and writes the data directory.
-func (e *env) joinAndStore(ctx context.Context, r join.Options, line *statusLine) (_ *datadir.Dir, err error) {
+func (e *env) joinAndStore(ctx context.Context, r join.Options, trust *upgradeKeyFlag, line *statusLine) (_ *datadir.Dir, err error) {
 	j, err := datadir.BeginJoin(e.dataDir, r.Token.CA, e.now())
 	if err != nil {
 		return nil, err
@@ -239,7 +246,10 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, line *statusLine
 	if err != nil {
 		return nil, err
 	}
-	return d, d.Close() // rootd needs the lock
+	if keys := trust.or(res.Offer.UpgradeKeys); len(keys) > 0 {
+		err = keys.Save(d.Path)
+	}
+	return d, errors.Join(err, d.Close()) // rootd needs the lock
 }
 
 // answerProbes opens the endpoints while members probe them. The function it returns closes them again: rootd needs them.
@@ -273,11 +283,13 @@ type joinResult struct {
 	Running   bool             `json:"running"`
 	Ready     bool             `json:"ready"` // caught up, and a voter or a standby
 	State     string           `json:"state"`
+	Keys      []string         `json:"upgrade_keys"` // IDs of those whose programs it runs
 }
 
 // afterJoin starts rootd or prints how to start it. Then it waits for the member.
 func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) error {
 	table := e.output != "json"
+	keys, _ := program.ReadKeys(d.Path) // a damaged file counts as none
 	if table {
 		e.fields(
 			"member", fmt.Sprintf("%s, ID %d", d.Meta.Name, d.Meta.Member),
@@ -286,6 +298,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 			"directory", d.Path,
 			"address", d.Meta.Address,
 			"endpoints", joinAddrs(d.Meta.Endpoints),
+			"upgrades", describeTrust(keys),
 		)
 	}
 	running := e.rootdAnswers(ctx)
@@ -300,7 +313,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 	}
 	result := joinResult{
 		DataDir: d.Path, Member: d.Meta.Member, Name: d.Meta.Name, Cluster: d.Meta.Cluster, Root: d.Identity.Address, Address: d.Meta.Address,
-		Endpoints: d.Meta.Endpoints, Running: running, State: "prepared",
+		Endpoints: d.Meta.Endpoints, Running: running, State: "prepared", Keys: keys.IDs(),
 	}
 	var err error
 	if o.wait > 0 && (running || o.start || o.mustWait) {
@@ -368,6 +381,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 		"address", r.Address,
 		"endpoints", joinAddrs(r.Endpoints),
 		"directory", e.dataDir,
+		"upgrades", describeTrust(o.upgradeKey.or(p.UpgradeKeys)),
 	)
 	e.printf("\nMembers:\n")
 	for m, row := range rows(e, p.Members, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS") {

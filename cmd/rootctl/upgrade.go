@@ -1,70 +1,118 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/transport/admin"
 	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/transport/admin"
 )
 
-const featureKey = "feature_level"
-
 func newUpgrade(e *env) *cobra.Command {
-	o := rollOptions{kind: "upgrade"}
+	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Upgrade}}, clusterOptions{}
 	back := false
-	c := group("upgrade", "Upgrade a fleet member by member",
-		"With --fleet, upgrade installs the next version on all members of a fleet, one at a time, one cluster after the other, each leader last. "+
-			"It starts only while every cluster is healthy. After each member it checks that the member is back, up to date and reachable, and that the peers are back. "+
-			"If a check fails, it stops and names the reason; all other members continue to serve. Every step is logged (upgrade history), so --resume continues where it stopped.\n\n"+
-			"While members run two versions, the cluster uses the feature level of the older one. finalize raises the level; after that you cannot go back to the older version.",
-		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e))
-	c.Example = "  rootctl upgrade --fleet fleet.toml --plan\n  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume\n  rootctl upgrade --fleet fleet.toml --rollback\n  rootctl upgrade status"
-	c.RunE = func(cmd *cobra.Command, _ []string) error {
-		if cmd.Flags().NFlag() == 0 {
+	c := group("upgrade [FILE...]", "Upgrade all members, and then the other cluster",
+		"upgrade gives the cluster a new rootd: the program itself, or the .tar.gz of a release, one for each platform. It shows the plan and asks. "+
+			"The cluster does the rest, also if you close the terminal. One member after the other hands its sockets to the new program, which is then "+
+			"checked. If it fails, all members go back. Another cluster of the planet follows by itself.\n\n"+
+			"Members run only signed files: see rootctl upgrade trust. upgrade takes the signature from FILE.minisig, or signs with the key of this machine.\n\n"+
+			"With --fleet, the commands of a fleet file install and restart instead. That is for containers, and for members that cannot replace themselves.\n\n"+
+			"While members run two versions, the cluster uses the feature level of the older one. finalize raises the level; "+
+			"after that you cannot go back to the older version.",
+		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e), newUpgradeTrust(e), newUpgradeSign(e))
+	c.Example = "  rootctl upgrade rootd-0.5.0-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
+		"  rootctl upgrade --fleet fleet.toml --plan\n  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume"
+	c.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		if _, err := os.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], "./") && args[0] != "rootd" {
+			return noArgs(cmd, args) // a mistyped command
+		}
+		return nil
+	}
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().NFlag()+len(args) == 0 {
 			return cmd.Help()
 		}
-		if back {
-			o.kind = "rollback"
+		if own.files = args; back {
+			o.Kind = rollout.Rollback
 		}
-		return e.roll(cmd.Context(), o)
+		switch needsFile := o.fleet == "" && !back && !o.Resume && !o.abandon; {
+		case needsFile && len(args) == 0:
+			return usageError("FILE or --fleet is missing")
+		case !needsFile && len(args) > 0:
+			return usageError("FILE cannot be used with --fleet, --rollback, --resume or --abandon")
+		}
+		return e.rollOrOperate(cmd, &o, &own)
 	}
-	rollFlags(c, &o)
-	c.Flags().BoolVar(&back, "rollback", false, "undo an upgrade, last member first, with the rollback command of the fleet file")
-	c.Flags().StringVar(&o.save, "save", ".", "directory for an archive of each cluster, saved before the first member is upgraded, without secrets; \"\": none")
-	c.Flags().StringVar(&o.to, "to", "", "version that each member must report afterwards")
+	rollFlags(c, &o, &own)
+	f := c.Flags()
+	f.BoolVar(&back, "rollback", false, "undo an upgrade, broken members first")
+	f.StringVar(&o.save, "save", ".", "directory for an archive of each cluster, saved before the first member is upgraded, without secrets; "+
+		"\"\": none. Without --fleet, only if it is given")
+	f.StringVar(&o.To, "to", "", "with --fleet: version that each member must report afterwards")
+	f.StringVar(&own.key, "key", "", "sign FILE with the secret key in this file")
+	f.DurationVar(&own.watch, "watch", 2*time.Minute, "how long the first member is checked")
+	f.DurationVar(&own.bake, "bake", 10*time.Minute, "how long this cluster must be well before another one follows")
 	c.MarkFlagsMutuallyExclusive("resume", "rollback", "abandon")
 	return c
 }
 
 func newRestart(e *env) *cobra.Command {
-	o := rollOptions{kind: "restart"}
+	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Restart}}, clusterOptions{}
 	c := &cobra.Command{
-		Use:     "restart",
-		Short:   "Restart a fleet member by member",
-		Long:    "restart works like upgrade, but runs the restart command of the fleet file. Use it to apply a new configuration.",
-		Example: "  rootctl restart --fleet fleet.toml --plan\n  rootctl restart --fleet fleet.toml --only alice",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return e.roll(cmd.Context(), o) },
+		Use:   "restart",
+		Short: "Restart all members, to apply a new configuration",
+		Long: "restart works like upgrade, but with the program that each member has. Each one first tests its configuration, and then hands its " +
+			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --fleet, it runs the restart command of the fleet file.",
+		Example: "  rootctl restart\n  rootctl restart --fleet fleet.toml --plan\n  rootctl restart --fleet fleet.toml --only alice",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
-	rollFlags(c, &o)
+	rollFlags(c, &o, &own)
 	c.Flags().Bool("rolling", true, "restart one member after the other (always on)")
 	c.MarkFlagsMutuallyExclusive("resume", "abandon")
 	return c
 }
 
-func rollFlags(c *cobra.Command, o *rollOptions) {
+func rollFlags(c *cobra.Command, o *rollOptions, own *clusterOptions) {
 	f := c.Flags()
-	f.StringVar(&o.fleet, "fleet", "", "file that describes the fleet")
-	f.StringVar(&o.only, "only", "", "only this cluster")
-	f.StringVar(&o.canary, "canary", "", "only this member, [CLUSTER/]MEMBER; continue with --resume")
+	f.StringVar(&o.fleet, "fleet", "", "use the commands of this fleet file")
+	f.StringVar(&o.Only, "only", "", "only this cluster")
+	f.StringVar(&o.Canary, "canary", "", "begin with this member; with --fleet, [CLUSTER/]MEMBER, and stop until --resume")
+	f.DurationVar(&own.settle, "settle", 20*time.Second, "how long each further member is checked")
 	f.BoolVar(&o.plan, "plan", false, "print the steps and every reason for a refusal")
-	f.BoolVar(&o.resume, "resume", false, "continue an operation that was interrupted or stopped")
-	f.BoolVar(&o.abandon, "abandon", false, "end an interrupted operation and leave all members as they are")
+	f.BoolVar(&o.Force, "force", false, "go on although members or another root have problems")
+	f.BoolVar(&o.Resume, "resume", false, "watch the operation under way; with --fleet, continue one that was interrupted or stopped")
+	f.BoolVar(&o.abandon, "abandon", false, "end the operation, and leave all members at their version")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
+}
+
+// rollOrOperate refuses flags that would have no effect.
+func (e *env) rollOrOperate(cmd *cobra.Command, o *rollOptions, own *clusterOptions) error {
+	given := cmd.Flags().Changed
+	switch {
+	case o.fleet != "" && slices.ContainsFunc([]string{"key", "watch", "settle", "bake"}, given):
+		return usageError("--key, --watch, --settle and --bake cannot be used with --fleet: its file has the times")
+	case o.fleet != "":
+		return e.roll(cmd.Context(), *o)
+	case given("to"):
+		return usageError("--to needs --fleet")
+	case own.settle <= 0 || given("watch") && own.watch <= 0 || given("bake") && own.bake <= 0:
+		return usageError("--watch, --settle and --bake must be longer than 0s")
+	case !given("save"):
+		o.save = ""
+	}
+	return e.operate(cmd.Context(), o, own)
 }
 
 func newUpgradeHistory(e *env) *cobra.Command {
@@ -79,7 +127,7 @@ func newUpgradeHistory(e *env) *cobra.Command {
 				for l, row := range rows(e, o.History, "TIME", "OPERATION", "STEP") {
 					row(l.At.Local().Format(time.DateTime), l.ID, l.Text)
 				}
-				if o.Running {
+				if o.Running && !o.ByLeader {
 					e.note("\n%s by %s is under way, or was interrupted: its last step was %s", o.Kind, o.By, ago(e.now(), o.Last))
 				}
 			})
@@ -91,6 +139,7 @@ type versions struct {
 	Used       int             `json:"feature_level"` // used by the cluster
 	Understood int             `json:"understood"`    // understood by all members
 	Members    []versionMember `json:"members"`
+	Roots      []string        `json:"other_roots,omitempty"`
 }
 
 type versionMember struct {
@@ -98,18 +147,8 @@ type versionMember struct {
 	Status  string `json:"status"`
 	Version string `json:"version"`
 	Feature int    `json:"feature"`
-}
 
-func featureLevel(settings []admin.Setting) (int, error) {
-	i := slices.IndexFunc(settings, func(s admin.Setting) bool { return s.Key == featureKey })
-	if i < 0 {
-		return 1, nil
-	}
-	level, err := strconv.Atoi(settings[i].Value)
-	if err != nil {
-		return 0, fmt.Errorf("setting %s: %w", featureKey, err)
-	}
-	return level, nil
+	Program *admin.MemberProgram `json:"program,omitempty"` // nil: its version reports none
 }
 
 func (e *env) versions(ctx context.Context) (*versions, error) {
@@ -122,17 +161,58 @@ func (e *env) versions(ctx context.Context) (*versions, error) {
 		return nil, err
 	}
 	v := new(versions)
-	if v.Used, err = featureLevel(settings); err != nil {
+	if v.Used, err = rollout.FeatureLevel(settings); err != nil {
 		return nil, err
 	}
 	for i, m := range all.Members {
 		if i == 0 || int(m.Feature) < v.Understood {
 			v.Understood = int(m.Feature)
 		}
-		v.Members = append(v.Members, versionMember{m.Name, m.Status, m.Version, int(m.Feature)})
+		v.Members = append(v.Members, versionMember{Name: m.Name, Status: m.Status, Version: m.Version, Feature: int(m.Feature)})
 	}
 	v.Understood = max(v.Understood, v.Used)
 	return v, nil
+}
+
+// addPrograms adds what the members report about their programs.
+func (e *env) addPrograms(ctx context.Context, v *versions) error {
+	s, err := e.rootd().UpgradeStatus(ctx)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	v.Roots = s.Roots
+	for i := range v.Members {
+		if at := slices.IndexFunc(s.Members, func(p admin.MemberProgram) bool { return p.Name == v.Members[i].Name && p.Silent == "" }); at >= 0 {
+			v.Members[i].Program = &s.Members[at]
+		}
+	}
+	return nil
+}
+
+func (e *env) printVersions(v *versions) {
+	e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all members", v.Understood))
+	e.printf("\n")
+	var remarks []string
+	for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "UNDERSTANDS", "FORMER", "LAST TURN", "KEYS") {
+		p, turn := cmp.Or(m.Program, new(admin.MemberProgram)), ""
+		if t := p.Turn; t != nil {
+			if turn = t.Outcome; t.Reason != "" {
+				remarks = append(remarks, fmt.Sprintf("! rootd %s failed on member %s: %s", t.Version, m.Name, t.Reason))
+			}
+		}
+		if p.Refuses != "" {
+			remarks = append(remarks, fmt.Sprintf("member %s takes no FILE: %s", m.Name, p.Refuses))
+		}
+		if p.Follows != "" {
+			remarks = append(remarks, p.Follows)
+		}
+		row(m.Name, m.Status, orDash(m.Version), strconv.Itoa(m.Feature), orDash(p.Former), orDash(turn), orDash(strings.Join(p.Keys, " ")))
+	}
+	for _, line := range slices.Concat(remarks, v.Roots) {
+		e.printf("%s\n", line)
+	}
 }
 
 // behind returns the members that support a lower feature level than others.
@@ -152,16 +232,15 @@ func (v *versions) behind() (names []string) {
 func newUpgradeStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
-		Short:   "Show the members' versions and the feature level",
+		Short:   "Show the members' versions, their last turn, and the feature level",
 		Example: "  rootctl upgrade status\n  rootctl upgrade status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v, err := e.versions(cmd.Context())
+			if err == nil {
+				err = e.addPrograms(cmd.Context(), v)
+			}
 			return e.print(v, err, func() {
-				e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all members", v.Understood))
-				e.printf("\n")
-				for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "UNDERSTANDS") {
-					row(m.Name, m.Status, orDash(m.Version), strconv.Itoa(m.Feature))
-				}
+				e.printVersions(v)
 				if v.Understood > v.Used {
 					e.note("\nall members understand level %d: rootctl upgrade finalize switches to it; you cannot go back to an older version afterwards", v.Understood)
 				}
@@ -171,7 +250,8 @@ func newUpgradeStatus(e *env) *cobra.Command {
 }
 
 func newUpgradeFinalize(e *env) *cobra.Command {
-	return &cobra.Command{
+	yes := false
+	c := &cobra.Command{
 		Use:     "finalize",
 		Short:   "Raise the feature level to what all members understand",
 		Long:    "finalize raises the cluster's feature level to the highest that every member understands. You cannot go back to the previous version afterwards.",
@@ -187,8 +267,13 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 					hint: "upgrade them, then run this again",
 				}
 			}
+			if v.Understood > v.Used && !yes && e.terminal() {
+				if err := e.confirm(fmt.Sprintf("After this, no member can go back to a version below feature level %d. Finalize?", v.Understood)); err != nil {
+					return err
+				}
+			}
 			if v.Understood > v.Used {
-				if _, err := e.rootd().SetSetting(cmd.Context(), featureKey, strconv.Itoa(v.Understood)); err != nil {
+				if _, err := e.rootd().SetSetting(cmd.Context(), rollout.FeatureKey, strconv.Itoa(v.Understood)); err != nil {
 					return err
 				}
 			}
@@ -206,4 +291,6 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 			})
 		},
 	}
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt, which only a terminal gets")
+	return c
 }

@@ -208,18 +208,13 @@ func TestRollingRestart(t *testing.T) {
 		}
 		code, out := h.run(after, run...)
 		switch {
-		case began && strings.Contains(out, "no operation to resume"): // rootctl was killed after its last step, and the member that we queried lagged behind
-			rounds++
+		case began && strings.Contains(out, "no operation to resume"): // rootctl was killed before its first step, or after its last
 			began = false
-		case !began && code == 1 && strings.Contains(out, "is under way"): // the operation had begun, but the member that we queried lagged behind
+		case !began && code == 1 && strings.Contains(out, "is under way"): // the first step of a killed rootctl reached the log late
 			began = true
 		case code == -1:
 			killed++
-			o, err := h.operation()
-			if err != nil {
-				t.Fatal(err)
-			}
-			began = o.Running
+			began = true
 		case code == 0:
 			rounds++
 			began = false
@@ -229,7 +224,11 @@ func TestRollingRestart(t *testing.T) {
 	}
 	if rounds == 0 {
 		rounds = 1
-		if code, out := h.run(0, args...); code != 0 {
+		code, out := h.run(0, args...)
+		if strings.Contains(out, "is under way") {
+			code, out = h.run(0, append(args, "--resume")...)
+		}
+		if code != 0 {
 			t.Fatal(out)
 		}
 	}
@@ -323,13 +322,4 @@ func (h *operator) waitHealthy(fleet string) {
 		}
 	}
 	h.Fatalf("the fleet is not healthy:\n%s", out)
-}
-
-func (h *operator) operation() (o *admin.Operation, err error) {
-	for i := range h.members {
-		if o, err = h.admin(i).Operation(h.ctx); err == nil {
-			return o, nil
-		}
-	}
-	return nil, err
 }

@@ -25,6 +25,9 @@ const (
 	crash  variant = "crash"  // exits at the start
 	deaf   variant = "deaf"   // runs normally but does not answer HELLOs
 	forget variant = "forget" // deletes its log at every start
+
+	// faulty has the fault that the file "fault" in its data directory names, or none. So one build stands for many versions.
+	faulty variant = "2.0.0"
 )
 
 // edit replaces a text that occurs once in a file. If old is empty, it creates the file.
@@ -53,6 +56,13 @@ var variants = map[variant][]edit{
 		{"fsm/codec.go", "&& int(k) < len(kinds) }", "&& k < KindNetwork }"},
 		{"fsm/persist.go", "sr.version > requestsVersion:", "sr.version > snapshotVersion:"},
 	},
+	faulty: {
+		{"packetpath/fault.go", "", faults},
+		{"packetpath/relay.go", "func (w *worker) pass(b []byte, hopByte int, to origin) {\n", "func (w *worker) pass(b []byte, hopByte int, to origin) {\nif dropsRelay(w.now) {\nreturn\n}\n"},
+		{"packetpath/root.go", "\ts := &Sockets{}\n", "\ts := &Sockets{}\nif Fault == \"does not start\" {\nreturn nil, errors.New(\"an early bug\")\n}\n"},
+		{"packetpath/frames.go", "\tif w.root.services == nil ||", "\tif Fault == \"no names\" || w.root.services == nil ||"},
+		{"packetpath/inherit.go", "\tvar d importer\n", "\tvar d importer\nif Fault == \"crashes with the log\" {\npanic(\"a late bug\")\n}\n"},
+	},
 	crash: {{"cmd/rootd/main.go", "func main() {\n", "func main() {\n\tpanic(\"a bug\")\n"}},
 	deaf: {
 		{"packetpath/attach.go", "func (w *worker) hello(p vl1.Packet, from origin) {\n", "func (w *worker) hello(p vl1.Packet, from origin) {\n\treturn\n"},
@@ -80,6 +90,44 @@ func (*Note) Kind() Kind { return KindNote }
 func (c *Note) payload(w *wire) { num(w, 4, &c.N) }
 
 func (c *Note) apply(f *FSM) error { return f.set([]KeyValue{{"last_note", strconv.Itoa(int(c.N))}}) }
+`
+
+const faults = `package packetpath
+
+import (
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+var Fault = func() string {
+	at := slices.Index(os.Args, "-data-dir")
+	if at < 0 {
+		return ""
+	}
+	b, _ := os.ReadFile(os.Args[at+1] + "/fault")
+	fault, checks := string(b), slices.Contains(os.Args, "-check")
+	after, err := time.ParseDuration(fault)
+	switch {
+	case fault == "refuses" && checks:
+		println("rootd: there is no setting listen")
+		os.Exit(2)
+	case err == nil && !checks:
+		time.AfterFunc(after, func() { panic("a bug") })
+	}
+	return fault
+}()
+
+var relays, second atomic.Int64
+
+func dropsRelay(now int64) bool {
+	if Fault == "slow relays" && second.Swap(now/1000) != now/1000 {
+		relays.Store(0)
+	}
+	n := relays.Add(1)
+	return Fault == "drops relays" && n%10 != 0 || Fault == "slow relays" && n > 35
+}
 `
 
 // TestVariants checks that all edits still match the sources. It compiles nothing.
@@ -122,12 +170,12 @@ func (v variant) overlay(t testing.TB, root string) string {
 }
 
 // variant builds rootd or rootctl as a variant, whose name becomes its version.
-func (h *operator) variant(v variant, program string) string {
-	h.Helper()
+func (c *realCluster) variant(v variant, program string) string {
+	c.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
-		h.Fatal(err)
+		c.Fatal(err)
 	}
-	dir := procs.Build(h, "-overlay="+v.overlay(h, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
+	dir := procs.Build(c, "-overlay="+v.overlay(c, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
 	return filepath.Join(dir, program)
 }

@@ -58,6 +58,7 @@ var _ interface {
 	admin.PeerMapper
 	admin.Syncer
 	admin.Committer
+	admin.Upgrades
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
@@ -145,7 +146,7 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(st.Notices, upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices())
+	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices())
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string

@@ -51,6 +51,7 @@ type Config struct {
 	Relay     RelayConfig     `section:"relay" help:"Packets between peers without a direct path."`
 	Multicast MulticastConfig `section:"multicast" help:"Multicast groups, in memory only."`
 	Backup    BackupConfig    `section:"backup" help:"Automatic backups by the leader. Use the same values on all members."`
+	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
 }
 
@@ -179,6 +180,11 @@ type BackupConfig struct {
 	S3Credentials string        `key:"s3_credentials" help:"File with the access key and the secret key on two lines, readable by its owner only. Empty: from the environment."`
 }
 
+// UpgradeConfig decides whether this member runs programs from the network.
+type UpgradeConfig struct {
+	Accept bool `key:"accept" default:"true" help:"Run a program that is signed by a key in upgrade.pub, in the data directory. false: take none."`
+}
+
 // PlanetConfig is used only when the data directory is created.
 type PlanetConfig struct {
 	WorldID uint64 `key:"world_id" help:"World ID, up to 16 hexadecimal digits. Empty: random."`
@@ -217,10 +223,13 @@ type Invocation struct {
 	File    string // configuration file, "" if none was named
 	Check   bool   // only check the configuration
 	Version bool   // only print the version
+	Reload  bool   // only ask the running rootd for a turn
 }
 
 // ParseArgs reads the command line and the configuration file: defaults, then the file, then flags. It reports all mistakes together
 // in a [settings.Mistakes]. For -help it writes the help to usage and returns [flag.ErrHelp].
+//
+// If only settings are wrong, it also returns the others: the program that serves may be newer, and know more of them.
 func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	inv := &Invocation{Config: DefaultConfig()}
 	l := settings.NewLoader(allSettings(), &inv.Config)
@@ -230,6 +239,7 @@ func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	flags.StringVar(&inv.File, "config", "", "")
 	flags.BoolVar(&inv.Check, "check", false, "")
 	flags.BoolVar(&inv.Version, "version", false, "")
+	flags.BoolVar(&inv.Reload, "reload", false, "")
 	var given []func() // applied after the file
 	for _, s := range allSettings() {
 		set := func(text string) error { given = append(given, func() { l.Flag(s, text) }); return nil }
@@ -254,17 +264,15 @@ func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	}
 
 	if inv.File != "" {
-		if err := l.File(inv.File); err != nil {
-			return nil, err
-		}
+		err = l.File(inv.File)
 	}
 	for _, set := range given {
 		set()
 	}
-	if err := l.Check(inv.Config.rules); err != nil {
-		return nil, err
+	if err == nil {
+		err = l.Check(inv.Config.rules)
 	}
-	return inv, nil
+	return inv, err
 }
 
 // missingValue refuses a flag that would take the next flag as its value.
@@ -303,6 +311,9 @@ Usage: rootd [-config FILE] [flags]
 	Read settings from a TOML file. Flags override the file.
   -check
 	Check the configuration, print mistakes and warnings, and exit.
+  -reload
+	Make the running rootd hand over to a new process, with this configuration and
+	the installed program. Wait for the turn, and exit.
   -version
 	Print the version and exit.
 

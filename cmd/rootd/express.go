@@ -25,10 +25,15 @@ func (m *member) openExpress() *express.Table {
 	return l.Table
 }
 
-func (m *member) runExpress(ctx context.Context) {
+// runExpress returns nil: without the program, the sockets relay.
+func (m *member) runExpress(ctx context.Context) error {
+	if before := m.predecessor(); before != nil {
+		before.AwaitClose(ctx) // an interface takes only one program
+	}
 	if err := m.express.Run(ctx); err != nil {
 		m.withoutExpress(err)
 	}
+	return nil
 }
 
 func (m *member) withoutExpress(err error) {

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/cmd/internal/handover"
 )
 
 func TestCheckReadsTheGeoDatabase(t *testing.T) {
@@ -16,7 +18,7 @@ func TestCheckReadsTheGeoDatabase(t *testing.T) {
 	} {
 		var out strings.Builder
 		args := []string{"-check", "-data-dir", t.TempDir(), "-geo-database", "../../geo/mmdb/testdata/" + file}
-		if code := mainExit(t.Context(), args, &out, &out); code != want.code || !strings.Contains(out.String(), want.text) {
+		if code := mainExit(t.Context(), new(handover.Process), args, &out, &out); code != want.code || !strings.Contains(out.String(), want.text) {
 			t.Errorf("-check with %s: exit code %d, want %d and %q:\n%s", file, code, want.code, want.text, &out)
 		}
 	}

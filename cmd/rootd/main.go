@@ -1,7 +1,8 @@
 // Command rootd is a ZeroTier root server: one member of a cluster that serves one root identity.
 //
 // It reads its configuration once (see docs/configuration.md), opens or creates its data directory, and runs until
-// SIGTERM or SIGINT. run.go connects the packages, and stops them in order.
+// SIGTERM or SIGINT. run.go connects the packages, and serve.go runs and stops them in order.
+// handover.go passes a running member to another process.
 package main
 
 import (
@@ -18,6 +19,7 @@ import (
 
 	_ "golang.org/x/crypto/x509roots/fallback" // the image has no certificates, which backups to S3 need
 
+	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 )
@@ -27,22 +29,41 @@ const (
 	exitOK    = 0
 	exitError = 1 // an error; the last lines on standard error explain it
 	exitUsage = 2 // the command line or the configuration is wrong; nothing was started
+
+	exitNoReload = 3 // -reload: only a restart can replace the running rootd
 )
 
 func main() {
 	signal.Ignore(syscall.SIGPIPE) // a write to a closed log pipe returns an error, and does not end the process
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	os.Exit(mainExit(ctx, os.Args[1:], os.Stdout, os.Stderr))
+	process, err := handover.Current(func() { os.Exit(exitError) })
+	if err != nil {
+		complain(os.Stderr, err)
+		os.Exit(exitError)
+	}
+	os.Exit(mainExit(ctx, process, os.Args[1:], os.Stdout, os.Stderr))
 }
 
-func mainExit(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+func mainExit(ctx context.Context, process *handover.Process, args []string, stdout, stderr io.Writer) int {
 	inv, err := ParseArgs(args, stdout)
+	if inv != nil && inv.Reload {
+		return reload(ctx, inv.Config.AdminSocket(), stdout, stderr)
+	}
+	if inv != nil && !inv.Check && !inv.Version {
+		if code, supervised := supervise(ctx, process, &inv.Config, stderr); supervised {
+			return code
+		}
+	}
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		return exitOK
 	case err != nil:
+		if inv != nil {
+			stderr = keepLastWords(process, inv.Config.DataDir, stderr)
+		}
 		complain(stderr, err)
+		process.ExitsOrderly()
 		return exitUsage
 	case inv.Version:
 		fmt.Fprintln(stdout, "rootd", build.Current())
@@ -59,10 +80,28 @@ func mainExit(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		fmt.Fprintln(stdout, "configuration is good")
 		return exitOK
 	}
-	out := newOutput(stderr, inv.Config.Log)
-	defer out.close()
-	if err := runAndStop(ctx, &inv.Config, out); err != nil {
-		complain(out, err)
+	return serveUntilExit(ctx, process, &inv.Config, stderr)
+}
+
+// serveUntilExit runs the member, and returns the exit code. If this is the first process and it hands over, it becomes the supervisor.
+func serveUntilExit(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) int {
+	out := newOutput(stderr, cfg.Log)
+	lastWords := keepLastWords(process, cfg.DataDir, out)
+	err := runAndStop(ctx, process, cfg, out)
+	r, retires := errors.AsType[*retired](err)
+	if retires && r.successor != nil {
+		err = nil
+	}
+	if err != nil {
+		complain(lastWords, err)
+	}
+	out.close()
+	if !retires {
+		process.ExitsOrderly()
+	} else if err = process.Retire(ctx, r.successor, cfg.DataDir); err != nil {
+		complain(stderr, err)
+	}
+	if err != nil || retires && r.successor == nil {
 		return exitError
 	}
 	return exitOK
@@ -74,9 +113,9 @@ const stopWithin = 15 * time.Second
 
 // runAndStop runs rootd until ctx ends. Then it returns even if run does not: on a disk that does not answer, even closing a file can
 // take forever.
-func runAndStop(ctx context.Context, cfg *Config, stderr io.Writer) error {
+func runAndStop(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) error {
 	done := make(chan error, 1)
-	go func() { done <- run(ctx, cfg, stderr) }()
+	go func() { done <- run(ctx, process, cfg, stderr) }()
 	select {
 	case err := <-done:
 		return err

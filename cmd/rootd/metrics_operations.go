@@ -26,6 +26,8 @@ func operationMetrics(all *metrics) {
 		func(s *fsm.State) float64 { return yes(s.Operation.Running()) })
 	state("operation_step_timestamp_seconds", gauge, "Time of the last step of an upgrade or a rolling restart in seconds since 1970; 0: none.",
 		func(s *fsm.State) float64 { return float64(s.Operation.Last) / 1000 })
+	state("operation_failed", gauge, "1 if the cluster has taken back or given up its last upgrade or restart.",
+		func(s *fsm.State) float64 { return yes(lastFailure(s) != "") })
 	add("backup_scheduled", gauge, "1 if this member is configured to make backups.", nil, func(m *member) []sample {
 		return one(yes(m.cfg.Backup.Store != ""))
 	})

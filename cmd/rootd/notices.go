@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/rollout"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -16,7 +18,7 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
 		networks := a.m.networks
-		all.Notices = slices.Concat(upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices())
+		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices())
 	}
 	return all, err
 }
@@ -40,8 +42,36 @@ func memberNotices(state *fsm.State) (notices, down []string) {
 	return notices, down
 }
 
-// upgradeNotices returns a sentence about an upgrade or a restart that has begun and is not finished, also if it was made by hand.
-func upgradeNotices(state *fsm.State) []string {
+// upgradeNotices returns what is unfinished or has failed in upgrades.
+func (m *member) upgradeNotices(state *fsm.State) []string {
+	all := unfinishedUpgrade(state)
+	if failure := lastFailure(state); failure != "" {
+		all = append(all, failure+"; see rootctl upgrade status")
+	}
+	if m.upgrades != nil {
+		all = append(all, m.upgrades.Notices()...)
+	}
+	return all
+}
+
+// lastFailure returns why the leader has given up the last operation, or "".
+func lastFailure(state *fsm.State) string {
+	if state.OperationPlan == "" {
+		return ""
+	}
+	o := cluster.OperationOf(state)
+	return rollout.Failure(o, o.ID)
+}
+
+// unfinishedUpgrade returns a sentence about an upgrade or a restart that has begun and is not finished, also if it was made by hand.
+func unfinishedUpgrade(state *fsm.State) []string {
+	if o := cluster.OperationOf(state); o.Running && o.ByLeader {
+		step := "no member has had its turn"
+		if lines := rollout.Lines(o, o.ID); len(lines) > 1 {
+			step = "last step: " + lines[len(lines)-1].Text
+		}
+		return []string{fmt.Sprintf("%s by %s is under way, and needs no help; %s", o.Kind, o.By, step)}
+	}
 	if op := &state.Operation; op.Running() {
 		command := "upgrade"
 		if op.Kind == "restart" {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -20,21 +21,25 @@ type notifier struct {
 // notReady is the prefix of the status until the cluster has confirmed the start. scripts/package/postinstall.sh waits until it is gone.
 const notReady = "not ready: "
 
-// newNotifier finds the service manager in the environment.
-func newNotifier() (*notifier, error) {
+// newNotifier finds the service manager in the environment. It accepts only the first process, so others send by way of that one.
+func newNotifier(process *handover.Process) (*notifier, error) {
 	interval, err := daemon.SdWatchdogEnabled(false)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, fmt.Errorf("read WATCHDOG_USEC: %w", err)
-	}
-	if os.Getenv("NOTIFY_SOCKET") == "" {
+	case os.Getenv("NOTIFY_SOCKET") == "":
 		return &notifier{}, nil
+	case process != nil && process.Supervised():
+		return &notifier{watchdog: interval, send: process.Notify}, nil
 	}
-	return &notifier{watchdog: interval, send: func(state string) error {
-		if _, err := daemon.SdNotify(false, state); err != nil {
-			return fmt.Errorf("notify the service manager: %w", err)
-		}
-		return nil
-	}}, nil
+	return &notifier{watchdog: interval, send: notifyManager}, nil
+}
+
+func notifyManager(state string) error {
+	if _, err := daemon.SdNotify(false, state); err != nil {
+		return fmt.Errorf("notify the service manager: %w", err)
+	}
+	return nil
 }
 
 // waiting reports that the service runs and waits for an operator. systemctl start returns then, and systemctl status shows why.

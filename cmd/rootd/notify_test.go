@@ -24,7 +24,7 @@ func TestNotifySocket(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "30000000")
 	t.Setenv("WATCHDOG_PID", "")
 
-	n, err := newNotifier()
+	n, err := newNotifier(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestNotifySocket(t *testing.T) {
 
 func TestNoServiceManager(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
-	n, err := newNotifier()
+	n, err := newNotifier(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestNoServiceManager(t *testing.T) {
 
 func TestNotifyBadWatchdog(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "soon")
-	if _, err := newNotifier(); err == nil || !strings.Contains(err.Error(), "WATCHDOG_USEC") {
+	if _, err := newNotifier(nil); err == nil || !strings.Contains(err.Error(), "WATCHDOG_USEC") {
 		t.Errorf("error %v does not name WATCHDOG_USEC", err)
 	}
 }

@@ -9,16 +9,14 @@ import (
 	"math"
 	"net"
 	"net/netip"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -33,7 +31,6 @@ import (
 	"github.com/rootd/rootd/packetpath/tcprelay"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
-	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1/probe"
@@ -48,6 +45,11 @@ type member struct {
 	notify   *notifier
 	spare    *spare // nil in tests, where members share a process
 	prober   *probe.Prober
+
+	process     *handover.Process       // nil in tests, where members share one
+	serves      chan struct{}           // closed when this process reads from the sockets
+	release     context.CancelCauseFunc // ends [member.serve]
+	replacement *replacement            // set before release, if another process takes over
 
 	addresses *ownAddresses // nil in tests, where members share a machine
 	sockets   *packetpath.Sockets
@@ -74,14 +76,17 @@ type member struct {
 	names    *names.Names
 	logins   *console.Logins
 	rates    packetpath.Rates
+	upgrades *upgrade.Agent // nil: this process cannot be replaced
 
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
 
 // run is the life cycle of rootd. It first opens everything that can fail, sockets before files, so that a failed start does not
 // change the disk. Then it serves until ctx ends.
-func run(ctx context.Context, cfg *Config, stderr io.Writer) (err error) {
+func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) (err error) {
 	m := newMember(cfg, cluster.ThisMachine(), newLogger(cfg.Log, stderr))
+	m.process = process
+	shareSockets(m.platform, &process.Sockets)
 	m.spare = newSpare(cfg.ValidationWorkers())
 	m.addresses = &ownAddresses{m: m}
 	defer func() { err = errors.Join(err, m.close()) }()
@@ -92,28 +97,41 @@ func run(ctx context.Context, cfg *Config, stderr io.Writer) (err error) {
 }
 
 func newMember(cfg *Config, p *cluster.Platform, log *slog.Logger) *member {
-	return &member{cfg: cfg, platform: p, log: log, started: time.Now(), prober: probe.New(p.DialUDP)}
+	return &member{cfg: cfg, platform: p, log: log, started: time.Now(), prober: probe.New(p.DialUDP), serves: make(chan struct{})}
 }
 
 func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	cfg := m.cfg
 	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = cfg.Workers(), cfg.ValidationWorkers() // before spare raises GOMAXPROCS
 	var err error
-	if m.notify, err = newNotifier(); err != nil {
+	if m.notify, err = newNotifier(m.process); err != nil {
+		return err
+	}
+	before := m.predecessor()
+	if before == nil {
+		close(m.serves)
+	} else if err := m.meetPredecessor(before); err != nil {
 		return err
 	}
 	if err := m.listen(ctx); err != nil {
 		return err
 	}
+	o := cluster.Options{
+		Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
+		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers),
+		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
+		Places: cluster.LocatorOptions{Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database},
+	}
+	if before != nil {
+		if o.Predecessor, err = m.inheritLog(before, &o); err != nil {
+			return err
+		}
+	}
 	if err := m.openDir(stderr); err != nil {
 		return err
 	}
-	if m.cluster, err = cluster.Open(ctx, cluster.Options{
-		Dir: m.dir, Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
-		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers), Endpoints: m.startEndpoints(),
-		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
-		Places: cluster.LocatorOptions{Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database},
-	}); err != nil {
+	o.Dir, o.Endpoints = m.dir, m.startEndpoints()
+	if m.cluster, err = cluster.Open(ctx, o); err != nil {
 		return err
 	}
 	m.listenFurther()
@@ -252,7 +270,7 @@ func (m *member) wire() error {
 			IntroductionBurst: cfg.Relay.IntroductionBurst,
 			MaxSessions:       cfg.Peers.MaxSessions,
 		},
-		Version: parseSoftwareVersion(build.Current().Version), KeepWarm: cfg.Peers.KeepWarm, AES: cfg.Crypto.AES,
+		Version: parseSoftwareVersion(build.Current().Version), KeepWarm: cfg.Peers.KeepWarm, AES: cfg.Crypto.AES, Start: m.serves,
 	}
 	for _, v := range moons {
 		o.Moons = append(o.Moons, packetpath.Moon(v))
@@ -288,127 +306,6 @@ func (m *member) wire() error {
 
 // byteRate converts a limit for the packet path. The bytes of one second are also its burst, which must fit into an int.
 func byteRate(perSecond settings.Bytes) float64 { return float64(min(perSecond, math.MaxInt)) }
-
-// serve runs all parts until they have ended. Shutdown has five steps: hand over clients and leadership ([member.windDown]), stop the
-// packet path, propose its last changes, log the end of this incarnation, close the log. The admin socket and the metrics stay up until
-// then.
-func (m *member) serve(ctx context.Context) error {
-	g, serving := errgroup.WithContext(ctx)
-	var optional sync.WaitGroup // parts whose failure does not stop rootd
-	last := context.WithoutCancel(ctx)
-	packets, stopPackets := context.WithCancel(last)
-	proposing, stopProposing := context.WithCancel(last)
-	logging, stopLogging := context.WithCancel(last)
-	answering, stopAnswering := context.WithCancel(last)
-	stop := func() { stopPackets(); stopProposing(); stopLogging(); stopAnswering() }
-	defer stop()
-
-	registry, err := newRegistry(m)
-	if err != nil {
-		return err
-	}
-	answers := m.answers()
-	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
-	if m.addresses != nil {
-		m.addresses.start() // before the first packet is sent
-		g.Go(func() error { return m.addresses.run(serving) })
-	}
-	g.Go(func() error {
-		defer stopProposing()
-		return m.root.Run(packets)
-	})
-	if m.express != nil {
-		optional.Go(func() { m.runExpress(packets) })
-	}
-	g.Go(func() error { return m.reporter.Run(proposing) })
-	g.Go(func() error {
-		defer stopLogging()
-		err := m.cluster.Proposer.Run(proposing)
-		if ctx.Err() != nil {
-			m.cluster.End(last)
-		}
-		return err
-	})
-	g.Go(func() error {
-		defer stopAnswering()
-		return m.cluster.RunLog(logging)
-	})
-	g.Go(func() error { return m.cluster.Run(answering, answers) })
-	g.Go(func() error { return m.steering.Run(answering) })
-	g.Go(func() error { return m.forwards.Run(answering) })
-	g.Go(func() error { return m.backups.Run(serving) })
-	g.Go(func() error { return m.restores.Run(serving) })
-	confirmed := make(chan struct{})
-	g.Go(func() error {
-		defer close(confirmed)
-		return m.announce(serving)
-	})
-	g.Go(func() error { return m.notify.run(serving, confirmed, m.condition) })
-	g.Go(func() error { return m.notify.keepAlive(serving, func() { m.root.Stats() }) })
-	if m.spare != nil {
-		g.Go(func() error { return m.spare.run(serving) })
-		g.Go(func() error { return watchAddresses(serving, m.cfg.Listen, m.log) })
-	}
-	g.Go(func() error { return admin.NewServer(answers, m.log).Run(answering, m.admin) })
-	optional.Go(func() { m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex }) })
-	answered := make(chan struct{})
-	optional.Go(func() {
-		defer close(answered)
-		m.serveFrontends(serving, frontends)
-	})
-	optional.Go(func() { m.serveConsole(answering, answers) })
-	optional.Go(func() { m.serveLinks(answering) })
-	if m.http != nil {
-		g.Go(func() error { return serveHTTP(answering, m, registry, m.http) })
-	}
-	g.Go(func() error {
-		defer stopPackets()
-		<-serving.Done()
-		m.log.Info("stopping", "reason", context.Cause(serving).Error())
-		err := m.notify.stopping()
-		if ctx.Err() != nil { // a normal shutdown, not an error
-			m.windDown(last)
-		}
-		<-answered // a change that a front end has begun still needs the log
-		return err
-	})
-	warnings := m.cfg.Warnings()
-	if m.spare != nil {
-		warnings = slices.Concat(warnings, m.cfg.machineWarnings(), m.reachProblems())
-	}
-	for _, w := range warnings {
-		m.log.Warn("configuration", "reason", w)
-	}
-	m.log.Info("serving", "root", m.dir.Identity.Address.String(), "listen", fmt.Sprint(m.sockets.Addrs()), "version", build.Current().Version)
-	err = g.Wait()
-	optional.Wait()
-	m.log.Info("stopped")
-	return err
-}
-
-// announce puts this incarnation into the log once there is a leader. Serving clients does not wait for this.
-func (m *member) announce(ctx context.Context) error {
-	if err := m.cluster.Announce(ctx); ctx.Err() == nil {
-		return err
-	}
-	return nil // rootd is stopping
-}
-
-// condition is one line for systemctl status.
-func (m *member) condition() string {
-	if _, problems := m.ready(); len(problems) > 0 {
-		return problems[0]
-	}
-	return fmt.Sprintf("root %v serves clients", m.dir.Identity.Address)
-}
-
-// windDown hands clients and leadership to other members.
-func (m *member) windDown(ctx context.Context) {
-	if len(cluster.OthersUp(m.cluster.View().State(), m.cluster.ID())) > 0 {
-		m.steering.DrainBeforeStop(ctx, m.cfg.Peers.DrainAtStop)
-		m.cluster.HandOver(ctx)
-	}
-}
 
 // close releases what open has opened.
 func (m *member) close() error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -29,9 +30,13 @@ func maxTCP() int {
 func (m *member) listenTCP(ctx context.Context) {
 	c := &m.cfg.TCP
 	addrs, _ := served(c.Listen)
-	listeners, failed := tcprelay.Listen(ctx, addrs)
-	for _, err := range failed {
-		m.log.Warn("a TCP port for clients without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
+	var listeners []net.Listener
+	for _, addr := range addrs {
+		if l, err := m.listenForTCPClients(ctx, addr); err != nil {
+			m.log.Warn("a TCP port for clients without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
+		} else {
+			listeners = append(listeners, l)
+		}
 	}
 	if len(listeners) == 0 {
 		return
@@ -46,6 +51,20 @@ func (m *member) listenTCP(ctx context.Context) {
 			return nil
 		},
 	})
+}
+
+func (m *member) listenForTCPClients(ctx context.Context, addr netip.AddrPort) (net.Listener, error) {
+	open := func() (net.Listener, error) {
+		listeners, failed := tcprelay.Listen(ctx, []netip.AddrPort{addr})
+		if len(failed) > 0 {
+			return nil, failed[0]
+		}
+		return listeners[0], nil
+	}
+	if m.process == nil {
+		return open()
+	}
+	return m.process.Listener("relay "+addr.String(), open)
 }
 
 // servesTCP returns the public address of the relay. It is invalid if there is no relay for IPv4.

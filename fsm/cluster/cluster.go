@@ -61,6 +61,21 @@ type Options struct {
 	Prober    *probe.Prober
 	// Waiting reports to the service manager that the start takes longer, and why.
 	Waiting func(why string) error
+	// Predecessor is set if this process takes the place of a running one.
+	Predecessor *Predecessor
+}
+
+// Predecessor is what a process inherits from the one that it replaces. The link waits for the keys of that process: see
+// [link.Link.ImportKeys].
+type Predecessor struct {
+	FSM     *fsm.FSM // from [NewFSM], with a state of that process
+	Applied uint64   // index of the last entry that it applied
+	Epoch   uint16   // to continue; 0: begin a new one
+}
+
+// NewFSM returns the empty state machine of a member.
+func NewFSM(o *Options) (*fsm.FSM, error) {
+	return fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table, Machine: fsm.MachineClockFunc(o.Platform.Now)})
 }
 
 // self holds what all parts of the package need about this member.
@@ -120,9 +135,13 @@ const newerHint = "install the version of the other members: an older version ca
 func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	lost := o.Dir.LogIsGone()
 	c := &Cluster{o: o}
-	if c.FSM, err = fsm.New(fsm.Options{Logger: o.Logger, Table: o.Table, Machine: fsm.MachineClockFunc(o.Platform.Now)}); err != nil {
+	var before Predecessor
+	if o.Predecessor != nil {
+		before = *o.Predecessor
+	} else if before.FSM, err = NewFSM(&o); err != nil {
 		return nil, err
 	}
+	c.FSM = before.FSM
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
 	c.self.log = c.Log
@@ -145,7 +164,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.Replica, err = replica.Open(replica.Options{
 		Dir: o.Dir.RaftDir(), ID: fmt.Sprint(c.self.id), FSM: c.FSM, Transport: transport, Forward: forward, Logger: o.Logger,
-		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime,
+		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime, Applied: before.Applied,
 	})
 	if errors.Is(err, fsm.ErrTooNew) {
 		return nil, &Hinted{err, newerHint}
@@ -162,6 +181,10 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.Log.name = c.self.name
 	c.makeParts()
+	c.Incarnation.inherit(before.Epoch)
+	if o.Predecessor != nil && c.Network != nil {
+		c.Network.Link.ExpectKeys()
+	}
 	return c, nil
 }
 
@@ -363,6 +386,22 @@ func (c *Cluster) Attach(p PacketPath, r Receiver) {
 // for operators on other machines.
 func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return c.RunLink(ctx) })
+	g.Go(func() error { return c.RunWithoutLink(ctx, answers) })
+	return g.Wait()
+}
+
+// RunLink is the part of [Cluster.Run] that carries packets between members. It needs neither the log nor the data directory.
+func (c *Cluster) RunLink(ctx context.Context) error {
+	if c.Network == nil {
+		return nil
+	}
+	return c.Network.Link.Run(ctx)
+}
+
+// RunWithoutLink is the rest of [Cluster.Run].
+func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) error {
+	g, ctx := errgroup.WithContext(ctx)
 	run := func(f func(context.Context) error) { g.Go(func() error { return f(ctx) }) }
 	run(c.Publisher.writeFile)
 	run(c.Publisher.run)
@@ -408,7 +447,6 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	})
 	run(c.Calls.caller.Run)
 	run(renewer.Run)
-	run(n.Link.Run)
 	run(func(ctx context.Context) error { return n.Link.Serve(ctx, streams) })
 	run(func(ctx context.Context) error { return n.follow(ctx, c.self, c.o.Dir) })
 	run(c.Presence.reportLoop)

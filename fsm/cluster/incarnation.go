@@ -38,6 +38,8 @@ type Incarnation struct {
 	fencePath func(on bool)      // see [PacketPath]
 	next      *replica.Proposer  // takes the observations
 
+	inherited uint16 // the epoch of the process that this one replaces; 0: none
+
 	epoch   atomic.Uint32 // 0: none yet
 	fenced  atomic.Bool
 	behind  atomic.Bool // the member began without a log, and is fenced until it has caught up
@@ -159,18 +161,34 @@ func (i *Incarnation) announce(ctx context.Context) error {
 			return err
 		}
 	}
+	if me, ok := i.view.State().Member(i.id); ok && i.mayResume(me) {
+		return i.enter(ctx, &fsm.MemberResume{MemberUp: *i.up(), Epoch: i.inherited})
+	}
 	return i.begin(ctx)
 }
 
+// inherit makes this process serve in the epoch of the one that it replaces, from its start.
+func (i *Incarnation) inherit(epoch uint16) {
+	i.inherited = epoch
+	i.epoch.Store(uint32(epoch))
+}
+
+// mayResume reports whether the inherited epoch can go on. New endpoints need a new one, as they do in a running member.
+func (i *Incarnation) mayResume(me *fsm.Member) bool {
+	return i.inherited != 0 && i.view.State().Feature() >= fsm.KindMemberResume.Level() && slices.Equal(me.Endpoints, i.Endpoints())
+}
+
 // begin puts a new epoch into the log: attachments of older ones are stale from that entry on.
-func (i *Incarnation) begin(ctx context.Context) error {
-	up := i.up()
+func (i *Incarnation) begin(ctx context.Context) error { return i.enter(ctx, i.up()) }
+
+// enter proposes the start of this incarnation, and takes the epoch from the result.
+func (i *Incarnation) enter(ctx context.Context, start fsm.Command) error {
 	before, known := i.view.State().Member(i.id)
-	r, err := i.log.Propose(ctx, up)
+	r, err := i.log.Propose(ctx, start)
 	if err != nil {
 		return err
 	}
-	if known && len(i.endpoints) > 0 && !slices.Equal(before.Endpoints, up.Endpoints) {
+	if known && len(i.endpoints) > 0 && !slices.Equal(before.Endpoints, i.Endpoints()) {
 		i.moved.Store(true)
 	}
 	i.mu.Lock()

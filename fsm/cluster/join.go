@@ -151,7 +151,7 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 	}
 	plan := &join.Plan{
 		Cluster: pki.ClusterID(s.Cluster.ID).String(), ClusterName: s.Cluster.Name, Root: s.Cluster.Root.Address, Again: again,
-		Members: joinMembers(s), Voters: s.Settings.Voters, ServerName: j.name,
+		Members: joinMembers(s), Voters: s.Settings.Voters, ServerName: j.name, UpgradeKeys: j.dir.UpgradeKeys(),
 	}
 	if s.Planet != nil {
 		plan.Planet = s.Planet.Raw
@@ -226,6 +226,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	offer := &join.Offer{
 		Member: id, Cluster: ca.Cluster(), ClusterName: s.Cluster.Name, Chain: chain, Bundle: j.network.keychain.Load().Bundle.PEM(),
 		Planet: j.dir.PlanetRaw, Members: joinMembers(s), Identity: join.Hide([]byte(j.dir.Identity.SecretString())), Authority: join.Hide(key),
+		UpgradeKeys: j.dir.UpgradeKeys(),
 	}
 	if s.Planet != nil {
 		offer.Planet = s.Planet.Raw

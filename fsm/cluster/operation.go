@@ -23,17 +23,22 @@ func (o *Operations) Operation(ctx context.Context) (*admin.Operation, error) {
 		return nil, err
 	}
 	o.log.CatchUp(ctx)
-	state := o.view.State()
+	return OperationOf(o.view.State()), nil
+}
+
+// OperationOf returns the latest operation of a state, with the history of all.
+func OperationOf(state *fsm.State) *admin.Operation {
 	op := &state.Operation
 	a := &admin.Operation{History: []admin.OperationLine{}}
 	if op.ID != (fsm.OperationID{}) {
 		a.ID, a.Kind, a.By, a.Running = hex.EncodeToString(op.ID[:]), op.Kind, op.By, op.Running()
 		a.Began, a.Last = millis(op.Began), millis(op.Last)
+		a.ByLeader = state.OperationPlan != ""
 	}
 	for _, l := range state.OperationSteps {
 		a.History = append(a.History, admin.OperationLine{ID: hex.EncodeToString(l.ID[:]), At: millis(l.At), Text: l.Text})
 	}
-	return a, nil
+	return a
 }
 
 func (o *Operations) Operate(ctx context.Context, step admin.OperationStep) (*admin.Operation, error) {

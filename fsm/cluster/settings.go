@@ -156,7 +156,7 @@ func (e *SettingsEditor) raiseFeatureLevel(ctx context.Context) error {
 func raiseDue(s *fsm.State) (level uint16, due bool) {
 	after := s.Settings.FeatureRaiseAfter
 	level, _ = s.Understood()
-	if after == 0 || level <= s.Feature() {
+	if after == 0 || level <= s.Feature() || s.Operation.Running() {
 		return level, false
 	}
 	for i := range s.Members {

@@ -11,6 +11,8 @@
 //	node.pem          0644  the certificate of this member and of the authority that signed it
 //	node.key          0600  the private key of this member; it never leaves this directory
 //	authtoken.secret  0600  the token of the HTTP API for front ends
+//	upgrade.pub       0644  the keys whose programs this member runs; optional
+//	upgrade.key       0600  the secret of such a key, if rootctl init had no safer place for it
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
 //	addresses.json    0644  which endpoints were on an interface, and which of them were guessed
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
@@ -19,6 +21,7 @@
 //	superseded.json   0644  the cluster was restored without this member, which must not serve again
 //	lock              0600  locked by the process that uses the directory; holds its process ID
 //	admin.sock        0600  the socket of the admin API, while rootd runs
+//	programs/         0700  programs that came by an upgrade, and which of them runs
 //	raft/             0700  the log and its snapshots, owned by package replica
 //	raft.new/         0700  the log that a recovery prepares
 //	raft.old-EPOCH/   0700  the log from before a recovery, kept until the operator removes it
@@ -72,6 +75,10 @@ const (
 	FileLock    = "lock"
 	FileSocket  = "admin.sock"
 	DirRaft     = "raft"
+
+	FileUpgradeKeys   = "upgrade.pub"
+	FileUpgradeSecret = "upgrade.key"
+	DirPrograms       = "programs"
 
 	fileLog = "raft.db" // in DirRaft; package replica makes it
 )
@@ -173,6 +180,13 @@ type Dir struct {
 
 // RaftDir is the directory of the log.
 func (d *Dir) RaftDir() string { return filepath.Join(d.Path, DirRaft) }
+
+// UpgradeKeys returns the text of upgrade.pub, or "" if it cannot be read.
+func (d *Dir) UpgradeKeys() string {
+	file, _ := os.ReadFile(filepath.Join(d.Path, FileUpgradeKeys))
+	text, _ := input.Text(file)
+	return text
+}
 
 // SetContacts stores the other members of the cluster. From then on this member must not start a new log: it would forget
 // its votes, and could lose entries that the others count as committed. Meta does not change.

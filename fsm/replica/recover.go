@@ -42,6 +42,7 @@ func recoverState(s *stores, o Options) (recovered, error) {
 	if err != nil {
 		return rec, err
 	}
+	commit = max(commit, min(o.Applied, last))
 	re := replay{s: s, fsm: o.FSM, rec: &rec, conf: conf}
 	if err := re.run(rec.snapshot+1, commit, true); err != nil {
 		return rec, err
@@ -69,6 +70,10 @@ func restoreNewest(s *stores, o Options, rec *recovered) (raft.Configuration, er
 		return raft.Configuration{}, nil
 	}
 	m := metas[0]
+	if o.FSM.View().State().Index >= m.Index {
+		rec.snapshot = m.Index
+		return m.Configuration, nil
+	}
 	_, source, err := s.snapshots.Open(m.ID)
 	if err == nil {
 		err = o.FSM.Restore(source)

@@ -60,9 +60,13 @@ var (
 type Options struct {
 	Dir       string         // has raft.db and snapshots; created if missing
 	ID        string         // of this member; it never changes
-	FSM       *fsm.FSM       // must be empty
+	FSM       *fsm.FSM       // empty, or with an earlier state of this log
 	Transport raft.Transport // with pre-vote; Run closes it at its end
 	Logger    *slog.Logger   // nil: none
+
+	// Applied is the last entry that the previous process has applied, if this one takes its place. The log itself may not have it as
+	// committed yet.
+	Applied uint64
 
 	Bootstrap bool // makes this member the only voter of a new cluster if the directory is empty
 	// Voters, if set, are the first voters for Bootstrap. All of them must start with the same list.

@@ -90,6 +90,7 @@ type Controller struct {
 
 	reminders  chan reminder
 	anyShutOut atomic.Bool // there are revocations to repeat
+	started    atomic.Bool
 
 	presented    chan presented
 	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this [wait.Millis]; 0: they were not

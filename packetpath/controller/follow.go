@@ -33,6 +33,9 @@ const (
 	cleanEvery  = time.Minute
 )
 
+// Started reports whether the root answers for all controllers in the log.
+func (c *Controller) Started() bool { return c.started.Load() }
+
 // follow watches the networks for changes, and notifies the devices that are attached here. Changes that arrive meanwhile are handled
 // together in the next round.
 func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
@@ -44,6 +47,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	f.shutOut.load(state)
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
+	c.started.Store(true)
 	for cleaned := time.Now(); ; {
 		select {
 		case <-ctx.Done():

@@ -86,12 +86,19 @@ type Services struct {
 	unhealthy unhealthyPorts
 	flows     atomic.Int64 // of all workers
 	open      atomic.Int64 // connections of devices
+	started   atomic.Bool
 }
 
 var _ packetpath.NetworkServices = (*Services)(nil)
 
 // New returns services that start with [Services.Serve].
 func New(o Options) *Services { return &Services{Options: o} }
+
+// Started reports whether the services of the log take packets.
+func (s *Services) Started() bool { return s.started.Load() }
+
+// Connections returns the number of open connections of devices.
+func (s *Services) Connections() int { return int(s.open.Load()) }
 
 func (s *Services) Received(device vl1.Identity, back packetpath.ReturnPath, verb vl1.Verb, payload []byte) {
 	nodes := s.nodes.Load()
@@ -162,6 +169,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 				tick.Reset(every)
 			}
 		}
+		s.started.Store(true)
 		select {
 		case <-ctx.Done():
 			if nodes := s.nodes.Load(); nodes != nil {

@@ -29,7 +29,7 @@ if [ -d /run/systemd/system ]; then
     file=/proc/sys/$(echo "$key" | tr . /)
     [ ! -w "$file" ] || [ "$(cat "$file")" -ge "$value" ] || echo "$value" >"$file" || true
   done
-  systemctl daemon-reload
+  systemctl daemon-reload || true
   state=$(systemctl is-active rootd || true)
 fi
 
@@ -51,17 +51,29 @@ END
   ;;
 esac
 
-# From here on, errors exit with a non-zero code, so that a rolling upgrade stops before the next machine.
+# From here on, errors fail dpkg, so that a rolling upgrade stops before the next machine. rpm has replaced the files already, and would
+# be left with two versions of the package.
+if [ "$1" = configure ]; then failure=1 again="dpkg --configure rootd"; else failure=0 again="systemctl reload rootd"; fi
 if [ -x /usr/sbin/policy-rc.d ] && ! /usr/sbin/policy-rc.d rootd restart >/dev/null 2>&1; then
-  echo "rootd: not restarted, as policy-rc.d demands. The former version runs until: sudo systemctl restart rootd"
+  echo "rootd: not restarted, as policy-rc.d demands. The former version runs until: sudo systemctl reload rootd"
   exit 0
 fi
+echo "rootd: asking the cluster for a turn"
+code=0
+[ "$state" = activating ] && code=3 || runuser -u rootd -- rootd -config /etc/rootd/rootd.toml -reload || code=$?
+case $code in
+0) exit 0 ;;
+3) ;; # only a restart can replace the running process
+*)
+  echo "hint: rootctl upgrade status shows what runs. Correct the cause, then sudo $again" >&2
+  exit $failure
+  ;;
+esac
 if ! mistakes=$(runuser -u rootd -- rootd -check -config /etc/rootd/rootd.toml 2>&1); then
   echo "rootd: this version refuses the configuration, so the former one still runs:" >&2
   echo "$mistakes" >&2
-  [ "$1" = configure ] && again="dpkg --configure rootd" || again="systemctl restart rootd"
   echo "hint: correct /etc/rootd/rootd.toml, then sudo $again" >&2
-  exit 1
+  exit $failure
 fi
 echo "rootd: restarting, until it serves clients"
 if timeout 600 systemctl restart rootd; then
@@ -81,4 +93,4 @@ if timeout 600 systemctl restart rootd; then
 fi
 echo "rootd: DOES NOT SERVE after the upgrade${status:+: $status}" >&2
 echo "hint: journalctl -u rootd shows why. To go back, install the former package" >&2
-exit 1
+exit $failure

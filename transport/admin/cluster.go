@@ -223,7 +223,7 @@ type Member struct {
 	Published    []netip.AddrPort `json:"published"` // endpoints that are in the current planet
 	Epoch        uint16           `json:"epoch"`
 	Joined       time.Time        `json:"joined,omitzero"`
-	Up           time.Time        `json:"up,omitzero"`          // start of its current epoch
+	Up           time.Time        `json:"up,omitzero"`          // its last start
 	LastReport   time.Time        `json:"last_report,omitzero"` // in the log's time
 	AppliedIndex uint64           `json:"applied_index"`        // 0 = unknown
 	Lag          uint64           `json:"lag"`                  // entries that it has not applied yet

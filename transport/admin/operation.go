@@ -16,13 +16,14 @@ type Operations interface {
 
 // Operation is the last operation on the whole cluster, with the history of all operations.
 type Operation struct {
-	ID      string          `json:"id"` // 16 hexadecimal digits; "" = there was none yet
-	Kind    string          `json:"kind,omitempty"`
-	By      string          `json:"by,omitempty"`
-	Began   time.Time       `json:"began,omitzero"`
-	Last    time.Time       `json:"last,omitzero"` // time of the last step
-	Running bool            `json:"running"`       // it has not ended; its tool may have been killed
-	History []OperationLine `json:"history"`       // of all operations, the oldest first
+	ID       string          `json:"id"` // 16 hexadecimal digits; "" = there was none yet
+	Kind     string          `json:"kind,omitempty"`
+	By       string          `json:"by,omitempty"`
+	Began    time.Time       `json:"began,omitzero"`
+	Last     time.Time       `json:"last,omitzero"`       // time of the last step
+	Running  bool            `json:"running"`             // it has not ended; its tool may have been killed
+	History  []OperationLine `json:"history"`             // of all operations, the oldest first
+	ByLeader bool            `json:"by_leader,omitempty"` // the cluster performs it itself, without a tool
 }
 
 // OperationLine is one recorded step.

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -238,12 +239,16 @@ func privateDir(parent string) (string, error) {
 type listener struct {
 	*net.UnixListener
 	path string
+	keep atomic.Bool
 }
+
+// SetUnlinkOnClose is turned off for a socket that another process takes over.
+func (l *listener) SetUnlinkOnClose(unlink bool) { l.keep.Store(!unlink) }
 
 // Close stops listening and removes the socket.
 func (l *listener) Close() error {
 	err := l.UnixListener.Close()
-	if err == nil {
+	if err == nil && !l.keep.Load() {
 		_ = os.Remove(l.path) // the next start replaces a socket that is left
 	}
 	return err

@@ -39,19 +39,20 @@ type Request struct {
 
 // Plan is the expected result of a request.
 type Plan struct {
-	Cluster     string       `json:"cluster"`               // its ID, 32 hexadecimal digits
-	ClusterName string       `json:"cluster_name"`          // a label
-	Root        vl1.Address  `json:"root"`                  // address of the identity that all members serve
-	Member      pki.MemberID `json:"member,omitempty"`      // its present or future ID; 0: not known yet
-	Again       bool         `json:"again,omitempty"`       // the machine has already joined with this token
-	Members     []Member     `json:"members"`               // the present members
-	Probes      []Probe      `json:"probes,omitempty"`      // results of probing the endpoints
-	Problems    []*Refusal   `json:"problems,omitempty"`    // reasons for a refusal, those that cannot be forced first
-	Planet      []byte       `json:"planet,omitempty"`      // the current signed planet
-	AutoPublish bool         `json:"auto_publish"`          // the cluster signs and publishes the next planet itself
-	Voters      int          `json:"voters,omitempty"`      // largest number of voters; the other members are standbys
-	ServerName  string       `json:"server,omitempty"`      // the member that answers
-	ServerClock time.Time    `json:"server_clock,omitzero"` // its clock
+	Cluster     string       `json:"cluster"`                // its ID, 32 hexadecimal digits
+	ClusterName string       `json:"cluster_name"`           // a label
+	Root        vl1.Address  `json:"root"`                   // address of the identity that all members serve
+	Member      pki.MemberID `json:"member,omitempty"`       // its present or future ID; 0: not known yet
+	Again       bool         `json:"again,omitempty"`        // the machine has already joined with this token
+	Members     []Member     `json:"members"`                // the present members
+	Probes      []Probe      `json:"probes,omitempty"`       // results of probing the endpoints
+	Problems    []*Refusal   `json:"problems,omitempty"`     // reasons for a refusal, those that cannot be forced first
+	Planet      []byte       `json:"planet,omitempty"`       // the current signed planet
+	AutoPublish bool         `json:"auto_publish"`           // the cluster signs and publishes the next planet itself
+	Voters      int          `json:"voters,omitempty"`       // largest number of voters; the other members are standbys
+	ServerName  string       `json:"server,omitempty"`       // the member that answers
+	ServerClock time.Time    `json:"server_clock,omitzero"`  // its clock
+	UpgradeKeys string       `json:"upgrade_keys,omitempty"` // see [Offer]
 }
 
 // Member is a present member.
@@ -104,6 +105,9 @@ type Offer struct {
 	Identity    Hidden        `json:"-"`       // of the root, with its secret (text)
 	Authority   Hidden        `json:"-"`       // the CA with its key (PEM); may be empty
 	PlanetKey   Hidden        `json:"-"`       // the planet's signing key (text); empty: the cluster does not have it
+
+	// UpgradeKeys are the public keys whose programs the answering member runs, one in each line. The new machine may use them, too.
+	UpgradeKeys string `json:"upgrade_keys,omitempty"`
 }
 
 // offerJSON is the encoded form of an Offer.

@@ -53,6 +53,8 @@ var (
 	errRemoved = errors.New("the member has been removed")
 	errFull    = errors.New("no room for another session")
 	errTooMany = errors.New("too many offers: the member offers keys in a loop")
+
+	errExpectsKeys = errors.New("the member is changing to a new process")
 )
 
 // hello is an offer or an answer as it is sent, 64 bytes, big-endian.
@@ -151,7 +153,8 @@ type session struct {
 	local      uint32 // index in received datagrams
 	remote     uint32 // index in sent datagrams
 	seal, open cipher.AEAD
-	limit      uint64 // counters from here on are not used
+	agreement  agreement // for a process that takes over
+	limit      uint64    // counters from here on are not used
 
 	rotate atomic.Bool  // half of the counters are used: time for a new session
 	heard  atomic.Bool  // the other side has the keys too
@@ -356,6 +359,8 @@ func (l *Link) reserve(m *member) (uint32, error) {
 		return 0, ErrClosed
 	case m.removed:
 		return 0, errRemoved
+	case l.expectsKeys:
+		return 0, errExpectsKeys
 	}
 	index, ok := l.keys.reserve()
 	if !ok {
@@ -367,20 +372,26 @@ func (l *Link) reserve(m *member) (uint32, error) {
 // establish creates and installs the session of an offer and its answer. The index in own is reserved; establish
 // releases it on failure. The link is locked.
 func (l *Link) establish(m *member, other, own *hello, secret, offer, answer []byte, offerer uint16) error {
-	there, back, err := deriveKeys(secret, offer, answer)
-	if err != nil {
+	s := &session{
+		member: m, offerer: offerer, created: l.now(), local: own.Index, remote: other.Index,
+		generation: max(own.Generation, other.Generation),
+	}
+	if err := l.setKeys(s, agreement{secret, bytes.Clone(offer), bytes.Clone(answer)}); err != nil {
 		l.keys.release(own.Index)
 		return err
 	}
-	s := &session{
-		member: m, offerer: offerer, created: l.now(), local: own.Index, remote: other.Index,
-		generation: max(own.Generation, other.Generation), seal: there, open: back, limit: 2 * l.o.RotatePackets,
-	}
-	if offerer != l.o.Self {
-		s.seal, s.open = back, there
-	}
 	l.install(s, other.Epoch)
 	return nil
+}
+
+// setKeys gives a new session its ciphers.
+func (l *Link) setKeys(s *session, a agreement) error {
+	there, back, err := deriveKeys(a.Secret, a.Offer, a.Answer)
+	s.seal, s.open, s.agreement, s.limit = there, back, a, 2*l.o.RotatePackets
+	if s.offerer != l.o.Self {
+		s.seal, s.open = back, there
+	}
+	return err
 }
 
 // install adds a new session of a member. The link is locked.

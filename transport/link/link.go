@@ -116,10 +116,10 @@ type Link struct {
 	members atomic.Pointer[memberList] // replaced by SetMembers
 	keys    keyring
 
-	// mu guards members, their sessions and streams, and closed. path.mu and queue.mu may be taken while it is held.
-	mu     sync.Mutex
-	closed bool
-	wake   chan struct{} // holds a value when the maintenance loop should run at once
+	// mu guards members, their sessions and streams, and the flags. path.mu and queue.mu may be taken while it is held.
+	mu                  sync.Mutex
+	closed, expectsKeys bool
+	wake                chan struct{} // holds a value when the maintenance loop should run at once
 
 	counters    counterSet    // shared by goroutines that have no counters of their own
 	countersMu  sync.Mutex    // guards counterSets

@@ -95,8 +95,8 @@ func (r *receiver) receive(fd uintptr) bool {
 				return true
 			}
 		case errno == unix.EAGAIN:
-			if r.n > 0 || !r.c.blocking {
-				return r.n > 0 || r.c.noWait
+			if done := r.n > 0 || r.c.noWait || r.c.stopped.Load(); done || !r.c.blocking {
+				return done
 			}
 		case r.failed(errno, &failures):
 			return true
@@ -237,8 +237,8 @@ func (r *receiver) receiveCoalesced(fd uintptr) bool {
 				return true
 			}
 		case errno == unix.EAGAIN:
-			if r.n > 0 || !r.c.blocking {
-				return r.n > 0 || r.c.noWait
+			if done := r.n > 0 || r.c.noWait || r.c.stopped.Load(); done || !r.c.blocking {
+				return done
 			}
 		case r.failed(errno, &failures):
 			return true

@@ -14,7 +14,7 @@
 //   - IPv4 addresses are never 4-in-6, IPv6 addresses have no zone. A socket has one family; IPv6 sockets are V6ONLY.
 //   - An error that concerns one datagram, such as an ICMP message, is counted in [Stats] and does not stop the others.
 //   - Write never waits. Datagrams that do not fit the send buffer are dropped and counted.
-//   - Only [Conn.Close] ends a reader, with [net.ErrClosed].
+//   - Only [Conn.Close] and StopReading end a reader, with [net.ErrClosed].
 //
 // Linux has the fast path: non-blocking recvmmsg and sendmmsg under Go's poller, and segmentation offload (UDP_SEGMENT,
 // and UDP_GRO if wanted). Other systems have a portable implementation: correct but slow, without [Message.Local] on

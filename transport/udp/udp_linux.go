@@ -37,6 +37,8 @@ type conn struct {
 
 	closed atomic.Bool // set before the descriptor is closed, to recognise the errors that follow
 
+	everRead, stopped, drained atomic.Bool // Read was called; see [StopReading]; Read has returned all that it had
+
 	segment     atomic.Bool   // the kernel takes runs, see sender
 	refused     atomic.Uint32 // consecutive refused runs whose messages were accepted one by one
 	fragmenting sync.Mutex    // held while the kernel may fragment datagrams, see sender.sendFragmented
@@ -90,13 +92,18 @@ func open(addr netip.AddrPort, o Options) (c *conn, err error) {
 			return nil, os.NewSyscallError("fcntl", err)
 		}
 	}
+	return c, c.own(fd, o)
+}
+
+// own wraps the descriptor in a file, which closes it from then on.
+func (c *conn) own(fd int, o Options) (err error) {
 	f := os.NewFile(uintptr(fd), "udp "+c.local.String())
 	if c.raw, err = f.SyscallConn(); err != nil {
-		return nil, err
+		return err
 	}
-	c.file = f // now the file closes the descriptor
+	c.file = f
 	c.rx.init(c, o.BatchWait)
-	return c, nil
+	return nil
 }
 
 func (c *conn) setOptions(fd int, o Options) error {
@@ -128,13 +135,17 @@ func (c *conn) setOptions(fd int, o Options) error {
 	if c.v4 {
 		allowFragments(fd, false)
 	}
-	// Kernels older than 4.18 and 5.0 refuse: then datagrams are sent and received one by one.
-	_, err := unix.GetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT)
+	c.coalesce = o.Coalesce && unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_GRO, 1) == nil // since Linux 5.0
+	c.setSending(fd, o)
+	return nil
+}
+
+// setSending sets what does not change how datagrams are read.
+func (c *conn) setSending(fd int, o Options) {
+	_, err := unix.GetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT) // since Linux 4.18
 	c.segment.Store(err == nil && !o.Alone)
-	c.coalesce = o.Coalesce && unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_GRO, 1) == nil
 	c.recvBuffer = setBuffer(fd, o.RecvBuffer, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF)
 	c.sendBuffer = setBuffer(fd, o.SendBuffer, unix.SO_SNDBUFFORCE, unix.SO_SNDBUF)
-	return nil
 }
 
 // setBuffer requests a buffer of n bytes: beyond the system's limit if the process may, else up to it. It returns what the
@@ -154,7 +165,18 @@ func (c *conn) Read(batch []Message) (int, error) {
 	if len(batch) == 0 {
 		return 0, nil
 	}
+	if !c.everRead.Load() {
+		if c.everRead.Store(true); c.closed.Load() { // Close may have seen no reader to wake
+			return 0, net.ErrClosed
+		}
+	}
+	if c.stopped.Load() {
+		return c.readRest(batch)
+	}
 	n, err := c.rx.read(batch)
+	if err != nil && c.stopped.Load() {
+		return n, nil // the next call has the rest
+	}
 	return n, c.plainError(err)
 }
 
@@ -185,7 +207,7 @@ func (c *conn) Close() error {
 	if c.closed.Swap(true) {
 		return net.ErrClosed
 	}
-	if c.blocking { // wakes a reader that waits in the kernel
+	if c.blocking && c.everRead.Load() && !c.stopped.Load() { // wakes a reader that waits in the kernel, also in another process
 		_ = c.raw.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })
 	}
 	return c.file.Close()

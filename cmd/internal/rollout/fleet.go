@@ -89,11 +89,12 @@ func Parse(text string) (*Fleet, error) {
 	if len(wrong) > 0 {
 		return nil, fmt.Errorf("%w: %s", ErrFleet, strings.Join(wrong, "; "))
 	}
-	f.Rollout = f.Rollout.withDefaults()
+	f.Rollout = f.Rollout.WithDefaults()
 	return f, nil
 }
 
-func (p Pace) withDefaults() Pace {
+// WithDefaults replaces zeros.
+func (p Pace) WithDefaults() Pace {
 	p.Settle = cmp.Or(p.Settle, 20*time.Second)
 	p.Bake = cmp.Or(p.Bake, 10*time.Minute)
 	p.Patience = cmp.Or(p.Patience, 3*time.Minute)
@@ -160,6 +161,10 @@ func (f *Fleet) Only(name string) ([]Cluster, error) {
 		return nil, fmt.Errorf("%w: no cluster is named %s", ErrFleet, name)
 	}
 	return f.Clusters[i : i+1], nil
+}
+
+func (c *Cluster) commandFor(kind string) []string {
+	return map[string][]string{Upgrade: c.Upgrade, Rollback: c.Rollback, Restart: c.Restart}[kind]
 }
 
 var variable = regexp.MustCompile(`\{[a-z_]+\}`)

@@ -4,77 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 )
-
-// View is the observed state of a cluster.
-type View struct {
-	Cluster string
-	Members []Member
-	Leader  string // name; "": none
-	Busy    string // an operation in progress and its operator, or ""
-	Level   int    // feature level in use
-}
-
-// Member is the observed state of a member.
-type Member struct {
-	admin.Member
-	Unanswered []string // endpoints that did not answer a HELLO
-	Problems   []string // problems that the member reports
-}
-
-// Problems returns the problems of a cluster. If there are none, it can lose a member.
-func (v *View) Problems() (wrong []string) {
-	add := func(format string, a ...any) {
-		wrong = append(wrong, v.Cluster+": "+fmt.Sprintf(format, a...))
-	}
-	if v.Leader == "" {
-		add("there is no leader")
-	}
-	voters, up := 0, 0
-	for _, m := range v.Members {
-		if m.Role == admin.RoleLeader || m.Role == admin.RoleVoter {
-			voters++
-			if m.Status == admin.StatusUp {
-				up++
-			}
-		}
-		switch {
-		case m.LogGone:
-			add("member %s has lost its log: rootctl member readmit %s", m.Name, m.Name)
-		case m.Status != admin.StatusUp:
-			add("member %s is %s", m.Name, m.Status)
-		case m.Lag > maxLag:
-			add("member %s is %d entries behind", m.Name, m.Lag)
-		}
-		if len(m.Unanswered) > 0 {
-			add("member %s does not answer a HELLO at %s", m.Name, strings.Join(m.Unanswered, ", "))
-		}
-		for _, p := range m.Problems {
-			add("member %s: %s", m.Name, p)
-		}
-	}
-	if voters > 1 && up-1 < voters/2+1 {
-		add("%d of %d voters are up: none may stop", up, voters)
-	}
-	if voters == 1 && len(v.Members) > 1 {
-		add("one voter alone: it must not stop; the other members vote once they have been stable for a while")
-	}
-	if voters == 2 {
-		add("two voters: neither may stop; add a third member first, and wait until it votes")
-	}
-	if v.Busy != "" {
-		add("%s", v.Busy)
-	}
-	return wrong
-}
-
-// maxLag is the largest number of unapplied log entries of a healthy member.
-const maxLag = 1000
 
 // Turn is one step of a plan: one member.
 type Turn struct {
@@ -94,8 +29,8 @@ type Plan struct {
 
 // Options select the members of a plan.
 type Options struct {
-	Clusters []Cluster // in order; other clusters of the fleet are left alone
-	Command  func(*Cluster) []string
+	Clusters []Cluster                         // in order; other clusters of the fleet are left alone
+	Command  func(*Cluster) []string           // nil: members replace themselves
 	Done     func(cluster, member string) bool // whether the member is already done
 	Canary   string                            // only this member, as CLUSTER/MEMBER or MEMBER; "": all
 }
@@ -119,11 +54,14 @@ func Make(o Options, seen []View, bake time.Duration) (*Plan, error) {
 			if !chosen || o.Done != nil && o.Done(c.Name, m.Name) {
 				continue
 			}
-			command, err := c.Command(o.Command(c), m.Name)
-			if err != nil {
-				return nil, err
+			t := Turn{Cluster: c.Name, Member: m.Name, Why: m.Role}
+			if o.Command != nil {
+				var err error
+				if t.Command, err = c.Command(o.Command(c), m.Name); err != nil {
+					return nil, err
+				}
 			}
-			p.Turns = append(p.Turns, Turn{c.Name, m.Name, m.Role, command})
+			p.Turns = append(p.Turns, t)
 		}
 	}
 	if !found {
@@ -146,6 +84,7 @@ func rank(role string) int {
 // Metrics are metrics of a cluster that a turn must not worsen.
 type Metrics struct {
 	Peers     int    // active peers that are attached to a member that is up
+	Uncounted bool   // a member did not report its peers
 	Term      uint64 // Raft term; each election starts a new one
 	Failed    uint64 // failed handoffs
 	Voters    int    // voters that are up
@@ -157,12 +96,12 @@ type Metrics struct {
 
 // Gate compares the metrics before and after a turn and returns the reasons to stop.
 func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
-	if lost := before.Peers - after.Peers; before.Peers > 0 && float64(lost) > p.MaxLostPeers*float64(before.Peers)+2 {
+	if lost := before.Peers - after.Peers; before.Peers > 0 && !after.Uncounted && float64(lost) > p.MaxLostPeers*float64(before.Peers)+2 {
 		why = append(why, fmt.Sprintf("%d of %d peers are gone (more than %.0f %%)", lost, before.Peers, 100*p.MaxLostPeers))
 	}
 	allowed := uint64(p.MaxElections)
 	if !leader {
-		allowed-- // at least 1, see withDefaults
+		allowed-- // at least 1, see WithDefaults
 	}
 	if e := after.Term - min(before.Term, after.Term); e > allowed {
 		why = append(why, fmt.Sprintf("%d elections, at most %d expected", e, allowed))
@@ -177,7 +116,7 @@ func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 		why = append(why, fmt.Sprintf("%d handoffs failed", f))
 	}
 	for _, problem := range after.Problems {
-		if !slices.Contains(before.Problems, problem) {
+		if !slices.ContainsFunc(before.Problems, func(known string) bool { return sameProblem(known, problem) }) {
 			why = append(why, problem)
 		}
 	}
@@ -187,4 +126,12 @@ func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 		}
 	}
 	return why
+}
+
+// amount matches numbers and durations that stand alone, unlike the digits in the name of a member.
+var amount = regexp.MustCompile(`\b[0-9][0-9a-zµ.]*`)
+
+// sameProblem reports whether two complaints differ only in amounts, such as the age of a backup.
+func sameProblem(a, b string) bool {
+	return amount.ReplaceAllString(a, "") == amount.ReplaceAllString(b, "")
 }

@@ -202,6 +202,21 @@ func (c *conversation) send(p vl1.Packet, suite vl1.Suite) error {
 
 // await passes each OK to take, until take returns true or the deadline passes. After an ECHO, take gets the ID 0.
 func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uint64, body []byte) bool) error {
+	return c.receive(deadline, func(p vl1.Packet) bool {
+		switch {
+		case p.Source() != c.root.Address:
+		case p.Verb() == vl1.VerbEcho:
+			return c.proves && take(vl1.VerbEcho, 0, nil)
+		case p.Verb() == vl1.VerbOK:
+			verb, id, body, err := vl1.DecodeOK(p)
+			return err == nil && take(verb, id, body)
+		}
+		return false
+	})
+}
+
+// receive is [Session.Receive].
+func (c *conversation) receive(deadline time.Time, take func(vl1.Packet) bool) error {
 	_ = c.conn.SetReadDeadline(deadline)
 	for {
 		n, err := c.conn.Read(c.buf[:])
@@ -209,29 +224,29 @@ func (c *conversation) await(deadline time.Time, take func(verb vl1.Verb, id uin
 			return err
 		}
 		p := c.assemble(c.buf[:n])
-		if p == nil || vl1.Dearmor(p, &c.key) != nil {
-			continue
+		if p != nil && p.Source() == c.root.Address {
+			p = c.fromRoot(p)
 		}
-		if p.Compressed() {
-			if p, err = vl1.Decompress(p, make([]byte, vl1.MaxPacket)); err != nil {
-				continue
-			}
-		}
-		switch p.Verb() {
-		case vl1.VerbEcho:
-			if c.proves {
-				_ = c.send(vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()), vl1.SuiteSalsa) // if this fails, the root repeats the ECHO
-				c.proved = true
-				if take(vl1.VerbEcho, 0, nil) {
-					return nil
-				}
-			}
-		case vl1.VerbOK:
-			if verb, id, body, err := vl1.DecodeOK(p); err == nil && take(verb, id, body) {
-				return nil
-			}
+		if p != nil && take(p) {
+			return nil
 		}
 	}
+}
+
+// fromRoot decrypts a packet of the root, and answers it if it is an ECHO. It returns nil for a bad packet.
+func (c *conversation) fromRoot(p vl1.Packet) vl1.Packet {
+	err := vl1.Dearmor(p, &c.key)
+	if err == nil && p.Compressed() {
+		p, err = vl1.Decompress(p, make([]byte, vl1.MaxPacket))
+	}
+	if err != nil {
+		return nil
+	}
+	if p.Verb() == vl1.VerbEcho && c.proves {
+		_ = c.send(vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()), vl1.SuiteSalsa) // if this fails, the root repeats the ECHO
+		c.proved = true
+	}
+	return p
 }
 
 // assemble returns the packet that a datagram holds or completes, or nil.

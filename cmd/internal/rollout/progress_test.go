@@ -1,4 +1,4 @@
-package main
+package rollout
 
 import (
 	"maps"
@@ -25,14 +25,14 @@ func TestReadHistory(t *testing.T) {
 		{"begin a/m1 0.4.0|command of a/m1: process 7 on h|stopped at a/m1: it is down", "a/m1", "", ""},
 		{"begin a/m1 0.4.0|command of a/m1: process 7 on h|begin a/m1 0.4.0|command of a/m1: process 9 on h", "a/m1 a/m1", "", "a/m1 process 9 on h"},
 	} {
-		s := &observation{operation: &admin.Operation{History: []admin.OperationLine{{ID: "other", Text: "begin a/m9 0.3.0"}}}}
+		s := &Observation{Operation: &admin.Operation{History: []admin.OperationLine{{ID: "other", Text: "begin a/m9 0.3.0"}}}}
 		for _, line := range []string{"upgrade, feature level 7", "begin b/m1 0.4.0", "done b/m1 0.5.0", "begin b/m2 0.4.0", "done b/m2 0.5.0"} {
-			s.operation.History = append(s.operation.History, admin.OperationLine{ID: "before", Text: line})
+			s.Operation.History = append(s.Operation.History, admin.OperationLine{ID: "before", Text: line})
 		}
 		for line := range strings.SplitSeq(c.history, "|") {
-			s.operation.History = append(s.operation.History, admin.OperationLine{ID: "this", Text: line})
+			s.Operation.History = append(s.Operation.History, admin.OperationLine{ID: "this", Text: line})
 		}
-		r := &rolling{done: map[string]bool{}, levels: map[string]int{}, runs: map[string]string{}}
+		r := newProgress()
 		r.read(s, "this")
 		var runs []string
 		for name, where := range r.runs {

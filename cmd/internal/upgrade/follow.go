@@ -1,0 +1,166 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/program"
+	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// The leader asks the other roots of the planet whether they have finished an upgrade. It then watches all members of such a root. When they
+// have been well for the time in the plan, it fetches the files and begins the same upgrade, under the same ID. So it tries each upgrade once.
+const (
+	lookEvery    = 10 * time.Second
+	watchEvery   = 2 * time.Second
+	maxLookEvery = 5 * time.Minute  // at a root that answers no questions
+	retryAfter   = 10 * time.Minute // when a member of this cluster has refused the program
+)
+
+// watched is what the leader knows about another root.
+type watched struct {
+	due       time.Time
+	pause     time.Duration
+	looks     int       // selects the endpoint to ask
+	offer     string    // ID of its upgrade, while this cluster may follow it
+	wellSince time.Time // zero: it is not well
+	notice    string
+}
+
+// follow watches the other roots whenever this member leads, until ctx ends.
+func (a *Agent) follow(ctx context.Context) {
+	all := map[vl1.Address]*watched{}
+	for wait.For(ctx, watchEvery) {
+		var notices []string
+		roots := a.planetRoots()
+		if !a.Cluster.IsLeader() || !a.Accept {
+			roots = nil
+			clear(all)
+		}
+		for _, root := range roots {
+			w := all[root.Identity.Address]
+			if w == nil {
+				w = new(watched)
+				all[root.Identity.Address] = w
+			}
+			if !time.Now().Before(w.due) && len(root.Endpoints) > 0 && !a.Cluster.View().State().Operation.Running() {
+				a.watch(ctx, root, w)
+				w.due = time.Now().Add(w.pause)
+			}
+			if w.notice != "" {
+				notices = append(notices, w.notice)
+			}
+		}
+		a.mu.Lock()
+		a.follows = strings.Join(notices, "; ")
+		a.mu.Unlock()
+	}
+}
+
+// watch looks at a root once. Without an offer, one endpoint is enough.
+func (a *Agent) watch(ctx context.Context, root vl1.Root, w *watched) {
+	endpoints := root.Endpoints
+	if w.looks++; w.offer == "" {
+		endpoints = endpoints[w.looks%len(endpoints):][:1]
+		if nearest := a.Cluster.Roots.Answering(); len(nearest) > 0 && slices.Contains(root.Endpoints, nearest[0]) {
+			endpoints = nearest[:1]
+		}
+	}
+	r := a.lookAt(ctx, root, endpoints)
+	switch {
+	case r.standing == nil && w.offer == "":
+		w.pause = min(max(2*w.pause, watchEvery), maxLookEvery)
+		return
+	case r.standing != nil && !a.wants(r):
+		*w = watched{pause: lookEvery, looks: w.looks}
+		return
+	}
+	first := w.offer == "" || r.standing != nil && w.offer != r.Offer
+	if w.pause = 0; r.standing == nil || r.Trouble != "" || first {
+		w.wellSince, w.notice = time.Time{}, r.String()+": this cluster does not follow its upgrade yet"
+		if r.standing != nil {
+			w.offer = r.Offer
+		}
+		return
+	}
+	if w.wellSince.IsZero() {
+		w.wellSince = time.Now()
+	}
+	if left := r.Plan.Bake - time.Since(w.wellSince); left > 0 {
+		w.pause, w.notice = min(left, lookEvery), fmt.Sprintf("%v: this cluster follows in %v", r, left.Round(time.Second))
+		return
+	}
+	if err := a.followNow(ctx, r); err != nil {
+		a.Logger.Warn("cannot follow the upgrade of another root", "root", root.Identity.Address.String(), "error", err)
+		w.pause, w.notice = min(retryAfter, max(r.Plan.Bake, lookEvery)), fmt.Sprintf("%v, but this cluster cannot follow: %v", r, err)
+		return
+	}
+	*w = watched{pause: lookEvery}
+}
+
+// wants reports whether a root offers an upgrade that this cluster has not had.
+func (a *Agent) wants(r *otherRoot) bool {
+	if r.Plan == nil || r.Plan.Version != r.Version || len(r.Plan.Files) == 0 {
+		return false
+	}
+	operation, _ := latest(a.Cluster.View().State())
+	own := program.Program{Version: build.Current().Version}
+	return len(rollout.Lines(operation, r.Offer)) == 0 && r.Version != own.Version && (program.Program{Version: r.Version}).Compare(own) >= 0
+}
+
+// followNow fetches the files for the platforms of this cluster, and begins the upgrade.
+func (a *Agent) followNow(ctx context.Context, r *otherRoot) error {
+	keys, err := a.keys()
+	if err != nil {
+		return fmt.Errorf("member %s: %w", a.Cluster.Name(), err)
+	}
+	p := &plan{Follows: r.Identity.Address, Version: r.Version, Watch: r.Plan.Watch, Settle: r.Plan.Settle}
+	reports := a.reports(ctx)
+	for _, f := range r.Plan.Files {
+		if !slices.ContainsFunc(reports, func(m admin.MemberProgram) bool { return m.Platform == f.Platform }) {
+			continue
+		}
+		if err := keys.Accept(f.Signature); err != nil {
+			return fmt.Errorf("member %s: %w", a.Cluster.Name(), err)
+		}
+		if !a.has(f) {
+			if err := a.download(ctx, r, f, keys); err != nil {
+				return fmt.Errorf("fetch the program for %s: %w", f.Platform, err)
+			}
+		}
+		p.Files = append(p.Files, f)
+	}
+	if len(p.Files) == 0 {
+		return fmt.Errorf("it has no file for %s", program.Platform)
+	}
+	q := &admin.UpgradeRequest{ID: r.Offer, Kind: rollout.Upgrade, By: "root " + r.Identity.Address.String(), Files: p.Files}
+	if why := checkRequest(q, p); why != "" {
+		return errors.New(why)
+	}
+	out, err := a.begin(ctx, q, p)
+	if err == nil && len(out.Wrong) > 0 {
+		err = errors.New(strings.Join(out.Wrong, "; "))
+	}
+	return err
+}
+
+// troubleOf returns why a root is not well with a version, or "".
+func (a *Agent) troubleOf(ctx context.Context, address vl1.Address, version string) string {
+	for _, root := range a.planetRoots() {
+		if root.Identity.Address != address {
+			continue
+		}
+		if r := a.lookAt(ctx, root, root.Endpoints); r.standing == nil || r.Trouble != "" || r.Version != version {
+			return "it follows the upgrade to " + version + ", but " + r.String()
+		}
+	}
+	return ""
+}
