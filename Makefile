@@ -140,6 +140,11 @@ soak-join: ## Kill rootctl join at random moments of joins to a real cluster, an
 soak-upgrade: ## Kill a rolling restart of a real cluster at random moments, and resume it [KILLS=50]
 	@ROOTD_UPGRADE_KILLS=$(or $(KILLS),50) $(GO) test ./cmd/rootctl -count=1 -timeout 2h -run TestRollingRestart -v
 
+.PHONY: soak-turns
+soak-turns: ## Let real clusters upgrade themselves under clients, with bad versions, and with kills [ROUNDS=10] [KILLS=200]
+	@$(TEST) ./cmd/rootctl -timeout 4h -parallel 1 -v -run 'TestTurns|TestBadProgramsGoBack' \
+		-turns.rounds $(or $(ROUNDS),10) -turns.kills $(or $(KILLS),200) -turns.clients 300 -turns.crash 1m
+
 # $(call build-release,COMMIT) begins a shell command. It builds the commit into $$dir/bin, which goes away when the command ends.
 build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; git archive $(1) | tar -x -C "$$dir"; $(MAKE) -C "$$dir" build VERSION=$(1)
 

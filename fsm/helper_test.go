@@ -372,6 +372,8 @@ func examples() []fsm.Command {
 		&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks, Rules: []fsm.AccessRule{{Address: 5, Verdict: fsm.AccessDeny, Note: "stolen"}, {Address: 6}}},
 		operation(3, fsm.OperationBegin),
 		operation(3, fsm.OperationEnd),
+		&fsm.Operate{ID: fsm.OperationID{1}, Phase: fsm.OperationBegin, What: "upgrade", By: "ann", Text: "step", Plan: "{}"},
+		&fsm.MemberResume{MemberUp: fsm.MemberUp{ID: 2, Name: "nyc", Version: "0.2", Feature: 4}, Epoch: 7},
 	}
 }
 

@@ -45,6 +45,7 @@ type lab struct {
 
 	controller func() packetpath.NetworkController // of each member; nil: none
 	services   packetpath.NetworkServices          // nil: none
+	answers    func([]byte) []byte                 // to other roots; nil: none
 
 	ahead time.Duration // offset of the time in the log
 
@@ -127,6 +128,9 @@ func (n *node) start(change func(*packetpath.Options)) {
 	}
 	if n.services != nil {
 		n.root.SetServices(n.services)
+	}
+	if n.answers != nil {
+		n.root.SetAnswers(n.answers)
 	}
 	n.links = n.root.NewReceiver()
 	ctx, cancel := context.WithCancel(context.Background())

@@ -11,11 +11,12 @@ import (
 
 // Reasons to skip a command.
 const (
-	internet = "needs the internet"
-	minutes  = "takes minutes; CI runs it"
-	editor   = "opens an editor"
-	engine   = "needs a container engine"
-	planets  = "needs clusters with different planets: TestDocumentedFleet types it"
+	internet  = "needs the internet"
+	minutes   = "takes minutes; CI runs it"
+	editor    = "opens an editor"
+	engine    = "needs a container engine"
+	elsewhere = "another scenario types it"
+	planets   = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
 // wipe makes a machine ready for another rootctl init or join.
@@ -129,12 +130,33 @@ var scenarios = map[string]scenario{
 		}, before: "for c in alice bob; do rootctl operator create ann --data-dir /srv/$c --out $c.pem; done"},
 		{at: "rootctl fleet status", until: "alice"},
 		{at: "rootctl fleet planet show", until: "alice"},
-		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
-		{at: "rootctl upgrade --fleet fleet.toml --canary", answers: "upgrade"},
-		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
 		{at: "rootctl fleet planet prepare", not: planets},
 		{at: "rootctl planet sign", not: planets},
 		{at: "rootctl fleet planet publish", not: planets},
+	}}, {"docs/upgrades.md", []step{
+		{at: "sudo rootctl upgrade rootd", not: elsewhere},
+		{at: "sudo rootctl upgrade status", not: elsewhere},
+		{at: "sudo rootctl upgrade --rollback", not: elsewhere},
+		{at: "sudo rootctl upgrade finalize", not: elsewhere},
+		{at: "sudo systemctl reload", not: elsewhere},
+		{at: "sudo rootctl restart", not: elsewhere},
+		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
+		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
+		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
+	}}}},
+	"upgrades": {machines: []string{"fra1", "ams1", "nyc1"}, chapters: []chapter{{"docs/upgrades.md", []step{
+		{
+			at: "sudo rootctl upgrade rootd", do: (*reader).packagedCluster, replace: []string{".tar.gz", ".tar.gz --yes --watch 1s --settle 1s"},
+			until: "upgrade is complete|nothing to do",
+		},
+		{at: "sudo rootctl upgrade status", do: (*reader).losePower},
+		{at: "sudo rootctl upgrade --rollback", replace: []string{"--rollback", "--rollback --yes"}},
+		{at: "sudo rootctl upgrade finalize", do: func(r *reader) { r.allRun("0.4.0") }},
+		{at: "sudo systemctl reload", do: (*reader).installAtOnce},
+		{at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete"},
+		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: elsewhere},
+		{at: "rootctl upgrade --fleet", not: elsewhere},
+		{at: "rootctl upgrade --fleet", not: elsewhere},
 	}}}},
 	"disaster": {machines: []string{"fra1", "ams1"}, chapters: []chapter{
 		{"docs/backups.md", []step{

@@ -33,7 +33,7 @@ func TestUnit(t *testing.T) {
 	}
 	t.Parallel()
 	files := release(t)
-	pack(t, files)
+	pack(t, files, "0.4.0")
 	s := boot(t, files)
 	s.install(t, "sudo apt install", "sudo rootctl status")
 	t.Run("installed", s.installed)
@@ -52,6 +52,11 @@ func TestUnit(t *testing.T) {
 // booted.
 func release(t *testing.T) string {
 	t.Helper()
+	return releaseOf(t, "0.4.0")
+}
+
+func releaseOf(t *testing.T, version string) string {
+	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
@@ -60,7 +65,8 @@ func release(t *testing.T) string {
 			t.Skipf("needs systemd, iproute2 and util-linux: %v", err)
 		}
 	}
-	release := procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version=0.4.0", ".", "../rootctl", "../rootswarm", "filippo.io/age/cmd/age-keygen")
+	release := procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+version,
+		".", "../rootctl", "../rootswarm", "filippo.io/age/cmd/age-keygen")
 	for _, name := range []string{"rootd.toml", "rootd.service", "sysctl.conf"} {
 		b, err := os.ReadFile("../../scripts/" + name)
 		if err != nil {
@@ -76,20 +82,24 @@ func release(t *testing.T) string {
 // deb is the name of the package in docs/install.md.
 const deb = "rootd_0.4.0_amd64.deb"
 
-// pack adds the package to a release.
-func pack(t *testing.T, release string) {
+// pack adds the package to a release, and returns its name.
+func pack(t *testing.T, release, version string) (name string) {
 	t.Helper()
 	if _, err := exec.LookPath("apt"); err != nil {
 		t.Skipf("needs Debian: %v", err)
 	}
-	c := exec.CommandContext(t.Context(), "../../scripts/package/build.sh", release, runtime.GOARCH, "0.4.0", release)
+	c := exec.CommandContext(t.Context(), "../../scripts/package/build.sh", release, runtime.GOARCH, version, release)
 	c.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1800000000")
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Fatalf("build the packages: %v\n%s", err, out)
 	}
-	if err := os.Rename(fmt.Sprintf("%s/rootd_0.4.0_%s.deb", release, runtime.GOARCH), release+"/"+deb); err != nil {
-		t.Fatal(err)
+	name = strings.Replace(deb, "0.4.0", version, 1)
+	if built := strings.Replace(name, "amd64", runtime.GOARCH, 1); built != name {
+		if err := os.Rename(release+"/"+built, release+"/"+name); err != nil {
+			t.Fatal(err)
+		}
 	}
+	return name
 }
 
 // boot starts a machine, which ends with the test. The files of the release are in its directory /release.
@@ -440,10 +450,10 @@ func (s server) recovers(t *testing.T) {
 	}
 }
 
-// upgrades: the new package restarts the member. If the new version rejects the configuration, the old process keeps serving and the
-// upgrade fails.
+// upgrades: the new package restarts a member that cannot hand over its sockets, and otherwise reloads it. If the new version rejects the
+// configuration, the old process keeps serving and the upgrade fails.
 func (s server) upgrades(t *testing.T) {
-	s.configure(t, `listen = ["203.0.113.1:9993"]`)
+	s.configure(t, `listen = ["0.0.0.0:9993"]`) // overlaps with the present address
 	before := s.property(t, "MainPID")
 	out := s.run(t, "dpkg", "--install", "/release/"+deb)
 	after := s.property(t, "MainPID")
@@ -451,6 +461,12 @@ func (s server) upgrades(t *testing.T) {
 		t.Errorf("not restarted: process %s, then %s:\n%s", before, after, out)
 	}
 	s.run(t, "rootctl", "status")
+
+	s.configure(t, `listen = ["0.0.0.0:9993", "0.0.0.0:443"]`)
+	if out := s.run(t, "dpkg", "--install", "/release/"+deb); s.property(t, "MainPID") != after || !strings.Contains(out, "rootd 0.4.0 serves") {
+		t.Errorf("not reloaded:\n%s", out)
+	}
+	t.Run("at a new port", func(t *testing.T) { s.answers(t, "203.0.113.1:443") })
 
 	s.configure(t, `lisen = "typing error"`)
 	text, err := s.command("dpkg", "--install", "/release/"+deb).CombinedOutput()

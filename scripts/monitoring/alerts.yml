@@ -94,6 +94,16 @@ groups:
           summary: "An upgrade of root {{ $labels.root }} has stopped half way"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupgradestopped
 
+      - alert: RootdUpgradeFailed
+        expr: >-
+          max by (root) (rootd_operation_failed) == 1
+          and time() - max by (root) (rootd_operation_step_timestamp_seconds) < 24 * 3600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "An upgrade of root {{ $labels.root }} was taken back"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupgradefailed
+
       - alert: RootdVersionsDiffer
         expr: count by (root) (count by (root, version) (rootd_build_info)) > 1
         for: 6h

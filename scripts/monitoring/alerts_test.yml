@@ -116,6 +116,21 @@ tests:
         eval_time: 140m
         exp_samples: [{labels: '{alertname="RootdUpgradeStopped"}', value: 1}]
 
+  - name: RootdUpgradeFailed
+    interval: 1m
+    input_series:
+      - series: 'rootd_operation_failed{job="rootd",root="r",instance="fra1"}'
+        values: 1x1500
+      - series: 'rootd_operation_step_timestamp_seconds{job="rootd",root="r",instance="fra1"}'
+        values: 0x1500
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="RootdUpgradeFailed"}', value: 1}]
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1450m
+        exp_samples: []
+
   - name: RootdVersionsDiffer
     interval: 1m
     input_series:

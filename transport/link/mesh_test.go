@@ -48,6 +48,8 @@ type mesh struct {
 	options link.Options     // for all nodes
 	names   map[uint16]string
 
+	beforeRun func(*link.Link) error // for each new node; nil: nothing
+
 	mu       sync.Mutex // guards the following
 	nodes    map[uint16]*node
 	exchange func(from, to uint16) (delay time.Duration, err error) // delays exchanges or makes them fail
@@ -107,6 +109,9 @@ func (m *mesh) start(id uint16, addrs ...netip.AddrPort) *node {
 	}
 	n.conns = o.Conns
 	l, err := link.New(o)
+	if err == nil && m.beforeRun != nil {
+		err = m.beforeRun(l)
+	}
 	if err != nil {
 		m.t.Fatal(err)
 	}
