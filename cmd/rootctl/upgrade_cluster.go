@@ -88,8 +88,10 @@ func (e *env) planOperation(ctx context.Context, q *admin.UpgradeRequest, line *
 // needsFleet explains the error of a member that has no route for upgrades.
 func needsFleet(err error) error {
 	if errors.Is(err, admin.ErrNotFound) {
-		return &userError{what: "this member cannot replace itself: its version is too old, or it does not run on Linux",
-			hint: "use --fleet; see rootctl help upgrades"}
+		return &userError{
+			what: "this member cannot replace itself: its version is too old, or it does not run on Linux",
+			hint: "use --fleet; see rootctl help upgrades",
+		}
 	}
 	return err
 }

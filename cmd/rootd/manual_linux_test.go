@@ -118,6 +118,7 @@ var varies = []string{
 	`\b\d+(?:\.\d+)? (?:B|KiB|MiB|GiB)\b`,            // a size
 	`\b(?:age1|AGE-SECRET-KEY-1|rootd-join-)[\w.-]+`, // a key, a token
 	`\b(?:\d+\.)?[0-9a-f]{8,}\b`,                     // a ZeroTier address, an ID, a hash, an epoch
+	`\b[0-9A-F]{16}\b`,                               // the ID of a key that signs programs
 	`\b10\.\d+\.\d+\.\d+(?:/\d+)?\b`,                 // an address in a network that the test created
 	`\b\d\d+\b`,                                      // an index of the log
 }

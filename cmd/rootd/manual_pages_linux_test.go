@@ -11,12 +11,12 @@ import (
 
 // Reasons to skip a command.
 const (
-	internet  = "needs the internet"
-	minutes   = "takes minutes; CI runs it"
-	editor    = "opens an editor"
-	engine    = "needs a container engine"
-	elsewhere = "another scenario types it"
-	planets   = "needs clusters with different planets: TestDocumentedFleet types it"
+	internet   = "needs the internet"
+	minutes    = "takes minutes; CI runs it"
+	editor     = "opens an editor"
+	engine     = "needs a container engine"
+	otherStory = "another scenario types it"
+	planets    = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
 // wipe makes a machine ready for another rootctl init or join.
@@ -134,12 +134,12 @@ var scenarios = map[string]scenario{
 		{at: "rootctl planet sign", not: planets},
 		{at: "rootctl fleet planet publish", not: planets},
 	}}, {"docs/upgrades.md", []step{
-		{at: "sudo rootctl upgrade rootd", not: elsewhere},
-		{at: "sudo rootctl upgrade status", not: elsewhere},
-		{at: "sudo rootctl upgrade --rollback", not: elsewhere},
-		{at: "sudo rootctl upgrade finalize", not: elsewhere},
-		{at: "sudo systemctl reload", not: elsewhere},
-		{at: "sudo rootctl restart", not: elsewhere},
+		{at: "sudo rootctl upgrade rootd", not: otherStory},
+		{at: "sudo rootctl upgrade status", not: otherStory},
+		{at: "sudo rootctl upgrade --rollback", not: otherStory},
+		{at: "sudo rootctl upgrade finalize", not: otherStory},
+		{at: "sudo systemctl reload", not: otherStory},
+		{at: "sudo rootctl restart", not: otherStory},
 		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
 		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
 		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
@@ -154,9 +154,9 @@ var scenarios = map[string]scenario{
 		{at: "sudo rootctl upgrade finalize", do: func(r *reader) { r.allRun("0.4.0") }},
 		{at: "sudo systemctl reload", do: (*reader).installAtOnce},
 		{at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete"},
-		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: elsewhere},
-		{at: "rootctl upgrade --fleet", not: elsewhere},
-		{at: "rootctl upgrade --fleet", not: elsewhere},
+		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: otherStory},
+		{at: "rootctl upgrade --fleet", not: otherStory},
+		{at: "rootctl upgrade --fleet", not: otherStory},
 	}}}},
 	"disaster": {machines: []string{"fra1", "ams1"}, chapters: []chapter{
 		{"docs/backups.md", []step{

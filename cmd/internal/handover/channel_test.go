@@ -67,7 +67,9 @@ func FuzzSectionsArriveWhole(f *testing.F) {
 }
 
 func TestHalfASectionIsAnError(t *testing.T) {
-	c := from(t, func(conn net.Conn) { _ = handover.NewChannel(conn).Send("state", writes(make([]byte, 200_000), io.ErrShortWrite)) })
+	c := from(t, func(conn net.Conn) {
+		_ = handover.NewChannel(conn).Send("state", writes(make([]byte, 200_000), io.ErrShortWrite))
+	})
 	var got []byte
 	if err := c.Receive("state", readsAll(&got)); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("%d bytes, %v", len(got), err)
