@@ -478,6 +478,7 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 			return // the browser reconnects
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
+		w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx holds the events back
 		silent++
 		if sum := maphash.Bytes(seed, b.Bytes()); sum != last || silent > 15 {
 			last, silent = sum, 0

@@ -52,6 +52,9 @@ func TestStalePagesHaveABanner(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+	if resp.Header.Get("X-Accel-Buffering") != "no" {
+		t.Error("nginx would hold the updates back")
+	}
 	var update string
 	for lines := bufio.NewScanner(resp.Body); lines.Scan() && lines.Text() != ""; {
 		update += lines.Text()
