@@ -113,7 +113,8 @@ func (e *env) showFounding(f *restore.Founding) error {
 		e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
 		e.printf("  1. start it:         rootd -data-dir %s\n", f.DataDir)
 		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
-		e.printPlanetStep(3, &f.Planet)
+		e.printf("  3. turn backups on:  an archive does not hold their schedule; set [backup] in rootd.toml on each member again\n")
+		e.printPlanetStep(4, &f.Planet)
 	})
 }
 

@@ -151,7 +151,7 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string
 	st.Express, express = m.expressState()
-	st.Warnings = append(st.Warnings, express...)
+	st.Warnings = slices.Concat(st.Warnings, express, m.backups.Warnings(a.View().Clock().Now()))
 	var planet uint64
 	if p := state.Planet; p != nil {
 		st.Planet, planet = cluster.Summary(p), p.World.Timestamp

@@ -335,7 +335,9 @@ func (a *Agent) prune(ctx context.Context, good string) error {
 		if !a.o.Leads() {
 			break // the next leader does it
 		}
-		if err := a.o.Store.Remove(ctx, b.Name); err != nil {
+		if err := a.o.Store.Remove(ctx, b.Name); errors.Is(err, ErrLocked) {
+			continue // a later run removes it
+		} else if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", b.Name, err))
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -40,6 +41,7 @@ type S3Options struct {
 type S3 struct {
 	o      S3Options
 	client *minio.Client
+	wire   *signedWatch
 }
 
 var _ Store = (*S3)(nil)
@@ -55,7 +57,8 @@ func NewS3(o S3Options) (*S3, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3 endpoint %s: %w", o.Endpoint, err)
 	}
-	mo := &minio.Options{Secure: secure, Region: o.Region, Transport: transport, MaxRetries: 3}
+	wire := &signedWatch{next: transport}
+	mo := &minio.Options{Secure: secure, Region: o.Region, Transport: wire, MaxRetries: 3}
 	if o.AccessKey != "" {
 		mo.Creds = credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
 	} else {
@@ -65,7 +68,18 @@ func NewS3(o S3Options) (*S3, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3 endpoint %s: %w", o.Endpoint, err)
 	}
-	return &S3{o, client}, nil
+	return &S3{o, client, wire}, nil
+}
+
+// signedWatch notes whether requests are signed. If the client finds no credentials, it goes on without them and does not report that.
+type signedWatch struct {
+	next     http.RoundTripper
+	unsigned atomic.Bool // the last request
+}
+
+func (w *signedWatch) RoundTrip(r *http.Request) (*http.Response, error) {
+	w.unsigned.Store(r.Header.Get("Authorization") == "")
+	return w.next.RoundTrip(r)
 }
 
 // newTransport returns the client's usual transport, with connections that fail when the store is silent: HTTP has no limit for a body that
@@ -121,7 +135,8 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 		return err
 	}
 	s.removePartial(ctx, name)
-	_, err = s.client.FPutObject(ctx, s.o.Bucket, s.key(name), local, minio.PutObjectOptions{ContentType: "application/x-tar"})
+	// A bucket with Object Lock refuses an upload without a checksum. MD5 is the one that all stores know.
+	_, err = s.client.FPutObject(ctx, s.o.Bucket, s.key(name), local, minio.PutObjectOptions{ContentType: "application/x-tar", SendContentMd5: true})
 	return s.explain(err)
 }
 
@@ -179,7 +194,19 @@ func (s *S3) List(ctx context.Context) (files []File, err error) {
 	return files, ctx.Err()
 }
 
+// Remove deletes the version of an object, because a bucket with versions would otherwise only hide it. If the credentials may not do that,
+// it hides the object, and leaves the rest to the bucket's lifecycle rules.
 func (s *S3) Remove(ctx context.Context, name string) error {
+	if o, err := s.client.StatObject(ctx, s.o.Bucket, s.key(name), minio.StatObjectOptions{}); err == nil && o.VersionID != "" {
+		until, _ := time.Parse(time.RFC3339, o.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date")) // zero without a lock
+		if time.Now().Before(until) || o.Metadata.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
+			return fmt.Errorf("%s: %w", s, ErrLocked)
+		}
+		err := s.client.RemoveObject(ctx, s.o.Bucket, s.key(name), minio.RemoveObjectOptions{VersionID: o.VersionID})
+		if status := minio.ToErrorResponse(err).StatusCode; status/100 != 4 && status != http.StatusNotImplemented {
+			return s.explain(err)
+		}
+	}
 	return s.explain(s.client.RemoveObject(ctx, s.o.Bucket, s.key(name), minio.RemoveObjectOptions{}))
 }
 
@@ -191,8 +218,12 @@ func (s *S3) explain(err error) error {
 		return nil
 	}
 	code := minio.ToErrorResponse(err).Code
-	if code == "XMinioStorageFull" || code == "QuotaExceeded" {
+	switch {
+	case code == "XMinioStorageFull", code == "XMinioAdminBucketQuotaExceeded", code == "QuotaExceeded":
 		return fmt.Errorf("%s: %w (%w)", s, err, ErrFull)
+	case code == "AccessDenied" && s.wire.unsigned.Load():
+		return fmt.Errorf("%s: %w (no credentials were found: name a file with backup.s3_credentials or --s3-credentials, "+
+			"or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)", s, err)
 	}
 	hint := map[string]string{
 		"NoSuchBucket":          "create the bucket",

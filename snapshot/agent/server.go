@@ -133,6 +133,25 @@ func (s *Server) Overdue(now time.Time) string {
 	return ""
 }
 
+// neglectedAfter is the age of the newest backup at which a member without a store says so. The alert RootdNoBackups uses the same.
+const neglectedAfter = 48 * time.Hour
+
+// Warnings says if a cluster has had backups, and this member makes none. An archive does not hold the schedule, so a restore ends them.
+func (s *Server) Warnings(now time.Time) []string {
+	if s.o.Store != nil {
+		return nil
+	}
+	return neglected(s.cluster.View().State().Backups.Last.Taken, now)
+}
+
+func neglected(taken int64, now time.Time) []string {
+	age := now.Sub(time.UnixMilli(taken))
+	if taken == 0 || age < neglectedAfter {
+		return nil
+	}
+	return []string{fmt.Sprintf("the newest backup is %d days old, and this member makes none: set backup.store", age/(24*time.Hour))}
+}
+
 // Snapshot implements [admin.Snapshots]. Like a change, it waits for the end of an election.
 func (s *Server) Snapshot(ctx context.Context, stale bool, w io.Writer) error {
 	_, err := cluster.DuringElection(ctx, 100*time.Millisecond, isNoLeader, func() (cluster.None, error) {

@@ -30,6 +30,7 @@ type Store interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// List lists all files. An incomplete list always comes with an error.
 	List(ctx context.Context) ([]File, error)
+	// Remove frees the room of a file. An error wraps [ErrLocked] if the store protects it for now.
 	Remove(ctx context.Context, name string) error
 	// String names the store for people, without secrets.
 	String() string
@@ -37,6 +38,9 @@ type Store interface {
 
 // ErrFull is wrapped by errors of a store that has no room.
 var ErrFull = errors.New("the store is full: make room there, or keep fewer backups")
+
+// ErrLocked is wrapped by errors of a store that keeps a file until its retention period has ended.
+var ErrLocked = errors.New("the file is locked")
 
 // File is a file in a store.
 type File struct {
