@@ -475,7 +475,7 @@ func TestTurnsKilled(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random, outcomes := rand.New(rand.NewPCG(seed, 0)), map[string]int{}
-	first := c.admin(0)
+	first, longestGap := c.admin(0), c.keepWriting()
 	for round := range *turnKills {
 		if c.settled("") != "devel" {
 			c.must(0, "rollback is complete", "upgrade", "--rollback", "--yes")
@@ -501,7 +501,34 @@ func TestTurnsKilled(t *testing.T) {
 		_ = errors.Join(tool.Process.Kill(), tool.Wait())
 		outcomes[victim+" killed, then "+c.settled("")]++
 	}
-	t.Log(outcomes)
+	t.Logf("%v; no member took a change for %v at most", outcomes, longestGap())
+}
+
+// keepWriting sends changes to the members in turn. The result stops that, and returns the longest time between two that were made.
+func (c *ownUpgrades) keepWriting() (stop func() time.Duration) {
+	clients := make([]*admin.Client, len(c.members))
+	for i := range clients {
+		clients[i] = c.admin(i)
+	}
+	ctx, cancel := context.WithCancel(c.ctx)
+	var writer sync.WaitGroup
+	var longest time.Duration
+	writer.Go(func() {
+		for n, last := 0, time.Now(); wait.For(ctx, 200*time.Millisecond); n++ {
+			attempt, cancel := context.WithTimeout(ctx, time.Second)
+			if _, err := clients[n%len(clients)].SetSetting(attempt, "peer_expiry", fmt.Sprint(1000+n%2, "h")); err == nil {
+				longest, last = max(longest, time.Since(last)), time.Now()
+			}
+			cancel()
+		}
+	})
+	stop = func() time.Duration {
+		cancel()
+		writer.Wait()
+		return longest
+	}
+	c.Cleanup(func() { stop() })
+	return stop
 }
 
 // kill kills the leader, or a process of the member whose turn began last.

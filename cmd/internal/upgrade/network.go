@@ -21,8 +21,10 @@ import (
 // The checks of a configuration and a name use an ordinary virtual network, so that they take the same way as devices. It exists only
 // during an operation, and its only devices are the clients of the checks. The access rules admit them for that time.
 
-// checkDomain marks the network as ours. Operators cannot use it for real names.
+// checkDomain and its name mark the network as ours. Nobody can use that domain for real names.
 const checkDomain = "upgrade-check.invalid"
+
+func checkName(id vl2.NetworkID) string { return "upgrade-check-" + id.String()[10:] }
 
 // freeNetwork returns an ID for the network of an operation.
 func freeNetwork(s *fsm.State) vl2.NetworkID {
@@ -83,7 +85,7 @@ func (a *Agent) joinNetwork(ctx context.Context, id vl2.NetworkID, clients [2]*v
 
 func checkNetwork(id vl2.NetworkID) *admin.Change {
 	c := &admin.Change{ID: id}
-	c.Name = "upgrade-check-" + id.String()[10:]
+	c.Name = checkName(id)
 	c.Routes = []admin.NetworkRoute{{Target: netip.MustParsePrefix("198.18.0.0/16")}} // reserved for tests, RFC 2544
 	c.Pools = []admin.AddressPool{{First: netip.MustParseAddr("198.18.1.1"), Last: netip.MustParseAddr("198.18.255.254")}}
 	c.Assign.IPv4, c.DNS.Domain = true, checkDomain
@@ -99,7 +101,7 @@ func (a *Agent) removeNetworks(ctx context.Context) bool {
 		return false
 	}
 	for n := range state.Networks.Networks() {
-		if n.DNSDomain != checkDomain {
+		if n.DNSDomain != checkDomain || n.Name != checkName(n.ID) {
 			continue
 		}
 		if _, err := a.Source.DeleteNetwork(ctx, n.ID); err != nil {
