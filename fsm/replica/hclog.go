@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/hashicorp/go-hclog"
@@ -19,12 +20,22 @@ func newHCLog(l *slog.Logger) hclog.Logger {
 	return &hcLog{hclog.NewNullLogger(), l.With("component", "raft")}
 }
 
+// retried are errors of Raft and its autopilot that each restart of a member causes, and that end by themselves. A member that stays away
+// is reported by the cluster.
+var retried = []string{
+	"failed to heartbeat to", "failed to appendEntries to", "failed to pipeline appendEntries", "failed to start pipeline replication to",
+	"failed to make requestVote RPC", "peer has newer term, stopping replication", "Error when computing next state",
+}
+
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	l, ok := map[hclog.Level]slog.Level{
 		hclog.Error: slog.LevelError, hclog.Warn: slog.LevelWarn, hclog.Info: slog.LevelInfo, hclog.Trace: slog.LevelDebug - 4,
 	}[level]
 	if !ok || msg == "skipping application of old log" { // expected after each start, see commitLog.GetCommitIndex
 		l = slog.LevelDebug
+	}
+	if slices.Contains(retried, msg) {
+		l = slog.LevelWarn
 	}
 	if ctx := context.Background(); h.log.Enabled(ctx, l) {
 		h.log.Log(ctx, l, msg, attrs(args)...)
