@@ -139,6 +139,6 @@ func (e *env) printFounding(f *restore.Founding) {
 		"planet", "world "+f.Planet.WorldID,
 		"signing key", key,
 	)
-	e.printf("! changes after %s are lost\n", stamp(m.Time))
+	e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", stamp(m.Time))
 	e.printOthers(f.Others)
 }

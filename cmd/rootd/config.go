@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -224,6 +225,23 @@ type Invocation struct {
 	Check   bool   // only check the configuration
 	Version bool   // only print the version
 	Reload  bool   // only ask the running rootd for a turn
+
+	namesDataDir bool // by a flag
+}
+
+// usualFile is the configuration of the member that is installed on a machine.
+const usualFile = "/etc/rootd/rootd.toml"
+
+// parseInvocation is [ParseArgs] with the file usual, if that exists and the command line names no other member.
+func parseInvocation(args []string, usage io.Writer, usual string) (*Invocation, error) {
+	inv, err := ParseArgs(args, usage)
+	if inv == nil || inv.File != "" || inv.namesDataDir || inv.Version {
+		return inv, err
+	}
+	if _, missing := os.Stat(usual); errors.Is(missing, fs.ErrNotExist) {
+		return inv, err
+	}
+	return ParseArgs(append([]string{"-config", usual}, args...), usage)
 }
 
 // ParseArgs reads the command line and the configuration file: defaults, then the file, then flags. It reports all mistakes together
@@ -263,6 +281,7 @@ func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 		return nil, fmt.Errorf("unexpected argument %q: settings are flags, rootd -help lists them", flags.Arg(0))
 	}
 
+	flags.Visit(func(f *flag.Flag) { inv.namesDataDir = inv.namesDataDir || f.Name == "data-dir" })
 	if inv.File != "" {
 		err = l.File(inv.File)
 	}
@@ -308,7 +327,8 @@ func writeUsage(w io.Writer) {
 Usage: rootd [-config FILE] [flags]
 
   -config FILE
-	Read settings from a TOML file. Flags override the file.
+	Read settings from a TOML file. Flags override the file. Without -config and
+	-data-dir, rootd reads /etc/rootd/rootd.toml if it exists.
   -check
 	Check the configuration, print mistakes and warnings, and exit.
   -reload

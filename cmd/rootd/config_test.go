@@ -363,3 +363,20 @@ func textTOML(p any) string {
 	}
 	return "[" + strings.Join(list, ", ") + "]"
 }
+
+func TestUsualFile(t *testing.T) {
+	usual, other := filepath.Join(t.TempDir(), "rootd.toml"), filepath.Join(t.TempDir(), "other.toml")
+	if inv, err := parseInvocation(nil, io.Discard, usual); err != nil || inv.File != "" {
+		t.Errorf("without the file: %+v, %v", inv, err)
+	}
+	if err := errors.Join(os.WriteFile(usual, []byte(`name = "usual"`), 0o600), os.WriteFile(other, []byte(`name = "other"`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for want, args := range map[string][]string{
+		"usual": {"-check"}, "flag": {"-name", "flag"}, "other": {"-config", other}, DefaultConfig().Name: {"-data-dir", "/srv/bob"},
+	} {
+		if inv, err := parseInvocation(args, io.Discard, usual); err != nil || inv.Config.Name != want {
+			t.Errorf("%q: %+v, %v, want the name %q", args, inv, err, want)
+		}
+	}
+}

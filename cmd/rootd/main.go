@@ -46,7 +46,7 @@ func main() {
 }
 
 func mainExit(ctx context.Context, process *handover.Process, args []string, stdout, stderr io.Writer) int {
-	inv, err := ParseArgs(args, stdout)
+	inv, err := parseInvocation(args, stdout, usualFile)
 	if inv != nil && inv.Reload {
 		return reload(ctx, inv.Config.AdminSocket(), stdout, stderr)
 	}
