@@ -428,6 +428,9 @@ func TestGoesBackAlone(t *testing.T) {
 		})
 	}
 	runs("2.0.0")
+	if status, _ := c.ctl("status").CombinedOutput(); strings.Contains(string(status), "upgrade-check") {
+		t.Errorf("the network of the checks has a flaw:\n%s", status)
+	}
 	_ = errors.Join(tool.Process.Kill(), tool.Wait())
 	c.members[0].Kill()
 	c.reboot(c.members[1])

@@ -38,10 +38,17 @@ func releaseHasFlag(t *testing.T, release, flag string) bool {
 	return strings.Contains(string(help), "  "+flag+" ")
 }
 
-// TestUpgradeFromRelease: the rootctl of a release upgrades three members of that release to this version and rolls them back. Meanwhile
-// clients send frames that the members must relay. No frame, peer or setting is lost.
+// TestUpgradeFromRelease: a fleet file upgrades three members of a release to this version and rolls them back. Meanwhile clients send
+// frames that the members must relay. No frame, peer or setting is lost.
 func TestUpgradeFromRelease(t *testing.T) {
+	t.Run("with its rootctl", func(t *testing.T) { upgradeFromRelease(t, true) })
+	t.Run("with this rootctl", func(t *testing.T) { upgradeFromRelease(t, false) })
+}
+
+func upgradeFromRelease(t *testing.T, withItsTool bool) {
+	t.Helper()
 	release := releasePrograms(t)
+	t.Parallel()
 	const clients = 200
 	c := newRealCluster(t, 0, 30*time.Minute)
 	current, hasTCP := c.rootd, releaseHasFlag(t, release, "-tcp-listen")
@@ -52,6 +59,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	thisTool := c.rootctl
 	c.rootd, c.rootctl = filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")
 	for i := range byte(3) {
 		m := c.machine(fmt.Sprint("m", i+1))
@@ -66,6 +74,9 @@ func TestUpgradeFromRelease(t *testing.T) {
 		}
 		c.start(m)
 		c.members = append(c.members, m)
+	}
+	if !withItsTool {
+		c.rootctl = thisTool
 	}
 	h, d := c.operate(), &drains{c}
 	h.builds(current, c.rootd)

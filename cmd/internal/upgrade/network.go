@@ -88,8 +88,9 @@ func checkNetwork(id vl2.NetworkID) *admin.Change {
 	c.Name = checkName(id)
 	c.Routes = []admin.NetworkRoute{{Target: netip.MustParsePrefix("198.18.0.0/16")}} // reserved for tests, RFC 2544
 	c.Pools = []admin.AddressPool{{First: netip.MustParseAddr("198.18.1.1"), Last: netip.MustParseAddr("198.18.255.254")}}
-	c.Assign.IPv4, c.DNS.Domain = true, checkDomain
-	c.Services = []admin.NetworkService{{Name: "dns", DNS: true}}
+	server := []netip.Addr{netip.MustParseAddr("198.18.0.1")}
+	c.Assign.IPv4, c.DNS.Domain, c.DNS.Servers = true, checkDomain, server
+	c.Services = []admin.NetworkService{{Name: "dns", DNS: true, Addresses: server}}
 	c.Mark(&c.Name, &c.Routes, &c.Pools, &c.Assign.IPv4, &c.DNS, &c.Services)
 	return c
 }
