@@ -38,6 +38,8 @@ type ownUpgrades struct {
 	*realCluster
 	installed string // the program that all members are started from
 	next      string // version 2.0.0, which has no fault unless a member is given one
+
+	restartsMembers bool // as a service manager would: a supervisor exits after the third crash
 }
 
 // quickly makes an operation short.
@@ -161,6 +163,11 @@ func (c *ownUpgrades) settled(want string) (version string) {
 	}
 	c.until("all members run one version", func() error {
 		version = want
+		for _, m := range c.members {
+			if c.restartsMembers && !m.Running() {
+				c.reboot(m)
+			}
+		}
 		for _, client := range clients {
 			o, err := client.Operation(c.ctx)
 			s, err2 := client.Status(c.ctx)
@@ -448,6 +455,26 @@ func TestGoesBackAlone(t *testing.T) {
 	}
 }
 
+// TestFailureAtTheEndGoesBack: a member crashes when the upgrade has ended, before it has noticed that. The others follow it back.
+func TestFailureAtTheEndGoesBack(t *testing.T) {
+	c := newOwnUpgrades(t).found(2)
+	c.settled("devel")
+	c.must(0, "upgrade is complete", c.upgrade()...)
+	path := filepath.Join(c.members[1].DataDir, "programs", "state.json")
+	c.until("m2 is on trial again", func() error {
+		text, err := os.ReadFile(path)
+		if before, after, ok := strings.Cut(string(text), admin.TurnKept); ok {
+			return os.WriteFile(path, []byte(before+admin.TurnTrial+after), 0o600)
+		}
+		return errors.Join(err, errors.New("it has not kept the program yet"))
+	})
+	if pid := c.serving(1); pid == 0 || syscall.Kill(pid, syscall.SIGKILL) != nil {
+		t.Fatalf("cannot kill process %d", pid)
+	}
+	c.settled("devel")
+	c.must(0, "the upgrade was taken back: rootd 2.0.0 failed on member m2", "status")
+}
+
 // TestPackagesTakeTurns installs a new program on all members at once, and reloads them as its package does.
 func TestPackagesTakeTurns(t *testing.T) {
 	c := newOwnUpgrades(t).found(3)
@@ -474,6 +501,7 @@ func TestPackagesTakeTurns(t *testing.T) {
 // TestTurnsKilled kills the tool, the leader, an old process or a new one at a random moment of an upgrade. It must end or go back.
 func TestTurnsKilled(t *testing.T) {
 	c := newOwnUpgrades(t).found(3)
+	c.restartsMembers = true
 	c.must(0, "", "config", "set", "member_lost_after", "3s")
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -503,8 +531,9 @@ func TestTurnsKilled(t *testing.T) {
 		c.kill(victim, id)
 		_ = errors.Join(tool.Process.Kill(), tool.Wait())
 		outcomes[victim+" killed, then "+c.settled("")]++
+		t.Log(outcomes)
 	}
-	t.Logf("%v; no member took a change for %v at most", outcomes, longestGap())
+	t.Logf("no member took a change for %v at most", longestGap())
 }
 
 // keepWriting sends changes to the members in turn. The result stops that, and returns the longest time between two that were made.

@@ -30,6 +30,8 @@ const (
 
 	// LineStop is followed by CLUSTER/MEMBER: REASON.
 	LineStop = "stopped at "
+	// LineBecause is followed by the failure for which a cluster has begun a rollback by itself.
+	LineBecause = "because "
 	// LineRollback turns a running upgrade into its rollback.
 	LineRollback = "rollback begins"
 	// LineComplete follows the kind, in the last line of an operation.
@@ -163,9 +165,12 @@ func Failure(o *admin.Operation, id string) string {
 	if i := slices.IndexFunc(lines, func(l admin.OperationLine) bool { return strings.HasPrefix(l.Text, LineStop) }); i >= 0 {
 		why = lines[i].Text
 	}
+	cause := slices.IndexFunc(lines, func(l admin.OperationLine) bool { return strings.HasPrefix(l.Text, LineBecause) })
 	switch last := lines[len(lines)-1].Text; {
 	case last == LineFailed:
 		return "the " + kind + " has failed: " + why
+	case last == Rollback+LineComplete && cause >= 0:
+		return "the upgrade was taken back: " + strings.TrimPrefix(lines[cause].Text, LineBecause)
 	case last == Rollback+LineComplete && kind != Rollback:
 		return "the upgrade was taken back: " + why
 	}

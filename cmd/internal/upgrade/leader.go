@@ -23,9 +23,16 @@ const (
 // lead drives the running operation whenever this member leads, until ctx ends.
 func (a *Agent) lead(ctx context.Context) {
 	var tidied fsm.Operation // the last one after which no network was left
+	var examined string      // the last versions for which no late failure had to be taken back
 	for wait.For(ctx, leadEvery) {
 		state := a.Cluster.View().State()
-		if !a.Cluster.IsLeader() || state.Operation == tidied {
+		if !a.Cluster.IsLeader() {
+			continue
+		}
+		if mixed := mixedVersions(state); mixed != examined && (mixed == "" || a.takeBackLateFailure(ctx, state)) {
+			examined = mixed
+		}
+		if state.Operation == tidied {
 			continue
 		}
 		if operation, p := latest(state); operation.Running && p != nil {
@@ -37,6 +44,42 @@ func (a *Agent) lead(ctx context.Context) {
 			tidied = state.Operation
 		}
 	}
+}
+
+// mixedVersions describes the versions of the members if they differ although an operation of the leader has ended. Otherwise it returns "".
+func mixedVersions(s *fsm.State) (text string) {
+	differs := func(m fsm.Member) bool { return m.Version != s.Members[0].Version }
+	if s.OperationPlan == "" || s.Operation.Running() || !slices.ContainsFunc(s.Members, differs) {
+		return ""
+	}
+	for _, m := range s.Members {
+		text += fmt.Sprintln(m.ID, m.Version, m.Status, m.Up)
+	}
+	return text
+}
+
+// takeBackLateFailure begins a rollback if a member has failed its trial in the last moment of an upgrade, when the driver no longer looked.
+// It returns false if it must be called again.
+func (a *Agent) takeBackLateFailure(ctx context.Context, state *fsm.State) (done bool) {
+	operation, _ := latest(state)
+	if operation.Kind != rollout.Upgrade || rollout.RollsBack(operation) {
+		return true
+	}
+	reports := a.reports(ctx)
+	failure := failureIn(reports, operation.ID)
+	if failure == "" {
+		return !slices.ContainsFunc(state.Members, func(m fsm.Member) bool {
+			return m.Status == fsm.StatusUp && slices.ContainsFunc(reports, func(r admin.MemberProgram) bool { return r.Name == m.Name && r.Silent != "" })
+		})
+	}
+	begun, err := a.BeginUpgrade(ctx, &admin.UpgradeRequest{ID: rollout.NewID(), Kind: rollout.Rollback, By: "the cluster"})
+	if err != nil || !begun.Begun {
+		return err == nil && len(begun.Turns) == 0
+	}
+	a.Logger.Error("the upgrade is taken back", "reason", failure)
+	// Without this line the rollback goes on all the same.
+	_, _ = a.Source.Operate(ctx, admin.OperationStep{ID: begun.ID, Phase: admin.PhaseStep, Text: rollout.Shorten(rollout.LineBecause + failure)})
+	return true
 }
 
 // drive performs an operation until it has ended or has changed its direction, or until this member no longer leads.
