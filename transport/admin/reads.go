@@ -2,8 +2,11 @@ package admin
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net/http"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rootd/rootd/transport/wait"
@@ -76,6 +79,9 @@ func (c *Client) exchange(req *http.Request) (*http.Response, error) {
 	var stale *Stale
 	for until := time.Now().Add(electionWithin); ; {
 		resp, err := c.http.Do(req)
+		if req.Method == http.MethodGet && hungUp(err) { // a process that hands over closes its connections; its successor takes the next one
+			resp, err = c.http.Do(req)
+		}
 		if err != nil && stale != nil && ctx.Err() != nil {
 			return nil, stale.refusal()
 		} else if err != nil {
@@ -96,6 +102,10 @@ func (c *Client) exchange(req *http.Request) (*http.Response, error) {
 			return nil, stale.refusal()
 		}
 	}
+}
+
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // refusal is the error for a change that would be decided from this state.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -70,5 +71,22 @@ func TestMark(t *testing.T) {
 	c.Mark(&c.Name, &c.Assign, &c.Assign.IPv4, &c.ExtraPatch, &c.Name)
 	if want := []string{"name", "assign", "assign.ipv4", "extra_patch"}; !slices.Equal(c.Set, want) {
 		t.Errorf("Set = %q, want %q", c.Set, want)
+	}
+}
+
+func TestReadOutlivesAHandover(t *testing.T) {
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		fmt.Fprint(w, `{"name": "m1"}`)
+	}))
+	defer server.Close()
+	address := server.Listener.Addr().String()
+	c := admin.NewRemoteClient(address, func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", address) })
+	defer c.Close()
+	if s, err := c.Status(t.Context()); err != nil || s.Name != "m1" {
+		t.Errorf("%+v, %v", s, err)
 	}
 }
