@@ -2,7 +2,6 @@ package fsm_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 )
@@ -20,12 +19,11 @@ func TestMemberResume(t *testing.T) {
 	if member, _ := m.View().State().Member(1); member.Version != "2.0.0" {
 		t.Errorf("version %q", member.Version)
 	}
-	m.now += time.Hour.Milliseconds()
-	m.must(&fsm.MemberDown{ID: 1, Epoch: epoch, Cause: fsm.DownSilent})
-	if got := resume(epoch); got != epoch+1 {
+	m.must(&fsm.MemberDown{ID: 1, Epoch: epoch, Cause: fsm.DownStopped})
+	if got := resume(epoch); got != epoch+2 { // going down has ended one, too
 		t.Errorf("epoch %d, although the member went down in %d", got, epoch)
 	}
-	if got := resume(epoch); got != epoch+2 {
+	if got := resume(epoch); got != epoch+3 {
 		t.Errorf("epoch %d for a process of the older epoch %d", got, epoch)
 	}
 }
