@@ -119,6 +119,9 @@ func (l *lan) wrongForAWhile(wrong []*host, ahead time.Duration, restart bool, i
 	}
 
 	l.setClocks(wrong, 0, restart)
+	if all && restart && ahead < 0 { // the same jump forward: devices do not get their new certificates in the same instant
+		l.keepsFor(time.Minute, nil, in, []*laptop{out})
+	}
 	l.keepsFor(20*time.Second, in, in, []*laptop{out})
 	l.settle()
 	l.timeIsRight()
