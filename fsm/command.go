@@ -102,6 +102,10 @@ const (
 
 	KindOperatePlan  Kind = 37 // an [Operate] with a plan
 	KindMemberResume Kind = 38
+
+	KindDocument    Kind = 39
+	KindTokenTerms  Kind = 40 // a [TokenCreate] with terms
+	KindClusterJoin Kind = 41
 )
 
 // kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
@@ -152,6 +156,10 @@ var kinds = [...]struct {
 
 	KindOperatePlan:  {"operate", func() Command { return new(Operate) }},
 	KindMemberResume: {"member_resume", func() Command { return new(MemberResume) }},
+
+	KindDocument:    {"document", func() Command { return new(SetDocument) }},
+	KindTokenTerms:  {"token_create", func() Command { return new(TokenCreate) }},
+	KindClusterJoin: {"cluster_join", func() Command { return new(ClusterJoin) }},
 }
 
 // String returns the name of the kind for logs and metrics.

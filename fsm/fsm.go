@@ -69,6 +69,7 @@ type FSM struct {
 	at     uint64        // index of the current entry
 	resp   Response      // response to the current entry
 	nets   *network.Writer
+	feed   *Feed // nil: nobody follows
 
 	watches    watches
 	hashes     hashRing
@@ -148,6 +149,7 @@ func (f *FSM) applyLog(l *raft.Log) Response {
 		resp := f.apply(l.Data)
 		if f.st.Halted == "" {
 			f.st.Index = l.Index
+			f.feed.add(&f.st, false)
 		} else {
 			f.log.Error("log application halted", "index", l.Index, "reason", f.st.Halted)
 		}

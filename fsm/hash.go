@@ -32,7 +32,7 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //	17  access mode (1), sum over the rules (16)
 //
 // Once the log has had a [Request], the digit is 6, and the memory of requests follows: see [requests.appendHash]. It is also 6
-// once a time was corrected, or while the latest operation has a plan. The [Offsets] and the plan come last.
+// once a time was corrected, or while there is a plan of an operation, a document or a token with terms. The [Offsets] and these come last.
 func (s *State) Hash() Hash {
 	b := append([]byte("rootd state "), '0'+byte(s.format()))
 	b = s.sum.append(b)
@@ -56,6 +56,8 @@ func (s *State) Hash() Hash {
 	w.b = b
 	s.Offsets.write(&w)
 	s.writePlan(&w)
+	s.writeDocuments(&w)
+	s.writeTokenTerms(&w)
 	return sha256.Sum256(w.b)
 }
 

@@ -45,9 +45,12 @@ type Token struct {
 	Created    int64 // ms since 1970
 	Expires    int64 // ms since 1970
 
-	Used    int64          // ms since 1970; 0: not yet
-	Member  table.MemberID // the member that joined with it
+	Used    int64          // ms since 1970 of its last use; 0: it has uses left
+	Member  table.MemberID // the member that joined last with it
 	KeyHash KeyHash        // the key of that member
+
+	Terms       TokenTerms
+	EarlierUses uint16 // how many of Terms.MoreUses are taken
 }
 
 // Token returns the token with the ID.
@@ -80,20 +83,24 @@ func (s *State) TokenValid(id TokenID, secretHash [32]byte, now int64) error {
 // checked the token's secret.
 func (s *State) CheckJoin(c *MemberJoin, now int64) (*Member, error) {
 	t, ok := s.Token(c.Token)
-	switch {
-	case !ok:
+	if !ok {
 		return nil, ErrTokenUnknown
+	}
+	m, again := s.Member(t.Member)
+	if again = again && t.KeyHash == c.KeyHash; t.Terms.MoreUses > 0 {
+		m, again = s.MemberByKeyHash(c.KeyHash)
+	}
+	switch {
+	case t.Terms.SecondCluster:
+		return nil, ErrTokenPurpose
+	case again && m.Status != StatusJoining:
+		return m, nil
+	case again:
+		return m, s.checkFree(m.ID, c)
 	case t.Used != 0 && t.KeyHash != c.KeyHash:
 		return nil, ErrTokenUsed
 	case t.Used != 0:
-		m, ok := s.Member(t.Member)
-		if !ok {
-			return nil, ErrMemberRemoved
-		}
-		if m.Status != StatusJoining {
-			return m, nil
-		}
-		return m, s.checkFree(m.ID, c)
+		return nil, ErrMemberRemoved
 	case now >= t.Expires:
 		return nil, ErrTokenExpired
 	case s.IsRevoked(c.KeyHash):
@@ -141,9 +148,15 @@ type TokenCreate struct {
 	SecretHash [32]byte // SHA-256 of the secret, which is never in the log
 	Expires    int64    // ms since 1970
 	Name       string   // a note for operators, at most 64 bytes; may be empty
+	Terms      TokenTerms
 }
 
-func (*TokenCreate) Kind() Kind { return KindTokenCreate }
+func (c *TokenCreate) Kind() Kind {
+	if c.Terms != (TokenTerms{}) {
+		return KindTokenTerms
+	}
+	return KindTokenCreate
+}
 
 func (c *TokenCreate) payload(w *wire) {
 	w.id(&c.ID)
@@ -151,13 +164,16 @@ func (c *TokenCreate) payload(w *wire) {
 	w.time(&c.Expires)
 	w.need(c.Expires > 0, "token without an expiry")
 	w.text(&c.Name, 0)
+	if w.kind == KindTokenTerms {
+		c.Terms.wire(w)
+	}
 }
 
 func (c *TokenCreate) apply(f *FSM) error {
 	tokens := slices.DeleteFunc(slices.Clone(f.st.Tokens), func(t Token) bool { return f.st.Time-t.Expires > tokenKeep })
 	i, ok := tokenIndex(tokens, c.ID)
 	switch {
-	case ok && (tokens[i].SecretHash != c.SecretHash || tokens[i].Expires != c.Expires || tokens[i].Name != c.Name):
+	case ok && (tokens[i].SecretHash != c.SecretHash || tokens[i].Expires != c.Expires || tokens[i].Name != c.Name || tokens[i].Terms != c.Terms):
 		return ErrTokenExists
 	case ok:
 		return nil
@@ -166,7 +182,7 @@ func (c *TokenCreate) apply(f *FSM) error {
 	case len(tokens) >= MaxTokens:
 		return fmt.Errorf("%w: there are %d", ErrTokensFull, len(tokens))
 	}
-	t := Token{ID: c.ID, SecretHash: c.SecretHash, Name: c.Name, Created: f.st.Time, Expires: c.Expires}
+	t := Token{ID: c.ID, SecretHash: c.SecretHash, Name: c.Name, Created: f.st.Time, Expires: c.Expires, Terms: c.Terms}
 	f.st.Tokens = slices.Insert(tokens, i, t)
 	return nil
 }
@@ -187,7 +203,7 @@ func (c *TokenRevoke) apply(f *FSM) error {
 	return nil
 }
 
-// MemberJoin admits a new member with [StatusJoining] and epoch 0, and uses up the token. [Response.Member] is its ID.
+// MemberJoin admits a new member with [StatusJoining] and epoch 0, and takes one use of the token. [Response.Member] is its ID.
 // [State.CheckJoin] has the rules. The same key with the same token gets the same ID again, so a new member can repeat the join
 // after a crash.
 type MemberJoin struct {
@@ -232,7 +248,11 @@ func (c *MemberJoin) apply(f *FSM) error {
 	} else {
 		f.st.Tokens = slices.Clone(f.st.Tokens)
 		t, _ := f.st.Token(c.Token)
-		t.Used, t.Member, t.KeyHash = f.st.Time, c.ID, c.KeyHash
+		if t.Member, t.KeyHash = c.ID, c.KeyHash; t.EarlierUses < t.Terms.MoreUses {
+			t.EarlierUses++
+		} else {
+			t.Used = f.st.Time
+		}
 	}
 	f.setMember(&m)
 	f.resp.Member = m.ID

@@ -45,6 +45,8 @@ import (
 //	'Q'  any number    whole records of the memory of requests: see [requests.write]
 //	'C'  at most once  the [Offsets]
 //	'O'  at most once  the plan of the latest operation
+//	'D'  at most once  the documents
+//	'T'  at most once  the terms of tokens
 //	'P'  any number    1 to 8192 peers, in any order: see recordSize
 //	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
 const (
@@ -63,6 +65,8 @@ const (
 	blockRequests = 'Q'
 	blockOffsets  = 'C'
 	blockPlan     = 'O'
+	blockDocs     = 'D'
+	blockTerms    = 'T'
 	blockEnd      = 'E'
 
 	blockHeader  = 5
@@ -155,6 +159,8 @@ func (s *Frozen) Write(w io.Writer) error {
 	st.requests.write(out)
 	out.write(blockOffsets, st.Offsets.write)
 	out.write(blockPlan, st.writePlan)
+	out.write(blockDocs, st.writeDocuments)
+	out.write(blockTerms, st.writeTokenTerms)
 	n := 0
 	s.peers.Range(func(r *table.Record) bool {
 		out.b = appendRecord(out.b, r)
@@ -525,6 +531,7 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 	f.nets = network.NewWriter(st.Networks)
 	f.staged = nil // the snapshot is newer
 	f.restoredAt.Store(0)
+	f.feed.add(&f.st, true)
 	f.publish()
 	return nil
 }
@@ -594,7 +601,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 var maxBlock = map[byte]int{
 	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
 	blockAccess: maxAccessBlock, blockRequests: maxRequestsBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
-	blockOffsets: offsetsSize, blockPlan: 2 + MaxOperationPlan,
+	blockOffsets: offsetsSize, blockPlan: 2 + MaxOperationPlan, blockDocs: maxDocumentsBlock, blockTerms: maxTermsBlock,
 }
 
 // block is a block as it was read. Its method payload verifies the checksum.
@@ -688,6 +695,10 @@ func (sr *snapshotReader) body(s *State, peers func(block) error) error {
 			err = s.Offsets.read(b)
 		case blockPlan:
 			err = s.readPlan(b)
+		case blockDocs:
+			err = s.readDocuments(b)
+		case blockTerms:
+			err = s.readTokenTerms(b)
 		case blockEnd:
 			if sr.nets != nil {
 				s.Networks = sr.nets.Set()

@@ -277,13 +277,7 @@ func (c *Restore) payload(w *wire) {
 	case RestorePart:
 		num(w, 4, &c.Seq)
 		w.need(c.Seq < maxRestoreParts, "part out of range")
-		list(w, 2, &c.Records, 1, MaxRestoreRecords, func(r *table.Record) {
-			if w.put {
-				w.b = appendRecord(w.b, r)
-			} else if b := w.take(recordSize); b != nil {
-				w.fail(readRecord((*[recordSize]byte)(b), r))
-			}
-		})
+		list(w, 2, &c.Records, 1, MaxRestoreRecords, w.record)
 	case RestoreEnd:
 		num(w, 8, &c.Peers)
 		w.bytes(c.Sum[:])
@@ -307,5 +301,14 @@ func (c *RestoreNetworks) payload(w *wire) {
 		w.flag(&c.Readmit)
 	default:
 		w.fail("unknown step of a restore")
+	}
+}
+
+// record is a peer, as a snapshot has it.
+func (w *wire) record(r *table.Record) {
+	if w.put {
+		w.b = appendRecord(w.b, r)
+	} else if b := w.take(recordSize); b != nil {
+		w.fail(readRecord((*[recordSize]byte)(b), r))
 	}
 }

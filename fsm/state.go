@@ -37,6 +37,7 @@ type State struct {
 	Networks       *network.Set // virtual networks; may be nil or empty
 	Audit          AuditLog     // who changed what
 	Access         Access       // who may use the root
+	Documents      []Document   // ascending by name
 	Peers          int          // known peers
 	Counters       Counters
 	Voters         Configuration

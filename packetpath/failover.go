@@ -42,9 +42,9 @@ const (
 // and the self-redirects stay below that limit. Each later push starts a new row.
 var pushTimes = [...]int64{0, 1_500, 4_000, 40_000, 120_000, 300_000}
 
-// blindPushTimes are used for a peer whose planet does not list this member yet. It gets the new planet from the other root within some
-// minutes. Each push starts a new row.
-var blindPushTimes = [len(pushTimes)]int64{0, 60_000, 120_000, 180_000, 240_000, 330_000}
+// blindPushTimes are used for a peer whose planet does not list this member yet. It gets the new planet from the other root: within
+// seconds if that is a rootd, otherwise within some minutes.
+var blindPushTimes = [len(pushTimes)]int64{0, 4_000, 10_000, 60_000, 180_000, 330_000}
 
 // Failover brings peers to one member. One goroutine calls Run; any goroutine may call Reports.
 type Failover struct {

@@ -81,7 +81,7 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 		return // the member that serves the peer does the same
 	}
 	if s.request.Load() == 0 {
-		w.nudge(s, at, b)
+		w.nudge(s, at, b, p)
 		return
 	}
 	b.planets--
@@ -92,9 +92,13 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 	w.sendWorlds(s, at, s.request.Swap(0), p.Raw)
 }
 
-// nudge makes a client send an ECHO to this member.
-func (w *worker) nudge(s *session, at *path, b *rttBook) {
-	if s.nudged.since(w.now) < nudgeEvery {
+// nudge makes a client send an ECHO to this member. A planet from after the last nudge does not wait: it may lead to a restored root.
+func (w *worker) nudge(s *session, at *path, b *rttBook, p *fsm.Planet) {
+	pause := int64(nudgeEvery)
+	if age := w.now - int64(p.World.Timestamp); age >= 0 && age < s.nudged.since(w.now) {
+		pause = w.root.limits.PlanetInterval.Milliseconds()
+	}
+	if s.nudged.since(w.now) < pause {
 		return
 	}
 	if where, ok := w.root.ownEndpoint(at, !at.addr.Addr().Is4() && !at.tcp); ok {

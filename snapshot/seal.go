@@ -59,8 +59,11 @@ func SealTo(recipients ...string) (Seal, error) {
 // MinPassphrase is the length in bytes of the shortest passphrase that is accepted: anyone who has the file can try passphrases for years.
 const MinPassphrase = 12
 
+// scryptCost takes 128 MiB, which a machine of 512 MB has beside its rootd. The default of age takes twice as much.
+const scryptCost = 17
+
 // SealWith returns a seal that the passphrase opens. The passphrase may be the content of a file. Characters that an
-// editor adds are ignored, so that the typed passphrase opens the seal, too. Sealing and opening take about a second each.
+// editor adds are ignored, so that the typed passphrase opens the seal, too. Sealing and opening take about half a second each.
 func SealWith(passphrase string) (Seal, error) {
 	typed, err := input.Line([]byte(passphrase))
 	if err != nil {
@@ -73,11 +76,15 @@ func SealWith(passphrase string) (Seal, error) {
 	if err != nil {
 		return Seal{}, fmt.Errorf("seal: %w", err)
 	}
+	r.SetWorkFactor(scryptCost)
 	return Seal{to: []age.Recipient{r}, passphrase: true}, nil
 }
 
 // Any reports whether secrets are sealed at all.
 func (s Seal) Any() bool { return len(s.to) > 0 }
+
+// Recipients returns those who can open the seal.
+func (s Seal) Recipients() []age.Recipient { return slices.Clone(s.to) }
 
 // describe returns the metadata of the sealed secrets.
 func (s Seal) describe(x *Secrets) Sealed {
@@ -117,6 +124,9 @@ func (s Seal) close(x *Secrets, mark string) ([]byte, error) {
 
 // Key opens sealed secrets. The zero value opens none.
 type Key struct{ ids []age.Identity }
+
+// Identities returns the key in the form of package age.
+func (k Key) Identities() []age.Identity { return slices.Clone(k.ids) }
 
 // ParseKey reads the text of a file of age identities (AGE-SECRET-KEY-1...), as age-keygen writes it.
 func ParseKey(file string) (Key, error) {

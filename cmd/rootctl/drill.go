@@ -1,13 +1,12 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,97 +15,144 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/drill"
+	"github.com/rootd/rootd/cmd/internal/service"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
-	"github.com/rootd/rootd/transport/wait"
 )
-
-const drillLimit = 10 * time.Minute
 
 type drillOptions struct {
 	keyOptions
-	phrase   string // passphrase of the archive
+	source   sourceOptions
 	identity string // file with the root's identity, if the archive does not have it
 	ca       string // file with the key of the CA, if the archive does not have it
 	rootd    string
 	dir      string
 	members  int
-	inside   bool // already inside the network namespace
+	schedule string
+	record   bool
+
+	inside bool   // already inside the network namespace
+	madeOf string // the backups from which the archive was made; "": it is one that the operator has named
 }
 
 func newSnapshotDrill(e *env) *cobra.Command {
 	o := drillOptions{members: 3}
 	c := &cobra.Command{
-		Use:   "drill FILE",
+		Use:   "drill [BACKUP]",
 		Short: "Test a backup: restore it into a temporary cluster",
-		Long: "drill restores an archive into a cluster of real members in a temporary directory, compares their state with the archive, and deletes them. " +
-			"It prints the age of the archive (RPO: what you would lose) and the time that the restore took (RTO).\n\n" +
+		Long: "drill restores a backup into a cluster of real members in a temporary directory, compares their state with it, and deletes them. " +
+			"It prints the age of the backup (RPO: what you would lose) and the time that the restore took (RTO).\n\n" + sourceHelp +
+			" Without BACKUP, drill takes the copy on this member. The default key is its recovery.key.\n\n" +
 			"The members run in an empty network namespace, so they reach neither the real cluster nor its clients. This needs Linux, and root or unprivileged user namespaces. " +
-			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.",
-		Example: "  rootctl snapshot drill alice.rootd --archive-key backup.key\n  rootctl snapshot drill alice.rootd --passphrase-file passphrase --members 1 -o json",
+			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.\n\n" +
+			"With --schedule, a timer of systemd repeats the drill once it has passed. rootctl status then warns if the last one has failed.",
+		Example: "  rootctl snapshot drill alice.rootd --archive-key backup.key\n  rootctl snapshot drill alice.rootd --passphrase-file passphrase --members 1 -o json\n" +
+			"  rootctl snapshot drill 203.0.113.4:9995 --schedule weekly",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if o.members < 1 || o.members > 9 {
+			where := e.backupOrOwn(args)
+			switch {
+			case o.members < 1 || o.members > 9:
 				return usageError("--members %d: want 1 to 9", o.members)
+			case where == "-":
+				return usageError("drill reads the archive twice: name a file")
+			case o.inside:
+				return e.drillInside(cmd.Context(), where, &o)
+			case o.schedule != "":
+				return e.scheduleDrill(cmd.Context(), where, &o)
 			}
-			return snapshotDrill(cmd.Context(), e, args[0], o)
+			return e.drillAndRecord(cmd.Context(), where, o)
 		},
 	}
 	o.flags(c, "")
+	o.source.flags(c, "")
 	f := c.Flags()
+	f.StringVar(&o.source.cluster, "cluster", "", "name or ID of the cluster, if the store has several")
 	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the archive does not hold it")
 	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the archive does not hold it")
 	f.StringVar(&o.rootd, "rootd", "", "the rootd to run (default: the one beside rootctl, or the one in PATH)")
 	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each member")
 	f.IntVar(&o.members, "members", o.members, "members of the temporary cluster")
+	f.StringVar(&o.schedule, "schedule", "", "repeat the drill: daily, weekly, another calendar event of systemd, or off")
+	f.BoolVar(&o.record, "record", false, "tell the rootd on this machine the result, for rootctl status")
 	f.BoolVar(&o.inside, "inside", false, "")
-	_ = f.MarkHidden("inside")
+	f.StringVar(&o.madeOf, "made-of", "", "")
+	_, _ = f.MarkHidden("inside"), f.MarkHidden("made-of")
+	c.MarkFlagsMutuallyExclusive("schedule", "at")
 	return c
 }
 
-func snapshotDrill(ctx context.Context, e *env, file string, o drillOptions) error {
-	if file == "-" {
-		return usageError("drill reads the archive twice: name a file")
+// drillAndRecord runs a drill, and with --record puts its result into the log.
+func (e *env) drillAndRecord(ctx context.Context, where string, o drillOptions) error {
+	var said bytes.Buffer
+	err := e.drill(ctx, where, o, &said)
+	if !o.record || ctx.Err() != nil {
+		return err
 	}
-	var err error
+	var result admin.Drill
+	if err != nil {
+		_, reason, _ := strings.Cut(said.String(), "rootctl: ")
+		reason, _, _ = strings.Cut(cmp.Or(reason, err.Error()), "\n")
+		result.Failure = reason[:min(len(reason), 500)]
+	}
+	_, unrecorded := e.rootd().NoteDrill(ctx, result)
+	return cmp.Or(err, unrecorded)
+}
+
+// drill gets the archive, and runs the drill in another process. That process also writes its errors to said.
+func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.Writer) (err error) {
 	if o.rootd, err = findRootd(o.rootd); err != nil {
 		return err
 	}
-	if !o.inside {
-		if err := e.unsealForDrill(file, &o); err != nil {
-			return err
-		}
-		return isolate(ctx, e, file, o)
-	}
-	if err := errors.Join(checkIsolated(), loopback()); err != nil {
+	given, err := restore.ReadSecrets(o.identity, "", "")
+	if err != nil {
 		return err
 	}
-	d := &drill{e: e, o: o, line: e.newStatusLine(), out: drilled{File: file}}
-	defer d.line.done()
-	if d.dir, err = os.MkdirTemp(o.dir, "rootd-drill-"); err != nil {
+	if own := filepath.Join(e.dataDir, datadir.FileRecoveryKey); !o.given() && fileSize(own) > 0 {
+		o.fallback = own
+	}
+	o.source.scratch = o.dir
+	archive, err := e.archiveForNewCluster(ctx, where, &o.source, &o.keyOptions, given.Identity)
+	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(d.dir)
-	ctx, cancel := context.WithTimeout(ctx, drillLimit)
-	defer cancel()
-	defer d.stop()
-	if err := d.run(ctx, file); err != nil {
-		return fmt.Errorf("drill: %w", err)
+	defer archive.remove()
+	if err := e.unsealForDrill(archive.File, &o); err != nil {
+		return err
 	}
-	d.line.done()
-	return e.print(d.out, nil, func() { d.out.print(e) })
+	args := []string{"snapshot", "drill", archive.File, "--inside", "--rootd", o.rootd, "--members", fmt.Sprint(o.members), "--output", e.output}
+	args = append(args, flagsWithValues("--dir", o.dir, "--made-of", archive.From)...)
+	cmd := exec.CommandContext(ctx, thisProgram, append(args, o.secretFlags()...)...)
+	cmd.Args[0] = os.Args[0]
+	cmd.Env = append(os.Environ(), passphraseVariable+"="+o.phrase)
+	if cmd.Stdin, cmd.Stdout, cmd.Stderr = e.stdin, e.stdout, e.stderr; o.record {
+		cmd.Stderr = io.MultiWriter(e.stderr, said)
+	}
+	err = drill.Isolated(cmd)
+	if _, ran := errors.AsType[*exec.ExitError](err); ran {
+		return exitCode(exitFailed) // the process has printed the reason
+	}
+	return err
 }
 
-// secretFlags returns the flags of rootctl init --from for the secrets.
-func (o *drillOptions) secretFlags() (flags []string) {
-	for _, x := range [][2]string{{"--archive-key", o.keyFile}, {"--identity", o.identity}, {"--ca", o.ca}} {
-		if x[1] != "" {
-			flags = append(flags, x[0], x[1])
+const thisProgram = "/proc/self/exe" // works even if an upgrade has replaced the file
+
+// flagsWithValues returns those pairs of a flag and its value that have a value.
+func flagsWithValues(pairs ...string) (flags []string) {
+	for i := 0; i < len(pairs); i += 2 {
+		if pairs[i+1] != "" {
+			flags = append(flags, pairs[i], pairs[i+1])
 		}
 	}
 	return flags
+}
+
+// secretFlags returns the flags of rootctl init --from for the secrets.
+func (o *drillOptions) secretFlags() []string {
+	return flagsWithValues("--archive-key", o.keyFile, "--identity", o.identity, "--ca", o.ca)
 }
 
 // unsealForDrill checks before the start that the secrets are available, and asks for the passphrase.
@@ -134,35 +180,46 @@ func (e *env) unsealForDrill(file string, o *drillOptions) error {
 	return nil
 }
 
-func findRootd(given string) (string, error) {
-	if given != "" {
-		return filepath.Abs(given)
+// scheduleDrill runs the drill once, and has a timer repeat it.
+func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) error {
+	if !service.Available() {
+		return &userError{what: "--schedule needs systemd and root", hint: "have cron run: rootctl snapshot drill --record"}
 	}
-	if self, err := os.Executable(); err == nil {
-		beside := filepath.Join(filepath.Dir(self), "rootd")
-		if fi, err := os.Stat(beside); err == nil && fi.Mode().IsRegular() {
-			return beside, nil
-		}
+	timer := service.Timer{Name: strings.TrimSuffix("rootd-drill-"+string(e.instance), "-"), Description: "Test of the backups of rootd"}
+	if o.schedule == "off" {
+		return timer.Remove(ctx)
 	}
-	path, err := exec.LookPath("rootd")
-	if err != nil {
-		return "", &userError{what: "find rootd", err: err, hint: "name it with --rootd"}
-	}
-	return filepath.Abs(path)
-}
-
-// checkIsolated returns an error if a network interface other than loopback is up. A restored member has the identity of the real one and
-// must not reach its cluster or clients.
-func checkIsolated() error {
-	all, err := net.Interfaces()
+	program, err := os.Executable()
 	if err != nil {
 		return err
 	}
-	for _, i := range all {
-		if i.Flags&net.FlagLoopback == 0 && i.Flags&net.FlagUp != 0 {
-			return fmt.Errorf("drill: interface %s is up: this is not an empty network namespace", i.Name)
+	paths := []*string{&e.dataDir, &o.keyFile, &o.passphraseFile, &o.identity, &o.ca, &o.rootd, &o.dir, &o.source.store.credentials}
+	if kindOf(where) <= directoryStore {
+		paths = append(paths, &where)
+	}
+	for _, path := range paths {
+		if *path != "" && err == nil {
+			*path, err = filepath.Abs(*path)
 		}
 	}
+	if err != nil {
+		return err
+	}
+	if store := &o.source.store; kindOf(where) == bucketStore && store.credentials == "" && e.getenv("AWS_ACCESS_KEY_ID") != "" {
+		return usageError("the timer does not have this environment: name the credentials with --s3-credentials")
+	}
+	o.record = e.rootdAnswers(ctx)
+	if err := e.drillAndRecord(ctx, where, *o); err != nil {
+		return err
+	}
+	s3 := o.source.store.options(e)
+	command := append([]string{program, "snapshot", "drill", where, fmt.Sprint("--members=", o.members), fmt.Sprint("--record=", o.record)}, flagsWithValues(
+		"--data-dir", e.dataDir, "--passphrase-file", o.passphraseFile, "--rootd", o.rootd, "--dir", o.dir, "--cluster", o.source.cluster,
+		"--s3-endpoint", s3.Endpoint, "--s3-region", s3.Region, "--s3-credentials", o.source.store.credentials)...)
+	if err := timer.Set(ctx, o.schedule, append(command, o.secretFlags()...)); err != nil {
+		return &userError{what: "the drill has passed, but is not scheduled", err: err, hint: "write the schedule as daily, weekly, or \"Sun 04:00\""}
+	}
+	e.note("%s.timer repeats this drill: %s", timer.Name, o.schedule)
 	return nil
 }
 
@@ -179,154 +236,39 @@ type drilled struct {
 	Restored float64 `json:"restored_seconds"`
 }
 
-type drill struct {
-	e       *env
-	o       drillOptions
-	dir     string
-	line    *statusLine
-	out     drilled
-	began   time.Time
-	members []*procs.Member
-}
-
-func (d *drill) run(ctx context.Context, file string) error {
-	d.began = time.Now()
-	v, err := d.e.verify(file, nil)
+// drillInside is the process in the network namespace.
+func (e *env) drillInside(ctx context.Context, file string, o *drillOptions) error {
+	v, err := e.verify(file, nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("drill: %w", err)
 	}
-	d.out.Meta, d.out.Contents = v.Meta, v.state.Contents().String()
-	d.out.Verified = time.Since(d.began).Seconds()
-	d.out.RPO = d.e.now().Sub(d.out.Meta.Created).Seconds()
-	d.line.count("drill: restoring")
-	args := append([]string{"init", "--from", file, "--yes"}, d.o.secretFlags()...)
-	if err := d.rootctl(ctx, 1, args...); err != nil {
-		return err
-	}
-	d.out.Restored = time.Since(d.began).Seconds() - d.out.Verified
-	if err := d.start(ctx, 1); err != nil {
-		return err
-	}
-	d.out.RTO = time.Since(d.began).Seconds()
-	for n := 2; n <= d.o.members; n++ {
-		d.line.count("drill: member %d joins", n)
-		token, err := d.client(1).CreateToken(ctx, admin.TokenRequest{Note: "drill"})
-		if err != nil {
-			return err
-		}
-		if err := d.rootctl(ctx, n, "join", token.Text, "--yes", "--force"); err != nil {
-			return err
-		}
-		if err := d.start(ctx, n); err != nil {
-			return err
-		}
-	}
-	d.line.count("drill: comparing")
-	for n := 1; n <= d.o.members; n++ {
-		if err := d.awaitState(ctx, n); err != nil {
-			return err
-		}
-	}
-	d.out.All, d.out.Members = time.Since(d.began).Seconds(), d.o.members
-	return nil
-}
-
-func (d *drill) member(n int) string { return filepath.Join(d.dir, fmt.Sprint("m", n)) }
-
-func (d *drill) address(n, port int) netip.AddrPort {
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(port+n))
-}
-
-// Base ports in the network namespace. Each member adds its number.
-const (
-	drillUDP     = 20000
-	drillCluster = 21000
-	drillHTTP    = 22000
-)
-
-func (d *drill) client(n int) *admin.Client {
-	return admin.NewClient(filepath.Join(d.member(n), datadir.FileSocket))
-}
-
-const thisProgram = "/proc/self/exe" // works even if an upgrade has replaced the file
-
-// rootctl runs this program for member n.
-func (d *drill) rootctl(ctx context.Context, n int, args ...string) error {
-	args = append(args, "--data-dir", d.member(n), "--name", fmt.Sprint("drill-", n),
-		"--endpoint", d.address(n, drillUDP).String(), "--address", d.address(n, drillCluster).String())
-	p, err := procs.Start(procs.Command{Path: thisProgram, Args: args})
-	if err != nil {
-		return err
-	}
-	defer p.Kill()
-	if code, err := p.Wait(ctx); err != nil || code != 0 {
-		const shown = 2000 // bytes at the end of the output
-		output := p.Output()
-		d.line.done()
-		d.e.note("%s", strings.TrimSpace(output[max(0, len(output)-shown):]))
-		return fmt.Errorf("rootctl %s for member %d: %w", args[0], n, cmp.Or(err, fmt.Errorf("exit code %d", code)))
-	}
-	return nil
-}
-
-// start starts member n and waits until it is ready.
-func (d *drill) start(ctx context.Context, n int) error {
-	d.line.count("drill: member %d starts", n)
-	m := &procs.Member{
-		Binary: d.o.rootd, DataDir: d.member(n), UDP: d.address(n, drillUDP), Cluster: d.address(n, drillCluster), HTTP: d.address(n, drillHTTP),
-	}
-	if err := m.Start(); err != nil {
-		return err
-	}
-	d.members = append(d.members, m)
-	return m.WaitReady(ctx)
-}
-
-// awaitState waits until member n has the state of the archive.
-func (d *drill) awaitState(ctx context.Context, n int) error {
-	c := d.client(n)
-	defer c.Close()
-	got := ""
-	err := poll(ctx, func() (bool, error) {
-		st, err := c.Status(ctx)
-		if err != nil {
-			return false, err
-		}
-		got = st.Cluster.Contents
-		return got == d.out.Contents && st.Cluster.Members == d.o.members, nil
+	out := drilled{File: cmp.Or(o.madeOf, file), Meta: v.Meta, Contents: v.state.Contents().String(), Members: o.members}
+	out.Verified, out.RPO = v.took.Seconds(), e.now().Sub(v.Meta.Created).Seconds()
+	line := e.newStatusLine()
+	times, err := drill.Run(ctx, drill.Options{
+		File: file, Contents: out.Contents, SecretFlags: o.secretFlags(), Rootctl: thisProgram, Rootd: o.rootd, Dir: o.dir, Members: o.members,
+		Progress: func(step string) { line.count("drill: %s", step) },
 	})
-	if err != nil {
-		return fmt.Errorf("member %d has contents %s, the archive %s: %w", n, got, d.out.Contents, err)
+	if line.done(); err != nil {
+		return fmt.Errorf("drill: %w", err)
 	}
-	return nil
+	out.Restored, out.RTO, out.All = times.Restored.Seconds(), (v.took + times.Serving).Seconds(), (v.took + times.All).Seconds()
+	return e.print(out, nil, func() { out.print(e, o.madeOf != "") })
 }
 
-func poll(ctx context.Context, met func() (bool, error)) error {
-	for {
-		if ok, err := met(); ok || err != nil {
-			return err
-		}
-		if !wait.For(ctx, 50*time.Millisecond) {
-			return ctx.Err()
-		}
-	}
-}
-
-func (d *drill) stop() {
-	for _, m := range d.members {
-		m.Kill() // the data is temporary
-	}
-}
-
-func (d *drilled) print(e *env) {
+func (d *drilled) print(e *env, withChanges bool) {
 	s := func(seconds float64) time.Duration {
 		return time.Duration(seconds * float64(time.Second)).Round(10 * time.Millisecond)
+	}
+	rpo := span(s(d.RPO)) + ": changes of this time would be lost now"
+	if withChanges {
+		rpo = "its last change is " + span(s(d.RPO)) + " old; rootctl backup status shows whether later ones wait"
 	}
 	e.fields(
 		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the archive has",
 		"Archive", fmt.Sprintf("%s of %s, index %d, %s", d.File, d.Meta.Created.Format(time.DateTime), d.Meta.Index, plural(d.Meta.Counts.Peers, "peer", "peers")),
 		"Contents", d.Contents,
-		"RPO", span(s(d.RPO))+": changes of this time would be lost now",
+		"RPO", rpo,
 		"RTO", fmt.Sprintf("%v until the first member served (verified %v, restored %v), %v until all had it", s(d.RTO), s(d.Verified), s(d.Restored), s(d.All)),
 	)
 }

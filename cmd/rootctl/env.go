@@ -19,6 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/service"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
@@ -48,12 +49,13 @@ type env struct {
 	now            func() time.Time
 
 	// Flags that every command has.
-	dataDir string
-	socket  string
-	address string // of a remote member; empty: use the socket
-	pass    string // file with an operator's certificate
-	output  string
-	timeout time.Duration
+	dataDir  string
+	instance service.Instance
+	socket   string
+	address  string // of a remote member; empty: use the socket
+	pass     string // file with an operator's certificate
+	output   string
+	timeout  time.Duration
 
 	calls  *admin.Client // see rootd
 	change changeOptions // see changing
@@ -168,7 +170,7 @@ func protectValues(root *cobra.Command, args []string) ([]string, *cobra.Command
 var longHex = regexp.MustCompile("[0-9a-fA-F]{64,}")
 
 // joinToken matches tokens for rootctl join. Error messages hide them, too.
-var joinToken = regexp.MustCompile(`rootd-join-[0-9]+\.[A-Za-z0-9_-]+`)
+var joinToken = regexp.MustCompile(`rootd-join-(cluster-)?[0-9]+\.[A-Za-z0-9_-]+`)
 
 func hintOf(err error) string {
 	if u, ok := errors.AsType[*userError](err); ok && u.hint != "" {
@@ -211,6 +213,12 @@ func newRoot(e *env) *cobra.Command {
 			if err := cmd.ValidateFlagGroups(); err != nil { // cobra would report a failure, not wrong usage
 				return &userError{err: err, usage: true}
 			}
+			if err := e.instance.Check(); err != nil {
+				return usageError("--instance %v", err)
+			}
+			if e.instance != "" && !cmd.Flags().Changed("data-dir") {
+				e.dataDir = e.instance.DataDir()
+			}
 			e.watchReads(cmd)
 			return nil
 		},
@@ -222,6 +230,7 @@ func newRoot(e *env) *cobra.Command {
 
 	f := root.PersistentFlags()
 	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.getenv("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
+	f.StringVar((*string)(&e.instance), "instance", "", "use a further rootd on this machine: the service rootd@NAME, with /var/lib/rootd-NAME")
 	f.StringVar(&e.socket, "socket", e.getenv("ROOTD_SOCKET"), "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
 	f.StringVar(&e.address, "address", e.getenv("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
 	f.StringVar(&e.pass, "cert", e.getenv("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
@@ -252,6 +261,7 @@ func newRoot(e *env) *cobra.Command {
 		newConfig(e),
 		newUpgrade(e),
 		newRestart(e),
+		newBackup(e),
 		newFleet(e),
 		newPeer(e),
 		newExplain(e),

@@ -37,8 +37,8 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 
 func newFleet(e *env) *cobra.Command {
 	return group("fleet", "Show the state of two or more clusters of one planet",
-		"A fleet is the set of clusters under one planet, usually two: Alice and Bob. A file describes it: see rootctl help fleet.md.",
-		newFleetStatus(e), newFleetPlanet(e))
+		"A fleet is the set of clusters under one planet, usually two: Alice and Bob. See rootctl help fleet.",
+		newFleetStatus(e), newFleetConnect(e), newFleetRemove(e), newFleetPlanet(e))
 }
 
 type clusterStatus struct {
@@ -69,8 +69,11 @@ func newFleetStatus(e *env) *cobra.Command {
 		Short: "Show all clusters on one screen, problems first",
 		Long: "status shows each cluster and sends a HELLO to every endpoint, as a client would. " +
 			"The exit code is 1 if a cluster has a problem: do not stop any member then.",
-		Example: "  rootctl fleet status --fleet fleet.toml\n  rootctl fleet status --fleet fleet.toml -o json",
+		Example: "  rootctl fleet status\n  rootctl fleet status --fleet fleet.toml -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if path == "" {
+				return e.showPartners(cmd.Context())
+			}
 			c, err := openFleet(e, path)
 			if err != nil {
 				return err
@@ -109,7 +112,7 @@ func newFleetStatus(e *env) *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet")
+	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet (default: this cluster and its partner)")
 	return c
 }
 

@@ -15,8 +15,8 @@ import (
 func newGeo(e *env) *cobra.Command {
 	return group("geo", "Show the location of addresses and its source",
 		"rootd looks up a location in this order: geo.overrides in the member's rootd.toml, cluster-wide settings (rootctl config set geo/PREFIX PLACE), "+
-			"the member's database (geo.database).",
-		newGeoLookup(e), newGeoStatus(e))
+			"the member's database (geo.database), or else that of the cluster (rootctl geo set).",
+		newGeoSet(e), newGeoLookup(e), newGeoStatus(e))
 }
 
 func newGeoLookup(e *env) *cobra.Command {
@@ -76,8 +76,10 @@ func newGeoStatus(e *env) *cobra.Command {
 				return err
 			case s.Refused != "":
 				return &userError{what: s.Refused, hint: "replace the file; no restart is needed"}
+			case s.Trouble != "":
+				return &userError{what: s.Trouble}
 			case s.Differ:
-				return &userError{what: "members have different databases of positions", hint: "install the same file on all members; no restart is needed"}
+				return &userError{what: "members have different databases of positions", hint: "rootctl geo set gives all members the same, unless geo.database names another"}
 			}
 			return nil
 		},
@@ -85,7 +87,11 @@ func newGeoStatus(e *env) *cobra.Command {
 }
 
 func geoTable(e *env, s *admin.GeoStatus) {
-	e.fields("database here", cmp.Or(s.Path, "none (geo.database)"), "places", fmt.Sprintf("%s in this member's configuration, %s in the cluster's settings", count(s.Overrides), count(s.Settings)),
+	database := cmp.Or(s.Path, describeGeoDatabase(s.Cluster))
+	if s.Path == "" && s.Cluster == nil {
+		database += " (rootctl geo set)"
+	}
+	e.fields("database here", database, "places", fmt.Sprintf("%s in this member's configuration, %s in the cluster's settings", count(s.Overrides), count(s.Settings)),
 		"peers located", fmt.Sprintf("%s of %s", count(s.Located), count(s.Peers)))
 	e.printf("\n")
 	for m, row := range rows(e, s.Members, "MEMBER", "POSITION", "DATABASE", "BUILT", "AGE", "TYPE", "") {

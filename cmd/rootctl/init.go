@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/vl1"
@@ -29,6 +31,8 @@ type initOptions struct {
 	worldID    string
 	second     secondPort
 	from       initFrom
+	start      startFlag
+	noBackups  bool
 	upgradeKey upgradeKeyFlag
 }
 
@@ -38,36 +42,37 @@ func newInit(e *env) *cobra.Command {
 		Use:   "init",
 		Short: "Make a root: identity, planet, signing key, the first member of a cluster",
 		Long: "init makes the data directory of a root: its identity, a planet that names it, the key that signs the planet, and the certificate " +
-			"authority of the cluster that others may join later (rootctl token create).\n\n" +
+			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it serves.\n\n" +
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
 			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
 			"the planet, the moons, the addresses of the clients and the networks of the controller. It changes nothing there. rootd contacts these clients when it starts, so they " +
 			"reach the root again within seconds. init also finds the planet and its signing key " +
 			"where docker-zerotier-planet and ZTNET keep them. " +
 			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
-			"After a disaster, --from rebuilds the first member of a lost cluster from an archive: same identity, planet key, peers and settings, in a " +
-			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back.",
-		Example: "  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
+			"After a disaster, --from BACKUP rebuilds the first member of a lost cluster: same identity, planet key, networks and settings, in a " +
+			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back. " + sourceHelp,
+		Example: "  rootctl init\n  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
 			"  rootctl init --data-dir /srv/root --name ams --endpoint 203.0.113.1:9993\n" +
 			"  rootctl init --identity /var/lib/zerotier-one --key current.c25519\n" +
 			"  rootctl init --identity identity.secret --planet planet --key planet.key\n" +
-			"  rootctl init --from alice.rootd-snapshot --endpoint 203.0.113.9:9993 --dry-run",
+			"  rootctl init --from 203.0.113.4:9995 --archive-key recovery.key\n" +
+			"  rootctl init --from s3://backups/alice --archive-key recovery.key --at 14:02 --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.upgradeKey.parse(); err != nil {
 				return err
 			}
-			if o.from.path != "" {
+			if o.start.decide(e, cmd); o.from.path != "" {
 				return initializeFrom(cmd.Context(), e, o)
 			}
 			if o.from.given() {
-				return usageError("--address, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
+				return usageError("--address, --at, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
 			}
-			return initialize(e, &o)
+			return initialize(cmd.Context(), e, &o)
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
-	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the member's name)")
+	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the member's name); with --from: which one, if the store has several")
 	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this member for the planet; may be repeated (default: guessed from the network interfaces)")
 	o.second.flag(f)
 	f.StringVar(&o.identity, "identity", "", "use this identity.secret, or that of the zerotier-one with this home directory, instead of a new one")
@@ -75,6 +80,8 @@ func newInit(e *env) *cobra.Command {
 	f.StringVar(&o.key, "key", "", "use this signing key (text, mkworld's .c25519, or a world definition with signingKey_SECRET)")
 	f.StringVar(&o.worldID, "world-id", "", "world ID of a new planet, hexadecimal (default: random)")
 	o.upgradeKey.add(c, "a key that init makes on this machine")
+	f.BoolVar(&o.noBackups, "no-backups", false, "begin with backups off")
+	o.start.add(c)
 	o.from.flags(c)
 	return c
 }
@@ -93,14 +100,16 @@ type initResult struct {
 	Fingerprint string           `json:"planet_fingerprint"`
 	Endpoints   []netip.AddrPort `json:"endpoints"`
 	SigningKey  bool             `json:"has_signing_key"`
-	Clients     int              `json:"clients,omitzero"`  // of the zerotier-one that this root replaces
-	Networks    int              `json:"networks,omitzero"` // of its controller
-	Port        uint16           `json:"port,omitzero"`     // UDP port of that zerotier-one
-	Upgrades    string           `json:"upgrades,omitzero"` // which programs a new root runs
+	Clients     int              `json:"clients,omitzero"`      // of the zerotier-one that this root replaces
+	Networks    int              `json:"networks,omitzero"`     // of its controller
+	Port        uint16           `json:"port,omitzero"`         // UDP port of that zerotier-one
+	Upgrades    string           `json:"upgrades,omitzero"`     // which programs a new root runs
+	RecoveryKey string           `json:"recovery_key,omitzero"` // file with the key that opens the backups
+	Running     bool             `json:"running"`               // init has seen it serve
 	Warnings    []string         `json:"warnings,omitzero"`
 }
 
-func initialize(e *env, o *initOptions) error {
+func initialize(ctx context.Context, e *env, o *initOptions) error {
 	if err := e.checkClock(); err != nil {
 		return err
 	}
@@ -149,6 +158,12 @@ func initialize(e *env, o *initOptions) error {
 			return err
 		}
 	}
+	recoveryKey := ""
+	if !o.noBackups && !d.HasRun() && d.Meta.Founds() {
+		if recoveryKey, err = backup.TurnOn(d); err != nil {
+			return err
+		}
+	}
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
@@ -157,6 +172,16 @@ func initialize(e *env, o *initOptions) error {
 	if planetExisted && endpointsGiven && !sameElements(o.second.compared(own), o.second.compared(opts.Endpoints)) {
 		warnings = append(warnings, "the planet already exists and keeps its endpoints; to change them: rootctl planet make --from current --add ADDRESS:PORT, then rootctl planet publish")
 	}
+	if e.output != "json" {
+		e.printInit(d, own, keyAdded, upgrades, warnings)
+	}
+	_, settings := from.listen()
+	running := o.start.on && (settings == "" || d.HasRun()) // otherwise the operator must configure the ports first
+	if running {
+		if err := cmp.Or(d.Close(), e.startFirstMember(ctx, d)); err != nil { // rootd needs the lock
+			return err
+		}
+	}
 	if e.output == "json" {
 		from = cmp.Or(from, &oldRoot{})
 		return e.printJSON(initResult{
@@ -164,11 +189,11 @@ func initialize(e *env, o *initOptions) error {
 			Identity: d.Identity.Identity.String(), WorldID: worldID(d.Planet.ID), Timestamp: d.Planet.Timestamp,
 			Fingerprint: d.Fingerprint(), Endpoints: own, SigningKey: d.SigningKey != nil,
 			Clients: from.peers.Count, Networks: len(from.networks), Port: from.port, Upgrades: upgrades, Warnings: warnings,
+			RecoveryKey: recoveryKey, Running: running,
 		})
 	}
-	e.printInit(d, own, keyAdded, upgrades, warnings)
-	if d.Created || from != nil && from.isHome {
-		e.printNext(d, from, opts.Planet != nil)
+	if d.Created || from != nil && from.isHome || running && recoveryKey != "" {
+		e.printNext(d, from, opts.Planet != nil, running, recoveryKey)
 	}
 	return nil
 }
@@ -219,7 +244,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 			return opts, nil, err
 		}
 	}
-	port := uint16(defaultPort)
+	port, _ := e.instance.Ports()
 	if from != nil {
 		opts.Identity, port = from.identity, cmp.Or(from.port, port)
 		if err := from.choosePlanet(o, &opts, e.dataDir); err != nil {
@@ -299,11 +324,16 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upg
 }
 
 // printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
-func (e *env) printNext(d *datadir.Dir, from *oldRoot, given bool) {
+func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, recoveryKey string) {
 	flags, settings := from.listen()
-	e.printf("\nNext:\n  1. start it:       systemctl enable --now rootd, or rootd -data-dir %s%s\n", d.Path, flags)
-	if settings != "" {
+	switch {
+	case running:
+		e.printf("\nIt serves, as the service %s. Next:\n  1. a network:      rootctl network create home\n", e.instance.Unit())
+	case settings != "":
+		e.printf("\nNext:\n  1. start it:       %s%s\n", e.startCommand(), flags)
 		e.printf("                     for systemctl, first set in rootd.toml: %s\n", settings)
+	default:
+		e.printf("\nNext:\n  1. start it:       %s\n", e.startCommand())
 	}
 	switch {
 	case given && from.isHome && from.planetInUse:
@@ -320,7 +350,10 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given bool) {
 	if from != nil && len(from.networks) > 0 {
 		e.printf("     its networks:   rootd takes over %s with the same IDs and addresses\n", plural(len(from.networks), "network", "networks"))
 	}
-	if d.SigningKey != nil {
+	if recoveryKey != "" {
+		e.printf("  3. keep safe:      a copy of %s, away from this machine. It opens the backups,\n"+
+			"                     and rootctl status says what they still need\n", recoveryKey)
+	} else if d.SigningKey != nil && d.Created {
 		e.printf("  3. keep safe:      copies of identity.secret, planet.key and ca.key, offline. Without them, every\n" +
 			"                     client must be changed by hand after a disaster\n")
 	}

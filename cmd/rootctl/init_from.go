@@ -2,14 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 // initFrom are the flags of init that need --from.
@@ -17,6 +21,7 @@ type initFrom struct {
 	path    string
 	address string
 	ca      string
+	source  sourceOptions
 	unseal  keyOptions
 	dryRun  bool
 	force   bool
@@ -25,56 +30,63 @@ type initFrom struct {
 
 func (o *initFrom) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.path, "from", "", "start with the state in this archive (rootctl snapshot save)")
+	f.StringVar(&o.path, "from", "", "start with the state in this backup: an archive, a store, or HOST:PORT of the other cluster")
 	f.StringVar(&o.address, "address", "", "with --from: host:port where other members reach this one (default: the first endpoint's address, port 9995)")
 	f.StringVar(&o.ca, "ca", "", "with --from: the cluster's ca.key, if the archive does not hold it")
 	o.unseal.flags(c, "with --from: ")
+	o.source.flags(c, "with --from: ")
 	f.BoolVar(&o.dryRun, "dry-run", false, "with --from: read and check everything, show the plan, change nothing")
 	f.BoolVar(&o.force, "force", false, "with --from: restore even if the cluster is running; its members stop serving")
 	f.BoolVar(&o.yes, "yes", false, "with --from: skip the confirmation prompt")
-	c.MarkFlagsMutuallyExclusive("from", "cluster")
 	c.MarkFlagsMutuallyExclusive("from", "planet")
 	c.MarkFlagsMutuallyExclusive("from", "world-id")
 }
 
 // given reports whether any flag other than --from is set.
 func (o *initFrom) given() bool {
-	return o.address != "" || o.ca != "" || o.unseal.given() || o.dryRun || o.force || o.yes
+	return o.address != "" || o.ca != "" || o.unseal.given() || o.source != sourceOptions{} || o.dryRun || o.force || o.yes
+}
+
+// restored is the plan or the result of init --from.
+type restored struct {
+	*restore.Founding
+	Source  *sourced `json:"source,omitempty"` // nil: an archive
+	Backups string   `json:"backups"`          // where they go from now on; "": they are off
+	Running bool     `json:"running"`
+	Join    string   `json:"join_token,omitempty"` // for the other machines
 }
 
 func initializeFrom(ctx context.Context, e *env, o initOptions) error {
-	endpoints, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, &o.second, e.terminal() && !o.from.yes)
+	if o.cluster != "" && kindOf(o.from.path) == archiveFile {
+		return usageError("--cluster cannot be used with --from FILE: the archive has the name")
+	}
+	if err := datadir.CheckRestore(e.dataDir); err != nil {
+		return err
+	}
+	given, err := restore.ReadSecrets(o.identity, o.from.ca, o.key)
 	if err != nil {
 		return err
 	}
-	line := e.newStatusLine()
-	defer line.done()
-	a := restore.ArchiveOptions{
-		Path: o.from.path, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now,
-		Key: func(m *snapshot.Meta) (snapshot.Key, error) { line.done(); return e.unseal(m, &o.from.unseal) },
-	}
-	if isTerminal(e.stderr) {
-		a.Progress = readProgress(line)
-	}
-	if a.Secrets, err = restore.ReadSecrets(o.identity, o.from.ca, o.key); err != nil {
+	o.from.source.cluster = o.cluster
+	source, err := e.archiveForNewCluster(ctx, o.from.path, &o.from.source, &o.from.unseal, given.Identity)
+	if err != nil {
 		return err
 	}
-	archive, err := restore.FromArchive(ctx, a)
-	line.done()
+	defer source.remove()
+	archive, out, err := e.planRestore(ctx, &o, source, given)
 	if err != nil {
 		return err
 	}
 	if o.from.dryRun {
-		return e.showFounding(archive.Plan())
+		return e.showFounding(out)
 	}
 	if !o.from.yes {
-		e.printFounding(archive.Plan())
-		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", archive.Plan().ClusterName); err != nil {
+		e.printFounding(out)
+		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", out.ClusterName); err != nil {
 			return err
 		}
 	}
-	done, err := archive.Found()
-	if err != nil {
+	if _, err := archive.Found(); err != nil {
 		return err
 	}
 	d, err := datadir.Read(e.dataDir)
@@ -89,7 +101,63 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		return err
 	}
 	e.note("upgrades: this member %s", upgrades)
-	return e.showFounding(done)
+	if o.start.on {
+		err = e.startRestored(ctx, d, out)
+	}
+	return errors.Join(e.showFounding(out), err)
+}
+
+// planRestore reads and verifies the archive.
+func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, given snapshot.Secrets) (*restore.Archive, *restored, error) {
+	endpoints, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, source.seenAs, &o.second, e.terminal() && !o.from.yes)
+	if err != nil {
+		return nil, nil, err
+	}
+	line, out := e.newStatusLine(), new(restored)
+	defer line.done()
+	a := restore.ArchiveOptions{
+		Path: source.File, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now, Secrets: given,
+		Key: func(m *snapshot.Meta) (snapshot.Key, error) { line.done(); return e.unseal(m, &o.from.unseal) },
+		Adjust: func(s *fsm.State) []fsm.Command {
+			policy, commands := backup.Restored(s, o.noBackups)
+			if policy.On {
+				out.Backups = "the disks of the members"
+			}
+			if policy.On && policy.Store != nil {
+				out.Backups += " and " + policy.Store.Where
+			}
+			return commands
+		},
+	}
+	if isTerminal(e.stderr) {
+		a.Progress = readProgress(line)
+	}
+	archive, err := restore.FromArchive(ctx, a)
+	if err != nil {
+		return nil, nil, err
+	}
+	if out.Founding = archive.Plan(); source.From != "" {
+		out.Source = source
+	}
+	return archive, out, nil
+}
+
+// startRestored starts the service, and makes a token for as many machines as the cluster has lost.
+func (e *env) startRestored(ctx context.Context, d *datadir.Dir, out *restored) error {
+	if err := e.startFirstMember(ctx, d); err != nil {
+		return err
+	}
+	out.Running = true
+	if len(out.Others) < 2 {
+		return nil
+	}
+	t, err := e.createToken(ctx, admin.TokenRequest{Uses: len(out.Others) - 1, Note: "after the restore"})
+	if err != nil {
+		e.note("warning: no token for the other machines: %v", err)
+		return nil
+	}
+	out.Join = t.Text
+	return nil
 }
 
 // readProgress shows how much of a file was read.
@@ -103,7 +171,7 @@ func readProgress(line *statusLine) func(read, total int64) {
 	}
 }
 
-func (e *env) showFounding(f *restore.Founding) error {
+func (e *env) showFounding(f *restored) error {
 	return e.print(f, nil, func() {
 		e.printFounding(f)
 		if !f.Done {
@@ -111,14 +179,26 @@ func (e *env) showFounding(f *restore.Founding) error {
 			return
 		}
 		e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
-		e.printf("  1. start it:         rootd -data-dir %s\n", f.DataDir)
-		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
-		e.printf("  3. turn backups on:  an archive does not hold their schedule; set [backup] in rootd.toml on each member again\n")
+		if f.Running {
+			e.printf("  1. look at it:       rootctl status; it serves, as the service %s\n", e.instance.Unit())
+		} else {
+			e.printf("  1. start it:         %s\n", e.startCommand())
+		}
+		if f.Join != "" {
+			e.printf("  2. on each of %s, in an empty data directory:\n\n  sudo rootctl join %s\n\n", plural(len(f.Others)-1, "more machine", "more machines"), f.Join)
+		} else {
+			e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
+		}
+		if f.Backups != "" {
+			e.printf("  3. backups go on:    to %s; see rootctl backup status\n", f.Backups)
+		} else {
+			e.printf("  3. turn backups on:  they are off; see rootctl backup set --help\n")
+		}
 		e.printPlanetStep(4, &f.Planet)
 	})
 }
 
-func (e *env) printFounding(f *restore.Founding) {
+func (e *env) printFounding(f *restored) {
 	m := f.Archive
 	key := "not here: kept elsewhere"
 	if f.PlanetKey {
@@ -128,8 +208,12 @@ func (e *env) printFounding(f *restore.Founding) {
 	if m.Stale {
 		stale = ", not from the leader: the last changes may be missing"
 	}
+	label, from := "archive", fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale)
+	if f.Source != nil {
+		label, from = "backup", f.Source.describe()
+	}
 	e.fields(
-		"archive", fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale),
+		label, from,
 		"cluster", f.ClusterName+" "+f.Cluster+", epoch "+f.Epoch,
 		"root", f.Root,
 		"peers", count(f.Peers),
@@ -139,6 +223,16 @@ func (e *env) printFounding(f *restore.Founding) {
 		"planet", "world "+f.Planet.WorldID,
 		"signing key", key,
 	)
-	e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", stamp(m.Time))
+	switch s := f.Source; {
+	case s == nil:
+		e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", stamp(m.Time))
+	case s.Moment == "":
+		e.printf("! the backup ends at %s: if a device was shut out after that, it gets in again\n", stamp(m.Time))
+	case len(s.Openings) == 0:
+		e.printf("! changes after %s are lost; nobody gets in who is out at the end of the backup\n", s.Moment)
+	default:
+		e.printf("! changes after %s are lost, and with them these are undone:\n", s.Moment)
+		e.printOpenings(s.Openings)
+	}
 	e.printOthers(f.Others)
 }

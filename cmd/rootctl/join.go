@@ -1,16 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
-	"os/exec"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -41,7 +38,8 @@ type joinOptions struct {
 	dryRun    bool
 	force     bool
 	yes       bool
-	start     bool
+	cluster   string
+	start     startFlag
 	wait      time.Duration
 	mustWait  bool // --wait was given
 
@@ -54,12 +52,14 @@ func newJoin(e *env) *cobra.Command {
 		Use:   "join TOKEN|-",
 		Short: "Make this machine a member of a running cluster",
 		Long: "join adds this machine to the cluster that issued the token (rootctl token create). It checks the cluster's identity against the token, creates its own key, " +
-			"receives its certificate and the root's identity, and writes the data directory. Then start rootd. The member catches up and is promoted to a voter once it is stable.\n\n" +
+			"receives its certificate and the root's identity, and writes the data directory. Then it starts the service, and waits until the member has caught up " +
+			"and votes. The members tell it its public address if it is behind a NAT.\n\n" +
+			"With a token for a second cluster, the machine becomes the first member of that cluster instead.\n\n" +
 			"You can interrupt join at any point and run it again with the same token: it continues, and never creates a second member.\n\n" +
 			"Other members send a HELLO to the endpoints of this machine before they admit it, so no other program may use those UDP ports. " +
 			"--force joins even if the endpoints do not answer.\n\n" +
 			"To hide the token from other users of this machine, pass - and give it on standard input, or set " + tokenVariable + ".",
-		Example: "  rootctl join rootd-join-1.AQAA... --endpoint 203.0.113.7:9993 --endpoint [2001:db8::7]:9993\n" +
+		Example: "  rootctl join rootd-join-1.AQAA...\n  rootctl join rootd-join-1.AQAA... --endpoint 203.0.113.7:9993 --endpoint [2001:db8::7]:9993\n" +
 			"  rootctl join - --dry-run < token\n" +
 			"  rootctl join rootd-join-1.AQAA... --name ams1 --address ams1.example.net:9995 --start",
 		Args: func(_ *cobra.Command, args []string) error {
@@ -72,6 +72,7 @@ func newJoin(e *env) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			o.start.decide(e, cmd)
 			o.mustWait = cmd.Flags().Changed("wait")
 			if err := o.upgradeKey.parse(); err != nil {
 				return err
@@ -82,30 +83,41 @@ func newJoin(e *env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
 	f.StringVar(&o.address, "address", "", "host:port where other members reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
-	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for clients; may be repeated (default: guessed from the network interfaces)")
+	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for clients; may be repeated (default: from the network interfaces, or as the members see it)")
 	o.second.flag(f)
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
 	f.BoolVar(&o.force, "force", false, "join without testing the endpoints")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
-	f.BoolVar(&o.start, "start", false, "start rootd with systemctl afterwards")
+	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the member's name)")
+	o.start.add(c)
 	f.DurationVar(&o.wait, "wait", 10*time.Minute, "longest wait for the member to catch up and be promoted; 0: do not wait. "+
 		"Without --start and --wait, join waits only if rootd is already running")
 	return c
 }
+
+// nameTries is how often a machine looks for another name, while others with its host name join at the same time.
+const nameTries = 50
 
 func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) error {
 	token, err := e.readToken(args)
 	if err != nil {
 		return err
 	}
-	found, err := datadir.FindJoin(e.dataDir, token.CA)
+	if o.cluster != "" && (!token.SecondCluster || !join.ValidName(o.cluster)) {
+		return usageError("--cluster needs a token for a second cluster, and a name of letters, digits, dots and dashes")
+	}
+	found, err := e.findJoin(token)
 	if err != nil {
 		return err
 	}
 	d := found.Dir
 	if d == nil {
-		if d, err = e.planAndJoin(ctx, o, token, found.Key); err != nil || d == nil {
+		d, err = e.planAndJoin(ctx, o, token, found.Key)
+		for try := 0; o.name == "" && !o.dryRun && errors.Is(err, &join.Refusal{Code: join.CodeName}) && try < nameTries; try++ {
+			d, err = e.planAndJoin(ctx, o, token, found.Key)
+		}
+		if err != nil || d == nil {
 			return err
 		}
 	} else {
@@ -114,7 +126,7 @@ func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) err
 			return nil
 		}
 	}
-	return e.afterJoin(ctx, o, d)
+	return e.afterJoin(ctx, o, d, token.SecondCluster)
 }
 
 // readToken reads the join token. Errors never contain it.
@@ -139,36 +151,30 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 	return t, nil
 }
 
-// newMemberAddresses returns the endpoints of a new member. It fills in the name and the address if they are not given.
-func (e *env) newMemberAddresses(name, address *string, given []string, second *secondPort, interactive bool) (endpoints []netip.AddrPort, err error) {
-	if *name, err = memberName(*name); err != nil {
-		return nil, err
-	}
-	endpoints, warnings, err := chooseEndpoints(given, defaultPort)
-	if err != nil {
-		return nil, err
-	}
-	if endpoints, err = second.extend(endpoints, interactive); err != nil {
-		return nil, err
-	}
-	if *address == "" {
-		*address = net.JoinHostPort(endpoints[0].Addr().String(), strconv.Itoa(defaultClusterPort))
-	}
-	if err := join.CheckAddress(*address); err != nil {
-		return nil, &userError{what: "--address", err: err, usage: true}
-	}
-	for _, w := range warnings {
-		e.note("! %s", w)
-	}
-	return endpoints, nil
-}
-
 // planAndJoin shows the plan if needed, then joins. It returns the data directory, or nil after a dry run.
 func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
 	b := build.Current()
 	r := join.Options{Token: token, Name: o.name, Address: o.address, Version: b.Version, Feature: uint16(b.FeatureLevel), DryRun: o.dryRun, Force: o.force, Now: e.now}
 	var err error
-	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, &o.second, !o.yes && e.terminal()); err != nil {
+	if kept == nil {
+		if kept, err = pki.NewKey(); err != nil { // only for questions
+			return nil, err
+		}
+	}
+	if r.Name, err = memberName(o.name); err != nil {
+		return nil, err
+	}
+	var seenAs netip.Addr
+	if o.name == "" || len(o.endpoints) == 0 {
+		plan, err := inquire(ctx, r, kept)
+		if err != nil {
+			return nil, err
+		}
+		if seenAs = plan.SeenAs; o.name == "" && !token.SecondCluster {
+			r.Name = freeName(r.Name, plan)
+		}
+	}
+	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, !o.yes && e.terminal()); err != nil {
 		return nil, err
 	}
 	line := e.newStatusLine()
@@ -184,11 +190,6 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	if o.dryRun || !o.yes && e.terminal() {
 		plan := r
 		plan.DryRun, plan.Key = true, kept
-		if plan.Key == nil {
-			if plan.Key, err = pki.NewKey(); err != nil {
-				return nil, err
-			}
-		}
 		res, err := join.Join(ctx, plan)
 		if err == nil {
 			if why := o.second.whyUnusable(e, &r, res.Plan); why != "" {
@@ -210,7 +211,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 			return nil, err
 		}
 	}
-	d, err := e.joinAndStore(ctx, r, &o.upgradeKey, line)
+	d, err := e.joinAndStore(ctx, r, o, line)
 	if err != nil {
 		return nil, err
 	}
@@ -218,13 +219,20 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 }
 
 // joinAndStore joins the cluster and writes the data directory.
-func (e *env) joinAndStore(ctx context.Context, r join.Options, trust *upgradeKeyFlag, line *statusLine) (_ *datadir.Dir, err error) {
+func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, line *statusLine) (_ *datadir.Dir, err error) {
 	j, err := datadir.BeginJoin(e.dataDir, r.Token.CA, e.now())
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, j.Close()) }()
-	r.Key = j.Key
+	var root *vl1.SecretIdentity
+	if r.Key = j.Key; r.Token.SecondCluster {
+		line.set("making the identity of the new root")
+		if root, err = j.NewRoot(); err != nil {
+			return nil, err
+		}
+		r.Root = &root.Identity
+	}
 	res, err := join.Join(ctx, r)
 	line.done()
 	if err != nil {
@@ -233,6 +241,23 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, trust *upgradeKe
 		}
 		return nil, err
 	}
+	var d *datadir.Dir
+	if root != nil {
+		d, err = e.foundCluster(j, root, cmp.Or(o.cluster, string(e.instance)), &r, res)
+	} else {
+		d, err = e.finishJoin(j, &r, res)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if keys := o.upgradeKey.or(res.Offer.UpgradeKeys); len(keys) > 0 {
+		err = keys.Save(d.Path)
+	}
+	return d, errors.Join(err, d.Close()) // rootd needs the lock
+}
+
+// finishJoin writes the data directory of a member.
+func (e *env) finishJoin(j *datadir.Joining, r *join.Options, res *join.Result) (*datadir.Dir, error) {
 	joined := datadir.Joined{
 		Name: r.Name, Address: r.Address, Endpoints: r.Endpoints, ClusterName: res.Offer.ClusterName, Keys: res.Keys, Authority: res.Authority,
 		Identity: res.Identity, Planet: res.Offer.Planet, PlanetKey: res.PlanetKey, Now: e.now(),
@@ -242,14 +267,7 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, trust *upgradeKe
 			joined.Contacts = append(joined.Contacts, datadir.Contact{Member: m.ID, Name: m.Name, Address: m.Address})
 		}
 	}
-	d, err := j.Finish(joined)
-	if err != nil {
-		return nil, err
-	}
-	if keys := trust.or(res.Offer.UpgradeKeys); len(keys) > 0 {
-		err = keys.Save(d.Path)
-	}
-	return d, errors.Join(err, d.Close()) // rootd needs the lock
+	return j.Finish(joined)
 }
 
 // answerProbes opens the endpoints while members probe them. The function it returns closes them again: rootd needs them.
@@ -287,7 +305,11 @@ type joinResult struct {
 }
 
 // afterJoin starts rootd or prints how to start it. Then it waits for the member.
-func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) error {
+func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, founded bool) error {
+	endpoints := d.Meta.Endpoints
+	if founded {
+		endpoints = rootEndpoints(d.Planet, d.Identity.Identity)
+	}
 	table := e.output != "json"
 	keys, _ := program.ReadKeys(d.Path) // a damaged file counts as none
 	if table {
@@ -297,28 +319,29 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 			"root", d.Identity.Address.String(),
 			"directory", d.Path,
 			"address", d.Meta.Address,
-			"endpoints", joinAddrs(d.Meta.Endpoints),
+			"endpoints", joinAddrs(endpoints),
 			"upgrades", describeTrust(keys),
 		)
 	}
 	running := e.rootdAnswers(ctx)
-	if !running && o.start {
-		cmd := exec.CommandContext(ctx, "systemctl", "enable", "--now", "rootd")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			firstLine, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-			return &userError{what: "systemctl enable --now rootd", err: fmt.Errorf("%w: %s", err, firstLine), hint: "look at journalctl -u rootd; then run the same rootctl join again"}
+	if o.start.on {
+		if err := e.startService(ctx); err != nil {
+			return err
 		}
 	} else if !running && table {
-		e.printf("\nNext: start it:  systemctl enable --now rootd    (or: rootd -data-dir %s)\n", d.Path)
+		e.printf("\nNext: start it:  %s\n", e.startCommand())
 	}
 	result := joinResult{
 		DataDir: d.Path, Member: d.Meta.Member, Name: d.Meta.Name, Cluster: d.Meta.Cluster, Root: d.Identity.Address, Address: d.Meta.Address,
-		Endpoints: d.Meta.Endpoints, Running: running, State: "prepared", Keys: keys.IDs(),
+		Endpoints: endpoints, Running: running, State: "prepared", Keys: keys.IDs(),
 	}
 	var err error
-	if o.wait > 0 && (running || o.start || o.mustWait) {
+	if o.wait > 0 && (running || o.start.on || o.mustWait) {
 		if result.State, err = e.awaitMember(ctx, o.wait, d); err == nil {
 			result.Running, result.Ready = true, true
+		}
+		if err == nil && founded {
+			err = e.awaitPartner(ctx)
 		}
 	}
 	if !table {
@@ -333,15 +356,19 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir) err
 	}
 	e.printf("\n")
 	e.printMembers(m)
-	e.planetHint(ctx, d.Planet)
+	if !founded {
+		e.planetHint(ctx, d.Planet)
+		return nil
+	}
+	status, err := e.rootd().Status(ctx)
+	if err != nil {
+		return err
+	}
+	for _, notice := range slices.Concat(status.Notices, status.Backups) {
+		e.printf("! %s\n", notice)
+	}
+	e.printf("\nThis is the second cluster. For its further members, run rootctl token create here.\n")
 	return nil
-}
-
-func (e *env) rootdAnswers(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	_, err := e.rootd().Status(ctx)
-	return err == nil
 }
 
 type planJSON struct {
@@ -369,6 +396,8 @@ func (e *env) showPlan(o *joinOptions, r *join.Options, p *join.Plan) error {
 func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *admin.NextPlanet) {
 	member := r.Name
 	switch {
+	case r.Token.SecondCluster:
+		member += ", the first of a second cluster"
 	case p.Again:
 		member += fmt.Sprintf(", ID %d: continues an interrupted join", p.Member)
 	case p.Member != 0:
@@ -425,7 +454,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 // planDelta returns how the join would change the planet, or nil if that is unknown.
 func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	w, _, err := vl1.DecodeWorld(p.Planet)
-	if err != nil {
+	if err != nil || r.Token.SecondCluster {
 		return nil
 	}
 	at := slices.IndexFunc(w.Roots, func(root vl1.Root) bool { return root.Identity.Address == p.Root })

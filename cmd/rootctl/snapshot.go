@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -62,6 +63,9 @@ const passphraseVariable = "ROOTD_PASSPHRASE"
 type keyOptions struct {
 	keyFile        string
 	passphraseFile string
+
+	fallback string // key file that is used if an archive needs one, and none is named
+	phrase   string // once it is known, so that nobody is asked twice
 }
 
 func (o *keyOptions) flags(c *cobra.Command, prefix string) {
@@ -71,7 +75,9 @@ func (o *keyOptions) flags(c *cobra.Command, prefix string) {
 	c.MarkFlagsMutuallyExclusive("archive-key", "passphrase-file")
 }
 
-func (o *keyOptions) given() bool { return *o != keyOptions{} }
+func (o *keyOptions) given() bool { return o.keyFile != "" || o.passphraseFile != "" }
+
+func (o *keyOptions) useFallback() { o.keyFile = cmp.Or(o.keyFile, o.fallback) }
 
 // unseal returns the key that opens the secrets of an archive.
 func (e *env) unseal(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
@@ -83,6 +89,7 @@ func (e *env) unseal(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
 		if err != nil {
 			return snapshot.Key{}, err
 		}
+		o.phrase = text
 		return snapshot.Passphrase(text)
 	}
 	if o.given() {
@@ -92,20 +99,24 @@ func (e *env) unseal(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
 }
 
 func unsealKey(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
-	if o.keyFile == "" {
+	if o.useFallback(); o.keyFile == "" {
 		what := "the secrets of the archive are sealed to " + strings.Join(m.Secrets.Recipients, ", ")
 		if o.passphraseFile != "" {
 			what += ", not with a passphrase"
 		}
 		return snapshot.Key{}, &userError{what: what, hint: "name the file with the secret key of one of them: --archive-key FILE"}
 	}
-	text, err := datadir.ReadSecret(o.keyFile)
+	return readArchiveKey(o.keyFile)
+}
+
+func readArchiveKey(path string) (snapshot.Key, error) {
+	text, err := datadir.ReadSecret(path)
 	if err != nil {
 		return snapshot.Key{}, err
 	}
 	k, err := snapshot.ParseKey(string(text))
 	if err != nil {
-		return k, &userError{what: o.keyFile, err: err, hint: "age-keygen -o key.txt makes one; the archive needs the key of one of its recipients"}
+		return k, &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the archive needs the key of one of its recipients"}
 	}
 	return k, nil
 }
@@ -115,6 +126,8 @@ func (e *env) passphrase(o *keyOptions) (string, error) {
 	switch text := e.getenv(passphraseVariable); {
 	case o.keyFile != "":
 		return "", &userError{what: "the secrets of the archive are sealed with a passphrase, not to a key", hint: "give it with --passphrase-file or " + passphraseVariable}
+	case o.phrase != "":
+		return o.phrase, nil
 	case o.passphraseFile != "":
 		return readPassphrase(o.passphraseFile)
 	case text != "":

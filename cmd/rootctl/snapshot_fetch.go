@@ -80,7 +80,7 @@ func newSnapshotFetch(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fetch ARCHIVE|STORE FILE",
 		Short: "Copy an archive out of a store, and verify it",
-		Long: "fetch copies an archive from a store (see list) to a file, for verify, restore, drill and init --from. If you name a store instead of an archive, fetch takes the " +
+		Long: "fetch copies an archive from a store (see list) to a file, as it is: without the changes after it. If you name a store instead of an archive, fetch takes the " +
 			"newest archive; it refuses a store with archives of several clusters.\n\n" +
 			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is an archive of the same cluster.",
 		Example: "  rootctl snapshot fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
@@ -210,12 +210,17 @@ func (o *storeOptions) flags(c *cobra.Command) {
 	f.StringVar(&o.credentials, "s3-credentials", "", "file with two lines: access key and secret key (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role)")
 }
 
-// open returns the store of a name: a directory or s3://BUCKET/PREFIX.
-func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
-	s := agent.S3Options{
+// options returns the server of a bucket, without credentials.
+func (o *storeOptions) options(e *env) agent.S3Options {
+	return agent.S3Options{
 		Endpoint: cmp.Or(o.endpoint, e.getenv("AWS_ENDPOINT_URL_S3"), e.getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"),
 		Region:   cmp.Or(o.region, e.getenv("AWS_REGION"), e.getenv("AWS_DEFAULT_REGION")),
 	}
+}
+
+// open returns the store of a name: a directory or s3://BUCKET/PREFIX.
+func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
+	s := o.options(e)
 	if err := s.ReadCredentials(o.credentials); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -20,6 +21,7 @@ type restoreOptions struct {
 	alone  bool
 	yes    bool
 
+	source   sourceOptions
 	networks []string
 	readmit  bool
 }
@@ -27,18 +29,25 @@ type restoreOptions struct {
 func newSnapshotRestore(e *env) *cobra.Command {
 	var o restoreOptions
 	c := &cobra.Command{
-		Use:   "restore FILE",
+		Use:   "restore [BACKUP]",
 		Short: "Restore peers, settings and networks into the running cluster",
 		Long: "Use restore when the cluster runs but its peers, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
 			"archive. Members, tokens, planet and keys are not changed. Clients keep their sessions; a peer that is missing in the archive is known again at its next packet.\n\n" +
 			"Networks get their settings and devices back. Networks that the archive does not have stay as they are. Devices that were authorized after the archive was saved lose their access. Devices that were " +
 			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored: no peers and no settings.\n\n" +
+			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
 			"The archive is verified first. Nothing changes until all of it has reached the members, and the cluster serves clients all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
 			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
-		Example: "  rootctl snapshot restore alice.rootd --dry-run\n  rootctl snapshot restore alice.rootd\n  rootctl snapshot restore alice.rootd --network home",
-		RunE:    func(cmd *cobra.Command, args []string) error { return snapshotRestore(cmd.Context(), e, args[0], o) },
+		Example: "  rootctl snapshot restore alice.rootd --dry-run\n  rootctl snapshot restore alice.rootd\n  rootctl snapshot restore --network home --at 14:02",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && o.source.at == "" {
+				return usageError("BACKUP or --at is missing")
+			}
+			return snapshotRestore(cmd.Context(), e, e.backupOrOwn(args), o)
+		},
 	}
+	o.source.flags(c, "")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the archive, show what would be replaced, change nothing")
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
 	outageFlag(c, &o.alone)
@@ -55,16 +64,25 @@ type restorePlan struct {
 	Peers  int            `json:"peers_now"`
 	Before string         `json:"contents_hash_now"`
 	Done   bool           `json:"done"`
+	Source *sourced       `json:"source,omitempty"` // nil: an archive
+	// Openings say who may use the root afterwards, and may not now.
+	Openings []string `json:"access_openings,omitzero"`
 
 	*admin.Restoration
 	// Networks is what changes in networks, or has changed; nil: the archive has none.
 	Networks *admin.NetworksRestoration `json:"networks,omitzero"`
 }
 
-func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions) error {
-	if file == "-" {
+func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions) error {
+	if where == "-" {
 		return usageError("restore reads the archive twice: name a file")
 	}
+	source, err := e.archiveForRunningCluster(ctx, where, &o.source)
+	if err != nil {
+		return err
+	}
+	defer source.remove()
+	file := source.File
 	v, err := e.verify(file, nil)
 	if err != nil {
 		return err
@@ -79,9 +97,16 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 			hint: "to restore that cluster on another machine, use rootctl init --from",
 		}
 	}
-	plan := &restorePlan{File: file, Meta: v.Meta, Peers: now.Peers.Known, Before: now.Cluster.Contents}
+	plan := &restorePlan{File: where, Meta: v.Meta, Peers: now.Peers.Known, Before: now.Cluster.Contents}
+	if source.From != "" {
+		plan.Source = source
+		e.note("from %s", source.describe())
+	}
 	if len(o.networks) > 0 {
 		return restoreNetworks(ctx, e, v, plan, o)
+	}
+	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
+		return err
 	}
 	if v.Networks > 0 && (o.dryRun || !o.yes) {
 		if plan.Networks, err = e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit}); err != nil {
@@ -119,8 +144,38 @@ func snapshotRestore(ctx context.Context, e *env, file string, o restoreOptions)
 			e.printf("\n")
 			e.printRestoredNetworks(r.Networks)
 		}
+		if o.yes {
+			e.printOpenings(plan.Openings)
+		}
 		e.printMissing(r.Missing)
 	})
+}
+
+// accessOpenings returns who may use the root after a restore of its access rules, and may not now.
+func (e *env) accessOpenings(ctx context.Context, archived *fsm.Access, readmit bool) ([]string, error) {
+	if archived.Empty() {
+		return nil, nil // the rules stay
+	}
+	present, err := e.rootd().Access(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var now fsm.Access
+	now.Mode, _ = fsm.ParseAccessMode(present.Mode)
+	for _, r := range present.Rules {
+		verdict, _ := fsm.ParseAccessVerdict(r.Verdict)
+		if verdict == fsm.AccessDeny && !readmit {
+			verdict = fsm.AccessAllow // it stays as it is, like a device that is allowed
+		}
+		now.Rules = append(now.Rules, fsm.AccessRule{Address: r.Address, Verdict: verdict})
+	}
+	return snapshot.AccessOpenings(&now, archived), nil
+}
+
+func (e *env) printOpenings(all []string) {
+	for _, opening := range all {
+		e.printf("! %s\n", opening)
+	}
 }
 
 func (e *env) printMissing(voters []string) {
@@ -133,7 +188,7 @@ func (e *env) printMissing(voters []string) {
 func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan, o restoreOptions) error {
 	var ids []string
 	for _, name := range o.networks {
-		id, err := archivedNetwork(v, name)
+		id, err := archivedNetwork(v, plan.File, name)
 		if err != nil {
 			return err
 		}
@@ -172,7 +227,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 }
 
 // archivedNetwork returns the ID of a network of an archive.
-func archivedNetwork(v *verified, name string) (string, error) {
+func archivedNetwork(v *verified, where, name string) (string, error) {
 	var ids []string
 	for n := range v.state.Networks.Networks() {
 		if n.ID.String() == strings.ToLower(name) {
@@ -184,11 +239,11 @@ func archivedNetwork(v *verified, name string) (string, error) {
 	}
 	switch len(ids) {
 	case 0:
-		return "", &userError{what: fmt.Sprintf("%s has no network %s", v.File, name), hint: "rootctl snapshot diff OLD NEW shows how networks changed"}
+		return "", &userError{what: fmt.Sprintf("%s has no network %s", where, name), hint: "rootctl snapshot diff OLD NEW shows how networks changed"}
 	case 1:
 		return ids[0], nil
 	}
-	what := fmt.Sprintf("%s has several networks with the name %s: %s", v.File, name, strings.Join(ids, ", "))
+	what := fmt.Sprintf("%s has several networks with the name %s: %s", where, name, strings.Join(ids, ", "))
 	return "", &userError{what: what, hint: "use the ID"}
 }
 
@@ -219,6 +274,7 @@ func (e *env) printRestorePlan(p *restorePlan) {
 		"contents", "now "+p.Before,
 	)
 	e.printf("! changes to peers and settings after %s are lost\n", stamp(p.Meta.Time))
+	e.printOpenings(p.Openings)
 	if p.Networks != nil {
 		e.printf("\n")
 		e.printRestoredNetworks(p.Networks)
@@ -228,6 +284,7 @@ func (e *env) printRestorePlan(p *restorePlan) {
 // printRestoredNetworks prints what a restore changes in networks.
 func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
 	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
+	e.printOpenings(r.Openings)
 	if n := r.Devices.ShutOut; n > 0 {
 		e.printf("! shut out: %s, authorized since the archive\n", plural(n, "device", "devices"))
 	}

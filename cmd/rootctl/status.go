@@ -16,7 +16,7 @@ func newStatus(e *env) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the member: log, peers, planet, traffic",
 		Long: "status prints the state of the running rootd on one screen, with problems and their fixes at the end.\n\n" +
-			"It also names members that are down and an upgrade that is not finished. The exit code is 0 only if this member is ready.",
+			"It also names members that are down, an upgrade that is not finished, and what is wrong with the backups or the second cluster. The exit code is 0 only if this member is ready.",
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Status(cmd.Context())
@@ -72,6 +72,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"member", fmt.Sprintf("%s, %s, up %s, pid %d", s.Name, strings.TrimSpace(state+" "+s.Drain), span(seconds(s.Uptime)), s.PID),
 		"version", version,
 		"cluster", strings.TrimSpace(s.Cluster.Name+" "+s.Cluster.ID)+", "+members+epoch,
+		"partner", describePartner(s.Partner),
 		"contents", s.Cluster.Contents,
 		"log", fmt.Sprintf("%s, %s, term %d, applied %s of %s, snapshot at %s", s.Raft.State, leader, s.Raft.Term,
 			count(s.Raft.AppliedIndex), count(s.Raft.CommitIndex), count(s.Raft.SnapshotIndex)),
@@ -88,7 +89,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"memory", memory,
 		"metrics", s.Metrics,
 	)
-	for _, p := range slices.Concat(s.Problems, s.Notices, s.Targets) {
+	for _, p := range slices.Concat(s.Problems, s.Notices, s.Targets, s.Backups) {
 		e.printf("! %s\n", p)
 	}
 }

@@ -2,64 +2,92 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/join"
 )
 
 func newToken(e *env) *cobra.Command {
 	return group("token", "Create, list and revoke join tokens",
-		"A join token lets one machine join the cluster. It works once and expires. The cluster stores only a hash of its secret.",
+		"A join token lets one machine join the cluster, or several with --uses. It expires. The cluster stores only a hash of its secret.",
 		newTokenCreate(e), newTokenList(e), newTokenRevoke(e))
 }
 
 func newTokenCreate(e *env) *cobra.Command {
 	var life time.Duration
-	var note string
+	var q admin.TokenRequest
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the command for the new machine",
-		Long: "create prints a token for one machine. Anybody who has it can become a member and receives the root's identity. " +
-			"Send it over a channel that you trust, and revoke it if it leaks.",
-		Example: "  rootctl token create\n  rootctl token create --expires 1h --note ams1\n  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
+		Long: "create prints the one line that makes a machine a member. Anybody who has it can become one, and receives the root's identity. " +
+			"Send it over a channel that you trust, and revoke it if it leaks.\n\n" +
+			"With --second-cluster, the machine founds an independent cluster on the same planet. It gets the planet's signing key, but no other secret.",
+		Example: "  rootctl token create\n  rootctl token create --uses 5 --expires 1h --note ansible\n  rootctl token create --second-cluster\n" +
+			"  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if life < time.Minute || life > 30*24*time.Hour {
+			switch {
+			case life < time.Minute || life > 30*24*time.Hour:
 				return usageError("--expires %s: between 1m and 720h", life)
-			}
-			if len(note) > 64 {
+			case len(q.Note) > 64:
 				return usageError("--note: at most 64 bytes")
+			case q.Uses < 1 || q.Uses > fsm.MaxTokenUses:
+				return usageError("--uses %d: between 1 and %d", q.Uses, fsm.MaxTokenUses)
 			}
-			t, err := e.rootd().CreateToken(cmd.Context(), admin.TokenRequest{Life: int64(life / time.Second), Note: note})
-			return e.print(t, err, func() {
-				e.fields(
-					"token", t.ID,
-					"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
-					"note", t.Note,
-					"dials", strings.Join(t.Addresses, " "),
-					"trusts", t.CA,
-				)
-				if onlyPrivate(t.Addresses) {
-					e.printf("! only machines in the same private network can join with this token. For others, set cluster.address in " +
-						"rootd.toml to the public address of this member, and restart rootd\n")
-				}
-				name := "NAME"
-				if join.ValidName(note) {
-					name = note
-				}
-				e.printf("\nOn the new machine, with its public address (anybody who has this line can become a member):\n\n"+
-					"  sudo rootctl join %s --name %s --endpoint PUBLIC-IP:9993\n\n", t.Text, name)
-			})
+			q.Life = int64(life / time.Second)
+			t, err := e.createToken(cmd.Context(), q)
+			return e.print(t, err, func() { e.printToken(t) })
 		},
 	}
-	c.Flags().DurationVar(&life, "expires", 24*time.Hour, "how long the token is valid")
-	c.Flags().StringVar(&note, "note", "", "a note for rootctl token list, such as the name of the new member; up to 64 bytes")
+	f := c.Flags()
+	f.DurationVar(&life, "expires", 24*time.Hour, "how long the token is valid")
+	f.StringVar(&q.Note, "note", "", "a note for rootctl token list; up to 64 bytes")
+	f.IntVar(&q.Uses, "uses", 1, "how many machines may join with it")
+	f.BoolVar(&q.SecondCluster, "second-cluster", false, "for the first member of a second, independent cluster")
+	c.MarkFlagsMutuallyExclusive("uses", "second-cluster")
 	return c
+}
+
+// createToken refuses the answer of an older rootd, which makes a token for one member whatever was asked.
+func (e *env) createToken(ctx context.Context, q admin.TokenRequest) (*admin.NewToken, error) {
+	if q.Uses == 1 {
+		q.Uses = 0
+	}
+	t, err := e.rootd().CreateToken(ctx, q)
+	if err == nil && (t.SecondCluster != q.SecondCluster || t.Uses < q.Uses) {
+		_, _ = e.rootd().RevokeToken(ctx, t.ID) // nobody has seen its secret
+		return nil, &userError{what: "this rootd knows neither --uses nor --second-cluster", hint: "upgrade the cluster first"}
+	}
+	return t, err
+}
+
+func (e *env) printToken(t *admin.NewToken) {
+	uses, where := "", "the new machine (anybody who has this line can become a member)"
+	switch {
+	case t.SecondCluster:
+		where = "the first machine of the second cluster (anybody who has this line gets the planet's signing key)"
+	case t.Uses > 1:
+		uses, where = count(t.Uses), "each new machine (anybody who has this line can become a member)"
+	}
+	e.fields(
+		"token", t.ID,
+		"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
+		"uses", uses,
+		"note", t.Note,
+		"dials", strings.Join(t.Addresses, " "),
+		"trusts", t.CA,
+	)
+	if onlyPrivate(t.Addresses) {
+		e.printf("! only machines in the same private network can join with this token. For others, set cluster.address in " +
+			"rootd.toml to the public address of this member, and restart rootd\n")
+	}
+	e.printf("\nOn %s:\n\n  sudo rootctl join %s\n\n", where, t.Text)
 }
 
 // onlyPrivate reports whether all addresses are IP addresses of a private network.
@@ -91,7 +119,14 @@ func newTokenList(e *env) *cobra.Command {
 					if k.State == admin.TokenOpen {
 						expires = "in " + span(k.Expires.Sub(e.now()))
 					}
-					row(k.ID, k.State, expires, orDash(k.Member), orDash(k.Note))
+					state, member := k.State, orDash(k.Member)
+					if k.Uses > 1 && k.State == admin.TokenOpen {
+						state = fmt.Sprintf("%s (%d of %d left)", state, k.UsesLeft, k.Uses)
+					}
+					if k.SecondCluster {
+						member = "(second cluster)"
+					}
+					row(k.ID, state, expires, member, orDash(k.Note))
 				}
 			})
 		},

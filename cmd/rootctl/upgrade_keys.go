@@ -26,7 +26,7 @@ const (
 
 // secretKeyPath returns where this machine keeps the key that signs programs.
 func (e *env) secretKeyPath() string {
-	if dir := filepath.Clean(e.dataDir); os.Geteuid() == 0 && (dir == serviceDirectory || strings.HasPrefix(dir, serviceDirectory+"/")) {
+	if dir := filepath.Clean(e.dataDir); os.Geteuid() == 0 && (e.isServiceDir() || strings.HasPrefix(dir+"/", serviceDirectory+"/")) {
 		return serviceSecretKey
 	}
 	return filepath.Join(e.dataDir, datadir.FileUpgradeSecret)

@@ -31,9 +31,15 @@ type answers struct {
 	*agent.Server
 	*restore.Live
 	*controller.Controller
+	admin.BackupEditor
+	admin.GeoDatabases
+	partner
 	m        *member
 	warnings []string // see [admin.Status]
 }
+
+// partner embeds [admin.Fleet] under a name that its method does not have.
+type partner = admin.Fleet
 
 var _ interface {
 	admin.Source
@@ -59,11 +65,12 @@ var _ interface {
 	admin.Syncer
 	admin.Committer
 	admin.Upgrades
+	admin.Fleet
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m, append(m.cfg.risks(), m.cfg.portClashes()...)}
+	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.fleet, m, append(m.cfg.risks(), m.cfg.portClashes()...)}
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}
@@ -118,7 +125,7 @@ func (m *member) ready() (ready bool, problems []string) {
 }
 
 // Status implements [admin.Source].
-func (a answers) Status(context.Context) (*admin.Status, error) {
+func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	m := a.m
 	state, raft, stats, b := a.View().State(), a.Replica.Stats(), m.root.Stats(), build.Current()
 	st := &admin.Status{
@@ -146,12 +153,14 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices())
+	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(), m.fleet.Notices())
+	st.Partner, _ = m.fleet.Partner()
+	st.Backups = m.copies.Warnings(ctx)
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	var express []string
 	st.Express, express = m.expressState()
-	st.Warnings = slices.Concat(st.Warnings, express, m.backups.Warnings(a.View().Clock().Now()))
+	st.Warnings = append(st.Warnings, express...)
 	var planet uint64
 	if p := state.Planet; p != nil {
 		st.Planet, planet = cluster.Summary(p), p.World.Timestamp
@@ -168,6 +177,15 @@ func (a answers) Status(context.Context) (*admin.Status, error) {
 		st.Metrics = "http://" + m.http.Addr().String() + "/metrics"
 	}
 	return st, nil
+}
+
+// GeoStatus implements [admin.Geo].
+func (a answers) GeoStatus(ctx context.Context) (*admin.GeoStatus, error) {
+	s, err := a.Cluster.GeoStatus(ctx)
+	if err == nil {
+		s.Cluster, s.Trouble = a.m.geo.Status()
+	}
+	return s, err
 }
 
 // Peer implements [admin.Source].

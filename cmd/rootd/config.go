@@ -51,14 +51,14 @@ type Config struct {
 	Limits    LimitsConfig    `section:"limits" help:"Limits for each client. Metrics count what exceeds them."`
 	Relay     RelayConfig     `section:"relay" help:"Packets between peers without a direct path."`
 	Multicast MulticastConfig `section:"multicast" help:"Multicast groups, in memory only."`
-	Backup    BackupConfig    `section:"backup" help:"Automatic backups by the leader. Use the same values on all members."`
+	Backup    BackupConfig    `section:"backup" help:"A store in place of that of rootctl backup set. Use the same values on all members."`
 	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
 }
 
 // GeoConfig configures how peers are located.
 type GeoConfig struct {
-	Database  string         `key:"database" help:"MaxMind City database (.mmdb). Read again when it changes or on SIGHUP."`
+	Database  string         `key:"database" help:"MaxMind City database (.mmdb). Read again when it changes or on SIGHUP. Empty: that of rootctl geo set."`
 	Overrides []geo.Override `key:"overrides" help:"Places of address prefixes, such as \"10.0.0.0/8 52.37,4.89,25 Amsterdam, NL\" with a radius of 25 km. They override the cluster's settings and the database."`
 }
 
@@ -167,7 +167,7 @@ type MulticastConfig struct {
 
 // BackupConfig configures automatic backups. All members need the same values, because the leader makes the backups.
 type BackupConfig struct {
-	Store         string        `key:"store" help:"A directory, preferably on another disk or machine, or s3://BUCKET/PREFIX. Empty: no backups."`
+	Store         string        `key:"store" help:"A directory, preferably on another disk or machine, or s3://BUCKET/PREFIX. Empty: that of the cluster."`
 	Every         time.Duration `key:"every" default:"1h" limits:"1s..168h" help:"Time between backups."`
 	MaxAge        time.Duration `key:"max_age" default:"0s" limits:"1s..8760h or 0s" help:"Report a problem if the newest verified backup is older. 0s: three times backup.every."`
 	Recipients    string        `key:"recipients" help:"Public keys of age (age1...) that can open the secrets, separated by commas. Empty: backups without secrets."`
@@ -462,17 +462,14 @@ func (c *Config) risks() (ws []string) {
 	return ws
 }
 
-const (
-	s3Scheme = "s3://"
-	outgoing = "backup.tmp" // in the data directory: archives that are being uploaded
-)
+const s3Scheme = "s3://"
 
 // options opens the store that is configured, if there is one.
-func (c *BackupConfig) options(dataDir string) (o agent.ServerOptions, err error) {
+func (c *BackupConfig) options(scratch string) (o agent.ServerOptions, err error) {
 	if c.Store == "" {
 		return o, nil
 	}
-	if o.Store, err = c.open(filepath.Join(dataDir, outgoing)); err != nil {
+	if o.Store, err = c.open(scratch); err != nil {
 		return o, err
 	}
 	if c.Recipients != "" {
@@ -480,9 +477,12 @@ func (c *BackupConfig) options(dataDir string) (o agent.ServerOptions, err error
 			return o, err
 		}
 	}
-	o.Every, o.MaxAge = c.Every, c.MaxAge
-	o.Keep = agent.Keep{Last: c.KeepLast, Hourly: c.KeepHourly, Daily: c.KeepDaily, Weekly: c.KeepWeekly, Monthly: c.KeepMonthly}
+	o.Every, o.MaxAge, o.Keep = c.Every, c.MaxAge, c.keep()
 	return o, nil
+}
+
+func (c *BackupConfig) keep() agent.Keep {
+	return agent.Keep{Last: c.KeepLast, Hourly: c.KeepHourly, Daily: c.KeepDaily, Weekly: c.KeepWeekly, Monthly: c.KeepMonthly}
 }
 
 // open opens the configured store.

@@ -143,7 +143,7 @@ func memberMetrics() metrics {
 	state := of(&all, func(m *member) *fsm.State { return m.cluster.View().State() })
 	log := of(&all, func(m *member) *replica.Stats { s := m.cluster.Replica.Stats(); return &s })
 	prop := of(&all, func(m *member) *replica.ProposerMetrics { s := m.cluster.Proposer.Metrics(); return &s })
-	backup := of(&all, func(m *member) *agent.Status { s := m.backups.Status(); return &s })
+	backup := of(&all, func(m *member) *agent.Status { s := m.copies.Counters(); return &s })
 
 	add("ready", gauge, "1 if /readyz reports that clients are served.", nil, func(m *member) []sample {
 		ready, _ := m.ready()
@@ -192,7 +192,7 @@ func memberMetrics() metrics {
 	state("peers_refused_total", counter, "New peers refused by the max_peers setting, since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Full) })
 	state("peer_collisions_total", counter, "Changes ignored because another identity holds the address, since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Collisions) })
 	state("backup_timestamp_seconds", gauge, "Time of the newest verified backup in seconds since 1970; 0: none.", func(s *fsm.State) float64 { return float64(s.Backups.Last.Taken) / 1000 })
-	add("backup_overdue", gauge, "1 if the newest backup is older than backup.max_age.", nil, func(m *member) []sample { return one(yes(m.backups.Overdue(time.Now()) != "")) })
+	add("backup_overdue", gauge, "1 if the newest backup is older than three intervals, or than backup.max_age.", nil, func(m *member) []sample { return one(yes(m.copies.Overdue(time.Now()) != "")) })
 	backup("backups_total", counter, "Verified backups made by this member.", func(s *agent.Status) float64 { return float64(s.Backups) })
 	backup("backup_failures_total", counter, "Failed backups of this member.", func(s *agent.Status) float64 { return float64(s.Failures) })
 	backup("backups_removed_total", counter, "Old backups removed by this member.", func(s *agent.Status) float64 { return float64(s.Removed) })

@@ -3,9 +3,10 @@ package main
 import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/transport/admin"
 )
 
-// operationMetrics are the metrics about what operators do and leave undone: versions, drains, upgrades and backups.
+// operationMetrics are the metrics about what operators do and leave undone: versions, drains, upgrades, backups and the second cluster.
 func operationMetrics(all *metrics) {
 	add := all.add
 	state := of(all, func(m *member) *fsm.State { return m.cluster.View().State() })
@@ -28,9 +29,29 @@ func operationMetrics(all *metrics) {
 		func(s *fsm.State) float64 { return float64(s.Operation.Last) / 1000 })
 	state("operation_failed", gauge, "1 if the cluster has taken back or given up its last upgrade or restart.",
 		func(s *fsm.State) float64 { return yes(lastFailure(s) != "") })
-	add("backup_scheduled", gauge, "1 if this member is configured to make backups.", nil, func(m *member) []sample {
-		return one(yes(m.cfg.Backup.Store != ""))
+	add("backup_scheduled", gauge, "1 if backups go to a store or to the second cluster.", nil, func(m *member) []sample {
+		return one(yes(m.copies.Scheduled()))
 	})
+	add("backup_behind_seconds", gauge, "Longest time that a change has been waiting for a backup that this member writes.", nil,
+		func(m *member) []sample {
+			longest := 0.0
+			for _, c := range m.copies.Copies() {
+				longest = max(longest, c.Behind)
+			}
+			return one(longest)
+		})
+	partner := func(name, help string, value func(h *admin.ClusterHealth, differs []string) int) {
+		add(name, gauge, help, nil, func(m *member) []sample {
+			if h, differs := m.fleet.Partner(); h != nil {
+				return one(float64(value(h, differs)))
+			}
+			return one(0)
+		})
+	}
+	partner("partner", "1 if there is a second cluster.", func(*admin.ClusterHealth, []string) int { return 1 })
+	partner("partner_up", "1 if the second cluster answers.", func(h *admin.ClusterHealth, _ []string) int { return int(yes(h.Answers)) })
+	partner("partner_problems", "Problems of the second cluster, and differences in access or planet.",
+		func(h *admin.ClusterHealth, differs []string) int { return len(h.Wrong) + len(differs) })
 	add("problems", gauge, "Problems that rootctl status names at this member.", nil, func(m *member) []sample {
 		_, problems := m.ready()
 		return one(float64(len(problems)))

@@ -18,7 +18,7 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
 		networks := a.m.networks
-		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices())
+		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices(), a.m.fleet.Notices())
 	}
 	return all, err
 }

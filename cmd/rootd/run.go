@@ -9,11 +9,15 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
@@ -68,6 +72,9 @@ type member struct {
 	reporter *steering.Reporter
 	steering *steering.Steering
 	backups  *agent.Server
+	copies   *backup.Service
+	fleet    *fleet.Fleet
+	geo      *geodb.Keeper
 	restores *restore.Live
 	express  *express.Lane // nil: none
 	networks *controller.Controller
@@ -120,7 +127,9 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 		Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
 		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers),
 		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
-		Places: cluster.LocatorOptions{Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database},
+		Places: cluster.LocatorOptions{
+			Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database, Shared: filepath.Join(cfg.DataDir, datadir.FileGeo),
+		},
 	}
 	if before != nil {
 		if o.Predecessor, err = m.inheritLog(before, &o); err != nil {
@@ -138,12 +147,10 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if m.admin, err = m.platform.ListenAdmin(cfg.AdminSocket()); err != nil {
 		return err
 	}
-	backups, err := cfg.Backup.options(m.dir.Path)
-	if err != nil {
+	if err := m.openBackups(); err != nil {
 		return err
 	}
-	m.backups = agent.NewServer(m.cluster, m.dir, backups, m.log)
-	m.restores = restore.NewLive(m.cluster, m.log)
+	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
 	m.listenFrontends(ctx) // after the others, which may be configured with its default port
@@ -221,6 +228,9 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 	}
 	if m.dir.Created {
 		m.dir.Warnings = append(warnings, m.dir.Warnings...)
+		if _, err := backup.TurnOn(m.dir); err != nil {
+			return err
+		}
 		welcome(stderr, m.dir)
 		return m.dir.RecordEndpoints(o.Endpoints, len(m.cfg.Endpoints) == 0)
 	}
@@ -236,7 +246,7 @@ func welcome(w io.Writer, d *datadir.Dir) {
 	fmt.Fprintf(w, `rootd made a new root in %[1]s:
   root       %[2]v at %[3]s
   planet     %[1]s/planet (world %016[4]x)
-  keys       identity.secret, planet.key and ca.key: back them up, and keep them secret
+  keep safe  a copy of %[1]s/recovery.key, which opens the backups; see rootctl backup status
 To use it, paste the output of this command into a terminal of each device: rootctl planet install --for linux --data-dir %[1]s
 (or for macos, windows)
 `, d.Path, d.Identity.Address, strings.Join(endpoints, ", "), d.Planet.ID)

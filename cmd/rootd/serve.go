@@ -124,6 +124,9 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	g.Go(func() error { return m.cluster.RunWithoutLink(answering, answers) })
 	g.Go(m.onceServing(answering, m.steering.Run))
 	g.Go(func() error { return m.backups.Run(serving) })
+	g.Go(m.onceServing(serving, m.copies.Run))
+	g.Go(m.onceServing(serving, m.fleet.Run))
+	g.Go(m.onceServing(serving, m.geo.Run))
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})
 	g.Go(m.onceServing(serving, func(ctx context.Context) error {

@@ -19,7 +19,7 @@ const natForgets = 30 * time.Second
 
 // simClient is a model of a real client in a city, optionally behind a NAT. It uses all roots of its planet.
 type simClient struct {
-	fleet  *fleet
+	fleet  *twoRoots
 	c      *client.Client
 	env    client.Env
 	place  place
@@ -52,7 +52,7 @@ func (p push) String() string {
 }
 
 // simClient starts a client of a version family in a city, with two IPv4 sockets.
-func (f *fleet) simClient(family string, city int, nat bool) *simClient {
+func (f *twoRoots) simClient(family string, city int, nat bool) *simClient {
 	f.Helper()
 	fam, err := client.FamilyByName(family)
 	if err != nil {
@@ -228,7 +228,7 @@ func (g *simClient) attached(w *world) table.MemberID {
 
 // preloadClients adds the clients' identities to a cluster's log, because validating them takes real CPU time, which virtual time does
 // not model.
-func (f *fleet) preloadClients(w *world) {
+func (f *twoRoots) preloadClients(w *world) {
 	f.Helper()
 	var all fsm.Changes
 	for i := range f.expected {

@@ -12,8 +12,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// fleet is two clusters of complete members in one planet, Alice and Bob, with simulated clients that use both.
-type fleet struct {
+// twoRoots is two clusters of complete members in one planet, Alice and Bob, with simulated clients that use both.
+type twoRoots struct {
 	*world   // Alice
 	bob      *world
 	planet   *vl1.World
@@ -28,13 +28,13 @@ const (
 )
 
 // inFleet runs f in a synctest bubble with two clusters. alice and bob list the continent of each member.
-func inFleet(t *testing.T, seed uint64, alice, bob []int, clients int, f func(*fleet)) {
+func inFleet(t *testing.T, seed uint64, alice, bob []int, clients int, f func(*twoRoots)) {
 	t.Helper()
 	inFleetOn(t, func(*earth) {}, seed, alice, bob, clients, f)
 }
 
 // inFleetOn is like inFleet, but first applies change to the earth.
-func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, clients int, f func(*fleet)) {
+func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, clients int, f func(*twoRoots)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -47,7 +47,7 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 			}
 			return far
 		}
-		fl := &fleet{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1), expected: clients}
+		fl := &twoRoots{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1), expected: clients}
 		defer fl.bob.stopAll()
 		defer fl.stopAll()
 		defer func() {
@@ -61,7 +61,7 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 }
 
 // settleIn starts the members. Clients begin with a planet that lists all of them.
-func (f *fleet) settleIn(alice, bob []int) {
+func (f *twoRoots) settleIn(alice, bob []int) {
 	f.Helper()
 	signs, err := vl1.GenerateSigningKey()
 	if err != nil {
@@ -99,7 +99,7 @@ func (f *fleet) settleIn(alice, bob []int) {
 }
 
 // set changes a setting of Alice.
-func (f *fleet) set(key, value string) {
+func (f *twoRoots) set(key, value string) {
 	f.Helper()
 	if _, err := f.leader().cluster.SetSetting(f.Context(), key, value); err != nil {
 		f.Fatal(err)
@@ -107,7 +107,7 @@ func (f *fleet) set(key, value string) {
 }
 
 // addClients starts n clients one after the other, and waits until all are attached.
-func (f *fleet) addClients(n int, families []string, cities int, nat func(i int) bool) {
+func (f *twoRoots) addClients(n int, families []string, cities int, nat func(i int) bool) {
 	f.Helper()
 	began := time.Now()
 	for i := range n {
@@ -127,7 +127,7 @@ func (f *fleet) addClients(n int, families []string, cities int, nat func(i int)
 
 // loss tracks the clients of lost members.
 type loss struct {
-	f       *fleet
+	f       *twoRoots
 	at      time.Time
 	clients []*simClient // clients that used the lost members
 	others  []*simClient
@@ -137,7 +137,7 @@ type loss struct {
 }
 
 // lose records which clients use the hosts, and then calls happens for each host.
-func (f *fleet) lose(happens func(*host), hosts ...*host) *loss {
+func (f *twoRoots) lose(happens func(*host), hosts ...*host) *loss {
 	l := &loss{f: f, back: map[*simClient]time.Duration{}, fell: map[*simClient]time.Duration{}, since: map[*simClient]time.Time{}}
 	for _, g := range f.clients {
 		if h, _ := g.uses(f.world); slices.Contains(hosts, h) {

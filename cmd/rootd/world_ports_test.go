@@ -13,7 +13,7 @@ import (
 // their member drains, dies or restarts. The test fails if a redirect, or the HELLO of a restarted member, uses the first port.
 func TestClientsStayOnTheirPort(t *testing.T) {
 	const second = 443
-	inFleetOn(t, func(e *earth) { e.ports, e.shut = []uint16{clientPort, second}, clientPort }, 1, []int{0, 0, 0}, []int{0}, 6, func(f *fleet) {
+	inFleetOn(t, func(e *earth) { e.ports, e.shut = []uint16{clientPort, second}, clientPort }, 1, []int{0, 0, 0}, []int{0}, 6, func(f *twoRoots) {
 		f.set("steering", "off")
 		f.addClients(6, []string{"1.14", "1.10.2"}, 1, everyOther)
 		at := func(h *host) (n int) {
@@ -65,7 +65,7 @@ func TestClientsStayOnTheirPort(t *testing.T) {
 }
 
 // busiest returns the member of Alice that most clients use.
-func (f *fleet) busiest() *host {
+func (f *twoRoots) busiest() *host {
 	users := map[*host]int{}
 	for _, g := range f.clients {
 		h, _ := g.uses(f.world)

@@ -125,7 +125,7 @@ func TestHalfCutOffMemberWaitsOnce(t *testing.T) {
 }
 
 func TestPeersShowTheirPresentAddressAtAnyMember(t *testing.T) {
-	inFleet(t, 1, []int{0, 1}, []int{0}, 1, func(f *fleet) {
+	inFleet(t, 1, []int{0, 1}, []int{0}, 1, func(f *twoRoots) {
 		f.addClients(1, []string{"1.14"}, 1, func(int) bool { return false })
 		client := f.clients[0]
 		logged := client.record(f.world)

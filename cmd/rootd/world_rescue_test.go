@@ -32,7 +32,7 @@ func TestRescueFarAway(t *testing.T) {
 			n, calm = 18, time.Minute
 		}
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inFleet(t, seed, []int{0, 1, 2}, []int{0, 1, 2}, n, func(f *fleet) {
+			inFleet(t, seed, []int{0, 1, 2}, []int{0, 1, 2}, n, func(f *twoRoots) {
 				f.setLoss(0.01)
 				f.bad = 0.01
 				if *rescueAlone > 0 {
@@ -59,7 +59,7 @@ func TestRescueFarAway(t *testing.T) {
 
 // followers returns the members that do not lead. The member with the most clients that would not soon leave it by themselves comes
 // first.
-func (f *fleet) followers() []*host {
+func (f *twoRoots) followers() []*host {
 	leads := f.leader().host
 	patient := map[*host]int{}
 	for _, g := range f.clients {
@@ -121,17 +121,17 @@ func TestRescueOfManyDeaths(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		members int
-		lose    func(*fleet) []*host
+		lose    func(*twoRoots) []*host
 	}{
-		"leader":                 {3, func(f *fleet) []*host { return []*host{f.leader().host} }},
-		"two of five":            {5, func(f *fleet) []*host { return f.followers()[:2] }},
-		"two of five, one leads": {5, func(f *fleet) []*host { return []*host{f.followers()[0], f.leader().host} }},
+		"leader":                 {3, func(f *twoRoots) []*host { return []*host{f.leader().host} }},
+		"two of five":            {5, func(f *twoRoots) []*host { return f.followers()[:2] }},
+		"two of five, one leads": {5, func(f *twoRoots) []*host { return []*host{f.followers()[0], f.leader().host} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if *rescueSeeds == 1 && c.members == 5 && name != "two of five, one leads" {
 				t.Skip("covered by the other case with five members")
 			}
-			inFleet(t, 1, make([]int, c.members), []int{0, 0}, 30, func(f *fleet) {
+			inFleet(t, 1, make([]int, c.members), []int{0, 0}, 30, func(f *twoRoots) {
 				f.set("steering", "off")
 				f.addClients(30, families, 1, noNAT)
 				first := true
@@ -157,7 +157,7 @@ func TestRescueWithoutBob(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
 	}
-	inFleet(t, 1, []int{0, 0, 0}, []int{0}, 20, func(f *fleet) {
+	inFleet(t, 1, []int{0, 0, 0}, []int{0}, 20, func(f *twoRoots) {
 		f.set("steering", "off")
 		f.addClients(20, []string{"1.14"}, 1, everyOther)
 		between := func(cut bool) {
@@ -202,7 +202,7 @@ func TestFalseAlarm(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
 	}
-	inFleet(t, 1, []int{0, 0, 0}, []int{0, 0}, 30, func(f *fleet) {
+	inFleet(t, 1, []int{0, 0, 0}, []int{0, 0}, 30, func(f *twoRoots) {
 		f.set("steering", "off")
 		f.addClients(30, families, 1, everyOther)
 		h := f.followers()[0]

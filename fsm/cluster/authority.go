@@ -89,6 +89,9 @@ type caReport struct {
 // signer returns the CA that this member signs with, nil if it has no key.
 func (a *Authority) signer() *pki.Authority { return a.signs.Load() }
 
+// Signer returns the CA that signs certificates now. It is nil without its key, and without a cluster port.
+func (a *Authority) Signer() *pki.Authority { return a.signer() }
+
 func (a *Authority) handleCalls() {
 	callRenew.Handle(a.calls, a.handleRenew)
 	a.calls.server.HandleExpired(string(callRenew), func(ctx context.Context, from pki.Peer, request []byte) ([]byte, error) {

@@ -49,8 +49,7 @@ func (c Call[Q, A]) AskLeader(ctx context.Context, calls *Calls, question Q) (an
 	return c.Ask(ctx, calls, leader, question)
 }
 
-// DuringElection repeats a call to the leader for a few seconds, as long as retry returns true for its error. Elections take that long, and
-// a cluster that grows from one member to two briefly has no leader.
+// DuringElection repeats a call to the leader for a few seconds, as long as retry returns true for its error. Elections take that long.
 func DuringElection[A any](ctx context.Context, pause time.Duration, retry func(error) bool, ask func() (A, error)) (A, error) {
 	for until := time.Now().Add(replica.LeaderWithin); ; {
 		answer, err := ask()

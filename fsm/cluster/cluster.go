@@ -164,7 +164,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.Replica, err = replica.Open(replica.Options{
 		Dir: o.Dir.RaftDir(), ID: fmt.Sprint(c.self.id), FSM: c.FSM, Transport: transport, Forward: forward, Logger: o.Logger,
-		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime, Applied: before.Applied,
+		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime, Applied: before.Applied, MayGrow: o.Ports != nil,
 	})
 	if errors.Is(err, fsm.ErrTooNew) {
 		return nil, &Hinted{err, newerHint}

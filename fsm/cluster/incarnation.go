@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -155,6 +156,15 @@ func (i *Incarnation) announce(ctx context.Context) error {
 	}
 	if state.Planet == nil {
 		missing = append(missing, &fsm.PublishPlanet{World: i.dir.PlanetRaw})
+	}
+	if len(state.Members) == 0 {
+		documents, err := i.dir.FirstDocuments()
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(documents)) {
+			missing = append(missing, state.ReplaceDocument(name, documents[name]))
+		}
 	}
 	for _, c := range missing {
 		if _, err := i.log.Propose(ctx, c); err != nil {

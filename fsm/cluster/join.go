@@ -1,9 +1,7 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,6 +28,7 @@ type JoinHandler struct {
 	network   *Network
 	authority *Authority
 	prober    *prober
+	partners  Partners // nil: no second cluster can join
 }
 
 var (
@@ -144,6 +143,10 @@ func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
 func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
 	s, now := j.view.State(), j.now().UnixMilli()
 	_, again := s.MemberByKeyHash(r.KeyHash)
+	token, known := s.Token(fsm.TokenID(r.Token))
+	if known && token.Terms.SecondCluster {
+		again = token.KeyHash == r.KeyHash
+	}
 	if err := s.TokenValid(fsm.TokenID(r.Token), r.SecretHash, now); err != nil && !(again && errors.Is(err, fsm.ErrTokenUsed)) {
 		refusal := refusalOf(err)
 		refusal.Known = again
@@ -157,13 +160,11 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 		plan.Planet = s.Planet.Raw
 	}
 	plan.AutoPublish = j.dir.SigningKey != nil && s.Settings.PlanetAuto
-	c := joinCommand(s, r)
-	plan.Member = pki.MemberID(c.ID)
-	if _, err := s.CheckJoin(c, now); err != nil {
-		plan.Problems = append(plan.Problems, refusalOf(err))
-		return plan, nil
+	check := j.checkMember
+	if token.Terms.SecondCluster || r.Root != nil {
+		check = j.checkCluster
 	}
-	if refusal := checkRejoin(s, r); refusal != nil {
+	if refusal := check(s, r, plan); refusal != nil {
 		plan.Problems = append(plan.Problems, refusal)
 		return plan, nil
 	}
@@ -182,6 +183,16 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 	return plan, nil
 }
 
+// checkMember returns why a machine cannot become a member, or nil.
+func (j *JoinHandler) checkMember(s *fsm.State, r *join.Request, plan *join.Plan) *join.Refusal {
+	c := joinCommand(s, r)
+	plan.Member = pki.MemberID(c.ID)
+	if _, err := s.CheckJoin(c, j.now().UnixMilli()); err != nil {
+		return refusalOf(err)
+	}
+	return checkRejoin(s, r)
+}
+
 // unreachedHint returns what to do about an endpoint of a joining machine that does not answer.
 func unreachedHint(endpoint netip.AddrPort) string {
 	const open = "open the UDP port in the firewalls, or forward it; --force overrides this"
@@ -193,6 +204,9 @@ func unreachedHint(endpoint netip.AddrPort) string {
 
 // admit makes the machine a member, at the leader. It can be repeated, for example after a crash of either side.
 func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, error) {
+	if r.Root != nil {
+		return j.admitCluster(ctx, r)
+	}
 	s, ca := j.view.State(), j.authority.signer()
 	if ca == nil {
 		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Fix: "move leadership to a member that does: rootctl leader transfer"}
@@ -201,6 +215,10 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 		return nil, refusal
 	}
 	answer, err := j.log.Propose(ctx, joinCommand(s, r))
+	for errors.Is(answer.Err, fsm.ErrMemberID) && j.view.State().NextMemberID() != s.NextMemberID() { // another machine was faster
+		s = j.view.State()
+		answer, err = j.log.Propose(ctx, joinCommand(s, r))
+	}
 	switch {
 	case answer.Err != nil:
 		return nil, refusalOf(answer.Err)
@@ -285,7 +303,8 @@ func refusalOf(err error) *join.Refusal {
 		{fsm.ErrTokenUnknown, join.CodeToken, "make a new one on a member: rootctl token create"},
 		{fsm.ErrTokenSecret, join.CodeToken, "make a new one on a member: rootctl token create"},
 		{fsm.ErrTokenExpired, join.CodeTokenExpired, "make a new one on a member: rootctl token create"},
-		{fsm.ErrTokenUsed, join.CodeTokenUsed, "a token is valid for one machine; make a new one: rootctl token create"},
+		{fsm.ErrTokenUsed, join.CodeTokenUsed, "make a new one: rootctl token create; --uses makes one for several machines"},
+		{fsm.ErrTokenPurpose, join.CodeRequest, "copy the whole line that rootctl token create prints"},
 		{fsm.ErrMemberName, join.CodeName, "choose another one: --name"},
 		{fsm.ErrMemberAddress, join.CodeAddress, "choose another one: --address"},
 		{fsm.ErrMemberEndpoint, join.CodeEndpoint, "choose another one: --endpoint"},
@@ -332,70 +351,4 @@ func (j *JoinHandler) askProbe(ctx context.Context, member table.MemberID, q pro
 		return nil
 	}
 	return found
-}
-
-// tokenMembers is the maximum number of members whose addresses are in a token.
-const tokenMembers = 3
-
-func (j *JoinHandler) Tokens(context.Context) ([]admin.Token, error) {
-	state := j.view.State()
-	all := []admin.Token{}
-	for i := range state.Tokens {
-		all = append(all, describeToken(state, &state.Tokens[i], j.now()))
-	}
-	return all, nil
-}
-
-func describeToken(state *fsm.State, t *fsm.Token, now time.Time) admin.Token {
-	a := admin.Token{ID: hex.EncodeToString(t.ID[:]), Note: t.Name, Created: millis(t.Created), Expires: millis(t.Expires), State: admin.TokenOpen}
-	switch {
-	case t.Used != 0:
-		a.State, a.Used, a.Member = admin.TokenUsed, millis(t.Used), state.MemberName(t.Member)
-	case now.UnixMilli() >= t.Expires:
-		a.State = admin.TokenExpired
-	}
-	return a
-}
-
-func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*admin.NewToken, error) {
-	const what = "create token"
-	if err := j.network.checkAddress(what); err != nil {
-		return nil, err
-	}
-	life := cmp.Or(time.Duration(r.Life)*time.Second, 24*time.Hour)
-	if life < time.Minute || life > 365*24*time.Hour {
-		return nil, admin.Refuse(what, fmt.Sprintf("a lifetime of %v is not between a minute and a year", life), "")
-	}
-	addresses := j.network.addresses(j.view.State(), tokenMembers)
-	ca := j.network.keychain.Load().Credential.Self().CA
-	j.log.timekeeper.catchUp(ctx)
-	t, err := join.NewToken(ca, j.now().Add(life), addresses...)
-	if err != nil {
-		return nil, err
-	}
-	c := &fsm.TokenCreate{ID: fsm.TokenID(t.ID), SecretHash: t.SecretHash(), Expires: t.Expires.UnixMilli(), Name: r.Note}
-	n := &admin.NewToken{Text: t.Text(), CA: ca.String(), Addresses: addresses}
-	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, j.now().UTC(), t.Expires.UTC(), admin.TokenOpen
-	admin.Expect(ctx, n)
-	if _, err := j.log.Change(ctx, what, c); err != nil {
-		return nil, err
-	}
-	return n, nil
-}
-
-func (j *JoinHandler) RevokeToken(ctx context.Context, text string) (*admin.Token, error) {
-	const what = "revoke token"
-	id, err := join.ParseTokenID(text)
-	if err != nil {
-		return nil, admin.Refuse(what, err.Error(), "rootctl token list shows the IDs")
-	}
-	state := j.view.State()
-	t, ok := state.Token(fsm.TokenID(id))
-	if !ok {
-		return nil, fmt.Errorf("%s %s: %w", what, text, admin.ErrNotFound)
-	}
-	a := describeToken(state, t, j.now())
-	admin.Expect(ctx, &a)
-	_, err = j.log.Change(ctx, what, &fsm.TokenRevoke{ID: fsm.TokenID(id)})
-	return &a, err
 }

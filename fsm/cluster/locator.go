@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -37,6 +38,7 @@ type LocatorOptions struct {
 	Position  string // latitude and longitude of this member; "": the place of its endpoints
 	Overrides []geo.Override
 	Database  string // path; "": none
+	Shared    string // path of the cluster's database, which counts without Database; the file may be missing
 }
 
 var (
@@ -59,8 +61,8 @@ const (
 func (l *Locator) open() {
 	l.config, l.last = geo.NewOverrides(l.o.Overrides, fromConfig), l.view.State().Settings
 	l.settings.Store(geo.NewOverrides(l.last.GeoOverrides(), fromSettings))
-	if l.o.Database != "" {
-		l.file = mmdb.NewFile(mmdb.Options{Path: l.o.Database, Logger: l.logger, Changed: l.changed})
+	if path := cmp.Or(l.o.Database, l.o.Shared); path != "" {
+		l.file = mmdb.NewFile(mmdb.Options{Path: path, Logger: l.logger, Changed: l.changed, Optional: l.o.Database == ""})
 	}
 	callLocate.Handle(l.calls, func(_ context.Context, _ pki.Peer, text string) (admin.GeoPlace, error) {
 		ip, err := netip.ParseAddr(text)
@@ -84,6 +86,13 @@ func (l *Locator) Locate(addr netip.Addr) (geo.Place, bool) {
 	return l.file.Locate(addr)
 }
 
+// ReloadDatabase reads the file of the database again.
+func (l *Locator) ReloadDatabase() {
+	if l.file != nil {
+		l.file.Reload()
+	}
+}
+
 // follow applies changes of the cluster's settings, and reloads the database on SIGHUP.
 func (l *Locator) follow(ctx context.Context, i *Incarnation) error {
 	var hangup <-chan os.Signal
@@ -99,9 +108,7 @@ func (l *Locator) follow(ctx context.Context, i *Incarnation) error {
 		case <-ctx.Done():
 			return nil
 		case <-hangup:
-			if l.file != nil {
-				l.file.Reload()
-			}
+			l.ReloadDatabase()
 		case <-tick.C:
 			if s := l.view.State().Settings; !s.GeoSame(&l.last) {
 				l.last = s
@@ -143,12 +150,20 @@ func (l *Locator) logPosition(ctx context.Context, i *Incarnation) {
 	}
 }
 
+// currentDB returns the database in use, or nil.
+func (l *Locator) currentDB() *mmdb.DB {
+	if l.file == nil {
+		return nil
+	}
+	return l.file.DB()
+}
+
 // database identifies the database in use, for health reports.
 func (l *Locator) database() (g fsm.GeoDatabase) {
-	if l.file == nil || l.file.DB() == nil {
+	db := l.currentDB()
+	if db == nil {
 		return g
 	}
-	db := l.file.DB()
 	copy(g.Hash[:], db.SHA256[:])
 	g.Built = uint32(max(0, min(db.Built.Unix()-table.Epoch.Unix(), 1<<32-1)))
 	return g
@@ -161,8 +176,8 @@ func (l *Locator) lookup(ip netip.Addr) admin.GeoPlace {
 	if !ok {
 		return out
 	}
-	if p.Source != fromConfig && p.Source != fromSettings {
-		if full, network, found := l.file.DB().City(ip); found {
+	if db := l.currentDB(); p.Source != fromConfig && p.Source != fromSettings && db != nil {
+		if full, network, found := db.City(ip); found {
 			p, out.Network = full, network.String()
 		}
 	}
@@ -211,8 +226,8 @@ func (l *Locator) GeoStatus(ctx context.Context) (*admin.GeoStatus, error) {
 		if db != (fsm.GeoDatabase{}) {
 			g.Hash, g.Built = hex.EncodeToString(db.Hash[:]), table.Epoch.Add(time.Duration(db.Built)*time.Second)
 		}
-		if m.ID == l.id && l.file != nil && l.file.DB() != nil {
-			g.Type = l.file.DB().Type
+		if own := l.currentDB(); m.ID == l.id && own != nil {
+			g.Type = own.Type
 		}
 		g.Differs = m.Status == fsm.StatusUp && db != usual
 		out.Differ = out.Differ || g.Differs

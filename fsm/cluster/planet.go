@@ -70,7 +70,21 @@ func (p *Publisher) maySign(s *fsm.State) bool {
 }
 
 // automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
-func (p *Publisher) automatic(s *fsm.State) bool { return len(s.Members) > 1 && p.maySign(s) }
+func (p *Publisher) automatic(s *fsm.State) bool {
+	return (len(s.Members) > 1 || s.Document(PartnerDocument) != "") && p.maySign(s)
+}
+
+// PartnerDocument names the document about the second cluster. With it, a planet can come from elsewhere, and lack this cluster's endpoints.
+const PartnerDocument = "partner"
+
+// SignPlanet signs a planet, if this member has the key and the setting planet_auto is on. Otherwise it returns nil.
+func (p *Publisher) SignPlanet(w *vl1.World) []byte {
+	if !p.maySign(p.view.State()) {
+		return nil
+	}
+	w.Sign(p.dir.SigningKey)
+	return w.AppendBinary(nil)
+}
 
 // due returns the planet that this member should publish, nil if there is none. A single member keeps its planet until the
 // endpoints in its configuration change, or the addresses of its machine.

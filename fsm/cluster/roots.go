@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -81,6 +82,16 @@ func (r *OtherRoots) probe(ctx context.Context) (all []otherRoot) {
 		}
 	}
 	return all
+}
+
+// Silent sends a HELLO to the endpoints of a root in the families that this member has, and returns those without an answer.
+func (r *OtherRoots) Silent(ctx context.Context, root vl1.Identity, endpoints []netip.AddrPort) (silent []string) {
+	for _, p := range r.prober.probe(ctx, root, r.prober.reachable(endpoints)) {
+		if !p.OK {
+			silent = append(silent, p.Endpoint.String())
+		}
+	}
+	return silent
 }
 
 // Answering returns the endpoints that answered the last probe, the nearest first.
@@ -197,6 +208,9 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 			if err == nil && raw != nil {
 				raw, err = newer(ours, raw)
 			}
+			if err == nil && raw != nil && !namesRoot(raw, r.identity) {
+				raw, err = nil, errors.New("it lacks this root, which clients would leave")
+			}
 			if err == nil && raw != nil {
 				_, err = r.log.Propose(ctx, &fsm.PublishPlanet{World: raw})
 			}
@@ -223,6 +237,11 @@ func newer(ours *vl1.World, raw []byte) ([]byte, error) {
 		return nil, err
 	}
 	return raw[:size], nil
+}
+
+func namesRoot(planet []byte, root vl1.Identity) bool {
+	w, _, err := vl1.DecodeWorld(planet)
+	return err == nil && slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == root })
 }
 
 // prober sends HELLOs to many endpoints at the same time.

@@ -23,6 +23,7 @@ import (
 type Options struct {
 	Name      string              // of the member
 	Cluster   string              // name of the cluster, for display; "" = the member's
+	Address   string              // host:port at which other members dial this one; "" = guessed at each start
 	Endpoints []netip.AddrPort    // for the planet, in this order; at least one
 	WorldID   uint64              // 0 = random
 	Identity  *vl1.SecretIdentity // nil = a new one; must be valid
@@ -188,6 +189,11 @@ func create(path string, o Options) (err error) {
 	if err := createPlanet(path, o, id); err != nil {
 		return err
 	}
+	return createCluster(path, o)
+}
+
+// createCluster writes the certificates of a new cluster, and then rootd.json.
+func createCluster(path string, o Options) error {
 	var cluster pki.ClusterID
 	_, _ = rand.Read(cluster[:]) // never fails
 	if a, err := readAuthority(path, FileCAKey, pki.ClusterID{}); err != nil {
@@ -196,7 +202,7 @@ func create(path string, o Options) (err error) {
 		cluster = a.Cluster() // chosen before an interruption
 	}
 	m := Meta{
-		Format: formatFounded, Name: o.Name, Cluster: cluster.String(), ClusterName: o.Cluster, Member: firstMember,
+		Format: formatFounded, Name: o.Name, Cluster: cluster.String(), ClusterName: o.Cluster, Member: firstMember, Address: o.Address,
 		Created: o.Now.UTC().Truncate(time.Second),
 	}
 	if err := createCertificates(path, &m); err != nil {

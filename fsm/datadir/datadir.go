@@ -13,6 +13,9 @@
 //	authtoken.secret  0600  the token of the HTTP API for front ends
 //	upgrade.pub       0644  the keys whose programs this member runs; optional
 //	upgrade.key       0600  the secret of such a key, if rootctl init had no safer place for it
+//	recovery.key      0600  opens the backups; rootd does not read it, and the operator keeps a copy elsewhere
+//	documents.json    0600  what the log of a new cluster begins with: the schedule of backups, the other cluster
+//	geo.mmdb          0600  the geo database of the cluster
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
 //	addresses.json    0644  which endpoints were on an interface, and which of them were guessed
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
@@ -22,6 +25,8 @@
 //	lock              0600  locked by the process that uses the directory; holds its process ID
 //	admin.sock        0600  the socket of the admin API, while rootd runs
 //	programs/         0700  programs that came by an upgrade, and which of them runs
+//	backups/          0700  archives of this cluster, and the changes between them
+//	partner-backups/  0700  the same of the other cluster, which this one cannot read
 //	raft/             0700  the log and its snapshots, owned by package replica
 //	raft.new/         0700  the log that a recovery prepares
 //	raft.old-EPOCH/   0700  the log from before a recovery, kept until the operator removes it
@@ -321,7 +326,7 @@ func inspect(path string) (state, error) {
 			log = true
 		case slices.Contains(createdFiles[:], name):
 			found = statePartial
-		case name == FileLock, name == FileToken, strings.HasPrefix(name, tempPrefix), name == "lost+found":
+		case name == FileLock, name == FileToken, name == FileDocuments, strings.HasPrefix(name, tempPrefix), name == "lost+found":
 		default:
 			foreign = append(foreign, name)
 		}

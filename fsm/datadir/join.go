@@ -219,8 +219,8 @@ func (j *Joining) Abandon() error {
 	if j.Resumed {
 		return nil
 	}
-	for _, name := range []string{FileNodeKey, j.mark} { // join.json last: a key alone looks like an incomplete root
-		if err := os.Remove(filepath.Join(j.Path, name)); err != nil {
+	for _, name := range []string{FileNodeKey, FilePublic, FileSecret, j.mark} { // join.json last: a key alone looks like an incomplete root
+		if err := os.Remove(filepath.Join(j.Path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("undo join: %w", err)
 		}
 	}

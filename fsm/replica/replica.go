@@ -68,6 +68,9 @@ type Options struct {
 	// committed yet.
 	Applied uint64
 
+	// MayGrow gives the only member the timing of a cluster from the start. Otherwise Raft restarts when a second member joins.
+	MayGrow bool
+
 	Bootstrap bool // makes this member the only voter of a new cluster if the directory is empty
 	// Voters, if set, are the first voters for Bootstrap. All of them must start with the same list.
 	Voters []raft.Server
@@ -265,6 +268,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())
 		}
+		r.hurry(node)
 		now := &run{node: node, began: time.Now(), ending: make(chan struct{}), ended: make(chan struct{})}
 		r.run.Store(now)
 		noting, stopNoting := context.WithCancel(ctx)

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -113,7 +114,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 func (r *Replica) timing() Timing {
 	t := aloneTiming()
 	st := r.opts.FSM.View().State()
-	if !r.onlyVoter() || len(st.Voters.Servers) > 1 {
+	if r.opts.MayGrow || !r.onlyVoter() || len(st.Voters.Servers) > 1 {
 		t = r.pacer.next(st.WorstRTT(), time.Now())
 	}
 	return Timing{
@@ -133,6 +134,19 @@ func (r *Replica) startTiming() Timing {
 		t.Heartbeat, t.Election = t.Lease, t.Lease
 	}
 	return t
+}
+
+// hurry makes the only voter elect itself at once: Raft checks for a leader whenever its heartbeat timeout is lowered.
+func (r *Replica) hurry(node *raft.Raft) {
+	if !r.onlyVoter() {
+		return
+	}
+	usual := node.ReloadableConfig()
+	longer := usual
+	longer.HeartbeatTimeout, longer.ElectionTimeout = usual.HeartbeatTimeout+1, usual.ElectionTimeout+1
+	if err := errors.Join(node.ReloadConfig(longer), node.ReloadConfig(usual)); err != nil {
+		r.log.Warn("Raft timeouts not changed", "error", err)
+	}
 }
 
 func (r *Replica) onlyVoter() bool { return r.opts.FSM.View().State().Voters.OnlyVoter(r.opts.ID) }

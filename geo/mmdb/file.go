@@ -26,6 +26,7 @@ type Options struct {
 	Interval time.Duration // between two checks; 0: ten seconds
 	Logger   *slog.Logger  // nil: no logging
 	Changed  func()        // called after a new database is in use; may be nil
+	Optional bool          // a missing file means no database, and is no error
 }
 
 // File has the last good database of a file.
@@ -82,6 +83,10 @@ func (f *File) Reload() {
 // check reads the file if it has changed.
 func (f *File) check(force bool) {
 	now, err := os.Stat(f.opts.Path)
+	if f.opts.Optional && errors.Is(err, fs.ErrNotExist) {
+		f.forget()
+		return
+	}
 	if err != nil {
 		now, err = nil, fmt.Errorf("open geo database: %w", err)
 	}
@@ -110,6 +115,15 @@ func (f *File) check(force bool) {
 		if f.opts.Changed != nil {
 			f.opts.Changed()
 		}
+	}
+}
+
+func (f *File) forget() {
+	f.mu.Lock()
+	f.seen, f.refused = nil, nil
+	f.mu.Unlock()
+	if f.db.Swap(nil) != nil && f.opts.Changed != nil {
+		f.opts.Changed()
 	}
 }
 

@@ -13,7 +13,7 @@ trap 'rm -rf "$stage"' EXIT
 cp LICENSE CHANGELOG.md scripts/{rootd.toml,sysctl.conf} scripts/package/*.* "$stage/"
 mkdir "$stage/monitoring"
 cp scripts/monitoring/{prometheus.yml,alerts.yml,dashboard.json} "$stage/monitoring/"
-sed 's|/usr/local/bin/|/usr/bin/|' scripts/rootd.service >"$stage/rootd.service"
+for unit in rootd.service rootd@.service; do sed 's|/usr/local/bin/|/usr/bin/|' scripts/$unit >"$stage/$unit"; done
 cd "$stage"
 cp "$dir/rootd" "$dir/rootctl" .
 "$rootctl" man man >/dev/null

@@ -15,6 +15,7 @@ contents:
   - {src: rootd, dst: /usr/bin/rootd, file_info: {mode: 0755}}
   - {src: rootctl, dst: /usr/bin/rootctl, file_info: {mode: 0755}}
   - {src: rootd.service, dst: /usr/lib/systemd/system/rootd.service, file_info: {mode: 0644}}
+  - {src: rootd@.service, dst: /usr/lib/systemd/system/rootd@.service, file_info: {mode: 0644}}
   - {src: sysctl.conf, dst: /usr/lib/sysctl.d/30-rootd.conf, file_info: {mode: 0644}}
   - {src: rootd.toml, dst: /usr/share/rootd/rootd.toml, file_info: {mode: 0644}} # postinstall.sh copies it to /etc
   - {src: "monitoring/*", dst: /usr/share/rootd/monitoring, file_info: {mode: 0644}}

@@ -31,6 +31,10 @@ if [ -d /run/systemd/system ]; then
   done
   systemctl daemon-reload || true
   state=$(systemctl is-active rootd || true)
+  # The second cluster must not get a new version at the same time as the first.
+  for unit in $(systemctl list-units --plain --no-legend --state=active 'rootd@*' | cut -d' ' -f1); do
+    echo "rootd: $unit runs the former version until: sudo systemctl reload $unit"
+  done
 fi
 
 case "$state" in
@@ -40,11 +44,9 @@ active | activating | reloading) ;;
     echo "rootd: this machine has a member, which is stopped. To start it: sudo systemctl enable --now rootd"
   else
     cat <<'END'
-rootd is installed. Next, make a root with the public address of this machine:
-  sudo rootctl init --endpoint 203.0.113.1:9993
-or make this machine a member of a cluster, with a token from "rootctl token create" there:
-  sudo rootctl join TOKEN
-Then start it: sudo systemctl enable --now rootd
+rootd is installed. Next, make a root, which also starts it:
+  sudo rootctl init
+or make this machine a member of a cluster, with the line that "rootctl token create" prints there.
 END
   fi
   exit 0

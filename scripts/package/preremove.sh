@@ -6,3 +6,8 @@ case "$1" in remove | 0) ;; *) exit 0 ;; esac
 if [ -d /run/systemd/system ] && systemctl show rootd --property ExecStart | grep -q "path=/usr/bin/rootd "; then
   systemctl disable --now rootd
 fi
+if [ -d /run/systemd/system ]; then
+  for unit in $(systemctl list-units --plain --no-legend 'rootd@*' | cut -d' ' -f1); do
+    ! systemctl show "$unit" --property ExecStart | grep -q "path=/usr/bin/rootd " || systemctl disable --now "$unit"
+  done
+fi

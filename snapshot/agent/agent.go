@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -24,7 +25,7 @@ type State struct {
 	Release func()
 }
 
-// Options configure an [Agent]. Only Secrets and Seal are optional.
+// Options configure an [Agent]. Secrets, Seal, Authority and Spare are optional.
 type Options struct {
 	Store   Store
 	Cluster string // ID, 32 hexadecimal digits
@@ -35,6 +36,10 @@ type Options struct {
 	State   func(context.Context) (*State, error)
 	Secrets snapshot.Secrets
 	Seal    snapshot.Seal
+	// Authority returns the present CA, which replaces that in Secrets after a rotation, or nil.
+	Authority func() *pki.Authority
+	// Spare returns the names of archives that stay besides those of Keep, unless the store is full. It gets them the latest first.
+	Spare func(context.Context, []Backup) ([]string, error)
 	// Note records a verified archive in the log.
 	Note   func(context.Context, *snapshot.Meta) error
 	Now    func() time.Time
@@ -47,6 +52,7 @@ type Status struct {
 	Bytes                      int64         // of the last backup
 	Took                       time.Duration // by the last backup
 	Problem                    string        // why the last attempt failed; "": it did not
+	Newest                     time.Time     // date of the newest archive in the store; zero: none is known
 }
 
 // Agent makes backups on a schedule.
@@ -57,6 +63,8 @@ type Agent struct {
 	mu     sync.Mutex // guards what follows
 	status Status
 	asked  time.Time // when a running List of the store began; zero: none is running
+	needed uint64    // see [Agent.Need]
+	made   uint64    // index of the last backup
 }
 
 // pending is an archive in the store that is not verified, or not in the log. The next attempt continues with it: a store that cannot be
@@ -79,6 +87,17 @@ func (a *Agent) Status() Status {
 		s.Problem = fmt.Sprintf("%s has not answered for %v", a.o.Store, silent.Round(time.Second))
 	}
 	return s
+}
+
+// Need makes a backup due at once, unless the agent has made one at this index of the log or later. Any goroutine may call it.
+func (a *Agent) Need(index uint64) {
+	a.update(func(*Status) { a.needed = max(a.needed, index) })
+}
+
+// takeNeed reports a need only once, so that a failure is not repeated without a pause.
+func (a *Agent) takeNeed() (needed bool) {
+	a.update(func(*Status) { needed, a.needed = a.needed > a.made, 0 })
+	return needed
 }
 
 const (
@@ -112,7 +131,7 @@ func (a *Agent) schedule(ctx context.Context) {
 	for wait.For(ctx, checkEvery) {
 		if !a.o.Leads() {
 			due, retry, a.pending = time.Time{}, a.firstRetry(), nil // another member makes the backups
-			a.update(func(s *Status) { s.Problem = "" })
+			a.update(func(s *Status) { s.Problem, a.needed = "", 0 })
 			continue
 		}
 		var err error
@@ -120,7 +139,7 @@ func (a *Agent) schedule(ctx context.Context) {
 			due, err = a.next(ctx)
 		}
 		if err == nil {
-			if a.o.Now().Before(due) {
+			if needed := a.takeNeed(); a.o.Now().Before(due) && !needed {
 				continue
 			}
 			err = a.whileLeading(ctx)
@@ -191,6 +210,7 @@ func (a *Agent) next(ctx context.Context) (time.Time, error) {
 	for _, b := range all {
 		// A date in the future comes from a wrong clock.
 		if age := now.Sub(b.Taken); age >= 0 {
+			a.update(func(s *Status) { s.Newest = b.Taken })
 			return now.Add(a.o.Every - age), err // uses the monotonic clock, because the wall clock may be changed
 		}
 	}
@@ -223,9 +243,9 @@ func (a *Agent) Once(ctx context.Context) error {
 	a.o.Logger.Info("backup made", "store", a.o.Store.String(), "file", p.name, "index", p.Meta.Index, "peers", p.Meta.Counts.Peers, "bytes", p.Bytes, "duration", took)
 	a.update(func(s *Status) {
 		s.Backups++
-		s.Bytes, s.Took, s.Problem = p.Bytes, took, ""
+		s.Bytes, s.Took, s.Problem, s.Newest, a.made = p.Bytes, took, "", p.Meta.Created, p.Meta.Index
 	})
-	if err := a.prune(ctx, p.name); err != nil && ctx.Err() == nil {
+	if err := a.prune(ctx, p.name, a.o.Spare); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w", errPrune, err)
 	}
 	return nil
@@ -243,8 +263,12 @@ func (a *Agent) write(ctx context.Context) (*pending, error) {
 	m := st.Meta
 	m.Created = a.o.Now()
 	p := &pending{name: Name(&m), began: m.Created}
+	secrets := a.o.Secrets
+	if a.o.Authority != nil {
+		secrets.Authority = cmp.Or(a.o.Authority(), secrets.Authority)
+	}
 	err = a.o.Store.Put(ctx, p.name, func(to io.Writer) (err error) {
-		p.Written, err = snapshot.Write(&ctxWriter{ctx, to}, m, st.Write, a.o.Secrets, a.o.Seal)
+		p.Written, err = snapshot.Write(&ctxWriter{ctx, to}, m, st.Write, secrets, a.o.Seal)
 		return err
 	})
 	return p, err
@@ -313,7 +337,7 @@ func (a *Agent) makeRoom(ctx context.Context) bool {
 			return false
 		}
 		if a.check(ctx, b.Name, nil) == nil {
-			_ = a.prune(ctx, b.Name) // the next attempt to write reports the full store
+			_ = a.prune(ctx, b.Name, nil) // the next attempt to write reports the full store
 			break
 		}
 	}
@@ -321,15 +345,21 @@ func (a *Agent) makeRoom(ctx context.Context) bool {
 }
 
 // prune removes what the rules do not keep. The archive named good has just been verified, and stays.
-func (a *Agent) prune(ctx context.Context, good string) error {
+func (a *Agent) prune(ctx context.Context, good string, spare func(context.Context, []Backup) ([]string, error)) error {
 	all, err := Backups(ctx, a.o.Store, a.o.Cluster)
 	if err != nil {
 		return err
 	}
+	var spared []string
+	if spare != nil {
+		if spared, err = spare(ctx, all); err != nil {
+			return err
+		}
+	}
 	keep := a.o.Keep.choose(all, good)
 	var errs []error
 	for i, b := range all {
-		if keep[i] {
+		if keep[i] || slices.Contains(spared, b.Name) {
 			continue
 		}
 		if !a.o.Leads() {

@@ -8,7 +8,7 @@
 // NAME is the cluster's name, CLUSTER the first 8 digits of its ID; the time is in UTC, the number is the log index. An agent never changes files
 // with other names, or archives of another cluster.
 //
-// Constructors start nothing. [Agent.Run] blocks until its context ends. Status may be called by any goroutine, everything else belongs to the
+// Constructors start nothing. [Agent.Run] blocks until its context ends. Status and Need may be called by any goroutine, everything else belongs to the
 // goroutine of Run.
 //
 // Invariants:

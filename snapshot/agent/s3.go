@@ -42,6 +42,7 @@ type S3 struct {
 	o      S3Options
 	client *minio.Client
 	wire   *signedWatch
+	folder bool // see [Folder]
 }
 
 var _ Store = (*S3)(nil)
@@ -68,7 +69,7 @@ func NewS3(o S3Options) (*S3, error) {
 	if err != nil {
 		return nil, fmt.Errorf("s3 endpoint %s: %w", o.Endpoint, err)
 	}
-	return &S3{o, client, wire}, nil
+	return &S3{o: o, client: client, wire: wire}, nil
 }
 
 // signedWatch notes whether requests are signed. If the client finds no credentials, it goes on without them and does not report that.
@@ -122,6 +123,9 @@ func (c *conn) Write(b []byte) (int, error) {
 }
 
 func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) error {
+	if s.folder {
+		return s.putFile(ctx, name, write)
+	}
 	if err := os.Mkdir(s.o.Scratch, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}

@@ -26,6 +26,8 @@ import (
 // Server sends a running cluster's state to operators and other members, and backs it up if its options name a store.
 type Server struct {
 	cluster *cluster.Cluster
+	id      string // of the cluster
+	secrets snapshot.Secrets
 	o       ServerOptions
 	agent   *Agent // nil: no backups are made
 	started time.Time
@@ -53,7 +55,8 @@ const (
 
 // NewServer returns a server. Call it before [cluster.Cluster.Run].
 func NewServer(c *cluster.Cluster, dir *datadir.Dir, o ServerOptions, log *slog.Logger) *Server {
-	s := &Server{cluster: c, o: o, started: time.Now(), log: log}
+	s := &Server{cluster: c, id: dir.Meta.Cluster, o: o, started: time.Now(), log: log}
+	s.secrets = snapshot.Secrets{Identity: dir.Identity, Authority: dir.Authority, PlanetKey: dir.SigningKey}
 	c.Calls.HandleStream(callState, func(ctx context.Context, w io.Writer) error {
 		err := s.write(ctx, false, w)
 		if e, ok := errors.AsType[*admin.Error](err); ok {
@@ -61,15 +64,21 @@ func NewServer(c *cluster.Cluster, dir *datadir.Dir, o ServerOptions, log *slog.
 		}
 		return err
 	})
-	if o.Store == nil {
-		return s
+	if o.Store != nil {
+		s.agent = New(s.AgentOptions(o))
 	}
-	s.agent = New(Options{
-		Store: o.Store, Cluster: dir.Meta.Cluster, Every: o.Every, Keep: o.Keep, Seal: o.Seal, Now: time.Now, Logger: log,
-		Leads: c.IsLeader, State: s.state, Note: s.note(o.Store.String()),
-		Secrets: snapshot.Secrets{Identity: dir.Identity, Authority: dir.Authority, PlanetKey: dir.SigningKey},
-	})
 	return s
+}
+
+// Agent returns the agent of the server's own store, or nil.
+func (s *Server) Agent() *Agent { return s.agent }
+
+// AgentOptions returns the options of an agent that makes backups while this member leads, and records them in the log.
+func (s *Server) AgentOptions(o ServerOptions) Options {
+	return Options{
+		Store: o.Store, Cluster: s.id, Every: o.Every, Keep: o.Keep, Seal: o.Seal, Now: time.Now, Logger: s.log,
+		Leads: s.cluster.IsLeader, State: s.state, Note: s.note(o.Store.String()), Secrets: s.secrets, Authority: s.cluster.Signer,
+	}
 }
 
 // Run makes backups while this member leads, until ctx ends. While backups are late, it logs that once an hour.
@@ -131,25 +140,6 @@ func (s *Server) Overdue(now time.Time) string {
 		return fmt.Sprintf("the newest backup is %v old, the limit is %v%s", age.Round(max(time.Second, limit/100)), limit, why)
 	}
 	return ""
-}
-
-// neglectedAfter is the age of the newest backup at which a member without a store says so. The alert RootdNoBackups uses the same.
-const neglectedAfter = 48 * time.Hour
-
-// Warnings says if a cluster has had backups, and this member makes none. An archive does not hold the schedule, so a restore ends them.
-func (s *Server) Warnings(now time.Time) []string {
-	if s.o.Store != nil {
-		return nil
-	}
-	return neglected(s.cluster.View().State().Backups.Last.Taken, now)
-}
-
-func neglected(taken int64, now time.Time) []string {
-	age := now.Sub(time.UnixMilli(taken))
-	if taken == 0 || age < neglectedAfter {
-		return nil
-	}
-	return []string{fmt.Sprintf("the newest backup is %d days old, and this member makes none: set backup.store", age/(24*time.Hour))}
 }
 
 // Snapshot implements [admin.Snapshots]. Like a change, it waits for the end of an election.
@@ -235,11 +225,18 @@ func (s *Server) state(ctx context.Context) (*State, error) {
 	if err := s.cluster.Replica.Barrier(ctx); err != nil {
 		return nil, err
 	}
+	return s.OwnState(ctx)
+}
+
+// OwnState returns the state of this member, whether it leads or not.
+func (s *Server) OwnState(context.Context) (*State, error) {
 	frozen, err := s.cluster.FSM.Freeze()
 	if err != nil {
 		return nil, err
 	}
-	return &State{Meta: s.describe(frozen), Write: frozen.Write, Release: frozen.Release}, nil
+	meta := s.describe(frozen)
+	meta.Stale = !s.cluster.IsLeader()
+	return &State{Meta: meta, Write: frozen.Write, Release: frozen.Release}, nil
 }
 
 // note puts the agent's backups into the log, with as much of the store's name as fits.

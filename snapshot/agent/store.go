@@ -159,7 +159,7 @@ func Archives(ctx context.Context, s Store) (all []Backup, unread []error, err e
 			if other++; other > maxOther {
 				continue
 			}
-			m, err := readMeta(ctx, s, f.Name)
+			m, err := ReadMeta(ctx, s, f.Name)
 			switch {
 			case ctx.Err() != nil:
 				return nil, nil, ctx.Err()
@@ -180,7 +180,8 @@ func Archives(ctx context.Context, s Store) (all []Backup, unread []error, err e
 	return all, unread, nil
 }
 
-func readMeta(ctx context.Context, s Store, name string) (*snapshot.Meta, error) {
+// ReadMeta reads the beginning of an archive in a store.
+func ReadMeta(ctx context.Context, s Store, name string) (*snapshot.Meta, error) {
 	r, err := s.Open(ctx, name)
 	if err != nil {
 		return nil, err
@@ -203,7 +204,7 @@ func Newest(ctx context.Context, s Store, all []Backup) (Backup, error) {
 	}
 	var epochs [2]pki.Epoch
 	for i, b := range []Backup{byDate, byIndex} {
-		m, err := readMeta(ctx, s, b.Name)
+		m, err := ReadMeta(ctx, s, b.Name)
 		if err == nil {
 			epochs[i], err = pki.ParseEpoch(m.Cluster.Epoch)
 		}
@@ -218,14 +219,20 @@ func Newest(ctx context.Context, s Store, all []Backup) (Backup, error) {
 }
 
 // Dir is a store in a directory, preferably on another disk or machine.
-type Dir struct{ path string }
+type Dir struct {
+	path   string
+	folder bool // see [Folder]
+}
 
 var _ Store = (*Dir)(nil)
 
 // NewDir returns a store in the directory. Put creates it if it is missing; its parent must exist.
-func NewDir(path string) *Dir { return &Dir{path} }
+func NewDir(path string) *Dir { return &Dir{path: path} }
 
 func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error) error {
+	if d.folder {
+		return full(d.putFile(name, write))
+	}
 	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return full(datadir.Explain(d.path, err))
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, Adjust and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -35,6 +35,8 @@ type ArchiveOptions struct {
 	Force     bool // even if the cluster has a quorum
 	Now       func() time.Time
 	Progress  func(read, total int64)
+	// Adjust returns commands with which the new epoch begins.
+	Adjust func(*fsm.State) []fsm.Command
 }
 
 // Founding describes the first member of a restored cluster: planned by [FromArchive], or written by [Archive.Found].
@@ -66,6 +68,7 @@ type Archive struct {
 	self    member
 	before  pki.Epoch
 	plan    *Founding
+	first   []fsm.Command // from Adjust
 }
 
 func (a *Archive) Plan() *Founding { return a.plan }
@@ -83,6 +86,9 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	st := a.fsm.View().State()
 	if err := a.checkSecrets(st); err != nil {
 		return nil, err
+	}
+	if o.Adjust != nil {
+		a.first = o.Adjust(st)
 	}
 	a.before = st.Cluster.Epoch
 	a.self = member{id: uint16(st.NextMemberID()), name: o.Name, address: o.Address, endpoints: o.Endpoints}
@@ -207,7 +213,7 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	if err != nil {
 		return nil, err
 	}
-	commands := []fsm.Command{a.self.epoch(next, c.Self().KeyHash)}
+	commands := append([]fsm.Command{a.self.epoch(next, c.Self().KeyHash)}, a.first...)
 	planet, _, err := a.self.planet(st, s.PlanetKey, now)
 	switch {
 	case err != nil:

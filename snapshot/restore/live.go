@@ -331,6 +331,7 @@ func (u *upload) plan(archived *network.Set) error {
 	}
 	after := w.Set()
 	u.networks = &admin.NetworksRestoration{NetworksDiff: *snapshot.CompareNetworks(now.Networks, after, listed)}
+	u.networks.Openings = snapshot.NetworkOpenings(now.Networks, after)
 	for n := range archived.Networks() {
 		for d := range archived.Devices(n.ID) {
 			if is, ok := after.Device(n.ID, d.Address); d.Authorized && !(ok && is.Authorized) {

@@ -282,7 +282,11 @@ type Token struct {
 	Expires time.Time `json:"expires"`
 	State   string    `json:"state"` // open, used, expired
 	Used    time.Time `json:"used,omitzero"`
-	Member  string    `json:"member,omitempty"` // the member that joined with it
+	Member  string    `json:"member,omitempty"` // the member that joined last with it
+
+	Uses          int  `json:"uses,omitempty"`      // machines that may join with it
+	UsesLeft      int  `json:"uses_left,omitempty"` // of those
+	SecondCluster bool `json:"second_cluster,omitempty"`
 }
 
 // States of a token.
@@ -294,8 +298,11 @@ const (
 
 // TokenRequest describes the token to create.
 type TokenRequest struct {
-	Life int64  `json:"life_seconds"` // 0 = a day
-	Note string `json:"note"`         // up to 64 bytes
+	Life int64  `json:"life_seconds"`   // 0 = a day
+	Note string `json:"note"`           // up to 64 bytes
+	Uses int    `json:"uses,omitempty"` // machines that may join with it; 0 = one
+	// SecondCluster makes a token with which a machine founds an independent cluster on the same planet.
+	SecondCluster bool `json:"second_cluster,omitempty"`
 }
 
 // NewToken is a token that was just created, with its secret.

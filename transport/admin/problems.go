@@ -39,7 +39,11 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	for _, text := range s.Targets {
 		all = append(all, Problem{ID: "target", Text: Sentence(text), Member: s.Name})
 	}
+	for _, text := range s.Backups {
+		all = append(all, Problem{ID: "backup", Text: Sentence(text), Command: "rootctl backup status"})
+	}
 	switch {
+	case b.Last == nil && len(s.Backups) > 0: // they say so
 	case b.Last == nil:
 		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all members are lost, every device must be changed by hand.", Command: "rootctl snapshot save /backup/rootd.archive --passphrase-file FILE"})
 	case !b.KeySafe && b.PlanetKey != "":

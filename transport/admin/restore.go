@@ -56,6 +56,8 @@ type NetworksRestoration struct {
 	NetworksDiff
 	// StayOut is the number of devices that were deauthorized or forgotten after the archive was saved, and stay so.
 	StayOut int `json:"stay_out"`
+	// Openings say who gets in and is out now, one sentence each.
+	Openings []string `json:"openings,omitzero"`
 }
 
 type restoreRequest struct {

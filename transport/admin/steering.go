@@ -192,6 +192,9 @@ type GeoPlace struct {
 type GeoStatus struct {
 	Members []GeoMember `json:"members"` // ascending by ID
 	Differ  bool        `json:"differ"`  // some members have another database than most
+	// Cluster is the database of rootctl geo set; nil = none. Trouble is why this member lacks it, or cannot refresh it.
+	Cluster *GeoDatabase `json:"cluster,omitempty"`
+	Trouble string       `json:"trouble,omitempty"`
 	// Of the member that answers:
 	Path      string `json:"path,omitempty"` // of the database; "" = none is configured
 	Refused   string `json:"refused,omitempty"`

@@ -59,7 +59,7 @@ func TestParameters(t *testing.T) {
 	// JSON as saved on Windows, with a trailing comma.
 	w := httptest.NewRecorder()
 	s.Handler().ServeHTTP(w, httptest.NewRequest("POST", "/v1/tokens", strings.NewReader("\ufeff{\"note\": \"a\",\r\n}")))
-	if w.Code != 200 || m.asked[len(m.asked)-1] != "token {Life:0 Note:a}" {
+	if w.Code != 200 || m.asked[len(m.asked)-1] != "token {Life:0 Note:a Uses:0 SecondCluster:false}" {
 		t.Errorf("a token: %d %s, %q", w.Code, w.Body, m.asked)
 	}
 }

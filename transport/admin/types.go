@@ -44,6 +44,10 @@ type Status struct {
 	// They are not in Problems, because a problem stops a rolling upgrade.
 	Notices     []string `json:"notices,omitzero"`
 	MembersDown []string `json:"members_down,omitzero"` // names
+	// Backups is what is wrong with the backups of the cluster, one sentence each.
+	Backups []string `json:"backups,omitzero"`
+	// Partner is the second cluster, as it was last heard; nil = there is none. What is wrong with it is among the Notices.
+	Partner *ClusterHealth `json:"partner,omitempty"`
 
 	Cluster   ClusterStatus    `json:"cluster"`
 	Raft      RaftStatus       `json:"raft"`

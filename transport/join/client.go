@@ -27,6 +27,7 @@ type Options struct {
 	Version   string           // of its software
 	Feature   uint16           // its highest feature level
 	Probe     *vl1.Identity    // identity that answers HELLOs at the endpoints meanwhile: [Responder.Identity]; nil: none
+	Root      *vl1.Identity    // of the second cluster, if the token is for one
 	DryRun    bool             // only return the plan
 	Force     bool             // ignore forceable problems
 
@@ -204,7 +205,7 @@ func (o *Options) hello() ([]byte, error) {
 	}
 	a := Application{
 		Token: o.Token.ID, CSR: csr, Name: o.Name, Address: o.Address, Endpoints: o.Endpoints, Version: o.Version, Feature: o.Feature,
-		Probe: o.Probe, DryRun: o.DryRun, Force: o.Force,
+		Probe: o.Probe, Root: o.Root, DryRun: o.DryRun, Force: o.Force,
 	}
 	return json.Marshal(helloJSON{a, o.Token.secret.Reveal(), o.Now().UnixMilli()})
 }
@@ -221,6 +222,18 @@ func (o *Options) readOffer(r *Result, ca *pki.Bundle, body []byte) error {
 	offer, err := DecodeOffer(body)
 	if err != nil {
 		return bad("format", err)
+	}
+	w, n, err := vl1.DecodeWorld(offer.Planet)
+	if err != nil || n != len(offer.Planet) || !w.Verify(&w.UpdateKey) {
+		return bad("planet", errors.New("it is damaged, or not signed by its own key"))
+	}
+	if len(offer.PlanetKey.Reveal()) > 0 || o.Root != nil {
+		if r.PlanetKey, err = vl1.ParseSigningKey(string(bytes.TrimSpace(offer.PlanetKey.Reveal()))); err != nil {
+			return bad("planet key", errors.New("it is damaged"))
+		}
+	}
+	if r.Offer = offer; o.Root != nil {
+		return nil // a second cluster makes its own certificates
 	}
 	if r.Keys.Credential, err = pki.NewCredential(o.Key, offer.Chain); err != nil {
 		return bad("certificate", err)
@@ -249,15 +262,5 @@ func (o *Options) readOffer(r *Result, ca *pki.Bundle, body []byte) error {
 	if r.Identity, err = vl1.ParseSecretIdentity(string(bytes.TrimSpace(offer.Identity.Reveal()))); err != nil {
 		return bad("identity", errors.New("it is damaged")) // the cause could quote the secret
 	}
-	w, n, err := vl1.DecodeWorld(offer.Planet)
-	if err != nil || n != len(offer.Planet) || !w.Verify(&w.UpdateKey) {
-		return bad("planet", errors.New("it is damaged, or not signed by its own key"))
-	}
-	if len(offer.PlanetKey.Reveal()) > 0 {
-		if r.PlanetKey, err = vl1.ParseSigningKey(string(bytes.TrimSpace(offer.PlanetKey.Reveal()))); err != nil {
-			return bad("planet key", errors.New("it is damaged"))
-		}
-	}
-	r.Offer = offer
 	return nil
 }

@@ -6,7 +6,7 @@
 //
 // # Token
 //
-// A token is "rootd-join-1." and, in base64url without padding:
+// A token is "rootd-join-1.", or "rootd-join-cluster-1." for a second cluster, and, in base64url without padding:
 //
 //	 0  32  SHA-256 of the CA's certificate
 //	32   8  token ID, random; not secret

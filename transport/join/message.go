@@ -23,6 +23,8 @@ type Application struct {
 	Feature   uint16           `json:"feature"`   // its highest feature level
 	// Probe is the identity that answers HELLOs at the endpoints during the exchange (see [Responder]), or nil.
 	Probe *vl1.Identity `json:"probe,omitempty"`
+	// Root is the identity of the second cluster that the machine founds. It is nil for a member, and may be nil in a dry run.
+	Root *vl1.Identity `json:"root,omitempty"`
 	// DryRun: change nothing. Force: ignore forceable problems.
 	DryRun bool `json:"dry_run,omitempty"`
 	Force  bool `json:"force,omitempty"`
@@ -53,6 +55,7 @@ type Plan struct {
 	ServerName  string       `json:"server,omitempty"`       // the member that answers
 	ServerClock time.Time    `json:"server_clock,omitzero"`  // its clock
 	UpgradeKeys string       `json:"upgrade_keys,omitempty"` // see [Offer]
+	SeenAs      netip.Addr   `json:"seen_as,omitzero"`       // the address from which the machine has connected
 }
 
 // Member is a present member.
@@ -108,6 +111,8 @@ type Offer struct {
 
 	// UpgradeKeys are the public keys whose programs the answering member runs, one in each line. The new machine may use them, too.
 	UpgradeKeys string `json:"upgrade_keys,omitempty"`
+	// Documents are what the log of a second cluster begins with. Its offer has only these, the planet, its key and the upgrade keys.
+	Documents map[string]string `json:"documents,omitempty"`
 }
 
 // offerJSON is the encoded form of an Offer.

@@ -107,7 +107,7 @@ func (s *Server) Serve(ctx context.Context, c net.Conn) error {
 	for _, p := range plan.Problems {
 		p.Known = plan.Again
 	}
-	plan.ServerClock = arrived
+	plan.ServerClock, plan.SeenAs = arrived, r.From.Addr().Unmap()
 	if err := out.send(kindPlan, plan); err != nil || r.DryRun {
 		return err
 	}

@@ -19,8 +19,11 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// TokenPrefix begins every token. Its number changes with the format.
+// TokenPrefix begins the token of a member. Its number changes with the format.
 const TokenPrefix = "rootd-join-1."
+
+// clusterPrefix takes its place in a token for a second cluster. Versions that cannot found one refuse it.
+const clusterPrefix = "rootd-join-cluster-1."
 
 // Sizes of a token's parts, in bytes. See the package comment.
 const (
@@ -61,12 +64,14 @@ func (t *TokenID) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// Token lets one machine join one cluster until it expires.
+// Token lets machines join one cluster until it expires.
 type Token struct {
 	CA        pki.Fingerprint // of the cluster's CA
 	ID        TokenID
 	Expires   time.Time // whole milliseconds, UTC
 	Addresses []string  // host:port of cluster ports in the order to try; 1 to 8
+	// SecondCluster means that the machine founds a cluster of its own on the same planet.
+	SecondCluster bool
 
 	secret Hidden
 }
@@ -95,7 +100,8 @@ func ParseToken(s string) (*Token, error) {
 	if len(s) > maxTokenText {
 		return refuse("it is too long")
 	}
-	text, ok := strings.CutPrefix(s, TokenPrefix)
+	t := &Token{SecondCluster: strings.HasPrefix(s, clusterPrefix)}
+	text, ok := strings.CutPrefix(s, t.prefix())
 	switch {
 	case !ok && strings.HasPrefix(s, "rootd-join-"):
 		return refuse("it has another format version: use the rootctl of the release that made it")
@@ -110,10 +116,10 @@ func ParseToken(s string) (*Token, error) {
 		return refuse("it is too short: was it copied whole?")
 	}
 	body, sum := b[:len(b)-checksumLen], b[len(b)-checksumLen:]
-	if !bytes.Equal(tokenChecksum(body), sum) {
+	if !bytes.Equal(t.checksum(body), sum) {
 		return refuse("its checksum is wrong: a character is missing or mistyped")
 	}
-	t := &Token{CA: pki.Fingerprint(body[:offTokenID]), ID: TokenID(body[offTokenID:offSecret]), secret: Hide(body[offSecret:offExpiry])}
+	t.CA, t.ID, t.secret = pki.Fingerprint(body[:offTokenID]), TokenID(body[offTokenID:offSecret]), Hide(body[offSecret:offExpiry])
 	ms := binary.BigEndian.Uint64(body[offExpiry:])
 	if ms > maxExpiry {
 		return refuse("its expiry is out of range")
@@ -193,7 +199,7 @@ func (t *Token) Text() string {
 	for _, a := range t.Addresses {
 		b = append(append(b, byte(len(a))), a...)
 	}
-	return TokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, tokenChecksum(b)...))
+	return t.prefix() + base64.RawURLEncoding.EncodeToString(append(b, t.checksum(b)...))
 }
 
 // SecretHash returns the SHA-256 of the secret. The log stores only this hash.
@@ -204,7 +210,14 @@ func (t *Token) String() string {
 	return fmt.Sprintf("join token %v of CA %s", t.ID, t.CA.Short())
 }
 
-func tokenChecksum(body []byte) []byte {
-	sum := sha256.Sum256(append([]byte(TokenPrefix), body...))
+func (t *Token) prefix() string {
+	if t.SecondCluster {
+		return clusterPrefix
+	}
+	return TokenPrefix
+}
+
+func (t *Token) checksum(body []byte) []byte {
+	sum := sha256.Sum256(append([]byte(t.prefix()), body...))
 	return sum[:checksumLen]
 }

@@ -133,6 +133,11 @@ func DialAdmin(ctx context.Context, dial dialFunc, address string, pass *pki.Pas
 	})
 }
 
+// DialFleet connects to a member of another cluster. It does not check who answers: the caller must, with [Conn.Binding].
+func DialFleet(ctx context.Context, dial dialFunc, address string) (*Conn, error) {
+	return dialAlone(ctx, dial, address, Fleet, nil, func([]*x509.Certificate) (pki.Peer, error) { return pki.Peer{}, nil })
+}
+
 // dialAlone connects to a member without a [Mux].
 func dialAlone(ctx context.Context, dial dialFunc, address string, p Proto, own []tls.Certificate, verify verifyFunc) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // does not extend an earlier deadline

@@ -3,6 +3,7 @@ package mux
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -223,7 +224,15 @@ func (m *Mux) identify(c *Conn, set func()) bool {
 func (m *Mux) forget(c *Conn) {
 	m.mu.Lock()
 	delete(m.conns, c)
+	m.mu.Unlock()
+	m.EndGuest(c)
+}
+
+// EndGuest takes a connection out of the limits for guests, after its client has proved who it is.
+func (m *Mux) EndGuest(c *Conn) {
+	m.mu.Lock()
 	guest := c.guest
+	c.guest = ""
 	m.mu.Unlock()
 	if guest != "" {
 		m.guests.release(guest)
@@ -254,12 +263,18 @@ type Conn struct {
 	guest string   // source address of a guest, for its limit
 }
 
-// Peer returns the member at the other end. It returns false for a guest, which is a client of [Join].
+// Peer returns the member at the other end. It returns false for a guest, which is a client of [Join] or [Fleet].
 func (c *Conn) Peer() (pki.Peer, bool) { return c.peer, c.peer.ID != 0 }
 
 // Operator returns name and key hash of the operator at the other end, or false.
 func (c *Conn) Operator() (name string, key [32]byte, ok bool) {
 	return c.peer.Operator, c.peer.KeyHash, c.peer.Operator != ""
+}
+
+// Binding returns a secret that both ends of this connection have, and no other. Whoever signs it proves to be one of them.
+func (c *Conn) Binding() ([]byte, error) {
+	state := c.netConn.(*tls.Conn).ConnectionState()
+	return state.ExportKeyingMaterial("EXPORTER-Channel-Binding", nil, 32) // RFC 9266
 }
 
 func (c *Conn) Proto() Proto { return c.proto }

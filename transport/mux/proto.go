@@ -21,9 +21,10 @@ const (
 	Join  Proto = "rootd-join/1"
 	Link  Proto = "rootd-link/1"
 	Renew Proto = "rootd-renew/1" // RPC with a certificate that may have expired, only to renew it; [RPC] listens for both
+	Fleet Proto = "rootd-fleet/1" // for the second cluster, which has no certificate of this one
 )
 
-var protos = [...]Proto{Raft, RPC, Admin, Join, Link, Renew}
+var protos = [...]Proto{Raft, RPC, Admin, Join, Link, Renew, Fleet}
 
 // Protos lists all protocols.
 func Protos() []Proto { return slices.Clone(protos[:]) }
@@ -31,7 +32,7 @@ func Protos() []Proto { return slices.Clone(protos[:]) }
 func (p Proto) known() bool { return slices.Contains(protos[:], p) }
 
 // guest reports whether clients need no certificate.
-func (p Proto) guest() bool { return p == Join }
+func (p Proto) guest() bool { return p == Join || p == Fleet }
 
 // Code is the reason for a refusal in byte 0 of a greeting. Values are never reused.
 type Code byte

@@ -1,0 +1,204 @@
+package backup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"filippo.io/age"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// Documents in the log.
+const (
+	PolicyDocument = "backup"
+	fileDocument   = "backup.file" // the [Policy] in the leader's rootd.toml, for a restored cluster
+	drillDocument  = "backup.drill"
+)
+
+const day = 24 * time.Hour
+
+// Policy says whether, when and where a cluster makes backups.
+type Policy struct {
+	On         bool             `json:"on"`
+	Recipients []string         `json:"recipients"`
+	Every      time.Duration    `json:"every"`
+	History    time.Duration    `json:"history"`
+	Keep       admin.BackupKeep `json:"keep"` // in the store
+	Store      *Store           `json:"store,omitempty"`
+}
+
+// Store is the store of a [Policy].
+type Store struct {
+	Where       string `json:"where"`
+	Endpoint    string `json:"endpoint,omitempty"`
+	Region      string `json:"region,omitempty"`
+	Credentials []byte `json:"credentials,omitempty"` // sealed; none: those of the machine
+}
+
+// keepOnDisks is for the disks of members, which the log needs, too.
+var keepOnDisks = agent.Keep{Last: 2, Daily: 2}
+
+// NewPolicy returns the default policy. It is on if there are recipients.
+func NewPolicy(recipients []string) Policy {
+	return Policy{
+		On: len(recipients) > 0, Recipients: recipients, Every: 6 * time.Hour, History: 7 * day,
+		Keep: admin.BackupKeep{Last: 4, Daily: 7, Weekly: 5, Monthly: 12},
+	}
+}
+
+// PolicyOf returns the policy of a cluster. It is off if the log has none.
+func PolicyOf(s *fsm.State) Policy {
+	p := NewPolicy(nil)
+	_ = json.Unmarshal([]byte(s.Document(PolicyDocument)), &p)
+	return p
+}
+
+// Text returns the policy as the log has it.
+func (p Policy) Text() string { return jsonText(p) }
+
+func jsonText(plainData any) string {
+	b, _ := json.Marshal(plainData)
+	return string(b)
+}
+
+func (p *Policy) seal() (snapshot.Seal, error) {
+	if len(p.Recipients) == 0 {
+		return snapshot.Seal{}, nil
+	}
+	return snapshot.SealTo(p.Recipients...)
+}
+
+// with returns the changed policy, or what is wrong with the change.
+func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, error) {
+	if len(c.Recipients) > 0 {
+		p.Recipients = c.Recipients
+	}
+	if c.Every != nil {
+		p.Every = seconds(*c.Every)
+	}
+	if c.History != nil {
+		p.History = seconds(*c.History)
+	}
+	if p.On, p.Keep = !c.Off, *cmp.Or(c.Keep, &p.Keep); c.Store != nil {
+		p.Store = NewStore(c.Store, root)
+	}
+	k := p.Keep
+	switch {
+	case p.On && len(p.Recipients) == 0:
+		return p, errors.New("backups need a key that opens them: add --new-key FILE, or --recipient with a public key of age")
+	case p.Every < time.Second || p.Every > 7*day:
+		return p, fmt.Errorf("%v between two archives: choose 1s to 168h", p.Every)
+	case p.History < time.Hour || p.History > 366*day:
+		return p, fmt.Errorf("a history of %v: choose 1h to 8784h", p.History)
+	case k.Last < 1 || min(k.Hourly, k.Daily, k.Weekly, k.Monthly) < 0:
+		return p, errors.New("keep at least the last archive, and no negative number")
+	case p.Store != nil && !p.Store.isBucket() && !filepath.IsAbs(p.Store.Where):
+		return p, fmt.Errorf("%q is neither an absolute path nor s3://BUCKET/PREFIX", input.Clip(p.Store.Where))
+	}
+	_, err := p.seal()
+	return p, err
+}
+
+// seconds limits n, so that it cannot overflow into the allowed range.
+func seconds(n int64) time.Duration { return time.Duration(min(max(n, 0), 1<<32)) * time.Second }
+
+const credentialsLabel = "credentials"
+
+// NewStore seals the credentials of a store. It returns nil for no store.
+func NewStore(s *admin.BackupStore, root *vl1.SecretIdentity) *Store {
+	if s.Where == "" {
+		return nil
+	}
+	out := &Store{Where: s.Where, Endpoint: s.Endpoint, Region: s.Region}
+	if s.AccessKey != "" {
+		out.Credentials = NewKey(root).Seal(credentialsLabel, []byte(s.AccessKey+"\n"+s.SecretKey))
+	}
+	return out
+}
+
+func (s *Store) isBucket() bool { return strings.HasPrefix(s.Where, "s3://") }
+
+func (s *Store) credentials(key Key) (access, secret string, err error) {
+	if s.Credentials == nil {
+		return "", "", nil
+	}
+	text, err := key.Open(credentialsLabel, s.Credentials)
+	if err != nil {
+		return "", "", fmt.Errorf("credentials of %s: %w", s.Where, err)
+	}
+	return agent.ParseCredentials(text)
+}
+
+func (s *Store) open(key Key, scratch string) (_ agent.Store, err error) {
+	o := agent.S3Options{Endpoint: cmp.Or(s.Endpoint, "https://s3.amazonaws.com"), Region: s.Region, Scratch: scratch}
+	if o.AccessKey, o.SecretKey, err = s.credentials(key); err != nil {
+		return nil, err
+	}
+	return agent.Open(s.Where, o)
+}
+
+// Restored returns the policy of a restored cluster, and the commands that set it. The cluster continues with a store that was in
+// rootd.toml, because that file is lost.
+func Restored(s *fsm.State, off bool) (Policy, []fsm.Command) {
+	p := PolicyOf(s)
+	var file Policy
+	if json.Unmarshal([]byte(s.Document(fileDocument)), &file) == nil {
+		p.On, p.Store, p.Every, p.Keep = true, file.Store, file.Every, file.Keep
+		if len(file.Recipients) > 0 {
+			p.Recipients = file.Recipients
+		}
+	}
+	if p.On = p.On && !off; p.Text() == PolicyOf(s).Text() {
+		return p, nil
+	}
+	return p, []fsm.Command{s.ReplaceDocument(PolicyDocument, p.Text()), s.ReplaceDocument(fileDocument, "")}
+}
+
+// TurnOn makes a cluster that has never run begin with backups, and returns the file with the key that opens them. It may be repeated.
+func TurnOn(d *datadir.Dir) (keyFile string, err error) {
+	keyFile = filepath.Join(d.Path, datadir.FileRecoveryKey)
+	recipient, err := RecoveryKey(keyFile)
+	if err != nil {
+		return "", err
+	}
+	return keyFile, d.AddFirstDocument(PolicyDocument, NewPolicy([]string{recipient}).Text())
+}
+
+// RecoveryKey returns the public half of the key in a file, which it makes if there is none.
+func RecoveryKey(path string) (recipient string, err error) {
+	text, err := datadir.ReadSecret(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		id, err := age.GenerateX25519Identity()
+		if err != nil {
+			return "", err
+		}
+		text := fmt.Sprintf("# Opens the backups of a rootd cluster: rootctl init --from BACKUPS --archive-key FILE\n# public key: %s\n%s\n", id.Recipient(), id)
+		return id.Recipient().String(), datadir.CreateFile(path, []byte(text), 0o600)
+	} else if err != nil {
+		return "", err
+	}
+	key, err := snapshot.ParseKey(string(text))
+	if err != nil {
+		return "", fmt.Errorf("%s exists: %w", path, err)
+	}
+	switch id := key.Identities()[0].(type) {
+	case *age.X25519Identity:
+		return id.Recipient().String(), nil
+	case *age.HybridIdentity:
+		return id.Recipient().String(), nil
+	}
+	return "", fmt.Errorf("%s has a key of an unknown kind", path)
+}

@@ -1,0 +1,245 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// Options configure a [Service].
+type Options struct {
+	Cluster *cluster.Cluster
+	Dir     *datadir.Dir
+	Server  *agent.Server
+	// File is the backup section of this member's rootd.toml, and FileStore its store. The server writes the archives there. It takes the
+	// place of the store in the log. Both are nil without it.
+	File      *Policy
+	FileStore agent.Store
+	// Partner returns the copies at the members of the other cluster, by the names of those members.
+	Partner func() map[string]Place
+	Logger  *slog.Logger
+}
+
+// Service is a member's part in the backups of its cluster.
+type Service struct {
+	o       Options
+	key     Key
+	journal *journal
+	started time.Time
+	copies  atomic.Pointer[[]*copier] // those that run
+}
+
+// copier keeps one copy.
+type copier struct {
+	*shipper
+	kind  string // see [admin.BackupCopy]
+	label string
+	stop  func() // returns when it has ended
+}
+
+// plan describes a copy. If it changes, the copier is replaced.
+type plan struct{ kind, label, where, policy string }
+
+// Scratch is the folder in the data directory for archives on their way to a bucket.
+const Scratch = "backup.tmp"
+
+const (
+	planEvery = 500 * time.Millisecond
+	stopAfter = 5 * time.Second // for a store that does not answer
+)
+
+// New returns a service. Call it before the cluster runs.
+func New(o Options) *Service {
+	s := &Service{o: o, key: NewKey(o.Dir.Identity), journal: newJournal(), started: time.Now()}
+	s.copies.Store(new([]*copier))
+	callCopies.Handle(o.Cluster.Calls, s.handleCopies)
+	return s
+}
+
+// Run keeps the copies that the policy asks for, until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	c := s.o.Cluster
+	// A member that replays its log would send old changes.
+	if !wait.Until(ctx, planEvery/5, func() bool { return c.Epoch() != 0 && !c.Behind() && s.wanted(c.View().State()) }) {
+		return nil
+	}
+	feed := c.FSM.Follow()
+	defer feed.Stop()
+	following, stopFollowing := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stopFollowing()
+	s.journal.take(feed)
+	wg.Go(func() { s.journal.follow(following, feed) })
+
+	running, makeup := map[plan]*copier{}, s.makeup(c.View().State())
+	defer func() { stopAll(slices.Collect(maps.Values(running))) }()
+	for ok := true; ok; ok = wait.For(ctx, planEvery) {
+		state := c.View().State()
+		s.replan(ctx, state, running)
+		if now := s.makeup(state); now != makeup {
+			makeup = now
+			for _, copier := range running {
+				copier.archiver.Need(state.Index)
+			}
+		}
+		s.noteFile(ctx, state)
+	}
+	return nil
+}
+
+func (s *Service) wanted(state *fsm.State) bool {
+	return s.o.File != nil || state.Document(PolicyDocument) != "" || state.Document(fileDocument) != ""
+}
+
+// makeup describes what a restore needs and changes do not carry: the members, which it must shut out, the CA, and the
+// keys that open the secrets.
+func (s *Service) makeup(state *fsm.State) (text string) {
+	for i := range state.Members {
+		text += fmt.Sprintln(state.Members[i].ID, state.Members[i].Address)
+	}
+	if ca := s.o.Cluster.Signer(); ca != nil {
+		text += ca.Fingerprint().String()
+	}
+	return text + fmt.Sprint(PolicyOf(state).Recipients)
+}
+
+// replan starts and stops copiers.
+func (s *Service) replan(ctx context.Context, state *fsm.State, running map[plan]*copier) {
+	policy, text, partner := PolicyOf(state), state.Document(PolicyDocument), s.o.Partner()
+	var plans []plan
+	if policy.On {
+		plans = append(plans, plan{admin.CopyDisk, filepath.Join(s.o.Dir.Path, datadir.DirBackups), "", text})
+	}
+	if s.o.File != nil {
+		plans = append(plans, plan{admin.CopyStore, s.o.FileStore.String(), "", ""})
+	} else if policy.On && policy.Store != nil {
+		plans = append(plans, plan{admin.CopyStore, policy.Store.Where, "", text})
+	}
+	for _, name := range slices.Sorted(maps.Keys(partner)) {
+		if policy.On {
+			plans = append(plans, plan{admin.CopyCluster, name, partner[name].Archives.String(), text})
+		}
+	}
+	var outdated, all []*copier
+	maps.DeleteFunc(running, func(p plan, c *copier) bool {
+		if !slices.Contains(plans, p) {
+			outdated = append(outdated, c)
+		}
+		return !slices.Contains(plans, p)
+	})
+	stopAll(outdated)
+	for _, p := range plans {
+		if running[p] == nil {
+			c, err := s.start(ctx, p, &policy, partner[p.label])
+			if err != nil {
+				s.o.Logger.Error("backup failed", "store", p.label, "error", err)
+				wait.For(ctx, retryUpTo)
+				continue
+			}
+			running[p] = c
+		}
+		all = append(all, running[p])
+	}
+	s.copies.Store(&all)
+}
+
+func stopAll(all []*copier) {
+	var wg sync.WaitGroup
+	for _, c := range all {
+		wg.Go(c.stop)
+	}
+	wg.Wait()
+}
+
+// start starts the copier of a plan. remote is its place, if that is at the other cluster.
+func (s *Service) start(ctx context.Context, p plan, policy *Policy, remote Place) (*copier, error) {
+	state := s.o.Cluster.View().State()
+	c := &copier{kind: p.kind, label: p.label, shipper: &shipper{
+		journal: s.journal, key: s.key, cluster: s.o.Dir.Meta.Cluster, epoch: state.Cluster.Epoch.String(), history: policy.History,
+		leads: s.o.Cluster.IsLeader, log: s.o.Logger,
+	}}
+	parts := []func(context.Context){c.run, c.tidy}
+	if p.kind == admin.CopyStore && s.o.File != nil {
+		c.Place, c.archiver = InStore(s.o.FileStore), s.o.Server.Agent()
+	} else {
+		if err := s.prepare(c, policy, remote); err != nil {
+			return nil, err
+		}
+		parts = append(parts, func(ctx context.Context) { _ = c.archiver.Run(ctx) }) // always nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	for _, part := range parts {
+		wg.Go(func() { part(ctx) })
+	}
+	ended := make(chan struct{})
+	go func() { wg.Wait(); close(ended) }()
+	c.stop = func() {
+		cancel()
+		select {
+		case <-ended:
+		case <-time.After(stopAfter):
+		}
+	}
+	return c, nil
+}
+
+// prepare gives a copier its place, and the agent that writes archives there.
+func (s *Service) prepare(c *copier, policy *Policy, remote Place) error {
+	seal, err := policy.seal()
+	if err != nil {
+		return err
+	}
+	keep := keepOnDisks
+	switch c.kind {
+	case admin.CopyDisk:
+		c.Place, c.leads = onDisk(s.o.Dir.Path), func() bool { return true }
+	case admin.CopyCluster:
+		c.Place = sealed(remote, s.key, seal)
+	default:
+		store, err := policy.Store.open(s.key, filepath.Join(s.o.Dir.Path, Scratch))
+		if err != nil {
+			return err
+		}
+		c.Place, keep = InStore(store), agent.Keep(policy.Keep)
+	}
+	o := s.o.Server.AgentOptions(agent.ServerOptions{Store: c.Archives, Every: policy.Every, Keep: keep, Seal: seal})
+	o.Leads, o.Spare = c.leads, c.spare
+	if c.kind == admin.CopyDisk { // it is lost with the member, so the log does not count it as a backup
+		o.State, o.Note = s.o.Server.OwnState, func(context.Context, *snapshot.Meta) error { return nil }
+	}
+	c.archiver = agent.New(o)
+	return nil
+}
+
+// noteFile puts the leader's backup section into the log, so that a restored cluster goes on with it.
+func (s *Service) noteFile(ctx context.Context, state *fsm.State) {
+	if !s.o.Cluster.IsLeader() || state.Feature() < fsm.KindDocument.Level() {
+		return
+	}
+	logged, text := state.Document(fileDocument), ""
+	if s.o.File != nil {
+		text = s.o.File.Text()
+	}
+	if logged == text {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, stopAfter)
+	defer cancel()
+	_, _ = s.o.Cluster.Propose(ctx, state.ReplaceDocument(fileDocument, text)) // the next call tries again
+}

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+func newBackup(e *env) *cobra.Command {
+	return group("backup", "Show and change the backups of the cluster",
+		"A cluster makes archives on a schedule, and sends every change after them within seconds: to the disks of its members, to a store, and to the "+
+			"second cluster. rootctl snapshot restore and rootctl init --from restore any moment.",
+		newBackupStatus(e), newBackupSet(e))
+}
+
+func newBackupStatus(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:     "status",
+		Short:   "Show the schedule, and how each copy is",
+		Long:    "status prints the schedule and all copies. The exit code is 1 if there is a warning, as when no copy would survive the cluster.",
+		Example: "  rootctl backup status\n  rootctl backup status -o json",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			s, err := e.rootd().BackupStatus(cmd.Context())
+			if err = e.print(s, err, func() { e.printBackups(s) }); err == nil && len(s.Warnings) > 0 {
+				return exitCode(exitFailed)
+			}
+			return err
+		},
+	}
+}
+
+func (e *env) printSchedule(s *admin.BackupStatus) {
+	schedule, store, drill := "off", "none", ""
+	if s.On {
+		schedule = fmt.Sprintf("an archive every %s; any moment of the last %s can be restored", span(seconds(s.Every)), span(seconds(s.History)))
+	}
+	if k := s.Keep; s.Store != nil {
+		store = fmt.Sprintf("%s; keeps the last %d archives, and %d hourly, %d daily, %d weekly, %d monthly", s.Store.Where, k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly)
+	}
+	if s.Drill != nil {
+		drill = cmp.Or(s.Drill.Failure, "passed") + ", " + ago(e.now(), s.Drill.At)
+	}
+	e.fields("schedule", schedule, "store", store, "sealed to", strings.Join(s.Recipients, ", "), "last drill", drill)
+}
+
+func (e *env) printBackups(s *admin.BackupStatus) {
+	if e.printSchedule(s); len(s.Copies) > 0 {
+		e.printf("\n")
+		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "ARCHIVE", "CHANGES") {
+			changes := "up to date"
+			switch {
+			case c.Problem != "":
+				changes = "failing"
+			case c.Archive.IsZero():
+				changes = "-"
+			case c.Behind >= 1:
+				changes = span(seconds(int64(c.Behind))) + " behind"
+			}
+			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changes)
+		}
+	}
+	for _, w := range s.Warnings {
+		e.printf("! %s\n", w)
+	}
+}
+
+type backupSetOptions struct {
+	off            bool
+	every, history time.Duration
+	keep           admin.BackupKeep
+	recipients     []string
+	newKey         string
+	store          string
+	s3             storeOptions
+}
+
+func newBackupSet(e *env) *cobra.Command {
+	var o backupSetOptions
+	c := &cobra.Command{
+		Use:   "set",
+		Short: "Turn backups on, or change their schedule, store or key",
+		Long: "set changes what you name, and turns backups on. It first writes, reads and deletes a file in a new store. The credentials go into the log, " +
+			"sealed for the members, so every leader has them, and a restored cluster, too. Without any, each member uses those of its machine.\n\n" +
+			"A directory must be the same storage on all members, such as an NFS mount: the leader of the moment writes there.\n\n" +
+			"New keys count for new archives. Keep the old key as long as there are archives of it.",
+		Example: "  rootctl backup set --store s3://backups/alice --s3-endpoint https://s3.example.net --s3-credentials s3.keys\n" +
+			"  rootctl backup set --every 1h --history 720h\n  rootctl backup set --new-key recovery.key\n  rootctl backup set --store none",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			change, err := o.change(cmd.Context(), e, cmd.Flags())
+			if err != nil {
+				return err
+			}
+			s, err := e.rootd().ChangeBackups(cmd.Context(), change)
+			return e.print(s, err, func() {
+				if e.printSchedule(s); o.newKey != "" {
+					e.printf("\nKeep a copy of %s away from the members: nothing else opens the backups.\n", o.newKey)
+				}
+			})
+		},
+	}
+	f, usual := c.Flags(), backup.NewPolicy(nil)
+	f.BoolVar(&o.off, "off", false, "make no backups; those that exist stay")
+	f.DurationVar(&o.every, "every", usual.Every, "time between two archives")
+	f.DurationVar(&o.history, "history", usual.History, "how far back any moment can be restored")
+	f.StringVar(&o.store, "store", "", "a directory, s3://BUCKET/PREFIX, or none")
+	f.StringVar(&o.newKey, "new-key", "", "seal backups to the key in this file, and make it if there is none")
+	f.StringArrayVarP(&o.recipients, "recipient", "r", nil, "seal backups to this public key of age (age1...); may be repeated")
+	for name, n := range keepFields(&o.keep) {
+		f.IntVar(n, "keep-"+name, *keepFields(&usual.Keep)[name], "how many "+name+" archives the store keeps")
+	}
+	o.s3.flags(c)
+	return c
+}
+
+func keepFields(k *admin.BackupKeep) map[string]*int {
+	return map[string]*int{"last": &k.Last, "hourly": &k.Hourly, "daily": &k.Daily, "weekly": &k.Weekly, "monthly": &k.Monthly}
+}
+
+// change returns the change that the flags name.
+func (o *backupSetOptions) change(ctx context.Context, e *env, f *pflag.FlagSet) (*admin.BackupChange, error) {
+	if o.store == "" && o.s3 != (storeOptions{}) {
+		return nil, usageError("--s3-endpoint, --s3-region and --s3-credentials need --store")
+	}
+	now, err := e.rootd().BackupStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &admin.BackupChange{Off: o.off, Recipients: o.recipients}
+	if f.Changed("every") {
+		c.Every = new(int64(o.every.Seconds()))
+	}
+	if f.Changed("history") {
+		c.History = new(int64(o.history.Seconds()))
+	}
+	for name, n := range keepFields(&o.keep) {
+		if f.Changed("keep-" + name) {
+			c.Keep, *keepFields(&now.Keep)[name] = &now.Keep, *n
+		}
+	}
+	if o.store != "" {
+		if c.Store, err = o.storeSetting(e); err != nil {
+			return nil, err
+		}
+	}
+	if o.newKey != "" {
+		recipient, err := backup.RecoveryKey(o.newKey)
+		if err != nil {
+			return nil, err
+		}
+		c.Recipients = append(c.Recipients, recipient)
+	}
+	return c, nil
+}
+
+func (o *backupSetOptions) storeSetting(e *env) (*admin.BackupStore, error) {
+	switch {
+	case o.store == "none":
+		return &admin.BackupStore{}, nil
+	case strings.Contains(o.store, "://") && kindOf(o.store) != bucketStore:
+		return nil, usageError("--store: write s3://BUCKET/PREFIX, and name the server with --s3-endpoint")
+	case kindOf(o.store) != bucketStore:
+		path, err := filepath.Abs(o.store)
+		return &admin.BackupStore{Where: path}, err
+	}
+	s3 := o.s3.options(e)
+	if e.getenv("AWS_SESSION_TOKEN") == "" { // with one, they expire
+		s3.AccessKey, s3.SecretKey = e.getenv("AWS_ACCESS_KEY_ID"), e.getenv("AWS_SECRET_ACCESS_KEY")
+	}
+	err := s3.ReadCredentials(o.s3.credentials)
+	return &admin.BackupStore{Where: o.store, Endpoint: s3.Endpoint, Region: s3.Region, AccessKey: s3.AccessKey, SecretKey: s3.SecretKey}, err
+}

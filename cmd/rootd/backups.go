@@ -1,0 +1,46 @@
+package main
+
+import (
+	"path/filepath"
+
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/snapshot/restore"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// openBackups makes the parts that keep copies of the cluster, and the connection to the second cluster, which holds some of them.
+func (m *member) openBackups() error {
+	file, err := m.cfg.Backup.options(filepath.Join(m.dir.Path, backup.Scratch))
+	if err != nil {
+		return err
+	}
+	m.backups = agent.NewServer(m.cluster, m.dir, file, m.log)
+	m.restores = restore.NewLive(m.cluster, m.log)
+	m.fleet = fleet.New(fleet.Options{
+		Cluster: m.cluster, Identity: m.dir.Identity, Dial: m.platform.DialTCP, Logger: m.log,
+		Problems: func() []string { _, problems := m.ready(); return problems },
+	})
+	o := backup.Options{Cluster: m.cluster, Dir: m.dir, Server: m.backups, FileStore: file.Store, Partner: m.fleet.Copies, Logger: m.log}
+	if file.Store != nil {
+		if o.File, err = m.filePolicy(); err != nil {
+			return err
+		}
+	}
+	m.copies = backup.New(o)
+	return nil
+}
+
+// filePolicy returns the backup section of the configuration in the form of the log.
+func (m *member) filePolicy() (*backup.Policy, error) {
+	c := &m.cfg.Backup
+	var keys agent.S3Options
+	if err := keys.ReadCredentials(c.S3Credentials); err != nil {
+		return nil, err
+	}
+	store := &admin.BackupStore{Where: c.Store, Endpoint: c.S3Endpoint, Region: c.S3Region, AccessKey: keys.AccessKey, SecretKey: keys.SecretKey}
+	return &backup.Policy{
+		On: true, Recipients: splitList(c.Recipients), Every: c.Every, Keep: admin.BackupKeep(c.keep()), Store: backup.NewStore(store, m.dir.Identity),
+	}, nil
+}

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"context"
+	"time"
+)
+
+// BackupEditor is implemented by a [Source] whose cluster makes backups by itself.
+type BackupEditor interface {
+	BackupStatus(ctx context.Context) (*BackupStatus, error)
+	// ChangeBackups refuses a store that this member cannot write, read and delete in.
+	ChangeBackups(ctx context.Context, change *BackupChange) (*BackupStatus, error)
+	// NoteDrill records the result of a drill.
+	NoteDrill(ctx context.Context, drill Drill) (*BackupStatus, error)
+}
+
+// BackupChange changes the fields that are not nil, and turns backups on unless Off is set.
+type BackupChange struct {
+	Off        bool         `json:"off,omitempty"`
+	Every      *int64       `json:"every_seconds,omitempty"`
+	History    *int64       `json:"history_seconds,omitempty"`
+	Keep       *BackupKeep  `json:"keep,omitempty"`
+	Recipients []string     `json:"recipients,omitempty"` // public keys of age
+	Store      *BackupStore `json:"store,omitempty"`
+}
+
+// BackupKeep is how many archives a store keeps: the last ones, and the newest of each of so many hours, days, weeks and months.
+type BackupKeep struct {
+	Last    int `json:"last"`
+	Hourly  int `json:"hourly"`
+	Daily   int `json:"daily"`
+	Weekly  int `json:"weekly"`
+	Monthly int `json:"monthly"`
+}
+
+// BackupStore names a store.
+type BackupStore struct {
+	Where     string `json:"where"` // an absolute path, or s3://BUCKET/PREFIX; "": no store
+	Endpoint  string `json:"s3_endpoint,omitempty"`
+	Region    string `json:"s3_region,omitempty"`
+	AccessKey string `json:"s3_access_key,omitempty"` // never in an answer
+	SecretKey string `json:"s3_secret_key,omitempty"` // never in an answer
+}
+
+// BackupStatus is the schedule of backups, and how each copy is.
+type BackupStatus struct {
+	On         bool         `json:"on"` // by the settings of the cluster; a store in rootd.toml works without them
+	Every      int64        `json:"every_seconds"`
+	History    int64        `json:"history_seconds"` // how far back any moment can be restored
+	Keep       BackupKeep   `json:"keep"`
+	Recipients []string     `json:"recipients"`
+	Store      *BackupStore `json:"store"`
+	Copies     []BackupCopy `json:"copies"`
+	Drill      *Drill       `json:"drill"`    // the last one
+	Warnings   []string     `json:"warnings"` // one sentence each
+}
+
+// BackupCopy is a place that gets backups.
+type BackupCopy struct {
+	Kind     string    `json:"kind"`
+	Where    string    `json:"where"`
+	Member   string    `json:"member"`   // that writes it
+	Survives bool      `json:"survives"` // the loss of all members, as far as they can tell
+	Archive  time.Time `json:"archive,omitzero"`
+	Behind   float64   `json:"behind_seconds"` // for how long a change has been waiting to get there
+	Problem  string    `json:"problem,omitempty"`
+}
+
+// Kinds of a [BackupCopy].
+const (
+	CopyDisk    = "disk"
+	CopyStore   = "store"
+	CopyCluster = "cluster" // a member of the other cluster
+)
+
+// Drill is the result of a rehearsed restore.
+type Drill struct {
+	At      time.Time `json:"at"`
+	Failure string    `json:"failure,omitempty"` // "": it has passed
+}
+
+var (
+	backupStatus  = plain("GET /v1/backups/status", "show backups", "The schedule of backups, and each copy", BackupEditor.BackupStatus)
+	changeBackups = declare("PATCH /v1/backups/settings", "change backups", "Change the schedule, the store or the keys",
+		BackupEditor.ChangeBackups).limit(64 << 10)
+	noteDrill = value("POST /v1/backups/drills", "note drill", "Record the result of a drill", BackupEditor.NoteDrill)
+
+	_ BackupEditor = (*Client)(nil)
+)
+
+// BackupStatus implements [BackupEditor].
+func (c *Client) BackupStatus(ctx context.Context) (*BackupStatus, error) {
+	return backupStatus.do(ctx, c, &none{})
+}
+
+// ChangeBackups implements [BackupEditor].
+func (c *Client) ChangeBackups(ctx context.Context, change *BackupChange) (*BackupStatus, error) {
+	return changeBackups.do(ctx, c, change)
+}
+
+// NoteDrill implements [BackupEditor].
+func (c *Client) NoteDrill(ctx context.Context, drill Drill) (*BackupStatus, error) {
+	return noteDrill.do(ctx, c, &drill)
+}
+
+// Detail describes the change for the record of changes, without secrets.
+func (c *BackupChange) Detail() string {
+	switch {
+	case c.Off:
+		return "off"
+	case c.Store != nil && c.Store.Where == "":
+		return "no store"
+	case c.Store != nil:
+		return "store " + c.Store.Where
+	case len(c.Recipients) > 0:
+		return "keys"
+	}
+	return "schedule"
+}
