@@ -91,25 +91,31 @@ func TestNewPlanetReachesAClientThatOnlyAnswers(t *testing.T) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		l.nodes[0].restart()
 		c.silence()
-		raw := l.publish(2000).AppendBinary(nil)
-		published := time.Now()
-		for time.Since(published) < 20*time.Second {
-			p := c.next()
-			if p == nil {
-				continue
-			}
-			if p.Verb() == vl1.VerbRendezvous {
-				if r, err := vl1.DecodeRendezvous(p); err != nil || r.Peer != l.self.Address || r.Endpoint != c.rootAddr() {
-					t.Fatalf("RENDEZVOUS %+v, %v", r, err)
-				}
-				c.send(c.packet(vl1.VerbEcho))
-				continue
-			}
-			var ok vl1.OKHello
-			if inRe, _, body, err := vl1.DecodeOK(p); err == nil && inRe == vl1.VerbHello && vl1.DecodeOKHello(body, &ok) == nil && bytes.Equal(ok.Worlds, raw) {
-				return
-			}
-		}
-		t.Error("no planet came")
+		awaitPlanet(t, l, c, 2000)
+		awaitPlanet(t, l, c, uint64(time.Now().UnixMilli())+1) // as after the restore of the other root
 	})
+}
+
+// awaitPlanet publishes a planet, and answers as a client does until it has come.
+func awaitPlanet(t *testing.T, l *lab, c *client, timestamp uint64) {
+	t.Helper()
+	raw := l.publish(timestamp).AppendBinary(nil)
+	for published := time.Now(); time.Since(published) < 20*time.Second; {
+		p := c.next()
+		if p == nil {
+			continue
+		}
+		if p.Verb() == vl1.VerbRendezvous {
+			if r, err := vl1.DecodeRendezvous(p); err != nil || r.Peer != l.self.Address || r.Endpoint != c.rootAddr() {
+				t.Fatalf("RENDEZVOUS %+v, %v", r, err)
+			}
+			c.send(c.packet(vl1.VerbEcho))
+			continue
+		}
+		var ok vl1.OKHello
+		if inRe, _, body, err := vl1.DecodeOK(p); err == nil && inRe == vl1.VerbHello && vl1.DecodeOKHello(body, &ok) == nil && bytes.Equal(ok.Worlds, raw) {
+			return
+		}
+	}
+	t.Errorf("the planet of %d did not come", timestamp)
 }

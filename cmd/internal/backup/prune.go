@@ -94,7 +94,19 @@ func historyBase(archives []agent.Backup, history time.Duration) agent.Backup {
 	return archives[len(archives)-1]
 }
 
-// spare returns the archives without which some moments of the history would be lost: its base, and the first after each of the last gaps.
+// laterBases returns the first archive in each period of the history's length after the base. Without them, the base would never move on.
+func laterBases(archives []agent.Backup, base agent.Backup, history time.Duration) (names []string) {
+	period := base.Taken.Truncate(history)
+	for _, a := range slices.Backward(archives) {
+		if next := a.Taken.Truncate(history); next.After(period) {
+			names, period = append(names, a.Name), next
+		}
+	}
+	return names
+}
+
+// spare returns the archives without which some moments of the history would be lost: its base, the later ones, and the first after each of
+// the last gaps.
 func (s *shipper) spare(ctx context.Context, archives []agent.Backup) ([]string, error) {
 	pieces, err := listPieces(ctx, s.Changes, s.cluster)
 	if err != nil || len(archives) == 0 {
@@ -112,5 +124,5 @@ func (s *shipper) spare(ctx context.Context, archives []agent.Backup) ([]string,
 		}
 		has = max(has, p.to)
 	}
-	return append(afterGaps[max(0, len(afterGaps)-maxSpared):], base.Name), nil
+	return slices.Concat([]string{base.Name}, laterBases(archives, base, s.history), afterGaps[max(0, len(afterGaps)-maxSpared):]), nil
 }
