@@ -72,11 +72,11 @@ func (b binaries) backups(t *testing.T) {
 	eventually(t, "there is a backup", func() bool {
 		return strings.Contains(b.ctl(t, m, "planet", "key", "status", "-o", "json"), `"safe": true`)
 	})
-	es, err := os.ReadDir(dir)
-	if err != nil || len(es) != 1 {
-		t.Fatalf("%d files in the directory, %v", len(es), err)
+	files, err := filepath.Glob(filepath.Join(dir, "[^.]*")) // the changes are in a hidden folder
+	if err != nil || len(files) != 1 {
+		t.Fatalf("the directory has %q, %v", files, err)
 	}
-	file := filepath.Join(dir, es[0].Name())
+	file := files[0]
 	if output := b.ctl(t, m, "snapshot", "inspect", file); !strings.Contains(output, "identity, authority, planet key; sealed to 1 recipient") {
 		t.Errorf("the backup is\n%s", output)
 	}

@@ -5,13 +5,14 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 // openBackups makes the parts that keep copies of the cluster, and the connection to the second cluster, which holds some of them.
-func (m *member) openBackups() error {
+func (m *member) openBackups(changes *fsm.Feed) error {
 	file, err := m.cfg.Backup.options(filepath.Join(m.dir.Path, backup.Scratch))
 	if err != nil {
 		return err
@@ -22,7 +23,9 @@ func (m *member) openBackups() error {
 		Cluster: m.cluster, Identity: m.dir.Identity, Dial: m.platform.DialTCP, Logger: m.log,
 		Problems: func() []string { _, problems := m.ready(); return problems },
 	})
-	o := backup.Options{Cluster: m.cluster, Dir: m.dir, Server: m.backups, FileStore: file.Store, Partner: m.fleet.Copies, Logger: m.log}
+	o := backup.Options{
+		Cluster: m.cluster, Changes: changes, Dir: m.dir, Server: m.backups, FileStore: file.Store, Partner: m.fleet.Copies, Logger: m.log,
+	}
 	if file.Store != nil {
 		if o.File, err = m.filePolicy(); err != nil {
 			return err

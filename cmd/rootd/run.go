@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -139,7 +140,8 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if err := m.openDir(stderr); err != nil {
 		return err
 	}
-	o.Dir, o.Endpoints = m.dir, m.startEndpoints()
+	var changes *fsm.Feed
+	o.Dir, o.Endpoints, o.Follow = m.dir, m.startEndpoints(), func(feed *fsm.Feed) { changes = feed }
 	if m.cluster, err = cluster.Open(ctx, o); err != nil {
 		return err
 	}
@@ -147,7 +149,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if m.admin, err = m.platform.ListenAdmin(cfg.AdminSocket()); err != nil {
 		return err
 	}
-	if err := m.openBackups(); err != nil {
+	if err := m.openBackups(changes); err != nil {
 		return err
 	}
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)

@@ -63,6 +63,8 @@ type Options struct {
 	Waiting func(why string) error
 	// Predecessor is set if this process takes the place of a running one.
 	Predecessor *Predecessor
+	// Follow, if set, gets a feed that begins before the log is replayed. It must not wait.
+	Follow func(*fsm.Feed)
 }
 
 // Predecessor is what a process inherits from the one that it replaces. The link waits for the keys of that process: see
@@ -141,7 +143,9 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	} else if before.FSM, err = NewFSM(&o); err != nil {
 		return nil, err
 	}
-	c.FSM = before.FSM
+	if c.FSM = before.FSM; o.Follow != nil {
+		o.Follow(c.FSM.Follow())
+	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
 	c.self.log = c.Log

@@ -157,7 +157,7 @@ func (i *Incarnation) announce(ctx context.Context) error {
 	if state.Planet == nil {
 		missing = append(missing, &fsm.PublishPlanet{World: i.dir.PlanetRaw})
 	}
-	if len(state.Members) == 0 {
+	if len(state.Members) == 0 && build.FeatureLevel >= fsm.KindDocument.Level() {
 		documents, err := i.dir.FirstDocuments()
 		if err != nil {
 			return err

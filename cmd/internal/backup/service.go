@@ -23,6 +23,8 @@ import (
 // Options configure a [Service].
 type Options struct {
 	Cluster *cluster.Cluster
+	// Changes begins before the log was replayed, so it has those that a killed process did not send.
+	Changes *fsm.Feed
 	Dir     *datadir.Dir
 	Server  *agent.Server
 	// File is the backup section of this member's rootd.toml, and FileStore its store. The server writes the archives there. It takes the
@@ -72,12 +74,19 @@ func New(o Options) *Service {
 
 // Run keeps the copies that the policy asks for, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	c := s.o.Cluster
-	// A member that replays its log would send old changes.
-	if !wait.Until(ctx, planEvery/5, func() bool { return c.Epoch() != 0 && !c.Behind() && s.wanted(c.View().State()) }) {
+	c, feed := s.o.Cluster, s.o.Changes
+	// A member that is still catching up would take the end of its log for the present.
+	if !wait.Until(ctx, planEvery/5, func() bool { return c.Epoch() != 0 && !c.Behind() }) {
 		return nil
 	}
-	feed := c.FSM.Follow()
+	if !s.wanted(c.View().State()) {
+		feed.Stop()
+		feed.Take()
+		if !wait.Until(ctx, planEvery, func() bool { return s.wanted(c.View().State()) }) {
+			return nil
+		}
+		feed = c.FSM.Follow()
+	}
 	defer feed.Stop()
 	following, stopFollowing := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup

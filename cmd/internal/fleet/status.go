@@ -58,7 +58,7 @@ func differences(s *fsm.State, theirs *report) (all []string) {
 	}
 	if w, _, err := vl1.DecodeWorld(theirs.Planet); err == nil && s.Planet != nil && datadir.Fingerprint(s.Planet.Raw) != theirs.Health.Planet {
 		if newest := time.UnixMilli(int64(max(w.Timestamp, s.Planet.World.Timestamp))); time.Since(newest).Abs() > planetTravels {
-			all = append(all, fmt.Sprintf("cluster %s hands out another planet: compare rootctl planet show", name))
+			all = append(all, fmt.Sprintf("cluster %s hands out another planet: compare rootctl planet inspect current", name))
 		}
 	}
 	return all
