@@ -18,7 +18,7 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 	}
 	f, err := rollout.Read(path)
 	if err != nil {
-		return nil, &userError{err: err, hint: "rootctl help fleet.md shows the format"}
+		return nil, &userError{err: err, hint: "rootctl help fleet-by-hand.md shows the format"}
 	}
 	c := &rollout.Clients{Fleet: f, Of: map[string][]*admin.Client{}, Prober: rollout.Prober{Client: probe.New(nil)}, Timeout: e.timeout}
 	for _, o := range f.Clusters {

@@ -324,6 +324,7 @@ func (r *reader) plug(name string, n int) {
 		r.Skipf("no virtual networks here: %v: %s", err, out)
 	}
 	m.run(r.T, "bash", "-ec", fmt.Sprintf("ip address flush dev lo scope global; ip address add 203.0.113.%d/24 dev eth0; ip link set eth0 up", n))
+	m.run(r.T, "hostname", name)
 	m.serveSSH(r.T)
 }
 

@@ -28,7 +28,7 @@ var scenarios = map[string]scenario{
 		{"README.md", []step{
 			{at: "git clone", not: internet},
 			{at: "sudo install", before: "ln -s . bin"},
-			{at: "sudo rootctl network create", before: "until rootctl status; do sleep 0.1; done", keep: "NETWORK-ID=[0-9a-f]{16}"},
+			{at: "sudo rootctl network create", keep: "NETWORK-ID=[0-9a-f]{16}"},
 			{at: "ssh root@203.0.113.1 rootctl planet install", on: "laptop", until: "The root answers"},
 			{at: "sudo zerotier-cli join", until: "200 join"},
 			{at: "sudo rootctl network device list", on: "fra1", do: func(r *reader) { r.ask("DEVICE-ID") }, until: "waiting"},
@@ -55,7 +55,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},
 		}},
 		{"docs/testing.md", []step{
-			{at: "bin/rootd", before: "pkill -x rootd; while pgrep -x rootd; do sleep 0.1; done"},
+			{at: "bin/rootd", before: "systemctl stop rootd"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
 		}},
 	}},
@@ -94,7 +94,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo systemctl disable", on: "ams1"},
 			{at: "sudo rootctl member remove", on: "fra1"},
 			{at: "sudo rootctl token create", keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
-			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"203.0.113.5", "203.0.113.2"}},
+			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"tok1", "tok1 --start"}},
 			{at: "sudo rootctl member remove", on: "fra1", before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done"},
 			{at: "sudo rootctl member readmit", before: "ssh root@203.0.113.4 'systemctl stop rootd; rm -r /var/lib/rootd/raft; systemctl start rootd'", until: "empty log"},
 			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
@@ -118,7 +118,7 @@ var scenarios = map[string]scenario{
 		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
 		{"docs/access.md", nil},
 	}},
-	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet.md", []step{
+	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet-by-hand.md", []step{
 		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
 		{at: "rootctl token create", before: "until rootctl status --data-dir /srv/alice && rootctl status --data-dir /srv/bob; do sleep 0.2; done", keep: `ALICE-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 		{at: "rootctl token create", keep: `BOB-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
@@ -158,37 +158,49 @@ var scenarios = map[string]scenario{
 		{at: "rootctl upgrade --fleet", not: otherStory},
 		{at: "rootctl upgrade --fleet", not: otherStory},
 	}}}},
-	"disaster": {machines: []string{"fra1", "ams1"}, chapters: []chapter{
+	"disaster": {machines: []string{"fra1", "ams1", "tok1"}, chapters: []chapter{
 		{"docs/backups.md", []step{
 			{
-				at: "age-keygen", do: func(r *reader) { r.install("fra1", "ams1") }, keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`,
-				before: `cp age-keygen /usr/local/bin; install -d -o rootd /mnt/backup/alice; mkdir /backup
+				at: "sudo rootctl backup set", do: func(r *reader) { r.copyPrograms("fra1", "ams1", "tok1") },
+				before: `cp age-keygen /usr/local/bin; mkdir -p /backup /mnt/backup; mount -t tmpfs backup /mnt/backup; install -d -m 777 /mnt/backup/alice
 					printf '[Service]\nReadWritePaths=/mnt/backup/alice\n' >/etc/systemd/system/rootd.service.d/backup.conf
-					rootctl init --name fra1 --endpoint 203.0.113.1:9993; systemctl daemon-reload; systemctl start rootd`,
+					rootctl init --cluster alice; rootctl network create home`,
 			},
+			{at: "sudo rootctl backup status", until: "store"},
+			{at: "age-keygen", keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`},
 			{at: "sudo rootctl snapshot diff", before: "rootctl snapshot save /backup/monday.rootd --no-secrets"},
-			{at: "[backup]", save: "/etc/rootd/rootd.toml", replace: []string{"1h", "1s"}},
-			{at: "sudo rootctl snapshot list", before: "systemctl restart rootd", until: "[.]rootd"},
+			{at: "[backup]", not: "TestUnit uses it"},
 		}},
 		{"docs/snapshot-format.md", nil},
+		{"docs/fleet.md", []step{
+			{at: "sudo rootctl token create", before: "systemctl start rootd-drill; rootctl backup status | grep passed", keep: `TOKEN=rootd-join-[\w.-]+`},
+			{at: "sudo rootctl join", on: "ams1"},
+			{at: "sudo rootctl fleet status", on: "fra1", until: "bob"},
+			{at: "sudo rootctl token create", on: "ams1", keep: `TOKEN=rootd-join-[\w.-]+`},
+			{at: "sudo rootctl join", on: "fra1"},
+			{at: "sudo rootctl fleet remove", not: "the next page needs Bob"},
+		}},
 		{"docs/disaster-recovery.md", []step{
-			{at: "sudo rootctl snapshot restore", answers: "fra1"},
+			{at: "sudo rootctl snapshot restore", replace: []string{"14:02", "'0s ago'"}, answers: "alice"},
+			{at: "sudo rootctl snapshot restore", answers: "alice"},
 			{
-				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("ams1", "203.0.113.2:9993") },
-				before: "until rootctl member list | grep 'ams1.* voter '; do sleep 0.2; done; ssh root@203.0.113.2 systemctl stop rootd",
+				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("tok1", "203.0.113.3:9993") },
+				before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done; ssh root@203.0.113.3 systemctl stop rootd",
 			},
 			{at: "sudo rootctl recover --dry-run"},
-			{at: "sudo rootctl recover", answers: "fra1"},
-			{at: "sudo rootctl init --from", before: wipe},
-			{at: "sudo rootctl init --from", answers: "fra1"},
+			{at: "sudo rootctl recover", answers: "alice"},
+			{
+				at: "sudo rootctl init --from", on: "tok1", replace: []string{".key", ".key --yes"},
+				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
+			},
 		}},
 	}},
 }
 
-// thirdMachine repeats the setup on the third machine, which docs/fleet.md leaves to the reader. It also writes the script that restarts
+// thirdMachine repeats the setup on the third machine, which docs/fleet-by-hand.md leaves to the reader. It also writes the script that restarts
 // a member.
 func (r *reader) thirdMachine() {
-	b, err := os.ReadFile("../../docs/fleet.md")
+	b, err := os.ReadFile("../../docs/fleet-by-hand.md")
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -220,12 +232,20 @@ func (r *reader) install(machines ...string) {
 	}
 }
 
+// copyPrograms leaves all other steps of the installation to rootctl.
+func (r *reader) copyPrograms(machines ...string) {
+	r.Helper()
+	for _, name := range machines {
+		r.machines[name].run(r.T, "install", "/release/rootd", "/release/rootctl", "/usr/local/bin")
+	}
+}
+
 // join adds a machine to the cluster of the first machine.
 func (r *reader) join(name, endpoint string) {
 	r.Helper()
 	m := r.machines[name]
 	m.run(r.T, "bash", "-ec", `token=$(ssh root@203.0.113.1 rootctl token create | grep -o 'rootd-join[^ ]*')
-		rootctl join $token --yes --name `+name+` --endpoint `+endpoint+`; systemctl start rootd`)
+		rootctl join $token --yes --name `+name+` --endpoint `+endpoint+` --start --wait 0`)
 }
 
 // ask makes devices request the network, and maps the names on the page to their addresses.

@@ -84,6 +84,30 @@ groups:
           summary: "The newest backup of root {{ $labels.root }} is too old"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupoverdue
 
+      - alert: RootdBackupBehind
+        expr: max by (root) (rootd_backup_behind_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Changes of root {{ $labels.root }} do not reach a backup"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupbehind
+
+      - alert: RootdSecondClusterDown
+        expr: max by (root) (rootd_partner) == 1 unless max by (root) (rootd_partner_up) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The second cluster of root {{ $labels.root }} does not answer"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdsecondclusterdown
+
+      - alert: RootdSecondClusterUnwell
+        expr: max by (root) (rootd_partner_problems * rootd_partner_up) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The second cluster of root {{ $labels.root }} has a problem, or differs"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdsecondclusterunwell
+
       - alert: RootdUpgradeStopped
         expr: >-
           max by (root) (rootd_operation_running) == 1

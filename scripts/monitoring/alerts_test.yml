@@ -104,6 +104,44 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdBackupOverdue"}', value: 1}]
 
+  - name: RootdBackupBehind
+    interval: 1m
+    input_series:
+      - series: 'rootd_backup_behind_seconds{job="rootd",root="r",instance="fra1"}'
+        values: 600x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdBackupBehind"}', value: 1}]
+
+  - name: RootdSecondClusterDown
+    interval: 1m
+    input_series:
+      - series: 'rootd_partner{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+      - series: 'rootd_partner_up{job="rootd",root="r",instance="fra1"}'
+        values: 0x400
+      - series: 'rootd_partner_problems{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdSecondClusterDown"}', value: 1}]
+
+  - name: RootdSecondClusterUnwell
+    interval: 1m
+    input_series:
+      - series: 'rootd_partner{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+      - series: 'rootd_partner_up{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+      - series: 'rootd_partner_problems{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdSecondClusterUnwell"}', value: 1}]
+
   - name: RootdUpgradeStopped
     interval: 1m
     input_series:
