@@ -328,7 +328,8 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 	flags, settings := from.listen()
 	switch {
 	case running:
-		e.printf("\nIt serves, as the service %s. Next:\n  1. a network:      rootctl network create home\n", e.instance.Unit())
+		e.printf("\nIt serves, as the service %s. A firewall must let UDP through to its endpoints.\n", e.instance.Unit())
+		e.printf("\nNext:\n  1. a network:      rootctl network create home\n")
 	case settings != "":
 		e.printf("\nNext:\n  1. start it:       %s%s\n", e.startCommand(), flags)
 		e.printf("                     for systemctl, first set in rootd.toml: %s\n", settings)

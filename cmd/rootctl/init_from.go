@@ -185,7 +185,8 @@ func (e *env) showFounding(f *restored) error {
 			e.printf("  1. start it:         %s\n", e.startCommand())
 		}
 		if f.Join != "" {
-			e.printf("  2. on each of %s, in an empty data directory:\n\n  sudo rootctl join %s\n\n", plural(len(f.Others)-1, "more machine", "more machines"), f.Join)
+			e.printf("  2. more members:     this line serves %s, each with an empty data directory:\n\n  sudo rootctl join %s\n\n",
+				plural(len(f.Others)-1, "machine", "machines"), f.Join)
 		} else {
 			e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
 		}

@@ -181,7 +181,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl fleet remove", not: "the next page needs Bob"},
 		}},
 		{"docs/disaster-recovery.md", []step{
-			{at: "sudo rootctl snapshot restore", replace: []string{"14:02", "'0s ago'"}, answers: "alice"},
+			{at: "sudo rootctl snapshot restore", replace: []string{"14:02", "'0s ago'"}, answers: "y"},
 			{at: "sudo rootctl snapshot restore", answers: "alice"},
 			{
 				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("tok1", "203.0.113.3:9993") },
