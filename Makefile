@@ -128,6 +128,10 @@ bench-writes: build ## Compare changes through the admin API of three members wi
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]
 	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/rootd -run TestRestoreScale -count 1 -v -timeout 1h
 
+.PHONY: scale-backups
+scale-backups: ## Measure backups of many peers and a tenth as many devices, and of a tenth of both [PEERS=1000000]
+	@ROOTD_BACKUP_PEERS=$(or $(PEERS),1000000) $(GO) test -vet=off ./cmd/rootd -run TestBackupCost -count 1 -v -timeout 1h
+
 .PHONY: kill-restore
 kill-restore: ## Kill backups, restores, recoveries and restores into a running cluster at random moments each, and look at what is left [KILLS=200]
 	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/rootd ./cmd/internal/e2e -run 'Killed$$' -count 1 -v -timeout 3h

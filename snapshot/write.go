@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -98,7 +99,8 @@ func (w *writer) entry(name string, content []byte) error {
 // state runs the function that writes the state, compresses its chunks in parallel and writes them in order.
 func (w *writer) state(state func(io.Writer) error) (int64, error) {
 	procs := min(runtime.GOMAXPROCS(0), 8)
-	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(procs), zstd.WithEncoderCRC(false), zstd.WithWindowSize(chunkSize))
+	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(procs), zstd.WithEncoderCRC(false),
+		zstd.WithWindowSize(chunkSize), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		return 0, err
 	}
@@ -152,6 +154,9 @@ func (c *chunker) Write(b []byte) (int, error) {
 			c.now = c.take()
 		}
 		k := min(chunkSize-len(c.now.raw), len(b)-done)
+		if len(c.now.raw)+k > chunkSize/16 { // growing in small steps would leave four times its size as garbage
+			c.now.raw = slices.Grow(c.now.raw, chunkSize-len(c.now.raw))
+		}
 		c.now.raw = append(c.now.raw, b[done:done+k]...)
 		done += k
 		if len(c.now.raw) == chunkSize {
@@ -191,7 +196,7 @@ func (c *chunker) flush() error {
 	}
 	go func() {
 		defer close(k.done)
-		k.packed = c.enc.EncodeAll(k.raw, k.packed)
+		k.packed = c.enc.EncodeAll(k.raw, slices.Grow(k.packed, c.enc.MaxEncodedSize(len(k.raw))))
 	}()
 	return nil
 }

@@ -5,8 +5,8 @@
 // of them by the [Policy] in the log. [Load] reads a moment from one.
 //
 // Invariants:
-//   - The log never waits for a copy, and no copy waits for another. Changes wait in one journal of limited size. A copy that falls further
-//     behind gets a new archive, and has a gap.
+//   - The log never waits for a copy, and the changes for one copy never wait for another. They wait in one journal of limited size. A
+//     copy that falls further behind gets a new archive, and has a gap.
 //   - A piece is sealed with a key that comes from the root's secret. Whoever holds a copy can withhold changes, but not read or forge them.
 //   - Each change names the state before and after it, so Load never returns a state that did not exist.
 //   - A piece is removed only when a verified piece or an archive has its changes.

@@ -41,6 +41,7 @@ type Service struct {
 	o       Options
 	key     Key
 	journal *journal
+	turns   turns
 	started time.Time
 	copies  atomic.Pointer[[]*copier] // those that run
 }
@@ -66,7 +67,7 @@ const (
 
 // New returns a service. Call it before the cluster runs.
 func New(o Options) *Service {
-	s := &Service{o: o, key: NewKey(o.Dir.Identity), journal: newJournal(), started: time.Now()}
+	s := &Service{o: o, key: NewKey(o.Dir.Identity), journal: newJournal(), turns: newTurns(), started: time.Now()}
 	s.copies.Store(new([]*copier))
 	callCopies.Handle(o.Cluster.Calls, s.handleCopies)
 	return s
@@ -232,6 +233,7 @@ func (s *Service) prepare(c *copier, policy *Policy, remote Place) error {
 	if c.kind == admin.CopyDisk { // it is lost with the member, so the log does not count it as a backup
 		o.State, o.Note = s.o.Server.OwnState, func(context.Context, *snapshot.Meta) error { return nil }
 	}
+	o.State = s.turns.before(o.State)
 	c.archiver = agent.New(o)
 	return nil
 }
