@@ -1,11 +1,16 @@
 package e2e
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/snapshot"
 )
 
 func newSecondCluster(t *testing.T, alice *machine) *machine {
@@ -36,6 +41,7 @@ func TestRestoreFromTheSecondCluster(t *testing.T) {
 	alice.must("network", "device", "authorize", "home", "1000000001", "1000000002")
 	alice.awaitCopies(2)
 	alice.awaitSuccess("backup", "status")
+	keyOnlyReads(t, alice.recoveryKey(), bob)
 	bothIn := backup.ExactTime(time.Now().UnixMilli())
 	alice.must("network", "device", "deauthorize", "home", "1000000002")
 	next := newMachine(t, "next")
@@ -57,6 +63,27 @@ func TestRestoreFromTheSecondCluster(t *testing.T) {
 	next.must("fleet", "remove", "--yes")
 	bob.awaitOutput("does not have this cluster as its partner", "status")
 	next.awaitCopies(1)
+}
+
+// keyOnlyReads checks that the key of the backups cannot delete them at their holder.
+func keyOnlyReads(t *testing.T, keyFile string, holder *machine) {
+	t.Helper()
+	text, err := os.ReadFile(keyFile)
+	key, keyErr := snapshot.ParseKey(string(text))
+	if err := errors.Join(err, keyErr); err != nil {
+		t.Fatal(err)
+	}
+	held, err := fleet.OpenBackups(t.Context(), holder.Cluster.String(), key.Identities())
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := held.Archives.List(t.Context())
+	if err != nil || len(files) == 0 {
+		t.Fatalf("archives %v, %v", files, err)
+	}
+	if err := held.Archives.Remove(t.Context(), files[0].Name); err == nil || !strings.Contains(err.Error(), "only reads") {
+		t.Errorf("remove an archive: %v", err)
+	}
 }
 
 func TestArchiveOlderThanTheSecondCluster(t *testing.T) {
