@@ -73,6 +73,9 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 	if p == nil || has == 0 || has >= p.World.Timestamp || b.planets == 0 || w.now-s.worlds.Load() < w.root.limits.PlanetInterval.Milliseconds() {
 		return
 	}
+	if w.isRoot(s.id) {
+		return // it asks by itself, from ports that it closes again; a planet sent there would use up the turn of its next question
+	}
 	at := s.route(w.now)
 	if at == nil {
 		return

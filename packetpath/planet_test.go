@@ -2,10 +2,12 @@ package packetpath_test
 
 import (
 	"bytes"
+	"net/netip"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
@@ -118,4 +120,25 @@ func awaitPlanet(t *testing.T, l *lab, c *client, timestamp uint64) {
 		}
 	}
 	t.Errorf("the planet of %d did not come", timestamp)
+}
+
+// Another root probes this one from ports that it closes again. A planet sent there would be lost, and delay the one that it asks for.
+func TestOtherRootGetsThePlanetWhenItAsks(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		l.publish(1000)
+		other := l.client(1, "192.0.2.7:40000").attach()
+		other.okHello(other.hello(nil))
+		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
+			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: other.id.Identity},
+		}}
+		w.Sign(l.signs)
+		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		time.Sleep(8 * time.Second)
+		if n := l.count(packetpath.WorldsSent); n != 0 {
+			t.Fatalf("%d planets were sent unasked", n)
+		}
+		if got := other.okHello(other.hello(nil)).Worlds; !bytes.Equal(got, w.AppendBinary(nil)) {
+			t.Errorf("the answer to HELLO brings %d bytes of worlds", len(got))
+		}
+	})
 }
