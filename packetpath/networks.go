@@ -113,6 +113,28 @@ func (m *Messenger) Refuse(q *NetworkRequest, code vl1.ErrorCode) bool {
 	return m.reply(q, vl1.AppendError(m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbError), refusal(q.Network, q.id, code)))
 }
 
+// RequireSignIn answers a request with the page at which the user of the device signs in.
+func (m *Messenger) RequireSignIn(q *NetworkRequest, page string) bool {
+	m.w.begin()
+	m.w.inc(ConfigRefused)
+	return m.reply(q, vl1.AppendError(m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbError), signInRequired(q.Network, q.id, page)))
+}
+
+// PushSignIn is [Messenger.RequireSignIn] without a request.
+func (m *Messenger) PushSignIn(device vl1.Address, network vl2.NetworkID, page string) bool {
+	controller := network.Controller()
+	return m.push(controller, device, func() vl1.Packet {
+		return vl1.AppendError(m.w.packetFrom(controller, device, vl1.VerbError), signInRequired(network, 0, page))
+	})
+}
+
+// signInRequired uses version 0, in which the client only shows the page. Builds without single sign-on understand it, too.
+func signInRequired(network vl2.NetworkID, inRe uint64, page string) *vl1.ErrorMessage {
+	m, data := refusal(network, inRe, vl1.ErrorNeedsAuthentication), vl2.Dictionary(nil).AppendUint("aV", 0).AppendText("aU", page)
+	m.Payload = append(binary.BigEndian.AppendUint16(m.Payload, uint16(len(data))), data...)
+	return m
+}
+
 func refusal(network vl2.NetworkID, inRe uint64, code vl1.ErrorCode) *vl1.ErrorMessage {
 	return &vl1.ErrorMessage{InRe: vl1.VerbNetworkConfigRequest, InReID: inRe, Code: code, Payload: binary.BigEndian.AppendUint64(nil, uint64(network))}
 }

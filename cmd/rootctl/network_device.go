@@ -54,6 +54,14 @@ func newDeviceList(e *env) *cobra.Command {
 				if named {
 					header = append(header, "DNS NAME")
 				}
+				owned := slices.ContainsFunc(devices, func(d admin.Device) bool { return d.Owner != "" })
+				if owned {
+					header = append(header, "OWNER")
+				}
+				ending := slices.ContainsFunc(devices, func(d admin.Device) bool { return accessEnd(&d) != "" })
+				if ending {
+					header = append(header, "ENDS")
+				}
 				var clones cloneNotes
 				defer clones.print(e)
 				for d, row := range rows(e, devices, header...) {
@@ -62,6 +70,12 @@ func newDeviceList(e *env) *cobra.Command {
 					cells := []string{d.Address.String(), orDash(d.Name), state, orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen)}
 					if named {
 						cells = append(cells, orDash(d.DNSName))
+					}
+					if owned {
+						cells = append(cells, orDash(d.Owner))
+					}
+					if ending {
+						cells = append(cells, orDash(accessEnd(d)))
 					}
 					row(cells...)
 				}
@@ -121,8 +135,21 @@ func deviceState(d *admin.Device) string {
 		return "not kept out (public)"
 	case d.Prepared:
 		return "prepared"
+	case d.Lapsed:
+		return "access ended"
 	}
 	return "shut out"
+}
+
+// accessEnd returns when a device leaves its network, or "".
+func accessEnd(d *admin.Device) string {
+	switch {
+	case !d.Until.IsZero():
+		return stamp(d.Until)
+	case d.Ephemeral && d.Authorized:
+		return "when it has gone"
+	}
+	return ""
 }
 
 func ipsOf(d *admin.Device) string {
@@ -265,27 +292,37 @@ func (e *env) changeDevices(ctx context.Context, network string, names deviceArg
 }
 
 func newDeviceAuthorize(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use:               "authorize NETWORK DEVICE...",
-		Short:             "Authorize devices in a network",
-		Long:              "authorize gives devices access at once. To authorize a device before it tries to join, give its whole address.",
-		Example:           "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop",
+	var lasts secondsFlag
+	c := &cobra.Command{
+		Use:   "authorize NETWORK DEVICE...",
+		Short: "Authorize devices in a network",
+		Long:  "authorize gives devices access at once. To authorize a device before it tries to join, give its whole address.",
+		Example: "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop\n" +
+			"  rootctl network device authorize home guest --for 8h",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Authorized: true}}
-			change.Mark(&change.Authorized)
+			change := admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Authorized: true}, ForSeconds: uint32(lasts)}
+			if change.Mark(&change.Authorized); cmd.Flags().Changed("for") {
+				change.Mark(&change.ForSeconds)
+			}
 			before, after, err := e.changeDevices(cmd.Context(), args[0], manyDevices(args[1:]), change)
 			if err != nil {
 				return err
 			}
 			return e.printDevices(after, func(d *admin.Device) string {
-				if was := before[d.Address]; was.Authorized {
-					return "was already authorized"
+				until := ""
+				if !d.Until.IsZero() {
+					until = ", until " + stamp(d.Until)
 				}
-				return "authorized: " + orNone(ipsOf(d))
+				if was := before[d.Address]; was.Authorized && was.Until.Equal(d.Until) {
+					return "was already authorized" + until
+				}
+				return "authorized: " + orNone(ipsOf(d)) + until
 			})
 		},
 	}
+	c.Flags().Var(&lasts, "for", "end the access after so long, such as 8h or 30d; \"never\" takes an end away")
+	return c
 }
 
 func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -30,21 +29,14 @@ func newServiceInstall(e *env) *cobra.Command {
 }
 
 func namesScript(n *admin.Network) (string, error) {
-	i := slices.IndexFunc(n.Services, func(s admin.NetworkService) bool { return s.DNS })
-	if i < 0 {
+	settings := dnsnames.Setup(n)
+	if settings == nil {
 		return "", &userError{
 			what: fmt.Sprintf("network %s has no DNS service", nameOf(n)),
 			hint: fmt.Sprintf("rootctl network service add %s dns", nameOf(n)),
 		}
 	}
-	s, domain := &n.Services[i], domainOf(n)
-	settings := install.Names{Network: n.ID, Servers: s.Addresses, Domains: []string{domain}, Known: s.Name + "." + domain}
-	for _, r := range n.Routes {
-		if !r.Via.IsValid() || len(n.Resolvers) > 0 { // only a resolver has the names of a routed LAN
-			settings.Domains = append(settings.Domains, dnsnames.ReverseZones(r.Target)...)
-		}
-	}
-	return install.NamesShell(&settings)
+	return install.NamesShell(settings)
 }
 
 // domainOf returns the domain in which the DNS service of a network answers, or would answer.

@@ -34,12 +34,20 @@ type answers struct {
 	admin.BackupEditor
 	admin.GeoDatabases
 	partner
+	pages
 	m        *member
 	warnings []string // see [admin.Status]
 }
 
 // partner embeds [admin.Fleet] under a name that its method does not have.
 type partner = admin.Fleet
+
+// pages is what the admin API gets of package portal.
+type pages interface {
+	admin.Invitations
+	admin.SignIn
+	admin.APITokens
+}
 
 var _ interface {
 	admin.Source
@@ -70,7 +78,7 @@ var _ interface {
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.fleet, m, append(m.cfg.risks(), m.cfg.portClashes()...)}
+	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.fleet, m.portal.Load(), m, append(m.cfg.risks(), m.cfg.portClashes()...)}
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}
@@ -153,7 +161,8 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(), m.fleet.Notices())
+	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(), m.fleet.Notices(),
+		m.portal.Load().Notices())
 	st.Partner, _ = m.fleet.Partner()
 	st.Backups = m.copies.Warnings(ctx)
 	st.Targets = m.forwards.Problems()

@@ -42,6 +42,7 @@ type Config struct {
 	Admin     AdminConfig     `section:"admin" help:"The socket for rootctl. Its owner may do everything."`
 	Frontends FrontendsConfig `section:"frontends" help:"The HTTP API of ZeroTier's own controller, for front ends such as ztncui and ZTNET."`
 	Console   ConsoleConfig   `section:"console" help:"The web console. rootctl console makes a link that logs in."`
+	Pages     PagesConfig     `section:"pages" help:"The public pages for invitations and sign-in. They are served at tcp.listen."`
 	HTTP      HTTPConfig      `section:"http" help:"Metrics for Prometheus, and health checks."`
 	Log       LogConfig       `section:"log" help:"The log on standard error."`
 	UDP       UDPConfig       `section:"udp" help:"Sockets for clients."`
@@ -77,6 +78,11 @@ type AdminConfig struct {
 // FrontendsConfig configures the API for front ends.
 type FrontendsConfig struct {
 	Listen []netip.AddrPort `key:"listen" default:"127.0.0.1:0,[::1]:0" help:"TCP addresses; \"off\" for none. Port 0 means the first port of listen, as in zerotier-one. The token is in authtoken.secret in the data directory."`
+}
+
+// PagesConfig is the section [pages].
+type PagesConfig struct {
+	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the pages. Its X-Forwarded-For is believed. Empty: none."`
 }
 
 // ConsoleConfig configures the web console.

@@ -23,6 +23,7 @@ type device struct {
 	conn  net.Conn
 	deaf  atomic.Bool     // drop all incoming packets
 	heard chan vl1.Packet // decrypted packets from the root that listen does not answer
+	page  string          // at which the last refusal has asked it to sign in
 	held  uint64          // timestamp of its current network configuration, ms
 	peers chan vl1.Packet // packets from other peers, as the root relayed them
 }

@@ -52,6 +52,12 @@ func operationMetrics(all *metrics) {
 	partner("partner_up", "1 if the second cluster answers.", func(h *admin.ClusterHealth, _ []string) int { return int(yes(h.Answers)) })
 	partner("partner_problems", "Problems of the second cluster, and differences in access or planet.",
 		func(h *admin.ClusterHealth, differs []string) int { return len(h.Wrong) + len(differs) })
+	add("pages_admitted_total", counter, "Devices that this member has let in by an invitation or a sign-in.", nil, func(m *member) []sample {
+		return one(float64(m.portal.Load().Admitted.Load()))
+	})
+	add("pages_guesses_total", counter, "Requests to the public pages with a wrong code, link or token.", nil, func(m *member) []sample {
+		return one(float64(m.portal.Load().Guesses.Load()))
+	})
 	add("problems", gauge, "Problems that rootctl status names at this member.", nil, func(m *member) []sample {
 		_, problems := m.ready()
 		return one(float64(len(problems)))

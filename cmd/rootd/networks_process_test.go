@@ -32,6 +32,9 @@ func (d *device) join(t *testing.T, id vl2.NetworkID) (vl1.ErrorCode, vl2.Dictio
 		if err != nil {
 			t.Fatal(err)
 		}
+		if m.Code == vl1.ErrorNeedsAuthentication {
+			d.page = vl2.Dictionary(m.Payload[10:]).Text("aU")
+		}
 		return m.Code, nil
 	}
 	_, _, body, err := vl1.DecodeOK(p)

@@ -19,6 +19,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/fleet"
 	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/fsm"
@@ -63,6 +64,7 @@ type member struct {
 	ports     *cluster.Ports   // nil: none
 	admin     net.Listener
 	web       net.Listener    // of the web console; nil: none
+	proxy     net.Listener    // for a web server in front of the public pages; nil: none
 	links     *links          // nil: none
 	frontends []net.Listener  // of the HTTP API for front ends
 	tcp       *tcprelay.Relay // nil: none
@@ -85,6 +87,8 @@ type member struct {
 	logins   *console.Logins
 	rates    packetpath.Rates
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
+
+	portal atomic.Pointer[portal.Portal] // the relay and the console accept connections before it is there
 
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
@@ -155,6 +159,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
+	m.listenForProxy(ctx)
 	m.listenFrontends(ctx) // after the others, which may be configured with its default port
 	m.listenTCP(ctx)       // last, for the same reason
 	return m.wire()
@@ -302,6 +307,7 @@ func (m *member) wire() error {
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
 	m.root.SetController(m.networks)
+	m.portal.Store(m.newPortal())
 	m.forwards = forward.New(uint16(c.ID()), c.View(), m.log)
 	m.names = names.New(c.View(), m.log)
 	m.networks.SetNames(m.names)
@@ -325,10 +331,13 @@ func (m *member) close() error {
 	if m.sockets != nil {
 		_ = m.sockets.Close()
 	}
-	for _, l := range append([]net.Listener{m.http, m.web, m.admin}, m.frontends...) {
+	for _, l := range append([]net.Listener{m.http, m.web, m.proxy, m.admin}, m.frontends...) {
 		if l != nil {
 			_ = l.Close()
 		}
+	}
+	if p := m.portal.Load(); p != nil {
+		p.Close()
 	}
 	if m.tcp != nil {
 		_ = m.tcp.Close()

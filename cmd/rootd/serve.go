@@ -10,10 +10,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/console"
 )
 
 // serve runs all parts until they have ended. Shutdown has five steps: hand over clients and leadership ([member.windDown]), stop the
@@ -144,14 +146,16 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 		g.Go(func() error { return m.spare.run(serving) })
 		g.Go(func() error { return watchAddresses(serving, m.cfg.Listen, m.log) })
 	}
-	g.Go(func() error { return admin.NewServer(answers, m.log).Run(answering, m.admin) })
+	operators := portal.Operators{API: admin.NewServer(answers, m.log), Console: console.NewServer(answering, answers, m.logins, m.log)}
+	g.Go(func() error { return operators.API.Run(answering, m.admin) })
 	optional.Go(func() { m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex }) })
 	answered := make(chan struct{})
 	optional.Go(func() {
 		defer close(answered)
 		m.serveFrontends(serving, frontends)
 	})
-	optional.Go(func() { m.serveConsole(answering, answers) })
+	optional.Go(func() { m.serveConsole(answering, operators.Console) })
+	optional.Go(func() { m.servePages(serving, operators) })
 	optional.Go(func() { m.serveLinks(answering) })
 	if m.http != nil {
 		g.Go(func() error { return serveHTTP(answering, m, registry, m.http) })

@@ -45,6 +45,11 @@ func (m *member) listenConsole(ctx context.Context) {
 		if !c.Listen.Addr().IsLoopback() {
 			o.Certificate, o.Fingerprint, err = consoleTLS(c, m.dir.Path)
 		}
+		if o.Fingerprint != "" { // the name of the pages gets the certificate of the cluster instead
+			o.Certificate.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+				return m.portal.Load().CertificateByACME(hello)
+			}
+		}
 		if err == nil {
 			m.web, err = m.platform.ListenTCP(ctx, c.Listen.String())
 		}
@@ -62,11 +67,8 @@ func (m *member) listenConsole(ctx context.Context) {
 }
 
 // serveConsole serves the web console until ctx ends. A failure does not stop rootd.
-func (m *member) serveConsole(ctx context.Context, source console.Source) {
-	if m.web == nil {
-		return
-	}
-	if err := console.NewServer(ctx, source, m.logins, m.log).Run(ctx, m.web); err != nil {
+func (m *member) serveConsole(ctx context.Context, server *console.Server) {
+	if err := server.Run(ctx, m.web); err != nil {
 		m.log.Warn("no web console", "error", err)
 	}
 }

@@ -262,6 +262,7 @@ func (w *Writer) device(c *DeviceChange) error {
 		d.Authorized = true // the network admits by itself only devices that no operator has changed
 	}
 	d.Edited, d.Seen = true, 0
+	d.settleEnd(c.Set, was)
 	if c.Set&DeviceRefuse != 0 && !was && d.Prepared() {
 		d.DeauthorizedAt = w.now
 	}

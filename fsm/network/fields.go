@@ -70,6 +70,14 @@ const (
 	DeviceKey
 )
 
+// Fields of a device that were added later.
+const (
+	DeviceUntil Fields = 1 << (iota + 17)
+	DeviceLapsed
+	DeviceEphemeral
+	DeviceOwner
+)
+
 // firstInstruction is the number of the first field that appears only in changes. Such fields let the state machine make the decisions
 // that depend on the stored record.
 const firstInstruction = 48
@@ -161,6 +169,10 @@ var deviceFields = []field[Device]{
 	{0, 3, func(w *wire, d *Device) { number(w, &d.DeauthorizedAt) }},
 	{0, 3, func(w *wire, d *Device) { number(w, &d.Seen) }},
 	{0, 3, func(w *wire, d *Device) { number(w, &d.VoidUntil) }},
+	{DeviceUntil, 4, func(w *wire, d *Device) { number(w, &d.Until) }},
+	{DeviceLapsed, 4, func(w *wire, d *Device) { w.on(&d.Lapsed) }},
+	{DeviceEphemeral, 4, func(w *wire, d *Device) { w.on(&d.Ephemeral) }},
+	{DeviceOwner, 4, func(w *wire, d *Device) { w.text(&d.Owner) }},
 }
 
 var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device { return &c.To }, []field[DeviceChange]{

@@ -32,6 +32,7 @@ const (
 	MaxNetworks = 100_000
 	MaxPools    = 64
 	maxText     = 127      // bytes of a name
+	maxOwner    = 254      // bytes of an e-mail address
 	maxSource   = 64 << 10 // bytes of the text of rules
 	maxExtra    = 16 << 10 // bytes of fields that are stored for other programs
 	maxRules    = 48 << 10 // bytes of all rules of a network, capabilities included
@@ -283,6 +284,11 @@ type Device struct {
 	// VoidUntil is the time, in ms, up to which the device's certificates are revoked. New certificates must be issued later.
 	VoidUntil int64
 	Extra     []byte // a JSON object of fields that other programs stored with the device; nil: none
+
+	Until     int64  // ms since 1970 at which its access ends; 0: never
+	Lapsed    bool   // it is out because its access has ended, and not because an operator shut it out
+	Ephemeral bool   // it is forgotten when it has been silent for a while
+	Owner     string // the person who has signed it in
 }
 
 // maxDeviceAddresses leaves room for the two that are computed.
@@ -307,5 +313,5 @@ func (d *Device) check() error {
 	case len(d.Extra) > maxExtra:
 		return fmt.Errorf("%w device %s: fields of other programs have %d bytes, at most %d", ErrInvalid, d.Address, len(d.Extra), maxExtra)
 	}
-	return checkText("name of device "+d.Address.String(), d.Name, maxText)
+	return cmp.Or(checkText("name of device "+d.Address.String(), d.Name, maxText), checkText("owner", d.Owner, maxOwner))
 }

@@ -113,6 +113,9 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	if next.Authorized = d.Authorized && (readmit || anyone || old != nil && old.Authorized); !next.Authorized {
 		next.Edited = true // not pending: an operator shut it out
 	}
+	if next.Lapsed = !next.Authorized && old != nil && old.Lapsed; !next.Authorized {
+		next.Until = 0
+	}
 	if old != nil && !next.HasKey {
 		next.Key, next.HasKey = old.Key, old.HasKey
 	}
@@ -137,7 +140,7 @@ func (w *Writer) addedLater(n *Network, old *Device, from *Set) *Device {
 		}
 	}
 	if old.Authorized && (!n.Public || old.Edited) {
-		next.Authorized, next.Edited, next.DeauthorizedAt = false, true, w.now
+		next.Authorized, next.Edited, next.DeauthorizedAt, next.Until = false, true, w.now, 0
 	}
 	return &next
 }

@@ -84,6 +84,9 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 	if d.HasKey {
 		a.Identity = (&vl1.Identity{Address: d.Address, Key: d.Key}).String()
 	}
+	if a.Lapsed, a.Ephemeral, a.Owner = d.Lapsed, d.Ephemeral, d.Owner; d.Until != 0 {
+		a.Until = time.UnixMilli(d.Until).UTC()
+	}
 	if d.AuthorizedAt != 0 {
 		a.AuthorizedAt = time.UnixMilli(d.AuthorizedAt).UTC()
 	}

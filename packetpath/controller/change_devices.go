@@ -21,7 +21,7 @@ var deviceSettings = func() map[string]network.Fields {
 		&d.Name: network.DeviceName, &d.Authorized: network.DeviceAuthorized, &d.Bridge: network.DeviceBridge,
 		&d.NoAutoAssign: network.DeviceNoAutoAssign, &d.Addresses: network.DeviceAddresses, &d.Identity: network.DeviceKey,
 		&d.Tags: network.DeviceTags, &d.Capabilities: network.DeviceCapabilities,
-		&d.Extra: network.DeviceExtra, &d.ExtraPatch: network.DeviceExtraPatch,
+		&d.Extra: network.DeviceExtra, &d.ExtraPatch: network.DeviceExtraPatch, &d.ForSeconds: network.DeviceUntil,
 	} {
 		d.Mark(setting)
 		byName[d.Set[len(d.Set)-1]] = field
@@ -84,8 +84,12 @@ func (c *Controller) applyToDevices(ctx context.Context, decide decider, q *admi
 		if err != nil {
 			return nil, err
 		}
-		if _, ok := state.Networks.Network(q.Network); !ok {
+		n, ok := state.Networks.Network(q.Network)
+		if !ok {
 			return nil, notFound(q.Network)
+		}
+		if err := c.addEnds(n.Network, changes, whole); err != nil {
+			return nil, err
 		}
 		for i := range changes {
 			change := &changes[i]

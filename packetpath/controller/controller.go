@@ -14,6 +14,8 @@
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       which devices are online, here and at other members
+//	admission.go     lets devices in by an invitation or a sign-in, and asks them to sign in
+//	ends.go          revokes access that has ended, and forgets ephemeral devices
 //	clones.go        finds two machines with one identity
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
 //	identities.go    controller identities other than the root's
@@ -77,6 +79,7 @@ type Controller struct {
 	cluster  *cluster.Cluster   // nil: tests
 	names    *names.Names       // nil: none
 	forwards *forward.Forwarder // of this member; nil: none
+	signIn   SignInPage         // nil: none
 	member   uint16             // the ID of this member
 
 	clock   clock
@@ -170,6 +173,7 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	if c.cluster != nil {
 		wg.Go(func() { c.inherit(ctx) })
 		wg.Go(func() { c.compareWithMembers(ctx) })
+		wg.Go(func() { c.watchEnds(ctx) })
 	}
 	wg.Wait()
 }
@@ -232,9 +236,9 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
 	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
-	case d == nil || !d.Authorized || d.HasKey && d.Key != q.Device.Key:
+	case d == nil || !d.HasAccess(w.date()) || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
-		w.out.Refuse(q, vl1.ErrorAccessDenied)
+		w.deny(state, q)
 	case w.clock.doubtful(): // the device asks again in five seconds
 	case w.askForCertificate(state, q, seen):
 	default:

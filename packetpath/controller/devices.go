@@ -249,7 +249,14 @@ func (c *Controller) seenHere(question string) (b []byte, err error) {
 
 // seen returns the last request of each device with an address from first to last. It asks all members that are up.
 func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1.Address) map[vl1.Address]observation {
+	all, _ := c.seenByAll(ctx, n, first, last)
+	return all
+}
+
+// seenByAll is [Controller.seen], and also reports whether every member has answered.
+func (c *Controller) seenByAll(ctx context.Context, n *network.Entry, first, last vl1.Address) (_ map[vl1.Address]observation, complete bool) {
 	all := map[vl1.Address]observation{}
+	var missing atomic.Bool
 	dateOffset := c.view.State().Offsets.Date
 	var mu sync.Mutex // guards all
 	add := func(member string, b []byte) {
@@ -277,6 +284,7 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 			b, err := f(ctx, q)
 			cancel()
 			if err != nil {
+				missing.Store(true)
 				return // a partial result is better than none
 			}
 			add(member, b)
@@ -285,13 +293,16 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 	here := func(_ context.Context, q string) ([]byte, error) { return c.seenHere(q) }
 	if c.cluster == nil {
 		ask("", here)
-		return all
+		return all, true
 	}
 	ask(c.cluster.Name(), here)
 	var wg sync.WaitGroup
 	state := c.view.State()
 	for i := range state.Members {
 		m := &state.Members[i]
+		if m.Status == fsm.StatusDown {
+			missing.Store(true)
+		}
 		if m.ID == c.cluster.ID() || m.Status != fsm.StatusUp {
 			continue
 		}
@@ -302,5 +313,5 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 		})
 	}
 	wg.Wait()
-	return all
+	return all, !missing.Load()
 }

@@ -211,14 +211,14 @@ func (w *worker) push(p *push) {
 		w.empty(p, signer)
 	}
 	if p.refuse != 0 {
-		w.sent(w.out.PushRefusal(p.device, p.network, p.refuse), &w.counters.ShutOut, p)
+		w.sent(w.pushRefusal(p), &w.counters.ShutOut, p)
 		return
 	}
 	state := w.view.State()
 	nets := state.Networks
 	n, ok := nets.Network(p.network)
 	d, known := nets.Device(p.network, p.device)
-	if !ok || !known || !d.Authorized || !d.HasKey { // without a key, it has never sent a request
+	if !ok || !known || !d.HasAccess(w.date()) || !d.HasKey { // without a key, it has never sent a request
 		return
 	}
 	id := vl1.Identity{Address: d.Address, Key: d.Key}

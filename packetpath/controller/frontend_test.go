@@ -31,6 +31,7 @@ type memoryLog struct {
 	mu      sync.Mutex
 	machine *fsm.FSM
 	index   uint64
+	dated   bool          // entries have the present time
 	down    bool          // there is no leader
 	entered chan struct{} // if not nil, a change signals here that it has begun
 	proceed chan struct{} // and then waits for this channel
@@ -44,7 +45,9 @@ func (l *memoryLog) Propose(_ context.Context, c fsm.Command) (fsm.Response, err
 		return fsm.Response{Err: err}, err
 	}
 	l.index++
-	fsm.Stamp(entry, 1_700_000_000_000+int64(l.index))
+	if fsm.Stamp(entry, 1_700_000_000_000+int64(l.index)); l.dated {
+		fsm.Stamp(entry, time.Now().UnixMilli())
+	}
 	r := l.machine.Apply(&raft.Log{Index: l.index, Type: raft.LogCommand, Data: entry}).(fsm.Response)
 	return r, r.Err
 }

@@ -51,9 +51,12 @@ func (c *conn) serve() {
 // read reads records. An error means that the client is not a ZeroTier client.
 func (c *conn) read() error {
 	_ = c.stream.SetReadDeadline(time.Now().Add(greetingTime))
-	for {
+	for first := true; ; first = false {
 		n, err := c.stream.Read(c.head[:])
 		if err != nil {
+			return nil
+		}
+		if web := c.relay.o.Web; first && c.head[0] == tlsHandshake && web != nil && web(&unread{c.stream, c.head[:n]}) {
 			return nil
 		}
 		b := chunks.Get().(*chunk)

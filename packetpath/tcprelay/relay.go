@@ -35,6 +35,8 @@ type Options struct {
 	Limits    Limits
 	Most      int // limit on all connections
 	Logger    *slog.Logger
+	// Web serves a connection that begins with a handshake of TLS, and returns when it is done with it. It may be nil.
+	Web func(net.Conn) (served bool)
 }
 
 // Limits apply to each IPv4 address and each IPv6 /64.

@@ -151,6 +151,11 @@ type Device struct {
 	NotKeptOut bool `json:"not_kept_out,omitempty"`
 	// Prepared is true for a device that has settings, but was never authorized or shut out. It has an Identity if it has tried to join.
 	Prepared bool `json:"prepared,omitempty"`
+	// Until is when its access ends. Lapsed is true after that: unlike a device that was shut out, it can use an invitation or sign in.
+	Until     time.Time `json:"until,omitzero"`
+	Lapsed    bool      `json:"lapsed,omitempty"`
+	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for ten minutes
+	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in
 	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
@@ -190,6 +195,8 @@ type DeviceChange struct {
 	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
 	Add    *DeviceItems `json:"add,omitempty"`
 	Remove *DeviceItems `json:"remove,omitempty"`
+	// ForSeconds ends the access of an authorized device after so long. 0 takes the end away.
+	ForSeconds uint32 `json:"for_seconds,omitempty"`
 	// Revision is the revision of the device that the change is based on. If the device has another one, the change is refused. Zero: any.
 	Revision uint64 `json:"revision,omitempty"`
 }

@@ -220,8 +220,15 @@ func (r *route) isBody() bool {
 	return ok
 }
 
-// read fills in q from the URL and the body of req.
+// read fills in q from the URL and the body of req, and checks that the caller may ask it.
 func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
+	if bad := r.decode(w, req, q); bad != nil {
+		return bad
+	}
+	return authorize(req, q)
+}
+
+func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 	refuse := func(why string) *Error {
 		return &Error{Status: http.StatusBadRequest, What: r.title(req.PathValue), Why: why}
 	}

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // role is what a user may do. Each role includes the previous one.
@@ -26,7 +27,7 @@ const (
 	everything
 )
 
-var roles = []string{admin.ConsoleLook, admin.ConsoleNetworks, admin.ConsoleEverything}
+var roles = admin.Roles()
 
 func (r role) String() string { return roles[r] }
 
@@ -44,14 +45,22 @@ type Logins struct {
 	mu       sync.Mutex // guards the following fields
 	links    map[[32]byte]*session
 	sessions map[[32]byte]*session
+
+	notices      map[string]*notice // see [Logins.noticeOf]
+	noticesSince time.Time
 }
 
 // session is a login, or a login link that has not been used yet.
 type session struct {
-	user    string
-	role    role
-	expires time.Time
+	user     string
+	role     role
+	networks []vl2.NetworkID // it sees only these; none: everything
+	expires  time.Time
+	lasts    func() bool // the login has not ended
+	*notice
+}
 
+type notice struct {
 	mu   sync.Mutex // guards done
 	done string     // confirmation of the last change, for the next page
 }
@@ -121,7 +130,8 @@ func (l *Logins) login(key string) (cookie string, s *session) {
 	}
 	delete(l.links, k)
 	cookie = rand.Text()
-	s = &session{user: link.user, role: link.role, expires: time.Now().Add(l.o.Session)}
+	s = &session{user: link.user, role: link.role, expires: time.Now().Add(l.o.Session), notice: new(notice)}
+	s.lasts = func() bool { return l.find(cookie) != nil }
 	l.sessions[sha256.Sum256([]byte(cookie))] = s
 	return cookie, s
 }
@@ -129,12 +139,18 @@ func (l *Logins) login(key string) (cookie string, s *session) {
 // of returns the session of a request, nil if there is none.
 func (l *Logins) of(r *http.Request) *session {
 	for _, c := range r.CookiesNamed(l.o.cookie()) {
-		l.mu.Lock()
-		s := l.sessions[sha256.Sum256([]byte(c.Value))]
-		l.mu.Unlock()
-		if s != nil && time.Now().Before(s.expires) {
+		if s := l.find(c.Value); s != nil {
 			return s
 		}
+	}
+	return nil
+}
+
+func (l *Logins) find(cookie string) *session {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.sessions[sha256.Sum256([]byte(cookie))]; s != nil && time.Now().Before(s.expires) {
+		return s
 	}
 	return nil
 }
@@ -148,14 +164,14 @@ func (l *Logins) logout(r *http.Request) {
 	}
 }
 
-func (s *session) setNotice(done string) {
+func (s *notice) setNotice(done string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done = done
 }
 
 // takeNotice returns and clears the confirmation of the last change.
-func (s *session) takeNotice() string {
+func (s *notice) takeNotice() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	done := s.done

@@ -24,8 +24,11 @@ const perPage = 50
 func networkList() *page {
 	return &page{
 		path: "/networks", template: "networks.html", title: "Networks", tab: "/networks", every: 2 * time.Second,
-		show: func(q *request) (any, error) { return q.Source.Networks(q.Context()) },
-		do:   map[string]action{"create": {networks, createNetwork}},
+		show: func(q *request) (any, error) {
+			all, err := q.Source.Networks(q.Context())
+			return slices.DeleteFunc(all, func(n admin.Network) bool { return !q.session.covers(n.ID) }), err
+		},
+		do: map[string]action{"create": {networks, createNetwork}},
 	}
 }
 
@@ -63,7 +66,7 @@ func badInput(err error) error {
 // networkData is what all pages of a network show.
 type networkData struct {
 	*admin.Network
-	Part    string // last part of the URL: "", "settings", "services", "rules"
+	Part    string // last part of the URL: "", "settings", "services", "rules", "invitations"
 	Search  string
 	Waiting []admin.FoundDevice
 	Found   *admin.FoundDevices
@@ -151,6 +154,9 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		id, err := vl2.ParseNetworkID(cmp.Or(q.PostForm.Get("network"), q.PathValue("id")))
 		if err != nil {
 			return "", badInput(err)
+		}
+		if !q.session.covers(id) {
+			return "", errOtherNetwork
 		}
 		c := admin.DeviceChanges{Network: id}
 		for _, text := range admin.SplitWords(q.PostForm["device"]...) {

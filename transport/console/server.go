@@ -115,7 +115,7 @@ type page struct {
 func pages() []*page {
 	return []*page{
 		overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), deviceImport(), deviceExport(),
-		peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList(),
+		networkInvitations(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList(),
 	}
 }
 
@@ -190,6 +190,7 @@ type view struct {
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
 	Networks bool // the user may change networks
+	Limited  bool // the user sees only some networks
 	All      bool // the user may change everything
 }
 
@@ -221,9 +222,9 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 		if p.template != "" {
 			p.parsed = template.Must(template.Must(layout.Clone()).ParseFS(files, "pages/"+p.template))
 		}
-		s.mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) })
+		s.mux.HandleFunc("GET "+p.path, s.guarded(func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) }))
 		if p.do != nil {
-			s.mux.HandleFunc("POST "+p.path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, p) })
+			s.mux.HandleFunc("POST "+p.path, s.guarded(func(w http.ResponseWriter, r *http.Request) { s.change(w, r, p) }))
 		}
 	}
 	s.mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
@@ -235,24 +236,13 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 
 // ServeHTTP lets only people who are logged in reach a page. Others get the static files, and a page that explains how to log in.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := w.Header()
-	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cache-Control", "no-store")
 	if !s.known(r.Host) {
+		protect(w.Header())
 		http.Error(w, "The console does not answer to this host name. If it should, add the name to console.names in the configuration of rootd.", http.StatusMisdirectedRequest)
 		return
 	}
-	if err := s.cross.Check(r); err != nil {
-		http.Error(w, "This request comes from another site, so it was refused.", http.StatusForbidden)
+	if s.answeredWithoutLogin(w, r) {
 		return
-	}
-	if name, ok := strings.CutPrefix(r.URL.Path, "/static/"); ok && r.Method == http.MethodGet {
-		if f, err := fs.Stat(files, "static/"+name); err == nil && !f.IsDir() {
-			http.ServeFileFS(w, r, files, "static/"+name)
-			return
-		}
 	}
 	if r.URL.Path == "/login" {
 		s.login(w, r)
@@ -263,6 +253,33 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.showLogin(w, "")
 		return
 	}
+	s.serveSession(w, r, session)
+}
+
+func protect(h http.Header) {
+	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cache-Control", "no-store")
+}
+
+// answeredWithoutLogin refuses a request from another site, or serves a static file.
+func (s *Server) answeredWithoutLogin(w http.ResponseWriter, r *http.Request) bool {
+	protect(w.Header())
+	if err := s.cross.Check(r); err != nil {
+		http.Error(w, "This request comes from another site, so it was refused.", http.StatusForbidden)
+		return true
+	}
+	if name, ok := strings.CutPrefix(r.URL.Path, "/static/"); ok && r.Method == http.MethodGet {
+		if f, err := fs.Stat(files, "static/"+name); err == nil && !f.IsDir() {
+			http.ServeFileFS(w, r, files, "static/"+name)
+			return true
+		}
+	}
+	return false
+}
+
+func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, session *session) {
 	ctx := admin.WithCaller(r.Context(), admin.Caller{Name: session.user, ReadOnly: session.role == look})
 	s.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, sessionKey{}, session)))
 }
@@ -432,7 +449,8 @@ func (s *Server) view(q *request, p *page, data any) *view {
 	role := q.session.role
 	return &view{
 		Options: &s.logins.o, User: q.session.user, Role: role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
-		Data: data, Networks: role >= networks, All: role >= everything, Stale: q.stale, Held: q.held,
+		Data: data, Networks: role >= networks, All: role >= everything, Limited: len(q.session.networks) > 0,
+		Stale: q.stale, Held: q.held,
 	}
 }
 
@@ -492,23 +510,27 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 			return
 		case <-tick.C:
 		}
-		if s.logins.of(q.Request) == nil {
+		if !q.session.lasts() {
 			return
 		}
 	}
 }
 
-// Run serves l until ctx ends.
+// Run serves l until ctx ends. l is nil for a console that is only reached by [Server.ServeAs].
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	defer s.end()
-	if c := s.logins.o.Certificate; c != nil {
-		l = tls.NewListener(l, c)
-	}
 	serving, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { s.trends.watch(serving, s) })
 	defer watching.Wait()
 	defer stop()
+	if l == nil {
+		<-ctx.Done()
+		return nil
+	}
+	if c := s.logins.o.Certificate; c != nil {
+		l = tls.NewListener(l, c)
+	}
 	return admin.Serve(ctx, "the console", &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return serving },

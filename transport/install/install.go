@@ -1,4 +1,4 @@
-// Package install generates and serves the scripts that install the planet on a device.
+// Package install generates and serves the scripts that install the planet on a device, and that redeem an invitation.
 //
 // The scripts use only built-in tools. The shell script holds the planet as arguments of printf, because some routers have no base64. Each
 // script keeps a backup of the device's original planet.
@@ -19,6 +19,11 @@ import (
 //go:embed planet.sh
 var shell string
 
+// sharedShell has the functions that the scripts for the planet and for invitations share.
+//
+//go:embed client.sh
+var sharedShell string
+
 //go:embed planet.ps1
 var powershell string
 
@@ -30,7 +35,9 @@ type Planet struct {
 }
 
 // Shell returns the script for Linux, macOS and FreeBSD.
-func Shell(w Planet) string {
+func Shell(w Planet) string { return fillShell(shell, w) }
+
+func fillShell(script string, w Planet) string {
 	raw := w.AppendBinary(nil)
 	var b strings.Builder
 	for line := range slices.Chunk(raw, 18) {
@@ -44,17 +51,19 @@ func Shell(w Planet) string {
 		}
 		b.WriteString("'\n")
 	}
-	return fill(shell, w, strings.TrimSuffix(b.String(), "\n"), len(raw))
+	return fill(strings.Replace(script, "@CLIENT@", sharedShell, 1), w, strings.TrimSuffix(b.String(), "\n"), len(raw))
 }
 
 // PowerShell returns the script for Windows.
-func PowerShell(w Planet) string {
+func PowerShell(w Planet) string { return fillPowerShell(powershell, w) }
+
+func fillPowerShell(script string, w Planet) string {
 	raw := w.AppendBinary(nil)
 	var lines []string
 	for line := range slices.Chunk([]byte(base64.StdEncoding.EncodeToString(raw)), 76) {
 		lines = append(lines, string(line))
 	}
-	return fill(powershell, w, strings.Join(lines, "\n"), len(raw))
+	return fill(script, w, strings.Join(lines, "\n"), len(raw))
 }
 
 func fill(script string, w Planet, planet string, size int) string {

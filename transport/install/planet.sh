@@ -2,105 +2,10 @@
 # Puts the planet of your own root on this device, restarts ZeroTier, and prints how to undo it.
 # For Linux, OpenWrt, macOS and FreeBSD. Paste all of it into a terminal, or run it with sh.
 
-roots='@ROOTS@'
-relay='@RELAY@' # serves clients over TCP
-
-planet() {
-@PLANET@
-}
-
-fail() {
-  echo "$1" >&2
-  exit 1
-}
-
-# find_client finds the directory of ZeroTier, the command that restarts it, and its command-line tool.
-find_client() {
-  cli=zerotier-cli
-  home=/var/lib/zerotier-one
-  if [ -d '/Library/Application Support/ZeroTier/One' ]; then
-    home='/Library/Application Support/ZeroTier/One'
-    restart='launchctl kickstart -k system/com.zerotier.one'
-  elif [ -d /var/db/zerotier-one ]; then
-    home=/var/db/zerotier-one
-    restart='service zerotier restart'
-  elif [ -f /etc/config/zerotier ]; then
-    restart='/etc/init.d/zerotier restart'
-    find_openwrt_home
-  elif systemctl cat zerotier-one.service >/dev/null 2>&1; then
-    restart='systemctl restart zerotier-one'
-  elif [ -x /etc/init.d/zerotier-one ]; then
-    restart='/etc/init.d/zerotier-one restart'
-  elif [ -d /var/snap/zerotier/common ]; then
-    home=/var/snap/zerotier/common
-    restart='snap restart zerotier'
-    cli=zerotier
-  elif container=$(docker ps --format '{{.Image}} {{.Names}}' 2>/dev/null | sed -n '/planet/d; s/^[^ ]*zerotier[^ ]* //p' | head -n 1) && [ -n "$container" ]; then
-    home=$(docker inspect -f '{{range .Mounts}}{{if eq .Destination "/var/lib/zerotier-one"}}{{.Source}}{{end}}{{end}}' "$container")
-    restart="docker restart $container"
-    cli="docker exec $container zerotier-cli"
-    [ -n "$home" ] || fail "The container $container has no volume for /var/lib/zerotier-one, so it would lose the planet. Nothing was changed."
-  else
-    fail 'No service of ZeroTier was found. Install ZeroTier first: https://www.zerotier.com/download/'
-  fi
-  [ -d "$home" ] || fail "The directory $home does not exist. Start ZeroTier once, then run this again."
-}
-
-# OpenWrt empties the directory of ZeroTier at each start, except for what is in config_path.
-find_openwrt_home() {
-  section=$(uci -q show zerotier | sed -n "s/^zerotier\.\([^.]*\)\.enabled='1'/\1/p" | head -n 1)
-  [ -n "$section" ] || section=$(uci -q show zerotier | sed -n 's/^zerotier\.\([^.]*\)\.config_path=.*/\1/p' | head -n 1)
-  [ -n "$section" ] || fail 'ZeroTier is off: enable it in /etc/config/zerotier, then run this again.'
-  configured=$(openwrt_option config_path)
-  home=${configured:-/etc/zerotier}
-  keep_in_firmware_upgrade
-  if [ -z "$configured" ]; then
-    # Without the copy, ZeroTier runs in this directory, and writes its metrics to flash every five seconds.
-    if mkdir -p "$home" && uci set "zerotier.$section.config_path=$home" && uci set "zerotier.$section.copy_config_path=1"; then
-      uci commit zerotier && return 0
-    fi
-    fail 'Cannot set config_path in /etc/config/zerotier.'
-  elif [ "$(openwrt_option copy_config_path)" != 1 ]; then # the owner may rely on what ZeroTier stores there
-    echo "ZeroTier writes to $home every few seconds. If that is flash memory, let it run in RAM:"
-    echo "  uci set zerotier.$section.copy_config_path=1 && uci commit zerotier && $restart"
-  fi
-}
-
-openwrt_option() {
-  uci -q show zerotier | grep -F "zerotier.$section.$1=" | sed "s/^[^=]*='\(.*\)'/\1/" | tail -n 1
-}
-
-# A firmware upgrade keeps config_path but not its directory. ZeroTier does not start without the directory.
-keep_in_firmware_upgrade() {
-  kept=/etc/sysupgrade.conf
-  ! grep -qsxF -e "${home%/}" -e "${home%/}/" "$kept" || return 0
-  [ -z "$(tail -c 1 "$kept" 2>/dev/null)" ] || echo >>"$kept"
-  echo "${home%/}/" >>"$kept" || fail "Cannot write $kept. Nothing was changed."
-}
-
+@CLIENT@
 main() {
-  PATH=$PATH:/usr/sbin:/sbin:/usr/local/sbin:/usr/local/bin:/snap/bin
-  [ "$(id -u)" = 0 ] || fail 'Run this as root.'
-  umask 022
-  trap '' HUP # the terminal may be connected through ZeroTier
-  find_client
-  file=$home/planet
-  backup=$home/planet.before
-  if grep -Eq "^($roots):" "$home/identity.public" 2>/dev/null; then
-    fail "The ZeroTier in $home has the identity of the root itself, and must not run beside it. Nothing was changed."
-  fi
-
-  planet >"$file.new"
-  if [ "$(wc -c <"$file.new")" -ne @SIZE@ ]; then
-    rm -f "$file.new"
-    fail "Cannot write $file.new: is the disk full? Nothing was changed."
-  fi
-  if [ ! -e "$backup" ]; then # a later run must keep the backup of the first run
-    if [ -e "$file" ]; then cp -p "$file" "$backup"; else : >"$backup"; fi || fail "Cannot write $backup. Nothing was changed."
-  fi
-  mv -f "$file.new" "$file" || fail "Cannot replace $file. Nothing was changed."
-
-  sudo=$(command -v sudo >/dev/null && echo 'sudo ')
+  begin
+  replace_planet
   echo 'The planet is installed. This line undoes it:'
   echo
   echo "  ${sudo}mv -f '$backup' '$file' && $sudo$restart"
@@ -110,19 +15,14 @@ main() {
   echo 'Waiting for the root...'
   tries=30
   while [ "$tries" -gt 0 ]; do
-    if $cli listpeers 2>/dev/null | grep -Eq " ($roots) [^-].* PLANET"; then
+    if root_answers; then
       echo 'The root answers. This device uses it now.'
       exit 0
     fi
     sleep 1
     tries=$((tries - 1))
   done
-  [ ! -S /var/lib/rootd/admin.sock ] || fail 'The root does not answer. rootd runs on this machine: if it has the port of ZeroTier, set another "primaryPort" in local.conf.'
-  echo "The root does not answer yet. Does a firewall block UDP to @ENDPOINTS@? To see it: $sudo$cli peers" >&2
-  [ -z "$relay" ] || fail "If UDP stays blocked, use TCP: put this into $home/local.conf, and restart ZeroTier:
-
-  {\"settings\": {\"tcpFallbackRelay\": \"$relay\"}}
-"
+  explain_silence
   exit 1
 }
 

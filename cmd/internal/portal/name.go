@@ -1,0 +1,163 @@
+package portal
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"golang.org/x/net/idna"
+
+	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/install"
+)
+
+// Pages implements [admin.SignIn].
+func (p *Portal) Pages(context.Context) (*admin.PagesStatus, error) {
+	s := &admin.PagesStatus{Pages: *p.pages.Now(), Served: p.isOn(), Problem: p.certificate.Problem()}
+	if c := p.certificate.Current(); c != nil {
+		s.Expires = c.Leaf.NotAfter.UTC()
+	}
+	return s, nil
+}
+
+// Notices returns what an operator must know about the pages.
+func (p *Portal) Notices() []string {
+	if problem := p.certificate.Problem(); problem != "" {
+		return []string{problem}
+	}
+	return nil
+}
+
+// SetPages implements [admin.SignIn].
+func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.PagesStatus, err error) {
+	if err := onlyLocal(ctx); err != nil {
+		return nil, err
+	}
+	if next.URL != "" {
+		if next.URL, err = cleanURL(next.URL); err != nil {
+			return nil, err
+		}
+	}
+	_, notIP := netip.ParseAddr(hostOf(next.URL))
+	switch acme := next.ACME; {
+	case next.URL == "" && p.signIn.Now().Provider != nil:
+		return nil, admin.Refuse("", "sign-in needs the name", "turn it off first: rootctl sign-in provider none")
+	case acme == nil:
+	case !strings.HasPrefix(next.URL, "https://") || notIP == nil || !strings.Contains(hostOf(next.URL), "."):
+		return nil, admin.Refuse("", "a certificate by ACME needs a domain name, such as zt.example.net", "--no-acme does without")
+	case acme.Directory != "" && !strings.HasPrefix(acme.Directory, "https://"):
+		return nil, admin.Refuse("", "the directory of ACME must begin with https://", "")
+	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):
+		return nil, admin.Refuse("", "the root of the ACME directory is no certificate in PEM form", "")
+	}
+	if err := p.pages.Update(ctx, "set pages", func(pages *admin.Pages) error { *pages = *next; return nil }); err != nil {
+		return nil, err
+	}
+	return p.Pages(ctx)
+}
+
+// cleanURL returns scheme and host of an address as people type it. The result goes into scripts, so it has no special characters.
+func cleanURL(text string) (string, error) {
+	if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
+		text = "https://" + text
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
+		return "", admin.Refuse("", "the pages need a name of their own, without a path", "write zt.example.net, or zt.example.net:8443")
+	}
+	host := strings.TrimSuffix(u.Hostname(), ".")
+	ip, notIP := netip.ParseAddr(host)
+	if notIP != nil {
+		host, err = idna.Lookup.ToASCII(host)
+	}
+	switch {
+	case err != nil || host == "" || strings.HasSuffix(host, ".") || ip.Zone() != "":
+		return "", admin.Refuse("", "that is not a domain name", "write one such as zt.example.net")
+	case u.Scheme != "https" && (u.Scheme != "http" || host != "localhost" && !ip.IsLoopback()):
+		return "", admin.Refuse("", "the pages need https://, because devices run what they send", "")
+	case u.Port() != "" && u.Scheme+u.Port() != "https443":
+		host = net.JoinHostPort(host, u.Port())
+	case ip.Is6():
+		host = "[" + host + "]"
+	}
+	return u.Scheme + "://" + host, nil
+}
+
+func hostOf(address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return ""
+	}
+	return u.Hostname()
+}
+
+func (p *Portal) wantedCertificate() certificate.Order {
+	if pages := p.pages.Now(); pages.ACME != nil {
+		return certificate.Order{Name: hostOf(pages.URL), ACME: *pages.ACME}
+	}
+	return certificate.Order{}
+}
+
+// CertificateByACME returns the certificate of the cluster if a handshake asks for its name, or else nil.
+func (p *Portal) CertificateByACME(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if !p.isNamed(hello.ServerName) {
+		return nil, nil //nolint:nilnil // package tls then takes another one
+	}
+	return p.certificate.Current(), nil
+}
+
+func (p *Portal) isNamed(host string) bool {
+	return host != "" && strings.EqualFold(host, hostOf(p.pages.Now().URL))
+}
+
+// certificateFor gives the pinned key to those who come by an address, so that their lines work whatever happens to the name.
+func (p *Portal) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	if certificate.IsChallenge(hello) {
+		return p.certificate.Answer(hello)
+	}
+	if c, _ := p.CertificateByACME(hello); c != nil {
+		return c, nil
+	}
+	if p.o.Certificate != nil && p.isNamed(hello.ServerName) {
+		return p.o.Certificate(hello)
+	}
+	key, err := p.pinned()
+	if err != nil {
+		return nil, err
+	}
+	return key.certificate, nil
+}
+
+// links returns the ways to a path, the best first: the name once it has a certificate, this member, the others. The log does not have
+// their TCP ports, so it takes them for the same.
+func (p *Portal) links(path string) (all []install.Link, err error) {
+	if pages := p.pages.Now(); pages.URL != "" && (pages.ACME == nil || p.certificate.Current() != nil) {
+		all = append(all, install.Link{URL: pages.URL + path})
+	}
+	key, err := p.pinned()
+	if err != nil {
+		return nil, err
+	}
+	add := func(at netip.AddrPort) {
+		all = append(all, install.Link{URL: "https://" + strings.TrimSuffix(at.String(), ":443") + path, Pin: key.pin})
+	}
+	if own := p.o.Listens(); own.IsValid() {
+		add(own)
+		members := p.state().Members
+		for i := range members {
+			if m := &members[i]; m.ID != p.o.Cluster.ID() && len(m.Endpoints) > 0 {
+				add(netip.AddrPortFrom(m.Endpoints[0].Addr(), own.Port()))
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil, admin.Refuse("", "devices cannot reach this member by HTTPS: it has no TCP port for them",
+			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl pages set --help")
+	}
+	return all, nil
+}

@@ -1,0 +1,96 @@
+package portal
+
+import (
+	"bytes"
+	"cmp"
+	"embed"
+	"encoding/base64"
+	"html/template"
+	"net/http"
+	"time"
+
+	"github.com/rootd/rootd/transport/install"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+//go:embed pages
+var files embed.FS
+
+var templates = template.Must(template.ParseFS(files, "pages/*.html"))
+
+func serveStyle(w http.ResponseWriter, r *http.Request) {
+	http.ServeFileFS(w, r, files, "pages/pages.css")
+}
+
+func (p *Portal) show(w http.ResponseWriter, status int, name string, data any) {
+	var page bytes.Buffer
+	if err := templates.ExecuteTemplate(&page, name, data); err != nil {
+		p.o.Logger.Error("page not shown", "request", name, "error", err)
+		http.Error(w, "This page cannot be shown.", http.StatusInternalServerError)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	w.WriteHeader(status)
+	_, _ = page.WriteTo(w) // the browser may have disconnected
+}
+
+type message struct{ Title, Text, Mood string }
+
+func (p *Portal) showFailure(w http.ResponseWriter, err error) {
+	why := p.public(err)
+	p.show(w, why.status, "message.html", message{"That did not work", why.text, "bad"})
+}
+
+func (p *Portal) showSuccess(w http.ResponseWriter, text string) {
+	p.show(w, http.StatusOK, "message.html", message{"You are in", text, "good"})
+}
+
+// typedWithin is how long a form waits for its device, which has joined before its address was typed.
+const typedWithin = time.Second
+
+// phoneSteps is the page that leads a phone into a network.
+type phoneSteps struct {
+	Action     string // of the form
+	Networks   []namedNetwork
+	PlanetLink string
+	Planet     string // base64
+	AsksName   bool
+	Link       *install.Link // for computers; nil: none
+	Person     string
+	Failure    string
+	Device     string // as typed
+	Name       string
+}
+
+type namedNetwork struct {
+	ID   vl2.NetworkID
+	Name string
+}
+
+func (p *Portal) named(id vl2.NetworkID) namedNetwork {
+	name := ""
+	if n, ok := p.state().Networks.Network(id); ok {
+		name = n.Name
+	}
+	return namedNetwork{id, cmp.Or(name, id.String())}
+}
+
+func (p *Portal) phoneSteps(r *http.Request, networks ...vl2.NetworkID) *phoneSteps {
+	steps := &phoneSteps{Action: r.URL.Path, AsksName: true, Device: r.PostFormValue("device"), Name: r.PostFormValue("name")}
+	if planet := p.state().Planet; planet != nil {
+		steps.PlanetLink, steps.Planet = install.PhoneLink(planet.Raw), base64.StdEncoding.EncodeToString(planet.Raw)
+	}
+	for _, id := range networks {
+		steps.Networks = append(steps.Networks, p.named(id))
+	}
+	return steps
+}
+
+func (p *Portal) showPhone(w http.ResponseWriter, steps *phoneSteps, failure error) {
+	status := http.StatusOK
+	if failure != nil {
+		why := p.public(failure)
+		status, steps.Failure = why.status, why.text
+	}
+	p.show(w, status, "phone.html", steps)
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+func newAPIToken(e *env) *cobra.Command {
+	list := &cobra.Command{
+		Use:     "list",
+		Short:   "List the tokens",
+		Example: "  rootctl api-token list",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			networks, err := e.networksByID(cmd.Context())
+			if err != nil {
+				return err
+			}
+			all, err := e.rootd().APITokens(cmd.Context())
+			return e.print(all, err, func() {
+				for t, row := range rows(e, all, "NAME", "ROLE", "NETWORKS", "UNTIL") {
+					row(t.Name, t.Role, scopeText(&t.Rights, networks), stamp(t.Expires))
+				}
+			})
+		},
+	}
+	revoke := &cobra.Command{
+		Use:     "revoke NAME",
+		Short:   "Revoke a token",
+		Example: "  rootctl api-token revoke ci",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			t, err := e.rootd().RevokeAPIToken(cmd.Context(), args[0])
+			return e.print(t, err, func() { e.printf("token %s is revoked\n", t.Name) })
+		},
+	}
+	return group("api-token", "Let scripts use the admin API over HTTPS",
+		"A token has a role, like a login to the console, and may be limited to some networks.", newAPITokenCreate(e), list, revoke)
+}
+
+func newAPITokenCreate(e *env) *cobra.Command {
+	var q admin.APITokenRequest
+	var flags rightsFlags
+	c := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Make a token",
+		Long: "create prints a token, which the cluster cannot show again. While there is one, the public pages have the admin API below /v1. " +
+			"The role everything includes join tokens, and with them the root's secrets.",
+		Example: "  rootctl api-token create monitor\n  rootctl api-token create ci --role networks --network builds --ttl 365d",
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
+				return err
+			}
+			if q.Rights, err = flags.resolve(cmd.Context(), e); err != nil {
+				return err
+			}
+			q.Name = args[0]
+			t, err := e.rootd().CreateAPIToken(cmd.Context(), &q)
+			return e.print(t, err, func() {
+				pin, path := "", "/networks"
+				if t.Pin != "" {
+					pin = "-k --pinnedpubkey " + t.Pin + " "
+				}
+				if len(t.Networks) > 0 {
+					path += "/" + t.Networks[0].String()
+				}
+				e.fields("token", t.Token, "role", t.Role, "until", stamp(t.Expires))
+				e.printf("\nTry it:\n\n  curl %s-H 'Authorization: Bearer %s' %s%s\n", pin, t.Token, t.URL, path)
+			})
+		},
+	}
+	flags.add(c, "look, networks or everything")
+	c.Flags().Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it works (default: 90d)")
+	return c
+}

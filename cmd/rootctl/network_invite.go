@@ -1,0 +1,120 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"rsc.io/qr"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// secondsFlag is a length of time that may be written in days.
+type secondsFlag uint32
+
+func (s *secondsFlag) Type() string { return "duration" }
+
+func (s *secondsFlag) String() string {
+	if *s == 0 {
+		return "0"
+	}
+	return span(seconds(int64(*s)))
+}
+
+func (s *secondsFlag) Set(text string) error {
+	n, err := admin.ParseSeconds(text)
+	*s = secondsFlag(n)
+	return err
+}
+
+// checkTTL refuses "never" for something that must expire. The API would take 0 for its default.
+func checkTTL(cmd *cobra.Command, seconds uint32) error {
+	if cmd.Flags().Changed("ttl") && seconds == 0 {
+		return usageError("--ttl must be a time, at most 3650d")
+	}
+	return nil
+}
+
+func newNetworkInvite(e *env) *cobra.Command {
+	var q admin.InvitationRequest
+	var tags []string
+	c := &cobra.Command{
+		Use:   "invite NETWORK",
+		Short: "Print one line that lets a device into a network",
+		Long: "invite prints a line for Linux and macOS, one for Windows, and a link for phones. The line installs the planet, joins, is let in, " +
+			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
+			"Devices must reach TCP port 443 of this member. Anybody who has the line can use it, and the cluster cannot show it again.",
+		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +
+			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) (err error) {
+			if q.Tags, err = admin.ReadAll(admin.SplitTags(tags...), n.ParseTag); err != nil {
+				return usageError("--tag: %v", err)
+			}
+			if q.Network = n.ID; q.Uses < 1 {
+				return usageError("--uses must be 1 or more")
+			}
+			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
+				return err
+			}
+			made, err := e.rootd().Invite(cmd.Context(), &q)
+			return e.print(made, err, func() { e.printInvitation(n, made) })
+		}),
+	}
+	f := c.Flags()
+	f.IntVar(&q.Uses, "uses", 1, "how many devices it lets in")
+	f.Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it can be used, such as 30m or 7d (default: 1d)")
+	f.StringVar(&q.Name, "name", "", "name of the device (default: that of its host)")
+	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
+	f.StringVar(&q.Note, "note", "", "for whom or what it is")
+	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
+	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device ten minutes after it has gone, and free its address")
+	return c
+}
+
+func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
+	e.printf("Invitation %s lets %s into %s, until %s.\n", v.ID, plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
+	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)
+	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
+	e.printf("\nOn a phone:\n\n  %s\n\n", v.Link)
+	if code, err := qr.Encode(v.Link, qr.L); err == nil && isTerminal(e.stdout) {
+		e.printf("%s\n", qrText(code))
+	}
+	for _, note := range v.Notes {
+		e.note("note: %s", note)
+	}
+}
+
+func newNetworkInvitation(e *env) *cobra.Command {
+	list := &cobra.Command{
+		Use:               "list NETWORK",
+		Short:             "List the invitations to a network",
+		Example:           "  rootctl network invitation list home",
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) error {
+			all, err := e.rootd().Invitations(cmd.Context(), n.ID)
+			return e.print(all, err, func() {
+				if len(all) == 0 {
+					e.note("no invitations: rootctl network invite %s makes one", nameOf(n))
+					return
+				}
+				for v, row := range rows(e, all, "ID", "STATE", "USED", "UNTIL", "NOTE") {
+					row(v.ID, v.State, fmt.Sprintf("%d of %d", v.Used, v.Uses), stamp(v.Expires), orDash(v.Note))
+				}
+			})
+		}),
+	}
+	revoke := &cobra.Command{
+		Use:               "revoke NETWORK ID",
+		Short:             "Revoke an invitation; the devices that have used it stay",
+		Example:           "  rootctl network invitation revoke home 3f9a1c07be",
+		ValidArgsFunction: e.completeNetworks(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
+			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1]})
+			return e.print(v, err, func() {
+				e.printf("invitation %s is revoked; it has let %s in: see rootctl changes\n", v.ID, plural(v.Used, "device", "devices"))
+			})
+		}),
+	}
+	return group("invitation", "List and revoke invitations", "rootctl network invite makes them.", list, revoke)
+}

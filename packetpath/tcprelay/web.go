@@ -1,0 +1,21 @@
+package tcprelay
+
+import "net"
+
+// tlsHandshake is the first byte that a browser sends. ZeroTier's records only look like TLS, and have no handshake.
+const tlsHandshake = 0x16
+
+// unread is a connection with the bytes that were read from it already.
+type unread struct {
+	net.Conn
+	head []byte
+}
+
+func (u *unread) Read(b []byte) (int, error) {
+	if len(u.head) == 0 {
+		return u.Conn.Read(b)
+	}
+	n := copy(b, u.head)
+	u.head = u.head[n:]
+	return n, nil
+}

@@ -1,0 +1,98 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Invitations is implemented by a [Source] at which devices redeem invitations.
+type Invitations interface {
+	Invite(ctx context.Context, q *InvitationRequest) (*NewInvitation, error)
+	Invitations(ctx context.Context, network vl2.NetworkID) ([]Invitation, error)
+	RevokeInvitation(ctx context.Context, q *InvitationName) (*Invitation, error)
+}
+
+// InvitationTerms are what a device gets by an invitation.
+type InvitationTerms struct {
+	Name       string      `json:"name,omitempty"` // "": that of its host
+	Tags       []DeviceTag `json:"tags,omitempty"`
+	ForSeconds uint32      `json:"for_seconds,omitempty"` // after which its access ends; 0: never
+	Ephemeral  bool        `json:"ephemeral,omitempty"`
+}
+
+// InvitationRequest describes the invitation to make.
+type InvitationRequest struct {
+	Network    vl2.NetworkID `json:"network"`
+	Uses       int           `json:"uses,omitempty"`        // 0: once
+	TTLSeconds uint32        `json:"ttl_seconds,omitempty"` // 0: a day
+	Note       string        `json:"note,omitempty"`
+	InvitationTerms
+}
+
+// Invitation lets devices into a network.
+type Invitation struct {
+	ID      string        `json:"id"`
+	Network vl2.NetworkID `json:"network"`
+	Expires time.Time     `json:"expires"`
+	Uses    int           `json:"uses"`
+	Used    int           `json:"used"`
+	State   string        `json:"state,omitempty"`
+	Note    string        `json:"note,omitempty"`
+	InvitationTerms
+}
+
+// States of an [Invitation].
+const (
+	InvitationOpen    = "open"
+	InvitationUsed    = "used"
+	InvitationExpired = "expired"
+	InvitationRevoked = "revoked"
+)
+
+// NewInvitation has the secret of an invitation in three forms. The cluster cannot show it again.
+type NewInvitation struct {
+	Invitation
+	Shell      string   `json:"shell"` // a line for Linux and macOS
+	PowerShell string   `json:"powershell"`
+	Link       string   `json:"link"`
+	Notes      []string `json:"notes,omitempty"` // for the operator
+}
+
+// InvitationName names an invitation.
+type InvitationName struct {
+	Network vl2.NetworkID `path:"id"`
+	ID      string        `path:"invitation"`
+}
+
+var (
+	invite      = declare("POST /v1/invitations", "invite", "Make an invitation to a network", Invitations.Invite)
+	invitations = value("GET /v1/networks/{id}/invitations", "list invitations", "Invitations to a network, without their secrets",
+		Invitations.Invitations).in("invitations")
+	revokeInvitation = declare("DELETE /v1/networks/{id}/invitations/{invitation}", "revoke invitation {invitation}",
+		"Revoke an invitation; its devices stay", Invitations.RevokeInvitation)
+
+	_ Invitations = (*Client)(nil)
+)
+
+// Invite implements [Invitations].
+func (c *Client) Invite(ctx context.Context, q *InvitationRequest) (*NewInvitation, error) {
+	return invite.do(ctx, c, q)
+}
+
+// Invitations implements [Invitations].
+func (c *Client) Invitations(ctx context.Context, network vl2.NetworkID) ([]Invitation, error) {
+	return invitations.do(ctx, c, &network)
+}
+
+// RevokeInvitation implements [Invitations].
+func (c *Client) RevokeInvitation(ctx context.Context, q *InvitationName) (*Invitation, error) {
+	return revokeInvitation.do(ctx, c, q)
+}
+
+// Detail describes the request for the record of changes.
+func (q *InvitationRequest) Detail() string {
+	return "network " + q.Network.String() + ", " + cmp.Or(q.Note, q.Name, "no note")
+}

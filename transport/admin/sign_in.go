@@ -1,0 +1,171 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// SignIn is implemented by a [Source] that has public pages, at which people sign in.
+type SignIn interface {
+	Pages(ctx context.Context) (*PagesStatus, error)
+	SetPages(ctx context.Context, p *Pages) (*PagesStatus, error)
+	SignInStatus(ctx context.Context) (*SignInStatus, error)
+	// SetProvider refuses a provider that does not answer. An empty issuer turns sign-in off.
+	SetProvider(ctx context.Context, p *Provider) (*SignInStatus, error)
+	SetSignInPolicy(ctx context.Context, p *SignInPolicy) (*SignInStatus, error)
+	SetGroupRole(ctx context.Context, r *GroupRole) (*SignInStatus, error)
+	People(ctx context.Context) ([]Person, error)
+	// BarPerson shuts out all devices of a person, and refuses their sign-ins, or allows these again.
+	BarPerson(ctx context.Context, q *PersonChange) (*Person, error)
+}
+
+// Pages are the settings of the public pages.
+type Pages struct {
+	URL  string `json:"url"`            // such as https://zt.example.net; "": they have only the addresses of the members
+	ACME *ACME  `json:"acme,omitempty"` // nil: a proxy or console.certificate has the certificate
+}
+
+// ACME names the authority that issues the certificate.
+type ACME struct {
+	Directory string `json:"directory,omitempty"` // "": Let's Encrypt
+	Email     string `json:"email,omitempty"`
+	Root      string `json:"root,omitempty"` // PEM, for a directory with a private certificate
+}
+
+// PagesStatus is the state of the public pages.
+type PagesStatus struct {
+	Pages
+	Served  bool      `json:"served"`                     // there is something to serve
+	Expires time.Time `json:"certificate_until,omitzero"` // of the certificate by ACME
+	Problem string    `json:"problem,omitempty"`
+}
+
+// Provider is a provider of OpenID Connect.
+type Provider struct {
+	Issuer       string   `json:"issuer"`
+	ClientID     string   `json:"client_id"`
+	ClientSecret string   `json:"client_secret,omitempty"` // never in an answer
+	Scopes       []string `json:"scopes,omitempty"`        // besides openid, profile and email
+	GroupsClaim  string   `json:"groups_claim,omitempty"`  // "": groups
+	// TrustEmails takes addresses that the provider does not call verified. It is only safe if users cannot choose theirs.
+	TrustEmails bool `json:"trust_emails,omitempty"`
+}
+
+// SignInPolicy says who may sign devices in to a network. One match is enough. A policy that matches nobody turns sign-in off.
+type SignInPolicy struct {
+	Network    vl2.NetworkID `json:"network"`
+	Anybody    bool          `json:"anybody,omitempty"` // who has an account at the provider
+	Emails     []string      `json:"emails,omitempty"`
+	Domains    []string      `json:"domains,omitempty"`
+	Groups     []string      `json:"groups,omitempty"`
+	ForSeconds uint32        `json:"for_seconds,omitempty"` // 0: 30 days
+	Tags       []GroupTag    `json:"tags,omitempty"`        // the first that fits a person sets a tag
+}
+
+// GroupTag is a tag that the devices of a group get.
+type GroupTag struct {
+	Group string `json:"group"`
+	DeviceTag
+}
+
+// GroupRole lets a group sign in to the console. An empty role takes that away.
+type GroupRole struct {
+	Group string `json:"group"`
+	Rights
+}
+
+// SignInStatus has all settings of sign-in.
+type SignInStatus struct {
+	Provider *Provider      `json:"provider"`
+	Callback string         `json:"callback,omitempty"` // the redirect URI to register at the provider
+	Networks []SignInPolicy `json:"networks"`
+	Roles    []GroupRole    `json:"roles"`
+}
+
+// Person is somebody who has signed devices in, or is barred.
+type Person struct {
+	Name       string `json:"name"`
+	Devices    int    `json:"devices"`
+	Authorized int    `json:"authorized"`
+	Barred     bool   `json:"barred"`
+}
+
+// PersonChange bars a person, or readmits them.
+type PersonChange struct {
+	Name   string `json:"name"`
+	Barred bool   `json:"barred"`
+}
+
+const maxSignIn = 32 << 10
+
+var (
+	pages        = plain("GET /v1/pages", "show pages", "Name and certificate of the public pages", SignIn.Pages)
+	setPages     = declare("PUT /v1/pages", "set pages", "Set these; only on the unix socket", SignIn.SetPages).limit(maxSignIn)
+	signInStatus = plain("GET /v1/sign-in", "show sign-in", "The provider, and who may sign in where", SignIn.SignInStatus)
+	setProvider  = declare("PUT /v1/sign-in/provider", "set provider", "Set the provider; only on the unix socket", SignIn.SetProvider)
+	setPolicy    = declare("PUT /v1/sign-in/network", "set sign-in", "Set who may sign in to a network", SignIn.SetSignInPolicy).limit(maxSignIn)
+	setGroupRole = declare("PUT /v1/sign-in/role", "set role", "Give a group a role in the console; only on the unix socket", SignIn.SetGroupRole)
+	people       = plain("GET /v1/people", "list people", "Who has signed devices in", SignIn.People).in("people")
+	barPerson    = declare("PUT /v1/people", "change person", "Shut out all devices of a person, or let them sign in again", SignIn.BarPerson)
+
+	_ SignIn = (*Client)(nil)
+)
+
+// Pages implements [SignIn].
+func (c *Client) Pages(ctx context.Context) (*PagesStatus, error) { return pages.do(ctx, c, &none{}) }
+
+// SetPages implements [SignIn].
+func (c *Client) SetPages(ctx context.Context, p *Pages) (*PagesStatus, error) {
+	return setPages.do(ctx, c, p)
+}
+
+// SignInStatus implements [SignIn].
+func (c *Client) SignInStatus(ctx context.Context) (*SignInStatus, error) {
+	return signInStatus.do(ctx, c, &none{})
+}
+
+// SetProvider implements [SignIn].
+func (c *Client) SetProvider(ctx context.Context, p *Provider) (*SignInStatus, error) {
+	return setProvider.do(ctx, c, p)
+}
+
+// SetSignInPolicy implements [SignIn].
+func (c *Client) SetSignInPolicy(ctx context.Context, p *SignInPolicy) (*SignInStatus, error) {
+	return setPolicy.do(ctx, c, p)
+}
+
+// SetGroupRole implements [SignIn].
+func (c *Client) SetGroupRole(ctx context.Context, r *GroupRole) (*SignInStatus, error) {
+	return setGroupRole.do(ctx, c, r)
+}
+
+// People implements [SignIn].
+func (c *Client) People(ctx context.Context) ([]Person, error) { return people.do(ctx, c, &none{}) }
+
+// BarPerson implements [SignIn].
+func (c *Client) BarPerson(ctx context.Context, q *PersonChange) (*Person, error) {
+	return barPerson.do(ctx, c, q)
+}
+
+// Detail describes the request for the record of changes.
+func (p *Pages) Detail() string { return cmp.Or(p.URL, "no name") }
+
+// Detail describes the request for the record of changes.
+func (p *Provider) Detail() string { return cmp.Or(p.Issuer, "none") }
+
+// Detail describes the request for the record of changes.
+func (p *SignInPolicy) Detail() string { return "network " + p.Network.String() }
+
+// Detail describes the request for the record of changes.
+func (r *GroupRole) Detail() string { return "group " + r.Group + ": " + cmp.Or(r.Role, "none") }
+
+// Detail describes the request for the record of changes.
+func (q *PersonChange) Detail() string {
+	if q.Barred {
+		return q.Name + " shut out"
+	}
+	return q.Name + " readmitted"
+}

@@ -1,0 +1,106 @@
+package install
+
+import (
+	_ "embed"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+//go:embed invitation.sh
+var invitationShell string
+
+//go:embed invitation.ps1
+var invitationPowerShell string
+
+// Link is the address of an invitation at one server.
+type Link struct {
+	URL string // only characters that need no quotes in any shell, but for the brackets of IPv6
+	Pin string // for curl's --pinnedpubkey; "": an authority vouches for the server
+}
+
+// options returns the arguments of curl that verify the server. -k leaves the check to the pin alone.
+func (l Link) options() string {
+	if l.Pin == "" {
+		return ""
+	}
+	return "-k --pinnedpubkey " + l.Pin + " "
+}
+
+func (l Link) download(form string) string {
+	url := l.URL + "/" + form
+	if strings.Contains(url, "[") {
+		url = "-g '" + url + "'"
+	}
+	return "-fsS " + l.options() + url
+}
+
+// ShellLine returns the line for Linux and macOS. Unlike a pipe, it fails if the download does, and never runs a part of the script.
+func (l Link) ShellLine() string { return `sh -c "$(curl ` + l.download("sh") + ` || echo exit 1)"` }
+
+// PowerShellLine returns the line for Windows.
+func (l Link) PowerShellLine() string {
+	return "curl.exe " + l.download("ps1") + " | Out-String | Invoke-Expression"
+}
+
+// Invitation is the data of the scripts that redeem one.
+type Invitation struct {
+	Planet
+	Network     vl2.NetworkID
+	Controllers []vl1.Address // whose networks a device keeps with the planet
+	Links       []Link        // are tried in turn
+	Names       *Names        // nil: the network has none
+}
+
+func (v *Invitation) fill(script, names string) string {
+	var links, controllers []string
+	for _, l := range v.Links {
+		links = append(links, l.options()+l.URL)
+	}
+	for _, a := range v.Controllers {
+		controllers = append(controllers, a.String())
+	}
+	return strings.NewReplacer(
+		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", strings.Join(controllers, "|"), "@LINKS@", strings.Join(links, "\n"),
+		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names,
+	).Replace(script)
+}
+
+// Shell returns the script for Linux, macOS and FreeBSD.
+func (v *Invitation) Shell() string {
+	names := "false\n"
+	if v.Names != nil {
+		if script, err := NamesShell(v.Names); err == nil { // otherwise the domain is no DNS name, and the script says that names are off
+			names = script
+		}
+	}
+	return v.fill(fillShell(invitationShell, v.Planet), names)
+}
+
+// PowerShell returns the script for Windows.
+func (v *Invitation) PowerShell() string {
+	return v.fill(fillPowerShell(invitationPowerShell, v.Planet), "")
+}
+
+// RefusingShell returns a script that only prints why there is no other.
+func RefusingShell(why string) string {
+	return fmt.Sprintf("echo '%s Nothing was changed.' >&2\nexit 1\n", plainText(why))
+}
+
+// RefusingPowerShell is [RefusingShell] for Windows.
+func RefusingPowerShell(why string) string {
+	return fmt.Sprintf("throw '%s Nothing was changed.'\n", plainText(why))
+}
+
+// plainText removes what could end a string in single quotes. PowerShell knows several such quotes.
+func plainText(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' || r == '\'' || r == '\\' {
+			return -1
+		}
+		return r
+	}, text)
+}
