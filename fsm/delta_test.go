@@ -140,9 +140,10 @@ func TestDocumentIsReplacedOnlyAsItWasRead(t *testing.T) {
 	m := withRequests(t)
 	first, second := m.View().State().ReplaceDocument("backup", "ann's"), m.View().State().ReplaceDocument("backup", "bo's")
 	m.must(first)
-	m.must(first)
-	if err := m.do(second).Err; !errors.Is(err, fsm.ErrDocumentChanged) {
-		t.Errorf("the second change: %v", err)
+	for _, late := range []fsm.Command{first, second} { // two members that count the same step write the same text
+		if err := m.do(late).Err; !errors.Is(err, fsm.ErrDocumentChanged) {
+			t.Errorf("the second change: %v", err)
+		}
 	}
 	if again := m.restarted(); again.View().State().Document("backup") != "ann's" || again.Hash() != m.Hash() {
 		t.Errorf("a snapshot has %v", again.View().State().Documents)

@@ -61,10 +61,10 @@ func (d *Document) wire(w *wire) {
 
 func (c *SetDocument) apply(f *FSM) error {
 	switch present := f.st.Document(c.Name); {
+	case sha256.Sum256([]byte(present)) != c.Replaces: // also if the texts are equal: two members may have counted the same step
+		return ErrDocumentChanged
 	case present == c.Text:
 		return nil
-	case sha256.Sum256([]byte(present)) != c.Replaces:
-		return ErrDocumentChanged
 	}
 	all := slices.DeleteFunc(slices.Clone(f.st.Documents), func(d Document) bool { return d.Name == c.Name })
 	if len(all) == maxDocuments {

@@ -345,6 +345,8 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 	case len(from.moonEndpoints()) > 0:
 		e.printf("  2. clients:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
 			plural(from.peers.Count, "client", "clients"))
+	case running:
+		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port 443, too\n")
 	default:
 		e.printf("  2. on each client: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
 	}

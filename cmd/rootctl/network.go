@@ -96,7 +96,7 @@ func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOpt
 	}
 	return e.print(n, err, func() {
 		e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(c.Routes, ", ")))
-		e.note("next: on each device, zerotier-cli join %s; then here, rootctl network device list %s", n.ID, name)
+		e.note("next: rootctl network invite %[2]s; or on a device with the planet, zerotier-cli join %[1]s", n.ID, name)
 	})
 }
 

@@ -3,7 +3,10 @@ package main_test
 import (
 	"net/netip"
 	"os"
+	"regexp"
 	"strings"
+
+	"github.com/oauth2-proxy/mockoidc"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -27,12 +30,9 @@ var scenarios = map[string]scenario{
 	"first network": {machines: []string{"fra1"}, clients: []string{"laptop", "desktop"}, chapters: []chapter{
 		{"README.md", []step{
 			{at: "git clone", not: internet},
-			{at: "sudo install", before: "ln -s . bin"},
-			{at: "sudo rootctl network create", keep: "NETWORK-ID=[0-9a-f]{16}"},
-			{at: "ssh root@203.0.113.1 rootctl planet install", on: "laptop", until: "The root answers"},
-			{at: "sudo zerotier-cli join", until: "200 join"},
-			{at: "sudo rootctl network device list", on: "fra1", do: func(r *reader) { r.ask("DEVICE-ID") }, until: "waiting"},
-			{at: "make run", do: (*reader).ping, not: minutes},
+			{at: "sudo rootctl init", do: func(r *reader) { r.copyPrograms("fra1") }, before: "ln -s . bin"},
+			{at: "sudo rootctl network invite", keep: `LINE=sh -c .*`},
+			{at: "make run", do: (*reader).acceptInvitation, not: minutes},
 			{at: "make test", not: minutes},
 		}},
 		{"docs/networks.md", []step{
@@ -43,6 +43,13 @@ var scenarios = map[string]scenario{
 			{at: "# home.rules", save: "/release/home.rules", before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop"},
 			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
 				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},
+		}},
+		{"docs/invitations.md", []step{
+			{at: "sudo rootctl network invite", keep: "INVITATION-ID=[0-9a-f]{10}"},
+		}},
+		{"docs/sign-in.md", []step{
+			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
+			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
 		}},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
 		{"docs/services.md", []step{
@@ -262,19 +269,30 @@ func (r *reader) ask(names ...string) {
 	}
 }
 
-// ping repeats the laptop's setup on the desktop, and pings the desktop from the laptop.
-func (r *reader) ping() {
-	desktop, ok := r.machines["desktop"]
-	if !ok {
+// acceptInvitation runs the line of an invitation on both clients, and pings the desktop from the laptop.
+func (r *reader) acceptInvitation() {
+	if _, ok := r.machines["desktop"]; !ok {
 		return
 	}
-	id := strings.NewReplacer(r.words...).Replace("NETWORK-ID")
-	desktop.run(r.T, "bash", "-ec", "ssh root@203.0.113.1 cat /var/lib/rootd/planet >/var/lib/zerotier-one/planet; systemctl restart zerotier-one; until zerotier-cli join "+id+"; do sleep 0.2; done")
-	r.machines["fra1"].run(r.T, "bash", "-ec", `until [ $(rootctl network device list home | grep -c '1.14.1') = 2 ]; do sleep 0.2; done
-		rootctl network device authorize home $(rootctl network device list home | grep '1.14.1' | cut -c1-10)`)
-	out := r.machines["laptop"].run(r.T, "bash", "-ec", `ip=$(ssh root@203.0.113.1 rootctl network device list home | grep "^$(ssh root@203.0.113.3 zerotier-cli info | cut -d' ' -f3)" | grep -o '10[.][0-9.]*')
-		until ping -c 1 -W 1 $ip; do :; done`)
-	r.Logf("%s", out)
+	line := strings.NewReplacer(r.words...).Replace("LINE")
+	r.Logf("%s", r.machines["laptop"].run(r.T, "bash", "-c", line))
+	welcome := r.machines["desktop"].run(r.T, "bash", "-c", line)
+	ip := regexp.MustCompile(`desktop\.home\.zt, (\d+\.\d+\.\d+\.\d+)`).FindStringSubmatch(welcome)
+	if ip == nil {
+		r.Fatal(welcome)
+	}
+	r.Logf("%s", r.machines["laptop"].run(r.T, "bash", "-c", "until ping -c 1 -W 1 "+ip[1]+"; do :; done"))
+}
+
+// startProvider starts a provider of OpenID Connect on the first machine.
+func (r *reader) startProvider() {
+	r.machines["fra1"].inside(r.T)
+	provider, err := mockoidc.Run()
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() { _ = provider.Shutdown() })
+	r.words = append(r.words, "https://id.example.net", provider.Issuer())
 }
 
 // devices returns clients of the root at the first machine.

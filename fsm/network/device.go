@@ -11,6 +11,9 @@ func (d *Device) Barred() bool { return d.ShutOut() && !d.Lapsed }
 // HasAccess reports whether the device is authorized at a time, in ms. The log learns of an end a moment later, and only with a quorum.
 func (d *Device) HasAccess(now int64) bool { return d.Authorized && (d.Until == 0 || now < d.Until) }
 
+// Passing reports whether the device is in the network only for a time.
+func (d *Device) Passing() bool { return d.Until != 0 || d.Lapsed || d.Ephemeral && !d.Barred() }
+
 // settleEnd makes the end of the access fit a change that has set some fields. An end belongs to one authorization.
 func (d *Device) settleEnd(set Fields, wasAuthorized bool) {
 	if !d.Authorized || !wasAuthorized && set&DeviceUntil == 0 {

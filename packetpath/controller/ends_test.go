@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -122,6 +123,24 @@ func TestEphemeralDevices(t *testing.T) {
 	})
 }
 
+func TestFilesLeavePassingDevicesAlone(t *testing.T) {
+	whileLeading(t, func(l *leading) {
+		const guest = vl1.Address(0x1000000001)
+		l.authorize(guest, true, 60)
+		exported, err := l.ExportNetwork(l.Context(), l.home)
+		if err != nil {
+			l.Fatal(err)
+		}
+		for _, in := range []bool{true, false} {
+			_, err := l.ApplyNetwork(l.Context(), &admin.NetworkFile{File: []byte(exported.File), Prune: true})
+			if d := l.stored(guest); err != nil || d.Authorized != in || d.Lapsed == in {
+				l.Errorf("%+v, %v", d, err)
+			}
+			l.pass(time.Minute, time.Second)
+		}
+	})
+}
+
 func TestHostsWithOneName(t *testing.T) {
 	whileLeading(t, func(l *leading) {
 		for i, want := range []string{"Laptop", "Laptop-2", "Laptop-3"} {
@@ -167,5 +186,9 @@ func snapshotSize(t *testing.T, machine *fsm.FSM) int64 {
 		t.Fatal(err)
 	}
 	defer frozen.Release()
-	return frozen.Size()
+	var snapshot bytes.Buffer
+	if err := frozen.Write(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	return int64(snapshot.Len())
 }

@@ -26,7 +26,15 @@ func (c *Controller) ExportNetwork(_ context.Context, id vl2.NetworkID) (*admin.
 	if !ok {
 		return nil, notFound(id)
 	}
-	file := netfile.Format(new(c.describe(state, n)), loggedDevices(state.Networks, n), c.self.Address)
+	// A file would make the access of a passing device last.
+	lasting := func(yield func(*admin.Device) bool) {
+		for d := range loggedDevices(state.Networks, n) {
+			if !storedDevice(state.Networks, id, d.Address).Passing() && !yield(d) {
+				return
+			}
+		}
+	}
+	file := netfile.Format(new(c.describe(state, n)), lasting, c.self.Address)
 	return &admin.ExportedNetwork{ID: id, File: file}, nil
 }
 

@@ -85,6 +85,9 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 	var first, second, last network.DeviceChanges
 	for _, a := range p.merged.Forget {
 		d, _ := p.before.Networks.Device(p.id, a)
+		if d.Passing() {
+			continue
+		}
 		forget := network.DeviceChange{Forget: true, Set: network.DeviceRevoke, To: network.Device{Network: p.id, Address: a}}
 		first = append(first, release(d), forget)
 	}

@@ -24,6 +24,7 @@ var notInFiles = map[string]string{
 	"Network.Created": "history", "Network.Revision": "history", "Network.Changed": "history",
 	"Device.Created": "history", "Device.Revision": "history", "Device.Changed": "history", "Device.Edited": "history",
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
+	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "only a sign-in sets it",
 	"Route.Flags": "no API sets it", "Route.Metric": "no API sets it",
 }
 

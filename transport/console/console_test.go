@@ -118,6 +118,18 @@ func (m *member) GeoStatus(context.Context) (*admin.GeoStatus, error) {
 	return &admin.GeoStatus{Members: []admin.GeoMember{{Name: "m1", Position: "52.37,4.89"}, {Name: "m2"}}}, nil
 }
 
+func (m *member) Invitations(context.Context, vl2.NetworkID) ([]admin.Invitation, error) {
+	return []admin.Invitation{{ID: "0123456789", State: admin.InvitationOpen, Note: m.name}}, nil
+}
+
+func (*member) Invite(context.Context, *admin.InvitationRequest) (*admin.NewInvitation, error) {
+	return nil, admin.ErrRefused
+}
+
+func (*member) RevokeInvitation(context.Context, *admin.InvitationName) (*admin.Invitation, error) {
+	return nil, admin.ErrNotFound
+}
+
 func (m *member) Changes(context.Context) ([]admin.ChangeRecord, error) {
 	return []admin.ChangeRecord{{By: m.name, What: m.name, Member: m.name}}, nil
 }

@@ -519,11 +519,6 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 // Run serves l until ctx ends. l is nil for a console that is only reached by [Server.ServeAs].
 func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	defer s.end()
-	serving, stop := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() { s.trends.watch(serving, s) })
-	defer watching.Wait()
-	defer stop()
 	if l == nil {
 		<-ctx.Done()
 		return nil
@@ -531,6 +526,11 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 	if c := s.logins.o.Certificate; c != nil {
 		l = tls.NewListener(l, c)
 	}
+	serving, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { s.trends.watch(serving, s) })
+	defer watching.Wait()
+	defer stop()
 	return admin.Serve(ctx, "the console", &http.Server{
 		Handler: s, ReadHeaderTimeout: 10 * time.Second, ReadTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 32 << 10,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelDebug), BaseContext: func(net.Listener) context.Context { return serving },

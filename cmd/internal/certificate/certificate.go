@@ -33,7 +33,8 @@ const ChallengeProtocol = acmez.ACMETLS1Protocol
 
 // Order says which certificate the cluster wants. The zero value is none.
 type Order struct {
-	Name string
+	Name   string
+	Placed int64 // when, in ms: an operator who has mended something orders again, and need not wait for the next attempt
 	admin.ACME
 }
 
@@ -62,14 +63,14 @@ type Keeper struct {
 
 // outcome is the result of the last attempt. It is in the log, so that each member can show it.
 type outcome struct {
-	Name    string `json:"name,omitempty"`
+	Placed  int64  `json:"placed,omitempty"` // of its order
 	Failure string `json:"failure,omitempty"`
 }
 
 const (
 	checkEvery  = time.Second
 	orderWithin = 5 * time.Minute
-	firstRetry  = 15 * time.Second // Let's Encrypt allows five failures an hour
+	firstRetry  = 2 * time.Minute // Let's Encrypt allows five failures an hour
 	retryUpTo   = time.Hour
 	maxFailure  = 600 // bytes
 )
@@ -108,15 +109,15 @@ func (k *Keeper) Current() *tls.Certificate {
 
 // Problem returns why the last order has failed, or "".
 func (k *Keeper) Problem() string {
-	last := k.outcome.Now()
-	if last.Failure == "" || last.Name != k.o.Wanted().Name {
+	last, order := k.outcome.Now(), k.o.Wanted()
+	if last.Failure == "" || last.Placed != order.Placed {
 		return ""
 	}
 	have := "there is none"
 	if c := k.Current(); c != nil {
 		have = "the present one ends at " + c.Leaf.NotAfter.UTC().Format("2006-01-02 15:04Z")
 	}
-	return fmt.Sprintf("no new certificate for %s (%s): %s", last.Name, have, last.Failure)
+	return fmt.Sprintf("no new certificate for %s (%s): %s", order.Name, have, last.Failure)
 }
 
 // IsChallenge reports whether a handshake comes from an authority.
@@ -248,7 +249,7 @@ func (k *Keeper) order(ctx context.Context, order *Order) error {
 }
 
 func (k *Keeper) report(ctx context.Context, order *Order, err error) {
-	next := outcome{Name: order.Name}
+	next := outcome{Placed: order.Placed}
 	if err != nil {
 		next.Failure = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxFailure, strings.Join(strings.Fields(err.Error()), " ")), "?")
 		k.o.Logger.Warn("no certificate by ACME; retrying", "name", order.Name, "error", next.Failure)

@@ -16,9 +16,15 @@ import (
 	"github.com/rootd/rootd/transport/install"
 )
 
+// pagesSettings is the document about the pages.
+type pagesSettings struct {
+	admin.Pages
+	Set int64 `json:"set"` // when, in ms
+}
+
 // Pages implements [admin.SignIn].
 func (p *Portal) Pages(context.Context) (*admin.PagesStatus, error) {
-	s := &admin.PagesStatus{Pages: *p.pages.Now(), Served: p.isOn(), Problem: p.certificate.Problem()}
+	s := &admin.PagesStatus{Pages: p.pages.Now().Pages, Served: p.isOn(), Problem: p.certificate.Problem()}
 	if c := p.certificate.Current(); c != nil {
 		s.Expires = c.Leaf.NotAfter.UTC()
 	}
@@ -55,7 +61,8 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):
 		return nil, admin.Refuse("", "the root of the ACME directory is no certificate in PEM form", "")
 	}
-	if err := p.pages.Update(ctx, "set pages", func(pages *admin.Pages) error { *pages = *next; return nil }); err != nil {
+	set := func(pages *pagesSettings) error { *pages = pagesSettings{*next, p.now().UnixMilli()}; return nil }
+	if err := p.pages.Update(ctx, "set pages", set); err != nil {
 		return nil, err
 	}
 	return p.Pages(ctx)
@@ -98,7 +105,7 @@ func hostOf(address string) string {
 
 func (p *Portal) wantedCertificate() certificate.Order {
 	if pages := p.pages.Now(); pages.ACME != nil {
-		return certificate.Order{Name: hostOf(pages.URL), ACME: *pages.ACME}
+		return certificate.Order{Name: hostOf(pages.URL), Placed: pages.Set, ACME: *pages.ACME}
 	}
 	return certificate.Order{}
 }

@@ -48,7 +48,7 @@ type Portal struct {
 	pinned      func() (*pinnedKey, error)
 	certificate *certificate.Keeper
 
-	pages       *document.Of[admin.Pages]
+	pages       *document.Of[pagesSettings]
 	signIn      *document.Of[signInSettings]
 	tokens      *document.Of[[]apiToken]
 	invitations [shards]*document.Of[[]invitation]
@@ -74,7 +74,7 @@ func New(o Options) *Portal {
 	c := o.Cluster
 	p := &Portal{
 		o: o, key: backup.NewKey(o.Identity), limiter: packetpath.NewPrefixLimiter(1<<12, requestRate, requestBurst), direct: newHandedConns(),
-		pages: document.New[admin.Pages](c, "pages"), signIn: document.New[signInSettings](c, "sign-in"), tokens: document.New[[]apiToken](c, "API tokens"),
+		pages: document.New[pagesSettings](c, "pages"), signIn: document.New[signInSettings](c, "sign-in"), tokens: document.New[[]apiToken](c, "API tokens"),
 	}
 	p.pageKey, _ = hkdf.Key(sha256.New, []byte(o.Identity.SecretString()), nil, "rootd sign-in pages", sha256.Size) // fails only for a wrong size
 	for i := range p.invitations {
