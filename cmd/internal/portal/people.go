@@ -57,21 +57,17 @@ func (p *Portal) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.P
 	if !isPrintable(name, maxPerson) || !strings.Contains(name, "@") && !strings.HasPrefix(name, subjectPrefix) {
 		return nil, admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
 	}
-	mark := func(c *signInSettings) error {
-		if c.Barred = slices.DeleteFunc(c.Barred, func(other string) bool { return other == name }); q.Barred {
-			c.Barred = append(c.Barred, name)
+	change := func(s *fsm.State, c *signInSettings) ([]fsm.Command, error) {
+		if c.Barred = slices.DeleteFunc(c.Barred, func(other string) bool { return other == name }); !q.Barred {
+			return nil, nil
 		}
-		return nil
+		c.Barred = append(c.Barred, name)
+		return shutOut(s, name), nil
 	}
-	// After this first step no further device can sign in, so the second one finds them all.
-	err := p.signIn.Update(admin.WithAttempt(ctx, nil), "change person", mark)
+	// A device may sign in while the first change is on its way. None can after it, so the second one finds them all.
+	err := p.signIn.Edit(admin.WithAttempt(ctx, nil), "change person", change)
 	if err == nil {
-		err = p.signIn.Edit(ctx, "change person", func(s *fsm.State, c *signInSettings) ([]fsm.Command, error) {
-			if !q.Barred {
-				return nil, mark(c)
-			}
-			return shutOut(s, name), mark(c)
-		})
+		err = p.signIn.Edit(ctx, "change person", change)
 	}
 	who := p.people(p.state())[name]
 	who.Name = name
