@@ -68,20 +68,28 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
-	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device ten minutes after it has gone, and free its address")
+	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
+	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device some minutes after it has gone, and free its address")
 	return c
 }
 
 func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
-	e.printf("Invitation %s lets %s into %s, until %s.\n", v.ID, plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
+	defer func() {
+		for _, note := range v.Notes {
+			e.note("note: %s", note)
+		}
+	}()
+	terms := fmt.Sprintf("%s into %s, until %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
+	if v.ID == "" {
+		e.printf("It would let %s.\nNothing was changed (--dry-run).\n", terms)
+		return
+	}
+	e.printf("Invitation %s lets %s.\n", v.ID, terms)
 	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)
 	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
 	e.printf("\nOn a phone:\n\n  %s\n\n", v.Link)
 	if code, err := qr.Encode(v.Link, qr.L); err == nil && isTerminal(e.stdout) {
 		e.printf("%s\n", qrText(code))
-	}
-	for _, note := range v.Notes {
-		e.note("note: %s", note)
 	}
 }
 
@@ -104,17 +112,26 @@ func newNetworkInvitation(e *env) *cobra.Command {
 			})
 		}),
 	}
-	revoke := &cobra.Command{
+	return group("invitation", "List and revoke invitations", "rootctl network invite makes them.", list, newInvitationRevoke(e))
+}
+
+func newInvitationRevoke(e *env) *cobra.Command {
+	var dryRun bool
+	c := &cobra.Command{
 		Use:               "revoke NETWORK ID",
 		Short:             "Revoke an invitation; the devices that have used it stay",
 		Example:           "  rootctl network invitation revoke home 3f9a1c07be",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1]})
+			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun})
 			return e.print(v, err, func() {
-				e.printf("invitation %s is revoked; it has let %s in: see rootctl changes\n", v.ID, plural(v.Used, "device", "devices"))
+				e.printf("invitation %s is %s; it has let %s in: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
+				if dryRun {
+					e.printf("Nothing was changed (--dry-run).\n")
+				}
 			})
 		}),
 	}
-	return group("invitation", "List and revoke invitations", "rootctl network invite makes them.", list, revoke)
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the invitation; change nothing")
+	return c
 }

@@ -31,6 +31,7 @@ func TestInvitations(t *testing.T) {
 	s := newSite(t, 1)
 	v, all := s.visitor(0), s.asking(s.home, 5)
 	laptop, phone, barred, late, guest := all[0], all[1], all[2], all[3], all[4]
+	s.says("Nothing was changed", "network", "invite", "home", "--dry-run")
 	if status, page := v.try(http.MethodGet, "/", ""); status != 0 {
 		t.Errorf("a page is served before the first invitation: %s", page)
 	}
@@ -44,6 +45,10 @@ func TestInvitations(t *testing.T) {
 	s.ctl("network", "device", "deauthorize", "home", barred.id.Address.String())
 	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/check", deviceForm(barred))
 	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/redeem", deviceForm(barred))
+	s.ctl("access", "deny", late.id.Address.String(), "--yes")
+	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/redeem", deviceForm(late))
+	s.ctl("access", "forget", late.id.Address.String())
+	s.says("is open", "network", "invitation", "revoke", "home", once.ID, "--dry-run")
 	v.gets(http.StatusNotFound, "no such invitation", "POST "+at+"x/redeem", deviceForm(laptop))
 	v.gets(http.StatusConflict, "not the address of a device", "POST "+at, form("device", "laptop"))
 	elsewhere := devices(t, 6, readPlanet(t, s.members[0]), s.members[0].UDP)[5]

@@ -90,8 +90,9 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 		if d.Pending() {
 			continue // it was pending in the archive, and becomes pending again if it still asks
 		}
-		old, _ := w.s.Device(n.ID, d.Address)
-		change(old, w.restored(n, d, old, readmit || !known))
+		if old, stays := w.s.Device(n.ID, d.Address); stays || !d.Ephemeral {
+			change(old, w.restored(n, d, old, readmit || !known))
+		}
 	}
 	for _, old := range slices.Collect(w.s.Devices(n.ID)) {
 		if d, ok := from.Device(n.ID, old.Address); !ok || d.Pending() {
@@ -115,6 +116,8 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	}
 	if next.Lapsed = !next.Authorized && old != nil && old.Lapsed; !next.Authorized {
 		next.Until = 0
+	} else if old != nil && old.Authorized { // a restore neither ends an access nor prolongs it
+		next.Until, next.Ephemeral, next.Owner = old.Until, old.Ephemeral, old.Owner
 	}
 	if old != nil && !next.HasKey {
 		next.Key, next.HasKey = old.Key, old.HasKey

@@ -2,6 +2,7 @@ package network_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -197,4 +198,32 @@ func BenchmarkRestore(b *testing.B) {
 			}
 		}
 	})
+}
+
+func TestRestoreKeepsTheEndsOfAccess(t *testing.T) {
+	const limited, lapsed, runner = 1, 2, 3
+	w := network.NewWriter(nil)
+	change := func(index uint64, c network.DeviceChange) {
+		t.Helper()
+		c.To.Network = home
+		if err := w.Devices(index, int64(1000*index), network.DeviceChanges{c}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(lan(w, home, "10.1.0.0/24", "10.1.0.1", "10.1.0.9"), w.Devices(2, 2000, authorize(home, limited, lapsed, runner))); err != nil {
+		t.Fatal(err)
+	}
+	change(3, network.DeviceChange{Set: network.DeviceEphemeral, To: network.Device{Address: runner, Ephemeral: true}})
+	monday := w.Set()
+	change(4, network.DeviceChange{Set: network.DeviceUntil, To: network.Device{Address: limited, Until: 99_000}})
+	change(5, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceLapsed, To: network.Device{Address: lapsed, Lapsed: true}})
+	change(6, network.DeviceChange{Forget: true, To: network.Device{Address: runner}})
+	if err := w.Restore(7, 7000, monday, false); err != nil {
+		t.Fatal(err)
+	}
+	a, _ := w.Set().Device(home, limited)
+	b, _ := w.Set().Device(home, lapsed)
+	if _, back := w.Set().Device(home, runner); back || a.Until != 99_000 || b.Authorized || b.Barred() {
+		t.Errorf("the runner is back: %v\nlimited: %+v\nlapsed: %+v", back, a, b)
+	}
 }

@@ -29,6 +29,7 @@ type InvitationRequest struct {
 	Uses       int           `json:"uses,omitempty"`        // 0: once
 	TTLSeconds uint32        `json:"ttl_seconds,omitempty"` // 0: a day
 	Note       string        `json:"note,omitempty"`
+	DryRun     bool          `json:"dry_run,omitempty"` // the answer has no ID and no secret
 	InvitationTerms
 }
 
@@ -65,6 +66,7 @@ type NewInvitation struct {
 type InvitationName struct {
 	Network vl2.NetworkID `path:"id"`
 	ID      string        `path:"invitation"`
+	DryRun  bool          `query:"dry_run"`
 }
 
 var (
@@ -91,6 +93,9 @@ func (c *Client) Invitations(ctx context.Context, network vl2.NetworkID) ([]Invi
 func (c *Client) RevokeInvitation(ctx context.Context, q *InvitationName) (*Invitation, error) {
 	return revokeInvitation.do(ctx, c, q)
 }
+
+func (q *InvitationRequest) preview() bool { return q.DryRun }
+func (q *InvitationName) preview() bool    { return q.DryRun }
 
 // Detail describes the request for the record of changes.
 func (q *InvitationRequest) Detail() string {

@@ -154,7 +154,7 @@ type Device struct {
 	// Until is when its access ends. Lapsed is true after that: unlike a device that was shut out, it can use an invitation or sign in.
 	Until     time.Time `json:"until,omitzero"`
 	Lapsed    bool      `json:"lapsed,omitempty"`
-	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for ten minutes
+	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for some minutes
 	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in
 	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`

@@ -90,11 +90,12 @@ func (p *Portal) awaitAsking(ctx context.Context, id vl2.NetworkID, a vl1.Addres
 
 // admissible returns a device that may be let in, or why not. The error is [errIsIn] if there is no need.
 func (p *Portal) admissible(s *fsm.State, id vl2.NetworkID, a vl1.Address) (*network.Device, error) {
+	rule, hasRule := s.Access.Rule(a)
 	switch d, known := s.Networks.Device(id, a); {
+	case hasRule && rule.Verdict == fsm.AccessDeny, known && d.Barred():
+		return nil, errBarred
 	case !known:
 		return &network.Device{Network: id, Address: a}, nil
-	case d.Barred():
-		return nil, errBarred
 	case d.HasAccess(p.now().UnixMilli()) && d.Edited: // otherwise a public network has let it in, without a name
 		return d, errIsIn
 	default:

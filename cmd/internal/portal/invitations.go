@@ -149,6 +149,13 @@ func (p *Portal) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin
 		Hash: hashOf(code), Network: ref, Expires: p.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTTL)).Round(time.Second),
 		Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
 	}
+	if q.DryRun {
+		plan := &admin.NewInvitation{Invitation: v.describe(p.now())}
+		if plan.ID = ""; getsNames(n) {
+			plan.Notes = []string{"the network gets the service dns, so that devices have names"}
+		}
+		return plan, nil
+	}
 	made := &admin.NewInvitation{
 		Invitation: v.describe(p.now()), Shell: links[0].ShellLine(), PowerShell: links[0].PowerShellLine(), Link: links[0].URL, Notes: p.addNames(ctx, n),
 	}
@@ -167,9 +174,13 @@ func (p *Portal) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin
 	})
 }
 
-// addNames gives a network a DNS service before its first device. Later, the lack of one may be the operator's choice.
+// getsNames reports whether a network gets a DNS service with an invitation. After its first device, the lack of one may be a choice.
+func getsNames(n *network.Entry) bool {
+	return n.Authorized+len(n.Services)+len(n.DNSServers) == 0 && n.DNSDomain == ""
+}
+
 func (p *Portal) addNames(ctx context.Context, n *network.Entry) (notes []string) {
-	if n.Authorized > 0 || len(n.Services)+len(n.DNSServers) > 0 || n.DNSDomain != "" {
+	if !getsNames(n) {
 		return nil
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
@@ -198,16 +209,26 @@ func (p *Portal) Invitations(_ context.Context, id vl2.NetworkID) ([]admin.Invit
 }
 
 // RevokeInvitation implements [admin.Invitations].
-func (p *Portal) RevokeInvitation(ctx context.Context, q *admin.InvitationName) (revoked *admin.Invitation, err error) {
+func (p *Portal) RevokeInvitation(ctx context.Context, q *admin.InvitationName) (*admin.Invitation, error) {
 	id := strings.ToLower(q.ID)
-	err = p.shardOf(id).Update(ctx, "revoke invitation "+id, func(all *[]invitation) error {
-		i := slices.IndexFunc(*all, func(v invitation) bool { return v.id() == id && v.Network.ID == q.Network })
+	find := func(all []invitation) (*invitation, error) {
+		i := slices.IndexFunc(all, func(v invitation) bool { return v.id() == id && v.Network.ID == q.Network })
 		if i < 0 {
-			return &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: "rootctl network invitation list shows them"}
+			return nil, &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: "rootctl network invitation list shows them"}
 		}
-		(*all)[i].Revoked = true
-		revoked = new((*all)[i].describe(p.now()))
-		return nil
-	})
-	return revoked, err
+		return &all[i], nil
+	}
+	v, err := find(*p.shardOf(id).Now())
+	if err == nil && !q.DryRun {
+		err = p.shardOf(id).Update(ctx, "revoke invitation "+id, func(all *[]invitation) (err error) {
+			if v, err = find(*all); err == nil {
+				v.Revoked = true
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	return new(v.describe(p.now())), nil
 }
