@@ -29,6 +29,9 @@ func (w *worker) whois(s *session, p vl1.Packet, from origin) {
 			continue
 		}
 		id, ok := w.identity(a)
+		if u := w.root.upstream.Load(); !ok && u != nil && (*u).Forwards() && w.budget == unlimited && !w.refuses(s.id.Address) {
+			id, ok = (*u).LookUp(a)
+		}
 		if !ok {
 			w.inc(WhoisUnknown)
 			continue

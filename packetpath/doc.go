@@ -20,6 +20,7 @@
 //	access.go     devices that may not use the root         frames.go     packets from and to services
 //	stats.go      counters and rates                        roam.go       peers that change their address
 //	partners.go   introduces them to their partners again   reset.go      makes a client test its direct paths
+//	upstream.go   packets from and to a foreign planet
 //
 // # Goroutines
 //

@@ -44,6 +44,9 @@ func (m *Messenger) ToDevice(device *vl1.Identity, back ReturnPath, verb vl1.Ver
 	if w.root.fenced.Load() {
 		return false
 	}
+	if u := w.root.upstreamOf(device.Address); u != nil {
+		return u.Answer(Wire{w}, append(w.packet(device.Address, verb), payload...), Origin{back.from})
+	}
 	s := w.root.sessions.get(device.Address)
 	if to, other := w.elsewhere(device.Address, s); other {
 		c := contact{device: *device}

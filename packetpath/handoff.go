@@ -232,7 +232,7 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 	w.inc(HandoffMuted)
 	switch p.Verb() {
 	case vl1.VerbMulticastLike:
-		w.like(s, p)
+		w.like(s.id.Address, p)
 	case vl1.VerbHello:
 		l := &s.leaving[family(at.addr.Addr())]
 		if l.arrived.Load() && s.claimed.since(w.now) > mutedClaims {

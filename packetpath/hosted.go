@@ -149,6 +149,9 @@ func (w *worker) announceToRoots() {
 		if other.Identity == r.self.Identity {
 			continue
 		}
+		if u := r.upstream.Load(); u != nil && (*u).IsRoot(other.Identity.Address) {
+			continue // only one member speaks to it
+		}
 		if !state.Networks.Empty() {
 			if key, err := r.self.Agree(&other.Identity.Key); err == nil {
 				w.announce(&r.self.Identity, &key, other)
@@ -260,7 +263,7 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 		w.presented(c.device.Address, p)
 	case vl1.VerbMulticastLike:
 		if s != nil {
-			w.like(s, p)
+			w.like(s.id.Address, p)
 		}
 	case vl1.VerbMulticastGather: // clients take the answer from the root, too
 		if s != nil {

@@ -72,12 +72,13 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.dropClosed(s)
 	w.rerouted(s, route)
 	if w.now-s.heard.Load() > sessionExpiry || w.addressTaken(s) {
-		w.root.sessions.remove(s)
-		w.root.access.forget(s)
-		w.revoke(s.id.Address)
+		w.endSession(s)
 		return
 	}
 	w.checkLane(s)
+	if u := w.root.upstream.Load(); u != nil && (*u).IsRoot(s.id.Address) {
+		return // only one member speaks to it
+	}
 	if w.refuses(s.id.Address) {
 		if w.guard.MayAskController(s.id.Address) {
 			w.keepWarm(s) // it may be authorized at any time, and is reachable then
@@ -92,6 +93,12 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.askProbe(s, book)
 	w.updatePlanet(s, book)
 	w.consider(s)
+}
+
+func (w *worker) endSession(s *session) {
+	w.root.sessions.remove(s)
+	w.root.access.forget(s)
+	w.revoke(s.id.Address)
 }
 
 // addressTaken reports whether the log gave the address to another identity. The first validated identity wins on all members.

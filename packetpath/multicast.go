@@ -20,7 +20,7 @@ import (
 // Each group has two home members. Every member sends the subscriptions that it receives to both, and asks both when a client gathers.
 
 // like stores multicast subscriptions.
-func (w *worker) like(s *session, p vl1.Packet) {
+func (w *worker) like(peer vl1.Address, p vl1.Packet) {
 	groups, err := vl1.DecodeMulticastLike(p)
 	if err != nil {
 		w.inc(BadPacket)
@@ -28,7 +28,7 @@ func (w *worker) like(s *session, p vl1.Packet) {
 	}
 	for i := range groups.Len() {
 		g := groups.At(i)
-		if !w.likeAtHome(s.id.Address, &g) || w.root.groups.Like(s.id.Address, g, w.now) {
+		if !w.likeAtHome(peer, &g) || w.root.groups.Like(peer, g, w.now) {
 			w.inc(Likes)
 		} else {
 			w.inc(LikesRefused)
@@ -48,15 +48,11 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 		w.inc(GatherLimited)
 		return
 	}
-	var space [maxGathered]vl1.Address
-	want := min(int(min(g.Limit, maxGathered)), l.GatherMax) // a limit of 2^31 or more is negative as an int of 32 bits
 	if w.budget == unlimited {
-		w.gatherAtHome(s.id.Address, p.ID(), &g.Group, want)
+		w.gatherAtHome(s.id.Address, p.ID(), &g.Group, l.gatherLimit(&g))
 	}
-	total, members := w.root.groups.Gather(g.Group, s.id.Address, want, w.now, w.random.Uint64(), space[:0])
-	if a, ok := w.resolver(&g.Group, s.id.Address); ok && !slices.Contains(members, a) {
-		total, members = total+1, append(members[:min(len(members), max(want, 1)-1)], a)
-	}
+	var space [maxGathered]vl1.Address
+	total, members := w.gathered(s.id.Address, &g, space[:0])
 	if len(members) == 0 {
 		return
 	}
@@ -64,6 +60,21 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 	if w.answer(from, s, reply) {
 		w.inc(GatherAnswered)
 	}
+}
+
+// gathered appends the members of a group that this member knows.
+func (w *worker) gathered(asker vl1.Address, g *vl1.Gather, space []vl1.Address) (total int, members []vl1.Address) {
+	want := w.root.limits.gatherLimit(g)
+	total, members = w.root.groups.Gather(g.Group, asker, want, w.now, w.random.Uint64(), space)
+	if a, ok := w.resolver(&g.Group, asker); ok && !slices.Contains(members, a) {
+		total, members = total+1, append(members[:min(len(members), max(want, 1)-1)], a)
+	}
+	return total, members
+}
+
+// gatherLimit returns how many members an answer may have.
+func (l *Limits) gatherLimit(g *vl1.Gather) int {
+	return min(int(min(g.Limit, maxGathered)), l.GatherMax) // a limit of 2^31 or more is negative as an int of 32 bits
 }
 
 // homes returns the members that keep a multicast group: the two that win rendezvous hashing over all members that are up. When a member

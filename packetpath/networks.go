@@ -48,11 +48,12 @@ type NetworkRequest struct {
 	// Controller is the address that it was sent to: the root's, or that of a hosted identity.
 	Controller vl1.Address
 
-	to      *contact // nil: it was sent to the root
-	id      uint64   // packet ID
-	session *session // nil: another member serves the device
-	from    origin
-	budget  int // bytes that may go back to from
+	upstream bool     // the device is served by the [Upstream]
+	to       *contact // nil: it was sent to the root
+	id       uint64   // packet ID
+	session  *session // nil: another member serves the device
+	from     origin
+	budget   int // bytes that may go back to from
 }
 
 // The limit of requests per second from one endpoint. A device asks for all its networks at once, and then once a minute.
@@ -141,6 +142,10 @@ func refusal(network vl2.NetworkID, inRe uint64, code vl1.ErrorCode) *vl1.ErrorM
 
 func (m *Messenger) reply(q *NetworkRequest, p vl1.Packet) bool {
 	w := m.w
+	if q.upstream {
+		u := w.root.upstream.Load()
+		return u != nil && !w.root.fenced.Load() && (*u).Answer(Wire{w}, p, Origin{q.from})
+	}
 	if q.to != nil {
 		w.budget = q.budget
 		return !w.root.fenced.Load() && w.reply(q.to, q.from, p)
@@ -163,6 +168,9 @@ func (m *Messenger) send(s *session, to origin, p vl1.Packet) bool {
 
 // Reaches reports whether a device is attached here, so that Push and PushRefusal reach it. Any goroutine may call it.
 func (r *Root) Reaches(device vl1.Address) bool {
+	if u := r.upstreamOf(device); u != nil {
+		return u.Reaches(device)
+	}
 	s := r.sessions.get(device)
 	return s != nil && s.route(r.clock()) != nil
 }
@@ -174,6 +182,9 @@ const showEvery = 1100
 // GotCredentials reports whether a device got credentials or revocations from the root so recently that it would drop more. Any goroutine may call
 // it.
 func (r *Root) GotCredentials(device vl1.Address) bool {
+	if u := r.upstreamOf(device); u != nil {
+		return u.GotCredentials(device, r.clock())
+	}
 	s := r.sessions.get(device)
 	return s != nil && s.shown(r.clock())
 }
@@ -204,6 +215,9 @@ func (m *Messenger) PushRefusal(device vl1.Address, network vl2.NetworkID, code 
 func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packet) bool {
 	w := m.w
 	w.begin()
+	if u := w.root.upstreamOf(device); u != nil {
+		return !w.root.fenced.Load() && u.Push(Wire{w}, packet())
+	}
 	s := w.root.sessions.get(device)
 	if s == nil {
 		return false

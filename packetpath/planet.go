@@ -30,7 +30,7 @@ func (w *worker) worldsFor(s *session, h *vl1.Hello, state *fsm.State) []byte {
 		w.inc(WorldsSent)
 	}
 	for _, held := range h.Moons[:h.MoonCount] {
-		moon, ok := w.root.moons[held.ID]
+		moon, ok := w.root.moon(held.ID)
 		if ok && held.Type == vl1.WorldMoon && held.Timestamp < moon.Timestamp && len(worlds)+len(moon.Raw) <= maxWorlds {
 			worlds = append(worlds, moon.Raw...)
 			w.inc(WorldsSent)

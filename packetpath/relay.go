@@ -52,7 +52,7 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 	}
 	at := s.route(w.now)
 	if at == nil {
-		w.inc(RelayNoRoute)
+		w.forward(b, hopByte, from)
 		return nil
 	}
 	if !w.mayRelay(b, from) || !w.mayRelayTo(s, b) {
@@ -100,8 +100,8 @@ func (w *worker) relayAcross(dest vl1.Address, to table.MemberID, b []byte, hopB
 func (w *worker) relayFromView(dest vl1.Address, b []byte, hopByte int, from origin) {
 	r := w.root
 	var words table.Words
-	if !r.view.PeerHot(dest, &words) {
-		w.inc(RelayNoRoute)
+	if !r.view.PeerHot(dest, &words) || r.upstreamOf(dest) != nil {
+		w.forward(b, hopByte, from)
 		return
 	}
 	for _, v6 := range [2]bool{false, true} {
@@ -118,7 +118,43 @@ func (w *worker) relayFromView(dest vl1.Address, b []byte, hopByte int, from ori
 		w.pass(b, hopByte, origin{addr: to, port: port})
 		return
 	}
-	w.inc(RelayNoRoute)
+	w.forward(b, hopByte, from)
+}
+
+// forward passes a datagram whose destination the cluster does not reach to a foreign root, if the upstream forwards. The datagram must
+// come straight from a confirmed path of a client, so nothing from upstream returns there.
+func (w *worker) forward(b []byte, hopByte int, from origin) {
+	r, dest := w.root, vl1.AddressFrom(b[8:])
+	u := r.upstream.Load()
+	if u == nil || !(*u).Forwards() || b[hopByte]&7 != 0 || !from.addr.IsValid() || r.hasOwnPlanet(dest) && !(*u).Has(dest) {
+		w.inc(RelayNoRoute)
+		return
+	}
+	sender := r.access.senders.of(from.addr) // only the first fragment names its sender
+	if hopByte == headHops {
+		sender = vl1.Packet(b).Source()
+	}
+	s := r.sessions.get(sender)
+	if s == nil || !s.confirmedAt(from) || (*u).IsRoot(sender) {
+		w.inc(RelayNoRoute)
+		return
+	}
+	r.access.senders.note(from.addr, sender)
+	if !w.mayRelay(b, from) || !w.mayRelayTo(s, b) { // the destination has no session, so the limit of the sender applies
+		w.inc(RelayLimited)
+		return
+	}
+	if to, ok := (*u).Forward(Wire{w}, len(b)); ok {
+		w.pass(b, hopByte, to.o)
+	} else {
+		w.inc(RelayNoRoute)
+	}
+}
+
+// hasOwnPlanet reports whether the log knows a peer with the root's planet. If it is offline, no other root has it either.
+func (r *Root) hasOwnPlanet(peer vl1.Address) bool {
+	var words table.Words
+	return r.view.State().PeerSteered(peer, &words) && words.Planet() != 0
 }
 
 // introduce sends the sender and the receiver of a relayed packet the endpoint of the other, so that they find a direct path.
@@ -211,6 +247,7 @@ type LinkSender interface {
 //	main       peer 5 | endpoint: where the member that sent the peer used to reach it
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
+//	upstream   see [Upstream.FromMember]
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -228,6 +265,7 @@ const (
 
 	kindStandbyAgain byte = 14
 	kindPartners     byte = 15
+	kindUpstream     byte = 16
 )
 
 // Flags of kindIntroduce.
@@ -298,6 +336,10 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 		w.inc(RelayHopLimit)
 		return
 	}
+	if u := w.root.upstreamOf(peer); u != nil {
+		u.Deliver(Wire{w}, peer, b)
+		return
+	}
 	if s := w.root.sessions.get(peer); s != nil {
 		if at := s.route(w.now); at != nil {
 			if !w.mayRelayTo(s, b) {
@@ -335,6 +377,10 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
+	case kindUpstream:
+		if u := w.root.upstream.Load(); u != nil {
+			(*u).FromMember(member, body)
+		}
 	default:
 		if len(body) == vl1.AddressLen+1 {
 			w.messageAbout(member, kind, peerFamily{vl1.AddressFrom(body), body[vl1.AddressLen] != 4})

@@ -79,10 +79,11 @@ type Root struct {
 	moons    map[uint64]Moon // by world ID; never changes
 
 	roundTrips  func([]fsm.RoundTrip)
-	controller  NetworkController       // nil: none
-	credentials CredentialsReceiver     // the controller, or nil
-	services    NetworkServices         // nil: none
-	hosting     atomic.Pointer[hosting] // nil: no identity beside the root's own
+	controller  NetworkController        // nil: none
+	credentials CredentialsReceiver      // the controller, or nil
+	services    NetworkServices          // nil: none
+	hosting     atomic.Pointer[hosting]  // nil: no identity beside the root's own
+	upstream    atomic.Pointer[Upstream] // nil: off
 
 	handoffs HandoffSink
 	steer    Steer
@@ -111,6 +112,7 @@ type Root struct {
 	newPeers  *PrefixLimiter
 	rekeys    *PrefixLimiter
 	fragments *PrefixLimiter
+	relayed   Bucket // fragments from foreign roots, which relay for all devices of their planet
 	sources   *endpointLimiter
 	configs   *endpointLimiter // requests for configurations of networks
 
@@ -159,7 +161,17 @@ const (
 	perSource     = 32  // assemblies from one IP address, which may be the NAT of an office
 	fragmentRate  = 200 // fragments to the root per second and prefix
 	fragmentBurst = 1000
+
+	relayedFragmentRate = 5000 // per second, from all foreign roots
 )
+
+// mayAssemble applies the limit of fragments.
+func (r *Root) mayAssemble(from netip.Addr, now int64) bool {
+	if u := r.upstream.Load(); u != nil && (*u).Relays(from) {
+		return r.relayed.Take(now, 1, relayedFragmentRate, relayedFragmentRate)
+	}
+	return r.fragments.Take(from, now, 1)
+}
 
 // Run serves until ctx ends or a socket fails. It closes the sockets, and returns when all its goroutines have ended.
 func (r *Root) Run(ctx context.Context) error {

@@ -249,6 +249,9 @@ func newClient(state *fsm.State, q *Question) steer.Peer {
 // Staying counts the peers that are attached to this member and still active here. A drain has to move them. Any goroutine may call it; it
 // takes a few milliseconds per hundred thousand sessions.
 func (r *Root) Staying() (n int) {
+	if u := r.upstream.Load(); u != nil {
+		n = (*u).Staying()
+	}
 	now, state := r.clock(), r.view.State()
 	var words table.Words
 	for i := range sessionShards {

@@ -322,7 +322,7 @@ func (w *worker) datagram(b []byte, from origin) {
 // so all workers share one assembler under a lock.
 func (w *worker) assemble(b []byte, from origin) {
 	r := w.root
-	if !r.fragments.Take(from.addr.Addr(), w.now, 1) {
+	if !r.mayAssemble(from.addr.Addr(), w.now) {
 		w.inc(FragmentsDropped)
 		return
 	}
@@ -345,6 +345,13 @@ func (w *worker) assemble(b []byte, from origin) {
 
 // local handles a whole packet to this root or a hosted identity.
 func (w *worker) local(p vl1.Packet, from origin) {
+	if u := w.root.upstream.Load(); u == nil || !(*u).Receive(Wire{w}, p, Origin{from}) {
+		w.toRoot(p, from)
+	}
+}
+
+// toRoot handles such a packet from a peer on the root's own planet.
+func (w *worker) toRoot(p vl1.Packet, from origin) {
 	if p.Dest() != w.root.self.Address {
 		if w.mayAsk(p.Source()) {
 			w.toHosted(p, from)
@@ -455,7 +462,7 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	case vl1.VerbEcho:
 		w.echo(s, p, from)
 	case vl1.VerbMulticastLike:
-		w.like(s, p)
+		w.like(s.id.Address, p)
 	case vl1.VerbMulticastGather:
 		w.gather(s, p, from)
 	case vl1.VerbNetworkConfigRequest:

@@ -93,6 +93,10 @@ func (e *env) printDoctor(r *doctor.Report) {
 	if r.Express != "" {
 		e.printf("relay.express: %s\n", r.Express)
 	}
+	if u := r.Upstream; u != nil {
+		e.printf("upstream: %s\n\n", describeUpstream(u))
+		e.printForeignRoots(u.Roots)
+	}
 	if len(r.Endpoints) == 0 {
 		return
 	}

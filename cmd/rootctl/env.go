@@ -251,6 +251,7 @@ func newRoot(e *env) *cobra.Command {
 		newDoctor(e),
 		newConsole(e),
 		newNetwork(e),
+		newUpstream(e),
 		newPages(e),
 		newSignIn(e),
 		newPerson(e),

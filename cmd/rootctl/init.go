@@ -345,6 +345,9 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 	case len(from.moonEndpoints()) > 0:
 		e.printf("  2. clients:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
 			plural(from.peers.Count, "client", "clients"))
+	case from.foreignPlanet() != "":
+		e.printf("  2. its devices:    they use other roots. To leave them as they are: rootctl upstream set %s\n", from.foreignPlanet())
+		e.printf("                     Or give each the planet of this root: rootctl planet install\n")
 	case running:
 		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port 443, too\n")
 	default:

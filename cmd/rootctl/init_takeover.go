@@ -88,6 +88,15 @@ func (r *oldRoot) moonEndpoints() []netip.AddrPort {
 	return nil
 }
 
+// foreignPlanet returns the path of the planet that the zerotier-one used, if it was not a root of it. r may be nil.
+func (r *oldRoot) foreignPlanet() string {
+	if r == nil || !r.isHome || len(r.worlds.Planets(r.identity.Identity)) > 0 {
+		return ""
+	}
+	planet, _ := r.worlds.FirstPlanet()
+	return planet.Path
+}
+
 // install copies the peers, moons and networks into the data directory. rootd contacts the peers when it starts, and creates the networks.
 func (r *oldRoot) install(d *datadir.Dir) error {
 	if err := r.installNetworks(d); err != nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-type networkAdoptOptions struct{ dryRun, force bool }
+type networkAdoptOptions struct{ dryRun, force, upstream bool }
 
 func newNetworkAdopt(e *env) *cobra.Command {
 	var o networkAdoptOptions
@@ -29,12 +29,14 @@ func newNetworkAdopt(e *env) *cobra.Command {
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
 			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
 			"adopt checks everything first, then takes all of it or nothing. It warns of what it cannot take over. " +
-			"It changes nothing in the directory. The devices need the planet of this cluster, and no other change.\n\n" +
+			"It changes nothing in the directory. Devices on the planet of this cluster need no change. If the controller used another planet, " +
+			"adopt offers it as the upstream, and then its devices need none either.\n\n" +
 			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.",
 		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one",
 		RunE:    func(cmd *cobra.Command, args []string) error { return networkAdopt(cmd.Context(), e, args[0], &o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
+	c.Flags().BoolVar(&o.upstream, "upstream", false, "become a guest on the planet of that zerotier-one without a question: see rootctl upstream")
 	c.Flags().BoolVar(&o.force, "force", false, "take over a controller that is also the root of another planet")
 	return c
 }
@@ -60,9 +62,6 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	if err != nil {
 		return err
 	}
-	if err := warnOfOtherRoots(ctx, e, home.Worlds(), all); err != nil {
-		return err
-	}
 	if pid := home.Running(); pid != 0 {
 		const running = "the zerotier-one in %s still runs (process %d)"
 		if !o.dryRun {
@@ -74,12 +73,22 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 	if err != nil {
 		return err
 	}
+	upstream, err := chooseUpstream(ctx, e, home.Worlds(), all, o)
+	if err != nil {
+		return err
+	}
 	// zerotier-one stores networks of other controllers, but does not serve them.
 	served := slices.DeleteFunc(slices.Clone(all), func(n admin.Adopted) bool { return n.ID.Controller() != controller })
 	foreign := slices.DeleteFunc(all, func(n admin.Adopted) bool { return n.ID.Controller() == controller })
 	existing, err := adoptAll(ctx, e, served, secret, o.dryRun)
 	if err != nil {
 		return err
+	}
+	if upstream != nil && !o.dryRun {
+		if _, err := e.setUpstream(ctx, upstream, upstreamWait); err != nil {
+			return &userError{what: "the networks are adopted, but their devices do not reach them", err: err, hint: hintOf(err)}
+		}
+		e.note("the cluster is a guest on the planet of these devices now")
 	}
 	var done []adoption
 	for _, n := range slices.Concat(served, foreign) {
@@ -205,56 +214,6 @@ func dropNewSettings(all []admin.Adopted) {
 		})
 		n.CertificateWindowSeconds, n.Relays = 0, nil
 	}
-}
-
-// warnOfOtherRoots warns if nothing shows that the devices use this cluster as their root. Devices find their controller only through
-// their roots.
-func warnOfOtherRoots(ctx context.Context, e *env, worlds takeover.Worlds, all []admin.Adopted) error {
-	controllers, err := e.rootd().Controllers(ctx)
-	if err != nil {
-		return err
-	}
-	for _, c := range controllers {
-		if root, err := vl1.ParseIdentity(c.Identity); err == nil && c.Root && worlds.HasRoot(root) {
-			return nil
-		}
-	}
-	sample, unknown := sampleDevices(all), 0
-	for _, a := range sample {
-		if _, err := e.rootd().Peer(ctx, a); errors.Is(err, admin.ErrNotFound) {
-			unknown++
-		} else if err != nil {
-			return err
-		}
-	}
-	var reasons []string
-	if planet, ok := worlds.FirstPlanet(); ok && unknown == len(sample) {
-		reasons = append(reasons, planet.Path+" names other roots")
-	}
-	if unknown > 0 {
-		reasons = append(reasons, fmt.Sprintf("this root does not know %d of %s checked", unknown, plural(len(sample), "device", "devices")))
-	}
-	if len(reasons) > 0 {
-		e.note("warning: %s.\n"+
-			"A device that uses other roots never reaches this controller: it gets no changes, and you cannot shut it out.\n"+
-			"Give each device the planet of this cluster: rootctl planet install", strings.Join(reasons, ", and "))
-	}
-	return nil
-}
-
-// sampleDevices returns some authorized devices. Each costs a request, so their number is limited.
-func sampleDevices(all []admin.Adopted) (sample []vl1.Address) {
-	const limit = 100
-	for i := range all {
-		for j := range all[i].Devices {
-			d := &all[i].Devices[j]
-			isController := d.Address == all[i].ID.Controller()
-			if len(sample) < limit && d.Authorized && !isController && !slices.Contains(sample, d.Address) {
-				sample = append(sample, d.Address)
-			}
-		}
-	}
-	return sample
 }
 
 // controllerOf returns the address of the controller of a directory. It also returns its identity, unless the cluster serves it already.

@@ -41,7 +41,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
 		Short: "Print one line that lets a device into a network",
-		Long: "invite prints a line for Linux and macOS, one for Windows, and a link for phones. The line installs the planet, joins, is let in, " +
+		Long: "invite prints a line for Linux and macOS, one for Windows, and a link for phones. The line installs the planet unless the upstream serves the device, joins, is let in, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
 			"Devices must reach TCP port 443 of this member. Anybody who has the line can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +

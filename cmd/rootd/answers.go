@@ -33,6 +33,7 @@ type answers struct {
 	*controller.Controller
 	admin.BackupEditor
 	admin.GeoDatabases
+	admin.Upstreams
 	partner
 	pages
 	m        *member
@@ -73,12 +74,14 @@ var _ interface {
 	admin.Syncer
 	admin.Committer
 	admin.Upgrades
+	admin.Upstreams
 	admin.Fleet
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.fleet, m.portal.Load(), m, append(m.cfg.risks(), m.cfg.portClashes()...)}
+	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.fleet, m.portal.Load(), m, nil}
+	a.warnings = append(m.cfg.risks(), m.cfg.portClashes()...)
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}
@@ -163,10 +166,17 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Notices, st.MembersDown = memberNotices(state)
 	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(), m.fleet.Notices(),
 		m.portal.Load().Notices())
+	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
+		st.Notices = append(st.Notices, st.Upstream.Problems...)
+	}
 	st.Partner, _ = m.fleet.Partner()
 	st.Backups = m.copies.Warnings(ctx)
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
+	if m.hasMoons && (st.Upstream == nil || !st.Upstream.Forward) {
+		st.Warnings = append(st.Warnings, "a client whose nearest root is the moon of this cluster reaches no peer that only its planet knows: "+
+			"give that planet to rootctl upstream set --forward")
+	}
 	var express []string
 	st.Express, express = m.expressState()
 	st.Warnings = append(st.Warnings, express...)

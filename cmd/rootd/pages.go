@@ -19,6 +19,7 @@ func (m *member) listenForProxy(ctx context.Context) {
 
 func (m *member) newPortal() *portal.Portal {
 	o := portal.Options{Cluster: m.cluster, Identity: m.dir.Identity, Networks: m.networks, Listens: m.servesPages, Logger: m.log}
+	o.ForeignRoots = m.upstream.Serving
 	if c := &m.cfg.Console; c.Certificate != "" {
 		o.Certificate = (&certificateFiles{certificate: c.Certificate, key: c.Key}).get
 	}

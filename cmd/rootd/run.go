@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/cmd/internal/upstream"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -84,6 +85,8 @@ type member struct {
 	services *services.Services
 	forwards *forward.Forwarder
 	names    *names.Names
+	upstream *upstream.Node
+	hasMoons bool
 	logins   *console.Logins
 	rates    packetpath.Rates
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
@@ -269,6 +272,7 @@ func (m *member) wire() error {
 	if err != nil {
 		return &cluster.Hinted{Err: err, Text: "look at it with rootctl planet inspect, or move it away"}
 	}
+	m.hasMoons = len(moons) > 0
 	m.reporter = steering.NewReporter(c.Log, c.ID(), c.Epoch, m.log)
 	o := packetpath.Options{
 		Member: c.ID(), Sockets: m.sockets, Identity: m.dir.Identity, View: c.View(), Sink: c.Incarnation, RoundTrips: m.reporter.OfferRoundTrips,
@@ -307,6 +311,8 @@ func (m *member) wire() error {
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
 	m.root.SetController(m.networks)
+	m.upstream = upstream.New(c, m.root, m.prober, m.log)
+	m.networks.SetForeignDevices(m.upstream.Device)
 	m.portal.Store(m.newPortal())
 	m.forwards = forward.New(uint16(c.ID()), c.View(), m.log)
 	m.names = names.New(c.View(), m.log)

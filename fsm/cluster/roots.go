@@ -32,6 +32,17 @@ type OtherRoots struct {
 	prober   *prober
 	heard    func(vl1.Address) (planet uint64, from []netip.AddrPort) // see [PacketPath]
 	seen     atomic.Pointer[[]join.Probe]                             // results of the last probes
+
+	// Foreign, if set, returns what is known of a root that is not a rootd. Such a root is somebody else's, so it gets no probes. Set it
+	// before the cluster runs.
+	Foreign func(root vl1.Address) (_ []join.Probe, foreign bool)
+}
+
+func (r *OtherRoots) foreign(root vl1.Address) ([]join.Probe, bool) {
+	if r.Foreign == nil {
+		return nil, false
+	}
+	return r.Foreign(root)
 }
 
 const (
@@ -77,7 +88,9 @@ func (r *OtherRoots) probe(ctx context.Context) (all []otherRoot) {
 		return nil
 	}
 	for _, o := range p.World.Roots {
-		if o.Identity != r.identity {
+		if known, foreign := r.foreign(o.Identity.Address); foreign {
+			all = append(all, otherRoot{o.Identity, known})
+		} else if o.Identity != r.identity {
 			all = append(all, otherRoot{o.Identity, r.prober.probe(ctx, o.Identity, r.prober.reachable(o.Endpoints))})
 		}
 	}
@@ -202,29 +215,35 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 	}
 	for i := range held.World.Roots {
 		o := &held.World.Roots[i]
+		if _, foreign := r.foreign(o.Identity.Address); foreign {
+			continue
+		}
 		for _, at := range where(o) {
-			ours := r.view.State().Planet.World // the previous root may have sent a newer one
-			raw, err := r.client.Worlds(ctx, o.Identity, at, ours)
-			if err == nil && raw != nil {
-				raw, err = newer(ours, raw)
-			}
-			if err == nil && raw != nil && !namesRoot(raw, r.identity) {
-				raw, err = nil, errors.New("it lacks this root, which clients would leave")
-			}
-			if err == nil && raw != nil {
-				_, err = r.log.Propose(ctx, &fsm.PublishPlanet{World: raw})
-			}
-			switch {
-			case err != nil:
+			raw, err := r.client.Worlds(ctx, o.Identity, at, r.view.State().Planet.World) // the previous root may have sent a newer one
+			if err != nil {
 				r.logger.Warn("planet of another root not taken", "root", o.Identity.Address.String(), "error", err)
-			case raw != nil:
-				r.logger.Info("planet of another root taken", "root", o.Identity.Address.String())
-			}
-			if raw != nil {
+			} else if raw != nil && r.Take(ctx, o.Identity.Address, raw) {
 				break
 			}
 		}
 	}
+}
+
+// Take publishes the planet at the start of raw, which another root has sent, if it is the next version of the present one.
+func (r *OtherRoots) Take(ctx context.Context, from vl1.Address, raw []byte) bool {
+	raw, err := newer(r.view.State().Planet.World, raw)
+	if err == nil && !namesRoot(raw, r.identity) {
+		err = errors.New("it lacks this root, which clients would leave")
+	}
+	if err == nil {
+		_, err = r.log.Propose(ctx, &fsm.PublishPlanet{World: raw})
+	}
+	if err != nil {
+		r.logger.Warn("planet of another root not taken", "root", from.String(), "error", err)
+		return false
+	}
+	r.logger.Info("planet of another root taken", "root", from.String())
+	return true
 }
 
 // newer returns the planet at the start of raw if it replaces ours.

@@ -39,7 +39,7 @@ const (
 var Kinds = []string{
 	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "hairpin", "ipv4", "ipv6",
 	"log-gone", "machine", "member", "memory", "mtu", "nat", "offline", "planet", "planet-key", "port", "port-taken", "proxy", "quorum",
-	"rootd", "silent", "target", "udp", "unreachable", "unstarted",
+	"rootd", "silent", "target", "udp", "unreachable", "unstarted", "upstream",
 }
 
 // Finding is something to fix.
@@ -68,6 +68,8 @@ type Report struct {
 	Findings  []Finding  `json:"findings"` // the worst first, causes before consequences
 	Endpoints []Endpoint `json:"endpoints"`
 	Express   string     `json:"express,omitempty"` // the state of relay.express on the member
+
+	Upstream *admin.Upstream `json:"upstream,omitempty"` // as the member reports it: foreign roots get no probes
 }
 
 // Worst returns the highest severity, "" without findings.

@@ -22,7 +22,7 @@ const (
 )
 
 // examineMember returns the findings that the member and its cluster report. status and members are nil if the member does not
-// answer. It also sets r.Express.
+// answer. It also sets r.Express and r.Upstream.
 func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, status *admin.Status, members *admin.Members) {
 	status, err := m.Status(ctx)
 	var backups *admin.Backups
@@ -39,7 +39,7 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, s
 		}
 		return []Finding{f}, nil, nil
 	}
-	r.Express = status.Express
+	r.Express, r.Upstream = status.Express, status.Upstream
 	for _, p := range admin.Problems(status, members, backups) {
 		f := Finding{Kind: p.ID, Severity: Warning, Text: p.Text, Fix: p.Command}
 		if p.Bad {

@@ -75,6 +75,9 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 		a.IPs = n.Addresses(d)
 	}
 	a.CloneSources = c.CloneSources(d.Address)
+	if c.upstream != nil {
+		a.Upstream = c.upstream(d.Address)
+	}
 	if c.names != nil {
 		a.DNSName = c.names.Name(d.Network, d.Address)
 	}
@@ -92,7 +95,9 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 	}
 	if s, ok := seen[d.Address]; ok {
 		a.Seen, a.Online, a.Member = time.UnixMilli(s.asked).UTC(), c.date()-s.asked < onlineFor, s.member
-		a.Version = fmt.Sprintf("%d.%d.%d", s.version>>32, s.version>>16&0xffff, s.version&0xffff)
+		if s.version != 0 { // a device that has only answered a roll call may not have told it
+			a.Version = fmt.Sprintf("%d.%d.%d", s.version>>32, s.version>>16&0xffff, s.version&0xffff)
+		}
 	}
 	return a
 }

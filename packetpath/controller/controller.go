@@ -49,6 +49,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -76,11 +77,12 @@ type Controller struct {
 	takeoverProblem atomic.Pointer[string]      // nil: none
 	flaws           atomic.Pointer[flawNotices] // see [Controller.Flaws]
 
-	cluster  *cluster.Cluster   // nil: tests
-	names    *names.Names       // nil: none
-	forwards *forward.Forwarder // of this member; nil: none
-	signIn   SignInPage         // nil: none
-	member   uint16             // the ID of this member
+	cluster  *cluster.Cluster                        // nil: tests
+	names    *names.Names                            // nil: none
+	forwards *forward.Forwarder                      // of this member; nil: none
+	signIn   SignInPage                              // nil: none
+	member   uint16                                  // the ID of this member
+	upstream func(vl1.Address) *admin.UpstreamDevice // nil: none
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // from authorized devices
@@ -139,6 +141,11 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 
 // SetNames makes the controller show the DNS names of devices. Call it before [packetpath.Root.Run].
 func (c *Controller) SetNames(n *names.Names) { c.names = n }
+
+// SetForeignDevices makes the controller show how devices of a foreign planet are reached. Call it before [packetpath.Root.Run].
+func (c *Controller) SetForeignDevices(describe func(vl1.Address) *admin.UpstreamDevice) {
+	c.upstream = describe
+}
 
 // SetForwards makes the controller report service targets that do not answer this member. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForwards(f *forward.Forwarder, member uint16) {

@@ -184,3 +184,19 @@ groups:
         annotations:
           summary: "A target of a service does not answer {{ $labels.instance }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdservicetargetout
+
+      - alert: RootdUpstreamSilent
+        expr: max by (root) (rootd_upstream_roots{state="silent"}) > 0 unless max by (root) (rootd_upstream_roots{state="answers"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No foreign root answers root {{ $labels.root }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamsilent
+
+      - alert: RootdUpstreamCollision
+        expr: max by (root) (rootd_upstream_roots{state="collision"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A foreign root knows an address of root {{ $labels.root }} with another key"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamcollision

@@ -147,6 +147,8 @@ type Device struct {
 	Seen         time.Time      `json:"last_seen,omitzero"` // time of its last request
 	Version      string         `json:"version,omitempty"`  // software version that it reports
 	Member       string         `json:"member,omitempty"`   // the member that received its last request
+	// Upstream is how it is reached if it is on the foreign planet, and online.
+	Upstream *UpstreamDevice `json:"upstream,omitempty"`
 	// NotKeptOut is true for a device that is not authorized in a public network. It gets no configuration, but the others accept it.
 	NotKeptOut bool `json:"not_kept_out,omitempty"`
 	// Prepared is true for a device that has settings, but was never authorized or shut out. It has an Identity if it has tried to join.

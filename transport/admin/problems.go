@@ -39,6 +39,11 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	for _, text := range s.Targets {
 		all = append(all, Problem{ID: "target", Text: Sentence(text), Member: s.Name})
 	}
+	if s.Upstream != nil {
+		for _, text := range s.Upstream.Problems {
+			all = append(all, Problem{ID: "upstream", Bad: true, Text: Sentence(text), Command: "rootctl upstream status"})
+		}
+	}
 	for _, text := range s.Backups {
 		all = append(all, Problem{ID: "backup", Text: Sentence(text), Command: "rootctl backup status"})
 	}

@@ -48,6 +48,8 @@ type Status struct {
 	Backups []string `json:"backups,omitzero"`
 	// Partner is the second cluster, as it was last heard; nil = there is none. What is wrong with it is among the Notices.
 	Partner *ClusterHealth `json:"partner,omitempty"`
+	// Upstream is nil if the cluster speaks to no foreign root. What is wrong with it is among the Notices.
+	Upstream *Upstream `json:"upstream,omitempty"`
 
 	Cluster   ClusterStatus    `json:"cluster"`
 	Raft      RaftStatus       `json:"raft"`

@@ -58,7 +58,8 @@ type peerData struct {
 	Address  vl1.Address
 	Peer     *admin.Peer // nil: it never contacted the root
 	Networks []admin.FoundDevice
-	Explain  *admin.Explanations // nil: it is not attached to a member
+	Upstream *admin.UpstreamDevice // nil: it is not on the foreign planet
+	Explain  *admin.Explanations   // nil: it is not attached to a member
 }
 
 // Title returns the device's address.
@@ -78,7 +79,10 @@ func peerDetails() *page {
 			if err != nil {
 				return nil, err
 			}
-			d.Networks = found.Devices
+			if d.Networks = found.Devices; len(d.Networks) > 0 && d.Networks[0].Upstream != nil {
+				d.Upstream = d.Networks[0].Upstream
+				return d, nil
+			}
 			if d.Peer, err = q.Peer(q.Context(), a); errors.Is(err, admin.ErrNotFound) && len(d.Networks) > 0 {
 				return d, nil
 			} else if err != nil {

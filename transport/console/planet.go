@@ -19,8 +19,9 @@ type planetData struct {
 	Members  []admin.Member // members that clients cannot find, because they are not in the planet
 	QR       string         // the link for phones, as the path of an SVG picture; "": the planet is too large
 	QRSize   int
-	Curve    string       // adoption over time: points of an SVG polyline in a box of 100 by 24
-	Old      []admin.Peer // some peers that do not have the planet yet
+	Upstream *admin.Upstream // nil: none
+	Curve    string          // adoption over time: points of an SVG polyline in a box of 100 by 24
+	Old      []admin.Peer    // some peers that do not have the planet yet
 
 	Shell, PowerShell string // scripts that install it
 	PhoneLink, Base64 string // the forms that the apps for phones take
@@ -35,7 +36,11 @@ func planet() *page {
 			if err != nil {
 				return nil, err
 			}
-			d := &planetData{Planet: p}
+			status, err := q.Status(q.Context())
+			if err != nil {
+				return nil, err
+			}
+			d := &planetData{Planet: p, Upstream: status.Upstream}
 			if d.Adoption = q.server.adoption.get(q.Context()); d.Adoption == nil {
 				d.Adoption = &admin.Adoption{}
 			}

@@ -53,20 +53,28 @@ type Invitation struct {
 	Controllers []vl1.Address // whose networks a device keeps with the planet
 	Links       []Link        // are tried in turn
 	Names       *Names        // nil: the network has none
+	// ForeignRoots are those of a planet on which the cluster is a guest. A device that has one of them keeps its planet.
+	ForeignRoots []vl1.Address
 }
 
 func (v *Invitation) fill(script, names string) string {
-	var links, controllers []string
+	var links []string
 	for _, l := range v.Links {
 		links = append(links, l.options()+l.URL)
 	}
-	for _, a := range v.Controllers {
-		controllers = append(controllers, a.String())
-	}
 	return strings.NewReplacer(
-		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", strings.Join(controllers, "|"), "@LINKS@", strings.Join(links, "\n"),
-		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names,
+		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),
+		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names, "@FOREIGN_ROOTS@", anyOf(v.ForeignRoots),
 	).Replace(script)
+}
+
+// anyOf returns the alternatives of a regular expression.
+func anyOf(addresses []vl1.Address) string {
+	texts := make([]string, len(addresses))
+	for i, a := range addresses {
+		texts[i] = a.String()
+	}
+	return strings.Join(texts, "|")
 }
 
 // Shell returns the script for Linux, macOS and FreeBSD.

@@ -48,11 +48,13 @@
     $false
   }
 
-  function Get-Roots { Invoke-Client peer | Where-Object { $_.address -match "^($roots)$" -and $_.role -eq 'PLANET' } }
+  function Get-Roots($wanted = $roots) { Invoke-Client peer | Where-Object { $_.address -match "^($wanted)$" -and $_.role -eq 'PLANET' } }
 
   try { $address = (Invoke-Client status).address } catch { throw 'ZeroTier does not run: start it with Start-Service ZeroTierOneService. Nothing was changed.' }
   try { $null = Invoke-Server check } catch { throw "$_ Nothing was changed." }
   $before = @(Invoke-Client network | ForEach-Object { $_.id })
+  $guest = [bool](Get-Roots '@FOREIGN_ROOTS@') # such a device keeps its planet
+  if ($guest) { $roots = '@FOREIGN_ROOTS@' }
   $replaced = -not (Get-Roots)
   $lost = $before | Where-Object { $_ -notmatch '^(@CONTROLLERS@)' }
   if ($replaced -and $lost) {
@@ -69,6 +71,7 @@
     }
     Write-Host 'Waiting for the root...'
     if (-not (Wait-Until { Get-Roots | Where-Object { $_.paths | Where-Object { $_.active } } })) {
+      if ($guest) { throw 'The roots of this device do not answer it.' }
       throw 'The root does not answer. Does a firewall block UDP to @ENDPOINTS@?'
     }
     $null = Invoke-Client "network/$network" POST '{}'
@@ -82,7 +85,7 @@
   if ($@HAS_NAMES@) { $null = Invoke-Client "network/$network" POST '{"allowDNS": true}' }
   $works = Wait-Until { (Invoke-Client "network/$network").status -eq 'OK' }
   $undo = "zerotier-cli leave $network"
-  if (Test-Path $backup) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+  if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
   Write-Host "$answer`nThis line undoes it all:`n`n  $undo`n"
   if (-not $works) { throw 'The device is let in, but ZeroTier has not set up the network: see zerotier-cli listnetworks' }
 }

@@ -4,6 +4,7 @@
 network='@NETWORK@'
 controllers='@CONTROLLERS@'
 links='@LINKS@'
+foreign_roots='@FOREIGN_ROOTS@' # a device with one of these keeps its planet
 @CLIENT@
 # ask ACTION posts to the first member that can answer, and sets $answer. It fails if the answer is a refusal, or if none comes.
 ask() {
@@ -36,7 +37,7 @@ await() {
 }
 
 networks() { $cli listnetworks 2>/dev/null | sed -n 's/^200 listnetworks \([0-9a-f]\{16\}\) .*/\1/p'; }
-has_planet() { $cli listpeers 2>/dev/null | grep -Eq " ($roots) .* PLANET"; }
+has_planet() { [ -n "$1" ] && $cli listpeers 2>/dev/null | grep -Eq " ($1) .* PLANET"; }
 is_configured() { $cli listnetworks 2>/dev/null | grep -Eq "^200 listnetworks $network .* OK P[A-Z]+ [^ ]+ [^ ]+$"; }
 
 # confirm_loss asks before networks of other roots stop working.
@@ -73,8 +74,10 @@ main() {
   address=$($cli info 2>/dev/null | sed -n 's/^200 info \([0-9a-f]*\) .*/\1/p')
   [ -n "$address" ] || fail "ZeroTier does not run: start it with $restart. Nothing was changed."
   ask check || fail "$answer Nothing was changed."
-  joined='' replaced='' undo_names=''
-  if ! has_planet; then
+  joined='' replaced='' undo_names='' guest=''
+  if has_planet "$foreign_roots"; then
+    guest=1 roots=$foreign_roots
+  elif ! has_planet "$roots"; then
     confirm_loss "$1"
     rm -f "$home/planet.before" # it is from an earlier root
     replace_planet
@@ -83,7 +86,7 @@ main() {
   fi
   trap 'give_up Interrupted.' INT TERM
   echo 'Waiting for the root...'
-  await 30 root_answers || { (explain_silence); give_up 'The root does not answer.'; }
+  await 30 root_answers || { [ -n "$guest" ] || (explain_silence); give_up 'The root does not answer.'; }
   networks | grep -q "$network" || joined=1
   $cli join "$network" >/dev/null || give_up 'ZeroTier cannot join the network.'
   ask redeem || give_up "$answer"
@@ -91,7 +94,7 @@ main() {
   await 30 is_configured || echo "The device is let in, but ZeroTier has not set up the network: see $sudo$cli listnetworks" >&2
   ! @HAS_NAMES@ || turn_on_names
   undo_planet=''
-  [ ! -e "$home/planet.before" ] || undo_planet="; ${sudo}mv -f '$home/planet.before' '$home/planet' && $sudo$restart"
+  [ -n "$guest" ] || [ ! -e "$home/planet.before" ] || undo_planet="; ${sudo}mv -f '$home/planet.before' '$home/planet' && $sudo$restart"
   printf '%s\nThis line undoes it all:\n\n  %s\n\n' "$answer" "$undo_names$sudo$cli leave $network$undo_planet"
   is_configured
 }

@@ -53,6 +53,11 @@ const (
 // SendFrame sends data to another member of a joined network, directly or through the best root. Like a real client it
 // keeps the packet for up to five seconds while it asks for the identity of the other.
 func (c *Client) SendFrame(e *Env, net uint64, to vl1.Address, data []byte) error {
+	return c.SendEthernet(e, net, to, etherType, data)
+}
+
+// SendEthernet is [Client.SendFrame] with any EtherType.
+func (c *Client) SendEthernet(e *Env, net uint64, to vl1.Address, etherType uint16, data []byte) error {
 	if !slices.Contains(c.networks, net) {
 		return fmt.Errorf("client %v: not in network %016x", c.addr, net)
 	}

@@ -52,7 +52,7 @@ const typedWithin = time.Second
 type phoneSteps struct {
 	Action     string // of the form
 	Networks   []namedNetwork
-	PlanetLink string
+	PlanetLink string // "": the app needs no planet
 	Planet     string // base64
 	AsksName   bool
 	Link       *install.Link // for computers; nil: none
@@ -77,7 +77,7 @@ func (p *Portal) named(id vl2.NetworkID) namedNetwork {
 
 func (p *Portal) phoneSteps(r *http.Request, networks ...vl2.NetworkID) *phoneSteps {
 	steps := &phoneSteps{Action: r.URL.Path, AsksName: true, Device: r.PostFormValue("device"), Name: r.PostFormValue("name")}
-	if planet := p.state().Planet; planet != nil {
+	if planet := p.state().Planet; planet != nil && len(p.o.ForeignRoots()) == 0 {
 		steps.PlanetLink, steps.Planet = install.PhoneLink(planet.Raw), base64.StdEncoding.EncodeToString(planet.Raw)
 	}
 	for _, id := range networks {

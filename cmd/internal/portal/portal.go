@@ -35,6 +35,8 @@ type Options struct {
 	Networks *controller.Controller
 	// Listens returns the public address at which [Portal.ServeConn] gets connections, or the zero value.
 	Listens func() netip.AddrPort
+	// ForeignRoots returns the roots through which untouched devices can join, if any.
+	ForeignRoots func() []vl1.Address
 	// Certificate is the operator's own for the name of the pages. It may be nil.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	Logger      *slog.Logger

@@ -165,6 +165,7 @@ func (p *Portal) scriptOf(r *http.Request, v *invitation) (*install.Invitation, 
 		return nil, errUnavailable
 	}
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
+	script.ForeignRoots = p.o.ForeignRoots()
 	if at := p.o.Listens(); at.Addr().Is4() {
 		script.TCP = at
 	}

@@ -1,0 +1,96 @@
+package upstream
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// report is what the speaker tells the other members. It is immutable once it is published.
+type report struct {
+	Speaker   table.MemberID      `json:"speaker"`
+	Changed   uint64              `json:"changed"` // as in the settings that it is about
+	Roots     []admin.ForeignRoot `json:"roots"`
+	Via       []netip.AddrPort    `json:"via"` // endpoints of roots that answer, the nearest first
+	SeenAt    netip.AddrPort      `json:"seen_at,omitzero"`
+	BehindNAT bool                `json:"behind_nat,omitempty"`
+	Deaf      bool                `json:"deaf,omitempty"`
+	Called    uint64              `json:"called"` // see [rollCall]
+
+	at time.Time // when this member got it
+}
+
+// root returns what the report has about a root. The report may be nil.
+func (r *report) root(a vl1.Address) admin.ForeignRoot {
+	if r != nil {
+		if i := slices.IndexFunc(r.Roots, func(f admin.ForeignRoot) bool { return f.Address == a }); i >= 0 {
+			return r.Roots[i]
+		}
+	}
+	return admin.ForeignRoot{Address: a, State: admin.RootUnknown}
+}
+
+// currentReport returns the last report, or nil if it is too old to show.
+func (n *Node) currentReport() *report {
+	if r := n.report.Load(); r != nil && time.Since(r.at) < 3*reportEvery*time.Millisecond {
+		return r
+	}
+	return nil
+}
+
+// publish tells all members how the roots answer, if that has changed or is due.
+func (l *loop) publish() {
+	s := l.speaking
+	r := &report{Speaker: l.self, Changed: l.c.Changed, SeenAt: s.seenAt, BehindNAT: s.behindNAT, Called: l.called}
+	rtts := map[netip.AddrPort]int64{}
+	for _, root := range l.c.roots {
+		f := s.describe(root)
+		if r.Roots = append(r.Roots, f); f.RTTMillis != 0 {
+			rtts[f.Endpoint], s.answeredAt = f.RTTMillis, l.now
+		}
+	}
+	r.Via = slices.SortedFunc(maps.Keys(rtts), func(a, b netip.AddrPort) int { return cmp.Or(cmp.Compare(rtts[a], rtts[b]), a.Compare(b)) })
+	r.Deaf = l.now-s.answeredAt >= deafAfter
+	if last := l.report.Load(); last != nil {
+		if r.at = last.at; l.now < s.reportAt && reflect.DeepEqual(r, last) {
+			return
+		}
+	}
+	r.at, s.reportAt = time.Now(), l.now+reportEvery
+	l.report.Store(r)
+	l.tellAll(&message{Report: r})
+}
+
+func (s *speaker) describe(root *foreignRoot) admin.ForeignRoot {
+	f := admin.ForeignRoot{Address: root.Identity.Address, State: admin.RootSilent}
+	known := map[vl1.Address]bool{}
+	for _, t := range s.talks {
+		switch a := t.identity.Address; {
+		case t.root != root:
+		case t.collided && len(f.Collisions) < maxCollisions && !slices.Contains(f.Collisions, a):
+			f.Collisions = append(f.Collisions, a)
+		case t.answers():
+			if known[a] = true; f.RTTMillis == 0 { // IPv4 comes first, which every member is likely to have
+				f.Endpoint, f.RTTMillis, f.Version = t.endpoints[0], t.rtt, t.version
+			}
+		case !f.Endpoint.IsValid():
+			f.Endpoint = t.endpoints[0]
+		}
+	}
+	switch {
+	case f.Collisions != nil:
+		f.State = admin.RootCollision
+	case len(known) == len(s.of.identities):
+		f.State = admin.RootAnswers
+	case len(known) > 0:
+		f.State = admin.RootPartly
+	}
+	return f
+}

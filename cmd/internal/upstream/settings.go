@@ -1,0 +1,126 @@
+package upstream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// settings is the document in the log.
+type settings struct {
+	Planet  []byte `json:"planet,omitempty"`
+	Forward bool   `json:"forward,omitempty"`
+	// Changed rises with each new planet, and when an operator sets the same one again. It is the timestamp of the moon, in ms.
+	Changed uint64         `json:"changed,omitempty"`
+	Speaker table.MemberID `json:"speaker,omitempty"`
+	// Foreign has the roots of the cluster's own planet that are not a rootd, with the version that they had when that was found.
+	Foreign map[vl1.Address]string `json:"foreign,omitempty"`
+}
+
+func (s *settings) on() bool { return s.Planet != nil || len(s.Foreign) > 0 }
+
+// world returns the foreign planet, or nil.
+func (s *settings) world() *vl1.World {
+	w, _, err := vl1.DecodeWorld(s.Planet)
+	if err != nil {
+		return nil
+	}
+	return w
+}
+
+func (s *settings) setPlanet(raw []byte, now time.Time) {
+	s.Planet, s.Changed = raw, max(s.Changed+1, uint64(now.UnixMilli()))
+}
+
+var _ admin.Upstreams = (*Node)(nil)
+
+// SetUpstream implements [admin.Upstreams].
+func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin.Upstream, error) {
+	const what = "set the upstream"
+	edit := func(s *settings) error {
+		if q.Planet != nil {
+			next, err := checkPlanet(n.cluster.View().State(), q.Planet)
+			if err != nil {
+				return admin.Refuse(what, err.Error(), "copy the file planet from the home folder of an untouched client, such as /var/lib/zerotier-one")
+			}
+			// The file of a client may be older than the update that the cluster has got from the roots.
+			if held := s.world(); held != nil && next.ReplacedBy(held) == nil {
+				s.setPlanet(s.Planet, n.date())
+			} else {
+				s.setPlanet(next.AppendBinary(nil), n.date())
+			}
+		}
+		if s.Planet == nil {
+			return admin.Refuse(what, "there is no foreign planet yet", "rootctl upstream set FILE takes the file planet of an untouched client")
+		}
+		if q.Forward != nil {
+			s.Forward = *q.Forward
+		}
+		return nil
+	}
+	if q.DryRun {
+		next := *n.settings.Now()
+		if err := edit(&next); err != nil {
+			return nil, err
+		}
+		return n.describe(&next), nil
+	}
+	if err := n.settings.Update(ctx, what, edit); err != nil {
+		return nil, err
+	}
+	return n.Upstream(ctx)
+}
+
+// RemoveUpstream implements [admin.Upstreams].
+func (n *Node) RemoveUpstream(ctx context.Context) (*admin.Upstream, error) {
+	if n.settings.Now().Planet != nil {
+		err := n.settings.Update(ctx, "turn the upstream off", func(s *settings) error {
+			s.Planet, s.Forward = nil, false
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return n.Upstream(ctx)
+}
+
+// checkPlanet returns the planet in a file, or why the cluster cannot be a guest on it.
+func checkPlanet(state *fsm.State, raw []byte) (*vl1.World, error) {
+	w, size, err := vl1.DecodeWorld(raw)
+	if err == nil {
+		err = w.Check()
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("this is not a planet, or it is damaged: %w", err)
+	case len(bytes.TrimSpace(raw[size:])) > 0:
+		return nil, fmt.Errorf("this is not a planet: %d bytes follow its end", len(raw)-size)
+	case w.Type != vl1.WorldPlanet:
+		return nil, errors.New("this is a moon, not a planet")
+	case state.Planet != nil && w.ID == state.Planet.World.ID:
+		return nil, errors.New("this is the cluster's own planet")
+	}
+	hasher, reachable := vl1.NewHasher(), false
+	for i := range w.Roots {
+		r := &w.Roots[i]
+		if _, hosted := state.Networks.Controller(r.Identity.Address); hosted || r.Identity.Address == state.Cluster.Root.Address {
+			return nil, fmt.Errorf("its root %v is an identity of this cluster", r.Identity.Address)
+		}
+		if hasher.Validate(&r.Identity) != nil {
+			return nil, fmt.Errorf("the planet is damaged: the key of its root %v does not fit the address", r.Identity.Address)
+		}
+		reachable = reachable || len(r.Endpoints) > 0
+	}
+	if !reachable {
+		return nil, errors.New("it has no root with an IP address")
+	}
+	return w, nil
+}
