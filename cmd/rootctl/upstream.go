@@ -186,7 +186,8 @@ func newUpstreamForward(e *env) *cobra.Command {
 		Use:   "forward on|off",
 		Short: "Let clients of this root reach the foreign planet",
 		Long: "With forwarding, the root asks the foreign roots for addresses that it does not know, and passes packets for them on. " +
-			"Its clients then keep their networks on the foreign planet. Access rules and limits apply as to other relayed packets.",
+			"Clients that also have the file of rootctl upstream moon then keep their networks on the foreign planet. " +
+			"Access rules and limits apply as to other relayed packets.",
 		Example:   "  rootctl upstream forward on",
 		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -66,6 +66,12 @@ var scenarios = map[string]scenario{
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
 		}},
 	}},
+	"upstream": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
+		{"docs/upstream.md", []step{{
+			at: "sudo rootctl upstream set", do: func(r *reader) { r.install("fra1", "tok1") },
+			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; ssh root@203.0.113.2 cat /var/lib/rootd/planet >stock.planet`,
+		}}},
+	}},
 	"planets": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
 		{"docs/planet.md", []step{
 			{at: "sudo rootctl init --endpoint", do: func(r *reader) { r.install("fra1", "tok1") }},

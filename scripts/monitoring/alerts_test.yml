@@ -245,6 +245,26 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdServiceTargetOut"}', value: 1}]
 
+  - name: RootdUpstreamSilent
+    interval: 1m
+    input_series:
+      - series: 'rootd_upstream_roots{state="silent",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdUpstreamSilent"}', value: 1}]
+
+  - name: RootdUpstreamCollision
+    interval: 1m
+    input_series:
+      - series: 'rootd_upstream_roots{state="collision",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdUpstreamCollision"}', value: 1}]
+
   - name: an upgrade of two members, each drained, away for two minutes, and catching up
     interval: 1m
     input_series:

@@ -32,15 +32,25 @@ const (
 
 // newcomers is the state of the loop about unknown senders.
 type newcomers struct {
-	questions map[vl1.Address]*question
-	strangers []*device // the oldest first
+	questions     map[vl1.Address]*question
+	introductions map[vl1.Address]introduction
+	strangers     []*device // the oldest first
 
 	asked, askedForStrangers, extended packetpath.Bucket
 	hellos                             *packetpath.PrefixLimiter
 }
 
 func newNewcomers() newcomers {
-	return newcomers{questions: map[vl1.Address]*question{}, hellos: packetpath.NewPrefixLimiter(1<<12, helloRate, helloBurst)}
+	return newcomers{
+		questions: map[vl1.Address]*question{}, introductions: map[vl1.Address]introduction{},
+		hellos: packetpath.NewPrefixLimiter(1<<12, helloRate, helloBurst),
+	}
+}
+
+// introduction is a RENDEZVOUS that waits for the identity of its device.
+type introduction struct {
+	vl1.Rendezvous
+	at int64
 }
 
 // question is an address whose identity is awaited.
@@ -198,6 +208,7 @@ func (l *loop) found(id vl1.Identity) {
 
 func (l *loop) expireQuestions() {
 	maps.DeleteFunc(l.questions, func(_ vl1.Address, q *question) bool { return l.now-q.began > whoisWithin })
+	maps.DeleteFunc(l.introductions, func(_ vl1.Address, i introduction) bool { return l.now-i.at > whoisWithin })
 }
 
 // validate checks candidates until ctx ends.
@@ -246,5 +257,8 @@ func (l *loop) accept(c candidate) {
 			original = nil // its armor is gone; the client repeats it
 		}
 		l.retry(d, a, original)
+	}
+	if i, ok := l.introductions[c.id.Address]; ok {
+		l.openNAT(i.Rendezvous)
 	}
 }

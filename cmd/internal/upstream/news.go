@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
@@ -88,8 +87,7 @@ func (l *loop) heardMember(e envelope) {
 	case m.Started:
 		l.brief(e.from)
 	case m.Report != nil && l.speaking == nil:
-		m.Report.at, l.called = time.Now(), m.Report.Called
-		l.report.Store(m.Report)
+		l.heardReport(m.Report)
 	case m.Whois != nil:
 		l.askForMember(e.from, m.Whois)
 	case m.Identity != nil:

@@ -154,9 +154,15 @@ func firstEndpoint(m *fsm.Member, v6 bool) (netip.AddrPort, bool) {
 
 // openNAT sends an ECHO to the endpoint of a device that a root introduces. The device does the same, so both NATs open.
 func (l *loop) openNAT(m vl1.Rendezvous) {
-	d := l.device(m.Peer)
 	to, ok := l.w.Dial(m.Endpoint)
-	if scope := vl1.ScopeOf(m.Endpoint.Addr()); d == nil || !ok || scope < vl1.ScopePseudoPrivate || scope == vl1.ScopeLinkLocal {
+	if scope := vl1.ScopeOf(m.Endpoint.Addr()); !ok || scope < vl1.ScopePseudoPrivate || scope == vl1.ScopeLinkLocal {
+		return
+	}
+	d := l.device(m.Peer)
+	if d == nil { // it comes with the first packet of a device, and the next one takes 30 s
+		if len(l.introductions) < maxPending {
+			l.introductions[m.Peer] = introduction{m, l.now}
+		}
 		return
 	}
 	d.mu.Lock()

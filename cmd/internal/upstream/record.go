@@ -100,7 +100,7 @@ func (r *recorder) nameSpeaker(ctx context.Context, state *fsm.State) error {
 	next := members.speaker
 	switch report := r.currentReport(); {
 	case report == nil || report.Speaker != next:
-	case len(report.Via) > 0:
+	case len(report.via) > 0:
 		r.reliefPause = 0
 	case report.Deaf && time.Now().After(r.reliefAt):
 		r.reliefPause = min(max(firstRelief, 2*r.reliefPause), longestRelief)

@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"cmp"
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -18,13 +17,42 @@ type report struct {
 	Speaker   table.MemberID      `json:"speaker"`
 	Changed   uint64              `json:"changed"` // as in the settings that it is about
 	Roots     []admin.ForeignRoot `json:"roots"`
-	Via       []netip.AddrPort    `json:"via"` // endpoints of roots that answer, the nearest first
 	SeenAt    netip.AddrPort      `json:"seen_at,omitzero"`
 	BehindNAT bool                `json:"behind_nat,omitempty"`
 	Deaf      bool                `json:"deaf,omitempty"`
 	Called    uint64              `json:"called"` // see [rollCall]
 
-	at time.Time // when this member got it
+	via []netip.AddrPort // endpoints of the roots that answer, the nearest first
+	at  time.Time        // when this member got it
+}
+
+// rootsPerMessage fit into one. With foreign roots in both planets, a report takes two.
+const rootsPerMessage = vl1.MaxRoots
+
+// findVia sets the field via.
+func (r *report) findVia() {
+	nearest := slices.SortedStableFunc(slices.Values(r.Roots), func(a, b admin.ForeignRoot) int { return cmp.Compare(a.RTTMillis, b.RTTMillis) })
+	for i := range nearest {
+		if nearest[i].RTTMillis != 0 {
+			r.via = append(r.via, nearest[i].Endpoint)
+		}
+	}
+}
+
+// heardReport takes a part of a report. The roots that it lacks stay as they were.
+func (l *loop) heardReport(r *report) {
+	part := r.Roots
+	r.Roots = nil
+	for _, root := range l.c.roots {
+		f := l.report.Load().root(root.Identity.Address)
+		if i := slices.IndexFunc(part, func(p admin.ForeignRoot) bool { return p.Address == f.Address }); i >= 0 {
+			f = part[i]
+		}
+		r.Roots = append(r.Roots, f)
+	}
+	r.findVia()
+	r.at, l.called = time.Now(), r.Called
+	l.report.Store(r)
 }
 
 // root returns what the report has about a root. The report may be nil.
@@ -49,14 +77,12 @@ func (n *Node) currentReport() *report {
 func (l *loop) publish() {
 	s := l.speaking
 	r := &report{Speaker: l.self, Changed: l.c.Changed, SeenAt: s.seenAt, BehindNAT: s.behindNAT, Called: l.called}
-	rtts := map[netip.AddrPort]int64{}
 	for _, root := range l.c.roots {
-		f := s.describe(root)
-		if r.Roots = append(r.Roots, f); f.RTTMillis != 0 {
-			rtts[f.Endpoint], s.answeredAt = f.RTTMillis, l.now
-		}
+		r.Roots = append(r.Roots, s.describe(root))
 	}
-	r.Via = slices.SortedFunc(maps.Keys(rtts), func(a, b netip.AddrPort) int { return cmp.Or(cmp.Compare(rtts[a], rtts[b]), a.Compare(b)) })
+	if r.findVia(); len(r.via) > 0 {
+		s.answeredAt = l.now
+	}
 	r.Deaf = l.now-s.answeredAt >= deafAfter
 	if last := l.report.Load(); last != nil {
 		if r.at = last.at; l.now < s.reportAt && reflect.DeepEqual(r, last) {
@@ -65,7 +91,11 @@ func (l *loop) publish() {
 	}
 	r.at, s.reportAt = time.Now(), l.now+reportEvery
 	l.report.Store(r)
-	l.tellAll(&message{Report: r})
+	for roots := range slices.Chunk(r.Roots, rootsPerMessage) {
+		part := *r
+		part.Roots = roots
+		l.tellAll(&message{Report: &part})
+	}
 }
 
 func (s *speaker) describe(root *foreignRoot) admin.ForeignRoot {

@@ -193,9 +193,9 @@ func (n *Node) dialRoot(w packetpath.Wire, via netip.AddrPort, skip int) (packet
 // a foreign one, so they count only if via is theirs, or if there is no foreign planet.
 func (n *Node) answering(all []netip.AddrPort, via *foreignRoot) []netip.AddrPort {
 	c, r := n.config.Load(), n.report.Load()
-	for i := 0; r != nil && i < len(r.Via); i++ {
-		if root, _ := c.rootAt(r.Via[i]); root != nil && (root.upstream || root == via || c.planet == nil) {
-			all = append(all, r.Via[i])
+	for i := 0; r != nil && i < len(r.via); i++ {
+		if root, _ := c.rootAt(r.via[i]); root != nil && (root.upstream || root == via || c.planet == nil) {
+			all = append(all, r.via[i])
 		}
 	}
 	return all

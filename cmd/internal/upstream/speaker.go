@@ -20,7 +20,7 @@ const (
 	keepOpenEvery = 25_000 // between two packets to a root from behind a NAT
 	deafAfter     = 30_000 // without an answer of any root, after which another member should speak
 	reportEvery   = 5_000
-	maxCollisions = 2 // of a root in a report, which must fit into one message
+	maxCollisions = 8 // of a root in a report, which must fit into one message
 )
 
 // speaker is the state of the member that speaks to the foreign roots.
