@@ -68,12 +68,16 @@ func TestInvitations(t *testing.T) {
 	v.gets(http.StatusGone, "used up", "POST "+at+"/check", deviceForm(late))
 	v.gets(http.StatusGone, "used up", "GET "+at, "")
 
+	spent := at
 	many, at := s.invite("--uses", "9")
 	v.gets(http.StatusOK, s.home.String(), "GET "+"/i/"+strings.ToUpper(path.Base(at))+".", "")
 	v.gets(http.StatusOK, "You are in", "POST "+at, form("device", " "+strings.ToUpper(phone.id.Address.String()), "name", "<b>\x1b[2J"))
 	s.says("<b>[2J", "network", "device", "list", "home")
 	s.ctl("network", "invitation", "revoke", "home", many.ID)
 	v.gets(http.StatusGone, "revoked", "POST "+at+"/redeem", deviceForm(late))
+	if _, text := v.try(http.MethodPost, spent+"/redeem", deviceForm(phone)); text != "This device is in the network already." {
+		t.Errorf("a spent invitation tells of another device: %s", text)
+	}
 
 	_, at = s.invite("--for", "1s", "--uses", "2")
 	for range 2 { // a device whose access has ended can be invited again
@@ -150,4 +154,14 @@ func TestInvitationUsedByTooMany(t *testing.T) {
 	if err != nil || n.Authorized != 50 || told.Load() != 50 || refused.Load() != 10 {
 		t.Errorf("%d were told that they are in, and %d were refused: %+v, %v", told.Load(), refused.Load(), n, err)
 	}
+
+	// Without a quorum, a member cannot know that a device is still in.
+	s.members[(leader+2)%3].Kill()
+	for _, d := range all {
+		if status, _ := s.visitor((leader+1)%3).try(http.MethodPost, at+"/check", deviceForm(d)); status == http.StatusOK {
+			s.visitor((leader+1)%3).gets(http.StatusServiceUnavailable, "cannot change anything", "POST "+at+"/redeem", deviceForm(d))
+			return
+		}
+	}
+	t.Error("no device is in")
 }

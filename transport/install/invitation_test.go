@@ -14,7 +14,8 @@ import (
 const clientStub = `#!/bin/sh
 case $1 in
 info) echo '200 info 1234567890 1.14.2 ONLINE' ;;
-listpeers) ! cmp -s ROOT/running ROOT/new || echo '200 listpeers a7971e720e 203.0.113.1/9993;10;10 2 1.14.2 PLANET' ;;
+listpeers) [ ! -e ROOT/guest ] || echo '200 listpeers 778cde7190 192.0.2.1/9993;10;10 2 1.14.2 PLANET'
+  ! cmp -s ROOT/running ROOT/new || echo '200 listpeers a7971e720e 203.0.113.1/9993;10;10 2 1.14.2 PLANET' ;;
 listnetworks) for id in $(cat ROOT/networks); do echo "200 listnetworks $id my home 00:00:00:00:00:00 OK PRIVATE zt0 10.1.0.2/24"; done ;;
 join) grep -q "$2" ROOT/networks || echo "$2" >>ROOT/networks ;;
 leave) grep -v "$2" ROOT/networks >ROOT/left; mv ROOT/left ROOT/networks ;;
@@ -49,7 +50,8 @@ func invitedDevice(t *testing.T, files map[string]string) *device {
 func (d *device) redeem(args ...string) (string, error) {
 	script := (&install.Invitation{
 		Planet: planet(), Network: 0xa7971e720d000001, Controllers: []vl1.Address{0xa7971e720d},
-		Links: []install.Link{{URL: "https://dead/i/code"}, {URL: "https://[2001:db8::1]/i/code", Pin: "sha256//x"}},
+		ForeignRoots: []vl1.Address{0x62f865ae71, 0x778cde7190},
+		Links:        []install.Link{{URL: "https://dead/i/code"}, {URL: "https://[2001:db8::1]/i/code", Pin: "sha256//x"}},
 	}).Shell()
 	for _, dir := range []string{"/var/", "/etc/", "/Library/"} {
 		script = strings.ReplaceAll(script, dir, d.root+dir)
@@ -84,6 +86,15 @@ func TestInvitationAndUndo(t *testing.T) {
 		t.Errorf("undo: %v\n%s", err, output)
 	}
 	d.has(oldPlanet, other)
+}
+
+func TestInvitationKeepsThePlanetOfTheUpstream(t *testing.T) {
+	const other = "8056c2e21c000001\n"
+	d := invitedDevice(t, map[string]string{"networks": other, "guest": ""})
+	output, err := d.redeem()
+	if d.has(oldPlanet, other+invitedTo); err != nil || !strings.Contains(output, "Welcome.") || strings.Contains(output, "planet") {
+		t.Errorf("%v\n%s", err, output)
+	}
 }
 
 func TestRefusedInvitationChangesNothing(t *testing.T) {

@@ -83,7 +83,7 @@ func (p *Portal) awaitAsking(ctx context.Context, id vl2.NetworkID, a vl1.Addres
 	patience, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if !asking() && !wait.Until(patience, 200*time.Millisecond, asking) {
-		return &rejection{http.StatusConflict, fmt.Sprintf("Device %s is not asking for network %s. Has it joined this network, with this planet?", a, id)}
+		return &rejection{http.StatusConflict, fmt.Sprintf("Device %s is not asking for network %s. Has it joined this network, as the steps say?", a, id)}
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -35,13 +36,14 @@ const (
 
 // invitation is an invitation in the log.
 type invitation struct {
-	Hash    string     `json:"hash"` // of its code
-	Network networkRef `json:"network"`
-	Expires time.Time  `json:"expires"`
-	Uses    int        `json:"uses"`
-	Used    int        `json:"used"`
-	Revoked bool       `json:"revoked"`
-	Note    string     `json:"note,omitempty"`
+	Hash    string      `json:"hash"` // of its code
+	Network networkRef  `json:"network"`
+	Expires time.Time   `json:"expires"`
+	Uses    int         `json:"uses"`
+	Used    int         `json:"used"`
+	Last    vl1.Address `json:"last"` // the device of the last use; always there, so that a use needs no more room
+	Revoked bool        `json:"revoked"`
+	Note    string      `json:"note,omitempty"`
 	admin.InvitationTerms
 }
 

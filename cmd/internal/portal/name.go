@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"time"
 
 	"golang.org/x/net/idna"
 
@@ -140,10 +141,10 @@ func (p *Portal) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	return key.certificate, nil
 }
 
-// links returns the ways to a path, the best first: the name once it has a certificate, this member, the others. The log does not have
+// links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others. The log does not have
 // their TCP ports, so it takes them for the same.
 func (p *Portal) links(path string) (all []install.Link, err error) {
-	if pages := p.pages.Now(); pages.URL != "" && (pages.ACME == nil || p.certificate.Current() != nil) {
+	if pages := p.pages.Now(); pages.URL != "" && (pages.ACME == nil || validAt(p.certificate.Current(), p.now())) {
 		all = append(all, install.Link{URL: pages.URL + path})
 	}
 	key, err := p.pinned()
@@ -168,3 +169,5 @@ func (p *Portal) links(path string) (all []install.Link, err error) {
 	}
 	return all, nil
 }
+
+func validAt(c *tls.Certificate, now time.Time) bool { return c != nil && now.Before(c.Leaf.NotAfter) }

@@ -80,6 +80,15 @@ func (p *Portal) check(r *http.Request) (*invitation, vl1.Address, error) {
 // answer was lost can be repeated.
 func (p *Portal) redeem(r *http.Request, name string, patience time.Duration) (string, error) {
 	v, a, err := p.check(r)
+	if errors.Is(err, errIsIn) { // by this member's view; the others may have shut it out
+		if err := p.o.Cluster.Confirm(r.Context(), "let a device in"); err != nil {
+			return "", err
+		}
+		v, a, err = p.check(r)
+	}
+	if errors.Is(err, errIsIn) && v.Used >= v.Uses && v.Last != a { // whoever has a spent invitation learns no more
+		return "This device is in the network already.", nil
+	}
 	if err == nil {
 		err = p.awaitAsking(r.Context(), v.Network.ID, a, patience)
 	}
@@ -111,6 +120,7 @@ func (p *Portal) use(hash string, a vl1.Address, name string) func(*fsm.State, *
 		if v.Used++; v.Used > v.Uses {
 			return nil, errUsed
 		}
+		v.Last = a
 		terms := &controller.Admission{Name: cmp.Or(v.Name, name), Tags: v.Tags, For: seconds(v.ForSeconds), Ephemeral: v.Ephemeral}
 		return []fsm.Command{p.o.Networks.Admit(s, d, terms)}, nil
 	}
