@@ -258,6 +258,7 @@ func newRoot(e *env) *cobra.Command {
 		newAPIToken(e),
 		newAccess(e),
 		newChanges(e),
+		newWebhook(e),
 		newMember(e),
 		newToken(e),
 		newOperator(e),

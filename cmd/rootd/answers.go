@@ -34,14 +34,18 @@ type answers struct {
 	admin.BackupEditor
 	admin.GeoDatabases
 	admin.Upstreams
+	hooks
 	partner
 	pages
 	m        *member
 	warnings []string // see [admin.Status]
 }
 
-// partner embeds [admin.Fleet] under a name that its method does not have.
-type partner = admin.Fleet
+// These are embedded under names that their methods do not have.
+type (
+	partner = admin.Fleet
+	hooks   = admin.Webhooks
+)
 
 // pages is what the admin API gets of package portal.
 type pages interface {
@@ -74,14 +78,17 @@ var _ interface {
 	admin.Syncer
 	admin.Committer
 	admin.Upgrades
+	admin.Webhooks
 	admin.Upstreams
 	admin.Fleet
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.fleet, m.portal.Load(), m, nil}
-	a.warnings = append(m.cfg.risks(), m.cfg.portClashes()...)
+	a := answers{
+		m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet, m.portal.Load(), m,
+		append(m.cfg.risks(), m.cfg.portClashes()...),
+	}
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
 	}
@@ -165,7 +172,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
 	st.Notices = slices.Concat(st.Notices, m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(), m.fleet.Notices(),
-		m.portal.Load().Notices())
+		m.portal.Load().Notices(), m.webhooks.Notices())
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}

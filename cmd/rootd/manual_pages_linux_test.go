@@ -29,7 +29,7 @@ const wipe = "systemctl stop rootd; rm -rf /var/lib/rootd; "
 var scenarios = map[string]scenario{
 	"first network": {machines: []string{"fra1"}, clients: []string{"laptop", "desktop"}, chapters: []chapter{
 		{"README.md", []step{
-			{at: "git clone", not: internet},
+			{at: "sudo apt install", not: "TestUnit does it"},
 			{at: "sudo rootctl init", do: func(r *reader) { r.copyPrograms("fra1") }, before: "ln -s . bin"},
 			{at: "sudo rootctl network invite", keep: `LINE=sh -c .*`},
 			{at: "make run", do: (*reader).acceptInvitation, not: minutes},
@@ -71,6 +71,7 @@ var scenarios = map[string]scenario{
 			at: "sudo rootctl upstream set", do: func(r *reader) { r.install("fra1", "tok1") },
 			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; ssh root@203.0.113.2 cat /var/lib/rootd/planet >stock.planet`,
 		}}},
+		{"docs/webhooks.md", []step{{at: "sudo rootctl webhook test", not: "needs a web server: TestWebhookCommands types it"}}},
 	}},
 	"planets": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
 		{"docs/planet.md", []step{

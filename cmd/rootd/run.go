@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"net/http"
 	"net/netip"
 	"path/filepath"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/cmd/internal/upstream"
+	"github.com/rootd/rootd/cmd/internal/webhook"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -52,6 +54,7 @@ type member struct {
 	notify   *notifier
 	spare    *spare // nil in tests, where members share a process
 	prober   *probe.Prober
+	outgoing http.RoundTripper // of webhooks; nil: the usual one
 
 	process     *handover.Process       // nil in tests, where members share one
 	serves      chan struct{}           // closed when this process reads from the sockets
@@ -87,6 +90,7 @@ type member struct {
 	names    *names.Names
 	upstream *upstream.Node
 	hasMoons bool
+	webhooks *webhook.Service
 	logins   *console.Logins
 	rates    packetpath.Rates
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
@@ -160,6 +164,9 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 		return err
 	}
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
+	m.webhooks = webhook.New(webhook.Options{
+		Cluster: m.cluster, Identity: m.dir.Identity, BackupFailures: m.copies.Failures, Transport: m.outgoing, Logger: m.log,
+	})
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
 	m.listenForProxy(ctx)

@@ -23,6 +23,7 @@ type earth struct {
 	shut  uint16   // the port that the networks of all clients block; 0: none
 	udp   *udptest.Network
 	tcp   *muxtest.Network
+	web   web
 
 	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
 	rnd    *rand.Rand // of the network

@@ -180,6 +180,7 @@ func (h *host) start() {
 	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
 	h.starts++
 	l.member = newMember(&cfg, l.platform(), log)
+	l.outgoing = &w.web
 	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel

@@ -133,6 +133,23 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	if why := s.Overdue(now); why != "" && s.o.File == nil { // with a file, it is among the problems of the member
 		all = append(all, why+"; see rootctl backup status")
 	}
+	return append(all, failures(state, copies)...)
+}
+
+// Failures is like [Service.Warnings], but has only what has gone wrong, and not what is not set up.
+func (s *Service) Failures(ctx context.Context) (all []string) {
+	if !s.Scheduled() {
+		return nil
+	}
+	state := s.o.Cluster.View().State()
+	copies, _ := s.allCopies(ctx, state, false)
+	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" {
+		all = append(all, why)
+	}
+	return append(all, failures(state, copies)...)
+}
+
+func failures(state *fsm.State, copies []admin.BackupCopy) (all []string) {
 	for _, c := range copies {
 		switch behind := time.Duration(c.Behind * float64(time.Second)); {
 		case c.Problem != "" && (behind == 0 || behind > lateAfter):

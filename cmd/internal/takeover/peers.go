@@ -23,7 +23,8 @@ type Peers struct {
 // it stops. An older file belongs to a peer that went offline long before.
 const peersWithin = time.Hour
 
-// Peers reads the directory that has a file for each peer. It may be missing.
+// Peers reads the directory that has a file for each peer. It may be missing. The roots of planets are left out: they may be somebody
+// else's, and are no clients.
 func (h Home) Peers() (Peers, error) {
 	p := Peers{Dir: h.path(dirPeers)}
 	entries, err := os.ReadDir(p.Dir)
@@ -41,6 +42,7 @@ func (h Home) Peers() (Peers, error) {
 		}
 	}
 	slices.SortFunc(files, func(a, b file) int { return b.at.Compare(a.at) })
+	worlds := h.Worlds()
 	for _, f := range files {
 		if files[0].at.Sub(f.at) > peersWithin {
 			break
@@ -49,12 +51,13 @@ func (h Home) Peers() (Peers, error) {
 		if err != nil {
 			return p, err
 		}
-		if _, n, err := packetpath.DecodeKnownPeer(b); err != nil || n != len(b) {
+		switch peer, n, err := packetpath.DecodeKnownPeer(b); {
+		case err != nil || n != len(b):
 			p.Damaged++
-			continue
+		case len(worlds.Planets(peer.Identity)) == 0:
+			p.Records = append(p.Records, b...)
+			p.Count++
 		}
-		p.Records = append(p.Records, b...)
-		p.Count++
 	}
 	return p, nil
 }

@@ -1,0 +1,192 @@
+package webhook
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+const (
+	downFor      = time.Minute      // a restart is no event
+	waitsFor     = 15 * time.Second // an invitation or a sign-in lets a device in sooner
+	waitingEvery = time.Minute      // anybody can ask for a network
+	backupsEvery = 30 * time.Second
+
+	roomForProblems = 4096 // bytes of the document that the queue leaves free
+
+	maxQueue  = 16
+	maxListed = 5   // devices in one event
+	maxText   = 300 // bytes
+)
+
+// event is something to tell.
+type event struct {
+	ID   string          `json:"id"`
+	At   time.Time       `json:"at"`
+	Type string          `json:"type"`
+	Body json.RawMessage `json:"body"`
+	For  []string        `json:"for"` // the hooks that have not taken it yet
+}
+
+func newEvent(state *fsm.State, now time.Time, kind, text string, data any) event {
+	now, text = now.UTC().Truncate(time.Second), strings.ToValidUTF8(text[:min(len(text), maxText)], "")
+	body, _ := json.Marshal(map[string]any{ // plain data
+		"type": kind, "timestamp": now, "root": state.Cluster.Root.Address, "cluster": state.Cluster.Name,
+		"text": fmt.Sprintf("rootd %s: %s", state.Cluster.Name, text), "data": data,
+	})
+	return event{ID: "msg_" + rand.Text(), At: now, Type: kind, Body: body}
+}
+
+// known is what has been told.
+type known struct {
+	WaitingSince  int64    `json:"waiting_since"`  // devices that have first asked up to then, in ms since 1970
+	Down          []string `json:"down,omitempty"` // members
+	BackupsFailed bool     `json:"backups_failed,omitempty"`
+}
+
+// enqueue adds an event for the hooks that want it. In a full queue it replaces the oldest about devices, or else the oldest.
+func (b *book) enqueue(e event) {
+	subject, _, _ := strings.Cut(e.Type, ".")
+	for i := range b.Hooks {
+		if slices.Contains(b.Hooks[i].Subjects, subject) {
+			e.For = append(e.For, b.Hooks[i].Name)
+		}
+	}
+	if e.For == nil {
+		return
+	}
+	for b.Queue = append(b.Queue, e); len(b.Queue) > maxQueue || len(b.Queue) > 1 && b.size() > fsm.MaxDocument-roomForProblems; {
+		older := b.Queue[:len(b.Queue)-1]
+		i := max(0, slices.IndexFunc(older, func(e event) bool { return strings.HasPrefix(e.Type, admin.SubjectDevice) }))
+		b.Queue = slices.Delete(b.Queue, i, i+1)
+	}
+}
+
+func (b *book) size() int {
+	text, _ := json.Marshal(b) // plain data
+	return len(text)
+}
+
+// watcher finds events while this member leads.
+type watcher struct {
+	*Service
+	downSince map[string]time.Time
+	waitingAt time.Time // the last event about devices
+
+	backupsAt      time.Time
+	backupFailures []string
+}
+
+// watch queues the events that have not been told.
+func (w *watcher) watch(ctx context.Context) error {
+	if time.Since(w.backupsAt) >= backupsEvery {
+		w.backupsAt, w.backupFailures = time.Now(), w.o.BackupFailures(ctx)
+	}
+	state := w.o.Cluster.View().State()
+	told := w.book.In(state).known
+	next := told
+	next.Down = slices.Clone(told.Down)
+	waiting := w.waitingDevices(state, &next)
+	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backupFailures, &next), waiting)
+	if len(events) == 0 {
+		return nil
+	}
+	err := w.book.Update(ctx, "queue events for webhooks", func(b *book) error {
+		if reflect.DeepEqual(b.known, told) { // or another leader has found them
+			b.known = next
+			for _, e := range events {
+				b.enqueue(e)
+			}
+		}
+		return nil
+	})
+	if err == nil && waiting != nil {
+		w.waitingAt = time.Now()
+	}
+	return err
+}
+
+func (w *watcher) memberChanges(state *fsm.State, next *known) (events []event) {
+	statuses := map[string]fsm.Status{}
+	for i := range state.Members {
+		m := &state.Members[i]
+		statuses[m.Name] = m.Status
+		data, told := map[string]string{"member": m.Name}, slices.Contains(next.Down, m.Name)
+		switch {
+		case m.Status == fsm.StatusUp && told:
+			events = append(events, newEvent(state, w.now(), "member.up", "Member "+m.Name+" is up again.", data))
+		case m.Status != fsm.StatusDown || told:
+		case w.downSince[m.Name].IsZero():
+			w.downSince[m.Name] = time.Now()
+		case time.Since(w.downSince[m.Name]) >= downFor:
+			events = append(events, newEvent(state, w.now(), "member.down", "Member "+m.Name+" is down. Start it again, or replace it.", data))
+			next.Down = append(next.Down, m.Name)
+		}
+	}
+	maps.DeleteFunc(w.downSince, func(name string, _ time.Time) bool { return statuses[name] != fsm.StatusDown })
+	next.Down = slices.DeleteFunc(next.Down, func(name string) bool { return statuses[name] != fsm.StatusDown })
+	return events
+}
+
+func backupChanges(state *fsm.State, now time.Time, failures []string, next *known) []event {
+	failed := len(failures) > 0
+	if failed == next.BackupsFailed {
+		return nil
+	}
+	if next.BackupsFailed = failed; failed {
+		return []event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(failures, "; ")), nil)}
+	}
+	return []event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
+}
+
+// waitingDevices returns one event for all devices that have begun to wait since the last one.
+func (w *watcher) waitingDevices(state *fsm.State, next *known) []event {
+	if time.Since(w.waitingAt) < waitingEvery {
+		return nil
+	}
+	type device struct {
+		Network vl2.NetworkID `json:"network"`
+		Address vl1.Address   `json:"address"`
+	}
+	var data struct {
+		Count   int      `json:"count"`
+		Devices []device `json:"devices"`
+	}
+	until, text := w.now().Add(-waitsFor).UnixMilli(), ""
+	for n := range state.Networks.Networks() {
+		if n.Pending == 0 {
+			continue
+		}
+		for d := range state.Networks.Waiting(n.ID) {
+			if d.Created <= next.WaitingSince || d.Created > until {
+				continue
+			}
+			if data.Count++; data.Count == 1 {
+				text = fmt.Sprintf("Device %v waits for network %s. To let it in: rootctl network device authorize %v %[1]v",
+					d.Address, strings.TrimSpace(n.ID.String()+" "+input.Clip(n.Name)), n.ID)
+			}
+			if data.Count <= maxListed {
+				data.Devices = append(data.Devices, device{n.ID, d.Address})
+			}
+		}
+	}
+	if data.Count == 0 {
+		return nil
+	}
+	if next.WaitingSince = until; data.Count > 1 {
+		text = fmt.Sprintf("%d more devices wait for a network. rootctl network list shows where.", data.Count)
+	}
+	return []event{newEvent(state, w.now(), "device.waiting", text, data)}
+}

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"crypto/rand"
+	"encoding/base64"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+)
+
+func newWebhook(e *env) *cobra.Command {
+	list := &cobra.Command{
+		Use:     "list",
+		Short:   "List the webhooks, and whether they take their events",
+		Example: "  rootctl webhook list",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := e.rootd().Webhooks(cmd.Context())
+			return e.print(all, err, func() {
+				for h, row := range rows(e, all, "NAME", "HOST", "SUBJECTS", "LAST EVENT", "WAITING", "PROBLEM") {
+					row(h.Name, h.Host, strings.Join(h.Subjects, ","), ago(e.now(), h.Delivered), count(h.Waiting), orDash(h.Problem))
+				}
+			})
+		},
+	}
+	test := &cobra.Command{
+		Use:     "test NAME",
+		Short:   "Post a test event from this member",
+		Example: "  rootctl webhook test chat",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			h, err := e.rootd().TestWebhook(cmd.Context(), args[0])
+			return e.print(h, err, func() { e.printf("%s has taken the event\n", h.Host) })
+		},
+	}
+	remove := &cobra.Command{
+		Use:     "remove NAME",
+		Short:   "Remove a webhook, with the events that it has not taken",
+		Example: "  rootctl webhook remove chat",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			h, err := e.rootd().RemoveWebhook(cmd.Context(), args[0])
+			return e.print(h, err, func() { e.printf("webhook %s is removed\n", h.Name) })
+		},
+	}
+	return group("webhook", "Be told when a device waits, a member is down, or backups fail",
+		"The leader posts each event as signed JSON, and repeats it for six hours until the server takes it.", newWebhookAdd(e), list, test, remove)
+}
+
+func newWebhookAdd(e *env) *cobra.Command {
+	var q admin.NewWebhook
+	c := &cobra.Command{
+		Use:   "add NAME URL|-",
+		Short: "Post events to a URL",
+		Long: "add prints the secret with which the server can check the signatures. The cluster cannot show it again, nor the URL. " +
+			"With -, the URL comes from standard input, and stays out of the shell's history.",
+		Example: "  rootctl webhook add chat https://chat.example.net/hooks/xxxx\n  rootctl webhook add pager - --subject member,backup <url.txt",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if q.Name, q.URL = args[0], args[1]; q.URL == "-" {
+				text, err := io.ReadAll(io.LimitReader(e.stdin, 4096))
+				if err == nil {
+					q.URL, err = input.Word(text)
+				}
+				if err != nil {
+					return &userError{what: "cannot read the URL", err: err}
+				}
+			}
+			secret := make([]byte, 32)
+			_, _ = rand.Read(secret) // never fails
+			q.Secret = "whsec_" + base64.StdEncoding.EncodeToString(secret)
+			h, err := e.rootd().AddWebhook(cmd.Context(), &q)
+			added := struct {
+				*admin.Webhook
+				Secret string `json:"secret"`
+			}{h, q.Secret}
+			return e.print(added, err, func() {
+				e.fields("webhook", h.Name, "host", h.Host, "subjects", strings.Join(h.Subjects, ", "), "secret", q.Secret)
+				e.note("next: rootctl webhook test %s", h.Name)
+			})
+		},
+	}
+	c.Flags().StringSliceVar(&q.Subjects, "subject", nil, "only events about these: "+strings.Join(admin.Subjects(), ", ")+" (default: all)")
+	return c
+}
