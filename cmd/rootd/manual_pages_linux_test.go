@@ -14,7 +14,6 @@ import (
 
 // Reasons to skip a command.
 const (
-	internet   = "needs the internet"
 	minutes    = "takes minutes; CI runs it"
 	editor     = "opens an editor"
 	engine     = "needs a container engine"

@@ -40,12 +40,14 @@ const (
 
 var nameServer = netip.MustParseAddr("10.20.0.53")
 
-// withBothRoots runs f for each kind of foreign root, with members in the given cities. The upstream is not set yet.
+// withBothRoots runs f for each kind of foreign root, with members in the given cities. The upstream is not set yet. Quick tests have one kind.
 func withBothRoots(t *testing.T, cities []int, f func(*guest)) {
 	t.Helper()
 	t.Parallel()
 	for _, kind := range []rootKind{zerotierOne, standAlone} {
-		t.Run(string(kind), func(t *testing.T) { besideForeignPlanet(t, kind, cities, f) })
+		if kind == standAlone || !testing.Short() {
+			t.Run(string(kind), func(t *testing.T) { besideForeignPlanet(t, kind, cities, f) })
+		}
 	}
 }
 

@@ -78,7 +78,7 @@ func TestUpstreamIsOff(t *testing.T) {
 }
 
 // TestUpstreamServesStockClients: they join networks of both kinds of identity, reach services, and are shut out, whether they reach a
-// member or only their roots. The foreign roots carry nothing for a direct device after its first minute.
+// member or only their roots. The foreign roots carry nothing for a direct device after its first seconds.
 func TestUpstreamServesStockClients(t *testing.T) {
 	withBothRoots(t, threeMembers, func(g *guest) {
 		g.arrive(false)
@@ -93,9 +93,9 @@ func TestUpstreamServesStockClients(t *testing.T) {
 				g.Error("the configuration came without fragments")
 			}
 		})
-		time.Sleep(time.Minute)
+		time.Sleep(10 * time.Second)
 		began := time.Now()
-		for range 6 {
+		for minute := 0; minute < 6 && !testing.Short(); minute++ { // longer than a client keeps a silent path
 			time.Sleep(time.Minute)
 			direct.findsService(g.adopted, time.Second)
 		}
@@ -120,8 +120,9 @@ func TestUpstreamServesStockClients(t *testing.T) {
 			})
 		})
 
-		victim.switchOff()
-		g.until("a device that is off is not shown", 4*time.Minute, func() bool { return g.anyMember().upstream.Device(victim.id.Address) == nil })
+		if victim.switchOff(); !testing.Short() {
+			g.until("a device that is off is not shown", 4*time.Minute, func() bool { return g.anyMember().upstream.Device(victim.id.Address) == nil })
+		}
 	})
 }
 
@@ -314,7 +315,7 @@ func TestUpstreamSpeakerDies(t *testing.T) {
 		first, second := g.stock(paris), g.stock(paris)
 		g.authorize(first, g.adopted, true)
 		g.authorize(second, g.adopted, true)
-		g.stock(paris).block(true).join(g.adopted) // the roots hear the speaker until its end
+		relayed := g.stock(paris).block(true).join(g.adopted) // the roots hear the speaker until its end
 		dead := g.named(g.status().Speaker)
 		dead.kill()
 		g.logEvent("with a quorum: in after %v", first.enters(g.adopted, 25*time.Second))
@@ -325,6 +326,10 @@ func TestUpstreamSpeakerDies(t *testing.T) {
 		if speaker == dead {
 			g.Error("the old speaker speaks again")
 		}
+		g.until("the speaker has the relayed device", 3*time.Minute, func() bool {
+			d := g.anyMember().upstream.Device(relayed.id.Address)
+			return d != nil && d.Member == speaker.name
+		})
 		dead.kill()
 		time.Sleep(10 * time.Second)
 		speaker.kill()

@@ -100,6 +100,7 @@ func (l *lan) asks(id vl2.NetworkID) *laptop {
 
 // TestWebhooksOncePerCluster: each event arrives once, also when the leader dies. Restarts and invited devices are no events.
 func TestWebhooksOncePerCluster(t *testing.T) {
+	long(t)
 	withWebhooks(t, 3, func(l *lan, r *receiver) {
 		l.changeAt(l.hosts[0], l.asks(l.id).authorized(true))
 		l.hosts[1].stop()

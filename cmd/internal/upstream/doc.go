@@ -17,7 +17,8 @@
 //	device.go    what a member knows of a device
 //	send.go      chooses the way to a device
 //	home.go      gives each device a home, and moves it
-//	paths.go     gets the home a direct path, keeps it open, and makes the device use it
+//	paths.go     gets the home a direct path, and keeps it open
+//	pin.go       makes the device use only that path
 //	rollcall.go  finds devices that have not sent anything
 //	news.go      messages between members
 //	forward.go   packets of the root's own clients for the foreign planet

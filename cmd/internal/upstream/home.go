@@ -12,7 +12,7 @@ import (
 )
 
 // A member becomes the home of a device that has none when it hears it, when the log declares the old home down, or when the old home
-// hands it over. The new home then gets a direct path, and pins the device to it: see paths.go.
+// hands it over. The new home then gets a direct path, and pins the device to it.
 
 const (
 	announceEvery = 60_000
@@ -71,6 +71,7 @@ func (l *loop) visit(d *device) (due int64, keep bool) {
 	if !slices.Contains(d.paths, d.main) {
 		d.main = nil
 	}
+	d.contacts = slices.DeleteFunc(d.contacts, func(c *contact) bool { return l.c.identity(c.own) == nil }) // a controller was removed
 	due = l.now + visitEvery
 	if d.foreign.Load() && d.Home != l.self {
 		due = min(due, l.considerTaking(d))
@@ -197,6 +198,10 @@ func (l *loop) betterHome(d *device) table.MemberID {
 	draining := !slices.Contains(l.members.available, l.self)
 	if draining && d.main == nil && d.online {
 		return l.members.successor(d.id.Address, d.Standby)
+	}
+	onlyRelayed := d.main == nil && d.online && d.invitations == 0 && d.decideAt == 0
+	if speaker := l.members.speaker; onlyRelayed && speaker != l.self { // that member gets its packets
+		return speaker
 	}
 	if d.decideAt == 0 || l.now < d.decideAt {
 		return 0
