@@ -49,13 +49,13 @@ func TestUpstreamCommands(t *testing.T) {
 		t.Errorf("moon %+v, %v", moon, err)
 	}
 
-	s.ctl("upstream", "off")
-	s.ctl("upstream", "off")
-	foreign.members[0].Kill()
-	eventually(t, "the member has left the planet", func() bool { return strings.Contains(s.metrics(0), `roots{state="answers"} 0`) })
+	foreign.members[0].Kill() // what it has answered before does not count
 	s.refuses("no foreign root has answered", "upstream", "set", home, "--wait", "1s", "--forward")
 	var u admin.Upstream
 	if s.decode(&u, "upstream", "status"); !u.Forward || u.Serves() {
 		t.Errorf("after a set without an answer: %+v", u)
 	}
+	s.ctl("upstream", "off")
+	s.ctl("upstream", "off")
+	s.says("none", "upstream", "status")
 }

@@ -78,7 +78,7 @@ func (l *loop) publish() {
 	s := l.speaking
 	r := &report{Speaker: l.self, Changed: l.c.Changed, SeenAt: s.seenAt, BehindNAT: s.behindNAT, Called: l.called}
 	for _, root := range l.c.roots {
-		r.Roots = append(r.Roots, s.describe(root))
+		r.Roots = append(r.Roots, s.describe(root, 1+len(l.state.Networks.Controllers())))
 	}
 	if r.findVia(); len(r.via) > 0 {
 		s.answeredAt = l.now
@@ -98,7 +98,8 @@ func (l *loop) publish() {
 	}
 }
 
-func (s *speaker) describe(root *foreignRoot) admin.ForeignRoot {
+// describe takes the number of identities from the log, because the root opens a new one a moment later.
+func (s *speaker) describe(root *foreignRoot, identities int) admin.ForeignRoot {
 	f := admin.ForeignRoot{Address: root.Identity.Address, State: admin.RootSilent}
 	known := map[vl1.Address]bool{}
 	for _, t := range s.talks {
@@ -107,7 +108,10 @@ func (s *speaker) describe(root *foreignRoot) admin.ForeignRoot {
 		case t.collided && len(f.Collisions) < maxCollisions && !slices.Contains(f.Collisions, a):
 			f.Collisions = append(f.Collisions, a)
 		case t.answers():
-			if known[a] = true; f.RTTMillis == 0 { // IPv4 comes first, which every member is likely to have
+			if t.current {
+				known[a] = true
+			}
+			if f.RTTMillis == 0 { // IPv4 comes first, which every member is likely to have
 				f.Endpoint, f.RTTMillis, f.Version = t.endpoints[0], t.rtt, t.version
 			}
 		case !f.Endpoint.IsValid():
@@ -117,9 +121,9 @@ func (s *speaker) describe(root *foreignRoot) admin.ForeignRoot {
 	switch {
 	case f.Collisions != nil:
 		f.State = admin.RootCollision
-	case len(known) == len(s.of.identities):
+	case len(known) >= identities:
 		f.State = admin.RootAnswers
-	case len(known) > 0:
+	case f.RTTMillis != 0:
 		f.State = admin.RootPartly
 	}
 	return f

@@ -47,6 +47,7 @@ type talk struct {
 	open      []uint64 // IDs of the last HELLOs without an answer
 	misses    int
 	answered  bool // ever
+	current   bool // it was answered since the planet was last set, so an operator may be told that this has worked
 	collided  bool // another key has the address there
 	rtt       int64
 	version   string
@@ -93,7 +94,9 @@ func (l *loop) planTalks() {
 					return o.root.Identity == root.Identity && o.identity.Identity == id.Identity && slices.Contains(endpoints, o.endpoints[0])
 				})
 				if i >= 0 && (old[i].answers() || !setAgain) { // an operator who sets the planet again wants another try
-					t = old[i]
+					if t = old[i]; setAgain {
+						t.current, t.due, t.open = false, 0, nil
+					}
 					at := slices.Index(endpoints, t.endpoints[0])
 					t.endpoints = slices.Concat(endpoints[at:], endpoints[:at])
 				}
@@ -231,7 +234,8 @@ func (l *loop) helloAnswered(t *talk, body []byte, a arrival) {
 		atomic.AddUint64(&l.counters.Unasked, 1)
 		return
 	}
-	t.open, t.misses, t.answered, t.due = nil, 0, true, t.sent+helloEvery
+	t.open, t.misses, t.due = nil, 0, t.sent+helloEvery
+	t.answered, t.current = true, true
 	t.rtt, t.version = max(1, l.now-t.sent), versionText(ok.Major, ok.Minor, ok.Revision)
 	s := l.speaking
 	s.answeredAt = l.now
