@@ -233,7 +233,7 @@ func newUpstreamOff(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "off",
 		Short:   "Leave the foreign planet",
-		Long:    "After off, the cluster sends nothing to the foreign roots. Their devices get no changes any more, and soon lose their networks.",
+		Long:    "After off, the cluster sends nothing to the foreign roots. Their devices cannot find it any more, and lose their networks.",
 		Example: "  rootctl upstream off",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			u, err := e.rootd().Upstream(cmd.Context())
