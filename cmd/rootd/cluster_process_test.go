@@ -3,6 +3,8 @@ package main_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -218,4 +220,18 @@ func (f *fleet) waitStatus(at int, name, want string) {
 			f.Fatalf("%s is not %s: %+v, %v", name, want, all, err)
 		}
 	}
+}
+
+func (f *fleet) metrics(i int) string {
+	f.Helper()
+	r, err := http.Get(f.members[i].URL("/metrics"))
+	if err != nil {
+		f.Fatal(err)
+	}
+	defer r.Body.Close()
+	all, err := io.ReadAll(r.Body)
+	if err != nil {
+		f.Fatal(err)
+	}
+	return string(all)
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
-	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -160,20 +158,6 @@ func (b binaries) status(t *testing.T, m *procs.Member) string {
 	t.Helper()
 	output, _ := exec.CommandContext(t.Context(), b.rootctl(), "status", "--data-dir", m.DataDir).CombinedOutput() // fails if it is not ready
 	return string(output)
-}
-
-func (f *fleet) metrics(i int) string {
-	f.Helper()
-	r, err := http.Get(f.members[i].URL("/metrics"))
-	if err != nil {
-		f.Fatal(err)
-	}
-	defer r.Body.Close()
-	all, err := io.ReadAll(r.Body)
-	if err != nil {
-		f.Fatal(err)
-	}
-	return string(all)
 }
 
 // relays sends 20 frames a second from each peer to each other one, and returns how many did not arrive.
