@@ -64,7 +64,10 @@ func TestInvitations(t *testing.T) {
 		t.Errorf("the invited device gets %v", code)
 	}
 	s.says("invitation "+once.ID, "changes")
-	s.says("used     1 of 1", "network", "invitation", "list", "home")
+	// The width of the column depends on whether the brief invitation has expired yet.
+	if list := s.ctl("network", "invitation", "list", "home"); !regexp.MustCompile(once.ID + ` +used +1 of 1`).MatchString(list) {
+		t.Errorf("the invitation is not listed as used:\n%s", list)
+	}
 	v.gets(http.StatusGone, "used up", "POST "+at+"/check", deviceForm(late))
 	v.gets(http.StatusGone, "used up", "GET "+at, "")
 
@@ -130,12 +133,13 @@ func TestInvitationUsedByTooMany(t *testing.T) {
 	_, at := s.invite("--uses", "50")
 	var wg sync.WaitGroup
 	var told, refused atomic.Int32
+	var admitted atomic.Pointer[device]
 	for i, d := range all {
 		wg.Go(func() {
 			for ctx := deadline(t); ctx.Err() == nil; i++ { // as the scripts do
 				switch status, text := s.visitor(i%3).try(http.MethodPost, at+"/redeem", deviceForm(d)); status {
 				case http.StatusOK:
-					if told.Add(1) == 15 {
+					if admitted.Store(d); told.Add(1) == 15 {
 						s.members[leader].Kill()
 					}
 					return
@@ -157,11 +161,5 @@ func TestInvitationUsedByTooMany(t *testing.T) {
 
 	// Without a quorum, a member cannot know that a device is still in.
 	s.members[(leader+2)%3].Kill()
-	for _, d := range all {
-		if status, _ := s.visitor((leader+1)%3).try(http.MethodPost, at+"/check", deviceForm(d)); status == http.StatusOK {
-			s.visitor((leader+1)%3).gets(http.StatusServiceUnavailable, "cannot change anything", "POST "+at+"/redeem", deviceForm(d))
-			return
-		}
-	}
-	t.Error("no device is in")
+	s.visitor((leader+1)%3).gets(http.StatusServiceUnavailable, "cannot change anything", "POST "+at+"/redeem", deviceForm(admitted.Load()))
 }
