@@ -165,7 +165,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	}
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
 	m.webhooks = webhook.New(webhook.Options{
-		Cluster: m.cluster, Identity: m.dir.Identity, BackupFailures: m.copies.Failures, Transport: m.outgoing, Logger: m.log,
+		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
 	})
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)

@@ -137,6 +137,21 @@ func TestWebhooksOncePerCluster(t *testing.T) {
 	})
 }
 
+// TestWebhookTestEndsThePause: who has repaired the server, and tested it, does not wait for the next retry.
+func TestWebhookTestEndsThePause(t *testing.T) {
+	withWebhooks(t, 1, func(l *lan, r *receiver) {
+		r.status.Store(http.StatusInternalServerError)
+		l.asks(l.id)
+		time.Sleep(100 * time.Second) // the next try is more than a minute away
+		r.status.Store(http.StatusOK)
+		if _, err := l.leader().webhooks.TestWebhook(l.ctx, "all"); err != nil {
+			l.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		r.got("/all device.waiting", "/all test")
+	})
+}
+
 // TestWebhooksGiveUp: a server that is down gets few requests, and none after six hours.
 func TestWebhooksGiveUp(t *testing.T) {
 	long(t)

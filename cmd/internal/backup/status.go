@@ -136,17 +136,26 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	return append(all, failures(state, copies)...)
 }
 
-// Failures is like [Service.Warnings], but has only what has gone wrong, and not what is not set up.
-func (s *Service) Failures(ctx context.Context) (all []string) {
+// Health is how the backups outside the members are. With neither failures nor Working, they are off or have not begun.
+type Health struct {
+	Failures []string // like [Service.Warnings], but only what has gone wrong, and not what is not set up
+	Working  bool     // nothing fails, and each copy has an archive
+}
+
+// Health asks the leader for its copies.
+func (s *Service) Health(ctx context.Context) (h Health) {
 	if !s.Scheduled() {
-		return nil
+		return h
 	}
 	state := s.o.Cluster.View().State()
 	copies, _ := s.allCopies(ctx, state, false)
 	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" {
-		all = append(all, why)
+		h.Failures = append(h.Failures, why)
 	}
-	return append(all, failures(state, copies)...)
+	h.Failures = append(h.Failures, failures(state, copies)...)
+	unproven := func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Problem != "" }
+	h.Working = len(h.Failures) == 0 && !slices.ContainsFunc(copies, unproven)
+	return h
 }
 
 func failures(state *fsm.State, copies []admin.BackupCopy) (all []string) {

@@ -34,6 +34,7 @@ const (
 type retry struct {
 	at    time.Time
 	pause time.Duration
+	noted bool // the failure is in the log
 }
 
 // Run finds and posts events while this member leads, until ctx ends.
@@ -66,6 +67,9 @@ func (s *Service) deliver(ctx context.Context, retries map[string]retry) error {
 	var posting sync.WaitGroup
 	for i := range b.Hooks {
 		h := &b.Hooks[i]
+		if retries[h.Name].noted && h.Problem == "" { // a test has passed, or it is a new hook with the same name
+			delete(retries, h.Name)
+		}
 		first := slices.IndexFunc(b.Queue, func(e event) bool { return slices.Contains(e.For, h.Name) })
 		if first >= 0 && !time.Now().Before(retries[h.Name].at) {
 			events[i] = &b.Queue[first]
@@ -85,7 +89,7 @@ func (s *Service) deliver(ctx context.Context, retries map[string]retry) error {
 			continue
 		}
 		pause := min(max(firstRetry, 2*retries[h.Name].pause), longestRetry)
-		retries[h.Name] = retry{time.Now().Add(pause), pause}
+		retries[h.Name] = retry{at: time.Now().Add(pause), pause: pause, noted: err == nil}
 	}
 	return errors.Join(errs...)
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
@@ -85,21 +86,21 @@ type watcher struct {
 	downSince map[string]time.Time
 	waitingAt time.Time // the last event about devices
 
-	backupsAt      time.Time
-	backupFailures []string
+	backupsAt time.Time
+	backups   backup.Health
 }
 
 // watch queues the events that have not been told.
 func (w *watcher) watch(ctx context.Context) error {
 	if time.Since(w.backupsAt) >= backupsEvery {
-		w.backupsAt, w.backupFailures = time.Now(), w.o.BackupFailures(ctx)
+		w.backupsAt, w.backups = time.Now(), w.o.Backups(ctx)
 	}
 	state := w.o.Cluster.View().State()
 	told := w.book.In(state).known
 	next := told
 	next.Down = slices.Clone(told.Down)
 	waiting := w.waitingDevices(state, &next)
-	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backupFailures, &next), waiting)
+	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
 	if len(events) == 0 {
 		return nil
 	}
@@ -140,15 +141,16 @@ func (w *watcher) memberChanges(state *fsm.State, next *known) (events []event) 
 	return events
 }
 
-func backupChanges(state *fsm.State, now time.Time, failures []string, next *known) []event {
-	failed := len(failures) > 0
-	if failed == next.BackupsFailed {
-		return nil
+func backupChanges(state *fsm.State, now time.Time, health backup.Health, next *known) []event {
+	switch {
+	case len(health.Failures) > 0 && !next.BackupsFailed:
+		next.BackupsFailed = true
+		return []event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(health.Failures, "; ")), nil)}
+	case health.Working && next.BackupsFailed:
+		next.BackupsFailed = false
+		return []event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
 	}
-	if next.BackupsFailed = failed; failed {
-		return []event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(failures, "; ")), nil)}
-	}
-	return []event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
+	return nil
 }
 
 // waitingDevices returns one event for all devices that have begun to wait since the last one.

@@ -26,12 +26,11 @@ import (
 
 // Options connect the webhooks with a member.
 type Options struct {
-	Cluster  *cluster.Cluster
-	Identity *vl1.SecretIdentity
-	// BackupFailures returns what goes wrong with the backups, one sentence each.
-	BackupFailures func(context.Context) []string
-	Transport      http.RoundTripper // nil: the usual one
-	Logger         *slog.Logger
+	Cluster   *cluster.Cluster
+	Identity  *vl1.SecretIdentity
+	Backups   func(context.Context) backup.Health
+	Transport http.RoundTripper // nil: the usual one
+	Logger    *slog.Logger
 }
 
 // Service is a member's part of the webhooks.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -35,13 +36,24 @@ func TestFullBookFitsTheLog(t *testing.T) {
 
 func TestBackupsFailOnceUntilTheyRecover(t *testing.T) {
 	var told known
-	var types []string
-	for _, failures := range [][]string{nil, {"the store is full"}, {"the store is full", "the drill has failed"}, nil, nil} {
-		for _, e := range backupChanges(&fsm.State{}, time.Now(), failures, &told) {
-			types = append(types, e.Type)
+	working, off := backup.Health{Working: true}, backup.Health{}
+	for i, step := range []struct {
+		health backup.Health
+		want   string
+	}{
+		{working, ""},
+		{backup.Health{Failures: []string{"the store is full"}}, "backup.failed"},
+		{backup.Health{Failures: []string{"the store is full", "the drill has failed"}}, ""},
+		{off, ""},
+		{working, "backup.recovered"},
+		{working, ""},
+	} {
+		got := ""
+		for _, e := range backupChanges(&fsm.State{}, time.Now(), step.health, &told) {
+			got += e.Type
 		}
-	}
-	if got, want := strings.Join(types, " "), "backup.failed backup.recovered"; got != want {
-		t.Errorf("events %q, want %q", got, want)
+		if got != step.want {
+			t.Errorf("step %d: backupChanges(%+v) = %q, want %q", i, step.health, got, step.want)
+		}
 	}
 }
