@@ -36,6 +36,14 @@ func (n *Node) LookUp(a vl1.Address) (vl1.Identity, bool) {
 // Moon implements [packetpath.Upstream].
 func (n *Node) Moon() packetpath.Moon { return n.config.Load().moon }
 
+// moonFor returns the moon of settings that may be newer than the config.
+func (n *Node) moonFor(s *settings) packetpath.Moon {
+	if c := n.config.Load(); c.settings == s {
+		return c.moon
+	}
+	return moonOf(s, n.root.Identities()[0])
+}
+
 // moonOf returns the moon that lists the foreign roots. A device on the cluster's own planet needs it to be found by devices of the foreign
 // one. The root's identity signs it, because every member has that key, and all get the same bytes.
 func moonOf(s *settings, root *vl1.SecretIdentity) packetpath.Moon {

@@ -57,7 +57,7 @@ func (n *Node) describe(s *settings) *admin.Upstream {
 		return u
 	}
 	if planet := s.world(); planet != nil {
-		u.Planet, u.Moon = cluster.Summary(&fsm.Planet{World: planet, Raw: s.Planet}), moonOf(s, n.root.Identities()[0]).Raw
+		u.Planet, u.Moon = cluster.Summary(&fsm.Planet{World: planet, Raw: s.Planet}), n.moonFor(s).Raw
 	}
 	u.Speaker = state.MemberName(n.membersIn(state).speaker)
 	r := n.currentReport()
