@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-
-	fast "github.com/oasisprotocol/curve25519-voi/primitives/ed25519"
 )
 
 // SignatureLen is the size of a signature: 64 bytes of Ed25519 (R, S), then the first half of the
@@ -92,10 +90,9 @@ func (kp *keyPair) secretHex() string {
 	return hex.EncodeToString(kp.dh.Bytes()) + hex.EncodeToString(kp.sign.Seed())
 }
 
-// signMessage signs in a third of the time of crypto/ed25519, with the same result: each answer of a network controller has a signature.
 func (kp *keyPair) signMessage(msg []byte) (s Signature) {
 	h := sha512.Sum512(msg)
-	copy(s[:64], fast.Sign(fast.PrivateKey(*kp.sign), h[:32]))
+	copy(s[:64], ed25519.Sign(*kp.sign, h[:32]))
 	copy(s[64:], h[:32])
 	return s
 }
