@@ -55,7 +55,7 @@ test-arm: ## Run the quick tests for 32-bit ARM; needs qemu-user-static [PKGS=./
 	@GOARCH=arm GOARM=6 $(TEST) -exec qemu-arm-static -short -skip '^(TestMainJob|TestBuffers)$$' -timeout 2h $(PKGS)
 
 # These packages only compute, and the race detector slows them down: a passphrase would take up to 40 s.
-NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/... github.com/oasisprotocol/curve25519-voi/...
+NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 
 # One processor: in Go 1.26 all timers of a synctest bubble share one context of the race detector, which crashes if two threads use it.
 # The detector compares the order of accesses, so it finds races on one processor, too.
@@ -106,7 +106,7 @@ scale-networks: ## Apply, save and restore 10,000 virtual networks with many dev
 
 .PHONY: scale-import
 scale-import: ## Import a table of devices, and a tenth of it, through a follower of three members [DEVICES=100000]
-	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/rootd -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
+	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/internal/e2e -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
 
 .PHONY: lookups
 lookups: ## Compare lookups and decisions with random reads in C [PEERS=1000000]
@@ -126,15 +126,15 @@ bench-writes: build ## Compare changes through the admin API of three members wi
 
 .PHONY: scale-restore
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]
-	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/rootd -run TestRestoreScale -count 1 -v -timeout 1h
+	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/internal/e2e -run TestRestoreScale -count 1 -v -timeout 1h
 
 .PHONY: scale-backups
 scale-backups: ## Measure backups of many peers and a tenth as many devices, and of a tenth of both [PEERS=1000000]
-	@ROOTD_BACKUP_PEERS=$(or $(PEERS),1000000) $(GO) test -vet=off ./cmd/rootd -run TestBackupCost -count 1 -v -timeout 1h
+	@ROOTD_BACKUP_PEERS=$(or $(PEERS),1000000) $(GO) test -vet=off ./cmd/internal/e2e -run TestBackupCost -count 1 -v -timeout 1h
 
 .PHONY: kill-restore
 kill-restore: ## Kill backups, restores, recoveries and restores into a running cluster at random moments each, and look at what is left [KILLS=200]
-	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/rootd ./cmd/internal/e2e -run 'Killed$$' -count 1 -v -timeout 3h
+	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/internal/e2e -run 'Killed$$' -count 1 -v -timeout 3h
 
 .PHONY: soak-join
 soak-join: ## Kill rootctl join at random moments of joins to a real cluster, and run it again [KILLS=200]

@@ -1,6 +1,7 @@
-// Package e2e checks from the outside that a cluster of real rootd processes gives true answers.
+// Package e2e tests rootd from the outside, as real processes. The tests in package e2e_test follow an operator through one topic each;
+// process_test.go has their helpers. The code of this package checks that a cluster gives true answers.
 //
-// Clients change and read a few objects through both APIs, while members are cut off, killed, paused and replaced. Afterwards
+// For that, clients change and read a few objects through both APIs, while members are cut off, killed, paused and replaced. Afterwards
 // porcupine searches the history of each object for an order of its operations that explains every answer.
 //
 //	run.go      one run, from the first member to the result

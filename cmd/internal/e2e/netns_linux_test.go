@@ -1,0 +1,100 @@
+package e2e_test
+
+import (
+	"bytes"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/rootd/rootd/cmd/internal/procs"
+)
+
+const (
+	// insideEnv is set in the child process that runs in a namespace. It names the directory of the binaries.
+	insideEnv = "ROOTD_TEST_INSIDE_NAMESPACE"
+	// requireEnv makes a test fail instead of skip if network namespaces are not available.
+	requireEnv = "ROOTD_TEST_NAMESPACES"
+)
+
+// TestAnswersFromTheAddressAsked: a host with several addresses and ports answers from the one that the client sent to, because clients
+// ignore other answers. The test needs its own addresses, so it runs in a network namespace.
+func TestAnswersFromTheAddressAsked(t *testing.T) {
+	t.Parallel()
+	if dir := os.Getenv(insideEnv); dir != "" {
+		binaries{dir}.answersFromTheAddressAsked(t)
+		return
+	}
+	inNamespace(t, []string{"ip"}, "../../rootd")
+}
+
+// inNamespace builds packages and runs the current test again in a new network namespace. It skips the test if that is not possible. It
+// logs the child's output lines that contain "figure: ".
+func inNamespace(t *testing.T, tools []string, packages ...string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("builds and starts processes")
+	}
+	for _, tool := range tools {
+		if _, err := exec.LookPath(tool); err != nil && os.Getenv(requireEnv) == "" {
+			t.Skipf("no command %s: install iproute2 and util-linux", tool)
+		}
+	}
+	dir := procs.Build(t, packages...)
+	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	inside.Env = append(os.Environ(), insideEnv+"="+dir)
+	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	if os.Geteuid() != 0 { // become root in a new user namespace
+		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
+		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	}
+	var out bytes.Buffer
+	inside.Stdout, inside.Stderr = &out, &out
+	if err := inside.Start(); err != nil {
+		if os.Getenv(requireEnv) != "" {
+			t.Fatal(err)
+		}
+		t.Skipf("no network namespaces here: %v", err)
+	}
+	if err := inside.Wait(); err != nil {
+		t.Errorf("in the namespace: %v\n%s", err, out.String())
+	}
+	for line := range strings.Lines(out.String()) {
+		if _, figure, ok := strings.Cut(line, "figure: "); ok {
+			t.Log(strings.TrimSpace(figure))
+		}
+	}
+}
+
+// run runs a command that must succeed.
+func run(t *testing.T, command string) {
+	t.Helper()
+	args := strings.Fields(command)
+	if output, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", command, err, output)
+	}
+}
+
+func (b binaries) answersFromTheAddressAsked(t *testing.T) {
+	addrs := []string{"10.91.1.1", "10.91.2.1", "fd91:1::1", "fd91:2::1"}
+	run(t, "ip link set lo up")
+	for _, a := range addrs {
+		run(t, "ip addr add "+a+" dev lo")
+	}
+	m := procs.MemberTest(t, b.rootd(), "-listen", "0.0.0.0:9993,[::]:9993,0.0.0.0:443,[::]:443", "-endpoints", "10.91.1.1:9993")
+	startAndWait(t, m)
+	planet := readPlanet(t, m)
+	for _, a := range addrs {
+		for _, port := range []uint16{9993, 443} {
+			asked := netip.AddrPortFrom(netip.MustParseAddr(a), port)
+			t.Run(asked.String(), func(t *testing.T) {
+				d := devices(t, 1, planet, asked)[0] // its socket is connected, so it receives only from that address
+				d.hello(t)
+				d.whois(t, d.id.Address)
+			})
+		}
+	}
+}
