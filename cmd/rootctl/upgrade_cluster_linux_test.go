@@ -203,7 +203,7 @@ func (c *ownUpgrades) epochs() (all []uint16) {
 }
 
 // relay starts clients whose frames the members must relay. The result stops them, and returns their report.
-func (c *ownUpgrades) relay(others ...*ownUpgrades) (stop func() swarmReport) {
+func (c *ownUpgrades) relay(planet string, others ...*ownUpgrades) (stop func() swarmReport) {
 	c.Helper()
 	rootswarm := filepath.Join(procs.Build(c, "../rootswarm"), "rootswarm")
 	who := []string{"-synthetic", "-clients", strconv.Itoa(*turnClients)}
@@ -216,7 +216,7 @@ func (c *ownUpgrades) relay(others ...*ownUpgrades) (stop func() swarmReport) {
 		cluster.must(0, "", "peer", "import", ids, "--unchecked", "--yes")
 	}
 	every := time.Duration(*turnClients) * time.Second / 600
-	swarm := procs.StartTest(c, procs.Command{Path: rootswarm, Args: append(who, "-planet", (&drains{c.realCluster}).published(), "-loopback",
+	swarm := procs.StartTest(c, procs.Command{Path: rootswarm, Args: append(who, "-planet", planet, "-loopback",
 		"-relay", "-frame-every", every.String(), "-json")})
 	if err := swarm.WaitOutput(c.ctx, " 10s "); err != nil { // the warm-up is over, and frames count
 		c.Fatal(err)
@@ -244,7 +244,7 @@ type swarmReport struct {
 func TestTurnsLoseNothing(t *testing.T) {
 	t.Parallel()
 	run := func(c *ownUpgrades, bob ...*ownUpgrades) {
-		stop, epochs := c.relay(bob...), c.epochs()
+		stop, epochs := c.relay((&drains{c.realCluster}).published(), bob...), c.epochs()
 		for range *turnRounds {
 			for _, cluster := range append(bob, c) {
 				cluster.settled("devel")
@@ -289,17 +289,27 @@ func (c *ownUpgrades) giveFault(fault string) {
 	}
 }
 
+// planetOfFirstMember returns a planet that names no other member or root. With a choice, all clients may prefer another one, and then a
+// fault that needs their traffic does not show at the first member.
+func (c *ownUpgrades) planetOfFirstMember() string {
+	c.Helper()
+	dir, m := c.TempDir(), c.members[0]
+	planet, root := filepath.Join(dir, "planet"), filepath.Join(m.DataDir, "identity.public")+"="+m.UDP.String()
+	c.must(0, "", "planet", "make", "--root", root, "--key", filepath.Join(dir, "planet.key"), "--out", planet)
+	return planet
+}
+
 // TestBadProgramsGoBack: each fault is found at the first member and taken back without an operator. Bob is never touched.
 func TestBadProgramsGoBack(t *testing.T) {
 	alice, bob := foundTwo(t, 2, 1)
-	stop := alice.relay(bob)
+	stop := alice.relay(alice.planetOfFirstMember())
 	for _, c := range []struct{ fault, why string }{
+		{"slow relays", "frames arrived|of the packets of its clients"}, // first, while no other fault is in the traffic of the last minute
 		{"refuses", "rootd 2.0.0 refuses the configuration: exit status 2: rootd: there is no setting listen"},
 		{"does not start", "it did not start (exit status 1): rootd: an early bug"},
 		{"crashes with the log", "it did not start (exit status 2): panic: a late bug in packetpath.(*Root).Import"},
 		{turnCrash.String(), "it ended with exit status 2: panic: a bug in packetpath."},
 		{"drops relays", "frames arrived|of the packets of its clients"},
-		{"slow relays", "frames arrived|of the packets of its clients"},
 		{"no names", `check "name": no answer`},
 	} {
 		alice.settled("devel")
