@@ -24,8 +24,9 @@ export CGO_ENABLED := 0
 export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false
 
 # make lint runs vet. Results are not cached, because Go does not see the sources of the programs that tests start.
-# Many tests wait, so more packages run than there are cores.
-TEST := $(GO) test -vet=off -count=1 -p $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
+# Many tests wait, so more packages run than there are cores. Their heaps are small, and need not be collected as often as by default.
+CORES := $(shell getconf _NPROCESSORS_ONLN)
+TEST  := GOGC=400 $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) + 2)))
 
 .PHONY: help
 help: ## Print this list
@@ -44,9 +45,10 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 	@$(TEST) -short $(PKGS)
 
+# Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
 test-all: ## Run all tests [PKGS=./...]
-	@$(TEST) -parallel 4 -timeout 40m $(PKGS)
+	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel 4 -timeout 40m $(PKGS)
 
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
@@ -60,8 +62,9 @@ NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 # One processor: in Go 1.26 all timers of a synctest bubble share one context of the race detector, which crashes if two threads use it.
 # The detector compares the order of accesses, so it finds races on one processor, too.
 .PHONY: race
-race: ## Run the quick tests with the race detector, but for the main job: its processes are built without [PKGS=./...]
-	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -short -skip '^TestMainJob$$' -timeout 30m $(PKGS)
+race: ## Run the quick tests with the race detector, but for those that only start programs, which are built without [PKGS=./...]
+	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -short -timeout 30m \
+		-skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $(PKGS)
 
 .PHONY: bench
 bench: ## Run the benchmarks [PKGS=./...] [BENCH=regexp] [COUNT=1]

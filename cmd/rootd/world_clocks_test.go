@@ -187,11 +187,9 @@ func TestTimePassesWhileAllAreOff(t *testing.T) {
 // TestLowBandwidthMode: a device that asks only every 64 minutes stays in its network and online, also when it changes to another member.
 // It learns of a revocation at once, and is shut out at once.
 func TestLowBandwidthMode(t *testing.T) {
+	long(t)
 	inPrivateNetwork(t, 3, func(l *lan) {
 		window, span := network.DefaultWindow, *worldQuiet
-		if testing.Short() {
-			window, span = network.MinWindow, 12*time.Minute
-		}
 		l.change(&fsm.Network{Change: network.Change{Set: network.NetworkWindow, To: network.Network{ID: l.id, Window: window}}})
 		all := l.joinAt(l.hosts[0], l.hosts[1], l.hosts[0])
 		quiet, ordinary, other := all[0], all[1], all[2]
