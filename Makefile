@@ -50,6 +50,10 @@ test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 test-all: ## Run all tests [PKGS=./...]
 	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel 4 -timeout 40m $(PKGS)
 
+.PHONY: test-long
+test-long: ## Run all tests of the packages that have more than the quick ones
+	@$(MAKE) test-all PKGS="$$(git grep -l --untracked 'testing\.Short()' -- '*.go' | sed 's|^|./|; s|/[^/]*$$||' | sort -u | xargs)"
+
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
 .PHONY: test-arm

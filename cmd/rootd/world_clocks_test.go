@@ -84,6 +84,9 @@ func TestWrongClocksLeaveNothing(t *testing.T) {
 		"all":      func(l *lan) []*host { return l.hosts },
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "leader" {
+				long(t)
+			}
 			inPrivateNetwork(t, 3, func(l *lan) {
 				in, out := l.joinAt(l.hosts...), l.joinAt(l.hosts[0])
 				errors := clockErrors

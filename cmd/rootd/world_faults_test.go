@@ -33,6 +33,9 @@ func TestPromisesInTrouble(t *testing.T) {
 		{"5 members on 4 continents", []int{amsterdam, newYork, sanFrancisco, singapore, saoPaulo}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if len(c.cities) > 3 {
+				long(t)
+			}
 			seed := *worldSeed
 			if seed == 0 {
 				seed = uint64(time.Now().UnixNano())
