@@ -26,7 +26,8 @@ export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false
 # make lint runs vet. Results are not cached, because Go does not see the sources of the programs that tests start.
 # Many tests wait, so more packages run than there are cores. Their heaps are small, and need not be collected as often as by default.
 CORES := $(shell getconf _NPROCESSORS_ONLN)
-TEST  := GOGC=400 $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) + 2)))
+GOGC  := 400
+TEST   = GOGC=$(GOGC) $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) + 2)))
 
 .PHONY: help
 help: ## Print this list
@@ -65,7 +66,9 @@ NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 
 # One processor: in Go 1.26 all timers of a synctest bubble share one context of the race detector, which crashes if two threads use it.
 # The detector compares the order of accesses, so it finds races on one processor, too.
+# It also tracks all memory, so larger heaps save nothing.
 .PHONY: race
+race: GOGC := 100
 race: ## Run the quick tests with the race detector, but for those that only start programs, which are built without [PKGS=./...]
 	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -short -timeout 30m \
 		-skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $(PKGS)
