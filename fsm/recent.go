@@ -4,18 +4,35 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/google/btree"
+	"github.com/rootd/rootd/fsm/internal/ordered"
 )
 
 // recent is a bounded map that forgets its oldest values first. A copy of it is not affected by later changes, so it can be part of a
 // [State]. The zero value is empty.
 type recent[V coder[V]] struct {
-	byID  *btree.BTreeG[*recentItem[V]] // nil: never used
-	order [][16]byte                    // the IDs, oldest first; only appended to, and cut at the front
+	byID  ordered.Tree[recentSlot] // nil: never used
+	order [][16]byte               // the IDs, oldest first; only appended to, and cut at the front
 
 	added, forgotten uint64 // numbers of values since the cluster began
 	bytes            int    // of the encoded items
 	sum              sum    // over the items
+}
+
+// recentSlot holds a *recentItem. It is not generic, for the reason that package ordered gives.
+type recentSlot struct {
+	id   [16]byte
+	item any
+}
+
+// unshared must come before each change of a tree, because earlier copies of the [recent] read it.
+//
+//go:noinline
+func unshared(byID ordered.Tree[recentSlot]) ordered.Tree[recentSlot] {
+	if byID != nil {
+		return ordered.Fork(byID)
+	}
+	const degree = 8 // small, because each change copies a node of each level
+	return ordered.New(degree, func(a, b recentSlot) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 })
 }
 
 // coder is a value with an encoding. Its method encodes it, or decodes it and returns the result.
@@ -52,7 +69,9 @@ func (r *recent[V]) item(id [16]byte) (*recentItem[V], bool) {
 	if r.byID == nil {
 		return nil, false
 	}
-	return r.byID.Get(&recentItem[V]{id: id})
+	slot, _ := r.byID.Get(recentSlot{id: id})
+	item, ok := slot.item.(*recentItem[V])
+	return item, ok
 }
 
 func (r *recent[V]) get(id [16]byte) (v V, ok bool) {
@@ -72,16 +91,6 @@ func (r *recent[V]) all(yield func(*recentItem[V]) bool) {
 	}
 }
 
-// unshare must come before each change of the tree, because earlier copies read it.
-func (r *recent[V]) unshare() {
-	if r.byID == nil {
-		const degree = 8 // small, because each change copies a node of each level
-		r.byID = btree.NewG(degree, func(a, b *recentItem[V]) bool { return bytes.Compare(a.id[:], b.id[:]) < 0 })
-		return
-	}
-	r.byID = new(*r.byID).Clone() // Clone writes to the header
-}
-
 // add stores a value with a new ID.
 func (r *recent[V]) add(id [16]byte, now int64, v V, most limits) {
 	r.order = append(r.order, id)
@@ -96,8 +105,8 @@ func (r *recent[V]) replace(id [16]byte, v V, most limits) {
 }
 
 func (r *recent[V]) put(item *recentItem[V], most limits) {
-	r.unshare()
-	if old, ok := r.byID.ReplaceOrInsert(item); ok {
+	r.byID = unshared(r.byID)
+	if old, ok := r.byID.ReplaceOrInsert(recentSlot{item.id, item}); ok {
 		r.subtract(old)
 	}
 	size, x, y := item.measure()
@@ -108,14 +117,14 @@ func (r *recent[V]) put(item *recentItem[V], most limits) {
 	}
 }
 
-func (r *recent[V]) subtract(item *recentItem[V]) {
-	size, x, y := item.measure()
+func (r *recent[V]) subtract(slot recentSlot) {
+	size, x, y := slot.item.(*recentItem[V]).measure()
 	r.bytes -= size
 	r.sum.minus(x, y)
 }
 
 func (r *recent[V]) forgetOldest() {
-	oldest, _ := r.byID.Delete(&recentItem[V]{id: r.order[0]})
+	oldest, _ := r.byID.Delete(recentSlot{id: r.order[0]})
 	r.subtract(oldest)
 	r.order = r.order[1:]
 	r.forgotten++
@@ -124,7 +133,7 @@ func (r *recent[V]) forgetOldest() {
 // forgetBefore forgets the values that were added before a time.
 func (r *recent[V]) forgetBefore(ms int64) {
 	if len(r.order) > 0 {
-		r.unshare()
+		r.byID = unshared(r.byID)
 	}
 	for item := range r.all {
 		if item.at >= ms {

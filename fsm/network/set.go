@@ -7,8 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/google/btree"
-
+	"github.com/rootd/rootd/fsm/internal/ordered"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -16,12 +15,12 @@ import (
 // Set is the state of all networks at one log index. It is immutable, so any goroutine may read it without a lock. It shares unchanged data
 // with earlier and later Sets. The zero value and nil are empty.
 type Set struct {
-	networks *btree.BTreeG[*Entry]
-	devices  *btree.BTreeG[deviceItem]
-	holders  *btree.BTreeG[holderItem]
-	changes  *btree.BTreeG[orderItem] // devices by the index of their last change
-	waiting  *btree.BTreeG[orderItem] // pending devices of each network, by Seen
-	admitted *btree.BTreeG[admission] // devices that are authorized anywhere
+	networks ordered.Tree[*Entry]
+	devices  ordered.Tree[deviceItem]
+	holders  ordered.Tree[holderItem]
+	changes  ordered.Tree[orderItem] // devices by the index of their last change
+	waiting  ordered.Tree[orderItem] // pending devices of each network, by Seen
+	admitted ordered.Tree[admission] // devices that are authorized anywhere
 
 	admissions Admissions
 

@@ -6,8 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/google/btree"
-
+	"github.com/rootd/rootd/fsm/internal/ordered"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -44,23 +43,23 @@ type Writer struct {
 func NewWriter(from *Set) *Writer {
 	if from != nil && from.networks != nil {
 		s := *from
-		// Clone writes to the header of a tree, and append to the room behind a slice.
-		s.networks, s.devices, s.holders = new(*s.networks), new(*s.devices), new(*s.holders)
-		s.changes, s.waiting, s.admitted = new(*s.changes), new(*s.waiting), new(*s.admitted)
-		s.revocations = slices.Clip(s.revocations)
-		return &Writer{s: s.clone()}
+		s.networks, s.devices, s.holders = ordered.Fork(s.networks), ordered.Fork(s.devices), ordered.Fork(s.holders)
+		s.changes, s.waiting, s.admitted = ordered.Fork(s.changes), ordered.Fork(s.waiting), ordered.Fork(s.admitted)
+		s.revocations = slices.Clip(s.revocations) // append would write to the room behind the slice
+		return &Writer{s: s}
 	}
 	return &Writer{s: Set{
-		admissions: Admissions{new(byte)}, networks: btree.NewG(degree, byNetwork), devices: btree.NewG(degree, byDevice), holders: btree.NewG(degree, byIP),
-		changes: btree.NewG(degree, byOrder), waiting: btree.NewG(degree, byOrder), admitted: btree.NewG(degree, byAddress),
+		admissions: Admissions{new(byte)},
+		networks:   ordered.New(degree, byNetwork), devices: ordered.New(degree, byDevice), holders: ordered.New(degree, byIP),
+		changes: ordered.New(degree, byOrder), waiting: ordered.New(degree, byOrder), admitted: ordered.New(degree, byAddress),
 	}}
 }
 
 // clone returns a copy that can be changed while s is read. The trees share their nodes until they are written.
 func (s *Set) clone() Set {
 	c := *s
-	c.networks, c.devices, c.holders = s.networks.Clone(), s.devices.Clone(), s.holders.Clone()
-	c.changes, c.waiting, c.admitted = s.changes.Clone(), s.waiting.Clone(), s.admitted.Clone()
+	c.networks, c.devices, c.holders = ordered.Clone(s.networks), ordered.Clone(s.devices), ordered.Clone(s.holders)
+	c.changes, c.waiting, c.admitted = ordered.Clone(s.changes), ordered.Clone(s.waiting), ordered.Clone(s.admitted)
 	return c
 }
 
