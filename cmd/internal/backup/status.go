@@ -139,22 +139,28 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 // Health is how the backups outside the members are. With neither failures nor Working, they are off or have not begun.
 type Health struct {
 	Failures []string // like [Service.Warnings], but only what has gone wrong, and not what is not set up
-	Working  bool     // nothing fails, and each copy has an archive
+	Working  bool     // nothing fails, a copy outside the members is known, and each copy has an archive
 }
 
 // Health asks the leader for its copies.
-func (s *Service) Health(ctx context.Context) (h Health) {
+func (s *Service) Health(ctx context.Context) Health {
 	if !s.Scheduled() {
-		return h
+		return Health{}
 	}
 	state := s.o.Cluster.View().State()
 	copies, _ := s.allCopies(ctx, state, false)
-	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" {
-		h.Failures = append(h.Failures, why)
+	return healthOf(state, copies, s.Overdue(s.o.Cluster.View().Clock().Now()))
+}
+
+func healthOf(state *fsm.State, copies []admin.BackupCopy, overdue string) (h Health) {
+	if overdue != "" {
+		h.Failures = append(h.Failures, overdue)
 	}
 	h.Failures = append(h.Failures, failures(state, copies)...)
+	// Only a leader reports the copies outside the members, and one that is stepping down reports none.
+	outside := func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk }
 	unproven := func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Problem != "" }
-	h.Working = len(h.Failures) == 0 && !slices.ContainsFunc(copies, unproven)
+	h.Working = len(h.Failures) == 0 && slices.ContainsFunc(copies, outside) && !slices.ContainsFunc(copies, unproven)
 	return h
 }
 

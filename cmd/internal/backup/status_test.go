@@ -1,0 +1,39 @@
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+func TestHealth(t *testing.T) {
+	log, err := fsm.New(fsm.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	written := time.Unix(1, 0)
+	disk := admin.BackupCopy{Kind: admin.CopyDisk, Archive: written}
+	store := admin.BackupCopy{Kind: admin.CopyStore, Archive: written}
+	emptyStore := admin.BackupCopy{Kind: admin.CopyStore}
+	fullStore := admin.BackupCopy{Kind: admin.CopyStore, Archive: written, Problem: "no space"}
+	for _, c := range []struct {
+		name             string
+		copies           []admin.BackupCopy
+		overdue          string
+		working, failing bool
+	}{
+		{name: "all copies have an archive", copies: []admin.BackupCopy{disk, store}, working: true},
+		{name: "no copy is known"},
+		{name: "the leader has stepped down", copies: []admin.BackupCopy{disk}},
+		{name: "the first archive is under way", copies: []admin.BackupCopy{disk, emptyStore}},
+		{name: "the store is full", copies: []admin.BackupCopy{disk, fullStore}, failing: true},
+		{name: "the newest archive is old", copies: []admin.BackupCopy{disk, store}, overdue: "too old", failing: true},
+	} {
+		got := healthOf(log.View().State(), c.copies, c.overdue)
+		if failing := len(got.Failures) > 0; got.Working != c.working || failing != c.failing {
+			t.Errorf("%s: %+v; want working %t, failing %t", c.name, got, c.working, c.failing)
+		}
+	}
+}
