@@ -187,7 +187,7 @@ func (w *worker) flush() {
 		}
 		sent, _ := o.sender.Write(o.batch[:o.n]) // an error means that the socket is closed; the reader gets it too
 		w.add(Sent, sent)
-		w.add(SentBytes, bytes)
+		w.add(SentBytes, bytes*sent/o.n) // a socket does not say which datagrams it rejected, so they count with the mean size
 		w.add(SendErrors, o.n-sent)
 		clear(o.batch[:o.n]) // release the buffers
 		o.n = 0
