@@ -47,6 +47,17 @@ WantedBy=$client systemd-resolved.service $(systemd-escape --path --suffix=devic
 END_OF_UNIT
 }
 
+# lookup_failed prints the message of resolvectl. Only some of its messages mean that the server is silent.
+lookup_failed() {
+  echo "$1" >&2
+  case $1 in
+  *'timed out'* | *'All attempts to contact'* | *unreachable* | *'No route'*)
+    fail "$servers does not answer. Is this device authorized, and do the rules of the network let it reach port 53?"
+    ;;
+  *) fail "systemd-resolved could not look up $test_name. See resolvectl status $interface, and journalctl -u $unit" ;;
+  esac
+}
+
 main() {
   PATH=$PATH:/usr/sbin:/sbin:/usr/local/sbin:/usr/local/bin:/snap/bin
   [ "$(id -u)" = 0 ] || fail 'Run this as root.'
@@ -74,9 +85,9 @@ main() {
 
   echo "Looking up $test_name..."
   tries=5
-  until resolvectl query "$test_name" >/dev/null 2>&1; do
+  until reason=$(LC_ALL=C resolvectl query "$test_name" 2>&1); do
     tries=$((tries - 1))
-    [ "$tries" -gt 0 ] || fail "$servers does not answer. Is this device authorized, and do the rules of the network let it reach port 53?"
+    [ "$tries" -gt 0 ] || lookup_failed "$reason"
     sleep 1
   done
   getent hosts "$test_name" >/dev/null ||

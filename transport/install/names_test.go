@@ -18,6 +18,8 @@ zerotier-cli) if [ -e ROOT/left ]; then echo 'unknown network ID'; else echo zta
 systemd-escape) echo sys-subsystem-net-devices-ztabcdefgh.device ;;
 *) echo "${0##*/} $*" >>ROOT/calls ;;
 esac
+if [ "$1" = query ] && [ -e ROOT/silent ]; then echo "$2: resolve call failed: Query timed out" >&2; exit 1; fi
+if [ "$1" = query ] && [ -e ROOT/no-bus ]; then echo 'sd_bus_open_system: No such file or directory' >&2; exit 1; fi
 `
 
 func homeNames() *install.Names {
@@ -76,7 +78,8 @@ func TestNamesFail(t *testing.T) {
 	for file, want := range map[string]string{
 		"fails/systemctl is-active": "systemd-resolved does not run",
 		"left":                      "zerotier-cli join 8056c2e21c000001",
-		"fails/resolvectl query":    "does not answer",
+		"silent":                    "does not answer",
+		"no-bus":                    "sd_bus_open_system: No such file or directory\nsystemd-resolved could not look up dns.home.zt",
 		"fails/getent hosts":        "programs do not use it",
 	} {
 		if _, out, err := installNames(t, file); err == nil || !strings.Contains(out, want) {
