@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
@@ -169,6 +170,10 @@ func (v variant) overlay(t testing.TB, root string) string {
 	return filepath.Join(dir, "overlay.json")
 }
 
+// overlays maps a variant and a program to their first overlay file. With the same arguments again, procs.Build reuses the program, and
+// does not read the file.
+var overlays sync.Map
+
 // variant builds rootd or rootctl as a variant, whose name becomes its version.
 func (c *realCluster) variant(v variant, program string) string {
 	c.Helper()
@@ -176,6 +181,7 @@ func (c *realCluster) variant(v variant, program string) string {
 	if err != nil {
 		c.Fatal(err)
 	}
-	dir := procs.Build(c, "-overlay="+v.overlay(c, root), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
+	overlay, _ := overlays.LoadOrStore(string(v)+" "+program, v.overlay(c, root))
+	dir := procs.Build(c, "-overlay="+overlay.(string), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
 	return filepath.Join(dir, program)
 }

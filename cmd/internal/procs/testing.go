@@ -2,13 +2,6 @@ package procs
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
-	"strings"
-	"sync"
 )
 
 // TB is the part of [testing.TB] that this package needs.
@@ -56,51 +49,4 @@ func MemberTest(t TB, binary string, args ...string) *Member {
 		}
 	})
 	return m
-}
-
-// Build compiles commands and returns a new directory that holds them. Each is named after the last element of its package path,
-// which may be relative. Flags of go build may come first, as -flag=value. Tests share the files and must not write to them.
-func Build(t TB, args ...string) string {
-	t.Helper()
-	dir := t.TempDir()
-	run := []string{"run", "-exec=cp"} // go run caches what it has linked, go build does not
-	for _, arg := range args {
-		if strings.HasPrefix(arg, "-") {
-			run = append(run, arg)
-			continue
-		}
-		args := append(run, arg)
-		p, _ := programs.LoadOrStore(strings.Join(args, " "), new(program))
-		if err := p.(*program).place(t.Context(), args, dir); err != nil {
-			t.Fatalf("build %s: %v", arg, err)
-		}
-	}
-	return dir
-}
-
-// programs maps the arguments of a build to its *program. Even a cached build costs a second of CPU time.
-var programs sync.Map
-
-// program is a command that tests of this process have built.
-type program struct {
-	mu    sync.Mutex // guards files; held during a build
-	files []string   // each is deleted when its test ends
-}
-
-// place puts the program into dir. It runs go with args unless another test still has the program.
-func (p *program) place(ctx context.Context, args []string, dir string) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	source, err := filepath.Abs(args[len(args)-1])
-	if err != nil {
-		return err
-	}
-	file := filepath.Join(dir, filepath.Base(source))
-	if !slices.ContainsFunc(p.files, func(other string) bool { return os.Link(other, file) == nil }) {
-		if out, err := exec.CommandContext(ctx, "go", append(args, dir)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("%w\n%s", err, out)
-		}
-	}
-	p.files = append(p.files, file)
-	return nil
 }

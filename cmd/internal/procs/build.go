@@ -1,0 +1,96 @@
+package procs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// Build compiles commands and returns a new directory that holds them. Each is named after the last element of its package path,
+// which may be relative. Flags of go build may come first, as -flag=value. Tests share the files and must not write to them.
+func Build(t TB, args ...string) string {
+	t.Helper()
+	dir := t.TempDir()
+	flags := []string{"-ldflags=-s -w"} // without symbols, a program is linked sooner
+	for _, arg := range args {
+		switch {
+		case strings.HasPrefix(arg, "-ldflags="):
+			flags[0] += " " + strings.TrimPrefix(arg, "-ldflags=")
+		case strings.HasPrefix(arg, "-"):
+			flags = append(flags, arg)
+		default:
+			p, _ := programs.LoadOrStore(fmt.Sprint(flags, arg), &program{flags: slices.Clone(flags), source: arg})
+			if err := p.(*program).place(t.Context(), dir); err != nil {
+				t.Fatalf("build %s: %v", arg, err)
+			}
+		}
+	}
+	return dir
+}
+
+// programs maps the arguments of a build to its *program. Even with all packages compiled, a build costs seconds.
+var programs sync.Map
+
+// program is a command that this process builds once for all its tests.
+type program struct {
+	flags  []string
+	source string
+
+	mu    sync.Mutex // guards what follows; held during the build
+	built *os.File   // stays open, and so outlives the directory of the test that built it
+	files []string   // each is deleted when its test ends
+}
+
+// place puts the program into dir.
+func (p *program) place(ctx context.Context, dir string) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	source, err := filepath.Abs(p.source)
+	if err != nil {
+		return err
+	}
+	file := filepath.Join(dir, filepath.Base(source))
+	switch {
+	case p.built == nil:
+		err = p.build(ctx, file)
+	case !slices.ContainsFunc(p.files, func(other string) bool { return os.Link(other, file) == nil }):
+		err = p.copyTo(file)
+	}
+	if err != nil {
+		return err
+	}
+	p.files = append(p.files, file)
+	return nil
+}
+
+// build uses go build, because go run would not share the compiled command with make build.
+func (p *program) build(ctx context.Context, file string) error {
+	args := slices.Concat([]string{"build", "-o", file}, p.flags, []string{p.source})
+	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	p.built, err = os.Open(file)
+	return err
+}
+
+func (p *program) copyTo(file string) error {
+	// A child that is forked meanwhile would inherit the open file, and nobody can run a file that is open for writing.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	to, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(to, io.NewSectionReader(p.built, 0, math.MaxInt64))
+	return errors.Join(err, to.Close())
+}
