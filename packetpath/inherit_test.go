@@ -53,7 +53,9 @@ func TestSuccessorInheritsSessions(t *testing.T) {
 func FuzzImport(f *testing.F) {
 	f.Add(uint16(0), []byte{9, 0, 1, 7})
 	for at := range uint16(60) {
-		f.Add(5*at, []byte{0xff, byte(at)})
+		if at%4 == 0 || !testing.Short() {
+			f.Add(5*at, []byte{0xff, byte(at)})
+		}
 	}
 	f.Fuzz(func(t *testing.T, at uint16, damage []byte) {
 		inLab(t, nil, func(l *lab) {

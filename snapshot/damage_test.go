@@ -40,7 +40,11 @@ func TestEveryFlipIsDetected(t *testing.T) {
 	if err := check(b); err != nil {
 		t.Fatal(err)
 	}
-	for i := range b {
+	step := 1
+	if testing.Short() {
+		step = 7
+	}
+	for i := 0; i < len(b); i += step {
 		for _, bits := range []byte{1 << (i % 8), 255} {
 			b[i] ^= bits
 			if err := refused(b); err != nil {
@@ -49,7 +53,7 @@ func TestEveryFlipIsDetected(t *testing.T) {
 			b[i] ^= bits
 		}
 	}
-	t.Logf("%d flips in %d bytes", 2*len(b), len(b))
+	t.Logf("%d flips in %d bytes", 2*len(b)/step, len(b))
 }
 
 // An archive is refused if it is truncated, has extra bytes, or lacks a byte.

@@ -183,7 +183,11 @@ func TestKeysAreNotUsedForEver(t *testing.T) {
 
 // After any sequence of exchanges, restarts, removals and losses, every member reaches every other member again.
 func TestKeysAfterAnything(t *testing.T) {
-	for seed := range uint64(60) {
+	seeds := uint64(60)
+	if testing.Short() {
+		seeds = 15
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { anything(t, seed) })
 		})
