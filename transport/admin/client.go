@@ -55,7 +55,7 @@ func (c *Client) Peers(ctx context.Context, f PeerFilter, yield func(*Peer) erro
 
 // readLines requests a list and calls yield for each element as it arrives. It skips lines for which element returns nil.
 func readLines[Q, T any](ctx context.Context, c *Client, list call[Q, io.ReadCloser], q *Q, element func(*line) *T, yield func(*T) error) error {
-	body, err := list.open(ctx, c, q)
+	body, err := list.route.open(ctx, c, q)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func readLines[Q, T any](ctx context.Context, c *Client, list call[Q, io.ReadClo
 		var l line
 		switch err := dec.Decode(&l); {
 		case err != nil:
-			return &Error{What: list.what, Why: "the list was cut short: " + err.Error(), Hint: "rootd may have stopped: see rootctl status"}
+			return &Error{What: list.route.what, Why: "the list was cut short: " + err.Error(), Hint: "rootd may have stopped: see rootctl status"}
 		case l.Error != nil:
 			return l.Error
 		case l.End != nil:

@@ -78,13 +78,14 @@ var (
 )
 
 // PreviewChange implements [Previews].
-func (c *Client) PreviewChange(ctx context.Context, p *Proposal) (*ChangePreview, error) {
+func (c *Client) PreviewChange(ctx context.Context, p *Proposal) (preview *ChangePreview, err error) {
 	if c.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
-	return previewChange.exchange(ctx, c, p) // do would report a lost answer as a change with an unknown outcome
+	err = previewChange.route.exchange(ctx, c, p, &preview) // do would report a lost answer as a change with an unknown outcome
+	return preview, err
 }
 
 // NetworkFlaws implements [Previews].

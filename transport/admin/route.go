@@ -24,19 +24,24 @@ import (
 // the client its call and docs/admin-api.md its row. Q is the request. Its fields are parts of the URL, with the tags path:"NAME"
 // and query:"NAME", and at most one is the body, with the tag body:"...", which describes it. A Q whose fields have json tags is
 // the body itself. A Q that is not a struct is the variable in the path. A is the answer, in JSON.
-type call[Q, A any] struct{ *route }
+//
+// Generic code is compiled again for each route, so it only converts types, and leaves the work to [route].
+type call[Q, A any] struct{ route *route }
 
 // route is the part of a [call] that does not depend on its types.
 type route struct {
 	method, path string
-	what, help   string // what names the request in errors: "remove member {member}"
-	request      reflect.Type
-	answer       string                         // Markdown
-	list         string                         // the answer is an object with this one field, so that others can be added
-	maxBody      int64                          // size limit in bytes
-	long         bool                           // the body is an archive, which may take any time
-	access       stateAccess                    // of a change
-	handler      func(*Server) http.HandlerFunc // nil if the source does not answer this route
+	what, help   string       // what names the request in errors: "remove member {member}"
+	source       reflect.Type // S of [declare]
+	request      reflect.Type // Q
+	answer       string       // Markdown
+	list         string       // the answer is an object with this one field, so that others can be added
+	maxBody      int64        // size limit in bytes
+	long         bool         // the body is an archive, which may take any time
+	access       stateAccess  // of a change
+
+	// serve answers a request. q points to an empty Q.
+	serve func(s *Server, q any, w http.ResponseWriter, req *http.Request)
 }
 
 // stateAccess is what the answer to a change depends on.
@@ -56,33 +61,12 @@ const defaultMaxBody = 4 << 10
 
 // declare adds a route that S answers. The pattern is one of [http.ServeMux].
 func declare[S, Q, A any](pattern, what, help string, answer func(S, context.Context, *Q) (A, error)) call[Q, A] {
-	r := newRoute[Q](pattern, what, help, "`"+typeName(reflect.TypeFor[A]())+"`")
-	body := func(ctx context.Context, source S, q *Q) (any, error) {
-		v, ok := Expected[A](ctx)
-		if !ok {
-			var err error
-			if v, err = answer(source, ctx, q); err != nil {
-				return nil, err
-			}
+	r := newRoute(pattern, what, help, reflect.TypeFor[S](), reflect.TypeFor[Q]())
+	r.answerWith(reflect.TypeFor[A](), func(ctx context.Context, source, q any) (any, error) {
+		if v, ok := Expected[A](ctx); ok {
+			return v, nil
 		}
-		if r.list != "" {
-			return map[string]any{r.list: v}, nil
-		}
-		return v, nil
-	}
-	if r.method != http.MethodGet {
-		handle(r, func(s *Server, source S, w http.ResponseWriter, req *http.Request) {
-			q := new(Q)
-			s.change(r, w, req, q, func(ctx context.Context) (any, error) { return body(ctx, source, q) })
-		})
-		return call[Q, A]{r}
-	}
-	handleGet(r, func(s *Server, source S, q *Q, w http.ResponseWriter, req *http.Request) error {
-		v, err := body(req.Context(), source, q)
-		if err == nil {
-			s.write(w, r.what, v)
-		}
-		return err
+		return answer(source.(S), ctx, q.(*Q))
 	})
 	return call[Q, A]{r}
 }
@@ -105,14 +89,17 @@ type serveFunc[S, Q any] func(s *Server, source S, q *Q, w http.ResponseWriter, 
 
 // stream adds a GET route whose answer is too large for memory.
 func stream[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q]) call[Q, io.ReadCloser] {
-	r := newRoute[Q](pattern, what, help, answer)
-	handleGet(r, serve)
+	r := newRoute(pattern, what, help, reflect.TypeFor[S](), reflect.TypeFor[Q]())
+	r.answer = answer
+	r.serveGet(func(s *Server, q any, w http.ResponseWriter, req *http.Request) error {
+		return serve(s, s.source.(S), q.(*Q), w, req)
+	})
 	return call[Q, io.ReadCloser]{r}
 }
 
-func newRoute[Q any](pattern, what, help, answer string) *route {
+func newRoute(pattern, what, help string, source, request reflect.Type) *route {
 	method, path, _ := strings.Cut(pattern, " ")
-	r := &route{method: method, path: path, what: what, help: help, request: reflect.TypeFor[Q](), answer: answer, maxBody: defaultMaxBody}
+	r := &route{method: method, path: path, what: what, help: help, source: source, request: request, maxBody: defaultMaxBody}
 	if r.request.Kind() == reflect.Struct {
 		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
 	}
@@ -120,88 +107,121 @@ func newRoute[Q any](pattern, what, help, answer string) *route {
 	return r
 }
 
-// handle makes servers whose source is an S answer the route.
-func handle[S any](r *route, serve func(*Server, S, http.ResponseWriter, *http.Request)) {
-	r.handler = func(s *Server) http.HandlerFunc {
-		source, ok := s.source.(S)
-		if !ok {
-			return nil
-		}
-		return func(w http.ResponseWriter, req *http.Request) { serve(s, source, w, req) }
+// handler returns nil if the source of the server does not answer this route.
+func (r *route) handler(s *Server) http.HandlerFunc {
+	if s.source == nil || !reflect.TypeOf(s.source).AssignableTo(r.source) {
+		return nil
 	}
+	return func(w http.ResponseWriter, req *http.Request) { r.serve(s, reflect.New(r.request).Interface(), w, req) }
 }
 
-func handleGet[S, Q any](r *route, serve serveFunc[S, Q]) {
-	handle(r, func(s *Server, source S, w http.ResponseWriter, req *http.Request) {
-		q := new(Q)
+// answerWith makes the route send what answer returns, in JSON.
+func (r *route) answerWith(answerType reflect.Type, answer func(ctx context.Context, source, q any) (any, error)) {
+	r.answer = "`" + typeName(answerType) + "`"
+	body := func(ctx context.Context, s *Server, q any) (any, error) {
+		v, err := answer(ctx, s.source, q)
+		if err != nil {
+			return nil, err
+		}
+		if r.list != "" {
+			return map[string]any{r.list: v}, nil
+		}
+		return v, nil
+	}
+	if r.method != http.MethodGet {
+		r.serve = func(s *Server, q any, w http.ResponseWriter, req *http.Request) {
+			s.change(r, w, req, q, func(ctx context.Context) (any, error) { return body(ctx, s, q) })
+		}
+		return
+	}
+	r.serveGet(func(s *Server, q any, w http.ResponseWriter, req *http.Request) error {
+		v, err := body(req.Context(), s, q)
+		if err == nil {
+			s.write(w, r.what, v)
+		}
+		return err
+	})
+}
+
+// serveGet makes the route read the request, and pass it to serve, which is like a [serveFunc].
+func (r *route) serveGet(serve func(s *Server, q any, w http.ResponseWriter, req *http.Request) error) {
+	r.serve = func(s *Server, q any, w http.ResponseWriter, req *http.Request) {
 		if bad := r.read(w, req, q); bad != nil {
 			s.fail(w, bad)
-		} else if err := serve(s, source, q, w, req); err != nil {
+		} else if err := serve(s, q, w, req); err != nil {
 			s.fail(w, errorFor(r.title(req.PathValue), err))
 		}
-	})
+	}
 }
 
 // dependsOn sets what the answer to a change depends on.
 func (c call[Q, A]) dependsOn(access stateAccess) call[Q, A] {
-	c.access = access
+	c.route.access = access
 	return c
 }
 
 // in makes the answer an object with one field.
 func (c call[Q, A]) in(field string) call[Q, A] {
-	c.list, c.route.answer = field, fmt.Sprintf("`{%q: %s}`", field, strings.Trim(c.route.answer, "`"))
+	c.route.answerIn(field)
 	return c
+}
+
+func (r *route) answerIn(field string) {
+	r.list, r.answer = field, fmt.Sprintf("`{%q: %s}`", field, strings.Trim(r.answer, "`"))
 }
 
 // limit sets the size limit of the body in bytes.
 func (c call[Q, A]) limit(n int64) call[Q, A] {
-	c.maxBody = n
+	c.route.maxBody = n
 	return c
 }
 
 // do sends the request and decodes the answer.
 func (c call[Q, A]) do(ctx context.Context, to *Client, q *Q) (v A, err error) {
-	if to.Timeout > 0 && !c.long {
+	err = c.route.do(ctx, to, q, &v)
+	return v, err
+}
+
+func (r *route) do(ctx context.Context, to *Client, q, answer any) error {
+	if to.Timeout > 0 && !r.long {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
 	}
-	if c.method == http.MethodGet || c.access == ownState {
-		return c.exchange(ctx, to, q)
+	if r.method == http.MethodGet || r.access == ownState {
+		return r.exchange(ctx, to, q, answer)
 	}
-	err = to.change(ctx, !c.long, func(ctx context.Context) (err error) {
-		v, err = c.exchange(ctx, to, q)
-		return err
+	return to.change(ctx, !r.long, func(ctx context.Context) error {
+		reflect.ValueOf(answer).Elem().SetZero() // an earlier attempt may have decoded a part
+		return r.exchange(ctx, to, q, answer)
 	})
-	return v, err
 }
 
-// exchange sends the request once.
-func (c call[Q, A]) exchange(ctx context.Context, to *Client, q *Q) (v A, err error) {
-	r, err := c.open(ctx, to, q)
+// exchange sends the request once, and decodes the answer.
+func (r *route) exchange(ctx context.Context, to *Client, q, answer any) error {
+	body, err := r.open(ctx, to, q)
 	if err != nil {
-		return v, err
+		return err
 	}
-	defer r.Close()
-	if c.list == "" {
-		err = json.NewDecoder(r).Decode(&v)
+	defer body.Close()
+	if r.list == "" {
+		err = json.NewDecoder(body).Decode(answer)
 	} else {
 		object := map[string]json.RawMessage{}
-		if err = json.NewDecoder(r).Decode(&object); err == nil {
-			err = json.Unmarshal(object[c.list], &v)
+		if err = json.NewDecoder(body).Decode(&object); err == nil {
+			err = json.Unmarshal(object[r.list], answer)
 		}
 	}
 	if err != nil {
-		return v, &Error{What: c.method + " " + c.path, Why: "answer not understood: " + err.Error(), Hint: "rootd may have stopped, or have another version: see rootctl status"}
+		return &Error{What: r.method + " " + r.path, Why: "answer not understood: " + err.Error(), Hint: "rootd may have stopped, or have another version: see rootctl status"}
 	}
-	return v, nil
+	return nil
 }
 
 // open sends the request and returns the body of the answer.
-func (c call[Q, A]) open(ctx context.Context, to *Client, q *Q) (io.ReadCloser, error) {
-	path, body := c.write(q)
-	return to.send(ctx, c.method, path, body)
+func (r *route) open(ctx context.Context, to *Client, q any) (io.ReadCloser, error) {
+	path, body := r.write(q)
+	return to.send(ctx, r.method, path, body)
 }
 
 var variable = regexp.MustCompile(`\{(\w+)\}`)

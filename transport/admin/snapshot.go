@@ -87,7 +87,7 @@ func (p *deadlineWriter) Write(b []byte) (int, error) {
 
 // Snapshot returns the head and the state. The state ends with [io.EOF] only if it is complete. The caller closes it.
 func (c *Client) Snapshot(ctx context.Context, stale bool) (*SnapshotHead, io.ReadCloser, error) {
-	body, err := snapshot.open(ctx, c, &snapshotRequest{stale})
+	body, err := snapshot.route.open(ctx, c, &snapshotRequest{stale})
 	if err != nil {
 		return nil, nil, err
 	}
