@@ -246,7 +246,7 @@ func TestPreferredLeader(t *testing.T) {
 			t.Errorf("leadership moved after %s, want about 10 quiet minutes first", took)
 		}
 		term := s.leader().Stats().Term
-		time.Sleep(time.Hour)
+		watchFor(time.Hour)
 		if l := s.leader(); l.id != 3 || l.Stats().Term != term {
 			t.Errorf("leader %d in term %d, was 3 in %d", l.id, l.Stats().Term, term)
 		}
@@ -270,14 +270,14 @@ func TestWhoShallVote(t *testing.T) {
 		s.vote(5, fsm.VoteAlways)
 		s.until("member 5 votes", time.Minute, func() bool { return slices.Contains(s.voters(), "5") && len(s.voters()) == 3 })
 		want := s.voters()
-		time.Sleep(30 * time.Minute)
+		watchFor(30 * time.Minute)
 		if got := s.voters(); !slices.Equal(got, want) || slices.Contains(got, fmt.Sprint(leader)) {
 			t.Errorf("voters %v, were %v", got, want)
 		}
 		for id := table.MemberID(1); id <= 5; id++ { // with all members on standby, the cluster must keep a voter
 			s.vote(id, fsm.VoteStandby)
 		}
-		time.Sleep(10 * time.Minute)
+		watchFor(10 * time.Minute)
 		if got := s.voters(); len(got) == 0 {
 			t.Error("no voter is left")
 		}

@@ -238,3 +238,11 @@ func (s *sim) link(a, b *simMember, up bool) {
 	a.tr.Disconnect(b.tr.LocalAddr())
 	b.tr.Disconnect(a.tr.LocalAddr())
 }
+
+// watchFor lets a cluster run for a time in which nothing should happen. The quick tests watch for a quarter of it.
+func watchFor(d time.Duration) {
+	if testing.Short() {
+		d /= 4
+	}
+	time.Sleep(d)
+}

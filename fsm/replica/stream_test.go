@@ -149,7 +149,7 @@ func TestVirtualTime(t *testing.T) {
 			if err := lead.raft.Apply([]byte("x"), time.Second).Error(); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Minute)
+			watchFor(time.Minute)
 		}
 		if now := lead.raft.CurrentTerm(); now != term {
 			t.Errorf("elections without a reason: term %d became %d", term, now)
@@ -165,7 +165,7 @@ func TestVirtualTime(t *testing.T) {
 		if err := next.raft.Apply([]byte("y"), time.Second).Error(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Minute)
+		watchFor(10 * time.Minute)
 		term = next.raft.CurrentTerm()
 		for _, n := range rest {
 			net.Heal(lead.at, n.at)

@@ -80,7 +80,7 @@ func TestAFarClusterDoesNotFlap(t *testing.T) {
 			t.Errorf("heartbeat %s", got)
 		}
 		for range farMinutes {
-			time.Sleep(time.Minute)
+			watchFor(time.Minute)
 			s.do(healthOf(s, rtts))
 		}
 		if l := s.leader(); l != leader || l.Stats().Term != term {
