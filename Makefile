@@ -29,6 +29,12 @@ CORES := $(shell getconf _NPROCESSORS_ONLN)
 GOGC  := 400
 TEST   = GOGC=$(GOGC) $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) + 2)))
 
+# The tag leaves out long tests that need large libraries, and packages without tests are not compiled at all.
+QUICK  = -short -tags quick $$($(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}' $(PKGS))
+
+# Half of the time of the short tests in virtual time. make race and make test-long run them.
+SLOW_WORLDS := RescueFarAway|OutStaysOutInPartition|OutAfterLostRevocations|WrongClockWhileCutOff|ClientsStayOnTheirPort|CertificatesExpire|DevicesRoamBeforeAFailover
+
 .PHONY: help
 help: ## Print this list
 	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -44,7 +50,7 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 
 .PHONY: test
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
-	@$(TEST) -short $(PKGS)
+	@$(TEST) -skip '^Test($(SLOW_WORLDS))$$' $(QUICK)
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
@@ -70,8 +76,8 @@ NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 .PHONY: race
 race: GOGC := 100
 race: ## Run the quick tests with the race detector, but for those that only start programs, which are built without [PKGS=./...]
-	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -short -timeout 30m \
-		-skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $(PKGS)
+	@CGO_ENABLED=1 $(TEST) -race -cpu 1 -parallel 2 $(NO_RACE:%=-gcflags=%=-race=false) -timeout 30m \
+		-skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $(QUICK)
 
 .PHONY: bench
 bench: ## Run the benchmarks [PKGS=./...] [BENCH=regexp] [COUNT=1]

@@ -1,4 +1,4 @@
-//go:build !(arm || 386)
+//go:build !(arm || 386 || quick)
 
 // go-fuse does not compile for 32 bits.
 
