@@ -173,6 +173,8 @@ func inNamespace(t *testing.T) {
 	}
 	var out bytes.Buffer
 	inside.Stdout, inside.Stderr = &out, &out
+	runtime.LockOSThread() // Pdeathsig fires when this thread ends, and other tests end threads
+	defer runtime.UnlockOSThread()
 	if err := inside.Start(); err != nil {
 		t.Skipf("no network namespaces here: %v", err)
 	}

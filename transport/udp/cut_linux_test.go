@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -35,6 +36,8 @@ func TestCut(t *testing.T) {
 	}
 	var out bytes.Buffer
 	inside.Stdout, inside.Stderr = &out, &out
+	runtime.LockOSThread() // Pdeathsig fires when this thread ends, and other tests end threads
+	defer runtime.UnlockOSThread()
 	if err := inside.Start(); err != nil {
 		if os.Getenv(requireEnv) != "" {
 			t.Fatal(err)

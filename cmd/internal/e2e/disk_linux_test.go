@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -49,16 +48,7 @@ func TestHangingDisk(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	dir := procs.Build(t, "../../rootd")
-	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestHangingDisk$", "-test.v", "-test.timeout=0")
-	inside.Env = append(os.Environ(), insideEnv+"="+dir)
-	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // become root in a new user namespace
-		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
-		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
-	}
-	out, err := inside.CombinedOutput()
+	out, err := runAgain(t, syscall.CLONE_NEWNS, procs.Build(t, "../../rootd"), "-test.timeout=0")
 	switch {
 	case bytes.Contains(out, []byte("--- SKIP")):
 		t.Skipf("cannot mount a FUSE file system:\n%s", out)

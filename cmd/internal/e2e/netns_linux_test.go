@@ -1,10 +1,11 @@
 package e2e_test
 
 import (
-	"bytes"
+	"errors"
 	"net/netip"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,31 +43,35 @@ func inNamespace(t *testing.T, tools []string, packages ...string) {
 			t.Skipf("no command %s: install iproute2 and util-linux", tool)
 		}
 	}
-	dir := procs.Build(t, packages...)
-	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	out, err := runAgain(t, syscall.CLONE_NEWNET, procs.Build(t, packages...))
+	if _, ran := errors.AsType[*exec.ExitError](err); err != nil && !ran && os.Getenv(requireEnv) == "" {
+		t.Skipf("no network namespaces here: %v", err)
+	}
+	if err != nil {
+		t.Errorf("in the namespace: %v\n%s", err, out)
+	}
+	for line := range strings.Lines(string(out)) {
+		if _, figure, ok := strings.Cut(line, "figure: "); ok {
+			t.Log(strings.TrimSpace(figure))
+		}
+	}
+}
+
+// runAgain runs the current test in a child process with new namespaces, and returns its output. The binaries are in dir.
+func runAgain(t *testing.T, namespaces uintptr, dir string, flags ...string) ([]byte, error) {
+	t.Helper()
+	inside := exec.CommandContext(t.Context(), os.Args[0], append([]string{"-test.run=^" + t.Name() + "$", "-test.v"}, flags...)...)
 	inside.Env = append(os.Environ(), insideEnv+"="+dir)
-	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
+	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: namespaces, Pdeathsig: syscall.SIGKILL}
 	if os.Geteuid() != 0 { // become root in a new user namespace
 		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
 		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
 		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
-	var out bytes.Buffer
-	inside.Stdout, inside.Stderr = &out, &out
-	if err := inside.Start(); err != nil {
-		if os.Getenv(requireEnv) != "" {
-			t.Fatal(err)
-		}
-		t.Skipf("no network namespaces here: %v", err)
-	}
-	if err := inside.Wait(); err != nil {
-		t.Errorf("in the namespace: %v\n%s", err, out.String())
-	}
-	for line := range strings.Lines(out.String()) {
-		if _, figure, ok := strings.Cut(line, "figure: "); ok {
-			t.Log(strings.TrimSpace(figure))
-		}
-	}
+	// Pdeathsig fires when the thread that started the child ends. Another test could take this thread over and end it.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	return inside.CombinedOutput()
 }
 
 // run runs a command that must succeed.
