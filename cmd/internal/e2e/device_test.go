@@ -6,11 +6,13 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // device is a simple ZeroTier client on a real socket. It sends HELLO and WHOIS. It answers the HELLO, ECHO and WHOIS that a root uses
@@ -73,7 +75,7 @@ func (d *device) use(t *testing.T, conn net.Conn) {
 
 // listen reads until the socket is closed. It ignores the read errors that occur while the root is down.
 func (d *device) listen() {
-	buf := make([]byte, 2048)
+	buf, pieces := make([]byte, 2048), vl1.NewAssembler(0, 0)
 	for {
 		n, err := d.conn.Read(buf)
 		if err != nil {
@@ -85,8 +87,8 @@ func (d *device) listen() {
 		if d.deaf.Load() {
 			continue
 		}
-		p, err := vl1.ParsePacket(append([]byte(nil), buf[:n]...))
-		if err != nil {
+		p := slices.Clone(assemble(pieces, buf[:n]))
+		if p == nil {
 			continue
 		}
 		if p.Source() != d.root.Address {
@@ -117,6 +119,18 @@ func (d *device) listen() {
 		default: // the channel is full: drop the packet
 		}
 	}
+}
+
+// assemble returns the packet that a datagram is or completes, or nil.
+func assemble(pieces *vl1.Assembler, datagram []byte) vl1.Packet {
+	if vl1.IsFragment(datagram) {
+		return pieces.Fragment(datagram, netip.Addr{}, wait.Millis())
+	}
+	p, err := vl1.ParsePacket(datagram)
+	if err != nil || !p.Fragmented() {
+		return p
+	}
+	return pieces.Head(p, netip.Addr{}, wait.Millis())
 }
 
 // answerHello attaches the device's planet if it is newer than the one that the HELLO names.

@@ -70,7 +70,8 @@ func TestSignIn(t *testing.T) {
 		v.gets(status, text, "POST "+page, form("name", "laptop"))
 	}
 	rules := filepath.Join(t.TempDir(), "rules")
-	if err := os.WriteFile(rules, []byte("tag role id 1 enum 7 admin; accept;"), 0o600); err != nil {
+	// With both tags, a configuration does not fit into one datagram.
+	if err := os.WriteFile(rules, []byte("tag role id 1 enum 7 admin; tag floor id 2 default 1; accept;"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s.ctl("network", "rules", "set", "home", rules)
