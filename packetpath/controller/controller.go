@@ -202,9 +202,16 @@ func (w *worker) run(ctx context.Context) {
 			continue
 		default:
 		}
-		if len(w.pushes)+len(w.bulk)+len(w.others) == 0 {
-			w.out.Flush() // flush only before blocking, because devices ask for all their networks at once
+		select { // the length of a queue would not tell whether this worker blocks: another one may empty it
+		case p := <-w.bulk:
+			w.deliver(ctx, &p)
+			continue
+		case q := <-w.others:
+			w.request(q)
+			continue
+		default:
 		}
+		w.out.Flush() // only before blocking, because devices ask for all their networks at once
 		select {
 		case <-ctx.Done():
 			return
