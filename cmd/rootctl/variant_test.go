@@ -49,7 +49,7 @@ var variants = map[variant][]edit{
 
 		{"fsm/cluster/settings.go", "const raiseEvery = 10 * time.Second\n", "const raiseEvery = 500 * time.Millisecond\n"},
 		{"fsm/cluster/settings.go", "\t\tlevel, due := raiseDue(e.view.State())\n", "\t\tif e.log.IsLeader() {\n" +
-			"\t\t\tif _, err := e.log.Propose(ctx, &fsm.Note{N: uint32(e.view.State().Settings.LastNote) + 1}); err != nil {\n" +
+			"\t\t\tif _, err := e.log.Propose(ctx, &fsm.Note{N: 1}); err != nil {\n" +
 			"\t\t\t\te.logger.Warn(\"note refused\", \"error\", err)\n\t\t\t}\n\t\t}\n\t\tlevel, due := raiseDue(e.view.State())\n"},
 	},
 	previous: {
@@ -82,7 +82,7 @@ import "strconv"
 // KindNote is a [Note].
 const KindNote Kind = 200
 
-// Note changes the setting last_note.
+// Note adds to the setting last_note. With the new value in it, a note would undo a change that is committed just before it.
 type Note struct{ N uint32 }
 
 // Kind implements [Command].
@@ -90,7 +90,9 @@ func (*Note) Kind() Kind { return KindNote }
 
 func (c *Note) payload(w *wire) { num(w, 4, &c.N) }
 
-func (c *Note) apply(f *FSM) error { return f.set([]KeyValue{{"last_note", strconv.Itoa(int(c.N))}}) }
+func (c *Note) apply(f *FSM) error {
+	return f.set([]KeyValue{{"last_note", strconv.Itoa(f.st.Settings.LastNote + int(c.N))}})
+}
 `
 
 const faults = `package packetpath
