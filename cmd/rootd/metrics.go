@@ -3,8 +3,8 @@ package main
 import (
 	"time"
 
-	gometrics "github.com/hashicorp/go-metrics"
-	gmprom "github.com/hashicorp/go-metrics/prometheus"
+	gometrics "github.com/hashicorp/go-metrics/compat"
+	gmprom "github.com/hashicorp/go-metrics/compat/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
@@ -113,7 +113,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 }
 
 // newRegistry returns the registry of /metrics. Call it once per process, because Raft reports through a global sink of its metrics
-// library.
+// library. Only the compat packages reach that sink: Raft imports them, and a build tag chooses the library behind them.
 func newRegistry(m *member) (*prometheus.Registry, error) {
 	r := prometheus.NewRegistry()
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), newCollector(m))

@@ -31,7 +31,7 @@ func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	l, ok := map[hclog.Level]slog.Level{
 		hclog.Error: slog.LevelError, hclog.Warn: slog.LevelWarn, hclog.Info: slog.LevelInfo, hclog.Trace: slog.LevelDebug - 4,
 	}[level]
-	if !ok || msg == "skipping application of old log" { // expected after each start, see commitLog.GetCommitIndex
+	if !ok || msg == "skipping application of old log" { // expected after each start, see recover.go
 		l = slog.LevelDebug
 	}
 	if slices.Contains(retried, msg) {

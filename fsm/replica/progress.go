@@ -54,9 +54,12 @@ type notifyingLog struct {
 	replica *Replica
 }
 
-var _ raft.CommitTrackingLogStore = notifyingLog{}
+var _ raft.LogStore = notifyingLog{}
 
 func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
+	if node := l.replica.node(); node != nil {
+		l.stage(node.CommitIndex())
+	}
 	l.replica.writing.Store(&entries)
 	l.replica.toSend.Notify()
 	defer l.replica.written.Notify()

@@ -217,9 +217,9 @@ func (r *Replica) config(t Timing) *raft.Config {
 	c.SnapshotInterval = r.opts.SnapshotInterval
 	c.SnapshotThreshold = r.opts.SnapshotThreshold
 	c.TrailingLogs = r.opts.TrailingLogs
-	// Recovery has restored the snapshot and the committed entries (recover.go). The commit index is still tracked.
+	// Recovery has restored the snapshot and the committed entries (recover.go). Raft passes these entries to the state machine again,
+	// which skips them.
 	c.NoSnapshotRestoreOnStart = true
-	c.RestoreCommittedLogs = true
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout, c.CommitTimeout = t.Heartbeat, t.Election, t.Lease, t.Commit
 	return c
 }

@@ -226,7 +226,7 @@ func explain(path string, err error) error {
 // That misses the last append, which is committed later. So when the log is idle, the index is also stored under a key of its own. An
 // index never becomes wrong, wherever the entry came from: committed entries are never removed or replaced.
 //
-// A wrapper must keep its methods: Raft checks the type of the store that it gets. Any goroutine may call note and persisted.
+// Any goroutine may call note and persisted.
 type commitLog struct {
 	raft.LogStore
 	disk *disk
@@ -236,7 +236,7 @@ type commitLog struct {
 	writes atomic.Uint64 // appends
 }
 
-var _ raft.CommitTrackingLogStore = (*commitLog)(nil)
+var _ raft.LogStore = (*commitLog)(nil)
 
 const (
 	extensionVersion = 1
@@ -251,16 +251,10 @@ const (
 // commitKey is the key of the commit index in the stable store.
 var commitKey = []byte("RootdCommitIndex")
 
-func (c *commitLog) StageCommitIndex(index uint64) error {
-	c.staged = max(c.staged, index)
-	return nil
-}
+// stage sets the commit index that the next append stores.
+func (c *commitLog) stage(index uint64) { c.staged = max(c.staged, index) }
 
-// GetCommitIndex implements [raft.CommitTrackingLogStore]. It returns 0, unknown, because the entries were applied before Raft started
-// (recover.go). Raft v1.8.0 cannot do that itself: it blocks forever if there are more than 128 batches, and it forgets a configuration
-// among the entries. With 0, Raft gives the entries to the state machine again later, which skips them.
-func (c *commitLog) GetCommitIndex() (uint64, error) { return 0, nil }
-func (c *commitLog) StoreLog(l *raft.Log) error      { return c.StoreLogs([]*raft.Log{l}) }
+func (c *commitLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements [raft.LogStore]. Other goroutines may be reading the entries, so the one with the index is a copy.
 func (c *commitLog) StoreLogs(logs []*raft.Log) error {
