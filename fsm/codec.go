@@ -185,6 +185,12 @@ func (w *wire) command(c *Command) {
 	}
 }
 
+// IsIntact reports whether an encoded entry has the right checksum.
+func IsIntact(entry []byte) bool {
+	_, _, _, err := splitEntry(entry)
+	return !errors.Is(err, ErrDamaged)
+}
+
 // splitEntry checks everything except the payload.
 func splitEntry(b []byte) (k Kind, ms int64, payload []byte, err error) {
 	if len(b) < entryHeader+entryTrailer {

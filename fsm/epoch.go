@@ -45,7 +45,7 @@ func (c *NewEpoch) apply(f *FSM) error {
 		return fmt.Errorf("%w: %v, after %v", ErrEpochOld, c.Epoch, st.Cluster.Epoch)
 	case st.IsRemoved(c.ID) || st.IsRevoked(c.KeyHash):
 		return ErrMemberRemoved
-	case again && held.KeyHash != c.KeyHash:
+	case again && held.KeyHash != c.KeyHash && held.KeyHash != KeyHash{}: // a root without a cluster port logs no key
 		return fmt.Errorf("%w: %d", ErrMemberID, c.ID)
 	case again:
 		m = *held

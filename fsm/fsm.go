@@ -73,6 +73,7 @@ type FSM struct {
 
 	watches    watches
 	hashes     hashRing
+	recent     recentHashes
 	restoredAt atomic.Uint64 // see [FSM.RestoredAt]
 }
 
@@ -112,10 +113,14 @@ func (f *FSM) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // restart.
 func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
+	checkpoint := lastHealthEntry(logs)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, l := range logs {
 		out[i] = f.applyLog(l)
+		if i == checkpoint && f.st.Index == l.Index {
+			f.recent.add(l.Index, &f.st)
+		}
 	}
 	f.publish()
 	f.watches.notify()

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/restore"
 )
 
@@ -14,6 +16,10 @@ type recoverOptions struct {
 	dryRun bool
 	force  bool
 	yes    bool
+
+	from    string
+	source  sourceOptions
+	salvage bool
 }
 
 func newRecover(e *env) *cobra.Command {
@@ -26,18 +32,42 @@ func newRecover(e *env) *cobra.Command {
 			"Stop rootd here first. Run recover on the member with the highest last index (--dry-run shows it): entries that this member does not have " +
 			"are lost. Entries at the end of its log that were never committed become part of the cluster.\n\n" +
 			"recover refuses while a quorum is alive, unless you use --force. If it is interrupted, run it again or start rootd. It keeps the old log. " +
-			"Members of the old epoch cannot come back with their old data: each needs an empty data directory and a new token.",
-		Example: "  rootctl recover --dry-run\n  rootctl recover --data-dir /var/lib/rootd",
+			"Members of the old epoch cannot come back with their old data: each needs an empty data directory and a new token.\n\n" +
+			"If the log of this member is damaged, --from takes the state from a backup, and needs no key. " + sourceHelp + " " +
+			"Without any backup, --salvage continues with the part of the log before the damage.",
+		Example: "  rootctl recover --dry-run\n  rootctl recover --data-dir /var/lib/rootd\n  rootctl recover --from /var/lib/rootd/backups",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverMember(cmd.Context(), e, o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
 	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive; its members stop serving")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().StringVar(&o.from, "from", "", "replace a damaged log with the state in this `BACKUP`")
+	c.Flags().BoolVar(&o.salvage, "salvage", false, "replace a damaged log with its intact part; later changes are lost")
+	o.source.flags(c, "with --from: ")
+	c.MarkFlagsMutuallyExclusive("from", "salvage")
 	return c
 }
 
 func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
-	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now}
+	if o.from == "" && o.source != (sourceOptions{}) {
+		return usageError("--at and the flags of a store need --from BACKUP")
+	}
+	d, err := datadir.Read(e.dataDir)
+	if err != nil {
+		return err
+	}
+	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now, Salvage: o.salvage, BackedUp: backup.Reached(ctx, d)}
+	if o.from != "" {
+		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source)
+		if err != nil {
+			return err
+		}
+		defer source.remove()
+		m.Archive = source.File
+		if source.From != "" {
+			e.note("backup: %s", source.describe())
+		}
+	}
 	plan, err := m.Plan(ctx)
 	if err != nil {
 		return err
@@ -47,7 +77,11 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	}
 	if !o.yes {
 		e.printRecovery(plan)
-		if err := e.confirmTyped("This removes all other members from the cluster.", plan.ClusterName); err != nil {
+		effect := "This removes all other members from the cluster."
+		if len(plan.Others) == 0 {
+			effect = "This replaces the damaged log."
+		}
+		if err := e.confirmTyped(effect, plan.ClusterName); err != nil {
 			return err
 		}
 	}
@@ -68,7 +102,11 @@ func (e *env) showRecovery(r *restore.Recovery) error {
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return
 		}
-		e.printf("\nDone: %s is the only member of the cluster, in epoch %s. The old log is in %s.\n\nNext:\n", r.Name, r.Next, r.Kept)
+		e.printf("\nDone: %s is the only member of the cluster, in epoch %s.", r.Name, r.Next)
+		if r.Kept != "" {
+			e.printf(" The old log is in %s.", r.Kept)
+		}
+		e.printf("\n\nNext:\n")
 		e.printf("  1. start rootd:      systemctl start rootd, or rootd -data-dir %s\n", r.DataDir)
 		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, with an empty data directory\n")
 		e.printPlanetStep(3, &r.Planet)
@@ -84,7 +122,12 @@ func (e *env) printRecovery(r *restore.Recovery) {
 		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), stamp(r.Time)),
 		"contents", r.Contents,
 	)
-	e.printf("! entries that other members committed after index %s (%s) are lost\n", count(r.Last), stamp(r.Time))
+	if r.Damage == "" {
+		e.printf("! entries that other members committed after index %s (%s) are lost\n", count(r.Last), stamp(r.Time))
+	} else {
+		e.printf("! %s\n", r.Damage)
+		e.printf("! changes after %s are lost: if a device was shut out after that, it gets in again\n", stamp(r.Time))
+	}
 	if n := r.Last - r.Committed; n > 0 {
 		e.printf("! %s at the end of the log may never have been committed; the cluster keeps them\n", plural(int(n), "entry", "entries"))
 	}

@@ -70,7 +70,7 @@ var variants = map[variant][]edit{
 		{"packetpath/attach.go", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n\treturn\n"},
 	},
 	forget: {
-		{"fsm/cluster/cluster.go", "\tlost := o.Dir.LogIsGone()\n", "\t_ = os.RemoveAll(o.Dir.RaftDir())\n\tlost := o.Dir.LogIsGone()\n"},
+		{"fsm/cluster/cluster.go", "\tc := &Cluster{o: o}\n", "\t_ = os.RemoveAll(o.Dir.RaftDir())\n\tc := &Cluster{o: o}\n"},
 		{"fsm/cluster/cluster.go", "\t\"net/netip\"\n", "\t\"net/netip\"\n\t\"os\"\n"},
 	},
 }

@@ -261,10 +261,12 @@ func clusterMetrics(all *metrics) {
 	port("rescue_waiting_peers", gauge, "Peers of dead members awaiting failover to this member.", nil, func(m *member) []sample {
 		return one(float64(m.steering.Awaited()))
 	})
-	port("state_hash_mismatch", gauge, "1 if this member's state differs from the leader's at the same index.", nil, func(m *member) []sample {
+	port("state_hash_mismatch", gauge, "1 if this member's state differs from that of the other voters at the same index.", nil, func(m *member) []sample {
 		return one(yes(m.cluster.Consistency.Latest().Differs()))
 	})
-	port("state_hash_index", gauge, "Log index of the last comparison with the leader's state; 0: none.", nil, func(m *member) []sample {
+	add("member_repair", gauge, "1 for each member that repairs itself, or still has the files from before a repair.",
+		[]string{"member", "cause"}, (*member).repairSamples)
+	port("state_hash_index", gauge, "Log index of the last comparison with the other members' state; 0: none.", nil, func(m *member) []sample {
 		if d := m.cluster.Consistency.Latest(); d != nil {
 			return one(float64(d.Index))
 		}

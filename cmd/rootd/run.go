@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -43,6 +44,7 @@ import (
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1/probe"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // member is a running rootd: all packages, connected according to the configuration.
@@ -100,14 +102,44 @@ type member struct {
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
 
-// run is the life cycle of rootd. It first opens everything that can fail, sockets before files, so that a failed start does not
+// run runs the member until ctx ends. A member that must repair itself starts again in this process, so it needs no service manager.
+func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) error {
+	log, processors := newLogger(cfg.Log, stderr), runtime.GOMAXPROCS(0)
+	for {
+		m := newMember(cfg, cluster.ThisMachine(), log)
+		m.process = process
+		shareSockets(m.platform, &process.Sockets)
+		m.spare = newSpare(cfg.ValidationWorkers())
+		m.addresses = &ownAddresses{m: m}
+		err := m.run(ctx, stderr)
+		if !errors.Is(err, cluster.ErrRestart) || !m.hasServed() {
+			return err
+		}
+		log.Error("member restarts", "error", err)
+		if !wait.For(ctx, restartPause) {
+			return nil
+		}
+		process.Predecessor = nil
+		runtime.GOMAXPROCS(processors)
+	}
+}
+
+// restartPause keeps a fault that returns at once from using a whole processor.
+const restartPause = time.Second
+
+// hasServed reports whether the sockets belong to this process, and no longer to one that it replaces.
+func (m *member) hasServed() bool {
+	select {
+	case <-m.serves:
+		return true
+	default:
+		return false
+	}
+}
+
+// run is the life cycle of a member. It first opens everything that can fail, sockets before files, so that a failed start does not
 // change the disk. Then it serves until ctx ends.
-func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) (err error) {
-	m := newMember(cfg, cluster.ThisMachine(), newLogger(cfg.Log, stderr))
-	m.process = process
-	shareSockets(m.platform, &process.Sockets)
-	m.spare = newSpare(cfg.ValidationWorkers())
-	m.addresses = &ownAddresses{m: m}
+func (m *member) run(ctx context.Context, stderr io.Writer) (err error) {
 	defer func() { err = errors.Join(err, m.close()) }()
 	if err := m.open(ctx, stderr); err != nil {
 		return err
@@ -153,6 +185,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	}
 	var changes *fsm.Feed
 	o.Dir, o.Endpoints, o.Follow = m.dir, m.startEndpoints(), func(feed *fsm.Feed) { changes = feed }
+	o.BackedUp = backup.Reached(ctx, m.dir)
 	if m.cluster, err = cluster.Open(ctx, o); err != nil {
 		return err
 	}
@@ -240,8 +273,15 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 		}
 		o.Endpoints, warnings = datadir.GuessEndpoints(m.sockets.Addrs(), machine.Lasting)
 	}
-	if m.dir, err = datadir.OpenOrCreate(m.cfg.DataDir, o); err != nil {
+	repair, err := datadir.RepairFiles(m.cfg.DataDir, o.Now)
+	if err != nil {
 		return err
+	}
+	if repair != nil {
+		m.log.Error("a damaged file was repaired; check the disk", "reason", repair.Why, "path", filepath.Join(m.cfg.DataDir, repair.Kept))
+	}
+	if m.dir, err = datadir.OpenOrCreate(m.cfg.DataDir, o); err != nil {
+		return backup.WithRestoreHint(err, m.cfg.DataDir)
 	}
 	if m.dir.Created {
 		m.dir.Warnings = append(warnings, m.dir.Warnings...)

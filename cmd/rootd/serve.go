@@ -166,7 +166,9 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 		defer stopProposing()
 		<-serving.Done()
 		m.log.Info("stopping", "reason", context.Cause(serving).Error())
-		if _, quits := errors.AsType[*retired](context.Cause(running)); !replaced() && !quits {
+		_, quits := errors.AsType[*retired](context.Cause(running))
+		restarts := errors.Is(context.Cause(serving), cluster.ErrRestart)
+		if !replaced() && !quits && !restarts {
 			err = m.notify.stopping()
 		}
 		if ctx.Err() != nil && !replaced() { // a normal shutdown, not an error

@@ -168,6 +168,14 @@ func (w *world) join(h *host) {
 
 // start starts the member from its files.
 func (h *host) start() {
+	h.w.Helper()
+	if err := h.tryStart(time.Hour); err != nil {
+		h.w.Fatalf("start %s: %v", h.name, err)
+	}
+}
+
+// tryStart is start for a member that may refuse to start, or may wait for the others for longer than the limit.
+func (h *host) tryStart(limit time.Duration) error {
 	w := h.w
 	w.Helper()
 	cfg := DefaultConfig()
@@ -184,10 +192,12 @@ func (h *host) start() {
 	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
+	impatience := time.AfterFunc(limit, cancel)
+	defer impatience.Stop()
 	if err := l.open(ctx, io.Discard); err != nil {
 		cancel()
 		_ = l.close()
-		w.Fatalf("start %s: %v", h.name, err)
+		return err
 	}
 	go func() {
 		err := l.serve(ctx)
@@ -200,6 +210,7 @@ func (h *host) start() {
 		h.isDown()
 		h.isDown = nil
 	}
+	return nil
 }
 
 // platform returns the in-memory machine for this incarnation.

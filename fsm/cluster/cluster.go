@@ -25,6 +25,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
@@ -65,6 +66,8 @@ type Options struct {
 	Predecessor *Predecessor
 	// Follow, if set, gets a feed that begins before the log is replayed. It must not wait.
 	Follow func(*fsm.Feed)
+	// BackedUp is the index of the last change in this member's own backups, 0 if there are none. The log must reach it.
+	BackedUp uint64
 }
 
 // Predecessor is what a process inherits from the one that it replaces. The link waits for the keys of that process: see
@@ -124,6 +127,7 @@ type Cluster struct {
 	health      *health
 	detector    *detector
 	age         *viewAge
+	repair      atomic.Pointer[datadir.Repair] // the last one of this member, or nil; its values do not change
 }
 
 // DataDir returns the path of this member's data directory.
@@ -132,10 +136,9 @@ func (c *Cluster) DataDir() string { return c.o.Dir.Path }
 // newerHint is for a binary that is older than what is in the log.
 const newerHint = "install the version of the other members: an older version cannot serve a cluster that uses a newer feature level"
 
-// Open connects this member with the others and opens its log. If the log is gone, it waits until the others readmit the member. ctx limits
-// only the start. Call [Cluster.Close] at the end.
+// Open connects this member with the others and opens its log. If the log is gone or damaged, it waits until the others readmit the member.
+// ctx limits only the start. Call [Cluster.Close] at the end.
 func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
-	lost := o.Dir.LogIsGone()
 	c := &Cluster{o: o}
 	var before Predecessor
 	if o.Predecessor != nil {
@@ -160,13 +163,13 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 			return nil, err
 		}
 		transport, forward = c.Network.raft, c.Log.forward
+		defer func() {
+			if err != nil {
+				_ = c.Network.raft.Close() // otherwise the replica closes it
+			}
+		}()
 	}
-	if lost {
-		if err := waitReadmitted(ctx, c.self, o.Dir, c.Network, o.Waiting); err != nil {
-			return nil, err
-		}
-	}
-	c.Replica, err = replica.Open(replica.Options{
+	err = c.openLog(ctx, replica.Options{
 		Dir: o.Dir.RaftDir(), ID: fmt.Sprint(c.self.id), FSM: c.FSM, Transport: transport, Forward: forward, Logger: o.Logger,
 		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime, Applied: before.Applied, MayGrow: o.Ports != nil,
 	})
@@ -314,7 +317,7 @@ func (c *Cluster) makeParts() {
 	o, s := &c.o, c.self
 	p := &prober{hello: o.Prober, own: o.Listen}
 	lost := &lostLogs{all: map[table.MemberID]lostLog{}}
-	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints}
+	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints, backedUp: o.BackedUp}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
 	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString())}
@@ -325,7 +328,7 @@ func (c *Cluster) makeParts() {
 	c.Locator.open()
 	c.Proposer = replica.NewProposer(replica.ProposerOptions{View: s.view, Log: c.Replica, Logger: s.logger, Locator: c.Locator, Member: s.id})
 	c.Incarnation.locator, c.Incarnation.next = c.Locator, c.Proposer
-	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost}
+	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost, repair: c.repair.Load}
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
 	c.Readmission.votes = c.Votes
 	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation}
@@ -333,7 +336,7 @@ func (c *Cluster) makeParts() {
 	c.Publisher = &Publisher{self: s, dir: o.Dir, members: c.Membership, incarnation: c.Incarnation}
 	c.JoinHandler = &JoinHandler{self: s, dir: o.Dir, network: c.Network, authority: c.Authority, prober: p}
 	c.OperatorAccess = &OperatorAccess{self: s, network: c.Network, authority: c.Authority}
-	c.Consistency = newConsistencyChecker(s, c.FSM)
+	c.Consistency = newConsistencyChecker(c)
 	c.age = openViewAge(c.Log, o.Dir.RaftDir())
 	if c.Network == nil {
 		return
@@ -380,7 +383,8 @@ func (c *Cluster) Attach(p PacketPath, r Receiver) {
 		return
 	}
 	c.health.traffic, c.Network.receiver = p.Traffic, r
-	if !c.o.Dir.Meta.Founds() && !c.self.view.State().Cluster.Bootstrapped() {
+	isEmpty := !c.o.Dir.Meta.Founds() && !c.self.view.State().Cluster.Bootstrapped()
+	if isEmpty || c.repair.Load().Unfinished() {
 		c.behind.Store(true)
 		c.fence(true)
 	}
@@ -412,6 +416,7 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 	run(c.Publisher.watchAdoption)
 	run(c.Auditor.run)
 	run(c.age.run)
+	run(c.followRepair)
 	run(func(ctx context.Context) error { return c.timekeeper.run(ctx, c.Incarnation) })
 	run(func(ctx context.Context) error { return c.Locator.follow(ctx, c.Incarnation) })
 	if c.Locator.file != nil {
@@ -477,6 +482,9 @@ func (c *Cluster) RunLog(ctx context.Context) error {
 	err := c.Replica.Run(ctx)
 	if errors.Is(err, replica.ErrRemoved) {
 		return &Hinted{err, removedHint}
+	}
+	if errors.Is(err, replica.ErrDamaged) {
+		return fmt.Errorf("%w: %w", ErrRestart, err)
 	}
 	return err
 }

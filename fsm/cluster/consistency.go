@@ -3,28 +3,37 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
-	callHash Call[None, hashes] = "hash/1"
+	callHash       Call[None, hashes] = "hash/1" // one hash for every [fsm.HashInterval] entries; only the previous release calls it
+	callRecentHash Call[None, hashes] = "hash/2" // [fsm.FSM.RecentHashes]
 
-	checkEvery = 30 * time.Second
+	checkEvery   = 10 * time.Second
+	recheckEvery = 2 * time.Second // until the state is known to be right
+	checkWithin  = 5 * time.Second
 )
 
-// hashes are the state hashes that a member remembers, one for every [fsm.HashInterval] entries.
+// hashes are the state hashes that a member remembers.
 type hashes struct {
 	Version string            `json:"version"` // of the software: different versions may hash different fields
 	Hashes  []fsm.IndexedHash `json:"hashes"`  // ascending by index
+	Repair  *datadir.Repair   `json:"repair,omitempty"`
 }
 
-// Comparison is the outcome of a comparison of this member's state with the leader's.
+// Comparison is the outcome of a comparison of this member's state with that of the majority, or else of another member.
 type Comparison struct {
 	Index        uint64 // the last log index for which both had a hash; 0: none
 	Mine, Theirs fsm.Hash
@@ -48,75 +57,175 @@ func compare(mine, theirs []fsm.IndexedHash) Comparison {
 	return Comparison{}
 }
 
-// ConsistencyChecker compares this member's state with the leader's. A bug or bad memory can make the same entries
-// lead to a different state. The check finds such a member before its answers do harm.
-type ConsistencyChecker struct {
-	leads  func() bool
-	mine   func() []fsm.IndexedHash
-	leader func(context.Context) (hashes, error)
-	// yield gives the leadership away: the others must not copy a state that differs.
-	yield func(context.Context)
-	alarm func(Comparison)
-
-	latest atomic.Pointer[Comparison] // the last comparison that found a common index
+// ballot is the hashes of one member.
+type ballot struct {
+	name   string
+	votes  bool
+	hashes []fsm.IndexedHash
 }
 
-func newConsistencyChecker(s self, f *fsm.FSM) *ConsistencyChecker {
-	callHash.Handle(s.calls, func(context.Context, pki.Peer, None) (hashes, error) {
-		return hashes{build.Current().Version, f.Hashes()}, nil
-	})
-	return &ConsistencyChecker{
-		leads: s.log.IsLeader, mine: f.Hashes,
-		leader: func(ctx context.Context) (hashes, error) { return callHash.AskLeader(ctx, s.calls, None{}) },
-		yield: func(ctx context.Context) {
-			if _, err := s.log.replica.TransferLeadership(ctx, ""); err != nil {
-				s.logger.Error("state mismatch; leadership transfer failed", "error", err)
-			}
-		},
-		alarm: func(d Comparison) {
-			s.logger.Error("state differs from the leader's", "index", d.Index, "hash", d.Mine.String(), "leader_hash", d.Theirs.String())
-		},
+// verdict is the result of a check.
+type verdict struct {
+	Comparison
+	outvoted bool     // more than half of the voters have Theirs
+	disputes []string // there is no such majority, and these members have another state than this one
+}
+
+// judge compares this member's state with that of the others. voters is their number, with those that did not answer.
+func judge(own ballot, others []ballot, voters int) (v verdict) {
+	count := map[fsm.IndexedHash]int{}
+	for _, b := range append([]ballot{own}, others...) {
+		for _, h := range b.hashes {
+			count[h] += bit(b.votes)
+		}
 	}
+	for _, mine := range slices.Backward(own.hashes) {
+		for theirs, n := range count {
+			if theirs.Index == mine.Index && n > voters/2 {
+				return verdict{Comparison: Comparison{mine.Index, mine.Hash, theirs.Hash}, outvoted: mine != theirs}
+			}
+		}
+		if v = dispute(mine, others); len(v.disputes) > 0 {
+			return v
+		}
+	}
+	return v
+}
+
+// dispute returns the voters that have another hash at an index.
+func dispute(mine fsm.IndexedHash, others []ballot) (v verdict) {
+	for _, b := range others {
+		if c := compare([]fsm.IndexedHash{mine}, b.hashes); b.votes && c.Differs() {
+			v.Comparison, v.disputes = c, append(v.disputes, b.name)
+		}
+	}
+	return v
+}
+
+func bit(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// ConsistencyChecker compares this member's state with that of the others. A bug, bad memory or a bad disk can make the same entries lead
+// to a different state. More than half of the voters decide which one is right; the leader counts like any other. A member that they
+// outvote stops, and repairs itself (repair.go).
+type ConsistencyChecker struct {
+	self
+	fsm      *fsm.FSM
+	withdraw func(ctx context.Context, why string) error
+
+	latest  atomic.Pointer[verdict]                            // of the last check that found a common index
+	repairs atomic.Pointer[map[table.MemberID]*datadir.Repair] // of the other members, as they last reported them
+}
+
+func newConsistencyChecker(c *Cluster) *ConsistencyChecker {
+	version := build.Current().Version
+	callHash.Handle(c.Calls, func(context.Context, pki.Peer, None) (hashes, error) {
+		return hashes{Version: version, Hashes: c.FSM.Hashes()}, nil
+	})
+	callRecentHash.Handle(c.Calls, func(context.Context, pki.Peer, None) (hashes, error) {
+		return hashes{Version: version, Hashes: c.FSM.RecentHashes(), Repair: c.repair.Load()}, nil
+	})
+	checker := &ConsistencyChecker{self: c.self, fsm: c.FSM, withdraw: c.withdraw}
+	checker.repairs.Store(new(map[table.MemberID]*datadir.Repair))
+	return checker
 }
 
 // Latest returns the last comparison, nil if there was none yet.
-func (c *ConsistencyChecker) Latest() *Comparison { return c.latest.Load() }
-
-// Problem describes a state that differs, "" if it does not.
-func (c *ConsistencyChecker) Problem() string {
-	d := c.latest.Load()
-	if !d.Differs() {
-		return ""
-	}
-	return fmt.Sprintf("state differs from the leader's at index %d: %.12s… here, %.12s… there; stop this member, keep a copy of its data directory for a bug report, remove it and join again", d.Index, d.Mine, d.Theirs)
-}
-
-func (c *ConsistencyChecker) run(ctx context.Context) error {
-	for wait.For(ctx, checkEvery) {
-		c.check(ctx)
+func (c *ConsistencyChecker) Latest() *Comparison {
+	if v := c.latest.Load(); v != nil {
+		return &v.Comparison
 	}
 	return nil
 }
 
-func (c *ConsistencyChecker) check(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, checkEvery)
-	defer cancel()
-	if c.leads() {
-		if c.latest.Load().Differs() {
-			c.yield(ctx)
+// Problem describes a state that differs, "" if it does not.
+func (c *ConsistencyChecker) Problem() string {
+	v := c.latest.Load()
+	switch {
+	case v == nil || !v.Differs():
+		return ""
+	case v.outvoted:
+		return v.describe("the majority's") + "; this member restarts, and takes the state of the others"
+	}
+	return v.describe("that of "+strings.Join(v.disputes, " and ")) + "; no majority of the voters agrees, so all go on serving: " +
+		"start the voters that are down, or let the member with the wrong state take the other one: rootctl member demote NAME"
+}
+
+func (v *verdict) describe(theirs string) string {
+	return fmt.Sprintf("state differs from %s at index %d: %.12s… here, %.12s… there", theirs, v.Index, v.Mine, v.Theirs)
+}
+
+func (c *ConsistencyChecker) repairOf(id table.MemberID) *datadir.Repair {
+	return (*c.repairs.Load())[id]
+}
+
+// run checks until ctx ends, or until this member is outvoted.
+func (c *ConsistencyChecker) run(ctx context.Context) error {
+	for wait.For(ctx, c.pause()) {
+		if len(c.view.State().Members) < 2 {
+			c.latest.Store(nil)
+			continue
 		}
-		return
+		v := c.check(ctx)
+		if v.Index == 0 {
+			continue // an election, an upgrade, or a member that lags behind
+		}
+		before := c.latest.Swap(&v)
+		if v.Differs() && (before == nil || !before.Differs() || v.outvoted) {
+			c.logger.Error("state differs from that of other members", "index", v.Index, "hash", v.Mine.String(), "their_hash", v.Theirs.String())
+		}
+		if v.outvoted {
+			return c.withdraw(ctx, v.describe("the majority's"))
+		}
 	}
-	theirs, err := c.leader(ctx)
-	if err != nil || theirs.Version != build.Current().Version {
-		return // an election, or an upgrade: the next check is soon
+	return nil
+}
+
+func (c *ConsistencyChecker) pause() time.Duration {
+	last := c.Latest()
+	isOpen := last == nil || last.Differs()
+	if isOpen && len(c.view.State().Members) > 1 {
+		return recheckEvery
 	}
-	found := compare(c.mine(), theirs.Hashes)
-	if found.Index == 0 {
-		return
+	return checkEvery
+}
+
+func (c *ConsistencyChecker) check(ctx context.Context) verdict {
+	state := c.view.State()
+	var others []ballot
+	repairs := map[table.MemberID]*datadir.Repair{}
+	for _, r := range c.askAll(ctx, state) {
+		if r.err != nil {
+			repairs[r.member.ID] = c.repairOf(r.member.ID)
+			continue
+		}
+		repairs[r.member.ID] = r.answer.Repair
+		if r.answer.Version == build.Current().Version {
+			others = append(others, ballot{r.member.Name, votes(state, r.member.ID), r.answer.Hashes})
+		}
 	}
-	c.latest.Store(&found)
-	if found.Differs() {
-		c.alarm(found)
+	c.repairs.Store(&repairs)
+	isVoter, otherVoters, _ := quorumWithout(state, c.id)
+	return judge(ballot{c.name, isVoter, c.fsm.RecentHashes()}, others, otherVoters+bit(isVoter))
+}
+
+// askAll also asks members that are down by this member's state, because that may be the wrong one.
+func (c *ConsistencyChecker) askAll(ctx context.Context, state *fsm.State) (all []reply[hashes]) {
+	ctx, cancel := context.WithTimeout(ctx, checkWithin)
+	defer cancel()
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID != c.id {
+			all = append(all, reply[hashes]{member: m})
+		}
 	}
+	var wg sync.WaitGroup
+	for i := range all {
+		wg.Go(func() { all[i].answer, all[i].err = callRecentHash.Ask(ctx, c.calls, all[i].member.ID, None{}) })
+	}
+	wg.Wait()
+	return all
 }

@@ -1,14 +1,10 @@
 package cluster
 
 import (
-	"context"
-	"encoding/json"
-	"errors"
 	"strings"
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/build"
 )
 
 func list(at ...fsm.IndexedHash) []fsm.IndexedHash { return at }
@@ -42,50 +38,37 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-// TestConsistencyChecker: a follower whose state differs raises the alarm, and gives the leadership away if it gets it.
-// Only a comparison with equal hashes ends the alarm.
-func TestConsistencyChecker(t *testing.T) {
-	var leads bool
-	var alarms []Comparison
-	var yields int
-	theirs, err := hashes{build.Current().Version, list(hashAt(256, 1))}, error(nil)
-	c := &ConsistencyChecker{
-		leads: func() bool { return leads }, mine: func() []fsm.IndexedHash { return list(hashAt(256, 9), hashAt(512, 2)) },
-		leader: func(context.Context) (hashes, error) {
-			b, jerr := json.Marshal(theirs) // as it crosses the wire
-			if jerr != nil {
-				t.Fatal(jerr)
-			}
-			var over hashes
-			jerr = json.Unmarshal(b, &over)
-			return over, errors.Join(err, jerr)
-		},
-		yield: func(context.Context) { yields++ },
-		alarm: func(d Comparison) { alarms = append(alarms, d) },
-	}
-	step := func(what string, wantDiffers bool, wantAlarms, wantYields int) {
-		t.Helper()
-		c.check(t.Context())
-		if got := c.latest.Load().Differs(); got != wantDiffers || len(alarms) != wantAlarms || yields != wantYields {
-			t.Errorf("%s: differs %v, %d alarms, yielded %d times; want %v, %d, %d", what, got, len(alarms), yields, wantDiffers, wantAlarms, wantYields)
+func TestJudge(t *testing.T) {
+	voter := func(name string, hashes ...fsm.IndexedHash) ballot { return ballot{name, true, hashes} }
+	standby := func(name string, hashes ...fsm.IndexedHash) ballot { return ballot{name, false, hashes} }
+	right, wrong, third := hashAt(10, 1), hashAt(10, 2), hashAt(10, 3)
+	for name, row := range map[string]struct {
+		own      ballot
+		others   []ballot
+		voters   int
+		index    uint64
+		outvoted bool
+		disputes string
+	}{
+		"all agree":               {voter("a", right), []ballot{voter("b", right), voter("c", right)}, 3, 10, false, ""},
+		"this one differs":        {voter("a", wrong), []ballot{voter("b", right), voter("c", right)}, 3, 10, true, ""},
+		"another one differs":     {voter("a", right), []ballot{voter("b", wrong), voter("c", right)}, 3, 10, false, ""},
+		"the third is down":       {voter("a", wrong), []ballot{voter("b", right)}, 3, 10, false, "b"},
+		"all differ":              {voter("a", wrong), []ballot{voter("b", right), voter("c", third)}, 3, 10, false, "b c"},
+		"two voters":              {voter("a", wrong), []ballot{voter("b", right), standby("c", right)}, 2, 10, false, "b"},
+		"two of five":             {voter("a", wrong), []ballot{voter("b", right), voter("c", right)}, 5, 10, false, "b c"},
+		"standbys do not outvote": {voter("a", right), []ballot{standby("b", wrong), standby("c", wrong)}, 1, 10, false, ""},
+		"a standby is outvoted":   {standby("a", wrong), []ballot{voter("b", right)}, 1, 10, true, ""},
+		"nobody answers":          {voter("a", right), nil, 3, 0, false, ""},
+		"nothing in common":       {voter("a", hashAt(5, 2)), []ballot{voter("b", right), voter("c", right)}, 3, 0, false, ""},
+		"the others lag":          {voter("a", wrong, hashAt(11, 2)), []ballot{voter("b", right), voter("c", right)}, 3, 10, true, ""},
+		"equal again":             {voter("a", hashAt(9, 2), right), []ballot{voter("b", hashAt(9, 1), right)}, 2, 10, false, ""},
+		"equal before":            {voter("a", hashAt(9, 1), wrong), []ballot{voter("b", hashAt(9, 1), right)}, 2, 10, false, "b"},
+	} {
+		v := judge(row.own, row.others, row.voters)
+		differs := row.outvoted || row.disputes != ""
+		if v.Index != row.index || v.outvoted != row.outvoted || strings.Join(v.disputes, " ") != row.disputes || v.Differs() != differs {
+			t.Errorf("%s: %+v", name, v)
 		}
 	}
-	theirs.Version = "another"
-	step("another version", false, 0, 0)
-	theirs.Version = build.Current().Version
-	step("differs", true, 1, 0)
-	if p := c.Problem(); !strings.Contains(p, "state differs from the leader's at index 256: 0900000") {
-		t.Errorf("problem: %s", p)
-	}
-	err = errors.New("no leader")
-	step("no leader", true, 1, 0)
-	leads = true
-	step("leads", true, 1, 1)
-	leads, err = false, nil
-	theirs.Hashes = list(hashAt(768, 1))
-	step("nothing in common", true, 1, 1)
-	theirs.Hashes = list(hashAt(512, 2))
-	step("equal", false, 1, 1)
-	leads = true
-	step("leads, well", false, 1, 1)
 }

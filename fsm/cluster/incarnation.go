@@ -40,6 +40,7 @@ type Incarnation struct {
 	next      *replica.Proposer  // takes the observations
 
 	inherited uint16 // the epoch of the process that this one replaces; 0: none
+	backedUp  uint64 // see [Options]
 
 	epoch   atomic.Uint32 // 0: none yet
 	fenced  atomic.Bool
@@ -124,6 +125,9 @@ func (i *Incarnation) SetEndpoints(ctx context.Context, endpoints []netip.AddrPo
 func (i *Incarnation) Announce(ctx context.Context) error {
 	for {
 		err := i.announce(ctx)
+		if err == nil {
+			i.noteLog()
+		}
 		if err == nil || errors.Is(err, replica.ErrRefused) || ctx.Err() != nil {
 			return err
 		}
@@ -131,6 +135,12 @@ func (i *Incarnation) Announce(ctx context.Context) error {
 		if !wait.For(ctx, time.Second) {
 			return ctx.Err()
 		}
+	}
+}
+
+func (i *Incarnation) noteLog() {
+	if err := i.dir.NoteLog(i.backedUp); err != nil {
+		i.logger.Warn("data directory not updated", "error", err)
 	}
 }
 
@@ -255,7 +265,7 @@ func (i *Incarnation) watch(ctx context.Context) error {
 		self, ok := s.Member(i.id)
 		epoch := i.epoch.Load()
 		// The member has caught up when its log has the start of this incarnation.
-		if i.behind.Load() && ok && epoch != 0 && uint32(self.Epoch) >= epoch {
+		if i.behind.Load() && ok && epoch != 0 && uint32(self.Epoch) >= epoch && !i.leaving.Load() {
 			i.behind.Store(false)
 			i.fence(false)
 		}

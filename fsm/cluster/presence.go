@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -521,7 +520,7 @@ func (p *Presence) read() {
 	b, err := os.ReadFile(p.path())
 	var m membersFile
 	if err == nil {
-		err = json.Unmarshal(b, &m)
+		err = datadir.UnmarshalChecked(b, &m)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -550,10 +549,10 @@ func (p *Presence) saveLoop(ctx context.Context) error {
 			again = false
 		}
 		p.mu.Lock()
-		b, err := json.MarshalIndent(membersFile{p.epoch(), p.known}, "", "  ")
+		b, err := datadir.MarshalChecked(membersFile{p.epoch(), p.known})
 		p.mu.Unlock()
 		if err == nil && string(b) != string(written) {
-			if err = datadir.WriteFile(p.path(), append(b, '\n'), 0o644); err == nil {
+			if err = datadir.WriteFile(p.path(), b, 0o644); err == nil {
 				written = b
 			}
 		}

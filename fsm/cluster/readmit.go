@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -24,14 +27,16 @@ import (
 // does not start Raft. It asks the others until it is a non-voter in the log. Then it begins with an empty log, like a member that has
 // just joined. It gets its vote back once it has been stable for a while.
 //
-// An operator must make it a non-voter (rootctl member readmit, upgrade --rollback). Otherwise a faulty version could lose the logs of all
-// members, one by one, without being noticed. If the member is gone for long, a standby gets its vote.
+// A member that repairs itself (repair.go) keeps its old files, and every status names it. The leader takes its vote when it asks. If the
+// whole log has vanished, an operator must do that (rootctl member readmit, upgrade --rollback). Otherwise a faulty version could lose the
+// logs of all members, one by one, without being noticed. If the member is gone for long, a standby gets its vote.
 type Readmission struct {
 	self
 	members *Membership
 	votes   *Votes
 	servers *replica.Membership
 	lost    *lostLogs
+	repair  func() *datadir.Repair // the last one of this member, or nil
 }
 
 const (
@@ -46,7 +51,8 @@ const (
 )
 
 type readmission struct {
-	Member table.MemberID `json:"member,omitempty"` // whose log is gone; 0: the caller's
+	Member table.MemberID  `json:"member,omitempty"` // whose log is gone; 0: the caller's
+	Repair *datadir.Repair `json:"repair,omitempty"` // nil: it is not known what happened to the log
 }
 
 // lostLogs are the members that report their log as gone. Any goroutine may use it.
@@ -57,15 +63,16 @@ type lostLogs struct {
 
 // lostLog is the last report of a member.
 type lostLog struct {
-	at    time.Time
-	epoch uint16 // of the member at that time; a newer epoch means that it has a log again
+	at     time.Time
+	epoch  uint16 // of the member at that time; a newer epoch means that it has a log again
+	repair *datadir.Repair
 }
 
-func (l *lostLogs) note(id table.MemberID, s *fsm.State) {
+func (l *lostLogs) note(q readmission, s *fsm.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m, ok := s.Member(id); ok {
-		l.all[id] = lostLog{time.Now(), m.Epoch}
+	if m, ok := s.Member(q.Member); ok {
+		l.all[q.Member] = lostLog{time.Now(), m.Epoch, q.Repair}
 	}
 }
 
@@ -83,39 +90,58 @@ func (l *lostLogs) has(id table.MemberID, s *fsm.State) bool {
 	return ok && member && m.Epoch == lost.epoch && time.Since(lost.at) < lostFor
 }
 
-// waitReadmitted returns when this member, whose log is gone, may begin an empty one. waiting reports to the service manager.
-func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, waiting func(why string) error) error {
-	hint := fmt.Sprintf(readmitHint, s.name)
+// repairOf returns the repair for which a member waits, or nil.
+func (l *lostLogs) repairOf(id table.MemberID, s *fsm.State) *datadir.Repair {
+	if !l.has(id, s) {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.all[id].repair
+}
+
+// noLeaderHint is for a member that cannot repair itself, because the others have no leader.
+const noLeaderHint = "start the other members; if they cannot elect a leader without this one, run rootctl recover on one of them; " +
+	"if none has an intact log: rootctl recover --from BACKUP"
+
+// waitReadmitted returns when this member may begin an empty log. repair is nil if the log has vanished. waiting reports to the service
+// manager.
+func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, repair *datadir.Repair, waiting func(string) error) error {
+	fault, hint := "its log is gone", fmt.Sprintf(readmitHint, s.name)
+	if repair != nil {
+		fault, hint = "its log cannot be used ("+repair.Why+")", noLeaderHint
+	}
 	if s.calls == nil {
-		return &Hinted{fmt.Errorf("the log in %s is gone, and without a cluster port no other member can be asked", dir.RaftDir()), "set cluster.listen"}
+		return &Hinted{fmt.Errorf("%s: %s, and without a cluster port no other member can be asked", dir.Path, fault), "set cluster.listen"}
 	}
 	caller := rpc.NewCaller(rpc.CallerOptions{Mux: n.Mux})
 	stop := startCaller(ctx, caller)
 	defer stop()
 	for logged := ""; ; {
-		why, ok := askReadmission(ctx, s.calls, caller, dir.Meta.Contacts)
+		why, ok := askReadmission(ctx, s.calls, caller, dir.Meta.Contacts, readmission{Repair: repair})
 		if ok {
-			s.logger.Warn("the log is gone: this member begins with an empty one", "path", dir.RaftDir())
+			s.logger.Warn("this member begins with an empty log", "path", dir.RaftDir(), "reason", fault)
 			return nil
 		}
 		if err := s.calls.expulsion.check(); err != nil {
 			return err
 		}
 		if why != logged {
-			s.logger.Error("the log is gone: this member waits to be readmitted", "path", dir.RaftDir(), "reason", why)
+			s.logger.Error("this member waits to be readmitted", "path", dir.RaftDir(), "reason", fault, "error", why, "hint", hint)
 			logged = why
 		}
-		if err := waiting("its log is gone; " + hint); err != nil {
+		if err := waiting(fault + "; " + hint); err != nil {
 			return err
 		}
 		if !wait.For(ctx, askEvery) {
-			return &Hinted{fmt.Errorf("stopped before it was readmitted: the log in %s is gone: %s", dir.RaftDir(), why), hint}
+			return &Hinted{fmt.Errorf("stopped before it was readmitted: %s: %s: %s", dir.Path, fault, why), hint}
 		}
 	}
 }
 
 // askReadmission asks all other members, so that all of them report the log as gone. ok reports that this member may begin.
-func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, contacts []datadir.Contact) (why string, ok bool) {
+func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, contacts []datadir.Contact, q readmission,
+) (why string, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, 3*askEvery)
 	defer cancel()
 	errs := make([]error, len(contacts))
@@ -126,7 +152,7 @@ func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, conta
 			if known, ok := calls.presence.addressOf(calls.view.State(), table.MemberID(o.Member)); ok {
 				at = known
 			}
-			_, errs[i] = callReadmit.askWith(ctx, calls, caller, rpc.Target{ID: o.Member, Address: at}, readmission{})
+			_, errs[i] = callReadmit.askWith(ctx, calls, caller, rpc.Target{ID: o.Member, Address: at}, q)
 		})
 	}
 	wg.Wait()
@@ -147,11 +173,15 @@ func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, conta
 func (r *Readmission) voteless(ctx context.Context, others []*other) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
 	defer cancel()
+	var q readmission
+	if repair := r.repair(); repair.Unfinished() {
+		q.Repair = repair
+	}
 	for _, o := range others {
 		if !o.answered {
 			continue
 		}
-		if _, err := callReadmit.Ask(ctx, r.calls, o.id, readmission{}); err == nil {
+		if _, err := callReadmit.Ask(ctx, r.calls, o.id, q); err == nil {
 			return true
 		} else if !errors.Is(err, replica.ErrNotLeader) {
 			r.logger.Debug("not readmitted", "member", o.name, "error", err)
@@ -165,7 +195,7 @@ func (r *Readmission) handleCalls() {
 		if q.Member == 0 {
 			q.Member = table.MemberID(from.ID)
 		}
-		r.lost.note(q.Member, r.view.State())
+		r.lost.note(q, r.view.State())
 		err := r.mayBegin(ctx, q)
 		if err == nil {
 			r.lost.forget(q.Member)
@@ -177,11 +207,22 @@ func (r *Readmission) handleCalls() {
 // mayBegin returns nil if a member that lost its log may begin an empty one, because it is not a voter. The leader decides.
 func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 	if !r.log.IsLeader() {
+		if q.Repair != nil && r.isOnlyPartner(q) {
+			return nil
+		}
 		_, err := callReadmit.AskLeader(ctx, r.calls, q)
 		if e, ok := errors.AsType[*rpc.Error](err); ok {
 			return e // as the leader returned it
 		}
 		return err
+	}
+	if q.Repair != nil && votes(r.view.State(), q.Member) {
+		if err := r.takeVote(ctx, q.Member); err != nil {
+			return err
+		}
+		if err := r.log.replica.Barrier(ctx); err != nil { // the view then has the new voters
+			return err
+		}
 	}
 	refusal := &rpc.Error{Code: rpc.CodeRefused, Text: "it is still a voter, but has lost the record of its votes: " + fmt.Sprintf(readmitHint, r.view.State().MemberName(q.Member))}
 	if votes(r.view.State(), q.Member) {
@@ -195,6 +236,24 @@ func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 		return refusal
 	}
 	return nil
+}
+
+// isOnlyPartner reports whether this member and one that repairs itself are the only voters, and this one has all that the other had
+// committed. Without the other there is no leader that could take its vote. But it may keep it: every entry and every leader needs both of
+// them, so this member remembers all that the other has forgotten.
+func (r *Readmission) isOnlyPartner(q readmission) bool {
+	servers, err := r.log.replica.Servers()
+	if err != nil || r.repair().Unfinished() || r.calls.presence.flag(&r.calls.presence.stale) {
+		return false
+	}
+	var voters []table.MemberID
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, fsm.ServerMember(string(s.ID)))
+		}
+	}
+	isPair := len(voters) == 2 && slices.Contains(voters, r.id) && slices.Contains(voters, q.Member)
+	return isPair && q.Repair.Committed > 0 && r.log.replica.Stats().LastIndex >= q.Repair.Committed
 }
 
 // votes reports whether a member votes, by the last committed configuration that is known here.

@@ -208,7 +208,7 @@ func createCluster(path string, o Options) error {
 	if err := createCertificates(path, &m); err != nil {
 		return err
 	}
-	return writeJSON(add, path, FileMeta, m, 0o644)
+	return writeChecked(add, path, FileMeta, m)
 }
 
 // createIdentity returns the identity in the directory. If there is none, it writes id, or a new identity if id is nil.

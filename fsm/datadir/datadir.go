@@ -22,12 +22,16 @@
 //	restore.json      0644  the same for a restore from an archive
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it
 //	superseded.json   0644  the cluster was restored without this member, which must not serve again
+//	has-log           0644  this member has had a log, so a start without one is not its first
+//	repair.json       0644  the last repair of this member: its cause, and how far it has come
 //	lock              0600  locked by the process that uses the directory; holds its process ID
 //	admin.sock        0600  the socket of the admin API, while rootd runs
 //	programs/         0700  programs that came by an upgrade, and which of them runs
 //	backups/          0700  archives of this cluster, and the changes between them
 //	partner-backups/  0700  the same of the other cluster, which this one cannot read
 //	raft/             0700  the log and its snapshots, owned by package replica
+//	spare/            0700  in a cluster: second copies of the files without which a member cannot reach the others
+//	before-repair-*/  0700  the files that a repair has replaced, kept until the operator removes them
 //	raft.new/         0700  the log that a recovery prepares
 //	raft.old-EPOCH/   0700  the log from before a recovery, kept until the operator removes it
 //
@@ -53,6 +57,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/transport/input"
@@ -164,7 +169,7 @@ func (m *Meta) cluster() pki.ClusterID { return m.ClusterID() }
 // ClusterLabel is the name of the cluster, for display.
 func (m *Meta) ClusterLabel() string { return cmp.Or(m.ClusterName, m.Name) }
 
-func (m *Meta) write(path string) error { return writeJSON(put, path, FileMeta, m, 0o644) }
+func (m *Meta) write(path string) error { return writeChecked(put, path, FileMeta, m) }
 
 // Dir is a data directory whose files were read and checked.
 type Dir struct {
@@ -180,7 +185,8 @@ type Dir struct {
 	Created    bool            // true if this call of Create made the directory
 	Warnings   []string        // for the operator, one sentence each; set by the caller
 
-	lock *os.File // nil after Read
+	lock   *os.File   // nil after Read
+	spares *sync.Once // see SetContacts
 }
 
 // RaftDir is the directory of the log.
@@ -198,7 +204,12 @@ func (d *Dir) UpgradeKeys() string {
 func (d *Dir) SetContacts(all []Contact) error {
 	m := d.Meta
 	m.Grown, m.Contacts = true, all
-	return m.write(d.Path)
+	if err := m.write(d.Path); err != nil {
+		return err
+	}
+	var err error
+	d.spares.Do(func() { err = keepSpares(d.Path) }) // later, a file may have been damaged since it was checked
+	return err
 }
 
 // LogIsGone reports whether a member of a cluster with several members has lost its log.
@@ -376,7 +387,7 @@ func Read(path string) (*Dir, error) {
 	if err := checkSuperseded(path); err != nil {
 		return nil, err
 	}
-	d := &Dir{Path: path}
+	d := &Dir{Path: path, spares: new(sync.Once)}
 	if d.Meta, err = readMeta(filepath.Join(path, FileMeta)); err != nil {
 		return nil, err
 	}
@@ -411,10 +422,14 @@ func readMeta(path string) (Meta, error) {
 	if err != nil {
 		return m, Explain(path, err)
 	}
-	if err := input.JSON(b, &m); err != nil {
+	switch err := UnmarshalChecked(b, &m); {
+	case errors.Is(err, ErrChecksum):
+		return m, &Error{
+			Path: path, Err: ErrBroken, Why: fmt.Sprintf("damaged: wrong checksum (it names format %d)", m.Format),
+			Fix: "restore it from a backup; if you have edited it, remove its field \"checksum\"",
+		}
+	case err != nil:
 		return m, broken(path, fmt.Errorf("damaged: %w", err), "restore it from a backup")
-	}
-	switch {
 	case m.Format > Format:
 		return m, &Error{
 			Path: path, Err: ErrForeign, Why: fmt.Sprintf("has format %d, this rootd supports up to %d", m.Format, Format),

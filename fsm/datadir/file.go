@@ -55,7 +55,7 @@ func put(dir, name string, data []byte, mode fs.FileMode) error {
 	if err := WriteFile(filepath.Join(dir, name), data, mode); err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
-	return nil
+	return updateSpare(dir, name, data)
 }
 
 // add makes a file of a data directory. It never replaces one.

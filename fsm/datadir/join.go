@@ -163,7 +163,7 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 		Former: o.Former,
 	}
 	giveAllToOwner(j.Path) // before rootd.json, which makes the directory complete
-	if err := writeJSON(add, j.Path, FileMeta, m, 0o644); err != nil {
+	if err := writeChecked(add, j.Path, FileMeta, m); err != nil {
 		return nil, err
 	}
 	_ = os.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it

@@ -148,7 +148,7 @@ func (d *Dir) NewRaftDir() (string, error) {
 func (d *Dir) DropRaftDir() { _ = os.RemoveAll(filepath.Join(d.Path, dirRaftNew)) } // harmless if it stays
 
 // Recover replaces the log and the certificate of this member, both or none: it writes a plan first, and after an
-// interruption the next Open completes the plan. It keeps the old log and returns its directory.
+// interruption the next Open completes the plan. It keeps the old log and returns its directory, or "" if the log was gone.
 func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 	if d.lock == nil {
 		return "", errors.New("recover: the directory is not locked")
@@ -170,6 +170,9 @@ func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 	}
 	if err := finishRecovery(d.Path); err != nil {
 		return "", err
+	}
+	if !exists(filepath.Join(d.Path, r.Old)) {
+		return "", nil
 	}
 	return filepath.Join(d.Path, r.Old), nil
 }
@@ -208,8 +211,11 @@ func finishRecovery(path string) error {
 	if err != nil {
 		return err
 	}
-	m.Former = r.Former
+	m.Former, m.Contacts = r.Former, nil
 	if err := m.write(path); err != nil {
+		return err
+	}
+	if err := forgetRepair(path); err != nil {
 		return err
 	}
 	if err := os.Remove(file); err != nil {

@@ -52,8 +52,9 @@ func appendRecord(b []byte, round uint64, entries []*raft.Log) []byte {
 	return append(b, make([]byte, start+recordSize(entries)-len(b))...)
 }
 
-// readRecords returns the entries of a round, and the offset after its last record. A broken record at the end was never acknowledged. A
-// broken record before an intact one is damage.
+// readRecords returns the entries of a round, and the offset after its last record. A broken record at the end may be an interrupted
+// write; the high-water mark shows whether it was acknowledged. A broken record before an intact one is damage: then the entries
+// are those before it.
 func readRecords(content []byte, round uint64) (entries []*raft.Log, end int, err error) {
 	for offset := 0; offset < len(content); {
 		body, ok := recordAt(content[offset:], round)
@@ -62,7 +63,7 @@ func readRecords(content []byte, round uint64) (entries []*raft.Log, end int, er
 			continue
 		}
 		if offset != end {
-			return nil, 0, fmt.Errorf("%w: the record at byte %d is broken", ErrDamaged, end)
+			return entries, 0, fmt.Errorf("%w: the record at byte %d is broken", ErrDamaged, end)
 		}
 		if entries, ok = appendEntries(entries, body); !ok {
 			return nil, 0, fmt.Errorf("%w: the record at byte %d has an incomplete entry", ErrDamaged, offset)
@@ -71,6 +72,20 @@ func readRecords(content []byte, round uint64) (entries []*raft.Log, end int, er
 		end = offset
 	}
 	return entries, end, nil
+}
+
+// committedInRecords returns the highest commit index in the intact records of all rounds. Entries of earlier rounds may have been
+// replaced since, but a commit index stays true.
+func committedInRecords(content []byte) (commit uint64) {
+	for offset := 0; offset+recordHeadSize <= len(content); offset += blockSize {
+		round := binary.BigEndian.Uint64(content[offset+4:])
+		body, _ := recordAt(content[offset:], round)
+		entries, _ := appendEntries(nil, body)
+		for _, e := range entries {
+			commit = max(commit, commitIndexOf(e))
+		}
+	}
+	return commit
 }
 
 // recordAt returns the encoded entries, if b begins with an intact record of the round.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync/atomic"
 	"time"
@@ -71,6 +72,9 @@ func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
 // sign of the commit.
 func (l notifyingLog) GetLog(index uint64, entry *raft.Log) error {
 	err := l.commitLog.GetLog(index, entry)
+	if errors.Is(err, ErrDamaged) {
+		return l.replica.damagedEntry(index, err)
+	}
 	if err == nil && !changesState(entry) {
 		l.replica.applied.Notify()
 	}

@@ -1,17 +1,12 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
 )
-
-// damagedHint is what to do about a damaged log.
-const damagedHint = "move the raft directory away and restart; then run rootctl member readmit on another member, or, if there is none, restore a backup"
 
 // replayBatch is how many entries are applied at a time.
 const replayBatch = 256
@@ -24,7 +19,7 @@ type recovered struct {
 }
 
 // recoverState restores the newest snapshot and applies the log up to the last entry that is known to be committed. It needs no other
-// member.
+// member. [verify] has checked the log, and a damaged snapshot is not restored, so damage leaves the state machine unchanged.
 //
 // The only voter commits an entry by writing it, so its whole log is committed. Otherwise the log itself has the index (commitLog).
 func recoverState(s *stores, o Options) (recovered, error) {
@@ -33,16 +28,8 @@ func recoverState(s *stores, o Options) (recovered, error) {
 	if err != nil {
 		return rec, err
 	}
-	first, last := s.disk.bounds()
-	if last > rec.snapshot && first > rec.snapshot+1 {
-		return rec, fmt.Errorf("recover %s: %w: the log begins at index %d, but the newest snapshot ends at %d: "+
-			"restore the missing snapshot, or %s", o.Dir, ErrDamaged, first, rec.snapshot, damagedHint)
-	}
-	commit, err := s.log.load()
-	if err != nil {
-		return rec, err
-	}
-	commit = max(commit, min(o.Applied, last))
+	_, last := s.disk.bounds()
+	commit := min(max(s.log.persisted(), o.Applied), last)
 	re := replay{s: s, fsm: o.FSM, rec: &rec, conf: conf}
 	if err := re.run(rec.snapshot+1, commit, true); err != nil {
 		return rec, err
@@ -74,15 +61,8 @@ func restoreNewest(s *stores, o Options, rec *recovered) (raft.Configuration, er
 		rec.snapshot = m.Index
 		return m.Configuration, nil
 	}
-	_, source, err := s.snapshots.Open(m.ID)
-	if err == nil {
-		err = o.FSM.Restore(source)
-	}
-	if err != nil {
-		if !errors.Is(err, fsm.ErrTooNew) && !errors.Is(err, fs.ErrPermission) {
-			err = fmt.Errorf("%w: %w; %s", ErrDamaged, err, damagedHint)
-		}
-		return raft.Configuration{}, fmt.Errorf("snapshot %s in %s: %w", m.ID, o.Dir, err)
+	if err := s.snapshots.restore(m.ID, o.FSM); err != nil {
+		return raft.Configuration{}, withEvidence(err, s.log.persisted())
 	}
 	rec.snapshot = m.Index
 	return m.Configuration, nil
@@ -109,7 +89,7 @@ func (r *replay) run(first, last uint64, apply bool) error {
 	for i := first; i <= last; i++ {
 		l := new(raft.Log)
 		if err := r.s.log.GetLog(i, l); err != nil {
-			return fmt.Errorf("read entry %d of raft log %s: %w: %w", i, r.s.path, ErrDamaged, err)
+			return fmt.Errorf("replay Raft log %s: %w", r.s.path, err)
 		}
 		if l.Type == raft.LogConfiguration {
 			r.conf = raft.DecodeConfiguration(l.Data)

@@ -13,7 +13,7 @@
 //
 // Invariants:
 //   - An acknowledged entry is on the disks of a majority, and in the view after any restart.
-//   - A damaged log or snapshot is refused, and not changed. An older snapshot would silently lose committed entries.
+//   - A damaged log or snapshot is refused, and not changed (verify.go). So is a log that is shorter than it has been (highwater.go).
 //   - Timeouts are at least ten times the longest round trip between members.
 //   - The view needs no disk. While a member cannot write its log (disk.go), another member leads. When the disk works again, the replica
 //     recovers by itself.
@@ -22,6 +22,7 @@
 //
 //	raft.db          the log, with Raft's term and vote (bbolt)
 //	raft.journal     the last entries of the log, until they are moved into raft.db (journal.go)
+//	highwater        how far the log, the term and the vote have come
 //	snapshots/<id>/  the last two snapshots: meta.json and state.bin (docs/log-format.md)
 package replica
 
@@ -67,6 +68,10 @@ type Options struct {
 	// Applied is the last entry that the previous process has applied, if this one takes its place. The log itself may not have it as
 	// committed yet.
 	Applied uint64
+	// Reached is an index up to which the log was committed, according to files outside Dir. A log that ends before it is damaged.
+	Reached uint64
+	// MustExist is set if the member has had a log. An empty Dir is then damaged, and not new.
+	MustExist bool
 
 	// MayGrow gives the only member the timing of a cluster from the start. Otherwise Raft restarts when a second member joins.
 	MayGrow bool
@@ -110,6 +115,7 @@ type Replica struct {
 	count     counters
 	check     fsm.Checker
 	reads     confirmations
+	damage    damageFound
 	progress
 }
 
@@ -122,7 +128,7 @@ type run struct {
 	ended  chan struct{} // closed after the shutdown
 }
 
-// Open opens the replica in o.Dir and brings o.FSM to the last entry known to be committed.
+// Open opens the replica in o.Dir and brings o.FSM to the last entry known to be committed. If the error is a [*Damage], o.FSM is unchanged.
 func Open(o Options) (*Replica, error) {
 	o = o.withDefaults()
 	if _, ok := o.Transport.(raft.WithPreVote); !ok {
@@ -236,6 +242,7 @@ const (
 	stopped ending = iota // ctx has ended
 	removed               // the cluster has removed this member
 	retimed               // Raft must restart for a new lease
+	damaged               // an entry that must be applied is damaged
 )
 
 const (
@@ -258,6 +265,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { r.stores.disk.watch(helping) })
 	helpers.Go(func() { r.transport.answer(helping) })
+	helpers.Go(func() { r.replaceDamaged(helping) })
 	defer helpers.Wait()
 	defer stopHelpers()
 	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
@@ -298,6 +306,9 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		if why == removed {
 			return errors.Join(ErrRemoved, err)
+		}
+		if why == damaged {
+			return errors.Join(r.damage.fatal.Load(), err)
 		}
 		return err
 	}
@@ -350,6 +361,9 @@ func (r *Replica) watch(ctx context.Context, node *raft.Raft, running Timing) en
 	for wait.For(ctx, noteInterval) {
 		if node.State() == raft.Shutdown || r.expelled(node, began) {
 			return removed
+		}
+		if r.damage.fatal.Load() != nil {
+			return damaged
 		}
 		leads := node.State() == raft.Leader
 		if led && !leads {

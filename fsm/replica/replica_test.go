@@ -116,13 +116,13 @@ func TestOpenRefuses(t *testing.T) {
 		want  error
 		says  string
 	}{
-		"text":             {edit("raft.db", func([]byte) []byte { return []byte(strings.Repeat("not a database\n", 1000)) }), replica.ErrDamaged, "move the raft directory away"},
-		"short file":       {edit("raft.db", func(b []byte) []byte { return b[:100] }), replica.ErrDamaged, "move the raft directory away"},
-		"truncated":        {edit("raft.db", func(b []byte) []byte { return b[:3*os.Getpagesize()] }), replica.ErrDamaged, "move the raft directory away"},
-		"zeroes in it":     {edit("raft.db", func(b []byte) []byte { clear(b[2*os.Getpagesize():]); return b }), replica.ErrDamaged, "move the raft directory away"},
+		"text":             {edit("raft.db", func([]byte) []byte { return []byte(strings.Repeat("not a database\n", 1000)) }), replica.ErrDamaged, "raft.db: damaged"},
+		"short file":       {edit("raft.db", func(b []byte) []byte { return b[:100] }), replica.ErrDamaged, "raft.db: damaged"},
+		"truncated":        {edit("raft.db", func(b []byte) []byte { return b[:3*os.Getpagesize()] }), replica.ErrDamaged, "raft.db: damaged"},
+		"zeroes in it":     {edit("raft.db", func(b []byte) []byte { clear(b[2*os.Getpagesize():]); return b }), replica.ErrDamaged, "raft.db: damaged"},
 		"foreign database": {foreign, replica.ErrForeign, "right directory"},
-		"snapshot damaged": {edit(state, func(b []byte) []byte { b[len(b)/2] ^= 1; return b }), replica.ErrDamaged, "move the raft directory away"},
-		"snapshot missing": {func(dir string) { _ = os.RemoveAll(filepath.Join(dir, "snapshots")) }, replica.ErrDamaged, "restore the missing snapshot"},
+		"snapshot damaged": {edit(state, func(b []byte) []byte { b[len(b)/2] ^= 1; return b }), replica.ErrDamaged, "CRC mismatch"},
+		"snapshot missing": {func(dir string) { _ = os.RemoveAll(filepath.Join(dir, "snapshots")) }, replica.ErrDamaged, "in neither the log nor a snapshot"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := copyDir(t, good)
@@ -138,7 +138,7 @@ func TestOpenRefuses(t *testing.T) {
 			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), dir) {
 				t.Errorf("error %v", err)
 			}
-			if strings.HasPrefix(name, "snapshot") {
+			if name == "snapshot damaged" {
 				return // the log was fine, and could be opened
 			}
 			if after, err := os.ReadFile(filepath.Join(dir, "raft.db")); err != nil || string(after) != string(before) {

@@ -22,12 +22,13 @@ type Survey struct {
 	Servers   []fsm.Server // of the last configuration
 }
 
-// Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs only Dir and FSM
-// of the options. It does not change the log. While the replica runs, it returns [ErrInUse].
+// Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs only
+// Dir and FSM of the options. It does not change the log. While the replica runs, it returns [ErrInUse]; for a damaged log, a [*Damage].
 func Examine(o Options) (*Survey, error) {
 	o = o.withDefaults()
-	if _, err := os.Stat(filepath.Join(o.Dir, "raft.db")); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("examine %s: there is no log", o.Dir)
+	if _, err := os.Stat(filepath.Join(o.Dir, databaseName)); errors.Is(err, fs.ErrNotExist) {
+		mark, _ := readHighWater(o.Dir)
+		return nil, &Damage{Path: o.Dir, Err: fmt.Errorf("%w: there is no log", ErrDamaged), Committed: mark.Commit}
 	}
 	st, err := openStores(o)
 	if err != nil {
@@ -85,7 +86,7 @@ func Seed(o SeedOptions) error {
 	index++
 	o.FSM.StoreConfiguration(index, conf)
 
-	st, err := openStores(Options{Dir: o.Dir}.withDefaults())
+	st, err := openStores(Options{Dir: o.Dir, ID: o.ID}.withDefaults())
 	if err != nil {
 		return err
 	}

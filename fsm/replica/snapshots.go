@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +20,9 @@ type snapshots struct {
 	*raft.FileSnapshotStore
 	dir string
 
+	stored  func(index uint64) // is called when a snapshot is on the disk; may be nil
+	damaged atomic.Bool        // the newest snapshot was found damaged, and none was taken since
+
 	mu   sync.Mutex          // held while a snapshot begins or ends
 	open map[string]struct{} // names of snapshots that are being written
 }
@@ -26,6 +30,7 @@ type snapshots struct {
 var _ raft.SnapshotStore = (*snapshots)(nil)
 
 const (
+	snapshotsName  = "snapshots"
 	snapshotsKept  = 2
 	unfinishedName = ".tmp" // the end of the name of a snapshot that is being written
 )
@@ -35,7 +40,7 @@ func openSnapshots(o *Options) (*snapshots, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open snapshots in %s: %w", o.Dir, err)
 	}
-	s := &snapshots{FileSnapshotStore: files, dir: filepath.Join(o.Dir, "snapshots"), open: map[string]struct{}{}}
+	s := &snapshots{FileSnapshotStore: files, dir: filepath.Join(o.Dir, snapshotsName), open: map[string]struct{}{}}
 	s.sweep()
 	return s, nil
 }
@@ -50,7 +55,7 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 		return nil, err
 	}
 	s.open[sink.ID()+unfinishedName] = struct{}{}
-	return &snapshotSink{SnapshotSink: sink, store: s}, nil
+	return &snapshotSink{SnapshotSink: sink, store: s, index: index}, nil
 }
 
 // sweep removes half-written snapshots. It runs at the start, before each snapshot and after an error.
@@ -80,7 +85,9 @@ func (s *snapshots) failed(err error) {
 type snapshotSink struct {
 	raft.SnapshotSink
 	store *snapshots
+	index uint64
 	err   error // the first error of Write
+	ended bool  // Raft closes a sink again after the state machine has closed or cancelled it
 }
 
 func (s *snapshotSink) Write(b []byte) (int, error) {
@@ -91,7 +98,18 @@ func (s *snapshotSink) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (s *snapshotSink) Close() error { return s.end(s.SnapshotSink.Close()) }
+func (s *snapshotSink) Close() error {
+	again := s.ended
+	if err := s.end(s.SnapshotSink.Close()); err != nil || again {
+		return err
+	}
+	s.store.damaged.Store(false)
+	s.store.removeOld()
+	if s.store.stored != nil {
+		s.store.stored(s.index)
+	}
+	return nil
+}
 
 // Cancel implements [raft.SnapshotSink]. Raft calls it after an error of Write.
 func (s *snapshotSink) Cancel() error { return s.end(s.SnapshotSink.Cancel()) }
@@ -99,6 +117,7 @@ func (s *snapshotSink) Cancel() error { return s.end(s.SnapshotSink.Cancel()) }
 func (s *snapshotSink) end(err error) error {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
+	s.ended = true
 	delete(s.store.open, s.ID()+unfinishedName)
 	if why := errors.Join(s.err, err); why != nil {
 		s.store.failed(why)

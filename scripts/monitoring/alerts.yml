@@ -47,8 +47,15 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has another state than the leader"
+          summary: "{{ $labels.instance }} has another state than other voters"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdstatediffers
+
+      - alert: RootdMemberRepaired
+        expr: max by (root, member, cause) (rootd_member_repair) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "member {{ $labels.member }} of root {{ $labels.root }} has needed a repair: {{ $labels.cause }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdmemberrepaired
 
       - alert: RootdDiskHangs
         expr: rootd_log_pending_write_seconds > 5

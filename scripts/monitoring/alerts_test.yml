@@ -62,6 +62,18 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdStateDiffers"}', value: 1}]
 
+  - name: RootdMemberRepaired
+    interval: 1m
+    input_series:
+      - series: 'rootd_member_repair{job="rootd",root="r",instance="fra1",member="ams1",cause="state_differs"}'
+        values: 1x400
+      - series: 'rootd_member_repair{job="rootd",root="r",instance="ams1",member="ams1",cause="state_differs"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdMemberRepaired",member="ams1"}', value: 1}]
+
   - name: RootdDiskHangs
     interval: 1m
     input_series:

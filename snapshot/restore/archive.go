@@ -111,7 +111,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	return a, ctx.Err()
 }
 
-// read reads the whole archive into a state machine.
+// read reads the whole archive into a state machine. Without [ArchiveOptions.Key], it leaves the secrets sealed.
 func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, error) {
 	began := time.Now()
 	file, err := os.Open(a.o.Path)
@@ -148,7 +148,7 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	if !a.fsm.View().State().Cluster.Bootstrapped() {
 		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
 	}
-	if !meta.Secrets.Any() {
+	if !meta.Secrets.Any() || a.o.Key == nil {
 		return meta, took, nil
 	}
 	key, err := a.o.Key(meta)

@@ -1,10 +1,12 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -19,6 +21,15 @@ type MemberOptions struct {
 	Dir   string // data directory of a stopped member
 	Force bool   // even if the other members have a quorum
 	Now   func() time.Time
+
+	// The following are for a member whose log is damaged.
+
+	// BackedUp is the index of the last change in the member's own backups. A log that ends before it is damaged.
+	BackedUp uint64
+	// Archive is the path of an archive of this cluster, whose state takes the place of the log.
+	Archive string
+	// Salvage continues with the intact part of the log.
+	Salvage bool
 }
 
 // Recovery describes a cluster that continues from one member: planned by [MemberOptions.Plan], or done by [FromMember].
@@ -37,7 +48,9 @@ type Recovery struct {
 	Peers       int       `json:"peers"`
 	Others      []Other   `json:"others"`
 	Planet      Planet    `json:"planet"`
-	Contents    string    `json:"contents_hash"` // of peers and settings
+	Contents    string    `json:"contents_hash"`           // of peers and settings
+	Damage      string    `json:"damage,omitempty"`        // of the old log
+	Reached     uint64    `json:"reached_index,omitempty"` // the damaged log was committed at least up to here
 	Done        bool      `json:"done"`
 	Kept        string    `json:"old_log,omitempty"` // directory of the old log
 }
@@ -65,6 +78,9 @@ func FromMember(ctx context.Context, o MemberOptions) (*Recovery, error) {
 	return r, errors.Join(err, d.Close())
 }
 
+// loopbackAddress stands in for the address of a root without a cluster port.
+const loopbackAddress = "127.0.0.1:9995"
+
 // work is a planned recovery.
 type work struct {
 	plan   *Recovery
@@ -72,6 +88,7 @@ type work struct {
 	self   member
 	survey *replica.Survey
 	before pki.Epoch
+	damage *replica.Damage // nil: the log is intact
 }
 
 // examine reads the log, and refuses a recovery that cannot work or is not necessary.
@@ -82,34 +99,35 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	if d.Authority == nil {
 		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old members that theirs is over")
 	}
-	f, err := fsm.New(fsm.Options{})
+	w, err := o.readState(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	s, err := replica.Examine(replica.Options{Dir: d.RaftDir(), FSM: f})
-	if errors.Is(err, replica.ErrInUse) {
-		return refuse("is in use by a running rootd", "stop rootd, then run this command again")
-	}
-	if err != nil {
-		return nil, err
-	}
-	st := f.View().State()
+	st, s := w.fsm.View().State(), w.survey
 	m, ok := st.Member(table.MemberID(d.Meta.Member))
 	switch {
 	case st.Halted != "":
 		return refuse("has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
 	case !st.Cluster.Bootstrapped():
-		return refuse("has an empty log", "recover from another member, or from an archive: rootctl init --from")
+		return refuse("has an empty log", "recover from another member, or from an archive: rootctl init --from; "+
+			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
 	case !ok:
 		return refuse("is not a member according to its log: it was removed, or has never caught up", "recover from another member, or from an archive: rootctl init --from")
-	case len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
+	case w.damage == nil && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
 		return refuse("is already the only member of its cluster", "start rootd: there is nothing to recover")
 	}
-	w := &work{fsm: f, before: st.Cluster.Epoch, survey: s, self: member{id: uint16(m.ID), name: m.Name, address: m.Address, endpoints: m.Endpoints}}
+	w.before = st.Cluster.Epoch
+	if own := d.Keys.Credential.Self().Epoch; own.Compare(w.before) > 0 { // the archive is from before an earlier recovery
+		w.before = own
+	}
+	w.self = member{id: uint16(m.ID), name: m.Name, address: cmp.Or(m.Address, loopbackAddress), endpoints: m.Endpoints}
 	w.plan = &Recovery{
 		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(), Name: m.Name, Member: uint16(m.ID),
 		Epoch: w.before.String(), Committed: s.Committed, Last: s.Last, Time: time.UnixMilli(st.Time).UTC(), Peers: st.Peers, Contents: st.Contents().String(),
 		Others: others(ctx, st, uint16(m.ID), d.Keys.Credential.Self().CA),
+	}
+	if w.damage != nil {
+		w.plan.Damage, w.plan.Reached = w.damage.Error(), w.damage.Committed
 	}
 	_, next, err := w.self.planet(st, nil, o.Now())
 	if err != nil {
@@ -117,6 +135,12 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	}
 	w.plan.Planet = planetOf(st, nil, next)
 	w.plan.Planet.Signed = next != nil && next.Changed() && d.SigningKey != nil
+	if i := slices.IndexFunc(w.plan.Others, func(m Other) bool { return m.Alive }); i >= 0 && w.damage != nil && !o.Force {
+		return w, &datadir.Error{
+			Path: w.plan.Others[i].Name, Err: ErrAlive, Why: "answers, and may have changes that this damaged member has lost",
+			Fix: "start rootd here, which repairs itself; if the others cannot elect a leader, run rootctl recover on one of them",
+		}
+	}
 	if err := refuseRunning(w.plan.Others, isVoter(st, m.ID), w.before); err != nil && !o.Force {
 		return w, err
 	}
@@ -148,7 +172,7 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	if err := replica.Seed(replica.SeedOptions{
-		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: w.fsm, Term: w.survey.Term + 1, Last: w.survey.Last,
+		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: w.fsm, Term: w.survey.Term + 1, Last: max(w.survey.Last, w.plan.Reached),
 		Now: now.UnixMilli(), Commands: commands,
 	}); err != nil {
 		d.DropRaftDir()

@@ -117,10 +117,15 @@ func (s *Service) wanted(state *fsm.State) bool {
 }
 
 // makeup describes what a restore needs and changes do not carry: the members, which it must shut out, the CA, and the
-// keys that open the secrets.
+// keys that open the secrets. It also changes when a member had a wrong state, which it may have written to a copy as the leader.
 func (s *Service) makeup(state *fsm.State) (text string) {
 	for i := range state.Members {
 		text += fmt.Sprintln(state.Members[i].ID, state.Members[i].Address)
+	}
+	for _, r := range s.o.Cluster.Repairs() {
+		if r.Cause == datadir.StateDiffers {
+			text += fmt.Sprintln(r.Member, r.Began)
+		}
 	}
 	if ca := s.o.Cluster.Signer(); ca != nil {
 		text += ca.Fingerprint().String()

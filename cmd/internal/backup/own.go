@@ -1,0 +1,49 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot/agent"
+)
+
+// Reached returns the index of the last change in the backups on a member's own disk, or 0. They are written after the log, so the log has
+// reached that index, too. Files that cannot be read prove nothing.
+func Reached(ctx context.Context, d *datadir.Dir) (index uint64) {
+	own := InStore(agent.NewDir(filepath.Join(d.Path, datadir.DirBackups)))
+	epoch := d.Keys.Credential.Self().Epoch.String()
+	pieces, _ := listPieces(ctx, own.Changes, d.Meta.Cluster)
+	for _, p := range ofEpoch(pieces, epoch) {
+		index = max(index, p.to)
+	}
+	archives, _ := agent.Backups(ctx, own.Archives, d.Meta.Cluster)
+	for _, a := range archives {
+		if a.Index <= index {
+			continue
+		}
+		meta, err := agent.ReadMeta(ctx, own.Archives, a.Name)
+		if err == nil && meta.Cluster.Epoch == epoch {
+			index = max(index, meta.Index)
+		}
+	}
+	return index
+}
+
+// WithRestoreHint adds the way back to the error for a data directory that has backups, and a file that is damaged or missing.
+func WithRestoreHint(err error, dataDir string) error {
+	broken, ok := errors.AsType[*datadir.Error](err)
+	if !ok || !errors.Is(err, datadir.ErrBroken) && !errors.Is(err, datadir.ErrForeign) {
+		return err
+	}
+	if !datadir.HasBackups(dataDir) {
+		return err
+	}
+	old := filepath.Clean(dataDir) + ".old"
+	hinted := *broken
+	hinted.Fix += fmt.Sprintf("; or restore the whole member from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
+		"--archive-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), filepath.Join(old, datadir.FileRecoveryKey))
+	return &hinted
+}

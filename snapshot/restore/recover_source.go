@@ -1,0 +1,80 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/replica"
+)
+
+// readState reads the state with which a recovery continues: that of the log, or if that is damaged, the one that the options name.
+func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, error) {
+	refuse := func(why, hint string) (*work, error) {
+		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Fix: hint}
+	}
+	w, err := o.readLog(d)
+	replaces := o.Archive != "" || o.Salvage
+	switch {
+	case errors.Is(err, replica.ErrInUse):
+		return refuse("is in use by a running rootd", "stop rootd, then run this command again")
+	case err != nil:
+		return nil, err
+	case w.damage == nil && replaces:
+		return refuse("has an intact log", "start rootd; to go back to a backup: rootctl snapshot restore")
+	case w.damage == nil:
+		return w, nil
+	case o.Archive != "":
+		return w, w.readArchive(ctx, d, o.Archive)
+	case o.Salvage:
+		w.survey, err = replica.Salvage(replica.Options{Dir: d.RaftDir(), FSM: w.fsm})
+		return w, err
+	}
+	return nil, &datadir.Error{
+		Path: d.Path, Err: w.damage, Why: "cannot be recovered from its log: " + w.damage.Error(),
+		Fix: "recover another member, or take the state from a backup: rootctl recover --from " + filepath.Join(d.Path, datadir.DirBackups) +
+			"; without any, continue with the intact part of the log: rootctl recover --salvage",
+	}
+}
+
+// readLog applies the log. If it cannot be used, the result has the damage, and an empty state machine.
+func (o MemberOptions) readLog(d *datadir.Dir) (w *work, err error) {
+	w = new(work)
+	if w.fsm, err = fsm.New(fsm.Options{}); err != nil {
+		return nil, err
+	}
+	if repair := d.LastRepair(); repair.Unfinished() {
+		why := fmt.Errorf("%w: a repair has not finished: %s", replica.ErrDamaged, repair.Why)
+		w.damage = &replica.Damage{Path: d.RaftDir(), Err: why, Committed: repair.Committed}
+		return w, nil
+	}
+	log := replica.Options{Dir: d.RaftDir(), ID: d.Meta.Member.String(), FSM: w.fsm}
+	log.MustExist, log.Reached = d.LogEvidence(o.BackedUp)
+	w.survey, err = replica.Examine(log)
+	if errors.As(err, &w.damage) {
+		return w, nil
+	}
+	return w, err
+}
+
+// readArchive takes the state from an archive of the directory's cluster.
+func (w *work) readArchive(ctx context.Context, d *datadir.Dir, path string) error {
+	archive := &Archive{o: ArchiveOptions{Path: path}}
+	meta, _, err := archive.read(ctx)
+	if err != nil {
+		return err
+	}
+	if meta.Cluster.ID != d.Meta.Cluster {
+		return &datadir.Error{
+			Path: path, Err: datadir.ErrForeign, Why: "is a backup of another cluster, " + meta.Cluster.Name,
+			Fix: "name a backup of the cluster in " + d.Path,
+		}
+	}
+	w.fsm = archive.fsm
+	w.survey = &replica.Survey{Snapshot: meta.Index, Committed: meta.Index, Last: meta.Index, Term: meta.Term}
+	return nil
+}
