@@ -109,6 +109,8 @@ func (m *member) ready() (ready bool, problems []string) {
 	switch {
 	case c.Behind():
 		problems = append(problems, "clients get no answers: this member began without a log and has not caught up yet")
+	case c.Outdated():
+		problems = append(problems, "clients get no answers: this member's log lacks entries that it has confirmed")
 	case c.Fenced():
 		problems = append(problems, "clients get no answers: the cluster has declared this member down or removed it")
 	case c.Replica.Stats().LeaderID == "":

@@ -48,6 +48,8 @@ type Incarnation struct {
 	leaving atomic.Bool // a normal shutdown has begun
 	moved   atomic.Bool // the configuration or the machine has changed the endpoints
 
+	outdated atomic.Bool // see setOutdated
+
 	followed atomic.Pointer[[]netip.AddrPort] // see SetEndpoints; nil: never called
 
 	mu    sync.Mutex // guards early
@@ -300,7 +302,21 @@ func (i *Incarnation) rejoin(ctx context.Context, self *fsm.Member) {
 	i.fence(false)
 }
 
+// Outdated reports whether this member is fenced because its log lacks entries that it has confirmed.
+func (i *Incarnation) Outdated() bool { return i.outdated.Load() }
+
+// setOutdated fences a member whose data directory is an old copy. A device that was shut out since then would be in again.
+func (i *Incarnation) setOutdated(outdated bool) {
+	if i.outdated.Swap(outdated) == outdated {
+		return
+	}
+	if outdated || !i.behind.Load() && !i.leaving.Load() {
+		i.fence(outdated)
+	}
+}
+
 func (i *Incarnation) fence(on bool) {
+	on = on || i.outdated.Load()
 	i.fenced.Store(on)
 	i.fencePath(on)
 }

@@ -33,8 +33,8 @@ import (
 //   - An address at which a member answers overrides the one in the log, until the log has a newer one. So a member that moved is
 //     found before it can write to the log. This also works if all voters moved.
 //   - A log that is shorter than the others remember is an old copy, for example from a snapshot of a virtual machine. Its member has
-//     lost entries that it confirmed. If it voted, acknowledged entries could get lost. So it stays out of Raft until the cluster has
-//     made it a non-voter, as after the loss of its log ([Readmission]).
+//     lost entries that it confirmed. If it voted, acknowledged entries could get lost. So it serves nobody, and stays out of Raft until
+//     the cluster has made it a non-voter, as after the loss of its log ([Readmission]).
 //   - Two runs that answer at the same time are two machines with one data directory. Only one of them takes part in Raft.
 //
 // A member takes part in Raft only after the others have answered, or have been silent for a moment. Members of the previous release lack
@@ -436,6 +436,7 @@ func (p *Presence) decide(ctx context.Context, others []*other, last uint64, wai
 	confirmed = me.Confirmed
 	p.mu.Unlock()
 	stale := confirmed > last
+	p.incarnation.setOutdated(stale)
 	mayLag := stale && (p.flag(&p.mayLag) || p.readmission.voteless(ctx, others))
 
 	p.mu.Lock()

@@ -36,8 +36,8 @@ func (d *Dir) LogEvidence(backedUp uint64) (existed bool, reached uint64) {
 	existed = noted || d.Meta.Grown || backedUp > 0
 	// Versions of feature level 4 begin a new log when the old one is gone. Backups from before the note may be of that old one.
 	before, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)
-	// In a cluster the log may be short because it is being copied. There, the other members notice an old one.
-	if noted && backedUp > before && len(d.Meta.Contacts) == 0 {
+	isBeingCopied := d.LastRepair().Unfinished()
+	if noted && backedUp > before && !isBeingCopied {
 		reached = backedUp
 	}
 	return existed, reached

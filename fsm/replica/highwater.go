@@ -154,7 +154,7 @@ func (h *highWater) Set(key, value []byte) error {
 		number = binary.BigEndian.Uint64(value)
 	}
 	if bytes.Equal(key, commitKey) {
-		// The value in the database has no checksum, so the next start uses this one.
+		// The value in the database has no checksum, so the next start compares it with this one.
 		if err := h.writeAndSync(func(m *mark) { m.Commit = max(m.Commit, number) }); err != nil {
 			return err
 		}

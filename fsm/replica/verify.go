@@ -20,6 +20,7 @@ import (
 type holdings struct {
 	mark
 	claimed bool   // a member has opened the database before
+	alone   bool   // the configuration has no other server, so the whole log is applied
 	noted   uint64 // under commitKey, which has no checksum
 	checked bool   // the last entry has a checksum, so no older version has appended since the mark was written
 }
@@ -55,10 +56,7 @@ func verify(o *Options) (mark, error) {
 		return mark{}, &Damage{Path: o.Dir, Err: fmt.Errorf("%w: %s", ErrDamaged, loss), Committed: known.committed()}
 	}
 	found := held.mark
-	found.Commit = max(found.Commit, known.committed())
-	if !known.hasMark || !held.checked {
-		found.Commit = max(found.Commit, held.noted)
-	}
+	found.Commit = max(found.Commit, held.noted, known.committed())
 	return found, nil
 }
 
@@ -77,6 +75,9 @@ func findLoss(held *holdings, known *evidence) string {
 		return fmt.Sprintf("the log ends at entry %d, but entry %d was committed", held.Last, committed)
 	case held.Last < had.Last && held.checked:
 		return fmt.Sprintf("the log ends at entry %d, but entry %d was written", held.Last, had.Last)
+	case known.hasMark && held.checked && !held.alone && held.noted > max(known.committed(), held.Commit):
+		// The mark is written first. If it is an old one, committed entries would not be applied; otherwise, uncommitted ones would.
+		return fmt.Sprintf("%s has the commit index %d, but %s has %d", databaseName, held.noted, highWaterName, had.Commit)
 	case held.Term < had.Term && had.Term > 1: // an interrupted bootstrap takes term 1 back
 		return fmt.Sprintf("the term is %d, but it was %d", held.Term, had.Term)
 	case held.VotedTerm < had.VotedTerm, held.VotedTerm > held.Term, had.HasVoted && !held.HasVoted:
@@ -153,7 +154,7 @@ func (h *holdings) readLog(log raft.LogStore, snapshot *raft.SnapshotMeta) error
 	}
 	h.Snapshot, h.Commit, h.Last = snapshot.Index, snapshot.Index, max(last, snapshot.Index)
 	h.checked = last == 0
-	term := snapshot.Term
+	term, conf := snapshot.Term, snapshot.Configuration
 	for index := min(snapshot.Index+1, last); index <= last && last > 0; index++ {
 		var entry raft.Log
 		err := readEntry(log, index, &entry)
@@ -166,10 +167,14 @@ func (h *holdings) readLog(log raft.LogStore, snapshot *raft.SnapshotMeta) error
 		if index > snapshot.Index && entry.Term < term {
 			return fmt.Errorf("%w: entry %d has the term %d, after %d", ErrDamaged, index, entry.Term, term)
 		}
+		if index > snapshot.Index && entry.Type == raft.LogConfiguration {
+			conf = raft.DecodeConfiguration(entry.Data)
+		}
 		term = max(term, entry.Term)
 		h.checked = hasChecksum(&entry)
 		h.Commit = max(h.Commit, commitIndexOf(&entry))
 	}
+	h.alone = len(conf.Servers) == 1
 	if term > h.Term {
 		return fmt.Errorf("%w: the term is %d, but the log has reached term %d", ErrDamaged, h.Term, term)
 	}

@@ -37,6 +37,8 @@ func TestFindLoss(t *testing.T) {
 		"replaced by an older version": {func(h *holdings, _ *evidence) { h.Last, h.checked = 11, false }, ""},
 		"a committed entry":            {func(h *holdings, _ *evidence) { h.Last, h.checked = 9, false }, "entry 10 was committed"},
 		"by the database":              {func(h *holdings, _ *evidence) { h.noted = 13 }, "entry 13 was committed"},
+		"two commit indexes":           {func(h *holdings, _ *evidence) { h.noted = 11 }, "has the commit index 11"},
+		"the same, alone":              {func(h *holdings, _ *evidence) { h.noted, h.alone = 11, true }, ""},
 		"by the journal":               {func(_ *holdings, e *evidence) { e.inJournal = 13 }, "entry 13 was committed"},
 		"by the backups":               {func(_ *holdings, e *evidence) { e.elsewhere = 13 }, "entry 13 was committed"},
 		"the snapshot":                 {func(h *holdings, _ *evidence) { h.Snapshot = 4 }, "snapshot of entry 5"},

@@ -181,6 +181,9 @@ func TestOldCopy(t *testing.T) {
 			return strings.Contains(f.problems(i), "old copy") && strings.Contains(f.problems(i), "rootctl member readmit m2")
 		})
 	}
+	if status(t, f.members[1]).Ready {
+		t.Error("the old copy serves clients")
+	}
 
 	f.members[0].Kill() // the only member that has the setting
 	f.start(2)
