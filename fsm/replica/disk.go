@@ -203,7 +203,9 @@ func (d *disk) LastIndex() (uint64, error) {
 // DeleteRange implements [raft.LogStore]. It uses several transactions, so that entries can be appended in between. A crash leaves no gap in
 // the log: old entries are deleted from the first one forwards, replaced entries from the last one backwards.
 func (d *disk) DeleteRange(from, to uint64) error {
-	if first, _ := d.bounds(); from > first {
+	first, last := d.bounds()
+	replacesAll := first != 0 && from == first && to >= last // the log begins right after a snapshot
+	if from > first || replacesAll {
 		return d.do(func() error { return d.deleteBack(from, to) })
 	}
 	for {
@@ -220,7 +222,7 @@ func (d *disk) DeleteRange(from, to uint64) error {
 			return err
 		}
 		d.mu.Lock()
-		d.setBounds(max(next, end+1), d.last)
+		d.setBounds(max(next, end+1, d.first), d.last) // another deletion may be ahead
 		d.mu.Unlock()
 	}
 }

@@ -53,7 +53,7 @@ func (r *Replica) TransferLeadership(ctx context.Context, to string, prefer ...s
 	return "", fmt.Errorf("%w: %w", ErrNoTransfer, errors.Join(tried...))
 }
 
-// successors returns the other voters: to, then those of prefer, then the rest.
+// successors returns the other voters: to, then those of prefer, then the rest. Slow ones come last, unless to names them.
 func (r *Replica) successors(to string, prefer []string) ([]raft.Server, error) {
 	if !r.IsLeader() {
 		return nil, ErrNotLeader
@@ -93,7 +93,7 @@ func (r *Replica) transfer(ctx context.Context, s raft.Server) error {
 	for begun, overtaken := false, false; ; {
 		if !begun {
 			r.transport.transferMS.Store(time.Now().UnixMilli())
-			_, err := ask(ctx, r, withoutDisk, func(node *raft.Raft) raft.Future { return node.LeadershipTransferToServer(s.ID, s.Address) })
+			_, err := ask(ctx, r, withoutDisk, func(node *raft.Raft) raft.Future { return r.transport.transfers.begin(node, s) })
 			begun = !errors.Is(err, raft.ErrLeadershipTransferInProgress)
 			if begun && err != nil && r.IsLeader() {
 				return err

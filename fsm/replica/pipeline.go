@@ -17,6 +17,7 @@ import (
 // Both are ordinary messages of Raft. Followers of every version check them against their log.
 type pipeline struct {
 	inner     raft.AppendPipeline
+	follower  raft.ServerID
 	transport *transport
 	replica   *Replica
 	answers   chan raft.AppendFuture // for Raft
@@ -39,7 +40,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 		return nil, err
 	}
 	p := &pipeline{
-		inner: inner, transport: t, replica: t.replica,
+		inner: inner, follower: id, transport: t, replica: t.replica,
 		answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), next: t.lastAccepted(id),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background()) //nolint:forbidigo // Raft passes no context, and calls Close
@@ -66,6 +67,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	if err := p.transport.mayLead(); err != nil {
 		return nil, err
 	}
+	p.transport.transfers.countRound(p.follower)
 	shorten(args)
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
@@ -127,7 +129,7 @@ func (p *pipeline) sendEarly() (err error) {
 
 // passAnswers passes the follower's answers to Raft, except those that confirm a notice.
 func (p *pipeline) passAnswers() {
-	// Raft reads no answer after a failure. A sender that waits for room in the pipeline would wait forever.
+	// Raft reads no answer after a failure. A sender that waits for room in the pipeline would wait forever (hashicorp/raft#612).
 	defer p.inner.Close()
 	for {
 		var answer raft.AppendFuture

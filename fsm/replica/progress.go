@@ -45,7 +45,11 @@ func (f notifyingFSM) ApplyBatch(entries []*raft.Log) []any {
 
 func (f notifyingFSM) Restore(snapshot io.ReadCloser) error {
 	defer f.replica.applied.Notify()
-	return f.FSM.Restore(snapshot)
+	if err := f.FSM.Restore(snapshot); err != nil {
+		return err
+	}
+	f.replica.dropStaleEntries()
+	return nil
 }
 
 // notifyingLog is the log that Raft sees.

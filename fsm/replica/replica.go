@@ -157,6 +157,7 @@ func (r *Replica) prepare() error {
 	if err != nil {
 		return err
 	}
+	r.dropStaleEntries()
 	r.count.replayed.Store(rec.entries)
 	st := r.opts.FSM.View().State()
 	r.log.Info("log recovered", "snapshot_index", rec.snapshot, "entries", rec.entries, "index", st.Index,
@@ -212,7 +213,7 @@ func (r *Replica) config(t Timing) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.opts.ID)
 	c.Logger = newHCLog(r.log)
-	c.MaxAppendEntries = 512
+	c.MaxAppendEntries = maxAppendEntries
 	c.NoLegacyTelemetry = true
 	c.SnapshotInterval = r.opts.SnapshotInterval
 	c.SnapshotThreshold = r.opts.SnapshotThreshold
@@ -258,12 +259,13 @@ func (r *Replica) Run(ctx context.Context) error {
 	var helpers sync.WaitGroup
 	helpers.Go(func() { r.stores.disk.watch(helping) })
 	helpers.Go(func() { r.transport.answer(helping) })
+	helpers.Go(func() { r.transport.receive(helping) })
 	defer helpers.Wait()
 	defer stopHelpers()
 	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
 	for {
 		t := r.startTiming()
-		node, err := raft.NewRaft(r.config(t), machine, log, r.stores.disk, r.stores.snapshots, r.transport)
+		node, err := raft.NewRaft(r.config(t), machine, log, r.newElectionStore(), r.stores.snapshots, r.transport)
 		if err != nil {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())

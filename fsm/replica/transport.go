@@ -14,6 +14,9 @@ import (
 // errNoDisk is the result of messages from and to a member that cannot write its log.
 var errNoDisk = errors.New("the member cannot write its log")
 
+// maxAppendEntries is the maximum number of entries in one message.
+const maxAppendEntries = 512
+
 // maxMessage is the maximum size of the entries in one message, unless a single entry is larger. Raft limits only their number. But 512 full
 // entries are 50 MB: on a slow line every attempt would time out, and a member that lags behind would never catch up.
 const maxMessage = 4 << 20
@@ -28,6 +31,11 @@ const maxMessage = 4 << 20
 type transport struct {
 	raft.Transport
 	replica *Replica
+
+	inbox     chan raft.RPC // the messages for Raft's main loop: see inbox.go
+	closed    chan struct{}
+	terms     *termGate
+	transfers transfers
 
 	leader atomic.Pointer[heardLeader] // set while Raft cannot store its term; may be nil
 
@@ -51,12 +59,13 @@ var (
 
 func newTransport(t raft.Transport, r *Replica) *transport {
 	return &transport{
-		Transport: t, replica: r,
+		Transport: t, replica: r, inbox: make(chan raft.RPC), closed: make(chan struct{}), terms: newTermGate(),
 		heard: map[raft.ServerID]time.Time{}, accepted: map[raft.ServerID]raft.AppendEntriesRequest{},
 	}
 }
 
 func (t *transport) close() {
+	close(t.closed)
 	if c, ok := t.Transport.(raft.WithClose); ok {
 		_ = c.Close() // Raft has ended
 	}
@@ -82,7 +91,9 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	if err := t.mayLead(); err != nil {
 		return err
 	}
+	offered := len(args.Entries)
 	shorten(args)
+	endsRound := len(args.Entries) == offered && offered < maxAppendEntries // otherwise Raft sends more at once
 	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
 	if err := t.Transport.AppendEntries(id, to, args, resp); err != nil {
 		if !heartbeat {
@@ -95,6 +106,9 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	t.heard[id] = time.Now()
 	if resp.Success && !heartbeat {
 		t.accepted[id] = afterMessage(args)
+		if endsRound {
+			t.transfers.countRound(id)
+		}
 	}
 	return nil
 }
@@ -143,6 +157,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, args
 
 // TimeoutNow implements [raft.Transport]. Raft refuses all entries while it waits for the answer, so the wait is limited.
 func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	t.transfers.caughtUp(id)
 	done := make(chan error, 1)
 	var answer raft.TimeoutNowResponse
 	go func() { done <- t.Transport.TimeoutNow(id, to, args, &answer) }()
@@ -153,16 +168,6 @@ func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *ra
 	case <-time.After(t.replica.now.Load().Lease):
 		return errors.New("no answer")
 	}
-}
-
-func (t *transport) SetHeartbeatHandler(raftAnswers func(raft.RPC)) {
-	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		if t.replica.Trouble() != nil {
-			t.respond(rpc)
-			return
-		}
-		raftAnswers(rpc)
-	})
 }
 
 // answer answers other members while Raft waits for the disk. Otherwise each message would leak a connection and a goroutine.
