@@ -19,6 +19,8 @@ type progress struct {
 	toSend  wait.Signal                 // an append has begun, or the commit index has risen
 	written wait.Signal                 // an append has ended
 	applied wait.Signal                 // the view shows more entries
+
+	restoring atomic.Bool // the state machine is in the middle of a restore, and refuses snapshots
 }
 
 // beingWritten returns the entries of the append that is running.
@@ -40,7 +42,9 @@ var _ raft.BatchingFSM = notifyingFSM{}
 func (f notifyingFSM) ApplyBatch(entries []*raft.Log) []any {
 	f.replica.toSend.Notify() // first, so that followers apply the entries at the same time
 	defer f.replica.applied.Notify()
-	return f.FSM.ApplyBatch(entries)
+	responses := f.FSM.ApplyBatch(entries)
+	f.replica.restoring.Store(f.FSM.Restoring())
+	return responses
 }
 
 func (f notifyingFSM) Restore(snapshot io.ReadCloser) error {
@@ -64,6 +68,7 @@ func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
 	if node := l.replica.node(); node != nil {
 		l.stage(node.CommitIndex())
 	}
+	defer l.replica.sizes.appended(entries)
 	l.replica.writing.Store(&entries)
 	l.replica.toSend.Notify()
 	defer l.replica.written.Notify()

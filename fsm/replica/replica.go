@@ -85,6 +85,9 @@ type Options struct {
 	SnapshotInterval  time.Duration // between checks whether to take a snapshot; 0: 2 minutes
 	SnapshotThreshold uint64        // entries since the last snapshot that make a new one due; 0: 8192
 	TrailingLogs      uint64        // entries kept before a snapshot, for members that lag; 0: 10240
+	// SnapshotBytes is the size of the entries that make a snapshot due, and of those that are kept before it. If the last snapshot is
+	// larger, its size applies. 0: 64 MiB.
+	SnapshotBytes uint64
 
 	// Forward puts an entry into the log of the leader when that is another member. It returns when the entry is committed. The error of a
 	// command that the state machine refused is in the response, too. Forward sends the entry at most once, and uses [NotAppended] where that is
@@ -110,6 +113,7 @@ type Replica struct {
 	count     counters
 	check     fsm.Checker
 	reads     confirmations
+	sizes     logSizes
 	progress
 }
 
@@ -158,6 +162,7 @@ func (r *Replica) prepare() error {
 		return err
 	}
 	r.dropStaleEntries()
+	_, r.sizes.unmeasured = s.disk.bounds()
 	r.count.replayed.Store(rec.entries)
 	st := r.opts.FSM.View().State()
 	r.log.Info("log recovered", "snapshot_index", rec.snapshot, "entries", rec.entries, "index", st.Index,
@@ -198,6 +203,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.SnapshotInterval, 2*time.Minute)
 	setDefault(&o.SnapshotThreshold, 8192)
 	setDefault(&o.TrailingLogs, 10240)
+	setDefault(&o.SnapshotBytes, 64<<20)
 	return o
 }
 
@@ -275,7 +281,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		r.run.Store(now)
 		noting, stopNoting := context.WithCancel(ctx)
 		noted := make(chan struct{})
-		go func() { defer close(noted); r.noteCommits(noting, node) }() // it writes, so it hangs if the disk hangs
+		go func() { defer close(noted); r.maintainLog(noting, node) }() // it writes, so it hangs if the disk hangs
 		helpers.Go(func() { r.notifyFirstCommits(noting, node) })
 		why := r.watch(ctx, node, t)
 		stopNoting()
