@@ -66,7 +66,11 @@ func (r *Replica) successors(to string, prefer []string) ([]raft.Server, error) 
 		return s.Suffrage != raft.Voter || s.ID == raft.ServerID(r.opts.ID)
 	})
 	order := append([]string{to}, prefer...)
+	slow := r.slowVoters()
 	rank := func(s raft.Server) int {
+		if slow[s.ID] && string(s.ID) != to {
+			return len(order) + 1
+		}
 		if i := slices.Index(order, string(s.ID)); i >= 0 {
 			return i
 		}

@@ -14,7 +14,7 @@
 // Invariants:
 //   - An acknowledged entry is on the disks of a majority, and in the view after any restart.
 //   - A damaged log or snapshot is refused, and not changed. An older snapshot would silently lose committed entries.
-//   - Timeouts are at least ten times the longest round trip between members.
+//   - Timeouts are ten times the round trip that an election needs (roundtrips.go), and at most 10 s.
 //   - The view needs no disk. While a member cannot write its log (disk.go), another member leads. When the disk works again, the replica
 //     recovers by itself.
 //
@@ -75,7 +75,7 @@ type Options struct {
 	// Voters, if set, are the first voters for Bootstrap. All of them must start with the same list.
 	Voters []raft.Server
 
-	// Timing of Raft. Zero fields follow the cluster: [TimingFor] the worst round trip that members report in the log, or short timeouts
+	// Timing of Raft. Zero fields follow the cluster: [TimingFor] the round trips between voters that are in the log, or short timeouts
 	// while there is no other server.
 	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
 
@@ -113,6 +113,7 @@ type Replica struct {
 	count     counters
 	check     fsm.Checker
 	reads     confirmations
+	outage    outage // belongs to the goroutine of Run
 	sizes     logSizes
 	progress
 }

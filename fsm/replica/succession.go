@@ -92,7 +92,8 @@ func (m *Membership) overdue(node *raft.Raft, last reign) bool {
 func (m *Membership) nominate(ctx context.Context, node *raft.Raft, last reign) bool {
 	r := m.opts.Replica
 	voters := r.voters()
-	successor, nominator, ok := chooseSuccessor(m.askVoters(ctx, voters, last.leader), len(voters), r.now.Load().Lease)
+	answered := m.askVoters(ctx, votersToAsk(voters, last.leader, r.slowVoters()))
+	successor, nominator, ok := chooseSuccessor(answered, len(voters), r.now.Load().Lease)
 	if !ok || string(nominator.ID) != r.opts.ID || !m.overdue(node, last) {
 		return false
 	}
@@ -110,16 +111,23 @@ type voterProgress struct {
 	ServerStats
 }
 
-// askVoters returns the voters that answer, this one included. It does not wait for the silent leader.
-func (m *Membership) askVoters(ctx context.Context, voters []raft.Server, silent raft.ServerID) (answered []voterProgress) {
+// votersToAsk returns the voters whose answers are worth the wait: not the silent leader, and slow ones only if a quorum needs them.
+func votersToAsk(voters []raft.Server, silent raft.ServerID, slow map[raft.ServerID]bool) []raft.Server {
+	followers := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == silent })
+	fast := slices.DeleteFunc(slices.Clone(followers), func(v raft.Server) bool { return slow[v.ID] })
+	if len(fast) > len(voters)/2 {
+		return fast
+	}
+	return followers
+}
+
+// askVoters returns the voters that answer, this one included.
+func (m *Membership) askVoters(ctx context.Context, voters []raft.Server) (answered []voterProgress) {
 	ctx, cancel := context.WithTimeout(ctx, askVotersWithin)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, v := range voters {
-		if v.ID == silent {
-			continue
-		}
 		asking.Go(func() {
 			stats, err := m.opts.Replica.ServerStats(), error(nil)
 			if string(v.ID) != m.opts.Replica.opts.ID {

@@ -28,7 +28,7 @@ func TimingFor(rtt time.Duration) Timing {
 		return Timing{2000 * ms, 2000 * ms, 1000 * ms, 100 * ms}
 	case rtt <= 375*ms:
 		return Timing{4000 * ms, 4000 * ms, 2000 * ms, 250 * ms}
-	case rtt <= 475*ms: // the farthest pairs of cities
+	case rtt <= farthestRTT:
 		return Timing{5000 * ms, 5000 * ms, 2500 * ms, 250 * ms}
 	case rtt <= 775*ms:
 		return Timing{8000 * ms, 8000 * ms, 4000 * ms, 250 * ms}
@@ -41,8 +41,15 @@ func aloneTiming() Timing {
 	return Timing{150 * time.Millisecond, 150 * time.Millisecond, 100 * time.Millisecond, 50 * time.Millisecond}
 }
 
-// easeAfter is how long a faster timing must have been enough before it is used.
-const easeAfter = 10 * time.Minute
+const (
+	// ceilingRTT limits the timeouts to 10 s. Elections still work with round trips of several seconds.
+	ceilingRTT = 900 * time.Millisecond
+
+	// easeAfter is how long a faster timing must have been enough before it is used. Each change costs a transfer of the leadership.
+	easeAfter = 10 * time.Minute
+	// easeSlowAfter is the same for a timing that a slow link has caused. It is short, because such a timing delays a new leader.
+	easeSlowAfter = 30 * time.Second
+)
 
 // pacer follows the measured round trip: to a slower timing at once, to a faster one after a while.
 type pacer struct {
@@ -51,7 +58,11 @@ type pacer struct {
 }
 
 func (p *pacer) next(rtt time.Duration, now time.Time) Timing {
-	want := TimingFor(rtt)
+	want := TimingFor(min(rtt, ceilingRTT))
+	patience := easeAfter
+	if p.timing.Heartbeat > TimingFor(farthestRTT).Heartbeat {
+		patience = easeSlowAfter
+	}
 	switch {
 	case p.timing == Timing{}, rtt > 0 && want.Heartbeat > p.timing.Heartbeat:
 		p.timing, p.faster = want, time.Time{}
@@ -59,7 +70,7 @@ func (p *pacer) next(rtt time.Duration, now time.Time) Timing {
 		p.faster = time.Time{}
 	case p.faster.IsZero():
 		p.faster = now
-	case now.Sub(p.faster) >= easeAfter:
+	case now.Sub(p.faster) >= patience:
 		p.timing, p.faster = want, time.Time{}
 	}
 	return p.timing
@@ -77,6 +88,8 @@ type leaseChange struct {
 // retime updates the timing of a running Raft, and reports whether Raft must restart for it. The lease can only be set at a start. For a
 // follower a restart costs nothing. The leader restarts last, and hands over first, unless it is the only voter.
 func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c *leaseChange) bool {
+	_, leader := node.LeaderWithID()
+	r.outage.observe(leader != "", node.CommitIndex(), running, time.Now())
 	want := r.timing()
 	r.now.Store(&want)
 	leads, only := node.State() == raft.Leader, r.onlyVoter()
@@ -93,7 +106,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 		return false
 	}
 	switch {
-	case only: // restarts at once
+	case only, r.outage.long: // restarts at once
 	case c.due.IsZero():
 		c.due = time.Now().Add(rand.N(retimeDelay))
 		if leads { // restart after the others, so that its successor need not hand over again
@@ -115,7 +128,7 @@ func (r *Replica) timing() Timing {
 	t := aloneTiming()
 	st := r.opts.FSM.View().State()
 	if r.opts.MayGrow || !r.onlyVoter() || len(st.Voters.Servers) > 1 {
-		t = r.pacer.next(st.WorstRTT(), time.Now())
+		t = r.pacer.next(r.electionRTT(st), time.Now())
 	}
 	return Timing{
 		Heartbeat: cmp.Or(r.opts.Heartbeat, t.Heartbeat),
@@ -136,9 +149,9 @@ func (r *Replica) startTiming() Timing {
 	return t
 }
 
-// hurry makes the only voter elect itself at once: Raft checks for a leader whenever its heartbeat timeout is lowered.
+// hurry starts an election at once if there is no leader to wait for. Raft checks for a leader whenever its heartbeat timeout is lowered.
 func (r *Replica) hurry(node *raft.Raft) {
-	if !r.onlyVoter() {
+	if !r.onlyVoter() && !r.outage.long {
 		return
 	}
 	usual := node.ReloadableConfig()
