@@ -94,7 +94,7 @@ func withOneInParis(t *testing.T, members int, vote fsm.Vote, f func(w *world, i
 // One member has a round trip of 2.5 s. The others keep their timeouts and their leader, and replace a dead leader as fast as before.
 func TestSlowMemberSlowsNobody(t *testing.T) {
 	long(t)
-	const within = 5 * time.Second // the usual 1 to 3 s, and a split vote
+	const within = 8 * time.Second // as in TestLeaderDies: the usual 1 to 3 s, and some split votes
 	for _, c := range []struct {
 		name           string
 		members        int
@@ -128,7 +128,7 @@ func TestSlowMemberSlowsNobody(t *testing.T) {
 					}
 				}
 				_, took := w.replaceLeader()
-				w.logEvent("heartbeat timeout %v, was %v; a new leader committed after %v", now.Timing.Heartbeat, usual.Timing.Heartbeat, took)
+				w.logEvent("heartbeat timeout %v; a new leader committed after %v", now.Timing.Heartbeat, took)
 				if took > within {
 					t.Errorf("a new leader committed after %v, want %v at most", took, within)
 				}

@@ -85,10 +85,10 @@ func (s *switchboard) lead(t *testing.T, id string) {
 		}
 		return s.nodes[id].IsLeader()
 	})
-	until(t, "equal logs", func() bool {
-		last := s.nodes[id].Stats().LastIndex
-		return s.nodes["a"].Stats().CommitIndex == last && s.nodes["b"].Stats().CommitIndex == last && s.nodes["c"].Stats().CommitIndex == last
-	})
+	synctest.Wait() // the leader has written its first entry
+	for _, n := range s.nodes {
+		until(t, "equal logs", func() bool { return n.Stats().CommitIndex == s.nodes[id].Stats().LastIndex })
+	}
 }
 
 // successor waits until b or c leads.
@@ -156,7 +156,9 @@ func (s *switchedTransport) RequestPreVote(
 	return s.InmemTransport.RequestPreVote(id, to, q, r)
 }
 
-func (s *switchedTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse) error {
+func (s *switchedTransport) TimeoutNow(
+	id raft.ServerID, to raft.ServerAddress, q *raft.TimeoutNowRequest, r *raft.TimeoutNowResponse,
+) error {
 	if err := s.pass(id, q); err != nil {
 		return err
 	}
