@@ -18,12 +18,6 @@ const (
 	highWaterVersion = 1
 )
 
-// The keys under which Raft stores its vote.
-var (
-	votedTermKey = []byte("LastVoteTerm")
-	votedForKey  = []byte("LastVoteCand")
-)
-
 // mark is how far a replica has come. The other files hold at least this much, unless they are damaged.
 type mark struct {
 	Owner     uint32 // CRC-32C of the member's ID
@@ -167,9 +161,9 @@ func (h *highWater) Set(key, value []byte) error {
 		switch {
 		case bytes.Equal(key, termKey):
 			m.Term = number
-		case bytes.Equal(key, votedTermKey):
+		case bytes.Equal(key, voteTermKey):
 			m.VotedTerm = number
-		case bytes.Equal(key, votedForKey):
+		case bytes.Equal(key, voteCandidateKey):
 			m.HasVoted = len(value) > 0
 		}
 	})

@@ -20,6 +20,8 @@ type progress struct {
 	toSend  wait.Signal                 // an append has begun, or the commit index has risen
 	written wait.Signal                 // an append has ended
 	applied wait.Signal                 // the view shows more entries
+
+	restoring atomic.Bool // the state machine is in the middle of a restore, and refuses snapshots
 }
 
 // beingWritten returns the entries of the append that is running.
@@ -41,12 +43,18 @@ var _ raft.BatchingFSM = notifyingFSM{}
 func (f notifyingFSM) ApplyBatch(entries []*raft.Log) []any {
 	f.replica.toSend.Notify() // first, so that followers apply the entries at the same time
 	defer f.replica.applied.Notify()
-	return f.FSM.ApplyBatch(entries)
+	responses := f.FSM.ApplyBatch(entries)
+	f.replica.restoring.Store(f.FSM.Restoring())
+	return responses
 }
 
 func (f notifyingFSM) Restore(snapshot io.ReadCloser) error {
 	defer f.replica.applied.Notify()
-	return f.FSM.Restore(snapshot)
+	if err := f.FSM.Restore(snapshot); err != nil {
+		return err
+	}
+	f.replica.dropStaleEntries()
+	return nil
 }
 
 // notifyingLog is the log that Raft sees.
@@ -61,6 +69,7 @@ func (l notifyingLog) StoreLogs(entries []*raft.Log) error {
 	if node := l.replica.node(); node != nil {
 		l.stage(node.CommitIndex())
 	}
+	defer l.replica.sizes.appended(entries)
 	l.replica.writing.Store(&entries)
 	l.replica.toSend.Notify()
 	defer l.replica.written.Notify()

@@ -14,7 +14,7 @@
 // Invariants:
 //   - An acknowledged entry is on the disks of a majority, and in the view after any restart.
 //   - A damaged log or snapshot is refused, and not changed (verify.go). So is a log that is shorter than it has been (highwater.go).
-//   - Timeouts are at least ten times the longest round trip between members.
+//   - Timeouts are ten times the round trip that an election needs (roundtrips.go), and at most 10 s.
 //   - The view needs no disk. While a member cannot write its log (disk.go), another member leads. When the disk works again, the replica
 //     recovers by itself.
 //
@@ -80,7 +80,7 @@ type Options struct {
 	// Voters, if set, are the first voters for Bootstrap. All of them must start with the same list.
 	Voters []raft.Server
 
-	// Timing of Raft. Zero fields follow the cluster: [TimingFor] the worst round trip that members report in the log, or short timeouts
+	// Timing of Raft. Zero fields follow the cluster: [TimingFor] the round trips between voters that are in the log, or short timeouts
 	// while there is no other server.
 	Heartbeat, Election, LeaderLease, CommitTimeout time.Duration
 
@@ -90,6 +90,9 @@ type Options struct {
 	SnapshotInterval  time.Duration // between checks whether to take a snapshot; 0: 2 minutes
 	SnapshotThreshold uint64        // entries since the last snapshot that make a new one due; 0: 8192
 	TrailingLogs      uint64        // entries kept before a snapshot, for members that lag; 0: 10240
+	// SnapshotBytes is the size of the entries that make a snapshot due, and of those that are kept before it. If the last snapshot is
+	// larger, its size applies. 0: 64 MiB.
+	SnapshotBytes uint64
 
 	// Forward puts an entry into the log of the leader when that is another member. It returns when the entry is committed. The error of a
 	// command that the state machine refused is in the response, too. Forward sends the entry at most once, and uses [NotAppended] where that is
@@ -116,6 +119,8 @@ type Replica struct {
 	check     fsm.Checker
 	reads     confirmations
 	damage    damageFound
+	outage    outage // belongs to the goroutine of Run
+	sizes     logSizes
 	progress
 }
 
@@ -163,6 +168,8 @@ func (r *Replica) prepare() error {
 	if err != nil {
 		return err
 	}
+	r.dropStaleEntries()
+	_, r.sizes.unmeasured = s.disk.bounds()
 	r.count.replayed.Store(rec.entries)
 	st := r.opts.FSM.View().State()
 	r.log.Info("log recovered", "snapshot_index", rec.snapshot, "entries", rec.entries, "index", st.Index,
@@ -203,6 +210,7 @@ func (o Options) withDefaults() Options {
 	setDefault(&o.SnapshotInterval, 2*time.Minute)
 	setDefault(&o.SnapshotThreshold, 8192)
 	setDefault(&o.TrailingLogs, 10240)
+	setDefault(&o.SnapshotBytes, 64<<20)
 	return o
 }
 
@@ -218,7 +226,7 @@ func (r *Replica) config(t Timing) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.opts.ID)
 	c.Logger = newHCLog(r.log)
-	c.MaxAppendEntries = 512
+	c.MaxAppendEntries = maxAppendEntries
 	c.NoLegacyTelemetry = true
 	c.SnapshotInterval = r.opts.SnapshotInterval
 	c.SnapshotThreshold = r.opts.SnapshotThreshold
@@ -266,12 +274,13 @@ func (r *Replica) Run(ctx context.Context) error {
 	helpers.Go(func() { r.stores.disk.watch(helping) })
 	helpers.Go(func() { r.transport.answer(helping) })
 	helpers.Go(func() { r.replaceDamaged(helping) })
+	helpers.Go(func() { r.transport.receive(helping) })
 	defer helpers.Wait()
 	defer stopHelpers()
 	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
 	for {
 		t := r.startTiming()
-		node, err := raft.NewRaft(r.config(t), machine, log, r.stores.disk, r.stores.snapshots, r.transport)
+		node, err := raft.NewRaft(r.config(t), machine, log, r.newElectionStore(), r.stores.snapshots, r.transport)
 		if err != nil {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())
@@ -281,7 +290,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		r.run.Store(now)
 		noting, stopNoting := context.WithCancel(ctx)
 		noted := make(chan struct{})
-		go func() { defer close(noted); r.noteCommits(noting, node) }() // it writes, so it hangs if the disk hangs
+		go func() { defer close(noted); r.maintainLog(noting, node) }() // it writes, so it hangs if the disk hangs
 		helpers.Go(func() { r.notifyFirstCommits(noting, node) })
 		why := r.watch(ctx, node, t)
 		stopNoting()

@@ -129,12 +129,12 @@ func (h *holdings) readStable(db raft.StableStore, id string) error {
 	}
 	h.claimed = owner != ""
 	h.Owner = ownerOf(cmp.Or(id, owner))
-	h.HasVoted = len(get(votedForKey)) > 0
+	h.HasVoted = len(get(voteCandidateKey)) > 0
 	var round uint64
 	for _, number := range []struct {
 		key   []byte
 		value *uint64
-	}{{termKey, &h.Term}, {votedTermKey, &h.VotedTerm}, {commitKey, &h.noted}, {roundKey, &round}} {
+	}{{termKey, &h.Term}, {voteTermKey, &h.VotedTerm}, {commitKey, &h.noted}, {roundKey, &round}} {
 		switch value := get(number.key); len(value) {
 		case 0:
 		case 8:
@@ -154,7 +154,8 @@ func (h *holdings) readLog(log raft.LogStore, snapshot *raft.SnapshotMeta) error
 	}
 	h.Snapshot, h.Commit, h.Last = snapshot.Index, snapshot.Index, max(last, snapshot.Index)
 	h.checked = last == 0
-	term, conf := snapshot.Term, snapshot.Configuration
+	var term uint64 // not the snapshot's: stale entries may follow one that the leader has sent (install.go)
+	conf := snapshot.Configuration
 	for index := min(snapshot.Index+1, last); index <= last && last > 0; index++ {
 		var entry raft.Log
 		err := readEntry(log, index, &entry)
@@ -164,17 +165,18 @@ func (h *holdings) readLog(log raft.LogStore, snapshot *raft.SnapshotMeta) error
 		if err != nil {
 			return err
 		}
-		if index > snapshot.Index && entry.Term < term {
+		if entry.Term < term {
 			return fmt.Errorf("%w: entry %d has the term %d, after %d", ErrDamaged, index, entry.Term, term)
 		}
 		if index > snapshot.Index && entry.Type == raft.LogConfiguration {
 			conf = raft.DecodeConfiguration(entry.Data)
 		}
-		term = max(term, entry.Term)
+		term = entry.Term
 		h.checked = hasChecksum(&entry)
 		h.Commit = max(h.Commit, commitIndexOf(&entry))
 	}
 	h.alone = len(conf.Servers) == 1
+	term = max(term, snapshot.Term)
 	if term > h.Term {
 		return fmt.Errorf("%w: the term is %d, but the log has reached term %d", ErrDamaged, h.Term, term)
 	}
