@@ -79,6 +79,7 @@ linters:
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
+            - {pkg: github.com/rootd/rootd/internal/testenv, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only the state machine, replication and snapshot code may import Raft

@@ -32,12 +32,12 @@ TEST   = GOGC=$(GOGC) $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) 
 # The tag leaves out long tests that need large libraries, and packages without tests are not compiled at all.
 QUICK  = -short -tags quick $$($(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}' $(PKGS))
 
-# Half of the time of the short tests in virtual time. make race and make test-long run them.
+# Half of the time of the short tests in virtual time. make race and make nightly run them.
 SLOW_WORLDS := RescueFarAway|OutStaysOutInPartition|OutAfterLostRevocations|WrongClockWhileCutOff|ClientsStayOnTheirPort|CertificatesExpire|DevicesRoamBeforeAFailover
 
 .PHONY: help
 help: ## Print this list
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build rootd, rootctl, rootswarm and the demo into bin/
@@ -51,6 +51,18 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 .PHONY: test
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 	@$(TEST) -skip '^Test($(SLOW_WORLDS))$$' $(QUICK)
+
+# The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. They skip themselves in make test.
+JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore
+JOB_PACKAGES := ./cmd/internal/e2e ./cmd/rootctl
+
+.PHONY: test-jobs
+test-jobs: ## Run the long tests of the main jobs, with real processes: join, rolling upgrade, restore
+	@$(TEST) -parallel 4 -timeout 15m -run '^Test($(JOB_TESTS))$$' $(JOB_PACKAGES)
+
+.PHONY: nightly
+nightly: ## Run all tests, and the checks that are too slow for .ci/run; .ci/nightly --list prints the parts [PARTS="e2e fuzz"]
+	@.ci/nightly $(PARTS)
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
@@ -90,6 +102,10 @@ fuzz: ## Fuzz every target in turn [PKGS=./...] [FUZZTIME=30s]
 .PHONY: lint
 lint: ## Check format, vet, linters, import arrows
 	@GO=$(GO) scripts/lint.sh
+
+.PHONY: vulnerabilities
+vulnerabilities: ## Check that the code calls nothing with a known vulnerability [VULNDB=https://vuln.go.dev]
+	@GO=$(GO) scripts/vulnerabilities.sh $(PKGS)
 
 .PHONY: api
 api: ## Check that the exported Go API is compatible with the promised one

@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/geo/steer"
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -34,10 +35,7 @@ type floor struct {
 
 func newFloor(t testing.TB) *floor {
 	t.Helper()
-	cc, err := exec.LookPath("cc")
-	if err != nil {
-		t.Skip("no C compiler here to compare with")
-	}
+	cc := testenv.Program(t, "cc")
 	binary := filepath.Join(t.TempDir(), "floor")
 	if out, err := exec.CommandContext(t.Context(), cc, "-O2", "-msse4.2", "-Wall", "-o", binary, "testdata/floor.c").CombinedOutput(); err != nil {
 		t.Skipf("%v\n%s", err, out)

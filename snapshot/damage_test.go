@@ -15,6 +15,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/snapshot"
 )
 
@@ -217,9 +218,7 @@ func TestRefuses(t *testing.T) {
 // tar, zstd and sha256sum are enough to check an archive.
 func TestOtherToolsReadIt(t *testing.T) {
 	for _, tool := range []string{"tar", "zstd", "sha256sum", "sh"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("no %s on this machine", tool)
-		}
+		testenv.Program(t, tool)
 	}
 	c := newCluster(t, 35_000)
 	b, _ := c.sealed()

@@ -7,8 +7,10 @@ permissions:
 jobs:
   check:
     uses: ./.github/workflows/ci.yml
+  nightly:
+    uses: ./.github/workflows/nightly.yml
   release:
-    needs: check
+    needs: [check, nightly]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     permissions:
@@ -18,9 +20,11 @@ jobs:
         with:
           fetch-depth: 0 # versions come from git describe
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v6 # installs the toolchain of go.mod; v5 ignores that line
         with:
           go-version-file: go.mod
+      - name: Check that Go is the toolchain of go.mod
+        run: grep -x "toolchain $(go env GOVERSION)" go.mod
       - name: Take the notes from the changelog
         run: scripts/release-notes.sh "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: make dist

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/doctor"
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -160,9 +161,7 @@ func TestPortTaken(t *testing.T) {
 // inNamespace runs the current test again in a network namespace of its own. It skips the test where that cannot work.
 func inNamespace(t *testing.T) {
 	t.Helper()
-	if _, err := exec.LookPath("ip"); err != nil {
-		t.Skip("no command ip: install iproute2")
-	}
+	testenv.Program(t, "ip")
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.parallel=32") // the cases mostly wait
 	inside.Env = append(os.Environ(), insideEnv+"=1")
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}

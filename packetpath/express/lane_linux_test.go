@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -130,9 +131,7 @@ func TestHop(t *testing.T) {
 
 // TestFirewall: after a change of its rules, the firewall sees a packet of each conversation again.
 func TestFirewall(t *testing.T) {
-	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skip("no command nft")
-	}
+	testenv.Program(t, "nft")
 	inNamespace(t, func(l *Lane) {
 		n := 0
 		before := l.Version()

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -184,16 +185,16 @@ func TestOpenWrt(t *testing.T) {
 // TestShells runs the script in each shell that this machine has.
 func TestShells(t *testing.T) {
 	for _, shell := range []string{"dash", "bash", "busybox sh", "zsh", "ksh", "mksh", "yash"} {
-		if _, err := exec.LookPath(strings.Fields(shell)[0]); err != nil {
-			continue
-		}
-		d := newDevice(t, "var/lib/zerotier-one", map[string]string{"systemd": ""})
-		if shell != "zsh" { // the script starts sh by itself, which is never zsh under its own name
-			d.write("bin/sh", "#!/bin/sh\nexec "+shell+" \"$@\"\n")
-		}
-		if out, err := d.run(shell, install.Shell(planet())); err != nil || d.read("var/lib/zerotier-one/planet") != d.read("new") {
-			t.Errorf("%s: %v\n%s", shell, err, out)
-		}
+		t.Run(shell, func(t *testing.T) {
+			testenv.Program(t, strings.Fields(shell)[0])
+			d := newDevice(t, "var/lib/zerotier-one", map[string]string{"systemd": ""})
+			if shell != "zsh" { // the script starts sh by itself, which is never zsh under its own name
+				d.write("bin/sh", "#!/bin/sh\nexec "+shell+" \"$@\"\n")
+			}
+			if out, err := d.run(shell, install.Shell(planet())); err != nil || d.read("var/lib/zerotier-one/planet") != d.read("new") {
+				t.Errorf("%s: %v\n%s", shell, err, out)
+			}
+		})
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 const (
@@ -23,9 +25,7 @@ func TestCut(t *testing.T) {
 		cutInside(t)
 		return
 	}
-	if _, err := exec.LookPath("ip"); err != nil && os.Getenv(requireEnv) == "" {
-		t.Skip("no ip command: install iproute2")
-	}
+	testenv.Program(t, "ip")
 	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestCut$", "-test.v")
 	inside.Env = append(os.Environ(), insideEnv+"=1")
 	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}

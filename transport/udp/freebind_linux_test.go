@@ -9,11 +9,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/udp"
 )
 
 // TestFreeBind: a socket starts to receive when an interface gets its address.
 func TestFreeBind(t *testing.T) {
+	testenv.Program(t, "ip")
 	runtime.LockOSThread() // never unlocked: the thread ends with the test, and its network namespace with it
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skipf("needs a network namespace of its own: %v", err)

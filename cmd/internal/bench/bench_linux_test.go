@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 func TestMedian(t *testing.T) {
@@ -41,10 +43,7 @@ func TestBadFlags(t *testing.T) {
 
 // TestReflectorCompiles checks that the reflector compiles without warnings.
 func TestReflectorCompiles(t *testing.T) {
-	cc, err := exec.LookPath("cc")
-	if err != nil {
-		t.Skip("no C compiler here")
-	}
+	cc := testenv.Program(t, "cc")
 	out, err := exec.CommandContext(t.Context(), cc, "-O2", "-Wall", "-Werror", "-o", filepath.Join(t.TempDir(), "reflector"), "reflector/reflector.c").CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 // authority is Pebble, the test server of Let's Encrypt.
@@ -92,9 +92,7 @@ func (s *site) servedCertificate() (serial string) {
 }
 
 func TestCertificateByACME(t *testing.T) {
-	if _, err := exec.LookPath("pebble"); err != nil {
-		t.Skip("there is no Pebble: apt-get install pebble")
-	}
+	testenv.Program(t, "pebble")
 	t.Parallel()
 	s := newSite(t, 3)
 	follower := s.members[(s.leader(0, "")+1)%3]

@@ -5,13 +5,13 @@ package e2e_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -23,15 +23,7 @@ func TestConsoleInBrowser(t *testing.T) {
 		t.Skip("starts three members and a browser")
 	}
 	t.Parallel()
-	var browser string
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if path, err := exec.LookPath(name); err == nil && browser == "" {
-			browser = path
-		}
-	}
-	if browser == "" {
-		t.Skip("there is no Chromium: apt-get install chromium")
-	}
+	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
 	f := consoleFleet(t, 3)
 	began := time.Now()
 	o := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(browser), chromedp.WSURLReadTimeout(2*time.Minute))

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -91,7 +92,7 @@ func TestInvitations(t *testing.T) {
 		}
 	}
 	v.gets(http.StatusGone, "expired at", "POST "+briefPath+"/redeem", deviceForm(late))
-	linesFail(t, brief.Shell)
+	t.Run("line of an expired invitation", func(t *testing.T) { linesFail(t, brief.Shell) })
 
 	guesses := 0
 	for status := 0; status != http.StatusTooManyRequests && guesses < 500; guesses++ {
@@ -105,9 +106,7 @@ func TestInvitations(t *testing.T) {
 // linesFail runs the line of an invitation that has expired. It must not get as far as the device.
 func linesFail(t *testing.T, line string) {
 	t.Helper()
-	if _, err := exec.LookPath("curl"); err != nil {
-		return
-	}
+	testenv.Program(t, "curl")
 	otherKey := regexp.MustCompile(`sha256//\S+`).ReplaceAllString(line, "sha256//"+strings.Repeat("A", 43)+"=")
 	for line, why := range map[string]string{line: "expired at", strings.Replace(line, "/i/", "/i/x", 1): "no such invitation", otherKey: "pinned public key"} {
 		c := exec.CommandContext(t.Context(), "sh", "-c", line)

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -97,11 +98,7 @@ func lookPrometheus(t *testing.T, name string) string {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	path, err := exec.LookPath(name)
-	if err != nil {
-		t.Skipf("install the package prometheus: %v", err)
-	}
-	return path
+	return testenv.Program(t, name)
 }
 
 // startMembersOnOwnHosts starts a cluster whose members have different addresses and the same port for metrics, like real ones.

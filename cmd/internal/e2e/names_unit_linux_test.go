@@ -3,10 +3,10 @@ package e2e_test
 import (
 	"net/netip"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/install"
 )
 
@@ -27,9 +27,10 @@ systemctl start zerotier-one systemd-resolved
 // TestNamesUnit: under a real systemd, the unit of rootctl network service install configures the resolver after each start of it or
 // of ZeroTier, also if the interface comes later.
 func TestNamesUnit(t *testing.T) {
-	if _, err := exec.LookPath("/lib/systemd/systemd"); err != nil || os.Geteuid() != 0 || testing.Short() {
-		t.Skip("boots a machine, which needs root and systemd")
+	if os.Geteuid() != 0 || testing.Short() {
+		t.Skip("boots a machine, which needs root")
 	}
+	testenv.Program(t, "/lib/systemd/systemd")
 	t.Parallel()
 	script, err := install.NamesShell(&install.Names{
 		Network: 1, Servers: []netip.Addr{netip.MustParseAddr("10.1.0.1")}, Domains: []string{"home.zt"}, Known: "dns.home.zt",

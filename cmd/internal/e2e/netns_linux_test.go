@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 const (
@@ -39,9 +40,7 @@ func inNamespace(t *testing.T, tools []string, packages ...string) {
 		t.Skip("builds and starts processes")
 	}
 	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil && os.Getenv(requireEnv) == "" {
-			t.Skipf("no command %s: install iproute2 and util-linux", tool)
-		}
+		testenv.Program(t, tool)
 	}
 	out, err := runAgain(t, syscall.CLONE_NEWNET, procs.Build(t, packages...))
 	if _, ran := errors.AsType[*exec.ExitError](err); err != nil && !ran && os.Getenv(requireEnv) == "" {

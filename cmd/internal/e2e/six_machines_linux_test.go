@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 // TestSixMachines makes Alice and Bob from machines that have nothing but the programs, with one command on each.
@@ -15,9 +17,7 @@ func TestSixMachines(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
-	if _, err := exec.LookPath("nft"); err != nil {
-		t.Skipf("needs nftables: %v", err)
-	}
+	testenv.Program(t, "nft")
 	t.Parallel()
 	files, names := release(t), []string{"a1", "a2", "a3", "b1", "b2", "b3", "router"}
 	r := &reader{T: t, machines: map[string]server{}, on: names[0]}

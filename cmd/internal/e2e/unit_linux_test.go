@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/internal/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -61,9 +62,7 @@ func releaseOf(t *testing.T, version string) string {
 		t.Skip("needs root")
 	}
 	for _, program := range []string{"/lib/systemd/systemd", "ip", "nsenter", "unshare", "useradd"} {
-		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("needs systemd, iproute2 and util-linux: %v", err)
-		}
+		testenv.Program(t, program)
 	}
 	release := procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+version,
 		"../../rootd", "../../rootctl", "../../rootswarm", "filippo.io/age/cmd/age-keygen")
@@ -85,9 +84,7 @@ const deb = "rootd_0.4.0_amd64.deb"
 // pack adds the package to a release, and returns its name.
 func pack(t *testing.T, release, version string) (name string) {
 	t.Helper()
-	if _, err := exec.LookPath("apt"); err != nil {
-		t.Skipf("needs Debian: %v", err)
-	}
+	testenv.Program(t, "apt")
 	c := exec.CommandContext(t.Context(), "../../../scripts/package/build.sh", release, runtime.GOARCH, version, release)
 	c.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1800000000")
 	if out, err := c.CombinedOutput(); err != nil {

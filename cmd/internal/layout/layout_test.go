@@ -143,3 +143,12 @@ func TestSleeps(t *testing.T) {
 		}
 	})
 }
+
+// TestProgramLookups keeps tests from skipping in silence: make nightly notices a missing program only through testenv.Program.
+func TestProgramLookups(t *testing.T) {
+	load().calls(func(file, of, name string, at token.Position, _ []ast.Expr) {
+		if of == "exec" && name == "LookPath" && strings.HasSuffix(file, "_test.go") {
+			t.Errorf("%s: exec.LookPath in a test: use testenv.Program, and add the program to .ci/programs", at)
+		}
+	})
+}

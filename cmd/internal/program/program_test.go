@@ -19,6 +19,8 @@ import (
 	"unicode/utf8"
 
 	"aead.dev/minisign"
+
+	"github.com/rootd/rootd/internal/testenv"
 )
 
 func newKey(t testing.TB) (Keys, minisign.PrivateKey) {
@@ -104,9 +106,7 @@ func TestOnlyTrustedFilesAreStored(t *testing.T) {
 }
 
 func TestMinisignAgrees(t *testing.T) {
-	if _, err := exec.LookPath("minisign"); err != nil {
-		t.Skip("needs minisign")
-	}
+	testenv.Program(t, "minisign")
 	t.Chdir(t.TempDir())
 	run := func(args ...string) {
 		t.Helper()

@@ -1,0 +1,81 @@
+# shellcheck shell=bash
+# steps.sh: what .ci/run and .ci/nightly share. They source it in the top directory of the repository.
+exec </dev/null
+
+export CI=${CI:-true}
+export CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -gcflags=all=-dwarf=false" # as in the Makefile, so all steps share compiled packages
+
+names=() results=() seconds=() failures=0
+logs=$(mktemp -d)
+trap 'rm -rf "$logs"' EXIT
+
+# step NAME COMMAND…: runs the command and notes how it ended. All steps run, even after a failure.
+step() {
+  local name=$1 began=$SECONDS rc=0
+  shift
+  printf '\n=== %s\n' "$name"
+  "$@" > >(tee "$logs/$name") 2>&1 || rc=$?
+  timeout 5 tail --pid=$! -f /dev/null || true # tee writes the rest, unless something that still runs holds it open
+  names+=("$name") seconds+=($((SECONDS - began)))
+  if ((rc != 0)); then
+    results+=("FAILED ($rc)")
+    failures=$((failures + 1))
+  elif grep -q '^warning: ' "$logs/$name"; then
+    results+=("ok, with a warning")
+  else
+    results+=(ok)
+  fi
+}
+
+# have PROGRAM…: succeeds if one of the programs is installed.
+have() { command -v "$@" >/dev/null 2>&1; }
+
+# install_missing run|nightly: installs the programs of .ci/programs that this script needs.
+install_missing() {
+  local script=$1 needed_by programs packages missing=()
+  while read -r needed_by programs packages; do
+    [[ $needed_by == run || $needed_by == "$script" ]] || continue
+    # shellcheck disable=SC2086,SC2206 # both columns are lists
+    have ${programs//,/ } || missing+=($packages)
+  done <.ci/programs
+  ((${#missing[@]} == 0)) && return
+  if ((EUID != 0)) || ! have apt-get; then
+    echo "warning: cannot install packages without root and apt-get; install these yourself: ${missing[*]}"
+    return
+  fi
+  echo "installing: ${missing[*]}"
+  export DEBIAN_FRONTEND=noninteractive
+  apt-get update -qq && apt-get install -y -qq --no-install-recommends "${missing[@]}"
+}
+
+# tools run|nightly: prepares the machine.
+tools() {
+  go version && install_missing "$1" && go mod download || return
+  # Where the machine allows network namespaces, tests that need them must not skip.
+  if have ip && unshare --net true 2>/dev/null; then export ROOTD_TEST_NAMESPACES=required; else
+    echo "warning: no network namespaces here, their tests are skipped"
+  fi
+}
+
+clean_tree() {
+  local changed
+  changed=$(git status --porcelain)
+  [[ -z $changed ]] || { echo "the checks changed the tree:" && echo "$changed" && return 1; }
+}
+
+# finish NAME: prints the summary, and exits with 1 if a step failed.
+finish() {
+  local i
+  printf '\n%-20s %8s  %s\n' STEP SECONDS RESULT
+  for i in "${!names[@]}"; do printf '%-20s %8d  %s\n' "${names[i]}" "${seconds[i]}" "${results[i]}"; done
+
+  # What failed stands at the end, too: logs are often cut in the middle.
+  local causes='^not formatted|^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
+  causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot '
+  for i in "${!names[@]}"; do
+    [[ ${results[i]} == ok* ]] || printf '\n=== %s failed\n%s\n' "${names[i]}" \
+      "$(grep -E -A 3 "$causes" "$logs/${names[i]}" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
+  done
+  printf '\n%s: %d steps, %d failing, %d s\n' "$1" "${#names[@]}" "$failures" "$SECONDS"
+  exit $((failures > 0))
+}
