@@ -13,7 +13,7 @@ RELAY    ?=
 BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
-RELEASE  ?= f0d80a9
+RELEASE  ?= 2beb4984
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -182,12 +182,19 @@ soak-turns: ## Let real clusters upgrade themselves under clients, with bad vers
 		-turns.rounds $(or $(ROUNDS),10) -turns.kills $(or $(KILLS),200) -turns.clients 300 -turns.crash 1m
 
 # $(call build-release,COMMIT) begins a shell command. It builds the commit into $$dir/bin, which goes away when the command ends.
-build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; git archive $(1) | tar -x -C "$$dir"; $(MAKE) -C "$$dir" build VERSION=$(1)
+build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; GO=$(GO) scripts/build-release.sh $(1) "$$dir"
 
 .PHONY: upgrade-from
-upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=f0d80a9]
+upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=2beb4984]
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl -timeout 40m -run 'Release$$' -v
+
+.PHONY: release-data
+release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=2beb4984] FILE=x.tar.gz
+	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/rootd/testdata/NAME.tar.gz))
+	@$(call build-release,$(RELEASE)); \
+	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
+		$(TEST) ./cmd/internal/e2e -run TestWriteReleaseData -v
 
 .PHONY: check
 check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLEL=4] [OUTAGE=20s] [FAULTS=kill,pause] [BIN=directory]
@@ -195,9 +202,8 @@ check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLE
 		$(if $(OUTAGE),-check.outage $(OUTAGE)) $(if $(FAULTS),-check.faults $(FAULTS)) $(if $(BIN),-check.bin $(abspath $(BIN)))
 
 .PHONY: check-checker
-check-checker: ## Show that make check finds the known faults of release f0d80a9
-	@$(call build-release,f0d80a9); \
-	ROOTD_FAULTY_RELEASE=$$dir/bin $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
+check-checker: ## Show that make check finds two known faults, in a build that has them
+	@ROOTD_CHECK_CHECKER=1 $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -31,7 +32,7 @@ type programs struct{ version, rootd, rootctl string }
 type mixedCluster struct {
 	*operator
 	release, current programs
-	twins            [2]vl2.NetworkID // networks with the same name, which the release allowed
+	twins            [2]vl2.NetworkID // networks with the same name, which front ends may create
 	serial           int              // makes each change differ from all before
 }
 
@@ -109,9 +110,6 @@ func TestArchiveOfRelease(t *testing.T) {
 func newMixedCluster(t *testing.T) *mixedCluster {
 	t.Helper()
 	release := releasePrograms(t)
-	if !releaseHasFlag(t, release, "-frontends-listen") {
-		t.Skip("the release has no virtual networks")
-	}
 	cluster := newRealCluster(t, 0, 30*time.Minute)
 	c := &mixedCluster{
 		operator: &operator{realCluster: cluster, ctx: cluster.ctx, dir: t.TempDir()},
@@ -122,13 +120,13 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 		c.add(c.release)
 	}
 	c.voters(3)
-	twin := &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "twin"}}
 	for i := range c.twins {
-		n, err := c.admin(0).CreateNetwork(c.ctx, twin)
+		n, err := c.admin(0).CreateNetwork(c.ctx, &admin.Change{})
 		if err != nil {
-			t.Fatalf("create network %d with the name twin: %v", i+1, err)
+			t.Fatalf("create network %d: %v", i+1, err)
 		}
 		c.twins[i] = n.ID
+		c.postAsFrontEnd(0, n.ID.String(), `"name":"twin"`)
 	}
 	c.sameState("the twins exist")
 	return c
@@ -236,44 +234,49 @@ func (c *mixedCluster) changeWithRootctl(p programs, member int) {
 	}
 }
 
-// changeAsFrontEnd changes fields that are merged with others. Each request has a key, whether or not the member supports it.
+// changeAsFrontEnd changes fields that are merged with others.
 func (c *mixedCluster) changeAsFrontEnd(member int) {
+	c.Helper()
+	c.serial++
+	round := c.serial
+	network := c.twins[0].String()
+	device := network + "/member/8c00000001"
+	description := fmt.Sprintf(`"description":"d%d"`, round)
+	c.postAsFrontEnd(member, network, fmt.Sprintf(`"v4AssignMode":{"zt":%t}`, round%2 == 0))
+	c.postAsFrontEnd(member, network, description)
+	c.postAsFrontEnd(member, network, `"name":"twin"`) // front ends send back what they have read
+	c.postAsFrontEnd(member, device, description)
+	c.postAsFrontEnd(member, device, fmt.Sprintf(`"room":"r%d"`, round))
+}
+
+// postAsFrontEnd sets a field of a network or of its device. The request has an idempotency key.
+func (c *mixedCluster) postAsFrontEnd(member int, object, field string) {
 	c.Helper()
 	m := c.members[member]
 	token, err := os.ReadFile(filepath.Join(m.DataDir, "authtoken.secret"))
 	if err != nil {
 		c.Fatal(err)
 	}
-	c.serial++
-	description := fmt.Sprintf(`"description":"d%d"`, c.serial)
-	for i, q := range []struct{ path, field string }{
-		{"", fmt.Sprintf(`"v4AssignMode":{"zt":%t}`, c.serial%2 == 0)},
-		{"", description},
-		{"", `"name":"twin"`}, // front ends send back what they have read
-		{"/member/8c00000001", description},
-		{"/member/8c00000001", fmt.Sprintf(`"room":"r%d"`, c.serial)},
-	} {
-		url := fmt.Sprintf("http://%s/controller/network/%s%s", m.UDP, c.twins[0], q.path)
-		req, err := http.NewRequestWithContext(c.ctx, http.MethodPost, url, strings.NewReader("{"+q.field+"}"))
-		if err != nil {
-			c.Fatal(err)
-		}
-		req.Close = true // the member restarts between two calls
-		req.Header.Set("X-ZT1-Auth", strings.TrimSpace(string(token)))
-		req.Header.Set(admin.IdempotencyHeader, fmt.Sprintf("front-end-%d-%d", c.serial, i))
-		resp, err := http.DefaultClient.Do(req)
-		if err != nil {
-			c.Fatal(err)
-		}
-		body, err := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), q.field) {
-			c.Fatalf("POST %s {%s} = %d %s, %v; want 200 with that field", url, q.field, resp.StatusCode, body, err)
-		}
+	url := fmt.Sprintf("http://%s/controller/network/%s", m.UDP, object)
+	req, err := http.NewRequestWithContext(c.ctx, http.MethodPost, url, strings.NewReader("{"+field+"}"))
+	if err != nil {
+		c.Fatal(err)
+	}
+	req.Close = true // the member restarts between two calls
+	req.Header.Set("X-ZT1-Auth", strings.TrimSpace(string(token)))
+	req.Header.Set(admin.IdempotencyHeader, rand.Text())
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		c.Fatal(err)
+	}
+	body, err := io.ReadAll(resp.Body)
+	resp.Body.Close()
+	if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), field) {
+		c.Fatalf("POST %s {%s} = %d %s, %v; want 200 with that field", url, field, resp.StatusCode, body, err)
 	}
 }
 
-// changeManyDevices makes a change that the release splits into two log entries, and one that the state machine refuses.
+// changeManyDevices makes a change that needs more than one log entry, and one that the state machine refuses.
 func (c *mixedCluster) changeManyDevices(member int) {
 	c.Helper()
 	c.serial++

@@ -28,16 +28,6 @@ func releasePrograms(t *testing.T) string {
 	return dir
 }
 
-// releaseHasFlag reports whether the rootd of a release knows a flag.
-func releaseHasFlag(t *testing.T, release, flag string) bool {
-	t.Helper()
-	help, err := exec.CommandContext(t.Context(), filepath.Join(release, "rootd"), "-h").CombinedOutput()
-	if len(help) == 0 {
-		t.Fatalf("rootd -h of the release: %v, want its flags", err)
-	}
-	return strings.Contains(string(help), "  "+flag+" ")
-}
-
 // TestUpgradeFromRelease: a fleet file upgrades three members of a release to this version and rolls them back. Meanwhile clients send
 // frames that the members must relay. No frame, peer or setting is lost.
 func TestUpgradeFromRelease(t *testing.T) {
@@ -51,22 +41,12 @@ func upgradeFromRelease(t *testing.T, withItsTool bool) {
 	t.Parallel()
 	const clients = 200
 	c := newRealCluster(t, 0, 30*time.Minute)
-	current, hasTCP := c.rootd, releaseHasFlag(t, release, "-tcp-listen")
-	if !hasTCP { // the first release lacks the flag, so a script adds it for this version
-		current = filepath.Join(t.TempDir(), "rootd")
-		script := fmt.Sprintf("#!/bin/sh\nexec %q \"$@\" -tcp-listen off\n", c.rootd)
-		if err := os.WriteFile(current, []byte(script), 0o700); err != nil { //nolint:gosec // it is a program
-			t.Fatal(err)
-		}
-	}
+	current := c.rootd
 	thisTool := c.rootctl
 	c.rootd, c.rootctl = filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")
 	for i := range byte(3) {
 		m := c.machine(fmt.Sprint("m", i+1))
 		m.UDP = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, i + 1, 1}), m.UDP.Port()) // clients tell members apart by IP address
-		if !hasTCP {
-			m.TCP = ""
-		}
 		if i > 0 {
 			if out, err := c.join(m, c.token()); err != nil {
 				t.Fatalf("%v\n%s", err, out)

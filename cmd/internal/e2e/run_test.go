@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/fsm/build"
 )
 
 var (
@@ -51,14 +54,14 @@ func TestAnswersAreTrue(t *testing.T) {
 	}
 }
 
-// TestFindsKnownFaults shows that the checker can fail. Release f0d80a9 applies a change again if its answer is lost, and merges
-// fields from an old state. The second fault needs no help, so that run has no faults, and no change is sent twice in it.
+// TestFindsKnownFaults shows that the checker can fail. With knownFaults, a cluster applies a change again if its answer is lost, and
+// merges fields from an old state. The second fault needs no help, so that run has no faults, and no change is sent twice in it.
 func TestFindsKnownFaults(t *testing.T) {
 	needProcesses(t)
-	bin := os.Getenv("ROOTD_FAULTY_RELEASE")
-	if bin == "" {
-		t.Skip("needs the programs of f0d80a9: make check-checker")
+	if os.Getenv("ROOTD_CHECK_CHECKER") == "" {
+		t.Skip("takes up to 20 runs: make check-checker")
 	}
+	bin := procs.Build(t, "-overlay="+faultyOverlay(t), "../../rootd", "../../rootctl")
 	for _, tc := range []struct {
 		name      string
 		faults    []string
@@ -89,6 +92,52 @@ func TestFindsKnownFaults(t *testing.T) {
 			}
 		})
 	}
+}
+
+// knownFaults are edits of the sources that bring back two faults of an early release. Each old text occurs once in its file.
+var knownFaults = []struct{ file, old, new string }{
+	// From level 4, the log itself prevents both faults.
+	{"fsm/build/build.go", fmt.Sprintf("const FeatureLevel = %d\n", build.FeatureLevel), "const FeatureLevel = 3\n"},
+	// A change whose answer is lost is proposed again.
+	{"fsm/replica/retry.go", "r.retry(ctx, c.Kind(), false,", "r.retry(ctx, c.Kind(), true,"},
+	// A change that was merged with an old state is accepted.
+	{"fsm/network/downgrade.go", "plain.Set |= NetworkRevision\n", "\n"},
+}
+
+// TestKnownFaultsApply checks that the edits still match the sources. It compiles nothing.
+func TestKnownFaultsApply(t *testing.T) { faultyOverlay(t) }
+
+// faultyOverlay returns the file for go build -overlay that applies knownFaults.
+func faultyOverlay(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	write := func(name string, content []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	replacements := map[string]string{}
+	for _, edit := range knownFaults {
+		original, err := filepath.Abs("../../../" + edit.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source, err := os.ReadFile(original)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := bytes.Count(source, []byte(edit.old)); n != 1 {
+			t.Fatalf("%s contains %q %d times, want once; update knownFaults", edit.file, edit.old, n)
+		}
+		replacements[original] = write(filepath.Base(original), bytes.Replace(source, []byte(edit.old), []byte(edit.new), 1))
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replacements})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return write("overlay.json", overlay)
 }
 
 func needProcesses(t *testing.T) {
