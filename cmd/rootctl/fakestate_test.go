@@ -92,6 +92,9 @@ func (s *fakeMember) Snapshot(_ context.Context, stale bool, w io.Writer) error 
 	defer f.Release()
 	m := snapshot.Describe(f)
 	m.Software, m.Member, m.Term, m.Stale = "1.2.3", "m1", 2, stale
+	if failing == "later format" {
+		m.StateFormat = laterStateFormat
+	}
 	text, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -115,6 +118,8 @@ func (s *fakeMember) Snapshot(_ context.Context, stale bool, w io.Writer) error 
 		b.Truncate(b.Len() - 20)
 	case "lies":
 		b.Bytes()[b.Len()/2] ^= 1
+	case "unannounced format":
+		copy(b.Bytes(), stateHeader(laterStateFormat))
 	}
 	_, err = w.Write(b.Bytes())
 	return err

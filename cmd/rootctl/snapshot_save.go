@@ -219,7 +219,11 @@ func (e *env) writeArchive(path, cluster string, p *progress, write func(io.Writ
 	if err := f.Sync(); err != nil {
 		return nil, fmt.Errorf("write archive: %w", err)
 	}
-	if _, err := f.Verify(check); err != nil {
+	_, err = f.Verify(check)
+	if errors.Is(err, snapshot.ErrTooNew) { // from a member that ignores the client's limit
+		return nil, &userError{what: "this rootctl is too old to verify the archive", err: err}
+	}
+	if err != nil {
 		return nil, &userError{what: "the written archive is damaged", err: err, hint: "the disk may be failing; nothing was replaced"}
 	}
 	return written, f.Commit()

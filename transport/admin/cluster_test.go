@@ -145,6 +145,14 @@ func calls(ctx context.Context, c admin.Cluster) []error {
 // serveCluster serves src on a socket until the test ends.
 func serveCluster(t *testing.T, src admin.Source) *admin.Client {
 	t.Helper()
+	c := admin.NewClient(serveOnSocket(t, src))
+	t.Cleanup(c.Close)
+	return c
+}
+
+// serveOnSocket serves src until the test ends, and returns the path of the socket.
+func serveOnSocket(t *testing.T, src admin.Source) string {
+	t.Helper()
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := admin.Listen(socket)
 	if err != nil {
@@ -153,9 +161,8 @@ func serveCluster(t *testing.T, src admin.Source) *admin.Client {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = admin.NewServer(src, slog.New(slog.DiscardHandler)).Run(ctx, l) })
-	c := admin.NewClient(socket)
-	t.Cleanup(func() { c.Close(); cancel(); wg.Wait() })
-	return c
+	t.Cleanup(func() { cancel(); wg.Wait() })
+	return socket
 }
 
 func TestClusterRoundTrip(t *testing.T) {

@@ -49,14 +49,17 @@ type Backups struct {
 }
 
 type snapshotRequest struct {
-	Stale bool `query:"stale"`
+	Stale     bool `query:"stale"`
+	MaxFormat int  `query:"max_format"` // the newest state format that the client reads
 }
 
 var (
-	snapshot = stream("GET /v1/snapshot", "take snapshot", "The whole state; with stale, as this member has it", "a line `SnapshotHead`, then the state",
+	snapshot = stream("GET /v1/snapshot", "take snapshot",
+		"The whole state; with stale, as this member has it; refused if its [format](snapshot-format.md#state) is above max_format",
+		"a line `SnapshotHead`, then the state",
 		func(s *Server, from Snapshots, q *snapshotRequest, w http.ResponseWriter, r *http.Request) error {
 			out := &deadlineWriter{w: w, rc: http.NewResponseController(w)}
-			err := from.Snapshot(r.Context(), q.Stale, out)
+			err := from.Snapshot(r.Context(), q.Stale, &formatGuard{out: out, limit: q.formatLimit(r)})
 			if err != nil && out.begun {
 				s.log.Warn("admin request failed", "request", "take snapshot", "error", err)
 				panic(http.ErrAbortHandler) // the client must notice
@@ -86,8 +89,9 @@ func (p *deadlineWriter) Write(b []byte) (int, error) {
 }
 
 // Snapshot returns the head and the state. The state ends with [io.EOF] only if it is complete. The caller closes it.
+// The member refuses a state whose format is too new for this version.
 func (c *Client) Snapshot(ctx context.Context, stale bool) (*SnapshotHead, io.ReadCloser, error) {
-	body, err := snapshot.route.open(ctx, c, &snapshotRequest{stale})
+	body, err := snapshot.route.open(ctx, c, &snapshotRequest{Stale: stale, MaxFormat: maxStateFormat})
 	if err != nil {
 		return nil, nil, err
 	}
