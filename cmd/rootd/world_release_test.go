@@ -176,7 +176,9 @@ func (h *host) checkLastingData() {
 	c := h.adminClient()
 	defer c.Close()
 	wantInAnswer(w, "networks", c.Networks, `"name":"home"`, `"name":"office"`, "10.0.0.7", "drop dport 23")
-	devices := func(ctx context.Context) (*admin.FoundDevices, error) { return c.FindDevices(ctx, &admin.DeviceQuery{}) }
+	devices := func(ctx context.Context) (*admin.FoundDevices, error) {
+		return c.FindDevices(ctx, &admin.DeviceQuery{})
+	}
 	wantInAnswer(w, "devices", devices, `"laptop"`, "8a00000002", "8a00000003")
 	wantInAnswer(w, "access", c.Access, "8b00000001")
 	wantInAnswer(w, "settings", c.Settings, `"value":"5h0m0s"`)

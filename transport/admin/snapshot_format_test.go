@@ -36,7 +36,9 @@ func TestSnapshotFormatLimit(t *testing.T) {
 		released = "GET /v1/snapshot HTTP/1.1\r\nHost: rootd\r\nUser-Agent: Go-http-client/1.1\r\nRootd-User: root\r\n\r\n"
 		curl     = "GET /v1/snapshot HTTP/1.1\r\nHost: rootd\r\nUser-Agent: curl/8.5.0\r\n\r\n"
 	)
-	withLimit := func(limit string) string { return strings.Replace(released, "snapshot", "snapshot?max_format="+limit, 1) }
+	withLimit := func(limit string) string {
+		return strings.Replace(released, "snapshot", "snapshot?max_format="+limit, 1)
+	}
 	for _, tc := range []struct {
 		name, request string
 		format        int
