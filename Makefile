@@ -13,7 +13,7 @@ RELAY    ?=
 BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
-RELEASE  ?= f0d80a9
+RELEASE  ?= 2beb4984
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -32,12 +32,12 @@ TEST   = GOGC=$(GOGC) $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) 
 # The tag leaves out long tests that need large libraries, and packages without tests are not compiled at all.
 QUICK  = -short -tags quick $$($(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}' $(PKGS))
 
-# Half of the time of the short tests in virtual time. make race and make test-long run them.
+# Half of the time of the short tests in virtual time. make race and make nightly run them.
 SLOW_WORLDS := RescueFarAway|OutStaysOutInPartition|OutAfterLostRevocations|WrongClockWhileCutOff|ClientsStayOnTheirPort|CertificatesExpire|DevicesRoamBeforeAFailover
 
 .PHONY: help
 help: ## Print this list
-	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^[a-z-]+:.*## / {printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## Build rootd, rootctl, rootswarm and the demo into bin/
@@ -51,6 +51,18 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 .PHONY: test
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 	@$(TEST) -skip '^Test($(SLOW_WORLDS))$$' $(QUICK)
+
+# The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. They skip themselves in make test.
+JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore
+JOB_PACKAGES := ./cmd/internal/e2e ./cmd/rootctl
+
+.PHONY: test-jobs
+test-jobs: ## Run the long tests of the main jobs, with real processes: join, rolling upgrade, restore
+	@$(TEST) -parallel 4 -timeout 15m -run '^Test($(JOB_TESTS))$$' $(JOB_PACKAGES)
+
+.PHONY: nightly
+nightly: ## Run all tests, and the checks that are too slow for .ci/run; .ci/nightly --list prints the parts [PARTS="e2e fuzz"]
+	@.ci/nightly $(PARTS)
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
@@ -90,6 +102,10 @@ fuzz: ## Fuzz every target in turn [PKGS=./...] [FUZZTIME=30s]
 .PHONY: lint
 lint: ## Check format, vet, linters, import arrows
 	@GO=$(GO) scripts/lint.sh
+
+.PHONY: vulnerabilities
+vulnerabilities: ## Check that the code calls nothing with a known vulnerability [VULNDB=https://vuln.go.dev]
+	@GO=$(GO) scripts/vulnerabilities.sh $(PKGS)
 
 .PHONY: api
 api: ## Check that the exported Go API is compatible with the promised one
@@ -166,12 +182,19 @@ soak-turns: ## Let real clusters upgrade themselves under clients, with bad vers
 		-turns.rounds $(or $(ROUNDS),10) -turns.kills $(or $(KILLS),200) -turns.clients 300 -turns.crash 1m
 
 # $(call build-release,COMMIT) begins a shell command. It builds the commit into $$dir/bin, which goes away when the command ends.
-build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; git archive $(1) | tar -x -C "$$dir"; $(MAKE) -C "$$dir" build VERSION=$(1)
+build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; GO=$(GO) scripts/build-release.sh $(1) "$$dir"
 
 .PHONY: upgrade-from
-upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=f0d80a9]
+upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=2beb4984]
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl -timeout 40m -run 'Release$$' -v
+
+.PHONY: release-data
+release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=2beb4984] FILE=x.tar.gz
+	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/rootd/testdata/NAME.tar.gz))
+	@$(call build-release,$(RELEASE)); \
+	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
+		$(TEST) ./cmd/internal/e2e -run TestWriteReleaseData -v
 
 .PHONY: check
 check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLEL=4] [OUTAGE=20s] [FAULTS=kill,pause] [BIN=directory]
@@ -179,9 +202,8 @@ check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLE
 		$(if $(OUTAGE),-check.outage $(OUTAGE)) $(if $(FAULTS),-check.faults $(FAULTS)) $(if $(BIN),-check.bin $(abspath $(BIN)))
 
 .PHONY: check-checker
-check-checker: ## Show that make check finds the known faults of release f0d80a9
-	@$(call build-release,f0d80a9); \
-	ROOTD_FAULTY_RELEASE=$$dir/bin $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
+check-checker: ## Show that make check finds two known faults, in a build that has them
+	@ROOTD_CHECK_CHECKER=1 $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]
