@@ -164,15 +164,17 @@ func newMemberRemove(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove MEMBER",
 		Short: "Remove a member from the cluster permanently",
-		Long: "remove revokes the member's certificate and moves its clients to other members. Its ID is never reused. " +
+		Long: "remove takes the member's vote, revokes its certificate and moves its clients to other members. Its ID is never reused. " +
 			"To come back, the machine joins with a new token and an empty data directory.\n\n" +
-			"Stop its rootd first. A member that is up, or that the quorum needs, is removed only with --force. --dry-run shows the effect. " +
+			"A member that is up is removed only with --force, and its rootd then stops by itself. " +
+			"Do not stop one of only two voters: the other one cannot remove it alone. " +
+			"A removal that would lose the quorum is always refused. --dry-run shows the effect. " +
 			"The endpoints stay in the planet until the next one is published.",
 		Example:           "  rootctl member remove ams1 --dry-run\n  rootctl member remove ams1\n  rootctl member remove 3 --force --yes",
 		RunE:              func(cmd *cobra.Command, args []string) error { return memberRemove(cmd.Context(), e, args[0], o, yes) },
 		ValidArgsFunction: complete(e.memberNames),
 	}
-	c.Flags().BoolVar(&o.Force, "force", false, "remove it even if it is up or the quorum needs it")
+	c.Flags().BoolVar(&o.Force, "force", false, "remove it even if it is up, or an upgrade is under way")
 	outageFlag(c, &o.Alone)
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the effect and change nothing")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
@@ -202,7 +204,7 @@ func memberRemove(ctx context.Context, e *env, name string, o admin.RemoveOption
 	if err := e.print(r, err, func() {
 		e.printRemoval(r)
 		if r.Done {
-			e.planetHint(ctx, nil)
+			e.printAfterRemoval(ctx, r)
 		}
 	}); err != nil {
 		return err
@@ -220,9 +222,24 @@ func (e *env) printRemoval(r *admin.Removal) {
 	}
 	e.printf("member %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
 		plural(r.Peers, "peer was", "peers were"), count(r.VotersLeft), count(r.VotersNeeded))
+	if r.Done {
+		return // --force has overridden the problems
+	}
 	for _, p := range r.Problems {
 		e.printf("! %s\n", p)
 	}
+}
+
+// printAfterRemoval prints what is left to do.
+func (e *env) printAfterRemoval(ctx context.Context, r *admin.Removal) {
+	if r.Member.Status == admin.StatusUp || r.Member.Status == admin.StatusSuspect {
+		e.printf("its rootd stops by itself; on its machine, run systemctl disable --now rootd and delete the data directory\n")
+	}
+	if r.Self { // this member gets no more entries of the log
+		e.printf("\nplanet: run rootctl planet status on another member\n")
+		return
+	}
+	e.planetHint(ctx, nil)
 }
 
 func (e *env) memberNames(ctx context.Context, _ string) (out []string) {
@@ -239,7 +256,8 @@ func newMemberPromote(e *env) *cobra.Command {
 		Use:   "promote MEMBER",
 		Short: "Make a member a permanent voter",
 		Long: "promote makes a standby a voter until you demote it. If the setting voters allows no more, another member becomes a standby. " +
-			"Normally the cluster chooses the voters; member auto returns to that. A member that is not up is promoted only with --force.",
+			"Normally the cluster chooses the voters; member auto returns to that. A member that is not up is promoted only with --force, " +
+			"and never if the quorum would need it.",
 		Example:           "  rootctl member promote ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -24,11 +24,15 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	return all, err
 }
 
-// memberNotices returns a sentence for each member that does not serve clients, and the names of those that are down.
+// memberNotices returns a sentence for each member that does not serve clients, and the names of those that are down. It also warns of a
+// cluster with two voters.
 func memberNotices(state *fsm.State) (notices, down []string) {
 	for i := range state.Members {
 		m := &state.Members[i]
 		switch status := state.StatusOf(m.ID); {
+		case status == fsm.StatusDown && cluster.IsOneOfTwoVoters(state, m.ID): // it cannot be removed while it is down
+			down = append(down, m.Name)
+			notices = append(notices, fmt.Sprintf("member %s is down", m.Name))
 		case status == fsm.StatusDown:
 			down = append(down, m.Name)
 			notices = append(notices, fmt.Sprintf("member %s is down: start it; if it is lost: rootctl member remove %[1]s", m.Name))
@@ -40,7 +44,7 @@ func memberNotices(state *fsm.State) (notices, down []string) {
 			notices = append(notices, fmt.Sprintf("member %s is drained: rootctl member undrain %[1]s lets it serve again", m.Name))
 		}
 	}
-	return notices, down
+	return append(notices, cluster.QuorumNotices(state)...), down
 }
 
 // upgradeNotices returns what is unfinished or has failed in upgrades.

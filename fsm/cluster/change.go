@@ -95,7 +95,7 @@ func (l *Log) Confirm(ctx context.Context, what string) error {
 			return admin.Refuse(what, fmt.Sprintf("%v: %s", fsm.ErrHalted, why), "use another member")
 		}
 		if !wait.For(ctx, confirmEvery) {
-			return noQuorum(what)
+			return l.explainNoQuorum(what)
 		}
 	}
 	return nil

@@ -327,7 +327,7 @@ func (c *Cluster) makeParts() {
 	c.Incarnation.locator, c.Incarnation.next = c.Locator, c.Proposer
 	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost}
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
-	c.Readmission.votes = c.Votes
+	c.Readmission.votes, c.voting = c.Votes, c.Votes
 	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation}
 	c.AccessEditor = &AccessEditor{self: s, incarnation: c.Incarnation}
 	c.Publisher = &Publisher{self: s, dir: o.Dir, members: c.Membership, incarnation: c.Incarnation}
@@ -341,7 +341,7 @@ func (c *Cluster) makeParts() {
 	c.Presence.readmission, c.Presence.incarnation = c.Readmission, c.Incarnation
 	c.Incarnation.address, c.Incarnation.keyHash = c.Network.Address, func() fsm.KeyHash { return c.Network.Mux.Self().KeyHash }
 	c.servers = replica.NewMembership(replica.MembershipOptions{Replica: c.Replica, View: s.view, Logger: s.logger, Stats: s.calls.stats})
-	c.Readmission.servers = c.servers
+	c.Readmission.servers, c.Membership.servers = c.servers, c.servers
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,
 		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
@@ -352,6 +352,7 @@ func (c *Cluster) makeParts() {
 	c.Log.handleCalls()
 	c.Authority.handleCalls()
 	c.Votes.handleCalls()
+	c.Membership.handleCalls()
 	c.Readmission.handleCalls()
 	c.JoinHandler.handleCalls()
 	c.health.handleCalls()

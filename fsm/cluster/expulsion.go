@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -25,6 +26,10 @@ import (
 const (
 	contactTimeout = time.Second      // how long a starting member waits for the others before it serves without them
 	notifyEvery    = 15 * time.Second // between attempts to reach members of the previous epoch
+
+	// stayToAnswer is how long a member runs after it has removed itself. Its answer first waits for a log that it can no longer write.
+	stayToAnswer = storeAnswerWithin + 2*time.Second
+	refusalPoll  = 50 * time.Millisecond
 )
 
 // removedHint is how a removed member comes back.
@@ -36,6 +41,37 @@ type expulsion struct {
 	keychain *pki.Keychain
 	logger   *slog.Logger
 	why      chan error // holds the first reason
+
+	refused   atomic.Bool               // another member has refused this one as removed
+	expecting atomic.Int32              // running commands that remove this member
+	answered  atomic.Pointer[time.Time] // when the last of them ended; nil: there was none
+}
+
+// expect is for a command that removes this member. The member keeps running until the command has called finish and has sent its answer.
+// The context ends when another member refuses this one.
+func (e *expulsion) expect(ctx context.Context) (_ context.Context, finish func()) {
+	e.expecting.Add(1)
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		defer cancel()
+		wait.Until(ctx, refusalPoll, e.refused.Load)
+	})
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+		e.answered.Store(new(time.Now()))
+		e.expecting.Add(-1)
+	}
+}
+
+// mayStop reports whether all commands that remove this member have had the time to answer.
+func (e *expulsion) mayStop() bool {
+	if e.expecting.Load() > 0 {
+		return false
+	}
+	answered := e.answered.Load()
+	return answered == nil || time.Since(*answered) >= stayToAnswer
 }
 
 func (e *expulsion) note(err error) {
@@ -48,6 +84,7 @@ func (e *expulsion) note(err error) {
 // checkRefusal records the error of a call if it shows that this member was removed.
 func (e *expulsion) checkRefusal(err error) {
 	if r, ok := errors.AsType[*mux.Refusal](err); ok && r.Code == mux.NotAdmitted && errors.Is(err, pki.ErrNotAdmitted) {
+		e.refused.Store(true)
 		e.note(err)
 	}
 }
@@ -63,6 +100,7 @@ func (e *expulsion) run(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case err := <-e.why:
+		wait.Until(ctx, refusalPoll, e.mayStop)
 		return e.end(err)
 	}
 }

@@ -3,22 +3,20 @@ package cluster
 import (
 	"context"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
-	"github.com/rootd/rootd/transport/wait"
 )
 
-// Membership lists the members, and removes one.
+// Membership lists the members, and removes one (removal.go).
 type Membership struct {
 	self
 	dir         *datadir.Dir
@@ -26,6 +24,8 @@ type Membership struct {
 	lost        *lostLogs
 	roots       *OtherRoots
 	operations  *Operations
+	voting      *Votes
+	servers     *replica.Membership // nil: no cluster port
 	// Failovers reports the failovers of dead members' peers for [Membership.Members]. It may be nil.
 	Failovers func(context.Context) []admin.Rescue
 }
@@ -138,62 +138,6 @@ func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 	return &a, nil
 }
 
-func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.RemoveOptions) (*admin.Removal, error) {
-	const what = "remove member"
-	state, gone, err := m.Find(what, name)
-	if err != nil {
-		return nil, err
-	}
-	removal := &admin.Removal{Member: m.describe(state, gone, m.log.leaderID()), Peers: Attached(ctx, state, gone.ID)}
-	if !m.log.WaitLeader(ctx) {
-		return nil, noQuorum(what)
-	}
-	voter, others, up := quorumWithout(state, gone.ID)
-	removal.VotersLeft, removal.VotersNeeded = up, others/2+1
-	if st := state.StatusOf(gone.ID); st == fsm.StatusUp || st == fsm.StatusSuspect {
-		removal.Problems = append(removal.Problems, fmt.Sprintf("it is %v and serves clients: stop it first", st))
-	}
-	if voter && up < removal.VotersNeeded {
-		removal.Problems = append(removal.Problems, fmt.Sprintf("only %d of the %d voters that would be left are up, %d are needed for a quorum", up, others, removal.VotersNeeded))
-	}
-	if others == 0 && voter {
-		return nil, admin.Refuse(what, "it is the only voter", "a cluster needs one; stop rootd and keep its data directory instead")
-	}
-	outage := m.roots.Serve(ctx, what, o.Alone)
-	switch {
-	case o.DryRun:
-		if e, ok := errors.AsType[*admin.Error](outage); ok {
-			removal.Problems = append(removal.Problems, e.Why+" (--allow-outage overrides this)")
-		}
-		return removal, nil
-	case len(removal.Problems) > 0 && !o.Force:
-		return nil, admin.Refuse(what, strings.Join(removal.Problems, "; "), "use --force to override")
-	}
-	if err := m.operations.Undisturbed(what, "", o.Force); err != nil {
-		return nil, err
-	}
-	if outage != nil {
-		return nil, outage
-	}
-	removal.Done = true
-	admin.Expect(ctx, removal)
-	switch outdated, err := m.log.ChangeMember(ctx, what, state, &fsm.MemberRemove{ID: gone.ID, Force: o.Force}); {
-	case outdated:
-		return m.RemoveMember(ctx, name, o)
-	case err != nil:
-		return nil, err
-	}
-	// Raft's configuration follows within seconds. Until then the member still counts as a voter, and a failure of the leader could
-	// cost the quorum.
-	following, cancel := context.WithTimeout(ctx, followWithin)
-	defer cancel()
-	wait.Until(following, 50*time.Millisecond, func() bool { return !votes(m.view.State(), gone.ID) })
-	return removal, nil
-}
-
-// followWithin is how long the removal of a member waits for Raft.
-const followWithin = 10 * time.Second
-
 // quorumWithout counts the other voters, and how many of them are up. votes reports whether the member itself is a voter.
 func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int) {
 	for _, v := range s.Voters.Servers {
@@ -231,11 +175,18 @@ func EachPeer(ctx context.Context, state *fsm.State, f func(*table.Record)) {
 }
 
 // admitted refuses connections of members that were removed and of operators that were revoked.
+//
+// The previous release removes a member before it takes its vote. Such a member is admitted until the vote is gone, because the leader may
+// need it for the quorum that takes the vote.
 func admitted(s *fsm.State, p pki.Peer) error {
 	if p.Operator != "" {
 		return operatorAdmitted(s, p)
 	}
-	if s.IsRemoved(table.MemberID(p.ID)) || s.IsRevoked(p.KeyHash) {
+	id := table.MemberID(p.ID)
+	if s.IsRemoved(id) && votes(s, id) {
+		return nil
+	}
+	if s.IsRemoved(id) || s.IsRevoked(p.KeyHash) {
 		return fmt.Errorf("member %v was removed from the cluster", p.ID)
 	}
 	return nil

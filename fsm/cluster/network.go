@@ -222,7 +222,9 @@ const followEvery = 200 * time.Millisecond
 func (n *Network) follow(ctx context.Context, s self, dir *datadir.Dir) error {
 	var linked []link.Member
 	removed, operators := -1, []fsm.Operator(nil)
-	var contacts []datadir.Contact // last written to the data directory
+	var configuration uint64 // index of Raft's configuration, on which the admission of removed members depends
+	contacts := contactStore{self: s, dir: dir, stored: dir.Meta.Contacts}
+	defer func() { contacts.update(s.view.State()) }() // the member may stop right after a removal
 	for {
 		state := s.view.State()
 		if now := linkMembers(ctx, state, s); !slices.EqualFunc(now, linked, sameLink) {
@@ -231,20 +233,43 @@ func (n *Network) follow(ctx context.Context, s self, dir *datadir.Dir) error {
 			}
 			linked = now
 		}
-		if removed != len(state.Removed) || !slices.Equal(operators, state.Operators) {
-			removed, operators = len(state.Removed), state.Operators
+		if removed != len(state.Removed) || configuration != state.Voters.Index || !slices.Equal(operators, state.Operators) {
+			removed, configuration, operators = len(state.Removed), state.Voters.Index, state.Operators
 			n.Mux.Recheck()
 		}
-		if now := contactsOf(state, s.id); len(now) > 0 && !slices.Equal(now, contacts) {
-			if err := dir.SetContacts(now); err != nil {
-				s.logger.Error("data directory not updated", "error", err)
-			}
-			contacts = now
-		}
+		contacts.update(state)
 		if !wait.For(ctx, followEvery) {
 			return nil
 		}
 	}
+}
+
+// contactStore keeps the contacts in the data directory up to date. It belongs to one goroutine.
+type contactStore struct {
+	self
+	dir     *datadir.Dir
+	stored  []datadir.Contact
+	written bool // by this process
+}
+
+func (c *contactStore) update(state *fsm.State) {
+	contacts := contactsOf(state, c.id)
+	if !c.due(state, contacts) {
+		return
+	}
+	if err := c.dir.SetContacts(contacts); err != nil {
+		c.logger.Error("data directory not updated", "error", err)
+	}
+	c.stored, c.written = contacts, true
+}
+
+func (c *contactStore) due(state *fsm.State, contacts []datadir.Contact) bool {
+	if len(contacts) > 0 { // the first write also marks the directory as that of a cluster with several members
+		return !c.written || !slices.Equal(contacts, c.stored)
+	}
+	// A log that is still empty or at its beginning has no other members either. Only a removal makes the stored contacts wrong.
+	isCurrent := func(old datadir.Contact) bool { return !state.IsRemoved(table.MemberID(old.Member)) }
+	return len(c.stored) > 0 && !slices.ContainsFunc(c.stored, isCurrent)
 }
 
 // contactsOf lists the other members, for a start without the log.

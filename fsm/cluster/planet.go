@@ -74,6 +74,14 @@ func (p *Publisher) automatic(s *fsm.State) bool {
 	return (len(s.Members) > 1 || s.Document(PartnerDocument) != "") && p.maySign(s)
 }
 
+// followsRemoval reports whether the only member publishes the planet by itself once more, because it is older than the removal of another
+// member. Members that a restore or a recovery has dropped do not count: their machines are expected to join again.
+func (p *Publisher) followsRemoval(s *fsm.State) bool {
+	return p.maySign(s) && slices.ContainsFunc(s.Removed, func(r fsm.Removed) bool {
+		return r.At > s.Cluster.Restored && uint64(r.At) >= s.Planet.World.Timestamp
+	})
+}
+
 // PartnerDocument names the document about the second cluster. With it, a planet can come from elsewhere, and lack this cluster's endpoints.
 const PartnerDocument = "partner"
 
@@ -91,7 +99,8 @@ func (p *Publisher) SignPlanet(w *vl1.World) []byte {
 func (p *Publisher) due() *admin.NextPlanet {
 	moved := p.incarnation.moved.Load() // before the state, which then has the new endpoints
 	s := p.view.State()
-	if follows := p.automatic(s) || moved && p.maySign(s); !follows || !p.log.IsLeader() {
+	follows := p.automatic(s) || p.followsRemoval(s) || moved && p.maySign(s)
+	if !follows || !p.log.IsLeader() {
 		return nil
 	}
 	next, err := p.next(s, s.Planet.World)
@@ -157,7 +166,7 @@ func (p *Publisher) Planet(context.Context) (*admin.Planet, error) {
 	if s.Planet == nil {
 		return nil, errNoPlanet
 	}
-	return &admin.Planet{PlanetSummary: *Summary(s.Planet), Raw: s.Planet.Raw, Auto: p.automatic(s)}, nil
+	return &admin.Planet{PlanetSummary: *Summary(s.Planet), Raw: s.Planet.Raw, Auto: p.automatic(s) || p.followsRemoval(s)}, nil
 }
 
 var errNoPlanet = fmt.Errorf("planet: %w: none is published yet", admin.ErrNotFound)

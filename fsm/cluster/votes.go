@@ -48,8 +48,11 @@ type changeRequest struct {
 func (v *Votes) handleCalls() {
 	callChange.Handle(v.calls, func(ctx context.Context, _ pki.Peer, r changeRequest) (None, error) {
 		err := v.changeHere(ctx, r)
-		if errors.Is(err, replica.ErrNotLeader) {
+		switch {
+		case errors.Is(err, replica.ErrNotLeader):
 			err = &rpc.Error{Code: rpc.CodeUnavailable, Text: err.Error()}
+		case refusesVote(err):
+			err = &rpc.Error{Code: rpc.CodeRefused, Text: err.Error()}
 		}
 		return None{}, err
 	})
@@ -77,9 +80,12 @@ func (v *Votes) changeHere(ctx context.Context, r changeRequest) error {
 	server := strconv.Itoa(int(r.Member))
 	switch r.Kind {
 	case changePromote:
-		return v.log.replica.Promote(ctx, server)
+		if v.members.servers == nil { // this root is alone, and has the only vote
+			return v.log.replica.Promote(ctx, server)
+		}
+		return v.members.servers.Promote(ctx, server)
 	case changeDemote:
-		return v.log.replica.Demote(ctx, server)
+		return v.members.servers.Demote(ctx, server)
 	case changeTransfer:
 		if r.Member == 0 {
 			server = ""
@@ -110,42 +116,75 @@ func (v *Votes) PromoteMember(ctx context.Context, name string, force bool) (*ad
 	if most := state.Settings.Voters; wanted > most {
 		return nil, admin.Refuse(what, fmt.Sprintf("the limit of %d voters is reached", most), "rootctl config set voters, or let the cluster demote another member: rootctl member auto")
 	}
+	if err := v.checkPromotion(ctx, what, state, o); err != nil {
+		return nil, err
+	}
 	if err := v.set(ctx, what, o.ID, fsm.VoteAlways); err != nil {
 		return nil, err
 	}
-	if err := v.change(ctx, changePromote, o.ID); err != nil {
+	err = v.change(ctx, changePromote, o.ID)
+	if refusal := voteRefusal(what, err); refusal != nil {
+		return nil, refusal
+	}
+	if err != nil {
 		return nil, unavailable(what, err)
 	}
+	v.log.CatchUp(ctx) // the answer shows the new role
 	return v.members.get(o.ID)
+}
+
+// checkPromotion refuses a vote for a member that does not answer, if the quorum would need it. Nothing overrides this.
+func (v *Votes) checkPromotion(ctx context.Context, what string, state *fsm.State, o *fsm.Member) error {
+	if votes(state, o.ID) || !v.members.countOtherVoters(ctx, state, o.ID).needsMember() {
+		return nil
+	}
+	server := fsm.Server{ID: strconv.Itoa(int(o.ID)), Address: o.Address}
+	if len(v.members.answering(ctx, []fsm.Server{server})) > 0 {
+		return nil
+	}
+	why := fmt.Sprintf("member %s does not follow the leader, and the quorum would need its vote; --force cannot help", o.Name)
+	return admin.Refuse(what, why, "start it, and wait until rootctl member list shows it as up")
 }
 
 func (v *Votes) DemoteMember(ctx context.Context, name string, force bool) (*admin.Member, error) {
 	const what = "demote member"
-	state, o, err := v.members.Find(what, name)
+	_, o, err := v.members.Find(what, name)
 	if err != nil {
 		return nil, err
 	}
-	_, others, up := quorumWithout(state, o.ID)
-	switch needed := others/2 + 1; {
-	case up == 0:
-		return nil, admin.Refuse(what, "no other voter is up", "promote another member first: rootctl member promote")
-	case up < needed:
-		return nil, admin.Refuse(what, fmt.Sprintf("only %d of the %d voters that would be left are up, %d are needed for a quorum", up, others, needed), "promote another member first: rootctl member promote")
-	case up == needed && needed > 1 && !force:
-		return nil, admin.Refuse(what, fmt.Sprintf("all of the %d voters that would be up would be needed for a quorum", up), "promote another member first, or use --force")
+	if attempt := admin.AttemptOf(ctx); attempt != nil && attempt.Repeated {
+		return v.members.get(o.ID)
 	}
-	if err := v.set(ctx, what, o.ID, fsm.VoteStandby); err != nil {
+	check := func() error {
+		state := v.view.State()
+		return judgeDemotion(what, state, v.members.countOtherVoters(ctx, state, o.ID), force)
+	}
+	if err := check(); err != nil {
 		return nil, err
 	}
-	if fsm.ServerMember(v.log.leaderID()) == o.ID {
-		if _, err := v.TransferLeadership(ctx, ""); err != nil {
+	if err := repeatVoteChange(ctx, check, func() error { return v.withdraw(ctx, what, o.ID) }); err != nil {
+		v.restoreVote(ctx, o)
+		return nil, err
+	}
+	if o.Vote != fsm.VoteStandby { // this entry changes nothing: it carries the record and the idempotency key
+		if _, err := v.log.Change(ctx, what, &fsm.MemberSet{ID: o.ID, SetVote: true, Vote: fsm.VoteStandby}); err != nil {
 			return nil, err
 		}
 	}
-	if err := v.change(ctx, changeDemote, o.ID); err != nil {
-		return nil, unavailable(what, err)
-	}
 	return v.members.get(o.ID)
+}
+
+// judgeDemotion returns why a demotion is refused.
+func judgeDemotion(what string, state *fsm.State, others voterCount, force bool) error {
+	if err := checkQuorumWithout(what, state, others); err != nil {
+		return err
+	}
+	up := len(others.answering)
+	if up == others.needed() && up > 1 && !force {
+		why := fmt.Sprintf("all of the %d voters that would be up would be needed for a quorum", up)
+		return admin.Refuse(what, why, "promote another member first, or use --force")
+	}
+	return nil
 }
 
 func (v *Votes) LeaveVote(ctx context.Context, name string) (*admin.Member, error) {

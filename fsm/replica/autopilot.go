@@ -38,9 +38,10 @@ const (
 // pilot runs raft-autopilot while this member leads. It promotes servers that have been healthy for a while, until there are as many
 // voters as the setting allows. It replaces voters that have been lost for long with standbys. It never removes servers.
 type pilot struct {
-	opts MembershipOptions
-	auto atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
-	node *raft.Raft                          // the node that autopilot controls; belongs to the goroutine of Membership.Run
+	opts       MembershipOptions
+	membership *Membership
+	auto       atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
+	node       *raft.Raft                          // the node that autopilot controls; belongs to the goroutine of Membership.Run
 }
 
 var (
@@ -56,7 +57,12 @@ func (p *pilot) start(ctx context.Context) {
 	}
 	p.stop()
 	if p.node = node; node != nil {
-		auto := autopilot.New(node, p, autopilot.WithPromoter(p), autopilot.WithLogger(newHCLog(p.opts.Logger)),
+		checked := checkedRaft{
+			Raft:    node,
+			promote: func(id string) error { return p.membership.Promote(ctx, id) },
+			demote:  func(id string) error { return p.membership.Demote(ctx, id) },
+		}
+		auto := autopilot.New(checked, p, autopilot.WithPromoter(p), autopilot.WithLogger(newHCLog(p.opts.Logger)),
 			autopilot.WithUpdateInterval(checkInterval), autopilot.WithReconcileInterval(reconcileInterval))
 		p.auto.Store(auto)
 		auto.Start(ctx)
@@ -185,8 +191,10 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 			return 0
 		case p.lost(x, now):
 			return 1
+		case !x.Health.Healthy:
+			return 2
 		}
-		return 2
+		return 3
 	}
 	slices.Reverse(voters) // the least preferred first
 	slices.SortStableFunc(voters, func(a, b *autopilot.ServerState) int { return cmp.Compare(rank(a), rank(b)) })
@@ -197,6 +205,10 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 			excess--
 		}
 	}
+	// Unhealthy voters go first: the quorum may need a healthy one until they are gone.
+	slices.SortStableFunc(c.Demotions, func(a, b raft.ServerID) int {
+		return cmp.Compare(bit(s.Servers[a].Health.Healthy), bit(s.Servers[b].Health.Healthy))
+	})
 	return c
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// ErrQuorum is returned for a removal after which the cluster would have no quorum.
+// ErrQuorum is returned for a change of the voters after which the cluster would have no quorum.
 var ErrQuorum = errors.New("the cluster would lose its quorum")
 
 const (
@@ -38,14 +38,15 @@ type MembershipOptions struct {
 }
 
 // Membership makes Raft's configuration follow the members in the log, at the leader: it adds servers, updates their addresses and removes
-// them. So a join or a removal is one log entry, and a crash between the entry and the configuration change does no harm. Autopilot
-// decides which servers vote (autopilot.go).
+// them. So a crash between an entry and the configuration change does no harm. Autopilot decides which servers vote (autopilot.go),
+// and each change of a vote is checked (voters.go).
 //
 // Run belongs to one goroutine. Any goroutine may call the other methods.
 type Membership struct {
-	opts  MembershipOptions
-	log   *slog.Logger
-	pilot *pilot
+	opts     MembershipOptions
+	log      *slog.Logger
+	pilot    *pilot
+	changing chan struct{} // a lock: see [Membership.changeVote]
 
 	// The following belong to the goroutine of Run.
 	leads time.Time // since when this member leads; zero: it does not lead
@@ -54,7 +55,9 @@ type Membership struct {
 
 // NewMembership returns a Membership.
 func NewMembership(o MembershipOptions) *Membership {
-	return &Membership{opts: o, log: o.Logger, pilot: &pilot{opts: o}}
+	m := &Membership{opts: o, log: o.Logger, changing: make(chan struct{}, 1)}
+	m.pilot = &pilot{opts: o, membership: m}
+	return m
 }
 
 // Run works whenever this member leads, until ctx ends. It returns nil.
@@ -116,7 +119,7 @@ func (m *Membership) remove(ctx context.Context, id string) error {
 		_, err := r.TransferLeadership(ctx, "")
 		return err
 	}
-	if err := r.Remove(ctx, id); err != nil {
+	if err := m.removeServer(ctx, id); err != nil {
 		return err
 	}
 	m.log.Info("Raft server removed", "member_id", id)
@@ -174,7 +177,11 @@ type desired struct {
 func (d desired) leads() bool { return d.vote != fsm.VoteStandby && !d.drains }
 
 func (o *MembershipOptions) desired(server string) desired {
-	m, ok := o.View.State().Member(fsm.ServerMember(server))
+	state, id := o.View.State(), fsm.ServerMember(server)
+	if state.IsRemoved(id) { // autopilot may still see it as a healthy server
+		return desired{vote: fsm.VoteStandby}
+	}
+	m, ok := state.Member(id)
 	if !ok {
 		return desired{}
 	}
@@ -226,7 +233,7 @@ func (r *Replica) Promote(ctx context.Context, id string) error {
 	})
 }
 
-// Demote takes away a server's vote. A leader may demote itself, and then steps down. Errors: [ErrNoServer], [ErrLastVoter].
+// Demote takes away a server's vote. Raft shuts down at a leader that demotes itself. Errors: [ErrNoServer], [ErrLastVoter].
 func (r *Replica) Demote(ctx context.Context, id string) error {
 	return r.reconfigure(ctx, "demote", id, func(s *raft.Server, voters int) (bool, error) {
 		switch {

@@ -20,8 +20,8 @@ type Cluster interface {
 // Membership manages members. The argument member is a name, or an ID in decimal.
 type Membership interface {
 	Members(ctx context.Context) (*Members, error)
-	// RemoveMember removes a member permanently. Without Force it refuses a member that is alive, or whose removal loses the
-	// quorum. With DryRun it only returns the consequences.
+	// RemoveMember removes a member permanently. It takes the member's vote first, and always refuses a removal that would lose the
+	// quorum. Without Force it refuses a member that is alive. With DryRun it only returns the consequences.
 	RemoveMember(ctx context.Context, member string, o RemoveOptions) (*Removal, error)
 	// PromoteMember makes a member a voter, DemoteMember a non-voter, until LeaveVote lets the cluster decide again. Both succeed
 	// if there is nothing to change. Force accepts a member that is behind, or a cluster that survives fewer losses.
@@ -258,7 +258,7 @@ type Former struct {
 
 // RemoveOptions override the safety checks of a removal.
 type RemoveOptions struct {
-	Force  bool `query:"force"` // even if it is alive, or the quorum is lost
+	Force  bool `query:"force"` // even if it is alive, or an upgrade is under way
 	Alone  bool `query:"alone"` // even if no other root of the planet can serve the clients
 	DryRun bool `query:"dry_run"`
 }
@@ -269,6 +269,7 @@ type Removal struct {
 	Done     bool     `json:"done"`
 	Problems []string `json:"problems,omitzero"` // reasons to refuse it without force
 	Peers    int      `json:"peers"`             // attached to it
+	Self     bool     `json:"self,omitempty"`    // it is the member that answers
 	// After it, VotersLeft voters are reachable, and VotersNeeded make a quorum.
 	VotersLeft   int `json:"voters_left"`
 	VotersNeeded int `json:"voters_needed"`
