@@ -158,6 +158,7 @@ func sum(of map[string]int) (all int) {
 
 // problems lists what is wrong, the worst first.
 func problems(d *overviewData, backups *admin.Backups) (all []problem) {
+	voters := voterNames(d.Members)
 	for _, p := range admin.Problems(d.Status, d.Members, backups) {
 		if p.Bad && !p.Heard.IsZero() {
 			p.Text += " Last heard " + ago(p.Heard) + "."
@@ -167,11 +168,17 @@ func problems(d *overviewData, backups *admin.Backups) (all []problem) {
 		case admin.ProblemLogGone:
 			with.Do, with.Button = "readmit", "Let it start"
 		case admin.ProblemDown:
-			with.Do, with.Button = "remove", "Remove "+p.Member
+			if len(voters) != 2 || !slices.Contains(voters, p.Member) { // the other voter cannot remove it alone
+				with.Do, with.Button = "remove", "Remove "+p.Member
+			}
 		case admin.ProblemDrained:
 			with.Do, with.Button = "undrain", "Take clients again"
 		}
 		all = append(all, with)
+	}
+	if len(voters) == 2 {
+		text := fmt.Sprintf("Only %s and %s vote, so losing either stops all changes. Add a third voter.", voters[0], voters[1])
+		all = append(all, problem{Problem: admin.Problem{ID: "two-voters", Text: text}})
 	}
 	for _, text := range d.Members.Notices {
 		if !slices.Contains(d.Status.Problems, text) {
@@ -179,6 +186,15 @@ func problems(d *overviewData, backups *admin.Backups) (all []problem) {
 		}
 	}
 	return all
+}
+
+func voterNames(all *admin.Members) (names []string) {
+	for i := range all.Members {
+		if m := &all.Members[i]; m.Role == admin.RoleLeader || m.Role == admin.RoleVoter {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // changeList is the page that shows who changed what.
