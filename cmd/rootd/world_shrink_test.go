@@ -108,7 +108,8 @@ func (r *resizing) waitVoters(want int) {
 		for _, h := range r.members {
 			state := h.running().cluster.View().State()
 			isMissing := func(m fsm.Member) bool { return state.StatusOf(m.ID) != fsm.StatusUp }
-			if len(voterNames(state)) != want || len(state.Voters.Servers) != len(r.members) || slices.ContainsFunc(state.Members, isMissing) {
+			configured := len(voterNames(state)) == want && len(state.Voters.Servers) == len(r.members)
+			if !configured || slices.ContainsFunc(state.Members, isMissing) {
 				return false
 			}
 		}
@@ -450,7 +451,9 @@ func TestRemovalIsInterrupted(t *testing.T) {
 			leaver, at, victim := r.pick(r.members), r.pick(r.members), r.pick(r.members)
 			stays, id := r.others(leaver)[0], leaver.running().cluster.ID()
 			var running sync.WaitGroup
-			running.Go(func() { r.logEvent("remove %s at %s: %v", leaver.name, at.name, r.removeAt(r.Context(), at, leaver, true)) })
+			running.Go(func() {
+				r.logEvent("remove %s at %s: %v", leaver.name, at.name, r.removeAt(r.Context(), at, leaver, true))
+			})
 			r.pause(time.Millisecond << r.rnd.IntN(9))
 			victim.kill()
 			r.logEvent("killed %s", victim.name)

@@ -118,7 +118,7 @@ func missingVoterHint(state *fsm.State, id table.MemberID) string {
 	const lost = "if it is lost permanently, stop rootd on the other voter and run rootctl recover there"
 	name := knownName(state, id)
 	if state.IsRemoved(id) {
-		return fmt.Sprintf("%s was removed but still has its vote: start its rootd once more, and it gives up the vote and stops; %s", name, lost)
+		return name + " was removed but still has its vote: start its rootd once more, and it gives up the vote and stops; " + lost
 	}
 	return fmt.Sprintf("start rootd on %s again; to remove it, leave it running: rootctl member remove %[1]s --force; %s", name, lost)
 }

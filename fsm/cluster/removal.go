@@ -114,12 +114,14 @@ func judgeRemoval(state *fsm.State, id table.MemberID, others voterCount, older 
 	case status != fsm.StatusUp && status != fsm.StatusSuspect:
 		return nil, nil
 	case others.needsMember() && len(older) > 0:
-		why := fmt.Sprintf("the older rootd on %s could give the vote back to the removed member, and lose the quorum", strings.Join(older, ", "))
+		names := strings.Join(older, ", ")
+		why := fmt.Sprintf("the older rootd on %s could give the vote back to the removed member, and lose the quorum", names)
 		hint := fmt.Sprintf("finish the upgrade first; or run rootctl member demote %s --force, stop its rootd, wait 10 seconds, "+
 			"and run rootctl member remove %[1]s on another member", state.MemberName(id))
 		return nil, admin.Refuse(whatRemove, why, hint)
 	case others.needsMember() && votes(state, id):
-		return []string{fmt.Sprintf("it is %v and serves clients; do not stop it, because the quorum needs it until it is removed", status)}, nil
+		problem := fmt.Sprintf("it is %v and serves clients; do not stop it, because the quorum needs it until it is removed", status)
+		return []string{problem}, nil
 	}
 	return []string{fmt.Sprintf("it is %v and serves clients: stop it first", status)}, nil
 }
