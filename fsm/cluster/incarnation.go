@@ -124,6 +124,12 @@ func (i *Incarnation) SetEndpoints(ctx context.Context, endpoints []netip.AddrPo
 func (i *Incarnation) Announce(ctx context.Context) error {
 	for {
 		err := i.announce(ctx)
+		if errors.Is(err, fsm.ErrMemberRemoved) && i.calls != nil {
+			// The expulsion stops the member: it adds the hint, and waits for a command that has removed this member.
+			i.calls.expulsion.note(err)
+			<-ctx.Done()
+			return ctx.Err()
+		}
 		if err == nil || errors.Is(err, replica.ErrRefused) || ctx.Err() != nil {
 			return err
 		}
