@@ -185,8 +185,8 @@ type Dir struct {
 	Created    bool            // true if this call of Create made the directory
 	Warnings   []string        // for the operator, one sentence each; set by the caller
 
-	lock   *os.File   // nil after Read
-	spares *sync.Once // see SetContacts
+	lock   *os.File  // nil after Read
+	spares sync.Once // see SetContacts
 }
 
 // RaftDir is the directory of the log.
@@ -387,7 +387,7 @@ func Read(path string) (*Dir, error) {
 	if err := checkSuperseded(path); err != nil {
 		return nil, err
 	}
-	d := &Dir{Path: path, spares: new(sync.Once)}
+	d := &Dir{Path: path}
 	if d.Meta, err = readMeta(filepath.Join(path, FileMeta)); err != nil {
 		return nil, err
 	}
