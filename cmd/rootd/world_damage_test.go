@@ -90,7 +90,7 @@ func (d *damager) work(h *host) {
 // workAndHalt makes changes, and stops or kills a member. It returns what the changes have led to.
 func (d *damager) workAndHalt(h *host, quiet time.Duration) fsm.Mark {
 	d.work(h)
-	time.Sleep(d.randomBelow(2 * time.Second))
+	time.Sleep(time.Duration(d.IntN(2000)) * time.Millisecond)
 	d.older[h] = d.copyOf(h.dir, d.older[h])
 	d.work(h)
 	want := d.leader().cluster.View().State().Mark()
@@ -101,10 +101,6 @@ func (d *damager) workAndHalt(h *host, quiet time.Duration) fsm.Mark {
 		h.kill()
 	}
 	return want
-}
-
-func (d *damager) randomBelow(limit time.Duration) time.Duration {
-	return time.Duration(d.Int64N(int64(limit)))
 }
 
 // copyOf copies a directory to a new one, or over an earlier copy.
@@ -204,7 +200,7 @@ func TestDamageAlone(t *testing.T) {
 	t.Parallel()
 	withDamager(t, 1, func(d *damager) string {
 		h := d.hosts[0]
-		want := d.workAndHalt(h, d.randomBelow(2)*time.Second) // also a change that was acknowledged just now must stay
+		want := d.workAndHalt(h, time.Duration(d.IntN(2))*time.Second) // also a change that was acknowledged just now must stay
 		intact := d.copyOf(h.dir, "")
 		defer os.RemoveAll(intact)
 		what, outcome := d.damage(h), "served"

@@ -328,7 +328,7 @@ func (c *Cluster) makeParts() {
 	c.Locator.open()
 	c.Proposer = replica.NewProposer(replica.ProposerOptions{View: s.view, Log: c.Replica, Logger: s.logger, Locator: c.Locator, Member: s.id})
 	c.Incarnation.locator, c.Incarnation.next = c.Locator, c.Proposer
-	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost, repair: c.repair.Load}
+	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost, repair: &c.repair}
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
 	c.Readmission.votes, c.voting = c.Votes, c.Votes
 	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation}

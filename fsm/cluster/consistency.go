@@ -176,7 +176,8 @@ func (c *ConsistencyChecker) run(ctx context.Context) error {
 		}
 		before := c.latest.Swap(&v)
 		if v.Differs() && (before == nil || !before.Differs() || v.outvoted) {
-			c.logger.Error("state differs from that of other members", "index", v.Index, "hash", v.Mine.String(), "their_hash", v.Theirs.String())
+			c.logger.Error("state differs from that of other members",
+				"index", v.Index, "hash", v.Mine.String(), "their_hash", v.Theirs.String())
 		}
 		if v.outvoted {
 			return c.withdraw(ctx, v.describe("the majority's"))
@@ -209,8 +210,8 @@ func (c *ConsistencyChecker) check(ctx context.Context) verdict {
 		}
 	}
 	c.repairs.Store(&repairs)
-	isVoter, otherVoters, _ := quorumWithout(state, c.id)
-	return judge(ballot{c.name, isVoter, c.fsm.RecentHashes()}, others, otherVoters+bit(isVoter))
+	own := ballot{c.name, votes(state, c.id), c.fsm.RecentHashes()}
+	return judge(own, others, len(voterIDs(state)))
 }
 
 // askAll also asks members that are down by this member's state, because that may be the wrong one.

@@ -138,23 +138,6 @@ func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 	return &a, nil
 }
 
-// quorumWithout counts the other voters, and how many of them are up. votes reports whether the member itself is a voter.
-func quorumWithout(s *fsm.State, id table.MemberID) (votes bool, others, up int) {
-	for _, v := range s.Voters.Servers {
-		switch voter := fsm.ServerMember(v.ID); {
-		case !v.Voter:
-		case voter == id:
-			votes = true
-		default:
-			others++
-			if voter != 0 && s.StatusOf(voter) == fsm.StatusUp {
-				up++
-			}
-		}
-	}
-	return votes, others, up
-}
-
 // Attached counts the peers that are attached to a member.
 func Attached(ctx context.Context, state *fsm.State, id table.MemberID) (n int) {
 	EachPeer(ctx, state, func(r *table.Record) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,7 +37,7 @@ type Readmission struct {
 	votes   *Votes
 	servers *replica.Membership
 	lost    *lostLogs
-	repair  func() *datadir.Repair // the last one of this member, or nil
+	repair  *atomic.Pointer[datadir.Repair] // the last one of this member, or nil
 }
 
 const (
@@ -174,7 +175,7 @@ func (r *Readmission) voteless(ctx context.Context, others []*other) bool {
 	ctx, cancel := context.WithTimeout(ctx, 2*presenceEvery)
 	defer cancel()
 	var q readmission
-	if repair := r.repair(); repair.Unfinished() {
+	if repair := r.repair.Load(); repair.Unfinished() {
 		q.Repair = repair
 	}
 	for _, o := range others {
@@ -243,7 +244,7 @@ func (r *Readmission) mayBegin(ctx context.Context, q readmission) error {
 // them, so this member remembers all that the other has forgotten.
 func (r *Readmission) isOnlyPartner(q readmission) bool {
 	servers, err := r.log.replica.Servers()
-	if err != nil || r.repair().Unfinished() || r.calls.presence.flag(&r.calls.presence.stale) {
+	if err != nil || r.repair.Load().Unfinished() || r.calls.presence.flag(&r.calls.presence.stale) {
 		return false
 	}
 	var voters []table.MemberID
@@ -258,8 +259,7 @@ func (r *Readmission) isOnlyPartner(q readmission) bool {
 
 // votes reports whether a member votes, by the last committed configuration that is known here.
 func votes(s *fsm.State, id table.MemberID) bool {
-	voter, _, _ := quorumWithout(s, id)
-	return voter
+	return slices.Contains(voterIDs(s), id)
 }
 
 // takeVote takes the vote of a member whose log is gone, at the leader. It can be repeated.

@@ -283,6 +283,17 @@ func connectedPair() (a, b *raft.InmemTransport) {
 	return a, b
 }
 
+// Raft reads the log again whenever it starts, and would panic.
+func TestDamageBeforeRaftStarts(t *testing.T) {
+	var disk garblingStore
+	n := open(t, newHistory(t).stopped, "a", func(o *replica.Options) { o.WrapStore(disk.wrap) })
+	_, last := n.Bounds()
+	disk.index.Store(last - 3)
+	if err := n.Run(t.Context()); !errors.Is(err, replica.ErrDamaged) {
+		t.Errorf("Run: %v", err)
+	}
+}
+
 // garblingStore returns one entry with another type.
 type garblingStore struct {
 	replica.Store

@@ -133,7 +133,7 @@ type run struct {
 	ended  chan struct{} // closed after the shutdown
 }
 
-// Open opens the replica in o.Dir and brings o.FSM to the last entry known to be committed. If the error is a [*Damage], o.FSM is unchanged.
+// Open opens the replica in o.Dir and brings o.FSM to the last entry known to be committed. After a [*Damage], o.FSM is unchanged.
 func Open(o Options) (*Replica, error) {
 	o = o.withDefaults()
 	if _, ok := o.Transport.(raft.WithPreVote); !ok {
@@ -277,10 +277,9 @@ func (r *Replica) Run(ctx context.Context) error {
 	helpers.Go(func() { r.transport.receive(helping) })
 	defer helpers.Wait()
 	defer stopHelpers()
-	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
 	for {
 		t := r.startTiming()
-		node, err := raft.NewRaft(r.config(t), machine, log, r.newElectionStore(), r.stores.snapshots, r.transport)
+		node, err := r.startRaft(t)
 		if err != nil {
 			r.transport.close()
 			return errors.Join(fmt.Errorf("start raft in %s: %w", r.opts.Dir, err), r.stores.close())
@@ -321,6 +320,20 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		return err
 	}
+}
+
+// startRaft starts Raft. That reads the entries after the snapshot, and panics with the error for one that was damaged since Open.
+func (r *Replica) startRaft(t Timing) (node *raft.Raft, err error) {
+	defer func() {
+		p := recover()
+		if damage, ok := p.(*Damage); ok {
+			err = damage
+		} else if p != nil {
+			panic(p)
+		}
+	}()
+	machine, log := notifyingFSM{r.opts.FSM, r}, notifyingLog{r.stores.log, r}
+	return raft.NewRaft(r.config(t), machine, log, r.newElectionStore(), r.stores.snapshots, r.transport)
 }
 
 // shutdown refuses new calls, waits a moment for running ones, and shuts Raft down.

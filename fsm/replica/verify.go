@@ -201,7 +201,7 @@ func isPlausible(e *raft.Log) bool {
 	return false
 }
 
-// openReadOnly opens raft.db if it passes the check. A file that is missing, or was cut short by a crash at its creation, is an empty store.
+// openReadOnly opens raft.db if it passes the check. A file that is missing or empty, as after a crash at its creation, is an empty store.
 func openReadOnly(path string, check func(string, *bbolt.Tx) error) (_ store, closeDB func(), err error) {
 	options := &bbolt.Options{ReadOnly: true, Timeout: lockTimeout}
 	var db *raftboltdb.BoltStore

@@ -172,8 +172,8 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	if err := replica.Seed(replica.SeedOptions{
-		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: w.fsm, Term: w.survey.Term + 1, Last: max(w.survey.Last, w.plan.Reached),
-		Now: now.UnixMilli(), Commands: commands,
+		Dir: dir, ID: fmt.Sprint(w.self.id), Address: w.self.address, FSM: w.fsm, Term: w.survey.Term + 1,
+		Last: max(w.survey.Last, w.plan.Reached), Now: now.UnixMilli(), Commands: commands,
 	}); err != nil {
 		d.DropRaftDir()
 		return nil, err
