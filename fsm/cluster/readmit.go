@@ -267,11 +267,11 @@ func (r *Readmission) takeVote(ctx context.Context, id table.MemberID) error {
 	if r.servers == nil || !r.lost.has(id, r.view.State()) {
 		return &rpc.Error{Code: rpc.CodeRefused, Text: "it does not report its log as gone"}
 	}
-	server := pki.MemberID(id).String()
-	if err := r.servers.CheckRemove(server); err != nil {
+	err := r.servers.Demote(ctx, pki.MemberID(id).String())
+	if errors.Is(err, replica.ErrQuorum) {
 		return &rpc.Error{Code: rpc.CodeRefused, Text: err.Error()}
 	}
-	if err := r.log.replica.Demote(ctx, server); err != nil {
+	if err != nil {
 		return err
 	}
 	r.logger.Warn("member may begin with an empty log", "member", r.view.State().MemberName(id))
