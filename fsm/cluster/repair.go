@@ -36,7 +36,7 @@ func (c *Cluster) openLog(ctx context.Context, o replica.Options) error {
 	switch {
 	case repair.Unfinished() && (repair.Step == datadir.RepairWaiting || dir.LogIsGone()):
 		// The repair was interrupted before there was a new log.
-	case !dir.HasRun() && c.hasContacts():
+	case !dir.HasRun() && dir.Meta.Grown && c.hasContacts():
 		repair = nil // no file shows what happened to the log, so an operator must decide
 	default:
 		existing := o

@@ -112,6 +112,10 @@ var scenarios = map[string]scenario{
 			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
 			{at: "sudo rootctl member show", on: "fra1", until: "203.0.113.9:9993"},
 		}},
+		{"docs/repair.md", []step{
+			{at: "sudo rootctl member demote", replace: []string{"ams1", "lon1 --force"}},
+			{at: "sudo rootctl member auto", replace: []string{"ams1", "lon1"}},
+		}},
 		{"docs/steering.md", []step{
 			{at: "sudo rootctl explain", do: func(r *reader) {
 				d := r.devices(1)[0]
