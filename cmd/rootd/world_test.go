@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"os"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -34,6 +35,15 @@ type world struct {
 
 	talking sync.Mutex         // guards carried
 	carried map[uint64]*device // senders of relayed packets, by packet ID
+}
+
+// worldsMemory limits the heap of the tests. A member that has ended is freed only by the second collection. With the high GOGC of make
+// test, a world that restarts members often would otherwise multiply its heap from one collection to the next.
+const worldsMemory = 3 << 30
+
+func TestMain(m *testing.M) {
+	debug.SetMemoryLimit(worldsMemory)
+	m.Run()
 }
 
 // inWorld runs f in a synctest bubble with a world that has members in the given cities. nil puts all members in one city. Worlds run in
