@@ -88,12 +88,12 @@ func (d *damager) work(h *host) {
 }
 
 // workAndHalt makes changes, and stops or kills a member. It returns what the changes have led to.
-func (d *damager) workAndHalt(h *host, quiet time.Duration) fsm.Mark {
+func (d *damager) workAndHalt(h *host, quiet time.Duration) fsm.Hash {
 	d.work(h)
 	time.Sleep(time.Duration(d.IntN(2000)) * time.Millisecond)
 	d.older[h] = d.copyOf(h.dir, d.older[h])
 	d.work(h)
-	want := d.leader().cluster.View().State().Mark()
+	want := d.leader().cluster.View().State().Contents()
 	time.Sleep(quiet)
 	if d.IntN(3) == 0 {
 		h.stop()
@@ -181,11 +181,11 @@ func (d *damager) damage(h *host) (what string) {
 }
 
 // servesOnly waits until the cluster is healthy. Whenever the member answers clients meanwhile, it must have the wanted state.
-func (d *damager) servesOnly(h *host, want fsm.Mark, what string) {
+func (d *damager) servesOnly(h *host, want fsm.Hash, what string) {
 	d.Helper()
 	d.until("the cluster is healthy after "+what, 2*time.Minute, func() bool {
 		c := h.running().cluster
-		if !c.Fenced() && c.View().State().Mark() != want {
+		if !c.Fenced() && c.View().State().Contents() != want {
 			d.Fatalf("%s serves a wrong state: %s", h.name, what)
 		}
 		if halted := c.View().State().Halted; halted != "" {

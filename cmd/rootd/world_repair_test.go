@@ -131,14 +131,14 @@ func TestTwoThatDiffer(t *testing.T) {
 // The second of two voters is damaged, so there is no leader that could take its vote.
 func TestOneOfTwoIsDamaged(t *testing.T) {
 	inWorld(t, 1, 2, nil, func(w *world) {
-		want := w.lan(w.Context()).leader().cluster.View().State().Mark()
+		want := w.lan(w.Context()).leader().cluster.View().State().Contents()
 		for _, h := range w.hosts {
 			h.kill()
 			w.emptyDatabase(h)
 			w.until("there is no leader", time.Minute, func() bool { return w.leads() == nil })
 			h.start()
 			w.settle()
-			if h.running().cluster.View().State().Mark() != want {
+			if h.running().cluster.View().State().Contents() != want {
 				w.Errorf("%s has another state", h.name)
 			}
 			w.allName(h, "is repaired")
@@ -168,13 +168,13 @@ func TestTwoOfThreeAreDamaged(t *testing.T) {
 // A member that is killed before its new log has caught up serves nothing of that log, and needs no person.
 func TestKilledDuringARepair(t *testing.T) {
 	inWorld(t, 1, 3, nil, func(w *world) {
-		want := w.lan(w.Context()).leader().cluster.View().State().Mark()
+		want := w.lan(w.Context()).leader().cluster.View().State().Contents()
 		h := w.follower()
 		h.kill()
 		w.emptyDatabase(h)
 		for pause := time.Duration(0); pause < 3*time.Second; pause = 2*pause + 20*time.Millisecond {
 			h.start()
-			if c := h.running().cluster; !c.Fenced() && c.View().State().Mark() != want {
+			if c := h.running().cluster; !c.Fenced() && c.View().State().Contents() != want {
 				w.Fatalf("it serves a part of the log, %v after a start", pause)
 			}
 			time.Sleep(pause)

@@ -460,6 +460,7 @@ func TestRemovalIsInterrupted(t *testing.T) {
 			if victim != leaver {
 				r.pause(5 * time.Second)
 				victim.start()
+				r.until(victim.name+" is up again", time.Minute, func() bool { return victim.running().cluster.Epoch() != 0 })
 			}
 			running.Wait()
 			if victim == leaver && slices.Contains(voterNames(stays.running().cluster.View().State()), leaver.name) {

@@ -58,6 +58,7 @@ func (p *Publisher) run(ctx context.Context) error {
 		if _, err := p.log.Propose(ctx, &fsm.PublishPlanet{World: w.AppendBinary(nil)}); err != nil {
 			p.logger.Warn("planet not published", "error", err)
 		}
+		p.incarnation.moved.Store(true) // look once more: the last other member may have been removed meanwhile
 		wanted = nil
 	}
 	return nil
