@@ -148,9 +148,10 @@ func (s *State) idFree(id table.MemberID) bool {
 }
 
 // Reachable returns which public endpoints of a member the others probed and which answered, by the latest reports, one bit each.
+// The last report of a member that is down does not count.
 func (s *State) Reachable(id table.MemberID) (asked, answered uint32) {
 	for i := range s.Members {
-		if h := s.Members[i].Health; h != nil {
+		if h := s.Members[i].Health; h != nil && s.Members[i].Status != StatusDown {
 			for _, p := range h.Probes {
 				if p.Member == id {
 					asked |= p.Asked

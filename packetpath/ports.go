@@ -37,6 +37,17 @@ func endpointFor(state *fsm.State, id table.MemberID, v6 bool, port uint16) (net
 	if to, ok := state.PublishedPort(m, v6, port); ok && answers(state, m, to) {
 		return to, true
 	}
+	return firstEndpoint(state, m, v6)
+}
+
+// firstEndpoint returns the first published endpoint of a member in a family that clients reach, or else the first one.
+func firstEndpoint(state *fsm.State, m *fsm.Member, v6 bool) (netip.AddrPort, bool) {
+	unreached := state.Unreached(m)
+	for i, ep := range m.Endpoints {
+		if unreached>>i&1 == 0 && ep.Addr().Is4() != v6 && state.Lists(ep.Addr()) {
+			return ep, true
+		}
+	}
 	return state.PublishedEndpoint(m, v6)
 }
 
@@ -45,18 +56,17 @@ func (r *Root) ownEndpoint(at *path, v6 bool) (netip.AddrPort, bool) {
 	return endpointFor(r.view.State(), r.member, v6, r.arrivedBy(at))
 }
 
-// answers reports whether other members reach an endpoint of m, or have not tried.
+// answers reports whether clients reach an endpoint of m, as far as the log knows.
 func answers(state *fsm.State, m *fsm.Member, ep netip.AddrPort) bool {
 	i := slices.Index(m.Endpoints, ep)
-	asked, answered := state.Reachable(m.ID)
-	return i < 0 || asked>>i&1 == 0 || answered>>i&1 != 0
+	return i < 0 || state.Unreached(m)>>i&1 == 0
 }
 
 // allPorts returns the endpoints of a member for a client whose port is unknown. The member's first endpoint comes last, because a client
 // that reaches all of them keeps the last one.
 func allPorts(state *fsm.State, m *fsm.Member, v6 bool) iter.Seq[netip.AddrPort] {
 	return func(yield func(netip.AddrPort) bool) {
-		first, ok := state.PublishedEndpoint(m, v6)
+		first, ok := firstEndpoint(state, m, v6)
 		if !ok {
 			return
 		}

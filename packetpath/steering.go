@@ -43,10 +43,15 @@ func (r *Root) rulesOf(state *fsm.State) *rules {
 	return next
 }
 
-// sameRules reports whether two states have the same steering rules. The log replaces the slice of members when one of them changes.
+// sameRules reports whether two states have the same steering rules. The log replaces a slice when one of its elements changes.
 func sameRules(a, b *fsm.State) bool {
-	return len(a.Members) == len(b.Members) && (len(a.Members) == 0 || &a.Members[0] == &b.Members[0]) && a.HealthTime == b.HealthTime &&
-		a.Settings.MemberSuspectAfter == b.Settings.MemberSuspectAfter && a.Settings.Steering == b.Settings.Steering
+	return sameSlice(a.Members, b.Members) && a.HealthTime == b.HealthTime &&
+		a.Settings.MemberSuspectAfter == b.Settings.MemberSuspectAfter && a.Settings.Steering == b.Settings.Steering &&
+		sameSlice(a.Documents, b.Documents)
+}
+
+func sameSlice[T any](a, b []T) bool {
+	return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0])
 }
 
 func (c *rules) compile() {
@@ -90,18 +95,9 @@ func steerMembers(state *fsm.State) []steer.Member {
 	return ms
 }
 
-// unreached reports, by family, whether other members probed the public endpoints of a member and got no answer.
+// unreached reports, by family, whether a member gets no clients because they cannot reach it. It never counts all members.
 func unreached(state *fsm.State, m *fsm.Member) (v4, v6 bool) {
-	asked, answered := state.Reachable(m.ID)
-	var mask4, mask6 uint32
-	for i, ep := range m.Endpoints {
-		if ep.Addr().Is4() {
-			mask4 |= 1 << i
-		} else {
-			mask6 |= 1 << i
-		}
-	}
-	return asked&mask4 != 0 && answered&mask4 == 0, asked&mask6 != 0 && answered&mask6 == 0
+	return state.ClosedIn(m, false), state.ClosedIn(m, true)
 }
 
 // steerPeer fills p for a peer in a family, from the record in w. It assigns the fields one by one: the compiler would copy a composite

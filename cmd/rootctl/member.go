@@ -28,6 +28,7 @@ func newMemberList(e *env) *cobra.Command {
 		Short: "List the members with status, role and version",
 		Long: "list prints the members as the answering member sees them.\n\n" +
 			"STATUS is joining (admitted but never started), up, suspect (no report for a moment) or down (its clients have moved). " +
+			"\"up unreachable\" means that clients cannot reach one of its endpoints. " +
 			"\"down without its log\" means that it runs and waits for rootctl member readmit. ROLE is leader, voter or nonvoter (catching up or standby). LAG is the number of log entries that it has not applied.",
 		Example: "  rootctl member list\n  rootctl member list -o json | jq -r '.members[] | select(.status != \"up\").name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -50,6 +51,11 @@ func (e *env) printMembers(m *admin.Members) {
 			strconv.Itoa(int(o.Epoch)), applied, lag, ago(e.now(), o.LastReport))
 	}
 	e.printFailovers(m.Rescues)
+	for i := range m.Members {
+		if o := &m.Members[i]; len(o.Unreached) > 0 {
+			e.note("! %s", admin.UnreachedText(o.Name, o.Unreached))
+		}
+	}
 	for _, text := range m.Notices {
 		e.note("! %s", text)
 	}
@@ -77,6 +83,9 @@ func (e *env) printFailovers(all []admin.Rescue) {
 func statusText(m *admin.Member) string {
 	if m.LogGone {
 		return m.Status + " without its log"
+	}
+	if len(m.Unreached) > 0 {
+		return m.Status + " unreachable"
 	}
 	if m.Drain != "" {
 		return m.Status + " " + m.Drain

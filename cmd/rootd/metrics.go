@@ -254,6 +254,8 @@ func clusterMetrics(all *metrics) {
 	}
 
 	add("members", gauge, "Members by status.", []string{"status"}, func(m *member) []sample { return membersByStatus(m.cluster.View().State()) })
+	add("endpoint_unreached", gauge, "1 for each endpoint of a running member that clients cannot reach.",
+		[]string{"member", "address"}, (*member).unreachedSamples)
 	add("fenced", gauge, "1 if this member does not answer clients, because the cluster considers it dead or because it is still catching up.", nil, func(m *member) []sample {
 		return one(yes(m.cluster.Fenced()))
 	})

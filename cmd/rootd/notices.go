@@ -47,6 +47,39 @@ func memberNotices(state *fsm.State) (notices, down []string) {
 	return append(notices, cluster.QuorumNotices(state)...), down
 }
 
+// endpointNotices returns a sentence for each member whose endpoints are not all reached.
+func (m *member) endpointNotices(state *fsm.State) (all []string) {
+	for i := range state.Members {
+		o := &state.Members[i]
+		if unreached := cluster.Unreached(state, o); len(unreached) > 0 {
+			all = append(all, admin.UnreachedText(o.Name, unreached))
+		}
+		for _, endpoint := range o.Endpoints {
+			if o.Status == fsm.StatusUp && state.EndpointNote(o.ID, endpoint).Verdict == fsm.EndpointNoProbe {
+				all = append(all, fmt.Sprintf("member %s answers its clients at %s, but not the other members: "+
+					"new clients may be shut out, too; open UDP port %d to everybody", o.Name, endpoint, endpoint.Port()))
+			}
+		}
+	}
+	for _, endpoint := range m.steering.Deserted() {
+		all = append(all, fmt.Sprintf("all clients at %s fell silent at once: if they are online, open UDP port %d in the firewall", endpoint, endpoint.Port()))
+	}
+	return all
+}
+
+// unreachedSamples returns a sample for each endpoint of each member.
+func (m *member) unreachedSamples() (all []sample) {
+	state := m.cluster.View().State()
+	for i := range state.Members {
+		o := &state.Members[i]
+		unreached := cluster.Unreached(state, o)
+		for _, endpoint := range o.Endpoints {
+			all = append(all, sample{value: yes(slices.Contains(unreached, endpoint)), labels: []string{o.Name, endpoint.String()}})
+		}
+	}
+	return all
+}
+
 // upgradeNotices returns what is unfinished or has failed in upgrades.
 func (m *member) upgradeNotices(state *fsm.State) []string {
 	all := unfinishedUpgrade(state)

@@ -32,8 +32,9 @@ type earth struct {
 	next   int             // number of the next place
 	cuts   map[[2]int]bool // from, to: places
 	stalls map[int]time.Time
-	loss   float64 // share of datagrams between members that is lost
-	bad    float64 // share of all datagrams that is lost
+	loss   float64  // share of datagrams between members that is lost
+	bad    float64  // share of all datagrams that is lost
+	drops  firewall // nil: none
 }
 
 // place is the location of a host or client. Each has a unique number.
@@ -85,6 +86,9 @@ func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 	if a.member != b.member && e.shut != 0 && (a.member && from.Port() == e.shut || b.member && to.Port() == e.shut) {
 		f.Drop = true
 	}
+	if e.drops != nil && e.drops(from, to, a.member && b.member) {
+		f.Drop = true
+	}
 	now := time.Now()
 	for _, p := range [...]place{a, b} {
 		if until := e.stalls[p.number]; until.After(now) {
@@ -92,6 +96,15 @@ func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 		}
 	}
 	return f
+}
+
+// firewall reports whether a datagram is dropped.
+type firewall func(from, to netip.AddrPort, betweenMembers bool) bool
+
+func (e *earth) setFirewall(drops firewall) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.drops = drops
 }
 
 // setLoss sets the share of packets between members that is lost. TCP retransmits them.

@@ -111,6 +111,7 @@ type Cluster struct {
 	*Idempotency
 	*Locator
 	Roots       *OtherRoots
+	Witnesses   *Witnesses
 	Consistency *ConsistencyChecker
 	FSM         *fsm.FSM
 	Replica     *replica.Replica
@@ -322,6 +323,7 @@ func (c *Cluster) makeParts() {
 	c.Auditor = openAuditor(s, o.Dir)
 	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString())}
 	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
+	c.Witnesses = &Witnesses{self: s, root: o.Dir.Identity.Identity, prober: p}
 	c.Roots.client.UseIdentity(o.Dir.Identity)
 	c.Membership = &Membership{self: s, dir: o.Dir, incarnation: c.Incarnation, lost: lost, roots: c.Roots, operations: c.Operations}
 	c.Locator = &Locator{self: s, o: o.Places, members: c.Membership, reload: o.Platform.Reload, changed: func() { c.Proposer.Relocate() }}
@@ -350,7 +352,7 @@ func (c *Cluster) makeParts() {
 		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
 	}
 	c.supervisor = replica.NewSupervisor(replica.SupervisorOptions{View: s.view, Log: c.Replica, Logger: s.logger, Self: c.health.latest})
-	c.health.supervisor = c.supervisor
+	c.health.supervisor, c.Witnesses.health = c.supervisor, c.health
 	c.detector = &detector{self: s, link: c.Network.Link, began: map[table.MemberID]seen{}}
 	c.Log.handleCalls()
 	c.Authority.handleCalls()
@@ -359,6 +361,7 @@ func (c *Cluster) makeParts() {
 	c.Readmission.handleCalls()
 	c.JoinHandler.handleCalls()
 	c.health.handleCalls()
+	c.Witnesses.handleCalls()
 	c.timekeeper.handleCalls()
 	c.detector.handleCalls()
 	c.Presence.handleCalls()

@@ -126,7 +126,11 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	p := fsm.Probe{Member: o.ID}
-	for _, found := range h.prober.probe(ctx, h.root, h.prober.reachable(o.Endpoints)) {
+	me, isMember := h.view.State().Member(h.id)
+	for _, found := range h.prober.probe(ctx, h.root, h.prober.routed(o.Endpoints)) {
+		if !found.OK && isMember && !silenceCounts(me, found.Endpoint) {
+			continue
+		}
 		bit := uint32(1) << slices.Index(o.Endpoints, found.Endpoint)
 		p.Asked |= bit
 		if found.OK {
@@ -142,6 +146,13 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.probes[o.ID] = p
+}
+
+// updateProbe takes the result of a probe out of turn.
+func (h *health) updateProbe(member table.MemberID, asked, answered uint32) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.probes[member] = fsm.Probe{Member: member, Asked: asked, Answered: answered, RTT: h.probes[member].RTT}
 }
 
 func (h *health) keepProbesOf(members []fsm.Member) {

@@ -48,7 +48,8 @@ type Incarnation struct {
 	leaving atomic.Bool // a normal shutdown has begun
 	moved   atomic.Bool // the configuration or the machine has changed the endpoints
 
-	outdated atomic.Bool // see setOutdated
+	outdated atomic.Bool  // see setOutdated
+	entering atomic.Int32 // changes of the epoch that this member has begun and not finished
 
 	followed atomic.Pointer[[]netip.AddrPort] // see SetEndpoints; nil: never called
 
@@ -209,8 +210,30 @@ func (i *Incarnation) mayResume(me *fsm.Member) bool {
 // begin puts a new epoch into the log: attachments of older ones are stale from that entry on.
 func (i *Incarnation) begin(ctx context.Context) error { return i.enter(ctx, i.up()) }
 
+// downFor is how long a member stays down in [Incarnation.Renew], so that the previous release notices it.
+const downFor = 300 * time.Millisecond
+
+// Renew begins a new epoch while the member runs. Clients that still answer here stay, and the others fail over. If down is set, the log
+// declares the member down first: then all clients fail over at once, also to members of the previous release.
+func (i *Incarnation) Renew(ctx context.Context, down bool) error {
+	if i.leaving.Load() || i.fenced.Load() {
+		return errors.New("this member is not up")
+	}
+	i.entering.Add(1)
+	defer i.entering.Add(-1)
+	if down && len(OthersUp(i.view.State(), i.id)) > 0 {
+		if _, err := i.log.Propose(ctx, &fsm.MemberDown{ID: i.id, Epoch: i.Epoch(), Cause: fsm.DownStopped}); err != nil {
+			return err
+		}
+		wait.For(ctx, downFor)
+	}
+	return i.begin(ctx)
+}
+
 // enter proposes the start of this incarnation, and takes the epoch from the result.
 func (i *Incarnation) enter(ctx context.Context, start fsm.Command) error {
+	i.entering.Add(1)
+	defer i.entering.Add(-1)
 	before, known := i.view.State().Member(i.id)
 	r, err := i.log.Propose(ctx, start)
 	if err != nil {
@@ -270,6 +293,9 @@ func (i *Incarnation) pass(observations []fsm.Observation) {
 func (i *Incarnation) watch(ctx context.Context) error {
 	for wait.For(ctx, followEvery) {
 		s := i.view.State()
+		if i.entering.Load() > 0 {
+			continue // the log may show the new epoch before this member has it
+		}
 		self, ok := s.Member(i.id)
 		epoch := i.epoch.Load()
 		// The member has caught up when its log has the start of this incarnation.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strconv"
 	"time"
@@ -98,7 +99,27 @@ func (m *Membership) describe(state *fsm.State, o *fsm.Member, leader string) ad
 	for i, e := range o.Endpoints {
 		a.Reach = append(a.Reach, admin.Reach{Endpoint: e, Asked: asked>>i&1 == 1, OK: answered>>i&1 == 1})
 	}
+	a.Unreached = Unreached(state, o)
 	return a
+}
+
+// probesSettle is how long after the start of a member the log may have probes from the time when it was down.
+const probesSettle = 2 * probeEvery
+
+// Unreached returns the endpoints of a running member that clients cannot reach, for operators.
+func Unreached(state *fsm.State, m *fsm.Member) (all []netip.AddrPort) {
+	if state.StatusOf(m.ID) != fsm.StatusUp {
+		return nil
+	}
+	unreached := state.Unreached(m)
+	settled := state.HealthTime-m.Up > probesSettle.Milliseconds()
+	for i, endpoint := range m.Endpoints {
+		judged := state.EndpointNote(m.ID, endpoint).Verdict != fsm.EndpointOpen
+		if unreached>>i&1 != 0 && (judged || settled) {
+			all = append(all, endpoint)
+		}
+	}
+	return all
 }
 
 // DrainName returns the admin API's name for the state of a drain.

@@ -275,6 +275,11 @@ func (p *prober) reachable(all []netip.AddrPort) []netip.AddrPort {
 	})
 }
 
+// routed returns the endpoints to which this machine has a route. A member listens on IPv6 by default, even without an address.
+func (p *prober) routed(all []netip.AddrPort) []netip.AddrPort {
+	return slices.DeleteFunc(slices.Clone(all), func(e netip.AddrPort) bool { return !p.hello.HasRoute(e) })
+}
+
 // probe waits at each endpoint for an answer that only the owner of the identity can give.
 func (p *prober) probe(ctx context.Context, root vl1.Identity, endpoints []netip.AddrPort) []join.Probe {
 	found := make([]join.Probe, len(endpoints))

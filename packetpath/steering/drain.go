@@ -92,7 +92,8 @@ func (s *Steering) Active(ctx context.Context) (map[string]int, error) {
 func openTo(state *fsm.State, from table.MemberID) (names []string) {
 	for i := range state.Members {
 		m := &state.Members[i]
-		if m.ID != from && state.StatusOf(m.ID) == fsm.StatusUp && !m.Draining() && m.Planet4+m.Planet6 != 0 {
+		reached := m.Planet4 != 0 && !state.ClosedIn(m, false) || m.Planet6 != 0 && !state.ClosedIn(m, true)
+		if m.ID != from && state.StatusOf(m.ID) == fsm.StatusUp && !m.Draining() && reached {
 			names = append(names, m.Name)
 		}
 	}
@@ -110,7 +111,7 @@ func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admi
 	}
 	if on {
 		if len(openTo(state, o.ID)) == 0 {
-			return nil, admin.Refuse(what, "no other member that is up, published in the planet and not draining could take its peers",
+			return nil, admin.Refuse(what, "no other member that is up, published in the planet, reachable and not draining could take its peers",
 				"see rootctl member list and rootctl planet status")
 		}
 		if err := s.mayDrain(ctx, what, o, opts); err != nil {

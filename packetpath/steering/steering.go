@@ -34,6 +34,7 @@ const (
 type Steering struct {
 	root     *packetpath.Root
 	failover *packetpath.Failover // nil: this root is alone
+	checker  *endpointChecker
 	cluster  *cluster.Cluster
 	dir      *datadir.Dir
 	log      *slog.Logger
@@ -46,7 +47,7 @@ var (
 
 // New returns the control side of a packet path. Call it before [cluster.Cluster.Run].
 func New(root *packetpath.Root, c *cluster.Cluster, dir *datadir.Dir, log *slog.Logger) *Steering {
-	s := &Steering{root: root, cluster: c, dir: dir, log: log}
+	s := &Steering{root: root, cluster: c, dir: dir, log: log, checker: newEndpointChecker(root, c, log)}
 	if c.Network == nil {
 		return s
 	}
@@ -62,11 +63,13 @@ func New(root *packetpath.Root, c *cluster.Cluster, dir *datadir.Dir, log *slog.
 	return s
 }
 
-// Run reconnects the peers that this member served before it started, and brings the peers of dead members here, until ctx ends.
+// Run reconnects the peers that this member served before it started, checks that clients reach its endpoints, and brings the peers of
+// dead members here, until ctx ends.
 func (s *Steering) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { s.reconnect(ctx) })
+	wg.Go(func() { s.checker.run(ctx) })
 	if s.failover != nil {
 		s.failover.Run(ctx)
 	}

@@ -34,6 +34,14 @@ groups:
           summary: "A member of root {{ $labels.root }} is down"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdmemberdown
 
+      - alert: RootdEndpointUnreached
+        expr: max by (root, member, address) (rootd_endpoint_unreached) == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot reach member {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdendpointunreached
+
       - alert: RootdLogHalted
         expr: rootd_log_halted == 1
         for: 1m

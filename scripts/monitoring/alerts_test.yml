@@ -42,6 +42,16 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdMemberDown"}', value: 1}]
 
+  - name: RootdEndpointUnreached
+    interval: 1m
+    input_series:
+      - series: 'rootd_endpoint_unreached{member="ams1",address="203.0.113.2:9993",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdEndpointUnreached"}', value: 1}]
+
   - name: RootdLogHalted
     interval: 1m
     input_series:

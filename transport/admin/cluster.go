@@ -230,6 +230,7 @@ type Member struct {
 	KeyHash      string           `json:"key_hash,omitempty"`   // SHA-256 of its node key, hexadecimal
 	Health       *Health          `json:"health,omitempty"`     // nil = it has not reported yet
 	Reach        []Reach          `json:"reach,omitzero"`
+	Unreached    []netip.AddrPort `json:"unreached,omitzero"` // endpoints that clients cannot reach
 }
 
 // Health is the last report of a member about itself.

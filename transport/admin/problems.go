@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"fmt"
+	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -79,10 +82,25 @@ func (m *Member) problem() Problem {
 		p.ID, p.Bad, p.Text = "silent", true, m.Name+" is silent."
 	case m.Status == StatusJoining:
 		p.ID, p.Text, p.Command = "unstarted", m.Name+" has joined, but was never started.", "systemctl start rootd"
+	case len(m.Unreached) > 0:
+		p.ID, p.Bad, p.Text = "unreached", true, Sentence(UnreachedText(m.Name, m.Unreached))
 	case m.Drain == DrainDraining:
 		p.ID, p.Text, p.Command = ProblemDrained, m.Name+" takes no clients, because it was drained.", "rootctl member undrain "+m.Name
 	}
 	return p
+}
+
+// UnreachedText reports endpoints of a member that clients cannot reach, and the fix.
+func UnreachedText(member string, endpoints []netip.AddrPort) string {
+	var where, ports []string
+	for _, e := range endpoints {
+		where = append(where, e.String())
+		if port := strconv.Itoa(int(e.Port())); !slices.Contains(ports, port) {
+			ports = append(ports, port)
+		}
+	}
+	return fmt.Sprintf("clients cannot reach member %s at %s: open UDP port %s in its firewall, in both directions",
+		member, strings.Join(where, " and "), strings.Join(ports, " and "))
 }
 
 // Sentence returns a problem or warning of [Status] as a sentence. The name of a setting at its start stays as it is.

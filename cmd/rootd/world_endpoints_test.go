@@ -1,0 +1,145 @@
+package main
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm/cluster"
+)
+
+// withClients runs f with members of Alice, one of Bob, and clients of a current version behind NATs.
+func withClients(t *testing.T, members int, ports []uint16, f func(*twoRoots)) {
+	t.Helper()
+	const clients = 12
+	inFleetOn(t, func(e *earth) { e.ports = ports }, 1, make([]int, members), []int{0}, clients, func(fleet *twoRoots) {
+		fleet.set("steering", "off")
+		fleet.addClients(clients, []string{"1.14"}, 1, func(int) bool { return true })
+		f(fleet)
+	})
+}
+
+// notices returns what the status of a member says about endpoints.
+func (h *host) notices() string {
+	m := h.running()
+	return strings.Join(m.endpointNotices(m.cluster.View().State()), "\n")
+}
+
+// unreached returns the endpoints of a member that the leader lists as unreached.
+func (h *host) unreached() []netip.AddrPort {
+	state := h.w.leader().cluster.View().State()
+	m, _ := state.Member(h.running().cluster.ID())
+	return cluster.Unreached(state, m)
+}
+
+// route returns the endpoint of w to which the client sends its packets.
+func (g *simClient) route(w *world) (at netip.AddrPort) {
+	g.ask(func() { at, _ = g.c.Route(w.root().Address, g.env.Now) })
+	return at
+}
+
+// untilLeft waits until all clients of an endpoint are served at others.
+func (f *twoRoots) untilLeft(w *world, at netip.AddrPort, limit time.Duration) {
+	f.Helper()
+	began := time.Now()
+	clients := slices.DeleteFunc(slices.Clone(f.clients), func(g *simClient) bool { return g.route(w) != at })
+	if len(clients) == 0 {
+		f.Fatalf("%v has no clients", at)
+	}
+	f.until("the clients are served at other endpoints", limit, func() bool {
+		return !slices.ContainsFunc(clients, func(g *simClient) bool { return g.route(w) == at || !g.served(w, began) })
+	})
+	f.logEvent("%d clients have left %v after %v", len(clients), at, time.Since(began))
+}
+
+// busiestEndpoint returns the endpoint of a member that most clients use.
+func (f *twoRoots) busiestEndpoint(h *host) netip.AddrPort {
+	users := map[netip.AddrPort]int{}
+	for _, g := range f.clients {
+		users[g.route(h.w)]++
+	}
+	return slices.MaxFunc(h.endpoints(), func(a, b netip.AddrPort) int { return users[a] - users[b] })
+}
+
+func TestClosedPortIsLeft(t *testing.T) {
+	incoming := func(at netip.AddrPort) firewall {
+		return func(_, to netip.AddrPort, _ bool) bool { return to == at }
+	}
+	outgoing := func(at netip.AddrPort) firewall {
+		return func(from, _ netip.AddrPort, _ bool) bool { return from == at }
+	}
+	for name, c := range map[string]struct {
+		members int
+		rule    func(netip.AddrPort) firewall
+	}{
+		"incoming":             {3, incoming},
+		"outgoing, one of two": {2, outgoing},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withClients(t, c.members, []uint16{clientPort}, func(f *twoRoots) {
+				h := f.busiest()
+				at := f.busiestEndpoint(h)
+				f.setFirewall(c.rule(at))
+				f.untilLeft(f.world, at, 6*time.Second)
+				f.until("each status names the endpoint", time.Second, func() bool {
+					return !slices.ContainsFunc(f.hosts, func(o *host) bool { return !strings.Contains(o.notices(), h.name+" at "+at.String()+":") })
+				})
+				epoch := h.running().cluster.Epoch()
+				f.setFirewall(nil)
+				time.Sleep(5 * time.Second)
+				if len(h.unreached()) == 0 {
+					t.Error("the endpoint is open again at once")
+				}
+				f.until("the endpoint is open again", 20*time.Second, func() bool { return h.notices() == "" })
+				if now := h.running().cluster.Epoch(); now != epoch {
+					t.Errorf("the epoch went from %d to %d", epoch, now)
+				}
+			})
+		})
+	}
+}
+
+func TestClientsOutweighProbes(t *testing.T) {
+	withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
+		h := f.busiest()
+		at, epoch := f.busiestEndpoint(h), h.running().cluster.Epoch()
+		f.setFirewall(func(_, to netip.AddrPort, betweenMembers bool) bool { return betweenMembers && to == at })
+		time.Sleep(time.Minute)
+		if h.running().cluster.Epoch() != epoch || len(h.unreached()) > 0 || !strings.Contains(h.notices(), "not the other members") {
+			t.Errorf("epoch %d, was %d; the status says %q", h.running().cluster.Epoch(), epoch, h.notices())
+		}
+	})
+}
+
+func TestClosedPortsDrainNotAllMembers(t *testing.T) {
+	withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
+		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) != nil })
+		f.until("all endpoints are reported", time.Minute, func() bool {
+			return len(f.hosts[0].unreached()) == 2 && len(f.hosts[1].unreached()) == 2
+		})
+		state := f.leader().cluster.View().State()
+		for i := range state.Members {
+			if m := &state.Members[i]; state.ClosedIn(m, false) || state.ClosedIn(m, true) {
+				t.Errorf("%s takes no clients", m.Name)
+			}
+		}
+		f.setFirewall(nil)
+		opened := time.Now()
+		f.until("all clients are served", time.Minute, func() bool {
+			return !slices.ContainsFunc(f.clients, func(g *simClient) bool { return !g.served(f.world, opened) })
+		})
+	})
+}
+
+func TestSingleMemberReportsClosedPort(t *testing.T) {
+	withClients(t, 1, []uint16{clientPort}, func(f *twoRoots) {
+		h := f.hosts[0]
+		at := f.busiestEndpoint(h)
+		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to == at })
+		f.until("the status names the endpoint", 35*time.Second, func() bool { return strings.Contains(h.notices(), "cannot reach member m1 at "+at.String()) })
+		f.setFirewall(nil)
+		f.until("the status is clean", 30*time.Second, func() bool { return h.notices() == "" })
+	})
+}

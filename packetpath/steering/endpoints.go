@@ -1,0 +1,344 @@
+package steering
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// endpointChecker finds out whether clients reach the endpoints of this member, and gives up the clients of those that they do not.
+//
+// A check asks all other members and some clients, so it runs only on suspicion: a probe was missed, a keep-alive is overdue, or steady
+// traffic has stopped. The verdict goes into the log. Then the member begins a new epoch, which starts the failover of its clients.
+type endpointChecker struct {
+	root    *packetpath.Root
+	cluster *cluster.Cluster
+	log     *slog.Logger
+	roll    *packetpath.RollCall
+	watch   watches
+
+	endpoints []netip.AddrPort // of this member in the log
+	used      []netip.AddrPort // those with clients
+	findings  map[netip.AddrPort]*finding
+	stranded  bool // a closed endpoint still has its clients
+	trial     *trial
+	traffic   traffic
+
+	chosen, checked time.Time
+	desertedAt      map[netip.AddrPort]time.Time
+
+	deserted atomic.Pointer[[]netip.AddrPort] // the keys of desertedAt, for the status
+}
+
+// trial tells a firewall that admits only members from clients that were switched off: in the first case they answer at other members.
+type trial struct {
+	silent map[netip.AddrPort][]vl1.Address
+	until  time.Time
+}
+
+const (
+	checkerTick = time.Second
+	chooseEvery = 5 * time.Second  // between two choices of the clients for a roll call
+	recheck     = 10 * time.Second // least time between two checks because of a silent probe in the log
+	trialFor    = 15 * time.Second
+	desertedFor = 5 * time.Minute // for how long the status reports that all clients fell silent
+	logWithin   = 3 * time.Second
+
+	rollRepeats = 3
+	rollPause   = 330 * time.Millisecond
+)
+
+func newEndpointChecker(root *packetpath.Root, c *cluster.Cluster, log *slog.Logger) *endpointChecker {
+	return &endpointChecker{
+		root: root, cluster: c, log: log, roll: root.NewRollCall(),
+		watch:    watches{witnesses: c.Witnesses, missed: make(chan struct{}, 1)},
+		findings: map[netip.AddrPort]*finding{}, desertedAt: map[netip.AddrPort]time.Time{},
+	}
+}
+
+func (c *endpointChecker) run(ctx context.Context) {
+	defer c.watch.stop()
+	tick := time.NewTicker(checkerTick)
+	defer tick.Stop()
+	for {
+		suspect := false
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.watch.missed:
+			suspect = true
+		case <-tick.C:
+			counters := c.root.Stats().Counters
+			suspect = c.traffic.stopped(counters[packetpath.Received] - counters[packetpath.HelloReceived]) // probes are HELLOs
+		}
+		c.step(ctx, suspect)
+	}
+}
+
+func (c *endpointChecker) step(ctx context.Context, suspect bool) {
+	state := c.cluster.View().State()
+	me, ok := state.Member(c.cluster.ID())
+	serves := ok && me.Status == fsm.StatusUp && me.Epoch == c.cluster.Epoch() && !c.cluster.Fenced()
+	if !serves {
+		c.watch.stop()
+		return
+	}
+	if !slices.Equal(me.Endpoints, c.endpoints) {
+		c.adopt(state, me)
+	}
+	suspect = suspect || c.roll.Overdue() || c.due(state)
+	if suspect || len(c.used) == 0 || time.Since(c.chosen) >= chooseEvery {
+		c.used, c.chosen = c.roll.Choose(c.endpoints), time.Now()
+	}
+	if suspect {
+		c.check(ctx)
+	}
+	c.followTrial()
+	c.publish(ctx)
+	c.showDeserted()
+	c.watch.update(ctx, c.watched(), otherMembersUp(state, me.ID))
+}
+
+// adopt begins with new endpoints. Verdicts of an earlier process stand until a check changes them.
+func (c *endpointChecker) adopt(state *fsm.State, me *fsm.Member) {
+	c.endpoints, c.used = me.Endpoints, nil
+	for _, endpoint := range c.endpoints {
+		if c.findings[endpoint] == nil {
+			note := state.EndpointNote(me.ID, endpoint)
+			c.findings[endpoint] = &finding{verdict: note.Verdict, since: time.UnixMilli(note.Since), hold: firstHold}
+		}
+	}
+}
+
+// due reports whether a verdict needs another look, or whether the probes in the log contradict it.
+func (c *endpointChecker) due(state *fsm.State) bool {
+	asked, answered := state.Reachable(c.cluster.ID())
+	for i, endpoint := range c.endpoints {
+		pause := c.findings[endpoint].pause(c.now())
+		if pause == 0 && (asked&^answered)>>i&1 != 0 {
+			pause = recheck
+		}
+		if pause != 0 && time.Since(c.checked) >= pause {
+			return true
+		}
+	}
+	return false
+}
+
+// now is the time of the cluster, which the log compares with the time of a verdict.
+func (c *endpointChecker) now() time.Time { return c.cluster.View().Clock().Now() }
+
+// check gathers evidence about all endpoints, and judges them.
+func (c *endpointChecker) check(ctx context.Context) {
+	epoch := c.cluster.Epoch()
+	all := c.gather(ctx)
+	c.checked = time.Now()
+	if ctx.Err() != nil || c.cluster.Fenced() || c.cluster.Epoch() != epoch {
+		return // this member may have been silent on purpose
+	}
+	silent := map[netip.AddrPort][]vl1.Address{}
+	for i, endpoint := range c.endpoints {
+		f, e := c.findings[endpoint], &all[i]
+		before := f.verdict
+		f.judge(e, c.now())
+		c.logVerdict(endpoint, before)
+		_, known := c.desertedAt[endpoint]
+		switch {
+		case f.closed():
+			c.stranded = c.stranded || before != f.verdict && slices.Contains(c.used, endpoint)
+			delete(c.desertedAt, endpoint)
+		case e.Answered > 0:
+			delete(c.desertedAt, endpoint)
+		case e.deserted() && !known:
+			c.desertedAt[endpoint] = time.Now()
+			silent[endpoint] = e.Silent
+		}
+	}
+	if len(silent) > 0 && len(openTo(c.cluster.View().State(), c.cluster.ID())) > 0 {
+		c.trial = &trial{silent: silent, until: time.Now().Add(trialFor)}
+		c.stranded = true
+	}
+}
+
+func (c *endpointChecker) gather(ctx context.Context) []evidence {
+	var testimonies []cluster.Testimony
+	var wg sync.WaitGroup
+	wg.Go(func() { testimonies = c.cluster.Witnesses.Check(ctx, c.endpoints) })
+	attendance := c.callRoll(ctx)
+	wg.Wait()
+	all := make([]evidence, len(c.endpoints))
+	for i, endpoint := range c.endpoints {
+		e := &all[i]
+		*e = evidence{testimonies[i], attendance[i]}
+		inDoubt := c.findings[endpoint].closed() || e.Answered == 0 && len(e.Silent) > 0
+		if inDoubt && e.Testimony == (cluster.Testimony{}) {
+			wg.Go(func() { e.Testimony = c.cluster.Witnesses.CheckOwn(ctx, endpoint) })
+		}
+	}
+	wg.Wait()
+	return all
+}
+
+// callRoll asks the chosen clients, and asks again while an endpoint lacks answers.
+func (c *endpointChecker) callRoll(ctx context.Context) []packetpath.Attendance {
+	c.roll.Call()
+	for try := 1; ; try++ {
+		wait.For(ctx, rollPause)
+		all := c.roll.Attendance()
+		lacksAnswers := slices.ContainsFunc(all, func(a packetpath.Attendance) bool { return len(a.Silent) > a.Answered })
+		if !lacksAnswers || try == rollRepeats {
+			return all
+		}
+		c.roll.Repeat()
+	}
+}
+
+func (c *endpointChecker) logVerdict(endpoint netip.AddrPort, before fsm.Verdict) {
+	switch f := c.findings[endpoint]; {
+	case f.verdict == before:
+	case f.closed():
+		c.log.Warn("clients cannot reach an endpoint; check the firewall", "address", endpoint.String())
+	case f.verdict == fsm.EndpointNoProbe:
+		c.log.Warn("clients reach an endpoint, but other members do not", "address", endpoint.String())
+	default:
+		c.log.Info("an endpoint is reached again", "address", endpoint.String())
+	}
+}
+
+// followTrial closes an endpoint if at least half of its silent clients have answered at other members.
+func (c *endpointChecker) followTrial() {
+	if c.trial == nil {
+		return
+	}
+	state := c.cluster.View().State()
+	for endpoint, silent := range c.trial.silent {
+		f := c.findings[endpoint]
+		if f.closed() || 2*attachedElsewhere(state, silent, c.cluster.ID(), endpoint.Addr().Is6()) < len(silent) {
+			continue
+		}
+		before := f.verdict
+		f.close(fsm.EndpointNoClient, 0, c.now())
+		c.logVerdict(endpoint, before)
+		delete(c.desertedAt, endpoint)
+	}
+	if time.Now().After(c.trial.until) {
+		c.trial = nil
+	}
+}
+
+func attachedElsewhere(state *fsm.State, peers []vl1.Address, self table.MemberID, v6 bool) (n int) {
+	var rec table.Record
+	for _, peer := range peers {
+		if !state.PeerKeyless(peer, &rec) {
+			continue
+		}
+		at, attached := state.Attached(&rec, v6)
+		if attached && at != self {
+			n++
+		}
+	}
+	return n
+}
+
+// publish writes the verdicts to the log, and then gives up the clients of closed endpoints. After a failure, the next step tries again.
+func (c *endpointChecker) publish(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, logWithin)
+	defer cancel()
+	err := c.writeNotes(ctx)
+	if err == nil && c.stranded {
+		err = c.releaseClients(ctx)
+	}
+	if err != nil {
+		c.log.Debug("verdict on the endpoints not logged yet", "error", err) // the status reports a missing quorum
+	}
+}
+
+func (c *endpointChecker) writeNotes(ctx context.Context) error {
+	var notes []fsm.EndpointNote
+	for _, endpoint := range c.endpoints {
+		if f := c.findings[endpoint]; f.verdict != fsm.EndpointOpen {
+			notes = append(notes, fsm.EndpointNote{Endpoint: endpoint, Verdict: f.verdict, Since: f.since.UnixMilli()})
+		}
+	}
+	for {
+		state := c.cluster.View().State()
+		change := state.NoteEndpoints(c.cluster.ID(), notes)
+		if change == nil || state.CheckCommand(change) != nil { // before an upgrade is finalized, the probes in the log must do
+			return nil
+		}
+		_, err := c.cluster.Propose(ctx, change)
+		if !errors.Is(err, fsm.ErrDocumentChanged) {
+			return err
+		}
+	}
+}
+
+// releaseClients begins a new epoch, once the clients have somewhere to go.
+func (c *endpointChecker) releaseClients(ctx context.Context) error {
+	inTrouble := func(endpoint netip.AddrPort) bool {
+		return c.findings[endpoint].closed() || c.trial != nil && c.trial.silent[endpoint] != nil
+	}
+	if !slices.ContainsFunc(c.endpoints, inTrouble) {
+		c.stranded = false
+		return nil
+	}
+	if !anyEndpointOpen(c.cluster.View().State()) {
+		return nil
+	}
+	keepsClients := slices.ContainsFunc(c.used, func(endpoint netip.AddrPort) bool { return !inTrouble(endpoint) })
+	if err := c.cluster.Renew(ctx, !keepsClients && c.trial == nil); err != nil {
+		return err
+	}
+	c.stranded, c.used = false, nil
+	return nil
+}
+
+// anyEndpointOpen reports whether clients reach any member that takes clients.
+func anyEndpointOpen(state *fsm.State) bool {
+	for i := range state.Members {
+		m := &state.Members[i]
+		all := uint32(uint64(1)<<len(m.Endpoints) - 1)
+		if m.Status == fsm.StatusUp && !m.Draining() && state.Unreached(m) != all {
+			return true
+		}
+	}
+	return false
+}
+
+// watched returns the endpoints that are worth a probe each second: they have clients, and answer probes.
+func (c *endpointChecker) watched() []netip.AddrPort {
+	return slices.DeleteFunc(slices.Clone(c.used), func(e netip.AddrPort) bool { return c.findings[e].verdict != fsm.EndpointOpen })
+}
+
+func (c *endpointChecker) showDeserted() {
+	var all []netip.AddrPort
+	for _, endpoint := range c.endpoints {
+		since, ok := c.desertedAt[endpoint]
+		if ok && time.Since(since) < desertedFor && !c.roll.HeardSince(slices.Index(c.endpoints, endpoint), since) {
+			all = append(all, endpoint)
+		} else {
+			delete(c.desertedAt, endpoint)
+		}
+	}
+	c.deserted.Store(&all)
+}
+
+// Deserted returns the endpoints of this member at which all clients have fallen silent in the last minutes, for no known reason.
+func (s *Steering) Deserted() []netip.AddrPort {
+	if all := s.checker.deserted.Load(); all != nil {
+		return *all
+	}
+	return nil
+}

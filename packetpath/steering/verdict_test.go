@@ -1,0 +1,72 @@
+package steering
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+func TestVerdicts(t *testing.T) {
+	const open, closed, noProbe = fsm.EndpointOpen, fsm.EndpointClosed, fsm.EndpointNoProbe
+	type check struct {
+		second                            int
+		reached, failed, answered, silent int
+		want                              fsm.Verdict
+	}
+	for name, checks := range map[string][]check{
+		"one witness is enough":        {{0, 1, 3, 0, 1, open}},
+		"no witness":                   {{0, 0, 0, 0, 1, open}},
+		"nothing answers":              {{0, 0, 1, 0, 1, closed}},
+		"without clients, twice":       {{0, 0, 2, 0, 0, open}, {2, 0, 2, 0, 0, closed}},
+		"without clients, not in turn": {{0, 0, 2, 0, 0, open}, {2, 2, 0, 0, 0, open}, {4, 0, 2, 0, 0, open}},
+		"clients outweigh probes":      {{0, 0, 2, 2, 2, noProbe}, {2, 0, 2, 0, 0, noProbe}, {4, 0, 2, 0, 0, noProbe}, {6, 0, 2, 0, 3, closed}},
+		"clients inside the firewall":  {{0, 0, 2, 1, 9, closed}, {2, 0, 2, 1, 0, closed}, {60, 0, 2, 1, 0, closed}},
+		"clients arrive":               {{0, 0, 2, 0, 1, closed}, {2, 0, 2, 1, 0, closed}, {12, 0, 2, 1, 0, noProbe}},
+		"flapping":                     {{0, 0, 2, 0, 1, closed}, {2, 2, 0, 0, 0, closed}, {8, 0, 2, 0, 0, closed}, {12, 2, 0, 0, 0, closed}},
+		"a relapse doubles the wait": {
+			{0, 0, 2, 0, 1, closed},
+			{2, 2, 0, 0, 0, closed},
+			{12, 2, 0, 0, 0, open},
+			{20, 0, 2, 0, 1, closed},
+			{22, 2, 0, 0, 0, closed},
+			{32, 2, 0, 0, 0, closed},
+			{42, 2, 0, 0, 0, open},
+		},
+	} {
+		var f finding
+		for _, c := range checks {
+			var e evidence
+			e.Reached, e.Failed, e.Answered, e.Silent = c.reached, c.failed, c.answered, make([]vl1.Address, c.silent)
+			f.judge(&e, time.Unix(int64(c.second), 0))
+			if f.verdict != c.want {
+				t.Errorf("%s: at %d s the verdict is %q, want %q", name, c.second, f.verdict, c.want)
+			}
+		}
+	}
+}
+
+func TestTrafficStops(t *testing.T) {
+	for _, c := range []struct {
+		packets []uint64
+		stops   int
+	}{
+		{[]uint64{5, 5, 5, 0, 0}, 1},
+		{[]uint64{5, 5, 5, 1, 0}, 1},
+		{[]uint64{9, 0, 9, 9, 0}, 0},
+		{[]uint64{1, 1, 1, 1, 0}, 0},
+	} {
+		var tr traffic
+		total, stops := uint64(0), 0
+		for _, n := range c.packets {
+			total += n
+			if tr.stopped(total) {
+				stops++
+			}
+		}
+		if stops != c.stops {
+			t.Errorf("%v stops %d times, want %d", c.packets, stops, c.stops)
+		}
+	}
+}
