@@ -128,6 +128,10 @@ damage: ## Damage random files of a lone member, and as many in a cluster, in vi
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
 	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
+.PHONY: lab
+lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
+	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
+
 .PHONY: soak
 soak: build ## Run the demo for long, with a member killed every 30 s [DURATION=1h] [CLIENTS=200]
 	@exec bin/demo -clients $(CLIENTS) -duration $(or $(DURATION),1h) -relay -kill-every 30s

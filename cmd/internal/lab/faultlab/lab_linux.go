@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
+)
+
+// lab is the run of one seed.
+type lab struct {
+	options
+	seed     uint64
+	dir      string
+	log      io.Writer // the terminal and the diary
+	diary    io.Writer
+	gaveUp   bool // the last step ended while a device was out
+	random   *rand.Rand
+	internet internet.Internet
+	members  []*member
+	devices  []*device
+	networks map[string]string // the ID of each controller's network
+	usual    map[string]bool   // what status reports before the first fault
+	result   result
+
+	mu        sync.Mutex // guards what follows, and the traffic of the devices
+	world     judge.World
+	unplugged map[string]bool
+	probes    []*probe
+	stalled   time.Duration // in this step
+}
+
+// build makes the machines, starts all programs, and waits until the devices reach each other.
+func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
+	l.world = judge.World{Members: map[string]*judge.Member{}, Devices: map[string]*judge.Device{}}
+	l.unplugged = map[string]bool{}
+	l.networks = map[string]string{}
+	if err := l.addMembers(ctx); err != nil {
+		return err
+	}
+	if err := l.addDevices(ctx); err != nil {
+		return err
+	}
+	l.internet.Pass = l.pass
+	go func() { fail(l.internet.Run(ctx)) }()
+
+	if err := l.foundClusters(ctx); err != nil {
+		return err
+	}
+	if err := l.createNetworks(ctx); err != nil {
+		return err
+	}
+	for _, d := range l.devices {
+		if err := l.installClient(d); err != nil {
+			return err
+		}
+		if err := l.startClient(d); err != nil {
+			return err
+		}
+	}
+	if err := l.openProbes(); err != nil {
+		return err
+	}
+	go l.ask(ctx)
+	if err := l.recoverDevices(ctx, 90*time.Second); err != nil {
+		return err
+	}
+	// The first HELLOs of a new client would hide a fault.
+	if err := sleep(ctx, l.warmUp); err != nil {
+		return err
+	}
+	l.usual = map[string]bool{}
+	for _, text := range l.reports(ctx) {
+		l.usual[withoutNumbers(text)] = true
+	}
+	return nil
+}
+
+// has reports whether a cluster is a part of this lab.
+func (l *lab) has(cluster string) bool {
+	switch cluster {
+	case bob:
+		return l.clusters == 2
+	case foreign, home:
+		return slices.ContainsFunc(l.deck, func(f fault) bool { return f.needs == needsIsland })
+	}
+	return true
+}
+
+// change changes the world, and with it what the probes expect.
+func (l *lab) change(edit func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	edit()
+	now := time.Now()
+	for _, p := range l.probes {
+		p.expect(now, &l.world)
+	}
+}
+
+func (l *lab) printf(format string, args ...any) {
+	fmt.Fprintf(l.log, "%s seed %d: %s\n", time.Now().Format(clockFormat), l.seed, fmt.Sprintf(format, args...))
+}
+
+const clockFormat = "15:04:05.000"
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// retry calls try until it succeeds. After the timeout, it returns the last error.
+func retry(ctx context.Context, timeout time.Duration, try func() error) error {
+	deadline := time.Now().Add(timeout)
+	for {
+		err := try()
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+		if ended := sleep(ctx, 500*time.Millisecond); ended != nil {
+			return errors.Join(ended, err)
+		}
+	}
+}

@@ -1,0 +1,249 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const usage = `faultlab builds a small internet in network namespaces, deals faults to clusters of rootd, and judges by the pings and names that
+devices get. It needs Linux, ip, nft and nsenter. No packet leaves it.
+
+Usage:
+  faultlab [flags] [ZEROTIER-ONE...]    without real clients, the devices are models
+  faultlab -merge DIRECTORY...          print one table for the results of earlier runs
+
+Examples:
+  bin/faultlab -seeds 1-10 -count 50 1.14/zerotier-one 1.16/zerotier-one
+  bin/faultlab -bin old/bin -faults alice-dies,port-closed -count 4 -wait 20s 1.16/zerotier-one
+  bin/faultlab -calm 1h 1.14/zerotier-one 1.16/zerotier-one
+
+Exit codes: 0 all rules held, 1 a rule was broken or the lab failed, 2 wrong usage, 77 this machine cannot run the lab.
+`
+
+// options are the command line.
+type options struct {
+	bin      string
+	clients  []string
+	seeds    []uint64
+	count    int
+	deck     []fault
+	only     string
+	clusters int
+	wait     time.Duration
+	warmUp   time.Duration
+	calm     time.Duration
+	restarts int
+	out      string
+	json     bool
+	merge    []string
+	inside   bool
+}
+
+var (
+	errUsage       = errors.New("wrong usage")
+	errUnsupported = errors.New("this machine cannot run the lab")
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, os.Args[1:])
+	stop()
+	if err == nil || errors.Is(err, flag.ErrHelp) {
+		return
+	}
+	fmt.Fprintln(os.Stderr, "faultlab:", err)
+	switch {
+	case errors.Is(err, errUsage):
+		os.Exit(2)
+	case errors.Is(err, errUnsupported):
+		os.Exit(exitUnsupported)
+	}
+	os.Exit(1)
+}
+
+// exitUnsupported is the code by which test harnesses know a skipped test.
+const exitUnsupported = 77
+
+func run(ctx context.Context, args []string) error {
+	o, err := parse(args, os.Stdout)
+	switch {
+	case errors.Is(err, flag.ErrHelp):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w: %w; see faultlab -help", errUsage, err)
+	case o.inside:
+		return runSeed(ctx, o)
+	case o.merge != nil:
+		return report(os.Stdout, o.merge, o.json)
+	}
+	return runSeeds(ctx, o)
+}
+
+func parse(args []string, help io.Writer) (o options, err error) {
+	flags := flag.NewFlagSet("faultlab", flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.StringVar(&o.bin, "bin", "bin", "`directory` with the rootd and rootctl to test")
+	seeds := flags.String("seeds", "1", "seeds, such as 7 or 1-10 or 3,5; each has its own lab, and all run at once")
+	flags.IntVar(&o.count, "count", 25, "faults for each seed")
+	flags.StringVar(&o.only, "faults", "", "deal only these faults, separated by commas (default all)")
+	flags.IntVar(&o.clusters, "clusters", 2, "1 or 2 clusters, of three members each")
+	flags.DurationVar(&o.wait, "wait", 30*time.Second, "longest wait for devices after a fault; then the lab repairs it, and restarts their clients")
+	flags.DurationVar(&o.warmUp, "warm-up", 15*time.Second, "time before the first fault")
+	flags.DurationVar(&o.calm, "calm", 0, "deal no faults; for so long, count changes of the root, and packets to an idle client")
+	flags.IntVar(&o.restarts, "restarts", 0, "deal no faults; restart a client so often beside a device that was shut out")
+	flags.StringVar(&o.out, "dir", "", "`directory` for results, logs and captures (default a temporary one, which stays only after a failure)")
+	format := flags.String("o", "table", "table or json")
+	merge := flags.Bool("merge", false, "read the results in the directories of earlier runs")
+	flags.BoolVar(&o.inside, "inside", false, "used by the lab to start itself in its namespaces")
+	if err := flags.Parse(args); err != nil {
+		if errors.Is(err, flag.ErrHelp) {
+			printHelp(help, flags)
+		}
+		return o, err
+	}
+	o.json = *format == "json"
+	switch {
+	case !o.json && *format != "table":
+		return o, fmt.Errorf("-o is %q, but must be table or json", *format)
+	case *merge && flags.NArg() == 0:
+		return o, errors.New("-merge needs the directories of earlier runs")
+	case *merge:
+		o.merge = flags.Args()
+		return o, nil
+	case o.clusters != 1 && o.clusters != 2:
+		return o, errors.New("-clusters must be 1 or 2")
+	case o.count < 1 || o.restarts < 0 || o.calm < 0:
+		return o, errors.New("-count, -restarts and -calm must be positive")
+	case o.wait < 12*time.Second:
+		return o, errors.New("-wait must be at least 12s, to show an outage of more than 10 s")
+	case o.calm > 0 && o.restarts > 0:
+		return o, errors.New("-calm and -restarts exclude each other")
+	case o.restarts > 0 && flags.NArg() == 0:
+		return o, errors.New("-restarts needs real clients")
+	}
+	if o.seeds, err = parseSeeds(*seeds); err != nil {
+		return o, err
+	}
+	if err := o.findPrograms(flags.Args()); err != nil {
+		return o, err
+	}
+	if o.calm == 0 && o.restarts == 0 {
+		o.deck, err = o.chooseFaults(o.only)
+	}
+	return o, err
+}
+
+func printHelp(w io.Writer, flags *flag.FlagSet) {
+	fmt.Fprint(w, usage, "\nFlags:\n")
+	flags.SetOutput(w)
+	flags.PrintDefaults()
+	fmt.Fprint(w, "\nFaults:\n")
+	for _, f := range faults {
+		fmt.Fprintf(w, "  %-21s %s\n", f.name, f.about)
+	}
+}
+
+// mostSeeds keeps a typing error from starting thousands of processes.
+const mostSeeds = 64
+
+func parseSeeds(text string) (seeds []uint64, err error) {
+	for part := range strings.SplitSeq(text, ",") {
+		from, to, isRange := strings.Cut(part, "-")
+		if !isRange {
+			to = from
+		}
+		first, firstErr := strconv.ParseUint(from, 10, 63)
+		last, lastErr := strconv.ParseUint(to, 10, 63)
+		if firstErr != nil || lastErr != nil || last < first {
+			return nil, fmt.Errorf("-seeds has %q, which is not a number or a range such as 1-10", part)
+		}
+		for seed := first; seed <= last; seed++ {
+			if len(seeds) == mostSeeds {
+				return nil, fmt.Errorf("-seeds has more than %d seeds; use several runs and -merge", mostSeeds)
+			}
+			seeds = append(seeds, seed)
+		}
+	}
+	slices.Sort(seeds)
+	return slices.Compact(seeds), nil
+}
+
+func (o *options) findPrograms(clients []string) (err error) {
+	if o.bin, err = filepath.Abs(o.bin); err != nil {
+		return err
+	}
+	for _, name := range []string{"rootd", "rootctl"} {
+		if _, err := exec.LookPath(filepath.Join(o.bin, name)); err != nil {
+			return fmt.Errorf("%s has no %s: run make build, or give -bin", o.bin, name)
+		}
+	}
+	for _, client := range clients {
+		path, err := filepath.Abs(client)
+		if err != nil {
+			return err
+		}
+		if _, err := exec.LookPath(path); err != nil {
+			return fmt.Errorf("the client %s is not a program; flags must come before the clients", client)
+		}
+		o.clients = append(o.clients, path)
+	}
+	return nil
+}
+
+// chooseFaults returns the named faults. Without names, it returns all that this lab can deal.
+func (o *options) chooseFaults(names string) (deck []fault, err error) {
+	if names == "" {
+		return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return o.lacks(f.needs) != "" }), nil
+	}
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no fault %q", name)
+		}
+		if lacks := o.lacks(faults[i].needs); lacks != "" {
+			return nil, fmt.Errorf("the fault %s needs %s", name, lacks)
+		}
+		deck = append(deck, faults[i])
+	}
+	return deck, nil
+}
+
+func (o *options) lacks(n need) string {
+	switch {
+	case n == needsBob && o.clusters < 2:
+		return "two clusters"
+	case (n == needsRealClients || n == needsIsland) && len(o.clients) == 0:
+		return "real clients"
+	}
+	return ""
+}
+
+// args returns the command line that runs one seed with these options.
+func (o *options) args(seed uint64) []string {
+	args := []string{"-bin", o.bin, "-seeds", fmt.Sprint(seed), "-clusters", fmt.Sprint(o.clusters)}
+	args = append(args, "-wait", o.wait.String(), "-warm-up", o.warmUp.String())
+	switch {
+	case o.calm > 0:
+		args = append(args, "-calm", o.calm.String())
+	case o.restarts > 0:
+		args = append(args, "-restarts", fmt.Sprint(o.restarts))
+	default:
+		args = append(args, "-count", fmt.Sprint(o.count))
+		if o.only != "" {
+			args = append(args, "-faults", o.only)
+		}
+	}
+	return append(args, o.clients...)
+}

@@ -1,0 +1,245 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
+	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// member is a machine that runs rootd.
+type member struct {
+	memberPlan
+	site     *internet.Site
+	machine  *internet.Machine // that of the site, unless it is behind a router
+	dir      string
+	log      io.Writer
+	endpoint netip.Addr // the IPv4 address that it publishes
+	spare    netip.Addr // an IPv4 address that it has, but does not publish
+	state    *judge.Member
+	process  *procs.Process
+	admin    *admin.Client // costs far less than a start of rootctl
+}
+
+func (l *lab) addMembers(ctx context.Context) error {
+	for _, plan := range memberPlans {
+		if !l.has(plan.cluster) {
+			continue
+		}
+		site, err := l.internet.AddSite(ctx, plan.name, plan.place, plan.place)
+		if err != nil {
+			return err
+		}
+		m := &member{memberPlan: plan, site: site, machine: site.Machine, dir: filepath.Join(l.dir, plan.name), endpoint: site.IPv4()}
+		if err := m.connect(ctx); err != nil {
+			return err
+		}
+		if m.log, err = os.Create(m.dir + ".log"); err != nil {
+			return err
+		}
+		m.admin = admin.NewClient(filepath.Join(m.dir, "admin.sock"))
+		m.admin.Timeout = 2 * time.Second
+		m.state = &judge.Member{Cluster: plan.cluster}
+		l.world.Members[m.name] = m.state
+		l.members = append(l.members, m)
+	}
+	return nil
+}
+
+// connect puts the server at home behind its router. Other members get their spare address.
+func (m *member) connect(ctx context.Context) (err error) {
+	if m.cluster != home {
+		m.spare, err = m.site.AddIPv4(ctx)
+		return err
+	}
+	h, err := internet.AddHome(ctx, m.site, internet.Ordinary, true, false)
+	if err != nil {
+		return err
+	}
+	m.machine = h.Machine
+	return nil
+}
+
+// cluster returns the members of a cluster, the founder first.
+func (l *lab) cluster(name string) (members []*member) {
+	for _, m := range l.members {
+		if m.cluster == name {
+			members = append(members, m)
+		}
+	}
+	return members
+}
+
+func (l *lab) member(name string) *member {
+	for _, m := range l.members {
+		if m.name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+// rootctl runs a command on a member.
+func (l *lab) rootctl(ctx context.Context, m *member, args ...string) ([]byte, error) {
+	return m.machine.Run(ctx, "", filepath.Join(l.bin, "rootctl"), append([]string{"--data-dir", m.dir}, args...)...)
+}
+
+// operate runs a command on a member, and repeats it while the cluster is not ready for it.
+func (l *lab) operate(ctx context.Context, m *member, args ...string) (out []byte, err error) {
+	err = retry(ctx, time.Minute, func() error {
+		out, err = l.rootctl(ctx, m, args...)
+		return err
+	})
+	return out, err
+}
+
+// foundClusters makes the clusters as an operator does.
+func (l *lab) foundClusters(ctx context.Context) error {
+	for _, m := range l.members {
+		if err := l.enrol(ctx, m); err != nil {
+			return err
+		}
+		if err := m.configure(); err != nil {
+			return err
+		}
+		if err := l.startMember(m); err != nil {
+			return err
+		}
+	}
+	if err := retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
+		return err
+	}
+	if l.has(home) {
+		if _, err := l.operate(ctx, l.cluster(home)[0], "upstream", "set", l.planetFile(foreign)); err != nil {
+			return err
+		}
+	}
+	return retry(ctx, 3*time.Minute, l.planetIsComplete)
+}
+
+// enrol makes the data directory of a member.
+func (l *lab) enrol(ctx context.Context, m *member) error {
+	founder := l.cluster(m.cluster)[0]
+	args := []string{"--name", m.name}
+	for _, endpoint := range m.endpoints() {
+		args = append(args, "--endpoint", endpoint.String())
+	}
+	if m == founder {
+		args = append(args, "--cluster", m.cluster)
+	}
+	if m == founder && m.cluster != bob {
+		_, err := l.rootctl(ctx, m, append([]string{"init"}, args...)...)
+		return err
+	}
+	issuer := founder
+	create := []string{"token", "create", "-o", "json"}
+	if m == founder {
+		issuer = l.cluster(alice)[0]
+		create = append(create, "--second-cluster")
+	}
+	out, err := l.operate(ctx, issuer, create...)
+	if err != nil {
+		return err
+	}
+	var created struct{ Token string }
+	if err := json.Unmarshal(out, &created); err != nil {
+		return fmt.Errorf("read the join token of %s: %w", issuer.name, err)
+	}
+	_, err = l.operate(ctx, m, append([]string{"join", created.Token, "--yes", "--wait", "0"}, args...)...)
+	return err
+}
+
+func (m *member) endpoints() []netip.AddrPort {
+	all := []netip.AddrPort{netip.AddrPortFrom(m.endpoint, clientPort)}
+	if m.cluster != home {
+		all = append(all, netip.AddrPortFrom(m.site.IPv6(), clientPort))
+	}
+	return all
+}
+
+// One worker is enough for so few devices. All else is the default.
+const memberConfig = `data_dir = %q
+endpoints = %s
+
+[cluster]
+address = "%v:%d"
+
+[udp]
+workers = 1
+`
+
+func (m *member) configure() error {
+	endpoints, err := json.Marshal(m.endpoints())
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(m.dir+".toml", fmt.Appendf(nil, memberConfig, m.dir, endpoints, m.site.IPv4(), clusterPort), 0o600)
+}
+
+func (l *lab) startMember(m *member) (err error) {
+	m.process, err = m.machine.Start(m.log, filepath.Join(l.bin, "rootd"), "-config", m.dir+".toml")
+	l.change(func() { m.state.Down = false })
+	return err
+}
+
+// killMembers ends members at the same moment.
+func (l *lab) killMembers(members ...*member) (err error) {
+	for _, m := range members {
+		l.change(func() { m.state.Down = true })
+		err = errors.Join(err, m.machine.Signal(syscall.SIGKILL))
+	}
+	for _, m := range members {
+		m.process.Kill()
+	}
+	return err
+}
+
+func (l *lab) planetFile(cluster string) string {
+	return filepath.Join(l.cluster(cluster)[0].dir, "planet")
+}
+
+// planetIsComplete returns an error while Alice's planet lacks an endpoint.
+func (l *lab) planetIsComplete() error {
+	planet, err := readPlanet(l.planetFile(alice))
+	if err != nil {
+		return err
+	}
+	listed := map[netip.AddrPort]bool{}
+	for _, root := range planet.Roots {
+		for _, endpoint := range root.Endpoints {
+			listed[endpoint] = true
+		}
+	}
+	for _, m := range l.fleet() {
+		for _, endpoint := range m.endpoints() {
+			if !listed[endpoint] {
+				return fmt.Errorf("the planet lacks %v of %s", endpoint, m.name)
+			}
+		}
+	}
+	return nil
+}
+
+func readPlanet(file string) (*vl1.World, error) {
+	data, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	planet, _, err := vl1.DecodeWorld(data)
+	return planet, err
+}
+
+// fleet returns the members of Alice and Bob.
+func (l *lab) fleet() []*member { return append(l.cluster(alice), l.cluster(bob)...) }

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
+)
+
+const (
+	pingEvery  = 250 * time.Millisecond
+	queryEvery = 2 * pingEvery
+	// stall is the least delay of the lab's own timer that counts as a stall of the machine.
+	stall = 250 * time.Millisecond
+)
+
+// probe pings another device, or queries the DNS.
+type probe struct {
+	judge.Probe
+	from, to *device // to is nil for the DNS
+	conn     net.PacketConn
+	target   net.Addr
+	question []byte
+	judged   bool // an answer was owed in this step
+	barred   bool // an answer was forbidden in this step
+}
+
+func (p *probe) String() string {
+	if p.to == nil {
+		return p.from.String()
+	}
+	return p.from.String() + " to " + p.to.String()
+}
+
+func (p *probe) expect(now time.Time, w *judge.World) {
+	owed, forbidden := p.expected(w)
+	p.Expect(now, owed, forbidden)
+	p.judged = p.judged || owed
+	p.barred = p.barred || forbidden
+}
+
+func (p *probe) expected(w *judge.World) (owed, forbidden bool) {
+	if p.to == nil {
+		return w.MustResolve(p.from.name), false
+	}
+	return w.MustReach(p.from.name, p.to.name), w.MustNotReach(p.from.name, p.to.name)
+}
+
+func (l *lab) openProbes() error {
+	var probes []*probe
+	for _, d := range l.devices {
+		if to := l.device(d.pings); to != nil {
+			const echoRequest = "\x08\x00\xf7\xff\x00\x00\x00\x00"
+			p := &probe{from: d, to: to, target: &net.IPAddr{IP: to.ip.AsSlice()}, question: []byte(echoRequest)}
+			p.Every = pingEvery
+			probes = append(probes, p)
+		}
+		if d.names {
+			query, err := new(dns.Msg).SetQuestion(d.address.String()+"."+networkName+".zt.", dns.TypeA).Pack()
+			if err != nil {
+				return err
+			}
+			p := &probe{from: d, target: &net.UDPAddr{IP: dnsAddress.AsSlice(), Port: 53}, question: query}
+			p.Every = queryEvery
+			probes = append(probes, p)
+		}
+	}
+	for _, p := range probes {
+		if err := p.from.home.Do(p.open); err != nil {
+			return err
+		}
+		go l.listen(p)
+	}
+	l.change(func() { l.probes = probes })
+	return nil
+}
+
+func (p *probe) open() (err error) {
+	if p.to == nil {
+		p.conn, err = net.ListenPacket("udp4", ":0")
+	} else {
+		p.conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0")
+	}
+	return err
+}
+
+// listen notes the answers of a probe until the process ends.
+func (l *lab) listen(p *probe) {
+	buffer := make([]byte, 1500)
+	for {
+		size, from, err := p.conn.ReadFrom(buffer)
+		if err != nil {
+			return
+		}
+		if from.String() == p.target.String() && p.isAnswer(buffer[:size]) {
+			l.mu.Lock()
+			p.Answer(time.Now())
+			l.mu.Unlock()
+		}
+	}
+}
+
+func (p *probe) isAnswer(b []byte) bool {
+	if p.to != nil {
+		const echoReply = 0
+		return len(b) > 0 && b[0] == echoReply
+	}
+	var answer dns.Msg
+	if answer.Unpack(b) != nil || len(answer.Answer) != 1 {
+		return false
+	}
+	record, ok := answer.Answer[0].(*dns.A)
+	return ok && record.A.Equal(p.from.ip.AsSlice())
+}
+
+// ask sends the questions of all probes, and measures stalls of the machine.
+func (l *lab) ask(ctx context.Context) {
+	ticker := time.NewTicker(pingEvery)
+	defer ticker.Stop()
+	last := time.Now()
+	for tick := 0; ctx.Err() == nil; tick++ {
+		<-ticker.C
+		late := time.Since(last) - pingEvery
+		last = time.Now()
+		if late > stall {
+			l.mu.Lock()
+			l.stalled += late
+			l.mu.Unlock()
+		}
+		for _, p := range l.probes {
+			if tick%int(p.Every/pingEvery) != 0 {
+				continue
+			}
+			// A socket whose packets wait for ARP fills up, and must not hold up the others.
+			_ = p.conn.SetWriteDeadline(time.Now().Add(20 * time.Millisecond))
+			_, _ = p.conn.WriteTo(p.question, p.target) // a question that cannot be sent gets no answer, which is what counts
+		}
+	}
+}
+
+// unwell returns the probes that do not get what they should, and the longest outage among them.
+func (l *lab) unwell() (probes []*probe, longest time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	for _, p := range l.probes {
+		if !p.Well(now) {
+			probes = append(probes, p)
+			longest = max(longest, p.Outage(now))
+		}
+	}
+	return probes, longest
+}

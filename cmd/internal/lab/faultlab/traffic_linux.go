@@ -1,0 +1,93 @@
+package main
+
+import (
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// traffic is what the internet has seen of a device. The judge never uses it: it chooses victims, and explains.
+type traffic struct {
+	via       *member // gets its packets for other devices
+	viaIPv6   bool
+	changes   int // of the cluster of via
+	fromRoots int // packets
+}
+
+// pass applies the faults of the world to a packet.
+func (l *lab) pass(p *internet.Packet) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	from, to := p.From.Name, p.To.Name
+	l.observe(p)
+	if l.unplugged[from] || l.unplugged[to] || l.world.IsCut(from, to) {
+		return false
+	}
+	ipv6 := p.Destination.Addr().Is6()
+	for _, name := range []string{from, to} {
+		d := l.world.Devices[name]
+		if d != nil && (ipv6 && !d.IPv6 || p.UDP && d.NoUDP) {
+			return false
+		}
+	}
+	m := l.world.Members[to]
+	if m == nil || !p.UDP || p.Destination.Port() != clientPort {
+		return true
+	}
+	if ipv6 {
+		return !m.Closed6
+	}
+	return !m.Closed4
+}
+
+func (l *lab) observe(p *internet.Packet) {
+	const destinationAt, shortestPacket = 8, 28
+	if len(p.Payload) < shortestPacket {
+		return
+	}
+	if d := l.device(p.To.Name); d != nil && l.member(p.From.Name) != nil {
+		d.traffic.fromRoots++
+	}
+	d, m := l.device(p.From.Name), l.member(p.To.Name)
+	if d == nil || m == nil {
+		return
+	}
+	destination := vl1.AddressFrom(p.Payload[destinationAt:])
+	for _, other := range l.devices {
+		if other.address != destination {
+			continue
+		}
+		if d.traffic.via != nil && d.traffic.via.cluster != m.cluster {
+			d.traffic.changes++
+		}
+		d.traffic.via = m
+		d.traffic.viaIPv6 = p.Destination.Addr().Is6()
+	}
+}
+
+// users returns the devices whose last relayed packet went to a member.
+func (l *lab) users(m *member) (users []*device) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range l.devices {
+		if d.traffic.via == m {
+			users = append(users, d)
+		}
+	}
+	return users
+}
+
+// routes returns which member each device relays through, as "strict1:a1 dual1:a2/6".
+func (l *lab) routes() (text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, d := range l.devices {
+		if d.traffic.via == nil {
+			continue
+		}
+		text += " " + d.name + ":" + d.traffic.via.name
+		if d.traffic.viaIPv6 {
+			text += "/6"
+		}
+	}
+	return text
+}

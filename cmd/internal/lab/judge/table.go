@@ -1,0 +1,90 @@
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+)
+
+// Row sums up the steps with one name. Each step counts with its worst figure of one kind.
+type Row struct {
+	Name   string  `json:"name"`
+	Kind   string  `json:"kind"`
+	Count  int     `json:"count"`
+	Over   int     `json:"over_limit"` // also where the client or a stall is the cause
+	Silent int     `json:"silent"`     // outages over the limit that no status reported
+	Median float64 `json:"median_seconds"`
+	Worst  Figure  `json:"worst"`
+	Where  string  `json:"worst_in"`
+	Limit  string  `json:"client_limit,omitempty"`
+}
+
+// Rows returns the table of steps, sorted by name.
+func Rows(steps []Step) (rows []Row) {
+	byName := map[string][]Step{}
+	for _, s := range steps {
+		byName[s.Name] = append(byName[s.Name], s)
+	}
+	for _, same := range byName {
+		for _, kind := range []string{Pings, Names, Leak} {
+			r := row(same, kind)
+			if r.Count > 0 {
+				rows = append(rows, r)
+			}
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b Row) int { return cmp.Compare(a.Name, b.Name) })
+	return rows
+}
+
+func row(steps []Step, kind string) Row {
+	r := Row{Name: steps[0].Name, Kind: kind}
+	var seconds []float64
+	for _, s := range steps {
+		f, found := s.Worst(kind)
+		if !found {
+			continue
+		}
+		if len(seconds) == 0 || f.Seconds > r.Worst.Seconds {
+			r.Worst = f
+			r.Where = fmt.Sprintf("seed %d #%d", s.Seed, s.Number)
+		}
+		seconds = append(seconds, f.Seconds)
+		r.Limit = cmp.Or(r.Limit, s.Limit)
+		if f.Seconds > f.limit() {
+			r.Over++
+			if kind != Leak && len(s.Status) == 0 {
+				r.Silent++
+			}
+		}
+	}
+	r.Count = len(seconds)
+	if r.Count > 0 {
+		slices.Sort(seconds)
+		r.Median = (seconds[(r.Count-1)/2] + seconds[r.Count/2]) / 2
+	}
+	return r
+}
+
+// WriteTable prints the rows, and below them the limits that the client sets.
+func WriteTable(w io.Writer, rows []Row) {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "FAULT\tJUDGED BY\tCOUNT\tMEDIAN S\tWORST S\tOVER LIMIT\tSILENT\tWORST FOR")
+	var notes []string
+	for _, r := range rows {
+		who := r.Worst.Who + ", " + r.Where
+		if r.Worst.Seconds < 0.5 {
+			who = "-"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\t%d\t%d\t%s\n", r.Name, r.Kind, r.Count, r.Median, r.Worst.Time(), r.Over, r.Silent, who)
+		if r.Limit != "" {
+			notes = append(notes, r.Name+": "+r.Limit)
+		}
+	}
+	table.Flush()
+	for _, note := range slices.Compact(notes) {
+		fmt.Fprintln(w, note)
+	}
+}
