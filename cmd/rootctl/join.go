@@ -16,6 +16,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/program"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
@@ -264,7 +265,9 @@ func (e *env) finishJoin(j *datadir.Joining, r *join.Options, res *join.Result) 
 	}
 	for _, m := range res.Offer.Members {
 		if m.ID != res.Offer.Member {
-			joined.Contacts = append(joined.Contacts, datadir.Contact{Member: m.ID, Name: m.Name, Address: m.Address})
+			joined.Contacts = append(joined.Contacts, datadir.Contact{
+				Member: m.ID, Name: m.Name, Address: m.Address, Other: cluster.OtherAddress(m.Address, m.Endpoints),
+			})
 		}
 	}
 	return j.Finish(joined)

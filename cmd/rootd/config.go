@@ -65,7 +65,7 @@ type GeoConfig struct {
 
 // ClusterConfig configures how members reach each other.
 type ClusterConfig struct {
-	Listen  netip.AddrPort `key:"listen" default:"0.0.0.0:9995" help:"TCP and UDP address for other members; \"off\" for none."`
+	Listen  netip.AddrPort `key:"listen" default:"0.0.0.0:9995" help:"TCP and UDP address for other members; \"off\" for none. 0.0.0.0 serves IPv6, too."`
 	Address string         `key:"address" help:"Host and port at which other members reach this one. Empty: guessed."`
 	Peers   string         `key:"peers" help:"Host and port of other members, separated by commas. Needed only if all members have new addresses and cannot find each other; one of them is enough."`
 }

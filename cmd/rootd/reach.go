@@ -88,18 +88,11 @@ func (r reach) problems() (all []string) {
 			all = append(all, fmt.Sprintf("clients cannot reach the endpoint %s: %s", e, why))
 		}
 	}
-	if !r.cluster.IsValid() {
-		return all
-	}
-	v4 := r.cluster.Addr().Is4()
-	other := wildcard(!v4, r.cluster.Port())
-	fix := fmt.Sprintf("cluster.listen = %q serves %s only; set cluster.listen = %q", r.cluster, "IP"+family(r.cluster), other)
-	if at, err := netip.ParseAddrPort(r.address); err == nil {
-		if at.Addr().Is4() != v4 {
-			all = append(all, fmt.Sprintf("other members cannot reach this one at %s: %s", at, fix))
-		}
-	} else if r.address == "" && r.cluster.Addr().IsUnspecified() && !r.has(v4) && r.has(!v4) {
-		all = append(all, "other members cannot reach this one: "+fix)
+	at, err := netip.ParseAddrPort(r.address)
+	oneAddress := r.cluster.IsValid() && !r.cluster.Addr().IsUnspecified()
+	if err == nil && oneAddress && at.Addr().Is4() != r.cluster.Addr().Is4() {
+		all = append(all, fmt.Sprintf("other members cannot reach this one at %s: cluster.listen = %q serves %s only; set cluster.listen = %q",
+			at, r.cluster, "IP"+family(r.cluster), wildcard(at.Addr().Is4(), r.cluster.Port())))
 	}
 	return all
 }
@@ -118,11 +111,6 @@ func (r reach) unserved(e netip.AddrPort) string {
 		return fmt.Sprintf("rootd listens on %s; add %q to listen", addresses(r.listen), e)
 	}
 	return ""
-}
-
-// has reports whether the machine has an address of a family that other machines may reach.
-func (r reach) has(v4 bool) bool {
-	return slices.ContainsFunc(r.machine, func(a netip.Addr) bool { return a.Is4() == v4 && a.IsGlobalUnicast() })
 }
 
 func addresses(list []netip.AddrPort) string {

@@ -41,7 +41,6 @@ import (
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
-	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
@@ -200,6 +199,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 func (c *Cluster) connect(ctx context.Context) (err error) {
 	o := &c.o
 	n := &Network{id: c.self.id, fixed: o.Address != "", joined: o.Dir.Meta.Address, ports: o.Ports}
+	n.router = &router{view: c.self.view, contacts: o.Dir.Meta.Contacts, prober: probe.New(o.Platform.DialUDP), dialTCP: o.Platform.DialTCP}
 	c.Network = n
 	address := cmp.Or(o.Address, n.joined, o.Ports.guessAddress())
 	n.address.Store(&address)
@@ -224,7 +224,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 		return err
 	}
 	if n.Mux, err = mux.New(mux.Options{
-		Keychain: n.keychain, Verifier: verifier, Listener: o.Ports.tcp, Dial: o.Platform.DialTCP, Logger: c.self.logger, Superseded: x.superseded,
+		Keychain: n.keychain, Verifier: verifier, Listener: o.Ports.tcp, Dial: n.router.dial, Logger: c.self.logger, Superseded: x.superseded,
 	}); err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	n.raft.Mute(true) // until the others have answered
 	c.Calls.caller = rpc.NewCaller(rpc.CallerOptions{Mux: n.Mux})
 	n.Link, err = link.New(link.Options{
-		Self: uint16(c.self.id), Name: c.self.name, Conns: []udp.Conn{o.Ports.udp}, Logger: c.self.logger,
+		Self: uint16(c.self.id), Name: c.self.name, Conns: o.Ports.udp, Logger: c.self.logger,
 		Exchange: func(ctx context.Context, member uint16, offer []byte) ([]byte, error) {
 			if c.Presence.flag(&c.Presence.yields) {
 				return nil, errors.New("another machine runs as this member")

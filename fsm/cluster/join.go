@@ -168,9 +168,10 @@ func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(stri
 		plan.Problems = append(plan.Problems, refusal)
 		return plan, nil
 	}
+	plan.Problems = checkFamilies(s, r)
 	if r.Probe != nil && len(r.Endpoints) > 0 {
 		note("the members try to reach its endpoints")
-		plan.Probes = j.probe(ctx, s, probeQuestion{*r.Probe, r.Endpoints})
+		plan.Probes = withoutForeignFamilies(s, j.probe(ctx, s, probeQuestion{*r.Probe, r.Endpoints}))
 		for _, p := range plan.Probes {
 			if !p.OK {
 				plan.Problems = append(plan.Problems, &join.Refusal{

@@ -27,39 +27,59 @@ import (
 // Ports are the cluster port: TCP for Raft, calls and joining machines, UDP for packets between members.
 type Ports struct {
 	tcp net.Listener
-	udp udp.Conn
+	udp []udp.Conn // that of the configured address first
 }
 
-// Listen opens the cluster port.
+// Listen opens the cluster port. The wildcard address of either family stands for both.
 func Listen(ctx context.Context, p *Platform, at netip.AddrPort) (*Ports, error) {
 	l, err := p.ListenTCP(ctx, at.String())
 	if err != nil {
 		return nil, err
 	}
 	// Use the configured address family: Go reports [::] for a TCP listener on 0.0.0.0.
-	c, err := p.ListenUDP(netip.AddrPortFrom(at.Addr(), l.Addr().(*net.TCPAddr).AddrPort().Port()), udp.Options{})
+	at = netip.AddrPortFrom(at.Addr(), l.Addr().(*net.TCPAddr).AddrPort().Port())
+	c, err := p.ListenUDP(at, udp.Options{})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	return &Ports{l, c}, nil
+	ports := &Ports{l, []udp.Conn{c}}
+	if !at.Addr().IsUnspecified() {
+		return ports, nil
+	}
+	other := netip.IPv4Unspecified()
+	if at.Addr().Is4() {
+		other = netip.IPv6Unspecified()
+	}
+	c, err = p.ListenUDP(netip.AddrPortFrom(other, at.Port()), udp.Options{})
+	if err == nil { // the kernel may lack that family
+		ports.udp = append(ports.udp, c)
+	}
+	return ports, nil
 }
 
 // Close closes the port.
 func (p *Ports) Close() {
 	_ = p.tcp.Close()
-	_ = p.udp.Close()
+	for _, c := range p.udp {
+		_ = c.Close()
+	}
 }
 
 // guessAddress returns where other members may reach this one: where it listens, or the best address of the machine's interfaces.
 func (p *Ports) guessAddress() string {
-	at := p.udp.LocalAddr()
+	at := p.udp[0].LocalAddr()
 	at = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 	if !at.Addr().IsUnspecified() {
 		return at.String()
 	}
-	if machine, err := datadir.ReadInterfaces(); err == nil {
-		if guess, _ := datadir.GuessEndpoints([]netip.AddrPort{at}, machine.Lasting); len(guess) > 0 {
-			at = guess[0]
+	machine, err := datadir.ReadInterfaces()
+	if err != nil {
+		return at.String()
+	}
+	for _, c := range p.udp {
+		guess, _ := datadir.GuessEndpoints([]netip.AddrPort{c.LocalAddr()}, machine.Lasting)
+		if len(guess) > 0 {
+			return guess[0].String()
 		}
 	}
 	return at.String()
@@ -72,6 +92,7 @@ type Network struct {
 	address  atomic.Pointer[string] // host:port as others dial it
 	joined   string                 // the address that this member joined with
 	ports    *Ports
+	router   *router
 	keychain *pki.Keychain
 	Mux      *mux.Mux
 	Link     *link.Link
@@ -212,6 +233,14 @@ func (n *Network) addresses(s *fsm.State, members int) []string {
 			all, members = appendNew(all, o.Address), members-1
 		}
 	}
+	if n.fixed || len(n.ports.udp) == 1 {
+		return all
+	}
+	for i := range s.Members { // last, for machines that lack the family of the others
+		if m := &s.Members[i]; slices.Contains(all, m.Address) {
+			all = appendNew(all, OtherAddress(m.Address, m.Endpoints))
+		}
+	}
 	return all
 }
 
@@ -227,7 +256,7 @@ func (n *Network) follow(ctx context.Context, s self, dir *datadir.Dir) error {
 	defer func() { contacts.update(s.view.State()) }() // the member may stop right after a removal
 	for {
 		state := s.view.State()
-		if now := linkMembers(ctx, state, s); !slices.EqualFunc(now, linked, sameLink) {
+		if now := linkMembers(ctx, state, s, n.router); !slices.EqualFunc(now, linked, sameLink) {
 			if err := n.Link.SetMembers(now); err != nil {
 				s.logger.Error("link members not set", "error", err)
 			}
@@ -276,7 +305,9 @@ func (c *contactStore) due(state *fsm.State, contacts []datadir.Contact) bool {
 func contactsOf(s *fsm.State, self table.MemberID) (all []datadir.Contact) {
 	for i := range s.Members {
 		if o := &s.Members[i]; o.ID != self && o.Address != "" {
-			all = append(all, datadir.Contact{Member: pki.MemberID(o.ID), Name: o.Name, Address: o.Address})
+			all = append(all, datadir.Contact{
+				Member: pki.MemberID(o.ID), Name: o.Name, Address: o.Address, Other: OtherAddress(o.Address, o.Endpoints),
+			})
 		}
 	}
 	return all
@@ -287,7 +318,7 @@ func sameLink(a, b link.Member) bool {
 }
 
 // linkMembers lists the other members and where their links listen: on the port of their cluster address.
-func linkMembers(ctx context.Context, state *fsm.State, s self) []link.Member {
+func linkMembers(ctx context.Context, state *fsm.State, s self, r *router) []link.Member {
 	var all []link.Member
 	for i := range state.Members {
 		id := state.Members[i].ID
@@ -295,6 +326,7 @@ func linkMembers(ctx context.Context, state *fsm.State, s self) []link.Member {
 		if id == s.id || !ok {
 			continue
 		}
+		address = r.choose(address)
 		l := link.Member{ID: uint16(id), Name: state.Members[i].Name}
 		if at, err := netip.ParseAddrPort(address); err == nil {
 			l.Endpoints = []netip.AddrPort{at}

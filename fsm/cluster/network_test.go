@@ -2,7 +2,10 @@ package cluster
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
+
+	"github.com/rootd/rootd/transport/udp"
 )
 
 // A member guesses an address of the family that its link listens on. Otherwise packets to it are lost.
@@ -15,8 +18,9 @@ func TestGuessedAddressIsOfTheLinksFamily(t *testing.T) {
 		}
 		t.Cleanup(p.Close)
 		at, err := netip.ParseAddrPort(p.guessAddress())
-		if link := p.udp.LocalAddr(); err != nil || at.Addr().Is4() != link.Addr().Is4() || at.Port() != link.Port() {
-			t.Errorf("listening on %s it guesses %v, %v; the link is at %v", listen, at, err, link)
+		serves := func(c udp.Conn) bool { return at.Addr().Is4() == c.LocalAddr().Addr().Is4() && at.Port() == c.LocalAddr().Port() }
+		if err != nil || !slices.ContainsFunc(p.udp, serves) {
+			t.Errorf("listening on %s it guesses %v, %v, where the link has no socket", listen, at, err)
 		}
 	}
 }

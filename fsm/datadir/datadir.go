@@ -150,7 +150,8 @@ func (m *Meta) Founds() bool { return !m.Joined && !m.Grown }
 type Contact struct {
 	Member  pki.MemberID `json:"member"`
 	Name    string       `json:"name"`
-	Address string       `json:"address"` // host:port
+	Address string       `json:"address"`         // host:port
+	Other   string       `json:"other,omitempty"` // the same in the other address family; "": none
 }
 
 // ClusterID is the cluster's ID in the log.

@@ -66,9 +66,11 @@ func Join(ctx context.Context, o Options) (*Result, error) {
 		first, failed := o.dialFirst(ctx, left)
 		for _, f := range failed {
 			left = slices.DeleteFunc(left, func(address string) bool { return address == f.address })
-			if !answered { // the refusal of a member is more informative than an address that only other networks reach
+			// The refusal of a member is more informative than an address that only other networks reach, and that one more than an
+			// address of a family that this machine lacks.
+			if !answered && (worst == nil || !noRoute(f.err)) {
 				worst, learned = explain(f.address, f.err), nil
-				worst.Fix = dialHint(o.Token.Addresses, f.err)
+				worst.Fix = dialHint(sameFamily(o.Token.Addresses, f.address), f.err)
 			}
 		}
 		if first.conn == nil {

@@ -3,9 +3,12 @@ package join
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rootd/rootd/transport/mux"
@@ -63,8 +66,28 @@ func (o *Options) dialFirst(ctx context.Context, addresses []string) (first dial
 	return first, failed
 }
 
-// dialHint returns what to do when no member of a token can be dialed.
+// noRoute reports whether a dial has failed on this machine, as it does without an address of the family.
+func noRoute(err error) bool {
+	return errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EADDRNOTAVAIL) || errors.Is(err, syscall.EAFNOSUPPORT)
+}
+
+func isIPv6(address string) bool { return strings.HasPrefix(address, "[") }
+
+// sameFamily returns the addresses that are of the family of one.
+func sameFamily(addresses []string, as string) []string {
+	return slices.DeleteFunc(slices.Clone(addresses), func(address string) bool { return isIPv6(address) != isIPv6(as) })
+}
+
+// dialHint returns what to do when no member of a token can be dialed. The addresses are those of the family that has failed with err.
 func dialHint(addresses []string, err error) string {
+	if noRoute(err) {
+		lacks, other := "IPv4", "IPv6"
+		if slices.ContainsFunc(addresses, isIPv6) {
+			lacks, other = other, lacks
+		}
+		return fmt.Sprintf("this machine has no %s route to the cluster. If it has only %s, give each member an %[2]s endpoint, and make "+
+			"a new token on a member that has neither cluster.address nor a single address in cluster.listen", lacks, other)
+	}
 	isPublic := func(address string) bool {
 		at, err := netip.ParseAddrPort(address)
 		return err != nil || !at.Addr().IsPrivate() // a name may be public

@@ -169,7 +169,7 @@ func (f *Fleet) client(address string) *client {
 	defer f.mu.Unlock()
 	if f.clients[address] == nil {
 		f.clients[address] = newClient(address, func(ctx context.Context) (net.Conn, error) {
-			return connectAsRoot(ctx, f.o.Dial, address, f.introduce, func(theirs *hello) bool {
+			return connectAsRoot(ctx, f.dial, address, f.introduce, func(theirs *hello) bool {
 				p := trustOf(f.state()).Partner
 				return p != nil && p.Root == theirs.Root && !p.outdates(theirs.Epoch)
 			})

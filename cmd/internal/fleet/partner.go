@@ -29,6 +29,7 @@ type partner struct {
 	Name       string            `json:"name"`
 	Epoch      string            `json:"epoch,omitempty"`      // "": it was never heard
 	Members    map[string]string `json:"members"`              // addresses by name
+	Others     map[string]string `json:"others,omitempty"`     // in the other address family, by address
 	Recipients []string          `json:"recipients,omitempty"` // of its backups
 	Voucher    []byte            `json:"voucher,omitempty"`    // its signature for this root
 	Token      string            `json:"token,omitempty"`      // ID of its token with which this cluster was founded
@@ -115,6 +116,8 @@ func (f *Fleet) AdmitPartner(ctx context.Context, r *join.Request, use *fsm.Clus
 		Root: s.Cluster.Root, Name: s.Cluster.Name, Members: addressesOf(s), Recipients: policy.Recipients, Voucher: f.voucherFor(*r.Root),
 		Token: r.Token.String(),
 	}
+	founder := &fsm.State{Members: []fsm.Member{{Endpoints: r.Endpoints}}}
+	this.Others = neededAddresses(founder, &report{Addresses: this.Members, Others: otherAddressesOf(s)})
 	documents := map[string]string{cluster.PartnerDocument: trust{Partner: this}.text()}
 	if policy.On {
 		documents[backup.PolicyDocument] = backup.NewPolicy(policy.Recipients).Text()

@@ -25,6 +25,7 @@ type report struct {
 	Health     admin.ClusterHealth `json:"health"`
 	Epoch      string              `json:"epoch"`
 	Addresses  map[string]string   `json:"addresses"`
+	Others     map[string]string   `json:"others,omitempty"` // in the other address family, by address
 	Planet     []byte              `json:"planet"`
 	Access     string              `json:"access"` // the mode
 	Rules      string              `json:"rules"`  // hash of the access rules, without dates and notes
@@ -42,7 +43,7 @@ func (f *Fleet) report(ctx context.Context, to vl1.Identity) *report {
 	s := f.state()
 	r := &report{
 		Health: f.health(ctx, s), Epoch: s.Cluster.Epoch.String(), Addresses: addressesOf(s), Access: s.Access.Mode.String(),
-		Rules: rulesHash(&s.Access), Recipients: backup.PolicyOf(s).Recipients, Voucher: f.voucherFor(to),
+		Rules: rulesHash(&s.Access), Recipients: backup.PolicyOf(s).Recipients, Voucher: f.voucherFor(to), Others: otherAddressesOf(s),
 	}
 	if s.Planet != nil {
 		r.Planet = s.Planet.Raw
@@ -83,6 +84,9 @@ func (f *Fleet) health(ctx context.Context, s *fsm.State) admin.ClusterHealth {
 		})
 		if m.Status != admin.StatusUp {
 			h.Wrong = append(h.Wrong, fmt.Sprintf("member %s is %s", m.Name, m.Status))
+		}
+		if len(m.Unreached) > 0 {
+			h.Wrong = append(h.Wrong, admin.UnreachedText(m.Name, m.Unreached))
 		}
 	}
 	for _, problem := range f.o.Problems() {
@@ -147,6 +151,7 @@ func (f *Fleet) notePartner(ctx context.Context, root vl1.Identity, r *report) e
 	s := f.state()
 	t := trustOf(s)
 	next := &partner{Root: root, Name: r.Health.Name, Epoch: r.Epoch, Members: r.Addresses, Recipients: r.Recipients, Voucher: r.Voucher}
+	next.Others = neededAddresses(s, r)
 	if p := t.Partner; p != nil && (p.Root != root || p.outdates(r.Epoch)) || p == nil && t.removed(root) {
 		return fmt.Errorf("root %v is not the partner", root.Address)
 	}
