@@ -92,10 +92,16 @@ func (c *RollCall) enrol(s *session, endpoints []netip.AddrPort) {
 // endpointOfPath returns the index of the endpoint to which a client sends on a path, or -1. Behind a NAT, only family and port tell.
 func (r *Root) endpointOfPath(at *path, endpoints []netip.AddrPort) int {
 	port := r.arrivedBy(at)
-	if i := slices.Index(endpoints, netip.AddrPortFrom(r.localAddr(at), port)); i >= 0 {
+	local := r.localAddr(at)
+	behindNAT := local.IsPrivate() && !at.addr.Addr().IsPrivate()
+	if i := slices.Index(endpoints, netip.AddrPortFrom(local, port)); i >= 0 && !behindNAT {
 		return i
 	}
-	return slices.IndexFunc(endpoints, func(e netip.AddrPort) bool { return e.Port() == port && e.Addr().Is4() == at.addr.Addr().Is4() })
+	fits := func(e netip.AddrPort) bool { return e.Port() == port && e.Addr().Is4() == at.addr.Addr().Is4() }
+	if i := slices.IndexFunc(endpoints, func(e netip.AddrPort) bool { return fits(e) && !e.Addr().IsPrivate() }); i >= 0 && behindNAT {
+		return i
+	}
+	return slices.IndexFunc(endpoints, fits)
 }
 
 // localAddr returns the address of this machine at which the packets of a UDP path arrive.

@@ -173,7 +173,7 @@ func newMemberRemove(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove MEMBER",
 		Short: "Remove a member from the cluster permanently",
-		Long: "remove takes the member's vote, revokes its certificate and moves its clients to other members. Its ID is never reused. " +
+		Long: "remove moves the member's clients to other members, takes its vote and revokes its certificate. Its ID is never reused. " +
 			"To come back, the machine joins with a new token and an empty data directory.\n\n" +
 			"A member that is up is removed only with --force, and its rootd then stops by itself. " +
 			"Do not stop one of only two voters: the other one cannot remove it alone. " +

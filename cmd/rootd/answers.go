@@ -195,7 +195,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	}
 	census := m.root.Census(planet)
 	st.Peers = admin.PeersStatus{Known: state.Peers, Sessions: stats.Sessions, Confirmed: census.Confirmed, OnPlanet: census.OnPlanet, Refused: stats.Refused}
-	for _, a := range m.sockets.Addrs() {
+	for _, a := range m.listening() {
 		st.Listen = append(st.Listen, admin.ListenStatus{Address: a, Workers: m.cfg.Workers()})
 	}
 	if r := m.rates.Latest(); r != nil {

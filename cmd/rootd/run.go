@@ -66,8 +66,9 @@ type member struct {
 	addresses *ownAddresses // nil in tests, where members share a machine
 	sockets   *packetpath.Sockets
 	further   []netip.AddrPort // addresses of sockets in addition to those in listen
-	http      net.Listener     // nil: none
-	ports     *cluster.Ports   // nil: none
+	dropped   droppedPorts
+	http      net.Listener   // nil: none
+	ports     *cluster.Ports // nil: none
 	admin     net.Listener
 	web       net.Listener    // of the web console; nil: none
 	proxy     net.Listener    // for a web server in front of the public pages; nil: none
@@ -190,6 +191,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 		return err
 	}
 	m.listenFurther()
+	m.listenDropped()
 	if m.admin, err = m.platform.ListenAdmin(cfg.AdminSocket()); err != nil {
 		return err
 	}

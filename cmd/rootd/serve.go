@@ -127,6 +127,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	g.Go(m.onceServing(answering, m.steering.Run))
 	g.Go(m.onceServing(answering, m.upstream.Run))
 	g.Go(func() error { return m.backups.Run(serving) })
+	g.Go(m.onceServing(serving, m.closeDropped))
 	g.Go(m.onceServing(serving, m.copies.Run))
 	g.Go(m.onceServing(serving, m.fleet.Run))
 	g.Go(m.onceServing(serving, m.geo.Run))

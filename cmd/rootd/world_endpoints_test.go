@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 // withClients runs f with members of Alice, one of Bob, and clients of a current version behind NATs.
@@ -141,5 +142,59 @@ func TestSingleMemberReportsClosedPort(t *testing.T) {
 		f.until("the status names the endpoint", 35*time.Second, func() bool { return strings.Contains(h.notices(), "cannot reach member m1 at "+at.String()) })
 		f.setFirewall(nil)
 		f.until("the status is clean", 30*time.Second, func() bool { return h.notices() == "" })
+	})
+}
+
+// Bob has one member, which starts again without one of its ports.
+func TestDroppedPortIsDrained(t *testing.T) {
+	withClients(t, 1, []uint16{clientPort, 443}, func(f *twoRoots) {
+		h := f.bob.hosts[0]
+		at := f.busiestEndpoint(h)
+		h.stop()
+		h.ports = slices.DeleteFunc(slices.Clone(h.ports), func(port uint16) bool { return port == at.Port() })
+		h.start()
+		f.untilLeft(f.bob, at, 6*time.Second)
+		f.until("the port is closed", 30*time.Second, func() bool { return !slices.Contains(h.running().listening(), at) })
+		if text := h.notices(); text != "" {
+			t.Errorf("the status says %q", text)
+		}
+	})
+}
+
+// The operator takes the endpoints of a member out of the planet, and the member stays as it is.
+func TestUnpublishedEndpointIsDrained(t *testing.T) {
+	withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
+		h := f.busiest()
+		at := f.busiestEndpoint(h)
+		f.set("planet_auto", "off")
+		next := *f.planet
+		next.Timestamp, next.Roots = uint64(time.Now().UnixMilli()), slices.Clone(next.Roots)
+		for i := range next.Roots {
+			r := &next.Roots[i]
+			r.Endpoints = slices.DeleteFunc(slices.Clone(r.Endpoints), func(e netip.AddrPort) bool { return f.owner(e) == h })
+		}
+		next.Sign(f.signs)
+		if _, err := f.leader().cluster.PublishPlanet(f.Context(), next.AppendBinary(nil)); err != nil {
+			t.Fatal(err)
+		}
+		f.untilLeft(f.world, at, 10*time.Second)
+	})
+}
+
+func TestRemovedMemberIsDrainedFirst(t *testing.T) {
+	withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
+		h := f.followers()[0]
+		at := f.busiestEndpoint(h)
+		uses := func(g *simClient) bool { return g.route(f.world) == at }
+		if !slices.ContainsFunc(f.clients, uses) {
+			t.Fatal("the member has no clients")
+		}
+		if _, err := f.leader().cluster.RemoveMember(f.Context(), h.name, admin.RemoveOptions{Force: true}); err != nil {
+			t.Fatal(err)
+		}
+		if slices.ContainsFunc(f.clients, uses) {
+			t.Error("a client still uses the removed member")
+		}
+		h.kill()
 	})
 }

@@ -29,6 +29,8 @@ type Membership struct {
 	servers     *replica.Membership // nil: no cluster port
 	// Failovers reports the failovers of dead members' peers for [Membership.Members]. It may be nil.
 	Failovers func(context.Context) []admin.Rescue
+	// DrainBeforeRemoval moves the peers of a member that is about to be removed. It may be nil.
+	DrainBeforeRemoval func(context.Context, *fsm.Member) (undo func())
 }
 
 func (m *Membership) Members(ctx context.Context) (*admin.Members, error) {

@@ -58,7 +58,12 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	if o.DryRun {
 		return removal, nil
 	}
+	undrain := func() {}
+	if m.DrainBeforeRemoval != nil {
+		undrain = m.DrainBeforeRemoval(ctx, gone)
+	}
 	if err := m.remove(ctx, gone, removal, o); err != nil {
+		undrain()
 		return nil, err
 	}
 	return removal, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // A draining member hands off all its peers and takes no new ones. An operator starts a drain, or the member drains before it stops.
@@ -138,6 +139,35 @@ func (s *Steering) mayDrain(ctx context.Context, what string, o *fsm.Member, opt
 		return err
 	}
 	return s.cluster.Roots.Serve(ctx, what, opts.Alone)
+}
+
+// removalDrain limits the wait for the peers of a member that is removed. The rest fail over.
+const removalDrain = 15 * time.Second
+
+// drainBeforeRemoval hands off the peers of a running member. undo lets it serve again, if the removal fails.
+func (s *Steering) drainBeforeRemoval(ctx context.Context, m *fsm.Member) (undo func()) {
+	undo = func() {}
+	if s.active(ctx, m) <= 0 || len(openTo(s.cluster.View().State(), m.ID)) == 0 {
+		return undo
+	}
+	draining, cancel := context.WithTimeout(ctx, removalDrain)
+	defer cancel()
+	if !m.Draining() {
+		undo = func() { s.undrain(context.WithoutCancel(ctx), m.ID) }
+		if _, err := s.cluster.Propose(draining, &fsm.MemberSet{ID: m.ID, SetDrain: true, Drain: fsm.DrainStopping}); err != nil {
+			return undo // the removal reports what is wrong with the log
+		}
+	}
+	wait.Until(draining, lookEvery, func() bool { return s.active(draining, m) <= 0 })
+	return undo
+}
+
+func (s *Steering) undrain(ctx context.Context, id table.MemberID) {
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	defer cancel()
+	if _, err := s.cluster.Propose(ctx, &fsm.MemberSet{ID: id, SetDrain: true, Drain: fsm.DrainNone}); err != nil {
+		s.log.Warn("member may still be drained: run rootctl member undrain", "member", s.cluster.View().State().MemberName(id), "error", err)
+	}
 }
 
 // DrainBeforeStop hands off as many of this member's peers as possible within a time limit.

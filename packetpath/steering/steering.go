@@ -35,6 +35,7 @@ type Steering struct {
 	root     *packetpath.Root
 	failover *packetpath.Failover // nil: this root is alone
 	checker  *endpointChecker
+	retirer  *retirer
 	cluster  *cluster.Cluster
 	dir      *datadir.Dir
 	log      *slog.Logger
@@ -47,12 +48,12 @@ var (
 
 // New returns the control side of a packet path. Call it before [cluster.Cluster.Run].
 func New(root *packetpath.Root, c *cluster.Cluster, dir *datadir.Dir, log *slog.Logger) *Steering {
-	s := &Steering{root: root, cluster: c, dir: dir, log: log, checker: newEndpointChecker(root, c, log)}
+	s := &Steering{root: root, cluster: c, dir: dir, log: log, checker: newEndpointChecker(root, c, log), retirer: newRetirer(root, c)}
 	if c.Network == nil {
 		return s
 	}
 	s.failover = root.NewFailover(c.Roots.Answering)
-	c.Failovers = s.failovers
+	c.Failovers, c.DrainBeforeRemoval = s.failovers, s.drainBeforeRemoval
 	callDecisions.Handle(c.Calls, func(context.Context, pki.Peer, cluster.None) (admin.SteeringDecisions, error) {
 		return s.decisions(), nil
 	})
@@ -70,6 +71,7 @@ func (s *Steering) Run(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() { s.reconnect(ctx) })
 	wg.Go(func() { s.checker.run(ctx) })
+	wg.Go(func() { s.retirer.run(ctx) })
 	if s.failover != nil {
 		s.failover.Run(ctx)
 	}
