@@ -18,7 +18,9 @@ func TestGuessedAddressIsOfTheLinksFamily(t *testing.T) {
 		}
 		t.Cleanup(p.Close)
 		at, err := netip.ParseAddrPort(p.guessAddress())
-		serves := func(c udp.Conn) bool { return at.Addr().Is4() == c.LocalAddr().Addr().Is4() && at.Port() == c.LocalAddr().Port() }
+		serves := func(c udp.Conn) bool {
+			return at.Addr().Is4() == c.LocalAddr().Addr().Is4() && at.Port() == c.LocalAddr().Port()
+		}
 		if err != nil || !slices.ContainsFunc(p.udp, serves) {
 			t.Errorf("listening on %s it guesses %v, %v, where the link has no socket", listen, at, err)
 		}

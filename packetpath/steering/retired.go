@@ -83,7 +83,9 @@ func (r *retirer) step() {
 // published returns the endpoints of this member in the planet. A full planet leaves out further ports, which are not dropped by that.
 func (r *retirer) published(state *fsm.State, me *fsm.Member) []netip.AddrPort {
 	all := r.cluster.OwnInPlanet()
-	isFull := func(root vl1.Root) bool { return root.Identity == state.Cluster.Root && len(root.Endpoints) == vl1.MaxEndpoints }
+	isFull := func(root vl1.Root) bool {
+		return root.Identity == state.Cluster.Root && len(root.Endpoints) == vl1.MaxEndpoints
+	}
 	if state.Planet == nil || !slices.ContainsFunc(state.Planet.World.Roots, isFull) {
 		return all
 	}
