@@ -33,8 +33,9 @@ type Retirement struct {
 // retiree is a client at a retired endpoint.
 type retiree struct {
 	from    netip.AddrPort
-	seen    int64 // ms, when a scan last found it there
-	due     int64 // ms, of the next step
+	seen    int64  // ms, when a scan last found it there
+	due     int64  // ms, of the next step
+	planet  uint64 // timestamp of its planet at the last step
 	invites int
 	pushes  int
 }
@@ -92,12 +93,27 @@ func (c *Retirement) visit(s *session, all []netip.AddrPort, present int) (steps
 			c.leaving[key] = r
 		}
 		r.from, r.seen = from, w.now
+		c.followPlanet(s, r)
 		if w.now >= r.due {
 			c.move(s, r, old, all, present)
 			steps++
 		}
 	}
 	return steps
+}
+
+// followPlanet invites a client again as soon as it has a new planet. A session that has begun without a HELLO takes its planet from the
+// log, or the client would get the new one only minutes later.
+func (c *Retirement) followPlanet(s *session, r *retiree) {
+	var words table.Words
+	if s.planet.Load() == 0 && c.w.root.view.State().PeerSteered(s.id.Address, &words) {
+		s.planet.CompareAndSwap(0, words.Planet())
+	}
+	planet := s.planet.Load()
+	if planet != r.planet && r.invites > 0 {
+		r.invites, r.due = 0, 0
+	}
+	r.planet = planet
 }
 
 // pathsOf returns the confirmed UDP paths on which a client was heard lately, the main path of each family first.
