@@ -236,7 +236,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 	n.raft.Mute(true) // until the others have answered
 	c.Calls.caller = rpc.NewCaller(rpc.CallerOptions{Mux: n.Mux})
 	n.Link, err = link.New(link.Options{
-		Self: uint16(c.self.id), Name: c.self.name, Conns: o.Ports.udp, Logger: c.self.logger,
+		Self: uint16(c.self.id), Name: c.self.name, Conns: o.Ports.sockets(), Logger: c.self.logger,
 		Exchange: func(ctx context.Context, member uint16, offer []byte) ([]byte, error) {
 			if c.Presence.flag(&c.Presence.yields) {
 				return nil, errors.New("another machine runs as this member")

@@ -26,8 +26,17 @@ import (
 
 // Ports are the cluster port: TCP for Raft, calls and joining machines, UDP for packets between members.
 type Ports struct {
-	tcp net.Listener
-	udp []udp.Conn // that of the configured address first
+	tcp      net.Listener
+	udp      udp.Conn
+	otherUDP udp.Conn // of the other address family; nil: none
+}
+
+// sockets returns the UDP sockets, that of the configured address first.
+func (p *Ports) sockets() []udp.Conn {
+	if p.otherUDP == nil {
+		return []udp.Conn{p.udp}
+	}
+	return []udp.Conn{p.udp, p.otherUDP}
 }
 
 // Listen opens the cluster port. The wildcard address of either family stands for both.
@@ -42,7 +51,7 @@ func Listen(ctx context.Context, p *Platform, at netip.AddrPort) (*Ports, error)
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
-	ports := &Ports{l, []udp.Conn{c}}
+	ports := &Ports{tcp: l, udp: c}
 	if !at.Addr().IsUnspecified() {
 		return ports, nil
 	}
@@ -52,7 +61,7 @@ func Listen(ctx context.Context, p *Platform, at netip.AddrPort) (*Ports, error)
 	}
 	c, err = p.ListenUDP(netip.AddrPortFrom(other, at.Port()), udp.Options{})
 	if err == nil { // the kernel may lack that family
-		ports.udp = append(ports.udp, c)
+		ports.otherUDP = c
 	}
 	return ports, nil
 }
@@ -60,14 +69,14 @@ func Listen(ctx context.Context, p *Platform, at netip.AddrPort) (*Ports, error)
 // Close closes the port.
 func (p *Ports) Close() {
 	_ = p.tcp.Close()
-	for _, c := range p.udp {
+	for _, c := range p.sockets() {
 		_ = c.Close()
 	}
 }
 
 // guessAddress returns where other members may reach this one: where it listens, or the best address of the machine's interfaces.
 func (p *Ports) guessAddress() string {
-	at := p.udp[0].LocalAddr()
+	at := p.udp.LocalAddr()
 	at = netip.AddrPortFrom(at.Addr().Unmap(), at.Port())
 	if !at.Addr().IsUnspecified() {
 		return at.String()
@@ -76,7 +85,7 @@ func (p *Ports) guessAddress() string {
 	if err != nil {
 		return at.String()
 	}
-	for _, c := range p.udp {
+	for _, c := range p.sockets() {
 		guess, _ := datadir.GuessEndpoints([]netip.AddrPort{c.LocalAddr()}, machine.Lasting)
 		if len(guess) > 0 {
 			return guess[0].String()
@@ -233,7 +242,7 @@ func (n *Network) addresses(s *fsm.State, members int) []string {
 			all, members = appendNew(all, o.Address), members-1
 		}
 	}
-	if n.fixed || len(n.ports.udp) == 1 {
+	if n.fixed || n.ports.otherUDP == nil {
 		return all
 	}
 	for i := range s.Members { // last, for machines that lack the family of the others

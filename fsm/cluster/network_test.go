@@ -21,7 +21,7 @@ func TestGuessedAddressIsOfTheLinksFamily(t *testing.T) {
 		serves := func(c udp.Conn) bool {
 			return at.Addr().Is4() == c.LocalAddr().Addr().Is4() && at.Port() == c.LocalAddr().Port()
 		}
-		if err != nil || !slices.ContainsFunc(p.udp, serves) {
+		if err != nil || !slices.ContainsFunc(p.sockets(), serves) {
 			t.Errorf("listening on %s it guesses %v, %v, where the link has no socket", listen, at, err)
 		}
 	}
