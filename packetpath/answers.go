@@ -26,6 +26,7 @@ func (w *worker) whois(s *session, p vl1.Packet, from origin) {
 		w.inc(WhoisReceived)
 		if !s.whois.Take(w.now, 1, l.WhoisRate, l.WhoisBurst) {
 			w.inc(WhoisLimited)
+			w.limitedPeer(LimitWhois, s.id.Address)
 			continue
 		}
 		id, ok := w.identity(a)
@@ -69,6 +70,7 @@ func (w *worker) echo(s *session, p vl1.Packet, from origin) {
 	l := &w.root.limits
 	if !s.echoes.Take(w.now, 1, l.EchoRate, l.EchoBurst) {
 		w.inc(EchoLimited)
+		w.limitedPeer(LimitEchoes, s.id.Address)
 		return
 	}
 	s.request.Store(p.ID())
@@ -88,6 +90,7 @@ func (w *worker) refuseConfig(s *session, p vl1.Packet, from origin, code vl1.Er
 	}
 	if !s.echoes.Take(w.now, 1, w.root.limits.EchoRate, w.root.limits.EchoBurst) {
 		w.inc(EchoLimited)
+		w.limitedPeer(LimitEchoes, s.id.Address)
 		return
 	}
 	m := refusal(vl2.NetworkID(request.Network), p.ID(), code)

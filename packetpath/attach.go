@@ -149,7 +149,7 @@ func (w *worker) mayAnswerHello(s *session, at *path) bool {
 			return false
 		}
 	}
-	return s.hellos.Take(w.now, 1, l.HelloRate, l.HelloBurst)
+	return s.hellos.Take(w.now, 1, l.HelloRate, l.HelloBurst) || w.limitedPeer(LimitHellos, s.id.Address)
 }
 
 func (w *worker) okHello(protocol uint8, clock uint64, seen netip.AddrPort) vl1.OKHello {

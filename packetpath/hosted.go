@@ -190,6 +190,7 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	if c == nil && !w.queued {
 		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) {
 			w.inc(KnownLimited)
+			w.limitedAt(LimitRekeys, from)
 			return
 		}
 		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
@@ -234,6 +235,7 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	}
 	if !c.rate.Take(w.now, 1, configRate, configBurst) {
 		w.inc(ConfigLimited)
+		w.limitedAt(LimitConfigRequests, from)
 		return
 	}
 	w.hostedVerb(c, p, from)

@@ -32,6 +32,7 @@ func (w *worker) like(peer vl1.Address, p vl1.Packet) {
 			w.inc(Likes)
 		} else {
 			w.inc(LikesRefused)
+			w.limitedPeer(LimitGroups, peer)
 		}
 	}
 }
@@ -46,6 +47,7 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 	l := &w.root.limits
 	if !s.gathers.Take(w.now, 1, l.GatherRate, l.GatherBurst) {
 		w.inc(GatherLimited)
+		w.limitedPeer(LimitGathers, s.id.Address)
 		return
 	}
 	if w.budget == unlimited {

@@ -71,6 +71,7 @@ func (w *worker) networkConfig(s *session, p vl1.Packet, from origin) {
 	}
 	if !r.configs.Take(from.addr, w.now, 1) {
 		w.inc(ConfigLimited)
+		w.limitedAt(LimitConfigRequests, from)
 		return
 	}
 	w.ask(p, &NetworkRequest{Device: s.id, Controller: r.self.Address, session: s, from: from})

@@ -38,6 +38,7 @@ func (w *worker) offload(p vl1.Packet, from origin) {
 	if known && !w.contested(p) {
 		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) { // anybody can send packets with the address of a known peer
 			w.inc(KnownLimited)
+			w.limitedAt(LimitRekeys, from)
 			return
 		}
 		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
@@ -49,6 +50,7 @@ func (w *worker) offload(p vl1.Packet, from origin) {
 	}
 	if !r.newPeers.Take(from.addr.Addr(), w.now, 1) {
 		w.inc(NewcomersLimited)
+		w.limitedAt(LimitNewIdentities, from)
 		return
 	}
 	w.queue(r.queues.unknown, p, from, NewcomersQueued, NewcomersDropped)
@@ -68,15 +70,19 @@ func (w *worker) contested(p vl1.Packet) bool {
 }
 
 func (w *worker) queue(q chan<- job, p vl1.Packet, from origin, queued, dropped Counter) {
-	if len(q) == cap(q) { // before the copy, so that a flood stays cheap
-		w.inc(dropped)
-		return
+	if len(q) < cap(q) { // before the copy, so that a flood stays cheap
+		select {
+		case q <- job{append(vl1.Packet(nil), p...), from}:
+			w.inc(queued)
+			return
+		default:
+		}
 	}
-	select {
-	case q <- job{append(vl1.Packet(nil), p...), from}:
-		w.inc(queued)
-	default:
-		w.inc(dropped)
+	w.inc(dropped)
+	if q == w.root.queues.known {
+		w.limitedAt(LimitRekeyQueue, from)
+	} else {
+		w.limitedAt(LimitValidationQueue, from)
 	}
 }
 
@@ -169,6 +175,9 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 		}
 	}
 	s := r.sessions.insert(&session{id: id, key: key})
+	if s == nil {
+		w.limitedAt(LimitSessions, from)
+	}
 	if s == nil || s.id != id {
 		w.inc(SessionsFull)
 		return nil

@@ -108,6 +108,7 @@ func (w *worker) reintroducePending(s *session, at *path) (found bool) {
 		found = true
 		if !s.introductions.Take(w.now, 1, l.IntroductionRate, l.IntroductionBurst) {
 			w.inc(IntroductionsLimited)
+			w.limitedPeer(LimitIntroductions, s.id.Address)
 			break
 		}
 		w.reintroduce(s, at.addr, vl1.Address(slot&^pendingPartner))

@@ -252,6 +252,7 @@ func (w *worker) activate(s *session, from origin) *session {
 	s.mu.Unlock()
 	if s = r.sessions.insert(s); s == nil {
 		w.inc(SessionsFull)
+		w.limitedAt(LimitSessions, from)
 	}
 	return s
 }

@@ -72,7 +72,7 @@ func (w *worker) pass(b []byte, hopByte int, to origin) {
 
 func (w *worker) mayRelay(b []byte, from origin) bool {
 	r := w.root
-	return r.limits.RelayFrom == 0 || r.sources.Take(from.addr, w.now, len(b))
+	return r.limits.RelayFrom == 0 || r.sources.Take(from.addr, w.now, len(b)) || w.limitedAt(LimitRelayFrom, from)
 }
 
 func (w *worker) mayRelayTo(s *session, b []byte) bool {
@@ -81,7 +81,8 @@ func (w *worker) mayRelayTo(s *session, b []byte) bool {
 		s.relay.touch(w.now) // for Root.Relaying
 		return true
 	}
-	return s.relay.Take(w.now, len(b), limit, max(int(limit), len(b))) // a low rate lets large packets through, too, but fewer
+	burst := max(int(limit), len(b)) // a low rate lets large packets through, too, but fewer
+	return s.relay.Take(w.now, len(b), limit, burst) || w.limitedPeer(LimitRelayTo, s.id.Address)
 }
 
 // relayAcross sends a packet to the member that has its receiver. Only that member counts the hop.
@@ -193,6 +194,7 @@ func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 	at.kept.Store(w.now)
 	if !s.introductions.Take(w.now, 1, r.limits.IntroductionRate, r.limits.IntroductionBurst) {
 		w.inc(IntroductionsLimited)
+		w.limitedPeer(LimitIntroductions, source)
 		return nil
 	}
 	return s

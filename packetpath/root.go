@@ -115,6 +115,7 @@ type Root struct {
 	relayed   Bucket // fragments from foreign roots, which relay for all devices of their planet
 	sources   *endpointLimiter
 	configs   *endpointLimiter // requests for configurations of networks
+	limitHits LimitHits
 
 	counting sync.Mutex // guards counters: the slice, not its elements
 	counters []*counters

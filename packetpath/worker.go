@@ -324,6 +324,7 @@ func (w *worker) assemble(b []byte, from origin) {
 	r := w.root
 	if !r.mayAssemble(from.addr.Addr(), w.now) {
 		w.inc(FragmentsDropped)
+		w.limitedAt(LimitFragments, from)
 		return
 	}
 	r.assembling.Lock()
