@@ -117,10 +117,11 @@ type UDPConfig struct {
 
 // TCPConfig configures the relay for clients whose UDP is blocked.
 type TCPConfig struct {
-	Listen      []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use."`
-	Connections int              `key:"connections" default:"100" limits:"1..1000000" help:"Maximum number of connections."`
-	PacketRate  float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
-	Queue       settings.Bytes   `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
+	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use."`
+	Connections     int              `key:"connections" default:"1000" limits:"1..1000000" help:"Connections of devices."`
+	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the public pages: invitations, sign-in, console and API."`
+	PacketRate      float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
+	Queue           settings.Bytes   `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
 }
 
 // CryptoConfig selects cipher suites.

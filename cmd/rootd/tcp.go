@@ -43,7 +43,7 @@ func (m *member) listenTCP(ctx context.Context) {
 	}
 	m.tcp = tcprelay.New(tcprelay.Options{
 		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: maxTCP(),
-		Limits: tcprelay.Limits{Connections: c.Connections, Queue: int(c.Queue), PacketRate: c.PacketRate, Idle: tcpIdle},
+		Limits: tcprelay.Limits{Connections: c.Connections, Browsers: c.PageConnections, Queue: int(c.Queue), PacketRate: c.PacketRate, Idle: tcpIdle},
 		Web:    func(c net.Conn) bool { p := m.portal.Load(); return p != nil && p.ServeConn(c) },
 		Planet: func() *vl1.World {
 			if p := m.cluster.View().State().Planet; p != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -21,6 +22,8 @@ type conn struct {
 	from   netip.AddrPort // the client's address, as the packet path sees it
 	stream net.Conn
 	head   [recordHead]byte // read buffer of an idle connection
+	kind   kind             // guarded by Relay.mu
+	queued atomic.Int64     // bytes
 
 	// Used by the reading goroutine only.
 	greeted bool
@@ -56,7 +59,10 @@ func (c *conn) read() error {
 		if err != nil {
 			return nil
 		}
-		if web := c.relay.o.Web; first && c.head[0] == tlsHandshake && web != nil && web(&unread{c.stream, c.head[:n]}) {
+		if first && c.head[0] == tlsHandshake && c.relay.o.Web != nil {
+			return c.serveWeb(c.head[:n])
+		}
+		if first && !c.becomes(deviceKind) {
 			return nil
 		}
 		b := chunks.Get().(*chunk)
@@ -123,6 +129,7 @@ func (c *conn) packet(b *chunk, rec record) {
 	atomic.AddUint64(&r.counters.Received, 1)
 	if !c.host.packets.Take(time.Since(r.start).Milliseconds(), 1, r.o.Limits.PacketRate, int(r.o.Limits.PacketRate)) {
 		atomic.AddUint64(&r.counters.Limited, 1)
+		r.noteLimit(packetpath.LimitTCPPackets, c.host)
 		return
 	}
 	if planet := r.o.Planet(); planet != c.planet || rec.to != c.to {
@@ -174,10 +181,7 @@ func (c *conn) answers(socket *net.UDPConn) {
 // queue adds a packet for the client. It returns false if the queue is full.
 func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 	r := c.relay
-	size := int64(recordHead + addressLen + len(packet))
-	if own, all := c.host.queued.Add(size), r.queued.Add(size); own > int64(r.o.Limits.Queue) || all > maxQueued {
-		c.release(size)
-		atomic.AddUint64(&r.counters.Full, 1)
+	if !c.reserve(int64(recordHead + addressLen + len(packet))) {
 		return false
 	}
 	c.mu.Lock()
@@ -188,11 +192,6 @@ func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 	c.mu.Unlock()
 	atomic.AddUint64(&r.counters.Sent, 1)
 	return true
-}
-
-func (c *conn) release(size int64) {
-	c.host.queued.Add(-size)
-	c.relay.queued.Add(-size)
 }
 
 // wake starts the writing goroutine if records are queued.

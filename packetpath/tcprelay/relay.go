@@ -41,7 +41,8 @@ type Options struct {
 
 // Limits apply to each IPv4 address and each IPv6 /64.
 type Limits struct {
-	Connections int
+	Connections int           // of clients
+	Browsers    int           // connections for [Options.Web]; 0: as many as Connections
 	Queue       int           // bytes queued for slow clients
 	PacketRate  float64       // packets per second from clients; also the burst size
 	Idle        time.Duration // a connection ends after this long without a packet
@@ -88,6 +89,8 @@ type Relay struct {
 	queued  atomic.Int64 // bytes
 	start   time.Time
 
+	limitHits packetpath.LimitHits
+
 	mu     sync.RWMutex // guards the following
 	closed bool
 	conns  map[netip.AddrPort]*conn
@@ -105,7 +108,8 @@ var (
 // host holds the limits that the connections of one address share.
 type host struct {
 	addr    netip.Addr
-	conns   int // guarded by Relay.mu
+	conns   int        // guarded by Relay.mu
+	ofKind  [kinds]int // guarded by Relay.mu
 	queued  atomic.Int64
 	packets packetpath.Bucket
 }
@@ -187,8 +191,7 @@ func (r *Relay) add(stream net.Conn) *conn {
 	if h == nil {
 		h = &host{addr: key}
 	}
-	if r.closed || h.conns >= r.o.Limits.Connections || len(r.conns) >= r.o.Most {
-		atomic.AddUint64(&r.counters.Refused, 1)
+	if r.closed || !r.accepts(h) {
 		_ = stream.Close()
 		return nil
 	}
@@ -208,6 +211,9 @@ func (r *Relay) remove(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.conns, c.from)
+	if c.kind != undecided {
+		c.host.ofKind[c.kind]--
+	}
 	if c.host.conns--; c.host.conns == 0 {
 		delete(r.hosts, c.host.addr)
 	}

@@ -5,6 +5,14 @@ import "net"
 // tlsHandshake is the first byte that a browser sends. ZeroTier's records only look like TLS, and have no handshake.
 const tlsHandshake = 0x16
 
+// serveWeb serves a connection that began with a handshake of TLS. head is what was read from it.
+func (c *conn) serveWeb(head []byte) error {
+	if c.becomes(browserKind) && !c.relay.o.Web(&unread{c.stream, head}) {
+		return errRecord
+	}
+	return nil
+}
+
 // unread is a connection with the bytes that were read from it already.
 type unread struct {
 	net.Conn
