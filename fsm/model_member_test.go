@@ -124,7 +124,9 @@ func (m *model) over(c *fsm.MemberDown, x modelMember) bool {
 // restored applies a new epoch to the members.
 func (m *model) restored(c *fsm.NewEpoch) {
 	x, known := m.members[c.ID]
-	if _, gone := m.removed[c.ID]; gone || byte(c.Epoch.Number) <= m.restores || m.revoked(c.KeyHash) || known && x.key != c.KeyHash {
+	_, gone := m.removed[c.ID]
+	otherKey := known && x.key != c.KeyHash && x.key != fsm.KeyHash{} // a root without a cluster port has no key
+	if gone || byte(c.Epoch.Number) <= m.restores || m.revoked(c.KeyHash) || otherKey {
 		return
 	}
 	for id, o := range m.members {
