@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"bufio"
+	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -90,7 +91,7 @@ func newBench(tb testing.TB) *bench {
 		}
 		b.froms[i] = origin{addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(10 + i)}), 9993)}
 		s, _ := b.attach(&session{id: ids[i+1].Identity, key: key}, b.froms[i])
-		s.observed.Store(1 << 60)
+		s.observed.set(math.MaxUint32 * 1000)
 		s.version.Store(packVersion(12, 1, 14, 0))
 		if i > 0 {
 			h := vl1.Hello{Protocol: 12, Major: 1, Minor: 14, Identity: ids[2].Identity, SentTo: addr}

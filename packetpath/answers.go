@@ -13,7 +13,7 @@ const (
 
 // whois sends one OK for each known identity, because clients read only the first identity of an OK. It does not answer for unknown
 // addresses; the client repeats the request.
-func (w *worker) whois(s *session, p vl1.Packet, from origin) {
+func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
 	asked, err := vl1.DecodeWhois(p)
 	if err != nil {
 		w.inc(BadPacket)
@@ -24,6 +24,9 @@ func (w *worker) whois(s *session, p vl1.Packet, from origin) {
 	for i := range min(asked.Len(), maxWhois) {
 		a := asked.At(i)
 		w.inc(WhoisReceived)
+		if at != nil && w.planetRoot(a) != nil && w.notePulse(s, at) && w.hasPlanet(s) {
+			continue // the client has the identity, and one answer keeps its path alive
+		}
 		if !s.whois.Take(w.now, 1, l.WhoisRate, l.WhoisBurst) {
 			w.inc(WhoisLimited)
 			w.limitedPeer(LimitWhois, s.id.Address)
@@ -41,6 +44,12 @@ func (w *worker) whois(s *session, p vl1.Packet, from origin) {
 			w.inc(WhoisAnswered)
 		}
 	}
+}
+
+// hasPlanet reports whether a client has the current planet, and that has several roots.
+func (w *worker) hasPlanet(s *session) bool {
+	world := w.root.view.State().Planet.World
+	return s.settled() && s.planet.Load() == world.Timestamp && len(world.Roots) > 1
 }
 
 // identity returns the identity of an address: this root, a hosted one, any peer of the cluster, or another root of the planet.
@@ -66,13 +75,17 @@ func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 }
 
 // echo sends the payload back.
-func (w *worker) echo(s *session, p vl1.Packet, from origin) {
+func (w *worker) echo(s *session, at *path, p vl1.Packet, from origin) {
 	l := &w.root.limits
-	if !s.echoes.Take(w.now, 1, l.EchoRate, l.EchoBurst) {
+	if w.isRoot(s.id) { // all its members share one session, so the limit for one client is too low
+		w.noteRoot(rootEchoed, p.Payload(), from)
+	} else if !s.echoes.Take(w.now, 1, l.EchoRate, l.EchoBurst) {
 		w.inc(EchoLimited)
 		w.limitedPeer(LimitEchoes, s.id.Address)
 		return
 	}
+	w.noteReopened(s)
+	w.noteEcho(s, at)
 	s.request.Store(p.ID())
 	payload := p.Payload()
 	payload = payload[:min(len(payload), maxEcho)]

@@ -87,6 +87,9 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	s.request.Store(p.ID())
 
 	ok := w.okHello(h.Protocol, h.Clock, from.addr)
+	if !probe {
+		ok.Clock = w.clockForLatency(h.Clock)
+	}
 	var report vl1.RootReport
 	if probe && at != nil && at.confirmed.Load() {
 		report = w.report(state)
@@ -107,7 +110,20 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	if ok.Worlds != nil && w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}
-	w.steerLater(s, at, changed || w.now-s.observed.Load() > observeEvery)
+	w.steerLater(s, at, changed || s.observed.since(w.now) > observeEvery)
+}
+
+// clockForLatency returns the timestamp for the answer to a HELLO. The client subtracts it from its clock, and chooses its root by the
+// result for the next quarter of an hour. So the wait for the validation of its identity must not count.
+func (w *worker) clockForLatency(sent uint64) uint64 {
+	if w.queued {
+		const rounding = 2 // a latency of 0 or less would count as the worst
+		sent += uint64(max(0, w.root.clock()-w.arrivedMs-rounding))
+	}
+	if w.around.stepsBack {
+		sent -= stepBackBy
+	}
+	return sent
 }
 
 // toSteer is a peer that sent something in this batch.
@@ -130,8 +146,8 @@ func (w *worker) steer() {
 		w.budget = p.budget
 		switch {
 		case p.at == nil || p.at.confirmed.Load():
-			w.place(p.s, p.at, p.news || p.s.observed.Load() == 0)
-		case p.s.observed.Load() == 0:
+			w.place(p.s, p.at, p.news || p.s.observed.ms() == 0)
+		case p.s.observed.ms() == 0:
 			w.observe(p.s, p.at) // only the identity, because the path is not confirmed
 		}
 		w.consider(p.s)
@@ -178,10 +194,10 @@ func (w *worker) report(state *fsm.State) vl1.RootReport {
 
 // observe reports to the proposer where the peer is. The proposer drops what is in the log already.
 func (w *worker) observe(s *session, at *path) {
-	if s.probe.Load() || s.assumed.Load() || w.isRoot(s.id) {
+	if s.probe.Load() || s.marks.has(markAssumed) || w.isRoot(s.id) {
 		return
 	}
-	s.observed.Store(w.now)
+	s.observed.set(w.now)
 	protocol, major, minor, revision := unpackVersion(s.version.Load())
 	o := fsm.Observation{
 		Identity: s.id, Protocol: protocol, Major: major, Minor: minor, Revision: revision,

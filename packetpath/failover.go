@@ -26,6 +26,11 @@ import (
 // A peer that does not arrive gets further redirects for some minutes, because it may have lost its path to the other root, too. If another
 // member fails, its share of these peers is divided again.
 //
+// A client accepts only eight redirects in a row. So a knock (reset.go) or an invitation (reopen.go) stands in for those that it
+// would refuse. These have no limit, and are also repeated between the redirects.
+//
+// A peer that has arrived is reset, which takes it off the dead path even if it refuses all redirects.
+//
 // After a false alarm, peers stay at the member that took them until steering moves them.
 const (
 	failoverTick   = 100 * time.Millisecond
@@ -36,6 +41,8 @@ const (
 	settleFor      = 5_000     // ms until the log shows a peer that has arrived
 	heardHere      = 20_000    // ms for which the NAT of a peer stays open after a packet from it
 	gateReopens    = 36_000    // ms after the last push; the client waits 30 s
+	returnWithin   = 1_500     // ms in which a member that has a new epoch takes back the peers that still answer it
+	callAgain      = 1_000     // ms between two knocks or invitations, at first; then a quarter of the time since the first push
 )
 
 // pushTimes are the times of the pushes to one peer, in ms after the first. A client accepts eight pushes in a row. The first three pushes
@@ -52,6 +59,7 @@ type Failover struct {
 	via func() []netip.AddrPort
 
 	incarnations map[table.MemberID]incarnation // as of the last tick
+	clusterEpoch fsm.Epoch                      // the same
 	failures     []*FailoverReport              // failures of the last hour, the oldest first
 	successors   successors                     // among which the peers of the last restore were divided
 	waiting      []lost                         // peers without a push so far, the next one last
@@ -60,6 +68,8 @@ type Failover struct {
 	blocked      fifo // wait until the client accepts pushes again
 	late         fifo // wait because another member may take them first
 	settling     fifo
+	ended        []ended                   // epochs whose peers are not collected yet
+	offers       map[table.MemberID]*offer // see failover_offers.go
 	steps        []fsm.Handoff
 	budget       float64 // pushes that may be sent now
 	shown        atomic.Pointer[[]FailoverReport]
@@ -86,6 +96,13 @@ type incarnation struct {
 	up    bool
 }
 
+// ended is an epoch of another member that is over.
+type ended struct {
+	member table.MemberID
+	epoch  uint16
+	due    int64 // ms
+}
+
 // lost is a peer of a failed member. There may be millions.
 type lost struct {
 	peer   vl1.Address
@@ -101,6 +118,7 @@ type strandedPeer struct {
 	since  int64 // ms, of the first push
 	due    int64 // ms, of the next step
 	last   int64 // ms, of the last push; 0: none yet
+	called int64 // ms, of the last knock or invitation
 	row    int8  // pushes in a row
 	pinned int8
 	stuck  bool // no other root answered when the push was due
@@ -130,7 +148,7 @@ func (q *fifo) popDue(now int64) iter.Seq[strandedPeer] {
 // NewFailover returns the failover of this member. via returns the endpoints of other roots of the planet that answer, the best first. It
 // is called often.
 func (r *Root) NewFailover(via func() []netip.AddrPort) *Failover {
-	return &Failover{w: r.newWorker(0), via: via}
+	return &Failover{w: r.newWorker(0), via: via, offers: map[table.MemberID]*offer{}}
 }
 
 // Reports returns the failovers of the last hour, the latest first.
@@ -157,6 +175,7 @@ func (c *Failover) Run(ctx context.Context) {
 		if c.w.root.fenced.Load() {
 			c.abandon()
 		}
+		c.offerToLost()
 		c.work()
 		c.w.end()
 		c.show()
@@ -170,25 +189,49 @@ func (c *Failover) Run(ctx context.Context) {
 // abandon drops all stranded peers. The cluster declared this member down, so others take them.
 func (c *Failover) abandon() {
 	c.waiting, c.pinning, c.blocked, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
-	c.failures, c.successors = nil, nil
+	c.failures, c.successors, c.ended = nil, nil, nil
+	clear(c.offers)
 }
 
-// watch finds members that the log has declared down since the last tick.
+// watch finds members whose epoch has ended since the last tick: they were declared down or removed, or have begun another one.
 func (c *Failover) watch(ctx context.Context, state *fsm.State) {
-	now := make(map[table.MemberID]incarnation, len(state.Members))
-	died := false
-	for i := range state.Members {
-		m := &state.Members[i]
-		now[m.ID] = incarnation{m.Epoch, m.Status == fsm.StatusUp}
-		if was := c.incarnations[m.ID]; was.up && m.Status == fsm.StatusDown && m.ID != c.w.root.member && state.Settings.RescueRate > 0 {
-			c.failures = append(c.failures, &FailoverReport{Dead: m.ID, Epoch: was.epoch, At: c.w.now})
-			died = true
+	if state.Cluster.Epoch != c.clusterEpoch {
+		c.clusterEpoch, c.incarnations = state.Cluster.Epoch, nil // a restore has its own failover
+	}
+	for id, was := range c.incarnations {
+		m, isMember := state.Member(id)
+		switch {
+		case !was.up || id == c.w.root.member || state.Settings.RescueRate == 0:
+		case !isMember || m.Status == fsm.StatusDown || m.Epoch != was.epoch && state.Unreached(m) != 0:
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.now})
+		case m.Epoch != was.epoch:
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.now + returnWithin})
 		}
 	}
-	c.incarnations = now
+	c.incarnations = make(map[table.MemberID]incarnation, len(state.Members))
+	for i := range state.Members {
+		m := &state.Members[i]
+		c.incarnations[m.ID] = incarnation{m.Epoch, m.Status == fsm.StatusUp}
+	}
 	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
-	if died {
-		c.collect(ctx, state)
+	known := len(c.failures)
+	c.ended = slices.DeleteFunc(c.ended, func(e ended) bool {
+		if e.due <= c.w.now {
+			c.failures = append(c.failures, &FailoverReport{Dead: e.member, Epoch: e.epoch, At: c.w.now})
+		}
+		return e.due <= c.w.now
+	})
+	if len(c.failures) == known {
+		return
+	}
+	for _, failure := range c.failures[known:] {
+		c.pinOffered(failure)
+	}
+	c.collect(ctx, state)
+	for i := len(c.failures) - 1; i >= known; i-- {
+		if r := c.failures[i]; r.Peers == 0 && c.incarnations[r.Dead].up {
+			c.failures = slices.Delete(c.failures, i, i+1) // a quick restart
+		}
 	}
 }
 
@@ -205,7 +248,7 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 			return
 		}
 		at, _ := attachedAnywhere(state, r) // the member that has its other address family
-		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, 0) != root.member
+		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, o.of.Dead) != root.member
 		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
 			o.of.Peers++
 			c.waiting = append(c.waiting, o)
@@ -282,7 +325,10 @@ func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, wi
 	for i := range e.Members {
 		t := &e.Members[i]
 		m, ok := state.Member(table.MemberID(t.Member))
-		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() || !(v4 && listed(state, m, rec, false) || v6 && listed(state, m, rec, true)) {
+		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() {
+			continue
+		}
+		if !(v4 && takes(state, m, rec, false) || v6 && takes(state, m, rec, true)) {
 			continue
 		}
 		h := mix(uint64(rec.Address) ^ uint64(m.ID)<<48)
@@ -297,10 +343,10 @@ func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, wi
 	return best
 }
 
-// listed reports whether the planet of the peer has an endpoint of the member in a family.
-func listed(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
+// takes reports whether the planet of the peer has an endpoint of the member in a family, and clients reach the member there.
+func takes(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
 	_, ok := state.PublishedEndpoint(m, v6)
-	return ok && (rec.Planet == 0 || rec.Planet >= m.PlanetOf(v6))
+	return ok && (rec.Planet == 0 || rec.Planet >= m.PlanetOf(v6)) && !state.ClosedIn(m, v6)
 }
 
 // show publishes the reports.
@@ -352,7 +398,7 @@ func (c *Failover) work() {
 			}
 			continue
 		}
-		if o.of.Dead != restored && len(via) == 0 && c.w.root.keepWarm != 0 && (o.late || c.near(&o, 0) == nil) {
+		if o.of.Dead != restored && (o.late || len(via) == 0 && c.w.root.keepWarm != 0 && c.near(&o, 0) == nil) {
 			o.due = c.w.now + pushTimes[1]
 			c.late.push(o)
 			continue
@@ -368,6 +414,7 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	case c.arrived(&o):
 		c.w.inc(Rescued)
 		o.of.Arrived++
+		c.resetArrived(o.peer)
 		c.pin(o)
 	case settled:
 		c.found(&o, at)
@@ -380,7 +427,62 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 		c.push(o, try+1, via)
 	default:
 		c.expect(&o)
+		c.callIfDue(&o)
 		c.wait(o, try)
+	}
+}
+
+// callIfDue repeats the knock or the invitation. First pushes have priority.
+func (c *Failover) callIfDue(o *strandedPeer) {
+	pause := max(callAgain, (c.w.now-o.since)/4)
+	if c.w.now-o.called < pause || c.budget < 1 || len(c.waiting) > 0 {
+		return
+	}
+	var rec table.Record
+	if !c.w.root.view.Peer(o.peer, &rec) {
+		return
+	}
+	if key, err := c.w.root.self.Agree(&rec.Key); err == nil {
+		c.budget--
+		c.call(o, c.near(o, 0), &key)
+	}
+}
+
+// call makes a peer contact this member without a redirect: by a knock on the path near, or by an invitation if near is nil.
+func (c *Failover) call(o *strandedPeer, near *path, key *vl1.Key) {
+	w := c.w
+	again := o.called != 0
+	o.called = w.now
+	s := w.root.sessions.get(o.peer)
+	if near != nil && s != nil {
+		w.request(request{kind: kindKnock, s: s, at: near})
+		if !again {
+			return
+		}
+	}
+	if self, ok := w.root.view.State().Member(w.root.member); !ok || !w.around.hasOtherRoot() || self.Draining() {
+		return
+	}
+	if s != nil {
+		s.standby.Store(nil) // a standby does not answer the ECHO
+	}
+	for i, had := range [2]bool{o.v4, o.v6} {
+		v6 := i == 1
+		if had && s != nil && s.heardSince(v6, w.now-heardHere) == nil {
+			s.forget(v6) // on a confirmed path its ECHO would get an answer, and it would learn the path without its latency
+		}
+		if had {
+			w.invite(o.peer, key, v6, 0)
+		}
+	}
+}
+
+// resetArrived makes a peer drop its dead paths.
+func (c *Failover) resetArrived(peer vl1.Address) {
+	if s := c.w.root.sessions.get(peer); s != nil {
+		if at := s.workingPath(c.w.now); at != nil {
+			c.w.request(request{kind: kindKnock, s: s, at: at})
+		}
 	}
 }
 
@@ -483,7 +585,10 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		o.row++
 		w.inc(RescuePushes)
 		o.stuck = false
+	} else {
+		c.call(&o, near, &key)
 	}
+	o.called = w.now
 	c.wait(o, try)
 	if direct {
 		c.sendDirect(&o, &rec, &key)
@@ -510,13 +615,15 @@ func (c *Failover) sendDirect(o *strandedPeer, rec *table.Record, key *vl1.Key) 
 // mayPush reports whether the client accepts a push now, and the self-redirects after it. The client counts all pushes in a row, including
 // those that it refuses. rec has the count of earlier pushes.
 func (c *Failover) mayPush(o *strandedPeer, rec *table.Record) bool {
+	c.countRow(o, rec)
+	return o.row+1+fsm.RescuePins <= fsm.PushesTaken
+}
+
+// countRow updates the number of pushes that the client has had in a row.
+func (c *Failover) countRow(o *strandedPeer, rec *table.Record) {
 	if c.w.now-o.last > gateReopens {
-		o.row = 0
-	}
-	if o.row == 0 {
 		o.row = int8(fsm.PushesTaken - fsm.PushRoom(rec, c.w.root.view.State().Seconds()))
 	}
-	return o.row+1+fsm.RescuePins <= fsm.PushesTaken
 }
 
 // near returns a path on which a packet of this member reaches the peer now, or nil.
@@ -534,6 +641,7 @@ func (c *Failover) near(o *strandedPeer, try int) *path {
 func (c *Failover) pinOtherFamily(o strandedPeer) {
 	w := c.w
 	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
+	c.resetArrived(o.peer)
 	var rec table.Record
 	if s == nil || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
 		return
@@ -624,13 +732,18 @@ func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, 
 func (c *Failover) pin(o strandedPeer) {
 	w := c.w
 	s := w.root.sessions.get(o.peer)
-	if _, ok := w.root.view.State().Member(w.root.member); s == nil || !ok {
+	state := w.root.view.State()
+	if _, ok := state.Member(w.root.member); s == nil || !ok {
 		return
 	}
-	if w.now-o.last > gateReopens {
-		o.row = 0
+	var rec table.Record
+	if state.PeerKeyless(o.peer, &rec) {
+		c.countRow(&o, &rec)
 	}
-	if o.row >= fsm.PushesTaken {
+	if at, ok := attachedAnywhere(state, &rec); ok && at != w.root.member && w.now-o.since > gateReopens {
+		return // it has moved on while it accepted no pushes
+	}
+	if o.pinned == 0 && o.row+fsm.RescuePins > fsm.PushesTaken || o.row >= fsm.PushesTaken {
 		o.due = w.now + gateReopens + 1
 		c.blocked.push(o)
 		return
@@ -694,155 +807,4 @@ func (c *Failover) settle(state *fsm.State, o strandedPeer) {
 	if o.due = c.w.now + failoverTick.Milliseconds(); !reported && c.w.now-o.since < settleFor {
 		c.settling.push(o)
 	}
-}
-
-// After a restore, all peers are stranded: in the log they belong to members of the previous epoch. Some clients use an address that now
-// belongs to a new member, and may send nothing for minutes. Others wait for an address that is gone.
-//
-// The first member that the planet of a peer lists sends it a direct packet: a WHOIS for the root, which all clients answer. (An ECHO would
-// use up the client's rate limit, which the ECHO that confirms the path needs.) A client that knows this address is attached when it
-// answers. A client that does not know it sends a HELLO there, if the packet passes its NAT. The others get a redirect through another
-// root, as after a failure.
-//
-// If all addresses are new, no planet of a client lists them. Then clients get the new planet from the other root within some minutes, and
-// follow the later redirects.
-//
-// In an old archive many endpoints are out of date. So this member skips a peer that was not active shortly before the last entry of the
-// archive. It also skips a peer that will return by itself before its turn.
-const (
-	inheritFor = reportFor   // ms after the start of the epoch
-	inheritAge = 7 * 24 * 60 // most minutes between the last activity of a peer and the restore
-	inheritRow = 15 * 60     // s that the first pushes may take at the full rate
-)
-
-// restored is the [FailoverReport.Dead] of a restore.
-const restored table.MemberID = 0
-
-// successors are the members that may take the peers of the previous epoch. The one that has been up longest is first.
-type successors []successor
-
-type successor struct {
-	id     table.MemberID
-	up     int64
-	planet [2]uint64 // by family: timestamp of the first planet that lists it, 0: none
-}
-
-func successorsOf(state *fsm.State) (all successors) {
-	for i := range state.Members {
-		m := &state.Members[i]
-		h := successor{m.ID, m.Up, [2]uint64{m.PlanetOf(false), m.PlanetOf(true)}}
-		if m.Status == fsm.StatusUp && !m.Draining() && h.planet != [2]uint64{} {
-			all = append(all, h)
-		}
-	}
-	slices.SortFunc(all, func(a, b successor) int { return cmp.Or(cmp.Compare(a.up, b.up), cmp.Compare(a.id, b.id)) })
-	return all
-}
-
-// of returns the member that takes a peer: the first one that the planet of the peer lists in one of its families, or else the first one.
-// It returns 0 if there is none. All members compute the same. A member that comes later takes only peers that no earlier member could
-// take.
-func (all successors) of(planet uint64, v4, v6 bool) (found table.MemberID, listed bool) {
-	for i := range all {
-		h := &all[i]
-		for family, has := range [2]bool{v4, v6} {
-			since := h.planet[family]
-			switch {
-			case !has || since == 0:
-			case planet == 0 || planet >= since:
-				return h.id, true
-			case found == 0:
-				found = h.id
-			}
-		}
-	}
-	return found, false
-}
-
-// inherit takes this member's share of the peers of the previous epoch. It does so again whenever the successors change.
-func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
-	began := state.Cluster.Epoch.Began()
-	self, ok := state.Member(c.w.root.member)
-	if began == 0 || c.w.now-began > inheritFor || !ok || self.Status != fsm.StatusUp || state.Settings.RescueRate == 0 {
-		return
-	}
-	now := successorsOf(state)
-	if slices.Equal(now, c.successors) {
-		return
-	}
-	c.successors = now
-	of := c.restoreReport(began)
-	c.waiting = slices.DeleteFunc(c.waiting, func(o lost) bool {
-		if o.of == of {
-			of.Peers--
-		}
-		return o.of == of
-	})
-	if !slices.ContainsFunc(now, func(h successor) bool { return h.id == self.ID }) {
-		return
-	}
-	mine, found := c.mine(), 0
-	oldest, most := recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*state.Settings.RescueRate, func(f func(uint32)) {
-		c.eachStranded(ctx, state, func(o lost) { f(o.seen) })
-	})
-	c.waiting = slices.Grow(c.waiting, most)
-	c.eachStranded(ctx, state, func(o lost) {
-		if o.seen >= oldest && !mine[o.peer] {
-			o.of = of
-			c.waiting = append(c.waiting, o)
-			found++
-		}
-	})
-	of.Peers += found
-	c.sortWaiting()
-	c.w.add(RescuesBegun, found)
-}
-
-// restoreReport returns the report of the last restore.
-func (c *Failover) restoreReport(began int64) *FailoverReport {
-	i := slices.IndexFunc(c.failures, func(r *FailoverReport) bool { return r.Dead == restored })
-	if i < 0 {
-		i = len(c.failures)
-		c.failures = append(c.failures, &FailoverReport{Dead: restored, At: began})
-	}
-	return c.failures[i]
-}
-
-// eachStranded calls f for the peers of the previous epoch that are this member's share and have not returned.
-func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lost)) {
-	before := state.RestoredSeconds()
-	scanPeers(ctx, state, func(r *table.Record) {
-		o := lost{peer: r.Address, seen: r.LastSeen, v4: r.V4.IsValid(), v6: r.V6.IsValid()}
-		if r.LastSeen > before {
-			return
-		}
-		if to, _ := c.successors.of(r.Planet, o.v4, o.v6); to != c.w.root.member {
-			return
-		}
-		if _, ok := attachedAnywhere(state, r); !ok {
-			f(o)
-		}
-	})
-	c.w.begin() // the scan took some time
-}
-
-// recentlySeen selects the peers that are probably still at their endpoints: those that were active within two keep-alives of the most
-// recent one. The argument most is a rough limit for their number. It returns their oldest activity and their number. each yields the last
-// activity of every peer, which is never later than end.
-func recentlySeen(end uint32, keepAlive time.Duration, most int, each func(func(seen uint32))) (since uint32, peers int) {
-	var byMinute [inheritAge]int // before end
-	each(func(seen uint32) {
-		if m := (end - min(end, seen)) / 60; m < inheritAge {
-			byMinute[m]++
-		}
-	})
-	last := slices.IndexFunc(byMinute[:], func(n int) bool { return n > 0 })
-	if last < 0 {
-		return end, 0
-	}
-	minute := last
-	for until := last + int(2*keepAlive/time.Minute); minute < min(until, inheritAge) && peers < most; minute++ {
-		peers += byMinute[minute]
-	}
-	return end - min(end, uint32(minute)*60), peers
 }

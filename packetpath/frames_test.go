@@ -106,7 +106,11 @@ func TestRootIsKnownToOtherRoots(t *testing.T) {
 		bob.from("192.0.2.6:40000").attach()
 		c := l.client(1, "10.0.1.1:9993").attach()
 		c.raw(frame(c, bob, 0))
-		if b, _ := bob.datagram(); len(b) == 0 || vl1.Packet(b).Source() != c.id.Address {
+		b, _ = bob.datagram()
+		for tries := 0; tries < 10 && b != nil && vl1.Packet(b).Source() == l.self.Address; tries++ { // a root with a client probes the other
+			b, _ = bob.datagram()
+		}
+		if len(b) == 0 || vl1.Packet(b).Source() != c.id.Address {
 			t.Errorf("the other root got %x", b)
 		}
 	})

@@ -136,12 +136,13 @@ func appendTimes(b []byte, times ...*atomic.Int64) []byte {
 
 // session writes a session, unless another member or a later HELLO will make it again anyway.
 func (e *exporter) session(s *session) {
-	if s.assumed.Load() || s.standby.Load() != nil {
+	if s.marks.has(markAssumed) || s.standby.Load() != nil {
 		return
 	}
 	b := append(s.id.AppendBinary(e.body[:0]), s.key[:]...)
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.version.Load()), s.planet.Load())
-	b = append(appendTimes(b, &s.heard, &s.observed), byte(index(s.probe.Load())))
+	b = binary.BigEndian.AppendUint64(appendTimes(b, &s.heard), uint64(s.observed.ms()))
+	b = append(b, byte(index(s.probe.Load())))
 	for i := range s.leaving {
 		b = binary.BigEndian.AppendUint32(appendTimes(b, &s.leaving[i].until), s.leaving[i].to.Load())
 	}
@@ -291,7 +292,7 @@ func (d *importer) session() *session {
 	s.version.Store(d.number(8))
 	s.planet.Store(d.number(8))
 	s.heard.Store(d.time())
-	s.observed.Store(d.time())
+	s.observed.set(d.time())
 	s.probe.Store(d.number(1) != 0)
 	for i := range s.leaving {
 		s.leaving[i].until.Store(d.time())

@@ -22,6 +22,8 @@ func (w *worker) maintain(ctx context.Context) {
 	defer tick.Stop()
 	shard, cleaned, announced := 0, int64(0), int64(0)
 	book := newRTTBook()
+	lookout := &lookout{silentTicks: map[table.MemberID]int{}}
+	var sweep sweep
 	for {
 		select {
 		case <-ctx.Done():
@@ -36,9 +38,19 @@ func (w *worker) maintain(ctx context.Context) {
 			w.partnerRoamed(book.roams, e)
 			w.end()
 			continue
+		case q := <-w.root.requests:
+			w.begin()
+			w.handleRequest(book, q)
+			w.end()
+			continue
 		case <-tick.C:
 		}
 		w.begin()
+		if w.lookAround(lookout, w.now-book.clientSeenMs <= 2*visitEvery) {
+			sweep.wanted = true
+		}
+		w.advanceSweep(&sweep, book.roams)
+		w.runChecks(&book.checks, book.roams)
 		w.advanceRoams(book.roams)
 		w.watchMembers(book)
 		w.keepLane()
@@ -76,7 +88,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 		return
 	}
 	w.checkLane(s)
-	if u := w.root.upstream.Load(); u != nil && (*u).IsRoot(s.id.Address) {
+	if w.root.isUpstreamRoot(s.id.Address) {
 		return // only one member speaks to it
 	}
 	if w.refuses(s.id.Address) {
@@ -85,8 +97,14 @@ func (w *worker) visit(s *session, book *rttBook) {
 		}
 		return
 	}
+	if s.route(w.now) != nil && w.isClient(s) {
+		book.clientSeenMs = w.now
+	}
 	w.checkOtherFamily(book.roams, s)
+	w.finishSweep(book.roams, s)
+	w.watchPulse(&book.checks, s)
 	w.keepWarm(s)
+	w.reopenNAT(s)
 	w.keepStandbyOpen(s)
 	w.askStandby(s, book)
 	w.measure(s, book)
@@ -103,10 +121,10 @@ func (w *worker) endSession(s *session) {
 
 // addressTaken reports whether the log gave the address to another identity. The first validated identity wins on all members.
 func (w *worker) addressTaken(s *session) bool {
-	if w.now-s.checked.Load() < disownedEvery {
+	if s.checked.since(w.now) < disownedEvery {
 		return false
 	}
-	s.checked.Store(w.now)
+	s.checked.set(w.now)
 	var rec table.Record
 	return w.root.view.Peer(s.id.Address, &rec) && rec.Key != s.id.Key
 }
@@ -120,23 +138,26 @@ func (w *worker) keepWarm(s *session) {
 	if best == nil || w.root.keepWarm == 0 {
 		return
 	}
-	if w.cold(best) {
+	if w.cold(s, best) {
 		if _, ok := w.elsewhere(s.id.Address, s); !ok {
 			w.warm(s, best)
 		}
 	}
 	v6 := best.addr.Addr().Is4() // the other family
-	if at := live(s.family(v6), w.now); at != nil && w.cold(at) && w.attachedHere(s, v6) {
+	if at := live(s.family(v6), w.now); at != nil && w.cold(s, at) && w.attachedHere(s, v6) {
 		w.warm(s, at)
 	}
 }
 
 // cold reports whether a path needs an ECHO.
-func (w *worker) cold(at *path) bool {
+func (w *worker) cold(s *session, at *path) bool {
 	every, missed := w.root.keepWarm.Milliseconds(), at.missed.Load()
 	pause := max(every-visitEvery, every/2)
-	if missed == 1 {
+	switch {
+	case missed == 1:
 		pause = 0
+	case missed == 0 && s.marks.has(markHurried) && s.invited.since(w.now) < hurryFor:
+		pause = min(pause, hurriedPause)
 	}
 	return missed < maxMissed && w.now-max(at.heard.Load(), at.echoed.Load()) >= pause
 }
@@ -145,7 +166,13 @@ func (w *worker) warm(s *session, at *path) {
 	if s.away(at.addr.Addr(), w.now) {
 		return // the peer would learn this path again
 	}
-	at.missed.Add(1)
+	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.
+	inDoubt := at.missed.Add(1) > 1 || w.link != nil && !w.attachedHere(s, !at.addr.Addr().Is4())
+	if inDoubt {
+		w.inc(KeepWarmSent)
+		w.echoAsRelayed(s, at)
+		return
+	}
 	if w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 		return
@@ -157,10 +184,6 @@ func (w *worker) warm(s *session, at *path) {
 
 // attachedHere reports whether a family of the peer is attached to this member in the log.
 func (w *worker) attachedHere(s *session, v6 bool) bool {
-	var words table.Words
-	if !w.root.view.PeerHot(s.id.Address, &words) {
-		return false
-	}
-	member, ok := w.root.view.State().AttachedIn(&words, v6)
-	return ok && member == w.root.member
+	member := w.memberOf(s.id.Address, v6)
+	return member != 0 && member == w.root.member
 }

@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/netip"
 	"runtime"
@@ -32,7 +33,7 @@ func crowd(b *bench, n int) []udp.Message {
 		p := peer{vl1.Address(uint64(i+1) * 0x9e3779b97f4a7c15 << 24 >> 24), origin{addr: clientOf(i)}}
 		s, at := b.attach(&session{id: vl1.Identity{Address: p.addr}}, p.from)
 		at.echoed.Store(b.w.now)
-		s.checked.Store(1 << 60)
+		s.checked.set(math.MaxUint32 * 1000)
 		peers[i] = p
 	}
 	batch := make([]udp.Message, n)
@@ -98,7 +99,7 @@ func greeters(tb testing.TB, b *bench, n, others int) []udp.Message {
 		s := &session{id: vl1.Identity{Address: peers[i].Address, Key: peers[i].Key}}
 		s.key[0] = byte(k)
 		b.attach(s, from)
-		s.observed.Store(b.w.now)
+		s.observed.set(b.w.now)
 		s.version.Store(packVersion(12, 1, 14, 0))
 		s.planet.Store(5)
 		h := vl1.Hello{

@@ -58,8 +58,10 @@ type rttBook struct {
 	probed   map[probed]int64 // ms
 
 	roams            *roamBook
+	checks           checks
 	membersHash      uint64 // see watchMembers
 	membersChangedMs int64
+	clientSeenMs     int64 // last visit of a client
 }
 
 // rttEntry is the smoothed round trip of one area, computed as in TCP.

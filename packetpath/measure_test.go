@@ -165,6 +165,8 @@ func (c *probedClient) live(d time.Duration) {
 		switch p.Verb() {
 		case vl1.VerbEcho:
 			c.sendTo(from, vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()))
+		case vl1.VerbHello:
+			c.sendTo(from, vl1.AppendOKHello(c.packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
 		case vl1.VerbRendezvous:
 			r, err := vl1.DecodeRendezvous(p)
 			if err != nil || r.Peer != c.self.Address {

@@ -11,6 +11,7 @@ import (
 type job struct {
 	packet vl1.Packet
 	from   origin
+	atMs   int64 // when it arrived
 }
 
 // queues hold the packets that are too expensive for a reader: a key agreement takes 35 µs, the memory-hard hash of an identity 15 ms.
@@ -72,7 +73,7 @@ func (w *worker) contested(p vl1.Packet) bool {
 func (w *worker) queue(q chan<- job, p vl1.Packet, from origin, queued, dropped Counter) {
 	if len(q) < cap(q) { // before the copy, so that a flood stays cheap
 		select {
-		case q <- job{append(vl1.Packet(nil), p...), from}:
+		case q <- job{append(vl1.Packet(nil), p...), from, w.now}:
 			w.inc(queued)
 			return
 		default:
@@ -95,7 +96,7 @@ func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
 			return
 		case j := <-q:
 			w.begin()
-			w.budget = len(j.packet)
+			w.budget, w.arrivedMs = len(j.packet), j.atMs
 			w.newPeer(j.packet, j.from)
 			w.end()
 		}
@@ -166,7 +167,7 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 		if !w.validate(&id) {
 			return nil
 		}
-		if s := r.sessions.get(id.Address); s != nil && s.id != id && s.assumed.Load() {
+		if s := r.sessions.get(id.Address); s != nil && s.id != id && s.marks.has(markAssumed) {
 			r.sessions.remove(s) // the file of the root that was taken over is damaged
 		}
 		if have, known = w.identity(id.Address); known && have != id {

@@ -139,6 +139,26 @@ func (w *worker) reintroduce(s *session, where netip.AddrPort, partner vl1.Addre
 	return true
 }
 
+// retestPartners has the partners of a peer reset.
+func (w *worker) retestPartners(b *roamBook, s *session) {
+	p := s.partners.Load()
+	if p == nil {
+		return
+	}
+	for i := range p.slots {
+		partner := vl1.Address(p.slots[i].Load() &^ pendingPartner)
+		if partner == 0 {
+			continue
+		}
+		d := w.root.sessions.get(partner)
+		if member, ok := w.elsewhere(partner, d); ok {
+			w.notifyAbout(member, kindRetest, peerFamily{peer: partner})
+		} else if d != nil {
+			w.retest(b, d)
+		}
+	}
+}
+
 // roamedPartner is the new endpoint of a partner of a peer that this member serves.
 type roamedPartner struct {
 	of      *session

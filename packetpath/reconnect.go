@@ -172,7 +172,7 @@ func (c *reconnector) contact() {
 			continue // the record in the log is newer; a record without an endpoint does not count
 		}
 		if s := c.prepare(p.Identity, p.Endpoints[:min(len(p.Endpoints), maxKnownPaths)]...); s != nil {
-			s.assumed.Store(true)
+			s.marks.set(markAssumed, true)
 			if p.Protocol != 0 {
 				s.version.Store(packVersion(p.Protocol, p.Major, p.Minor, p.Revision))
 			}
@@ -310,7 +310,7 @@ func (w *worker) validateKnown(ctx context.Context, known []KnownPeer) {
 			if s == nil || ctx.Err() != nil {
 				return false
 			}
-			if s.assumed.Load() {
+			if s.marks.has(markAssumed) {
 				w.validateAssumed(s)
 			}
 			return true
@@ -324,7 +324,7 @@ func (w *worker) validateAssumed(s *session) {
 		w.root.sessions.remove(s) // the owner of the address will send a HELLO
 		return
 	}
-	s.assumed.Store(false)
+	s.marks.set(markAssumed, false)
 	w.inc(NewcomersAccepted)
 	w.placeAll(s)
 	w.end()

@@ -37,20 +37,29 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 		w.inc(RelayHopLimit)
 		return nil
 	}
+	dest := vl1.AddressFrom(b[8:])
+	if dest == loopAddress {
+		w.loopBack(b, hopByte, from)
+		return nil
+	}
 	if w.guard != nil && w.blocksRelay(b, hopByte, from) {
 		return nil
 	}
-	dest := vl1.AddressFrom(b[8:])
 	s := r.sessions.get(dest)
 	if m, ok := w.elsewhere(dest, s); ok {
-		w.relayAcross(dest, m, b, hopByte, from)
+		if w.around.hears(m) || !w.detour(b, hopByte, from, m) {
+			w.relayAcross(dest, m, b, hopByte, from)
+		}
 		return nil
 	}
 	if s == nil {
 		w.relayFromView(dest, b, hopByte, from)
 		return nil
 	}
-	at := s.route(w.now)
+	at := s.workingPath(w.now)
+	if (at == nil || w.inDoubt(at)) && w.detour(b, hopByte, from, r.member) {
+		return nil
+	}
 	if at == nil {
 		w.forward(b, hopByte, from)
 		return nil
@@ -97,9 +106,12 @@ func (w *worker) relayAcross(dest vl1.Address, to table.MemberID, b []byte, hopB
 }
 
 // relayFromView relays to the endpoint in the log, if the receiver has sent nothing since this member started. So traffic continues after a
-// restart.
+// restart. A detour is safer, because the receiver's NAT may have closed meanwhile.
 func (w *worker) relayFromView(dest vl1.Address, b []byte, hopByte int, from origin) {
 	r := w.root
+	if w.detour(b, hopByte, from, r.member) {
+		return
+	}
 	var words table.Words
 	if !r.view.PeerHot(dest, &words) || r.upstreamOf(dest) != nil {
 		w.forward(b, hopByte, from)
@@ -250,6 +262,9 @@ type LinkSender interface {
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	upstream   see [Upstream.FromMember]
+//	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (pulse.go)
+//	check      peer 5 | family: the peer uses its other family, which is here; test this one
+//	retest     peer 5 | family: a partner of your peer has lost a family; reset your peer
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -268,6 +283,9 @@ const (
 	kindStandbyAgain byte = 14
 	kindPartners     byte = 15
 	kindUpstream     byte = 16
+	kindKnock        byte = 17
+	kindCheck        byte = 18
+	kindRetest       byte = 19
 )
 
 // Flags of kindIntroduce.
@@ -314,8 +332,8 @@ func (c *Receiver) End() {
 	c.mu.Unlock()
 }
 
-// Deliver sends a datagram to a peer that is attached here, and counts the hop. It never forwards it to a third member. Datagrams for peer
-// 0 go to the services.
+// Deliver sends a datagram to a peer that is attached here, and counts the hop. If the peer is not here, the datagram may take a detour.
+// Datagrams for peer 0 go to the services.
 func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	w := c.w
 	w.inc(LinkReceived)
@@ -342,17 +360,20 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 		u.Deliver(Wire{w}, peer, b)
 		return
 	}
-	if s := w.root.sessions.get(peer); s != nil {
-		if at := s.route(w.now); at != nil {
-			if !w.mayRelayTo(s, b) {
-				w.inc(RelayLimited)
-				return
-			}
-			w.pass(b, hopByte, at.origin)
-			return
-		}
+	var at *path
+	s := w.root.sessions.get(peer)
+	if s != nil {
+		at = s.workingPath(w.now)
 	}
-	w.relayFromView(peer, b, hopByte, origin{})
+	switch {
+	case at == nil:
+		w.relayFromView(peer, b, hopByte, origin{})
+	case w.inDoubt(at) && w.detour(b, hopByte, origin{}, w.root.member):
+	case !w.mayRelayTo(s, b):
+		w.inc(RelayLimited)
+	default:
+		w.pass(b, hopByte, at.origin)
+	}
 }
 
 // Message handles a message of another member. It drops an unknown or malformed one, which may come from a newer version.
@@ -409,6 +430,10 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 		w.readyAtMember(from, f)
 	case kindStandby, kindStandbyAgain:
 		w.becomeStandby(from, f, kind == kindStandbyAgain)
+	case kindKnock, kindCheck, kindRetest:
+		if s := w.root.sessions.get(f.peer); s != nil {
+			w.request(request{kind: kind, s: s, v6: f.v6})
+		}
 	}
 }
 

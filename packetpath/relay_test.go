@@ -416,8 +416,10 @@ func TestStaleAttachmentIsNotUsed(t *testing.T) {
 		a, b := l.pair(forms["v4"])
 		l.apply(&fsm.MemberUp{ID: 2, Name: "m2", Version: "test"}) // restarted: a new epoch
 		a.raw(frame(a, b, 1))
-		if got, _ := b.datagram(); got != nil {
-			t.Error("relayed on an attachment of an epoch that is over")
+		for got, _ := b.datagram(); got != nil; got, _ = b.datagram() {
+			if vl1.Packet(got).Source() != l.self.Address { // the member asks its former peers to show that they are still there
+				t.Error("relayed on an attachment of an epoch that is over")
+			}
 		}
 	})
 }

@@ -1,6 +1,9 @@
 package packetpath
 
-import "net/netip"
+import (
+	"cmp"
+	"net/netip"
+)
 
 // No packet makes a client drop its path to another peer. But when a root reports a change of the client's external IP address, the client
 // tests all its paths of that family: each gets an ECHO, and is not used until it answers. Working paths are back after one round trip, and
@@ -25,6 +28,8 @@ type pathReset struct {
 	v6              bool
 	wanted          bool // a partner roamed after the last reset began
 	bothFamilies    bool
+	on              *path // the path of a knock; nil: the one that relays use
+	asksFirst       bool  // the reset waits for the answer to an ECHO
 	triesLeft       int
 	beganMs, sentMs int64
 }
@@ -46,8 +51,59 @@ func (w *worker) resetOf(b *roamBook, s *session, at *path) *pathReset {
 // resetNow resets a peer that has roamed. Its address of the other family has probably changed, too.
 func (w *worker) resetNow(b *roamBook, s *session, at *path) {
 	if r := w.resetOf(b, s, at); r != nil {
-		r.bothFamilies = true
+		r.on, r.bothFamilies = nil, true
 		w.beginReset(r, at)
+	}
+}
+
+// knock resets a peer in both families, on a path that may be new to both sides. The peer learns the path, and drops all that are dead.
+// Unlike a redirect, this has no limit at the client.
+func (w *worker) knock(b *roamBook, s *session, at *path) {
+	r := w.resetOf(b, s, at)
+	if r == nil {
+		return
+	}
+	r.on, r.bothFamilies = s.adopt(at, w.now), true
+	w.beginReset(r, r.on)
+}
+
+// knockIfAnswered knocks when the peer has answered an ECHO that revives nothing. A member that can send but not receive would otherwise
+// bring the peer back to a dead path.
+func (w *worker) knockIfAnswered(b *roamBook, s *session, at *path) {
+	r := w.resetOf(b, s, at)
+	if r == nil {
+		return
+	}
+	r.on, r.bothFamilies, r.asksFirst = at, true, true
+	r.triesLeft, r.beganMs = resetTries, w.now
+	w.askBeforeReset(r)
+}
+
+func (w *worker) askBeforeReset(r *pathReset) {
+	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
+	w.echoAsRelayed(r.s, r.on)
+}
+
+// adopt returns the path of the session with the origin of at, which may be the path of a standby. A new one is not confirmed.
+func (s *session) adopt(at *path, now int64) *path {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p, _ := s.pathOrNew(at.origin, now)
+	if p != at {
+		p.heard.Store(max(p.heard.Load(), at.heard.Load()))
+	}
+	return p
+}
+
+// retest resets a peer in both families because of a partner, as soon as the limits allow.
+func (w *worker) retest(b *roamBook, s *session) {
+	at := s.workingPath(w.now)
+	if at == nil || at.tcp {
+		return
+	}
+	if r := w.resetOf(b, s, at); r != nil {
+		r.wanted, r.bothFamilies = true, true
+		w.advanceReset(r)
 	}
 }
 
@@ -61,8 +117,8 @@ func (w *worker) resetSoon(b *roamBook, s *session, at *path) {
 
 // advanceReset begins or repeats a reset if that is due, and reports whether the entry is no longer needed.
 func (w *worker) advanceReset(r *pathReset) (over bool) {
-	at := live(r.s.family(r.v6), w.now)
-	if at == nil || at.tcp || w.root.fenced.Load() || r.s.leaves(at, w.now) {
+	at := cmp.Or(r.on, live(r.s.family(r.v6), w.now))
+	if at == nil || at.tcp && r.on == nil || w.root.fenced.Load() || r.s.leaves(at, w.now) {
 		return true
 	}
 	paused := w.now-r.beganMs < resetPause
@@ -70,17 +126,36 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 	case r.wanted && !paused && r.s.partnersOrNew().resets.Take(w.now, 1, resetRate, resetBurst):
 		w.beginReset(r, at)
 		return false
-	case r.triesLeft == 0 || w.now-r.sentMs < resetRetry:
+	case r.asksFirst && at.proved.Load() >= r.beganMs:
+		w.beginReset(r, at)
+		return false
+	case w.now-r.sentMs < resetRetry:
+		return false
+	case r.asksFirst && r.triesLeft > 0:
+		w.askBeforeReset(r)
+		return false
+	case r.asksFirst:
+		r.asksFirst = false
+		at.missed.Store(max(at.missed.Load(), doubtAfter))
 	case at.echoID.Load() == 0 && at.earlierID.Load() == 0: // the last two HELLOs were answered
 		r.triesLeft = 0
-	default:
+		if r.on != nil {
+			r.s.marks.set(markOwedReset, false)
+		}
+	case r.triesLeft > 0:
 		w.sendReset(r, at)
+		return false
+	}
+	if r.on != nil { // a sweep has many, and they need no pause
+		r.on = nil
+		return !r.wanted
 	}
 	return !r.wanted && !paused
 }
 
 func (w *worker) beginReset(r *pathReset, at *path) {
-	r.wanted, r.triesLeft, r.beganMs = false, resetTries, w.now
+	r.wanted, r.asksFirst = false, false
+	r.triesLeft, r.beganMs = resetTries, w.now
 	w.inc(PathResets)
 	w.sendReset(r, at)
 }
@@ -90,11 +165,29 @@ func (w *worker) beginReset(r *pathReset, at *path) {
 // the family of the reported address, so a third HELLO between the two resets the other family.
 func (w *worker) sendReset(r *pathReset, at *path) {
 	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
-	if own, ok := w.root.ownEndpoint(at, r.v6); ok {
+	v6 := r.v6 && !at.tcp // through TCP, clients send only to IPv4 endpoints
+	if own, ok := w.root.ownEndpoint(at, v6); ok {
 		w.challengeWithReport(r.s, at, netip.AddrPortFrom(own.Addr(), 0))
 	}
-	if own, ok := w.root.ownEndpoint(at, !r.v6); ok && r.bothFamilies {
-		w.challengeWithReport(r.s, at, netip.AddrPortFrom(own.Addr(), 0))
+	if other, ok := w.root.anyRootAddress(at, !v6); ok && r.bothFamilies {
+		w.challengeWithReport(r.s, at, netip.AddrPortFrom(other, 0))
 	}
 	w.challengeWithHello(r.s, at)
+}
+
+// anyRootAddress returns an address of a family: of this member, or else of any root in the planet.
+func (r *Root) anyRootAddress(at *path, v6 bool) (netip.Addr, bool) {
+	if own, ok := r.ownEndpoint(at, v6); ok {
+		return own.Addr(), true
+	}
+	if planet := r.view.State().Planet; planet != nil {
+		for i := range planet.World.Roots {
+			for _, endpoint := range planet.World.Roots[i].Endpoints {
+				if endpoint.Addr().Is4() != v6 {
+					return endpoint.Addr(), true
+				}
+			}
+		}
+	}
+	return netip.Addr{}, false
 }

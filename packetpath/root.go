@@ -28,11 +28,13 @@ type Version struct {
 	Revision     uint16
 }
 
-// Options configure a Root. Link, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
+// Options configure a Root. Link, Silence, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
 type Options struct {
-	Sockets  *Sockets
-	Member   table.MemberID    // ID of this member in the log
-	Link     func() LinkSender // returns a sender to the other members, one for each worker; nil: there are none
+	Sockets *Sockets
+	Member  table.MemberID    // ID of this member in the log
+	Link    func() LinkSender // returns a sender to the other members, one for each worker; nil: there are none
+	// Silence returns how long another member has not been heard, and false if it never was. nil: only the log tells.
+	Silence  func(member uint16) (time.Duration, bool)
 	Identity *vl1.SecretIdentity
 	View     *fsm.View
 	Sink     Sink
@@ -66,6 +68,8 @@ type Root struct {
 	lane     *express.Table // nil: none
 	member   table.MemberID
 	link     func() LinkSender
+	silence  func(member uint16) (time.Duration, bool)
+	around   atomic.Pointer[surroundings]
 	fenced   atomic.Bool
 	self     *vl1.SecretIdentity
 	view     *fsm.View
@@ -93,6 +97,8 @@ type Root struct {
 
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
+	requests       chan request       // to the maintenance loop
+	rootEvents     chan rootEvent     // to the maintenance loop
 
 	start     <-chan struct{}                 // see [Options.Start]
 	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
@@ -131,7 +137,7 @@ func New(o Options) *Root {
 	r := &Root{
 		sockets: o.Sockets, tcp: o.TCP, lane: o.Lane, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink,
 		groups: o.Groups, limits: o.Limits, version: o.Version, keepWarm: o.KeepWarm, aes: o.AES, hashing: o.Hashing,
-		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start,
+		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start, silence: o.Silence,
 		started: now, startedMS: now.UnixMilli(),
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
@@ -146,6 +152,8 @@ func New(o Options) *Root {
 		moons:     make(map[uint64]Moon, len(o.Moons)),
 	}
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
+	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
+	r.around.Store(&surroundings{})
 	if o.Handoffs != nil && o.Link != nil {
 		r.hints, r.arrivals, r.wake = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
 	}

@@ -31,6 +31,8 @@ type origin struct {
 type path struct {
 	origin
 	heard     atomic.Int64  // ms, last authentic direct packet
+	missed    atomic.Int32  // ECHOs unanswered in a row; beside heard, because relays read both
+	doubts    atomic.Int32  // ECHOs left unanswered while another member claimed the peer
 	proved    atomic.Int64  // ms, when the last answered ECHO was sent
 	answered  atomic.Int64  // ms, last OK(HELLO)
 	echoed    atomic.Int64  // ms, last ECHO
@@ -39,8 +41,6 @@ type path struct {
 	earlierID atomic.Uint64
 	kept      atomic.Int64  // ms, last packet of a kind that clients send only on paths that they keep (see keeps)
 	rtt       atomic.Int64  // ms, of the last answered ECHO; 0: unknown
-	doubts    atomic.Int32  // ECHOs left unanswered while another member claimed the peer
-	missed    atomic.Int32  // keep-warm ECHOs unanswered in a row
 	confirmed atomic.Bool   // the peer answered an ECHO here
 	sentTo    atomic.Uint32 // port of this member in its last HELLO; 0: unknown
 
@@ -56,7 +56,7 @@ type pendingHello struct {
 }
 
 // session is the state of one peer at this member. It exists only if the identity is valid, and a packet had a MAC with the agreed key.
-// Identities from a root that was taken over are an exception: they are validated later (see assumed).
+// Identities from a root that was taken over are an exception: they are validated later (see markAssumed).
 //
 // id and key never change. best, v4 and v6 are the paths that relays and introductions use. They are read without a lock, and written under
 // mu. Any worker may also switch best between v4 and v6 without it.
@@ -75,10 +75,11 @@ type session struct {
 	main [2]atomic.Pointer[path]
 	key  vl1.Key
 
-	probe    atomic.Bool  // not a client: see probeProtocol
-	assumed  atomic.Bool  // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	observed atomic.Int64 // ms, last report to the proposer
-	worlds   atomic.Int64 // ms, last time that a world was sent
+	probe    atomic.Bool // not a client: see probeProtocol
+	marks    marks
+	observed stamp         // last report to the proposer
+	pulsed   atomic.Uint32 // low bits of the ms of its last pulse
+	worlds   atomic.Int64  // ms, last time that a world was sent
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
 	nudged  stamp         // last time that it was made to send a request
@@ -100,7 +101,8 @@ type session struct {
 	// The maintenance loop reads these in every visit.
 	asked      stamp         // last decision whether another member should measure it
 	stood      stamp         // last message to its standby
-	checked    atomic.Int64  // ms, last check that the address still belongs to this identity
+	invited    stamp         // last time that it was asked to open its NAT again
+	checked    stamp         // last check that the address still belongs to this identity
 	considered atomic.Int64  // ms, next decision whether another member should serve it
 	planet     atomic.Uint64 // ms, timestamp of its planet; 0: unknown
 
@@ -110,13 +112,41 @@ type session struct {
 	replay replayWindow
 }
 
+// marks are the flags of a session that few packets read. They share a word, because there may be millions of sessions.
+type marks struct{ bits atomic.Uint32 }
+
+type mark uint32
+
+const (
+	markAssumed   mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
+	markOwedReset                  // it has not answered the reset of the last sweep
+	markHurried                    // its NAT had closed between two keep-alives, when it was last invited
+	markPulseV6                    // the family of its last pulse
+	markSteady                     // its last two pulses came at the usual interval
+	markWatched                    // a check waits for its next pulse
+)
+
+func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
+
+func (m *marks) set(which mark, on bool) {
+	switch {
+	case m.has(which) == on:
+	case on:
+		m.bits.Or(uint32(which))
+	default:
+		m.bits.And(^uint32(which))
+	}
+}
+
 // stamp is a time with a precision of a second. A session has many.
 type stamp struct{ s atomic.Uint32 } // since 1970
 
 func (t *stamp) set(now int64) { t.s.Store(uint32(now / 1000)) }
 
+func (t *stamp) ms() int64 { return int64(t.s.Load()) * 1000 }
+
 // since returns the ms since then.
-func (t *stamp) since(now int64) int64 { return now - int64(t.s.Load())*1000 }
+func (t *stamp) since(now int64) int64 { return now - t.ms() }
 
 // family returns the index of an address family in the arrays of a session.
 func family(a netip.Addr) int { return index(!a.Is4()) }
@@ -171,7 +201,7 @@ func (s *session) heardFrom(from origin, id uint64, now int64) (p *path, evicted
 
 // prefer makes relays use p if their present path is silent.
 func (s *session) prefer(p *path, now int64) {
-	if b := s.best.Load(); b != p && p.confirmed.Load() && (b == nil || now-b.heard.Load() > pathStale) {
+	if b := s.best.Load(); b != p && p.confirmed.Load() && (b == nil || now-b.heard.Load() > pathStale || b.unanswered()) {
 		s.bestFor(p.addr.Addr()).Store(p)
 		s.best.Store(p)
 	}
@@ -184,6 +214,11 @@ func (s *session) learn(from origin, id uint64, now int64) (p *path, evicted boo
 	if !from.tcp && s.replay.Seen(id) { // while UDP fails, a client sends the same packet on both
 		return nil, false
 	}
+	return s.pathOrNew(from, now)
+}
+
+// pathOrNew returns the path with an origin, and adds it if it is new. It is called with mu held.
+func (s *session) pathOrNew(from origin, now int64) (p *path, evicted bool) {
 	for _, p := range s.paths {
 		if p.origin == from {
 			return p, false

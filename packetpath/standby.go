@@ -8,9 +8,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A NAT admits packets only from addresses that its client has sent to. So when a member fails, the others reach its clients through
-// another root of the planet. If there is no other root, each client has a standby: the member that would take it after a failure. The
-// standby keeps the NAT open for itself, so it can redirect the client at once.
+// A NAT admits packets only from addresses that its client has sent to. So each client has a standby: the member that would take it
+// after a failure. The standby keeps the NAT open for itself, so it can redirect the client at once. Another root of the planet can carry
+// the redirect, too, but it may have failed at the same time.
 //
 //	member                      standby                    client
 //	  ├── standby ───────────────►│ every half minute
@@ -63,7 +63,7 @@ func (w *worker) notifyStandby(s *session, at *path, kind byte) bool {
 		return false
 	}
 	state := r.view.State()
-	if len(state.Members) < 2 || state.Planet == nil || len(state.Planet.World.Roots) > 1 || state.Settings.RescueRate == 0 {
+	if len(state.Members) < 2 || state.Planet == nil || state.Settings.RescueRate == 0 {
 		return false
 	}
 	var rec table.Record
@@ -115,8 +115,10 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 	}
 	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
 	s.standby.Store(sb)
-	if roamed && w.now > s.awaited[index(f.v6)].Load() && !w.attachedHere(s, f.v6) {
-		s.forget(f.v6) // paths from an earlier visit lead to the old address
+	left := roamed || s.sincePulse(w.now) > pulseOverdue && s.heardSince(f.v6, w.now-proveFor) == nil
+	if left && w.now > s.awaited[index(f.v6)].Load() && !w.attachedHere(s, f.v6) {
+		s.forget(f.v6) // nothing keeps the paths of an earlier visit open
+		w.revoke(f.peer)
 	}
 	if (roamed || sb.at.Load() == nil) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
 		w.notifyAbout(from, kindProbeReady, f)
@@ -142,6 +144,7 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 		if s.uses(from, w.now) {
 			return false
 		}
+		w.noteReopened(s)
 		if !same {
 			at = &path{origin: from}
 			sb.at.Store(at)
@@ -178,13 +181,31 @@ func (w *worker) keepStandbyOpen(s *session) {
 	}
 	at := sb.at.Load()
 	switch {
-	case at == nil || s.away(at.addr.Addr(), w.now):
+	case at == nil:
+		w.askToOpen(s)
+	case s.away(at.addr.Addr(), w.now):
 	case at.missed.Load() >= standbyMaxMissed:
 		sb.at.Store(nil)
-	case w.cold(at):
+		s.noteInvited(w.now)
+		w.askToOpen(s)
+	case w.cold(s, at):
 		at.missed.Add(1)
 		w.inc(KeepWarmSent)
 		w.echoAsRelayed(s, at)
+	}
+}
+
+// askToOpen asks the member of a peer once more to send the peer here. It does nothing for a peer that has been silent for long.
+func (w *worker) askToOpen(s *session) {
+	if w.now-s.heard.Load() > reopenFor {
+		return
+	}
+	for _, v6 := range [2]bool{false, true} {
+		member := w.memberOf(s.id.Address, v6)
+		if member != 0 && member != w.root.member && s.freshest(v6, w.now) == nil {
+			w.notifyAbout(member, kindProbeReady, peerFamily{s.id.Address, v6})
+			return
+		}
 	}
 }
 

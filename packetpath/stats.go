@@ -249,6 +249,11 @@ const (
 	Roams
 	RoamsDropped
 	PathResets
+	PathChecks
+	PathsBroken
+	Reopenings
+	Sweeps
+	Detours
 	numCounters
 )
 
@@ -339,7 +344,12 @@ var CounterDefs = [numCounters]CounterDef{
 	RescuesGivenUp:       {"rescue_given_up_peers", "Stranded peers that did not arrive: they are offline or unreachable."},
 	Roams:                {"roamed_peers", "Peers that changed their external endpoint."},
 	RoamsDropped:         {"roam_dropped_steps", "Steps for peers that changed their endpoint, dropped because too many were waiting."},
-	PathResets:           {"path_reset_peers", "Peers made to test their direct paths, because they or a partner changed the endpoint."},
+	PathResets:           {"path_reset_peers", "Peers made to test their direct paths, because they or a partner changed the endpoint, or a root failed."},
+	PathChecks:           {"path_check_packets", "ECHOs to peers whose pulse stopped, or in the address family that they do not use."},
+	PathsBroken:          {"broken_paths", "Paths on which a peer did not answer these ECHOs."},
+	Reopenings:           {"reopen_packets", "Packets through another root that asked a peer to open its NAT for this member."},
+	Sweeps:               {"sweeps", "Resets of all peers, because another root failed or came back, or this member did."},
+	Detours:              {"relay_detour_packets", "Packets relayed through another root or member, because the usual way was missing or in doubt."},
 	Decisions:            {"steering_decisions", "Steering decisions."},
 	DecisionsToMove:      {"steering_move_decisions", "Steering decisions to move a peer."},
 	DecisionsHeld:        {"steering_held_decisions", "Decisions to move a peer that were not executed because steering is off or in shadow mode."},

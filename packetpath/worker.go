@@ -49,13 +49,15 @@ type worker struct {
 	rec          table.Record // scratch space for the record of a peer
 	manager      bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
-	now   int64      // ms, at the start of this batch
-	guard *fsm.State // decides who may use the root; nil: no rules apply, or the batch has ended
+	now    int64         // ms, at the start of this batch
+	around *surroundings // at the start of this batch
+	guard  *fsm.State    // decides who may use the root; nil: no rules apply, or the batch has ended
 	// guestRate is how many bytes per second are relayed to a guest, see [fsm.State.Guest]; 0: as many as to others.
 	guestRate   float64
 	known       *verdicts // nil: the root was always open to everybody
 	budget      int       // bytes that may go back to the sender of the current packet while its path is not confirmed
 	queued      bool      // this worker may run expensive steps: it does not read from a socket
+	arrivedMs   int64     // of the current packet, if it comes from a queue
 	hasher      *vl1.Hasher
 	version     uint32      // of the express lane, at the start of this batch
 	accessState accessState // only in the maintenance loop
@@ -74,6 +76,7 @@ func (r *Root) newWorker(group int) *worker {
 	w := &worker{
 		counters:     &counters{},
 		root:         r,
+		around:       r.around.Load(),
 		arena:        make([]byte, arenaSize),
 		plain:        make([]byte, vl1.MaxPacket),
 		random:       mathrand.NewChaCha8(seed),
@@ -142,6 +145,7 @@ func (w *worker) read(conn udp.Conn, port int) error {
 // begin starts a batch. It reads the clock once.
 func (w *worker) begin() {
 	w.now = w.root.clock()
+	w.around = w.root.around.Load()
 	if w.root.lane != nil {
 		w.version = w.root.lane.Version()
 	}
@@ -233,6 +237,9 @@ func (w *worker) seal(to origin, s *session, p vl1.Packet) uint64 {
 		w.inc(HandoffMuted)
 		return 0
 	}
+	if w.around.stepsBack && !w.manager && !revivesPath(p) {
+		p.SetHops(1)
+	}
 	return w.sealWith(to, &s.key, w.suiteFor(s), p)
 }
 
@@ -298,8 +305,16 @@ func (w *worker) datagram(b []byte, from origin) {
 		return
 	}
 	p := vl1.Packet(b)
-	if len(p) < vl1.HeaderLen || p.Source() == w.root.self.Address {
+	if len(p) < vl1.HeaderLen {
 		w.inc(Junk)
+		return
+	}
+	if p.Source() == w.root.self.Address {
+		if p.Dest() == p.Source() {
+			w.noteRoot(rootLooped, p.Payload(), from)
+		} else {
+			w.inc(Junk)
+		}
 		return
 	}
 	if to := p.Dest(); to != w.root.self.Address && !w.root.hosts(to) {
@@ -459,9 +474,9 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	case vl1.VerbOK:
 		w.ok(s, at, p, from)
 	case vl1.VerbWhois:
-		w.whois(s, p, from)
+		w.whois(s, at, p, from)
 	case vl1.VerbEcho:
-		w.echo(s, p, from)
+		w.echo(s, at, p, from)
 	case vl1.VerbMulticastLike:
 		w.like(s.id.Address, p)
 	case vl1.VerbMulticastGather:
@@ -505,6 +520,10 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 	inRe, id, body, err := vl1.DecodeOK(p)
 	if err != nil {
 		w.inc(BadPacket)
+		return
+	}
+	if inRe == vl1.VerbEcho && len(body) > 0 && w.isRoot(s.id) {
+		w.noteRoot(rootAnswered, body, from)
 		return
 	}
 	if inRe != vl1.VerbEcho && inRe != vl1.VerbWhois && inRe != vl1.VerbHello || at == nil {

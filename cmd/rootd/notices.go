@@ -64,7 +64,7 @@ func (m *member) endpointNotices(state *fsm.State) (all []string) {
 	for _, endpoint := range m.steering.Deserted() {
 		all = append(all, fmt.Sprintf("all clients at %s fell silent at once: if they are online, open UDP port %d in the firewall", endpoint, endpoint.Port()))
 	}
-	return append(all, m.droppedNotices()...)
+	return slices.Concat(all, m.droppedNotices(), m.steering.TakeoverNotices())
 }
 
 // unreachedSamples returns a sample for each endpoint of each member.

@@ -347,6 +347,7 @@ func (m *member) wire() error {
 	}
 	if c.Network != nil {
 		o.Handoffs = m.reporter
+		o.Silence = c.Network.Link.Silence
 		o.Link = func() packetpath.LinkSender { return c.Network.Link.NewSender() }
 	}
 	if m.spare != nil {

@@ -32,9 +32,10 @@ type earth struct {
 	next   int             // number of the next place
 	cuts   map[[2]int]bool // from, to: places
 	stalls map[int]time.Time
-	loss   float64  // share of datagrams between members that is lost
-	bad    float64  // share of all datagrams that is lost
-	drops  firewall // nil: none
+	loss   float64                                              // share of datagrams between members that is lost
+	bad    float64                                              // share of all datagrams that is lost
+	drops  firewall                                             // nil: none
+	filter func(to netip.AddrPort, datagram []byte) (drop bool) // nil: none
 }
 
 // place is the location of a host or client. Each has a unique number.
@@ -75,7 +76,7 @@ func (e *earth) oneWay(from, to place) time.Duration {
 }
 
 // fate decides the delay of a datagram and whether it is dropped.
-func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
+func (e *earth) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	a, b := e.places[from.Addr()], e.places[to.Addr()]
@@ -86,7 +87,7 @@ func (e *earth) fate(from, to netip.AddrPort, _ []byte) udptest.Fate {
 	if a.member != b.member && e.shut != 0 && (a.member && from.Port() == e.shut || b.member && to.Port() == e.shut) {
 		f.Drop = true
 	}
-	if e.drops != nil && e.drops(from, to, a.member && b.member) {
+	if e.drops != nil && e.drops(from, to, a.member && b.member) || e.filter != nil && e.filter(to, datagram) {
 		f.Drop = true
 	}
 	now := time.Now()
@@ -105,6 +106,13 @@ func (e *earth) setFirewall(drops firewall) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.drops = drops
+}
+
+// setFilter drops datagrams by their contents.
+func (e *earth) setFilter(drops func(to netip.AddrPort, datagram []byte) bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.filter = drops
 }
 
 // setLoss sets the share of packets between members that is lost. TCP retransmits them.

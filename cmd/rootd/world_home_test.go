@@ -35,6 +35,7 @@ type home struct {
 	target  vl1.Address                 // of its pings; 0: none
 	lastAt  time.Time                   // of the last answer to a ping
 	longest time.Duration               // between two answers
+	noIPv6  bool                        // its router drops IPv6
 	relayed bool                        // the last answer came through a root
 }
 
@@ -136,7 +137,7 @@ func (h *home) send(_ *client.Client, from client.Socket, to netip.AddrPort, ttl
 		h.outside[outside] = conn
 		h.w.ending.Go(func() { h.read(conn) })
 	}
-	if ttl == 0 {
+	if ttl == 0 && !(h.noIPv6 && to.Addr().Is6()) {
 		_, _ = conn.NewSender(1).Write([]udp.Message{{Buf: b, N: len(b), Addr: to}})
 	}
 }
@@ -151,7 +152,7 @@ func (h *home) read(conn udp.Conn) {
 		for _, m := range batch[:n] {
 			h.do(func() {
 				local, open := h.nat.In(h.env.Now, at.Port(), at.Addr().Is6(), m.Addr)
-				if open && slices.Contains(h.nat.External[:], at.Addr()) {
+				if open && !(h.noIPv6 && at.Addr().Is6()) && slices.Contains(h.nat.External[:], at.Addr()) {
 					h.c.Receive(&h.env, client.Socket(local.Port()), m.Addr, slices.Clone(m.Buf[:m.N]))
 				}
 			})
@@ -172,6 +173,8 @@ func (h *home) renumber() {
 
 // renumberIPv4 is the same, but IPv6 goes on.
 func (h *home) renumberIPv4() { h.do(func() { h.nat.External[0] = h.nat.External[0].Next() }) }
+
+func (h *home) breakIPv6() { h.do(func() { h.noIPv6 = true }) }
 
 // renumberBack gives the router the address that it had before.
 func (h *home) renumberBack() {
@@ -206,6 +209,12 @@ func (h *home) describe() (text string) {
 	h.w.leader().cluster.View().Peer(h.c.Address(), &rec)
 	h.do(func() { text = fmt.Sprintf("paths %+v, record %+v", h.c.Paths(h.w.root().Address, h.env.Now), rec) })
 	return text
+}
+
+// root returns the root that the client relays through.
+func (h *home) root() (a vl1.Address) {
+	h.do(func() { a = h.c.Upstream(h.env.Now) })
+	return a
 }
 
 // member returns the member that the client uses, or nil.

@@ -1,0 +1,73 @@
+package packetpath
+
+import (
+	"github.com/rootd/rootd/fsm/table"
+)
+
+// Without a quorum the log declares nobody down, so no failover begins. Then a standby that has not heard the member of a peer for some
+// seconds offers itself, by a knock. That takes no peer from a member that lives: the peer keeps the path there if it answers, and a standby
+// that is cut off claims a long round trip (takeover.go). The redirects that make the move last follow when the log has declared the member
+// down.
+
+// offer holds the peers of a silent member for which this member is the standby.
+type offer struct {
+	sinceMs    int64
+	shardsLeft int // of the sessions, still to be searched
+	peers      []lost
+}
+
+// offerToLost knocks at the peers of members that have been silent for long.
+func (c *Failover) offerToLost() {
+	w := c.w
+	for member := range c.offers {
+		if w.around.hears(member) && c.incarnations[member].up {
+			delete(c.offers, member)
+		}
+	}
+	if w.root.fenced.Load() || w.root.view.State().Settings.RescueRate == 0 {
+		return
+	}
+	for _, member := range w.around.lost {
+		if c.offers[member] == nil && c.incarnations[member].up {
+			c.offers[member] = &offer{sinceMs: w.now, shardsLeft: sessionShards}
+		}
+	}
+	for member, o := range c.offers {
+		for o.shardsLeft > 0 && len(w.root.requests) < roamQueue/2 {
+			o.shardsLeft--
+			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
+		}
+	}
+}
+
+func (c *Failover) offerTo(s *session, member table.MemberID, o *offer) {
+	w := c.w
+	at := w.root.standbyPath(s.id.Address)
+	if at == nil {
+		return
+	}
+	peer := lost{peer: s.id.Address, v4: w.memberOf(s.id.Address, false) == member, v6: w.memberOf(s.id.Address, true) == member}
+	if peer.v4 || peer.v6 {
+		o.peers = append(o.peers, peer)
+		w.request(request{kind: kindKnock, s: s, at: at})
+	}
+}
+
+// pinOffered completes the failover of the peers that have taken the offer. The log may have them here already, so no scan finds them.
+func (c *Failover) pinOffered(failure *FailoverReport) {
+	o := c.offers[failure.Dead]
+	delete(c.offers, failure.Dead)
+	if o == nil {
+		return
+	}
+	for _, peer := range o.peers {
+		peer.of = failure
+		stranded := strandedPeer{lost: peer, since: o.sinceMs, due: c.w.now}
+		if at, _ := c.settledAt(&stranded); at == c.w.root.member {
+			failure.Peers++
+			c.w.inc(RescuesBegun)
+			c.found(&stranded, at)
+			c.pinning.push(stranded)
+		}
+	}
+}

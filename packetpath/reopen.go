@@ -1,0 +1,54 @@
+package packetpath
+
+import "github.com/rootd/rootd/transport/vl1"
+
+// When the NAT of a client has closed for this member, nothing from here passes it, and the client may send nothing for minutes. But it
+// still hears the other root. A RENDEZVOUS through that root makes it send an ECHO here, which opens the NAT.
+//
+// If that works, the NAT probably forgets faster than peers.keep_warm. Such a client then gets its keep-alives more often.
+const (
+	reopenEvery  = 10_000    // ms between two tries
+	reopenFor    = 120_000   // ms of silence after which the client counts as offline
+	reopenedIn   = 3_000     // ms within which an ECHO counts as the answer
+	hurryFor     = 1_800_000 // ms for which the keep-alives are more frequent; the cause may also have been a short sleep
+	hurriedPause = 4_000     // ms, so one with each visit of the maintenance loop
+)
+
+// reopenNAT asks a client of this member that has stopped answering to send something.
+func (w *worker) reopenNAT(s *session) {
+	at := s.workingPath(w.now)
+	if at == nil || !at.unanswered() || at.tcp || w.now-at.heard.Load() > reopenFor || s.invited.since(w.now) < reopenEvery {
+		return
+	}
+	v6 := !at.addr.Addr().Is4()
+	if w.root.fenced.Load() || w.around.stepsBack || !w.attachedHere(s, v6) || s.leaves(at, w.now) {
+		return
+	}
+	if w.invite(s.id.Address, &s.key, v6, w.root.arrivedBy(at)) {
+		s.noteInvited(w.now)
+	}
+}
+
+// invite asks a peer through another root to send an ECHO to this member, and reports whether it could.
+func (w *worker) invite(peer vl1.Address, key *vl1.Key, v6 bool, port uint16) bool {
+	own, ok := endpointFor(w.root.view.State(), w.root.member, v6, port)
+	if !ok || !w.around.hasOtherRoot() {
+		return false
+	}
+	p := vl1.AppendRendezvous(w.packet(peer, vl1.VerbRendezvous), vl1.Rendezvous{Peer: w.root.self.Address, Endpoint: own})
+	w.sealWith(w.around.via, key, vl1.SuiteSalsa, p)
+	w.inc(Reopenings)
+	return true
+}
+
+func (s *session) noteInvited(now int64) {
+	s.invited.set(now)
+	s.marks.set(markHurried, false)
+}
+
+// noteReopened handles an ECHO of a client.
+func (w *worker) noteReopened(s *session) {
+	if s.invited.since(w.now) <= reopenedIn {
+		s.marks.set(markHurried, true)
+	}
+}

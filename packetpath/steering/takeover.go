@@ -1,0 +1,59 @@
+package steering
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// TakeoverNotices returns a sentence for each other root whose clients this member has taken over, and one if it gives up its own.
+func (s *Steering) TakeoverNotices() []string {
+	all := otherRootNotices(s.root.OtherRoots())
+	if s.root.StepsBack() {
+		all = append(all, "this member cannot relay to all devices, so its clients prefer any other member or root: "+
+			"check its network and its firewall, and see rootctl member list")
+	}
+	return all
+}
+
+func otherRootNotices(verdicts []packetpath.OtherRoot) (all []string) {
+	var roots []vl1.Address
+	for _, v := range verdicts {
+		if !slices.Contains(roots, v.Root) {
+			roots = append(roots, v.Root)
+		}
+	}
+	for _, root := range roots {
+		var silent, fellSilent, notRelaying []string
+		addresses := 0
+		for _, v := range verdicts {
+			if v.Root != root {
+				continue
+			}
+			addresses++
+			switch {
+			case v.Verdict == packetpath.RootNotRelaying:
+				notRelaying = append(notRelaying, v.Endpoint.String())
+			case v.Verdict == packetpath.RootSilent && v.WasWell: // this member may have no route to the others
+				fellSilent = append(fellSilent, v.Endpoint.String())
+				fallthrough
+			case v.Verdict == packetpath.RootSilent:
+				silent = append(silent, v.Endpoint.String())
+			}
+		}
+		switch {
+		case len(silent) == addresses:
+			all = append(all, fmt.Sprintf("root %v answers at none of its addresses, so this cluster relays for its clients: see rootctl status there", root))
+		case len(fellSilent) > 0:
+			all = append(all, fmt.Sprintf("root %v no longer answers at %s: see rootctl status there", root, strings.Join(fellSilent, ", ")))
+		}
+		if len(notRelaying) > 0 {
+			all = append(all, fmt.Sprintf("root %v answers at %s, but does not relay, so this cluster relays for its clients: check the firewall there",
+				root, strings.Join(notRelaying, ", ")))
+		}
+	}
+	return all
+}

@@ -1,0 +1,39 @@
+package steering
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/rootd/rootd/packetpath"
+)
+
+func TestOtherRootNotices(t *testing.T) {
+	type verdict = packetpath.OtherRoot
+	var (
+		unknown     = verdict{}
+		well        = verdict{Verdict: packetpath.RootWell, WasWell: true}
+		neverHeard  = verdict{Verdict: packetpath.RootSilent}
+		fellSilent  = verdict{Verdict: packetpath.RootSilent, WasWell: true}
+		notRelaying = verdict{Verdict: packetpath.RootNotRelaying, WasWell: true}
+	)
+	for name, c := range map[string]struct {
+		first, second verdict
+		want          string
+	}{
+		"well":                     {well, well, ""},
+		"not probed":               {unknown, unknown, ""},
+		"no route to one family":   {well, neverHeard, ""},
+		"one member died":          {well, fellSilent, "root 0000000b0b no longer answers at 192.0.2.2:9993"},
+		"all died":                 {fellSilent, fellSilent, "answers at none of its addresses"},
+		"dead before this started": {neverHeard, neverHeard, "answers at none of its addresses"},
+		"does not relay":           {notRelaying, well, "answers at 192.0.2.1:9993, but does not relay"},
+	} {
+		c.first.Root, c.first.Endpoint = 0xb0b, netip.MustParseAddrPort("192.0.2.1:9993")
+		c.second.Root, c.second.Endpoint = 0xb0b, netip.MustParseAddrPort("192.0.2.2:9993")
+		got := otherRootNotices([]verdict{c.first, c.second})
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

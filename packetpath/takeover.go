@@ -1,0 +1,115 @@
+package packetpath
+
+import (
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// A client relays through the root with the lowest latency, and stays with a dead one for minutes. But after a reset (reset.go) it uses only
+// the paths that answer. So when another root fails at an address, this member resets all its clients. Those that used the address come
+// here, and the others stay where they are. When the root is back, a second reset finds its paths again.
+//
+// The client makes the choice, from what it reaches. So a wrong verdict costs a few packets and moves nobody, and the roots need not agree.
+//
+// A member that answers but cannot relay would pass the client's test. So it steps back when another root accuses it of that, or when it
+// hears neither another root nor a majority of its cluster. It then sends its packets as if they were relayed, which revives no path, and
+// claims a long round trip. Clients that reach nothing else keep it.
+const (
+	sweepPerTick = 1_000 // resets: 10,000 a second
+	// A root that comes and goes must not have all clients reset all the time.
+	sweepRate  = 1.0 / 5 // per second
+	sweepBurst = 12
+
+	stepBackBy = 1_000 // ms that a member which steps back adds to the round trip
+)
+
+// sweep resets all clients of this member. The maintenance loop owns it.
+type sweep struct {
+	wanted     bool
+	begun      Bucket
+	shardsLeft int
+}
+
+// advanceSweep begins a sweep if one is wanted, and goes on with the present one.
+func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
+	r := w.root
+	if r.fenced.Load() || r.view.State().Settings.RescueRate == 0 {
+		sw.wanted, sw.shardsLeft = false, 0
+		return
+	}
+	if sw.wanted && sw.begun.Take(w.now, 1, sweepRate, sweepBurst) {
+		sw.wanted, sw.shardsLeft = false, sessionShards
+		w.inc(Sweeps)
+	}
+	for budget := sweepPerTick; budget > 0 && sw.shardsLeft > 0 && len(b.resets) < maxRoams/2; {
+		sw.shardsLeft--
+		r.sessions.each(sw.shardsLeft, func(s *session) {
+			s.marks.set(markOwedReset, true)
+			if w.sweepSession(b, s) {
+				budget--
+			}
+		})
+	}
+}
+
+// finishSweep repeats the reset of a client that did not answer it, as soon as the client is heard again.
+func (w *worker) finishSweep(b *roamBook, s *session) {
+	if !s.marks.has(markOwedReset) || w.root.fenced.Load() {
+		return
+	}
+	at := s.workingPath(w.now)
+	if at != nil && w.now-at.heard.Load() <= visitEvery && b.resets[s.familyOf(at)] == nil {
+		w.sweepSession(b, s)
+	}
+}
+
+// sweepSession resets a client if this member serves it, and reports whether it did.
+func (w *worker) sweepSession(b *roamBook, s *session) bool {
+	at := s.workingPath(w.now)
+	_, elsewhere := w.elsewhere(s.id.Address, s)
+	// The reset revives the path here. A client that uses this member needs none if another root has just suspended that path.
+	wouldReturn := w.around.stepsBack && s.sincePulse(w.now) <= pulseOverdue
+	if at == nil || elsewhere || wouldReturn || !w.isClient(s) || s.leaves(at, w.now) {
+		s.marks.set(markOwedReset, false)
+		return false
+	}
+	w.knockIfAnswered(b, s, at)
+	w.reclaim(s, at)
+	return true
+}
+
+// isClient reports whether a peer is a device that may use this root.
+func (w *worker) isClient(s *session) bool {
+	return !s.probe.Load() && !w.isRoot(s.id) && !w.root.isUpstreamRoot(s.id.Address) && !w.refuses(s.id.Address)
+}
+
+// reclaim attaches a peer again that the log has at an earlier epoch of this member, if the peer still answers here. The
+// path asked has got its ECHO already.
+func (w *worker) reclaim(s *session, asked *path) {
+	var words table.Words
+	if !w.root.view.PeerHot(s.id.Address, &words) {
+		return
+	}
+	for _, v6 := range [2]bool{false, true} {
+		last, _ := words.Attached(v6)
+		_, attached := w.root.view.State().AttachedIn(&words, v6)
+		at := live(s.family(v6), w.now)
+		if attached || last != w.root.member || at == nil {
+			continue
+		}
+		s.awaited[index(v6)].Store(w.now + proveFor)
+		if at != asked {
+			w.echoAsRelayed(s, at)
+		}
+	}
+}
+
+// revivesPath reports whether a packet must go out as a direct one, even while this member steps back. Without the answer to its HELLO, a
+// client that reaches nothing else would lose its last path.
+func revivesPath(p vl1.Packet) bool {
+	inRe, _, _, err := vl1.DecodeOK(p)
+	return err == nil && inRe == vl1.VerbHello
+}
+
+// StepsBack reports whether this member makes its clients prefer any other member or root, because it cannot relay to all devices.
+func (r *Root) StepsBack() bool { return r.around.Load().stepsBack }
