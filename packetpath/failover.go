@@ -68,6 +68,7 @@ type Failover struct {
 	blocked      fifo // wait until the client accepts pushes again
 	late         fifo // wait because another member may take them first
 	settling     fifo
+	confirming   fifo                      // have arrived, and should send their pulse here
 	ended        []ended                   // epochs whose peers are not collected yet
 	offers       map[table.MemberID]*offer // see failover_offers.go
 	steps        []fsm.Handoff
@@ -190,6 +191,7 @@ func (c *Failover) Run(ctx context.Context) {
 func (c *Failover) abandon() {
 	c.waiting, c.pinning, c.blocked, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
 	c.failures, c.successors, c.ended = nil, nil, nil
+	c.confirming = fifo{}
 	clear(c.offers)
 }
 
@@ -381,6 +383,11 @@ func (c *Failover) work() {
 	for o := range c.settling.popDue(c.w.now) {
 		c.settle(c.w.root.view.State(), o)
 	}
+	for o := range c.confirming.popDue(c.w.now) {
+		if s := c.w.root.sessions.get(o.peer); s != nil && s.sincePulse(c.w.now) > pulseOverdue {
+			c.knockIfHere(s)
+		}
+	}
 	for try := len(c.pushing) - 1; try >= 0; try-- {
 		for o := range c.pushing[try].popDue(c.w.now) {
 			c.again(o, try, via)
@@ -414,7 +421,7 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	case c.arrived(&o):
 		c.w.inc(Rescued)
 		o.of.Arrived++
-		c.resetArrived(o.peer)
+		c.resetArrived(o)
 		c.pin(o)
 	case settled:
 		c.found(&o, at)
@@ -477,12 +484,24 @@ func (c *Failover) call(o *strandedPeer, near *path, key *vl1.Key) {
 	}
 }
 
-// resetArrived makes a peer drop its dead paths.
-func (c *Failover) resetArrived(peer vl1.Address) {
-	if s := c.w.root.sessions.get(peer); s != nil {
-		if at := s.workingPath(c.w.now); at != nil {
-			c.w.request(request{kind: kindKnock, s: s, at: at})
-		}
+// resetArrived makes a peer drop its dead paths. A member that can still send may revive one, so the reset is repeated unless the peer's
+// next pulse comes here.
+func (c *Failover) resetArrived(o strandedPeer) {
+	s := c.w.root.sessions.get(o.peer)
+	if s == nil {
+		return
+	}
+	c.knockIfHere(s)
+	if s.settled() {
+		o.due = c.w.now + pulseOverdue
+		c.confirming.push(o)
+	}
+}
+
+func (c *Failover) knockIfHere(s *session) {
+	_, elsewhere := c.w.elsewhere(s.id.Address, s)
+	if at := s.workingPath(c.w.now); at != nil && !elsewhere {
+		c.w.request(request{kind: kindKnock, s: s, at: at})
 	}
 }
 
@@ -641,7 +660,7 @@ func (c *Failover) near(o *strandedPeer, try int) *path {
 func (c *Failover) pinOtherFamily(o strandedPeer) {
 	w := c.w
 	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
-	c.resetArrived(o.peer)
+	c.resetArrived(o)
 	var rec table.Record
 	if s == nil || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
 		return

@@ -207,7 +207,8 @@ func (w *worker) measure(s *session, b *rttBook) {
 func (w *worker) echoAsRelayed(s *session, at *path) {
 	p := w.challengePacket(s)
 	p.SetHops(1)
-	at.echoed.Store(w.now)
+	at.earlierID.Store(at.echoID.Load())
+	at.earlier.Store(at.echoed.Swap(w.now))
 	at.echoID.Store(w.seal(at.origin, s, p))
 }
 

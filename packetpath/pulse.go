@@ -98,10 +98,15 @@ func (w *worker) checkPulse(c *checks, e check) {
 	if w.root.fenced.Load() || w.root.keepWarm == 0 || w.root.view.State().Settings.RescueRate == 0 {
 		return
 	}
-	if w.now-s.sincePulse(w.now) == e.sinceMs {
-		if at := live(s.family(s.marks.has(markPulseV6)), w.now); at != nil {
-			w.doubt(c, s, at)
-		}
+	at := live(s.family(s.marks.has(markPulseV6)), w.now)
+	switch {
+	case at == nil:
+		return
+	case w.now-s.sincePulse(w.now) != e.sinceMs:
+	case w.now-at.answered.Load() < samePulse: // every 225 s a HELLO takes the place of the pulse
+		s.pulsed.Store(uint32(at.answered.Load()))
+	default:
+		w.doubt(c, s, at)
 		return
 	}
 	w.watchPulse(c, s)

@@ -137,6 +137,7 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 	case r.asksFirst:
 		r.asksFirst = false
 		at.missed.Store(max(at.missed.Load(), doubtAfter))
+		w.abortStalled(at)
 	case at.echoID.Load() == 0 && at.earlierID.Load() == 0: // the last two HELLOs were answered
 		r.triesLeft = 0
 		if r.on != nil {

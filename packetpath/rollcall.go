@@ -132,20 +132,20 @@ func (c *RollCall) Overdue() bool {
 	return false
 }
 
-// Call sends a HELLO to all chosen clients. It takes the place of their next keep-alive.
+// Call sends an ECHO to all chosen clients. It brings no client back that has left the endpoint.
 func (c *RollCall) Call() {
 	c.called = c.w.root.clock()
 	c.Repeat()
 }
 
-// Repeat sends another HELLO to those that have not answered the call.
+// Repeat sends another ECHO to those that have not answered the call.
 func (c *RollCall) Repeat() {
 	c.w.begin()
 	defer c.w.end()
 	for i := range c.rolls {
 		for _, e := range c.rolls[i].clients {
 			if e.at.proved.Load() < c.called {
-				c.w.challengeWithHello(e.s, e.at)
+				c.w.echoAsRelayed(e.s, e.at)
 			}
 		}
 	}

@@ -1,6 +1,8 @@
 package packetpath
 
 import (
+	"net/netip"
+
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -101,6 +103,17 @@ func (w *worker) reclaim(s *session, asked *path) {
 		if at != asked {
 			w.echoAsRelayed(s, at)
 		}
+	}
+}
+
+// abortStalled ends a TCP connection on which a client has not answered the ECHOs of a sweep. After an outage, TCP may wait as long again
+// before it repeats what was lost, but the client opens a new connection at once. During the outage the client would miss the abort.
+func (w *worker) abortStalled(at *path) {
+	if !at.tcp || w.around.stepsBack {
+		return
+	}
+	if tcp, ok := w.root.tcp.(interface{ Abort(client netip.AddrPort) }); ok {
+		tcp.Abort(at.addr)
 	}
 }
 
