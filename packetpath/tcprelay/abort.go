@@ -1,0 +1,18 @@
+package tcprelay
+
+import (
+	"net"
+	"net/netip"
+)
+
+// Abort resets the connection of a client, without waiting for data that is not delivered yet.
+func (r *Relay) Abort(client netip.AddrPort) {
+	c := r.find(client)
+	if c == nil {
+		return
+	}
+	if stream, ok := c.stream.(*net.TCPConn); ok {
+		_ = stream.SetLinger(0) // fails only if the connection has ended
+	}
+	_ = c.stream.Close()
+}
