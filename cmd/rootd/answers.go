@@ -174,7 +174,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
 	st.Notices = slices.Concat(m.repairNotices(), st.Notices, m.endpointNotices(state), m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(),
-		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices())
+		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices(), m.limitNotices())
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}

@@ -152,6 +152,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	operators := portal.Operators{API: admin.NewServer(answers, m.log), Console: console.NewServer(answering, answers, m.logins, m.log)}
 	g.Go(func() error { return operators.API.Run(answering, m.admin) })
 	optional.Go(func() { m.rates.Run(serving, m.root, func() uint64 { return m.cluster.Replica.Stats().AppliedIndex }) })
+	optional.Go(func() { m.logLimits(serving) })
 	answered := make(chan struct{})
 	optional.Go(func() {
 		defer close(answered)

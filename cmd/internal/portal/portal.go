@@ -35,6 +35,8 @@ type Options struct {
 	Networks *controller.Controller
 	// Listens returns the public address at which [Portal.ServeConn] gets connections, or the zero value.
 	Listens func() netip.AddrPort
+	// ListensIPv6 is the same for IPv6 alone.
+	ListensIPv6 func() netip.AddrPort
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
 	// Certificate is the operator's own for the name of the pages. It may be nil.
@@ -57,6 +59,7 @@ type Portal struct {
 
 	provider  discovery
 	limiter   *packetpath.PrefixLimiter
+	limitHits packetpath.LimitHits
 	direct    *handedConns
 	operators Operators
 	routes    *http.ServeMux

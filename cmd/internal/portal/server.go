@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -23,7 +24,7 @@ const (
 	requestRate, requestBurst = 50, 1000
 	guessCost                 = requestRate
 
-	maxConns  = 1024
+	maxConns  = 4096 // several times what one address may have
 	maxHeader = 16 << 10
 	maxForm   = 4 << 10
 )
@@ -50,7 +51,23 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 
 // ServeConn serves a connection that begins with a handshake of TLS, and returns when it has ended. It returns false at once if there are
 // no pages.
-func (p *Portal) ServeConn(c net.Conn) bool { return p.isOn() && p.direct.hand(c) }
+func (p *Portal) ServeConn(c net.Conn) bool {
+	if !p.isOn() {
+		return false
+	}
+	select {
+	case p.direct.room <- struct{}{}:
+		defer func() { <-p.direct.room }()
+		return p.direct.hand(c)
+	default:
+		from, _ := netip.ParseAddrPort(c.RemoteAddr().String()) // a TCP connection always has one
+		p.limitHits.Note(packetpath.LimitPageConnections, packetpath.LimitSource{IP: from.Addr()}, wait.Millis())
+		return false
+	}
+}
+
+// LimitHits returns the limits of the pages that have refused something in the last minute.
+func (p *Portal) LimitHits() []packetpath.LimitHit { return p.limitHits.Recent(wait.Millis()) }
 
 func (p *Portal) newRoutes() *http.ServeMux {
 	pages := http.NewServeMux()
@@ -87,6 +104,7 @@ func (p *Portal) serve(w http.ResponseWriter, r *http.Request) {
 	case !p.isOn():
 		http.NotFound(w, r)
 	case !p.limiter.Take(sourceOf(r), wait.Millis(), 1):
+		p.limitHits.Note(packetpath.LimitPageRequests, packetpath.LimitSource{IP: sourceOf(r).WithZone("")}, wait.Millis())
 		h.Set("Retry-After", "1")
 		http.Error(w, "There are too many requests from your address: try again in a moment.", http.StatusTooManyRequests)
 	default:
@@ -133,12 +151,6 @@ func newHandedConns() *handedConns {
 
 // hand passes a connection to the server, and waits until that has closed it.
 func (l *handedConns) hand(c net.Conn) bool {
-	select {
-	case l.room <- struct{}{}:
-		defer func() { <-l.room }()
-	default:
-		return false
-	}
 	ended := make(chan struct{})
 	select {
 	case l.next <- &watchedConn{c, sync.OnceFunc(func() { close(ended) })}:
