@@ -91,6 +91,9 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	if code, err := qr.Encode(v.Link, qr.L); err == nil && isTerminal(e.stdout) {
 		e.printf("%s\n", qrText(code))
 	}
+	if v.LinkIPv6 != "" {
+		e.printf("On a phone that has only IPv6:\n\n  %s\n\n", v.LinkIPv6)
+	}
 }
 
 func newNetworkInvitation(e *env) *cobra.Command {

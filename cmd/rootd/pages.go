@@ -19,7 +19,7 @@ func (m *member) listenForProxy(ctx context.Context) {
 
 func (m *member) newPortal() *portal.Portal {
 	o := portal.Options{Cluster: m.cluster, Identity: m.dir.Identity, Networks: m.networks, Listens: m.servesPages, Logger: m.log}
-	o.ForeignRoots = m.upstream.Serving
+	o.ForeignRoots, o.ListensIPv6 = m.upstream.Serving, m.servesPagesIPv6
 	if c := &m.cfg.Console; c.Certificate != "" {
 		o.Certificate = (&certificateFiles{certificate: c.Certificate, key: c.Key}).get
 	}
@@ -28,8 +28,16 @@ func (m *member) newPortal() *portal.Portal {
 
 // servesPages returns the public address at which the relay takes browsers, or the zero value.
 func (m *member) servesPages() netip.AddrPort {
-	if at := m.servesTCP(); at.IsValid() || m.tcp == nil {
+	if at := m.servesTCP(); at.IsValid() {
 		return at
+	}
+	return m.servesPagesIPv6()
+}
+
+// servesPagesIPv6 is like servesPages, for IPv6 alone.
+func (m *member) servesPagesIPv6() netip.AddrPort {
+	if m.tcp == nil {
+		return netip.AddrPort{}
 	}
 	for _, l := range m.tcp.Addrs() {
 		for _, e := range m.cluster.Endpoints() {

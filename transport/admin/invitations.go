@@ -59,7 +59,8 @@ type NewInvitation struct {
 	Shell      string   `json:"shell"` // a line for Linux and macOS
 	PowerShell string   `json:"powershell"`
 	Link       string   `json:"link"`
-	Notes      []string `json:"notes,omitempty"` // for the operator
+	LinkIPv6   string   `json:"link_ipv6,omitempty"` // for a phone that has only IPv6, if Link has an IPv4 address
+	Notes      []string `json:"notes,omitempty"`     // for the operator
 }
 
 // InvitationName names an invitation.

@@ -1,8 +1,11 @@
 package install
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
+	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -20,6 +23,8 @@ var invitationPowerShell string
 type Link struct {
 	URL string // only characters that need no quotes in any shell, but for the brackets of IPv6
 	Pin string // for curl's --pinnedpubkey; "": an authority vouches for the server
+	// IPv6 is another address of the server, if the URL has an IPv4 address. curl then uses the one that works.
+	IPv6 netip.Addr
 }
 
 // options returns the arguments of curl that verify the server. -k leaves the check to the pin alone.
@@ -30,12 +35,41 @@ func (l Link) options() string {
 	return "-k --pinnedpubkey " + l.Pin + " "
 }
 
-func (l Link) download(form string) string {
-	url := l.URL + "/" + form
-	if strings.Contains(url, "[") {
-		url = "-g '" + url + "'"
+// addresses returns the value for curl's --resolve, or "". Where a proxy is set, or curl is older than 7.59, it has no effect.
+func (l Link) addresses() string {
+	u, err := url.Parse(l.URL)
+	if err != nil || !l.IPv6.IsValid() {
+		return ""
 	}
-	return "-fsS " + l.options() + url
+	return fmt.Sprintf("%[1]s:%[2]s:%[1]s,[%[3]s]", u.Hostname(), cmp.Or(u.Port(), "443"), l.IPv6)
+}
+
+// IPv6URL returns the URL with the IPv6 address, for a browser. It is empty if there is none.
+func (l Link) IPv6URL() string {
+	u, err := url.Parse(l.URL)
+	if err != nil || !l.IPv6.IsValid() {
+		return ""
+	}
+	return strings.Replace(l.URL, u.Hostname(), "["+l.IPv6.String()+"]", 1)
+}
+
+// inScript returns the arguments of curl for a script, which splits them at spaces.
+func (l Link) inScript() string {
+	if both := l.addresses(); both != "" {
+		return l.options() + "--resolve " + both + " " + l.URL
+	}
+	return l.options() + l.URL
+}
+
+func (l Link) download(form string) string {
+	target := l.URL + "/" + form
+	if strings.Contains(target, "[") {
+		target = "-g '" + target + "'"
+	}
+	if both := l.addresses(); both != "" {
+		target = "--resolve '" + both + "' " + target
+	}
+	return "-fsS " + l.options() + target
 }
 
 // ShellLine returns the line for Linux and macOS. Unlike a pipe, it fails if the download does, and never runs a part of the script.
@@ -60,7 +94,7 @@ type Invitation struct {
 func (v *Invitation) fill(script, names string) string {
 	var links []string
 	for _, l := range v.Links {
-		links = append(links, l.options()+l.URL)
+		links = append(links, l.inScript())
 	}
 	return strings.NewReplacer(
 		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),

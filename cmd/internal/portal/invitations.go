@@ -162,6 +162,8 @@ func (p *Portal) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin
 		Invitation: v.describe(p.now()), Shell: links[0].ShellLine(), PowerShell: links[0].PowerShellLine(), Link: links[0].URL, Notes: p.addNames(ctx, n),
 	}
 	if links[0].Pin != "" {
+		made.LinkIPv6 = links[0].IPv6URL()
+		made.Notes = append(made.Notes, missingFamily(p.ownServer(), p.otherServers())...)
 		made.Notes = append(made.Notes, "browsers warn of the link until the cluster has a domain name: rootctl pages set NAME")
 	}
 	admin.Expect(ctx, made)

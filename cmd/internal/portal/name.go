@@ -14,7 +14,6 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/certificate"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/install"
 )
 
 // pagesSettings is the document about the pages.
@@ -139,35 +138,6 @@ func (p *Portal) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 		return nil, err
 	}
 	return key.certificate, nil
-}
-
-// links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others. The log does not have
-// their TCP ports, so it takes them for the same.
-func (p *Portal) links(path string) (all []install.Link, err error) {
-	if pages := p.pages.Now(); pages.URL != "" && (pages.ACME == nil || validAt(p.certificate.Current(), p.now())) {
-		all = append(all, install.Link{URL: pages.URL + path})
-	}
-	key, err := p.pinned()
-	if err != nil {
-		return nil, err
-	}
-	add := func(at netip.AddrPort) {
-		all = append(all, install.Link{URL: "https://" + strings.TrimSuffix(at.String(), ":443") + path, Pin: key.pin})
-	}
-	if own := p.o.Listens(); own.IsValid() {
-		add(own)
-		members := p.state().Members
-		for i := range members {
-			if m := &members[i]; m.ID != p.o.Cluster.ID() && len(m.Endpoints) > 0 {
-				add(netip.AddrPortFrom(m.Endpoints[0].Addr(), own.Port()))
-			}
-		}
-	}
-	if len(all) == 0 {
-		return nil, admin.Refuse("", "devices cannot reach this member by HTTPS: it has no TCP port for them",
-			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl pages set --help")
-	}
-	return all, nil
 }
 
 func validAt(c *tls.Certificate, now time.Time) bool { return c != nil && now.Before(c.Leaf.NotAfter) }
