@@ -26,7 +26,8 @@ func newPeerList(e *env) *cobra.Command {
 		Short: "List peers",
 		Long: "list prints all peers in the log, in no particular order.\n\n" +
 			"PLANET is current, old or unknown, by the peer's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
-			"elsewhere (another member serves it), unconfirmed (it has not answered yet) or log (it has not been heard lately). " +
+			"elsewhere (another member serves it), unconfirmed (it has not answered yet), silent (it has stopped answering), " +
+			"unknown (its member does not answer) or log (it has not been heard lately). " +
 			"It adds cloned if two machines use the identity. " +
 			"The addresses are the present ones, from the member that serves the peer. With -o json, the output is one array.",
 		Example: "  rootctl peer list\n  rootctl peer list --prefix 8a --limit 20\n  rootctl peer list --member ams -o json | jq length",

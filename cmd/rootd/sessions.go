@@ -40,9 +40,24 @@ type sessionPath struct {
 	RTT       time.Duration  `json:"rtt"`
 	Confirmed bool           `json:"confirmed,omitempty"`
 	TCP       bool           `json:"tcp,omitempty"`
+	Silent    bool           `json:"silent,omitempty"` // see [silentAfter]
 }
 
 func (s *session) confirmed() bool { return len(s.Paths) > 0 && s.Paths[0].Confirmed }
+
+// answers reports whether the peer still answers on a confirmed path.
+func (s *session) answers() bool { return slices.ContainsFunc(s.Paths, sessionPath.answers) }
+
+func (p sessionPath) answers() bool { return p.Confirmed && !p.Silent }
+
+// silentAfter returns for how long a living peer may be silent on its path. Relays keep trying the path for minutes longer.
+func silentAfter(keepWarm time.Duration) time.Duration {
+	const (
+		keepAlive = 225 * time.Second // of clients
+		retries   = 15 * time.Second  // of an ECHO that gets lost
+	)
+	return cmp.Or(keepWarm, keepAlive) + retries
+}
 
 // session returns the session of a peer at this member.
 func (m *member) session(peer vl1.Address) (session, bool) {
@@ -55,7 +70,8 @@ func (m *member) session(peer vl1.Address) (session, bool) {
 		Version: versionText(info.Protocol, info.Major, info.Minor, info.Revision),
 	}
 	for _, p := range info.Paths {
-		s.Paths = append(s.Paths, sessionPath{p.Endpoint, p.LastHeard.UnixMilli(), p.RTT, p.Confirmed, p.TCP})
+		silent := m.cluster.View().Clock().Now().Sub(p.LastHeard) > silentAfter(m.cfg.Peers.KeepWarm)
+		s.Paths = append(s.Paths, sessionPath{p.Endpoint, p.LastHeard.UnixMilli(), p.RTT, p.Confirmed, p.TCP, silent})
 	}
 	slices.SortStableFunc(s.Paths, func(a, b sessionPath) int {
 		return cmp.Or(cmp.Compare(yes(b.Confirmed), yes(a.Confirmed)), cmp.Compare(b.HeardMs, a.HeardMs))
@@ -157,40 +173,67 @@ func (d *peerDescriber) peer(r *table.Record) admin.Peer {
 		Address: r.Address, Identity: vl1.Identity{Address: r.Address, Key: r.Key}.String(),
 		Protocol: r.Protocol, Version: versionText(r.Protocol, r.Major, r.Minor, r.Revision), Planet: r.Planet,
 	}
-	self := d.m.cluster.ID()
+	var seen observations
 	if s, ok := d.m.session(r.Address); ok {
 		p.Session, p.Confirmed = true, s.confirmed()
-		d.addSession(&p, r, self, &s)
+		d.addSession(&p, r, d.m.cluster.ID(), &s)
+		seen.add(&s)
+		seen.answersHere = s.answers()
+		seen.servedHere = slices.ContainsFunc(s.Paths, func(at sessionPath) bool { return at.answers() && d.attachedHere(r, at.Endpoint) })
 	}
-	servedElsewhere, heard := false, p.Session
 	for _, id := range d.otherMembers(r) {
-		s, ok := d.remote[id][r.Address]
-		if ok {
+		if s, ok := d.remote[id][r.Address]; ok {
 			d.addSession(&p, r, id, &s)
+			seen.add(&s)
+			seen.servedElsewhere = seen.servedElsewhere || s.answers()
 		}
-		heard = heard || ok
-		servedElsewhere = servedElsewhere || s.confirmed() || d.silent[id] // without an answer, the log decides
+		seen.memberSilent = seen.memberSilent || d.silent[id]
 	}
-	if !heard && r.LastSeen != 0 {
+	if !seen.heard && r.LastSeen != 0 {
 		p.LastSeen = table.Epoch.Add(time.Duration(r.LastSeen) * time.Second)
 	}
-	// Clients before 1.10.3 send HELLOs to all members, so being heard here does not mean that the peer is attached here.
-	servedHere := slices.ContainsFunc(p.Paths, func(at admin.Path) bool { return at.Live && at.Attached && at.Confirmed })
-	switch {
-	case servedElsewhere && !servedHere:
-		p.State = admin.PeerElsewhere
-	case p.Confirmed:
-		p.State = admin.PeerConfirmed
-	case heard:
-		p.State = admin.PeerUnconfirmed
-	default:
-		p.State = admin.PeerInLog
-	}
+	p.State = seen.state()
 	d.addLoggedPaths(&p, r)
 	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int { return cmp.Compare(d.rank(&a), d.rank(&b)) })
 	p.CloneSources = d.m.networks.CloneSources(p.Address)
 	p.OnPlanet = d.state.Planet != nil && p.Planet == d.state.Planet.World.Timestamp
 	return p
+}
+
+func (d *peerDescriber) attachedHere(r *table.Record, from netip.AddrPort) bool {
+	id, attached := d.state.Attached(r, from.Addr().Is6())
+	return attached && id == d.m.cluster.ID()
+}
+
+// observations are what members have seen of a peer.
+type observations struct {
+	heard, confirmed bool // at any member
+	// Clients before 1.10.3 send HELLOs to all members, so a peer that answers here need not be served here.
+	answersHere, servedHere bool
+	servedElsewhere         bool
+	memberSilent            bool // a member to which it is attached does not answer
+}
+
+func (o *observations) add(s *session) {
+	o.heard = true
+	o.confirmed = o.confirmed || s.confirmed()
+}
+
+// state returns the [admin.Peer.State]. An attachment in the log alone does not count as served.
+func (o *observations) state() string {
+	switch {
+	case o.servedElsewhere && !o.servedHere:
+		return admin.PeerElsewhere
+	case o.answersHere:
+		return admin.PeerConfirmed
+	case o.memberSilent:
+		return admin.PeerUnknown
+	case o.confirmed:
+		return admin.PeerSilent
+	case o.heard:
+		return admin.PeerUnconfirmed
+	}
+	return admin.PeerInLog
 }
 
 func (d *peerDescriber) addSession(p *admin.Peer, r *table.Record, at table.MemberID, s *session) {

@@ -150,6 +150,8 @@ const (
 	PeerConfirmed   = "confirmed"   // it has answered a challenge of the member that answers
 	PeerElsewhere   = "elsewhere"   // another member serves it
 	PeerUnconfirmed = "unconfirmed" // it was heard, but has not answered a challenge yet
+	PeerSilent      = "silent"      // it has stopped answering its member
+	PeerUnknown     = "unknown"     // its member does not answer
 	PeerInLog       = "log"         // neither this member nor its own one has heard it lately
 )
 
