@@ -1,0 +1,146 @@
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestParseSeeds(t *testing.T) {
+	for text, want := range map[string][]uint64{
+		"7": {7}, "0": {0}, "1-3": {1, 2, 3}, "5,3": {3, 5}, "1-3,2-4": {1, 2, 3, 4}, "9223372036854775807": {1<<63 - 1},
+		"": nil, "a": nil, "3-1": nil, "-1": nil, "1-": nil, "1,": nil, "1-2-3": nil, "1-65": nil, "0-9223372036854775807": nil,
+		"18446744073709551615": nil,
+	} {
+		got, err := parseSeeds(text)
+		if !slices.Equal(got, want) || (err == nil) != (want != nil) {
+			t.Errorf("parseSeeds(%q) = %v, %v; want %v", text, got, err, want)
+		}
+	}
+}
+
+func FuzzParseSeeds(f *testing.F) {
+	for _, text := range []string{"7", "1-10", "3,5-6,3", "1-64", "0-9223372036854775807", "-", ""} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		seeds, err := parseSeeds(text)
+		if err != nil {
+			return
+		}
+		repeated := len(slices.Compact(slices.Clone(seeds))) < len(seeds)
+		if len(seeds) == 0 || len(seeds) > mostSeeds || !slices.IsSorted(seeds) || repeated {
+			t.Fatalf("parseSeeds(%q) = %v", text, seeds)
+		}
+		list := strings.ReplaceAll(strings.Trim(fmt.Sprint(seeds), "[]"), " ", ",")
+		if again, err := parseSeeds(list); !slices.Equal(again, seeds) {
+			t.Fatalf("parseSeeds(%q) = %v, %v", list, again, err)
+		}
+	})
+}
+
+// withPrograms changes to a directory that has bin/rootd, bin/rootctl and bin/client.
+func withPrograms(t *testing.T) {
+	t.Helper()
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("bin", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"rootd", "rootctl", "client"} {
+		if err := os.WriteFile(filepath.Join("bin", name), nil, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func mustParse(t *testing.T, args ...string) options {
+	t.Helper()
+	o, err := parse(args, io.Discard)
+	if err != nil {
+		t.Fatalf("%q: %v", args, err)
+	}
+	return o
+}
+
+func TestWrongUsage(t *testing.T) {
+	withPrograms(t)
+	for line, want := range map[string]string{
+		"-o yaml":                         "must be table or json",
+		"-merge":                          "needs the directories",
+		"-clusters 3":                     "must be 1 or 2",
+		"-count 0":                        "must be positive",
+		"-calm -1s":                       "must be positive",
+		"-wait 11s":                       "at least 12s",
+		"-calm 1h -restarts 1 bin/client": "exclude each other",
+		"-restarts 1":                     "needs real clients",
+		"-seeds 2-1":                      "not a number or a range",
+		"-bin elsewhere":                  "has no rootd",
+		"bin/client -count 1":             "flags must come before the clients",
+		"-faults kill,flood":              `no fault "flood"`,
+		"-clusters 1 -faults alice-dies":  "needs two clusters",
+		"-faults shut-out":                "needs real clients",
+		"-seed 1":                         "not defined",
+	} {
+		err := run(t.Context(), strings.Fields(line))
+		if !errors.Is(err, errUsage) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want wrong usage with %q", line, err, want)
+		}
+	}
+}
+
+func TestDeck(t *testing.T) {
+	withPrograms(t)
+	for _, c := range []struct {
+		line, fault string
+		want        bool
+	}{
+		{"", "alice-dies", true},
+		{"", "shut-out", false},
+		{"", "upstream-new-address", false},
+		{"-clusters 1", "alice-dies", false},
+		{"bin/client", "shut-out", true},
+		{"bin/client", "upstream-new-address", true},
+		{"-faults stop,kill", "kill", true},
+		{"-faults stop,kill", "pause", false},
+		{"-calm 1h", "kill", false},
+	} {
+		deck := mustParse(t, strings.Fields(c.line)...).deck
+		if got := slices.ContainsFunc(deck, func(f fault) bool { return f.name == c.fault }); got != c.want {
+			t.Errorf("%q deals %s: %v, want %v", c.line, c.fault, got, c.want)
+		}
+	}
+}
+
+// The process of a seed gets its options from args, and a failure prints them as the command that repeats it.
+func TestArgsRepeatASeed(t *testing.T) {
+	withPrograms(t)
+	sameFault := cmp.Comparer(func(a, b fault) bool { return a.name == b.name })
+	for _, line := range []string{"", "-count 3 -faults kill,stop -clusters 1 -wait 1m -warm-up 2s", "-calm 1h bin/client", "-restarts 300 bin/client"} {
+		want := mustParse(t, strings.Fields("-seeds 1-10 "+line)...)
+		got := mustParse(t, want.args(7)...)
+		want.seeds = []uint64{7}
+		if diff := cmp.Diff(want, got, cmp.AllowUnexported(options{}), sameFault); diff != "" {
+			t.Errorf("%q (-want +got):\n%s", line, diff)
+		}
+	}
+}
+
+func TestHelpListsAllFaults(t *testing.T) {
+	var help strings.Builder
+	if _, err := parse([]string{"-help"}, &help); !errors.Is(err, flag.ErrHelp) {
+		t.Fatal(err)
+	}
+	for _, f := range faults {
+		if !strings.Contains(help.String(), "  "+f.name+" ") {
+			t.Errorf("the help lacks %s", f.name)
+		}
+	}
+}
