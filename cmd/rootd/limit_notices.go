@@ -54,7 +54,9 @@ func describeLimit(limit packetpath.Limit) limitText {
 
 // worthReporting removes the short bursts from hits.
 func worthReporting(hits []packetpath.LimitHit) []packetpath.LimitHit {
-	return slices.DeleteFunc(hits, func(hit packetpath.LimitHit) bool { return describeLimit(hit.Limit).retried && hit.Seconds < retriedSeconds })
+	return slices.DeleteFunc(hits, func(hit packetpath.LimitHit) bool {
+		return describeLimit(hit.Limit).retried && hit.Seconds < retriedSeconds
+	})
 }
 
 // limitReason returns what a limit has refused, and from whom.
