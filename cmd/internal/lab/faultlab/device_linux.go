@@ -182,7 +182,11 @@ func (l *lab) installClient(d *device) error {
 }
 
 func (l *lab) startClient(d *device) (err error) {
-	d.process, err = d.home.Start(d.log, d.program, "-U", d.dir)
+	if d.program == "" {
+		d.process, err = d.home.Start(d.log, fmt.Sprintf("/proc/%d/exe", os.Getpid()), "-model", d.dir)
+	} else {
+		d.process, err = d.home.Start(d.log, d.program, "-U", d.dir)
+	}
 	l.change(func() { d.state.Down = false })
 	return err
 }

@@ -49,6 +49,7 @@ type options struct {
 	json     bool
 	merge    []string
 	inside   bool
+	model    string
 }
 
 var (
@@ -83,6 +84,8 @@ func run(ctx context.Context, args []string) error {
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w; see faultlab -help", errUsage, err)
+	case o.model != "":
+		return runModel(ctx, o.model)
 	case o.inside:
 		return runSeed(ctx, o)
 	case o.merge != nil:
@@ -107,6 +110,7 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	format := flags.String("o", "table", "table or json")
 	merge := flags.Bool("merge", false, "read the results in the directories of earlier runs")
 	flags.BoolVar(&o.inside, "inside", false, "used by the lab to start itself in its namespaces")
+	flags.StringVar(&o.model, "model", "", "used by the lab to run a model of a client in this `directory`")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			printHelp(help, flags)
@@ -115,6 +119,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	}
 	o.json = *format == "json"
 	switch {
+	case o.model != "":
+		return o, nil
 	case !o.json && *format != "table":
 		return o, fmt.Errorf("-o is %q, but must be table or json", *format)
 	case *merge && flags.NArg() == 0:
