@@ -57,6 +57,15 @@ tools() {
   fi
 }
 
+# lab ARGUMENT…: runs the lab with models as devices. A machine that cannot run it gets a warning.
+lab() {
+  local unsupported=77 rc=0
+  make build || return
+  bin/faultlab "$@" || rc=$?
+  ((rc == unsupported)) || return "$rc"
+  echo "warning: this machine cannot run the lab, it is skipped"
+}
+
 clean_tree() {
   local changed
   changed=$(git status --porcelain)
@@ -71,7 +80,7 @@ finish() {
 
   # What failed stands at the end, too: logs are often cut in the middle.
   local causes='^not formatted|^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
-  causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot '
+  causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot |^seed [0-9]+:|^faultlab: '
   for i in "${!names[@]}"; do
     [[ ${results[i]} == ok* ]] || printf '\n=== %s failed\n%s\n' "${names[i]}" \
       "$(grep -E -A 3 "$causes" "$logs/${names[i]}" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
