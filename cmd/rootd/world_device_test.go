@@ -26,7 +26,7 @@ type device struct {
 	conn udp.Conn
 
 	minor uint8          // of the version that it reports
-	parts *vl1.Assembler // belongs to listen
+	parts *vl1.Assembler // guarded by mu
 
 	mu     sync.Mutex // guards the following
 	out    udp.Sender
@@ -92,18 +92,18 @@ func (w *world) device(h *host, v6 bool) *device {
 		w.Fatal(err)
 	}
 	d.out = d.conn.NewSender(1)
-	w.ending.Go(d.listen)
+	w.ending.Go(func() { d.listen(d.conn) })
 	w.closers = append(w.closers, func() { _ = d.conn.Close() })
 	return d
 }
 
-func (d *device) listen() {
+func (d *device) listen(conn udp.Conn) {
 	batch := make([]udp.Message, 8)
 	for i := range batch {
 		batch[i].Buf = make([]byte, 2048)
 	}
 	for {
-		n, err := d.conn.Read(batch)
+		n, err := conn.Read(batch)
 		if err != nil {
 			return
 		}
@@ -129,13 +129,13 @@ func (d *device) assemble(b []byte) vl1.Packet {
 }
 
 func (d *device) hear(b []byte) {
+	rootOf := d.w.root().Address
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	p := d.assemble(b)
 	if p == nil {
 		return
 	}
-	rootOf := d.w.root().Address
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	if p.Source() != rootOf {
 		d.w.arrived(p.ID())
 		return

@@ -25,6 +25,8 @@ type push struct {
 	key         vl1.PublicKey // of the device, if deleted
 	revocations []byte        // not nil: a payload of NETWORK_CREDENTIALS; then network only selects the controller
 	since       int64         // time of the log entry that caused the push, ms; 0: unknown
+
+	request *packetpath.NetworkRequest // revocations also take its path; nil: none
 }
 
 const (
@@ -204,7 +206,7 @@ func (w *worker) push(p *push) {
 		return
 	}
 	if p.revocations != nil {
-		w.sent(w.out.Push(signer.Address, p.device, vl1.VerbNetworkCredentials, p.revocations), &w.counters.Revoked, p)
+		w.sent(w.out.PushRevocations(signer.Address, p.device, p.request, p.revocations), &w.counters.Revoked, p)
 		return
 	}
 	if p.deleted {

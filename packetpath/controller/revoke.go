@@ -13,6 +13,8 @@ import (
 
 // A revocation goes to all devices of its network at once. Devices keep it only in memory, and only while they hear from the revoked
 // device. So they get it again as a reminder with their configurations, until the revoked certificates are too old.
+//
+// A device does not confirm a revocation. So one that the device may lack is sent three times, on every path that the device uses.
 
 const (
 	// revokeEvery is the pause, in ms, between two packets with revocations. Devices accept one per second from a controller.
@@ -25,10 +27,14 @@ const (
 	maxQueued = 10 * maxRevocations
 )
 
+// repeatPauses are the pauses, in ms, before the repetitions of a packet. The second one leaves room for the credentials of services.
+var repeatPauses = [...]int64{revokeEvery, 2 * revokeEvery}
+
 // reminder is a request that was answered with a configuration.
 type reminder struct {
 	deviceKey
-	routine bool // the device asks this member every minute, so it has not missed a revocation or restarted
+	routine bool                       // the device asks this member every minute, so it has not missed a revocation or restarted
+	request *packetpath.NetworkRequest // nil: the device gets a configuration that it has not asked for
 }
 
 type recipientOf struct{ controller, device vl1.Address }
@@ -38,6 +44,47 @@ type outbox struct {
 	queued []*revocation // the last ones are sent first
 	since  int64         // time of the log entry with the latest of them, ms; 0: they are only reminders
 	sentMS int64
+
+	request *packetpath.NetworkRequest // the device's last one; nil: none
+	lacking bool                       // the device may lack some of the queued revocations, so they are repeated
+	again   []*revocation              // one packet to repeat
+	repeats int                        // how often it was repeated
+}
+
+func (b *outbox) empty() bool { return len(b.queued) == 0 && len(b.again) == 0 }
+
+// dueIn returns the ms until the outbox may send or be removed.
+func (b *outbox) dueIn(nowMS int64) int64 {
+	if nowMS < b.sentMS {
+		return 0
+	}
+	pause := int64(revokeEvery)
+	if len(b.queued) == 0 && len(b.again) > 0 {
+		pause = repeatPauses[b.repeats]
+	}
+	return b.sentMS + pause - nowMS
+}
+
+// next takes the revocations for the next packet: queued ones first, then a repetition. since is 0 if they are not new.
+func (b *outbox) next() (packet []*revocation, since int64) {
+	if len(b.queued) == 0 {
+		packet, _ = takePacket(b.again)
+		b.repeats++
+		if b.repeats == len(repeatPauses) {
+			b.again = nil
+		}
+		return packet, 0
+	}
+	since = b.since
+	packet, b.queued = takePacket(b.queued)
+	if b.lacking {
+		b.again, _ = takePacket(append(b.again, packet...))
+		b.repeats = 0
+	}
+	if len(b.queued) == 0 {
+		b.since, b.lacking = 0, false
+	}
+	return packet, since
 }
 
 // remind makes the follower repeat revocations to a device. Call it before the device gets its next configuration.
@@ -45,7 +92,7 @@ func (c *Controller) remind(q *packetpath.NetworkRequest, seen *device) {
 	const early, late = askEvery - 1000, askEvery + 15_000 // devices check every five seconds whether it is time to ask
 	age := c.clock.peek() - q.Time
 	routine := q.Time == seen.issued.Load() && early < age && age < late
-	c.passReminder(reminder{deviceKey{q.Network, q.Device.Address}, routine})
+	c.passReminder(reminder{deviceKey{q.Network, q.Device.Address}, routine, q})
 }
 
 // passReminder passes a reminder to the follower.
@@ -105,10 +152,17 @@ func (f *follower) outbox(id vl2.NetworkID, device vl1.Address) *outbox {
 
 // queueReminder queues a reminder behind the revocations that wait for the device.
 func (f *follower) queueReminder(r reminder) {
-	if list := f.shutOut[r.network]; list != nil {
-		if box := f.outbox(r.network, r.device); len(box.queued) < maxQueued {
-			box.queued = append(list.toRepeat(r.routine), box.queued...)
-		}
+	list := f.shutOut[r.network]
+	if list == nil {
+		return
+	}
+	box := f.outbox(r.network, r.device)
+	if r.request != nil {
+		box.request = r.request
+	}
+	if len(box.queued) < maxQueued {
+		box.queued = append(list.toRepeat(r.routine), box.queued...)
+		box.lacking = box.lacking || !r.routine
 	}
 }
 
@@ -123,15 +177,14 @@ func (f *follower) revoke(nowMS int64) {
 			if d.Authorized && f.root.Reaches(d.Address) {
 				box := f.outbox(id, d.Address)
 				box.queued = append(box.queued[max(0, len(box.queued)-maxQueued):], round...)
-				box.since = round[0].noticed
+				box.since, box.lacking = round[0].noticed, true
 			}
 		}
 	}
 	for to, box := range f.outboxes {
-		recent := nowMS >= box.sentMS && nowMS-box.sentMS < revokeEvery
 		switch {
-		case recent:
-		case len(box.queued) == 0:
+		case box.dueIn(nowMS) > 0:
+		case box.empty():
 			delete(f.outboxes, to)
 		case to.controller != f.self.Address || !f.root.GotCredentials(to.device): // services send credentials, too
 			f.sendOutbox(to, box)
@@ -140,21 +193,17 @@ func (f *follower) revoke(nowMS int64) {
 }
 
 func (f *follower) sendOutbox(to recipientOf, box *outbox) {
-	var packet []*revocation
-	packet, box.queued = takePacket(box.queued)
+	packet, since := box.next()
 	var signed [][]byte
 	for _, r := range packet {
-		if b := f.sign(r, box.since != 0); b != nil {
+		if b := f.sign(r, since != 0); b != nil {
 			signed = append(signed, b)
 		}
 	}
 	if len(signed) > 0 {
 		id := vl2.MakeNetworkID(to.controller, 0)
-		f.enqueue(push{network: id, device: to.device, revocations: vl2.AppendRevocations(nil, signed), since: box.since})
+		f.enqueue(push{network: id, device: to.device, revocations: vl2.AppendRevocations(nil, signed), request: box.request, since: since})
 		box.sentMS = wait.Millis()
-	}
-	if len(box.queued) == 0 {
-		box.since = 0
 	}
 }
 

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -37,5 +38,36 @@ func TestRevocationsInRounds(t *testing.T) {
 	}
 	if len(seen) != devices || len(list[id].nextRound(now)) != 0 {
 		t.Errorf("%d of %d devices were revoked", len(seen), devices)
+	}
+}
+
+// TestOutboxRepeats: only revocations that a device may lack are repeated, and no longer once they are withdrawn.
+func TestOutboxRepeats(t *testing.T) {
+	for _, c := range []struct {
+		name               string
+		lacking, withdrawn bool
+		want               []int64 // ms of the packets
+	}{
+		{name: "routine", want: []int64{0}},
+		{name: "lacking", lacking: true, want: []int64{0, 1200, 3600}},
+		{name: "withdrawn", lacking: true, withdrawn: true, want: []int64{0}},
+	} {
+		const start = 1_000_000
+		r := &revocation{device: 1}
+		box := &outbox{queued: []*revocation{r}, lacking: c.lacking}
+		var got []int64
+		for now := int64(start); now < start+10_000; now += 100 {
+			if box.dueIn(now) > 0 || box.empty() {
+				continue
+			}
+			if packet, _ := box.next(); len(packet) > 0 {
+				got = append(got, now-start)
+				box.sentMS = now
+			}
+			r.withdrawn = c.withdrawn
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: packets after %v ms, want %v", c.name, got, c.want)
+		}
 	}
 }

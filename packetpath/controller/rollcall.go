@@ -123,7 +123,7 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 		return
 	}
 	key := deviceKey{n.ID, record.Address}
-	c.passReminder(reminder{key, now-before < onlineFor})
+	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
 	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
 		select {
 		case c.bulk <- push{network: n.ID, device: record.Address}:

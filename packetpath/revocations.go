@@ -1,0 +1,78 @@
+package packetpath
+
+import "github.com/rootd/rootd/transport/vl1"
+
+// PushRevocations sends a NETWORK_CREDENTIALS of a controller on every path that a device may be using. The preferred path is not enough:
+// after a restart of the client, it can be a port of the old process. asked is the device's last request to this member, or nil. The
+// result is false if no path leads to the device.
+func (m *Messenger) PushRevocations(controller, device vl1.Address, asked *NetworkRequest, payload []byte) bool {
+	w := m.w
+	w.begin()
+	if w.root.fenced.Load() {
+		return false
+	}
+	packet := func() vl1.Packet {
+		return append(w.packetFrom(controller, device, vl1.VerbNetworkCredentials), payload...)
+	}
+	if asked != nil && asked.upstream {
+		return m.reply(asked, packet()) || m.push(controller, device, packet)
+	}
+	s := w.root.sessions.get(device)
+	if s != nil && w.root.upstreamOf(device) == nil && w.sendOnPathsInUse(controller, s, asked, packet) {
+		return true
+	}
+	if asked != nil && asked.to != nil { // a hosted identity also answers devices of other members
+		return w.sendToDevice(asked.to, s, packet())
+	}
+	return m.push(controller, device, packet)
+}
+
+// sendOnPathsInUse sends a copy of a packet on each of [session.pathsInUse], and reports whether there was one.
+func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session, asked *NetworkRequest, packet func() vl1.Packet) bool {
+	var askedFrom origin
+	if asked != nil {
+		askedFrom = asked.from
+	} else if _, other := w.elsewhere(s.id.Address, s); other {
+		return false
+	}
+	var space [maxPaths]*path
+	paths := s.pathsInUse(space[:0], askedFrom, w.now)
+	if len(paths) == 0 {
+		return false
+	}
+	key := &s.key
+	if controller == w.root.self.Address {
+		s.told.Store(uint32(w.now))
+	} else {
+		c := w.contactOf(controller, s.id)
+		if c == nil {
+			return false
+		}
+		w.dropOldPath(c, paths[0])
+		key = &c.key
+	}
+	for _, at := range paths {
+		p := packet()
+		p.SetHops(1) // the client learns no path from it, so it does not disturb a handoff
+		w.sealWith(at.origin, key, w.suiteFor(s), p)
+	}
+	return true
+}
+
+// pathsInUse appends the confirmed paths that the peer may be using: the preferred one, those that it has used since, and the one of its
+// request.
+func (s *session) pathsInUse(paths []*path, asked origin, now int64) []*path {
+	route := s.route(now)
+	if route == nil {
+		return paths
+	}
+	since := route.heard.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.paths {
+		if p.confirmed.Load() && (p.heard.Load() >= since || p.origin == asked) {
+			paths = append(paths, p)
+		}
+	}
+	return paths
+}
