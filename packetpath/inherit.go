@@ -40,6 +40,7 @@ const (
 	pathBest
 	pathOfFamily
 	pathMain
+	pathTCP // its index is beyond the listen addresses, so versions that hand over no connections drop it
 )
 
 // changedSessions are the sessions with a new path since [Root.TrackChanges].
@@ -165,12 +166,9 @@ func (s *session) appendPaths(b []byte) []byte {
 	count := len(b)
 	b = append(b, 0)
 	for _, p := range s.paths {
-		if p.tcp {
-			continue // its connection ends with this process
-		}
 		var flags byte
 		a := p.addr.Addr()
-		for i, is := range [...]bool{p.confirmed.Load(), s.best.Load() == p, s.bestFor(a).Load() == p, s.main[family(a)].Load() == p} {
+		for i, is := range [...]bool{p.confirmed.Load(), s.best.Load() == p, s.bestFor(a).Load() == p, s.main[family(a)].Load() == p, p.tcp} {
 			if is {
 				flags |= 1 << i
 			}
@@ -187,7 +185,8 @@ func (s *session) appendPaths(b []byte) []byte {
 var errNoHead = errors.New("the first record is missing")
 
 // Import takes over the result of [Root.Export] or [Root.ExportChanges], and returns the peers of its sessions. Call it before the root
-// reads from its sockets: see [Options.Start]. Paths to an address at which this root does not listen are dropped.
+// reads from its sockets: see [Options.Start]. Paths to an address at which this root does not listen are dropped. Paths through TCP
+// connections end later, unless those are handed over, too.
 func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 	in, buffer := bufio.NewReaderSize(from, 64<<10), make([]byte, 1<<16)
 	var d importer
@@ -237,6 +236,7 @@ type importer struct {
 	err   error
 	shift int64 // from the clock of the export to this one
 	ports []int // from the indexes of the export to these; -1: this root does not listen there
+	tcp   int   // the index of TCP connections; -1: this root has none
 }
 
 func (d *importer) take(n int) []byte {
@@ -276,6 +276,10 @@ func (d *importer) endpoint() netip.AddrPort {
 
 func (d *importer) head(r *Root) {
 	d.shift, d.ports = r.clock()-int64(d.number(8)), []int{}
+	d.tcp = -1
+	if r.tcp != nil {
+		d.tcp = len(r.sockets.listeners)
+	}
 	for own := r.sockets.Addrs(); len(d.rest) > 0; {
 		d.ports = append(d.ports, slices.Index(own, d.endpoint()))
 	}
@@ -310,12 +314,25 @@ func (d *importer) session() *session {
 	return s
 }
 
+// port translates the index of a listen address. It returns -1 if this root does not listen there.
+func (d *importer) port(exported int, tcp bool) int {
+	switch {
+	case tcp:
+		return d.tcp
+	case exported < len(d.ports):
+		return d.ports[exported]
+	}
+	return -1
+}
+
 func (d *importer) path(s *session) {
 	from := origin{addr: d.endpoint(), local: d.endpoint().Addr()}
-	port, flags := int(d.number(2)), d.number(1)
+	exported, flags := int(d.number(2)), d.number(1)
+	from.tcp = flags&pathTCP != 0
+	port := d.port(exported, from.tcp)
 	p := new(path)
-	if usable := from.addr.IsValid() && port < len(d.ports) && d.ports[port] >= 0 && len(s.paths) < maxPaths; usable {
-		from.port = int32(d.ports[port])
+	if from.addr.IsValid() && port >= 0 && len(s.paths) < maxPaths {
+		from.port = int32(port)
 		p = s.add(from)
 	} else {
 		flags = 0

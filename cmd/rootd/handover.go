@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/packetpath/tcprelay"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -29,10 +31,18 @@ const (
 	sectionLog      = "log"      // to the new process: a [releasedLog]
 	sectionOpened   = "opened"   // to the old process
 	sectionSessions = "sessions" // to the new process
-	sectionReady    = "ready"    // to the old process, which then stops reading from the sockets
-	sectionChanges  = "changes"  // to the new process: sessions that have changed meanwhile
-	sectionKeys     = "keys"     // to the new process: those of the link; empty without a cluster port
-	sectionServing  = "serving"  // to the old process
+	sectionReady    = "ready"    // to the old process: an [abilities]; empty from older versions
+
+	// These three, and sectionUnsent, are left out unless both processes hand over TCP clients.
+	sectionClients = "clients" // to the new process: the connections of TCP clients
+	sectionStreams = "streams" // to the new process: two sockets for each of them
+	sectionAdopted = "adopted" // to the old process
+
+	// The old process stops reading from the UDP sockets here.
+	sectionChanges = "changes" // to the new process: sessions that have changed meanwhile
+	sectionKeys    = "keys"    // to the new process: those of the link; empty without a cluster port
+	sectionUnsent  = "unsent"  // to the new process: bytes that TCP clients have not got yet
+	sectionServing = "serving" // to the old process
 )
 
 // intro has the settings that a handover cannot change.
@@ -40,7 +50,15 @@ type intro struct {
 	DataDir string `json:"data_dir"`
 	Workers int    `json:"workers"`
 	Offload bool   `json:"offload"`
+	abilities
 }
+
+// abilities are the optional parts of a handover that a process supports.
+type abilities struct {
+	TCP bool `json:"tcp,omitempty"` // it has a relay for TCP clients, and hands them over
+}
+
+func (m *member) abilities() abilities { return abilities{TCP: m.tcp != nil} }
 
 type releasedLog struct {
 	Applied uint64 `json:"applied"`
@@ -136,7 +154,7 @@ func (m *member) startSuccessor(ctx context.Context, file string, sockets []hand
 	defer context.AfterFunc(ctx, s.Close)()
 	if err := inOrder(
 		func() error {
-			return s.SendJSON(sectionIntro, intro{m.cfg.DataDir, m.cfg.UDP.Workers, m.cfg.UDP.Offload})
+			return s.SendJSON(sectionIntro, intro{m.cfg.DataDir, m.cfg.UDP.Workers, m.cfg.UDP.Offload, m.abilities()})
 		},
 		func() error { return s.Send(sectionState, state.Write) },
 		func() error { return s.Receive(sectionLoaded, nil) },
@@ -180,8 +198,12 @@ func (m *member) handOver(ctx context.Context) error {
 			return &retired{why: m.abort(s, err)}
 		}
 	}
+	err = m.passTCPClients(ctx, s)
 	began := time.Now()
-	if err := m.passSockets(ctx, s); err != nil {
+	if err == nil {
+		err = m.passSockets(ctx, s)
+	}
+	if err != nil {
 		err = m.abort(s, err)
 		r.Undo(err)
 		return &retired{why: err}
@@ -200,8 +222,18 @@ func (m *member) passLog(s *handover.Successor, newEpoch bool) error {
 		func() error { return s.SendJSON(sectionLog, released) },
 		func() error { return s.Receive(sectionOpened, nil) },
 		func() error { return s.Send(sectionSessions, m.root.Export) },
-		func() error { return s.Receive(sectionReady, nil) },
+		func() error { return s.Receive(sectionReady, m.readAbilities) },
 	)
+}
+
+// readAbilities reads those of a successor.
+func (m *member) readAbilities(r io.Reader) error {
+	m.otherProcess = abilities{}
+	err := json.NewDecoder(r).Decode(&m.otherProcess)
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
 }
 
 // passSockets is the pause of a handover: datagrams wait in the receive buffers.
@@ -216,6 +248,7 @@ func (m *member) passSockets(ctx context.Context, s *handover.Successor) error {
 		func() error { return m.process.StopReading(ctx) },
 		func() error { return s.Send(sectionChanges, m.root.ExportChanges) },
 		func() error { return s.Send(sectionKeys, keys) },
+		func() error { return m.passUnsent(ctx, s) },
 		func() error { return s.Receive(sectionServing, nil) },
 	)
 }
@@ -237,6 +270,7 @@ func (m *member) meetPredecessor(before *handover.Channel) error {
 	if in.DataDir != m.cfg.DataDir {
 		return fmt.Errorf("data_dir has changed from %s to %s: stop rootd, and start it again", in.DataDir, m.cfg.DataDir)
 	}
+	m.otherProcess = in.abilities
 	if c := &m.cfg.UDP; in.Workers != c.Workers || in.Offload != c.Offload {
 		m.log.Warn("configuration", "reason", "udp.workers and udp.offload keep their values until rootd is stopped and started")
 		c.Workers, c.Offload = in.Workers, in.Offload
@@ -268,6 +302,7 @@ func (m *member) inheritLog(before *handover.Channel, o *cluster.Options) (p *cl
 func (m *member) takeOver(ctx context.Context, before *handover.Channel, announced <-chan struct{}) error {
 	defer context.AfterFunc(ctx, before.Close)()
 	var all, changed []vl1.Address
+	var clients []tcprelay.Connection
 	importInto := func(peers *[]vl1.Address) func(io.Reader) error {
 		return func(r io.Reader) (err error) { *peers, err = m.root.Import(r); return err }
 	}
@@ -277,10 +312,12 @@ func (m *member) takeOver(ctx context.Context, before *handover.Channel, announc
 		func() error { return before.Receive(sectionSessions, importInto(&all)) },
 		func() error {
 			wait.Until(ctx, time.Millisecond, func() bool { return m.services.Started() && m.networks.Started() })
-			return before.Send(sectionReady, nil)
+			return before.SendJSON(sectionReady, m.abilities())
 		},
+		func() (err error) { clients, err = m.receiveTCPClients(before); return err },
 		func() error { return before.Receive(sectionChanges, importInto(&changed)) },
 		func() error { return before.Receive(sectionKeys, m.importKeys) },
+		func() error { return m.adoptTCPClients(before, clients) },
 	); err != nil {
 		return fmt.Errorf("take over from the running rootd: %w", err)
 	}

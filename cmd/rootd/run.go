@@ -63,6 +63,8 @@ type member struct {
 	release     context.CancelCauseFunc // ends [member.serve]
 	replacement *replacement            // set before release, if another process takes over
 
+	otherProcess abilities // of the predecessor, and later of the successor
+
 	addresses *ownAddresses // nil in tests, where members share a machine
 	sockets   *packetpath.Sockets
 	further   []netip.AddrPort // addresses of sockets in addition to those in listen

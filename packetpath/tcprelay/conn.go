@@ -1,8 +1,10 @@
 package tcprelay
 
 import (
+	"errors"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +29,7 @@ type conn struct {
 
 	// Used by the reading goroutine only.
 	greeted bool
+	unread  []byte         // bytes that one relay has read, and the next one parses
 	planet  *vl1.World     // of the last packet
 	to      netip.AddrPort // of the last packet
 	dest    destination    // cached result of destinationOf(planet, to)
@@ -34,33 +37,55 @@ type conn struct {
 
 	mu      sync.Mutex // guards the following
 	out     []byte     // records that are queued for the client
+	loose   int        // bytes at the start of out that a handover has brought; they may begin in the middle of a record
+	written int        // bytes at the start of out that the client has got; 0 unless muted
 	writing bool       // the writing goroutine is running
+	muted   bool       // another relay writes to the client
+	state   readerState
 }
 
-// serve reads until the connection ends.
+// serve reads until the connection ends, or is handed over.
 func (c *conn) serve() {
 	r := c.relay
 	defer r.ending.Done()
-	defer r.remove(c)
-	defer func() { _ = c.stream.Close() }()
-	if err := c.read(); err != nil {
+	err := c.read()
+	if errors.Is(err, os.ErrDeadlineExceeded) && c.changeReader(readerStopping, readerStopped) {
+		return
+	}
+	if errors.Is(err, errRecord) {
 		atomic.AddUint64(&r.counters.Invalid, 1)
 	}
+	c.mu.Lock()
+	c.state = readerEnded
+	c.mu.Unlock()
+	c.close()
+	r.remove(c)
+}
+
+func (c *conn) close() {
+	_ = c.stream.Close()
 	if c.others != nil {
 		_ = c.others.Close()
 	}
 }
 
-// read reads records. An error means that the client is not a ZeroTier client.
+// read reads records until that fails. [errRecord] means that the client is not a ZeroTier client.
 func (c *conn) read() error {
-	_ = c.stream.SetReadDeadline(time.Now().Add(greetingTime))
-	for first := true; ; first = false {
-		n, err := c.stream.Read(c.head[:])
-		if err != nil {
+	timeout := greetingTime
+	if c.greeted { // it was handed over
+		if !c.becomes(deviceKind) {
 			return nil
 		}
+		timeout = c.relay.o.Limits.Idle
+	}
+	c.readFor(timeout)
+	for first := !c.greeted; ; first = false {
+		n, err := c.readSome(c.head[:])
+		if err != nil {
+			return err
+		}
 		if first && c.head[0] == tlsHandshake && c.relay.o.Web != nil {
-			return c.serveWeb(c.head[:n])
+			return c.serveWeb(slices.Concat(c.head[:n], c.unread))
 		}
 		if first && !c.becomes(deviceKind) {
 			return nil
@@ -68,9 +93,10 @@ func (c *conn) read() error {
 		b := chunks.Get().(*chunk)
 		copy(b.buf[:], c.head[:n])
 		for n > 0 {
-			more, err := c.stream.Read(b.buf[n:])
+			more, err := c.readSome(b.buf[n:])
 			if err != nil {
-				return nil
+				c.unread = slices.Clone(b.buf[:n])
+				return err
 			}
 			n += more
 			next, rest, err := c.split(b, n)
@@ -81,6 +107,16 @@ func (c *conn) read() error {
 		}
 		chunks.Put(b)
 	}
+}
+
+// readSome reads what a handover has brought, and then from the client.
+func (c *conn) readSome(b []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.stream.Read(b)
+	}
+	n := copy(b, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
 }
 
 // split parses the records in the first n bytes of b, and passes their packets on. It returns the buffer for the next read, which starts with
@@ -109,7 +145,7 @@ func (c *conn) split(b *chunk, n int) (next *chunk, rest int, err error) {
 		c.packet(b, rec)
 	}
 	if records > 0 {
-		_ = c.stream.SetReadDeadline(time.Now().Add(r.o.Limits.Idle))
+		c.readFor(r.o.Limits.Idle)
 	}
 	if len(b.packets) == 0 {
 		return b, copy(b.buf[:], b.buf[at:n]), nil
@@ -198,32 +234,62 @@ func (c *conn) queue(from netip.AddrPort, packet []byte) bool {
 func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.writing && len(c.out) > 0 {
+	if !c.writing && !c.muted && len(c.out) > 0 {
 		c.writing = true
 		go c.write()
 	}
 }
 
-// write writes until the queue is empty.
+// write writes until the queue is empty, or the connection is handed over.
 func (c *conn) write() {
 	for {
 		c.mu.Lock()
-		b := c.out
-		c.out, c.writing = nil, len(b) > 0
-		c.mu.Unlock()
-		if len(b) == 0 {
+		b, loose := c.out, c.loose
+		c.writing = len(b) > 0 && !c.muted
+		if !c.writing {
+			c.mu.Unlock()
 			return
 		}
-		for part := range slices.Chunk(b, writeSize) {
-			_ = c.stream.SetWriteDeadline(time.Now().Add(writeTime))
-			if _, err := c.stream.Write(part); err != nil {
-				_ = c.stream.Close() // ends the reader
-			}
-			c.release(int64(len(part)))
+		c.out, c.loose = nil, 0
+		c.mu.Unlock()
+		if written := c.writeAll(b); written < len(b) {
+			c.mu.Lock()
+			c.out, c.loose, c.written, c.writing = append(b, c.out...), loose, written, false
+			c.mu.Unlock()
+			return
 		}
 		if cap(b) <= keptBuffer {
 			b = b[:0]
 			buffers.Put(&b)
 		}
 	}
+}
+
+// writeAll returns len(b), unless a handover interrupts it.
+func (c *conn) writeAll(b []byte) (written int) {
+	for part := range slices.Chunk(b, writeSize) {
+		if !c.mayWrite() {
+			return written
+		}
+		n, err := c.stream.Write(part)
+		if err != nil && !c.mayWrite() {
+			return written + n
+		}
+		if err != nil {
+			_ = c.stream.Close() // ends the reader
+		}
+		c.release(int64(len(part)))
+		written += len(part)
+	}
+	return written
+}
+
+// mayWrite sets the deadline of the next write. It returns false if another relay writes to the client.
+func (c *conn) mayWrite() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.muted {
+		_ = c.stream.SetWriteDeadline(time.Now().Add(writeTime))
+	}
+	return !c.muted
 }

@@ -5,6 +5,8 @@
 // packet path. Packets for other roots are sent over UDP, from one socket per connection. The other roots need them, because a peer may send
 // through any root, and a root relays only to clients that it hears from.
 //
+// An upgrade hands the connections over to the next process: see [Relay.HandOver].
+//
 // # Goroutines
 //
 // Each listener has a goroutine, and each connection has a reading goroutine. A second one runs while there is data to write. A third reads
@@ -89,6 +91,7 @@ type Relay struct {
 	queued  atomic.Int64 // bytes
 	start   time.Time
 
+	accepting sync.WaitGroup // the goroutines of the listeners
 	limitHits packetpath.LimitHits
 
 	mu     sync.RWMutex // guards the following
@@ -131,7 +134,7 @@ func New(o Options) *Relay {
 		conns: map[netip.AddrPort]*conn{}, hosts: map[netip.Addr]*host{},
 	}
 	for _, l := range o.Listeners {
-		r.ending.Go(func() { r.accept(l) })
+		r.accepting.Go(func() { r.accept(l) })
 	}
 	return r
 }
@@ -180,17 +183,9 @@ func (r *Relay) add(stream net.Conn) *conn {
 		return nil
 	}
 	from = netip.AddrPortFrom(from.Addr().Unmap().WithZone(""), from.Port())
-	key := from.Addr()
-	if key.Is6() {
-		p, _ := key.Prefix(64)
-		key = p.Addr()
-	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := r.hosts[key]
-	if h == nil {
-		h = &host{addr: key}
-	}
+	h := r.hostOf(from.Addr())
 	if r.closed || !r.accepts(h) {
 		_ = stream.Close()
 		return nil
@@ -199,12 +194,29 @@ func (r *Relay) add(stream net.Conn) *conn {
 	for r.conns[from] != nil {
 		from = netip.AddrPortFrom(from.Addr(), from.Port()+1)
 	}
-	r.hosts[key] = h
-	h.conns++
 	c := &conn{relay: r, host: h, from: from, stream: stream}
-	r.conns[from] = c
-	r.ending.Add(1)
+	r.register(c)
 	return c
+}
+
+// hostOf returns the host of a client, which may be a new one. It is called with mu held.
+func (r *Relay) hostOf(addr netip.Addr) *host {
+	if addr.Is6() {
+		p, _ := addr.Prefix(64)
+		addr = p.Addr()
+	}
+	if h := r.hosts[addr]; h != nil {
+		return h
+	}
+	return &host{addr: addr}
+}
+
+// register adds a connection, which must be served afterwards. It is called with mu held.
+func (r *Relay) register(c *conn) {
+	r.hosts[c.host.addr] = c.host
+	c.host.conns++
+	r.conns[c.from] = c
+	r.ending.Add(1)
 }
 
 func (r *Relay) remove(c *conn) {
@@ -312,9 +324,14 @@ func (r *Relay) Close() error {
 		_ = l.Close()
 	}
 	for _, c := range r.conns {
-		_ = c.stream.Close()
+		if c.reader() == readerStopped {
+			c.close()
+		} else {
+			_ = c.stream.Close() // its reader closes the rest
+		}
 	}
 	r.mu.Unlock()
+	r.accepting.Wait()
 	r.ending.Wait()
 	return nil
 }

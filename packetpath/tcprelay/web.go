@@ -1,12 +1,20 @@
 package tcprelay
 
-import "net"
+import (
+	"net"
+	"os"
+)
 
 // tlsHandshake is the first byte that a browser sends. ZeroTier's records only look like TLS, and have no handshake.
 const tlsHandshake = 0x16
 
-// serveWeb serves a connection that began with a handshake of TLS. head is what was read from it.
+// serveWeb serves a connection that began with a handshake of TLS. head is what was read from it. If a handover has begun, the next relay
+// serves it.
 func (c *conn) serveWeb(head []byte) error {
+	if !c.changeReader(readerRunning, readerWeb) {
+		c.unread = head
+		return os.ErrDeadlineExceeded
+	}
 	if c.becomes(browserKind) && !c.relay.o.Web(&unread{c.stream, head}) {
 		return errRecord
 	}

@@ -18,15 +18,16 @@ const silenceLimit = time.Minute
 // Channel connects a process with its successor. A section is its name on a line, then its content in the chunks of HTTP. One goroutine at a
 // time may send, and one may receive.
 type Channel struct {
-	conn net.Conn
+	conn *carrier
 	in   *bufio.Reader
 	out  *bufio.Writer
 }
 
 // NewChannel returns a channel on a stream.
 func NewChannel(conn net.Conn) *Channel {
-	timed := timedConn{conn}
-	return &Channel{conn: conn, in: bufio.NewReaderSize(timed, 64<<10), out: bufio.NewWriterSize(timed, 64<<10)}
+	carrier := &carrier{Conn: conn}
+	timed := timedConn{carrier}
+	return &Channel{conn: carrier, in: bufio.NewReaderSize(timed, 64<<10), out: bufio.NewWriterSize(timed, 64<<10)}
 }
 
 // Close ends a waiting call. Any goroutine may call it.

@@ -40,6 +40,11 @@ type Successor struct{ *Channel }
 
 func (*Successor) Abort() Exit { return Exit{} }
 
+type carrier struct{ net.Conn }
+
+func (*Channel) SendSockets(string, []net.Conn) error      { return ErrUnsupported }
+func (*Channel) ReceiveSockets(string) ([]net.Conn, error) { return nil, ErrUnsupported }
+
 type Sockets struct{}
 
 func (*Sockets) UDP(addr netip.AddrPort, o udp.Options, open udp.ListenFunc) (udp.Conn, error) {

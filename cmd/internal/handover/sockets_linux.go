@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"os"
@@ -192,8 +193,9 @@ func (s *Sockets) Share() (all []Shared, done func(), err error) {
 	return all, done, nil
 }
 
-func duplicate(l net.Listener) (fd int, err error) {
-	socket, ok := l.(syscall.Conn)
+// duplicate returns a new descriptor of a listener or a connection.
+func duplicate(of io.Closer) (fd int, err error) {
+	socket, ok := of.(syscall.Conn)
 	if !ok {
 		return -1, errors.ErrUnsupported
 	}
