@@ -66,6 +66,9 @@ func newUpstreamSet(e *env) *cobra.Command {
 // setUpstream changes the upstream, and waits until devices can join through it.
 func (e *env) setUpstream(ctx context.Context, q *admin.UpstreamChange, limit time.Duration) (*admin.Upstream, error) {
 	u, err := e.rootd().SetUpstream(ctx, q)
+	if err == nil {
+		e.warnOfSignature(q.Planet)
+	}
 	if err != nil || q.DryRun || limit == 0 {
 		return u, err
 	}
@@ -92,6 +95,15 @@ func (e *env) setUpstream(ctx context.Context, q *admin.UpstreamChange, limit ti
 	return nil, &userError{
 		what: fmt.Sprintf("the upstream is set, but no foreign root has answered %s for all identities of the cluster", u.Speaker),
 		hint: "let UDP out to the endpoints that rootctl upstream status shows; the cluster goes on trying, until rootctl upstream off",
+	}
+}
+
+// warnOfSignature is only a warning, because the former key signs a planet whose key was replaced.
+func (e *env) warnOfSignature(planet []byte) {
+	w, _, err := vl1.DecodeWorld(planet)
+	if err == nil && !w.Verify(&w.UpdateKey) {
+		e.note("warning: the planet is not signed by the key that it names: the file is damaged, or its owner has replaced the key")
+		e.note("hint: copy it from the client again, and compare its roots with those that zerotier-cli peers lists as PLANET")
 	}
 }
 
