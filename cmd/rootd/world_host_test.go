@@ -41,6 +41,8 @@ type host struct {
 	logs   *tail
 	isDown func() // ends the recorded fault "down"; nil while the member is up
 
+	router *router // in front of its IPv4 port for clients; nil: none
+
 	clockError atomic.Int64 // by how many ms the machine's clock is ahead
 
 	mu      sync.Mutex   // guards current
@@ -223,6 +225,9 @@ func (l *incarnation) platform() *cluster.Platform {
 			return nil, syscall.ENETDOWN
 		}
 		c, err := h.w.udp.Listen(a, o)
+		if err == nil && h.router != nil && a == h.endpoints()[0] {
+			c = h.router.connect(c)
+		}
 		if err == nil {
 			l.socks = append(l.socks, c)
 		}

@@ -11,6 +11,7 @@
 //	node.go      the goroutines
 //	members.go   which members are available, and who speaks
 //	speaker.go   HELLOs to the foreign roots, and their answers
+//	renumber.go  notices a new address of the speaker's NAT, and brings roots and devices there
 //	report.go    what the speaker tells the other members about them
 //	receive.go   packets of devices
 //	newcomer.go  asks for the identities of unknown senders, and validates them

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -48,6 +49,8 @@ type housekeeping struct {
 	inTurn      int // the first ones, which go through one root after the other
 	inviteAt    int64
 	hasTurn     bool // inviteAt is a turn of [loop.inviteAt]
+
+	lostPath packetpath.Origin // its main path before this member's address changed; zero once it has a new one
 
 	repinAt int64 // when all identities are pinned again; 0: no need
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -40,7 +41,7 @@ func (l *loop) sendInvitation(d *device) int64 {
 	c := d.quietest()
 	switch {
 	case d.main != nil || c == nil:
-		d.invitations = 0
+		d.invitations, d.lostPath = 0, packetpath.Origin{}
 		return never
 	case d.invitations == 0 && !d.online:
 		return d.inviteAt + 1
@@ -60,6 +61,7 @@ func (l *loop) sendInvitation(d *device) int64 {
 		d.Via = next.Endpoint()
 	}
 	if endpoints := l.endpointsFor(d, true); d.online && len(endpoints) > 0 && c.mayPush(l.now, pushesForPins) {
+		l.reopenNAT(d, c)
 		l.sendRelayed(l.w, d, c, vl1.AppendPushDirectPaths(l.w.Packet(c.own, d.id.Address, vl1.VerbPushDirectPaths), endpoints...))
 		l.awaitOffers(d)
 	}

@@ -35,6 +35,7 @@ type speaker struct {
 	behindNAT  bool
 	answeredAt int64 // by any root; at first the time when this member began to speak
 	reportAt   int64
+	checkAt    int64 // see [loop.checkAddress]
 }
 
 // talk is the contact of one identity with one root in one family.
@@ -51,6 +52,9 @@ type talk struct {
 	collided  bool // another key has the address there
 	rtt       int64
 	version   string
+
+	seenAt     netip.AddrPort // of the speaker, by the root's last answer
+	renumbered bool           // another talk has shown a new address since then
 }
 
 func (t *talk) answers() bool { return t.answered && !t.collided && t.misses <= maxMisses }
@@ -69,6 +73,7 @@ func (l *loop) speak() {
 	if s.of != l.c || s.ipv6 != l.members.ipv6 {
 		l.planTalks()
 	}
+	l.checkAddress()
 	for _, t := range s.talks {
 		switch {
 		case t.collided:
@@ -242,6 +247,7 @@ func (l *loop) helloAnswered(t *talk, body []byte, a arrival) {
 	if ok.SeenAt.IsValid() && ok.SeenAt != s.seenAt && (ok.SeenAt.Addr().Is4() || !s.seenAt.Addr().Is4()) {
 		s.seenAt, s.behindNAT = ok.SeenAt, !isLocal(ok.SeenAt, l.w.Local(a.from))
 	}
+	l.noteSeenAt(t, ok.SeenAt)
 	if held := l.planetFor(t); held != nil && len(ok.Worlds) > 0 {
 		// Some roots attach their planet to every answer.
 		if next, size, err := vl1.DecodeWorld(ok.Worlds); err == nil && held.ReplacedBy(next) == nil {
