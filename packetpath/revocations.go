@@ -76,3 +76,17 @@ func (s *session) pathsInUse(paths []*path, asked origin, now int64) []*path {
 	}
 	return paths
 }
+
+// reserveFor is how long, in ms, a controller may take to follow a configuration with revocations.
+const reserveFor = 300
+
+// ReserveCredentials holds back the credentials of services for a moment after a request. A client that has just started needs both those
+// and the revocations, but accepts only one packet a second. Any goroutine may call it.
+func (r *Root) ReserveCredentials(q *NetworkRequest) {
+	if q.session == nil || q.Controller != r.self.Address {
+		return
+	}
+	if now := r.clock(); !q.session.shown(now) {
+		q.session.told.Store(uint32(now + reserveFor - showEvery))
+	}
+}

@@ -156,6 +156,9 @@ func (c *Controller) Asked(q *packetpath.NetworkRequest) {
 	queue := c.others
 	if d, ok := c.view.State().Networks.Device(q.Network, q.Device.Address); ok && d.Authorized {
 		queue = c.known
+		if root := c.root.Load(); root != nil && c.anyShutOut.Load() {
+			root.ReserveCredentials(q)
+		}
 	}
 	select {
 	case queue <- q:

@@ -47,6 +47,7 @@ type outbox struct {
 
 	request *packetpath.NetworkRequest // the device's last one; nil: none
 	lacking bool                       // the device may lack some of the queued revocations, so they are repeated
+	urgent  bool                       // the device may have restarted, so the next packet does not wait for services
 	again   []*revocation              // one packet to repeat
 	repeats int                        // how often it was repeated
 }
@@ -75,7 +76,7 @@ func (b *outbox) next() (packet []*revocation, since int64) {
 		}
 		return packet, 0
 	}
-	since = b.since
+	since, b.urgent = b.since, false
 	packet, b.queued = takePacket(b.queued)
 	if b.lacking {
 		b.again, _ = takePacket(append(b.again, packet...))
@@ -159,6 +160,7 @@ func (f *follower) queueReminder(r reminder) {
 	box := f.outbox(r.network, r.device)
 	if r.request != nil {
 		box.request = r.request
+		box.urgent = box.urgent || !r.routine
 	}
 	if len(box.queued) < maxQueued {
 		box.queued = append(list.toRepeat(r.routine), box.queued...)
@@ -186,7 +188,7 @@ func (f *follower) revoke(nowMS int64) {
 		case box.dueIn(nowMS) > 0:
 		case box.empty():
 			delete(f.outboxes, to)
-		case to.controller != f.self.Address || !f.root.GotCredentials(to.device): // services send credentials, too
+		case box.urgent || to.controller != f.self.Address || !f.root.GotCredentials(to.device): // services send credentials, too
 			f.sendOutbox(to, box)
 		}
 	}

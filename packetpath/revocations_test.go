@@ -1,0 +1,43 @@
+package packetpath_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/udp/udptest"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// collector is a controller that leaves its requests to the test.
+type collector chan *packetpath.NetworkRequest
+
+func (c collector) Asked(q *packetpath.NetworkRequest)    { c <- q }
+func (collector) Serve(context.Context, *packetpath.Root) {}
+
+// TestReserveCredentials: services wait for the revocations that follow a request, but only for a moment.
+func TestReserveCredentials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
+		requests := make(collector, 1)
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController { return requests }}
+		l.start(1, nil)
+		c := l.client(1, "192.0.2.7:40000").attach()
+		c.askNetwork(vl2.MakeNetworkID(l.self.Address, 1))
+		l.root.ReserveCredentials(<-requests)
+		out := l.root.NewMessenger()
+		serviceSends := func() bool {
+			return out.ToDevice(&c.id.Identity, packetpath.ReturnPath{}, vl1.VerbNetworkCredentials, []byte{0})
+		}
+		if serviceSends() {
+			t.Error("services do not wait")
+		}
+		time.Sleep(400 * time.Millisecond)
+		if !serviceSends() {
+			t.Error("services wait although no revocation has come")
+		}
+	})
+}
