@@ -20,7 +20,10 @@
 //	access.go     devices that may not use the root         frames.go     packets from and to services
 //	stats.go      counters and rates                        roam.go       peers that change their address
 //	partners.go   introduces them to their partners again   reset.go      makes a client test its direct paths
-//	upstream.go   packets from and to a foreign planet
+//	upstream.go   packets from and to a foreign planet      otherroots.go probes the other roots
+//	takeover.go   takes the clients of a failed root        detour.go     packets whose usual way is in doubt
+//	pulse.go      finds clients whose path has broken       reopen.go     opens a NAT through another root
+//	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard
 //
 // # Goroutines
 //
@@ -28,7 +31,8 @@
 //
 //   - a reader for each socket. It reads a batch, answers and relays all packets of it, and then decides where the peers of the batch should be;
 //   - workers for packets that are too expensive for a reader, with one queue for known peers and one for unknown peers;
-//   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, and follows peers that roam;
+//   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, follows peers that roam,
+//     and watches the other roots;
 //   - one handoff manager, if there are other members.
 //
 // Each of them owns a worker with its buffers, random source and counters. Workers share none of these.
