@@ -121,7 +121,7 @@ func (c *RollCall) Overdue() bool {
 		for _, e := range c.rolls[i].clients {
 			answered = max(answered, e.at.proved.Load())
 			sent := e.at.echoed.Load()
-			if e.at.missed.Load() == 1 && now-sent >= rollLate {
+			if e.at.missed.Load() > 0 && now-sent >= rollLate {
 				unanswered = max(unanswered, sent)
 			}
 		}

@@ -182,7 +182,9 @@ func (w *worker) keepStandbyOpen(s *session) {
 	at := sb.at.Load()
 	switch {
 	case at == nil:
-		w.askToOpen(s)
+		if askedMs := sb.until.Load() - standbyFor; w.now-askedMs > proveFor { // or the answer may be on its way
+			w.askToOpen(s)
+		}
 	case s.away(at.addr.Addr(), w.now):
 	case at.missed.Load() >= standbyMaxMissed:
 		sb.at.Store(nil)
