@@ -22,6 +22,9 @@ const outageLimit = 10 * time.Second
 // withCouples runs f with three members of Alice, two of a Bob who is far away, and couples of homes near Alice.
 func withCouples(t *testing.T, seed uint64, v6 bool, f func(*twoRoots, []couple)) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("long")
+	}
 	const couples = 6
 	inFleet(t, seed, []int{0, 0, 0}, []int{1, 1}, 2*couples, func(fleet *twoRoots) {
 		f(fleet, fleet.addCouples(couples, v6))
