@@ -271,9 +271,9 @@ type other struct {
 
 // report calls all other members, and acts on their answers. began is the start of this run. led is when a leader was last known.
 func (p *Presence) report(ctx context.Context, began, led time.Time) {
-	stats := p.log.replica.Stats()
-	if !stats.Running || stats.State == "stopped" {
-		return // Raft is about to start, or to end: the end of its log is unknown
+	stats, running := p.runningStats()
+	if !running {
+		return
 	}
 	others := p.others()
 	alone := time.Since(led) > alertAfter
@@ -287,7 +287,16 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	if alone {
 		p.announceAddress(ctx, others)
 	}
-	p.decide(ctx, others, stats.LastIndex, time.Since(began) > startWait, alone)
+	// The answers may already contain the report of a stop, which is later than this one. So the end of the log is read again.
+	if stats, running = p.runningStats(); running {
+		p.decide(ctx, others, stats.LastIndex, time.Since(began) > startWait, alone)
+	}
+}
+
+// runningStats returns the state of Raft. While Raft starts or ends, running is false, and the end of its log is unknown.
+func (p *Presence) runningStats() (stats replica.Stats, running bool) {
+	stats = p.log.replica.Stats()
+	return stats, stats.Running && stats.State != "stopped"
 }
 
 func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.Stats) {
