@@ -68,6 +68,9 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 		w.inc(BadPacket)
 		return
 	}
+	if at != nil {
+		w.noteHello(s)
+	}
 	if !w.mayAnswerHello(s, at) && (at == nil || w.root.arrivals == nil || w.arrives(s, w.root.view.State(), at) == notSent) {
 		w.inc(HelloLimited)
 		w.await(s) // another member may have sent the peer here, and this view does not show it yet

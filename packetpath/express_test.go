@@ -144,7 +144,7 @@ func TestExpressForgets(t *testing.T) {
 		{"another member reports it", func(b *expressBench) {
 			c := b.w.root.NewReceiver()
 			c.Begin()
-			c.Message(2, kindClaim, b.peers[2].familyOf(&b.peers[2].first).encode())
+			c.Message(2, kindClaim, b.peers[2].familyOf(&b.peers[2].first).appendTo(nil))
 			c.End()
 		}},
 		{"the log refuses a device", func(b *expressBench) {

@@ -27,7 +27,8 @@ type partners struct {
 	slots    [maxPartners]atomic.Uint64 // address and pendingPartner; 0: free
 	added    atomic.Uint32              // number of additions; the next one replaces the oldest
 	roamedMs atomic.Int64
-	resets   Bucket // of this peer, because of its partners
+	resets   Bucket // of this peer, because its partners roam
+	retests  Bucket // the same, because they restart or lose a family
 }
 
 // partnersOrNew returns the partners of a session. Most peers never have one, so the first call allocates them.

@@ -9,8 +9,7 @@ import (
 // member and the address family that the client relays through. It shows two things that the client does not tell:
 //
 //   - A member that gets it serves the client, whatever the log says. So the log follows.
-//   - When it stops, the client has chosen another way, or its way is broken. ECHOs tell which. If they get no answer, the client is reset
-//     on another path: in its other family, or from its standby.
+//   - When it stops, the client has chosen another way, or its way is broken. ECHOs tell which (doubt.go).
 //
 // A client with both families sends nothing in the other one for minutes, while its partners may use just that. So if it has partners, that
 // family gets an ECHO with each pulse.
@@ -18,9 +17,6 @@ const (
 	pulseEvery   = 5_000
 	pulseOverdue = pulseEvery + 500
 	samePulse    = 1_000 // ms within which the requests of one pulse arrive
-	leastPatient = 300   // ms for the answer to an ECHO, at least
-
-	checkSlots = 64 // ticks of the maintenance loop; more than pulseOverdue
 )
 
 // sincePulse returns the ms since the last pulse.
@@ -47,27 +43,6 @@ func (w *worker) notePulse(s *session, at *path) (answered bool) {
 	return false
 }
 
-// check is a step that is due for one client.
-type check struct {
-	s       *session
-	doubted *path // the path that gets ECHOs; nil: the check waits for the next pulse
-	sinceMs int64 // of the last pulse, or of the first ECHO
-	echoes  int
-}
-
-// checks is a timing wheel with a slot for each tick of the maintenance loop, which owns it.
-type checks struct {
-	slots [checkSlots][]check
-	next  int
-}
-
-// add schedules a check for the first tick after a delay in ms.
-func (c *checks) add(delay int64, e check) {
-	ticks := min(max(0, delay)/maintainTick.Milliseconds(), checkSlots-2)
-	slot := &c.slots[(c.next+int(ticks))%checkSlots]
-	*slot = append(*slot, e)
-}
-
 // watchPulse begins to watch a client whose pulse is steady.
 func (w *worker) watchPulse(c *checks, s *session) {
 	since := s.sincePulse(w.now)
@@ -77,25 +52,10 @@ func (w *worker) watchPulse(c *checks, s *session) {
 	}
 }
 
-// runChecks runs the checks of one tick.
-func (w *worker) runChecks(c *checks, b *roamBook) {
-	slot := &c.slots[c.next]
-	c.next = (c.next + 1) % checkSlots
-	for _, e := range *slot {
-		if e.doubted == nil {
-			w.checkPulse(c, e)
-		} else {
-			w.checkPath(c, b, e)
-		}
-	}
-	clear(*slot)
-	*slot = (*slot)[:0]
-}
-
-func (w *worker) checkPulse(c *checks, e check) {
+func (w *worker) checkPulse(c *checks, b *roamBook, e check) {
 	s := e.s
 	s.marks.set(markWatched, false)
-	if w.root.fenced.Load() || w.root.keepWarm == 0 || w.root.view.State().Settings.RescueRate == 0 {
+	if !w.testsPaths() {
 		return
 	}
 	at := live(s.family(s.marks.has(markPulseV6)), w.now)
@@ -107,6 +67,7 @@ func (w *worker) checkPulse(c *checks, e check) {
 		s.pulsed.Store(uint32(at.answered.Load()))
 	default:
 		w.doubt(c, s, at)
+		w.noteMovedAway(b, s, at)
 		return
 	}
 	w.watchPulse(c, s)
@@ -157,52 +118,4 @@ func (w *worker) checkIdleFamily(c *checks, s *session, v6 bool) {
 	if at != nil && w.now-max(at.heard.Load(), at.echoed.Load()) > samePulse {
 		w.doubt(c, s, at)
 	}
-}
-
-// doubt begins to test a path, unless it has failed already.
-func (w *worker) doubt(c *checks, s *session, at *path) {
-	if at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now) {
-		w.echoDoubted(c, check{s: s, doubted: at, sinceMs: w.now})
-	}
-}
-
-func (w *worker) echoDoubted(c *checks, e check) {
-	e.echoes++
-	w.inc(PathChecks)
-	w.echoAsRelayed(e.s, e.doubted)
-	c.add(max(leastPatient, 2*e.doubted.rtt.Load()), e)
-}
-
-func (w *worker) checkPath(c *checks, b *roamBook, e check) {
-	s, at := e.s, e.doubted
-	present := s.bestFor(at.addr.Addr()).Load()
-	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
-	switch {
-	case heard || w.root.fenced.Load() || s.leaves(at, w.now):
-	case e.echoes < doubtAfter:
-		w.echoDoubted(c, e)
-	default:
-		w.pathBroke(b, s, at)
-	}
-}
-
-// pathBroke has a client reset on another path, because it no longer answers on at. If it has another family, its partners are reset, too:
-// it will not roam in the broken one, so nothing else would take them off their direct paths.
-func (w *worker) pathBroke(b *roamBook, s *session, at *path) {
-	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
-	w.inc(PathsBroken)
-	at.missed.Store(doubtAfter)
-	w.revoke(peer)
-	switch member := w.memberOf(peer, !v6); {
-	case member == 0:
-		w.notifyStandby(s, at, kindKnock)
-		return
-	case member != w.root.member:
-		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
-	default:
-		if other := live(s.family(!v6), w.now); other != nil {
-			w.knock(b, s, other)
-		}
-	}
-	w.retestPartners(b, s)
 }

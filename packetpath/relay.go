@@ -68,6 +68,7 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 		w.inc(RelayLimited)
 		return nil
 	}
+	w.watchRelay(s, at)
 	w.pass(b, hopByte, at.origin)
 	return s
 }
@@ -262,9 +263,9 @@ type LinkSender interface {
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	upstream   see [Upstream.FromMember]
-//	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (pulse.go)
+//	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (doubt.go)
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
-//	retest     peer 5 | family: a partner of your peer has lost a family; reset your peer
+//	retest     peer 5 | family: a partner of your peer has lost a family, or has restarted; reset your peer
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -304,11 +305,11 @@ func (s *session) familyOf(at *path) peerFamily {
 	return peerFamily{s.id.Address, !at.addr.Addr().Is4()}
 }
 
-func (f peerFamily) encode() []byte {
+func (f peerFamily) appendTo(b []byte) []byte {
 	if f.v6 {
-		return append(f.peer.Append(nil), 6)
+		return append(f.peer.Append(b), 6)
 	}
-	return append(f.peer.Append(nil), 4)
+	return append(f.peer.Append(b), 4)
 }
 
 // Receiver handles what other members send. Any goroutine may call it, between Begin and End.
@@ -372,6 +373,7 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	case !w.mayRelayTo(s, b):
 		w.inc(RelayLimited)
 	default:
+		w.watchRelay(s, at)
 		w.pass(b, hopByte, at.origin)
 	}
 }
@@ -513,7 +515,7 @@ func (w *worker) notify(member table.MemberID, kind byte, body []byte) {
 }
 
 func (w *worker) notifyAbout(member table.MemberID, kind byte, f peerFamily) {
-	w.notify(member, kind, f.encode())
+	w.notify(member, kind, f.appendTo(w.message[:0]))
 }
 
 func (w *worker) introducedByMember(from table.MemberID, b []byte) {

@@ -20,18 +20,44 @@ const (
 	resetPause = 5_000    // ms between two; a reset drops the dead paths to all partners, so the later ones can share the next
 	resetRate  = 1.0 / 30 // per second
 	resetBurst = 4
+	// A partner that restarts or loses a family has its own limit, so that it cannot delay the reset for one that roams.
+	retestRate  = 1.0 / 8
+	retestBurst = 8
 )
 
 // pathReset is the reset of one address family of a peer.
 type pathReset struct {
 	s               *session
 	v6              bool
-	wanted          bool // a partner roamed after the last reset began
 	bothFamilies    bool
 	on              *path // the path of a knock; nil: the one that relays use
-	asksFirst       bool  // the reset waits for the answer to an ECHO
+	step            resetStep
 	triesLeft       int
 	beganMs, sentMs int64
+
+	// Reasons for another reset, which came up after the last one began.
+	wantsReset, wantsRetest bool
+}
+
+// resetStep is what a reset waits for.
+type resetStep uint8
+
+const (
+	resetIdle    resetStep = iota // the end of its pause
+	resetAsking                   // the answer to an ECHO, before it sends the HELLOs
+	resetSending                  // the answers to the HELLOs
+)
+
+func (r *pathReset) wanted() bool { return r.wantsReset || r.wantsRetest }
+
+// allowed takes a token for a reset that is wanted, and reports whether there was one.
+func (r *pathReset) allowed(now int64) bool {
+	if !r.wanted() || now-r.beganMs < resetPause {
+		return false
+	}
+	limits := r.s.partnersOrNew()
+	return r.wantsRetest && limits.retests.Take(now, 1, retestRate, retestBurst) ||
+		r.wantsReset && limits.resets.Take(now, 1, resetRate, resetBurst)
 }
 
 // resetOf returns the entry for the family of a path, or nil if there are too many.
@@ -74,7 +100,7 @@ func (w *worker) knockIfAnswered(b *roamBook, s *session, at *path) {
 	if r == nil {
 		return
 	}
-	r.on, r.bothFamilies, r.asksFirst = at, true, true
+	r.on, r.bothFamilies, r.step = at, true, resetAsking
 	r.triesLeft, r.beganMs = resetTries, w.now
 	w.askBeforeReset(r)
 }
@@ -102,7 +128,7 @@ func (w *worker) retest(b *roamBook, s *session) {
 		return
 	}
 	if r := w.resetOf(b, s, at); r != nil {
-		r.wanted, r.bothFamilies = true, true
+		r.wantsRetest, r.bothFamilies = true, true
 		w.advanceReset(r)
 	}
 }
@@ -110,7 +136,7 @@ func (w *worker) retest(b *roamBook, s *session) {
 // resetSoon resets a peer whose partner has roamed, as soon as the limits allow.
 func (w *worker) resetSoon(b *roamBook, s *session, at *path) {
 	if r := w.resetOf(b, s, at); r != nil {
-		r.wanted = true
+		r.wantsReset = true
 		w.advanceReset(r)
 	}
 }
@@ -121,41 +147,42 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 	if at == nil || at.tcp && r.on == nil || w.root.fenced.Load() || r.s.leaves(at, w.now) {
 		return true
 	}
-	paused := w.now-r.beganMs < resetPause
 	switch {
-	case r.wanted && !paused && r.s.partnersOrNew().resets.Take(w.now, 1, resetRate, resetBurst):
+	case r.allowed(w.now), r.step == resetAsking && at.proved.Load() >= r.beganMs:
 		w.beginReset(r, at)
+	case r.step != resetIdle && w.now-r.sentMs >= resetRetry:
+		w.repeatReset(r, at)
+	}
+	if r.step != resetIdle {
 		return false
-	case r.asksFirst && at.proved.Load() >= r.beganMs:
-		w.beginReset(r, at)
-		return false
-	case w.now-r.sentMs < resetRetry:
-		return false
-	case r.asksFirst && r.triesLeft > 0:
+	}
+	wasKnock := r.on != nil // a sweep has many, and they need no pause
+	r.on = nil
+	return !r.wanted() && (wasKnock || w.now-r.beganMs >= resetPause)
+}
+
+// repeatReset sends again what got no answer, or ends the step.
+func (w *worker) repeatReset(r *pathReset, at *path) {
+	switch {
+	case r.step == resetAsking && r.triesLeft > 0:
 		w.askBeforeReset(r)
-		return false
-	case r.asksFirst:
-		r.asksFirst = false
+		return
+	case r.step == resetAsking:
 		at.missed.Store(max(at.missed.Load(), doubtAfter))
 		w.abortStalled(at)
 	case at.echoID.Load() == 0 && at.earlierID.Load() == 0: // the last two HELLOs were answered
-		r.triesLeft = 0
 		if r.on != nil {
 			r.s.marks.set(markOwedReset, false)
 		}
 	case r.triesLeft > 0:
 		w.sendReset(r, at)
-		return false
+		return
 	}
-	if r.on != nil { // a sweep has many, and they need no pause
-		r.on = nil
-		return !r.wanted
-	}
-	return !r.wanted && !paused
+	r.step = resetIdle
 }
 
 func (w *worker) beginReset(r *pathReset, at *path) {
-	r.wanted, r.asksFirst = false, false
+	r.wantsReset, r.wantsRetest, r.step = false, false, resetSending
 	r.triesLeft, r.beganMs = resetTries, w.now
 	w.inc(PathResets)
 	w.sendReset(r, at)

@@ -238,7 +238,7 @@ func (w *worker) checkOtherFamily(b *roamBook, s *session) {
 	}
 	if r := w.resetOf(b, s, working); r != nil {
 		silent.missed.Add(1) // once
-		r.wanted, r.bothFamilies = true, true
+		r.wantsReset, r.bothFamilies = true, true
 	}
 }
 

@@ -35,7 +35,7 @@ type sweep struct {
 // advanceSweep begins a sweep if one is wanted, and goes on with the present one.
 func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
 	r := w.root
-	if r.fenced.Load() || r.view.State().Settings.RescueRate == 0 {
+	if r.fenced.Load() || !r.TakesOver() {
 		sw.wanted, sw.shardsLeft = false, 0
 		return
 	}
@@ -123,6 +123,9 @@ func revivesPath(p vl1.Packet) bool {
 	inRe, _, _, err := vl1.DecodeOK(p)
 	return err == nil && inRe == vl1.VerbHello
 }
+
+// TakesOver reports whether this member resets its clients when another root fails.
+func (r *Root) TakesOver() bool { return r.view.State().Settings.RescueRate != 0 }
 
 // StepsBack reports whether this member makes its clients prefer any other member or root, because it cannot relay to all devices.
 func (r *Root) StepsBack() bool { return r.around.Load().stepsBack }

@@ -69,6 +69,18 @@ func (w *worker) helloOverTCP(a vl1.Address, from origin) {
 	w.sendHello(from, s)
 }
 
+// noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and with each new
+// connection the other roots must learn another port. A reset does both. before is the path that relays used until now, or nil.
+func (w *worker) noticeConnection(s *session, at, before *path) {
+	if !at.tcp || !w.testsPaths() || !w.isClient(s) {
+		return
+	}
+	w.request(request{kind: kindKnock, s: s, at: at})
+	if before != nil && !before.tcp {
+		w.request(request{kind: kindLostPaths, s: s})
+	}
+}
+
 // dropClosed removes the paths of connections that have ended.
 func (w *worker) dropClosed(s *session) {
 	if at := s.best.Load(); at == nil || !at.tcp || w.root.tcp.Open(at.addr) {

@@ -38,7 +38,8 @@ type worker struct {
 	arena []byte // packets built since the last flush
 	used  int
 
-	plain        []byte // a decompressed payload
+	plain        []byte                   // a decompressed payload
+	message      [vl1.AddressLen + 1]byte // about a peer, to another member
 	random       *mathrand.ChaCha8
 	link         LinkSender // nil: the root has no other members
 	observations []fsm.Observation
@@ -544,6 +545,7 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 		w.inc(PathsConfirmed)
 		w.root.noteChange(s)
 		w.noticeRoam(s, at, before)
+		w.noticeConnection(s, at, before)
 		w.budget = unlimited
 		w.steerLater(s, at, true)
 		w.lateWorlds(s, at)

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	homeNetwork = 1
-	homeSockets = 2
-	pingEvery   = 500 * time.Millisecond
+	homeNetwork   = 1
+	homeSockets   = 2
+	portsPerStart = 100
+	pingEvery     = 500 * time.Millisecond
 )
 
 // home is the model of a real client behind a router of its own. It answers pings, and may ping one other home.
@@ -29,6 +30,8 @@ type home struct {
 
 	mu      sync.Mutex // guards what follows
 	c       *client.Client
+	options client.Options
+	starts  uint16 // of the client, after the first
 	env     client.Env
 	nat     sim.NAT
 	outside map[netip.AddrPort]udp.Conn // the sockets of the router
@@ -41,6 +44,11 @@ type home struct {
 
 // addHome starts a client of a version family behind a NAT.
 func (w *world) addHome(number int, family string, nat sim.NATKind, v6 bool) *home {
+	w.Helper()
+	return w.addHomeIn(0, number, family, nat, v6)
+}
+
+func (w *world) addHomeIn(city, number int, family string, nat sim.NATKind, v6 bool) *home {
 	w.Helper()
 	fam, err := client.FamilyByName(family)
 	if err != nil {
@@ -60,11 +68,11 @@ func (w *world) addHome(number int, family string, nat sim.NATKind, v6 bool) *ho
 		addresses = append(addresses, netip.AddrFrom4([4]byte{10, 200, byte(number), i + 1}))
 	}
 	h.nat.External = [2]netip.Addr{addresses[0], netip.AddrFrom16([16]byte{0: 0xfd, 1: 200, 14: byte(number), 15: 1})}
-	h.place = w.place(0, false, append(addresses, h.nat.External[1])...)
+	h.place = w.place(city, false, append(addresses, h.nat.External[1])...)
 	if v6 {
 		options.Sockets[1] = 1
 	}
-	h.env.Send, h.env.Deliver = h.send, h.deliver
+	h.options, h.env.Send, h.env.Deliver = options, h.send, h.deliver
 	if h.c, err = client.New(options); err != nil {
 		w.Fatal(err)
 	}
@@ -117,9 +125,9 @@ func (h *home) deliver(c *client.Client, from vl1.Address, hops uint8, data []by
 }
 
 func (h *home) send(_ *client.Client, from client.Socket, to netip.AddrPort, ttl uint8, b []byte) {
-	inside := netip.AddrPortFrom(netip.IPv4Unspecified(), uint16(from))
+	inside := netip.AddrPortFrom(netip.IPv4Unspecified(), h.portOf(from))
 	if to.Addr().Is6() {
-		inside = netip.AddrPortFrom(netip.IPv6Unspecified(), uint16(from))
+		inside = netip.AddrPortFrom(netip.IPv6Unspecified(), h.portOf(from))
 	}
 	outside, _ := h.nat.Out(h.env.Now, inside, to)
 	select {
@@ -152,16 +160,42 @@ func (h *home) read(conn udp.Conn) {
 		for _, m := range batch[:n] {
 			h.do(func() {
 				local, open := h.nat.In(h.env.Now, at.Port(), at.Addr().Is6(), m.Addr)
-				if open && !(h.noIPv6 && at.Addr().Is6()) && slices.Contains(h.nat.External[:], at.Addr()) {
-					h.c.Receive(&h.env, client.Socket(local.Port()), m.Addr, slices.Clone(m.Buf[:m.N]))
+				socket := client.Socket(local.Port() % portsPerStart)
+				bound := h.portOf(socket) == local.Port()
+				if open && bound && !(h.noIPv6 && at.Addr().Is6()) && slices.Contains(h.nat.External[:], at.Addr()) {
+					h.c.Receive(&h.env, socket, m.Addr, slices.Clone(m.Buf[:m.N]))
 				}
 			})
 		}
 	}
 }
 
+// portOf returns the local port of a socket. Only the first one is the same after a restart.
+func (h *home) portOf(s client.Socket) uint16 {
+	if s == 0 {
+		return 0
+	}
+	return h.starts*portsPerStart + uint16(s)
+}
+
+func (h *home) restartClient() {
+	h.do(func() {
+		h.starts++
+		h.options.Seed++
+		var err error
+		if h.c, err = client.New(h.options); err != nil {
+			h.w.Error(err)
+		}
+	})
+}
+
 // restartRouter gives the client other ports of the same address.
 func (h *home) restartRouter() { h.do(h.nat.Forget) }
+
+// forgetRoot makes a symmetric NAT forget its mappings for the members of one root.
+func (h *home) forgetRoot(root *world) {
+	h.do(func() { h.nat.ForgetIf(func(remote netip.AddrPort) bool { return root.owner(remote) != nil }) })
+}
 
 // renumber gives the router the next address.
 func (h *home) renumber() {

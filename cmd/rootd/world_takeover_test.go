@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/client/sim"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -26,7 +27,7 @@ func withCouples(t *testing.T, seed uint64, v6 bool, f func(*twoRoots, []couple)
 		t.Skip("long")
 	}
 	const couples = 6
-	inFleet(t, seed, []int{0, 0, 0}, []int{1, 1}, 2*couples, func(fleet *twoRoots) {
+	inFleet(t, seed, []int{0, 0, 0}, []int{1, 1}, 2*couples+1, func(fleet *twoRoots) {
 		f(fleet, fleet.addCouples(couples, v6))
 	})
 }
@@ -179,6 +180,55 @@ func TestOneFamilyBreaks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A partner may have its direct path to a port that the restarted client no longer has.
+func TestClientsRestart(t *testing.T) {
+	withCouples(t, 1, false, func(f *twoRoots, all []couple) {
+		for range 6 {
+			for _, c := range all {
+				c.mover.restartClient()
+			}
+			f.expectPings("a restart", all, outageLimit)
+			time.Sleep(30 * time.Second)
+		}
+	})
+}
+
+// Bob gets no pulse, so only the packets that he relays can make him doubt a path.
+func TestBobTestsThePathsThatHeRelaysOn(t *testing.T) {
+	withCouples(t, 1, false, func(f *twoRoots, all []couple) {
+		sender := f.addHomeIn(1, 2*len(all), "1.14", sim.Symmetric, false)
+		c := couple{mover: all[1].mover, partner: sender, pinger: sender, name: "the home near Bob"}
+		sender.ping(c.mover)
+		time.Sleep(45 * time.Second)
+		if sender.root() != f.bob.root().Address {
+			f.Fatal("the home near Bob relays through Alice")
+		}
+		sender.outage()
+		for range 3 {
+			c.mover.forgetRoot(f.bob)
+			f.expectPings("the NAT has closed for Bob", []couple{c}, outageLimit)
+		}
+		if f.bob.counted(packetpath.Reopenings) == 0 {
+			f.Error("Bob has not asked the home to open its NAT")
+		}
+	})
+}
+
+// Two members do not hear each other, and there is no other root.
+func TestDetourThroughAThirdMember(t *testing.T) {
+	inWorld(t, 1, 3, nil, func(w *world) {
+		all := w.addCouples(6, false)
+		apart := slices.IndexFunc(all, func(c couple) bool { return !c.direct && c.mover.member() != c.partner.member() })
+		if apart < 0 {
+			w.Fatal("no relayed couple is at two members")
+		}
+		a, b := all[apart].mover.member(), all[apart].partner.member()
+		w.cut(a, b, true)
+		w.cut(b, a, true)
+		w.expectPings("the cut", all, outageLimit)
+	})
 }
 
 // A member is cut off from everybody, and is back before anybody could move its devices.

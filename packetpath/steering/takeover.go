@@ -11,7 +11,7 @@ import (
 
 // TakeoverNotices returns a sentence for each other root whose clients this member has taken over, and one if it gives up its own.
 func (s *Steering) TakeoverNotices() []string {
-	all := otherRootNotices(s.root.OtherRoots())
+	all := otherRootNotices(s.root.OtherRoots(), s.root.TakesOver())
 	if s.root.StepsBack() {
 		all = append(all, "this member cannot relay to all devices, so its clients prefer any other member or root: "+
 			"check its network and its firewall, and see rootctl member list")
@@ -19,7 +19,11 @@ func (s *Steering) TakeoverNotices() []string {
 	return all
 }
 
-func otherRootNotices(verdicts []packetpath.OtherRoot) (all []string) {
+func otherRootNotices(verdicts []packetpath.OtherRoot, takesOver bool) (all []string) {
+	consequence := "so this cluster calls its clients here"
+	if !takesOver {
+		consequence = "and its clients stay there for minutes, because rescue_rate is 0 here"
+	}
 	var roots []vl1.Address
 	for _, v := range verdicts {
 		if !slices.Contains(roots, v.Root) {
@@ -46,13 +50,13 @@ func otherRootNotices(verdicts []packetpath.OtherRoot) (all []string) {
 		}
 		switch {
 		case len(silent) == addresses:
-			all = append(all, fmt.Sprintf("root %v answers at none of its addresses, so this cluster relays for its clients: see rootctl status there", root))
+			all = append(all, fmt.Sprintf("root %v answers at none of its addresses, %s: see rootctl status there", root, consequence))
 		case len(fellSilent) > 0:
 			all = append(all, fmt.Sprintf("root %v no longer answers at %s: see rootctl status there", root, strings.Join(fellSilent, ", ")))
 		}
 		if len(notRelaying) > 0 {
-			all = append(all, fmt.Sprintf("root %v answers at %s, but does not relay, so this cluster relays for its clients: check the firewall there",
-				root, strings.Join(notRelaying, ", ")))
+			all = append(all, fmt.Sprintf("root %v answers at %s, but does not relay, %s: check the firewall there",
+				root, strings.Join(notRelaying, ", "), consequence))
 		}
 	}
 	return all

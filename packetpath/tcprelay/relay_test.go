@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -271,6 +272,20 @@ func TestIdleConnectionsEnd(t *testing.T) {
 	if s := r.Counters(); s.Invalid != 0 {
 		t.Errorf("counters: %+v", s)
 	}
+}
+
+// The client must see a reset, not an orderly end that waits behind lost data.
+func TestAbort(t *testing.T) {
+	r, addr := startAlone(t, usual)
+	s := dial(t, addr).greet()
+	s.send(rootEndpoint, make([]byte, 40))
+	client := read(t, r).Addr
+	r.Abort(client)
+	if _, err := io.Copy(io.Discard, s.in); !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the client read %v, want a reset", err)
+	}
+	await(t, "the relay still has the connection", func() bool { return !r.Open(client) })
+	r.Abort(client)
 }
 
 func TestOthersAreRefused(t *testing.T) {

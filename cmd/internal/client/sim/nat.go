@@ -147,3 +147,8 @@ func familyIndex(ap netip.AddrPort) int {
 	}
 	return 1
 }
+
+// ForgetIf drops the mappings of a symmetric NAT for some remote endpoints.
+func (n *NAT) ForgetIf(matches func(remote netip.AddrPort) bool) {
+	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return matches(m.remote) })
+}

@@ -46,6 +46,8 @@ type device struct {
 	state   *judge.Device
 	process *procs.Process
 	traffic traffic
+
+	quietUntil time.Time // until then it sends no pings and no queries
 }
 
 func (d *device) String() string { return d.name + "/" + d.version }

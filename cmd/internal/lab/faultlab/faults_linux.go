@@ -278,9 +278,16 @@ func clientRestart(_ context.Context, l *lab) (damage, repair action) {
 
 func udpBlocked(_ context.Context, l *lab) (damage, repair action) {
 	d := l.anyDevice(func(d *device) bool { return d.relay != "" && !d.onlyTCP })
-	damage, repair = l.toggle(d.String(), func(broken bool) { d.state.NoUDP = broken })
-	const why = "the client begins TCP after 60 s without UDP (ZT_TCP_FALLBACK_AFTER, service/OneService.cpp:143 of 1.14.1)"
-	damage.limit = &clientLimit{d, time.Minute, why}
+	const why = "the client begins TCP with its first packet after 60 s without UDP, which may come 5 s later, " +
+		"and only if it has sent nothing for 2.5 s (service/OneService.cpp:143 and 3652 of 1.14.1)"
+	const beginsTCP = 65 * time.Second
+	damage, repair = l.toggle(d.String(), func(broken bool) {
+		d.state.NoUDP = broken
+		if broken {
+			d.quietUntil = time.Now().Add(beginsTCP)
+		}
+	})
+	damage.limit = &clientLimit{d, beginsTCP, why}
 	return damage, repair
 }
 

@@ -131,7 +131,7 @@ func (l *lab) ask(ctx context.Context) {
 			l.mu.Unlock()
 		}
 		for _, p := range l.probes {
-			if tick%int(p.Every/pingEvery) != 0 {
+			if tick%int(p.Every/pingEvery) != 0 || l.isQuiet(p.from) {
 				continue
 			}
 			// A socket whose packets wait for ARP fills up, and must not hold up the others.
@@ -139,6 +139,12 @@ func (l *lab) ask(ctx context.Context) {
 			_, _ = p.conn.WriteTo(p.question, p.target) // a question that cannot be sent gets no answer, which is what counts
 		}
 	}
+}
+
+func (l *lab) isQuiet(d *device) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return time.Now().Before(d.quietUntil)
 }
 
 // unwell returns the probes that do not get what they should, and the longest outage among them.

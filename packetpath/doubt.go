@@ -1,0 +1,131 @@
+package packetpath
+
+// A path is tested when there is a reason to doubt it: the pulse on it has stopped (pulse.go), or packets are relayed on it while the client
+// sends nothing there. The second is all that a root has which the client does not prefer. If two ECHOs get no answer, packets take
+// another path or a detour (detour.go), and the client is reset in its other family, or by its standby.
+const (
+	leastPatient = 300          // ms for the answer to an ECHO, at least
+	relayUnheard = pulseOverdue // ms of silence after which a path that relays use is tested; so a path with a pulse never is
+
+	checkSlots = 64 // ticks of the maintenance loop; more than pulseOverdue
+)
+
+// check is a step that is due for one client.
+type check struct {
+	s       *session
+	doubted *path // the path that gets ECHOs; nil: the check waits for the next pulse
+	sinceMs int64 // of the last pulse, or of the first ECHO
+	echoes  int
+}
+
+// checks is a timing wheel with a slot for each tick of the maintenance loop, which owns it.
+type checks struct {
+	slots [checkSlots][]check
+	next  int
+}
+
+// add schedules a check for the first tick after a delay in ms.
+func (c *checks) add(delay int64, e check) {
+	ticks := min(max(0, delay)/maintainTick.Milliseconds(), checkSlots-2)
+	slot := &c.slots[(c.next+int(ticks))%checkSlots]
+	*slot = append(*slot, e)
+}
+
+// runChecks runs the checks of one tick.
+func (w *worker) runChecks(c *checks, b *roamBook) {
+	slot := &c.slots[c.next]
+	c.next = (c.next + 1) % checkSlots
+	for _, e := range *slot {
+		if e.doubted == nil {
+			w.checkPulse(c, b, e)
+		} else {
+			w.checkPath(c, b, e)
+		}
+	}
+	clear(*slot)
+	*slot = (*slot)[:0]
+}
+
+// testsPaths reports whether this member tests the paths of its clients.
+func (w *worker) testsPaths() bool {
+	return !w.root.fenced.Load() && w.root.keepWarm != 0 && w.root.view.State().Settings.RescueRate != 0
+}
+
+// watchRelay has a path tested on which a packet is about to be relayed, if the client has long been silent there.
+func (w *worker) watchRelay(s *session, at *path) {
+	if w.now-at.heard.Load() > relayUnheard {
+		w.requestDoubt(s, at)
+	}
+}
+
+func (w *worker) requestDoubt(s *session, at *path) {
+	last := at.echoed.Load()
+	if w.now-last <= relayUnheard || at.unanswered() || !s.settled() || !w.testsPaths() || !w.isClient(s) {
+		return
+	}
+	if at.echoed.CompareAndSwap(last, w.now) {
+		w.request(request{kind: kindCheck, s: s, at: at})
+	}
+}
+
+// doubt begins to test a path, unless it has failed already.
+func (w *worker) doubt(c *checks, s *session, at *path) {
+	if at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now) {
+		w.echoDoubted(c, check{s: s, doubted: at, sinceMs: w.now})
+	}
+}
+
+func (w *worker) echoDoubted(c *checks, e check) {
+	e.echoes++
+	w.inc(PathChecks)
+	w.echoAsRelayed(e.s, e.doubted)
+	c.add(max(leastPatient, 2*e.doubted.rtt.Load()), e)
+}
+
+func (w *worker) checkPath(c *checks, b *roamBook, e check) {
+	s, at := e.s, e.doubted
+	present := s.bestFor(at.addr.Addr()).Load()
+	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
+	switch {
+	case heard || at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now):
+	case e.echoes < doubtAfter:
+		w.echoDoubted(c, e)
+	default:
+		w.inc(PathsBroken)
+		at.missed.Store(doubtAfter)
+		w.revoke(s.id.Address)
+		if !w.trySibling(c, s, at) {
+			w.resetElsewhere(b, s, at)
+		}
+	}
+}
+
+// trySibling moves relays to a path of the same family that was heard later than a broken one, and tests it. A client that has restarted
+// has such a path. trySibling reports whether there was one.
+func (w *worker) trySibling(c *checks, s *session, broken *path) bool {
+	sibling := s.heardSince(!broken.addr.Addr().Is4(), broken.heard.Load()+1)
+	if sibling == nil || sibling.unanswered() {
+		return false
+	}
+	w.switchTo(s, sibling)
+	w.doubt(c, s, sibling)
+	return true
+}
+
+// resetElsewhere has a client reset on another path, because it no longer answers on at. If it has another family, its partners are reset, too:
+// it will not roam in the broken one, so nothing else would take them off their direct paths.
+func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
+	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
+	switch member := w.memberOf(peer, !v6); {
+	case member == 0:
+		w.notifyStandby(s, at, kindKnock)
+		return
+	case member != w.root.member:
+		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
+	default:
+		if other := live(s.family(!v6), w.now); other != nil {
+			w.knock(b, s, other)
+		}
+	}
+	w.retestPartners(b, s)
+}
