@@ -1,9 +1,15 @@
 package packetpath
 
-// A path is tested when there is a reason to doubt it: the pulse on it has stopped (pulse.go), or packets are relayed on it while the client
-// sends nothing there. The second is all that a root has which the client does not prefer. If two ECHOs get no answer, packets take
-// another path or a detour (detour.go), and the client is reset in its other family, or by its standby.
+// A path is tested when there is a reason to doubt it:
+//
+//   - the pulse on it has stopped (pulse.go);
+//   - packets are relayed on it while the client sends nothing there, as at a root that the client does not prefer;
+//   - a keep-alive got no answer.
+//
+// If two ECHOs get no answer, packets take another path or a detour (detour.go), and the client is reset in its other family, or by its
+// standby.
 const (
+	doubtEvery   = 1_000        // ms after an ECHO in which relays ask for no test
 	leastPatient = 300          // ms for the answer to an ECHO, at least
 	relayUnheard = pulseOverdue // ms of silence after which a path that relays use is tested; so a path with a pulse never is
 
@@ -60,17 +66,20 @@ func (w *worker) watchRelay(s *session, at *path) {
 
 func (w *worker) requestDoubt(s *session, at *path) {
 	last := at.echoed.Load()
-	if w.now-last <= relayUnheard || at.unanswered() || !s.settled() || !w.testsPaths() || !w.isClient(s) {
-		return
-	}
-	if at.echoed.CompareAndSwap(last, w.now) {
+	if w.now-last > doubtEvery && w.mayDoubt(s, at) && at.echoed.CompareAndSwap(last, w.now) {
 		w.request(request{kind: kindCheck, s: s, at: at})
 	}
 }
 
-// doubt begins to test a path, unless it has failed already.
+// mayDoubt reports whether a path can be tested, and has not failed already. Clients before 1.10.3 test their paths by themselves.
+func (w *worker) mayDoubt(s *session, at *path) bool {
+	usable := at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now)
+	return usable && s.settled() && w.testsPaths() && w.isClient(s)
+}
+
+// doubt begins to test a path.
 func (w *worker) doubt(c *checks, s *session, at *path) {
-	if at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now) {
+	if w.mayDoubt(s, at) {
 		w.echoDoubted(c, check{s: s, doubted: at, sinceMs: w.now})
 	}
 }

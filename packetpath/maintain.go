@@ -100,7 +100,6 @@ func (w *worker) visit(s *session, book *rttBook) {
 	if s.route(w.now) != nil && w.isClient(s) {
 		book.clientSeenMs = w.now
 	}
-	w.checkOtherFamily(book.roams, s)
 	w.finishSweep(book.roams, s)
 	w.watchPulse(&book.checks, s)
 	w.keepWarm(s)
@@ -165,6 +164,10 @@ func (w *worker) cold(s *session, at *path) bool {
 func (w *worker) warm(s *session, at *path) {
 	if s.away(at.addr.Addr(), w.now) {
 		return // the peer would learn this path again
+	}
+	if at.missed.Load() == 1 && w.mayDoubt(s, at) {
+		w.request(request{kind: kindCheck, s: s, at: at})
+		return
 	}
 	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.
 	inDoubt := at.missed.Add(1) > 1 || w.link != nil && !w.attachedHere(s, !at.addr.Addr().Is4())

@@ -16,7 +16,8 @@ import (
 const (
 	pulseEvery   = 5_000
 	pulseOverdue = pulseEvery + 500
-	samePulse    = 1_000 // ms within which the requests of one pulse arrive
+	slowPulse    = 25_000 // of a client in lowBandwidthMode, which is not watched
+	samePulse    = 1_000  // ms within which the requests of one pulse arrive
 )
 
 // sincePulse returns the ms since the last pulse.
@@ -36,17 +37,17 @@ func (w *worker) notePulse(s *session, at *path) (answered bool) {
 	}
 	s.pulsed.Store(uint32(w.now))
 	s.marks.set(markPulseV6, v6)
-	s.marks.set(markSteady, since <= pulseOverdue)
+	s.marks.set(markBrisk, since < slowPulse-samePulse || since > slowPulse+samePulse)
 	if at.confirmed.Load() && s.settled() && !s.probe.Load() && !w.attachedHere(s, v6) {
 		w.steerLater(s, at, true)
 	}
 	return false
 }
 
-// watchPulse begins to watch a client whose pulse is steady.
+// watchPulse begins to watch a client whose next pulse is due in five seconds.
 func (w *worker) watchPulse(c *checks, s *session) {
 	since := s.sincePulse(w.now)
-	if !s.marks.has(markWatched) && s.marks.has(markSteady) && since <= pulseOverdue && s.settled() {
+	if !s.marks.has(markWatched) && s.marks.has(markBrisk) && since <= pulseOverdue && s.settled() {
 		s.marks.set(markWatched, true)
 		c.add(pulseOverdue-since, check{s: s, sinceMs: w.now - since})
 	}
@@ -84,7 +85,7 @@ func (w *worker) checkPulse(c *checks, b *roamBook, e check) {
 // noteEcho handles an ECHO. These clients send one only after a reset or a RENDEZVOUS, so their other family may have broken. A root that
 // gets no pulse has no other sign of that.
 func (w *worker) noteEcho(s *session, at *path) {
-	if at != nil && s.settled() && w.root.keepWarm != 0 && w.isClient(s) {
+	if at != nil && s.settled() && w.testsPaths() && w.isClient(s) {
 		w.checkFamily(s, at.addr.Addr().Is4())
 	}
 }

@@ -222,26 +222,6 @@ func (s *session) dropSilent(ip netip.Addr, sinceMs int64, except *path) int {
 	return had - len(s.paths)
 }
 
-// silentEchoes is the number of unanswered ECHOs after which a family counts as silent.
-const silentEchoes = 2
-
-// checkOtherFamily finds a peer that roams in the family in which it sends nothing for minutes, because it prefers the other one. The sign
-// is that the ECHOs that keep the path open get no answer. After a reset through the working family, the peer sends from its new address.
-func (w *worker) checkOtherFamily(b *roamBook, s *session) {
-	working := s.route(w.now)
-	if working == nil || working.tcp || w.now-working.heard.Load() > pathStale {
-		return
-	}
-	silent := live(s.family(working.addr.Addr().Is4()), w.now)
-	if silent == nil || silent.missed.Load() != silentEchoes || w.now-silent.echoed.Load() < proveFor {
-		return
-	}
-	if r := w.resetOf(b, s, working); r != nil {
-		silent.missed.Add(1) // once
-		r.wantsReset, r.bothFamilies = true, true
-	}
-}
-
 const (
 	senderIdle     = 2_000 // ms without a relay after which an endpoint counts as new
 	askSenderEvery = 200   // ms between two requests to endpoints of one peer

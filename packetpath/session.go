@@ -122,7 +122,7 @@ const (
 	markOwedReset                  // it has not answered the reset of the last sweep
 	markHurried                    // its NAT had closed between two keep-alives, when it was last invited
 	markPulseV6                    // the family of its last pulse
-	markSteady                     // its last two pulses came at the usual interval
+	markBrisk                      // it has a pulse, and not that of lowBandwidthMode
 	markWatched                    // a check waits for its next pulse
 )
 
