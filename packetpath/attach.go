@@ -110,6 +110,9 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	if w.answer(from, s, vl1.AppendOKHello(w.packet(s.id.Address, vl1.VerbOK), p.ID(), &ok)) {
 		w.inc(HelloAnswered)
 	}
+	if at != nil && !probe {
+		w.steerByLatency(s, at, p.ID(), ok)
+	}
 	if ok.Worlds != nil && w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}

@@ -7,7 +7,7 @@ package packetpath
 //   - a keep-alive got no answer.
 //
 // If two ECHOs get no answer, packets take another path or a detour (detour.go), and the client is reset in its other family, or by its
-// standby.
+// standby and another root.
 const (
 	doubtEvery   = 1_000        // ms after an ECHO in which relays ask for no test
 	leastPatient = 300          // ms for the answer to an ECHO, at least
@@ -19,7 +19,8 @@ const (
 // check is a step that is due for one client.
 type check struct {
 	s       *session
-	doubted *path // the path that gets ECHOs; nil: the check waits for the next pulse
+	doubted *path // the path that gets ECHOs
+	stopped *path // the path on which the pulse has stopped; if both are nil, the check waits for the next pulse
 	sinceMs int64 // of the last pulse, or of the first ECHO
 	echoes  int
 }
@@ -42,10 +43,13 @@ func (w *worker) runChecks(c *checks, b *roamBook) {
 	slot := &c.slots[c.next]
 	c.next = (c.next + 1) % checkSlots
 	for _, e := range *slot {
-		if e.doubted == nil {
-			w.checkPulse(c, b, e)
-		} else {
+		switch {
+		case e.doubted != nil:
 			w.checkPath(c, b, e)
+		case e.stopped != nil:
+			w.noteMovedAway(e.s, e.stopped)
+		default:
+			w.checkPulse(c, e)
 		}
 	}
 	clear(*slot)
@@ -121,14 +125,14 @@ func (w *worker) trySibling(c *checks, s *session, broken *path) bool {
 	return true
 }
 
-// resetElsewhere has a client reset on another path, because it no longer answers on at. If it has another family, its partners are reset, too:
-// it will not roam in the broken one, so nothing else would take them off their direct paths.
+// resetElsewhere has a client reset on another path, because it no longer answers on at. Its partners are reset, too: nothing else
+// would take them off their direct paths if it has lost a family, or comes back with other ports.
 func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
 	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
 	switch member := w.memberOf(peer, !v6); {
 	case member == 0:
 		w.notifyStandby(s, at, kindKnock)
-		return
+		w.askOtherRootToReset(peer)
 	case member != w.root.member:
 		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
 	default:
@@ -136,5 +140,5 @@ func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
 			w.knock(b, s, other)
 		}
 	}
-	w.retestPartners(b, s)
+	w.retestPartners(s)
 }

@@ -100,6 +100,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	if s.route(w.now) != nil && w.isClient(s) {
 		book.clientSeenMs = w.now
 	}
+	s.forgetCorrection()
 	w.finishSweep(book.roams, s)
 	w.watchPulse(&book.checks, s)
 	w.keepWarm(s)

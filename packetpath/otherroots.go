@@ -36,6 +36,7 @@ const (
 const (
 	flagLoops   = 1 // the sender relays to loopAddress
 	flagAccuses = 2 // the receiver answers the sender, but does not relay
+	flagResets  = 4 // no probe: the token is the address of a client that the sender has lost, and that the receiver should reset
 )
 
 // RootVerdict is what a member has found out about another root at one address.
@@ -150,7 +151,11 @@ type rootWatch struct {
 func (w *worker) watchRoots(b *rootWatch, hasClients bool) (changed bool) {
 	w.followPlanet(b)
 	for range len(w.root.rootEvents) {
-		b.handle(<-w.root.rootEvents)
+		if e := <-w.root.rootEvents; e.kind == rootEchoed && e.flags&flagResets != 0 {
+			w.retestPeer(vl1.Address(e.token))
+		} else {
+			b.handle(e)
+		}
 	}
 	for _, o := range b.all {
 		if w.now-o.probedMs < rootProbeEvery {
@@ -251,6 +256,14 @@ func (w *worker) probeRoot(o *watchedRoot) {
 		p := binary.BigEndian.AppendUint64(append(w.packet(loopAddress, vl1.VerbNop), 0), o.token)
 		w.used += len(p)
 		w.post(o.to, p)
+	}
+}
+
+// askOtherRootToReset has a client reset by another root, which may reach it in a family that this one does not.
+func (w *worker) askOtherRootToReset(peer vl1.Address) {
+	if root := w.root.sessions.get(w.around.viaRoot); root != nil {
+		p := binary.BigEndian.AppendUint64(append(w.packet(root.id.Address, vl1.VerbEcho), flagResets), uint64(peer))
+		w.sealWith(w.around.via, &root.key, vl1.SuiteSalsa, p)
 	}
 }
 

@@ -141,22 +141,25 @@ func (w *worker) reintroduce(s *session, where netip.AddrPort, partner vl1.Addre
 }
 
 // retestPartners has the partners of a peer reset.
-func (w *worker) retestPartners(b *roamBook, s *session) {
+func (w *worker) retestPartners(s *session) {
 	p := s.partners.Load()
 	if p == nil {
 		return
 	}
 	for i := range p.slots {
-		partner := vl1.Address(p.slots[i].Load() &^ pendingPartner)
-		if partner == 0 {
-			continue
+		if partner := vl1.Address(p.slots[i].Load() &^ pendingPartner); partner != 0 {
+			w.retestPeer(partner)
 		}
-		d := w.root.sessions.get(partner)
-		if member, ok := w.elsewhere(partner, d); ok {
-			w.notifyAbout(member, kindRetest, peerFamily{peer: partner})
-		} else if d != nil {
-			w.retest(b, d)
-		}
+	}
+}
+
+// retestPeer has a peer reset by the member that serves it.
+func (w *worker) retestPeer(peer vl1.Address) {
+	s := w.root.sessions.get(peer)
+	if member, ok := w.elsewhere(peer, s); ok {
+		w.notifyAbout(member, kindRetest, peerFamily{peer: peer})
+	} else if s != nil && w.isClient(s) {
+		w.request(request{kind: kindRetest, s: s})
 	}
 }
 

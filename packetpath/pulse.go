@@ -53,7 +53,7 @@ func (w *worker) watchPulse(c *checks, s *session) {
 	}
 }
 
-func (w *worker) checkPulse(c *checks, b *roamBook, e check) {
+func (w *worker) checkPulse(c *checks, e check) {
 	s := e.s
 	s.marks.set(markWatched, false)
 	if !w.testsPaths() {
@@ -68,7 +68,7 @@ func (w *worker) checkPulse(c *checks, b *roamBook, e check) {
 		s.pulsed.Store(uint32(at.answered.Load()))
 	default:
 		w.doubt(c, s, at)
-		w.noteMovedAway(b, s, at)
+		c.add(movedWithin, check{s: s, stopped: at})
 		return
 	}
 	w.watchPulse(c, s)

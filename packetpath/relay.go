@@ -265,7 +265,7 @@ type LinkSender interface {
 //	upstream   see [Upstream.FromMember]
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (doubt.go)
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
-//	retest     peer 5 | family: a partner of your peer has lost a family, or has restarted; reset your peer
+//	retest     peer 5 | family: a partner of your peer, or another root, has lost a path; reset your peer
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2

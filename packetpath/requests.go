@@ -2,14 +2,11 @@ package packetpath
 
 // request is work for the maintenance loop, which owns the resets and the checks of paths. Other members and the failover ask for it.
 type request struct {
-	kind byte // kindKnock, kindRetest, kindCheck or kindLostPaths
+	kind byte // kindKnock, kindRetest or kindCheck
 	s    *session
 	v6   bool
 	at   *path // for a knock or a check; nil: the maintenance loop chooses
 }
-
-// kindLostPaths reports that the direct paths to a client may be dead. It is the only request that is no message between members.
-const kindLostPaths byte = 255
 
 // request queues work, or drops it if too much is waiting. Whoever needs it asks again.
 func (w *worker) request(q request) {
@@ -32,8 +29,6 @@ func (w *worker) handleRequest(book *rttBook, q request) {
 		} else {
 			w.doubt(&book.checks, s, q.at)
 		}
-	case kindLostPaths:
-		w.retestPartners(book.roams, s)
 	case kindRetest:
 		w.retest(book.roams, s)
 	case kindKnock:

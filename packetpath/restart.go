@@ -6,8 +6,9 @@ package packetpath
 // The client does not say that it has restarted. But it sends a HELLO at once, and otherwise only every 225 s. If that HELLO goes to
 // another member, the one that has the partners sees the pulse stop, and the log name the other.
 const (
-	helloEvery = 224_000 // ms between two HELLOs of a client with a pulse, at least
-	sameHello  = 1_000   // ms within which one HELLO arrives from all sockets
+	helloEvery  = 224_000 // ms between two HELLOs of a client with a pulse, at least
+	sameHello   = 1_000   // ms within which one HELLO arrives from all sockets
+	movedWithin = 1_000   // ms after a pulse was overdue, in which the log shows where the client has gone
 )
 
 // noteHello handles a direct HELLO, before it is answered.
@@ -16,7 +17,7 @@ func (w *worker) noteHello(s *session) {
 		return
 	}
 	if since := w.now - s.lastHello(); since >= sameHello && since < helloEvery && w.testsPaths() {
-		w.request(request{kind: kindLostPaths, s: s})
+		w.retestPartners(s)
 	}
 }
 
@@ -31,10 +32,10 @@ func (s *session) lastHello() (last int64) {
 }
 
 // noteMovedAway handles a pulse that has stopped. If another member has the client now, and nobody sent it there, it may have restarted.
-func (w *worker) noteMovedAway(b *roamBook, s *session, at *path) {
+func (w *worker) noteMovedAway(s *session, at *path) {
 	member := w.memberOf(s.id.Address, !at.addr.Addr().Is4())
 	if member != 0 && member != w.root.member && !s.leaves(at, w.now) {
 		w.sendPartners(member, s)
-		w.retestPartners(b, s)
+		w.retestPartners(s)
 	}
 }

@@ -123,6 +123,8 @@ const (
 	markHurried                    // its NAT had closed between two keep-alives, when it was last invited
 	markPulseV6                    // the family of its last pulse
 	markBrisk                      // it has a pulse, and not that of lowBandwidthMode
+	markSlowed                     // it was told a long round trip, while this member stepped back
+	markCorrected                  // it has been told the true one since
 	markWatched                    // a check waits for its next pulse
 )
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 const (
@@ -21,6 +22,7 @@ const (
 type surroundings struct {
 	roots     []OtherRoot
 	via       origin           // where another root relays; invalid: nowhere
+	viaRoot   vl1.Address      // that root
 	silent    []table.MemberID // up in the log, but not heard
 	lost      []table.MemberID // those that have been silent for long
 	stepsBack bool             // clients should prefer any other way, see takeover.go
@@ -52,7 +54,7 @@ func (w *worker) lookAround(l *lookout, hasClients bool) (alarm bool) {
 		next.roots = append(next.roots, o.OtherRoot)
 	}
 	if o := l.roots.nearest(w.around.via); o != nil {
-		next.via = o.to
+		next.via, next.viaRoot = o.to, o.Root
 	}
 	inMinority := w.listenToMembers(l)
 	next.stepsBack = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil

@@ -77,7 +77,7 @@ func (w *worker) noticeConnection(s *session, at, before *path) {
 	}
 	w.request(request{kind: kindKnock, s: s, at: at})
 	if before != nil && !before.tcp {
-		w.request(request{kind: kindLostPaths, s: s})
+		w.retestPartners(s)
 	}
 }
 
