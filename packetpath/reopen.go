@@ -14,19 +14,33 @@ const (
 	hurriedPause = 4_000     // ms, so one with each visit of the maintenance loop
 )
 
-// reopenNAT asks a client of this member that has stopped answering to send something.
+// reopenNAT asks a client of this member to send something, if it has stopped answering, or has no path here although the log says so.
 func (w *worker) reopenNAT(s *session) {
+	if w.root.fenced.Load() || w.around.stepsBack || s.invited.since(w.now) < reopenEvery {
+		return
+	}
 	at := s.workingPath(w.now)
-	if at == nil || !at.unanswered() || at.tcp || w.now-at.heard.Load() > reopenFor || s.invited.since(w.now) < reopenEvery {
-		return
+	var invited bool
+	switch {
+	case at == nil:
+		invited = w.now-s.heard.Load() <= reopenFor && w.inviteWithoutPath(s)
+	case at.unanswered() && !at.tcp && w.now-at.heard.Load() <= reopenFor && !s.leaves(at, w.now):
+		v6 := !at.addr.Addr().Is4()
+		invited = w.attachedHere(s, v6) && w.invite(s.id.Address, &s.key, v6, w.root.arrivedBy(at))
 	}
-	v6 := !at.addr.Addr().Is4()
-	if w.root.fenced.Load() || w.around.stepsBack || !w.attachedHere(s, v6) || s.leaves(at, w.now) {
-		return
-	}
-	if w.invite(s.id.Address, &s.key, v6, w.root.arrivedBy(at)) {
+	if invited {
 		s.noteInvited(w.now)
 	}
+}
+
+// inviteWithoutPath invites a client in a family that is attached here, as after the end of its TCP connection.
+func (w *worker) inviteWithoutPath(s *session) bool {
+	for _, v6 := range [2]bool{false, true} {
+		if w.attachedHere(s, v6) && w.invite(s.id.Address, &s.key, v6, 0) {
+			return true
+		}
+	}
+	return false
 }
 
 // invite asks a peer through another root to send an ECHO to this member, and reports whether it could.
