@@ -137,7 +137,7 @@ func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
 		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
 	default:
 		if other := live(s.family(!v6), w.now); other != nil {
-			w.knock(b, s, other)
+			w.knockIfAnswered(b, s, other)
 		}
 	}
 	w.retestPartners(s)

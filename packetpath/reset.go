@@ -100,14 +100,19 @@ func (w *worker) knockIfAnswered(b *roamBook, s *session, at *path) {
 	if r == nil {
 		return
 	}
-	r.on, r.bothFamilies, r.step = at, true, resetAsking
-	r.triesLeft, r.beganMs = resetTries, w.now
-	w.askBeforeReset(r)
+	r.on, r.bothFamilies = at, true
+	w.beginAsking(r, at)
 }
 
-func (w *worker) askBeforeReset(r *pathReset) {
+func (w *worker) beginAsking(r *pathReset, at *path) {
+	r.wantsReset, r.wantsRetest, r.step = false, false, resetAsking
+	r.triesLeft, r.beganMs = resetTries, w.now
+	w.askBeforeReset(r, at)
+}
+
+func (w *worker) askBeforeReset(r *pathReset, at *path) {
 	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
-	w.echoAsRelayed(r.s, r.on)
+	w.echoAsRelayed(r.s, at)
 }
 
 // adopt returns the path of the session with the origin of at, which may be the path of a standby. A new one is not confirmed.
@@ -147,8 +152,10 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 	if at == nil || at.tcp && r.on == nil || w.root.fenced.Load() || r.s.leaves(at, w.now) {
 		return true
 	}
-	switch {
-	case r.allowed(w.now), r.step == resetAsking && at.proved.Load() >= r.beganMs:
+	switch allowed := r.allowed(w.now); {
+	case allowed && !r.wantsReset: // the cause of a retest may be that this member receives nothing
+		w.beginAsking(r, at)
+	case allowed, r.step == resetAsking && at.proved.Load() >= r.beganMs:
 		w.beginReset(r, at)
 	case r.step != resetIdle && w.now-r.sentMs >= resetRetry:
 		w.repeatReset(r, at)
@@ -165,7 +172,7 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 func (w *worker) repeatReset(r *pathReset, at *path) {
 	switch {
 	case r.step == resetAsking && r.triesLeft > 0:
-		w.askBeforeReset(r)
+		w.askBeforeReset(r, at)
 		return
 	case r.step == resetAsking:
 		at.missed.Store(max(at.missed.Load(), doubtAfter))

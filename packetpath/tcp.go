@@ -69,14 +69,16 @@ func (w *worker) helloOverTCP(a vl1.Address, from origin) {
 	w.sendHello(from, s)
 }
 
-// noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and with each new
-// connection the other roots must learn another port. A reset does both. before is the path that relays used until now, or nil.
+// noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and the other roots
+// must learn another endpoint with each new connection, and when UDP is back. A reset does both. before is the path that relays used until
+// now, or nil.
 func (w *worker) noticeConnection(s *session, at, before *path) {
-	if !at.tcp || !w.testsPaths() || !w.isClient(s) {
+	usedTCP := before != nil && before.tcp
+	if !at.tcp && !usedTCP || !w.testsPaths() || !w.isClient(s) {
 		return
 	}
 	w.request(request{kind: kindKnock, s: s, at: at})
-	if before != nil && !before.tcp {
+	if before != nil && !usedTCP {
 		w.retestPartners(s)
 	}
 }
