@@ -106,6 +106,11 @@ const (
 	KindDocument    Kind = 39
 	KindTokenTerms  Kind = 40 // a [TokenCreate] with terms
 	KindClusterJoin Kind = 41
+
+	// The following kinds need feature level 5.
+
+	KindRecords        Kind = 42
+	KindRestoreRecords Kind = 43
 )
 
 // kinds has, for each kind, the name for logs and metrics and a constructor. Commands that are not pointers have no constructor: the
@@ -160,6 +165,9 @@ var kinds = [...]struct {
 	KindDocument:    {"document", func() Command { return new(SetDocument) }},
 	KindTokenTerms:  {"token_create", func() Command { return new(TokenCreate) }},
 	KindClusterJoin: {"cluster_join", func() Command { return new(ClusterJoin) }},
+
+	KindRecords:        {"records", func() Command { return new(SetRecords) }},
+	KindRestoreRecords: {"restore_records", func() Command { return new(RestoreRecords) }},
 }
 
 // String returns the name of the kind for logs and metrics.

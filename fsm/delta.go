@@ -9,11 +9,12 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 )
 
 // Delta is what one log entry has changed in the parts of the state that cannot come back by themselves: networks, access, settings,
-// planet, documents and the audit log. An archive and the deltas after it give the state of any later moment. Unlike a log entry, a delta
+// planet, records and the audit log. An archive and the deltas after it give the state of any later moment. Unlike a log entry, a delta
 // does not depend on the peers.
 type Delta struct {
 	Index         uint64
@@ -22,7 +23,8 @@ type Delta struct {
 	// Routine is true if no person has made the change: devices have begun or ceased to wait, or revocations have expired.
 	Routine bool
 
-	body []byte
+	hasRecords bool // the body begins with changes of records
+	body       []byte
 }
 
 // Mark identifies the parts of a state that deltas change.
@@ -31,7 +33,11 @@ type Mark [8]byte
 // ErrDeltaMissing is returned for a delta that was made from another state.
 var ErrDeltaMissing = errors.New("an earlier change is missing")
 
-const deltaVersionByte = 1
+// The versions of a delta. The previous release reads only the first.
+const (
+	deltaPlain       = 1
+	deltaWithRecords = 2
+)
 
 // Mark returns the mark of the state.
 func (s *State) Mark() Mark {
@@ -48,6 +54,7 @@ func (s *State) appendDecisions(w *wire) {
 	s.planet(w)
 	w.documents(&s.Documents, 0)
 	s.Offsets.wire(w)
+	w.b = s.appendRecordsVersion(w.b)
 }
 
 func (s *State) decisions() []byte {
@@ -75,6 +82,7 @@ func (s *State) DeltaTo(next *State) Delta {
 	if !slices.Equal(s.Documents, next.Documents) {
 		c.documents = &next.Documents
 	}
+	c.records = s.storedRecords().ChangesTo(next.storedRecords())
 	c.auditFrom, c.auditTo = network.Overlap(s.Audit.Records, next.Audit.Records)
 	c.audit = next.Audit.Records[c.auditTo-c.auditFrom:]
 	for _, d := range networks.Devices {
@@ -84,9 +92,10 @@ func (s *State) DeltaTo(next *State) Delta {
 		}
 	}
 	w := wire{put: true}
-	c.wire(&w)
+	c.wire(&w, len(c.records) > 0)
 	return Delta{
-		Index: next.Index, Time: next.Time, Before: s.Mark(), After: next.Mark(), Routine: bytes.Equal(s.decisions(), next.decisions()), body: w.b,
+		Index: next.Index, Time: next.Time, Before: s.Mark(), After: next.Mark(), Routine: bytes.Equal(s.decisions(), next.decisions()),
+		hasRecords: len(c.records) > 0, body: w.b,
 	}
 }
 
@@ -117,14 +126,18 @@ type deltaBody struct {
 	history            []SettingChange // only with settings
 	planet             *State          // nothing but its planet
 	documents          *[]Document
-	auditFrom, auditTo int // the old records that stay
+	records            []record.Record // changes
+	auditFrom, auditTo int             // the old records that stay
 	audit              []AuditRecord
 	// peers are where the authorized devices among the changed ones were. A restored cluster cannot call devices that it does not know.
 	peers    []table.Record
 	networks []byte
 }
 
-func (c *deltaBody) wire(w *wire) {
+func (c *deltaBody) wire(w *wire, hasRecords bool) {
+	if hasRecords {
+		w.recordChanges(&c.records)
+	}
 	c.offsets.wire(w)
 	c.mode.wire(w)
 	list(w, 4, &c.rules, 0, 2*MaxAccessRules, func(r *AccessRule) { r.wire(w) })
@@ -162,9 +175,15 @@ func ReadDeltas(b []byte) (all []Delta, err error) {
 }
 
 func (d *Delta) wire(w *wire) {
-	version, size := byte(deltaVersionByte), len(d.body)
-	if num(w, 1, &version); version != deltaVersionByte {
+	version, size := byte(deltaPlain), len(d.body)
+	if d.hasRecords {
+		version = deltaWithRecords
+	}
+	if num(w, 1, &version); version != deltaPlain && version != deltaWithRecords {
 		w.refuse(fmt.Errorf("change of version %d: %w", version, ErrTooNew))
+	}
+	if !w.put {
+		d.hasRecords = version == deltaWithRecords
 	}
 	num(w, 8, &d.Index)
 	w.time(&d.Time)
@@ -187,7 +206,7 @@ func (f *FSM) Advance(d *Delta) error {
 	}
 	var c deltaBody
 	w := wire{b: d.body}
-	c.wire(&w)
+	c.wire(&w, d.hasRecords)
 	if err := w.end(); err != nil {
 		return err
 	}
@@ -208,6 +227,7 @@ func (f *FSM) Advance(d *Delta) error {
 }
 
 func (c *deltaBody) applyTo(s *State) (err error) {
+	before := *s
 	s.Offsets = c.offsets
 	if c.mode != s.Access.Mode || len(c.rules) > 0 {
 		if s.Access, err = s.Access.with(&SetAccess{SetMode: true, Mode: c.mode, Rules: c.rules}, maxTime); err != nil {
@@ -230,6 +250,12 @@ func (c *deltaBody) applyTo(s *State) (err error) {
 	nets := network.NewWriter(s.Networks)
 	err = nets.LoadDelta(c.networks)
 	s.Networks = nets.Set()
+	switch {
+	case s.Feature() >= RecordsLevel:
+		s.Records = before.storedRecords().With(c.records...)
+	case c.documents != nil || len(s.Documents) > 0 && !sameNetworks(before.Networks, s.Networks):
+		s.splitDocuments(s.Networks)
+	}
 	return err
 }
 
@@ -261,15 +287,22 @@ func (s *State) putPeers(all []table.Record) error {
 }
 
 // KeepFrom gives the state of a past moment what must not go back, from a later state of the same cluster: the planet, because clients
-// refuse an older one; the time of certificates, for the same reason; the documents; and the index. It is for a state machine without a log.
+// refuse an older one; the time of certificates, for the same reason; the records, as far as their networks exist; and the index. It is
+// for a state machine without a log. [FSM.Amend] then takes back the records that should go back.
 func (f *FSM) KeepFrom(later *State) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.st.Planet, f.st.Documents, f.st.Index = later.Planet, later.Documents, max(f.st.Index, later.Index)
-	if later.Feature() > f.st.Feature() { // documents need it
-		const key = "feature_level"
-		f.st.Settings, _ = f.st.Settings.With(key, later.Settings.ExplicitValue(key)) // the log has taken that value
+	if later.Feature() > f.st.Feature() { // the records need it
+		f.st.Settings, _ = f.st.Settings.With(levelKey, later.Settings.ExplicitValue(levelKey)) // the log has taken that value
 	}
+	f.st.Records = later.Records
+	for n := range later.Networks.Networks() {
+		if _, exists := f.st.Networks.Network(n.ID); !exists {
+			f.st.Records = f.st.Records.WithoutNetwork(n.ID)
+		}
+	}
+	f.st.splitDocuments(f.st.Networks)
 	f.st.Offsets.Certificates = max(f.st.Offsets.Certificates, later.Offsets.Certificates)
 	f.publish()
 }

@@ -20,7 +20,7 @@ import (
 func decisions(m *machine) *rapid.Generator[fsm.Command] {
 	return rapid.Custom(func(t *rapid.T) fsm.Command {
 		device := addresses().Draw(t, "device")
-		switch rapid.IntRange(0, 11).Draw(t, "decision") {
+		switch rapid.IntRange(0, 14).Draw(t, "decision") {
 		case 0, 1:
 			return authorize(device)
 		case 2:
@@ -39,6 +39,10 @@ func decisions(m *machine) *rapid.Generator[fsm.Command] {
 			return &fsm.Audit{Records: []fsm.AuditRecord{{Time: m.now, By: "ann", What: device.String()}}}
 		case 7:
 			return m.View().State().ReplaceDocument(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "name"), rapid.StringN(0, 1, 4).Draw(t, "text"))
+		case 8, 9:
+			return changeOf(m, randomRecords().Draw(t, "record"))
+		case 10:
+			return finalize
 		}
 		return commands().Draw(t, "other")
 	})
@@ -81,6 +85,7 @@ func TestDeltasLeadToTheSameDecisions(t *testing.T) {
 			want, got := m.View().State(), follower.View().State()
 			if !bytes.Equal(got.Networks.AppendHash(nil), want.Networks.AppendHash(nil)) || !got.Access.Equal(&want.Access) ||
 				!slices.Equal(got.Documents, want.Documents) || !slices.Equal(got.Audit.Records, want.Audit.Records) ||
+				got.Records.Version() != want.Records.Version() ||
 				!reflect.DeepEqual(got.Settings, want.Settings) || !reflect.DeepEqual(got.Planet, want.Planet) {
 				rt.Fatalf("the states differ at index %d", want.Index)
 			}

@@ -2,14 +2,16 @@ package fsm
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/rootd/rootd/fsm/record"
 )
 
-// Document is a named text that all members have, such as the schedule of backups. The log does not interpret it. Unlike a setting it may
-// be long, and a [Restore] leaves it as it is.
+// Document is a named text in the log. Feature level 4 keeps its records in documents: see records_documents.go.
+//
+// Deprecated: use [State.Records]. From [RecordsLevel] on, a document that held records is made from them when it is read.
 type Document struct{ Name, Text string }
 
 const (
@@ -20,23 +22,31 @@ const (
 )
 
 // ErrDocumentChanged is returned for a [SetDocument] that was decided for another text than the log has.
-var ErrDocumentChanged = errors.New("another change came between")
+//
+// Deprecated: use [record.ErrChanged], which is the same.
+var ErrDocumentChanged = record.ErrChanged
 
 // SetDocument replaces a document, unless another change came first. An empty text removes it.
+//
+// Deprecated: use [State.ChangeRecords].
 type SetDocument struct {
 	Document
 	Replaces [sha256.Size]byte // SHA-256 of the present text
 }
 
 // Document returns the text of a document, or "".
+//
+// Deprecated: use [State.Records].
 func (s *State) Document(name string) string {
 	if i, ok := findDocument(s.Documents, name); ok {
 		return s.Documents[i].Text
 	}
-	return ""
+	return record.Join(name, s.storedRecords(), creationTimes(s.Networks))
 }
 
 // ReplaceDocument returns the command that replaces a document of this state.
+//
+// Deprecated: use [State.ChangeRecords].
 func (s *State) ReplaceDocument(name, text string) *SetDocument {
 	return &SetDocument{Document{name, text}, sha256.Sum256([]byte(s.Document(name)))}
 }
@@ -60,9 +70,10 @@ func (d *Document) wire(w *wire) {
 }
 
 func (c *SetDocument) apply(f *FSM) error {
-	switch present := f.st.Document(c.Name); {
+	present := f.current().Document(c.Name)
+	switch {
 	case sha256.Sum256([]byte(present)) != c.Replaces: // also if the texts are equal: two members may have counted the same step
-		return ErrDocumentChanged
+		return record.ErrChanged
 	case present == c.Text:
 		return nil
 	}
@@ -70,7 +81,11 @@ func (c *SetDocument) apply(f *FSM) error {
 	if len(all) == maxDocuments {
 		return fmt.Errorf("the log holds %d documents, and no more", maxDocuments)
 	}
-	if at, _ := findDocument(all, c.Name); c.Text != "" {
+	if err := f.st.replaceRecordsOf(c.Name, present, c.Text, f.nets.Set()); err != nil {
+		return err
+	}
+	onlyRecords := f.st.Feature() >= RecordsLevel && record.IsDocument(c.Name)
+	if at, _ := findDocument(all, c.Name); c.Text != "" && !onlyRecords {
 		all = slices.Insert(all, at, c.Document)
 	}
 	f.st.Documents = all

@@ -8,12 +8,22 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// Each member judges whether clients reach its endpoints, and notes those that they do not. The notes are a [Document], so members of the
-// previous release keep them without reading them. Each line is one note: member ID, endpoint, verdict, time in ms since 1970.
-const endpointsDocument = "endpoints"
+// Each member judges whether clients reach its endpoints, and notes those that they do not. The notes are one record, which members of the
+// previous release keep without reading it. Each line is one note: member ID, endpoint, verdict, time in ms since 1970.
+
+// EndpointNotes is the collection of that record.
+const EndpointNotes = "endpoints"
+
+func (s *State) endpointNotes() string {
+	if r := s.Records.Get(EndpointNotes, ""); r != nil {
+		return r.Value
+	}
+	return ""
+}
 
 // Verdict is what a member has found out about one of its endpoints. The words are part of the log format.
 type Verdict string
@@ -58,7 +68,7 @@ func parseEndpointNote(line string) (EndpointNote, bool) {
 
 // EndpointNote returns the note on an endpoint of a member. Without a note, the verdict is [EndpointOpen]. It allocates nothing.
 func (s *State) EndpointNote(id table.MemberID, endpoint netip.AddrPort) EndpointNote {
-	for line := range strings.Lines(s.Document(endpointsDocument)) {
+	for line := range strings.Lines(s.endpointNotes()) {
 		n, ok := parseEndpointNote(line)
 		if ok && n.Member == id && n.Endpoint == endpoint {
 			return n
@@ -67,10 +77,10 @@ func (s *State) EndpointNote(id table.MemberID, endpoint netip.AddrPort) Endpoin
 	return EndpointNote{Member: id, Endpoint: endpoint}
 }
 
-// NoteEndpoints returns the command that replaces the notes of a member, or nil if the log has them. It drops those of removed members.
-func (s *State) NoteEndpoints(id table.MemberID, notes []EndpointNote) *SetDocument {
+// NoteEndpoints returns the edit that replaces the notes of a member, or nil if the log has them. It drops those of removed members.
+func (s *State) NoteEndpoints(id table.MemberID, notes []EndpointNote) *record.Edit {
 	var lines []string
-	present := s.Document(endpointsDocument)
+	present := s.endpointNotes()
 	for line := range strings.Lines(present) {
 		n, _ := parseEndpointNote(line)
 		_, isMember := s.Member(n.Member)
@@ -86,7 +96,10 @@ func (s *State) NoteEndpoints(id table.MemberID, notes []EndpointNote) *SetDocum
 	if text == present {
 		return nil
 	}
-	return s.ReplaceDocument(endpointsDocument, text)
+	return &record.Edit{
+		Conditions: []record.Condition{{Collection: EndpointNotes, Version: s.Records.Get(EndpointNotes, "").Version()}},
+		Changes:    []record.Record{{Collection: EndpointNotes, Value: text}},
+	}
 }
 
 // Unreached returns the endpoints of a member that clients cannot reach, one bit each. The member's own verdict counts first, and the

@@ -30,7 +30,7 @@ func noteEndpoints(s *fsm.State, m *fsm.Member, verdict fsm.Verdict, endpoints i
 		notes = append(notes, fsm.EndpointNote{Endpoint: e, Verdict: verdict})
 	}
 	if c := s.NoteEndpoints(m.ID, notes); c != nil {
-		s.Documents = []fsm.Document{c.Document}
+		s.Records = s.Records.With(c.Changes...)
 	}
 }
 

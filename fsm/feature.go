@@ -18,6 +18,8 @@ var ErrFeature = errors.New("feature level")
 // a new setting ([SettingKey]) and a new field of a network or a device. Other values that older software cannot read need a new kind.
 func (k Kind) Level() uint16 {
 	switch {
+	case k >= KindRecords && k <= KindRestoreRecords:
+		return RecordsLevel
 	case k >= KindRequest && k <= KindClusterJoin:
 		return 4
 	case k >= KindNetwork && k <= KindAccess:
@@ -100,6 +102,8 @@ func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 // return to it.
 func (s *State) format() uint16 {
 	switch {
+	case s.storedRecords().Len() > 0:
+		return recordsVersion
 	case !s.requests.empty() || s.Offsets != Offsets{} || s.OperationPlan != "" || len(s.Documents) > 0 || s.hasTokenTerms():
 		return requestsVersion
 	case s.Networks.Empty() && len(s.Audit.Records) == 0 && s.Access.Empty():

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 )
 
 // Feed delivers the state after each entry that has changed what a [Delta] carries. It never makes the log wait: if its reader falls too
@@ -27,13 +28,17 @@ type deltaVersion struct {
 	planet        *Planet
 	settings      *KeyValue
 	documents     *Document
+	records       *record.Set
 	mode          AccessMode
 	access, audit sum
 	offsets       Offsets
 }
 
 func (s *State) deltaVersion() deltaVersion {
-	return deltaVersion{s.Networks, s.Planet, first(s.Settings.explicit), first(s.Documents), s.Access.Mode, s.Access.sum, s.Audit.sum, s.Offsets}
+	return deltaVersion{
+		s.Networks, s.Planet, first(s.Settings.explicit), first(s.Documents), s.storedRecords(),
+		s.Access.Mode, s.Access.sum, s.Audit.sum, s.Offsets,
+	}
 }
 
 // first identifies a list that is replaced with each change.

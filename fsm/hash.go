@@ -32,7 +32,9 @@ func (h Hash) String() string { return hex.EncodeToString(h[:]) }
 //	17  access mode (1), sum over the rules (16)
 //
 // Once the log has had a [Request], the digit is 6, and the memory of requests follows: see [requests.appendHash]. It is also 6
-// once a time was corrected, or while there is a plan of an operation, a document or a token with terms. The [Offsets] and these come last.
+// once a time was corrected, or while there is a plan of an operation, a document or a token with terms. The [Offsets] and these follow.
+//
+// With records the digit is 7, and their number (8) and [record.Set.Version] (16) come last.
 func (s *State) Hash() Hash {
 	b := append([]byte("rootd state "), '0'+byte(s.format()))
 	b = s.sum.append(b)
@@ -58,7 +60,7 @@ func (s *State) Hash() Hash {
 	s.writePlan(&w)
 	s.writeDocuments(&w)
 	s.writeTokenTerms(&w)
-	return sha256.Sum256(w.b)
+	return sha256.Sum256(s.appendRecordsVersion(w.b))
 }
 
 // sum is the hash of a set of records: the sum of their hashes, modulo 2^64 in both lanes. It does not depend on the order. It

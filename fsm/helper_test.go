@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/transport/vl1"
@@ -377,6 +378,11 @@ func examples() []fsm.Command {
 		&fsm.SetDocument{Document: fsm.Document{Name: "backup", Text: "{}"}, Replaces: [32]byte{1}},
 		&fsm.TokenCreate{ID: fsm.TokenID{7}, SecretHash: [32]byte{8}, Expires: began, Terms: fsm.TokenTerms{MoreUses: 4}},
 		&fsm.ClusterJoin{Token: fsm.TokenID{7}, KeyHash: fsm.KeyHash{2}},
+		&fsm.SetRecords{Edit: record.Edit{
+			Conditions: []record.Condition{{Collection: "a", Key: "k", Version: record.Version{1, 2}}, {Collection: "b", Whole: true}},
+			Changes:    []record.Record{{Collection: "a", Key: "k", Network: 7, Value: "{}"}, {Collection: "b"}},
+		}},
+		&fsm.RestoreRecords{ID: fsm.RestoreID{1}, Edit: record.Edit{Changes: []record.Record{{Collection: "a", Value: "1"}}}},
 	}
 }
 

@@ -42,8 +42,15 @@ func networkWire(w *wire, c network.Command) {
 	}
 }
 
-func (c *Network) apply(f *FSM) error { return f.nets.Network(f.at, f.st.Time, &c.Change) }
-func (c Devices) apply(f *FSM) error  { return f.nets.Devices(f.at, f.st.Time, c.DeviceChanges) }
+func (c *Network) apply(f *FSM) error {
+	err := f.nets.Network(f.at, f.st.Time, &c.Change)
+	if err == nil && c.Op != network.NetworkSet {
+		f.networkChanged(c.To.ID)
+	}
+	return err
+}
+
+func (c Devices) apply(f *FSM) error { return f.nets.Devices(f.at, f.st.Time, c.DeviceChanges) }
 
 func (c Asked) apply(f *FSM) error {
 	f.nets.Asked(f.at, f.st.Time, c.AskedDevices)

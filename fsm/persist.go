@@ -22,7 +22,8 @@ import (
 //
 //	offset size
 //	0      8    "rootdfsm"
-//	8      2    version of the format: 6 with requests or a corrected time, 5 with virtual networks, an audit log or access rules, else 4
+//	8      2    version of the format: 7 with records, 6 with requests or a corrected time, 5 with virtual networks, an audit log or
+//	            access rules, else 4
 //	10     8    index of the last entry applied
 //	18     8    number of peers
 //	26     4    CRC-32C of all bytes before it
@@ -46,6 +47,7 @@ import (
 //	'C'  at most once  the [Offsets]
 //	'O'  at most once  the plan of the latest operation
 //	'D'  at most once  the documents
+//	'K'  any number    whole records of package record: see [wire.recordChange]
 //	'T'  at most once  the terms of tokens
 //	'P'  any number    1 to 8192 peers, in any order: see recordSize
 //	'E'  last, once    number of peers (8) and state hash (32); they must match the blocks before
@@ -55,6 +57,7 @@ const (
 	snapshotVersion = 4
 	networksVersion = 5 // with virtual networks, an audit log or access rules; their feature level ensures that all members can read it
 	requestsVersion = 6 // with the memory of requests
+	recordsVersion  = 7 // with records
 
 	blockMeta     = 'M'
 	blockPeers    = 'P'
@@ -66,6 +69,7 @@ const (
 	blockOffsets  = 'C'
 	blockPlan     = 'O'
 	blockDocs     = 'D'
+	blockTable    = 'K'
 	blockTerms    = 'T'
 	blockEnd      = 'E'
 
@@ -160,6 +164,7 @@ func (s *Frozen) Write(w io.Writer) error {
 	out.write(blockOffsets, st.Offsets.write)
 	out.write(blockPlan, st.writePlan)
 	out.write(blockDocs, st.writeDocuments)
+	st.writeRecords(out)
 	out.write(blockTerms, st.writeTokenTerms)
 	n := 0
 	s.peers.Range(func(r *table.Record) bool {
@@ -584,7 +589,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 		return 0, fmt.Errorf("%w: checksum of the header does not match", ErrDamaged)
 	}
 	switch sr.version = binary.BigEndian.Uint16(b[8:]); {
-	case sr.version > requestsVersion:
+	case sr.version > recordsVersion:
 		return 0, fmt.Errorf("snapshot of version %d: %w", sr.version, ErrTooNew)
 	case sr.version < snapshotVersion:
 		return 0, fmt.Errorf("%w: snapshot of version %d, from before the first release", ErrMalformed, sr.version)
@@ -602,6 +607,7 @@ var maxBlock = map[byte]int{
 	blockMeta: maxMeta, blockRTTs: blockRecords * rttSize, blockNets: maxNetsBlock, blockAudit: maxAuditBlock,
 	blockAccess: maxAccessBlock, blockRequests: maxRequestsBlock, blockPeers: blockRecords * recordSize, blockEnd: endSize,
 	blockOffsets: offsetsSize, blockPlan: 2 + MaxOperationPlan, blockDocs: maxDocumentsBlock, blockTerms: maxTermsBlock,
+	blockTable: maxRecordsBlock,
 }
 
 // block is a block as it was read. Its method payload verifies the checksum.
@@ -697,12 +703,15 @@ func (sr *snapshotReader) body(s *State, peers func(block) error) error {
 			err = s.readPlan(b)
 		case blockDocs:
 			err = s.readDocuments(b)
+		case blockTable:
+			err = s.readRecords(b)
 		case blockTerms:
 			err = s.readTokenTerms(b)
 		case blockEnd:
 			if sr.nets != nil {
 				s.Networks = sr.nets.Set()
 			}
+			s.splitDocuments(s.Networks)
 			sr.end = b
 			return nil
 		}

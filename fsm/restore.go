@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -59,6 +60,8 @@ const (
 	MaxRestoreRecords = 800     // the largest number of peers in one part
 	MaxRestoreData    = 120_000 // the largest number of bytes in one part with networks
 
+	levelKey = "feature_level" // this setting keeps its value in the running cluster
+
 	maxRestoreParts = 1 << 20
 	restoreTimeout  = 60_000 // how long a restore may pause before it is aborted, in ms of log time
 )
@@ -79,7 +82,8 @@ type staged struct {
 	nets    *network.Set // nil: incomplete, or there are none
 	readmit bool
 
-	access *Access // nil: stays as it is
+	access  *Access      // nil: stays as it is
+	records *record.Edit // nil: they stay as they are
 }
 
 func (*Restore) Kind() Kind         { return KindRestore }
@@ -124,9 +128,8 @@ func (f *FSM) restoreBegin(c *Restore) error {
 		return err
 	}
 	next := DefaultSettings()
-	const level = "feature_level" // keeps its value in the running cluster
-	all := slices.DeleteFunc(slices.Clone(c.Settings), func(kv KeyValue) bool { return kv.Key == level })
-	all = append(all, KeyValue{level, f.st.Settings.ExplicitValue(level)})
+	all := slices.DeleteFunc(slices.Clone(c.Settings), func(kv KeyValue) bool { return kv.Key == levelKey })
+	all = append(all, KeyValue{levelKey, f.st.Settings.ExplicitValue(levelKey)})
 	for _, kv := range all {
 		if next, err = next.With(kv.Key, kv.Value); err != nil {
 			return err
@@ -178,11 +181,15 @@ func (f *FSM) restoreEnd(c *Restore) error {
 		f.dropStaged()
 		return fmt.Errorf("%w: %d peers with sum %x have arrived, %d with sum %x were sent", ErrRestoring, s.count, got, c.Peers, c.Sum)
 	}
+	if err := f.checkStagedRecords(); err != nil {
+		return err
+	}
 	if s.parts > 0 {
 		if err := f.replaceNetworks(); err != nil {
 			return err
 		}
 	}
+	s.settings = s.settings.withLevelOf(&f.st)
 	// The old table is not closed, because readers may still use it.
 	f.st.peers, f.st.sum, f.st.Peers, f.st.Settings = s.peers, s.sum, int(c.Peers), s.settings
 	if s.access != nil {
@@ -192,7 +199,19 @@ func (f *FSM) restoreEnd(c *Restore) error {
 	return nil
 }
 
+// withLevelOf returns the settings with the feature level of a state that stores records. An upgrade may be finalized during a restore.
+func (s Settings) withLevelOf(state *State) Settings {
+	if state.Feature() >= RecordsLevel {
+		s, _ = s.With(levelKey, state.Settings.ExplicitValue(levelKey)) // the log has taken that value
+	}
+	return s
+}
+
 func (f *FSM) restored() {
+	if e := f.staged.records; e != nil {
+		f.st.Records = f.st.Records.With(e.Changes...)
+	}
+	f.st.splitDocuments(f.nets.Set())
 	f.st.Cluster.Restored = f.st.Time
 	f.staged = nil
 	f.restoredAt.Store(f.at)
@@ -231,6 +250,9 @@ func (c *RestoreNetworks) apply(f *FSM) error {
 	}
 	if s.readmit = c.Readmit; s.peers != nil {
 		return nil // the networks take effect together with the peers
+	}
+	if err := f.checkStagedRecords(); err != nil {
+		return err
 	}
 	if err := f.replaceNetworks(); err != nil {
 		return err

@@ -302,10 +302,14 @@ func (f *FSM) set(kvs []KeyValue) error {
 	if err == nil {
 		err = f.st.checkRaise(&next)
 	}
-	if err == nil {
-		f.st.Settings = next
+	if err != nil {
+		return err
 	}
-	return err
+	if f.st.Feature() < RecordsLevel && next.FeatureLevel >= RecordsLevel {
+		f.st.dropSplitDocuments()
+	}
+	f.st.Settings = next
+	return nil
 }
 
 func (c *SetMany) apply(f *FSM) error {

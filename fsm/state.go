@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -37,7 +38,8 @@ type State struct {
 	Networks       *network.Set // virtual networks; may be nil or empty
 	Audit          AuditLog     // who changed what
 	Access         Access       // who may use the root
-	Documents      []Document   // ascending by name
+	Records        *record.Set  // invitations, sign-in, tokens, webhooks and more; may be nil
+	Documents      []Document   // of feature level 4, ascending by name
 	Peers          int          // known peers
 	Counters       Counters
 	Voters         Configuration

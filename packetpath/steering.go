@@ -47,7 +47,7 @@ func (r *Root) rulesOf(state *fsm.State) *rules {
 func sameRules(a, b *fsm.State) bool {
 	return sameSlice(a.Members, b.Members) && a.HealthTime == b.HealthTime &&
 		a.Settings.MemberSuspectAfter == b.Settings.MemberSuspectAfter && a.Settings.Steering == b.Settings.Steering &&
-		sameSlice(a.Documents, b.Documents)
+		a.Records.Get(fsm.EndpointNotes, "") == b.Records.Get(fsm.EndpointNotes, "")
 }
 
 func sameSlice[T any](a, b []T) bool {

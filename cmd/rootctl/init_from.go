@@ -235,5 +235,8 @@ func (e *env) printFounding(f *restored) {
 		e.printf("! changes after %s are lost, and with them these are undone:\n", s.Moment)
 		e.printOpenings(s.Openings)
 	}
+	if f.Source != nil {
+		e.printRecordsDiff(f.Source.Records, listedRecords, "-o json lists up to 1,000")
+	}
 	e.printOthers(f.Others)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
@@ -18,13 +19,14 @@ func newSnapshotDiff(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "diff OLD NEW",
 		Short: "Show the differences between two archives",
-		Long: "diff verifies two archives and lists differences in peers, members, settings, planet, secrets, networks and their devices. Peers that differ only in the time when they were last seen are " +
+		Long: "diff verifies two archives and lists differences in peers, members, settings, planet, secrets, networks and their devices, " +
+			"invitations, sign-in, tokens and webhooks. Peers that differ only in the time when they were last seen are " +
 			"counted, not listed. Devices that wait for authorization are not compared. " +
 			"It needs no rootd and no key.",
 		Example: "  rootctl snapshot diff monday.rootd tuesday.rootd\n  rootctl snapshot diff monday.rootd tuesday.rootd --limit 0 -o json",
 		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit) },
 	}
-	c.Flags().IntVar(&limit, "limit", limit, "number of peers, networks and devices to list; 0 lists all")
+	c.Flags().IntVar(&limit, "limit", limit, "number of peers, networks, devices and records to list; 0 lists all")
 	return c
 }
 
@@ -37,6 +39,7 @@ type difference struct {
 	Listed   []peerDifference       `json:"listed"` // at most --limit peers
 	Settings []snapshot.SettingDiff `json:"settings"`
 	Other    []otherDifference      `json:"other"`
+	Records  *admin.RecordsDiff     `json:"records"`
 
 	*admin.NetworksDiff
 }
@@ -96,6 +99,7 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	out.Peers = peerCounts{d.Added, d.Removed, d.Changed, d.Moved, d.SeenOnly, d.Identities, d.Unchanged}
 	out.Settings, out.Other = d.Settings(), otherDifferences(a.Meta(), b.Meta(), d.Old, d.New)
 	out.NetworksDiff = snapshot.CompareNetworks(d.Old.Networks, d.New.Networks, limit)
+	out.Records = records.Compare(d.Old, d.New, limit)
 	return e.print(out, nil, func() { out.print(e) })
 }
 
@@ -194,6 +198,7 @@ func (d *difference) print(e *env) {
 		}
 		t.flush()
 	}
+	e.printRecordsDiff(d.Records, len(d.Records.Listed), "--limit 0 lists all")
 	if len(d.Listed) > 0 {
 		e.printf("\n")
 		for p, row := range rows(e, d.Listed, "PEER", "") {

@@ -35,6 +35,8 @@ func newSnapshotRestore(e *env) *cobra.Command {
 			"archive. Members, tokens, planet and keys are not changed. Clients keep their sessions; a peer that is missing in the archive is known again at its next packet.\n\n" +
 			"Networks get their settings and devices back. Networks that the archive does not have stay as they are. Devices that were authorized after the archive was saved lose their access. Devices that were " +
 			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored: no peers and no settings.\n\n" +
+			"Sign-in rules, webhooks and the upstream go back. Invitations and console roles that were given later are taken away, and none comes back. " +
+			"People who are shut out stay out. The plan names each of these, and what stays although it differs.\n\n" +
 			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
 			"The archive is verified first. Nothing changes until all of it has reached the members, and the cluster serves clients all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
@@ -71,6 +73,8 @@ type restorePlan struct {
 	*admin.Restoration
 	// Networks is what changes in networks, or has changed; nil: the archive has none.
 	Networks *admin.NetworksRestoration `json:"networks,omitzero"`
+	// Records is the same for invitations, sign-in, webhooks and the like; nil: none differ.
+	Records *admin.RecordsDiff `json:"records,omitzero"`
 }
 
 func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions) error {
@@ -108,9 +112,14 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
 		return err
 	}
-	if v.Networks > 0 && (o.dryRun || !o.yes) {
-		if plan.Networks, err = e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit}); err != nil {
+	if o.dryRun || !o.yes {
+		preview, err := e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Whole: true})
+		if err != nil {
 			return err
+		}
+		plan.Records, preview.Records = preview.Records, nil
+		if v.Networks > 0 {
+			plan.Networks = preview
 		}
 	}
 	if o.dryRun {
@@ -131,7 +140,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	if err != nil {
 		return err
 	}
-	plan.Done, plan.Networks = true, plan.Restoration.Networks
+	plan.Done, plan.Networks, plan.Records = true, plan.Restoration.Networks, plan.Restoration.Records
 	return e.print(plan, nil, func() {
 		r := plan.Restoration
 		e.fields(
@@ -145,6 +154,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 			e.printRestoredNetworks(r.Networks)
 		}
 		if o.yes {
+			e.printRestoredRecords(plan.Records)
 			e.printOpenings(plan.Openings)
 		}
 		e.printMissing(r.Missing)
@@ -201,6 +211,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 	}
 	if e.output != "json" {
 		e.printRestoredNetworks(plan.Networks)
+		e.printRestoredRecords(plan.Networks.Records)
 	}
 	if !o.dryRun {
 		if !o.yes {
@@ -214,6 +225,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 		}
 		plan.Done = true
 	}
+	plan.Records, plan.Networks.Records = plan.Networks.Records, nil
 	switch {
 	case e.output == "json":
 		return e.printJSON(plan)
@@ -279,6 +291,7 @@ func (e *env) printRestorePlan(p *restorePlan) {
 		e.printf("\n")
 		e.printRestoredNetworks(p.Networks)
 	}
+	e.printRestoredRecords(p.Records)
 }
 
 // printRestoredNetworks prints what a restore changes in networks.

@@ -14,8 +14,10 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -83,6 +85,8 @@ type sourced struct {
 	Changes  int      `json:"changes"`           // after that archive
 	Moment   string   `json:"moment,omitempty"`  // that was asked for; "": the latest
 	Openings []string `json:"openings,omitzero"` // who gets in, and is out in the latest state of the backup
+	// Records is what differs from that state in invitations, sign-in, webhooks and the like; nil: the moment is the latest.
+	Records *admin.RecordsDiff `json:"records,omitzero"`
 
 	seenAs  netip.Addr // this machine, by the other cluster
 	scratch string
@@ -251,7 +255,10 @@ func (e *env) compareWithLatest(ctx context.Context, q backup.Request, m *backup
 	}
 	s.Openings = append(s.Openings, snapshot.NetworkOpenings(latest.State().Networks, m.State().Networks)...)
 	s.Openings = append(s.Openings, snapshot.AccessOpenings(&latest.State().Access, &m.State().Access)...)
-	m.FSM.KeepFrom(latest.State())
+	if s.Records, err = records.RestoreInto(m.FSM, latest.State()); err != nil {
+		return err
+	}
+	s.Openings = append(s.Openings, s.Records.Openings...)
 	return nil
 }
 

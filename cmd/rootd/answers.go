@@ -37,6 +37,7 @@ type answers struct {
 	hooks
 	partner
 	pages
+	admissions
 	m        *member
 	warnings []string // see [admin.Status]
 }
@@ -49,9 +50,20 @@ type (
 
 // pages is what the admin API gets of package portal.
 type pages interface {
+	Pages(context.Context) (*admin.PagesStatus, error)
+	SetPages(context.Context, *admin.Pages) (*admin.PagesStatus, error)
+}
+
+// admissions is what it gets of package admission.
+type admissions interface {
 	admin.Invitations
-	admin.SignIn
 	admin.APITokens
+	SignInStatus(context.Context) (*admin.SignInStatus, error)
+	SetProvider(context.Context, *admin.Provider) (*admin.SignInStatus, error)
+	SetSignInPolicy(context.Context, *admin.SignInPolicy) (*admin.SignInStatus, error)
+	SetGroupRole(context.Context, *admin.GroupRole) (*admin.SignInStatus, error)
+	People(context.Context) ([]admin.Person, error)
+	BarPerson(context.Context, *admin.PersonChange) (*admin.Person, error)
 }
 
 var _ interface {
@@ -81,13 +93,14 @@ var _ interface {
 	admin.Webhooks
 	admin.Upstreams
 	admin.Fleet
+	admin.SignIn
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
 	a := answers{
-		m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet, m.portal.Load(), m,
-		append(m.cfg.risks(), m.cfg.portClashes()...),
+		m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
+		m.portal.Load(), m.portal.Load().Admission, m, append(m.cfg.risks(), m.cfg.portClashes()...),
 	}
 	if m.spare != nil { // nil in tests, where members share a machine
 		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
@@ -174,7 +187,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
 	st.Notices = slices.Concat(m.repairNotices(), st.Notices, m.endpointNotices(state), m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(),
-		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices(), m.limitNotices())
+		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices(), m.unreadable.Notices(state), m.limitNotices())
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}

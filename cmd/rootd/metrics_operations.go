@@ -53,7 +53,7 @@ func operationMetrics(all *metrics) {
 	partner("partner_problems", "Problems of the second cluster, and differences in access or planet.",
 		func(h *admin.ClusterHealth, differs []string) int { return len(h.Wrong) + len(differs) })
 	add("pages_admitted_total", counter, "Devices that this member has let in by an invitation or a sign-in.", nil, func(m *member) []sample {
-		return one(float64(m.portal.Load().Admitted.Load()))
+		return one(float64(m.portal.Load().Admission.Admitted.Load()))
 	})
 	add("pages_guesses_total", counter, "Requests to the public pages with a wrong code, link or token.", nil, func(m *member) []sample {
 		return one(float64(m.portal.Load().Guesses.Load()))

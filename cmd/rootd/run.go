@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/portal"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/cmd/internal/upstream"
@@ -101,6 +102,8 @@ type member struct {
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
 
 	portal atomic.Pointer[portal.Portal] // the relay and the console accept connections before it is there
+
+	unreadable records.Checker
 
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
@@ -362,6 +365,7 @@ func (m *member) wire() error {
 	m.root = packetpath.New(o)
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
+	m.networks.SetFileTables(records.FileTables())
 	m.root.SetController(m.networks)
 	m.upstream = upstream.New(c, m.root, m.prober, m.log)
 	m.networks.SetForeignDevices(m.upstream.Device)

@@ -65,7 +65,7 @@ func (d *damager) turnOnBackups() {
 		d.Fatal(err)
 	}
 	policy := backup.NewPolicy([]string{recipient}).Text()
-	d.change(d.leader().cluster.View().State().ReplaceDocument(backup.PolicyDocument, policy))
+	d.change(d.leader().cluster.View().State().ReplaceDocument("backup", policy))
 	d.until("there is an archive", time.Minute, func() bool { return datadir.HasBackups(d.hosts[0].dir) })
 }
 

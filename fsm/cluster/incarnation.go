@@ -15,10 +15,12 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -177,13 +179,11 @@ func (i *Incarnation) announce(ctx context.Context) error {
 		missing = append(missing, &fsm.PublishPlanet{World: i.dir.PlanetRaw})
 	}
 	if len(state.Members) == 0 && build.FeatureLevel >= fsm.KindDocument.Level() {
-		documents, err := i.dir.FirstDocuments()
+		first, err := i.firstRecords(state)
 		if err != nil {
 			return err
 		}
-		for _, name := range slices.Sorted(maps.Keys(documents)) {
-			missing = append(missing, state.ReplaceDocument(name, documents[name]))
-		}
+		missing = append(missing, first...)
 	}
 	for _, c := range missing {
 		if _, err := i.log.Propose(ctx, c); err != nil {
@@ -194,6 +194,23 @@ func (i *Incarnation) announce(ctx context.Context) error {
 		return i.enter(ctx, &fsm.MemberResume{MemberUp: *i.up(), Epoch: i.inherited})
 	}
 	return i.begin(ctx)
+}
+
+// firstRecords returns the commands for the records with which a new cluster begins. Its directory has them as documents.
+func (i *Incarnation) firstRecords(state *fsm.State) ([]fsm.Command, error) {
+	documents, err := i.dir.FirstDocuments()
+	if err != nil {
+		return nil, err
+	}
+	var edit record.Edit
+	for _, name := range slices.Sorted(maps.Keys(documents)) {
+		records, err := record.Split(name, documents[name], func(vl2.NetworkID) (int64, bool) { return 0, false })
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", datadir.FileDocuments, err)
+		}
+		edit.Changes = append(edit.Changes, records...)
+	}
+	return state.ChangeRecords(&edit)
 }
 
 // inherit makes this process serve in the epoch of the one that it replaces, from its start.

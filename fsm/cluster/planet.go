@@ -72,7 +72,7 @@ func (p *Publisher) maySign(s *fsm.State) bool {
 
 // automatic reports whether the cluster signs and publishes the planet by itself. It assumes that either all members have the key, or none.
 func (p *Publisher) automatic(s *fsm.State) bool {
-	return (len(s.Members) > 1 || s.Document(PartnerDocument) != "") && p.maySign(s)
+	return (len(s.Members) > 1 || s.Records.Get(PartnerDocument, "") != nil) && p.maySign(s)
 }
 
 // followsRemoval reports whether the only member publishes the planet by itself once more, because it is older than the removal of another
@@ -83,7 +83,7 @@ func (p *Publisher) followsRemoval(s *fsm.State) bool {
 	})
 }
 
-// PartnerDocument names the document about the second cluster. With it, a planet can come from elsewhere, and lack this cluster's endpoints.
+// PartnerDocument names the record, or document, about the second cluster. With it, a planet can come from elsewhere, and lack this cluster's endpoints.
 const PartnerDocument = "partner"
 
 // SignPlanet signs a planet, if this member has the key and the setting planet_auto is on. Otherwise it returns nil.

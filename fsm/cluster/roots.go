@@ -36,6 +36,8 @@ type OtherRoots struct {
 	// Foreign, if set, returns what is known of a root that is not a rootd. Such a root is somebody else's, so it gets no probes. Set it
 	// before the cluster runs.
 	Foreign func(root vl1.Address) (_ []join.Probe, foreign bool)
+	// Reports, if set, reports whether a root sends its planet by itself, as the partner does. Set it before the cluster runs.
+	Reports func(root vl1.Address) bool
 }
 
 func (r *OtherRoots) foreign(root vl1.Address) ([]join.Probe, bool) {
@@ -171,10 +173,18 @@ func (r *OtherRoots) exchangePlanets(ctx context.Context) error {
 	for wait.For(ctx, exchangeEvery) {
 		r.takePlanet(ctx, r.moved)
 		if r.log.IsLeader() {
-			r.takePlanet(ctx, r.best)
+			r.takePlanet(ctx, r.unlessReporting)
 		}
 	}
 	return nil
+}
+
+// unlessReporting returns where to ask a root for its planet, if that is necessary.
+func (r *OtherRoots) unlessReporting(o *vl1.Root) []netip.AddrPort {
+	if r.Reports != nil && r.Reports(o.Identity.Address) {
+		return nil
+	}
+	return r.best(o)
 }
 
 func (r *OtherRoots) best(o *vl1.Root) []netip.AddrPort {

@@ -77,12 +77,14 @@ type Controller struct {
 	takeoverProblem atomic.Pointer[string]      // nil: none
 	flaws           atomic.Pointer[flawNotices] // see [Controller.Flaws]
 
-	cluster  *cluster.Cluster                        // nil: tests
-	names    *names.Names                            // nil: none
-	forwards *forward.Forwarder                      // of this member; nil: none
-	signIn   SignInPage                              // nil: none
-	member   uint16                                  // the ID of this member
-	upstream func(vl1.Address) *admin.UpstreamDevice // nil: none
+	cluster  *cluster.Cluster   // nil: tests
+	names    *names.Names       // nil: none
+	forwards *forward.Forwarder // of this member; nil: none
+	signIn   SignInPage         // nil: none
+
+	fileTables []FileTable
+	member     uint16                                  // the ID of this member
+	upstream   func(vl1.Address) *admin.UpstreamDevice // nil: none
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // from authorized devices

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/packetpath/internal/netfile"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -34,20 +35,20 @@ func (c *Controller) ExportNetwork(_ context.Context, id vl2.NetworkID) (*admin.
 			}
 		}
 	}
-	file := netfile.Format(new(c.describe(state, n)), lasting, c.self.Address)
+	file := netfile.Format(new(c.describe(state, n)), lasting, c.self.Address, c.formatTables(state, id))
 	return &admin.ExportedNetwork{ID: id, File: file}, nil
 }
 
 // ApplyNetwork implements [admin.NetworkFiles].
 func (c *Controller) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*admin.AppliedNetwork, error) {
 	const what = "apply network file"
-	file, err := netfile.Parse(q.File, c.self.Address)
+	file, err := netfile.Parse(q.File, c.self.Address, each(c.fileTables, func(t FileTable) netfile.Table { return t.syntax() })...)
 	if err != nil {
 		return nil, badFile(err)
 	}
 	var p *filePlan
 	plan := func(state *fsm.State) (_ []fsm.Command, err error) {
-		if p == nil || p.before.Networks != state.Networks {
+		if p == nil || p.before.Networks != state.Networks || p.before.Records != state.Records {
 			if p, err = c.planFile(state, file, q); err != nil {
 				return nil, err
 			}
@@ -72,7 +73,7 @@ func (c *Controller) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*a
 		conflict := slices.ContainsFunc([]error{network.ErrChanged, network.ErrExists, network.ErrUnknown}, func(e error) bool {
 			return errors.Is(r.Err, e)
 		})
-		return conflict && r.After != nil && r.After.Networks.Changed() != p.before.Networks.Changed()
+		return errors.Is(r.Err, record.ErrChanged) || conflict && r.After != nil && r.After.Networks.Changed() != p.before.Networks.Changed()
 	})
 	if err != nil {
 		return nil, err
@@ -98,8 +99,8 @@ func fileRecord(what string, a *admin.AppliedNetwork) string {
 		switch {
 		case d.Kind == "device":
 			devices[d.Action]++
-		case d.Kind == "service":
-			parts = append(parts, d.Action+" service "+d.ID)
+		case d.Kind != "network":
+			parts = append(parts, d.Action+" "+d.Kind+" "+d.ID)
 		case d.Action == admin.ActionAdd:
 			parts = append(parts, "create")
 		default:
@@ -204,6 +205,9 @@ func (c *Controller) fileDifferences(before, after *fsm.State, p *filePlan) []ad
 		return nil
 	}
 	comparison := netfile.Compare(was, is)
+	for _, t := range c.fileTables {
+		comparison.Table(t.syntax(), t.fieldsIn(before, p.id), t.fieldsIn(after, p.id))
+	}
 	for _, a := range p.touched() {
 		if old, next := c.deviceIn(before, p.id, a), c.deviceIn(after, p.id, a); old != nil || next != nil {
 			comparison.Device(old, next)

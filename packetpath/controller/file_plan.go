@@ -20,6 +20,7 @@ import (
 //  2. Devices that leave are forgotten. Devices that change give up their addresses, tags and capabilities, so that two can swap them.
 //  3. The settings and the services change.
 //  4. Devices with addresses get their settings, then the others. So the pools never hand out an address that the file has.
+//  5. The records of the network change.
 //
 // In a new network, devices with addresses come before the settings. They get no further address then, and an export is the same file.
 type filePlan struct {
@@ -62,7 +63,15 @@ func (p *filePlan) build() (after *fsm.State, err error) {
 		return nil, err
 	}
 	p.commands = slices.Concat(early, []fsm.Command{settings}, addressed, others)
-	return p.c.tryCommands(p.before, p.commands...)
+	if after, err = p.c.tryCommands(p.before, p.commands...); err != nil {
+		return nil, err
+	}
+	records, err := p.tableSteps(after)
+	if err != nil {
+		return nil, err
+	}
+	p.commands = append(p.commands, records...)
+	return p.c.tryCommands(after, records...)
 }
 
 // tryCommands returns the state after some commands, or why the log would refuse them.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
@@ -274,12 +275,15 @@ func (c *endpointChecker) writeNotes(ctx context.Context) error {
 	}
 	for {
 		state := c.cluster.View().State()
-		change := state.NoteEndpoints(c.cluster.ID(), notes)
-		if change == nil || state.CheckCommand(change) != nil { // before an upgrade is finalized, the probes in the log must do
+		edit := state.NoteEndpoints(c.cluster.ID(), notes)
+		if edit == nil || state.Feature() < fsm.KindDocument.Level() { // in such an old log, the probes must do
 			return nil
 		}
-		_, err := c.cluster.Propose(ctx, change)
-		if !errors.Is(err, fsm.ErrDocumentChanged) {
+		commands, err := state.ChangeRecords(edit)
+		if err == nil {
+			_, err = c.cluster.Propose(ctx, &fsm.Batch{Commands: commands})
+		}
+		if !errors.Is(err, record.ErrChanged) {
 			return err
 		}
 	}

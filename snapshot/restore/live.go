@@ -33,6 +33,8 @@ import (
 type Live struct {
 	cluster *cluster.Cluster
 	log     *slog.Logger
+
+	planRecords RecordsPlanner // nil: records stay as they are
 }
 
 var _ admin.Restores = (*Live)(nil)
@@ -58,7 +60,7 @@ const (
 
 // NewLive returns a Live. It must be called before [cluster.Cluster.Run].
 func NewLive(c *cluster.Cluster, log *slog.Logger) *Live {
-	l := &Live{c, log}
+	l := &Live{cluster: c, log: log}
 	callRestored.Handle(c.Calls, func(_ context.Context, _ pki.Peer, text string) (progress, error) {
 		index, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
@@ -95,7 +97,7 @@ func (l *Live) Restore(ctx context.Context, archive io.Reader, o admin.RestoreOp
 	if err != nil {
 		return nil, refusal(err)
 	}
-	r := newUpload(l.cluster, o.Readmit)
+	r := l.newUpload(o.Readmit)
 	before := l.cluster.View().State().Peers
 	index, err := r.send(ctx, a)
 	if err != nil {
@@ -104,7 +106,8 @@ func (l *Live) Restore(ctx context.Context, archive io.Reader, o admin.RestoreOp
 	}
 	st := l.cluster.View().State()
 	done := &admin.Restoration{
-		Index: index, Peers: st.Peers, Before: before, Settings: len(st.Settings.Explicit()), Contents: st.Contents().String(), Networks: r.networks,
+		Index: index, Peers: st.Peers, Before: before, Settings: len(st.Settings.Explicit()), Contents: st.Contents().String(),
+		Networks: r.networks, Records: r.records,
 	}
 	l.log.Warn("archive restored", "index", index, "peers", st.Peers)
 	done.Voters, done.Missing = l.waitVoters(ctx, index)
@@ -122,7 +125,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, refusal(err)
 	}
-	r := newUpload(l.cluster, o.Readmit)
+	r := l.newUpload(o.Readmit)
 	var archived *fsm.State
 	if err := a.Peers(func(st *fsm.State) error { archived = st; return r.checkCluster(st) }, nil); err != nil {
 		return nil, refusal(err)
@@ -131,12 +134,17 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, err
 	}
-	if err := r.plan(nets); err != nil || o.DryRun {
-		return r.networks, err
+	if err := r.plan(nets); err != nil {
+		return nil, err
 	}
 	done := r.networks
+	if o.DryRun {
+		_, done.Records = r.recordsPlan(l.cluster.View().State(), archived, Scope{Networks: nets, Cluster: o.Whole})
+		return done, nil
+	}
 	if err = r.prepare(ctx, &fsm.RestoreNetworks{ID: r.id, Step: fsm.RestoreBegin}); err == nil {
-		done.Index, err = r.sendNetworks(ctx, nets)
+		done.Index, err = r.withRecords(ctx, archived, Scope{Networks: nets}, func() (uint64, error) { return r.sendNetworks(ctx, nets) })
+		done.Records = r.records
 	}
 	if err != nil {
 		r.abandon(ctx, l.log)
@@ -257,10 +265,13 @@ type upload struct {
 
 	readmit  bool
 	networks *admin.NetworksRestoration // what the restore changes; nil: the archive has no networks
+
+	planRecords RecordsPlanner
+	records     *admin.RecordsDiff // nil: none differ
 }
 
-func newUpload(c *cluster.Cluster, readmit bool) *upload {
-	u := &upload{cluster: c, readmit: readmit}
+func (l *Live) newUpload(readmit bool) *upload {
+	u := &upload{cluster: l.cluster, readmit: readmit, planRecords: l.planRecords}
 	_, _ = rand.Read(u.id[:]) // never fails
 	return u
 }
@@ -317,8 +328,10 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	}
 	end := u.step(fsm.RestoreEnd)
 	end.Peers, end.Sum = uint64(archived.Peers), archived.PeersSum()
-	answer, err := u.cluster.Change(ctx, whatRestore, end)
-	return answer.Index, err
+	return u.withRecords(ctx, archived, Scope{Networks: archived.Networks, Cluster: true}, func() (uint64, error) {
+		answer, err := u.cluster.Change(ctx, whatRestore, end)
+		return answer.Index, err
+	})
 }
 
 // plan computes what a restore of networks changes, by restoring them into a copy of the current state.

@@ -46,8 +46,8 @@ type AppliedNetwork struct {
 // FileDifference is a network, a service or a device that a file adds, changes or removes.
 type FileDifference struct {
 	Action   string              `json:"action"` // [ActionAdd], [ActionChange] or [ActionRemove]
-	Kind     string              `json:"kind"`   // network, service or device
-	ID       string              `json:"id"`     // of a service: its name; of a device: its address
+	Kind     string              `json:"kind"`   // network, service, table or device
+	ID       string              `json:"id"`     // of a service or a table: its name; of a device: its address
 	Name     string              `json:"name,omitempty"`
 	Settings []SettingDifference `json:"settings,omitempty"`
 }

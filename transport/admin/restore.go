@@ -31,6 +31,8 @@ type NetworksRestoreOptions struct {
 	DryRun   bool   `query:"dry_run"`
 	Force    bool   `query:"force"`
 	Readmit  bool   `query:"readmit"`
+	// Whole makes a dry run show the records of a [Restores.Restore], also those that belong to no network.
+	Whole bool `query:"whole"`
 }
 
 // Restoration is the result of a restore.
@@ -41,8 +43,9 @@ type Restoration struct {
 	Settings int    `json:"settings"`     // set after the restore
 	// Networks is nil if the archive has none.
 	Networks *NetworksRestoration `json:"networks,omitzero"`
-	Contents string               `json:"contents_hash"` // of the cluster after the restore
-	Voters   []string             `json:"voters"`        // names of voters that have the result
+	Records  *RecordsDiff         `json:"records,omitzero"` // nil: none differ
+	Contents string               `json:"contents_hash"`    // of the cluster after the restore
+	Voters   []string             `json:"voters"`           // names of voters that have the result
 	Missing  []string             `json:"missing,omitzero"`
 	Seconds  float64              `json:"seconds"`
 }
@@ -58,6 +61,8 @@ type NetworksRestoration struct {
 	StayOut int `json:"stay_out"`
 	// Openings say who gets in and is out now, one sentence each.
 	Openings []string `json:"openings,omitzero"`
+	// Records is nil if none differ, and in a [Restoration], which has them.
+	Records *RecordsDiff `json:"records,omitzero"`
 }
 
 type restoreRequest struct {

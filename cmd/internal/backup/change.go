@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
@@ -24,8 +25,7 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	if _, remote := admin.CallerOf(ctx); remote && (len(change.Recipients) > 0 || change.Store != nil) {
 		return nil, admin.Refuse(what, "keys and store cannot be set from another machine: backups hold the root's secrets", "run this on a member")
 	}
-	state := s.o.Cluster.View().State()
-	next, err := PolicyOf(state).with(change, s.o.Dir.Identity)
+	next, err := policyIn(s.records.Now()).with(change, s.o.Dir.Identity)
 	if err != nil {
 		return nil, admin.Refuse(what, err.Error(), "")
 	}
@@ -37,17 +37,25 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 			return nil, admin.Refuse(what, fmt.Sprintf("member %s cannot use the store: %s", s.o.Cluster.Name(), datadir.Describe(err)), "")
 		}
 	}
-	if _, err := s.o.Cluster.Change(ctx, what, state.ReplaceDocument(PolicyDocument, next.Text())); err != nil {
+	err = s.records.Edit(ctx, what, func(tx *records.Tx) error {
+		next, err := policyIn(tx).with(change, s.o.Dir.Identity) // another change may have come while the store was tried
+		if err != nil {
+			return admin.Refuse(what, err.Error(), "")
+		}
+		records.Backups.Put(tx, next.record())
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	return s.BackupStatus(ctx)
 }
 
 // tryStore does everything once that backups do with a store.
-func (s *Service) tryStore(ctx context.Context, setting *Store) error {
+func (s *Service) tryStore(ctx context.Context, setting *records.BackupStore) error {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	store, err := setting.open(s.key, filepath.Join(s.o.Dir.Path, Scratch))
+	store, err := openStore(setting, s.key, filepath.Join(s.o.Dir.Path, Scratch))
 	if err != nil {
 		return err
 	}
@@ -71,10 +79,9 @@ func (s *Service) tryStore(ctx context.Context, setting *Store) error {
 
 // NoteDrill implements [admin.BackupEditor].
 func (s *Service) NoteDrill(ctx context.Context, drill admin.Drill) (*admin.BackupStatus, error) {
-	state := s.o.Cluster.View().State()
 	drill.At = s.o.Cluster.View().Clock().Now().UTC().Truncate(time.Second)
 	drill.Failure = strings.Join(strings.FieldsFunc(drill.Failure, unicode.IsControl), " ")
-	if _, err := s.o.Cluster.Change(ctx, "note drill", state.ReplaceDocument(drillDocument, jsonText(drill))); err != nil {
+	if err := records.LastDrill.Set(ctx, s.records, "note drill", &drill); err != nil {
 		return nil, err
 	}
 	return s.BackupStatus(ctx)

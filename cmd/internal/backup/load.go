@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -163,7 +164,7 @@ func (q *Request) follow(ctx context.Context, m *Moment, later []agent.Backup) e
 	var why error
 	for part := range slices.Chunk(all, readAhead) {
 		q.Note(fmt.Sprintf("reading the changes of %s", part[0].began.Format(time.DateTime)))
-		deltas, errs := q.readPieces(ctx, part, NewKey(m.Secrets.Identity))
+		deltas, errs := q.readPieces(ctx, part, records.NewKey(m.Secrets.Identity))
 		for i := range part {
 			switch p := &part[i]; {
 			case p.to <= m.State().Index:
@@ -192,7 +193,7 @@ func (q *Request) follow(ctx context.Context, m *Moment, later []agent.Backup) e
 	return q.checkEnd(ctx, m, later)
 }
 
-func (q *Request) readPieces(ctx context.Context, all []piece, key Key) ([][]fsm.Delta, []error) {
+func (q *Request) readPieces(ctx context.Context, all []piece, key records.Key) ([][]fsm.Delta, []error) {
 	deltas, errs := make([][]fsm.Delta, len(all)), make([]error, len(all))
 	var wg sync.WaitGroup
 	for i := range all {

@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/snapshot"
 )
 
@@ -87,7 +88,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 			r.Fatal(err)
 		}
 		shelf := r.place
-		r.place = sealed(shelf, NewKey(r.root), seal)
+		r.place = sealed(shelf, records.NewKey(r.root), seal)
 		r.startAndWait()
 		r.do(r.log.View().State().ReplaceDocument("a", "confidential"))
 		r.pass(r.every)
@@ -98,7 +99,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 				r.Errorf("%s is not encrypted", name)
 			}
 		}
-		if _, err := r.loadFrom(Unsealed(shelf, stranger, NewKey(rootIdentity(r, 1))), time.Time{}); !errors.Is(err, snapshot.ErrSealed) {
+		if _, err := r.loadFrom(Unsealed(shelf, stranger, RootIdentity{records.NewKey(rootIdentity(r, 1))}), time.Time{}); !errors.Is(err, snapshot.ErrSealed) {
 			r.Errorf("with other keys: %v", err)
 		}
 		if m, err := r.loadFrom(Unsealed(shelf, operator), time.Time{}); err != nil || decisionsOf(m.State()) != r.decisionsAt(time.Now()) {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot/agent"
 )
@@ -72,7 +73,7 @@ func ofEpoch(all []piece, epoch string) []piece {
 	return slices.DeleteFunc(slices.Clone(all), func(p piece) bool { return p.epoch != epoch })
 }
 
-func (p *piece) write(ctx context.Context, s agent.Store, key Key, changes []change) error {
+func (p *piece) write(ctx context.Context, s agent.Store, key records.Key, changes []change) error {
 	var text []byte
 	for i := range changes {
 		text = changes[i].Append(text)
@@ -86,7 +87,7 @@ func (p *piece) write(ctx context.Context, s agent.Store, key Key, changes []cha
 // errDamaged is wrapped if a piece was read to its end, and is not what was written.
 var errDamaged = errors.New("is damaged")
 
-func (p *piece) read(ctx context.Context, s agent.Store, key Key) ([]fsm.Delta, error) {
+func (p *piece) read(ctx context.Context, s agent.Store, key records.Key) ([]fsm.Delta, error) {
 	r, err := s.Open(ctx, p.name())
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -21,32 +22,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Documents in the log.
-const (
-	PolicyDocument = "backup"
-	fileDocument   = "backup.file" // the [Policy] in the leader's rootd.toml, for a restored cluster
-	drillDocument  = "backup.drill"
-)
-
 const day = 24 * time.Hour
 
 // Policy says whether, when and where a cluster makes backups.
-type Policy struct {
-	On         bool             `json:"on"`
-	Recipients []string         `json:"recipients"`
-	Every      time.Duration    `json:"every"`
-	History    time.Duration    `json:"history"`
-	Keep       admin.BackupKeep `json:"keep"` // in the store
-	Store      *Store           `json:"store,omitempty"`
-}
-
-// Store is the store of a [Policy].
-type Store struct {
-	Where       string `json:"where"`
-	Endpoint    string `json:"endpoint,omitempty"`
-	Region      string `json:"region,omitempty"`
-	Credentials []byte `json:"credentials,omitempty"` // sealed; none: those of the machine
-}
+type Policy records.BackupPolicy
 
 // keepOnDisks is for the disks of members, which the log needs, too.
 var keepOnDisks = agent.Keep{Last: 2, Daily: 2}
@@ -60,17 +39,20 @@ func NewPolicy(recipients []string) Policy {
 }
 
 // PolicyOf returns the policy of a cluster. It is off if the log has none.
-func PolicyOf(s *fsm.State) Policy {
-	p := NewPolicy(nil)
-	_ = json.Unmarshal([]byte(s.Document(PolicyDocument)), &p)
-	return p
+func PolicyOf(s *fsm.State) Policy { return policyIn(records.In(s)) }
+
+func policyIn(from records.Source) Policy {
+	if p := records.Backups.Get(from, ""); p != nil {
+		return Policy(*p)
+	}
+	return NewPolicy(nil)
 }
 
-// Text returns the policy as the log has it.
-func (p Policy) Text() string { return jsonText(p) }
+func (p Policy) record() *records.BackupPolicy { return (*records.BackupPolicy)(&p) }
 
-func jsonText(plainData any) string {
-	b, _ := json.Marshal(plainData)
+// Text returns the policy as the log has it.
+func (p Policy) Text() string {
+	b, _ := json.Marshal(p) // plain data
 	return string(b)
 }
 
@@ -105,7 +87,7 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 		return p, fmt.Errorf("a history of %v: choose 1h to 8784h", p.History)
 	case k.Last < 1 || min(k.Hourly, k.Daily, k.Weekly, k.Monthly) < 0:
 		return p, errors.New("keep at least the last archive, and no negative number")
-	case p.Store != nil && !p.Store.isBucket() && !filepath.IsAbs(p.Store.Where):
+	case p.Store != nil && !isBucket(p.Store) && !filepath.IsAbs(p.Store.Where):
 		return p, fmt.Errorf("%q is neither an absolute path nor s3://BUCKET/PREFIX", input.Clip(p.Store.Where))
 	}
 	_, err := p.seal()
@@ -115,36 +97,34 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 // seconds limits n, so that it cannot overflow into the allowed range.
 func seconds(n int64) time.Duration { return time.Duration(min(max(n, 0), 1<<32)) * time.Second }
 
-const credentialsLabel = "credentials"
-
 // NewStore seals the credentials of a store. It returns nil for no store.
-func NewStore(s *admin.BackupStore, root *vl1.SecretIdentity) *Store {
+func NewStore(s *admin.BackupStore, root *vl1.SecretIdentity) *records.BackupStore {
 	if s.Where == "" {
 		return nil
 	}
-	out := &Store{Where: s.Where, Endpoint: s.Endpoint, Region: s.Region}
+	out := &records.BackupStore{Where: s.Where, Endpoint: s.Endpoint, Region: s.Region}
 	if s.AccessKey != "" {
-		out.Credentials = NewKey(root).Seal(credentialsLabel, []byte(s.AccessKey+"\n"+s.SecretKey))
+		out.Credentials = records.Backups.Seal(records.NewKey(root), "", []byte(s.AccessKey+"\n"+s.SecretKey))
 	}
 	return out
 }
 
-func (s *Store) isBucket() bool { return strings.HasPrefix(s.Where, "s3://") }
+func isBucket(s *records.BackupStore) bool { return strings.HasPrefix(s.Where, "s3://") }
 
-func (s *Store) credentials(key Key) (access, secret string, err error) {
+func credentialsOf(s *records.BackupStore, key records.Key) (access, secret string, err error) {
 	if s.Credentials == nil {
 		return "", "", nil
 	}
-	text, err := key.Open(credentialsLabel, s.Credentials)
+	text, err := records.Backups.Open(key, "", s.Credentials)
 	if err != nil {
 		return "", "", fmt.Errorf("credentials of %s: %w", s.Where, err)
 	}
 	return agent.ParseCredentials(text)
 }
 
-func (s *Store) open(key Key, scratch string) (_ agent.Store, err error) {
+func openStore(s *records.BackupStore, key records.Key, scratch string) (_ agent.Store, err error) {
 	o := agent.S3Options{Endpoint: cmp.Or(s.Endpoint, "https://s3.amazonaws.com"), Region: s.Region, Scratch: scratch}
-	if o.AccessKey, o.SecretKey, err = s.credentials(key); err != nil {
+	if o.AccessKey, o.SecretKey, err = credentialsOf(s, key); err != nil {
 		return nil, err
 	}
 	return agent.Open(s.Where, o)
@@ -154,8 +134,7 @@ func (s *Store) open(key Key, scratch string) (_ agent.Store, err error) {
 // rootd.toml, because that file is lost.
 func Restored(s *fsm.State, off bool) (Policy, []fsm.Command) {
 	p := PolicyOf(s)
-	var file Policy
-	if json.Unmarshal([]byte(s.Document(fileDocument)), &file) == nil {
+	if file := records.BackupsInFile.Get(records.In(s), ""); file != nil {
 		p.On, p.Store, p.Every, p.Keep = true, file.Store, file.Every, file.Keep
 		if len(file.Recipients) > 0 {
 			p.Recipients = file.Recipients
@@ -164,7 +143,11 @@ func Restored(s *fsm.State, off bool) (Policy, []fsm.Command) {
 	if p.On = p.On && !off; p.Text() == PolicyOf(s).Text() {
 		return p, nil
 	}
-	return p, []fsm.Command{s.ReplaceDocument(PolicyDocument, p.Text()), s.ReplaceDocument(fileDocument, "")}
+	tx := records.Begin(s)
+	records.Backups.Put(tx, p.record())
+	records.BackupsInFile.Clear(tx)
+	commands, _ := tx.Commands() // a log that has either record can take this
+	return p, commands
 }
 
 // TurnOn makes a cluster that has never run begin with backups, and returns the file with the key that opens them. It may be repeated.
@@ -174,7 +157,7 @@ func TurnOn(d *datadir.Dir) (keyFile string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return keyFile, d.AddFirstDocument(PolicyDocument, NewPolicy([]string{recipient}).Text())
+	return keyFile, d.AddFirstDocument(records.Backups.Name, NewPolicy([]string{recipient}).Text())
 }
 
 // RecoveryKey returns the public half of the key in a file, which it makes if there is none.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -37,7 +38,7 @@ func TestChangeOfPolicy(t *testing.T) {
 	if err != nil || strings.Contains(policy.Text(), "hush") {
 		t.Fatalf("%s: %v", policy.Text(), err)
 	}
-	if access, secret, err := policy.Store.credentials(NewKey(root)); access != "id" || secret != "hush" {
+	if access, secret, err := credentialsOf(policy.Store, records.NewKey(root)); access != "id" || secret != "hush" {
 		t.Errorf("credentials %q, %q: %v", access, secret, err)
 	}
 }

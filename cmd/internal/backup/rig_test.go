@@ -21,6 +21,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/snapshot"
@@ -145,7 +146,7 @@ func (*rig) pass(d time.Duration) {
 // start starts the member. It has nothing in memory.
 func (r *rig) start() {
 	s := &shipper{
-		Place: r.place, journal: newJournal(), key: NewKey(r.root), cluster: clusterID, epoch: r.log.View().State().Cluster.Epoch.String(),
+		Place: r.place, journal: newJournal(), key: records.NewKey(r.root), cluster: clusterID, epoch: r.log.View().State().Cluster.Epoch.String(),
 		history: r.keepsHistory, leads: r.leads.Load, log: slog.New(slog.DiscardHandler),
 	}
 	s.archiver = agent.New(agent.Options{

@@ -10,6 +10,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 )
@@ -23,15 +24,15 @@ type sealedStore struct {
 
 const sealedSuffix = ".age"
 
-// Unsealed returns a copy at the other cluster for reading. It opens with the key of a recipient, or with the [Key] of the root.
+// Unsealed returns a copy at the other cluster for reading. It opens with the key of a recipient, or with a [RootIdentity].
 func Unsealed(p Place, with ...age.Identity) Place {
 	return Place{&sealedStore{Store: p.Archives, with: with}, p.Changes}
 }
 
-func sealed(p Place, key Key, seal snapshot.Seal) Place {
+func sealed(p Place, key records.Key, seal snapshot.Seal) Place {
 	to := seal.Recipients()
 	postQuantum := slices.ContainsFunc(to, func(r age.Recipient) bool { _, is := r.(*age.HybridRecipient); return is })
-	return Place{&sealedStore{p.Archives, append(to, rootRecipient{key, postQuantum}), []age.Identity{key}}, p.Changes}
+	return Place{&sealedStore{p.Archives, append(to, rootRecipient{key, postQuantum}), []age.Identity{RootIdentity{key}}}, p.Changes}
 }
 
 func (s *sealedStore) Put(ctx context.Context, name string, write func(io.Writer) error) error {
@@ -112,11 +113,11 @@ func (r *watchedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// rootStanza is the type of the entry for the [Key] in the header of an age file.
+// rootStanza is the type of the entry for the [records.Key] in the header of an age file.
 const rootStanza = "rootd-root"
 
 type rootRecipient struct {
-	key         Key
+	key         records.Key
 	postQuantum bool // a symmetric key is as strong as either kind of recipient, and age demands that all are of one kind
 }
 
@@ -132,8 +133,11 @@ func (r rootRecipient) WrapWithLabels(fileKey []byte) (stanzas []*age.Stanza, la
 	return stanzas, labels, err
 }
 
+// RootIdentity opens a sealed copy with the key of the root.
+type RootIdentity struct{ records.Key }
+
 // Unwrap implements [age.Identity].
-func (k Key) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
+func (k RootIdentity) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	for _, s := range stanzas {
 		if fileKey, err := k.Open(rootStanza, s.Body); s.Type == rootStanza && err == nil {
 			return fileKey, nil

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -39,7 +40,8 @@ type Options struct {
 // Service is a member's part in the backups of its cluster.
 type Service struct {
 	o       Options
-	key     Key
+	records *records.Editor
+	key     records.Key
 	journal *journal
 	turns   turns
 	started time.Time
@@ -67,7 +69,10 @@ const (
 
 // New returns a service. Call it before the cluster runs.
 func New(o Options) *Service {
-	s := &Service{o: o, key: NewKey(o.Dir.Identity), journal: newJournal(), turns: newTurns(), started: time.Now()}
+	s := &Service{
+		o: o, records: records.NewEditor(o.Cluster), key: records.NewKey(o.Dir.Identity), journal: newJournal(), turns: newTurns(),
+		started: time.Now(),
+	}
 	s.copies.Store(new([]*copier))
 	callCopies.Handle(o.Cluster.Calls, s.handleCopies)
 	return s
@@ -113,7 +118,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 func (s *Service) wanted(state *fsm.State) bool {
-	return s.o.File != nil || state.Document(PolicyDocument) != "" || state.Document(fileDocument) != ""
+	return s.o.File != nil || records.Backups.Any(state) || records.BackupsInFile.Any(state)
 }
 
 // makeup describes what a restore needs and changes do not carry: the members, which it must shut out, the CA, and the
@@ -135,7 +140,8 @@ func (s *Service) makeup(state *fsm.State) (text string) {
 
 // replan starts and stops copiers.
 func (s *Service) replan(ctx context.Context, state *fsm.State, running map[plan]*copier) {
-	policy, text, partner := PolicyOf(state), state.Document(PolicyDocument), s.o.Partner()
+	policy, partner := PolicyOf(state), s.o.Partner()
+	text := policy.Text()
 	var plans []plan
 	if policy.On {
 		plans = append(plans, plan{admin.CopyDisk, filepath.Join(s.o.Dir.Path, datadir.DirBackups), "", text})
@@ -227,7 +233,7 @@ func (s *Service) prepare(c *copier, policy *Policy, remote Place) error {
 	case admin.CopyCluster:
 		c.Place = sealed(remote, s.key, seal)
 	default:
-		store, err := policy.Store.open(s.key, filepath.Join(s.o.Dir.Path, Scratch))
+		store, err := openStore(policy.Store, s.key, filepath.Join(s.o.Dir.Path, Scratch))
 		if err != nil {
 			return err
 		}
@@ -248,14 +254,15 @@ func (s *Service) noteFile(ctx context.Context, state *fsm.State) {
 	if !s.o.Cluster.IsLeader() || state.Feature() < fsm.KindDocument.Level() {
 		return
 	}
-	logged, text := state.Document(fileDocument), ""
+	var file *records.BackupPolicy
 	if s.o.File != nil {
-		text = s.o.File.Text()
+		file = s.o.File.record()
 	}
-	if logged == text {
+	logged := records.BackupsInFile.Get(records.In(state), "")
+	if file == nil && logged == nil || file != nil && logged != nil && Policy(*file).Text() == Policy(*logged).Text() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, stopAfter)
 	defer cancel()
-	_, _ = s.o.Cluster.Propose(ctx, state.ReplaceDocument(fileDocument, text)) // the next call tries again
+	_ = records.BackupsInFile.Set(ctx, s.records, "note the section [backup]", file) // the next call tries again
 }

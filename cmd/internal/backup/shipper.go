@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
@@ -28,7 +29,7 @@ type shipper struct {
 	Place
 	journal        *journal
 	archiver       *agent.Agent
-	key            Key
+	key            records.Key
 	cluster, epoch string
 	history        time.Duration
 	leads          func() bool

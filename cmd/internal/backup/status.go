@@ -2,12 +2,12 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/snapshot/agent"
@@ -199,10 +199,7 @@ func whyOff(state *fsm.State, policy *Policy, now time.Time) []string {
 	return []string{fmt.Sprintf("backups are off, and %s; to turn them on: %s", newest, fix)}
 }
 
-func lastDrill(state *fsm.State) (d *admin.Drill) {
-	_ = json.Unmarshal([]byte(state.Document(drillDocument)), &d) // nil without one
-	return d
-}
+func lastDrill(state *fsm.State) *admin.Drill { return records.LastDrill.Get(records.In(state), "") }
 
 // BackupStatus implements [admin.BackupEditor].
 func (s *Service) BackupStatus(ctx context.Context) (*admin.BackupStatus, error) {

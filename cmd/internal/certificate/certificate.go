@@ -21,9 +21,9 @@ import (
 	"github.com/mholt/acmez/v3"
 	"go.uber.org/zap"
 
-	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/document"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -41,7 +41,7 @@ type Order struct {
 // Options configure a [Keeper].
 type Options struct {
 	Cluster *cluster.Cluster
-	Key     backup.Key
+	Key     records.Key
 	Wanted  func() Order
 	Port    func() uint16 // at which this member answers challenges; 0: none
 	Logger  *slog.Logger
@@ -51,20 +51,14 @@ type Options struct {
 type Keeper struct {
 	o       Options
 	storage storage
-	outcome *document.Of[outcome]
+	records *records.Editor
 
-	mu     sync.Mutex // guards the following fields
-	from   *files     // what pair was read from
+	mu     sync.Mutex     // guards the following fields
+	from   record.Version // of the files that pair was read from
 	of     Order
 	pair   *tls.Certificate
 	cache  *certmagic.Cache // nil before the first use
 	closed bool
-}
-
-// outcome is the result of the last attempt. It is in the log, so that each member can show it.
-type outcome struct {
-	Placed  int64  `json:"placed,omitempty"` // of its order
-	Failure string `json:"failure,omitempty"`
 }
 
 const (
@@ -77,7 +71,8 @@ const (
 
 // New returns a keeper.
 func New(o Options) *Keeper {
-	return &Keeper{o: o, storage: storage{document.New[files](o.Cluster, "certificates"), o.Key}, outcome: document.New[outcome](o.Cluster, "acme")}
+	editor := records.NewEditor(o.Cluster)
+	return &Keeper{o: o, records: editor, storage: storage{editor, o.Key}}
 }
 
 func (o *Order) directory() string { return cmp.Or(o.Directory, certmagic.LetsEncryptProductionCA) }
@@ -87,7 +82,7 @@ func (o *Order) issuer() string { return (&certmagic.ACMEIssuer{CA: o.directory(
 
 // Current returns the certificate, or nil if there is none for the name.
 func (k *Keeper) Current() *tls.Certificate {
-	order, all := k.o.Wanted(), k.storage.files.Now()
+	order, all := k.o.Wanted(), k.records.State().Records.VersionOf(records.ACMEFiles.Name)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.of != order {
@@ -109,7 +104,7 @@ func (k *Keeper) Current() *tls.Certificate {
 
 // Problem returns why the last order has failed, or "".
 func (k *Keeper) Problem() string {
-	last, order := k.outcome.Now(), k.o.Wanted()
+	last, order := records.ACMEOutcome.Read(k.records.Now()), k.o.Wanted()
 	if last.Failure == "" || last.Placed != order.Placed {
 		return ""
 	}
@@ -249,14 +244,14 @@ func (k *Keeper) order(ctx context.Context, order *Order) error {
 }
 
 func (k *Keeper) report(ctx context.Context, order *Order, err error) {
-	next := outcome{Placed: order.Placed}
+	next := records.Outcome{Placed: order.Placed}
 	if err != nil {
 		next.Failure = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxFailure, strings.Join(strings.Fields(err.Error()), " ")), "?")
 		k.o.Logger.Warn("no certificate by ACME; retrying", "name", order.Name, "error", next.Failure)
 	} else {
 		k.o.Logger.Info("got a certificate by ACME", "name", order.Name)
 	}
-	if *k.outcome.Now() != next {
-		_ = k.outcome.Update(ctx, "note the result of ACME", func(o *outcome) error { *o = next; return nil }) // the log has it, too
+	if *records.ACMEOutcome.Read(k.records.Now()) != next {
+		_ = records.ACMEOutcome.Set(ctx, k.records, "note the result of ACME", &next) // the log has it, too
 	}
 }

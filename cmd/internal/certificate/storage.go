@@ -3,29 +3,19 @@ package certificate
 import (
 	"context"
 	"io/fs"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/caddyserver/certmagic"
 
-	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/document"
+	"github.com/rootd/rootd/cmd/internal/records"
 )
-
-// files are those of certmagic, by their paths.
-type files map[string]file
-
-type file struct {
-	Sealed   []byte    `json:"sealed"`
-	Modified time.Time `json:"modified"`
-}
 
 // storage keeps the files of certmagic in the log, sealed for the members.
 type storage struct {
-	files *document.Of[files]
-	key   backup.Key
+	records *records.Editor
+	key     records.Key
 }
 
 var _ certmagic.Storage = storage{}
@@ -35,21 +25,19 @@ func (storage) Lock(context.Context, string) error   { return nil }
 func (storage) Unlock(context.Context, string) error { return nil }
 
 func (s storage) Store(ctx context.Context, path string, value []byte) error {
-	return s.files.Update(ctx, "store a file of ACME", func(all *files) error {
-		if *all == nil {
-			*all = files{}
-		}
-		(*all)[path] = file{s.key.Seal(path, value), time.Now().UTC()}
+	file := &records.ACMEFile{Row: records.Row{Key: path}, Sealed: records.ACMEFiles.Seal(s.key, path, value), Modified: time.Now().UTC()}
+	return s.records.Edit(ctx, "store a file of ACME", func(tx *records.Tx) error {
+		records.ACMEFiles.Put(tx, file)
 		return nil
 	})
 }
 
 func (s storage) Load(_ context.Context, path string) ([]byte, error) {
-	f, ok := (*s.files.Now())[path]
-	if !ok {
+	file := records.ACMEFiles.Get(s.records.Now(), path)
+	if file == nil {
 		return nil, fs.ErrNotExist
 	}
-	return s.key.Open(path, f.Sealed)
+	return records.ACMEFiles.Open(s.key, path, file.Sealed)
 }
 
 func isBelow(path, dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") }
@@ -62,13 +50,23 @@ func (s storage) deleteFunc(ctx context.Context, goes func(path string) bool) er
 	if !slices.ContainsFunc(s.paths(), goes) {
 		return nil
 	}
-	return s.files.Update(ctx, "delete a file of ACME", func(all *files) error {
-		maps.DeleteFunc(*all, func(path string, _ file) bool { return goes(path) })
+	return s.records.Edit(ctx, "delete a file of ACME", func(tx *records.Tx) error {
+		for file := range records.ACMEFiles.All(tx) {
+			if goes(file.Key) {
+				records.ACMEFiles.Delete(tx, file.Key)
+			}
+		}
 		return nil
 	})
 }
 
-func (s storage) paths() []string { return slices.Sorted(maps.Keys(*s.files.Now())) }
+// paths returns the paths of all files, ascending.
+func (s storage) paths() (all []string) {
+	for file := range records.ACMEFiles.All(s.records.Now()) {
+		all = append(all, file.Key)
+	}
+	return all
+}
 
 func (s storage) Exists(_ context.Context, dir string) bool {
 	return slices.ContainsFunc(s.paths(), func(path string) bool { return isBelow(path, dir) })
@@ -93,6 +91,9 @@ func (s storage) Stat(ctx context.Context, path string) (certmagic.KeyInfo, erro
 	if !s.Exists(ctx, path) {
 		return certmagic.KeyInfo{}, fs.ErrNotExist
 	}
-	f, isFile := (*s.files.Now())[path]
-	return certmagic.KeyInfo{Key: path, Modified: f.Modified, Size: int64(len(f.Sealed)), IsTerminal: isFile}, nil
+	file := records.ACMEFiles.Get(s.records.Now(), path)
+	if file == nil {
+		return certmagic.KeyInfo{Key: path}, nil // a folder
+	}
+	return certmagic.KeyInfo{Key: path, Modified: file.Modified, Size: int64(len(file.Sealed)), IsTerminal: true}, nil
 }

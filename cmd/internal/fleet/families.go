@@ -25,7 +25,7 @@ func otherAddressesOf(s *fsm.State) map[string]string {
 }
 
 // neededAddresses returns the other addresses in a report that a member of this cluster needs. Most clusters need none. Then the previous
-// release writes the same document, and members of both do not overwrite each other's.
+// release writes the same record, and members of both do not overwrite each other's.
 func neededAddresses(s *fsm.State, r *report) map[string]string {
 	needed := map[string]string{}
 	for _, address := range r.Addresses {

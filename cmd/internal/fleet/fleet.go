@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
@@ -37,6 +38,8 @@ type Options struct {
 // Fleet is a member's connection to the partner of its cluster. Any goroutine may call its methods.
 type Fleet struct {
 	o       Options
+	records *records.Editor
+	routes  *http.ServeMux
 	heard   atomic.Pointer[contact]
 	failure atomic.Pointer[failure] // of the last exchange; nil: it has worked
 
@@ -66,8 +69,9 @@ var _ admin.Fleet = (*Fleet)(nil)
 
 // New returns a Fleet, and lets a second cluster join. Call it before the cluster runs.
 func New(o Options) *Fleet {
-	f := &Fleet{o: o, clients: map[string]*client{}}
+	f := &Fleet{o: o, records: records.NewEditor(o.Cluster), routes: http.NewServeMux(), clients: map[string]*client{}}
 	o.Cluster.SetPartners(f)
+	o.Cluster.Roots.Reports = f.Reports
 	return f
 }
 
@@ -171,7 +175,7 @@ func (f *Fleet) client(address string) *client {
 		f.clients[address] = newClient(address, func(ctx context.Context) (net.Conn, error) {
 			return connectAsRoot(ctx, f.dial, address, f.introduce, func(theirs *hello) bool {
 				p := trustOf(f.state()).Partner
-				return p != nil && p.Root == theirs.Root && !p.outdates(theirs.Epoch)
+				return p != nil && p.Root == theirs.Root && !p.Outdates(theirs.Epoch)
 			})
 		})
 	}
@@ -179,7 +183,7 @@ func (f *Fleet) client(address string) *client {
 }
 
 // keepClients closes the connections to all but the members of a partner, which may be nil.
-func (f *Fleet) keepClients(p *partner) {
+func (f *Fleet) keepClients(p *records.Partner) {
 	var unused []*client
 	f.mu.Lock()
 	for address, c := range f.clients {

@@ -193,7 +193,7 @@ func (f *Fleet) refusal(who *caller) string {
 	case t.Partner == nil && !who.restores && f.vouchedFor(t, who.hello):
 	case t.Partner == nil || !who.restores && t.Partner.Root != who.Root:
 		return "it does not have this cluster as its partner: run rootctl fleet connect there"
-	case !who.restores && t.Partner.outdates(who.Epoch):
+	case !who.restores && t.Partner.Outdates(who.Epoch):
 		return "this cluster was restored elsewhere, and its former members must stop"
 	}
 	return ""

@@ -9,55 +9,25 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// trust is the document about the second cluster in the log.
-type trust struct {
-	Partner *partner      `json:"partner,omitempty"`
-	Removed []vl1.Address `json:"removed,omitempty"` // former partners, whose vouchers count no more
-}
+func trustOf(s *fsm.State) *records.Trust { return records.SecondCluster.Read(records.In(s)) }
 
-// partner is the second cluster.
-type partner struct {
-	Root       vl1.Identity      `json:"root"`
-	Name       string            `json:"name"`
-	Epoch      string            `json:"epoch,omitempty"`      // "": it was never heard
-	Members    map[string]string `json:"members"`              // addresses by name
-	Others     map[string]string `json:"others,omitempty"`     // in the other address family, by address
-	Recipients []string          `json:"recipients,omitempty"` // of its backups
-	Voucher    []byte            `json:"voucher,omitempty"`    // its signature for this root
-	Token      string            `json:"token,omitempty"`      // ID of its token with which this cluster was founded
-}
-
-func trustOf(s *fsm.State) (t trust) {
-	_ = json.Unmarshal([]byte(s.Document(cluster.PartnerDocument)), &t) // empty without the document
-	return t
-}
-
-func (t trust) removed(root vl1.Identity) bool { return slices.Contains(t.Removed, root.Address) }
-
-func (t trust) text() string {
+func textOf(t *records.Trust) string {
 	b, _ := json.Marshal(t) // plain data
 	return string(b)
 }
 
 // FoundedWith reports whether the first documents of a cluster came from a join with the token.
 func FoundedWith(documents map[string]string, token join.TokenID) bool {
-	var t trust
-	return json.Unmarshal([]byte(documents[cluster.PartnerDocument]), &t) == nil && t.Partner != nil && t.Partner.Token == token.String()
-}
-
-// outdates reports whether the partner was restored since an epoch. Members of that epoch must not touch its backups.
-func (p *partner) outdates(epoch string) bool {
-	known, _ := pki.ParseEpoch(p.Epoch) // the first, if it was never heard
-	theirs, err := pki.ParseEpoch(epoch)
-	return err != nil || known.Compare(theirs) > 0
+	var t records.Trust
+	return json.Unmarshal([]byte(documents[records.SecondCluster.Name]), &t) == nil && t.Partner != nil && t.Partner.Token == token.String()
 }
 
 func voucherText(holder vl1.Identity) []byte { return []byte("rootd partner " + holder.String()) }
@@ -72,8 +42,8 @@ func signedBy(root vl1.Identity, text, signature []byte) bool {
 }
 
 // vouchedFor reports whether this root has made the sender of a hello its partner, in a time that this log may not know.
-func (f *Fleet) vouchedFor(t trust, h *hello) bool {
-	return !t.removed(h.Root) && signedBy(f.o.Identity.Identity, voucherText(h.Root), h.Voucher)
+func (f *Fleet) vouchedFor(t *records.Trust, h *hello) bool {
+	return !t.HasRemoved(h.Root) && signedBy(f.o.Identity.Identity, voucherText(h.Root), h.Voucher)
 }
 
 var _ cluster.Partners = (*Fleet)(nil)
@@ -97,30 +67,34 @@ func (f *Fleet) CheckPartner(s *fsm.State, root *vl1.Identity) *join.Refusal {
 
 // AdmitPartner implements [cluster.Partners].
 func (f *Fleet) AdmitPartner(ctx context.Context, r *join.Request, use *fsm.ClusterJoin) (map[string]string, error) {
-	s := f.state()
-	if refusal := f.CheckPartner(s, r.Root); refusal != nil {
-		return nil, refusal
-	}
-	t := trustOf(s)
-	t.Partner = &partner{Root: *r.Root, Name: r.Name, Members: map[string]string{r.Name: r.Address}}
 	attempt := &admin.Attempt{By: "token " + r.Token.String(), What: fmt.Sprintf("second cluster joins: root %v", r.Root.Address)}
-	both := &fsm.Batch{Commands: []fsm.Command{use, s.ReplaceDocument(cluster.PartnerDocument, t.text())}}
-	if _, err := f.o.Cluster.Change(admin.WithAttempt(ctx, attempt), "add the second cluster", both); err != nil {
+	err := f.records.Edit(admin.WithAttempt(ctx, attempt), "add the second cluster", func(tx *records.Tx) error {
+		if refusal := f.CheckPartner(tx.State, r.Root); refusal != nil {
+			return refusal
+		}
+		t := records.SecondCluster.Read(tx)
+		t.Partner = &records.Partner{Root: *r.Root, Name: r.Name, Members: map[string]string{r.Name: r.Address}}
+		records.SecondCluster.Put(tx, t)
+		tx.Add(use)
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
+	s := f.state()
 	if err := f.publishRoot(ctx, *r.Root, r.Endpoints, 0); err != nil {
 		return nil, err
 	}
 	policy := backup.PolicyOf(s)
-	this := &partner{
+	this := &records.Partner{
 		Root: s.Cluster.Root, Name: s.Cluster.Name, Members: addressesOf(s), Recipients: policy.Recipients, Voucher: f.voucherFor(*r.Root),
 		Token: r.Token.String(),
 	}
 	founder := &fsm.State{Members: []fsm.Member{{Endpoints: r.Endpoints}}}
 	this.Others = neededAddresses(founder, &report{Addresses: this.Members, Others: otherAddressesOf(s)})
-	documents := map[string]string{cluster.PartnerDocument: trust{Partner: this}.text()}
+	documents := map[string]string{records.SecondCluster.Name: textOf(&records.Trust{Partner: this})}
 	if policy.On {
-		documents[backup.PolicyDocument] = backup.NewPolicy(policy.Recipients).Text()
+		documents[records.Backups.Name] = backup.NewPolicy(policy.Recipients).Text()
 	}
 	return documents, nil
 }
@@ -183,21 +157,23 @@ func (f *Fleet) ConnectPartner(ctx context.Context, q admin.PartnerAddress) (*ad
 		return nil, admin.Refuse(what, err.Error(), "is rootd running there, and is its cluster port (TCP) open for this machine?")
 	}
 	_ = c.Close()
-	s := f.state()
-	t := trustOf(s)
-	switch root := theirs.Root; {
-	case root.Address == s.Cluster.Root.Address:
-		return nil, admin.Refuse(what, q.Address+" is a member of this cluster", "name a member of the other one")
-	case t.Partner != nil && t.Partner.Root != root:
-		return nil, admin.Refuse(what, "there is a second cluster already: "+t.Partner.Name, "rootctl fleet remove ends the trust in it")
-	case t.Partner == nil && !f.vouchedFor(t, theirs) && (s.Planet == nil || !names(s.Planet.World, root)):
-		why := fmt.Sprintf("root %v at %s is not in the planet, and was never the partner of this cluster", root.Address, q.Address)
-		return nil, admin.Refuse(what, why, "a new second cluster begins with rootctl token create --second-cluster")
-	case t.Partner == nil:
-		t.Partner = &partner{Root: root, Name: root.Address.String()}
+	connect := func(t *records.Trust) error {
+		s := f.state()
+		switch root := theirs.Root; {
+		case root.Address == s.Cluster.Root.Address:
+			return admin.Refuse(what, q.Address+" is a member of this cluster", "name a member of the other one")
+		case t.Partner != nil && t.Partner.Root != root:
+			return admin.Refuse(what, "there is a second cluster already: "+t.Partner.Name, "rootctl fleet remove ends the trust in it")
+		case t.Partner == nil && !f.vouchedFor(t, theirs) && (s.Planet == nil || !names(s.Planet.World, root)):
+			why := fmt.Sprintf("root %v at %s is not in the planet, and was never the partner of this cluster", root.Address, q.Address)
+			return admin.Refuse(what, why, "a new second cluster begins with rootctl token create --second-cluster")
+		case t.Partner == nil:
+			t.Partner = &records.Partner{Root: root, Name: root.Address.String()}
+		}
+		t.Partner.Members = map[string]string{q.Address: q.Address} // until it reports its members
+		return nil
 	}
-	t.Partner.Members = map[string]string{q.Address: q.Address} // until it reports its members
-	if _, err := f.o.Cluster.Change(ctx, what, s.ReplaceDocument(cluster.PartnerDocument, t.text())); err != nil {
+	if err := records.SecondCluster.Update(ctx, f.records, what, connect); err != nil {
 		return nil, err
 	}
 	return f.Fleet(ctx)
@@ -208,16 +184,19 @@ const maxRemoved = 100
 
 // RemovePartner implements [admin.Fleet].
 func (f *Fleet) RemovePartner(ctx context.Context) (*admin.FleetStatus, error) {
-	s := f.state()
-	t := trustOf(s)
-	if t.Partner != nil {
-		removed := append(t.Removed[max(0, len(t.Removed)+1-maxRemoved):], t.Partner.Root.Address)
-		next := trust{Removed: removed}
-		if _, err := f.o.Cluster.Change(ctx, "remove the other cluster", s.ReplaceDocument(cluster.PartnerDocument, next.text())); err != nil {
+	remove := func(t *records.Trust) error {
+		if t.Partner != nil {
+			t.Removed = append(t.Removed[max(0, len(t.Removed)+1-maxRemoved):], t.Partner.Root.Address)
+			t.Partner = nil
+		}
+		return nil
+	}
+	if trustOf(f.state()).Partner != nil {
+		if err := records.SecondCluster.Update(ctx, f.records, "remove the other cluster", remove); err != nil {
 			return nil, err
 		}
-		t = next
 	}
+	t := trustOf(f.state())
 	for _, r := range f.state().Planet.World.Roots { // also after an interruption
 		if len(t.Removed) > 0 && r.Identity.Address == t.Removed[len(t.Removed)-1] {
 			if err := f.publishRoot(ctx, r.Identity, nil, 0); err != nil {

@@ -15,6 +15,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/vl1"
@@ -51,7 +52,7 @@ func OpenBackupsAsRoot(address string, root *vl1.SecretIdentity, epoch string) b
 	c := newClient(address, func(ctx context.Context) (net.Conn, error) {
 		return connectAsRoot(ctx, mux.DialTCP, address, introduce, anybody)
 	})
-	return backup.Unsealed(c.place(), backup.NewKey(root))
+	return backup.Unsealed(c.place(), backup.RootIdentity{Key: records.NewKey(root)})
 }
 
 // othersWithin is how long a restore waits for further members of the partner.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
@@ -149,17 +149,21 @@ func (f *Fleet) learn(ctx context.Context, root vl1.Identity, r *report) {
 // notePartner keeps the partner's members and keys in the log, so that all members find it, also after a restore.
 func (f *Fleet) notePartner(ctx context.Context, root vl1.Identity, r *report) error {
 	s := f.state()
-	t := trustOf(s)
-	next := &partner{Root: root, Name: r.Health.Name, Epoch: r.Epoch, Members: r.Addresses, Recipients: r.Recipients, Voucher: r.Voucher}
+	next := &records.Partner{Root: root, Name: r.Health.Name, Epoch: r.Epoch, Members: r.Addresses, Recipients: r.Recipients, Voucher: r.Voucher}
 	next.Others = neededAddresses(s, r)
-	if p := t.Partner; p != nil && (p.Root != root || p.outdates(r.Epoch)) || p == nil && t.removed(root) {
-		return fmt.Errorf("root %v is not the partner", root.Address)
-	}
-	if t.Partner = next; t.text() == s.Document(cluster.PartnerDocument) {
+	note := func(t *records.Trust) error {
+		if p := t.Partner; p != nil && (p.Root != root || p.Outdates(r.Epoch)) || p == nil && t.HasRemoved(root) {
+			return fmt.Errorf("root %v is not the partner", root.Address)
+		}
+		t.Partner = next
 		return nil
 	}
-	_, err := f.o.Cluster.Propose(ctx, s.ReplaceDocument(cluster.PartnerDocument, t.text()))
-	return err
+	t := trustOf(s)
+	logged := textOf(t)
+	if err := note(t); err != nil || textOf(t) == logged {
+		return err
+	}
+	return records.SecondCluster.Update(ctx, f.records, "note the other cluster", note)
 }
 
 // takePlanet publishes a newer planet of the partner that has both roots. If this cluster's planet lacks the partner, as after a restore

@@ -25,7 +25,7 @@ func (f *Fleet) serve(ctx context.Context, port *mux.Mux) error {
 	} else if err != nil {
 		return err
 	}
-	routes := http.NewServeMux()
+	routes := f.routes
 	routes.HandleFunc("POST /report", f.handleReport)
 	held := backup.Shelf(f.o.Cluster.DataDir())
 	serveShelf(routes, archivesShelf, held.Archives)

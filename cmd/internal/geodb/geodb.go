@@ -8,7 +8,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,45 +19,32 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/transfer"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo/mmdb"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
-	document = "geo"
-	urlLabel = "geo URL"
-
 	checkEvery   = 500 * time.Millisecond
 	refreshEvery = 24 * time.Hour
 	refreshRetry = time.Hour
 	fetchRetry   = 5 * time.Second
 )
 
-// chosen is the document in the log.
-type chosen struct {
-	admin.GeoDatabase
-	SHA256     string    `json:"sha256"`
-	URL        []byte    `json:"url,omitempty"` // sealed, because it may hold a licence key
-	Downloaded time.Time `json:"downloaded,omitzero"`
-}
-
-func chosenIn(s *fsm.State) (c chosen) {
-	_ = json.Unmarshal([]byte(s.Document(document)), &c) // empty without the document
-	return c
-}
+func chosenIn(s *fsm.State) *records.Geo { return records.GeoDatabase.Read(records.In(s)) }
 
 // Keeper keeps the database of the cluster in a member's data directory.
 type Keeper struct {
 	cluster *cluster.Cluster
-	key     backup.Key
+	records *records.Editor
+	key     records.Key
 	path    string
 	log     *slog.Logger
 
@@ -71,10 +57,13 @@ var _ admin.GeoDatabases = (*Keeper)(nil)
 
 // New returns a keeper. Call it before the cluster runs.
 func New(c *cluster.Cluster, root *vl1.SecretIdentity, log *slog.Logger) *Keeper {
-	k := &Keeper{cluster: c, key: backup.NewKey(root), path: filepath.Join(c.DataDir(), datadir.FileGeo), log: log, changing: make(chan struct{}, 1)}
+	k := &Keeper{
+		cluster: c, records: records.NewEditor(c), key: records.NewKey(root), path: filepath.Join(c.DataDir(), datadir.FileGeo), log: log,
+		changing: make(chan struct{}, 1),
+	}
 	k.held.Store(new(""))
 	k.trouble.Store(new(""))
-	callPart.Handle(c.Calls, k.handlePart)
+	databases.Serve(c, k.open)
 	return k
 }
 
@@ -107,7 +96,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 				pause = fetchRetry
 				continue
 			}
-			notBefore, err = time.Now().Add(refreshRetry), k.refresh(ctx, &c)
+			notBefore, err = time.Now().Add(refreshRetry), k.refresh(ctx, c)
 		}
 		if k.note(err); err != nil {
 			pause = fetchRetry
@@ -148,7 +137,7 @@ func (k *Keeper) follow(ctx context.Context) error {
 	}
 	var file []byte
 	if c.SHA256 != "" {
-		if file, err = k.fetch(ctx, &c); err != nil {
+		if file, err = k.fetch(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -169,8 +158,8 @@ func (k *Keeper) store(file []byte, hash string) (err error) {
 	return err
 }
 
-func (k *Keeper) refresh(ctx context.Context, c *chosen) error {
-	link, err := k.key.Open(urlLabel, c.URL)
+func (k *Keeper) refresh(ctx context.Context, c *records.Geo) error {
+	link, err := records.GeoDatabase.Open(k.key, "", c.URL)
 	if err != nil {
 		return err
 	}
@@ -185,7 +174,7 @@ const whatSet = "set the geo database"
 
 // SetGeoDatabase implements [admin.GeoDatabases].
 func (k *Keeper) SetGeoDatabase(ctx context.Context, q *admin.GeoDatabaseFile) (*admin.GeoDatabase, error) {
-	var source chosen
+	var source records.Geo
 	var file []byte
 	var err error
 	if q.FromURL {
@@ -199,7 +188,7 @@ func (k *Keeper) SetGeoDatabase(ctx context.Context, q *admin.GeoDatabaseFile) (
 	return k.choose(ctx, file, source, false)
 }
 
-func (k *Keeper) fromURL(ctx context.Context, body io.Reader) (source chosen, file []byte, err error) {
+func (k *Keeper) fromURL(ctx context.Context, body io.Reader) (source records.Geo, file []byte, err error) {
 	const maxURL = 4 << 10
 	text, err := io.ReadAll(io.LimitReader(body, maxURL+1))
 	link, _ := input.Word(text) // empty if it is no text
@@ -207,13 +196,15 @@ func (k *Keeper) fromURL(ctx context.Context, body io.Reader) (source chosen, fi
 	if err != nil || urlErr != nil || len(text) > maxURL || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
 		return source, nil, errors.New("that is not a URL with https:// or http://")
 	}
-	source.Host, source.URL = u.Host, k.key.Seal(urlLabel, []byte(link))
+	source.Host, source.URL = u.Host, records.GeoDatabase.Seal(k.key, "", []byte(link))
 	file, err = download(ctx, link, time.Now())
 	return source, file, err
 }
 
+var errOtherSource = errors.New("an operator has chosen another source")
+
 // choose makes a file the database of the cluster. A refresh gives way if an operator has chosen another source meanwhile.
-func (k *Keeper) choose(ctx context.Context, file []byte, source chosen, refresh bool) (*admin.GeoDatabase, error) {
+func (k *Keeper) choose(ctx context.Context, file []byte, source records.Geo, refresh bool) (*admin.GeoDatabase, error) {
 	db, err := mmdb.Parse(file)
 	if err != nil {
 		return nil, admin.Refuse(whatSet, err.Error(), "use a City database in the MaxMind format, such as GeoLite2 City or DB-IP City Lite")
@@ -223,17 +214,21 @@ func (k *Keeper) choose(ctx context.Context, file []byte, source chosen, refresh
 		return nil, err
 	}
 	defer unlock()
-	state := k.cluster.View().State()
-	if now := chosenIn(state); refresh && string(now.URL) != string(source.URL) {
-		return &now.GeoDatabase, nil
-	}
-	next := chosen{SHA256: hex.EncodeToString(db.SHA256[:]), URL: source.URL, Downloaded: time.Now().UTC().Truncate(time.Second)}
+	next := &records.Geo{SHA256: hex.EncodeToString(db.SHA256[:]), URL: source.URL, Downloaded: time.Now().UTC().Truncate(time.Second)}
 	next.GeoDatabase = admin.GeoDatabase{Hash: db.Short(), Type: db.Type, Built: db.Built, Bytes: int64(db.Size), Host: source.Host}
 	if err := datadir.CheckWritable(k.cluster.DataDir()); err != nil {
 		return nil, err
 	}
-	text, _ := json.Marshal(next) // plain data
-	if _, err := k.cluster.Change(ctx, whatSet, state.ReplaceDocument(document, string(text))); err != nil {
+	err = k.records.Edit(ctx, whatSet, func(tx *records.Tx) error {
+		if refresh && string(records.GeoDatabase.Read(tx).URL) != string(source.URL) {
+			return errOtherSource
+		}
+		records.GeoDatabase.Put(tx, next)
+		return nil
+	})
+	if errors.Is(err, errOtherSource) {
+		return &chosenIn(k.records.State()).GeoDatabase, nil
+	} else if err != nil {
 		return nil, err
 	}
 	if err := k.store(file, next.SHA256); err != nil {
@@ -244,53 +239,30 @@ func (k *Keeper) choose(ctx context.Context, file []byte, source chosen, refresh
 
 // RemoveGeoDatabase implements [admin.GeoDatabases].
 func (k *Keeper) RemoveGeoDatabase(ctx context.Context) (*admin.GeoDatabase, error) {
-	_, err := k.cluster.Change(ctx, "remove the geo database", k.cluster.View().State().ReplaceDocument(document, ""))
-	return &admin.GeoDatabase{}, err
+	return &admin.GeoDatabase{}, records.GeoDatabase.Set(ctx, k.records, "remove the geo database", nil)
 }
 
-// partQuestion asks a member for a part of its file.
-type partQuestion struct {
-	SHA256 string `json:"sha256"`
-	Offset int64  `json:"offset"`
-}
+// databases are the files that members fetch from each other.
+const databases transfer.Kind = "geo-part/1"
 
-const (
-	callPart cluster.Call[partQuestion, []byte] = "geo-part/1"
-
-	partSize   = 512 << 10
-	partWithin = 30 * time.Second
-)
-
-func (k *Keeper) handlePart(_ context.Context, _ pki.Peer, q partQuestion) ([]byte, error) {
-	if q.SHA256 != *k.held.Load() {
+func (k *Keeper) open(digest string) (*os.File, error) {
+	if digest != *k.held.Load() {
 		return nil, errors.New("this member does not have that database")
 	}
-	file, err := os.Open(k.path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	return io.ReadAll(io.NewSectionReader(file, q.Offset, partSize))
+	return os.Open(k.path)
 }
 
 // fetch gets the file from the first member that has it.
-func (k *Keeper) fetch(ctx context.Context, c *chosen) ([]byte, error) {
-	for _, m := range k.cluster.View().State().Members {
-		if m.ID == k.cluster.ID() || m.Status != fsm.StatusUp {
-			continue
+func (k *Keeper) fetch(ctx context.Context, c *records.Geo) (file []byte, err error) {
+	err = databases.Fetch(ctx, k.cluster, c.SHA256, min(c.Bytes, maxSize), func(r io.Reader) (err error) {
+		file, err = io.ReadAll(r)
+		if sum := sha256.Sum256(file); err == nil && hex.EncodeToString(sum[:]) != c.SHA256 {
+			return errors.New("it is another file")
 		}
-		file := make([]byte, 0, min(c.Bytes, maxSize))
-		for int64(len(file)) < c.Bytes {
-			asking, cancel := context.WithTimeout(ctx, partWithin)
-			part, err := callPart.Ask(asking, k.cluster.Calls, m.ID, partQuestion{c.SHA256, int64(len(file))})
-			if cancel(); err != nil || len(part) == 0 {
-				break
-			}
-			file = append(file, part...)
-		}
-		if sum := sha256.Sum256(file); hex.EncodeToString(sum[:]) == c.SHA256 {
-			return file, nil
-		}
+		return err
+	})
+	if err != nil {
+		return nil, errors.New("no member that is up has the geo database of the cluster: run rootctl geo set again")
 	}
-	return nil, errors.New("no member that is up has the geo database of the cluster: run rootctl geo set again")
+	return file, nil
 }

@@ -26,7 +26,7 @@ type envelope struct {
 
 func (p *Portal) newCookie(kind cookie) *http.Cookie {
 	c := &http.Cookie{Name: kind.name, Path: "/", MaxAge: int(kind.lasts.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode}
-	if c.Secure = strings.HasPrefix(p.pages.Now().URL, "https:"); c.Secure {
+	if c.Secure = strings.HasPrefix(p.pages().URL, "https:"); c.Secure {
 		c.Name = "__Host-" + c.Name // other hosts of the domain cannot set it
 	}
 	return c

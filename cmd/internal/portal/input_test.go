@@ -4,12 +4,7 @@ import (
 	"crypto/tls"
 	"net/http"
 	"regexp"
-	"slices"
 	"testing"
-	"time"
-
-	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 func TestNamesOfThePages(t *testing.T) {
@@ -34,10 +29,6 @@ func FuzzTextsOfStrangers(f *testing.F) {
 		if url, err := cleanURL(text); err == nil && !safeInShell.MatchString(url) {
 			t.Errorf("URL %q", url)
 		}
-		if name := cleanName(text); !isPrintable(name, maxText) {
-			t.Errorf("name %q", name)
-		}
-		parseToken(text)
 	})
 }
 
@@ -48,36 +39,5 @@ func TestOnlyAProxyNamesTheSource(t *testing.T) {
 	}
 	if r.TLS = new(tls.ConnectionState); sourceOf(r).String() != "192.0.2.1" {
 		t.Errorf("directly: %s", sourceOf(r))
-	}
-}
-
-func TestClaims(t *testing.T) {
-	c := &signInSettings{Provider: &admin.Provider{}, Roles: []admin.GroupRole{{Group: "staff"}}}
-	for _, test := range []struct {
-		claims map[string]any
-		name   string
-		groups int
-	}{
-		{map[string]any{"email": "Ann@example.net", "email_verified": "true", "groups": "staff"}, "ann@example.net", 1},
-		{map[string]any{"email": "ann@example.net", "groups": []any{"other", 7, "staff"}}, "id:7", 1},
-		{map[string]any{"email": "\u212aim@example.net", "email_verified": true}, "id:7", 0}, // the sign for Kelvin
-	} {
-		if who, err := c.personOf("7", test.claims, time.Now()); err != nil || who.Name != test.name || len(who.Groups) != test.groups {
-			t.Errorf("%v: %+v, %v", test.claims, who, err)
-		}
-	}
-}
-
-func TestRightsOfSeveralGroups(t *testing.T) {
-	role := func(group, role string, networks ...vl2.NetworkID) admin.GroupRole {
-		return admin.GroupRole{Group: group, Rights: admin.Rights{Role: role, Networks: networks}}
-	}
-	c := &signInSettings{Roles: []admin.GroupRole{role("all", "look"), role("a", "networks", 1), role("b", "networks", 2), role("c", "look", 3)}}
-	got := c.rightsOf(&person{Groups: []string{"all", "a", "b", "c"}})
-	if got.Role != "networks" || !slices.Equal(got.Networks, []vl2.NetworkID{1, 2}) || len(c.Roles[1].Networks) != 1 {
-		t.Errorf("%+v", got)
-	}
-	if got := c.rightsOf(&person{Groups: []string{"c", "all"}}); len(got.Networks) > 0 || c.rightsOf(&person{}) != nil {
-		t.Errorf("%+v", got)
 	}
 }

@@ -16,9 +16,9 @@ type server struct {
 	v4, v6 netip.AddrPort
 }
 
-// links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others.
-func (p *Portal) links(path string) (all []install.Link, err error) {
-	if pages := p.pages.Now(); pages.URL != "" && (pages.ACME == nil || validAt(p.certificate.Current(), p.now())) {
+// Links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others.
+func (p *Portal) Links(path string) (all []install.Link, err error) {
+	if pages := p.pages(); pages.URL != "" && (pages.ACME == nil || validAt(p.certificate.Current(), p.now())) {
 		all = append(all, install.Link{URL: pages.URL + path})
 	}
 	key, err := p.pinned()
@@ -33,6 +33,12 @@ func (p *Portal) links(path string) (all []install.Link, err error) {
 			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl pages set --help")
 	}
 	return all, nil
+}
+
+// AddressNotes implements [admission.Pages].
+func (p *Portal) AddressNotes() []string {
+	notes := missingFamily(p.ownServer(), p.otherServers())
+	return append(notes, "browsers warn of the link until the cluster has a domain name: rootctl pages set NAME")
 }
 
 func (p *Portal) ownServer() server {

@@ -12,19 +12,15 @@ import (
 
 	"golang.org/x/net/idna"
 
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// pagesSettings is the document about the pages.
-type pagesSettings struct {
-	admin.Pages
-	Set int64 `json:"set"` // when, in ms
-}
-
 // Pages implements [admin.SignIn].
 func (p *Portal) Pages(context.Context) (*admin.PagesStatus, error) {
-	s := &admin.PagesStatus{Pages: p.pages.Now().Pages, Served: p.isOn(), Problem: p.certificate.Problem()}
+	s := &admin.PagesStatus{Pages: p.pages().Pages, Served: p.isOn(), Problem: p.certificate.Problem()}
 	if c := p.certificate.Current(); c != nil {
 		s.Expires = c.Leaf.NotAfter.UTC()
 	}
@@ -41,7 +37,7 @@ func (p *Portal) Notices() []string {
 
 // SetPages implements [admin.SignIn].
 func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.PagesStatus, err error) {
-	if err := onlyLocal(ctx); err != nil {
+	if err := admission.OnlyLocal(ctx); err != nil {
 		return nil, err
 	}
 	if next.URL != "" {
@@ -51,8 +47,6 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 	}
 	_, notIP := netip.ParseAddr(hostOf(next.URL))
 	switch acme := next.ACME; {
-	case next.URL == "" && p.signIn.Now().Provider != nil:
-		return nil, admin.Refuse("", "sign-in needs the name", "turn it off first: rootctl sign-in provider none")
 	case acme == nil:
 	case !strings.HasPrefix(next.URL, "https://") || notIP == nil || !strings.Contains(hostOf(next.URL), "."):
 		return nil, admin.Refuse("", "a certificate by ACME needs a domain name, such as zt.example.net", "--no-acme does without")
@@ -61,8 +55,14 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):
 		return nil, admin.Refuse("", "the root of the ACME directory is no certificate in PEM form", "")
 	}
-	set := func(pages *pagesSettings) error { *pages = pagesSettings{*next, p.now().UnixMilli()}; return nil }
-	if err := p.pages.Update(ctx, "set pages", set); err != nil {
+	err = p.records.Edit(ctx, "set pages", func(tx *records.Tx) error {
+		if next.URL == "" && records.SignInProvider.Read(tx).Provider != nil {
+			return admin.Refuse("", "sign-in needs the name", "turn it off first: rootctl sign-in provider none")
+		}
+		records.PublicPages.Put(tx, &records.Pages{Pages: *next, Set: p.now().UnixMilli()})
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	return p.Pages(ctx)
@@ -104,7 +104,7 @@ func hostOf(address string) string {
 }
 
 func (p *Portal) wantedCertificate() certificate.Order {
-	if pages := p.pages.Now(); pages.ACME != nil {
+	if pages := p.pages(); pages.ACME != nil {
 		return certificate.Order{Name: hostOf(pages.URL), Placed: pages.Set, ACME: *pages.ACME}
 	}
 	return certificate.Order{}
@@ -119,7 +119,7 @@ func (p *Portal) CertificateByACME(hello *tls.ClientHelloInfo) (*tls.Certificate
 }
 
 func (p *Portal) isNamed(host string) bool {
-	return host != "" && strings.EqualFold(host, hostOf(p.pages.Now().URL))
+	return host != "" && strings.EqualFold(host, hostOf(p.pages().URL))
 }
 
 // certificateFor gives the pinned key to those who come by an address, so that their lines work whatever happens to the name.

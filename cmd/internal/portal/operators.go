@@ -1,8 +1,10 @@
 package portal
 
 import (
+	"encoding/json"
 	"net/http"
-	"slices"
+	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
@@ -14,30 +16,33 @@ type Operators struct {
 	API     *admin.Server
 }
 
-// rightsOf returns what a person may do in the console, or nil. Of several groups, those with the highest role count.
-func (c *signInSettings) rightsOf(who *person) (rights *admin.Rights) {
-	if who == nil || slices.Contains(c.Barred, who.Name) {
-		return nil
+func (p *Portal) serveAPI(w http.ResponseWriter, r *http.Request) {
+	secret, given := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
+	if !given {
+		http.NotFound(w, r)
+		return
 	}
-	rank := func(r *admin.Rights) int { return slices.Index(admin.Roles(), r.Role) }
-	for _, r := range c.Roles {
-		switch {
-		case !who.isIn(r.Group):
-		case rights == nil || rank(&r.Rights) > rank(rights), rank(&r.Rights) == rank(rights) && len(r.Networks) == 0:
-			rights = new(r.Rights)
-		case rank(&r.Rights) == rank(rights) && len(rights.Networks) > 0:
-			rights.Networks = slices.Concat(rights.Networks, r.Networks)
-		}
+	p.sync(r)
+	token := p.Admission.TokenOf(strings.TrimSpace(secret))
+	if token == nil {
+		p.noteGuess(r)
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusUnauthorized)
+		_ = json.NewEncoder(w).Encode(admin.Error{Status: http.StatusUnauthorized, Why: "the token is unknown, has expired, or was revoked"})
+		return
 	}
-	return rights
+	// The limits for strangers are too short for a large import or list.
+	connection, end := http.NewResponseController(w), time.Now().Add(10*time.Minute)
+	_, _ = connection.SetReadDeadline(end), connection.SetWriteDeadline(end)
+	p.operators.API.ServeAs(w, r, "token "+token.Name, &token.Rights)
 }
 
 // serveConsole decides the role anew for each request, so a change of the settings counts at once.
 func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
-	c, who := p.signIn.Now(), p.signedIn(r)
-	rights := func() *admin.Rights { return p.signIn.Now().rightsOf(p.signedIn(r)) }
+	who := p.signedIn(r)
+	rights := func() *admin.Rights { return p.Admission.RightsOf(p.signedIn(r)) }
 	switch {
-	case len(c.Roles) == 0 || c.Provider == nil || !p.cameByName(r):
+	case !p.Admission.HasConsole() || !p.cameByName(r):
 		http.NotFound(w, r)
 	case who == nil:
 		p.show(w, http.StatusUnauthorized, "begin.html", "console")
@@ -46,7 +51,7 @@ func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	case rights() == nil:
 		p.dropCookie(w, personCookie)
-		p.showFailure(w, &rejection{http.StatusForbidden, who.Name + " is in no group that has a role in the console."})
+		p.showFailure(w, reject(http.StatusForbidden, who.Name+" is in no group that has a role in the console."))
 	default:
 		p.operators.Console.ServeAs(w, r, who.Name, rights)
 	}

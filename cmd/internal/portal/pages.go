@@ -38,7 +38,7 @@ type message struct{ Title, Text, Mood string }
 
 func (p *Portal) showFailure(w http.ResponseWriter, err error) {
 	why := p.public(err)
-	p.show(w, why.status, "message.html", message{"That did not work", why.text, "bad"})
+	p.show(w, why.Status, "message.html", message{"That did not work", why.Text, "bad"})
 }
 
 func (p *Portal) showSuccess(w http.ResponseWriter, text string) {
@@ -90,7 +90,7 @@ func (p *Portal) showPhone(w http.ResponseWriter, steps *phoneSteps, failure err
 	status := http.StatusOK
 	if failure != nil {
 		why := p.public(failure)
-		status, steps.Failure = why.status, why.text
+		status, steps.Failure = why.Status, why.Text
 	}
 	p.show(w, status, "phone.html", steps)
 }

@@ -1,31 +1,23 @@
 package portal
 
 import (
-	"context"
-	"crypto/hkdf"
-	"crypto/sha256"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/certificate"
-	"github.com/rootd/rootd/cmd/internal/document"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
-	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/controller"
-	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 // Options configure a [Portal].
@@ -46,26 +38,23 @@ type Options struct {
 
 // Portal is a member's part of the public pages. Any goroutine may use it.
 type Portal struct {
+	// Admission decides for these pages.
+	Admission *admission.Service
+
 	o           Options
-	key         backup.Key
-	pageKey     []byte // for the MACs in the pages of devices
+	records     *records.Editor
+	key         records.Key
 	pinned      func() (*pinnedKey, error)
 	certificate *certificate.Keeper
 
-	pages       *document.Of[pagesSettings]
-	signIn      *document.Of[signInSettings]
-	tokens      *document.Of[[]apiToken]
-	invitations [shards]*document.Of[[]invitation]
-
-	provider  discovery
 	limiter   *packetpath.PrefixLimiter
 	limitHits packetpath.LimitHits
 	direct    *handedConns
 	operators Operators
 	routes    *http.ServeMux
 
-	// Admitted counts the devices that this member has let in, and Guesses the requests with a wrong secret.
-	Admitted, Guesses atomic.Uint64
+	// Guesses counts the requests with a wrong secret.
+	Guesses atomic.Uint64
 }
 
 // pinnedKey is the certificate for those who reach a member by its address.
@@ -78,13 +67,10 @@ type pinnedKey struct {
 func New(o Options) *Portal {
 	c := o.Cluster
 	p := &Portal{
-		o: o, key: backup.NewKey(o.Identity), limiter: packetpath.NewPrefixLimiter(1<<12, requestRate, requestBurst), direct: newHandedConns(),
-		pages: document.New[pagesSettings](c, "pages"), signIn: document.New[signInSettings](c, "sign-in"), tokens: document.New[[]apiToken](c, "API tokens"),
+		o: o, records: records.NewEditor(c), key: records.NewKey(o.Identity),
+		limiter: packetpath.NewPrefixLimiter(1<<12, requestRate, requestBurst), direct: newHandedConns(),
 	}
-	p.pageKey, _ = hkdf.Key(sha256.New, []byte(o.Identity.SecretString()), nil, "rootd sign-in pages", sha256.Size) // fails only for a wrong size
-	for i := range p.invitations {
-		p.invitations[i] = document.New[[]invitation](c, fmt.Sprintf("invitations %x", i))
-	}
+	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks, Pages: p})
 	p.pinned = sync.OnceValues(func() (*pinnedKey, error) {
 		links, err := install.NewLinks(o.Identity.SecretString(), nil, o.Logger)
 		if err != nil {
@@ -97,7 +83,7 @@ func New(o Options) *Portal {
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, Port: func() uint16 { return o.Listens().Port() }, Logger: o.Logger,
 	})
 	p.routes = p.newRoutes()
-	o.Networks.SetSignIn(p.signInPage)
+	o.Networks.SetSignIn(p.Admission.SignInPage)
 	return p
 }
 
@@ -107,36 +93,6 @@ func (p *Portal) state() *fsm.State { return p.o.Cluster.View().State() }
 func (p *Portal) now() time.Time { return p.o.Cluster.View().Clock().Now().UTC() }
 
 // isOn reports whether an operator has asked for anything that needs pages.
-func (p *Portal) isOn() bool {
-	return p.pages.Now().URL != "" || len(*p.tokens.Now()) > 0 ||
-		slices.ContainsFunc(p.invitations[:], func(d *document.Of[[]invitation]) bool { return len(*d.Now()) > 0 })
-}
+func (p *Portal) isOn() bool { return p.pages().URL != "" || admission.NeedsPages(p.state()) }
 
-// onlyLocal refuses what would let an operator keep access after their certificate is revoked.
-func onlyLocal(ctx context.Context) error {
-	if _, remote := admin.CallerOf(ctx); remote {
-		return admin.Refuse("", "this cannot be done from another machine", "run it on a member")
-	}
-	return nil
-}
-
-// networkRef names a network. A later network with the same ID is another one, and must not inherit who may enter.
-type networkRef struct {
-	ID      vl2.NetworkID `json:"id"`
-	Created int64         `json:"created"`
-}
-
-func refTo(s *fsm.State, id vl2.NetworkID) (networkRef, *network.Entry, error) {
-	n, ok := s.Networks.Network(id)
-	if !ok {
-		return networkRef{}, nil, &admin.Error{Status: http.StatusNotFound, Why: fmt.Sprintf("there is no network %s", id), Hint: "rootctl network list shows them"}
-	}
-	return networkRef{id, n.Created}, n, nil
-}
-
-func (r networkRef) existsIn(s *fsm.State) bool {
-	n, ok := s.Networks.Network(r.ID)
-	return ok && n.Created == r.Created
-}
-
-func seconds(n uint32) time.Duration { return time.Duration(n) * time.Second }
+func (p *Portal) pages() *records.Pages { return records.PublicPages.Read(p.records.Now()) }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/certificate"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
@@ -80,7 +81,7 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages.HandleFunc("GET /signin", p.ifSignIn(p.showPhoneSignIn))
 	pages.HandleFunc("POST /signin", p.ifSignIn(p.beginSignIn))
 	pages.HandleFunc("POST /signin/phone", p.ifSignIn(p.admitPhone))
-	pages.HandleFunc("GET "+callbackPath, p.ifSignIn(p.finishSignIn))
+	pages.HandleFunc("GET "+admission.CallbackPath, p.ifSignIn(p.finishSignIn))
 	pages.HandleFunc("GET /signin/{token}", p.ifSignIn(p.showDevice))
 	pages.HandleFunc("POST /signin/{token}", p.ifSignIn(p.beginSignIn))
 

@@ -67,6 +67,7 @@ type Options struct {
 	Cluster  *cluster.Cluster
 	Source   Source
 	Host     Host
+	Partner  Partner
 	Identity *vl1.SecretIdentity
 	Listen   []netip.AddrPort // for clients
 	Prober   *probe.Prober
@@ -125,7 +126,6 @@ const (
 	callProgram cluster.Call[cluster.None, admin.MemberProgram] = "program/1"
 	callTurn    cluster.Call[order, admin.MemberProgram]        = "turn/1"
 	callPrepare cluster.Call[plan, prepared]                    = "prepare/1"
-	callFile    cluster.Call[fileQuestion, []byte]              = "program-file/1"
 
 	reportWithin = 3 * time.Second
 )
@@ -145,7 +145,8 @@ func New(o Options) *Agent {
 	callProgram.Handle(calls, func(context.Context, pki.Peer, cluster.None) (admin.MemberProgram, error) { return a.report(), nil })
 	callTurn.Handle(calls, func(_ context.Context, _ pki.Peer, o order) (admin.MemberProgram, error) { return a.obey(o), nil })
 	callPrepare.Handle(calls, func(ctx context.Context, _ pki.Peer, p plan) (prepared, error) { return a.prepare(ctx, &p), nil })
-	callFile.Handle(calls, func(_ context.Context, _ pki.Peer, q fileQuestion) ([]byte, error) { return a.readFile(q, memberChunk) })
+	programFiles.Serve(o.Cluster, a.store.OpenSigned)
+	a.servePartner()
 	return a
 }
 

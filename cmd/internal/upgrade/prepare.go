@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/cmd/internal/transfer"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -161,72 +161,23 @@ func (a *Agent) checkConfiguration(ctx context.Context, p program.Program) error
 	return nil
 }
 
-// memberChunk is the size of one answer with a part of a file. Calls are limited to 1 MiB.
-const memberChunk = 512 << 10
-
-type fileQuestion struct {
-	Digest string `json:"digest"`
-	Offset int64  `json:"offset"`
-}
-
-// readFile returns up to size bytes of a signed file, and none at its end.
-func (a *Agent) readFile(q fileQuestion, size int) ([]byte, error) {
-	f, err := a.store.OpenSigned(q.Digest)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	b := make([]byte, size)
-	n, err := f.ReadAt(b, q.Offset)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return b[:n], err
-}
+// programFiles are the signed files that members fetch from each other.
+const programFiles transfer.Kind = "program-file/1"
 
 // fetch gets a file from the first member that has it.
 func (a *Agent) fetch(ctx context.Context, f admin.ProgramFile, keys program.Keys) error {
-	failed := errors.New("no other member is up")
-	for _, m := range a.Cluster.View().State().Members {
-		if m.ID == a.Cluster.ID() || m.Status != fsm.StatusUp {
-			continue
-		}
-		if failed = a.receive(f, keys, func(offset int64) ([]byte, error) {
-			return callFile.Ask(ctx, a.Cluster.Calls, m.ID, fileQuestion{f.Digest, offset})
-		}); failed == nil {
-			return nil
-		}
+	err := programFiles.Fetch(ctx, a.Cluster, f.Digest, f.Size, func(r io.Reader) error { return a.receive(r, f, keys) })
+	if err != nil {
+		return fmt.Errorf("cannot get the file from another member: %w", err)
 	}
-	return fmt.Errorf("cannot get the file from another member: %w", failed)
+	return nil
 }
 
-// receive stores a file that comes in parts. next returns the part at an offset.
-func (a *Agent) receive(f admin.ProgramFile, keys program.Keys, next func(offset int64) ([]byte, error)) error {
-	got, err := a.store.AddSigned(&partsReader{next: next, size: f.Size}, f.Signature, keys)
+// receive stores a file of a plan.
+func (a *Agent) receive(r io.Reader, f admin.ProgramFile, keys program.Keys) error {
+	got, err := a.store.AddSigned(io.LimitReader(r, f.Size), f.Signature, keys)
 	if err == nil && got.Digest != f.Digest {
 		err = errors.New("it is not the file of the plan")
 	}
 	return err
-}
-
-type partsReader struct {
-	next         func(offset int64) ([]byte, error)
-	offset, size int64
-	rest         []byte
-}
-
-func (r *partsReader) Read(b []byte) (n int, err error) {
-	if r.offset >= r.size {
-		return 0, io.EOF
-	}
-	if len(r.rest) == 0 {
-		if r.rest, err = r.next(r.offset); err != nil {
-			return 0, err
-		} else if len(r.rest) == 0 {
-			return 0, io.ErrUnexpectedEOF
-		}
-	}
-	n = copy(b, r.rest)
-	r.rest, r.offset = r.rest[n:], r.offset+int64(n)
-	return n, nil
 }

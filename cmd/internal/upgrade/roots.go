@@ -1,15 +1,11 @@
 package upgrade
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/rootd/rootd/cmd/internal/program"
 	"github.com/rootd/rootd/cmd/internal/rollout"
@@ -17,22 +13,6 @@ import (
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl1/probe"
-)
-
-// Roots of a planet ask each other through their ports for clients, so they need no further port and no further trust. An answer is only
-// information: the root that asks verifies a program with its own keys, and decides by itself. A question is one of these prefixes,
-// followed by JSON.
-const (
-	askStanding = "rootd standing/1"
-	askFile     = "rootd file/1 " // a [fileQuestion]
-
-	rootChunk  = 1200 // bytes of a file in one answer, which then fits one datagram
-	rootWindow = 64   // questions on their way; their answers fit a default receive buffer
-
-	rootAnswerWithin = 700 * time.Millisecond
-	rootTries        = 3
-	fileTries        = 20
 )
 
 // standing is what a member says about its cluster.
@@ -44,23 +24,11 @@ type standing struct {
 	Trouble string   `json:"trouble,omitempty"` // why the cluster is not well
 	Keys    []string `json:"keys"`              // IDs of the keys that the member trusts
 
+	Endpoints []netip.AddrPort `json:"endpoints,omitempty"` // of the member; only for the partner
+
 	// The last operation, if it was an upgrade that others may follow.
 	Offer string `json:"offer,omitempty"`
 	Plan  *plan  `json:"plan,omitempty"`
-}
-
-// Answer answers the question of another root, or returns nil.
-func (a *Agent) Answer(question []byte) []byte {
-	if bytes.HasPrefix(question, []byte(askStanding)) {
-		b, _ := json.Marshal(a.standing()) // plain data
-		return b
-	}
-	var q fileQuestion
-	if text, ok := bytes.CutPrefix(question, []byte(askFile)); !ok || json.Unmarshal(text, &q) != nil {
-		return nil
-	}
-	b, _ := a.readFile(q, rootChunk)
-	return append([]byte{}, b...) // empty: this member does not have the file
 }
 
 func (a *Agent) standing() standing {
@@ -94,9 +62,9 @@ func (a *Agent) standing() standing {
 // otherRoot is another root of the planet, as this member sees it.
 type otherRoot struct {
 	vl1.Root
-	*standing                  // of one of its members, with the trouble of any; nil: none answers questions
-	silent    bool             // no endpoint answers a HELLO
-	answering []netip.AddrPort // one for each member that answers questions
+	*standing          // of one of its members, with the trouble of any; nil: none answers questions
+	silent    bool     // no endpoint answers a HELLO
+	answering []answer // one for each member that answers questions
 }
 
 func (r *otherRoot) String() string {
@@ -141,91 +109,58 @@ func (a *Agent) otherRoots(ctx context.Context) (all []*otherRoot) {
 	return all
 }
 
-// lookAt asks a root at some of its endpoints.
+// answer is what asking one member of another root has given.
+type answer struct {
+	standing  *standing // nil: none
+	connected bool      // something has answered there, even without a standing
+	open      func(ctx context.Context, digest string, size int64) (io.ReadCloser, error)
+}
+
+// lookAt asks a root: the partner through its channel, any other at some of its endpoints. If those are all, all members must answer.
+// An answer is only information: this cluster verifies a program with its own keys, and decides by itself.
 func (a *Agent) lookAt(ctx context.Context, root vl1.Root, endpoints []netip.AddrPort) *otherRoot {
-	r, members := &otherRoot{Root: root, silent: true}, map[string]bool{}
-	var mu sync.Mutex // guards r and members
-	var wg sync.WaitGroup
-	for _, at := range endpoints {
-		wg.Go(func() {
-			s, connected := a.askStanding(ctx, root.Identity, at)
-			mu.Lock()
-			defer mu.Unlock()
-			if r.silent = r.silent && !connected; s == nil || members[s.Member] {
-				return
-			}
-			members[s.Member], r.answering = true, append(r.answering, at)
-			if r.standing == nil || r.Trouble == "" {
-				r.standing = s
-			}
-		})
+	thorough := len(endpoints) == len(root.Endpoints)
+	r := summarize(root, a.askPartner(ctx, root, thorough), thorough)
+	if len(r.answering) == 0 || thorough && len(r.answering) < r.Members { // some may run release c60349f3
+		r = summarize(root, a.askAtClientPorts(ctx, root.Identity, endpoints), thorough)
 	}
-	wg.Wait()
-	if r.standing != nil && r.Trouble == "" && len(endpoints) == len(root.Endpoints) && len(members) < r.Members {
+	return r
+}
+
+// summarize returns what the answers of its members say about a root.
+func summarize(root vl1.Root, answers []answer, thorough bool) *otherRoot {
+	r, members := &otherRoot{Root: root, silent: true}, map[string]bool{}
+	for _, one := range answers {
+		r.silent = r.silent && !one.connected
+		if one.standing == nil || members[one.standing.Member] {
+			continue
+		}
+		members[one.standing.Member] = true
+		r.answering = append(r.answering, one)
+		if r.standing == nil || r.Trouble == "" {
+			r.standing = one.standing
+		}
+	}
+	if r.standing != nil && r.Trouble == "" && thorough && len(members) < r.Members {
 		r.Trouble = fmt.Sprintf("only %d of its %d members answer", len(members), r.Members)
 	}
 	return r
 }
 
-func (a *Agent) askStanding(ctx context.Context, root vl1.Identity, at netip.AddrPort) (s *standing, connected bool) {
-	session, err := a.asRoot.Connect(ctx, root, at)
-	if err != nil {
-		return nil, errors.Is(err, probe.ErrUnconfirmed) // a zerotier-one confirms no paths
-	}
-	defer session.Close()
-	answers, err := askAll(session, [][]byte{[]byte(askStanding)}, rootTries)
-	if err != nil || json.Unmarshal(answers[0], &s) != nil {
-		return nil, true
-	}
-	return s, true
-}
-
-// askAll sends questions at once, and repeats those without an answer.
-func askAll(session *probe.Session, questions [][]byte, tries int) ([][]byte, error) {
-	answers, asked, missing := make([][]byte, len(questions)), map[uint64]int{}, len(questions)
-	for range tries {
-		for i, q := range questions {
-			if answers[i] != nil {
-				continue
-			}
-			id, err := session.Send(vl1.VerbUserMessage, q)
-			if err != nil {
-				return nil, err
-			}
-			asked[id] = i
-		}
-		_ = session.Receive(time.Now().Add(rootAnswerWithin), func(p vl1.Packet) bool {
-			inRe, id, body, err := vl1.DecodeOK(p)
-			if i, ok := asked[id]; ok && err == nil && p.Verb() == vl1.VerbOK && inRe == vl1.VerbUserMessage && answers[i] == nil {
-				answers[i] = append([]byte{}, body...)
-				missing--
-			}
-			return missing == 0
-		})
-		if missing == 0 {
-			return answers, nil
-		}
-	}
-	return nil, errors.New("no answer")
+// publishedOf returns the endpoints of a member that the planet has. A root must not have this one send to any others.
+func publishedOf(root vl1.Root, endpoints []netip.AddrPort) []netip.AddrPort {
+	return slices.DeleteFunc(slices.Clone(root.Endpoints), func(e netip.AddrPort) bool { return !slices.Contains(endpoints, e) })
 }
 
 // download gets a file from the first member of a root that has it.
 func (a *Agent) download(ctx context.Context, r *otherRoot, f admin.ProgramFile, keys program.Keys) (err error) {
-	for _, at := range r.answering {
-		var session *probe.Session
-		if session, err = a.asRoot.Connect(ctx, r.Identity, at); err != nil {
+	for _, member := range r.answering {
+		var file io.ReadCloser
+		if file, err = member.open(ctx, f.Digest, f.Size); err != nil {
 			continue
 		}
-		err = a.receive(f, keys, func(offset int64) ([]byte, error) {
-			var questions [][]byte
-			for next := offset; next < f.Size && len(questions) < rootWindow; next += rootChunk {
-				q, _ := json.Marshal(fileQuestion{f.Digest, next}) // plain data
-				questions = append(questions, append([]byte(askFile), q...))
-			}
-			parts, err := askAll(session, questions, fileTries)
-			return bytes.Join(parts, nil), errors.Join(err, ctx.Err())
-		})
-		session.Close()
+		err = a.receive(file, f, keys)
+		_ = file.Close()
 		if err == nil {
 			break
 		}

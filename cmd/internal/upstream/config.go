@@ -29,7 +29,7 @@ type foreignRoot struct {
 }
 
 func newConfig(s *settings, ownPlanet *fsm.Planet, identities []*vl1.SecretIdentity) *config {
-	c := &config{settings: s, ownPlanet: ownPlanet, identities: identities, planet: s.world(), roots: foreignRoots(s, ownPlanet)}
+	c := &config{settings: s, ownPlanet: ownPlanet, identities: identities, planet: s.World(), roots: foreignRoots(s, ownPlanet)}
 	if c.planet != nil {
 		c.moon = moonOf(s, identities[0])
 	}
@@ -46,7 +46,7 @@ func newConfig(s *settings, ownPlanet *fsm.Planet, identities []*vl1.SecretIdent
 
 // foreignRoots returns the roots of the foreign planet, and then the foreign ones of the own planet, without keys.
 func foreignRoots(s *settings, ownPlanet *fsm.Planet) (all []*foreignRoot) {
-	if planet := s.world(); planet != nil {
+	if planet := s.World(); planet != nil {
 		for _, r := range planet.Roots {
 			all = append(all, &foreignRoot{Root: r, upstream: true})
 		}

@@ -48,7 +48,7 @@ func (n *Node) moonFor(s *settings) packetpath.Moon {
 // one. The root's identity signs it, because every member has that key, and all get the same bytes.
 func moonOf(s *settings, root *vl1.SecretIdentity) packetpath.Moon {
 	const ownBit = 1 << 40 // the ID of an ordinary moon is the address of its root
-	moon := vl1.World{Type: vl1.WorldMoon, ID: uint64(root.Address) | ownBit, Timestamp: s.Changed, UpdateKey: root.Key, Roots: s.world().Roots}
+	moon := vl1.World{Type: vl1.WorldMoon, ID: uint64(root.Address) | ownBit, Timestamp: s.Changed, UpdateKey: root.Key, Roots: s.World().Roots}
 	moon.Signature = root.Sign(moon.SignedContent())
 	return packetpath.Moon{ID: moon.ID, Timestamp: moon.Timestamp, Raw: moon.AppendBinary(nil)}
 }

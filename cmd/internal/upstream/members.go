@@ -44,7 +44,7 @@ func (n *Node) membersIn(state *fsm.State) members {
 	if len(candidates) == 0 {
 		candidates = ms.heard
 	}
-	switch named := n.settings.In(state).Speaker; {
+	switch named := n.settingsIn(state).Speaker; {
 	case slices.Contains(candidates, named):
 		ms.speaker = named
 	case len(candidates) > 0:

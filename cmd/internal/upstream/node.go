@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/document"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/table"
@@ -20,18 +20,19 @@ import (
 
 // Node is one member's part of the guest.
 type Node struct {
-	cluster  *cluster.Cluster
-	root     *packetpath.Root
-	prober   *probe.Prober
-	log      *slog.Logger
-	self     table.MemberID
-	began    time.Time
-	settings *document.Of[settings]
+	cluster *cluster.Cluster
+	root    *packetpath.Root
+	prober  *probe.Prober
+	log     *slog.Logger
+	self    table.MemberID
+	began   time.Time
+	records *records.Editor
 
-	config  atomic.Pointer[config] // never nil
-	report  atomic.Pointer[report] // the last one of a speaker; nil: none
-	devices sync.Map               // vl1.Address to *device
-	homed   atomic.Int64           // devices whose home is this member
+	lastRead atomic.Pointer[readSettings]
+	config   atomic.Pointer[config] // never nil
+	report   atomic.Pointer[report] // the last one of a speaker; nil: none
+	devices  sync.Map               // vl1.Address to *device
+	homed    atomic.Int64           // devices whose home is this member
 
 	fromRoots  chan arrival     // authentic packets of foreign roots
 	unkeyed    chan arrival     // packets that need a key agreement
@@ -54,7 +55,7 @@ var _ packetpath.Upstream = (*Node)(nil)
 func New(c *cluster.Cluster, root *packetpath.Root, prober *probe.Prober, log *slog.Logger) *Node {
 	const short, long = 256, 4096
 	n := &Node{
-		cluster: c, root: root, prober: prober, log: log, self: c.ID(), began: time.Now(), settings: document.New[settings](c, "upstream"),
+		cluster: c, root: root, prober: prober, log: log, self: c.ID(), began: time.Now(), records: records.NewEditor(c),
 		fromRoots: make(chan arrival, short), unkeyed: make(chan arrival, short), unknown: make(chan arrival, short),
 		wanted: make(chan vl1.Address, short), candidates: make(chan candidate, short), validated: make(chan candidate, short),
 		woken: make(chan *device, long), messages: make(chan envelope, long), planets: make(chan offeredPlanet, 1),
@@ -73,7 +74,7 @@ func (n *Node) Run(ctx context.Context) error {
 	tick := time.NewTicker(watchEvery * time.Millisecond)
 	defer tick.Stop()
 	for out := (*packetpath.Messenger)(nil); ctx.Err() == nil; {
-		if n.settings.Now().on() {
+		if n.settings().On() {
 			if out == nil {
 				out = n.root.NewMessenger()
 			}
@@ -144,7 +145,7 @@ func (l *loop) run(ctx context.Context) {
 	l.briefedAt = l.now + briefedAfter
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for l.c.on() {
+	for l.c.On() {
 		l.out.Flush()
 		timer.Reset(time.Duration(min(l.watchAt, max(l.visitAt, l.schedule.next()))-l.now) * time.Millisecond)
 		if !l.await(ctx, timer.C) {
@@ -204,7 +205,7 @@ func (l *loop) await(ctx context.Context, timer <-chan time.Time) bool {
 // watch follows the log and the other members, and runs the timers that do not belong to a device.
 func (l *loop) watch() {
 	l.watchAt = l.now + watchEvery
-	s, identities := l.settings.In(l.state), l.root.Identities()
+	s, identities := l.settingsIn(l.state), l.root.Identities()
 	if s != l.c.settings || l.state.Planet != l.c.ownPlanet || !slices.Equal(identities, l.c.identities) {
 		l.configure(newConfig(s, l.state.Planet, identities))
 	}

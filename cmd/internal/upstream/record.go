@@ -77,9 +77,9 @@ func (r *recorder) takePlanet(ctx context.Context, offer offeredPlanet) error {
 	}
 	next, err := checkPlanet(r.cluster.View().State(), offer.raw)
 	if err == nil {
-		err = r.settings.Update(ctx, "update the foreign planet", func(s *settings) error {
-			if held := s.world(); held != nil && held.ReplacedBy(next) == nil {
-				s.setPlanet(offer.raw, r.date())
+		err = r.updateSettings(ctx, "update the foreign planet", func(s *settings) error {
+			if held := s.World(); held != nil && held.ReplacedBy(next) == nil {
+				s.SetPlanet(offer.raw, r.date())
 			}
 			return nil
 		})
@@ -92,8 +92,8 @@ func (r *recorder) takePlanet(ctx context.Context, offer offeredPlanet) error {
 
 // nameSpeaker keeps the speaker in the log, so that the role does not go back to a member that returns.
 func (r *recorder) nameSpeaker(ctx context.Context, state *fsm.State) error {
-	named := r.settings.In(state)
-	if !named.on() {
+	named := r.settingsIn(state)
+	if !named.On() {
 		return nil
 	}
 	members := r.membersIn(state)
@@ -109,7 +109,7 @@ func (r *recorder) nameSpeaker(ctx context.Context, state *fsm.State) error {
 	if next == named.Speaker {
 		return nil
 	}
-	return r.settings.Update(ctx, "name the speaker", func(s *settings) error {
+	return r.updateSettings(ctx, "name the speaker", func(s *settings) error {
 		s.Speaker = next
 		return nil
 	})
@@ -120,7 +120,7 @@ func (r *recorder) findForeignRoots(ctx context.Context, state *fsm.State) error
 	if state.Planet == nil {
 		return nil
 	}
-	known, foreign := r.settings.In(state).Foreign, map[vl1.Address]string{}
+	known, foreign := r.settingsIn(state).Foreign, map[vl1.Address]string{}
 	for i := range state.Planet.World.Roots {
 		root := &state.Planet.World.Roots[i]
 		a := root.Identity.Address
@@ -137,7 +137,7 @@ func (r *recorder) findForeignRoots(ctx context.Context, state *fsm.State) error
 	if maps.Equal(known, foreign) {
 		return nil
 	}
-	return r.settings.Update(ctx, "note the foreign roots of the planet", func(s *settings) error {
+	return r.updateSettings(ctx, "note the foreign roots of the planet", func(s *settings) error {
 		s.Foreign = foreign
 		return nil
 	})

@@ -5,38 +5,37 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// settings is the document in the log.
-type settings struct {
-	Planet  []byte `json:"planet,omitempty"`
-	Forward bool   `json:"forward,omitempty"`
-	// Changed rises with each new planet, and when an operator sets the same one again. It is the timestamp of the moon, in ms.
-	Changed uint64         `json:"changed,omitempty"`
-	Speaker table.MemberID `json:"speaker,omitempty"`
-	// Foreign has the roots of the cluster's own planet that are not a rootd, with the version that they had when that was found.
-	Foreign map[vl1.Address]string `json:"foreign,omitempty"`
+// settings is the record in the log.
+type settings = records.Upstream
+
+// readSettings is a record, and what it says.
+type readSettings struct {
+	record *record.Record
+	value  *settings
 }
 
-func (s *settings) on() bool { return s.Planet != nil || len(s.Foreign) > 0 }
-
-// world returns the foreign planet, or nil.
-func (s *settings) world() *vl1.World {
-	w, _, err := vl1.DecodeWorld(s.Planet)
-	if err != nil {
-		return nil
+// settingsIn returns the settings in a state: the same pointer while they have not changed. The caller must not change them.
+func (n *Node) settingsIn(s *fsm.State) *settings {
+	r, last := s.Records.Get(records.ForeignPlanet.Name, ""), n.lastRead.Load()
+	if last == nil || last.record.Version() != r.Version() {
+		last = &readSettings{r, records.ForeignPlanet.Read(records.In(s))}
+		n.lastRead.Store(last)
 	}
-	return w
+	return last.value
 }
 
-func (s *settings) setPlanet(raw []byte, now time.Time) {
-	s.Planet, s.Changed = raw, max(s.Changed+1, uint64(now.UnixMilli()))
+func (n *Node) settings() *settings { return n.settingsIn(n.records.State()) }
+
+func (n *Node) updateSettings(ctx context.Context, what string, change func(*settings) error) error {
+	return records.ForeignPlanet.Update(ctx, n.records, what, change)
 }
 
 var _ admin.Upstreams = (*Node)(nil)
@@ -51,10 +50,10 @@ func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin
 				return admin.Refuse(what, err.Error(), "copy the file planet from the home folder of an untouched client, such as /var/lib/zerotier-one")
 			}
 			// The file of a client may be older than the update that the cluster has got from the roots.
-			if held := s.world(); held != nil && next.ReplacedBy(held) == nil {
-				s.setPlanet(s.Planet, n.date())
+			if held := s.World(); held != nil && next.ReplacedBy(held) == nil {
+				s.SetPlanet(s.Planet, n.date())
 			} else {
-				s.setPlanet(next.AppendBinary(nil), n.date())
+				s.SetPlanet(next.AppendBinary(nil), n.date())
 			}
 		}
 		if s.Planet == nil {
@@ -66,13 +65,13 @@ func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin
 		return nil
 	}
 	if q.DryRun {
-		next := *n.settings.Now()
+		next := *n.settings()
 		if err := edit(&next); err != nil {
 			return nil, err
 		}
 		return n.describe(&next), nil
 	}
-	if err := n.settings.Update(ctx, what, edit); err != nil {
+	if err := n.updateSettings(ctx, what, edit); err != nil {
 		return nil, err
 	}
 	return n.Upstream(ctx)
@@ -80,8 +79,8 @@ func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin
 
 // RemoveUpstream implements [admin.Upstreams].
 func (n *Node) RemoveUpstream(ctx context.Context) (*admin.Upstream, error) {
-	if n.settings.Now().Planet != nil {
-		err := n.settings.Update(ctx, "turn the upstream off", func(s *settings) error {
+	if n.settings().Planet != nil {
+		err := n.updateSettings(ctx, "turn the upstream off", func(s *settings) error {
 			s.Planet, s.Forward = nil, false
 			return nil
 		})

@@ -40,12 +40,12 @@ func (n *Node) Counters() Counters { return count.Load(&n.counters) }
 
 // Upstream implements [admin.Upstreams].
 func (n *Node) Upstream(context.Context) (*admin.Upstream, error) {
-	return n.describe(n.settings.Now()), nil
+	return n.describe(n.settings()), nil
 }
 
 // Status is like [Node.Upstream], but returns nil if there is no foreign root.
 func (n *Node) Status() *admin.Upstream {
-	if s := n.settings.Now(); s.on() {
+	if s := n.settings(); s.On() {
 		return n.describe(s)
 	}
 	return nil
@@ -53,10 +53,10 @@ func (n *Node) Status() *admin.Upstream {
 
 func (n *Node) describe(s *settings) *admin.Upstream {
 	state, u := n.cluster.View().State(), &admin.Upstream{Forward: s.Forward, Roots: []admin.ForeignRoot{}}
-	if !s.on() {
+	if !s.On() {
 		return u
 	}
-	if planet := s.world(); planet != nil {
+	if planet := s.World(); planet != nil {
 		u.Planet, u.Moon = cluster.Summary(&fsm.Planet{World: planet, Raw: s.Planet}), n.moonFor(s).Raw
 	}
 	u.Speaker = state.MemberName(n.membersIn(state).speaker)
@@ -146,7 +146,7 @@ func (n *Node) describeDevice(d *device) *admin.UpstreamDevice {
 // probesOf stands in for the probes of a foreign root in the own planet: see [cluster.OtherRoots].
 func (n *Node) probesOf(a vl1.Address) ([]join.Probe, bool) {
 	state := n.cluster.View().State()
-	if !slices.ContainsFunc(foreignRoots(n.settings.In(state), state.Planet), func(r *foreignRoot) bool { return r.Identity.Address == a }) {
+	if !slices.ContainsFunc(foreignRoots(n.settingsIn(state), state.Planet), func(r *foreignRoot) bool { return r.Identity.Address == a }) {
 		return nil, false
 	}
 	f := n.report.Load().root(a) // an old one is better than none: the speaker may be the member whose clients need that root now

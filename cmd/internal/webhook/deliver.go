@@ -15,6 +15,7 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -42,7 +43,7 @@ func (s *Service) Run(ctx context.Context) error {
 	var w *watcher
 	var retries map[string]retry
 	for wait.For(ctx, stepEvery) {
-		if len(s.book.Now().Hooks) == 0 || !s.o.Cluster.IsLeader() {
+		if len(s.book().Hooks) == 0 || !s.o.Cluster.IsLeader() {
 			w = nil
 			continue
 		}
@@ -62,17 +63,17 @@ func (s *Service) now() time.Time { return s.o.Cluster.View().Clock().Now() }
 
 // deliver posts the oldest event of each hook that is due.
 func (s *Service) deliver(ctx context.Context, retries map[string]retry) error {
-	b := s.book.Now()
-	events, failures := make([]*event, len(b.Hooks)), make([]error, len(b.Hooks))
+	b := s.book()
+	events, failures := make([]*records.Event, len(b.Hooks)), make([]error, len(b.Hooks))
 	var posting sync.WaitGroup
 	for i := range b.Hooks {
 		h := &b.Hooks[i]
 		if retries[h.Name].noted && h.Problem == "" { // a test has passed, or it is a new hook with the same name
 			delete(retries, h.Name)
 		}
-		first := slices.IndexFunc(b.Queue, func(e event) bool { return slices.Contains(e.For, h.Name) })
+		first := slices.IndexFunc(b.Events, func(e records.Event) bool { return slices.Contains(e.For, h.Name) })
 		if first >= 0 && !time.Now().Before(retries[h.Name].at) {
-			events[i] = &b.Queue[first]
+			events[i] = &b.Events[first]
 			posting.Go(func() { failures[i] = s.post(ctx, h, events[i]) })
 		}
 	}
@@ -95,21 +96,21 @@ func (s *Service) deliver(ctx context.Context, retries map[string]retry) error {
 }
 
 // note writes the outcome of a try to the log, unless that has it already.
-func (s *Service) note(ctx context.Context, h *hook, tried *event, failure error) error {
+func (s *Service) note(ctx context.Context, h *records.Webhook, tried *records.Event, failure error) error {
 	now := s.now()
-	expired := func(e *event) bool { return now.Sub(e.At) > giveUpAfter }
+	expired := func(e *records.Event) bool { return now.Sub(e.At) > giveUpAfter }
 	if failure != nil && h.Problem != "" && !expired(tried) {
 		return nil
 	}
 	if failure != nil {
 		s.o.Logger.Warn("a webhook has not taken an event", "name", h.Name, "error", failure)
 	}
-	return s.book.Update(ctx, "note the outcome of a webhook", func(b *book) error {
+	return s.update(ctx, "note the outcome of a webhook", func(_ *records.Tx, b *book) error {
 		switch i := b.index(h.Name); {
 		case i < 0:
 		case failure == nil:
 			b.Hooks[i].Delivered, b.Hooks[i].Problem = now.UTC().Truncate(time.Second), ""
-			b.settle(h.Name, func(e *event) bool { return e.ID == tried.ID })
+			b.settle(h.Name, func(e *records.Event) bool { return e.ID == tried.ID })
 		default:
 			b.Hooks[i].Problem = fmt.Sprintf("%.*s", maxProblem, failure.Error())
 			b.settle(h.Name, expired)
@@ -119,17 +120,25 @@ func (s *Service) note(ctx context.Context, h *hook, tried *event, failure error
 }
 
 // settle ends the tries of a hook for some events, and removes those that no hook waits for.
-func (b *book) settle(name string, done func(*event) bool) {
-	for i := range b.Queue {
-		if e := &b.Queue[i]; done(e) {
+func (b *book) settle(name string, done func(*records.Event) bool) {
+	for i := range b.Events {
+		if e := &b.Events[i]; done(e) {
 			e.For = slices.DeleteFunc(e.For, func(other string) bool { return other == name })
 		}
 	}
-	b.Queue = slices.DeleteFunc(b.Queue, func(e event) bool { return len(e.For) == 0 })
+	b.Events = slices.DeleteFunc(b.Events, func(e records.Event) bool { return len(e.For) == 0 })
+}
+
+// forgetRemoved ends the tries of hooks that no longer exist. A restore may have removed them.
+func (b *book) forgetRemoved() {
+	for i := range b.Events {
+		b.Events[i].For = slices.DeleteFunc(b.Events[i].For, func(name string) bool { return b.index(name) < 0 })
+	}
+	b.Events = slices.DeleteFunc(b.Events, func(e records.Event) bool { return len(e.For) == 0 })
 }
 
 // post sends one event. Its errors do not have the URL, which may be a secret.
-func (s *Service) post(ctx context.Context, h *hook, e *event) error {
+func (s *Service) post(ctx context.Context, h *records.Webhook, e *records.Event) error {
 	ctx, cancel := context.WithTimeout(ctx, postWithin)
 	defer cancel()
 	request, err := s.request(ctx, h, e)
@@ -155,9 +164,9 @@ func withoutURL(err error) error {
 	return err
 }
 
-func (s *Service) request(ctx context.Context, h *hook, e *event) (*http.Request, error) {
+func (s *Service) request(ctx context.Context, h *records.Webhook, e *records.Event) (*http.Request, error) {
 	var to target
-	text, err := s.key.Open(targetLabel, h.Target)
+	text, err := records.Webhooks.Open(s.key, h.Key, h.Target)
 	if err == nil {
 		err = json.Unmarshal(text, &to)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
@@ -25,40 +26,25 @@ const (
 	waitingEvery = time.Minute      // anybody can ask for a network
 	backupsEvery = 30 * time.Second
 
-	roomForProblems = 4096 // bytes of the document that the queue leaves free
+	// maxBook limits the bytes of all records. Feature level 4 has them in one document, which also needs room for problems.
+	maxBook = fsm.MaxDocument - 4096
 
 	maxQueue  = 16
 	maxListed = 5   // devices in one event
 	maxText   = 300 // bytes
 )
 
-// event is something to tell.
-type event struct {
-	ID   string          `json:"id"`
-	At   time.Time       `json:"at"`
-	Type string          `json:"type"`
-	Body json.RawMessage `json:"body"`
-	For  []string        `json:"for"` // the hooks that have not taken it yet
-}
-
-func newEvent(state *fsm.State, now time.Time, kind, text string, data any) event {
+func newEvent(state *fsm.State, now time.Time, kind, text string, data any) records.Event {
 	now, text = now.UTC().Truncate(time.Second), strings.ToValidUTF8(text[:min(len(text), maxText)], "")
 	body, _ := json.Marshal(map[string]any{ // plain data
 		"type": kind, "timestamp": now, "root": state.Cluster.Root.Address, "cluster": state.Cluster.Name,
 		"text": fmt.Sprintf("rootd %s: %s", state.Cluster.Name, text), "data": data,
 	})
-	return event{ID: "msg_" + rand.Text(), At: now, Type: kind, Body: body}
-}
-
-// known is what has been told.
-type known struct {
-	WaitingSince  int64    `json:"waiting_since"`  // devices that have first asked up to then, in ms since 1970
-	Down          []string `json:"down,omitempty"` // members
-	BackupsFailed bool     `json:"backups_failed,omitempty"`
+	return records.Event{ID: "msg_" + rand.Text(), At: now, Type: kind, Body: body}
 }
 
 // enqueue adds an event for the hooks that want it. In a full queue it replaces the oldest about devices, or else the oldest.
-func (b *book) enqueue(e event) {
+func (b *book) enqueue(e records.Event) {
 	subject, _, _ := strings.Cut(e.Type, ".")
 	for i := range b.Hooks {
 		if slices.Contains(b.Hooks[i].Subjects, subject) {
@@ -68,10 +54,10 @@ func (b *book) enqueue(e event) {
 	if e.For == nil {
 		return
 	}
-	for b.Queue = append(b.Queue, e); len(b.Queue) > maxQueue || len(b.Queue) > 1 && b.size() > fsm.MaxDocument-roomForProblems; {
-		older := b.Queue[:len(b.Queue)-1]
-		i := max(0, slices.IndexFunc(older, func(e event) bool { return strings.HasPrefix(e.Type, admin.SubjectDevice) }))
-		b.Queue = slices.Delete(b.Queue, i, i+1)
+	for b.Events = append(b.Events, e); len(b.Events) > maxQueue || len(b.Events) > 1 && b.size() > maxBook; {
+		older := b.Events[:len(b.Events)-1]
+		i := max(0, slices.IndexFunc(older, func(e records.Event) bool { return strings.HasPrefix(e.Type, admin.SubjectDevice) }))
+		b.Events = slices.Delete(b.Events, i, i+1)
 	}
 }
 
@@ -96,7 +82,7 @@ func (w *watcher) watch(ctx context.Context) error {
 		w.backupsAt, w.backups = time.Now(), w.o.Backups(ctx)
 	}
 	state := w.o.Cluster.View().State()
-	told := w.book.In(state).known
+	told := records.WebhookQueue.Read(records.In(state)).Told
 	next := told
 	next.Down = slices.Clone(told.Down)
 	waiting := w.waitingDevices(state, &next)
@@ -104,9 +90,9 @@ func (w *watcher) watch(ctx context.Context) error {
 	if len(events) == 0 {
 		return nil
 	}
-	err := w.book.Update(ctx, "queue events for webhooks", func(b *book) error {
-		if reflect.DeepEqual(b.known, told) { // or another leader has found them
-			b.known = next
+	err := w.update(ctx, "queue events for webhooks", func(_ *records.Tx, b *book) error {
+		if reflect.DeepEqual(b.Told, told) { // or another leader has found them
+			b.Told = next
 			for _, e := range events {
 				b.enqueue(e)
 			}
@@ -119,7 +105,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	return err
 }
 
-func (w *watcher) memberChanges(state *fsm.State, next *known) (events []event) {
+func (w *watcher) memberChanges(state *fsm.State, next *records.Told) (events []records.Event) {
 	statuses := map[string]fsm.Status{}
 	for i := range state.Members {
 		m := &state.Members[i]
@@ -141,20 +127,20 @@ func (w *watcher) memberChanges(state *fsm.State, next *known) (events []event) 
 	return events
 }
 
-func backupChanges(state *fsm.State, now time.Time, health backup.Health, next *known) []event {
+func backupChanges(state *fsm.State, now time.Time, health backup.Health, next *records.Told) []records.Event {
 	switch {
 	case len(health.Failures) > 0 && !next.BackupsFailed:
 		next.BackupsFailed = true
-		return []event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(health.Failures, "; ")), nil)}
+		return []records.Event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(health.Failures, "; ")), nil)}
 	case health.Working && next.BackupsFailed:
 		next.BackupsFailed = false
-		return []event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
+		return []records.Event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
 	}
 	return nil
 }
 
 // waitingDevices returns one event for all devices that have begun to wait since the last one.
-func (w *watcher) waitingDevices(state *fsm.State, next *known) []event {
+func (w *watcher) waitingDevices(state *fsm.State, next *records.Told) []records.Event {
 	if time.Since(w.waitingAt) < waitingEvery {
 		return nil
 	}
@@ -190,5 +176,5 @@ func (w *watcher) waitingDevices(state *fsm.State, next *known) []event {
 	if next.WaitingSince = until; data.Count > 1 {
 		text = fmt.Sprintf("%d more devices wait for a network. rootctl network list shows where.", data.Count)
 	}
-	return []event{newEvent(state, w.now(), "device.waiting", text, data)}
+	return []records.Event{newEvent(state, w.now(), "device.waiting", text, data)}
 }

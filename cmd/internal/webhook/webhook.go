@@ -17,8 +17,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/document"
-	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -35,28 +34,48 @@ type Options struct {
 
 // Service is a member's part of the webhooks.
 type Service struct {
-	o    Options
-	key  backup.Key
-	book *document.Of[book]
+	o       Options
+	key     records.Key
+	records *records.Editor
 }
 
 var _ admin.Webhooks = (*Service)(nil)
 
 // New returns a service. It sends nothing before [Service.Run].
 func New(o Options) *Service {
-	return &Service{o: o, key: backup.NewKey(o.Identity), book: document.New[book](o.Cluster, "webhooks")}
+	return &Service{o: o, key: records.NewKey(o.Identity), records: records.NewEditor(o.Cluster)}
 }
 
-// book is the document in the log.
+// book has the records of the webhooks.
 type book struct {
-	Hooks []hook  `json:"hooks,omitempty"`
-	Queue []event `json:"queue,omitempty"` // the oldest first
-	known
+	Hooks []records.Webhook `json:"hooks"`
+	records.Queue
 }
 
-type hook struct {
-	admin.Webhook
-	Target []byte `json:"target"` // sealed
+func readBook(from records.Source) *book {
+	b := &book{Queue: *records.WebhookQueue.Read(from)}
+	for h := range records.Webhooks.All(from) {
+		b.Hooks = append(b.Hooks, *h)
+	}
+	return b
+}
+
+func (s *Service) book() *book { return readBook(s.records.Now()) }
+
+// update changes the records of the webhooks in one transaction.
+func (s *Service) update(ctx context.Context, what string, change func(*records.Tx, *book) error) error {
+	return s.records.Edit(ctx, what, func(tx *records.Tx) error {
+		b := readBook(tx)
+		if err := change(tx, b); err != nil {
+			return err
+		}
+		b.forgetRemoved()
+		for i := range b.Hooks {
+			records.Webhooks.Put(tx, &b.Hooks[i])
+		}
+		records.WebhookQueue.Put(tx, &b.Queue)
+		return nil
+	})
 }
 
 // target is the secret part of a hook.
@@ -65,22 +84,18 @@ type target struct {
 	Secret string `json:"secret"`
 }
 
-const (
-	maxHooks    = 8
-	maxURL      = 512
-	targetLabel = "webhook"
-)
+const maxURL = 512
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,31}$`)
 
 func (b *book) index(name string) int {
-	return slices.IndexFunc(b.Hooks, func(h hook) bool { return strings.EqualFold(h.Name, name) })
+	return slices.IndexFunc(b.Hooks, func(h records.Webhook) bool { return strings.EqualFold(h.Name, name) })
 }
 
-func (b *book) describe(h *hook) *admin.Webhook {
+func (b *book) describe(h *records.Webhook) *admin.Webhook {
 	described := h.Webhook
-	for i := range b.Queue {
-		if slices.Contains(b.Queue[i].For, h.Name) {
+	for i := range b.Events {
+		if slices.Contains(b.Events[i].For, h.Name) {
 			described.Waiting++
 		}
 	}
@@ -93,7 +108,7 @@ func notFound(name string) error {
 
 // Webhooks implements [admin.Webhooks].
 func (s *Service) Webhooks(context.Context) ([]admin.Webhook, error) {
-	b, all := s.book.Now(), []admin.Webhook{}
+	b, all := s.book(), []admin.Webhook{}
 	for i := range b.Hooks {
 		all = append(all, *b.describe(&b.Hooks[i]))
 	}
@@ -102,7 +117,7 @@ func (s *Service) Webhooks(context.Context) ([]admin.Webhook, error) {
 
 // Notices returns a sentence for each webhook that does not take its events.
 func (s *Service) Notices() (all []string) {
-	b := s.book.Now()
+	b := s.book()
 	for i := range b.Hooks {
 		if h := &b.Hooks[i]; h.Problem != "" {
 			all = append(all, fmt.Sprintf("webhook %s does not take its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
@@ -118,22 +133,22 @@ func (s *Service) AddWebhook(ctx context.Context, q *admin.NewWebhook) (*admin.W
 	if err != nil {
 		return nil, err
 	}
-	err = s.book.Edit(ctx, what, func(state *fsm.State, b *book) ([]fsm.Command, error) {
+	err = s.update(ctx, what, func(tx *records.Tx, b *book) error {
 		switch {
 		case b.index(h.Name) >= 0:
-			return nil, admin.Refuse(what, "there is one with that name", "choose another name, or first: rootctl webhook remove "+h.Name)
-		case len(b.Hooks) == maxHooks:
-			return nil, admin.Refuse(what, fmt.Sprintf("there are %d, and no more can be added", maxHooks), "remove one")
+			return admin.Refuse(what, "there is one with that name", "choose another name, or first: rootctl webhook remove "+h.Name)
+		case records.Webhooks.IsFull(tx, 0):
+			return admin.Refuse(what, fmt.Sprintf("there are %d, and no more can be added", records.Webhooks.Limit), "remove one")
 		case len(b.Hooks) == 0:
-			b.known = known{WaitingSince: state.Time}
+			b.Queue = records.Queue{Told: records.Told{WaitingSince: tx.State.Time}}
 		}
 		b.Hooks = append(b.Hooks, *h)
-		return nil, nil
+		return nil
 	})
 	return &h.Webhook, err
 }
 
-func (s *Service) newHook(q *admin.NewWebhook) (*hook, error) {
+func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 	const what = "add webhook"
 	to, err := url.Parse(strings.TrimSpace(q.URL))
 	secret, badSecret := base64.StdEncoding.DecodeString(strings.TrimPrefix(q.Secret, "whsec_"))
@@ -157,19 +172,21 @@ func (s *Service) newHook(q *admin.NewWebhook) (*hook, error) {
 		subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !slices.Contains(q.Subjects, subject) })
 	}
 	text, _ := json.Marshal(target{to.String(), q.Secret}) //nolint:gosec // it is sealed at once
-	return &hook{admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}, s.key.Seal(targetLabel, text)}, nil
+	h := &records.Webhook{Row: records.Row{Key: strings.ToLower(q.Name)}, Webhook: admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}}
+	h.Target = records.Webhooks.Seal(s.key, h.Key, text)
+	return h, nil
 }
 
 // RemoveWebhook implements [admin.Webhooks].
 func (s *Service) RemoveWebhook(ctx context.Context, name string) (removed *admin.Webhook, err error) {
-	err = s.book.Update(ctx, "remove webhook", func(b *book) error {
+	err = s.update(ctx, "remove webhook", func(tx *records.Tx, b *book) error {
 		i := b.index(name)
 		if i < 0 {
 			return notFound(name)
 		}
 		removed = b.describe(&b.Hooks[i])
+		records.Webhooks.Delete(tx, b.Hooks[i].Key)
 		b.Hooks = slices.Delete(b.Hooks, i, i+1)
-		b.settle(removed.Name, func(*event) bool { return true })
 		return nil
 	})
 	return removed, err
@@ -178,7 +195,7 @@ func (s *Service) RemoveWebhook(ctx context.Context, name string) (removed *admi
 // TestWebhook implements [admin.Webhooks].
 func (s *Service) TestWebhook(ctx context.Context, name string) (*admin.Webhook, error) {
 	state := s.o.Cluster.View().State()
-	b := s.book.In(state)
+	b := readBook(records.In(state))
 	i := b.index(name)
 	if i < 0 {
 		return nil, notFound(name)
@@ -192,7 +209,7 @@ func (s *Service) TestWebhook(ctx context.Context, name string) (*admin.Webhook,
 	}
 	cured := b.describe(h)
 	cured.Problem = ""
-	return cured, s.book.Update(ctx, "test webhook", func(b *book) error {
+	return cured, s.update(ctx, "test webhook", func(_ *records.Tx, b *book) error {
 		if i := b.index(name); i >= 0 {
 			b.Hooks[i].Problem = ""
 		}

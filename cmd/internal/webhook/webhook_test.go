@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -15,12 +16,12 @@ import (
 // A queue that does not fit would stop all events, also the removal of old ones.
 func TestFullBookFitsTheLog(t *testing.T) {
 	var b book
-	for i := range maxHooks {
+	for i := range records.Webhooks.Limit {
 		described := admin.Webhook{
 			Name: fmt.Sprintf("%032d", i), Host: strings.Repeat("h", 253), Subjects: admin.Subjects(), Delivered: time.Now(),
 			Problem: strings.Repeat("p", maxProblem),
 		}
-		b.Hooks = append(b.Hooks, hook{described, make([]byte, maxURL+200)})
+		b.Hooks = append(b.Hooks, records.Webhook{Webhook: described, Target: make([]byte, maxURL+200)})
 	}
 	state := &fsm.State{}
 	state.Cluster.Name = strings.Repeat("c", 64)
@@ -29,13 +30,13 @@ func TestFullBookFitsTheLog(t *testing.T) {
 		b.enqueue(newEvent(state, time.Now(), "device.waiting", strings.Repeat("<", 1000), strings.Repeat("d", 60*maxListed)))
 	}
 	text, err := json.Marshal(b)
-	if err != nil || len(text) > fsm.MaxDocument-roomForProblems || b.Queue[0].Type != "member.down" {
-		t.Errorf("%d bytes, %d events, the first is %s: %v", len(text), len(b.Queue), b.Queue[0].Type, err)
+	if err != nil || len(text) > maxBook || b.Events[0].Type != "member.down" {
+		t.Errorf("%d bytes, %d events, the first is %s: %v", len(text), len(b.Events), b.Events[0].Type, err)
 	}
 }
 
 func TestBackupsFailOnceUntilTheyRecover(t *testing.T) {
-	var told known
+	var told records.Told
 	working, off := backup.Health{Working: true}, backup.Health{}
 	for i, step := range []struct {
 		health backup.Health

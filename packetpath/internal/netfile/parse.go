@@ -51,7 +51,7 @@ type deviceTable struct {
 }
 
 // Parse reads a file in UTF-8 or UTF-16. root completes a short ID. Errors name their lines.
-func Parse(b []byte, root vl1.Address) (*File, error) {
+func Parse(b []byte, root vl1.Address, tables ...Table) (*File, error) {
 	text, err := input.Text(b)
 	if err != nil {
 		return nil, fmt.Errorf("%w; %s", err, input.Hint)
@@ -69,7 +69,12 @@ func Parse(b []byte, root vl1.Address) (*File, error) {
 	}
 	f.top, _ = top.(table)
 	m := &mistakes{file: f}
-	checkKeys(m, f.top, append(keyNames(networkKeys), keyID, keyServices, keyDevices))
+	known := append(keyNames(networkKeys), keyID, keyServices, keyDevices)
+	for _, t := range tables {
+		known = append(known, t.Name)
+	}
+	checkKeys(m, f.top, known)
+	f.checkTables(m, tables)
 	f.readServices(m)
 	f.readDevices(m)
 	m.add(f.readID(root), keyID)

@@ -12,7 +12,8 @@ import (
 
 // Format returns the file of a network. It has nothing that changes by itself, such as a time, so it suits version control. The ID of a
 // network of root lacks the root's address, so the file fits any cluster. Devices that wait for authorization are left out.
-func Format(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address) string {
+// tables come from [Table.Format].
+func Format(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address, tables ...string) string {
 	n = AsWritten(n)
 	var b strings.Builder
 	b.WriteString("# A network of rootd. To make the cluster match this file: rootctl network apply FILE\n")
@@ -22,6 +23,7 @@ func Format(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address)
 		fmt.Fprintf(&b, "%s = %q\n", keyID, id)
 	}
 	writeKeys(&b, networkKeys, n, defaults())
+	b.WriteString(strings.Join(tables, ""))
 	for i := range n.Services {
 		fmt.Fprintf(&b, "\n[%s.%s]\n", keyServices, n.Services[i].Name)
 		writeKeys(&b, serviceKeys, &n.Services[i], new(admin.NetworkService))
@@ -57,12 +59,16 @@ func literal(v any) string {
 		for i := range v {
 			items[i] = quote(v[i])
 		}
-		if line := strings.Join(items, ", "); len(line) <= shortList {
-			return "[" + line + "]"
-		}
-		return "[\n  " + strings.Join(items, ",\n  ") + ",\n]"
+		return listLiteral(items)
 	}
 	return fmt.Sprint(v)
+}
+
+func listLiteral(items []string) string {
+	if line := strings.Join(items, ", "); len(line) <= shortList {
+		return "[" + line + "]"
+	}
+	return "[\n  " + strings.Join(items, ",\n  ") + ",\n]"
 }
 
 // quote chooses the kind of string that needs no escapes, if there is one.

@@ -1,4 +1,4 @@
-package backup
+package records
 
 import (
 	"crypto/aes"

@@ -1,4 +1,4 @@
-package portal
+package admission
 
 import (
 	"cmp"
@@ -16,10 +16,14 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/oauth2"
 	"golang.org/x/sync/singleflight"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 const (
-	callbackPath   = "/signin/callback"
+	// CallbackPath is where the provider sends people back.
+	CallbackPath   = "/signin/callback"
 	providerWithin = 10 * time.Second
 	discoveryLasts = time.Hour
 
@@ -63,8 +67,8 @@ func (d *discovery) of(ctx context.Context, issuer string) (*oidc.Provider, erro
 	return found.(*discovered).provider, found.(*discovered).err
 }
 
-// flow is a sign-in between the way to the provider and the way back. The browser keeps it.
-type flow struct {
+// Flow is a sign-in between the way to the provider and the way back. The browser keeps it.
+type Flow struct {
 	State, Nonce, Verifier string
 
 	Token   string // of the page of a device; "": none
@@ -72,12 +76,13 @@ type flow struct {
 	Console bool
 }
 
-func newFlow() *flow {
-	return &flow{State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier()}
+// NewFlow begins a sign-in.
+func NewFlow() *Flow {
+	return &Flow{State: rand.Text(), Nonce: rand.Text(), Verifier: oauth2.GenerateVerifier()}
 }
 
-// person is somebody who has signed in.
-type person struct {
+// Person is somebody who has signed in.
+type Person struct {
 	Issuer string
 	Name   string
 	Email  string   // verified; "": none
@@ -85,47 +90,58 @@ type person struct {
 	At     time.Time
 }
 
-func (who *person) isIn(group string) bool { return slices.Contains(who.Groups, group) }
+func (who *Person) isIn(group string) bool { return slices.Contains(who.Groups, group) }
 
 // relyingParty is this cluster as a client of the provider.
 type relyingParty struct {
 	*oauth2.Config
 	provider *oidc.Provider
-	settings *signInSettings
+	settings *admin.Provider
 }
 
-func (p *Portal) relyingParty(ctx context.Context) (*relyingParty, error) {
-	c := p.signIn.Now()
-	if c.Provider == nil {
+func (a *Service) relyingParty(ctx context.Context) (*relyingParty, error) {
+	now := a.records.Now()
+	stored := records.SignInProvider.Read(now)
+	if stored.Provider == nil {
 		return nil, errors.New("sign-in was turned off")
 	}
-	secret, err := p.key.Open(secretLabel, c.Secret)
+	secret, err := records.SignInProvider.Open(a.key, "", stored.Secret)
 	if err != nil {
 		return nil, err
 	}
-	provider, err := p.provider.of(ctx, c.Provider.Issuer)
+	provider, err := a.provider.of(ctx, stored.Provider.Issuer)
 	if err != nil {
 		return nil, err
 	}
 	return &relyingParty{&oauth2.Config{
-		ClientID: c.Provider.ClientID, ClientSecret: string(secret), Endpoint: provider.Endpoint(), RedirectURL: p.pages.Now().URL + callbackPath,
-		Scopes: append([]string{oidc.ScopeOpenID, "profile", "email"}, c.Provider.Scopes...),
-	}, provider, c}, nil
+		ClientID: stored.Provider.ClientID, ClientSecret: string(secret), Endpoint: provider.Endpoint(),
+		RedirectURL: records.PublicPages.Read(now).URL + CallbackPath,
+		Scopes:      append([]string{oidc.ScopeOpenID, "profile", "email"}, stored.Provider.Scopes...),
+	}, provider, stored.Provider}, nil
 }
 
-func (rp *relyingParty) url(f *flow) string {
-	return rp.AuthCodeURL(f.State, oidc.Nonce(f.Nonce), oauth2.S256ChallengeOption(f.Verifier))
+// ProviderURL returns the page of the provider at which a flow begins.
+func (a *Service) ProviderURL(ctx context.Context, f *Flow) (string, error) {
+	rp, err := a.relyingParty(ctx)
+	if err != nil {
+		return "", err
+	}
+	return rp.AuthCodeURL(f.State, oidc.Nonce(f.Nonce), oauth2.S256ChallengeOption(f.Verifier)), nil
 }
 
-// identify exchanges the code of a flow, and verifies what the provider says.
-func (rp *relyingParty) identify(ctx context.Context, f *flow, code string, now time.Time) (*person, error) {
+// Identify exchanges the code of a flow, and verifies what the provider says.
+func (a *Service) Identify(ctx context.Context, f *Flow, code string) (*Person, error) {
+	rp, err := a.relyingParty(ctx)
+	if err != nil {
+		return nil, err
+	}
 	ctx = withProviderClient(ctx)
 	token, err := rp.Exchange(ctx, code, oauth2.VerifierOption(f.Verifier))
 	if err != nil {
 		return nil, err
 	}
 	raw, _ := token.Extra("id_token").(string)
-	id, err := rp.provider.Verifier(&oidc.Config{ClientID: rp.ClientID, Now: func() time.Time { return now }}).Verify(ctx, raw)
+	id, err := rp.provider.Verifier(&oidc.Config{ClientID: rp.ClientID, Now: a.now}).Verify(ctx, raw)
 	if err != nil {
 		return nil, err
 	}
@@ -142,29 +158,29 @@ func (rp *relyingParty) identify(ctx context.Context, f *flow, code string, now 
 			maps.Copy(claims, more)
 		}
 	}
-	return rp.settings.personOf(id.Subject, claims, now)
+	return personOf(rp.settings, groupsInUse(a.records.Now()), id.Subject, claims, a.now())
 }
 
-func (c *signInSettings) personOf(subject string, claims map[string]any, now time.Time) (*person, error) {
-	who := &person{Issuer: c.Provider.Issuer, Name: subjectPrefix + subject, At: now}
+func personOf(provider *admin.Provider, inUse map[string]bool, subject string, claims map[string]any, now time.Time) (*Person, error) {
+	who := &Person{Issuer: provider.Issuer, Name: subjectPrefix + subject, At: now}
 	email, _ := claims["email"].(string)
 	verified := fmt.Sprint(claims["email_verified"]) == "true" // some providers send a string
 	// Lower case outside ASCII could turn an address into that of somebody else.
 	isPlain := !strings.ContainsFunc(email, func(r rune) bool { return r > '~' }) && !strings.HasPrefix(strings.ToLower(email), subjectPrefix)
-	if strings.Contains(email, "@") && isPlain && (verified || c.Provider.TrustEmails) {
+	if strings.Contains(email, "@") && isPlain && (verified || provider.TrustEmails) {
 		who.Email = strings.ToLower(email)
 		who.Name = who.Email
 	}
 	if subject == "" || !isPrintable(who.Name, maxPerson) {
 		return nil, fmt.Errorf("%.100q cannot be the name of a person", who.Name)
 	}
-	claim := claims[cmp.Or(c.Provider.GroupsClaim, "groups")]
+	claim := claims[cmp.Or(provider.GroupsClaim, "groups")]
 	groups, isList := claim.([]any)
 	if !isList {
 		groups = []any{claim}
 	}
 	for _, g := range groups {
-		if name, ok := g.(string); ok && c.mentions(name) {
+		if name, ok := g.(string); ok && inUse[name] {
 			who.Groups = append(who.Groups, name)
 		}
 	}

@@ -1,0 +1,81 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/join"
+)
+
+const (
+	tokenPrefix     = "rootd-api-" // lets scanners of repositories find it
+	defaultTokenTTL = 90 * 24 * time.Hour
+)
+
+var _ admin.APITokens = (*Service)(nil)
+
+// APITokens implements [admin.APITokens].
+func (a *Service) APITokens(context.Context) ([]admin.APIToken, error) {
+	all := []admin.APIToken{}
+	for t := range records.APITokens.All(a.records.Now()) {
+		all = append(all, t.APIToken)
+	}
+	slices.SortFunc(all, func(x, y admin.APIToken) int { return cmp.Compare(x.Name, y.Name) })
+	return all, nil
+}
+
+// CreateAPIToken implements [admin.APITokens].
+func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) (*admin.NewAPIToken, error) {
+	links, err := a.o.Pages.Links("/v1")
+	if err := cmp.Or(OnlyLocal(ctx), q.Check(), err); err != nil {
+		return nil, err
+	}
+	if !join.ValidName(q.Name) {
+		return nil, admin.Refuse("", "the name of a token has letters, digits, dots and dashes", "")
+	}
+	made := &admin.NewAPIToken{Token: tokenPrefix + rand.Text(), URL: links[0].URL, Pin: links[0].Pin, APIToken: admin.APIToken{
+		Name: q.Name, Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTokenTTL)).Round(time.Second), Rights: q.Rights,
+	}}
+	admin.Expect(ctx, made)
+	return made, a.records.Edit(ctx, "create API token", func(tx *records.Tx) error {
+		for t := range records.APITokens.All(tx) {
+			if !a.now().Before(t.Expires) {
+				records.APITokens.Delete(tx, t.Key)
+			} else if t.Name == q.Name {
+				return admin.Refuse("", "there is a token with this name", "choose another name, or revoke it first")
+			}
+		}
+		records.APITokens.Put(tx, &records.APIToken{Row: records.Row{Key: hashOf(made.Token)}, APIToken: made.APIToken})
+		return nil
+	})
+}
+
+// RevokeAPIToken implements [admin.APITokens].
+func (a *Service) RevokeAPIToken(ctx context.Context, name string) (revoked *admin.APIToken, err error) {
+	err = a.records.Edit(ctx, "revoke API token "+name, func(tx *records.Tx) error {
+		for t := range records.APITokens.All(tx) {
+			if t.Name == name {
+				revoked = &t.APIToken
+				admin.Expect(ctx, revoked)
+				records.APITokens.Delete(tx, t.Key)
+				return nil
+			}
+		}
+		return &admin.Error{Status: http.StatusNotFound, Why: "there is no such token", Hint: "rootctl api-token list shows them"}
+	})
+	return revoked, err
+}
+
+// TokenOf returns the token with a secret, or nil if there is none that is valid.
+func (a *Service) TokenOf(secret string) *admin.APIToken {
+	if t := records.APITokens.Get(a.records.Now(), hashOf(secret)); t != nil && a.now().Before(t.Expires) {
+		return &t.APIToken
+	}
+	return nil
+}

@@ -1,0 +1,203 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+const (
+	maxTags = 4
+	maxUses = 1_000_000
+
+	defaultTTL = 24 * time.Hour
+	keptFor    = 7 * 24 * time.Hour // after its end, so that a latecomer learns the cause
+	// tidiedEach is how many invitations each new one looks at, to remove those that were kept long enough. Their keys are hashes, so the
+	// neighbours of a new one are a random sample. In the long run, about one in tidiedEach invitations is such a leftover.
+	tidiedEach = 16
+)
+
+var _ admin.Invitations = (*Service)(nil)
+
+func describe(v *records.Invitation, now time.Time) admin.Invitation {
+	return admin.Invitation{
+		ID: v.ID(), Network: v.Network, Expires: v.Expires, Uses: v.Uses, Used: v.Used, State: v.State(now), Note: v.Note,
+		InvitationTerms: v.InvitationTerms,
+	}
+}
+
+func isForgotten(v *records.Invitation, now time.Time) bool { return now.Sub(v.Expires) > keptFor }
+
+func checkInvitation(q *admin.InvitationRequest, n *network.Entry) error {
+	why := ""
+	switch {
+	case q.Uses < 0 || q.Uses > maxUses:
+		why = fmt.Sprintf("an invitation has 1 to %d uses", maxUses)
+	case !isPrintable(q.Name, maxText) || !isPrintable(q.Note, maxText):
+		why = fmt.Sprintf("name and note must be one line of at most %d bytes", maxText)
+	case len(q.Tags) > maxTags:
+		why = fmt.Sprintf("an invitation has at most %d tags", maxTags)
+	case n.Public && q.ForSeconds != 0:
+		why = "access cannot end: " + network.ErrPublic.Error()
+	}
+	for i, t := range q.Tags {
+		if slices.ContainsFunc(q.Tags[:i], func(other admin.DeviceTag) bool { return other.ID == t.ID }) {
+			why = fmt.Sprintf("tag %d is given twice, but it has one value", t.ID)
+		}
+	}
+	if why != "" {
+		return admin.Refuse("", why, "")
+	}
+	return nil
+}
+
+// add adds an invitation, and removes some that have ended long ago. If its network has no room otherwise, it removes all that have ended.
+func add(tx *records.Tx, v *records.Invitation, now time.Time) error {
+	looked := 0
+	for _, from := range []string{v.Key, ""} { // round the end
+		for other := range records.Invitations.From(tx.State, from) {
+			if looked++; looked > tidiedEach {
+				break
+			}
+			if isForgotten(other, now) {
+				records.Invitations.Delete(tx, other.Key)
+			}
+		}
+	}
+	if records.Invitations.IsFull(tx, v.Network) {
+		for other := range records.Invitations.InNetwork(tx.State, v.Network) {
+			if other.State(now) != admin.InvitationOpen {
+				records.Invitations.Delete(tx, other.Key)
+			}
+		}
+	}
+	if records.Invitations.IsFull(tx, v.Network) {
+		why := fmt.Sprintf("the network has %d open invitations, which is the limit", records.Invitations.Limit)
+		return admin.Refuse("", why, "revoke some; one with --uses serves many devices")
+	}
+	records.Invitations.Put(tx, v)
+	return nil
+}
+
+// Invite implements [admin.Invitations].
+func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin.NewInvitation, error) {
+	n, err := networkIn(a.state(), q.Network)
+	if err == nil {
+		err = checkInvitation(q, n)
+	}
+	if err != nil {
+		return nil, err
+	}
+	code := strings.ToLower(rand.Text()) // 130 bits cannot be guessed
+	links, err := a.o.Pages.Links("/i/" + code)
+	if err != nil {
+		return nil, err
+	}
+	v := &records.Invitation{
+		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
+		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTTL)).Round(time.Second),
+	}
+	decide := func(tx *records.Tx) error {
+		if _, err := networkIn(tx.State, v.Network); err != nil {
+			return err
+		}
+		return add(tx, v, a.now())
+	}
+	if err := a.records.Try(decide); err != nil { // before the network gets its DNS service
+		return nil, err
+	}
+	made := &admin.NewInvitation{Invitation: describe(v, a.now())}
+	if q.DryRun {
+		made.ID = ""
+		if getsNames(n) {
+			made.Notes = []string{"the network gets the service dns, so that devices have names"}
+		}
+		return made, nil
+	}
+	made.Shell, made.PowerShell, made.Link, made.Notes = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL, a.addNames(ctx, n)
+	if links[0].Pin != "" {
+		made.LinkIPv6 = links[0].IPv6URL()
+		made.Notes = append(made.Notes, a.o.Pages.AddressNotes()...)
+	}
+	admin.Expect(ctx, made)
+	if attempt := admin.AttemptOf(ctx); attempt != nil {
+		attempt.What += " (invitation " + v.ID() + ")"
+	}
+	return made, a.records.Edit(ctx, "invite", decide)
+}
+
+// getsNames reports whether a network gets a DNS service with an invitation. After its first device, the lack of one may be a choice.
+func getsNames(n *network.Entry) bool {
+	return n.Authorized+len(n.Services)+len(n.DNSServers) == 0 && n.DNSDomain == ""
+}
+
+func (a *Service) addNames(ctx context.Context, n *network.Entry) (notes []string) {
+	if !getsNames(n) {
+		return nil
+	}
+	c := &admin.Change{ID: n.ID, Revision: n.Revision}
+	c.Mark(&c.Services)
+	c.Services = []admin.NetworkService{{Name: "dns", DNS: true}}
+	changed, err := a.o.Networks.ChangeNetwork(admin.WithAttempt(ctx, nil), c)
+	if err != nil {
+		return []string{"devices get no names, because the service dns was not added: " + err.Error()}
+	}
+	return []string{"added the service dns, so that devices have names: " + changed.ServiceText(&changed.Services[0])}
+}
+
+// Invitations implements [admin.Invitations].
+func (a *Service) Invitations(_ context.Context, id vl2.NetworkID) ([]admin.Invitation, error) {
+	s, now, found := a.state(), a.now(), []admin.Invitation{}
+	for v := range records.Invitations.InNetwork(s, id) {
+		if !isForgotten(v, now) {
+			found = append(found, describe(v, now))
+		}
+	}
+	slices.SortFunc(found, func(x, y admin.Invitation) int { return cmp.Or(x.Expires.Compare(y.Expires), cmp.Compare(x.ID, y.ID)) })
+	_, err := networkIn(s, id)
+	return found, err
+}
+
+// RevokeInvitation implements [admin.Invitations].
+func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName) (*admin.Invitation, error) {
+	id := strings.ToLower(q.ID)
+	var revoked *records.Invitation
+	revoke := func(tx *records.Tx) error {
+		revoked = nil
+		for v := range records.Invitations.From(tx.State, id) {
+			if v.ID() != id {
+				break
+			}
+			if v.Network == q.Network { // two may have the same ID
+				v.Revoked = v.Revoked || !q.DryRun
+				records.Invitations.Put(tx, v)
+				revoked = v
+			}
+		}
+		if revoked == nil {
+			const hint = "rootctl network invitation list shows them"
+			return &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: hint}
+		}
+		return nil
+	}
+	var err error
+	if q.DryRun {
+		err = a.records.Try(revoke)
+	} else {
+		err = a.records.Edit(ctx, "revoke invitation "+id, revoke)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return new(describe(revoked, a.now())), nil
+}

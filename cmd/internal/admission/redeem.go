@@ -1,0 +1,111 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// Causes for which an invitation lets nobody in.
+var (
+	ErrUnknownCode = &Rejection{
+		http.StatusNotFound, "There is no such invitation. Was all of it copied, without a mistake? Its network may also have been deleted.",
+	}
+	ErrUsed = &Rejection{http.StatusGone, "This invitation is used up: ask for a new one."}
+)
+
+// usable returns an invitation that has neither expired nor been revoked. It may be used up: its devices can run it again.
+func usable(from records.Source, code string, now time.Time) (*records.Invitation, error) {
+	switch v := records.Invitations.Get(from, hashOf(code)); {
+	case v == nil:
+		return nil, ErrUnknownCode
+	case v.Revoked:
+		return nil, &Rejection{http.StatusGone, "This invitation was revoked."}
+	case !now.Before(v.Expires):
+		return nil, &Rejection{http.StatusGone, fmt.Sprintf("This invitation expired at %s: ask for a new one.", v.Expires.Format(TimeFormat))}
+	default:
+		return v, nil
+	}
+}
+
+// mayUse returns the device that an invitation lets in, or why it does not. That may be [ErrIsIn].
+func mayUse(s *fsm.State, v *records.Invitation, address vl1.Address, now time.Time) (*network.Device, error) {
+	d, err := admissible(s, v.Network, address, now)
+	if err == nil && v.Used >= v.Uses {
+		return nil, ErrUsed
+	}
+	return d, err
+}
+
+// Invitation returns the invitation with a code, unless it has expired or was revoked.
+func (a *Service) Invitation(code string) (*records.Invitation, error) {
+	return usable(a.records.Now(), code, a.now())
+}
+
+// Check returns why an invitation will not let a device in, or [ErrIsIn].
+func (a *Service) Check(code string, address vl1.Address) (*records.Invitation, error) {
+	s := a.state()
+	v, err := usable(records.In(s), code, a.now())
+	if err == nil {
+		_, err = mayUse(s, v, address, a.now())
+	}
+	return v, err
+}
+
+// Redeem lets a device in. One that is in already uses nothing up, so a request whose answer was lost can be repeated. The error is
+// [ErrIsIn] only if the invitation was spent on other devices: its holder must learn no more about this one.
+func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error {
+	v, err := a.Check(code, who.Address)
+	if errors.Is(err, ErrIsIn) { // by this member's view; the others may have shut it out
+		if err := a.o.Log.Confirm(ctx, "let a device in"); err != nil {
+			return err
+		}
+		v, err = a.Check(code, who.Address)
+	}
+	switch {
+	case errors.Is(err, ErrIsIn) && (v.Used < v.Uses || v.Last == who.Address):
+		return nil
+	case err != nil:
+		return err
+	}
+	if err := a.awaitAsking(ctx, v.Network, who); err != nil {
+		return err
+	}
+	what := fmt.Sprintf("device %s let into network %s, from %s", who.Address, v.Network, who.From)
+	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "invitation " + v.ID(), What: what})
+	switch err := a.records.Edit(ctx, "redeem invitation "+v.ID(), func(tx *records.Tx) error { return a.use(tx, code, who) }); {
+	case err == nil:
+		a.Admitted.Add(1)
+	case !errors.Is(err, ErrIsIn):
+		return err
+	}
+	return nil
+}
+
+// use counts a use of an invitation, and admits its device.
+func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
+	v, err := usable(tx, code, a.now())
+	if err != nil {
+		return err
+	}
+	d, err := mayUse(tx.State, v, who.Address, a.now())
+	if err != nil {
+		return err
+	}
+	v.Used++
+	v.Last = who.Address
+	records.Invitations.Put(tx, v)
+	terms := &controller.Admission{Name: cmp.Or(v.Name, CleanName(who.Name)), Tags: v.Tags, For: seconds(v.ForSeconds), Ephemeral: v.Ephemeral}
+	tx.Add(a.o.Networks.Admit(tx.State, d, terms))
+	return nil
+}

@@ -1,0 +1,124 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// SignInStatus implements [admin.SignIn].
+func (a *Service) SignInStatus(context.Context) (*admin.SignInStatus, error) {
+	now := a.records.Now()
+	status := &admin.SignInStatus{Provider: providerIn(now), Networks: []admin.SignInPolicy{}, Roles: []admin.GroupRole{}}
+	if pages := records.PublicPages.Read(now); pages.URL != "" {
+		status.Callback = pages.URL + CallbackPath
+	}
+	for p := range records.SignInPolicies.All(now) {
+		status.Networks = append(status.Networks, admin.SignInPolicy{
+			Network: p.Network, Anybody: p.Anybody, Emails: p.Emails, Domains: p.Domains, Groups: p.Groups, ForSeconds: p.ForSeconds, Tags: p.Tags,
+		})
+	}
+	for r := range records.ConsoleRoles.All(now) {
+		status.Roles = append(status.Roles, r.GroupRole)
+	}
+	return status, nil
+}
+
+// providerIn returns the provider, or nil if sign-in is off.
+func providerIn(from records.Source) *admin.Provider {
+	return records.SignInProvider.Read(from).Provider
+}
+
+// Provider returns the provider, or nil if sign-in is off.
+func (a *Service) Provider() *admin.Provider { return providerIn(a.records.Now()) }
+
+func (a *Service) editSignIn(ctx context.Context, what string, decide func(*records.Tx) error) (*admin.SignInStatus, error) {
+	if err := a.records.Edit(ctx, what, decide); err != nil {
+		return nil, err
+	}
+	return a.SignInStatus(ctx)
+}
+
+// SetProvider implements [admin.SignIn].
+func (a *Service) SetProvider(ctx context.Context, next *admin.Provider) (*admin.SignInStatus, error) {
+	const what = "set provider"
+	if err := OnlyLocal(ctx); err != nil {
+		return nil, err
+	}
+	if next.Issuer == "" {
+		return a.editSignIn(ctx, what, func(tx *records.Tx) error {
+			records.SignInProvider.Clear(tx)
+			return nil
+		})
+	}
+	if err := checkProvider(a.records.Now(), next); err != nil {
+		return nil, err
+	}
+	if _, err := discover(ctx, next.Issuer); err != nil {
+		return nil, admin.Refuse("", fmt.Sprintf("%s is no provider of OpenID Connect: %.300v", next.Issuer, err),
+			"the issuer is the address before /.well-known/openid-configuration, exactly as that document has it")
+	}
+	stored := &records.Provider{Provider: new(*next), Secret: records.SignInProvider.Seal(a.key, "", []byte(next.ClientSecret))}
+	stored.Provider.ClientSecret = ""
+	return a.editSignIn(ctx, what, func(tx *records.Tx) error {
+		records.SignInProvider.Put(tx, stored)
+		return checkProvider(tx, next) // the pages may have lost their name meanwhile
+	})
+}
+
+func checkProvider(from records.Source, next *admin.Provider) error {
+	var host netip.Addr
+	if issuer, err := url.Parse(next.Issuer); err == nil {
+		host, _ = netip.ParseAddr(issuer.Hostname()) // invalid for a name
+	}
+	switch pages := records.PublicPages.Read(from); {
+	case pages.URL == "":
+		return admin.Refuse("", "sign-in needs a name to which the provider sends people back", "rootctl pages set NAME")
+	case !strings.HasPrefix(next.Issuer, "https://") && !host.IsLoopback():
+		return admin.Refuse("", "the issuer must begin with https://", "")
+	case next.ClientID == "":
+		return admin.Refuse("", "the client ID is missing", "register "+pages.URL+CallbackPath+" at the provider, which then shows it")
+	}
+	return nil
+}
+
+// SetSignInPolicy implements [admin.SignIn].
+func (a *Service) SetSignInPolicy(ctx context.Context, next *admin.SignInPolicy) (*admin.SignInStatus, error) {
+	policy := &records.Policy{
+		Row: records.RowOf(next.Network), Anybody: next.Anybody, Emails: slices.Clone(next.Emails), Domains: slices.Clone(next.Domains),
+		Groups: next.Groups, ForSeconds: next.ForSeconds, Tags: next.Tags,
+	}
+	return a.editSignIn(ctx, "set sign-in", func(tx *records.Tx) error {
+		n, err := networkIn(tx.State, next.Network)
+		if err != nil {
+			return err
+		}
+		return records.SignInPolicies.Store(tx, n, policy)
+	})
+}
+
+// SetGroupRole implements [admin.SignIn].
+func (a *Service) SetGroupRole(ctx context.Context, next *admin.GroupRole) (*admin.SignInStatus, error) {
+	if err := OnlyLocal(ctx); err != nil {
+		return nil, err
+	}
+	return a.editSignIn(ctx, "set role", func(tx *records.Tx) error {
+		switch {
+		case next.Role == "":
+			records.ConsoleRoles.Delete(tx, next.Group)
+			return nil
+		case providerIn(tx) == nil:
+			return records.ErrNoProvider
+		case next.Group == "":
+			return admin.Refuse("", "the name of the group is empty", "")
+		}
+		records.ConsoleRoles.Put(tx, &records.Role{Row: records.Row{Key: next.Group}, GroupRole: *next})
+		return next.Check()
+	})
+}

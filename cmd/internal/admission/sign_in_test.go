@@ -1,0 +1,58 @@
+package admission
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+func FuzzTextsOfStrangers(f *testing.F) {
+	for _, seed := range []string{"a'b", "\xff\x1b[2J", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if name := CleanName(text); !isPrintable(name, maxText) {
+			t.Errorf("name %q", name)
+		}
+		parseToken(text)
+	})
+}
+
+func TestClaims(t *testing.T) {
+	for _, test := range []struct {
+		claims map[string]any
+		name   string
+		groups int
+	}{
+		{map[string]any{"email": "Ann@example.net", "email_verified": "true", "groups": "staff"}, "ann@example.net", 1},
+		{map[string]any{"email": "ann@example.net", "groups": []any{"other", 7, "staff"}}, "id:7", 1},
+		{map[string]any{"email": "\u212aim@example.net", "email_verified": true}, "id:7", 0}, // the sign for Kelvin
+	} {
+		who, err := personOf(&admin.Provider{}, map[string]bool{"staff": true}, "7", test.claims, time.Now())
+		if err != nil || who.Name != test.name || len(who.Groups) != test.groups {
+			t.Errorf("%v: %+v, %v", test.claims, who, err)
+		}
+	}
+}
+
+func TestRightsOfSeveralGroups(t *testing.T) {
+	r := newRig(t, fsm.RecordsLevel)
+	for group, rights := range map[string]admin.Rights{
+		"all": {Role: "look"}, "a": {Role: "networks", Networks: []vl2.NetworkID{1}},
+		"b": {Role: "networks", Networks: []vl2.NetworkID{2}}, "c": {Role: "look", Networks: []vl2.NetworkID{3}},
+	} {
+		_, err := r.SetGroupRole(t.Context(), &admin.GroupRole{Group: group, Rights: rights})
+		r.must(err)
+	}
+	got := r.RightsOf(&Person{Groups: []string{"all", "a", "b", "c"}})
+	if got.Role != "networks" || !slices.Equal(got.Networks, []vl2.NetworkID{1, 2}) {
+		t.Errorf("%+v", got)
+	}
+	if got := r.RightsOf(&Person{Groups: []string{"c", "all"}}); len(got.Networks) > 0 || r.RightsOf(&Person{}) != nil {
+		t.Errorf("%+v", got)
+	}
+}

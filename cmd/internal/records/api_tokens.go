@@ -1,0 +1,28 @@
+package records
+
+import (
+	"fmt"
+
+	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// APITokens are the logins of scripts. They stay, like join tokens: a restore must neither revive one nor lock out the script that runs it.
+var APITokens = declare(Stays, Collection[APIToken]{
+	Name: record.APITokens, Noun: "API token", Level: asDocuments, Limit: 1000,
+	Label:    func(t *APIToken) string { return t.Name },
+	Describe: func(t *APIToken) string { return parts(rightsText(&t.Rights), "until "+t.Expires.Format(timeFormat)) },
+})
+
+// APIToken is a token. Its key is the hash of its secret.
+type APIToken struct {
+	Row
+	admin.APIToken
+}
+
+func rightsText(r *admin.Rights) string {
+	if len(r.Networks) == 0 {
+		return "role " + r.Role
+	}
+	return fmt.Sprintf("role %s in %v", r.Role, r.Networks)
+}

@@ -1,0 +1,56 @@
+package records
+
+import (
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// Webhooks are the web servers that get events.
+var Webhooks = declare(GoesBack, Collection[Webhook]{
+	Name: record.Webhooks, Noun: "webhook", Level: asDocuments, Limit: 8, SealedAs: sealedAs("webhook"),
+	Label:    func(h *Webhook) string { return h.Name },
+	Describe: func(h *Webhook) string { return h.Host + ": " + strings.Join(h.Subjects, ", ") },
+	Merge: func(now, then *Webhook) *Webhook {
+		then.Delivered, then.Problem = now.Delivered, now.Problem
+		return then
+	},
+	Opens: func(now, next *Webhook) string {
+		return when(now == nil || now.Host != next.Host, next.Host+" gets events again")
+	},
+})
+
+// Webhook is a webhook. Its key is its name in lower case.
+type Webhook struct {
+	Row
+	admin.Webhook
+	Target Sealed `json:"target"` // its URL and its secret
+}
+
+// WebhookQueue has the events that a webhook has not taken yet.
+var WebhookQueue = declareSingle(Bookkeeping, Collection[Queue]{Name: record.WebhookQueue, Noun: "queue of webhooks", Level: asDocuments})
+
+// Queue has events, and what has been told.
+type Queue struct {
+	Events []Event `json:"queue,omitempty"` // the oldest first
+	Told
+}
+
+// Event is something to tell.
+type Event struct {
+	ID   string          `json:"id"`
+	At   time.Time       `json:"at"`
+	Type string          `json:"type"`
+	Body json.RawMessage `json:"body"`
+	For  []string        `json:"for"` // the names of the webhooks that have not taken it yet
+}
+
+// Told is what events have been made for.
+type Told struct {
+	WaitingSince  int64    `json:"waiting_since"`  // devices that have first asked up to then, in ms since 1970
+	Down          []string `json:"down,omitempty"` // members
+	BackupsFailed bool     `json:"backups_failed,omitempty"`
+}

@@ -1,0 +1,196 @@
+package record
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"hash/maphash"
+	"iter"
+	"strings"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Limits of a record, in bytes.
+const (
+	MaxKey   = 32 << 10
+	MaxValue = 256 << 10
+)
+
+// Record is one row of the table. It is immutable once it is in a [Set].
+type Record struct {
+	Collection string
+	Key        string
+	Network    vl2.NetworkID // with which it is deleted; 0: it belongs to the cluster
+	Value      string
+
+	version  Version
+	priority uint64
+}
+
+// Version identifies the contents of some records. It is the sum of their hashes, and zero for none.
+type Version [2]uint64
+
+func (v Version) plus(o Version) Version  { return Version{v[0] + o[0], v[1] + o[1]} }
+func (v Version) minus(o Version) Version { return Version{v[0] - o[0], v[1] - o[1]} }
+
+// Version returns the version of a record in a set, or of nil.
+func (r *Record) Version() Version {
+	if r == nil {
+		return Version{}
+	}
+	return r.version
+}
+
+// prioritySeed differs between processes, so nobody can choose keys that make a tree deep. The shape is no part of the state.
+var prioritySeed = maphash.MakeSeed()
+
+// hashed returns a copy that can be put into a tree.
+func (r Record) hashed() *Record {
+	b := binary.BigEndian.AppendUint64(nil, uint64(r.Network))
+	for _, text := range []string{r.Collection, r.Key, r.Value} {
+		b = append(binary.BigEndian.AppendUint32(b, uint32(len(text))), text...)
+	}
+	sum := sha256.Sum256(b)
+	r.version = Version{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
+	r.priority = maphash.Comparable(prioritySeed, [2]string{r.Collection, r.Key})
+	return &r
+}
+
+func compareKeys(r *Record, collection, key string) int {
+	if r.Collection != collection {
+		return strings.Compare(r.Collection, collection)
+	}
+	return strings.Compare(r.Key, key)
+}
+
+var (
+	byKey     order = func(a, b *Record) int { return compareKeys(a, b.Collection, b.Key) }
+	byNetwork order = func(a, b *Record) int { return cmp.Or(cmp.Compare(a.Network, b.Network), byKey(a, b)) }
+)
+
+// Set is the table at one log index. It is immutable, and shares unchanged records with earlier sets. nil is the empty set.
+type Set struct {
+	byKey, byNetwork *node
+	version          Version
+}
+
+func (s *Set) get() Set {
+	if s == nil {
+		return Set{}
+	}
+	return *s
+}
+
+// Len returns the number of all records.
+func (s *Set) Len() int { return s.get().byKey.len() }
+
+// Version identifies all records.
+func (s *Set) Version() Version { return s.get().version }
+
+// Get returns a record, or nil. It allocates nothing.
+func (s *Set) Get(collection, key string) *Record {
+	for n := s.get().byKey; n != nil; {
+		switch c := compareKeys(n.record, collection, key); {
+		case c > 0:
+			n = n.left
+		case c < 0:
+			n = n.right
+		default:
+			return n.record
+		}
+	}
+	return nil
+}
+
+// All yields all records, by collection and key.
+func (s *Set) All() iter.Seq[*Record] {
+	return func(yield func(*Record) bool) { byKey.ascend(s.get().byKey, &Record{}, yield) }
+}
+
+// In yields the records of a collection, by key.
+func (s *Set) In(collection string) iter.Seq[*Record] { return s.From(collection, "") }
+
+// From is [Set.In], but begins at a key.
+func (s *Set) From(collection, key string) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
+		byKey.ascend(s.get().byKey, &Record{Collection: collection, Key: key}, func(r *Record) bool {
+			return r.Collection == collection && yield(r)
+		})
+	}
+}
+
+// InNetwork yields the records of a collection that belong to a network, by key.
+func (s *Set) InNetwork(collection string, id vl2.NetworkID) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
+		byNetwork.ascend(s.get().byNetwork, &Record{Network: id, Collection: collection}, func(r *Record) bool {
+			return r.Network == id && r.Collection == collection && yield(r)
+		})
+	}
+}
+
+// Count returns the number of records that [Set.InNetwork] yields, without visiting them.
+func (s *Set) Count(collection string, id vl2.NetworkID) int {
+	root := s.get().byNetwork
+	first, next := &Record{Network: id, Collection: collection}, &Record{Network: id, Collection: collection + "\x00"}
+	return byNetwork.countBefore(root, next) - byNetwork.countBefore(root, first)
+}
+
+// VersionOf identifies the records of a collection. It visits all of them.
+func (s *Set) VersionOf(collection string) (v Version) {
+	for r := range s.In(collection) {
+		v = v.plus(r.version)
+	}
+	return v
+}
+
+// Diff yields the records that differ in another set, by collection and key. One that a set lacks is nil. If one set was made from the
+// other, the time grows only with the number of changes.
+func (s *Set) Diff(next *Set) iter.Seq2[*Record, *Record] {
+	return func(yield func(old, next *Record) bool) { byKey.diff(s.get().byKey, next.get().byKey, yield) }
+}
+
+// ChangesTo returns the changes that turn this set into another.
+func (s *Set) ChangesTo(next *Set) (changes []Record) {
+	for old, r := range s.Diff(next) {
+		if r == nil {
+			r = &Record{Collection: old.Collection, Key: old.Key}
+		}
+		changes = append(changes, Record{Collection: r.Collection, Key: r.Key, Network: r.Network, Value: r.Value})
+	}
+	return changes
+}
+
+// With returns the set after some changes. A change without a value deletes its record. If nothing differs, the result is s.
+func (s *Set) With(changes ...Record) *Set {
+	next := s.get()
+	for _, change := range changes {
+		old := next.Get(change.Collection, change.Key)
+		if old != nil && old.Value == change.Value && old.Network == change.Network {
+			continue
+		}
+		if old != nil {
+			next = Set{byKey.remove(next.byKey, old), byNetwork.remove(next.byNetwork, old), next.version.minus(old.version)}
+		}
+		if change.Value != "" {
+			r := change.hashed()
+			next = Set{byKey.put(next.byKey, r), byNetwork.put(next.byNetwork, r), next.version.plus(r.version)}
+		}
+	}
+	if next == s.get() {
+		return s
+	}
+	return &next
+}
+
+// WithoutNetwork returns the set without the records of a network, whatever their collection.
+func (s *Set) WithoutNetwork(id vl2.NetworkID) *Set {
+	var deletions []Record
+	byNetwork.ascend(s.get().byNetwork, &Record{Network: id}, func(r *Record) bool {
+		if r.Network == id {
+			deletions = append(deletions, Record{Collection: r.Collection, Key: r.Key})
+		}
+		return r.Network == id
+	})
+	return s.With(deletions...)
+}

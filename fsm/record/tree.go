@@ -1,0 +1,120 @@
+package record
+
+// node is the root of a treap that is never changed: a change copies the nodes on its path. Equal keys have equal priorities in all
+// trees. So two trees have the same shape wherever they have the same records, and [order.diff] skips the nodes that they share.
+type node struct {
+	record      *Record
+	left, right *node
+	size        int
+}
+
+// order compares the keys of two records.
+type order func(a, b *Record) int
+
+func (n *node) len() int {
+	if n == nil {
+		return 0
+	}
+	return n.size
+}
+
+// with returns a node with the record of n, and other children.
+func (n *node) with(left, right *node) *node {
+	if left == n.left && right == n.right {
+		return n
+	}
+	return &node{n.record, left, right, left.len() + right.len() + 1}
+}
+
+// split returns the records before a key, the one with it or nil, and those after it.
+func (compare order) split(n *node, key *Record) (before *node, found *Record, after *node) {
+	if n == nil {
+		return nil, nil, nil
+	}
+	switch c := compare(key, n.record); {
+	case c < 0:
+		before, found, after = compare.split(n.left, key)
+		return before, found, n.with(after, n.right)
+	case c > 0:
+		before, found, after = compare.split(n.right, key)
+		return n.with(n.left, before), found, after
+	}
+	return n.left, n.record, n.right
+}
+
+// join returns one tree for two. All records of the first come before those of the second.
+func join(first, second *node) *node {
+	switch {
+	case first == nil:
+		return second
+	case second == nil:
+		return first
+	case first.record.priority > second.record.priority:
+		return first.with(first.left, join(first.right, second))
+	}
+	return second.with(join(first, second.left), second.right)
+}
+
+func (compare order) put(n *node, r *Record) *node {
+	if n == nil || r.priority >= n.record.priority {
+		before, _, after := compare.split(n, r)
+		return &node{r, before, after, before.len() + after.len() + 1}
+	}
+	if compare(r, n.record) < 0 {
+		return n.with(compare.put(n.left, r), n.right)
+	}
+	return n.with(n.left, compare.put(n.right, r))
+}
+
+func (compare order) remove(n *node, key *Record) *node {
+	if n == nil {
+		return nil
+	}
+	switch c := compare(key, n.record); {
+	case c < 0:
+		return n.with(compare.remove(n.left, key), n.right)
+	case c > 0:
+		return n.with(n.left, compare.remove(n.right, key))
+	}
+	return join(n.left, n.right)
+}
+
+// countBefore returns the number of records before a key.
+func (compare order) countBefore(n *node, key *Record) (count int) {
+	for n != nil {
+		if compare(n.record, key) < 0 {
+			count += n.left.len() + 1
+			n = n.right
+		} else {
+			n = n.left
+		}
+	}
+	return count
+}
+
+// ascend yields the records from a key on, and reports whether it reached the end.
+func (compare order) ascend(n *node, from *Record, yield func(*Record) bool) bool {
+	switch {
+	case n == nil:
+		return true
+	case compare(n.record, from) < 0:
+		return compare.ascend(n.right, from, yield)
+	}
+	return compare.ascend(n.left, from, yield) && yield(n.record) && compare.ascend(n.right, from, yield)
+}
+
+// diff yields the records that differ, in order, and reports whether it reached the end. A record that a tree lacks is nil.
+func (compare order) diff(a, b *node, yield func(a, b *Record) bool) bool {
+	if a == b {
+		return true
+	}
+	top := a
+	if a == nil || b != nil && b.record.priority > a.record.priority {
+		top = b
+	}
+	beforeA, inA, afterA := compare.split(a, top.record)
+	beforeB, inB, afterB := compare.split(b, top.record)
+	return compare.diff(beforeA, beforeB, yield) &&
+		(inA.Version() == inB.Version() || yield(inA, inB)) &&
+		compare.diff(afterA, afterB, yield)
+}
