@@ -7,7 +7,7 @@ import (
 )
 
 // A packet takes a detour if its usual way is missing or in doubt: the receiver has no path here, has stopped answering on it, or is at a
-// member that is silent. The detour is, in this order, the receiver's other address family, another root, or a third member.
+// member that is silent. The detour is the receiver's other address family, another root, or else a third member.
 //
 // Only a packet that comes straight from its sender takes a detour, and the detour counts as a hop. So no packet takes two.
 
@@ -52,12 +52,15 @@ func (w *worker) detour(b []byte, hopByte int, from origin, avoid table.MemberID
 		return true
 	}
 	w.inc(Detours)
-	if member == 0 {
-		w.pass(b, hopByte, w.around.via)
-		return true
+	if member != 0 {
+		b[hopByte]++
+		w.handOver(member, dest, b)
+		b[hopByte]--
 	}
-	b[hopByte]++
-	w.handOver(member, dest, b)
+	// The log may name a member for a family that the receiver has dropped long ago. A packet that arrives twice does less harm.
+	if member == 0 || avoid == w.root.member && w.hasRootFor(dest) {
+		w.pass(b, hopByte, w.around.via)
+	}
 	return true
 }
 
