@@ -165,7 +165,7 @@ linters:
       - path: /deprecated\.go$ # an alias is documented at its target
         linters: [revive]
         text: comment on exported type
-      - path: ^cmd/internal/compat/ # tests the deprecated names
+      - path: ^cmd/internal/lab/compat/ # tests the deprecated names
         linters: [staticcheck]
         text: SA1019
       - path: ^transport/vl1/ # the protocol needs the low-level Salsa20 functions
@@ -177,7 +177,7 @@ linters:
         linters: [forbidigo]
         text: context.Background|os.Exit
       - path: _test\.go
-        linters: [forbidigo, gochecknoinits] # cmd/internal/layout finds sleeps outside virtual time; a child process of a test may print
+        linters: [forbidigo, gochecknoinits] # cmd/internal/lab/layout finds sleeps outside virtual time; a child process of a test may print
       - path: _test\.go
         linters: [godoclint, revive]
         text: comment|exported|godoc

@@ -54,7 +54,7 @@ test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 
 # The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. They skip themselves in make test.
 JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore
-JOB_PACKAGES := ./cmd/internal/e2e ./cmd/rootctl
+JOB_PACKAGES := ./cmd/internal/lab/e2e ./cmd/rootctl
 
 .PHONY: test-jobs
 test-jobs: ## Run the long tests of the main jobs, with real processes: join, rolling upgrade, restore
@@ -146,7 +146,7 @@ scale-networks: ## Apply, save and restore 10,000 virtual networks with many dev
 
 .PHONY: scale-import
 scale-import: ## Import a table of devices, and a tenth of it, through a follower of three members [DEVICES=100000]
-	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/internal/e2e -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
+	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
 
 .PHONY: lookups
 lookups: ## Compare lookups and decisions with random reads in C [PEERS=1000000]
@@ -166,15 +166,15 @@ bench-writes: build ## Compare changes through the admin API of three members wi
 
 .PHONY: scale-restore
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]
-	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/internal/e2e -run TestRestoreScale -count 1 -v -timeout 1h
+	@ROOTD_RESTORE_PEERS=$(or $(PEERS),1000000) $(GO) test ./cmd/internal/lab/e2e -run TestRestoreScale -count 1 -v -timeout 1h
 
 .PHONY: scale-backups
 scale-backups: ## Measure backups of many peers and a tenth as many devices, and of a tenth of both [PEERS=1000000]
-	@ROOTD_BACKUP_PEERS=$(or $(PEERS),1000000) $(GO) test -vet=off ./cmd/internal/e2e -run TestBackupCost -count 1 -v -timeout 1h
+	@ROOTD_BACKUP_PEERS=$(or $(PEERS),1000000) $(GO) test -vet=off ./cmd/internal/lab/e2e -run TestBackupCost -count 1 -v -timeout 1h
 
 .PHONY: kill-restore
 kill-restore: ## Kill backups, restores, recoveries and restores into a running cluster at random moments each, and look at what is left [KILLS=200]
-	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/internal/e2e -run 'Killed$$' -count 1 -v -timeout 3h
+	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/internal/lab/e2e -run 'Killed$$' -count 1 -v -timeout 3h
 
 .PHONY: soak-join
 soak-join: ## Kill rootctl join at random moments of joins to a real cluster, and run it again [KILLS=200]
@@ -202,16 +202,16 @@ release-data: ## Let a release write a data directory and an archive, as test da
 	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/rootd/testdata/NAME.tar.gz))
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
-		$(TEST) ./cmd/internal/e2e -run TestWriteReleaseData -v
+		$(TEST) ./cmd/internal/lab/e2e -run TestWriteReleaseData -v
 
 .PHONY: check
 check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLEL=4] [OUTAGE=20s] [FAULTS=kill,pause] [BIN=directory]
-	@$(TEST) ./cmd/internal/e2e -timeout 0 -run TestAnswersAreTrue -v -parallel $(or $(PARALLEL),4) -check.seeds $(or $(SEEDS),1-50) \
+	@$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run TestAnswersAreTrue -v -parallel $(or $(PARALLEL),4) -check.seeds $(or $(SEEDS),1-50) \
 		$(if $(OUTAGE),-check.outage $(OUTAGE)) $(if $(FAULTS),-check.faults $(FAULTS)) $(if $(BIN),-check.bin $(abspath $(BIN)))
 
 .PHONY: check-checker
 check-checker: ## Show that make check finds two known faults, in a build that has them
-	@ROOTD_CHECK_CHECKER=1 $(TEST) ./cmd/internal/e2e -timeout 40m -run TestFindsKnownFaults -v
+	@ROOTD_CHECK_CHECKER=1 $(TEST) ./cmd/internal/lab/e2e -timeout 40m -run TestFindsKnownFaults -v
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -126,7 +126,7 @@ func TestDrain(t *testing.T) {
 	d.succeeds("config", "set", "steering", "off") // only a drain moves clients
 	planet := d.published()
 	procs.StartTest(t, procs.Command{Path: filepath.Join(bin, "rootswarm"), Args: []string{
-		"-planet", planet, "-identities", "../internal/demo/identities.txt", "-loopback", "-quiet", "-clients", "50", "-mix", "1.14=3,1.10.6=1,1.4=1",
+		"-planet", planet, "-identities", "../internal/lab/demo/identities.txt", "-loopback", "-quiet", "-clients", "50", "-mix", "1.14=3,1.10.6=1,1.4=1",
 		"-ramp", "1s", "-frame-every", "1s", "-relay",
 	}})
 	before := d.until("all attached", func(n map[string]int) bool { return total(n) == drained && n["m1"] > 0 && n["m2"] > 0 && n["m3"] > 0 })

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/drill"
-	"github.com/rootd/rootd/cmd/internal/service"
+	"github.com/rootd/rootd/cmd/internal/backup/drill"
+	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
@@ -182,10 +182,10 @@ func (e *env) unsealForDrill(file string, o *drillOptions) error {
 
 // scheduleDrill runs the drill once, and has a timer repeat it.
 func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) error {
-	if !service.Available() {
+	if !systemd.Available() {
 		return &userError{what: "--schedule needs systemd and root", hint: "have cron run: rootctl snapshot drill --record"}
 	}
-	timer := service.Timer{Name: strings.TrimSuffix("rootd-drill-"+string(e.instance), "-"), Description: "Test of the backups of rootd"}
+	timer := systemd.Timer{Name: strings.TrimSuffix("rootd-drill-"+string(e.instance), "-"), Description: "Test of the backups of rootd"}
 	if o.schedule == "off" {
 		return timer.Remove(ctx)
 	}

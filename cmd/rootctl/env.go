@@ -19,7 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/service"
+	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
@@ -50,7 +50,7 @@ type env struct {
 
 	// Flags that every command has.
 	dataDir  string
-	instance service.Instance
+	instance systemd.Instance
 	socket   string
 	address  string // of a remote member; empty: use the socket
 	pass     string // file with an operator's certificate

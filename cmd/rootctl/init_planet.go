@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rootd/rootd/cmd/internal/takeover"
+	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
@@ -50,11 +50,11 @@ func (r *oldRoot) choosePlanet(o *initOptions, opts *datadir.Options, dataDir st
 }
 
 // pickPlanet returns the planet that the clients have. The result is empty if there is none, or if --world-id asks for another one.
-func (r *oldRoot) pickPlanet(found []takeover.WorldFile, opts *datadir.Options, existing *datadir.Dir) (takeover.WorldFile, error) {
-	var none takeover.WorldFile
-	found = slices.DeleteFunc(slices.Clone(found), func(f takeover.WorldFile) bool { return opts.WorldID != 0 && f.ID != opts.WorldID })
+func (r *oldRoot) pickPlanet(found []adopt.WorldFile, opts *datadir.Options, existing *datadir.Dir) (adopt.WorldFile, error) {
+	var none adopt.WorldFile
+	found = slices.DeleteFunc(slices.Clone(found), func(f adopt.WorldFile) bool { return opts.WorldID != 0 && f.ID != opts.WorldID })
 	if existing != nil {
-		if i := slices.IndexFunc(found, takeover.WorldFile{World: existing.Planet}.SameSeries); i >= 0 {
+		if i := slices.IndexFunc(found, adopt.WorldFile{World: existing.Planet}.SameSeries); i >= 0 {
 			return found[i], nil
 		}
 	}
@@ -80,7 +80,7 @@ func (r *oldRoot) pickPlanet(found []takeover.WorldFile, opts *datadir.Options, 
 }
 
 // warnOfNewPlanet reports that the root does not have the planet that its clients may have.
-func (r *oldRoot) warnOfNewPlanet(found []takeover.WorldFile, dataDir string, firstRun bool) {
+func (r *oldRoot) warnOfNewPlanet(found []adopt.WorldFile, dataDir string, firstRun bool) {
 	const fix = "remove %s before rootd starts, and run init again with --planet %s"
 	switch {
 	case len(found) > 0:
@@ -93,7 +93,7 @@ func (r *oldRoot) warnOfNewPlanet(found []takeover.WorldFile, dataDir string, fi
 
 // compareWith checks the planet against that of an earlier run.
 func (r *oldRoot) compareWith(d *datadir.Dir) error {
-	if !r.planet.SameSeries(takeover.WorldFile{World: d.Planet}) {
+	if !r.planet.SameSeries(adopt.WorldFile{World: d.Planet}) {
 		return &userError{
 			what: fmt.Sprintf("%s already holds another planet (world %s) than %s (world %s)",
 				d.Path, worldID(d.Planet.ID), r.planet.Path, worldID(r.planet.ID)),

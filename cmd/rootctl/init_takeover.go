@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rootd/rootd/cmd/internal/takeover"
+	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
@@ -20,16 +20,16 @@ import (
 // oldRoot is what init finds at --identity: the zerotier-one that the new root replaces, or only an identity.
 type oldRoot struct {
 	identity *vl1.SecretIdentity
-	home     takeover.Home
+	home     adopt.Home
 	isHome   bool // false: only an identity, so init takes nothing else from its directory
-	worlds   takeover.Worlds
+	worlds   adopt.Worlds
 
-	planet      takeover.WorldFile // empty: init makes a new one
-	planetInUse bool               // nothing shows that the clients have another planet
+	planet      adopt.WorldFile // empty: init makes a new one
+	planetInUse bool            // nothing shows that the clients have another planet
 
 	port     uint16 // UDP port of the zerotier-one; 0: unknown
-	moons    []takeover.WorldFile
-	peers    takeover.Peers
+	moons    []adopt.WorldFile
+	peers    adopt.Peers
 	networks []admin.Adopted
 	warnings []string
 }
@@ -37,7 +37,7 @@ type oldRoot struct {
 // readOldRoot reads an identity file, or the home directory of a zerotier-one. path may also be the identity.secret in that directory.
 func readOldRoot(path string) (r *oldRoot, err error) {
 	r = &oldRoot{}
-	r.home, path, r.isHome = takeover.Locate(path)
+	r.home, path, r.isHome = adopt.Locate(path)
 	if r.identity, err = datadir.ReadIdentity(path); err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (r *oldRoot) installNetworks(d *datadir.Dir) error {
 }
 
 // installMoon replaces the copy of an earlier run only by a newer version.
-func (r *oldRoot) installMoon(d *datadir.Dir, moon takeover.WorldFile) error {
+func (r *oldRoot) installMoon(d *datadir.Dir, moon adopt.WorldFile) error {
 	keyIsHere := d.SigningKey != nil && d.SigningKey.Public() == moon.UpdateKey
 	if key, path := r.home.Key(moon.World); key != nil && !keyIsHere {
 		r.warn("the signing key of moon %s stays in %s: keep that file, or the moon can never change", worldID(moon.ID), path)

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
@@ -20,7 +20,7 @@ func (e *env) findJoin(token *join.Token) (*datadir.JoinFound, error) {
 	if err != nil || !token.SecondCluster {
 		return datadir.FindJoin(e.dataDir, token.CA)
 	}
-	if documents, _ := d.FirstDocuments(); fleet.FoundedWith(documents, token.ID) {
+	if documents, _ := d.FirstDocuments(); partner.FoundedWith(documents, token.ID) {
 		return &datadir.JoinFound{Dir: d}, nil
 	}
 	return nil, &userError{

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/takeover"
+	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -51,7 +51,7 @@ type adoption struct {
 }
 
 func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOptions) error {
-	home := takeover.Home{Dir: dir}
+	home := adopt.Home{Dir: dir}
 	if !home.HasNetworks() {
 		return &userError{
 			what: "there are no networks in " + dir,
@@ -242,7 +242,7 @@ func controllerOf(ctx context.Context, e *env, dir string, all []admin.Adopted, 
 	if slices.ContainsFunc(known, func(c admin.NetworkController) bool { return c.Identity == id.Identity.String() }) {
 		return id.Address, nil, nil
 	}
-	if planets := (takeover.Home{Dir: dir}).Worlds().Planets(id.Identity); len(planets) > 0 && !o.force {
+	if planets := (adopt.Home{Dir: dir}).Worlds().Planets(id.Identity); len(planets) > 0 && !o.force {
 		return 0, nil, &userError{
 			what: fmt.Sprintf("%s is the controller and the root of its devices, and this cluster is another root: they would not find it", id.Address),
 			hint: "make a cluster with that identity: rootctl init --identity " + dir + "; or give the devices the planet of this cluster, then use --force",

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rootd/rootd/cmd/internal/takeover"
+	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -15,7 +15,7 @@ import (
 // chooseUpstream returns the change by which the devices of a controller reach this cluster, or nil. Devices find their controller only
 // through their roots. So it warns if they seem to have other roots, and the operator does not take those as the upstream.
 func chooseUpstream(
-	ctx context.Context, e *env, worlds takeover.Worlds, all []admin.Adopted, o *networkAdoptOptions,
+	ctx context.Context, e *env, worlds adopt.Worlds, all []admin.Adopted, o *networkAdoptOptions,
 ) (*admin.UpstreamChange, error) {
 	reasons, err := signsOfOtherRoots(ctx, e, worlds, all)
 	if err != nil {
@@ -54,7 +54,7 @@ func chooseUpstream(
 }
 
 // signsOfOtherRoots returns what shows that the devices of a controller do not use this cluster as their root.
-func signsOfOtherRoots(ctx context.Context, e *env, worlds takeover.Worlds, all []admin.Adopted) (reasons []string, err error) {
+func signsOfOtherRoots(ctx context.Context, e *env, worlds adopt.Worlds, all []admin.Adopted) (reasons []string, err error) {
 	controllers, err := e.rootd().Controllers(ctx)
 	if err != nil {
 		return nil, err

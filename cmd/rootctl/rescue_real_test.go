@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -42,7 +42,7 @@ func newRealFleet(t *testing.T, clients int, limit time.Duration) *realFleet {
 	t.Cleanup(cancel)
 	f.ctx = ctx
 	f.planet = filepath.Join(f.dir, "planet")
-	ready, err := os.ReadFile("../internal/demo/identities.txt")
+	ready, err := os.ReadFile("../internal/lab/demo/identities.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/service"
+	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
@@ -26,7 +26,7 @@ func (s *startFlag) add(c *cobra.Command) {
 func (s *startFlag) decide(e *env, c *cobra.Command) {
 	if f := c.Flags(); !f.Changed("start") {
 		scripted := !e.terminal() && slices.ContainsFunc([]string{"name", "endpoint", "address"}, f.Changed)
-		s.on = service.Available() && e.isServiceDir() && !f.Changed("data-dir") && !scripted
+		s.on = systemd.Available() && e.isServiceDir() && !f.Changed("data-dir") && !scripted
 	}
 }
 
@@ -38,7 +38,7 @@ func (e *env) startService(ctx context.Context) error {
 		return nil
 	}
 	var err error
-	if e.isServiceDir() && service.Available() {
+	if e.isServiceDir() && systemd.Available() {
 		err = e.instance.Install(ctx, func() (string, error) { return findRootd("") })
 	}
 	if err == nil {

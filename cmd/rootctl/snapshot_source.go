@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -205,7 +205,7 @@ func openWithKey(ctx context.Context, address string, keys *keyOptions) (backup.
 	if err != nil {
 		return backup.Place{}, netip.Addr{}, err
 	}
-	there, err := fleet.OpenBackups(ctx, address, key.Identities())
+	there, err := partner.OpenBackups(ctx, address, key.Identities())
 	if err != nil {
 		return backup.Place{}, netip.Addr{}, err
 	}
@@ -280,7 +280,7 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 	q.Cluster = d.Meta.Cluster
 	q.Secrets = func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: d.Identity}, nil }
 	if kindOf(where) == otherCluster {
-		q.Place = fleet.OpenBackupsAsRoot(clusterAddress(where), d.Identity, d.Keys.Credential.Self().Epoch.String())
+		q.Place = partner.OpenBackupsAsRoot(clusterAddress(where), d.Identity, d.Keys.Credential.Self().Epoch.String())
 	} else if q.Place, err = o.inStore(e, where); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 // swarmTrace follows the clients of one cluster through a rootswarm trace.

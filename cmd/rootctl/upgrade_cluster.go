@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )

@@ -12,7 +12,7 @@ import (
 	"aead.dev/minisign"
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/cmd/internal/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/input"
 )

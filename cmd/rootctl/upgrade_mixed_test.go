@@ -17,7 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 // TestNetworksAfterUpgrade mixes this version with the one before virtual networks. Creating a network fails with a hint until the new

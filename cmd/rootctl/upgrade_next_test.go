@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 // TestTurnsKeepTCPClients: a client of Alice's TCP relay keeps its connection in a turn, and the port at which another root reaches it.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 // variant is a build of rootd from changed sources. The tool chain reads the changed files through an overlay, so the source tree is

@@ -35,7 +35,7 @@ type answers struct {
 	admin.GeoDatabases
 	admin.Upstreams
 	hooks
-	partner
+	secondCluster
 	pages
 	admissions
 	m        *member
@@ -44,8 +44,8 @@ type answers struct {
 
 // These are embedded under names that their methods do not have.
 type (
-	partner = admin.Fleet
-	hooks   = admin.Webhooks
+	secondCluster = admin.Fleet
+	hooks         = admin.Webhooks
 )
 
 // pages is what the admin API gets of package portal.

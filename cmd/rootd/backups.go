@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/fleet"
+	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot/agent"
@@ -21,7 +21,7 @@ func (m *member) openBackups(changes *fsm.Feed) error {
 	m.backups = agent.NewServer(m.cluster, m.dir, file, m.log)
 	m.restores = restore.NewLive(m.cluster, m.log)
 	m.restores.SetRecordsPlanner(records.PlanRestore)
-	m.fleet = fleet.New(fleet.Options{
+	m.fleet = partner.New(partner.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Dial: m.platform.DialTCP, Logger: m.log,
 		Problems: func() []string { _, problems := m.ready(); return problems },
 	})

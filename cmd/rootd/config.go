@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/snapshot"
@@ -108,11 +108,11 @@ type LogConfig struct {
 
 // UDPConfig configures the sockets for clients.
 type UDPConfig struct {
-	Workers       int            `key:"workers" default:"0" limits:"0..1024" help:"Sockets for each listen address, each with its worker. 0: one per CPU."`
-	ReceiveBuffer settings.Bytes `key:"receive_buffer" default:"8MiB" limits:"64KiB..1GiB" help:"Receive buffer of a socket. The kernel may grant less."`
-	SendBuffer    settings.Bytes `key:"send_buffer" default:"8MiB" limits:"64KiB..1GiB" help:"Send buffer of a socket. The kernel may grant less."`
-	Offload       bool           `key:"offload" default:"true" help:"Use UDP_GRO and UDP_SEGMENT if the kernel has them."`
-	BatchWait     time.Duration  `key:"batch_wait" default:"400µs" limits:"100µs..5ms or 0s" help:"Longest wait of a busy reader for more packets, which saves CPU time. 0s: never wait. Linux only."`
+	Workers       int           `key:"workers" default:"0" limits:"0..1024" help:"Sockets for each listen address, each with its worker. 0: one per CPU."`
+	ReceiveBuffer config.Bytes  `key:"receive_buffer" default:"8MiB" limits:"64KiB..1GiB" help:"Receive buffer of a socket. The kernel may grant less."`
+	SendBuffer    config.Bytes  `key:"send_buffer" default:"8MiB" limits:"64KiB..1GiB" help:"Send buffer of a socket. The kernel may grant less."`
+	Offload       bool          `key:"offload" default:"true" help:"Use UDP_GRO and UDP_SEGMENT if the kernel has them."`
+	BatchWait     time.Duration `key:"batch_wait" default:"400µs" limits:"100µs..5ms or 0s" help:"Longest wait of a busy reader for more packets, which saves CPU time. 0s: never wait. Linux only."`
 }
 
 // TCPConfig configures the relay for clients whose UDP is blocked.
@@ -121,7 +121,7 @@ type TCPConfig struct {
 	Connections     int              `key:"connections" default:"1000" limits:"1..1000000" help:"Connections of devices."`
 	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the public pages: invitations, sign-in, console and API."`
 	PacketRate      float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
-	Queue           settings.Bytes   `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
+	Queue           config.Bytes     `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
 }
 
 // CryptoConfig selects cipher suites.
@@ -156,12 +156,12 @@ type LimitsConfig struct {
 
 // RelayConfig limits relayed traffic, in bytes of UDP payload.
 type RelayConfig struct {
-	SourceRate           settings.Bytes `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one peer. 0: no limit."`
-	DestinationRate      settings.Bytes `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one peer. 0: no limit."`
-	IntroductionInterval time.Duration  `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same peers. 0s: never send one."`
-	IntroductionRate     float64        `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
-	IntroductionBurst    int            `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
-	Express              string         `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
+	SourceRate           config.Bytes  `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one peer. 0: no limit."`
+	DestinationRate      config.Bytes  `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one peer. 0: no limit."`
+	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same peers. 0s: never send one."`
+	IntroductionRate     float64       `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
+	IntroductionBurst    int           `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
+	Express              string        `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
 }
 
 // MulticastConfig limits the state of multicast groups.
@@ -201,7 +201,7 @@ type PlanetConfig struct {
 // DefaultConfig returns the defaults.
 func DefaultConfig() Config {
 	var c Config
-	settings.SetDefaults(allSettings(), &c)
+	config.SetDefaults(allSettings(), &c)
 	return c
 }
 
@@ -221,8 +221,8 @@ func (c *Config) ValidationWorkers() int {
 }
 
 // allSettings returns the settings of [Config] in the order of the documentation.
-var allSettings = sync.OnceValue(func() []*settings.Setting {
-	return settings.Of(reflect.TypeFor[Config](), "Name and addresses of this member.")
+var allSettings = sync.OnceValue(func() []*config.Setting {
+	return config.Of(reflect.TypeFor[Config](), "Name and addresses of this member.")
 })
 
 // Invocation is the parsed command line.
@@ -252,12 +252,12 @@ func parseInvocation(args []string, usage io.Writer, usual string) (*Invocation,
 }
 
 // ParseArgs reads the command line and the configuration file: defaults, then the file, then flags. It reports all mistakes together
-// in a [settings.Mistakes]. For -help it writes the help to usage and returns [flag.ErrHelp].
+// in a [config.Mistakes]. For -help it writes the help to usage and returns [flag.ErrHelp].
 //
 // If only settings are wrong, it also returns the others: the program that serves may be newer, and know more of them.
 func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	inv := &Invocation{Config: DefaultConfig()}
-	l := settings.NewLoader(allSettings(), &inv.Config)
+	l := config.NewLoader(allSettings(), &inv.Config)
 
 	flags := flag.NewFlagSet("rootd", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
@@ -351,8 +351,8 @@ Settings (with their key in the file):
 `)
 	for _, s := range allSettings() {
 		p := s.Value(&c)
-		fmt.Fprintf(w, "  -%s %s\n\t%s\n\t[%s", s.Flag(), settings.Kind(p), s.Help, s.Key)
-		if v := settings.Text(p); v != "" {
+		fmt.Fprintf(w, "  -%s %s\n\t%s\n\t[%s", s.Flag(), config.Kind(p), s.Help, s.Key)
+		if v := config.Text(p); v != "" {
 			fmt.Fprintf(w, ", default %s", v)
 		}
 		fmt.Fprintln(w, "]")

@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/geo"
 )
@@ -182,10 +182,10 @@ func TestTextRoundTrip(t *testing.T) {
 	}
 	for _, s := range allSettings() {
 		p := s.Value(&c)
-		before := settings.Text(p)
-		if err := settings.Parse(p, before); err != nil {
+		before := config.Text(p)
+		if err := config.Parse(p, before); err != nil {
 			t.Errorf("-%s %q: %v", s.Flag(), before, err)
-		} else if after := settings.Text(p); after != before {
+		} else if after := config.Text(p); after != before {
 			t.Errorf("-%s %q became %q", s.Flag(), before, after)
 		}
 	}
@@ -261,7 +261,7 @@ func FuzzConfig(f *testing.F) {
 	f.Add("\"\" = 1\n[a.b.c]\n'x.y' = {z = [1979-05-27]}")
 	f.Fuzz(func(t *testing.T, data string) {
 		c := DefaultConfig()
-		l := settings.NewLoader(allSettings(), &c)
+		l := config.NewLoader(allSettings(), &c)
 		l.Parse("f", data)
 		if err := l.Check(c.rules); err != nil && err.Error() == "" {
 			t.Error("error with an empty message")
@@ -350,13 +350,13 @@ func textTOML(p any) string {
 	var list []string
 	switch p := p.(type) {
 	case *bool, *int, *float64:
-		return settings.Text(p)
+		return config.Text(p)
 	case *[]netip.AddrPort:
-		list = settings.Texts(*p)
+		list = config.Texts(*p)
 	case *[]geo.Override:
-		list = settings.Texts(*p)
+		list = config.Texts(*p)
 	default:
-		return strconv.Quote(settings.Text(p))
+		return strconv.Quote(config.Text(p))
 	}
 	for i := range list {
 		list[i] = strconv.Quote(list[i])

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 )
 
 func TestCheckReadsTheGeoDatabase(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath/tcprelay"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/packetpath/tcprelay"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 )
 
 func TestPlacesInTheConfiguration(t *testing.T) {
@@ -24,7 +24,7 @@ func TestPlacesInTheConfiguration(t *testing.T) {
 	if o := inv.Config.Geo.Overrides; len(o) != 2 || o[0].Place.Country != "NL" || o[1].Prefix.String() != "2001:db8::/32" {
 		t.Errorf("overrides %v", o)
 	}
-	again, err := ParseArgs([]string{"-geo-overrides", settings.Text(&inv.Config.Geo.Overrides)}, nil)
+	again, err := ParseArgs([]string{"-geo-overrides", config.Text(&inv.Config.Geo.Overrides)}, nil)
 	if err != nil || len(again.Config.Geo.Overrides) != 2 {
 		t.Errorf("as a flag: %v", err)
 	}

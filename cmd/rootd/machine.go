@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/wait"
@@ -82,7 +82,7 @@ func bufferWarnings(c *UDPConfig) (ws []string) {
 	const doubled = 2 // Linux counts its own bookkeeping
 	for _, b := range []struct {
 		key, sysctl string
-		want        settings.Bytes
+		want        config.Bytes
 		got         int
 	}{
 		{"udp.receive_buffer", "net.core.rmem_max", c.ReceiveBuffer, s.Stats().RecvBuffer / doubled},
@@ -90,7 +90,7 @@ func bufferWarnings(c *UDPConfig) (ws []string) {
 	} {
 		if b.got < int(b.want) {
 			ws = append(ws, fmt.Sprintf("%s is %s, but the kernel grants only %s, and packets are lost in bursts: install the sysctl.conf of this release (see docs/install.md), or sudo sysctl -w %s=%d",
-				b.key, b.want, settings.Bytes(b.got), b.sysctl, b.want))
+				b.key, b.want, config.Bytes(b.got), b.sysctl, b.want))
 		}
 	}
 	return ws

@@ -19,7 +19,7 @@ import (
 
 	_ "golang.org/x/crypto/x509roots/fallback" // the image has no certificates, which backups to S3 need
 
-	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 )

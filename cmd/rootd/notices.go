@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"

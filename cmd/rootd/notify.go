@@ -8,7 +8,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/transport/wait"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/rootd/rootd/cmd/internal/settings"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
 )
 
@@ -114,7 +114,7 @@ func (r reach) unserved(e netip.AddrPort) string {
 }
 
 func addresses(list []netip.AddrPort) string {
-	return strings.Join(settings.Texts(list), " and ")
+	return strings.Join(config.Texts(list), " and ")
 }
 
 // served returns the listen addresses that this kernel can serve. If the kernel has no IPv6, it returns only the IPv4 addresses,

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )

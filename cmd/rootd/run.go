@@ -18,13 +18,13 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/fleet"
 	"github.com/rootd/rootd/cmd/internal/geodb"
-	"github.com/rootd/rootd/cmd/internal/handover"
+	"github.com/rootd/rootd/cmd/internal/host/config"
+	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/cmd/internal/records"
-	"github.com/rootd/rootd/cmd/internal/settings"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/cmd/internal/upstream"
 	"github.com/rootd/rootd/cmd/internal/webhook"
 	"github.com/rootd/rootd/fsm"
@@ -86,7 +86,7 @@ type member struct {
 	steering *steering.Steering
 	backups  *agent.Server
 	copies   *backup.Service
-	fleet    *fleet.Fleet
+	fleet    *partner.Fleet
 	geo      *geodb.Keeper
 	restores *restore.Live
 	express  *express.Lane // nil: none
@@ -305,7 +305,7 @@ func (m *member) openDir(stderr io.Writer) (err error) {
 func welcome(w io.Writer, d *datadir.Dir) {
 	var endpoints []string
 	for _, r := range d.Planet.Roots {
-		endpoints = append(endpoints, settings.Texts(r.Endpoints)...)
+		endpoints = append(endpoints, config.Texts(r.Endpoints)...)
 	}
 	fmt.Fprintf(w, `rootd made a new root in %[1]s:
   root       %[2]v at %[3]s
@@ -385,7 +385,7 @@ func (m *member) wire() error {
 }
 
 // byteRate converts a limit for the packet path. The bytes of one second are also its burst, which must fit into an int.
-func byteRate(perSecond settings.Bytes) float64 { return float64(min(perSecond, math.MaxInt)) }
+func byteRate(perSecond config.Bytes) float64 { return float64(min(perSecond, math.MaxInt)) }
 
 // close releases what open has opened.
 func (m *member) close() error {

@@ -6,8 +6,8 @@ import (
 	"io"
 	"runtime/debug"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 )
 
 // supervise makes this process the supervisor if the member needs one, and then returns its exit code. c may have mistakes: it is for the

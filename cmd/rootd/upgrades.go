@@ -6,9 +6,9 @@ import (
 	"io"
 	"os"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
-	"github.com/rootd/rootd/cmd/internal/selfcheck"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"

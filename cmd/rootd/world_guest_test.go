@@ -11,8 +11,8 @@ import (
 
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
-	"github.com/rootd/rootd/cmd/internal/client"
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"

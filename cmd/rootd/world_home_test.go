@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/fsm"
 )
 

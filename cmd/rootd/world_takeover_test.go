@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )

@@ -128,7 +128,7 @@ func (w *world) until(what string, limit time.Duration, cond func() bool) {
 // identities returns pre-generated identities, because generating and validating one is expensive.
 func identities(t testing.TB, from, n int) []*vl1.SecretIdentity {
 	t.Helper()
-	f, err := os.Open("../internal/demo/identities.txt")
+	f, err := os.Open("../internal/lab/demo/identities.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

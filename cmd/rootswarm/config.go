@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 )
 
 // NATs on real sockets.

@@ -11,8 +11,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 )
 
 // counters belong to one shard. Its lock guards them.

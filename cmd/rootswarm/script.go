@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/transport/wait"
 )
 

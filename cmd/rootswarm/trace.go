@@ -8,7 +8,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
-	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/cmd/internal/portal/acme"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -103,11 +103,11 @@ func hostOf(address string) string {
 	return u.Hostname()
 }
 
-func (p *Portal) wantedCertificate() certificate.Order {
+func (p *Portal) wantedCertificate() acme.Order {
 	if pages := p.pages(); pages.ACME != nil {
-		return certificate.Order{Name: hostOf(pages.URL), Placed: pages.Set, ACME: *pages.ACME}
+		return acme.Order{Name: hostOf(pages.URL), Placed: pages.Set, ACME: *pages.ACME}
 	}
-	return certificate.Order{}
+	return acme.Order{}
 }
 
 // CertificateByACME returns the certificate of the cluster if a handshake asks for its name, or else nil.
@@ -124,7 +124,7 @@ func (p *Portal) isNamed(host string) bool {
 
 // certificateFor gives the pinned key to those who come by an address, so that their lines work whatever happens to the name.
 func (p *Portal) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-	if certificate.IsChallenge(hello) {
+	if acme.IsChallenge(hello) {
 		return p.certificate.Answer(hello)
 	}
 	if c, _ := p.CertificateByACME(hello); c != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
-	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/cmd/internal/portal/acme"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -45,7 +45,7 @@ type Portal struct {
 	records     *records.Editor
 	key         records.Key
 	pinned      func() (*pinnedKey, error)
-	certificate *certificate.Keeper
+	certificate *acme.Keeper
 
 	limiter   *packetpath.PrefixLimiter
 	limitHits packetpath.LimitHits
@@ -79,7 +79,7 @@ func New(o Options) *Portal {
 		certificate, pin, err := links.Certificate()
 		return &pinnedKey{certificate, pin}, err
 	})
-	p.certificate = certificate.New(certificate.Options{
+	p.certificate = acme.New(acme.Options{
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, Port: func() uint16 { return o.Listens().Port() }, Logger: o.Logger,
 	})
 	p.routes = p.newRoutes()

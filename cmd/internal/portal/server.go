@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
-	"github.com/rootd/rootd/cmd/internal/certificate"
+	"github.com/rootd/rootd/cmd/internal/portal/acme"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
@@ -38,7 +38,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { p.certificate.Run(ctx) })
-	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", certificate.ChallengeProtocol}}
+	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", acme.ChallengeProtocol}}
 	listeners := []net.Listener{tls.NewListener(p.direct, secure)}
 	if proxy != nil {
 		listeners = append(listeners, netutil.LimitListener(proxy, maxConns))

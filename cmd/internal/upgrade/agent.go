@@ -21,9 +21,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/rollout"
-	"github.com/rootd/rootd/cmd/internal/selfcheck"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"

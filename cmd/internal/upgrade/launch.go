@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
-	"github.com/rootd/rootd/cmd/internal/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 )

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
-	"github.com/rootd/rootd/cmd/internal/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/transport/admin"
 )
 

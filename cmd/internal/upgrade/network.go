@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"path/filepath"
 
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/selfcheck"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rootd/rootd/cmd/internal/program"
 	"github.com/rootd/rootd/cmd/internal/transfer"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/transport/admin"
 )
 

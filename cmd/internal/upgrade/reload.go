@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 )

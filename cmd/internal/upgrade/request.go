@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/rpc"

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/selfcheck"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 )

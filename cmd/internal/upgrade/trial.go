@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/rollout"
-	"github.com/rootd/rootd/cmd/internal/selfcheck"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )

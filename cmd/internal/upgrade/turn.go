@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/handover"
-	"github.com/rootd/rootd/cmd/internal/program"
-	"github.com/rootd/rootd/cmd/internal/rollout"
+	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
 )

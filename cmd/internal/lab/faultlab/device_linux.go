@@ -14,10 +14,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/client"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
-	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

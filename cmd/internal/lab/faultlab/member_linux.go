@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
-	"github.com/rootd/rootd/cmd/internal/procs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )

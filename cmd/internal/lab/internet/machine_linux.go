@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/rootd/rootd/cmd/internal/procs"
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 // Isolate gives a command its own network, mounts and process IDs. When it ends, the kernel ends all that it has started.

@@ -1,0 +1,321 @@
+package e2e_test
+
+import (
+	"net/netip"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/oauth2-proxy/mockoidc"
+
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Reasons to skip a command.
+const (
+	minutes    = "takes minutes; CI runs it"
+	editor     = "opens an editor"
+	engine     = "needs a container engine"
+	otherStory = "another scenario types it"
+	planets    = "needs clusters with different planets: TestDocumentedFleet types it"
+)
+
+// wipe makes a machine ready for another rootctl init or join.
+const wipe = "systemctl stop rootd; rm -rf /var/lib/rootd; "
+
+// scenarios lists all pages with commands, and the extra steps that they need.
+var scenarios = map[string]scenario{
+	"first network": {machines: []string{"fra1"}, clients: []string{"laptop", "desktop"}, chapters: []chapter{
+		{"README.md", []step{
+			{at: "sudo apt install", not: "TestUnit does it"},
+			{at: "sudo rootctl init", do: func(r *reader) { r.copyPrograms("fra1") }, before: "ln -s . bin"},
+			{at: "sudo rootctl network invite", keep: `LINE=sh -c .*`},
+			{at: "make run", do: (*reader).acceptInvitation, not: minutes},
+			{at: "make test", not: minutes},
+		}},
+		{"docs/networks.md", []step{
+			{at: "sudo rootctl network create", before: "rootctl network delete home --yes", keep: "NETWORK-ID=[0-9a-f]{16}"},
+			{at: "sudo zerotier-cli join", on: "laptop", until: "200 join"},
+			{at: "sudo rootctl network device list", on: "fra1", do: func(r *reader) { r.ask("8a1b2c3d4e", "77aa00bb11") }},
+			{at: "sudo rootctl network device list home --watch", replace: []string{"--watch", "--watch & sleep 1; kill $!"}},
+			{at: "# home.rules", save: "/release/home.rules", before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop"},
+			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
+				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},
+		}},
+		{"docs/invitations.md", []step{
+			{at: "sudo rootctl network invite", keep: "INVITATION-ID=[0-9a-f]{10}"},
+		}},
+		{"docs/sign-in.md", []step{
+			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
+			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
+		}},
+		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
+		{"docs/services.md", []step{
+			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
+			{at: "ping laptop", not: "needs a system resolver on the device"},
+			{at: "sudo rootctl network service add home files", replace: []string{"@ams1", "@fra1"}},
+		}},
+		{"docs/network-files.md", []step{
+			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
+			{at: "sudo rootctl network apply office.toml --prune", fails: true},
+		}},
+		{"docs/testing.md", []step{
+			{at: "bin/rootd", before: "systemctl stop rootd"},
+			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
+		}},
+	}},
+	"upstream": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
+		{"docs/upstream.md", []step{{
+			at: "sudo rootctl upstream set", do: func(r *reader) { r.install("fra1", "tok1") },
+			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; ssh root@203.0.113.2 cat /var/lib/rootd/planet >stock.planet`,
+		}}},
+		{"docs/webhooks.md", []step{{at: "sudo rootctl webhook test", not: "needs a web server: TestWebhookCommands types it"}}},
+	}},
+	"planets": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
+		{"docs/planet.md", []step{
+			{at: "sudo rootctl init --endpoint", do: func(r *reader) { r.install("fra1", "tok1") }},
+			{at: "sudo rootctl init --identity a", before: wipe},
+			{at: "sudo rootctl init --identity b", on: "tok1", before: "scp root@203.0.113.1:/release/planet .; scp root@203.0.113.1:/release/planet.key .; mkdir b; scp root@203.0.113.1:/release/b/identity.secret b; chmod 600 b/* planet.key"},
+			{at: "sudo rootctl init --identity /var/lib/zerotier-one", on: "fra1", before: wipe + `rootctl identity new --dir /var/lib/zerotier-one
+				rootctl planet make --root /var/lib/zerotier-one/identity.public=203.0.113.1:9993 --key current.c25519 --out /var/lib/zerotier-one/planet
+				printf '[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target' >/etc/systemd/system/zerotier-one.service; systemctl enable --now zerotier-one`},
+			{at: "sudo rootctl planet make --from current", before: "rm planet.new || true"},
+			{at: "sudo rootctl planet make --from current", before: "rm planet.new; mkdir /media/usb; mv /var/lib/rootd/planet.key /media/usb", replace: []string{"198.51.100.7", "198.51.100.8"}},
+		}},
+	}},
+	"cluster": {machines: []string{"fra1", "ams1", "nyc1", "lon1"}, clients: []string{"laptop"}, chapters: []chapter{
+		{"docs/install.md", []step{
+			{at: "sudo apt install", not: "TestUnit does it", do: func(r *reader) { r.install("fra1") }},
+			{at: "sudo systemctl edit", not: editor, before: `printf '[Service]\nReadWritePaths=/mnt/backup/alice\n' >/etc/systemd/system/rootd.service.d/backup.conf; systemctl daemon-reload`},
+			{at: "docker load", not: engine},
+			{at: "docker run", not: engine},
+			{at: "docker exec", not: engine},
+			{at: "sudo useradd", not: "done before"},
+		}},
+		{"docs/clients.md", []step{
+			{at: "ssh root@203.0.113.1 rootctl planet install", on: "laptop", until: "The root answers"},
+			{at: "sudo zerotier-cli peers", until: "PLANET .* DIRECT"},
+			{at: "sudo rootctl planet export", on: "fra1"},
+		}},
+		{"docs/members.md", []step{
+			{at: "sudo rootctl token create", do: func(r *reader) { r.install("ams1", "nyc1", "lon1") }, keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
+			{at: "sudo rootctl join", on: "ams1"},
+			{at: "sudo rootctl member list", on: "fra1", do: func(r *reader) { r.join("nyc1", "203.0.113.3:9993") }, until: "(?s)leader.* voter.* voter"},
+			{at: "sudo rootctl leader transfer", do: func(r *reader) { r.join("lon1", "203.0.113.4:9993") }},
+			{at: "sudo rootctl member demote", before: "until rootctl member list | grep 'lon1.* voter '; do sleep 0.2; done"},
+			{at: "sudo systemctl disable", on: "ams1"},
+			{at: "sudo rootctl token create", on: "fra1", keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
+			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"tok1", "tok1 --start"}},
+			{at: "sudo rootctl member remove", on: "fra1", before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done"},
+			{at: "sudo rootctl member readmit", before: "ssh root@203.0.113.4 'systemctl stop rootd; rm -r /var/lib/rootd/raft; systemctl start rootd'", until: "empty log"},
+			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
+			{at: "sudo rootctl member show", on: "fra1", until: "203.0.113.9:9993"},
+		}},
+		{"docs/repair.md", []step{
+			{at: "sudo rootctl member demote", replace: []string{"ams1", "lon1 --force"}},
+			{at: "sudo rootctl member auto", replace: []string{"ams1", "lon1"}},
+		}},
+		{"docs/steering.md", []step{
+			{at: "sudo rootctl explain", do: func(r *reader) {
+				d := r.devices(1)[0]
+				d.hello(r.T)
+				r.words = append(r.words, "8056c2e21c", d.id.Address.String())
+			}, until: "decision"},
+			{at: "sudo rootctl explain"},
+			{at: "sudo rootctl explain", replace: []string{"ams1", "lon1"}},
+		}},
+		{"docs/frontends.md", nil},
+		{"docs/console.md", []step{{at: "ssh -L", not: "a tunnel for a browser"}}},
+		{"docs/metrics.md", nil},
+		{"docs/versions.md", nil},
+		{"docs/admin-api.md", nil},
+		{"docs/consistency.md", nil},
+		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
+		{"docs/access.md", nil},
+	}},
+	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet-by-hand.md", []step{
+		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
+		{at: "rootctl token create", before: "until rootctl status --data-dir /srv/alice && rootctl status --data-dir /srv/bob; do sleep 0.2; done", keep: `ALICE-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
+		{at: "rootctl token create", keep: `BOB-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
+		{at: "rootctl join", on: "two", do: func(r *reader) { r.words = append(r.words, "$N", "2") }},
+		{at: "[rollout]", on: "one", do: (*reader).thirdMachine, save: "/release/fleet.toml", replace: []string{
+			"20s", "1s", "10m", "1s", "install-rootd 0.4.0 && systemctl restart rootd@alice", "/release/again alice",
+			`host = "203.0.113.1"`, "host = '203.0.113.1'\n[[cluster.member]]\nname = 'a2'\nhost = '203.0.113.2'\n[[cluster.member]]\nname = 'a3'\nhost = '203.0.113.3'",
+			"...", "admin = ['203.0.113.1:9985', '203.0.113.2:9985']\ncert = 'bob.pem'",
+		}, before: "for c in alice bob; do rootctl operator create ann --data-dir /srv/$c --out $c.pem; done"},
+		{at: "rootctl fleet status", until: "alice"},
+		{at: "rootctl fleet planet show", until: "alice"},
+		{at: "rootctl fleet planet prepare", not: planets},
+		{at: "rootctl planet sign", not: planets},
+		{at: "rootctl fleet planet publish", not: planets},
+	}}, {"docs/upgrades.md", []step{
+		{at: "sudo rootctl upgrade rootd", not: otherStory},
+		{at: "sudo rootctl upgrade status", not: otherStory},
+		{at: "sudo rootctl upgrade --rollback", not: otherStory},
+		{at: "sudo rootctl upgrade finalize", not: otherStory},
+		{at: "sudo systemctl reload", not: otherStory},
+		{at: "sudo rootctl restart", not: otherStory},
+		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
+		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
+		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
+	}}}},
+	"upgrades": {machines: []string{"fra1", "ams1", "nyc1"}, chapters: []chapter{{"docs/upgrades.md", []step{
+		{
+			at: "sudo rootctl upgrade rootd", do: (*reader).packagedCluster, replace: []string{".tar.gz", ".tar.gz --yes --watch 1s --settle 1s"},
+			until: "upgrade is complete|nothing to do",
+		},
+		{at: "sudo rootctl upgrade status", do: (*reader).losePower},
+		{at: "sudo rootctl upgrade --rollback", replace: []string{"--rollback", "--rollback --yes"}},
+		{at: "sudo rootctl upgrade finalize", do: func(r *reader) { r.allRun("0.4.0") }},
+		{at: "sudo systemctl reload", do: (*reader).installAtOnce},
+		{at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete"},
+		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: otherStory},
+		{at: "rootctl upgrade --fleet", not: otherStory},
+		{at: "rootctl upgrade --fleet", not: otherStory},
+	}}}},
+	"disaster": {machines: []string{"fra1", "ams1", "tok1"}, chapters: []chapter{
+		{"docs/backups.md", []step{
+			{
+				at: "sudo rootctl backup set", do: func(r *reader) { r.copyPrograms("fra1", "ams1", "tok1") },
+				before: `cp age-keygen /usr/local/bin; mkdir -p /backup /mnt/backup; mount -t tmpfs backup /mnt/backup; install -d -m 777 /mnt/backup/alice
+					printf '[Service]\nReadWritePaths=/mnt/backup/alice\n' >/etc/systemd/system/rootd.service.d/backup.conf
+					rootctl init --cluster alice; rootctl network create home`,
+			},
+			{at: "sudo rootctl backup status", until: "store"},
+			{at: "age-keygen", keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`},
+			{at: "sudo rootctl snapshot diff", before: "rootctl snapshot save /backup/monday.rootd --no-secrets"},
+			{at: "[backup]", not: "TestUnit uses it"},
+		}},
+		{"docs/snapshot-format.md", nil},
+		{"docs/fleet.md", []step{
+			{at: "sudo rootctl token create", before: "systemctl start rootd-drill; rootctl backup status | grep passed", keep: `TOKEN=rootd-join-[\w.-]+`},
+			{at: "sudo rootctl join", on: "ams1"},
+			{at: "sudo rootctl fleet status", on: "fra1", until: "bob"},
+			{at: "sudo rootctl token create", on: "ams1", keep: `TOKEN=rootd-join-[\w.-]+`},
+			{at: "sudo rootctl join", on: "fra1"},
+			{at: "sudo rootctl fleet remove", not: "the next page needs Bob"},
+		}},
+		{"docs/disaster-recovery.md", []step{
+			{at: "sudo rootctl snapshot restore", replace: []string{"14:02", "'0s ago'"}, answers: "y"},
+			{at: "sudo rootctl snapshot restore", answers: "alice"},
+			{
+				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("tok1", "203.0.113.3:9993") },
+				before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done; ssh root@203.0.113.3 systemctl stop rootd",
+			},
+			{at: "sudo rootctl recover --dry-run"},
+			{at: "sudo rootctl recover", answers: "alice"},
+			{
+				at: "sudo rootctl init --from", on: "tok1", replace: []string{".key", ".key --yes"},
+				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
+			},
+		}},
+	}},
+}
+
+// thirdMachine repeats the setup on the third machine, which docs/fleet-by-hand.md leaves to the reader. It also writes the script that restarts
+// a member.
+func (r *reader) thirdMachine() {
+	b, err := os.ReadFile("../../../../docs/fleet-by-hand.md")
+	if err != nil {
+		r.Fatal(err)
+	}
+	words := []string{"$N", "3"}
+	for _, c := range []string{"alice", "bob"} {
+		token := r.machines["one"].run(r.T, "bash", "-ec", "rootctl token create --data-dir /srv/"+c+" | grep -o 'rootd-join[^ ]*'")
+		words = append(words, strings.ToUpper(c)+"-TOKEN", strings.TrimSpace(token))
+	}
+	r.on = "three"
+	for _, e := range excerpts(r.T, string(b)) {
+		if strings.Contains(e.text, "$N") {
+			if out, err := r.runCommand(strings.NewReplacer(words...).Replace(e.text), ""); err != nil {
+				r.Errorf("%s%v\n%s", e.text, err, out)
+			}
+		}
+	}
+	r.on = "one"
+	for _, name := range []string{"one", "two", "three"} {
+		r.machines[name].run(r.T, "bash", "-ec", `printf '%s\n' '#!/bin/bash' 'pid=$(pgrep -f "^rootd -data-dir /srv/$1")' 'mapfile -d "" command </proc/$pid/cmdline' \
+			'kill $pid; while kill -0 $pid; do sleep 0.1; done 2>/dev/null' 'setsid "${command[@]}" >/dev/null 2>&1 </dev/null &' >/release/again; chmod +x /release/again`)
+	}
+}
+
+// install prepares machines for rootctl init or join.
+func (r *reader) install(machines ...string) {
+	r.Helper()
+	for _, name := range machines {
+		r.machines[name].install(r.T, "sudo useradd", "")
+	}
+}
+
+// copyPrograms leaves all other steps of the installation to rootctl.
+func (r *reader) copyPrograms(machines ...string) {
+	r.Helper()
+	for _, name := range machines {
+		r.machines[name].run(r.T, "install", "/release/rootd", "/release/rootctl", "/usr/local/bin")
+	}
+}
+
+// join adds a machine to the cluster of the first machine.
+func (r *reader) join(name, endpoint string) {
+	r.Helper()
+	m := r.machines[name]
+	m.run(r.T, "bash", "-ec", `token=$(ssh root@203.0.113.1 rootctl token create | grep -o 'rootd-join[^ ]*')
+		rootctl join $token --yes --name `+name+` --endpoint `+endpoint+` --start --wait 0`)
+}
+
+// ask makes devices request the network, and maps the names on the page to their addresses.
+func (r *reader) ask(names ...string) {
+	r.Helper()
+	id, err := vl2.ParseNetworkID(strings.NewReplacer(r.words...).Replace("NETWORK-ID"))
+	if err != nil {
+		r.Fatal(err)
+	}
+	for i, d := range r.devices(len(names)) {
+		d.hello(r.T)
+		d.join(r.T, id)
+		r.words = append(r.words, names[i], d.id.Address.String())
+	}
+}
+
+// acceptInvitation runs the line of an invitation on both clients, and pings the desktop from the laptop.
+func (r *reader) acceptInvitation() {
+	if _, ok := r.machines["desktop"]; !ok {
+		return
+	}
+	line := strings.NewReplacer(r.words...).Replace("LINE")
+	r.Logf("%s", r.machines["laptop"].run(r.T, "bash", "-c", line))
+	welcome := r.machines["desktop"].run(r.T, "bash", "-c", line)
+	ip := regexp.MustCompile(`desktop\.home\.zt, (\d+\.\d+\.\d+\.\d+)`).FindStringSubmatch(welcome)
+	if ip == nil {
+		r.Fatal(welcome)
+	}
+	r.Logf("%s", r.machines["laptop"].run(r.T, "bash", "-c", "until ping -c 1 -W 1 "+ip[1]+"; do :; done"))
+}
+
+// startProvider starts a provider of OpenID Connect on the first machine.
+func (r *reader) startProvider() {
+	r.machines["fra1"].inside(r.T)
+	provider, err := mockoidc.Run()
+	if err != nil {
+		r.Fatal(err)
+	}
+	r.Cleanup(func() { _ = provider.Shutdown() })
+	r.words = append(r.words, "https://id.example.net", provider.Issuer())
+}
+
+// devices returns clients of the root at the first machine.
+func (r *reader) devices(n int) []*device {
+	r.Helper()
+	m := r.machines["fra1"]
+	m.inside(r.T)
+	b, err := os.ReadFile(m.path("/var/lib/rootd/planet"))
+	if err != nil {
+		r.Fatal(err)
+	}
+	planet, _, err := vl1.DecodeWorld(b)
+	if err != nil {
+		r.Fatal(err)
+	}
+	return devices(r.T, n, planet, netip.MustParseAddrPort("203.0.113.1:9993"))
+}

@@ -1,0 +1,120 @@
+package e2e
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/partner"
+	"github.com/rootd/rootd/snapshot"
+)
+
+func newSecondCluster(t *testing.T, alice *machine) *machine {
+	t.Helper()
+	bob := newMachine(t, "bob")
+	join := bob.at("join", alice.token("--second-cluster"))
+	bob.must(join...)
+	bob.must(join...)
+	bob.start()
+	alice.awaitSuccess("fleet", "status")
+	return bob
+}
+
+func TestRestoreFromTheSecondCluster(t *testing.T) {
+	t.Parallel()
+	alice := firstMember(t, "alice")
+	alice.refuses("no backup would survive", "backup", "status")
+	bob := newSecondCluster(t, alice)
+	alice.refuses("there is a second cluster already", "token", "create", "--second-cluster")
+
+	stranger := firstMember(t, "carol")
+	stranger.refuses("is not in the planet", "fleet", "connect", bob.Cluster.String())
+	stranger.refuses("does not have this cluster as its partner", "snapshot", "restore", bob.Cluster.String(), "--dry-run")
+
+	alice.must("access", "deny", "1000000009")
+	bob.awaitOutput("cluster alice has other access rules", "status")
+	alice.must("network", "create", "home")
+	alice.must("network", "device", "authorize", "home", "1000000001", "1000000002")
+	alice.awaitCopies(2)
+	alice.awaitSuccess("backup", "status")
+	keyOnlyReads(t, alice.recoveryKey(), bob)
+	bothIn := backup.ExactTime(time.Now().UnixMilli())
+	alice.must("network", "device", "deauthorize", "home", "1000000002")
+	next := newMachine(t, "next")
+	restore := func(key string, flags ...string) []string {
+		return append(next.at("init", "--from", bob.Cluster.String(), "--archive-key", key), flags...)
+	}
+	next.awaitOutput(alice.status().Cluster.Contents, restore(alice.recoveryKey(), "--force", "--dry-run")...)
+	alice.Kill()
+	bob.awaitOutput("DOES NOT ANSWER", "status")
+
+	next.refuses("this key does not open the backups", restore(stranger.recoveryKey())...)
+	next.says("back in network home: 1000000002", restore(alice.recoveryKey(), "--at", bothIn, "--dry-run")...)
+	next.must(restore(alice.recoveryKey())...)
+	next.start()
+	next.hasAuthorized(firstDevice)
+	bob.awaitOutput(next.UDP.String(), "planet", "inspect", "current")
+	next.awaitCopies(2)
+
+	next.must("fleet", "remove", "--yes")
+	bob.awaitOutput("does not have this cluster as its partner", "status")
+	next.awaitCopies(1)
+}
+
+// keyOnlyReads checks that the key of the backups cannot delete them at their holder.
+func keyOnlyReads(t *testing.T, keyFile string, holder *machine) {
+	t.Helper()
+	text, err := os.ReadFile(keyFile)
+	key, keyErr := snapshot.ParseKey(string(text))
+	if err := errors.Join(err, keyErr); err != nil {
+		t.Fatal(err)
+	}
+	held, err := partner.OpenBackups(t.Context(), holder.Cluster.String(), key.Identities())
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := held.Archives.List(t.Context())
+	if err != nil || len(files) == 0 {
+		t.Fatalf("archives %v, %v", files, err)
+	}
+	if err := held.Archives.Remove(t.Context(), files[0].Name); err == nil || !strings.Contains(err.Error(), "only reads") {
+		t.Errorf("remove an archive: %v", err)
+	}
+}
+
+func TestArchiveOlderThanTheSecondCluster(t *testing.T) {
+	t.Parallel()
+	alice, archive := firstMember(t, "alice"), filepath.Join(t.TempDir(), "alice.rootd")
+	recipient, err := backup.RecoveryKey(alice.recoveryKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	alice.must("snapshot", "save", archive, "-r", recipient)
+	bob := newSecondCluster(t, alice)
+	alice.Kill()
+
+	next := newMachine(t, "next")
+	next.UDP, next.Cluster = alice.UDP, alice.Cluster
+	next.must(next.at("init", "--from", archive, "--archive-key", alice.recoveryKey())...)
+	next.start()
+	next.awaitOutput(bob.UDP.String(), "planet", "inspect", "current")
+	next.awaitSuccess("fleet", "status")
+	next.awaitCopies(2)
+}
+
+func TestDeletedNetworkComesBack(t *testing.T) {
+	t.Parallel()
+	m := firstMember(t, "alice")
+	m.awaitCopies(1)
+	m.must("network", "create", "home")
+	m.must("network", "device", "authorize", "home", "1000000001")
+	before := backup.ExactTime(time.Now().UnixMilli())
+	m.must("network", "delete", "home", "--yes")
+	m.awaitOutput("back in network home: 1000000001", "snapshot", "restore", "--network", "home", "--at", before, "--dry-run")
+	m.must("snapshot", "restore", "--network", "home", "--at", before, "--yes")
+	m.hasAuthorized(firstDevice)
+}

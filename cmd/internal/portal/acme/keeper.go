@@ -1,0 +1,257 @@
+// Package acme gets the certificate of a cluster's name by ACME.
+//
+// The leader orders and renews it with certmagic. All files are in the log, so every member serves the certificate, and answers the
+// challenge (TLS-ALPN-01) at whichever member the authority arrives.
+package acme
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/caddyserver/certmagic"
+	"github.com/mholt/acmez/v3"
+	"go.uber.org/zap"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// ChallengeProtocol is the protocol that a TLS server must offer for the authority.
+const ChallengeProtocol = acmez.ACMETLS1Protocol
+
+// Order says which certificate the cluster wants. The zero value is none.
+type Order struct {
+	Name   string
+	Placed int64 // when, in ms: an operator who has mended something orders again, and need not wait for the next attempt
+	admin.ACME
+}
+
+// Options configure a [Keeper].
+type Options struct {
+	Cluster *cluster.Cluster
+	Key     records.Key
+	Wanted  func() Order
+	Port    func() uint16 // at which this member answers challenges; 0: none
+	Logger  *slog.Logger
+}
+
+// Keeper keeps the certificate. Any goroutine may use it.
+type Keeper struct {
+	o       Options
+	storage storage
+	records *records.Editor
+
+	mu     sync.Mutex     // guards the following fields
+	from   record.Version // of the files that pair was read from
+	of     Order
+	pair   *tls.Certificate
+	cache  *certmagic.Cache // nil before the first use
+	closed bool
+}
+
+const (
+	checkEvery  = time.Second
+	orderWithin = 5 * time.Minute
+	firstRetry  = 2 * time.Minute // Let's Encrypt allows five failures an hour
+	retryUpTo   = time.Hour
+	maxFailure  = 600 // bytes
+)
+
+// New returns a keeper.
+func New(o Options) *Keeper {
+	editor := records.NewEditor(o.Cluster)
+	return &Keeper{o: o, records: editor, storage: storage{editor, o.Key}}
+}
+
+func (o *Order) directory() string { return cmp.Or(o.Directory, certmagic.LetsEncryptProductionCA) }
+
+// issuer returns the name of the authority in the paths of certmagic.
+func (o *Order) issuer() string { return (&certmagic.ACMEIssuer{CA: o.directory()}).IssuerKey() }
+
+// Current returns the certificate, or nil if there is none for the name.
+func (k *Keeper) Current() *tls.Certificate {
+	order, all := k.o.Wanted(), k.records.State().Records.VersionOf(records.ACMEFiles.Name)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.of != order {
+		k.pair = nil
+	} else if k.from == all {
+		return k.pair
+	}
+	if k.of, k.from = order, all; order.Name == "" {
+		return nil
+	}
+	// Missing files give no pair. Neither do a new key and an old certificate, during a renewal.
+	chain, _ := k.storage.Load(context.Background(), certmagic.StorageKeys.SiteCert(order.issuer(), order.Name))
+	key, _ := k.storage.Load(context.Background(), certmagic.StorageKeys.SitePrivateKey(order.issuer(), order.Name))
+	if pair, err := tls.X509KeyPair(chain, key); err == nil {
+		k.pair = &pair
+	}
+	return k.pair
+}
+
+// Problem returns why the last order has failed, or "".
+func (k *Keeper) Problem() string {
+	last, order := records.ACMEOutcome.Read(k.records.Now()), k.o.Wanted()
+	if last.Failure == "" || last.Placed != order.Placed {
+		return ""
+	}
+	have := "there is none"
+	if c := k.Current(); c != nil {
+		have = "the present one ends at " + c.Leaf.NotAfter.UTC().Format("2006-01-02 15:04Z")
+	}
+	return fmt.Sprintf("no new certificate for %s (%s): %s", order.Name, have, last.Failure)
+}
+
+// IsChallenge reports whether a handshake comes from an authority.
+func IsChallenge(hello *tls.ClientHelloInfo) bool {
+	return slices.Equal(hello.SupportedProtos, []string{ChallengeProtocol})
+}
+
+// Answer returns the certificate that answers a challenge.
+func (k *Keeper) Answer(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	order := k.o.Wanted()
+	if order.Name == "" || !strings.EqualFold(hello.ServerName, order.Name) {
+		return nil, errors.New("no certificate is ordered for this name")
+	}
+	_ = k.o.Cluster.Sync(hello.Context()) // the leader has just stored the challenge; without a quorum it is not found
+	config, err := k.config(&order)
+	if err != nil {
+		return nil, err
+	}
+	return config.GetCertificate(hello)
+}
+
+func (k *Keeper) config(order *Order) (*certmagic.Config, error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.closed {
+		return nil, errors.New("rootd is stopping")
+	}
+	quiet := zap.NewNop()
+	if k.cache == nil { // it stays empty, but certmagic needs one
+		unused := func(certmagic.Certificate) (*certmagic.Config, error) { return nil, errors.ErrUnsupported }
+		k.cache = certmagic.NewCache(certmagic.CacheOptions{GetConfigForCert: unused, Logger: quiet})
+	}
+	config := certmagic.New(k.cache, certmagic.Config{
+		Storage: k.storage, Logger: quiet, DisableStorageCheck: true, DisableARI: true, ReusePrivateKeys: true,
+	})
+	// certmagic would open the port itself. It leaves the challenge to us when it finds the port in use.
+	issuer := certmagic.ACMEIssuer{
+		CA: order.directory(), TestCA: order.directory(), Email: order.Email, Agreed: true, Logger: quiet,
+		DisableHTTPChallenge: true, AltTLSALPNPort: int(k.o.Port()),
+	}
+	if order.Root != "" {
+		issuer.TrustedRoots = x509.NewCertPool()
+		issuer.TrustedRoots.AppendCertsFromPEM([]byte(order.Root))
+	}
+	config.Issuers = []certmagic.Issuer{unattended{certmagic.NewACMEIssuer(config, issuer)}}
+	return config, nil
+}
+
+// unattended is an issuer that never asks for an e-mail address on the terminal.
+type unattended struct{ *certmagic.ACMEIssuer }
+
+func (u unattended) PreCheck(ctx context.Context, names []string, _ bool) error {
+	return u.ACMEIssuer.PreCheck(ctx, names, false)
+}
+
+// isDue reports whether a certificate is missing, or in the last third of its life.
+func isDue(c *tls.Certificate, now time.Time) bool {
+	return c == nil || c.Leaf.NotAfter.Sub(now) < c.Leaf.NotAfter.Sub(c.Leaf.NotBefore)/3
+}
+
+// schedule spaces the attempts for one order.
+type schedule struct {
+	order     Order
+	notBefore time.Time
+	retry     time.Duration
+}
+
+func (s *schedule) allows(order Order) bool {
+	if s.order != order {
+		*s = schedule{order: order}
+	}
+	return !time.Now().Before(s.notBefore)
+}
+
+// note doubles the pause after each attempt, until the certificate is no longer due. A wrong clock makes even a new one due.
+func (s *schedule) note() {
+	s.retry = min(max(2*s.retry, firstRetry), retryUpTo)
+	s.notBefore = time.Now().Add(s.retry)
+}
+
+// Run orders certificates while this member leads, until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	defer k.close()
+	var attempts schedule
+	for wait.For(ctx, checkEvery) {
+		switch order := k.o.Wanted(); {
+		case order.Name == "" || !k.o.Cluster.IsLeader() || !isDue(k.Current(), k.o.Cluster.View().Clock().Now()):
+			attempts = schedule{}
+		case attempts.allows(order):
+			err := k.order(ctx, &order)
+			if attempts.note(); ctx.Err() == nil {
+				k.report(ctx, &order, err)
+			}
+		}
+	}
+}
+
+func (k *Keeper) close() {
+	k.mu.Lock()
+	cache := k.cache
+	k.closed = true
+	k.mu.Unlock()
+	if cache != nil {
+		cache.Stop()
+	}
+}
+
+func (k *Keeper) order(ctx context.Context, order *Order) error {
+	ctx, cancel := context.WithTimeout(ctx, orderWithin)
+	defer cancel()
+	if k.o.Port() == 0 {
+		return fmt.Errorf("member %s does not listen on TCP: see tcp.listen", k.o.Cluster.Name())
+	}
+	config, err := k.config(order)
+	if err == nil {
+		err = k.o.Cluster.Sync(ctx) // the former leader may have stored one
+	}
+	if err != nil || !isDue(k.Current(), k.o.Cluster.View().Clock().Now()) {
+		return err
+	}
+	site, account := certmagic.StorageKeys.CertsSitePrefix(order.issuer(), order.Name), "acme/"+certmagic.StorageKeys.Safe(order.issuer())
+	if err := k.storage.deleteFunc(ctx, func(path string) bool { return !isBelow(path, site) && !isBelow(path, account) }); err != nil {
+		return err
+	}
+	if k.Current() == nil {
+		return config.ObtainCertSync(ctx, order.Name)
+	}
+	return config.RenewCertSync(ctx, order.Name, true)
+}
+
+func (k *Keeper) report(ctx context.Context, order *Order, err error) {
+	next := records.Outcome{Placed: order.Placed}
+	if err != nil {
+		next.Failure = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxFailure, strings.Join(strings.Fields(err.Error()), " ")), "?")
+		k.o.Logger.Warn("no certificate by ACME; retrying", "name", order.Name, "error", next.Failure)
+	} else {
+		k.o.Logger.Info("got a certificate by ACME", "name", order.Name)
+	}
+	if *records.ACMEOutcome.Read(k.records.Now()) != next {
+		_ = records.ACMEOutcome.Set(ctx, k.records, "note the result of ACME", &next) // the log has it, too
+	}
+}
