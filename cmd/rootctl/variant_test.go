@@ -17,7 +17,7 @@ import (
 type variant string
 
 const (
-	// next supports feature level 5, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
+	// next supports feature level 6, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
 	// The log refuses notes until the level is in use.
 	next variant = "next"
 	// previous is like the release before virtual networks: it supports feature level 2.

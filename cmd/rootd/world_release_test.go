@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
@@ -23,6 +25,8 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
 )
+
+const dataOfLevel4 = "testdata/level4.tar.gz"
 
 // releaseData is what make release-data wrote: the directory of a killed member, and an archive of its last state.
 type releaseData struct {
@@ -34,10 +38,9 @@ type releaseData struct {
 
 // TestDataOfLevel4 opens all that a release of feature level 4 stored. The member runs in virtual time, so today's date has no effect.
 func TestDataOfLevel4(t *testing.T) {
-	const file = "testdata/level4.tar.gz"
 	t.Parallel()
 	t.Run("archive", func(t *testing.T) {
-		data := unpackRelease(t, file)
+		data := unpackRelease(t, dataOfLevel4)
 		var kinds []string
 		for _, d := range data.state.Documents {
 			kind, _, _ := strings.Cut(d.Name, " ") // invitations are spread over numbered documents
@@ -54,18 +57,24 @@ func TestDataOfLevel4(t *testing.T) {
 			t.Errorf("feature level %d, state format %d; want 4 and 6", level, format)
 		}
 	})
-	t.Run("log", func(t *testing.T) { unpackRelease(t, file).checkLog(t) })
-	t.Run("backups", func(t *testing.T) { unpackRelease(t, file).checkBackups(t) })
+	t.Run("log", func(t *testing.T) { unpackRelease(t, dataOfLevel4).checkLog(t) })
+	t.Run("backups", func(t *testing.T) { unpackRelease(t, dataOfLevel4).checkBackups(t) })
 	t.Run("start a minute later", func(t *testing.T) {
-		unpackRelease(t, file).startAfter(t, time.Minute, func(h *host) {
+		unpackRelease(t, dataOfLevel4).startAfter(t, time.Minute, func(h *host) {
 			h.checkLastingData()
 			h.checkExpiringData()
 		})
 	})
 	t.Run("start with an expired member certificate", func(t *testing.T) {
 		const pause = 45 * 24 * time.Hour // after 60 days, the member would contact the ACME CA, which is not part of the world
-		unpackRelease(t, file).startAfter(t, pause, (*host).checkLastingData)
+		unpackRelease(t, dataOfLevel4).startAfter(t, pause, (*host).checkLastingData)
 	})
+	// The members are neighbours, so the leader dies before it sends the entry, before the entry is committed, and after that.
+	for _, killAfter := range []time.Duration{0, 3 * time.Millisecond, time.Second} {
+		t.Run(fmt.Sprint("finalize, and kill the leader after ", killAfter), func(t *testing.T) {
+			unpackRelease(t, dataOfLevel4).startAfter(t, time.Minute, func(h *host) { h.w.finalizeAndKill(killAfter) })
+		})
+	}
 }
 
 // unpackRelease unpacks the data, verifies the archive and opens its secrets.
@@ -170,7 +179,56 @@ func (d *releaseData) startAfter(t *testing.T, pause time.Duration, check func(*
 	})
 }
 
-// checkLastingData checks the data that does not expire. It uses the admin API, because a document that does not parse looks empty.
+// finalizeAndKill grows the cluster to three members, and kills its leader while that raises the feature level. At any moment, a member
+// must have either all documents or none, and the same records.
+func (w *world) finalizeAndKill(after time.Duration) {
+	w.addMember(0)
+	w.addMember(0)
+	w.settle()
+	before := w.leader().cluster.View().State()
+	checkWhole := func(h *host) {
+		now := h.running().cluster.View().State()
+		want := len(before.Documents)
+		if now.Feature() >= fsm.RecordsLevel {
+			want = 0
+		}
+		if len(now.Documents) != want {
+			w.Errorf("%s has %d documents at feature level %d, want %d", h.name, len(now.Documents), now.Feature(), want)
+		}
+		if changed := records.Compare(before, now, 0); changed.Len() > 0 {
+			w.Errorf("%s has other records at feature level %d: %+v", h.name, now.Feature(), changed)
+		}
+	}
+
+	finalize := &fsm.Set{Key: "feature_level", Value: fmt.Sprint(fsm.RecordsLevel)}
+	leader := w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.running() == w.leader() })]
+	dying := leader.running()
+	w.ending.Go(func() { _, _ = dying.cluster.Propose(w.Context(), finalize) }) // it may be lost
+	time.Sleep(after)
+	leader.kill()
+	w.leader()
+	leader.start()
+	w.settle()
+	w.logEvent("feature level after the leader's death: %d", w.leader().cluster.View().State().Feature())
+	for _, h := range w.hosts {
+		checkWhole(h)
+	}
+
+	leader.mustPropose(finalize)
+	for _, h := range w.hosts {
+		h.kill()
+	}
+	w.startAll()
+	w.settle()
+	for _, h := range w.hosts {
+		checkWhole(h)
+		h.checkExpiringData()
+	}
+	w.haveOneState()
+	w.hosts[0].checkLastingData()
+}
+
+// checkLastingData checks the data that does not expire, as operators see it.
 func (h *host) checkLastingData() {
 	w := h.w
 	c := h.adminClient()
