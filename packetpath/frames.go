@@ -55,7 +55,7 @@ func (m *Messenger) ToDevice(device *vl1.Identity, back ReturnPath, verb vl1.Ver
 		} else if !m.agree(&c) {
 			return false
 		}
-		return w.sendAcross(&c, s, to, append(w.packet(device.Address, verb), payload...))
+		return w.sendAcross(to, &c.key, w.suiteFor(s), append(w.packet(device.Address, verb), payload...))
 	}
 	if s == nil {
 		return false

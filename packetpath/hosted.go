@@ -304,7 +304,7 @@ func (w *worker) reply(c *contact, from origin, p vl1.Packet) bool {
 // sendToDevice sends a packet of a hosted identity to a device that any member serves. s is its session here, or nil.
 func (w *worker) sendToDevice(c *contact, s *session, p vl1.Packet) bool {
 	if m, other := w.elsewhere(c.device.Address, s); other {
-		return w.sendAcross(c, s, m, p)
+		return w.sendAcross(m, &c.key, w.suiteFor(s), p)
 	}
 	if s == nil {
 		return false
@@ -336,11 +336,12 @@ func (w *worker) sealHosted(c *contact, s *session, to origin, p vl1.Packet) {
 }
 
 // sendAcross sends the packet through the member that has the device, which relays it like any other.
-func (w *worker) sendAcross(c *contact, s *session, to table.MemberID, p vl1.Packet) (sent bool) {
+func (w *worker) sendAcross(to table.MemberID, key *vl1.Key, suite vl1.Suite, p vl1.Packet) (sent bool) {
+	device := p.Dest()
 	p.SetHops(1)
 	p.SetFragmented(len(p) > vl1.MTU)
-	vl1.Armor(p, &c.key, w.suiteFor(s))
+	vl1.Armor(p, key, suite)
 	// Packets of this root need fewer than the seven fragments that are allowed.
-	_ = vl1.Split(p, vl1.MTU, func(b []byte) { sent = w.handOver(to, c.device.Address, b) })
+	_ = vl1.Split(p, vl1.MTU, func(b []byte) { sent = w.handOver(to, device, b) })
 	return sent
 }

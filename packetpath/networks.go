@@ -155,12 +155,22 @@ func (m *Messenger) reply(q *NetworkRequest, p vl1.Packet) bool {
 	if len(p) > q.budget { // the request came by a path that is not confirmed, or through another root
 		at := q.session.route(w.now)
 		if at == nil {
-			w.inc(UnconfirmedWithheld)
-			return false
+			return m.sendThroughItsMember(q.session, p)
 		}
 		to = at.origin
 	}
 	return m.send(q.session, to, p)
+}
+
+// sendThroughItsMember sends to a device that has no confirmed path here. Another root passes a request to any member.
+func (m *Messenger) sendThroughItsMember(s *session, p vl1.Packet) bool {
+	w := m.w
+	member, other := w.elsewhere(s.id.Address, s)
+	if !other || w.root.fenced.Load() {
+		w.inc(UnconfirmedWithheld)
+		return false
+	}
+	return w.sendAcross(member, &s.key, w.suiteFor(s), p)
 }
 
 func (m *Messenger) send(s *session, to origin, p vl1.Packet) bool {

@@ -24,6 +24,9 @@ func (m *Messenger) PushRevocations(controller, device vl1.Address, asked *Netwo
 	if asked != nil && asked.to != nil { // a hosted identity also answers devices of other members
 		return w.sendToDevice(asked.to, s, packet())
 	}
+	if asked != nil && asked.session != nil && asked.session.route(w.now) == nil {
+		return m.sendThroughItsMember(asked.session, packet())
+	}
 	return m.push(controller, device, packet)
 }
 

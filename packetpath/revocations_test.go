@@ -41,3 +41,32 @@ func TestReserveCredentials(t *testing.T) {
 		}
 	})
 }
+
+// TestRequestAtAnotherMember: a device that has just started asks through another root, which passes the request to a member that has
+// no path to it. The device must get its configuration and the revocations.
+func TestRequestAtAnotherMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
+		requests := make(collector, 1)
+		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController { return requests }}
+		l.start(2, nil)
+		device := l.clientAt(1, 1, "192.0.2.7:40000").attach()
+		time.Sleep(time.Second)
+
+		otherRoot := l.clientAt(0, 1, "198.51.100.1:9993")
+		request := &vl1.NetworkConfigRequest{Network: uint64(vl2.MakeNetworkID(l.self.Address, 1)), Rest: []byte{0, 0}}
+		relayed := vl1.AppendNetworkConfigRequest(otherRoot.packet(vl1.VerbNetworkConfigRequest), request)
+		relayed.SetHops(1)
+		otherRoot.send(relayed)
+
+		asked, out := <-requests, l.nodes[0].root.NewMessenger()
+		out.Answer(asked, make([]byte, 1000))
+		out.PushRevocations(l.self.Address, device.id.Address, asked, []byte{0})
+		out.Flush()
+		for _, want := range []vl1.Verb{vl1.VerbOK, vl1.VerbNetworkCredentials} {
+			if p := device.next(); p == nil || p.Verb() != want {
+				t.Fatalf("the device got %x, want %v", p, want)
+			}
+		}
+	})
+}

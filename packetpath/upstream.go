@@ -123,7 +123,7 @@ func (x Wire) Seal(to Origin, key *vl1.Key, p vl1.Packet) uint64 {
 
 // SealAcross is like Seal, but another member sends the packet: see [Upstream.Deliver].
 func (x Wire) SealAcross(member table.MemberID, key *vl1.Key, p vl1.Packet) bool {
-	return x.w.link != nil && x.w.sendAcross(&contact{device: vl1.Identity{Address: p.Dest()}, key: *key}, nil, member, p)
+	return x.w.link != nil && x.w.sendAcross(member, key, x.w.suiteFor(nil), p)
 }
 
 // Pass sends a datagram as it is.

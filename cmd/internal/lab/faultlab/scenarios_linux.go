@@ -30,11 +30,8 @@ func (l *lab) stayCalm(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range l.devices {
-		c := calmDevice{Device: d.String(), Nearer: l.nearest(d).cluster, Changes: d.traffic.changes, Idle: d.idle}
+		c := calmDevice{Device: d.String(), Uses: d.traffic.root, Nearer: l.nearest(d).cluster, Changes: d.traffic.changes, Idle: d.idle}
 		c.Packets = float64(d.traffic.fromRoots) / time.Since(began).Hours()
-		if d.traffic.via != nil {
-			c.Uses = d.traffic.via.cluster
-		}
 		l.result.Calm = append(l.result.Calm, c)
 	}
 	return err

@@ -9,8 +9,20 @@ import (
 type traffic struct {
 	via       *member // gets its packets for other devices
 	viaIPv6   bool
-	changes   int // of the cluster of via
-	fromRoots int // packets
+	root      string // the cluster that relays its pings
+	changes   int    // of root
+	fromRoots int    // packets
+}
+
+// pingSize is the size of a FRAME with a ping or its answer. Only frames show which root a client has chosen: it answers a HELLO, for
+// example, on the path by which that came.
+const pingSize = 66
+
+func (t *traffic) notePing(cluster string) {
+	if t.root != "" && t.root != cluster {
+		t.changes++
+	}
+	t.root = cluster
 }
 
 // pass applies the faults of the world to a packet.
@@ -56,8 +68,8 @@ func (l *lab) observe(p *internet.Packet) {
 		if other.address != destination {
 			continue
 		}
-		if d.traffic.via != nil && d.traffic.via.cluster != m.cluster {
-			d.traffic.changes++
+		if len(p.Payload) == pingSize {
+			d.traffic.notePing(m.cluster)
 		}
 		d.traffic.via = m
 		d.traffic.viaIPv6 = p.Destination.Addr().Is6()
