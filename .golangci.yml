@@ -75,15 +75,17 @@ linters:
             - pkg: io/ioutil
               desc: use io and os
         testing:
-          files: ["!$test"]
+          files: ["!$test", "!**/cmd/internal/lab/rig/*.go"]
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
             - {pkg: github.com/rootd/rootd/internal/testenv, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/cmd/internal/lab/rig, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/cmd/internal/records/recordstest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only the state machine, replication and snapshot code may import Raft
-          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go"]
+          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go"]
           deny:
             - pkg: github.com/hashicorp/raft
               desc: only fsm, snapshot (and cmd/rootd, which wires them)

@@ -26,14 +26,14 @@ type drains struct{ *realCluster }
 // ctl runs rootctl against the first member. If kill is not 0, it kills rootctl after that time, and the exit code is -1.
 func (d *drains) ctl(kill time.Duration, args ...string) (code int, stdout, stderr string) {
 	d.Helper()
-	ctx := d.ctx
+	ctx := d.Ctx
 	if kill > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, kill)
 		defer cancel()
 	}
 	var out, errs strings.Builder
-	cmd := exec.CommandContext(ctx, d.rootctl, append([]string{"--data-dir", d.members[0].DataDir}, args...)...)
+	cmd := exec.CommandContext(ctx, d.rootctl, append([]string{"--data-dir", d.Members[0].DataDir}, args...)...)
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
 	var ended *exec.ExitError
@@ -91,7 +91,7 @@ func (d *drains) until(what string, met func(map[string]int) bool) map[string]in
 		}
 		select {
 		case <-tick.C:
-		case <-d.ctx.Done():
+		case <-d.Ctx.Done():
 			d.Fatalf("%s: %v", what, n)
 		}
 	}
@@ -100,10 +100,10 @@ func (d *drains) until(what string, met func(map[string]int) bool) map[string]in
 // published waits until the planet lists all members, and returns the path of the planet file.
 func (d *drains) published() string {
 	d.Helper()
-	planet := filepath.Join(d.members[0].DataDir, "planet")
-	d.eventually("all members are in the planet", func() error {
+	planet := filepath.Join(d.Members[0].DataDir, "planet")
+	d.Eventually("all members are in the planet", func() error {
 		listed := d.succeeds("planet", "inspect", planet)
-		for _, m := range d.members {
+		for _, m := range d.Members {
 			if !strings.Contains(listed, m.UDP.String()) {
 				return errors.New(listed)
 			}
@@ -121,7 +121,7 @@ func TestDrain(t *testing.T) {
 		t.Skip("a real cluster with 50 clients: run it with " + drainVariable + "=1, or make drain")
 	}
 	d := &drains{newRealCluster(t, 3, 10*time.Minute)}
-	d.table("m1", "m2", "m3")
+	d.WaitNames("m1", "m2", "m3")
 	bin := procs.Build(t, "../rootswarm")
 	d.succeeds("config", "set", "steering", "off") // only a drain moves clients
 	planet := d.published()
@@ -174,12 +174,12 @@ func TestDrain(t *testing.T) {
 	}
 
 	// A clean stop drains first, but only up to its time limit: peers that have just moved do not accept another push yet.
-	m3 := d.members[2]
+	m3 := d.Members[2]
 	m3.Kill()
 	m3.Args = append(m3.Args, "-peers-drain-at-stop", "4s")
-	d.start(m3)
+	d.Start(m3)
 	d.until("m3 has active clients again", func(map[string]int) bool {
-		heard, err := d.admin(2).Active(d.ctx)
+		heard, err := d.Admin(2).Active(d.Ctx)
 		return err == nil && heard["m3"] > 0
 	})
 	began, rootd := time.Now(), m3.Process()

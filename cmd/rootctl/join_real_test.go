@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -21,13 +22,10 @@ import (
 // killsVariable sets how often the test kills rootctl join; see make soak-join.
 const killsVariable = "ROOTD_JOIN_KILLS"
 
-// realCluster is a cluster of real processes. Machines join it with the real rootctl.
+// realCluster is a cluster whose machines join with the real rootctl.
 type realCluster struct {
-	*testing.T
+	rig.Cluster
 	rootctl string
-	rootd   string
-	members []*procs.Member
-	ctx     context.Context
 }
 
 func newRealCluster(t *testing.T, members int, limit time.Duration) *realCluster {
@@ -35,61 +33,32 @@ func newRealCluster(t *testing.T, members int, limit time.Duration) *realCluster
 	bin := procs.Build(t, ".", "../rootd")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
-	c := &realCluster{T: t, rootctl: filepath.Join(bin, "rootctl"), rootd: filepath.Join(bin, "rootd"), ctx: ctx}
-	if members == 0 {
-		return c
-	}
-	first := procs.MemberTest(t, c.rootd, "-name", "m1")
-	c.start(first)
-	c.members = append(c.members, first)
-	for i := 2; i <= members; i++ {
-		m := c.machine(fmt.Sprint("m", i))
-		if out, err := c.join(m, c.token()); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+	c := emptyRealCluster(ctx, t, bin)
+	for i := range members {
+		m := c.Machine(fmt.Sprint("m", i+1))
+		if i > 0 {
+			if out, err := c.join(m, c.Token(0)); err != nil {
+				t.Fatalf("%v\n%s", err, out)
+			}
 		}
-		c.start(m)
-		c.members = append(c.members, m)
+		c.Start(m)
+		c.Members = append(c.Members, m)
 	}
 	return c
 }
 
-// machine prepares a machine that has not joined yet.
-func (c *realCluster) machine(name string) *procs.Member {
-	c.Helper()
-	m := procs.MemberTest(c.T, c.rootd, "-name", name)
-	m.DataDir = filepath.Join(m.DataDir, "new")
-	return m
-}
-
-func (c *realCluster) start(m *procs.Member) {
-	c.Helper()
-	if err := m.Start(); err != nil {
-		c.Fatal(err)
-	}
-	if err := m.WaitReady(c.ctx); err != nil {
-		c.Fatal(err)
-	}
-}
-
-func (c *realCluster) admin(i int) *admin.Client {
-	a := admin.NewClient(c.members[i].Socket())
-	c.Cleanup(a.Close)
-	return a
-}
-
-func (c *realCluster) token() string {
-	c.Helper()
-	t, err := c.admin(0).CreateToken(c.ctx, admin.TokenRequest{})
-	if err != nil {
-		c.Fatal(err)
-	}
-	return t.Text
+// emptyRealCluster returns a cluster without members. The data directory of a new machine does not exist yet.
+func emptyRealCluster(ctx context.Context, t *testing.T, bin string) *realCluster {
+	missingDir := func(m *procs.Member) { m.DataDir = filepath.Join(m.DataDir, "new") }
+	c := &realCluster{Cluster: rig.New(t, filepath.Join(bin, "rootd"), missingDir), rootctl: filepath.Join(bin, "rootctl")}
+	c.Ctx = ctx
+	return c
 }
 
 // command returns the rootctl join command for a machine. All members probe the machine's endpoint.
 func (c *realCluster) command(m *procs.Member, token string) (*exec.Cmd, *bytes.Buffer) {
 	out := new(bytes.Buffer)
-	cmd := exec.CommandContext(c.ctx, c.rootctl, "join", token, "--data-dir", m.DataDir, "--name", m.Args[1], "--address", m.Cluster.String(), "--endpoint", m.UDP.String())
+	cmd := exec.CommandContext(c.Ctx, c.rootctl, "join", token, "--data-dir", m.DataDir, "--name", m.Args[1], "--address", m.Cluster.String(), "--endpoint", m.UDP.String())
 	cmd.Stdout, cmd.Stderr = out, out
 	return cmd, out
 }
@@ -97,35 +66,6 @@ func (c *realCluster) command(m *procs.Member, token string) (*exec.Cmd, *bytes.
 func (c *realCluster) join(m *procs.Member, token string) (*bytes.Buffer, error) {
 	cmd, out := c.command(m, token)
 	return out, cmd.Run()
-}
-
-// table waits until every member in c.members lists exactly the given names, and returns the list. It fails the test on timeout.
-func (c *realCluster) table(want ...string) []admin.Member {
-	c.Helper()
-	slices.Sort(want)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	end := time.Now().Add(30 * time.Second)
-	for i := 0; ; {
-		all, err := c.admin(i).Members(c.ctx)
-		if err == nil {
-			var got []string
-			for _, m := range all.Members {
-				got = append(got, m.Name)
-			}
-			if slices.Sort(got); slices.Equal(got, want) {
-				if i++; i == len(c.members) {
-					return all.Members
-				}
-				continue
-			}
-			err = fmt.Errorf("it lists %v", got)
-		}
-		if time.Now().After(end) {
-			c.Fatalf("member %d: want %v: %v", i+1, want, err)
-		}
-		<-tick.C
-	}
 }
 
 // kills returns how often to kill rootctl join. A soak test raises the number.
@@ -153,13 +93,13 @@ func TestJoinKilledForReal(t *testing.T) {
 	n := kills(t)
 	c := newRealCluster(t, 3, time.Duration(n)*10*time.Second+3*time.Minute)
 	old := []string{"m1", "m2", "m3"}
-	c.table(old...)
+	c.WaitNames(old...)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	longest, killed, rerun, early, late := 300*time.Millisecond, 0, 0, 0, 0
 	for round := 0; killed < n; round++ {
-		m, token := c.machine(fmt.Sprint("k", round)), c.token()
+		m, token := c.Machine(fmt.Sprint("k", round)), c.Token(0)
 		for range 1 + r.IntN(3) {
 			cmd, _ := c.command(m, token)
 			if err := cmd.Start(); err != nil {
@@ -171,7 +111,7 @@ func TestJoinKilledForReal(t *testing.T) {
 			}
 			timer.Stop()
 		}
-		if all, err := c.admin(0).Members(c.ctx); err != nil {
+		if all, err := c.Admin(0).Members(c.Ctx); err != nil {
 			t.Fatal(err)
 		} else if len(all.Members) == len(old) {
 			early++ // killed before it was admitted
@@ -189,7 +129,7 @@ func TestJoinKilledForReal(t *testing.T) {
 		if err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
-		members := c.table(append([]string{m.Args[1]}, old...)...)
+		members := c.WaitNames(append([]string{m.Args[1]}, old...)...)
 		at := slices.IndexFunc(members, func(o admin.Member) bool { return o.Name == m.Args[1] })
 		if got := members[at]; uint16(dir.Meta.Member) != got.ID || uint16(dir.Keys.Credential.Self().ID) != got.ID || got.Address != m.Cluster.String() {
 			t.Fatalf("round %d: the directory belongs to member %d, the log has %+v", round, dir.Meta.Member, got)
@@ -197,10 +137,10 @@ func TestJoinKilledForReal(t *testing.T) {
 		if round%5 == 4 {
 			c.startAndCrash(m, r)
 		}
-		if _, err := c.admin(0).RemoveMember(c.ctx, m.Args[1], admin.RemoveOptions{Force: true}); err != nil {
+		if _, err := c.Admin(0).RemoveMember(c.Ctx, m.Args[1], admin.RemoveOptions{Force: true}); err != nil {
 			t.Fatal(err)
 		}
-		c.table(old...)
+		c.WaitNames(old...)
 	}
 	t.Logf("killed %d times, %d machines joined; %d times before it was admitted, %d times after that", killed, rerun, early, late)
 }
@@ -215,12 +155,12 @@ func (c *realCluster) startAndCrash(m *procs.Member, r *rand.Rand) {
 	defer timer.Stop()
 	<-timer.C
 	m.Kill()
-	c.start(m)
-	all, err := c.admin(0).Members(c.ctx)
+	c.Start(m)
+	all, err := c.Admin(0).Members(c.Ctx)
 	if err != nil {
 		c.Fatal(err)
 	}
-	if len(all.Members) != len(c.members)+1 {
+	if len(all.Members) != len(c.Members)+1 {
 		c.Fatalf("members %s", names(all.Members))
 	}
 	m.Kill()

@@ -51,7 +51,7 @@ func newRealFleet(t *testing.T, clients int, limit time.Duration) *realFleet {
 		name string
 		into **realCluster
 	}{{"alice", &f.alice}, {"bob", &f.bob}} {
-		r := &realCluster{T: t, rootctl: f.tool("rootctl"), rootd: f.tool("rootd"), ctx: ctx}
+		r := emptyRealCluster(ctx, t, f.bin)
 		identity := filepath.Join(f.dir, c.name)
 		if err := os.WriteFile(identity, append(bytes.Split(ready, []byte("\n"))[i], '\n'), 0o600); err != nil {
 			t.Fatal(err)
@@ -62,14 +62,14 @@ func newRealFleet(t *testing.T, clients int, limit time.Duration) *realFleet {
 			members = 1 // Bob only relays
 		}
 		for k := range members {
-			m := r.machine(fmt.Sprintf("%c%d", c.name[0], k+1))
+			m := r.Machine(fmt.Sprintf("%c%d", c.name[0], k+1))
 			// Clients tell members apart by their addresses.
 			at, err := procs.NewMemberAt(m.Binary, m.DataDir, netip.AddrFrom4([4]byte{127, 0, byte(210 + i), byte(k + 1)}))
 			if err != nil {
 				t.Fatal(err)
 			}
 			m.UDP, m.HTTP, m.Cluster = at.UDP, at.HTTP, at.Cluster
-			r.members = append(r.members, m)
+			r.Members = append(r.Members, m)
 			endpoints = append(endpoints, m.UDP.String())
 		}
 		args = append(args, "--root", identity+"="+strings.Join(endpoints, ","))
@@ -102,20 +102,20 @@ func (f *realFleet) run(program string, stdin []byte, args ...string) []byte {
 func (f *realFleet) startCluster(r *realCluster) {
 	f.Helper()
 	name := map[bool]string{true: "alice", false: "bob"}[r == f.alice]
-	first := r.members[0]
+	first := r.Members[0]
 	f.run("rootctl", nil, "init", "--data-dir", first.DataDir, "--name", first.Args[1], "--cluster", name, "--identity", filepath.Join(f.dir, name),
 		"--planet", f.planet, "--key", filepath.Join(f.dir, "planet.key"))
-	r.start(first)
+	r.Start(first)
 	for _, key := range []string{"planet_auto", "steering"} { // so that only a failover redirects clients
-		if _, err := r.admin(0).SetSetting(f.ctx, key, "off"); err != nil {
+		if _, err := r.Admin(0).SetSetting(f.ctx, key, "off"); err != nil {
 			f.Fatal(err)
 		}
 	}
-	for _, m := range r.members[1:] {
-		if out, err := r.join(m, r.token()); err != nil {
+	for _, m := range r.Members[1:] {
+		if out, err := r.join(m, r.Token(0)); err != nil {
 			f.Fatalf("%v\n%s", err, out)
 		}
-		r.start(m)
+		r.Start(m)
 	}
 }
 
@@ -124,7 +124,7 @@ func (f *realFleet) importClients() {
 	f.Helper()
 	list := f.run("rootswarm", nil, "-synthetic", "-clients", strconv.Itoa(f.clients), "-list")
 	for _, r := range []*realCluster{f.alice, f.bob} {
-		f.run("rootctl", list, "--data-dir", r.members[0].DataDir, "peer", "import", "-", "--unchecked", "--yes")
+		f.run("rootctl", list, "--data-dir", r.Members[0].DataDir, "peer", "import", "-", "--unchecked", "--yes")
 	}
 }
 
@@ -143,9 +143,9 @@ func (f *realFleet) swarm() {
 		f.Fatal(err)
 	}
 	root, _, _ := strings.Cut(string(identity), ":")
-	f.trace = newSwarmTrace(root, f.alice.members)
+	f.trace = newSwarmTrace(root, f.alice.Members)
 	end := time.Now().Add(ramp + time.Minute)
-	a := f.alice.admin(0)
+	a := f.alice.Admin(0)
 	f.until(end, func() string {
 		f.trace.read(f.T, file)
 		served, known := f.trace.served(), 0
@@ -166,8 +166,8 @@ func (f *realFleet) swarm() {
 		at := map[string]netip.AddrPort{}
 		err := a.Peers(f.ctx, admin.PeerFilter{}, func(p *admin.Peer) error {
 			for _, path := range p.Paths {
-				if i := slices.IndexFunc(f.alice.members, func(m *procs.Member) bool { return m.Args[1] == path.Member }); path.Attached && i >= 0 {
-					at[p.Address.String()] = f.alice.members[i].UDP
+				if i := slices.IndexFunc(f.alice.Members, func(m *procs.Member) bool { return m.Args[1] == path.Member }); path.Attached && i >= 0 {
+					at[p.Address.String()] = f.alice.Members[i].UDP
 				}
 			}
 			return nil
@@ -201,15 +201,15 @@ func (f *realFleet) until(end time.Time, check func() string) {
 // victim returns a member of Alice that is not the leader.
 func (f *realFleet) victim() *procs.Member {
 	f.Helper()
-	all, err := f.alice.admin(0).Members(f.ctx)
+	all, err := f.alice.Admin(0).Members(f.ctx)
 	if err != nil {
 		f.Fatal(err)
 	}
-	i := slices.IndexFunc(f.alice.members, func(m *procs.Member) bool {
+	i := slices.IndexFunc(f.alice.Members, func(m *procs.Member) bool {
 		at := findMember(all, m.Args[1])
 		return at.Role != admin.RoleLeader
 	})
-	return f.alice.members[i]
+	return f.alice.Members[i]
 }
 
 // lose kills a member and waits until other members serve all of its clients, or until the limit.
@@ -242,12 +242,12 @@ func (f *realFleet) lose(limit time.Duration) outcome {
 // member than they use.
 func (f *realFleet) shown(o outcome) {
 	f.Helper()
-	i := slices.IndexFunc(f.alice.members, (*procs.Member).Running)
-	all, err := f.alice.admin(i).Members(f.ctx)
+	i := slices.IndexFunc(f.alice.Members, (*procs.Member).Running)
+	all, err := f.alice.Admin(i).Members(f.ctx)
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Logf("%s", f.run("rootctl", nil, "--data-dir", f.alice.members[i].DataDir, "member", "list"))
+	f.Logf("%s", f.run("rootctl", nil, "--data-dir", f.alice.Members[i].DataDir, "member", "list"))
 	if len(all.Rescues) != 1 {
 		f.Fatalf("rescues %+v", all.Rescues)
 	}
@@ -278,7 +278,7 @@ func TestRescueForReal(t *testing.T) {
 		}
 		t.Run("alone", func(t *testing.T) {
 			f := newRealFleet(t, clients, alone+5*time.Minute)
-			if _, err := f.alice.admin(0).SetSetting(f.ctx, "rescue_rate", "0"); err != nil {
+			if _, err := f.alice.Admin(0).SetSetting(f.ctx, "rescue_rate", "0"); err != nil {
 				t.Fatal(err)
 			}
 			f.swarm()

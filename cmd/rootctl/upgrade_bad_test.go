@@ -30,7 +30,7 @@ func TestBadVersions(t *testing.T) {
 		if v == forget {
 			h.leads("m2") // so that m1, which bootstrapped the log, is upgraded first
 		}
-		h.builds(h.variant(v, "rootd"), h.rootd)
+		h.builds(h.variant(v, "rootd"), h.Rootd)
 		fleet := h.fleet("60s")
 		h.waitHealthy(fleet)
 		code, out := h.run(0, "upgrade", "--fleet", h.fleet(how.patience), "--yes", "--save", "")
@@ -60,9 +60,9 @@ func TestBadVersions(t *testing.T) {
 func (h *operator) forgotten(back []string) {
 	h.Helper()
 	look := func(is func(*admin.Member) bool) *admin.Member {
-		all, err := h.admin(0).Members(h.ctx)
+		all, err := h.Admin(0).Members(h.ctx)
 		if err != nil {
-			all, err = h.admin(1).Members(h.ctx)
+			all, err = h.Admin(1).Members(h.ctx)
 		}
 		if err != nil {
 			h.Fatal(err)
@@ -78,7 +78,7 @@ func (h *operator) forgotten(back []string) {
 			h.Fatal("no voter has lost its log")
 		}
 	}
-	for _, m := range h.members {
+	for _, m := range h.Members {
 		if m.Args[1] != lost.Name {
 			h.must(1, "it does not report its log as gone", "member", "readmit", m.Args[1], "--data-dir", m.DataDir)
 		}

@@ -53,8 +53,8 @@ func newOwnUpgrades(t *testing.T) *ownUpgrades {
 	t.Parallel()
 	c := &ownUpgrades{realCluster: newRealCluster(t, 0, 10*time.Minute+time.Duration(*turnRounds+*turnKills)*time.Minute)}
 	c.installed, c.next = filepath.Join(t.TempDir(), "rootd"), c.variant(faulty, "rootd")
-	c.install(c.rootd)
-	c.rootd = c.installed
+	c.install(c.Rootd)
+	c.Rootd = c.installed
 	return c
 }
 
@@ -68,10 +68,10 @@ func (c *ownUpgrades) install(file string) {
 
 // add prepares a member. Clients tell members apart by their IP address.
 func (c *ownUpgrades) add(name string, net byte) *procs.Member {
-	m := c.machine(name)
-	m.UDP = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, net, byte(len(c.members) + 1), 1}), m.UDP.Port())
+	m := c.Machine(name)
+	m.UDP = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, net, byte(len(c.Members) + 1), 1}), m.UDP.Port())
 	m.Args = append(m.Args, "-console-listen", "off", "-frontends-listen", "off")
-	c.members = append(c.members, m)
+	c.Members = append(c.Members, m)
 	return m
 }
 
@@ -86,19 +86,19 @@ func (c *ownUpgrades) found(members int) *ownUpgrades {
 // grow starts the first member, and lets others join.
 func (c *ownUpgrades) grow(members int) *ownUpgrades {
 	c.Helper()
-	c.start(c.members[0])
+	c.Start(c.Members[0])
 	c.must(0, "", "config", "set", "steering", "off")
 	c.must(0, "", "config", "set", "member_lost_after", "20s") // the machine is busy
-	for len(c.members) < members {
-		first := c.members[0]
-		m := c.add(fmt.Sprint(first.Args[1][:1], len(c.members)+1), first.UDP.Addr().As4()[1])
-		if out, err := c.join(m, c.token()); err != nil || !strings.Contains(out.String(), "runs programs that key ") {
+	for len(c.Members) < members {
+		first := c.Members[0]
+		m := c.add(fmt.Sprint(first.Args[1][:1], len(c.Members)+1), first.UDP.Addr().As4()[1])
+		if out, err := c.join(m, c.Token(0)); err != nil || !strings.Contains(out.String(), "runs programs that key ") {
 			c.Fatalf("%v\n%s", err, out)
 		}
-		c.start(m)
+		c.Start(m)
 	}
 	if members > 2 {
-		c.voters(3)
+		c.WaitVoters(3)
 	}
 	return c
 }
@@ -122,8 +122,8 @@ func foundTwo(t *testing.T, inAlice, inBob int) (alice, bob *ownUpgrades) {
 }
 
 func (c *ownUpgrades) ctl(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(c.ctx, c.rootctl, args...)
-	cmd.Env = append(os.Environ(), "ROOTD_DATA_DIR="+c.members[0].DataDir)
+	cmd := exec.CommandContext(c.Ctx, c.rootctl, args...)
+	cmd.Env = append(os.Environ(), "ROOTD_DATA_DIR="+c.Members[0].DataDir)
 	return cmd
 }
 
@@ -145,7 +145,7 @@ func (c *ownUpgrades) upgrade(more ...string) []string {
 // until waits for a state. Unlike eventually, it waits as long as the test may take.
 func (c *ownUpgrades) until(what string, reached func() error) {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(c.Ctx, 5*time.Minute)
 	defer cancel()
 	var err error
 	if !wait.Until(ctx, 100*time.Millisecond, func() bool { err = reached(); return err == nil }) {
@@ -157,20 +157,20 @@ func (c *ownUpgrades) until(what string, reached func() error) {
 // settled waits until no operation is under way, and each member is well with the same version. It returns that version.
 func (c *ownUpgrades) settled(want string) (version string) {
 	c.Helper()
-	clients := make([]*admin.Client, len(c.members))
+	clients := make([]*admin.Client, len(c.Members))
 	for i := range clients {
-		clients[i] = c.admin(i)
+		clients[i] = c.Admin(i)
 	}
 	c.until("all members run one version", func() error {
 		version = want
-		for _, m := range c.members {
+		for _, m := range c.Members {
 			if c.restartsMembers && !m.Running() {
 				c.reboot(m)
 			}
 		}
 		for _, client := range clients {
-			o, err := client.Operation(c.ctx)
-			s, err2 := client.Status(c.ctx)
+			o, err := client.Operation(c.Ctx)
+			s, err2 := client.Status(c.Ctx)
 			if err := errors.Join(err, err2); err != nil {
 				return err
 			}
@@ -181,7 +181,7 @@ func (c *ownUpgrades) settled(want string) (version string) {
 				return fmt.Errorf("%s runs %s, not %s; operation running: %v; %v %v", s.Name, s.Version, version, o.Running, s.Problems, s.Notices)
 			}
 		}
-		all, err := clients[0].UpgradeStatus(c.ctx)
+		all, err := clients[0].UpgradeStatus(c.Ctx)
 		if err == nil && slices.ContainsFunc(all.Members, func(m admin.MemberProgram) bool { return m.Turning || m.Silent != "" }) {
 			return fmt.Errorf("a turn is under way: %+v", all.Members)
 		}
@@ -192,7 +192,7 @@ func (c *ownUpgrades) settled(want string) (version string) {
 
 func (c *ownUpgrades) epochs() (all []uint16) {
 	c.Helper()
-	members, err := c.admin(0).Members(c.ctx)
+	members, err := c.Admin(0).Members(c.Ctx)
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -208,7 +208,7 @@ func (c *ownUpgrades) relay(planet string, others ...*ownUpgrades) (stop func() 
 	rootswarm := filepath.Join(procs.Build(c, "../rootswarm"), "rootswarm")
 	who := []string{"-synthetic", "-clients", strconv.Itoa(*turnClients)}
 	ids := filepath.Join(c.TempDir(), "identities")
-	list, err := exec.CommandContext(c.ctx, rootswarm, append(who, "-list")...).Output()
+	list, err := exec.CommandContext(c.Ctx, rootswarm, append(who, "-list")...).Output()
 	if err := errors.Join(err, os.WriteFile(ids, list, 0o600)); err != nil {
 		c.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func (c *ownUpgrades) relay(planet string, others ...*ownUpgrades) (stop func() 
 	every := time.Duration(*turnClients) * time.Second / 600
 	swarm := procs.StartTest(c, procs.Command{Path: rootswarm, Args: append(who, "-planet", planet, "-loopback",
 		"-relay", "-frame-every", every.String(), "-json")})
-	if err := swarm.WaitOutput(c.ctx, " 10s "); err != nil { // the warm-up is over, and frames count
+	if err := swarm.WaitOutput(c.Ctx, " 10s "); err != nil { // the warm-up is over, and frames count
 		c.Fatal(err)
 	}
 	return func() (r swarmReport) {
@@ -282,7 +282,7 @@ func TestTurnsLoseNothing(t *testing.T) {
 
 func (c *ownUpgrades) giveFault(fault string) {
 	c.Helper()
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		if err := os.WriteFile(filepath.Join(m.DataDir, "fault"), []byte(fault), 0o600); err != nil {
 			c.Fatal(err)
 		}
@@ -293,7 +293,7 @@ func (c *ownUpgrades) giveFault(fault string) {
 // fault that needs their traffic does not show at the first member.
 func (c *ownUpgrades) planetOfFirstMember() string {
 	c.Helper()
-	dir, m := c.TempDir(), c.members[0]
+	dir, m := c.TempDir(), c.Members[0]
 	planet, root := filepath.Join(dir, "planet"), filepath.Join(m.DataDir, "identity.public")+"="+m.UDP.String()
 	c.must(0, "", "planet", "make", "--root", root, "--key", filepath.Join(dir, "planet.key"), "--out", planet)
 	return planet
@@ -324,12 +324,12 @@ func TestBadProgramsGoBack(t *testing.T) {
 		}
 		t.Logf("%s: over after %v\n%s", c.fault, time.Since(began).Round(100*time.Millisecond), out)
 		alice.settled("devel")
-		if status := alice.must(0, "", "status", "--data-dir", alice.members[1].DataDir); strings.Contains(out, "taken back") && !said(status) {
+		if status := alice.must(0, "", "status", "--data-dir", alice.Members[1].DataDir); strings.Contains(out, "taken back") && !said(status) {
 			t.Errorf("%s: the status of another member lacks the reason:\n%s", c.fault, status)
 		}
 	}
 	stop()
-	if o, err := bob.admin(0).Operation(bob.ctx); err != nil || len(o.History) > 0 {
+	if o, err := bob.Admin(0).Operation(bob.Ctx); err != nil || len(o.History) > 0 {
 		t.Errorf("Bob was touched: %+v, %v", o, err)
 	}
 }
@@ -337,7 +337,7 @@ func TestBadProgramsGoBack(t *testing.T) {
 // TestProgramsAreRefused: only the administrator of a machine decides what runs there.
 func TestProgramsAreRefused(t *testing.T) {
 	c := newOwnUpgrades(t).found(2)
-	second := []string{"--data-dir", c.members[1].DataDir}
+	second := []string{"--data-dir", c.Members[1].DataDir}
 	content, err := os.ReadFile(c.next)
 	c.next = filepath.Join(t.TempDir(), "rootd")
 	if err := errors.Join(err, os.WriteFile(c.next, content, 0o600)); err != nil {
@@ -362,14 +362,14 @@ func TestProgramsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	keys := filepath.Join(c.members[1].DataDir, "upgrade.pub")
+	keys := filepath.Join(c.Members[1].DataDir, "upgrade.pub")
 	if err := os.Remove(keys); err != nil { // as in a directory of an earlier version
 		t.Fatal(err)
 	}
 	c.must(1, "member m2: no key may sign its programs", c.upgrade()...)
-	c.must(0, "RW", append([]string{"upgrade", "trust", filepath.Join(c.members[0].DataDir, "upgrade.pub")}, second...)...)
+	c.must(0, "RW", append([]string{"upgrade", "trust", filepath.Join(c.Members[0].DataDir, "upgrade.pub")}, second...)...)
 	c.must(1, "no member has a former program", "upgrade", "--rollback", "--yes")
-	if o, err := c.admin(0).Operation(c.ctx); err != nil || len(o.History) > 0 {
+	if o, err := c.Admin(0).Operation(c.Ctx); err != nil || len(o.History) > 0 {
 		t.Fatalf("a refusal has left steps: %+v, %v", o, err)
 	}
 
@@ -377,7 +377,7 @@ func TestProgramsAreRefused(t *testing.T) {
 	older := filepath.Join(procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version=1.9.0", "../rootd"), "rootd")
 	c.must(1, "1.9.0 is older than its version 2.0.0", "upgrade", older, "--yes")
 
-	m := c.members[1]
+	m := c.Members[1]
 	m.Args = append(m.Args, "-upgrade-accept=false")
 	c.reboot(m)
 	c.settled("2.0.0")
@@ -386,9 +386,9 @@ func TestProgramsAreRefused(t *testing.T) {
 
 // serving returns the ID of the process that serves a member, or 0.
 func (c *ownUpgrades) serving(i int) int {
-	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
+	ctx, cancel := context.WithTimeout(c.Ctx, 5*time.Second)
 	defer cancel()
-	if s, err := c.admin(i).Status(ctx); err == nil {
+	if s, err := c.Admin(i).Status(ctx); err == nil {
 		return s.PID
 	}
 	return 0
@@ -435,9 +435,9 @@ func TestGoesBackAlone(t *testing.T) {
 	}
 	runs := func(version string) {
 		t.Helper()
-		client := c.admin(1)
+		client := c.Admin(1)
 		c.until("m2 runs "+version, func() error {
-			s, err := client.Status(c.ctx)
+			s, err := client.Status(c.Ctx)
 			if err == nil && s.Version != version {
 				err = errors.New(s.Version)
 			}
@@ -449,18 +449,18 @@ func TestGoesBackAlone(t *testing.T) {
 		t.Errorf("the network of the checks has a flaw:\n%s", status)
 	}
 	_ = errors.Join(tool.Process.Kill(), tool.Wait())
-	c.members[0].Kill()
-	c.reboot(c.members[1])
+	c.Members[0].Kill()
+	c.reboot(c.Members[1])
 	runs("2.0.0")
-	if pid := c.serving(1); pid == 0 || pid == c.members[1].Process().PID() || syscall.Kill(pid, syscall.SIGKILL) != nil {
+	if pid := c.serving(1); pid == 0 || pid == c.Members[1].Process().PID() || syscall.Kill(pid, syscall.SIGKILL) != nil {
 		t.Fatalf("process %d serves, not a child of the supervisor", pid)
 	}
 	runs("devel")
-	c.start(c.members[0])
+	c.Start(c.Members[0])
 	c.settled("devel")
 	c.must(0, "the upgrade was taken back: stopped at m1/m2: rootd 2.0.0 failed", "status")
 	c.must(0, "signal: killed", "upgrade", "status")
-	if err := c.members[1].Stop(time.Minute); err != nil {
+	if err := c.Members[1].Stop(time.Minute); err != nil {
 		t.Errorf("the supervisor does not stop with its member: %v", err)
 	}
 }
@@ -470,7 +470,7 @@ func TestFailureAtTheEndGoesBack(t *testing.T) {
 	c := newOwnUpgrades(t).found(2)
 	c.settled("devel")
 	c.must(0, "upgrade is complete", c.upgrade()...)
-	path := filepath.Join(c.members[1].DataDir, "programs", "state.json")
+	path := filepath.Join(c.Members[1].DataDir, "programs", "state.json")
 	c.until("m2 is on trial again", func() error {
 		text, err := os.ReadFile(path)
 		if before, after, ok := strings.Cut(string(text), admin.TurnKept); ok {
@@ -492,9 +492,9 @@ func TestPackagesTakeTurns(t *testing.T) {
 	epochs := c.epochs()
 	c.install(c.next)
 	var reloads sync.WaitGroup
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		reloads.Go(func() {
-			out, err := exec.CommandContext(c.ctx, c.installed, "-data-dir", m.DataDir, "-reload").CombinedOutput()
+			out, err := exec.CommandContext(c.Ctx, c.installed, "-data-dir", m.DataDir, "-reload").CombinedOutput()
 			if err != nil || !strings.Contains(string(out), "rootd 2.0.0 serves") {
 				t.Errorf("reload of %s: %v\n%s", m.Args[1], err, out)
 			}
@@ -516,7 +516,7 @@ func TestTurnsKilled(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	random, outcomes := rand.New(rand.NewPCG(seed, 0)), map[string]int{}
-	first, longestGap := c.admin(0), c.keepWriting()
+	first, longestGap := c.Admin(0), c.keepWriting()
 	for round := range *turnKills {
 		if c.settled("") != "devel" {
 			c.must(0, "rollback is complete", "upgrade", "--rollback", "--yes")
@@ -528,7 +528,7 @@ func TestTurnsKilled(t *testing.T) {
 		}
 		var id string
 		c.until("the upgrade begins", func() error {
-			o, err := first.Operation(c.ctx)
+			o, err := first.Operation(c.Ctx)
 			if err == nil && (!o.Running || o.Kind != rollout.Upgrade) {
 				return errors.New("not yet")
 			} else if err == nil {
@@ -536,7 +536,7 @@ func TestTurnsKilled(t *testing.T) {
 			}
 			return err
 		})
-		wait.For(c.ctx, time.Duration(random.Int64N(int64(8*time.Second))))
+		wait.For(c.Ctx, time.Duration(random.Int64N(int64(8*time.Second))))
 		victim := []string{"tool", "leader", "old process", "new process"}[round%4]
 		c.kill(victim, id)
 		_ = errors.Join(tool.Process.Kill(), tool.Wait())
@@ -548,11 +548,11 @@ func TestTurnsKilled(t *testing.T) {
 
 // keepWriting sends changes to the members in turn. The result stops that, and returns the longest time between two that were made.
 func (c *ownUpgrades) keepWriting() (stop func() time.Duration) {
-	clients := make([]*admin.Client, len(c.members))
+	clients := make([]*admin.Client, len(c.Members))
 	for i := range clients {
-		clients[i] = c.admin(i)
+		clients[i] = c.Admin(i)
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.Ctx)
 	var writer sync.WaitGroup
 	var longest time.Duration
 	writer.Go(func() {
@@ -578,8 +578,8 @@ func (c *ownUpgrades) kill(victim, operation string) {
 	c.Helper()
 	var name string
 	c.until("a member answers", func() error {
-		s, err := c.admin(0).Status(c.ctx)
-		o, err2 := c.admin(0).Operation(c.ctx)
+		s, err := c.Admin(0).Status(c.Ctx)
+		o, err2 := c.Admin(0).Operation(c.Ctx)
 		if err := errors.Join(err, err2); err != nil {
 			return err
 		}
@@ -594,7 +594,7 @@ func (c *ownUpgrades) kill(victim, operation string) {
 		}
 		return nil
 	})
-	m := c.members[slices.IndexFunc(c.members, func(m *procs.Member) bool { return m.Args[1] == name })]
+	m := c.Members[slices.IndexFunc(c.Members, func(m *procs.Member) bool { return m.Args[1] == name })]
 	supervisor := m.Process().PID()
 	children := slices.DeleteFunc(processesOf(supervisor), func(pid int) bool { return pid == supervisor })
 	switch {

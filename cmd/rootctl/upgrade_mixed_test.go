@@ -60,7 +60,7 @@ func TestBesideRelease(t *testing.T) {
 	c.changeEverywhere("all are back at the release")
 
 	c.install(c.current, 0, 1, 2)
-	c.eventually("finalize", func() error {
+	c.Eventually("finalize", func() error {
 		_, err := c.try(c.release, 0, "upgrade", "finalize")
 		return err
 	})
@@ -72,7 +72,7 @@ func TestBesideRelease(t *testing.T) {
 	c.changeEverywhere("finalized, with a snapshot")
 
 	before := c.listing(0)
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		m.Kill()
 	}
 	c.install(c.current, 0, 1, 2)
@@ -91,17 +91,17 @@ func TestArchiveOfRelease(t *testing.T) {
 	}
 	c.ctl(c.release, 0, "snapshot", "save", archive, "--passphrase-file", passphrase)
 	before := c.listing(0)
-	for _, m := range c.members {
+	for _, m := range c.Members {
 		m.Kill()
 	}
 
-	c.rootd = c.current.rootd
-	m := c.machine("restored")
-	c.members = []*procs.Member{m}
+	c.Rootd = c.current.rootd
+	m := c.Machine("restored")
+	c.Members = []*procs.Member{m}
 	c.ctl(c.current, 0, "snapshot", "verify", archive)
 	c.ctl(c.current, 0, "init", "--from", archive, "--passphrase-file", passphrase, "--yes",
 		"--name", "restored", "--endpoint", m.UDP.String(), "--address", m.Cluster.String())
-	c.start(m)
+	c.Start(m)
 	c.wantListing("the restored cluster", 0, before)
 	c.changeEverywhere("restored")
 }
@@ -112,16 +112,16 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 	release := releasePrograms(t)
 	cluster := newRealCluster(t, 0, 30*time.Minute)
 	c := &mixedCluster{
-		operator: &operator{realCluster: cluster, ctx: cluster.ctx, dir: t.TempDir()},
+		operator: &operator{realCluster: cluster, ctx: cluster.Ctx, dir: t.TempDir()},
 		release:  programs{"the release", filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")},
-		current:  programs{"this version", cluster.rootd, cluster.rootctl},
+		current:  programs{"this version", cluster.Rootd, cluster.rootctl},
 	}
 	for range 3 {
 		c.add(c.release)
 	}
-	c.voters(3)
+	c.WaitVoters(3)
 	for i := range c.twins {
-		n, err := c.admin(0).CreateNetwork(c.ctx, &admin.Change{})
+		n, err := c.Admin(0).CreateNetwork(c.ctx, &admin.Change{})
 		if err != nil {
 			t.Fatalf("create network %d: %v", i+1, err)
 		}
@@ -135,22 +135,22 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 // add starts a further member.
 func (c *mixedCluster) add(p programs) {
 	c.Helper()
-	c.rootd, c.rootctl = p.rootd, p.rootctl
-	m := c.machine(fmt.Sprint("m", len(c.members)+1))
-	if len(c.members) > 0 {
-		if out, err := c.join(m, c.token()); err != nil {
+	c.Rootd, c.rootctl = p.rootd, p.rootctl
+	m := c.Machine(fmt.Sprint("m", len(c.Members)+1))
+	if len(c.Members) > 0 {
+		if out, err := c.join(m, c.Token(0)); err != nil {
 			c.Fatalf("join with %s: %v\n%s", p.version, err, out)
 		}
 	}
-	c.start(m)
-	c.members = append(c.members, m)
+	c.Start(m)
+	c.Members = append(c.Members, m)
 }
 
 // install restarts members with a version, one after the other. Members that are dead start together, because they need a quorum.
 func (c *mixedCluster) install(p programs, members ...int) {
 	c.Helper()
 	for _, i := range members {
-		m := c.members[i]
+		m := c.Members[i]
 		wasRunning := m.Running()
 		if wasRunning {
 			if err := m.Stop(time.Minute); err != nil {
@@ -158,7 +158,7 @@ func (c *mixedCluster) install(p programs, members ...int) {
 			}
 		}
 		if m.Binary = p.rootd; wasRunning {
-			c.start(m)
+			c.Start(m)
 		} else if err := m.Start(); err != nil {
 			c.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func (c *mixedCluster) install(p programs, members ...int) {
 
 func (c *mixedCluster) try(p programs, member int, args ...string) (string, error) {
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(c.ctx, p.rootctl, append(args, "--data-dir", c.members[member].DataDir)...)
+	cmd := exec.CommandContext(c.ctx, p.rootctl, append(args, "--data-dir", c.Members[member].DataDir)...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -191,7 +191,7 @@ func (c *mixedCluster) ctl(p programs, member int, args ...string) string {
 func (c *mixedCluster) changeEverywhere(when string) {
 	c.Helper()
 	c.Log(when)
-	for i := range c.members {
+	for i := range c.Members {
 		c.changeWithRootctl(c.release, i)
 		c.changeWithRootctl(c.current, i)
 		c.changeAsFrontEnd(i)
@@ -199,7 +199,7 @@ func (c *mixedCluster) changeEverywhere(when string) {
 		c.sameState(fmt.Sprintf("%s: after changes through m%d", when, i+1))
 	}
 	want := c.listing(0)
-	for i := range c.members[1:] {
+	for i := range c.Members[1:] {
 		c.wantListing(when, i+1, want)
 	}
 }
@@ -252,7 +252,7 @@ func (c *mixedCluster) changeAsFrontEnd(member int) {
 // postAsFrontEnd sets a field of a network or of its device. The request has an idempotency key.
 func (c *mixedCluster) postAsFrontEnd(member int, object, field string) {
 	c.Helper()
-	m := c.members[member]
+	m := c.Members[member]
 	token, err := os.ReadFile(filepath.Join(m.DataDir, "authtoken.secret"))
 	if err != nil {
 		c.Fatal(err)
@@ -285,11 +285,11 @@ func (c *mixedCluster) changeManyDevices(member int) {
 		settings := admin.DeviceSettings{Name: fmt.Sprint("d", c.serial, "-", uint64(i))}
 		all.Devices = append(all.Devices, admin.DeviceChange{Address: 0x8d00000000 + i, Set: []string{"name"}, DeviceSettings: settings})
 	}
-	if changed, err := c.admin(member).ChangeDevices(c.ctx, all); err != nil || len(changed) != len(all.Devices) {
+	if changed, err := c.Admin(member).ChangeDevices(c.ctx, all); err != nil || len(changed) != len(all.Devices) {
 		c.Fatalf("ChangeDevices at m%d = %d devices, %v; want %d", member+1, len(changed), err, len(all.Devices))
 	}
 	all.Devices = []admin.DeviceChange{{Address: 0x8e00000000, Forget: true}}
-	if _, err := c.admin(member).ChangeDevices(c.ctx, all); err == nil {
+	if _, err := c.Admin(member).ChangeDevices(c.ctx, all); err == nil {
 		c.Fatalf("ChangeDevices at m%d forgets an unknown device, want a refusal", member+1)
 	}
 }
@@ -303,9 +303,9 @@ func (c *mixedCluster) compact(p programs, member int) {
 	index := c.sameState("before the restore")
 	c.ctl(p, member, "snapshot", "save", archive, "--no-secrets")
 	c.ctl(p, member, "snapshot", "restore", archive, "--yes", "--force")
-	for i := range c.members {
-		a := c.admin(i)
-		c.eventually(fmt.Sprintf("m%d writes a snapshot", i+1), func() error {
+	for i := range c.Members {
+		a := c.Admin(i)
+		c.Eventually(fmt.Sprintf("m%d writes a snapshot", i+1), func() error {
 			s, err := a.Status(c.ctx)
 			if err == nil && s.Raft.SnapshotIndex <= index {
 				return fmt.Errorf("its snapshot has index %d, want more than %d", s.Raft.SnapshotIndex, index)
@@ -322,13 +322,13 @@ func (c *mixedCluster) compact(p programs, member int) {
 func (c *mixedCluster) sameState(when string) (index uint64) {
 	c.Helper()
 	var clients []*admin.Client
-	for i, m := range c.members {
+	for i, m := range c.Members {
 		if err := m.WaitReady(c.ctx); err != nil {
 			c.Fatalf("%s: %v", when, err)
 		}
-		clients = append(clients, c.admin(i))
+		clients = append(clients, c.Admin(i))
 	}
-	c.eventually(when+": all members reach the same index", func() error {
+	c.Eventually(when+": all members reach the same index", func() error {
 		hashes := map[uint64]string{}
 		for i, a := range clients {
 			head, state, err := a.Snapshot(c.ctx, true) // the member's own state, not the leader's
@@ -363,7 +363,7 @@ func (c *mixedCluster) listing(member int) (lines []string) {
 			c.Fatalf("list the state of m%d: %v", member+1, err)
 		}
 	}
-	a := c.admin(member)
+	a := c.Admin(member)
 	networks, err := a.Networks(c.ctx)
 	check(err)
 	twins := 0

@@ -18,7 +18,7 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 	}
 	t.Parallel()
 	c := newRealCluster(t, 0, 15*time.Minute)
-	h := &operator{realCluster: c, ctx: c.ctx}
+	h := &operator{realCluster: c, ctx: c.Ctx}
 	older, olderctl := h.variant(previous, "rootd"), h.variant(previous, "rootctl")
 	must := func(ctl string, code int, want string, args ...string) {
 		t.Helper()
@@ -31,29 +31,29 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 	at := func(m *procs.Member, args ...string) []string { return append(args, "--data-dir", m.DataDir) }
 
 	m1 := procs.MemberTest(t, older, "-name", "m1")
-	h.start(m1)
-	h.members = append(h.members, m1)
+	h.Start(m1)
+	h.Members = append(h.Members, m1)
 	before := filepath.Join(t.TempDir(), "before.rootd")
 	must(olderctl, 0, "verified", at(m1, "snapshot", "save", before, "--no-secrets")...)
 
-	m2 := h.machine("m2")
-	join, out := h.command(m2, h.token())
+	m2 := h.Machine("m2")
+	join, out := h.command(m2, h.Token(0))
 	join.Path = olderctl // a new member may be only one level ahead, so m2 joins with the older version and is upgraded before its start
 	if err := join.Run(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	h.start(m2)
-	h.members = append(h.members, m2)
-	h.table("m1", "m2")
+	h.Start(m2)
+	h.Members = append(h.Members, m2)
+	h.WaitNames("m1", "m2")
 	const refusal = "needs 3, the cluster uses 2: rootctl upgrade finalize"
 	must(h.rootctl, 1, refusal+", after the upgrade of member m1", at(m2, "network", "create", "home")...)
 
 	if err := m1.Stop(20 * time.Second); err != nil {
 		t.Fatal(err)
 	}
-	m1.Binary = h.rootd
-	h.start(m1)
-	h.eventually("all members support networks", func() error {
+	m1.Binary = h.Rootd
+	h.Start(m1)
+	h.Eventually("all members support networks", func() error {
 		return exec.CommandContext(h.ctx, h.rootctl, at(m2, "upgrade", "finalize")...).Run()
 	})
 	must(h.rootctl, 0, "created network", at(m2, "network", "create", "home")...)

@@ -38,8 +38,8 @@ func (h *operator) equal(when string) {
 		var seen []string
 		index := map[uint64]bool{}
 		contents := map[string]bool{}
-		for i := range h.members {
-			s, err := h.admin(i).Status(h.ctx)
+		for i := range h.Members {
+			s, err := h.Admin(i).Status(h.ctx)
 			if err != nil {
 				seen = append(seen, err.Error())
 				index[uint64(i)] = true // no agreement
@@ -68,12 +68,12 @@ func (h *operator) leads(name string) {
 	h.Helper()
 	end := time.Now().Add(30 * time.Second)
 	for {
-		all, err := h.admin(0).Members(h.ctx)
+		all, err := h.Admin(0).Members(h.ctx)
 		if err == nil && all.Leader == name {
 			return
 		}
 		if err == nil && all.Leader != "" {
-			_, err = h.admin(0).TransferLeadership(h.ctx, name)
+			_, err = h.Admin(0).TransferLeadership(h.ctx, name)
 		}
 		if time.Now().After(end) || !wait.For(h.ctx, 100*time.Millisecond) {
 			h.Fatalf("%s does not lead: %v", name, err)
@@ -86,7 +86,7 @@ func (h *operator) notes(n int) int {
 	h.Helper()
 	end := time.Now().Add(30 * time.Second)
 	for {
-		all, err := h.admin(0).Settings(h.ctx)
+		all, err := h.Admin(0).Settings(h.ctx)
 		for _, s := range all {
 			if s.Key == "last_note" {
 				if got, _ := strconv.Atoi(s.Value); got > n {
@@ -111,7 +111,7 @@ func (h *operator) grow() {
 	for _, id := range ids {
 		public = append(public, id.Identity)
 	}
-	if _, err := h.admin(1).ImportPeers(h.ctx, public); err != nil {
+	if _, err := h.Admin(1).ImportPeers(h.ctx, public); err != nil {
 		h.Fatal(err)
 	}
 }
@@ -129,8 +129,8 @@ func TestNextVersion(t *testing.T) {
 	fleet := h.fleet("60s")
 	h.waitHealthy(fleet)
 	h.grow()
-	h.builds(next, h.rootd)
-	at := func(i int, args ...string) []string { return append(args, "--data-dir", h.members[i].DataDir) }
+	h.builds(next, h.Rootd)
+	at := func(i int, args ...string) []string { return append(args, "--data-dir", h.Members[i].DataDir) }
 
 	h.must(0, "alice/m2: devel -> next", "upgrade", "--fleet", fleet, "--yes", "--canary", "m2", "--to", "next", "--save", "")
 	h.mixed(at, nextctl)
@@ -154,7 +154,7 @@ func TestNextVersion(t *testing.T) {
 func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 	h.Helper()
 	h.must(0, "next     6", at(0, "upgrade", "status")...)
-	for i := range h.members { // the old members lack the setting; the new one reports the level that it needs
+	for i := range h.Members { // the old members lack the setting; the new one reports the level that it needs
 		why := `there is no setting "last_note"`
 		if i == 1 {
 			why = "setting last_note needs 6, the cluster uses 5: rootctl upgrade finalize"
@@ -164,15 +164,15 @@ func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 		h.must(1, "no higher level is supported by", at(i, "upgrade", "finalize")...)
 	}
 	h.leads("m2")
-	if err := h.members[1].Process().WaitOutput(h.ctx, "a note entry needs 6, the cluster uses 5: rootctl upgrade finalize"); err != nil {
+	if err := h.Members[1].Process().WaitOutput(h.ctx, "a note entry needs 6, the cluster uses 5: rootctl upgrade finalize"); err != nil {
 		h.Error(err)
 	}
 	h.must(0, "", at(0, "config", "set", "keep_alive", "5h")...)
 	h.equal("the next version leads")
 
 	// The old version must read its log from disk, an archive of the new version, and a snapshot from the new leader.
-	h.members[2].Kill()
-	h.start(h.members[2])
+	h.Members[2].Kill()
+	h.Start(h.Members[2])
 	h.equal("an old member was killed")
 	archive := filepath.Join(h.dir, "mixed.rootd")
 	save := exec.CommandContext(h.ctx, nextctl, at(1, "snapshot", "save", archive, "--no-secrets")...)
@@ -181,13 +181,13 @@ func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 	}
 	h.must(0, "", "snapshot", "verify", archive)
 	h.must(0, "restored", at(1, "snapshot", "restore", archive, "--yes", "--force")...) // after that the leader's log begins with a snapshot
-	m := h.machine("m4")
-	if out, err := h.join(m, h.token()); err != nil {
+	m := h.Machine("m4")
+	if out, err := h.join(m, h.Token(0)); err != nil {
 		h.Fatalf("%v\n%s", err, out)
 	}
-	h.start(m)
-	h.members = append(h.members, m)
-	h.table("m1", "m2", "m3", "m4")
+	h.Start(m)
+	h.Members = append(h.Members, m)
+	h.WaitNames("m1", "m2", "m3", "m4")
 	h.equal("an old member has joined")
 	if err := m.Process().WaitOutput(h.ctx, "Installed remote snapshot"); err != nil {
 		h.Error(err)
@@ -198,8 +198,8 @@ func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 func (h *operator) compacted(index uint64) *procs.Member {
 	h.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && wait.For(h.ctx, 100*time.Millisecond); {
-		for i, m := range h.members {
-			if s, err := h.admin(i).Status(h.ctx); err == nil && s.Raft.SnapshotIndex > index {
+		for i, m := range h.Members {
+			if s, err := h.Admin(i).Status(h.ctx); err == nil && s.Raft.SnapshotIndex > index {
 				return m
 			}
 		}
@@ -223,7 +223,7 @@ func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 			h.Fatal(err)
 		}
 		newer := m.Binary
-		m.Binary = h.rootd
+		m.Binary = h.Rootd
 		if err := m.Start(); err != nil {
 			h.Fatal(err)
 		}
@@ -233,10 +233,10 @@ func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 		}
 		<-m.Process().Done()
 		m.Binary = newer
-		h.start(m)
+		h.Start(m)
 	}
-	refuses(h.members[2])
-	before, err := h.admin(0).Status(h.ctx)
+	refuses(h.Members[2])
+	before, err := h.Admin(0).Status(h.ctx)
 	if err != nil {
 		h.Fatal(err)
 	}
@@ -245,7 +245,7 @@ func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 	}
 	h.equal("restored")
 	refuses(h.compacted(before.Raft.AppliedIndex))
-	if out, err := h.join(h.machine("m5"), h.token()); err == nil || !strings.Contains(out.String(), "it supports feature level 5, the cluster uses 6") {
+	if out, err := h.join(h.Machine("m5"), h.Token(0)); err == nil || !strings.Contains(out.String(), "it supports feature level 5, the cluster uses 6") {
 		h.Errorf("an older machine joins: %v\n%s", err, out)
 	}
 	h.equal("in the end")

@@ -42,7 +42,7 @@ const requestScript = `n=$(mktemp -u "$0/ask.XXXXXXXX"); echo "$1 $2" > "$n.new"
 func (h *operator) fleet(patience string) string {
 	h.Helper()
 	var sockets []string
-	for _, m := range h.members {
+	for _, m := range h.Members {
 		sockets = append(sockets, strconv.Quote(m.Socket()))
 	}
 	text := fmt.Sprintf("[rollout]\nsettle = \"100ms\"\nmax_elections = 20 # the machine is busy\nmax_slower = \"2s\"\npatience = %q\n\n[[cluster]]\nname = \"alice\"\nadmin = [%s]\n", patience, strings.Join(sockets, ", "))
@@ -92,7 +92,7 @@ func (h *operator) serve(file string) error {
 	h.turns = append(h.turns, name)
 	h.mu.Unlock()
 	var member *procs.Member
-	for _, m := range h.members {
+	for _, m := range h.Members {
 		if m.Args[1] == name {
 			member = m
 		} else if err := h.up(m); err != nil {
@@ -157,8 +157,8 @@ func startOperator(t *testing.T, kills int) *operator {
 // operate starts to serve the commands of a fleet file, for a cluster of three.
 func (c *realCluster) operate() *operator {
 	c.Helper()
-	c.table("m1", "m2", "m3")
-	ctx, cancel := context.WithCancel(c.ctx)
+	c.WaitNames("m1", "m2", "m3")
+	ctx, cancel := context.WithCancel(c.Ctx)
 	h := &operator{realCluster: c, dir: c.TempDir(), ctx: ctx}
 	done := make(chan error)
 	go func() { done <- h.work() }()
@@ -236,7 +236,7 @@ func TestRollingRestart(t *testing.T) {
 	h.mu.Lock()
 	seen := fmt.Sprint(h.turns)
 	h.mu.Unlock()
-	for _, m := range h.members {
+	for _, m := range h.Members {
 		if !strings.Contains(seen, m.Args[1]) {
 			t.Errorf("%s was not restarted: %s", m.Args[1], seen)
 		}
@@ -250,7 +250,7 @@ func TestRollingRestart(t *testing.T) {
 // watch probes the members as a client does.
 func (h *operator) watch() (stop func() string) {
 	h.Helper()
-	s, err := h.admin(0).Status(h.ctx)
+	s, err := h.Admin(0).Status(h.ctx)
 	if err != nil {
 		h.Fatal(err)
 	}
@@ -258,7 +258,7 @@ func (h *operator) watch() (stop func() string) {
 	if err != nil {
 		h.Fatal(err)
 	}
-	return watch(h.T, root, h.members)
+	return watch(h.T, root, h.Members)
 }
 
 // stops checks that an upgrade stops at a member that does not come back, and that a rollback recovers it.
@@ -287,7 +287,7 @@ func (h *operator) stops(fleet string) {
 	if code, out := h.run(0, "upgrade", "--fleet", fleet, "--plan"); code != 1 || !strings.Contains(out, "\n! upgrade by ") {
 		h.Errorf("plan during an upgrade: exit code %d:\n%s", code, out)
 	}
-	if _, err := h.admin(0).RemoveMember(h.ctx, "m2", admin.RemoveOptions{}); err == nil || !strings.Contains(err.Error(), "upgrade by") {
+	if _, err := h.Admin(0).RemoveMember(h.ctx, "m2", admin.RemoveOptions{}); err == nil || !strings.Contains(err.Error(), "upgrade by") {
 		h.Errorf("member removal during an upgrade: %v", err)
 	}
 	h.mu.Lock()
@@ -303,7 +303,7 @@ func (h *operator) stops(fleet string) {
 	if turns != "[m2 m2]" {
 		h.Errorf("turns %s", turns)
 	}
-	_, out = h.run(0, "upgrade", "history", "--data-dir", h.members[0].DataDir)
+	_, out = h.run(0, "upgrade", "history", "--data-dir", h.Members[0].DataDir)
 	for _, want := range []string{"begin alice/m2 ", "stopped at alice/m2: ", "taken back alice/m2 ", "rollback is complete"} {
 		if !strings.Contains(out, want) {
 			h.Errorf("the history lacks %q:\n%s", want, out)

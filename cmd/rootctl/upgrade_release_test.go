@@ -41,32 +41,32 @@ func upgradeFromRelease(t *testing.T, withItsTool bool) {
 	t.Parallel()
 	const clients = 200
 	c := newRealCluster(t, 0, 30*time.Minute)
-	current := c.rootd
+	current := c.Rootd
 	thisTool := c.rootctl
-	c.rootd, c.rootctl = filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")
+	c.Rootd, c.rootctl = filepath.Join(release, "rootd"), filepath.Join(release, "rootctl")
 	for i := range byte(3) {
-		m := c.machine(fmt.Sprint("m", i+1))
+		m := c.Machine(fmt.Sprint("m", i+1))
 		m.UDP = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, i + 1, 1}), m.UDP.Port()) // clients tell members apart by IP address
 		if i > 0 {
-			if out, err := c.join(m, c.token()); err != nil {
+			if out, err := c.join(m, c.Token(0)); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 		}
-		c.start(m)
-		c.members = append(c.members, m)
+		c.Start(m)
+		c.Members = append(c.Members, m)
 	}
 	if !withItsTool {
 		c.rootctl = thisTool
 	}
 	h, d := c.operate(), &drains{c}
-	h.builds(current, c.rootd)
+	h.builds(current, c.Rootd)
 	fleet := h.fleet("3m")
-	c.voters(3)
+	c.WaitVoters(3)
 	d.succeeds("config", "set", "keep_alive", "5h")
 	rootswarm := filepath.Join(procs.Build(t, "../rootswarm"), "rootswarm")
 	who := []string{"-synthetic", "-clients", strconv.Itoa(clients)}
 	ids := filepath.Join(h.dir, "identities")
-	list, err := exec.CommandContext(c.ctx, rootswarm, append(who, "-list")...).Output()
+	list, err := exec.CommandContext(c.Ctx, rootswarm, append(who, "-list")...).Output()
 	if err := errors.Join(err, os.WriteFile(ids, list, 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -76,14 +76,14 @@ func upgradeFromRelease(t *testing.T, withItsTool bool) {
 		"-mix", "1.14=3,1.10.6=1", // older clients keep sending to a drained member
 		"-relay", "-frame-every", "200ms", "-max-loss", "0", "-min-online", "1",
 	)})
-	if err := swarm.WaitOutput(c.ctx, " 10s "); err != nil { // the warm-up is over, and frames count
+	if err := swarm.WaitOutput(c.Ctx, " 10s "); err != nil { // the warm-up is over, and frames count
 		t.Fatal(err)
 	}
 	h.waitHealthy(fleet)
 	kept := func(when string) {
 		t.Helper()
 		t.Logf("%s: clients %v", when, d.until(when, func(n map[string]int) bool { return total(n) == clients }))
-		for _, m := range c.members {
+		for _, m := range c.Members {
 			h.must(0, "5h", "config", "get", "keep_alive", "--data-dir", m.DataDir)
 		}
 		h.equal(when)

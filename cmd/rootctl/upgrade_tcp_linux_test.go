@@ -34,7 +34,7 @@ func TestTurnsKeepTCPClients(t *testing.T) {
 	c.must(0, "", "init", "--name", "m1", "--identity", dir+"/a/identity.secret", "--planet", dir+"/planet", "--key", dir+"/key")
 	c.grow(1)
 
-	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(c.Ctx, time.Minute)
 	defer cancel()
 	stream, err := new(net.Dialer).DialContext(ctx, "tcp", m.TCP)
 	if err != nil {

@@ -77,7 +77,7 @@ func startAuthority(t *testing.T, challenges uint16, seconds int) *authority {
 
 // servedCertificate returns the serial number of the certificate by ACME that all members serve, or "".
 func (s *site) servedCertificate() (serial string) {
-	for _, m := range s.members {
+	for _, m := range s.Members {
 		c, err := tls.Dial("tcp", m.TCP, &tls.Config{ServerName: siteName, InsecureSkipVerify: true}) //nolint:gosec // the root of Pebble is random
 		if err != nil {
 			return ""
@@ -95,7 +95,7 @@ func TestCertificateByACME(t *testing.T) {
 	testenv.Program(t, "pebble")
 	t.Parallel()
 	s := newSite(t, 3)
-	follower := s.members[(s.leader(0, "")+1)%3]
+	follower := s.Members[(s.leader(0, "")+1)%3]
 	a := startAuthority(t, netip.MustParseAddrPort(follower.TCP).Port(), 24)
 	s.refuses("needs a domain name", "pages", "set", "203.0.113.1", "--acme-directory", a.directory)
 	s.says("by ACME, until", "pages", "set", siteName, "--acme-directory", a.directory, "--acme-root", a.root)

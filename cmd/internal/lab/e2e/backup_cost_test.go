@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -43,11 +44,11 @@ func TestBackupCost(t *testing.T) {
 }
 
 func (b binaries) measureBackups(t *testing.T, peers, devices int) {
-	f, m, store, dir := &fleet{T: t, binary: b.rootd()}, procs.MemberTest(t, b.rootd(), "-name", "m1"), newBucket(t), t.TempDir()
+	f, m, store, dir := &fleet{rig.New(t, b.rootd())}, procs.MemberTest(t, b.rootd(), "-name", "m1"), newBucket(t), t.TempDir()
 	used := &meter{next: store.next}
 	store.next = used
 	populate(t, m, peers)
-	f.members = append(f.members, m)
+	f.Members = append(f.Members, m)
 	f.start(0)
 	if err := m.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
@@ -69,7 +70,7 @@ func (b binaries) measureBackups(t *testing.T, peers, devices int) {
 		<-time.After(time.Second)
 		busy = f.cpu()[0] - before
 	}
-	c := f.admin(0)
+	c := f.Admin(0)
 	measure := func(what string, work func()) {
 		cpu, requests, bytes, began := f.cpu()[0], used.requests.Load(), used.bytes.Load(), time.Now()
 		work()

@@ -26,6 +26,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 )
 
 // An age key pair for tests only.
@@ -196,7 +197,8 @@ func TestBackupsToS3(t *testing.T) {
 		"-backup-every", "1s", "-backup-max-age", "5s", "-backup-keep-last", "3", "-backup-keep-hourly", "0", "-backup-keep-daily", "0", "-backup-keep-weekly", "0", "-backup-keep-monthly", "0")
 	populate(t, m, 250_000)
 	startAndWait(t, m)
-	f := &fleet{T: t, binary: b.rootd(), members: []*procs.Member{m}}
+	f := &fleet{rig.New(t, b.rootd())}
+	f.Members = append(f.Members, m)
 
 	eventually(t, "backups are made", func() bool { return gauge(t, m, "rootd_backups_total") >= 5 })
 	eventually(t, "old ones are removed", func() bool { return len(b.stored(t, store, where)) == 3 })
@@ -247,7 +249,7 @@ func TestBackupsToS3(t *testing.T) {
 	n.DataDir = filepath.Join(t.TempDir(), "new")
 	b.ctl(t, n, "snapshot", "verify", archive, "--archive-key", key)
 	b.ctl(t, n, "init", "--from", archive, "--archive-key", key, "--name", "r1", "--endpoint", n.UDP.String(), "--address", n.Cluster.String(), "--yes")
-	f.members = append(f.members, n)
+	f.Members = append(f.Members, n)
 	f.start(1)
 	if err := n.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ const recipient = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8
 func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error) {
 	f.Helper()
 	var m snapshot.Meta
-	head, r, err := f.admin(member).Snapshot(deadline(f.T), stale)
+	head, r, err := f.Admin(member).Snapshot(deadline(f.T), stale)
 	if err != nil {
 		return m, nil, err
 	}
@@ -46,16 +46,16 @@ func (f *fleet) state(member int, stale bool) (snapshot.Meta, *fsm.State, error)
 
 // archived checks that every member returns the leader's state, or its own state if a stale one is allowed.
 func (f *fleet) archived(*vl1.World, *device) {
-	leader := f.members[f.leader(0, "")]
-	for i := range f.members {
+	leader := f.Members[f.leader(0, "")]
+	for i := range f.Members {
 		m, st, err := f.state(i, false)
 		if err != nil {
 			f.Fatalf("member %d: %v", i+1, err)
 		}
-		if f.members[i] == leader && m.Member != fmt.Sprint("m", i+1) || m.Stale || len(st.Members) != 3 || m.Counts.Members != 3 || st.Peers != m.Counts.Peers {
+		if f.Members[i] == leader && m.Member != fmt.Sprint("m", i+1) || m.Stale || len(st.Members) != 3 || m.Counts.Members != 3 || st.Peers != m.Counts.Peers {
 			f.Errorf("through member %d: %+v", i+1, m)
 		}
-		if m, _, err = f.state(i, true); err != nil || m.Member != fmt.Sprint("m", i+1) || m.Stale != (f.members[i] != leader) {
+		if m, _, err = f.state(i, true); err != nil || m.Member != fmt.Sprint("m", i+1) || m.Stale != (f.Members[i] != leader) {
 			f.Errorf("of member %d: %+v, %v", i+1, m, err)
 		}
 	}

@@ -23,10 +23,10 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	leader := f.leader(0, "")
 	victim := (leader + 1) % 3
 	ann := f.operator(leader, leader, "ann", false)
-	if _, err := f.admin(leader).RotateCA(ctx, admin.RotateOptions{Begin: true}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "less than a day ago") {
+	if _, err := f.Admin(leader).RotateCA(ctx, admin.RotateOptions{Begin: true}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "less than a day ago") {
 		f.Errorf("rotation of a new CA was not refused as expected: %v", err)
 	}
-	before, err := f.admin(victim).CAStatus(ctx)
+	before, err := f.Admin(victim).CAStatus(ctx)
 	if err != nil || len(before.CAs) != 1 || before.Step != admin.CAStepNone || len(before.Members) != 3 {
 		f.Fatalf("%+v, %v", before, err)
 	}
@@ -37,7 +37,7 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	for range 4 {
 		var st *admin.CAStatus
 		eventually(f.T, "a step of the rotation", func() bool { // members wait briefly before they redial one that refused a connection
-			if st, err = f.admin(leader).RotateCA(ctx, o); err != nil {
+			if st, err = f.Admin(leader).RotateCA(ctx, o); err != nil {
 				f.Log(err)
 			}
 			return err == nil
@@ -47,22 +47,22 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 			break
 		}
 		o = admin.RotateOptions{}
-		f.members[victim].Kill()
-		if _, err := f.admin(leader).RotateCA(ctx, o); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), f.name(victim)) {
+		f.Members[victim].Kill()
+		if _, err := f.Admin(leader).RotateCA(ctx, o); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), f.name(victim)) {
 			f.Errorf("step with a member down was not refused as expected: %v", err)
 		}
 		f.start(victim)
-		if err := f.members[victim].WaitReady(ctx); err != nil {
+		if err := f.Members[victim].WaitReady(ctx); err != nil {
 			f.Fatal(err)
 		}
 		d := f.device(17+len(steps), planet, victim) // the log still replicates new peers
 		d.hello(f.T)
-		waitKnown(f.T, f.members[leader], d.id.Address)
+		waitKnown(f.T, f.Members[leader], d.id.Address)
 	}
 	if got, want := strings.Join(steps, " "), "renew forget "; got != want {
 		f.Errorf("steps %q, want %q", got, want)
 	}
-	st, err := f.admin(victim).CAStatus(ctx)
+	st, err := f.Admin(victim).CAStatus(ctx)
 	if err != nil || len(st.CAs) != 1 || st.CAs[0].Fingerprint == old || st.Step != admin.CAStepNone {
 		f.Fatalf("%+v, %v", st, err)
 	}
@@ -71,18 +71,18 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 		if m.Certificate != now || len(m.Trusts) != 1 || m.Trusts[0] != now || m.Signs != now {
 			f.Errorf("%+v", m)
 		}
-		dir, err := datadir.Read(f.members[i].DataDir)
+		dir, err := datadir.Read(f.Members[i].DataDir)
 		if err != nil {
 			f.Fatal(err)
 		}
 		if dir.Authority.Fingerprint().String() != now || dir.Keys.Credential.Self().CA.String() != now || len(dir.Keys.Bundle.Fingerprints()) != 1 {
 			f.Errorf("on the disk of %s: %v, %v", m.Name, dir.Authority, dir.Keys.Credential)
 		}
-		if _, err := os.Stat(filepath.Join(f.members[i].DataDir, datadir.FileCANext)); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(filepath.Join(f.Members[i].DataDir, datadir.FileCANext)); !errors.Is(err, os.ErrNotExist) {
 			f.Errorf("%s still has the file of the next CA key: %v", m.Name, err)
 		}
 	}
-	if st, err := f.admin(victim).RotateCA(ctx, admin.RotateOptions{}); err != nil || st.Step != admin.CAStepNone || st.CAs[0].Fingerprint != now {
+	if st, err := f.Admin(victim).RotateCA(ctx, admin.RotateOptions{}); err != nil || st.Step != admin.CAStepNone || st.CAs[0].Fingerprint != now {
 		f.Errorf("rotation repeated after it had finished: %+v, %v", st, err)
 	}
 	// Certificates of the old CA are rejected, and new certificates are accepted.
@@ -92,12 +92,12 @@ func (f *fleet) rotated(planet *vl1.World, _ *device) {
 	}
 	again := f.operator(leader, victim, "ann", false)
 	eventually(f.T, "a new operator is accepted", func() bool { _, err := again.Status(ctx); return err == nil })
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 
 	// With all members up, no step fails, although members close connections that were made with certificates of the old CA.
 	for range 20 {
 		for o := (admin.RotateOptions{Begin: true, Force: true}); ; o = (admin.RotateOptions{}) {
-			st, err := f.admin(leader).RotateCA(ctx, o)
+			st, err := f.Admin(leader).RotateCA(ctx, o)
 			if err != nil {
 				f.Fatal(err)
 			}
@@ -117,10 +117,10 @@ func TestExpiredCertificates(t *testing.T) {
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd")}
 	f := newFleet(t, b.rootd())
-	f.grow()
-	f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	for i, m := range f.members {
+	f.Grow()
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	for i, m := range f.Members {
 		m.Kill()
 		dir, err := datadir.Open(m.DataDir)
 		if err != nil {
@@ -139,18 +139,18 @@ func TestExpiredCertificates(t *testing.T) {
 	f.start(1)
 	f.start(2)
 	eventually(t, "status names the problem", func() bool {
-		st, err := f.admin(1).Status(t.Context())
+		st, err := f.Admin(1).Status(t.Context())
 		return err == nil && slices.ContainsFunc(st.Problems, func(s string) bool {
 			return strings.Contains(s, "certificate expired") && strings.Contains(s, datadir.FileCAKey)
 		})
 	})
 	f.start(0)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	if _, err := f.admin(1).CreateToken(deadline(t), admin.TokenRequest{Note: "m4"}); err != nil {
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	if _, err := f.Admin(1).CreateToken(deadline(t), admin.TokenRequest{Note: "m4"}); err != nil {
 		t.Error(err)
 	}
 	eventually(t, "status names no problem with certificates", func() bool {
-		st, err := f.admin(1).Status(t.Context())
+		st, err := f.Admin(1).Status(t.Context())
 		return err == nil && !slices.ContainsFunc(st.Problems, func(s string) bool { return strings.Contains(s, "certificate") })
 	})
 }

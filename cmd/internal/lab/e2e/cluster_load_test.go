@@ -107,7 +107,7 @@ func (c *caller) listen() {
 func (f *fleet) drops() map[int]map[string]float64 {
 	f.Helper()
 	all := map[int]map[string]float64{}
-	for i, m := range f.members {
+	for i, m := range f.Members {
 		if !m.Running() {
 			continue
 		}
@@ -136,24 +136,24 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	}
 	b := binaries{procs.Build(t, "../../../rootd")}
 	f := newFleet(t, b.rootd())
-	f.grow()
-	f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	planet := readPlanet(t, f.members[0])
-	ids := devices(t, 1000, planet, f.members[0].UDP)
+	f.Grow()
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	planet := readPlanet(t, f.Members[0])
+	ids := devices(t, 1000, planet, f.Members[0].UDP)
 	known := make([]vl1.Identity, len(ids))
 	for i, d := range ids {
 		known[i] = d.id.Identity
 	}
-	if _, err := f.admin(0).ImportPeers(deadline(t), known); err != nil {
+	if _, err := f.Admin(0).ImportPeers(deadline(t), known); err != nil {
 		t.Fatal(err)
 	}
 	n := int(float64(*loadHellos) * callEvery.Seconds())
 	all := make([]*caller, n)
 	for i := range all {
-		c := &caller{device: ids[i%len(ids)], member: i % len(ids) % len(f.members), open: map[uint64]time.Time{}}
+		c := &caller{device: ids[i%len(ids)], member: i % len(ids) % len(f.Members), open: map[uint64]time.Time{}}
 		var err error
-		at := f.members[c.member].UDP
+		at := f.Members[c.member].UDP
 		if c.conn, err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(netip.AddrPortFrom(at.Addr(), at.Port()))); err != nil {
 			t.Fatal(err)
 		}
@@ -217,7 +217,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	was := f.drops()
 	other := (old + 1) % 3
 	began, before := time.Now(), sent.Load()
-	f.members[old].Kill()
+	f.Members[old].Kill()
 	f.leader(other, f.name(old))
 	elected := time.Since(began)
 	sleep(10*time.Second - elected)

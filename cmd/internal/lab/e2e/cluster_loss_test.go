@@ -19,14 +19,14 @@ import (
 // device returns the nth pre-generated client, connected to a member.
 func (f *fleet) device(n int, planet *vl1.World, member int) *device {
 	f.Helper()
-	return devices(f.T, n+1, planet, f.members[member].UDP)[n]
+	return devices(f.T, n+1, planet, f.Members[member].UDP)[n]
 }
 
 // leader waits until a member reports a leader other than old, and returns the leader's index in the fleet.
 func (f *fleet) leader(at int, old string) (place int) {
 	f.Helper()
 	eventually(f.T, "there is a leader", func() bool {
-		all, err := f.admin(at).Members(f.Context())
+		all, err := f.Admin(at).Members(f.Context())
 		if err != nil || all.Leader == "" || all.Leader == old {
 			return false
 		}
@@ -95,7 +95,7 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 	ctx, cancel := context.WithCancel(f.Context())
 	sums := make(chan talk)
 	var others []int
-	for i := range f.members {
+	for i := range f.Members {
 		if i == old {
 			continue
 		}
@@ -109,17 +109,17 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 		}
 	}
 	began := time.Now()
-	f.members[old].Kill()
+	f.Members[old].Kill()
 	now := f.leader(others[0], f.name(old))
 	elected := time.Since(began)
 	// The log still works: a new peer of one member reaches the other.
 	d := f.device(12, planet, others[0])
 	d.hello(f.T)
-	waitKnown(f.T, f.members[others[1]], d.id.Address)
+	waitKnown(f.T, f.Members[others[1]], d.id.Address)
 	logged := time.Since(began)
 	f.waitStatus(others[0], f.name(old), admin.StatusDown)
 	lost := time.Since(began)
-	if err := f.members[now].Process().WaitOutput(deadline(f.T), "member is lost"); err != nil {
+	if err := f.Members[now].Process().WaitOutput(deadline(f.T), "member is lost"); err != nil {
 		f.Errorf("the others did not find out that the leader had died: %v", err)
 	}
 	cancel()
@@ -134,14 +134,14 @@ func (f *fleet) leaderKilled(planet *vl1.World, known *device) {
 		f.Errorf("of %d requests %d were lost", all.asked, all.lost)
 	}
 	f.start(old)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }
 
-func (f *fleet) name(i int) string { return f.members[i].Args[1] }
+func (f *fleet) name(i int) string { return f.Members[i].Args[1] }
 
 func (f *fleet) start(i int) {
 	f.Helper()
-	if err := f.members[i].Start(); err != nil {
+	if err := f.Members[i].Start(); err != nil {
 		f.Fatal(err)
 	}
 }
@@ -149,13 +149,13 @@ func (f *fleet) start(i int) {
 // noQuorum: the last member serves from its last state and accepts new peers. When the others return, they get those peers from the log.
 func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 	const alone = 2
-	f.members[0].Kill()
-	f.members[1].Kill()
+	f.Members[0].Kill()
+	f.Members[1].Kill()
 	eventually(f.T, "the status reports no leader", func() bool {
-		s, err := f.admin(alone).Status(f.Context())
+		s, err := f.Admin(alone).Status(f.Context())
 		return err == nil && s.Raft.Leader == "" && strings.Contains(strings.Join(s.Problems, " "), "no leader")
 	})
-	_, err := f.admin(alone).RemoveMember(f.Context(), "m1", admin.RemoveOptions{Force: true})
+	_, err := f.Admin(alone).RemoveMember(f.Context(), "m1", admin.RemoveOptions{Force: true})
 	if e, ok := errors.AsType[*admin.Error](err); !ok || !strings.Contains(e.Why, "no quorum") || !strings.Contains(e.Hint, "rootctl recover") {
 		f.Errorf("forced removal without a quorum: %v", err)
 	}
@@ -187,10 +187,10 @@ func (f *fleet) noQuorum(planet *vl1.World, known *device) {
 	})
 	f.start(0)
 	f.start(1)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	for i := range f.members {
-		waitKnown(f.T, f.members[i], a.id.Address)
-		waitKnown(f.T, f.members[i], b.id.Address)
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	for i := range f.Members {
+		waitKnown(f.T, f.Members[i], a.id.Address)
+		waitKnown(f.T, f.Members[i], b.id.Address)
 	}
 }
 
@@ -199,28 +199,28 @@ func (f *fleet) removed(*vl1.World, *device) {
 	out := (f.leader(0, "") + 1) % 3
 	in := (out + 1) % 3
 	ctx := deadline(f.T)
-	if _, err := f.admin(in).RemoveMember(ctx, f.name(out), admin.RemoveOptions{}); err == nil {
+	if _, err := f.Admin(in).RemoveMember(ctx, f.name(out), admin.RemoveOptions{}); err == nil {
 		f.Error("removed without force, although it is alive")
 	}
-	if err := f.members[out].Stop(grace); err != nil {
+	if err := f.Members[out].Stop(grace); err != nil {
 		f.Fatal(err)
 	}
 	f.waitStatus(in, f.name(out), admin.StatusDown)
-	if _, err := f.admin(in).RemoveMember(ctx, f.name(out), admin.RemoveOptions{}); err != nil {
+	if _, err := f.Admin(in).RemoveMember(ctx, f.name(out), admin.RemoveOptions{}); err != nil {
 		f.Fatal(err)
 	}
-	if r, err := f.admin(in).RemoveMember(ctx, f.name(in), admin.RemoveOptions{DryRun: true}); err != nil || r.VotersNeeded != 1 {
+	if r, err := f.Admin(in).RemoveMember(ctx, f.name(in), admin.RemoveOptions{DryRun: true}); err != nil || r.VotersNeeded != 1 {
 		f.Errorf("a quorum still counts the member that was removed: %+v, %v", r, err)
 	}
 
 	f.start(out)
-	p := f.members[out].Process()
+	p := f.Members[out].Process()
 	code, err := p.Wait(ctx)
 	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: this member cannot rejoin") {
 		f.Errorf("exit code %d, %v; output:\n%s", code, err, output)
 	}
 
-	dir, err := datadir.Read(f.members[out].DataDir)
+	dir, err := datadir.Read(f.Members[out].DataDir)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -241,7 +241,7 @@ func (f *fleet) removed(*vl1.World, *device) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	for i, m := range f.members {
+	for i, m := range f.Members {
 		if i == out {
 			continue
 		}
@@ -256,11 +256,11 @@ func (f *fleet) removed(*vl1.World, *device) {
 		}
 	}
 	// The two remaining members still work as a cluster.
-	d := f.device(15, readPlanet(f.T, f.members[in]), in)
+	d := f.device(15, readPlanet(f.T, f.Members[in]), in)
 	d.hello(f.T)
-	for i := range f.members {
+	for i := range f.Members {
 		if i != out {
-			waitKnown(f.T, f.members[i], d.id.Address)
+			waitKnown(f.T, f.Members[i], d.id.Address)
 		}
 	}
 }

@@ -20,9 +20,9 @@ func threeMembers(t *testing.T) *fleet {
 	t.Helper()
 	b := binaries{procs.Build(t, "../../../rootd")}
 	f := newFleet(t, b.rootd())
-	f.grow()
-	f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.Grow()
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	return f
 }
 
@@ -30,7 +30,7 @@ func threeMembers(t *testing.T) *fleet {
 func (f *fleet) move(i int) {
 	f.Helper()
 	host := netip.MustParseAddr("127.0.0.1")
-	for _, at := range []*netip.AddrPort{&f.members[i].Cluster, &f.members[i].UDP} {
+	for _, at := range []*netip.AddrPort{&f.Members[i].Cluster, &f.Members[i].UDP} {
 		var err error
 		if *at, err = procs.FreePort(host); err != nil {
 			f.Fatal(err)
@@ -43,9 +43,9 @@ func (f *fleet) waitAddresses(via int) time.Duration {
 	f.Helper()
 	began := time.Now()
 	eventually(f.T, "the log has the new addresses", func() bool {
-		all, err := f.admin(via).Members(f.Context())
+		all, err := f.Admin(via).Members(f.Context())
 		return err == nil && all.Leader != "" && !slices.ContainsFunc(all.Members, func(o admin.Member) bool {
-			m := f.members[o.ID-1]
+			m := f.Members[o.ID-1]
 			return o.Status != admin.StatusUp || o.Address != m.Cluster.String() || !slices.Contains(o.Published, m.UDP)
 		})
 	})
@@ -54,7 +54,7 @@ func (f *fleet) waitAddresses(via int) time.Duration {
 
 // problems returns the problems in the status of a member.
 func (f *fleet) problems(i int) string {
-	s, err := f.admin(i).Status(f.Context())
+	s, err := f.Admin(i).Status(f.Context())
 	if err != nil {
 		return err.Error()
 	}
@@ -77,7 +77,7 @@ func (f *fleet) waitHealthy(i int) {
 func (f *fleet) stop(members ...int) {
 	f.Helper()
 	for _, i := range members {
-		if err := f.members[i].Stop(grace); err != nil {
+		if err := f.Members[i].Stop(grace); err != nil {
 			f.Fatal(err)
 		}
 	}
@@ -93,10 +93,10 @@ func TestNewAddresses(t *testing.T) {
 	f := threeMembers(t)
 	f.stop(2)
 	f.move(2)
-	f.members[2].Args = append(f.members[2].Args, "-name", "third")
+	f.Members[2].Args = append(f.Members[2].Args, "-name", "third")
 	f.start(2)
 	t.Logf("one moved: %v", f.waitAddresses(0))
-	f.waitMembers("m1 up voter", "m2 up voter", "third up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "third up voter")
 
 	f.stop(0, 1)
 	f.move(0)
@@ -106,14 +106,14 @@ func TestNewAddresses(t *testing.T) {
 	t.Logf("two moved: %v", f.waitAddresses(0))
 
 	f.stop(0, 1, 2)
-	for i := range f.members {
+	for i := range f.Members {
 		f.move(i)
 		f.start(i)
 	}
 	eventually(t, "the status names the flag to set", func() bool { return strings.Contains(f.problems(0), "-cluster-peers HOST:PORT") })
 	for _, i := range []int{1, 2} {
-		f.members[i].Kill()
-		f.members[i].Args = append(f.members[i].Args, "-cluster-peers", f.members[0].Cluster.String())
+		f.Members[i].Kill()
+		f.Members[i].Args = append(f.Members[i].Args, "-cluster-peers", f.Members[0].Cluster.String())
 		f.start(i)
 	}
 	t.Logf("all moved: %v", f.waitAddresses(0))
@@ -159,51 +159,51 @@ func TestOldCopy(t *testing.T) {
 	f := threeMembers(t)
 	saved := filepath.Join(t.TempDir(), "saved")
 	f.stop(1)
-	copyDir(t, f.members[1].DataDir, saved)
+	copyDir(t, f.Members[1].DataDir, saved)
 	f.start(1)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	if _, err := f.admin(0).TransferLeadership(deadline(t), "m1"); err != nil {
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	if _, err := f.Admin(0).TransferLeadership(deadline(t), "m1"); err != nil {
 		t.Fatal(err)
 	}
-	f.members[2].Kill() // it misses the setting
+	f.Members[2].Kill() // it misses the setting
 	set := func() error {
-		_, err := f.admin(0).SetSetting(deadline(t), "keep_alive", "5h0m0s")
+		_, err := f.Admin(0).SetSetting(deadline(t), "keep_alive", "5h0m0s")
 		return err
 	}
 	if err := set(); err != nil {
 		t.Fatal(err)
 	}
 	f.stop(1)
-	copyDir(t, saved, f.members[1].DataDir)
+	copyDir(t, saved, f.Members[1].DataDir)
 	f.start(1)
 	for i := range 2 {
 		eventually(t, "the status reports the old copy and the fix", func() bool {
 			return strings.Contains(f.problems(i), "old copy") && strings.Contains(f.problems(i), "rootctl member readmit m2")
 		})
 	}
-	if status(t, f.members[1]).Ready {
+	if status(t, f.Members[1]).Ready {
 		t.Error("the old copy serves clients")
 	}
 
-	f.members[0].Kill() // the only member that has the setting
+	f.Members[0].Kill() // the only member that has the setting
 	f.start(2)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second) // several elections
 	defer cancel()
 	for tick := time.NewTicker(200 * time.Millisecond); ctx.Err() == nil; <-tick.C {
-		if all, err := f.admin(2).Members(ctx); err == nil && all.Leader != "" {
+		if all, err := f.Admin(2).Members(ctx); err == nil && all.Leader != "" {
 			t.Fatalf("%s was elected with the vote of an old copy", all.Leader)
 		}
 	}
 
 	f.start(0)
 	eventually(t, "it is readmitted", func() bool {
-		_, err := f.admin(0).ReadmitMember(deadline(t), "m2")
+		_, err := f.Admin(0).ReadmitMember(deadline(t), "m2")
 		return err == nil
 	})
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	for i := range f.members {
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	for i := range f.Members {
 		f.waitHealthy(i)
-		all, err := f.admin(i).Settings(deadline(t))
+		all, err := f.Admin(i).Settings(deadline(t))
 		if err != nil || !slices.ContainsFunc(all, func(s admin.Setting) bool { return s.Key == "keep_alive" && s.Value == "5h0m0s" }) {
 			t.Errorf("member %d has lost the setting: %v", i+1, err)
 		}
@@ -218,30 +218,30 @@ func TestTwoMachinesWithOneDirectory(t *testing.T) {
 	}
 	t.Parallel()
 	f := threeMembers(t)
-	twin := procs.MemberTest(t, f.binary, "-name", "m3")
+	twin := procs.MemberTest(t, f.Rootd, "-name", "m3")
 	f.stop(2)
-	copyDir(t, f.members[2].DataDir, twin.DataDir)
+	copyDir(t, f.Members[2].DataDir, twin.DataDir)
 	f.start(2)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	if err := twin.Start(); err != nil {
 		t.Fatal(err)
 	}
-	f.members = append(f.members, twin)
+	f.Members = append(f.Members, twin)
 	for i, want := range []string{"stop one of them", "stop one of them", "stop it", "this one does not vote"} {
 		eventually(t, fmt.Sprintf("the status of process %d names the copy", i+1), func() bool { return strings.Contains(f.problems(i), want) })
 	}
 	for range 20 { // the cluster is not disturbed
-		if _, err := f.admin(2).SetSetting(deadline(t), "keep_alive", "5h0m0s"); err != nil {
+		if _, err := f.Admin(2).SetSetting(deadline(t), "keep_alive", "5h0m0s"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if s, err := f.admin(3).Status(t.Context()); err != nil || s.Raft.Leader != "" {
+	if s, err := f.Admin(3).Status(t.Context()); err != nil || s.Raft.Leader != "" {
 		t.Errorf("the copy follows a leader: %+v, %v", s, err)
 	}
 	f.stop(3)
-	f.members = f.members[:3]
-	for i := range f.members {
+	f.Members = f.Members[:3]
+	for i := range f.Members {
 		f.waitHealthy(i)
 	}
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }

@@ -25,7 +25,7 @@ func (f *fleet) operator(at, there int, name string, readOnly bool) *admin.Clien
 	if err != nil {
 		f.Fatal(err)
 	}
-	made, err := f.admin(at).CreateOperator(f.Context(), admin.OperatorRequest{Name: name, Request: request, Life: 600, ReadOnly: readOnly})
+	made, err := f.Admin(at).CreateOperator(f.Context(), admin.OperatorRequest{Name: name, Request: request, Life: 600, ReadOnly: readOnly})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func (f *fleet) operator(at, there int, name string, readOnly bool) *admin.Clien
 	if err != nil {
 		f.Fatal(err)
 	}
-	address := f.members[there].Cluster.String()
+	address := f.Members[there].Cluster.String()
 	c := admin.NewRemoteClient(address, func(ctx context.Context) (net.Conn, error) { return mux.DialAdmin(ctx, mux.DialTCP, address, pass) })
 	f.Cleanup(c.Close)
 	return c
@@ -54,7 +54,7 @@ func forbidden(err error) bool {
 func (f *fleet) operators(*vl1.World, *device) {
 	ctx := deadline(f.T)
 	leader := f.leader(0, "")
-	there := (leader + 1) % len(f.members)
+	there := (leader + 1) % len(f.Members)
 	ann := f.operator(leader, there, "ann", false)
 	eventually(f.T, "the member knows the operator", func() bool {
 		s, err := ann.Status(ctx)
@@ -70,7 +70,7 @@ func (f *fleet) operators(*vl1.World, *device) {
 		f.Errorf("creating an operator as an operator was not forbidden: %v", err)
 	}
 	watch := f.operator(there, there, "watch", true)
-	if m, err := watch.Members(ctx); err != nil || len(m.Members) != len(f.members) {
+	if m, err := watch.Members(ctx); err != nil || len(m.Members) != len(f.Members) {
 		f.Errorf("%+v, %v", m, err)
 	}
 	if _, err := watch.SetSetting(ctx, "max_peers", "12345"); !forbidden(err) {
@@ -83,7 +83,7 @@ func (f *fleet) operators(*vl1.World, *device) {
 	if err != nil || len(list) != 2 {
 		f.Errorf("%+v, %v", list, err)
 	}
-	gone, err := f.admin(leader).RevokeOperator(ctx, "ann")
+	gone, err := f.Admin(leader).RevokeOperator(ctx, "ann")
 	if err != nil || len(gone) != 1 || gone[0].Name != "ann" {
 		f.Errorf("%+v, %v", gone, err)
 	}
@@ -96,7 +96,7 @@ func (f *fleet) operators(*vl1.World, *device) {
 	if _, err := watch.Status(ctx); err != nil {
 		f.Errorf("the operator that was not revoked: %v", err)
 	}
-	if _, err := f.admin(there).RevokeOperator(ctx, "nobody"); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := f.Admin(there).RevokeOperator(ctx, "nobody"); !errors.Is(err, admin.ErrNotFound) {
 		f.Errorf("revoke an unknown operator: %v", err)
 	}
 }

@@ -17,44 +17,44 @@ func TestShrink(t *testing.T) {
 	t.Parallel()
 	f := threeMembers(t)
 	f.removeRunning(2, 0)
-	f.waitMembers("m1 up voter", "m2 up voter")
-	status, err := f.admin(0).Status(deadline(t))
+	f.WaitMembers("m1 up voter", "m2 up voter")
+	status, err := f.Admin(0).Status(deadline(t))
 	warns := func(text string) bool { return strings.Contains(text, "losing either stops all changes") }
 	if err != nil || !status.Ready || !slices.ContainsFunc(status.Notices, warns) {
 		t.Errorf("status with two voters: %+v, %v", status, err)
 	}
 
-	if _, err := f.admin(0).TransferLeadership(deadline(t), "m2"); err != nil {
+	if _, err := f.Admin(0).TransferLeadership(deadline(t), "m2"); err != nil {
 		t.Fatal(err)
 	}
 	f.removeRunning(1, 1) // the leader removes itself
 
 	f.stop(0)
-	dir, err := datadir.Read(f.members[0].DataDir)
+	dir, err := datadir.Read(f.Members[0].DataDir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(dir.Meta.Contacts) > 0 {
 		t.Errorf("the only member has the contacts %v", dir.Meta.Contacts)
 	}
-	startAndWait(t, f.members[0])
+	startAndWait(t, f.Members[0])
 	eventually(t, "the planet has only the last member", func() bool {
-		planet, err := f.admin(0).Planet(t.Context())
+		planet, err := f.Admin(0).Planet(t.Context())
 		return err == nil && planet.Endpoints == 1
 	})
-	f.grow()
-	f.waitMembers("m1 up voter", "m4 up voter")
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m4 up voter")
 }
 
 // removeRunning removes a member that runs. It must then stop by itself, and the first member must accept changes.
 func (f *fleet) removeRunning(leaver, at int) {
 	f.Helper()
-	ctx, process := deadline(f.T), f.members[leaver].Process()
-	removal, err := f.admin(at).RemoveMember(ctx, f.name(leaver), admin.RemoveOptions{Force: true})
+	ctx, process := deadline(f.T), f.Members[leaver].Process()
+	removal, err := f.Admin(at).RemoveMember(ctx, f.name(leaver), admin.RemoveOptions{Force: true})
 	if err != nil || !removal.Done || removal.Self != (leaver == at) {
 		f.Fatalf("remove %s: %+v, %v", f.name(leaver), removal, err)
 	}
-	if _, err := f.admin(0).CreateNetwork(ctx, &admin.Change{}); err != nil {
+	if _, err := f.Admin(0).CreateNetwork(ctx, &admin.Change{}); err != nil {
 		f.Fatal(err)
 	}
 	code, err := process.Wait(ctx)

@@ -13,15 +13,15 @@ import (
 // ends, without waiting for a timeout.
 func (f *fleet) leaderStopped(*vl1.World, *device) {
 	old := f.leader(0, "")
-	other := (old + 1) % len(f.members)
+	other := (old + 1) % len(f.Members)
 	began := time.Now()
-	if err := f.members[old].Stop(grace); err != nil {
+	if err := f.Members[old].Stop(grace); err != nil {
 		f.Fatal(err)
 	}
 	took := time.Since(began)
 	f.waitStatus(other, f.name(old), admin.StatusDown)
 	f.Logf("leader stopped in %v, down at another member after %v", took.Round(time.Millisecond), time.Since(began).Round(time.Millisecond))
-	output := f.members[old].Process().Output()
+	output := f.Members[old].Process().Output()
 	for _, line := range []string{"leadership handed over", "member is down"} {
 		if !strings.Contains(output, line) {
 			f.Errorf("the output lacks %q; output:\n%s", line, output)
@@ -30,8 +30,8 @@ func (f *fleet) leaderStopped(*vl1.World, *device) {
 	f.leader(other, f.name(old))
 	f.start(old)
 	var want []string
-	for i := range f.members {
+	for i := range f.Members {
 		want = append(want, fmt.Sprintf("m%d up voter", i+1))
 	}
-	f.waitMembers(want...)
+	f.WaitMembers(want...)
 }

@@ -13,24 +13,24 @@ func (f *fleet) votes(*vl1.World, *device) {
 	ctx := deadline(f.T)
 	leader := f.leader(0, "")
 	other, third := (leader+1)%3, (leader+2)%3
-	if _, err := f.admin(other).DemoteMember(ctx, f.name(leader), false); !errors.Is(err, admin.ErrRefused) {
+	if _, err := f.Admin(other).DemoteMember(ctx, f.name(leader), false); !errors.Is(err, admin.ErrRefused) {
 		f.Errorf("demote one of three voters: %v", err)
 	}
-	if _, err := f.admin(other).PreferLeaders(ctx, []string{f.name(third), "m9"}); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := f.Admin(other).PreferLeaders(ctx, []string{f.name(third), "m9"}); !errors.Is(err, admin.ErrNotFound) {
 		f.Errorf("prefer an unknown member: %v", err)
 	}
-	all, err := f.admin(other).PreferLeaders(ctx, []string{f.name(third), f.name(other)})
+	all, err := f.Admin(other).PreferLeaders(ctx, []string{f.name(third), f.name(other)})
 	if err != nil || all.Members[third].Priority <= all.Members[other].Priority || all.Members[other].Priority == 0 || all.Members[leader].Priority != 0 {
 		f.Errorf("prefer: %+v, %v", all, err)
 	}
 	moved := make(chan error)
 	go func() { // two commands at once
-		_, err := f.admin(third).TransferLeadership(ctx, "")
+		_, err := f.Admin(third).TransferLeadership(ctx, "")
 		moved <- err
 	}()
 	var m *admin.Member
 	eventually(f.T, "the others are up, so the leader can be demoted", func() bool {
-		m, err = f.admin(other).DemoteMember(ctx, f.name(leader), true)
+		m, err = f.Admin(other).DemoteMember(ctx, f.name(leader), true)
 		return !errors.Is(err, admin.ErrRefused)
 	})
 	if err := <-moved; err != nil {
@@ -40,30 +40,30 @@ func (f *fleet) votes(*vl1.World, *device) {
 		f.Fatalf("%+v, %v", m, err)
 	}
 	eventually(f.T, "the demoted member is a non-voter, and another one leads", func() bool {
-		all, err := f.admin(other).Members(ctx)
+		all, err := f.Admin(other).Members(ctx)
 		return err == nil && all.Members[leader].Role == admin.RoleNonvoter && all.Leader != "" && all.Leader != f.name(leader)
 	})
-	if _, err := f.admin(leader).PreferLeaders(ctx, []string{f.name(leader)}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := f.Admin(leader).PreferLeaders(ctx, []string{f.name(leader)}); !errors.Is(err, admin.ErrRefused) {
 		f.Errorf("prefer a demoted member: %v", err)
 	}
-	if m, err = f.admin(leader).PromoteMember(ctx, f.name(leader), false); err != nil || m.Vote != admin.VoteVoter {
+	if m, err = f.Admin(leader).PromoteMember(ctx, f.name(leader), false); err != nil || m.Vote != admin.VoteVoter {
 		f.Errorf("%+v, %v", m, err)
 	}
-	if m, err = f.admin(leader).LeaveVote(ctx, f.name(leader)); err != nil || m.Vote != admin.VoteAuto {
+	if m, err = f.Admin(leader).LeaveVote(ctx, f.name(leader)); err != nil || m.Vote != admin.VoteAuto {
 		f.Errorf("%+v, %v", m, err)
 	}
 	for _, percent := range []int{250, 250, 100} {
-		if m, err = f.admin(other).SetWeight(ctx, f.name(third), percent); err != nil || m.Weight != percent {
+		if m, err = f.Admin(other).SetWeight(ctx, f.name(third), percent); err != nil || m.Weight != percent {
 			f.Errorf("SetWeight(%d) = %+v, %v", percent, m, err)
 		}
 	}
 	for _, percent := range []int{0, admin.MaxWeight + 1} {
-		if _, err = f.admin(other).SetWeight(ctx, f.name(third), percent); !errors.Is(err, admin.ErrRefused) {
+		if _, err = f.Admin(other).SetWeight(ctx, f.name(third), percent); !errors.Is(err, admin.ErrRefused) {
 			f.Errorf("SetWeight(%d) = %v, want a refusal", percent, err)
 		}
 	}
-	if _, err := f.admin(other).PreferLeaders(ctx, nil); err != nil {
+	if _, err := f.Admin(other).PreferLeaders(ctx, nil); err != nil {
 		f.Error(err)
 	}
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }

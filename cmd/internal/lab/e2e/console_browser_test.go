@@ -51,14 +51,14 @@ func TestConsoleInBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := devices(t, 1, readPlanet(t, f.members[1]), f.members[1].UDP)[0]
+	d := devices(t, 1, readPlanet(t, f.Members[1]), f.Members[1].UDP)[0]
 	d.hello(t)
 	eventually(t, "the device is refused", func() bool { code, _ := d.join(t, id); return code == vl1.ErrorAccessDenied })
 	do("let the device in, which appears by itself", chromedp.Click(fmt.Sprintf(`button[value="authorize %s"]`, d.id.Address)), chromedp.WaitVisible(".state.online"))
 	d.pushed(t, vl1.VerbNetworkConfig)
 
 	do("look at the members", chromedp.Click(".brand"), chromedp.WaitVisible("tr.up"))
-	f.members[2].Kill()
+	f.Members[2].Kill()
 	do("see a member die", chromedp.WaitVisible("tr.down"))
 	t.Logf("in the browser for %v", time.Since(began).Round(time.Millisecond))
 }

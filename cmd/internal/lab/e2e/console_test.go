@@ -27,8 +27,8 @@ func consoleFleet(t *testing.T, members int) *fleet {
 		t.Fatal(err)
 	}
 	f := newFleet(t, binary)
-	for len(f.members) < members {
-		f.grow()
+	for len(f.Members) < members {
+		f.Grow()
 	}
 	return f
 }
@@ -36,7 +36,7 @@ func consoleFleet(t *testing.T, members int) *fleet {
 // consoleLink returns a link that logs in at a member.
 func (f *fleet) consoleLink(i int, name, role string) string {
 	f.Helper()
-	link, err := f.admin(i).OpenConsole(f.Context(), admin.ConsoleRequest{Name: name, Role: role})
+	link, err := f.Admin(i).OpenConsole(f.Context(), admin.ConsoleRequest{Name: name, Role: role})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -95,7 +95,7 @@ func TestConsole(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	d := devices(t, 1, readPlanet(t, f.members[0]), f.members[0].UDP)[0]
+	d := devices(t, 1, readPlanet(t, f.Members[0]), f.Members[0].UDP)[0]
 	d.hello(t)
 	eventually(t, "the device is refused", func() bool { code, _ := d.join(t, id); return code == vl1.ErrorAccessDenied })
 	eventually(t, "the device waits on the page of the other member", func() bool {
@@ -125,7 +125,7 @@ func TestConsole(t *testing.T) {
 		})
 	}
 	eventually(t, "the other member records the author of the change", func() bool {
-		changes, err := f.admin(0).Changes(deadline(t))
+		changes, err := f.Admin(0).Changes(deadline(t))
 		return err == nil && slices.ContainsFunc(changes, func(c admin.ChangeRecord) bool {
 			return c.By == "ann" && c.Member == "m2" && c.What == "Network "+hostile+" created"
 		})

@@ -46,13 +46,13 @@ func TestDeviceImport(t *testing.T) {
 // importDevices returns how long the first import took.
 func (b binaries) importDevices(t *testing.T, size int) time.Duration {
 	f := newFleet(t, b.rootd())
-	f.grow()
-	follower := f.grow()
+	f.Grow()
+	follower := f.Grow()
 	if os.Getenv("ROOTD_IMPORT_DEVICES") != "" {
-		f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+		f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	}
 	b.ctl(t, follower, "network", "create", "fleet", "--subnet", "10.0.0.0/12")
-	all, err := f.admin(2).Networks(deadline(t))
+	all, err := f.Admin(2).Networks(deadline(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func (b binaries) importDevices(t *testing.T, size int) time.Duration {
 			t.Fatalf("%s: %v, and the output lacks %q:\n%.2000s", what, err, want, out)
 		}
 		eventually(t, "all members have the import", func() bool {
-			return status(t, f.members[1]).Raft.AppliedIndex >= status(t, follower).Raft.AppliedIndex
+			return status(t, f.Members[1]).Raft.AppliedIndex >= status(t, follower).Raft.AppliedIndex
 		})
 		cpu := f.cpu()
 		for i := range cpu {
@@ -97,7 +97,7 @@ func (b binaries) importDevices(t *testing.T, size int) time.Duration {
 	took := run("import", table, fmt.Sprintf("%d added, 0 changed", size))
 	run("the same table again", table, fmt.Sprintf("0 added, 0 changed, %d unchanged", size))
 	export := func() []byte { // binaries.ctl keeps only the end of a long output
-		args := []string{"--socket", f.members[1].Socket(), "network", "device", "list", "fleet", "-o", "csv"}
+		args := []string{"--socket", f.Members[1].Socket(), "network", "device", "list", "fleet", "-o", "csv"}
 		out, err := exec.CommandContext(t.Context(), b.rootctl(), args...).Output()
 		if err != nil {
 			t.Fatalf("export: %v", err)
@@ -107,7 +107,7 @@ func (b binaries) importDevices(t *testing.T, size int) time.Duration {
 	run("its export", export(), fmt.Sprintf("0 added, 0 changed, %d unchanged", size+1))
 	run("dry run of new names", bytes.ReplaceAll(table, []byte("device-"), []byte("=")), fmt.Sprintf("%d changed", size), "--dry-run")
 
-	changes, err := f.admin(0).Changes(deadline(t))
+	changes, err := f.Admin(0).Changes(deadline(t))
 	imports := slices.DeleteFunc(changes, func(c admin.ChangeRecord) bool { return !strings.HasPrefix(c.What, "import devices") })
 	if err != nil || len(imports) != 1 || bytes.Contains(export(), []byte("=1")) {
 		t.Errorf("the records of imports are %v (%v); want only the first import to have changed something", imports, err)
@@ -143,7 +143,7 @@ func (d *device) askWhile(t *testing.T, id vl2.NetworkID, work func()) string {
 
 // cpu returns the CPU time of each member; 0 where the system does not have it.
 func (f *fleet) cpu() (all []time.Duration) {
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		used, _ := procs.CPU(m.Process().PID())
 		all = append(all, used)
 	}
@@ -153,7 +153,7 @@ func (f *fleet) cpu() (all []time.Duration) {
 // peakMemory returns the largest resident size that each member has had.
 func (f *fleet) peakMemory() string {
 	var all []int
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.Process().PID())) // only Linux has it
 		_, peak, _ := strings.Cut(string(text), "VmHWM:")
 		var kB int
@@ -174,7 +174,7 @@ func TestDeviceImportInConsole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := f.admin(0).CreateNetwork(deadline(t), create)
+	n, err := f.Admin(0).CreateNetwork(deadline(t), create)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +233,7 @@ func TestDeviceImportInConsole(t *testing.T) {
 	download := send(base+"/devices.csv", http.StatusOK)
 	has(download, "\ufeffaddress,name,ip", "8a1b2c3d4e,'=1+1,10.9.0.5,yes")
 	has(send(base+"/import", http.StatusOK, "do", "import", "table", download), "0 added, 0 changed, 2 unchanged")
-	changes, err := f.admin(0).Changes(deadline(t))
+	changes, err := f.Admin(0).Changes(deadline(t))
 	if err != nil || changes[0].By != "ann" || !strings.Contains(changes[0].What, "2 added") {
 		t.Errorf("changes: %v, %v; want the import by ann as the last one", changes, err)
 	}

@@ -96,7 +96,7 @@ type frontEnd struct {
 
 func (f *fleet) frontEnd(t *testing.T, i int) *frontEnd {
 	t.Helper()
-	m := f.members[i]
+	m := f.Members[i]
 	token, err := os.ReadFile(filepath.Join(m.DataDir, "authtoken.secret"))
 	if err != nil {
 		t.Fatal(err)
@@ -179,8 +179,8 @@ func TestFrontEnds(t *testing.T) {
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd")}
 	f := newFleet(t, b.rootd(), func(m *procs.Member) { m.Args = append(m.Args, "-frontends-listen", m.UDP.String()) })
-	f.grow()
-	f.grow()
+	f.Grow()
+	f.Grow()
 	n := 0
 	for name, calls := range frontEnds {
 		t.Run(name, func(t *testing.T) { f.frontEnd(t, n%3).run(calls) })
@@ -198,7 +198,7 @@ func (f *fleet) frontEndSeesDevice(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := devices(t, 1, readPlanet(t, f.members[1]), f.members[1].UDP)[0]
+	d := devices(t, 1, readPlanet(t, f.Members[1]), f.Members[1].UDP)[0]
 	d.hello(t)
 	eventually(t, "the device's member knows the network", func() bool { code, _ := d.join(t, network); return code == vl1.ErrorAccessDenied })
 	member := "/controller/network/" + id + "/member/" + d.id.Address.String()
@@ -219,7 +219,7 @@ func (f *fleet) frontEndSeesDevice(t *testing.T) {
 
 // frontEndSurvives: a change waits for the next leader, and reads work without a quorum.
 func (f *fleet) frontEndSurvives(t *testing.T) {
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	leader := f.leader(0, "")
 	a, b := f.frontEnd(t, (leader+1)%3), f.frontEnd(t, (leader+2)%3)
 	if a.token != b.token {
@@ -231,7 +231,7 @@ func (f *fleet) frontEndSurvives(t *testing.T) {
 			t.Errorf("%v", n)
 		}
 	}
-	f.members[leader].Kill()
+	f.Members[leader].Kill()
 	began := time.Now()
 	id := a.ok("POST", "/controller/network/"+a.root+"______", `{"name": "after"}`)["id"].(string)
 	t.Logf("a network was created %s after the leader was killed", time.Since(began).Round(time.Millisecond))
@@ -244,7 +244,7 @@ func (f *fleet) frontEndSurvives(t *testing.T) {
 		t.Errorf("%v", n)
 	}
 
-	if err := f.members[(leader+2)%3].Stop(20 * time.Second); err != nil {
+	if err := f.Members[(leader+2)%3].Stop(20 * time.Second); err != nil {
 		t.Error(err)
 	}
 	if n := a.ok("GET", network, ""); n["name"] != "after" {

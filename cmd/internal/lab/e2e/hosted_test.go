@@ -51,8 +51,8 @@ func TestHostedController(t *testing.T) {
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd")}
 	f := newFleet(t, b.rootd())
-	m2, m3 := f.grow(), f.grow()
-	a, ctx := f.admin(0), deadline(t)
+	m2, m3 := f.Grow(), f.Grow()
+	a, ctx := f.Admin(0), deadline(t)
 	planet := readPlanet(t, m2)
 	ds := devices(t, 3, planet, m2.UDP)
 	controller, old, d := ds[0].id, ds[0], ds[1]

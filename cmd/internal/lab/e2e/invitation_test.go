@@ -52,7 +52,7 @@ func TestInvitations(t *testing.T) {
 	s.says("is open", "network", "invitation", "revoke", "home", once.ID, "--dry-run")
 	v.gets(http.StatusNotFound, "no such invitation", "POST "+at+"x/redeem", deviceForm(laptop))
 	v.gets(http.StatusConflict, "not the address of a device", "POST "+at, form("device", "laptop"))
-	elsewhere := devices(t, 6, readPlanet(t, s.members[0]), s.members[0].UDP)[5]
+	elsewhere := devices(t, 6, readPlanet(t, s.Members[0]), s.Members[0].UDP)[5]
 	elsewhere.hello(t)
 	elsewhere.join(t, s.createNetwork("office"))
 	v.gets(http.StatusConflict, "is not asking for network", "POST "+at, deviceForm(elsewhere))
@@ -122,9 +122,9 @@ func linesFail(t *testing.T, line string) {
 func TestInvitationUsedByTooMany(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 3)
-	s.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	s.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	leader := s.leader(0, "")
-	survivor := s.members[(leader+1)%3]
+	survivor := s.Members[(leader+1)%3]
 	all := devices(t, 60, readPlanet(t, survivor), survivor.UDP)
 	for _, d := range all {
 		d.hello(t)
@@ -140,7 +140,7 @@ func TestInvitationUsedByTooMany(t *testing.T) {
 				switch status, text := s.visitor(i%3).try(http.MethodPost, at+"/redeem", deviceForm(d)); status {
 				case http.StatusOK:
 					if admitted.Store(d); told.Add(1) == 15 {
-						s.members[leader].Kill()
+						s.Members[leader].Kill()
 					}
 					return
 				case http.StatusGone:
@@ -154,12 +154,12 @@ func TestInvitationUsedByTooMany(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	n, err := s.admin((leader+1)%3).ShowNetwork(t.Context(), s.home)
+	n, err := s.Admin((leader+1)%3).ShowNetwork(t.Context(), s.home)
 	if err != nil || n.Authorized != 50 || told.Load() != 50 || refused.Load() != 10 {
 		t.Errorf("%d were told that they are in, and %d were refused: %+v, %v", told.Load(), refused.Load(), n, err)
 	}
 
 	// Without a quorum, a member cannot know that a device is still in.
-	s.members[(leader+2)%3].Kill()
+	s.Members[(leader+2)%3].Kill()
 	s.visitor((leader+1)%3).gets(http.StatusServiceUnavailable, "cannot change anything", "POST "+at+"/redeem", deviceForm(admitted.Load()))
 }

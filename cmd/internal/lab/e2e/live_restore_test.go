@@ -27,21 +27,21 @@ import (
 func (b binaries) runningCluster(t *testing.T) {
 	f, peers := clusterWithPeers(t, b)
 	archive := filepath.Join(t.TempDir(), "alice.rootd-snapshot")
-	b.ctl(t, f.members[1], "snapshot", "save", "--no-secrets", archive)
+	b.ctl(t, f.Members[1], "snapshot", "save", "--no-secrets", archive)
 	state := readArchive(t, archive)
 	saved := state.View().State().Contents().String()
 
-	late := devices(t, 9, readPlanet(t, f.members[0]), f.members[0].UDP)[8]
+	late := devices(t, 9, readPlanet(t, f.Members[0]), f.Members[0].UDP)[8]
 	late.hello(t)
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		waitKnown(t, m, late.id.Address)
 	}
-	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "72h"); err != nil {
+	if _, err := f.Admin(0).SetSetting(deadline(t), "peer_expiry", "72h"); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(want, file string, args ...string) {
 		t.Helper()
-		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: append([]string{"snapshot", "restore", file, "--data-dir", f.members[0].DataDir}, args...)})
+		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: append([]string{"snapshot", "restore", file, "--data-dir", f.Members[0].DataDir}, args...)})
 		code, err := p.Wait(deadline(t))
 		if err != nil || code != 1 || !strings.Contains(p.Output(), want) {
 			t.Errorf("snapshot restore %q: exit code %d, %v, want %q:\n%s", args, code, err, want, p.Output())
@@ -57,19 +57,19 @@ func (b binaries) runningCluster(t *testing.T) {
 	}
 	wrong := f.contents(0, 1, 2)
 	refused("archive is damaged", cut, "--yes")
-	if _, err := f.admin(1).Restore(deadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
+	if _, err := f.Admin(1).Restore(deadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("truncated archive sent directly to the API: %v", err)
 	}
 	refused("not a terminal", archive)
-	if out := b.ctl(t, f.members[0], "snapshot", "restore", archive, "--dry-run"); !strings.Contains(out, "3, now 4") || !strings.Contains(out, "Nothing was changed") {
+	if out := b.ctl(t, f.Members[0], "snapshot", "restore", archive, "--dry-run"); !strings.Contains(out, "3, now 4") || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("dry run:\n%s", out)
 	}
 	if got := f.contents(0, 1, 2); got != wrong {
 		t.Fatal("a refused restore or a dry run changed the state")
 	}
 
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	out := b.ctl(t, f.members[2], "snapshot", "restore", archive, "--yes") // works through any member
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	out := b.ctl(t, f.Members[2], "snapshot", "restore", archive, "--yes") // works through any member
 	t.Logf("rootctl snapshot restore:\n%s", out)
 	if !strings.Contains(out, "3 peers (4 before)") || !strings.Contains(out, "m1, m2, m3") {
 		t.Errorf("output:\n%s", out)
@@ -77,25 +77,25 @@ func (b binaries) runningCluster(t *testing.T) {
 	if got := f.contents(0, 1, 2); got != saved {
 		t.Errorf("contents %s, when it was saved %s", got, saved)
 	}
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	for i, d := range peers { // clients keep working with their members
 		if got := d.whois(t, peers[(i+1)%3].id.Address); got != peers[(i+1)%3].id.Identity {
 			t.Errorf("WHOIS: %v", got)
 		}
 	}
 	late.hello(t) // a peer that is missing from the archive is learned again
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		waitKnown(t, m, late.id.Address)
 	}
 	f.logShortened()
 
 	// A member that was down during the restore catches up when it returns.
-	f.members[2].Kill()
+	f.Members[2].Kill()
 	f.waitStatus(0, "m3", admin.StatusDown)
 	refused("voters are down: m3", archive, "--yes")
-	b.ctl(t, f.members[0], "snapshot", "restore", archive, "--yes", "--force")
+	b.ctl(t, f.Members[0], "snapshot", "restore", archive, "--yes", "--force")
 	f.start(2)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	f.contents(0, 1, 2)
 	f.restoreKilled(b, archive, 3)
 	f.joinsRestored(b, archive)
@@ -174,8 +174,8 @@ func readArchive(t *testing.T, path string) *fsm.FSM {
 func (f *fleet) logShortened() {
 	f.Helper()
 	eventually(f.T, "the log is short", func() bool {
-		for i := range f.members {
-			s, err := f.admin(i).Status(f.Context())
+		for i := range f.Members {
+			s, err := f.Admin(i).Status(f.Context())
 			if err != nil || s.Raft.SnapshotIndex == 0 {
 				return false
 			}
@@ -190,13 +190,13 @@ func (f *fleet) joinsRestored(b binaries, archive string) {
 	var done struct {
 		Index uint64 `json:"index"`
 	}
-	out := b.ctl(f.T, f.members[0], "snapshot", "restore", archive, "--yes", "-o", "json")
+	out := b.ctl(f.T, f.Members[0], "snapshot", "restore", archive, "--yes", "-o", "json")
 	if err := json.Unmarshal([]byte(out), &done); err != nil || done.Index == 0 {
 		f.Fatalf("%v:\n%s", err, out)
 	}
-	m := f.grow()
+	m := f.Grow()
 	want := readArchive(f.T, archive).View().State().Contents().String()
-	if got := f.contents(0, len(f.members)-1); got != want {
+	if got := f.contents(0, len(f.Members)-1); got != want {
 		f.Errorf("contents %s, of the archive %s", got, want)
 	}
 	m.Kill()
@@ -220,7 +220,7 @@ func TestLiveRestoreKilled(t *testing.T) {
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
 	f, _ := clusterWithPeers(t, b)
 	archive := filepath.Join(t.TempDir(), "alice.rootd-snapshot")
-	b.ctl(t, f.members[1], "snapshot", "save", "--no-secrets", archive)
+	b.ctl(t, f.Members[1], "snapshot", "save", "--no-secrets", archive)
 	f.restoreKilled(b, archive, kills)
 }
 
@@ -232,13 +232,13 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 	large := filepath.Join(f.TempDir(), "large.rootd-snapshot")
 	lan := enlarge(f.T, archive, large, many, devices)
 	want := readArchive(f.T, large).View().State().Peers
-	b.ctl(f.T, f.members[0], "snapshot", "restore", archive, "--yes")
+	b.ctl(f.T, f.Members[0], "snapshot", "restore", archive, "--yes")
 	few := f.contents(0, 1, 2)
 	victims := []string{"rootctl", "leader", "follower", "rootctl and leader", "everything"}
 	outcome := map[string][2]int{} // rounds that restored nothing, and everything
 	patience := 3 * time.Second
 	for round := range kills {
-		p := procs.StartTest(f.T, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "restore", large, "--yes", "--data-dir", f.members[round%3].DataDir}})
+		p := procs.StartTest(f.T, procs.Command{Path: b.rootctl(), Args: []string{"snapshot", "restore", large, "--yes", "--data-dir", f.Members[round%3].DataDir}})
 		began := time.Now()
 		select {
 		case <-p.Done():
@@ -248,29 +248,29 @@ func (f *fleet) restoreKilled(b binaries, archive string, kills int) {
 		victim := victims[round%len(victims)]
 		f.killVictim(victim, p)
 		_, _ = p.Wait(deadline(f.T)) // rootctl may fail here
-		for i, m := range f.members {
+		for i, m := range f.Members {
 			if !m.Running() {
 				f.start(i)
 			}
 		}
-		f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+		f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 		n := outcome[victim]
 		if f.contents(0, 1, 2) == few {
 			n[0]++
 		} else {
 			n[1]++
-			s, err := f.admin(0).Status(f.Context())
+			s, err := f.Admin(0).Status(f.Context())
 			if err != nil {
 				f.Fatal(err)
 			}
 			// The network has another revision than in the archive, so the contents differ.
-			if is, err := f.admin(0).ShowNetwork(f.Context(), lan); err != nil || is.Authorized != devices || s.Peers.Known != want {
+			if is, err := f.Admin(0).ShowNetwork(f.Context(), lan); err != nil || is.Authorized != devices || s.Peers.Known != want {
 				f.Fatalf("round %d, %s killed: %d of %d peers, network %+v, %v", round, victim, s.Peers.Known, want, is, err)
 			}
-			if _, err := f.admin(0).DeleteNetwork(deadline(f.T), lan); err != nil {
+			if _, err := f.Admin(0).DeleteNetwork(deadline(f.T), lan); err != nil {
 				f.Fatal(err)
 			}
-			b.ctl(f.T, f.members[0], "snapshot", "restore", archive, "--yes", "--force")
+			b.ctl(f.T, f.Members[0], "snapshot", "restore", archive, "--yes", "--force")
 			if got := f.contents(0, 1, 2); got != few {
 				f.Fatalf("round %d: contents %s, before %s", round, got, few)
 			}
@@ -288,14 +288,14 @@ func (f *fleet) killVictim(victim string, tool *procs.Process) {
 	leader := f.leader(0, "")
 	switch victim {
 	case "leader":
-		f.members[leader].Kill()
+		f.Members[leader].Kill()
 	case "follower":
-		f.members[(leader+1+rand.IntN(2))%3].Kill()
+		f.Members[(leader+1+rand.IntN(2))%3].Kill()
 	case "rootctl and leader":
-		f.members[leader].Kill()
+		f.Members[leader].Kill()
 		tool.Kill()
 	case "everything":
-		for _, m := range f.members {
+		for _, m := range f.Members {
 			m.Kill()
 		}
 		tool.Kill()

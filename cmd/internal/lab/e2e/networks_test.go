@@ -84,8 +84,8 @@ func TestNetwork(t *testing.T) {
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
 	f := newFleet(t, b.rootd())
-	m2 := f.grow()
-	a, ctx := f.admin(0), deadline(t)
+	m2 := f.Grow()
+	a, ctx := f.Admin(0), deadline(t)
 	n, err := a.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "assign", "routes", "pools"}, NetworkSettings: admin.NetworkSettings{
 		Name: "home", Assign: admin.Assign{IPv4: true}, Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.5.0.0/24")}},
 		Pools: []admin.AddressPool{{First: netip.MustParseAddr("10.5.0.7"), Last: netip.MustParseAddr("10.5.0.8")}},
@@ -214,7 +214,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	ctx := deadline(t)
 	leader := f.leader(0, "")
 	alone, second := (leader+1)%3, (leader+2)%3
-	n, err := f.admin(leader).CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})
+	n, err := f.Admin(leader).CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +239,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 		t.Helper()
 		d := comes(number, member)
 		eventually(t, "the device is authorized", func() bool {
-			_, err = f.admin(member).ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}})
+			_, err = f.Admin(member).ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}})
 			return err == nil
 		})
 		eventually(t, "the member has applied the authorization", func() bool { code, _ := d.join(t, n.ID); return code == 0 })
@@ -255,7 +255,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 		sums <- [2]int{sent, got}
 	}()
 	began := time.Now()
-	f.members[leader].Kill()
+	f.Members[leader].Kill()
 	joins(17, second)
 	took := time.Since(began)
 	end()
@@ -265,7 +265,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 		t.Error("frames between devices of other members were lost")
 	}
 
-	f.members[second].Kill()
+	f.Members[second].Kill()
 	b = comes(16, alone)
 	renews(a)
 	renews(b)
@@ -279,5 +279,5 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	}
 	f.start(leader)
 	f.start(second)
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -25,11 +26,11 @@ import (
 func (f *fleet) keyed(t *testing.T, member int, key, call string) string {
 	t.Helper()
 	words, front := strings.SplitN(call+" ", " ", 3), f.frontEnd(t, 0)
-	front.url = "http://" + f.members[member].UDP.String()
+	front.url = "http://" + f.Members[member].UDP.String()
 	transport := &http.Transport{DisableKeepAlives: true}
 	if strings.HasPrefix(words[1], "/v1") {
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", f.members[member].Socket())
+			return new(net.Dialer).DialContext(ctx, "unix", f.Members[member].Socket())
 		}
 	}
 	r, err := http.NewRequestWithContext(deadline(t), words[0], front.url+words[1], strings.NewReader(strings.TrimSpace(words[2])))
@@ -58,13 +59,13 @@ func TestOnceAndWhole(t *testing.T) {
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
 	f := newFleet(t, b.rootd(), func(m *procs.Member) { m.Args = append(m.Args, "-frontends-listen", m.UDP.String()) })
-	if _, err := f.admin(0).SetSetting(deadline(t), "voters", "1"); err != nil {
+	if _, err := f.Admin(0).SetSetting(deadline(t), "voters", "1"); err != nil {
 		t.Fatal(err)
 	}
 	t.Run("new member", f.keyCountsAtANewMember)
 	t.Run("first answer", f.retriesGetTheFirstAnswer)
 	t.Run("listed", func(t *testing.T) {
-		list := b.ctl(t, f.members[1], "changes", "--limit", "3")
+		list := b.ctl(t, f.Members[1], "changes", "--limit", "3")
 		if lines := strings.Split(strings.TrimSpace(list), "\n"); len(lines) != 4 || !strings.Contains(lines[1], "6677889900 forgotten") {
 			t.Errorf("rootctl changes --limit 3:\n%s\nwant a header and three changes, the latest first", list)
 		}
@@ -79,14 +80,14 @@ func TestOnceAndWhole(t *testing.T) {
 func (f *fleet) keyCountsAtANewMember(t *testing.T) {
 	const call = `POST /v1/networks {"set": ["name"], "name": "early"}`
 	first := f.keyed(t, 0, "early", call)
-	token, err := f.admin(0).CreateToken(deadline(t), admin.TokenRequest{})
+	token, err := f.Admin(0).CreateToken(deadline(t), admin.TokenRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := procs.MemberTest(f.T, f.binary, "-name", "m2")
-	f.prepare[0](m)
-	f.members = append(f.members, m)
-	if err := errors.Join(joinWith(deadline(t), m, "m2", token.Text), m.Start()); err != nil {
+	m := procs.MemberTest(f.T, f.Rootd, "-name", "m2")
+	f.Prepare[0](m)
+	f.Members = append(f.Members, m)
+	if err := errors.Join(rig.JoinWith(deadline(t), m, "m2", token.Text), m.Start()); err != nil {
 		t.Fatal(err)
 	}
 	var again string
@@ -124,13 +125,13 @@ func (f *fleet) retriesGetTheFirstAnswer(t *testing.T) {
 			t.Fatalf("%s: %s, want status %s", s.call, first[i], s.want)
 		}
 	}
-	f.members[1].Kill()
-	startAndWait(t, f.members[1])
-	changes, err := f.admin(0).Changes(deadline(t))
+	f.Members[1].Kill()
+	startAndWait(t, f.Members[1])
+	changes, err := f.Admin(0).Changes(deadline(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	contents := status(t, f.members[0]).Cluster.Contents
+	contents := status(t, f.Members[0]).Cluster.Contents
 	for i, s := range steps {
 		if again := f.keyed(t, (i+1)%2, fmt.Sprint("step-", i), s.call); again != first[i] {
 			t.Errorf("%s again at the other member:\n%s\nwant the first answer:\n%s", s.call, again, first[i])
@@ -139,12 +140,12 @@ func (f *fleet) retriesGetTheFirstAnswer(t *testing.T) {
 	if got := f.keyed(t, 0, "step-2", fmt.Sprintf(devices, false)); !strings.HasPrefix(got, "422") {
 		t.Errorf("a used key with another body: %s, want status 422", got)
 	}
-	later, err := f.admin(0).Changes(deadline(t))
-	if now := status(t, f.members[0]).Cluster.Contents; err != nil || now != contents || len(later) != len(changes) {
+	later, err := f.Admin(0).Changes(deadline(t))
+	if now := status(t, f.Members[0]).Cluster.Contents; err != nil || now != contents || len(later) != len(changes) {
 		t.Errorf("the retries have changed something: contents %s, were %s; %d records, were %d; %v", now, contents, len(later), len(changes), err)
 	}
 	for _, name := range []string{"raft.db", "raft.journal"} {
-		log, err := os.ReadFile(filepath.Join(f.members[0].DataDir, "raft", name))
+		log, err := os.ReadFile(filepath.Join(f.Members[0].DataDir, "raft", name))
 		if err != nil || strings.Contains(string(log), "rootd-join-") {
 			t.Errorf("%s has the text of the token, or cannot be read: %v", name, err)
 		}
@@ -154,8 +155,8 @@ func (f *fleet) retriesGetTheFirstAnswer(t *testing.T) {
 // attemptsSideBySide sends each request to both members at once. Each attempt chooses another ID or secret, and only one may count.
 func (f *fleet) attemptsSideBySide(t *testing.T) {
 	count := func() int {
-		networks, err1 := f.admin(0).Networks(deadline(t))
-		tokens, err2 := f.admin(0).Tokens(deadline(t))
+		networks, err1 := f.Admin(0).Networks(deadline(t))
+		tokens, err2 := f.Admin(0).Tokens(deadline(t))
 		if err := errors.Join(err1, err2); err != nil {
 			t.Fatal(err)
 		}
@@ -183,7 +184,7 @@ func (f *fleet) attemptsSideBySide(t *testing.T) {
 
 // failingTakeoverIsNamed gives a member two networks to take over. The one with a mistake stays away whole, and the status says why.
 func (f *fleet) failingTakeoverIsNamed(t *testing.T) {
-	m, root := f.members[1], f.frontEnd(t, 0).root
+	m, root := f.Members[1], f.frontEnd(t, 0).root
 	const device = `{"address": "%s", "set": ["addresses"], "addresses": ["10.0.0.1"]}`
 	networks := fmt.Sprintf(`[{"id": "%[1]s0000b1", "devices": [%[2]s, %[3]s]}, {"id": "%[1]s0000b2", "devices": [%[2]s]}]`,
 		root, fmt.Sprintf(device, "1122334455"), fmt.Sprintf(device, "6677889900"))
@@ -206,7 +207,7 @@ func (f *fleet) failingTakeoverIsNamed(t *testing.T) {
 // killedDuringLargeChange kills the member that sends a change of 100,000 devices as soon as the leader has some of its parts.
 func (f *fleet) killedDuringLargeChange(t *testing.T) {
 	const devices = 100_000
-	n, err := f.admin(0).CreateNetwork(deadline(t), &admin.Change{})
+	n, err := f.Admin(0).CreateNetwork(deadline(t), &admin.Change{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,21 +217,21 @@ func (f *fleet) killedDuringLargeChange(t *testing.T) {
 		q.Devices = append(q.Devices, admin.DeviceChange{Address: a + 1, Set: []string{"authorized", "name"}, DeviceSettings: settings})
 	}
 	authorized := func(id vl2.NetworkID) int {
-		n, err := f.admin(0).ShowNetwork(deadline(t), id)
+		n, err := f.Admin(0).ShowNetwork(deadline(t), id)
 		if err != nil || n.Authorized != 0 && n.Authorized != devices {
 			t.Fatalf("network %+v, %v; want all devices or none", n, err)
 		}
 		return n.Authorized
 	}
-	began, ended := status(t, f.members[0]).Raft.LastIndex, make(chan error, 1)
+	began, ended := status(t, f.Members[0]).Raft.LastIndex, make(chan error, 1)
 	go func() {
-		_, err := f.admin(1).ChangeDevices(t.Context(), q)
+		_, err := f.Admin(1).ChangeDevices(t.Context(), q)
 		ended <- err
 	}()
-	eventually(t, "parts have arrived", func() bool { return authorized(n.ID) > 0 || status(t, f.members[0]).Raft.LastIndex > began+15 })
-	f.members[1].Kill()
+	eventually(t, "parts have arrived", func() bool { return authorized(n.ID) > 0 || status(t, f.Members[0]).Raft.LastIndex > began+15 })
+	f.Members[1].Kill()
 	t.Logf("%d devices are authorized after the kill", authorized(n.ID))
-	startAndWait(t, f.members[1])
+	startAndWait(t, f.Members[1])
 	err = <-ended // the client sends it again if the member is back in time
 	if e, _ := errors.AsType[*admin.Error](err); err != nil && (e == nil || e.Outcome != admin.OutcomeUnknown) {
 		t.Fatalf("the change ended with %v, want success or an unknown outcome", err)

@@ -33,8 +33,8 @@ func newSite(t *testing.T, members int) *site {
 	}
 	s := &site{bin: binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}}
 	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) { m.TCP = freePort(t).String() })
-	for len(s.members) < members {
-		s.grow()
+	for len(s.Members) < members {
+		s.Grow()
 	}
 	s.home = s.createNetwork("home")
 	return s
@@ -57,7 +57,7 @@ func (s *site) createNetwork(name string) vl2.NetworkID {
 }
 
 func (s *site) command(args ...string) *exec.Cmd {
-	return exec.CommandContext(deadline(s.T), s.bin.rootctl(), append(args, "--data-dir", s.members[0].DataDir)...)
+	return exec.CommandContext(deadline(s.T), s.bin.rootctl(), append(args, "--data-dir", s.Members[0].DataDir)...)
 }
 
 func (s *site) ctl(args ...string) string {
@@ -97,9 +97,9 @@ func (s *site) decode(answer any, args ...string) {
 // asking returns devices that ask for a network, spread over the members.
 func (s *site) asking(id vl2.NetworkID, n int) (all []*device) {
 	s.Helper()
-	for i, m := range s.members {
+	for i, m := range s.Members {
 		for k, d := range devices(s.T, n, readPlanet(s.T, m), m.UDP) {
-			if k%len(s.members) == i {
+			if k%len(s.Members) == i {
 				d.hello(s.T)
 				d.join(s.T, id)
 				all = append(all, d)
@@ -119,7 +119,7 @@ type visitor struct {
 const siteName = "zt.example.test"
 
 func (s *site) visitor(member int) *visitor {
-	v := &visitor{t: s.T, at: s.members[member].TCP}
+	v := &visitor{t: s.T, at: s.Members[member].TCP}
 	jar, _ := cookiejar.New(nil)
 	v.Client = &http.Client{Jar: jar, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // other tests check the certificate

@@ -32,7 +32,7 @@ func TestWriteReleaseData(t *testing.T) {
 		m.DataDir = filepath.Join(dir, "data")
 		m.TCP = freePort(t).String()
 	})
-	member := s.members[0]
+	member := s.Members[0]
 	s.ctl("backup", "set", "--off") // for now: encrypted changes do not compress
 
 	// The snapshot gets the first changes. A restore is the only command that writes one.
@@ -100,7 +100,7 @@ func (s *site) fillDocuments() {
 	const certificateSeconds = 90 * 24 * 60 * 60
 	s.addProvider()
 	s.ctl("sign-in", "network", "home", "--domain", "example.net")
-	authority := startAuthority(s.T, netip.MustParseAddrPort(s.members[0].TCP).Port(), certificateSeconds)
+	authority := startAuthority(s.T, netip.MustParseAddrPort(s.Members[0].TCP).Port(), certificateSeconds)
 	s.ctl("pages", "set", siteName, "--acme-directory", authority.directory, "--acme-root", authority.root)
 	s.ctl("api-token", "create", "monitor")
 	s.ctl("network", "invite", "home", "--note", "for Ben")
@@ -111,9 +111,9 @@ func (s *site) fillDocuments() {
 	s.ctl("webhook", "add", "chat", receiver.URL)
 
 	foreign := newFleet(s.T, s.bin.rootd())
-	s.ctl("upstream", "set", foreign.members[0].DataDir)
+	s.ctl("upstream", "set", foreign.Members[0].DataDir)
 
-	if _, err := s.admin(0).NoteDrill(s.Context(), admin.Drill{}); err != nil {
+	if _, err := s.Admin(0).NoteDrill(s.Context(), admin.Drill{}); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -121,7 +121,7 @@ func (s *site) fillDocuments() {
 // backupRecipient returns the public half of the member's recovery key.
 func (s *site) backupRecipient() string {
 	s.Helper()
-	recipient, err := backup.RecoveryKey(filepath.Join(s.members[0].DataDir, datadir.FileRecoveryKey))
+	recipient, err := backup.RecoveryKey(filepath.Join(s.Members[0].DataDir, datadir.FileRecoveryKey))
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func (s *site) addSecondCluster() {
 // waitForBackups waits until the own disk, the store and the second cluster each have an archive and all changes.
 func (s *site) waitForBackups() {
 	s.Helper()
-	client := s.admin(0)
+	client := s.Admin(0)
 	isBehind := func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Behind != 0 || c.Problem != "" }
 	eventually(s.T, "the backups are complete", func() bool {
 		backups, err := client.BackupStatus(s.Context())

@@ -109,9 +109,9 @@ func (b binaries) salvage(t *testing.T) {
 func (b binaries) repairAnotherState(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, b.rootd())
-	f.grow()
-	odd := f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.Grow()
+	odd := f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	if err := odd.Stop(time.Minute); err != nil {
 		t.Fatal(err)
 	}
@@ -122,8 +122,8 @@ func (b binaries) repairAnotherState(t *testing.T) {
 	if err := odd.Process().WaitOutput(deadline(t), "repair finished"); err != nil {
 		t.Fatal(err)
 	}
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	for i, m := range f.members {
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	for i, m := range f.Members {
 		eventually(t, "the metrics name the member", func() bool {
 			return strings.Contains(f.metrics(i), `rootd_member_repair{cause="state_differs",member="m3"} 1`)
 		})
@@ -131,7 +131,7 @@ func (b binaries) repairAnotherState(t *testing.T) {
 			t.Errorf("status of member %d:\n%s", i+1, out)
 		}
 	}
-	if got, want := status(t, odd).Cluster.Contents, status(t, f.members[0]).Cluster.Contents; got != want {
+	if got, want := status(t, odd).Cluster.Contents, status(t, f.Members[0]).Cluster.Contents; got != want {
 		t.Errorf("the contents are %s, and %s at the others", got, want)
 	}
 }

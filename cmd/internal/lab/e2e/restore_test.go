@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -48,22 +49,22 @@ func TestRestore(t *testing.T) {
 func clusterWithPeers(t *testing.T, b binaries) (*fleet, []*device) {
 	t.Helper()
 	f := newFleet(t, b.rootd())
-	f.grow()
-	f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
-	planet := readPlanet(t, f.members[0])
+	f.Grow()
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	planet := readPlanet(t, f.Members[0])
 	var peers []*device
-	for i, m := range f.members {
+	for i, m := range f.Members {
 		d := devices(t, i+1, planet, m.UDP)[i]
 		d.hello(t)
 		peers = append(peers, d)
 	}
 	for _, d := range peers {
-		for _, m := range f.members {
+		for _, m := range f.Members {
 			waitKnown(t, m, d.id.Address)
 		}
 	}
-	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "48h"); err != nil {
+	if _, err := f.Admin(0).SetSetting(deadline(t), "peer_expiry", "48h"); err != nil {
 		t.Fatal(err)
 	}
 	return f, peers
@@ -73,7 +74,7 @@ func clusterWithPeers(t *testing.T, b binaries) (*fleet, []*device) {
 func (f *fleet) waitAttached(i int, d *device, name string) {
 	f.Helper()
 	eventually(f.T, d.id.Address.String()+" is at "+name, func() (found bool) {
-		_ = f.admin(i).Peers(f.Context(), admin.PeerFilter{Prefix: d.id.Address.String(), Member: name}, func(*admin.Peer) error {
+		_ = f.Admin(i).Peers(f.Context(), admin.PeerFilter{Prefix: d.id.Address.String(), Member: name}, func(*admin.Peer) error {
 			found = true
 			return nil
 		})
@@ -87,7 +88,7 @@ func (f *fleet) contents(members ...int) (hash string) {
 	eventually(f.T, "members have the same contents", func() bool {
 		hash = ""
 		for _, i := range members {
-			s, err := f.admin(i).Status(f.Context())
+			s, err := f.Admin(i).Status(f.Context())
 			if err != nil || hash != "" && s.Cluster.Contents != hash {
 				return false
 			}
@@ -103,7 +104,7 @@ func (f *fleet) fenced(i int) {
 	f.Helper()
 	for n := range 2 {
 		f.start(i)
-		p := f.members[i].Process()
+		p := f.Members[i].Process()
 		code, err := p.Wait(deadline(f.T))
 		output := p.Output()
 		if err != nil || code != 1 || !strings.Contains(output, "epoch 0") || !strings.Contains(output, "hint: the cluster was restored: move this data directory away") {
@@ -123,34 +124,34 @@ func (b binaries) lastSurvivor(t *testing.T) {
 	f, peers := clusterWithPeers(t, b)
 	refused := func(want string, args ...string) {
 		t.Helper()
-		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: append([]string{"recover", "--data-dir", f.members[2].DataDir}, args...)})
+		p := procs.StartTest(t, procs.Command{Path: b.rootctl(), Args: append([]string{"recover", "--data-dir", f.Members[2].DataDir}, args...)})
 		code, err := p.Wait(deadline(t))
 		if err != nil || code != 1 || !strings.Contains(p.Output(), want) {
 			t.Errorf("recover %q: exit code %d, %v:\n%s", args, code, err, p.Output())
 		}
 	}
 	refused("is in use by a running rootd", "--yes")
-	f.members[2].Kill()
+	f.Members[2].Kill()
 	refused("is running: [m1 m2] answer, and 2 of 3 voters are a quorum", "--yes")
-	f.members[0].Kill()
-	f.members[1].Kill()
+	f.Members[0].Kill()
+	f.Members[1].Kill()
 	refused("not a terminal")
-	if out := b.ctl(t, f.members[2], "recover", "--dry-run"); !strings.Contains(out, "Nothing was changed") {
+	if out := b.ctl(t, f.Members[2], "recover", "--dry-run"); !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("dry run:\n%s", out)
 	}
 	var plan struct {
 		Contents string `json:"contents_hash"`
 	}
-	if err := json.Unmarshal([]byte(b.ctl(t, f.members[2], "recover", "--dry-run", "-o", "json")), &plan); err != nil || len(plan.Contents) != 64 {
+	if err := json.Unmarshal([]byte(b.ctl(t, f.Members[2], "recover", "--dry-run", "-o", "json")), &plan); err != nil || len(plan.Contents) != 64 {
 		t.Fatalf("%+v, %v", plan, err)
 	}
-	out := b.ctl(t, f.members[2], "recover", "--yes")
+	out := b.ctl(t, f.Members[2], "recover", "--yes")
 	t.Logf("rootctl recover:\n%s", out)
 	refused("is already the only member of its cluster", "--yes")
 
 	peers[2].deaf.Store(true)
 	f.start(2)
-	if err := f.members[2].WaitReady(deadline(t)); err != nil {
+	if err := f.Members[2].WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
 	}
 	if after := f.contents(2); after != plan.Contents { // no peer has contacted it yet
@@ -163,7 +164,7 @@ func (b binaries) lastSurvivor(t *testing.T) {
 		t.Errorf("WHOIS: %v", got)
 	}
 	f.fenced(0)
-	s, err := f.admin(2).Status(t.Context())
+	s, err := f.Admin(2).Status(t.Context())
 	if err != nil || s.Cluster.Members != 1 || !strings.HasPrefix(s.Cluster.Epoch, "1.") {
 		t.Errorf("%+v, %v", s, err)
 	}
@@ -173,23 +174,13 @@ func (b binaries) lastSurvivor(t *testing.T) {
 // joinAfter adds a machine to a restored cluster. The new member must start from the snapshot.
 func (f *fleet) joinAfter(at int) {
 	f.Helper()
-	made, err := f.admin(at).CreateToken(deadline(f.T), admin.TokenRequest{Note: "new"})
-	if err != nil {
-		f.Fatal(err)
-	}
-	name := fmt.Sprint("n", len(f.members))
-	m := procs.MemberTest(f.T, f.binary, "-name", name)
-	if err := joinWith(deadline(f.T), m, name, made.Text); err != nil {
-		f.Fatal(err)
-	}
-	f.members = append(f.members, m)
-	n := len(f.members) - 1
-	f.start(n)
-	if err := m.WaitReady(deadline(f.T)); err != nil {
-		f.Fatal(err)
-	}
+	n := len(f.Members)
+	m := procs.MemberTest(f.T, f.Rootd, "-name", fmt.Sprint("n", n))
+	f.Join(m, at)
+	f.Members = append(f.Members, m)
+	f.Start(m)
 	f.contents(at, n)
-	if s, err := f.admin(n).Status(f.Context()); err != nil || s.Raft.SnapshotIndex == 0 {
+	if s, err := f.Admin(n).Status(f.Context()); err != nil || s.Raft.SnapshotIndex == 0 {
 		f.Errorf("it has no snapshot: %+v, %v", s, err)
 	}
 }
@@ -203,7 +194,7 @@ func (b binaries) newMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := procs.MemberTest(t, b.rootd())
-	m.DataDir, m.UDP = filepath.Join(t.TempDir(), "new"), f.members[0].UDP // rootctl creates the directory; the endpoint is an old one
+	m.DataDir, m.UDP = filepath.Join(t.TempDir(), "new"), f.Members[0].UDP // rootctl creates the directory; the endpoint is an old one
 	initFrom := []string{
 		"init", "--from", archive, "--passphrase-file", passphrase, "--name", "r1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(),
 		"--data-dir", m.DataDir, "--yes",
@@ -216,11 +207,11 @@ func (b binaries) newMachines(t *testing.T) {
 			t.Errorf("init --from: exit code %d, %v, want %q:\n%s", code, err, want, p.Output())
 		}
 	}
-	f.members[0].Kill()
-	before := save(t, f.members[0].DataDir, archive, "correct horse")
+	f.Members[0].Kill()
+	before := save(t, f.Members[0].DataDir, archive, "correct horse")
 	refused("is running: [m2 m3] answer")
-	f.members[1].Kill()
-	f.members[2].Kill()
+	f.Members[1].Kill()
+	f.Members[2].Kill()
 	if err := os.WriteFile(passphrase, []byte("wrong\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +222,7 @@ func (b binaries) newMachines(t *testing.T) {
 
 	// An old member is running and does not have the address of the new cluster. The new cluster must contact it and stop it.
 	f.start(2)
-	old := f.members[2].Process()
+	old := f.Members[2].Process()
 	if err := old.WaitOutput(deadline(t), "msg=serving"); err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +231,7 @@ func (b binaries) newMachines(t *testing.T) {
 		t.Fatalf("exit code %d, %v", code, err)
 	}
 	t.Logf("rootctl init --from:\n%s", p.Output())
-	f.members = append(f.members, m)
+	f.Members = append(f.Members, m)
 	began := time.Now()
 	peers[0].deaf.Store(true)
 	f.start(3)
@@ -265,7 +256,7 @@ func (b binaries) newMachines(t *testing.T) {
 	f.joinAfter(3)
 	f.joinAfter(3)
 	planet := readPlanet(t, m)
-	if err := readPlanet(t, f.members[0]).ReplacedBy(planet); err != nil {
+	if err := readPlanet(t, f.Members[0]).ReplacedBy(planet); err != nil {
 		t.Errorf("clients would not take the new planet: %v", err)
 	}
 	d := devices(t, 4, planet, m.UDP)[3]
@@ -358,13 +349,13 @@ func (f *fleet) swarm(b binaries) *clientSwarm {
 	if err := os.WriteFile(file, list, 0o600); err != nil {
 		f.Fatal(err)
 	}
-	b.ctl(f.T, f.members[0], "peer", "import", file, "--unchecked", "--yes")
+	b.ctl(f.T, f.Members[0], "peer", "import", file, "--unchecked", "--yes")
 	c := &clientSwarm{t: f.T, clients: map[string]bool{}, report: filepath.Join(f.TempDir(), "report.json")}
 	for line := range bytes.Lines(list) {
 		c.clients[string(line[:10])] = true
 	}
 	planet := filepath.Join(f.TempDir(), "planet")
-	raw, err := os.ReadFile(filepath.Join(f.members[0].DataDir, "planet"))
+	raw, err := os.ReadFile(filepath.Join(f.Members[0].DataDir, "planet"))
 	if err != nil || os.WriteFile(planet, raw, 0o600) != nil {
 		f.Fatalf("planet: %v", err)
 	}
@@ -386,7 +377,7 @@ func (f *fleet) swarm(b binaries) *clientSwarm {
 // attached returns the clients that member i reports as attached to the named members.
 func (c *clientSwarm) attached(f *fleet, i int, names ...string) (found []string) {
 	for _, name := range names {
-		_ = f.admin(i).Peers(c.t.Context(), admin.PeerFilter{Member: name}, func(p *admin.Peer) error {
+		_ = f.Admin(i).Peers(c.t.Context(), admin.PeerFilter{Member: name}, func(p *admin.Peer) error {
 			if a := p.Address.String(); c.clients[a] {
 				found = append(found, a)
 			}
@@ -489,10 +480,10 @@ func TestDiskFull(t *testing.T) {
 	if err := os.WriteFile(key, []byte(testKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.ctl(t, f.members[0], "snapshot", "save", archive, "--recipient", testRecipient)
+	b.ctl(t, f.Members[0], "snapshot", "save", archive, "--recipient", testRecipient)
 	m := procs.MemberTest(t, b.rootd())
 	for what, args := range map[string][]string{
-		"save":        {"snapshot", "save", disk + "/new.rootd", "--recipient", testRecipient, "--data-dir", f.members[0].DataDir},
+		"save":        {"snapshot", "save", disk + "/new.rootd", "--recipient", testRecipient, "--data-dir", f.Members[0].DataDir},
 		"fetch":       {"snapshot", "fetch", archive, disk + "/new.rootd"},
 		"init --from": {"init", "--from", archive, "--archive-key", key, "--data-dir", disk + "/new", "--name", "r1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(), "--yes", "--force"},
 	} {
@@ -528,10 +519,10 @@ func TestRestoreScale(t *testing.T) {
 		t.Skip("ROOTD_RESTORE_PEERS is not set: make scale-restore")
 	}
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl", "../../../rootswarm")}
-	f := &fleet{T: t, binary: b.rootd()}
+	f := &fleet{rig.New(t, b.rootd())}
 	old := procs.MemberTest(t, b.rootd(), "-name", "m1")
 	populate(t, old, peers)
-	f.members = append(f.members, old)
+	f.Members = append(f.Members, old)
 	f.start(0)
 	if err := old.WaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
@@ -556,7 +547,7 @@ func TestRestoreScale(t *testing.T) {
 	if fi, err := os.Stat(archive); err == nil {
 		t.Logf("archive: %.1f bytes a peer", float64(fi.Size())/float64(peers))
 	}
-	if _, err := f.admin(0).SetSetting(deadline(t), "peer_expiry", "999h"); err != nil {
+	if _, err := f.Admin(0).SetSetting(deadline(t), "peer_expiry", "999h"); err != nil {
 		t.Fatal(err)
 	}
 	run("restore into the running member", "snapshot", "restore", archive, "--data-dir", old.DataDir, "--yes")
@@ -564,18 +555,18 @@ func TestRestoreScale(t *testing.T) {
 		t.Errorf("contents %s, before %s", got, before)
 	}
 
-	f.grow()
-	f.grow()
-	f.waitMembers("m1 up voter", "m2 up voter", "m3 up voter")
+	f.Grow()
+	f.Grow()
+	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	eventually(t, "the planet names all members", func() bool { return len(readPlanet(t, old).Roots[0].Endpoints) == 3 })
 	clients := f.swarm(b)
 	run("save", "snapshot", "save", archive, "--data-dir", old.DataDir, "--passphrase-file", passphrase)
 	saved := readArchive(t, archive).View().State().Contents().String()
 
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		m.Kill()
 	}
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		if err := os.RemoveAll(m.DataDir); err != nil {
 			t.Fatal(err)
 		}
@@ -583,7 +574,7 @@ func TestRestoreScale(t *testing.T) {
 	disaster := time.Now()
 	m := procs.MemberTest(t, b.rootd())
 	m.DataDir, m.UDP = filepath.Join(t.TempDir(), "new"), old.UDP // the one old endpoint that answers again
-	f.members = append(f.members, m)
+	f.Members = append(f.Members, m)
 	founded := run("init --from", "init", "--from", archive, "--passphrase-file", passphrase, "--name", "r1", "--endpoint", m.UDP.String(),
 		"--address", m.Cluster.String(), "--data-dir", m.DataDir, "--yes")
 	if !strings.Contains(founded, saved) {
@@ -600,7 +591,7 @@ func TestRestoreScale(t *testing.T) {
 	f.joinAfter(3)
 	t.Logf("both after %.1f s", time.Since(disaster).Seconds())
 	for i := 3; i <= 5; i++ {
-		s, err := f.admin(i).Status(t.Context())
+		s, err := f.Admin(i).Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

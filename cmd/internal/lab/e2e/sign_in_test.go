@@ -91,7 +91,7 @@ func TestSignIn(t *testing.T) {
 	signsIn(forged{ann, func(c *mockoidc.IDTokenClaims) { c.Audience = []string{"other"} }}, http.StatusBadGateway, "not confirmed", page)
 	signsIn(forged{ann, func(c *mockoidc.IDTokenClaims) { c.Nonce = "other" }}, http.StatusBadGateway, "not confirmed", page)
 
-	v.CheckRedirect = func(*http.Request, []*http.Request) error { v.at = s.members[1].TCP; return nil } // it comes back at the other member
+	v.CheckRedirect = func(*http.Request, []*http.Request) error { v.at = s.Members[1].TCP; return nil } // it comes back at the other member
 	signsIn(ann, http.StatusOK, "as laptop, 10.", page)
 	v.gets(http.StatusNotFound, "This link was used", "POST "+page, "")
 	s.says("role=admin", "network", "device", "list", "home", "-o", "csv")
@@ -116,8 +116,8 @@ func TestSignIn(t *testing.T) {
 		t.Errorf("a device that was shut out gets %v", code)
 	}
 
-	s.waitMembers("m1 up voter", "m2 up voter")
-	s.members[0].Kill()
+	s.WaitMembers("m1 up voter", "m2 up voter")
+	s.Members[0].Kill()
 	signsIn(ann, http.StatusServiceUnavailable, "cannot change anything", otherPage)
 }
 
@@ -197,5 +197,5 @@ func TestRolesAtThePages(t *testing.T) {
 		}
 		s.visitor(0).gets(want, "", c.request, c.body)
 	}
-	s.visitor(0).gets(http.StatusNotFound, "", "GET https://"+s.members[0].TCP+"/", "")
+	s.visitor(0).gets(http.StatusNotFound, "", "GET https://"+s.Members[0].TCP+"/", "")
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -67,17 +68,17 @@ func (b binaries) udpBlocked(t *testing.T) {
 	run(t, "ip link set lo up")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	f := &fleet{T: t, binary: b.rootd()}
+	f := &fleet{rig.New(t, b.rootd())}
 	var enter []string
 	for i, name := range []string{"fra1", "ams1", "lon1"} {
 		m := procs.MemberTest(t, b.rootd(), "-name", name)
 		enter = append(enter, separate(t, m, i+1))
 		if i > 0 {
-			made, err := f.admin(0).CreateToken(ctx, admin.TokenRequest{Note: name})
+			made, err := f.Admin(0).CreateToken(ctx, admin.TokenRequest{Note: name})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := joinWith(ctx, m, name, made.Text); err != nil {
+			if err := rig.JoinWith(ctx, m, name, made.Text); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -87,15 +88,15 @@ func (b binaries) udpBlocked(t *testing.T) {
 		if err := m.WaitReady(ctx); err != nil {
 			t.Fatal(err)
 		}
-		f.members = append(f.members, m)
+		f.Members = append(f.Members, m)
 	}
-	f.waitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
-	planet := readPlanet(t, f.members[0])
-	peers := make([]*device, len(f.members))
+	f.WaitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
+	planet := readPlanet(t, f.Members[0])
+	peers := make([]*device, len(f.Members))
 	for i := range peers {
 		peers[i] = f.device(i, planet, i)
 		peers[i].hello(t)
-		for _, m := range f.members {
+		for _, m := range f.Members {
 			waitKnown(t, m, peers[i].id.Address)
 		}
 	}
@@ -125,13 +126,13 @@ func (b binaries) udpBlocked(t *testing.T) {
 		"UDP between fra1 and ams1 is blocked; relays use TCP. Open UDP port 9995 on fra1 and ams1",
 		"UDP between ams1 and fra1 is blocked; relays use TCP. Open UDP port 9995 on ams1 and fra1",
 	} {
-		if err := f.members[i].Process().WaitOutput(ctx, want); err != nil {
+		if err := f.Members[i].Process().WaitOutput(ctx, want); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "status reports: "+want, func() bool { return strings.Contains(b.status(t, f.members[i]), want) })
+		eventually(t, "status reports: "+want, func() bool { return strings.Contains(b.status(t, f.Members[i]), want) })
 	}
 	f.waitHealthy(2)
-	f.waitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
+	f.WaitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
 
 	run(t, enter[0]+"ip rule del pref 1")
 	run(t, enter[1]+"ip rule del pref 1")
@@ -141,12 +142,12 @@ func (b binaries) udpBlocked(t *testing.T) {
 	recovers("the block ended")
 
 	// Without a quorum a member serves its peers, but is not ready after a restart. The status must not contradict itself.
-	for _, m := range f.members {
+	for _, m := range f.Members {
 		m.Kill()
 	}
 	f.start(0)
 	eventually(t, "it answers without a leader", func() bool {
-		output := b.status(t, f.members[0])
+		output := b.status(t, f.Members[0])
 		return strings.Contains(output, "peers are served from the last known state") &&
 			strings.Contains(output, "member fra1 is not ready") && !strings.Contains(output, "not serve")
 	})

@@ -14,8 +14,8 @@ import (
 func TestUpstreamCommands(t *testing.T) {
 	t.Parallel()
 	s, foreign := newSite(t, 1), newSite(t, 1)
-	planet, home := readPlanet(t, foreign.members[0]), t.TempDir()
-	controller := devices(t, 1, planet, foreign.members[0].UDP)[0].id
+	planet, home := readPlanet(t, foreign.Members[0]), t.TempDir()
+	controller := devices(t, 1, planet, foreign.Members[0].UDP)[0].id
 	for name, content := range map[string]string{
 		"planet": string(planet.AppendBinary(nil)), "identity.secret": controller.SecretString(),
 		"controller.d/network/" + controller.Address.String() + "000001.json": `{"name":"office"}`,
@@ -28,7 +28,7 @@ func TestUpstreamCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.refuses("own planet", "upstream", "set", s.members[0].DataDir)
+	s.refuses("own planet", "upstream", "set", s.Members[0].DataDir)
 	s.refuses("no foreign planet", "upstream", "forward", "on")
 	s.says("rootctl upstream set "+filepath.Join(home, "planet"), "network", "adopt", home, "--dry-run")
 	s.says(planet.Roots[0].Identity.Address.String(), "upstream", "set", home, "--dry-run")
@@ -49,7 +49,7 @@ func TestUpstreamCommands(t *testing.T) {
 		t.Errorf("moon %+v, %v", moon, err)
 	}
 
-	foreign.members[0].Kill() // what it has answered before does not count
+	foreign.Members[0].Kill() // what it has answered before does not count
 	s.refuses("no foreign root has answered", "upstream", "set", home, "--wait", "1s", "--forward")
 	var u admin.Upstream
 	if s.decode(&u, "upstream", "status"); !u.Forward || u.Serves() {

@@ -39,7 +39,7 @@ func TestWebhookCommands(t *testing.T) {
 	s.refuses("status 307", "webhook", "test", "moved")
 	server.Close()
 	refusal, _ := s.command("webhook", "test", "chat").CombinedOutput()
-	shown := string(refusal) + s.ctl("webhook", "list", "-o", "json") + s.ctl("changes") + s.members[0].Process().Output()
+	shown := string(refusal) + s.ctl("webhook", "list", "-o", "json") + s.ctl("changes") + s.Members[0].Process().Output()
 	if !strings.Contains(shown, "does not answer") || strings.Contains(shown, "hush") || strings.Contains(shown, added.Secret) {
 		t.Errorf("a failure is missing, or a secret is shown:\n%s", shown)
 	}
