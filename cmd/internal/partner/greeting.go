@@ -190,7 +190,7 @@ func (f *Fleet) welcome(c *mux.Conn) *caller {
 // refusal returns why a client that has proved who it is gets no answers, or "".
 func (f *Fleet) refusal(who *caller) string {
 	switch t := trustOf(f.state()); {
-	case t.Partner == nil && !who.restores && f.vouchedFor(t, who.hello):
+	case t.Partner == nil && !who.restores && vouchedFor(f.o.Identity.Identity, t, who.hello):
 	case t.Partner == nil || !who.restores && t.Partner.Root != who.Root:
 		return "it does not have this cluster as its partner: run rootctl fleet connect there"
 	case !who.restores && t.Partner.Outdates(who.Epoch):

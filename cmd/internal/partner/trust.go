@@ -42,8 +42,8 @@ func signedBy(root vl1.Identity, text, signature []byte) bool {
 }
 
 // vouchedFor reports whether this root has made the sender of a hello its partner, in a time that this log may not know.
-func (f *Fleet) vouchedFor(t *records.Trust, h *hello) bool {
-	return !t.HasRemoved(h.Root) && signedBy(f.o.Identity.Identity, voucherText(h.Root), h.Voucher)
+func vouchedFor(own vl1.Identity, t *records.Trust, h *hello) bool {
+	return !t.HasRemoved(h.Root) && signedBy(own, voucherText(h.Root), h.Voucher)
 }
 
 var _ cluster.Partners = (*Fleet)(nil)
@@ -158,17 +158,11 @@ func (f *Fleet) ConnectPartner(ctx context.Context, q admin.PartnerAddress) (*ad
 	}
 	_ = c.Close()
 	connect := func(t *records.Trust) error {
-		s := f.state()
-		switch root := theirs.Root; {
-		case root.Address == s.Cluster.Root.Address:
-			return admin.Refuse(what, q.Address+" is a member of this cluster", "name a member of the other one")
-		case t.Partner != nil && t.Partner.Root != root:
-			return admin.Refuse(what, "there is a second cluster already: "+t.Partner.Name, "rootctl fleet remove ends the trust in it")
-		case t.Partner == nil && !f.vouchedFor(t, theirs) && (s.Planet == nil || !names(s.Planet.World, root)):
-			why := fmt.Sprintf("root %v at %s is not in the planet, and was never the partner of this cluster", root.Address, q.Address)
-			return admin.Refuse(what, why, "a new second cluster begins with rootctl token create --second-cluster")
-		case t.Partner == nil:
-			t.Partner = &records.Partner{Root: root, Name: root.Address.String()}
+		if why, hint := whyNotConnect(f.state(), t, theirs, q.Address); why != "" {
+			return admin.Refuse(what, why, hint)
+		}
+		if t.Partner == nil {
+			t.Partner = &records.Partner{Root: theirs.Root, Name: theirs.Root.Address.String()}
 		}
 		t.Partner.Members = map[string]string{q.Address: q.Address} // until it reports its members
 		return nil
@@ -177,6 +171,22 @@ func (f *Fleet) ConnectPartner(ctx context.Context, q admin.PartnerAddress) (*ad
 		return nil, err
 	}
 	return f.Fleet(ctx)
+}
+
+// whyNotConnect returns why the root that has greeted from an address cannot be the partner, or "".
+func whyNotConnect(s *fsm.State, t *records.Trust, theirs *hello, address string) (why, hint string) {
+	root := theirs.Root
+	inPlanet := s.Planet != nil && names(s.Planet.World, root)
+	switch {
+	case root.Address == s.Cluster.Root.Address:
+		return address + " is a member of this cluster", "name a member of the other one"
+	case t.Partner != nil && t.Partner.Root != root:
+		return "there is a second cluster already: " + t.Partner.Name, "rootctl fleet remove ends the trust in it"
+	case t.Partner == nil && !inPlanet && !vouchedFor(s.Cluster.Root, t, theirs):
+		why := fmt.Sprintf("root %v at %s is not in the planet, and was never the partner of this cluster", root.Address, address)
+		return why, "a new second cluster begins with rootctl token create --second-cluster"
+	}
+	return "", ""
 }
 
 // maxRemoved is how many former partners the log remembers.

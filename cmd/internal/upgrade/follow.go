@@ -75,27 +75,7 @@ func (a *Agent) watch(ctx context.Context, root vl1.Root, w *watched) {
 		}
 	}
 	r := a.lookAt(ctx, root, endpoints)
-	switch {
-	case r.standing == nil && w.offer == "":
-		w.pause = min(max(2*w.pause, watchEvery), maxLookEvery)
-		return
-	case r.standing != nil && !a.wants(r):
-		*w = watched{pause: lookEvery, looks: w.looks}
-		return
-	}
-	first := w.offer == "" || r.standing != nil && w.offer != r.Offer
-	if w.pause = 0; r.standing == nil || r.Trouble != "" || first {
-		w.wellSince, w.notice = time.Time{}, r.String()+": this cluster does not follow its upgrade yet"
-		if r.standing != nil {
-			w.offer = r.Offer
-		}
-		return
-	}
-	if w.wellSince.IsZero() {
-		w.wellSince = time.Now()
-	}
-	if left := r.Plan.Bake - time.Since(w.wellSince); left > 0 {
-		w.pause, w.notice = min(left, lookEvery), fmt.Sprintf("%v: this cluster follows in %v", r, left.Round(time.Second))
+	if !w.saw(r, r.standing != nil && a.wants(r), time.Now()) {
 		return
 	}
 	if err := a.followNow(ctx, r); err != nil {
@@ -104,6 +84,35 @@ func (a *Agent) watch(ctx context.Context, root vl1.Root, w *watched) {
 		return
 	}
 	*w = watched{pause: lookEvery}
+}
+
+// saw takes one look at a root, and reports whether it is time to follow it. wanted: it offers an upgrade that this cluster has not had.
+func (w *watched) saw(r *otherRoot, wanted bool, now time.Time) (follow bool) {
+	switch {
+	case r.standing == nil && w.offer == "":
+		w.pause = min(max(2*w.pause, watchEvery), maxLookEvery)
+		return false
+	case r.standing != nil && !wanted:
+		*w = watched{pause: lookEvery, looks: w.looks}
+		return false
+	}
+	w.pause = 0
+	// The first sight of an offer may come from one member. The time begins with a look at all of them.
+	if r.standing == nil || r.Trouble != "" || w.offer == "" || w.offer != r.Offer {
+		w.wellSince, w.notice = time.Time{}, r.String()+": this cluster does not follow its upgrade yet"
+		if r.standing != nil {
+			w.offer = r.Offer
+		}
+		return false
+	}
+	if w.wellSince.IsZero() {
+		w.wellSince = now
+	}
+	left := r.Plan.Bake - now.Sub(w.wellSince)
+	if left > 0 {
+		w.pause, w.notice = min(left, lookEvery), fmt.Sprintf("%v: this cluster follows in %v", r, left.Round(time.Second))
+	}
+	return left <= 0
 }
 
 // wants reports whether a root offers an upgrade that this cluster has not had.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
@@ -40,30 +41,11 @@ func (n *Node) updateSettings(ctx context.Context, what string, change func(*set
 
 var _ admin.Upstreams = (*Node)(nil)
 
+const setUpstream = "set the upstream"
+
 // SetUpstream implements [admin.Upstreams].
 func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin.Upstream, error) {
-	const what = "set the upstream"
-	edit := func(s *settings) error {
-		if q.Planet != nil {
-			next, err := checkPlanet(n.cluster.View().State(), q.Planet)
-			if err != nil {
-				return admin.Refuse(what, err.Error(), "copy the file planet from the home folder of an untouched client, such as /var/lib/zerotier-one")
-			}
-			// The file of a client may be older than the update that the cluster has got from the roots.
-			if held := s.World(); held != nil && next.ReplacedBy(held) == nil {
-				s.SetPlanet(s.Planet, n.date())
-			} else {
-				s.SetPlanet(next.AppendBinary(nil), n.date())
-			}
-		}
-		if s.Planet == nil {
-			return admin.Refuse(what, "there is no foreign planet yet", "rootctl upstream set FILE takes the file planet of an untouched client")
-		}
-		if q.Forward != nil {
-			s.Forward = *q.Forward
-		}
-		return nil
-	}
+	edit := func(s *settings) error { return applyChange(s, q, n.cluster.View().State(), n.date()) }
 	if q.DryRun {
 		next := *n.settings()
 		if err := edit(&next); err != nil {
@@ -71,10 +53,35 @@ func (n *Node) SetUpstream(ctx context.Context, q *admin.UpstreamChange) (*admin
 		}
 		return n.describe(&next), nil
 	}
-	if err := n.updateSettings(ctx, what, edit); err != nil {
+	if err := n.updateSettings(ctx, setUpstream, edit); err != nil {
 		return nil, err
 	}
 	return n.Upstream(ctx)
+}
+
+// applyChange makes an operator's change in the settings, or refuses it.
+func applyChange(s *settings, q *admin.UpstreamChange, state *fsm.State, now time.Time) error {
+	if q.Planet != nil {
+		next, err := checkPlanet(state, q.Planet)
+		if err != nil {
+			const hint = "copy the file planet from the home folder of an untouched client, such as /var/lib/zerotier-one"
+			return admin.Refuse(setUpstream, err.Error(), hint)
+		}
+		// The file of a client may be older than the update that the cluster has got from the roots.
+		if held := s.World(); held != nil && next.ReplacedBy(held) == nil {
+			s.SetPlanet(s.Planet, now)
+		} else {
+			s.SetPlanet(next.AppendBinary(nil), now)
+		}
+	}
+	if s.Planet == nil {
+		const hint = "rootctl upstream set FILE takes the file planet of an untouched client"
+		return admin.Refuse(setUpstream, "there is no foreign planet yet", hint)
+	}
+	if q.Forward != nil {
+		s.Forward = *q.Forward
+	}
+	return nil
 }
 
 // RemoveUpstream implements [admin.Upstreams].

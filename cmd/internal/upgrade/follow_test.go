@@ -1,0 +1,62 @@
+package upgrade
+
+import (
+	"testing"
+	"time"
+)
+
+// TestWhenToFollow looks at another root once a minute. Its plan asks for three minutes without trouble.
+func TestWhenToFollow(t *testing.T) {
+	offering := func(offer, trouble string) *otherRoot {
+		return &otherRoot{standing: &standing{Offer: offer, Trouble: trouble, Plan: &plan{Bake: 3 * time.Minute}}}
+	}
+	sights := map[rune]*otherRoot{
+		'w': offering("first", ""),
+		't': offering("first", "member a2 is down"),
+		'n': offering("next", ""),
+		'-': {silent: true},
+		'o': {standing: &standing{}}, // no offer
+	}
+	const never = -1
+	for _, c := range []struct {
+		name, looks string
+		followsAt   int // the index of a look
+	}{
+		{"well all the time", "wwwwww", 4},
+		{"trouble begins the time again", "wwwtwwww", 7},
+		{"so does silence", "www-wwww", 7},
+		{"so does another offer", "wwwnnnnn", 7},
+		{"so does an offer that was taken back", "wwwowwwww", 8},
+		{"trouble that lasts", "wttttttt", never},
+		{"a root that has died", "ww------", never},
+		{"nothing to follow", "oooooooo", never},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var w watched
+			began, got := time.Now(), never
+			for i, letter := range c.looks {
+				if w.saw(sights[letter], letter != 'o', began.Add(time.Duration(i)*time.Minute)) {
+					got = i
+					break
+				}
+			}
+			if got != c.followsAt {
+				t.Errorf("after %q it follows at look %d, want %d", c.looks, got, c.followsAt)
+			}
+		})
+	}
+}
+
+func TestSilentRootIsAskedLessOften(t *testing.T) {
+	var w watched
+	for range 20 {
+		before := w.pause
+		w.saw(&otherRoot{silent: true}, false, time.Now())
+		if w.pause > maxLookEvery || w.pause <= before && w.pause != maxLookEvery {
+			t.Fatalf("the pause after %v is %v, want a longer one, up to %v", before, w.pause, maxLookEvery)
+		}
+	}
+	if w.notice != "" {
+		t.Errorf("notice %q, want none: the root has offered nothing", w.notice)
+	}
+}
