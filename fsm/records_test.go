@@ -23,8 +23,11 @@ var (
 
 func randomRecords() *rapid.Generator[record.Record] {
 	return rapid.SampledFrom([]record.Record{
-		invitation, barred, {Collection: "pages", Value: "1"}, {Collection: "pages", Value: "2"},
-		{Collection: invitation.Collection, Key: invitation.Key}, {Collection: barred.Collection, Key: barred.Key},
+		invitation, barred,
+		{Collection: "pages", Value: "1"},
+		{Collection: "pages", Value: "2"},
+		{Collection: invitation.Collection, Key: invitation.Key},
+		{Collection: barred.Collection, Key: barred.Key},
 	})
 }
 

@@ -17,9 +17,11 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -64,8 +66,8 @@ func (d *damager) turnOnBackups() {
 	if err != nil {
 		d.Fatal(err)
 	}
-	policy := backup.NewPolicy([]string{recipient}).Text()
-	d.change(d.leader().cluster.View().State().ReplaceDocument("backup", policy))
+	policy := record.Record{Collection: records.Backups.Name, Value: backup.NewPolicy([]string{recipient}).Text()}
+	d.change(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{policy}}})
 	d.until("there is an archive", time.Minute, func() bool { return datadir.HasBackups(d.hosts[0].dir) })
 }
 

@@ -115,7 +115,7 @@ func DocumentsOf(collection, key string) (names []string) {
 	case WebhookQueue, Webhooks:
 		return []string{webhooksDocument}
 	case Invitations:
-		for _, digit := range strings.Split(hexDigits, "") {
+		for digit := range strings.SplitSeq(hexDigits, "") {
 			if key == "" || strings.HasPrefix(key, digit) {
 				names = append(names, invitationsDocument+digit)
 			}

@@ -90,7 +90,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 		shelf := r.place
 		r.place = sealed(shelf, records.NewKey(r.root), seal)
 		r.startAndWait()
-		r.do(r.log.View().State().ReplaceDocument("a", "confidential"))
+		r.setRecord("confidential")
 		r.pass(r.every)
 		r.change(shipEvery)
 		r.stop()

@@ -24,6 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/vl1"
@@ -59,7 +60,7 @@ type recorded struct {
 }
 
 func decisionsOf(s *fsm.State) string {
-	return fmt.Sprintf("%x %v %s", s.Networks.AppendHash(nil), s.Access.Rules, s.Settings.ExplicitValue("max_peers"))
+	return fmt.Sprintf("%x %x %v %s", s.Networks.AppendHash(nil), s.Records.Version(), s.Access.Rules, s.Settings.ExplicitValue("max_peers"))
 }
 
 func rootIdentity(t testing.TB, n int) *vl1.SecretIdentity {
@@ -94,7 +95,7 @@ func inRig(t *testing.T, test func(*rig)) {
 		r.leads.Store(true)
 		r.do(&fsm.Bootstrap{ID: [16]byte{7}, Name: "alice", Root: root.Identity, Created: 1})
 		r.do(&fsm.MemberUp{ID: 1, Name: "m1"})
-		r.do(&fsm.Set{Key: "feature_level", Value: "4"})
+		r.do(&fsm.Set{Key: "feature_level", Value: fmt.Sprint(fsm.RecordsLevel)})
 		r.do(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
 		test(r)
 	})
@@ -112,6 +113,11 @@ func (r *rig) do(c fsm.Command) {
 		r.Fatal(response.Err)
 	}
 	r.history = append(r.history, recorded{time.Now(), decisionsOf(r.log.View().State())})
+}
+
+func (r *rig) setRecord(value string) {
+	r.Helper()
+	r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: "notes", Value: value}}}})
 }
 
 // change makes one random decision, and lets some time pass.

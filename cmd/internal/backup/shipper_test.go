@@ -159,8 +159,9 @@ func TestJournalOverflows(t *testing.T) {
 		r.disk.set(func() { r.disk.failure = errors.New("no route") })
 		r.change(time.Second)
 		lost := time.Now()
-		for i := range 2 * journalSize / fsm.MaxDocument {
-			r.do(r.log.View().State().ReplaceDocument("large", strings.Repeat(string(rune('a'+i%2)), fsm.MaxDocument)))
+		const size = 32 << 10
+		for i := range 2 * journalSize / size {
+			r.setRecord(strings.Repeat(string(rune('a'+i%2)), size))
 		}
 		if r.pass(3 * burstFor); r.shipper.journal.size > journalSize {
 			r.Errorf("the journal has %d bytes", r.shipper.journal.size)

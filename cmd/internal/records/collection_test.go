@@ -42,12 +42,12 @@ func hasSealed(t reflect.Type) bool {
 
 func TestDeclarations(t *testing.T) {
 	for name, c := range collections {
-		_, hasRow := reflect.New(valueType(c)).Interface().(interface{ row() *Row })
+		_, hasRow := reflect.TypeAssert[interface{ row() *Row }](reflect.New(valueType(c)))
 		level, limit := fieldOf(c, "Level").Uint(), fieldOf(c, "Limit").Int()
 		inDocuments := len(record.DocumentsOf(name, "")) > 0
 		for rule, holds := range map[string]bool{
-			"has a rule for restores":                   c.restoreRule() >= GoesBack && c.restoreRule() <= Bookkeeping,
-			"has a noun":                                fieldOf(c, "Noun").String() != "",
+			"has a rule for restores": c.restoreRule() >= GoesBack && c.restoreRule() <= Bookkeeping,
+			"has a noun":              fieldOf(c, "Noun").String() != "",
 			"describes its records, if plans name them": c.restoreRule() == Bookkeeping || !fieldOf(c, "Describe").IsNil(),
 			"has a level that this version knows":       level >= asDocuments && level <= build.FeatureLevel,
 			"needs level 5, unless a document holds it": inDocuments == (level == asDocuments),
