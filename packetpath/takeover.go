@@ -21,6 +21,8 @@ const (
 	// A root that comes and goes must not have all clients reset all the time.
 	sweepRate  = 1.0 / 5 // per second
 	sweepBurst = 12
+	// sweepFirst is how long, in ms, a sweep holds back the handoff of a client. That would end the reset.
+	sweepFirst = 3_000
 
 	stepBackBy = 1_000 // ms that a member which steps back adds to the round trip
 	// A client averages each round trip with the one before. So this many true ones make up for stepBackBy.
@@ -49,6 +51,7 @@ func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
 		sw.shardsLeft--
 		r.sessions.each(sw.shardsLeft, func(s *session) {
 			s.marks.set(markOwedReset, true)
+			s.considered.Store(max(s.considered.Load(), w.now+sweepFirst))
 			if w.sweepSession(b, s) {
 				budget--
 			}
@@ -70,10 +73,13 @@ func (w *worker) finishSweep(b *roamBook, s *session) {
 // sweepSession resets a client if this member serves it, and reports whether it did.
 func (w *worker) sweepSession(b *roamBook, s *session) bool {
 	at := s.workingPath(w.now)
+	if at != nil && s.leaves(at, w.now) {
+		return false // the reset stays owed, because the handoff may fail
+	}
 	_, elsewhere := w.elsewhere(s.id.Address, s)
 	// The reset revives the path here. A client that uses this member needs none if another root has just suspended that path.
 	wouldReturn := w.around.stepsBack && s.sincePulse(w.now) <= pulseOverdue
-	if at == nil || elsewhere || wouldReturn || !w.isClient(s) || s.leaves(at, w.now) {
+	if at == nil || elsewhere || wouldReturn || !w.isClient(s) {
 		s.marks.set(markOwedReset, false)
 		return false
 	}
