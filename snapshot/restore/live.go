@@ -34,7 +34,7 @@ type Live struct {
 	cluster *cluster.Cluster
 	log     *slog.Logger
 
-	planRecords RecordsPlanner // nil: records stay as they are
+	planRecords *RecordsPlanner // nil: records stay as they are; a pointer, so that Live stays comparable
 }
 
 var _ admin.Restores = (*Live)(nil)
@@ -266,7 +266,7 @@ type upload struct {
 	readmit  bool
 	networks *admin.NetworksRestoration // what the restore changes; nil: the archive has no networks
 
-	planRecords RecordsPlanner
+	planRecords *RecordsPlanner
 	records     *admin.RecordsDiff // nil: none differ
 }
 

@@ -43,7 +43,7 @@ func (s Scope) Of(id vl2.NetworkID) Fate {
 type RecordsPlanner func(now, then *fsm.State, scope Scope) (*record.Set, *admin.RecordsDiff)
 
 // SetRecordsPlanner makes restores change records, too. Call it before [cluster.Cluster.Run].
-func (l *Live) SetRecordsPlanner(plan RecordsPlanner) { l.planRecords = plan }
+func (l *Live) SetRecordsPlanner(plan RecordsPlanner) { l.planRecords = &plan }
 
 // recordsEdit returns the edit that turns one set of records into another, unless a record that it sets has changed meanwhile. A deletion
 // needs no condition.
@@ -64,7 +64,7 @@ func (u *upload) recordsPlan(now, archived *fsm.State, scope Scope) (*record.Edi
 	if u.planRecords == nil {
 		return nil, nil
 	}
-	next, differences := u.planRecords(now, archived, scope)
+	next, differences := (*u.planRecords)(now, archived, scope)
 	if differences.Len() == 0 {
 		return nil, nil
 	}
