@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -151,6 +152,13 @@ func (g *simClient) lets(local int, from netip.AddrPort) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.nat || time.Since(g.opened[hole{local, from}]) < natForgets
+}
+
+// closeNAT makes its NAT forget the members of a root.
+func (g *simClient) closeNAT(root *world) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.opened, func(h hole, _ time.Time) bool { return root.owner(h.from) != nil })
 }
 
 // ask runs f on the client's goroutine, between two events.

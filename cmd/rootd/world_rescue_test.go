@@ -151,8 +151,9 @@ func TestRescueOfManyDeaths(t *testing.T) {
 	}
 }
 
-// Bob cannot help, because no packets pass between Bob and Alice. Clients without a NAT are contacted directly. Clients behind a NAT
-// wait, and the members count them. When Bob is reachable again, a retry completes their failover.
+// Bob cannot help, because no packets pass between Bob and Alice, and the NATs have closed for the standbys. Clients without a NAT are
+// contacted directly. Clients behind a NAT wait, and the members count them.
+// When Bob is reachable again, a retry completes their failover.
 func TestRescueWithoutBob(t *testing.T) {
 	if testing.Short() {
 		t.Skip("long")
@@ -168,6 +169,11 @@ func TestRescueWithoutBob(t *testing.T) {
 		}
 		dead := f.followers()[0]
 		between(true)
+		for _, g := range f.clients {
+			if used, _ := g.uses(f.world); used == dead {
+				g.closeNAT(f.world)
+			}
+		}
 		l := f.lose((*host).kill, dead)
 		l.watch(25*time.Second, false)
 		open, waiting := 0, 0

@@ -152,7 +152,11 @@ func ownInPlanet(s *fsm.State, self table.MemberID) (own []netip.AddrPort) {
 
 // next returns the successor of a planet, with the current endpoints of the members.
 func (p *Publisher) next(s *fsm.State, held *vl1.World) (*admin.NextPlanet, error) {
-	return admin.Next(held, p.dir.Identity.Identity, p.members.all(s), time.Now())
+	date := time.Now()
+	if len(s.Members) == 2 { // a removal may be under way, and [Publisher.followsRemoval] must find the planet older than that
+		date = time.UnixMilli(s.Time)
+	}
+	return admin.Next(held, p.dir.Identity.Identity, p.members.all(s), date)
 }
 
 func sameRoots(a, b *vl1.World) bool {
