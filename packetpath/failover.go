@@ -242,11 +242,11 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	// The record of an active peer is updated at least once per keep-alive. A peer with an older record is offline.
 	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
-	root, mine := c.w.root, c.mine()
+	root, awaited, arrived := c.w.root, c.awaited(), c.arrivedAfter()
 	found := 0
 	scanPeers(ctx, state, func(r *table.Record) {
 		o := c.lostPeer(r)
-		if o.of == nil || r.LastSeen < oldest || mine[r.Address] {
+		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || arrived[r.Address] == o.of {
 			return
 		}
 		at, _ := attachedAnywhere(state, r) // the member that has its other address family
@@ -275,15 +275,27 @@ func (c *Failover) sortWaiting() {
 	})
 }
 
-// mine returns the peers whose failover to this member is in progress.
-func (c *Failover) mine() map[vl1.Address]bool {
+// awaited returns the peers that this member is still calling.
+func (c *Failover) awaited() map[vl1.Address]bool {
 	all := map[vl1.Address]bool{}
 	for i := range c.waiting {
 		all[c.waiting[i].peer] = true
 	}
-	for _, q := range append(c.pushing[:], c.pinning, c.blocked, c.late, c.settling) {
+	for _, q := range append(c.pushing[:], c.late) {
 		for i := range q.all {
 			all[q.all[i].peer] = true
+		}
+	}
+	return all
+}
+
+// arrivedAfter returns the failure of each peer that has arrived, and waits for the last steps of its failover. Those may take half a minute.
+// Meanwhile the peer can go to another member, and lose that one, too.
+func (c *Failover) arrivedAfter() map[vl1.Address]*FailoverReport {
+	all := map[vl1.Address]*FailoverReport{}
+	for _, q := range []fifo{c.settling, c.blocked, c.pinning} {
+		for i := range q.all {
+			all[q.all[i].peer] = q.all[i].of
 		}
 	}
 	return all

@@ -95,13 +95,13 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 	if !slices.ContainsFunc(now, func(h successor) bool { return h.id == self.ID }) {
 		return
 	}
-	mine, found := c.mine(), 0
+	awaited, arrived, found := c.awaited(), c.arrivedAfter(), 0
 	oldest, most := recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*state.Settings.RescueRate, func(f func(uint32)) {
 		c.eachStranded(ctx, state, func(o lost) { f(o.seen) })
 	})
 	c.waiting = slices.Grow(c.waiting, most)
 	c.eachStranded(ctx, state, func(o lost) {
-		if o.seen >= oldest && !mine[o.peer] {
+		if o.seen >= oldest && !awaited[o.peer] && arrived[o.peer] == nil {
 			o.of = of
 			c.waiting = append(c.waiting, o)
 			found++
