@@ -89,6 +89,10 @@ type FailoverReport struct {
 	GivenUp   int            // peers that did not come
 }
 
+func (r *FailoverReport) sameFailure(other *FailoverReport) bool {
+	return other != nil && r.Dead == other.Dead && r.Epoch == other.Epoch
+}
+
 // Waiting returns how many peers are still awaited.
 func (r *FailoverReport) Waiting() int { return r.Peers - r.Arrived - r.Elsewhere - r.GivenUp }
 
@@ -246,12 +250,15 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	found := 0
 	scanPeers(ctx, state, func(r *table.Record) {
 		o := c.lostPeer(r)
-		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || arrived[r.Address] == o.of {
+		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || o.of.sameFailure(arrived[r.Address]) {
 			return
 		}
 		at, _ := attachedAnywhere(state, r) // the member that has its other address family
 		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, o.of.Dead) != root.member
 		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
+			if o.late { // its successor reports it
+				o.of = &FailoverReport{Dead: o.of.Dead, Epoch: o.of.Epoch, At: o.of.At}
+			}
 			o.of.Peers++
 			c.waiting = append(c.waiting, o)
 			found++
