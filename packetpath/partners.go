@@ -140,10 +140,10 @@ func (w *worker) reintroduce(s *session, where netip.AddrPort, partner vl1.Addre
 	return true
 }
 
-// retestPartners has the partners of a peer reset.
+// retestPartners has the partners of a client reset. Another root has partners, too, but its many HELLOs do not mean that it restarts.
 func (w *worker) retestPartners(s *session) {
 	p := s.partners.Load()
-	if p == nil {
+	if p == nil || !w.isClient(s) {
 		return
 	}
 	for i := range p.slots {

@@ -1,0 +1,36 @@
+package packetpath_test
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// An early HELLO shows that a client has restarted. The members of another root send one every few seconds.
+func TestEarlyHelloResetsPartners(t *testing.T) {
+	for _, fromRoot := range []bool{false, true} {
+		inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+			partner, sender := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:9993").attach()
+			planet := &vl1.World{
+				Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
+				Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}},
+			}
+			if fromRoot {
+				planet.Roots = append(planet.Roots, vl1.Root{Identity: sender.id.Identity, Endpoints: []netip.AddrPort{sender.addr}})
+			}
+			planet.Sign(l.signs)
+			l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+			partner.raw(frame(partner, sender, 0))
+			partner.reports()
+
+			sender.hello(nil)
+			if reported, _ := partner.reports(); (len(reported) == 0) != fromRoot {
+				l.Errorf("after a HELLO from a root (%t), the partner gets %d HELLOs", fromRoot, len(reported))
+			}
+		})
+	}
+}
