@@ -69,8 +69,12 @@ func TestDataOfLevel4(t *testing.T) {
 		const pause = 45 * 24 * time.Hour // after 60 days, the member would contact the ACME CA, which is not part of the world
 		unpackRelease(t, dataOfLevel4).startAfter(t, pause, (*host).checkLastingData)
 	})
-	// The members are neighbours, so the leader dies before it sends the entry, before the entry is committed, and after that.
-	for _, killAfter := range []time.Duration{0, 3 * time.Millisecond, time.Second} {
+	// The members are neighbours, so the leader dies while the entry is on its way, before it is sent, and after it is applied.
+	moments := []time.Duration{3 * time.Millisecond, 0, time.Second}
+	if testing.Short() {
+		moments = moments[:1]
+	}
+	for _, killAfter := range moments {
 		t.Run(fmt.Sprint("finalize, and kill the leader after ", killAfter), func(t *testing.T) {
 			unpackRelease(t, dataOfLevel4).startAfter(t, time.Minute, func(h *host) { h.w.finalizeAndKill(killAfter) })
 		})
