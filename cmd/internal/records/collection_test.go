@@ -48,6 +48,7 @@ func TestDeclarations(t *testing.T) {
 		for rule, holds := range map[string]bool{
 			"has a rule for restores": c.restoreRule() >= GoesBack && c.restoreRule() <= Bookkeeping,
 			"has a noun":              fieldOf(c, "Noun").String() != "",
+
 			"describes its records, if plans name them": c.restoreRule() == Bookkeeping || !fieldOf(c, "Describe").IsNil(),
 			"has a level that this version knows":       level >= asDocuments && level <= build.FeatureLevel,
 			"needs level 5, unless a document holds it": inDocuments == (level == asDocuments),
