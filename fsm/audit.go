@@ -20,14 +20,14 @@ type AuditRecord struct {
 	What   string // at most 255 bytes
 }
 
-// AuditLog has the last records, the oldest first.
+// AuditLog has the last records, the oldest first. From [RecordsLevel] on, earlier ones move to [AuditCollection].
 type AuditLog struct {
 	Records []AuditRecord
 	sum     sum // over the records
 }
 
 const (
-	MaxAudit      = 1000 // the number of records that the log remembers
+	MaxAudit      = 1000 // the number of records in an [AuditLog]
 	MaxAuditEntry = 100  // the largest number of records in one entry
 
 	// auditRepeat is how long, in ms, the same record by the same author counts as a repetition. A tool can make one change in many steps.
@@ -87,16 +87,19 @@ func (f *FSM) record(r AuditRecord) {
 	if r.Time == 0 || r.Time > f.st.Time {
 		r.Time = f.st.Time
 	}
-	f.st.Audit.add(r)
+	if oldest := f.st.Audit.add(r); oldest != nil && f.st.Feature() >= RecordsLevel {
+		f.st.Records = f.st.Records.With(oldest.archived())
+	}
 }
 
-// add leaves the records that earlier states show as they are. It copies them only to insert a record that arrives late.
-func (a *AuditLog) add(r AuditRecord) {
+// add leaves the records that earlier states show as they are. It copies them only to insert a record that arrives late. It returns
+// the record for which there is no room any more, or nil.
+func (a *AuditLog) add(r AuditRecord) (oldest *AuditRecord) {
 	at, _ := slices.BinarySearchFunc(a.Records, r.Time+1, func(r AuditRecord, t int64) int { return cmp.Compare(r.Time, t) })
 	for i := at - 1; i >= 0 && r.Time-a.Records[i].Time < auditRepeat; i-- {
 		if was := &a.Records[i]; was.By == r.By && was.Member == r.Member {
 			if was.What == r.What {
-				return
+				return nil
 			}
 			if was.Time != r.Time {
 				break
@@ -105,8 +108,9 @@ func (a *AuditLog) add(r AuditRecord) {
 	}
 	if len(a.Records) == MaxAudit {
 		if at == 0 {
-			return // older than all stored records
+			return &r // older than all stored records
 		}
+		oldest = &a.Records[0]
 		a.sum.minus(hashWire(a.Records[0].wire))
 		a.Records = a.Records[1:]
 		at--
@@ -116,6 +120,7 @@ func (a *AuditLog) add(r AuditRecord) {
 		a.Records = slices.Clip(a.Records)
 	}
 	a.Records = slices.Insert(a.Records, at, r)
+	return oldest
 }
 
 func (a *AuditLog) write(w *wire) {

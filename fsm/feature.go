@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/network"
 )
 
 // During an upgrade, members with two versions of the software apply the same log. So everything that a version adds to the log has
@@ -102,7 +103,7 @@ func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 // return to it.
 func (s *State) format() uint16 {
 	switch {
-	case s.storedRecords().Len() > 0:
+	case s.storedRecords().Len() > 0, s.Feature() >= network.GrantsLevel && !s.Networks.Empty():
 		return recordsVersion
 	case !s.requests.empty() || s.Offsets != Offsets{} || s.OperationPlan != "" || len(s.Documents) > 0 || s.hasTokenTerms():
 		return requestsVersion

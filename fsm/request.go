@@ -189,6 +189,10 @@ func (f *FSM) applyProposal(body []byte) error {
 	if p.Roles != nil && *p.Roles != f.st.Roles() {
 		return ErrRolesChanged
 	}
+	if p.Audit != nil {
+		f.nets.SetAuthor(p.Audit.By)
+		defer f.nets.SetAuthor("")
+	}
 	if err := p.Command.apply(f); err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ type Settings struct {
 	RescueRate         int
 	GuestRelayRate     int // KiB
 	Voters             int
+	KeepChanges        time.Duration
 	Steering           Steering
 
 	explicit []KeyValue // the settings that were set, ascending by key, with canonical values
@@ -72,6 +73,8 @@ func SettingKeys() []SettingKey {
 			func(s *Settings) *int { return &s.GuestRelayRate }, 0, 0, 1<<20),
 		duration(1, "keep_alive", "shortest time between two log entries that only confirm a peer (10m to 72h)",
 			func(s *Settings) *time.Duration { return &s.KeepAlive }, 6*time.Hour, 10*time.Minute, 3*day),
+		duration(RecordsLevel, "keep_changes", "time for which rootctl changes lists a change; the last 1,000 always stay (24h to 87600h)",
+			func(s *Settings) *time.Duration { return &s.KeepChanges }, 400*day, day, 3650*day),
 		number(1, "max_peers", "peers that the cluster remembers; new ones beyond are refused (1 to 1000000000)",
 			func(s *Settings) *int { return &s.MaxPeers }, 50_000_000, 1, 1_000_000_000),
 		duration(1, "member_down_after", "silence after which a member is declared down (5s to 1h)",

@@ -24,17 +24,34 @@ func newAPIToken(e *env) *cobra.Command {
 			})
 		},
 	}
-	revoke := &cobra.Command{
+	return group("api-token", "Let scripts use the admin API over HTTPS",
+		"A token has a role, like a login to the console, and may be limited to some networks.", newAPITokenCreate(e), list, newAPITokenRevoke(e))
+}
+
+// revokedToken is a token in the output of -o json.
+type revokedToken struct {
+	*admin.APIToken
+	Children []admin.Child `json:"children,omitempty"`
+}
+
+func newAPITokenRevoke(e *env) *cobra.Command {
+	var cascade bool
+	c := &cobra.Command{
 		Use:     "revoke NAME",
 		Short:   "Revoke a token",
-		Example: "  rootctl api-token revoke ci",
+		Long:    "revoke ends a token, and the logins to the console that it has made. " + cascadeHelp,
+		Example: "  rootctl api-token revoke ci\n  rootctl api-token revoke ci --cascade",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t, err := e.rootd().RevokeAPIToken(cmd.Context(), args[0])
-			return e.print(t, err, func() { e.printf("token %s is revoked\n", t.Name) })
+			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialAPIToken, Name: args[0]}, cascade, err)
+			return e.print(revokedToken{t, children}, err, func() {
+				e.printf("token %s is revoked\n", args[0])
+				e.printChildren(children)
+			})
 		},
 	}
-	return group("api-token", "Let scripts use the admin API over HTTPS",
-		"A token has a role, like a login to the console, and may be limited to some networks.", newAPITokenCreate(e), list, revoke)
+	addCascade(c, &cascade)
+	return c
 }
 
 func newAPITokenCreate(e *env) *cobra.Command {

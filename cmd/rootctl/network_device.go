@@ -19,7 +19,7 @@ import (
 func newNetworkDevice(e *env) *cobra.Command {
 	return group("device", "List, authorize and deauthorize the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
-		newDeviceList(e), newDeviceImport(e),
+		newDeviceList(e), newDeviceShow(e), newDeviceImport(e), newDeviceGive(e),
 		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
 		newDeviceSet(e), e.changing(newDeviceForget(e)))
 }

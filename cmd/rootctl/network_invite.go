@@ -37,7 +37,7 @@ func checkTTL(cmd *cobra.Command, seconds uint32) error {
 
 func newNetworkInvite(e *env) *cobra.Command {
 	var q admin.InvitationRequest
-	var tags []string
+	var tags, capabilities []string
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
 		Short: "Print one line that lets a device into a network",
@@ -50,6 +50,9 @@ func newNetworkInvite(e *env) *cobra.Command {
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) (err error) {
 			if q.Tags, err = admin.ReadAll(admin.SplitTags(tags...), n.ParseTag); err != nil {
 				return usageError("--tag: %v", err)
+			}
+			if q.Capabilities, err = admin.ReadAll(admin.SplitWords(capabilities...), n.ParseCapability); err != nil {
+				return usageError("--capability: %v", err)
 			}
 			if q.Network = n.ID; q.Uses < 1 {
 				return usageError("--uses must be 1 or more")
@@ -66,6 +69,8 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it can be used, such as 30m or 7d (default: 1d)")
 	f.StringVar(&q.Name, "name", "", "name of the device (default: that of its host)")
 	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
+	f.StringArrayVar(&capabilities, "capability", nil, "capability of the rules that the device gets; may be repeated")
+	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
@@ -119,16 +124,19 @@ func newNetworkInvitation(e *env) *cobra.Command {
 }
 
 func newInvitationRevoke(e *env) *cobra.Command {
-	var dryRun bool
+	var dryRun, cascade bool
 	c := &cobra.Command{
 		Use:               "revoke NETWORK ID",
-		Short:             "Revoke an invitation; the devices that have used it stay",
+		Short:             "Revoke an invitation; the devices that have used it stay, unless you add --cascade",
 		Example:           "  rootctl network invitation revoke home 3f9a1c07be",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun})
+			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade})
 			return e.print(v, err, func() {
 				e.printf("invitation %s is %s; it has let %s in: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
+				if cascade {
+					e.printf("what it has given ends for %s\n", plural(v.Ended, "device", "devices"))
+				}
 				if dryRun {
 					e.printf("Nothing was changed (--dry-run).\n")
 				}
@@ -136,5 +144,6 @@ func newInvitationRevoke(e *env) *cobra.Command {
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the invitation; change nothing")
+	c.Flags().BoolVar(&cascade, "cascade", false, "also end the access and the tags that it has given to devices")
 	return c
 }

@@ -148,10 +148,11 @@ func newOperatorList(e *env) *cobra.Command {
 }
 
 func newOperatorRevoke(e *env) *cobra.Command {
-	return &cobra.Command{
+	var cascade bool
+	c := &cobra.Command{
 		Use:     "revoke NAME",
 		Short:   "Revoke an operator's certificates",
-		Long:    "revoke invalidates all certificates of an operator at all members, and closes open connections.",
+		Long:    "revoke invalidates all certificates of an operator at all members, and ends their connections and logins. " + cascadeHelp,
 		Example: "  rootctl operator revoke ann",
 		ValidArgsFunction: complete(func(ctx context.Context, _ string) (out []string) {
 			list, _ := e.rootd().Operators(ctx)
@@ -162,12 +163,19 @@ func newOperatorRevoke(e *env) *cobra.Command {
 		}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			gone, err := e.rootd().RevokeOperator(cmd.Context(), args[0])
+			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialOperator, Name: args[0]}, cascade, err)
 			if errors.Is(err, admin.ErrNotFound) {
 				return &userError{what: "there is no operator " + args[0], hint: "see rootctl operator list"}
 			}
-			return e.print(gone, err, func() {
+			if e.output == "json" && len(children) > 0 && !cascade { // the output is a list, and has no room for them
+				e.note("warning: what this operator has made still works; see GET /v1/credentials/operator/%s/children, or add --cascade", args[0])
+			}
+			return e.print(append([]admin.Operator{}, gone...), err, func() {
 				e.printf("operator %s is revoked (%s)\n", args[0], plural(len(gone), "certificate", "certificates"))
+				e.printChildren(children)
 			})
 		},
 	}
+	addCascade(c, &cascade)
+	return c
 }

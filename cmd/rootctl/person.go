@@ -9,27 +9,13 @@ import (
 func newPerson(e *env) *cobra.Command {
 	list := &cobra.Command{
 		Use:     "list",
-		Short:   "List the people who have signed devices in, or are shut out",
+		Short:   "List the people who have signed in, own a device, or are shut out",
 		Example: "  rootctl person list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := e.rootd().People(cmd.Context())
 			return e.print(all, err, func() {
-				for p, row := range rows(e, all, "PERSON", "DEVICES", "AUTHORIZED", "SHUT OUT") {
-					row(p.Name, count(p.Devices), count(p.Authorized), yesNo(p.Barred))
-				}
-			})
-		},
-	}
-	shutOut := &cobra.Command{
-		Use:     "shut-out PERSON",
-		Short:   "Shut out all devices of a person, and refuse their sign-ins",
-		Long:    "shut-out revokes the devices of a person in all networks, and ends their access to the console. PERSON is an e-mail address.",
-		Example: "  rootctl person shut-out ben@example.net",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			p, err := e.rootd().BarPerson(cmd.Context(), &admin.PersonChange{Name: args[0], Barred: true})
-			return e.print(p, err, func() {
-				if e.printf("%s is shut out, with %s\n", p.Name, plural(p.Devices, "device", "devices")); p.Devices == 0 {
-					e.note("warning: no device has this owner; rootctl person list shows the names")
+				for p, row := range rows(e, all, "PERSON", "DEVICES", "AUTHORIZED", "SHUT OUT", "SIGNED IN") {
+					row(p.Name, count(p.Devices), count(p.Authorized), yesNo(p.Barred), stamp(p.SignedIn))
 				}
 			})
 		},
@@ -37,12 +23,48 @@ func newPerson(e *env) *cobra.Command {
 	readmit := &cobra.Command{
 		Use:     "readmit PERSON",
 		Short:   "Let a person sign in again",
-		Long:    "readmit allows sign-ins again. The devices that were shut out stay out, until you authorize or forget them.",
+		Long:    "readmit allows sign-ins again. The devices that were shut out stay out, until you authorize, give or forget them.",
 		Example: "  rootctl person readmit ben@example.net",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := e.rootd().BarPerson(cmd.Context(), &admin.PersonChange{Name: args[0]})
 			return e.print(p, err, func() { e.printf("%s may sign in; a device that was shut out can after you forget it\n", p.Name) })
 		},
 	}
-	return group("person", "List and shut out the people who sign in", "A person owns the devices that they have signed in.", list, shutOut, readmit)
+	return group("person", "List and shut out the people who sign in",
+		"A person is an account at the provider, and owns the devices that they have signed in.", list, newPersonShutOut(e), readmit)
+}
+
+// shutOutPerson is a person in the output of -o json.
+type shutOutPerson struct {
+	*admin.Person
+	Children []admin.Child `json:"children,omitempty"`
+}
+
+func newPersonShutOut(e *env) *cobra.Command {
+	q := admin.PersonChange{Barred: true}
+	var cascade bool
+	c := &cobra.Command{
+		Use:   "shut-out PERSON",
+		Short: "Shut out all devices of a person, and refuse their sign-ins",
+		Long: "shut-out revokes the devices of a person in all networks, and ends their logins. Their account stays out, whatever its address " +
+			"becomes. PERSON is an e-mail address, or a name from person list. " + cascadeHelp,
+		Example: "  rootctl person shut-out ben@example.net\n  rootctl person shut-out eve@example.net --in-advance",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			q.Name = args[0]
+			p, err := e.rootd().BarPerson(cmd.Context(), &q)
+			if err != nil {
+				return err
+			}
+			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialPerson, Name: q.Name}, cascade, nil)
+			return e.print(shutOutPerson{p, children}, err, func() {
+				if e.printf("%s is shut out, with %s\n", p.Name, plural(p.Devices, "device", "devices")); p.Subject == "" {
+					e.note("warning: rootd knows no account with this name, so the person could sign in under another; disable them at the provider")
+				}
+				e.printChildren(children)
+			})
+		},
+	}
+	c.Flags().BoolVar(&q.InAdvance, "in-advance", false, "refuse an address that nobody has signed in with yet")
+	addCascade(c, &cascade)
+	return c
 }

@@ -24,7 +24,7 @@ func newSignIn(e *env) *cobra.Command {
 	}
 	return group("sign-in", "Let people sign in with OpenID Connect",
 		"People sign their devices in to networks, and operators sign in to the console. See rootctl help sign-in.md.",
-		status, newSignInProvider(e), newSignInNetwork(e), newSignInConsole(e))
+		status, newSignInProvider(e), newSignInNetwork(e), newSignInConsole(e), newSignInTest(e))
 }
 
 // networksByID returns all networks, for their names.
@@ -59,6 +59,12 @@ func (e *env) printSignIn(ctx context.Context, s *admin.SignInStatus, err error)
 			e.printf("\n")
 			for r, row := range rows(e, s.Roles, "GROUP", "ROLE IN THE CONSOLE", "NETWORKS") {
 				row(r.Group, r.Role, scopeText(&r.Rights, networks))
+			}
+		}
+		if len(s.Refusals) > 0 {
+			e.printf("\n")
+			for r, row := range rows(e, s.Refusals, "TIME", "LAST REFUSALS") {
+				row(stamp(r.At), r.What)
 			}
 		}
 	})
@@ -103,7 +109,7 @@ func scopeText(r *admin.Rights, networks map[vl2.NetworkID]*admin.Network) strin
 
 func newSignInProvider(e *env) *cobra.Command {
 	var p admin.Provider
-	var secretFile string
+	var secretFile, caFile string
 	c := &cobra.Command{
 		Use:   "provider ISSUER|none",
 		Short: "Set the provider",
@@ -119,6 +125,11 @@ func newSignInProvider(e *env) *cobra.Command {
 					return err
 				}
 			}
+			if caFile != "" {
+				if p.CA, err = readText(caFile, input.Text); err != nil {
+					return err
+				}
+			}
 			s, err := e.rootd().SetProvider(cmd.Context(), &p)
 			return e.printSignIn(cmd.Context(), s, err)
 		},
@@ -127,7 +138,9 @@ func newSignInProvider(e *env) *cobra.Command {
 	f.StringVar(&p.ClientID, "client-id", "", "ID of the application at the provider")
 	f.StringVar(&secretFile, "client-secret-file", "", "file with its secret (default: it has none)")
 	f.StringSliceVar(&p.Scopes, "scope", nil, "scope to ask for besides openid, profile and email; may be repeated")
-	f.StringVar(&p.GroupsClaim, "groups-claim", "", "claim that lists the groups of a person (default: groups)")
+	f.StringVar(&p.GroupsClaim, "groups-claim", "", "claim that lists the groups of a person, such as realm_access.roles (default: groups)")
+	f.StringVar(&p.DomainClaim, "domain-claim", "", "claim that --domain also asks for, or none (default: hd, if the provider has it)")
+	f.StringVar(&caFile, "ca-file", "", "certificate of a private authority that has signed the provider's, in PEM")
 	f.BoolVar(&p.TrustEmails, "trust-emails", false, "take e-mail addresses that are not marked as verified; only safe if users cannot choose theirs")
 	return c
 }

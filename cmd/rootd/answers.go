@@ -58,6 +58,9 @@ type pages interface {
 type admissions interface {
 	admin.Invitations
 	admin.APITokens
+	admin.Credentials
+	admin.DeviceOwners
+	admin.SignInTrials
 	SignInStatus(context.Context) (*admin.SignInStatus, error)
 	SetProvider(context.Context, *admin.Provider) (*admin.SignInStatus, error)
 	SetSignInPolicy(context.Context, *admin.SignInPolicy) (*admin.SignInStatus, error)
@@ -94,6 +97,7 @@ var _ interface {
 	admin.Upstreams
 	admin.Fleet
 	admin.SignIn
+	admin.ChangeFinder
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.

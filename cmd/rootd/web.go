@@ -40,6 +40,7 @@ import (
 func (m *member) listenConsole(ctx context.Context) {
 	c := &m.cfg.Console
 	o := console.Options{Names: splitList(c.Names), Session: c.Session, Member: m.cluster.Name(), ID: m.dir.Meta.Cluster[:8] + "-" + m.cluster.Name()}
+	o.IsValid = func(c admin.Credential) bool { return m.portal.Load().Admission.IsValid(c) }
 	if c.Listen.IsValid() {
 		var err error
 		if !c.Listen.Addr().IsLoopback() {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -25,11 +27,15 @@ type Auditor struct {
 	pending []fsm.AuditRecord
 }
 
-var _ admin.Recorder = (*Auditor)(nil)
+var (
+	_ admin.Recorder     = (*Auditor)(nil)
+	_ admin.ChangeFinder = (*Auditor)(nil)
+)
 
 const (
 	auditWithin = 2 * time.Second
 	auditRetry  = 5 * time.Second
+	expireEvery = time.Minute
 )
 
 // openAuditor reads the records that the log does not have yet.
@@ -55,6 +61,7 @@ func openAuditor(s self, dir *datadir.Dir) *Auditor {
 // Record implements [admin.Recorder].
 func (a *Auditor) Record(ctx context.Context, by, what string) {
 	r := fsm.NewAuditRecord(a.now().UnixMilli(), by, a.name, what)
+	logChange(a.logger, &r, admin.OutcomeMade)
 	err := a.propose(context.WithoutCancel(ctx), []fsm.AuditRecord{r})
 	if err == nil {
 		return
@@ -88,8 +95,12 @@ func (a *Auditor) store() {
 }
 
 func (a *Auditor) run(ctx context.Context) error {
-	for wait.For(ctx, auditRetry) {
+	for expired := time.Now(); wait.For(ctx, auditRetry); {
 		a.flush(ctx)
+		if time.Since(expired) >= expireEvery && a.log.IsLeader() {
+			expired = time.Now()
+			a.expire(ctx)
+		}
 	}
 	return nil
 }
@@ -113,17 +124,51 @@ func (a *Auditor) flush(ctx context.Context) {
 func describeAudit(all []fsm.AuditRecord) []admin.ChangeRecord {
 	list := make([]admin.ChangeRecord, len(all))
 	for i, r := range all {
-		list[i] = admin.ChangeRecord{At: time.UnixMilli(r.Time).UTC(), By: r.By, Member: r.Member, What: r.What}
+		list[i] = describeAuditRecord(r)
 	}
 	return list
 }
 
+func describeAuditRecord(r fsm.AuditRecord) admin.ChangeRecord {
+	return admin.ChangeRecord{At: time.UnixMilli(r.Time).UTC(), By: r.By, Member: r.Member, What: r.What}
+}
+
 // Changes implements [admin.Recorder].
-func (a *Auditor) Changes(context.Context) ([]admin.ChangeRecord, error) {
+func (a *Auditor) Changes(ctx context.Context) ([]admin.ChangeRecord, error) {
+	return a.FindChanges(ctx, &admin.ChangeQuery{})
+}
+
+// FindChanges implements [admin.ChangeFinder].
+func (a *Auditor) FindChanges(_ context.Context, q *admin.ChangeQuery) ([]admin.ChangeRecord, error) {
 	a.mu.Lock()
-	all := slices.Clone(a.pending)
+	pending := describeAudit(a.pending)
 	a.mu.Unlock()
-	list := describeAudit(append(all, a.view.State().Audit.Records...))
-	slices.SortStableFunc(list, func(a, b admin.ChangeRecord) int { return b.At.Compare(a.At) })
-	return list, nil
+	slices.Reverse(pending)
+	logged := func(yield func(admin.ChangeRecord) bool) {
+		for r := range a.view.State().AuditRecords() {
+			if !yield(describeAuditRecord(r)) {
+				return
+			}
+		}
+	}
+	found := append(q.Select(slices.Values(pending), a.now()), q.Select(logged, a.now())...)
+	slices.SortStableFunc(found, func(a, b admin.ChangeRecord) int { return b.At.Compare(a.At) })
+	return q.Select(slices.Values(found), a.now()), nil
+}
+
+// expire removes the records that are too old or too many. It runs at the leader.
+func (a *Auditor) expire(ctx context.Context) {
+	deletions := a.view.State().ExpiredAudit(a.now().UnixMilli(), fsm.MaxArchivedAudit)
+	if len(deletions) == 0 {
+		return
+	}
+	_, err := a.log.Change(ctx, "expire records of changes", &fsm.SetRecords{Edit: record.Edit{Changes: deletions}})
+	if err != nil && ctx.Err() == nil {
+		a.logger.Warn("old records of changes are still in the log; retrying", "error", err)
+	}
+}
+
+// logChange writes a record to the server's log, too. A collector of logs keeps it out of the reach of operators.
+func logChange(logger *slog.Logger, r *fsm.AuditRecord, outcome string) {
+	logger.Info("change", "by", r.By, "what", r.What, "outcome", outcome)
 }

@@ -52,6 +52,13 @@ func (l *Log) change(ctx context.Context, what string, p *fsm.Proposal) (fsm.Res
 		if r, err = l.replica.Submit(ctx, p); err == nil {
 			attempt.Made, attempt.Recorded = true, true
 		}
+		switch {
+		case p.Audit == nil:
+		case err == nil:
+			logChange(l.logger, p.Audit, admin.OutcomeMade)
+		case errors.Is(err, replica.ErrOutcomeUnknown):
+			logChange(l.logger, p.Audit, admin.OutcomeUnknown)
+		}
 	}
 	return r, changeError(what, r, err)
 }

@@ -29,6 +29,8 @@ type JoinHandler struct {
 	authority *Authority
 	prober    *prober
 	partners  Partners // nil: no second cluster can join
+	auditor   *Auditor
+	parents   TokenParents // nil: they are not recorded
 }
 
 var (
@@ -233,6 +235,8 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	if !ok {
 		return nil, refusalOf(fsm.ErrMemberRemoved) // removed right after the join
 	}
+	// Each answer hands out the secrets of the root, so a repeated join is recorded, too.
+	j.auditor.Record(ctx, "token "+r.Token.String(), fmt.Sprintf("member %s joins, with the address %s", o.Name, o.Address))
 	id := pki.MemberID(o.ID)
 	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, j.now(), 0)
 	if err != nil {

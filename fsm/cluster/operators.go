@@ -46,7 +46,8 @@ func (a *OperatorAccess) caller(conn net.Conn) (admin.Caller, bool) {
 	if !ok || o.Name != name {
 		return admin.Caller{}, false
 	}
-	return admin.Caller{Name: name, ReadOnly: o.ReadOnly}, true
+	credential := admin.Credential{Kind: admin.CredentialOperator, Name: name, ID: hex.EncodeToString(key[:])}
+	return admin.Caller{Name: name, ReadOnly: o.ReadOnly, Credential: credential}, true
 }
 
 func (a *OperatorAccess) Operators(context.Context) ([]admin.Operator, error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"time"
 
@@ -70,10 +71,33 @@ func (j *JoinHandler) CreateToken(ctx context.Context, r admin.TokenRequest) (*a
 	n.ID, n.Note, n.Created, n.Expires, n.State = t.ID.String(), r.Note, j.now().UTC(), t.Expires.UTC(), admin.TokenOpen
 	n.Uses, n.UsesLeft, n.SecondCluster = uses, uses, r.SecondCluster
 	admin.Expect(ctx, n)
+	if err := j.noteParent(ctx, n.ID); err != nil {
+		return nil, err
+	}
 	if _, err := j.log.Change(ctx, what, c); err != nil {
 		return nil, err
 	}
+	if err := j.noteParent(ctx, n.ID); errors.Is(err, admin.ErrRefused) { // its revocation has not seen this token
+		_, revokeErr := j.log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: c.ID})
+		return nil, errors.Join(err, revokeErr)
+	}
 	return n, nil
+}
+
+// TokenParents records which credential makes a join token.
+type TokenParents interface {
+	// NoteJoinToken records the caller in the context as the parent of a token. It refuses a caller that was revoked.
+	NoteJoinToken(ctx context.Context, id string) error
+}
+
+// SetTokenParents makes join tokens have parents. Call it before [Cluster.Run].
+func (j *JoinHandler) SetTokenParents(p TokenParents) { j.parents = p }
+
+func (j *JoinHandler) noteParent(ctx context.Context, id string) error {
+	if j.parents == nil {
+		return nil
+	}
+	return j.parents.NoteJoinToken(admin.WithAttempt(ctx, nil), id)
 }
 
 func (j *JoinHandler) RevokeToken(ctx context.Context, text string) (*admin.Token, error) {

@@ -1,7 +1,6 @@
 package network
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
@@ -250,7 +249,7 @@ func (w *Writer) device(c *DeviceChange) error {
 	if otherRevision || c.Set&DeviceKeepOut != 0 && d.ShutOut() {
 		return fmt.Errorf("device %s in network %s: %w", a, id, ErrChanged)
 	}
-	was := d.Authorized
+	before, was := *d, d.Authorized
 	copyFields(deviceFields, d, &c.To, c.Set&(1<<len(deviceFields)-1))
 	if c.Set&DeviceExtraPatch != 0 {
 		d.Extra = patchExtra(d.Extra, c.To.Extra)
@@ -262,13 +261,11 @@ func (w *Writer) device(c *DeviceChange) error {
 		d.Authorized = true // the network admits by itself only devices that no operator has changed
 	}
 	d.Edited, d.Seen = true, 0
-	d.settleEnd(c.Set, was)
+	w.settleGrants(&before, d, c.Set)
 	if c.Set&DeviceRefuse != 0 && !was && d.Prepared() {
 		d.DeauthorizedAt = w.now
 	}
-	slices.SortFunc(d.Tags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
-	slices.Sort(d.Capabilities)
-	d.Capabilities = slices.Compact(d.Capabilities)
+	d.sortRights()
 	if err := d.check(); err != nil {
 		return err
 	}

@@ -76,6 +76,8 @@ const (
 	DeviceLapsed
 	DeviceEphemeral
 	DeviceOwner
+	DeviceAccount
+	DeviceGrants // replaces the grants, and with them all that is their sum
 )
 
 // firstInstruction is the number of the first field that appears only in changes. Such fields let the state machine make the decisions
@@ -173,6 +175,9 @@ var deviceFields = []field[Device]{
 	{DeviceLapsed, 4, func(w *wire, d *Device) { w.on(&d.Lapsed) }},
 	{DeviceEphemeral, 4, func(w *wire, d *Device) { w.on(&d.Ephemeral) }},
 	{DeviceOwner, 4, func(w *wire, d *Device) { w.text(&d.Owner) }},
+	{DeviceAccount, GrantsLevel, func(w *wire, d *Device) { w.text(&d.Account) }},
+	{DeviceGrants, GrantsLevel, (*wire).grants},
+	{0, GrantsLevel, func(w *wire, d *Device) { w.text(&d.AuthorizedBy) }},
 }
 
 var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device { return &c.To }, []field[DeviceChange]{

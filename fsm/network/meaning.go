@@ -26,11 +26,13 @@ func (s *Set) checkMeaning(old, next *Network) error {
 	}
 	for d := range s.Devices(old.ID) {
 		var changes []string
-		for _, id := range d.Capabilities {
-			changes = append(changes, capabilities[id])
-		}
-		for _, t := range d.Tags {
-			changes = append(changes, tags[t.ID], values[t])
+		for _, g := range d.Reasons() { // a tag that a newer grant hides comes back at its end
+			for _, id := range g.Capabilities {
+				changes = append(changes, capabilities[id])
+			}
+			for _, t := range g.Tags {
+				changes = append(changes, tags[t.ID], values[t])
+			}
 		}
 		if i := slices.IndexFunc(changes, func(change string) bool { return change != "" }); i >= 0 {
 			return fmt.Errorf("%w rules: device %s has %s; keep the old number, or take it from the devices first",

@@ -288,7 +288,15 @@ type Device struct {
 	Until     int64  // ms since 1970 at which its access ends; 0: never
 	Lapsed    bool   // it is out because its access has ended, and not because an operator shut it out
 	Ephemeral bool   // it is forgotten when it has been silent for a while
-	Owner     string // the person who has signed it in
+	Owner     string // the name of the person who has signed it in, or was given it
+
+	// Account is the key of the owner's account. "": the owner has not signed in since they got the device.
+	Account string
+	// AuthorizedBy is the operator who has authorized a device without Grants. "": not recorded.
+	AuthorizedBy string
+	// Grants are the reasons for its rights, the oldest first: Authorized, Until, Ephemeral, Tags, Capabilities and Bridge are their sum.
+	// The first is [SetByHand]. A device has none until an invitation or a sign-in lets it in: see [Device.Reasons].
+	Grants []Grant
 }
 
 // maxDeviceAddresses leaves room for the two that are computed.
@@ -310,6 +318,8 @@ func (d *Device) check() error {
 		return fmt.Errorf("%w device %s: %d IP addresses, at most %d", ErrInvalid, d.Address, len(d.Addresses), maxDeviceAddresses)
 	case len(d.Tags) > vl2.MaxTags || len(d.Capabilities) > vl2.MaxCapabilities:
 		return fmt.Errorf("%w device %s: too many tags or capabilities", ErrInvalid, d.Address)
+	case len(d.Grants) > MaxGrants:
+		return fmt.Errorf("%w device %s: %d grants, at most %d", ErrInvalid, d.Address, len(d.Grants), MaxGrants)
 	case len(d.Extra) > maxExtra:
 		return fmt.Errorf("%w device %s: fields of other programs have %d bytes, at most %d", ErrInvalid, d.Address, len(d.Extra), maxExtra)
 	}

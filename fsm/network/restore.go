@@ -119,6 +119,9 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	} else if old != nil && old.Authorized { // a restore neither ends an access nor prolongs it
 		next.Until, next.Ephemeral, next.Owner = old.Until, old.Ephemeral, old.Owner
 	}
+	if w.level >= GrantsLevel {
+		next.restoreGrants(d, old)
+	}
 	if old != nil && !next.HasKey {
 		next.Key, next.HasKey = old.Key, old.HasKey
 	}
@@ -144,6 +147,9 @@ func (w *Writer) addedLater(n *Network, old *Device, from *Set) *Device {
 	}
 	if old.Authorized && (!n.Public || old.Edited) {
 		next.Authorized, next.Edited, next.DeauthorizedAt, next.Until = false, true, w.now, 0
+		if len(next.Grants) > 0 {
+			return next.WithGrants(next.Grants[:1])
+		}
 	}
 	return &next
 }

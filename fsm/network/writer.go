@@ -35,6 +35,7 @@ type Writer struct {
 
 	level    uint16 // see [Writer.SetLevel]
 	allHeard int64  // see [Writer.SetAllHeard]
+	author   string // see [Writer.SetAuthor]
 
 	certificateLead int64 // see [Writer.SetCertificateLead]
 }

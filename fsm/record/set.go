@@ -120,6 +120,15 @@ func (s *Set) From(collection, key string) iter.Seq[*Record] {
 	}
 }
 
+// Backward is [Set.In] in the opposite order.
+func (s *Set) Backward(collection string) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
+		byKey.descend(s.get().byKey, &Record{Collection: collection + "\x00"}, func(r *Record) bool {
+			return r.Collection == collection && yield(r)
+		})
+	}
+}
+
 // InNetwork yields the records of a collection that belong to a network, by key.
 func (s *Set) InNetwork(collection string, id vl2.NetworkID) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {

@@ -118,3 +118,14 @@ func (compare order) diff(a, b *node, yield func(a, b *Record) bool) bool {
 		(inA.Version() == inB.Version() || yield(inA, inB)) &&
 		compare.diff(afterA, afterB, yield)
 }
+
+// descend yields the records before a key, the last first, and reports whether it reached the beginning.
+func (compare order) descend(n *node, before *Record, yield func(*Record) bool) bool {
+	switch {
+	case n == nil:
+		return true
+	case compare(n.record, before) >= 0:
+		return compare.descend(n.left, before, yield)
+	}
+	return compare.descend(n.right, before, yield) && yield(n.record) && compare.descend(n.left, before, yield)
+}

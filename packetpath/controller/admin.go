@@ -54,6 +54,9 @@ func (c *Controller) Devices(ctx context.Context, id vl2.NetworkID, prefix strin
 			break
 		}
 		a := c.describeDevice(n, d, seen)
+		if first == last {
+			a.Grants = describeGrants(d)
+		}
 		if err := yield(&a); err != nil {
 			return err
 		}

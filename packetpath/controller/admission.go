@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -18,52 +17,67 @@ import (
 
 // Admission lets a device in without an operator.
 type Admission struct {
-	Name      string // unless the device has one; it gets a number if another device has it
+	Name      string // unless the device has one; it gets a number if it is in use
 	Tags      []admin.DeviceTag
 	Untag     []uint32      // IDs of tags that it loses, unless they are in Tags
 	For       time.Duration // 0: without an end
 	Ephemeral bool
-	Owner     string
+	Owner     string // "": it keeps the one that it has
+
+	// The following need [network.GrantsLevel]. Without a Kind, the terms replace the settings of the device, and are not a grant.
+	Kind         network.GrantKind
+	From         string // see [network.Grant]
+	Account      string // of the Owner
+	Capabilities []uint32
+	Bridge       bool
+	// Granted are the tags of the device that came with an access for which it has no grant, because that began below the level.
+	Granted []vl2.Tag
 }
 
 // Admit returns the command that admits a device of a state. The log refuses it with [network.ErrChanged] if the device has changed since.
 func (c *Controller) Admit(state *fsm.State, d *network.Device, a *Admission) fsm.Command {
-	const fields = network.DeviceAuthorized | network.DeviceName | network.DeviceTags | network.DeviceUntil | network.DeviceEphemeral |
-		network.DeviceOwner | network.DeviceRevision
-	to := *d
-	to.Authorized, to.Until, to.Ephemeral, to.Owner = true, c.endAfter(a.For), a.Ephemeral, a.Owner
-	if to.Name == "" {
-		to.Name = freeName(state.Networks, d.Network, a.Name)
-	}
-	to.Tags = slices.DeleteFunc(slices.Clone(d.Tags), func(held vl2.Tag) bool {
-		return slices.Contains(a.Untag, held.ID) || slices.ContainsFunc(a.Tags, func(t admin.DeviceTag) bool { return t.ID == held.ID })
-	})
-	for _, t := range a.Tags {
-		to.Tags = append(to.Tags, vl2.Tag(t))
-	}
-	return fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: fields, To: to}}}
+	return a.Command(state, d, c.date())
 }
 
-// freeName keeps a host from taking the DNS name of another device, or of a service.
-func freeName(nets *network.Set, id vl2.NetworkID, name string) string {
-	if name == "" {
-		return ""
+// Command is [Controller.Admit] at a time, in ms since 1970.
+func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.Command {
+	grant := network.Grant{Kind: a.Kind, From: a.From, Since: now, Ephemeral: a.Ephemeral, Capabilities: a.Capabilities, Bridge: a.Bridge}
+	grant.Tags = each(a.Tags, func(t admin.DeviceTag) vl2.Tag { return vl2.Tag(t) })
+	if a.For != 0 {
+		grant.Until = now + a.For.Milliseconds()
 	}
-	taken := map[string]bool{}
-	for d := range nets.Devices(id) {
-		if d.Name != "" {
-			taken[names.Label(d.Name)] = true
-		}
+	change := network.DeviceChange{Set: network.DeviceName | network.DeviceOwner | network.DeviceRevision}
+	change.To = *d.WithGrants(append(a.keptGrants(d, now), grant))
+	if a.Owner != "" {
+		change.To.Owner, change.To.Account = a.Owner, a.Account
 	}
-	n, _ := nets.Network(id)
-	for i := range n.Services {
-		taken[n.Services[i].Name] = true
+	if n, ok := state.Networks.Network(d.Network); ok && d.Name == "" {
+		change.To.Name, _ = names.Free(state.Networks, n.Network, a.Name)
 	}
-	free := name
-	for number := 2; taken[names.Label(free)] && names.Label(free) != ""; number++ {
-		free = fmt.Sprintf("%.50s-%d", name, number)
+	if a.Kind != network.SetByHand && state.Feature() >= network.GrantsLevel {
+		change.Set |= network.DeviceGrants | network.DeviceAccount
+	} else {
+		change.Set |= network.DeviceAuthorized | network.DeviceTags | network.DeviceUntil | network.DeviceEphemeral
+		change.To.Until, change.To.Ephemeral = grant.Until, grant.Ephemeral
 	}
-	return free
+	return fsm.Devices{DeviceChanges: network.DeviceChanges{change}}
+}
+
+// keptGrants returns the grants of a device that stay beside the new one.
+func (a *Admission) keptGrants(d *network.Device, now int64) []network.Grant {
+	grants := d.Reasons()
+	hand := &grants[0]
+	hand.Tags = slices.DeleteFunc(slices.Clone(hand.Tags), func(t vl2.Tag) bool {
+		return slices.Contains(a.Untag, t.ID) || slices.Contains(a.Granted, t)
+	})
+	if len(grants) > 1 && len(a.Granted) > 0 {
+		grants[1].Tags = a.Granted
+	}
+	return slices.DeleteFunc(grants, func(g network.Grant) bool {
+		renewed := g.Kind == network.FromSignIn && a.Kind == network.FromSignIn
+		byPublicNetwork := g.Kind == network.FromOperator && !d.Edited
+		return g.Ended(now) || renewed || byPublicNetwork
+	})
 }
 
 // ErrNotAsking is returned for a device that has not asked for a network in the last minutes.

@@ -29,7 +29,9 @@ type plan func(*fsm.State) ([]fsm.Command, error)
 
 // decide makes a change. The state machine has the last word on the commands of a plan. A plan without commands, or with an error, counts
 // only for a state that is known to be current. If the log refuses the commands, decide plans again while outdated is true.
-func (c *Controller) decide(ctx context.Context, what string, plan plan, outdated func(fsm.Response) bool) (fsm.Response, error) {
+func (c *Controller) decide(ctx context.Context, what string, plan plan, outdated func(fsm.Response) bool) (_ fsm.Response, err error) {
+	defer func() { err = withoutOtherNetworks(ctx, err) }()
+	plan = c.permitted(ctx, plan)
 	for current := false; ; current = true {
 		state := c.view.State()
 		commands, err := plan(state)

@@ -262,7 +262,7 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	case w.askForCertificate(state, q, seen):
 	default:
 		w.remind(q, seen)
-		to := &recipient{id: q.Device, record: d, state: state, plain: !q.RulesEngine}
+		to := &recipient{id: q.Device, record: d.At(w.date()), state: state, plain: !q.RulesEngine}
 		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 		w.noteAnswer(q, seen, to.time)
 		atomic.AddUint64(&w.counters.Answered, 1)

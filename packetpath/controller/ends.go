@@ -78,7 +78,16 @@ func (c *Controller) watchEnds(ctx context.Context) {
 func (e *ends) step(ctx context.Context) {
 	nets := e.view.State().Networks
 	e.follow(nets)
-	e.apply(ctx, "access ended", e.lapsed(nets))
+	var lapsed, narrowed network.DeviceChanges
+	for _, c := range e.lapsed(nets) {
+		if c.To.Authorized {
+			narrowed = append(narrowed, c)
+		} else {
+			lapsed = append(lapsed, c)
+		}
+	}
+	e.apply(ctx, "access ended", lapsed)
+	e.apply(ctx, "a grant ended, and others last", narrowed)
 	if time.Since(e.counted) >= silenceEvery {
 		e.counted = time.Now()
 		e.apply(ctx, "ephemeral and silent, forgotten", e.silent(ctx, nets))
@@ -88,8 +97,8 @@ func (e *ends) step(ctx context.Context) {
 // follow adds changed devices to the index. Those that are gone leave it when their turn comes.
 func (e *ends) follow(nets *network.Set) {
 	for d := range nets.ChangedDevices(e.read) {
-		if delete(e.until, deviceKey{d.Network, d.Address}); d.Until != 0 {
-			e.until[deviceKey{d.Network, d.Address}] = d.Until
+		if delete(e.until, deviceKey{d.Network, d.Address}); d.NextEnd() != 0 {
+			e.until[deviceKey{d.Network, d.Address}] = d.NextEnd()
 		}
 		if d.Ephemeral {
 			if e.silence[d.Network] == nil {
@@ -101,7 +110,7 @@ func (e *ends) follow(nets *network.Set) {
 	e.read = nets.Changed()
 }
 
-// lapsed returns the changes for the devices whose access has ended.
+// lapsed returns the changes for the devices whose access has ended, or one of whose grants.
 func (e *ends) lapsed(nets *network.Set) (changes network.DeviceChanges) {
 	now := e.date()
 	for k, until := range e.until {
@@ -111,6 +120,10 @@ func (e *ends) lapsed(nets *network.Set) (changes network.DeviceChanges) {
 		d, ok := nets.Device(k.network, k.device)
 		if !ok {
 			delete(e.until, k)
+			continue
+		}
+		if len(d.Grants) > 0 {
+			changes = append(changes, network.DeviceChange{Set: network.DeviceGrants | network.DeviceRevision, To: *d.At(now)})
 			continue
 		}
 		changes = append(changes, network.DeviceChange{

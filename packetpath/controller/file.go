@@ -49,7 +49,7 @@ func (c *Controller) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*a
 	var p *filePlan
 	plan := func(state *fsm.State) (_ []fsm.Command, err error) {
 		if p == nil || p.before.Networks != state.Networks || p.before.Records != state.Records {
-			if p, err = c.planFile(state, file, q); err != nil {
+			if p, err = c.planFile(state, file, q, admin.RightsOf(ctx)); err != nil {
 				return nil, err
 			}
 		}
@@ -118,8 +118,8 @@ func fileRecord(what string, a *admin.AppliedNetwork) string {
 }
 
 // planFile returns what a file does to a state. It tries the commands, so the differences are those that the log will make.
-func (c *Controller) planFile(state *fsm.State, file *netfile.File, q *admin.NetworkFile) (*filePlan, error) {
-	id, err := c.networkOfFile(state, file, q.Plan)
+func (c *Controller) planFile(state *fsm.State, file *netfile.File, q *admin.NetworkFile, rights *admin.Rights) (*filePlan, error) {
+	id, err := c.networkOfFile(state, file, q.Plan, rights)
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +129,9 @@ func (c *Controller) planFile(state *fsm.State, file *netfile.File, q *admin.Net
 		return nil, admin.Refuse("", err.Error(), "write public = false, or leave the device authorized")
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := c.permitCommands(rights, state, p.commands); err != nil { // so that a dry run is refused, too
 		return nil, err
 	}
 	if failures := failingTests(after.Networks, id); len(failures) > 0 {
@@ -151,9 +154,12 @@ func (c *Controller) planFile(state *fsm.State, file *netfile.File, q *admin.Net
 	return p, nil
 }
 
-// networkOfFile returns the network that a file describes, or the ID for a new one.
-func (c *Controller) networkOfFile(state *fsm.State, file *netfile.File, plan string) (vl2.NetworkID, error) {
+// networkOfFile returns the network that a file describes, or the ID for a new one. It considers only those that the rights cover.
+func (c *Controller) networkOfFile(state *fsm.State, file *netfile.File, plan string, rights *admin.Rights) (vl2.NetworkID, error) {
 	if id := file.ID; id != 0 {
+		if err := rights.PermitNetwork(id); err != nil {
+			return 0, err
+		}
 		if _, exists := state.Networks.Network(id); !exists && !c.controls(id.Controller()) {
 			why := fmt.Sprintf("the cluster is not the controller of network %s", id)
 			return 0, admin.Refuse("", why, "take that controller over with rootctl network adopt, or keep only the last six digits of id")
@@ -162,9 +168,11 @@ func (c *Controller) networkOfFile(state *fsm.State, file *netfile.File, plan st
 	}
 	var exact, anyCase []vl2.NetworkID
 	for n := range state.Networks.Networks() {
-		if n.Name == file.Name {
+		switch {
+		case !rights.Covers(n.ID):
+		case n.Name == file.Name:
 			exact = append(exact, n.ID)
-		} else if strings.EqualFold(n.Name, file.Name) {
+		case strings.EqualFold(n.Name, file.Name):
 			anyCase = append(anyCase, n.ID)
 		}
 	}
@@ -177,6 +185,9 @@ func (c *Controller) networkOfFile(state *fsm.State, file *netfile.File, plan st
 	}
 	if len(exact) == 1 {
 		return exact[0], nil
+	}
+	if err := rights.PermitNetwork(0); err != nil {
+		return 0, err
 	}
 	shown, _, _ := strings.Cut(plan, "-")
 	id, err := vl2.ParseNetworkID(shown)

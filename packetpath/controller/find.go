@@ -53,7 +53,11 @@ func (c *Controller) FindDevices(ctx context.Context, q *admin.DeviceQuery) (*ad
 		}
 		seen := c.seen(ctx, in, hits[0].d.Address, hits[n-1].d.Address)
 		for _, f := range hits[:n] {
-			a.Devices = append(a.Devices, admin.FoundDevice{Network: in.ID, NetworkName: in.Name, Device: c.describeDevice(in, f.d, seen)})
+			described := c.describeDevice(in, f.d, seen)
+			if strings.EqualFold(strings.TrimSpace(q.Search), f.d.Address.String()) {
+				described.Grants = describeGrants(f.d)
+			}
+			a.Devices = append(a.Devices, admin.FoundDevice{Network: in.ID, NetworkName: in.Name, Device: described})
 		}
 		hits = hits[n:]
 	}

@@ -232,7 +232,7 @@ func (w *worker) push(p *push) {
 	}
 	seen := w.devices.get(deviceKey{p.network, p.device})
 	w.callBeforePush(seen, p)
-	to := &recipient{id: id, record: d, state: state, plain: seen.plain.Load()}
+	to := &recipient{id: id, record: d.At(w.date()), state: state, plain: seen.plain.Load()}
 	sent := true
 	chunks(n.ID, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) { sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent })
 	w.sent(sent, &w.counters.Pushed, p)

@@ -93,7 +93,7 @@ func recorded[A any](ctx context.Context, f *FrontEnds, what, detail string, cha
 	if attempt.By, attempt.What = "a front end", ""; detail != "" {
 		attempt.What = what + ": " + detail
 	}
-	answer, err := change(admin.WithAttempt(ctx, attempt))
+	answer, err := change(admin.WithRights(admin.WithAttempt(ctx, attempt), &admin.Rights{Role: admin.ConsoleNetworks}))
 	if attempt.Made && !attempt.Recorded && detail != "" && f.cluster != nil {
 		f.cluster.Record(ctx, attempt.By, attempt.What)
 	}

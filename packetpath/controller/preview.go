@@ -15,7 +15,8 @@ var _ admin.Previews = (*Controller)(nil)
 type decider func(ctx context.Context, what string, plan plan, outdated func(fsm.Response) bool) (fsm.Response, error)
 
 // try is the dry run of [Controller.decide]. It applies the same commands with the same code, to a copy of the current state.
-func (c *Controller) try(ctx context.Context, what string, plan plan) (fsm.Response, error) {
+func (c *Controller) try(ctx context.Context, what string, plan plan) (_ fsm.Response, err error) {
+	defer func() { err = withoutOtherNetworks(ctx, err) }()
 	if c.cluster != nil {
 		if err := c.cluster.Confirm(ctx, what); err != nil {
 			return fsm.Response{}, err
@@ -23,7 +24,7 @@ func (c *Controller) try(ctx context.Context, what string, plan plan) (fsm.Respo
 	}
 	state := c.view.State()
 	r := fsm.Response{Before: state, After: state}
-	commands, err := plan(state)
+	commands, err := c.permitted(ctx, plan)(state)
 	if err != nil {
 		return r, refusal(what, err)
 	}

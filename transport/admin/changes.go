@@ -27,12 +27,6 @@ type ChangeRecord struct {
 	What   string    `json:"what"`
 }
 
-var changes = plain("GET /v1/changes", "list changes", "The last 1,000 changes by people and tools, the latest first", Recorder.Changes).in("changes")
-
-func (c *Client) Changes(ctx context.Context) ([]ChangeRecord, error) {
-	return changes.do(ctx, c, &none{})
-}
-
 // detailer is a request that describes itself further in the record of changes.
 type detailer interface {
 	// Detail returns "" if the request changed nothing.

@@ -21,6 +21,9 @@ type InvitationTerms struct {
 	Tags       []DeviceTag `json:"tags,omitempty"`
 	ForSeconds uint32      `json:"for_seconds,omitempty"` // after which its access ends; 0: never
 	Ephemeral  bool        `json:"ephemeral,omitempty"`
+
+	Capabilities []uint32 `json:"capabilities,omitempty"` // these need feature level 5
+	Bridge       bool     `json:"bridge,omitempty"`
 }
 
 // InvitationRequest describes the invitation to make.
@@ -42,6 +45,9 @@ type Invitation struct {
 	Used    int           `json:"used"`
 	State   string        `json:"state,omitempty"`
 	Note    string        `json:"note,omitempty"`
+	Parent  Credential    `json:"parent,omitzero"` // that has made it
+	// Ended is the number of devices whose grant has ended with it. Only the answer to a revocation with [InvitationName.Cascade] has it.
+	Ended int `json:"ended,omitempty"`
 	InvitationTerms
 }
 
@@ -68,6 +74,7 @@ type InvitationName struct {
 	Network vl2.NetworkID `path:"id"`
 	ID      string        `path:"invitation"`
 	DryRun  bool          `query:"dry_run"`
+	Cascade bool          `query:"cascade"` // also end the grants that it has given
 }
 
 var (
@@ -75,7 +82,7 @@ var (
 	invitations = value("GET /v1/networks/{id}/invitations", "list invitations", "Invitations to a network, without their secrets",
 		Invitations.Invitations).in("invitations")
 	revokeInvitation = declare("DELETE /v1/networks/{id}/invitations/{invitation}", "revoke invitation {invitation}",
-		"Revoke an invitation; its devices stay", Invitations.RevokeInvitation)
+		"Revoke an invitation; its devices stay, unless cascade is set", Invitations.RevokeInvitation)
 
 	_ Invitations = (*Client)(nil)
 )

@@ -157,7 +157,9 @@ type Device struct {
 	Until     time.Time `json:"until,omitzero"`
 	Lapsed    bool      `json:"lapsed,omitempty"`
 	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for some minutes
-	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in
+	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in, or was given it
+	// Grants are the reasons for its rights: see [Network.Reasons]. Only answers about one address have them.
+	Grants []Grant `json:"grants,omitempty"`
 	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
@@ -226,9 +228,9 @@ type deviceFilter struct {
 var (
 	networks      = plain("GET /v1/networks", "list networks", "The virtual networks", Networks.Networks).in("networks")
 	showNetwork   = value("GET /v1/networks/{id}", "network {id}", "One network", Networks.ShowNetwork)
-	createNetwork = declare("POST /v1/networks", "create network", "Create a network", Networks.CreateNetwork).
+	createNetwork = declare("POST /v1/networks", "create network", "Create a network", permitted(Networks.CreateNetwork)).
 			limit(maxNetworkChange).dependsOn(decidedInLog)
-	changeNetwork = declare("PATCH /v1/networks", "change network", "Change some settings of a network", Networks.ChangeNetwork).
+	changeNetwork = declare("PATCH /v1/networks", "change network", "Change some settings of a network", permitted(Networks.ChangeNetwork)).
 			limit(maxNetworkChange).dependsOn(decidedInLog)
 	deleteNetwork = value("DELETE /v1/networks/{id}", "delete network {id}", "Delete a network with its devices", Networks.DeleteNetwork)
 	changeDevices = declare("PATCH /v1/networks/devices", "change devices", "Change, add or remove devices of a network, all or none",
@@ -236,6 +238,17 @@ var (
 	networkDevices = stream("GET /v1/networks/{id}/devices", "list devices", "Devices of a network",
 		"lines `{\"device\": Device}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", serveDevices)
 )
+
+type networkChanger func(Networks, context.Context, *Change) (*Network, error)
+
+func permitted(change networkChanger) networkChanger {
+	return func(source Networks, ctx context.Context, c *Change) (*Network, error) {
+		if err := PermitChange(ctx, source, c); err != nil {
+			return nil, err
+		}
+		return change(source, ctx, c)
+	}
+}
 
 func serveDevices(_ *Server, from Networks, q *deviceFilter, w http.ResponseWriter, r *http.Request) error {
 	if _, err := from.ShowNetwork(r.Context(), q.ID); err != nil {

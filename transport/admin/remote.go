@@ -48,8 +48,9 @@ type NewOperator struct {
 
 // Caller is the operator behind a request from another machine.
 type Caller struct {
-	Name     string
-	ReadOnly bool
+	Name       string
+	ReadOnly   bool
+	Credential Credential
 }
 
 type callerKey struct{}
@@ -78,19 +79,14 @@ func (s *Server) RunRemote(ctx context.Context, l net.Listener, identify func(ne
 		case !ok:
 			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "this certificate does not belong to an operator, or was revoked", Hint: "create one on a member: rootctl operator create"})
 			return
-		case caller.ReadOnly && !allowsReadOnly(r):
+		case caller.ReadOnly && !OnlyReads(r):
 			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "operator " + caller.Name + " has read-only access", Hint: "create one with write access on a member: rootctl operator create, without --read-only"})
 			return
-		case !allowsReadOnly(r):
+		case !OnlyReads(r):
 			s.log.Info("change requested by an operator", "name", caller.Name, "source", r.RemoteAddr, "request", what)
 		}
 		s.mux.ServeHTTP(w, r.WithContext(WithCaller(r.Context(), caller)))
 	}), func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) })
-}
-
-// allowsReadOnly reports whether read-only operators may send a request.
-func allowsReadOnly(r *http.Request) bool {
-	return r.Method == http.MethodGet && r.URL.Path != "/v1/snapshot"
 }
 
 var (

@@ -4,13 +4,15 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Rights are what a person or a script may do.
+// Rights are what a person or a script may do. The admin API, the console and the API for front ends put them into the context of a
+// request. Their methods decide, and nil allows everything.
 type Rights struct {
 	Role     string          `json:"role"`               // see [ConsoleLook]
 	Networks []vl2.NetworkID `json:"networks,omitempty"` // it sees nothing but these; none: all, and the cluster
@@ -30,64 +32,94 @@ func (r *Rights) Check() error {
 	return nil
 }
 
+// Includes reports whether the rights have a role, or a higher one.
+func (r *Rights) Includes(role string) bool {
+	return r == nil || slices.Index(Roles(), r.Role) >= slices.Index(Roles(), role)
+}
+
+// Limited reports whether the rights are only for some networks.
+func (r *Rights) Limited() bool { return r != nil && len(r.Networks) > 0 }
+
 // Covers reports whether the rights extend to a network.
 func (r *Rights) Covers(id vl2.NetworkID) bool {
-	return len(r.Networks) == 0 || slices.Contains(r.Networks, id)
+	return !r.Limited() || slices.Contains(r.Networks, id)
 }
+
+// PermitRole returns an error with status 403 unless the rights include a role. action is what needs it, such as "a forward".
+func (r *Rights) PermitRole(role, action string) error {
+	if r.Includes(role) {
+		return nil
+	}
+	why := fmt.Sprintf("%s needs the role %s, and the token or login has the role %s", action, role, r.Role)
+	return &Error{Status: http.StatusForbidden, Why: why, Hint: rightsHint}
+}
+
+// PermitNetwork returns an error with status 403 unless the rights extend to a network. 0 stands for a new one, or for the cluster. The
+// error is the same whether the network exists or not.
+func (r *Rights) PermitNetwork(id vl2.NetworkID) error {
+	if r.Covers(id) {
+		return nil
+	}
+	why := fmt.Sprintf("the token or login has the role %s only for some networks: %v", r.Role, r.Networks)
+	return &Error{Status: http.StatusForbidden, Why: why, Hint: rightsHint}
+}
+
+// PermitTargets returns an error with status 403 if new settings make members connect to a place that the old ones do not have, unless the
+// rights allow everything. Members reach more than devices do, such as their own local programs.
+func (r *Rights) PermitTargets(old, next *NetworkSettings) error {
+	allowed := old.targets()
+	for _, t := range next.targets() {
+		if !slices.Contains(allowed, t) {
+			return r.PermitRole(ConsoleEverything, "a new forward or resolver, to which members would connect,")
+		}
+	}
+	return nil
+}
+
+// target is a place to which members connect for a network.
+type target struct {
+	ServiceForward
+	proxy    bool
+	resolver netip.AddrPort
+}
+
+func (n *NetworkSettings) targets() (all []target) {
+	for _, address := range n.Resolvers {
+		all = append(all, target{resolver: address})
+	}
+	for i := range n.Services {
+		for _, f := range n.Services[i].Forwards {
+			all = append(all, target{ServiceForward: f, proxy: n.Services[i].Proxy})
+		}
+	}
+	return all
+}
+
+// PermitChange is [Rights.PermitTargets] for the caller in a context, and a change that has not reached its source. That may decide again,
+// for a newer state.
+func PermitChange(ctx context.Context, source Networks, c *Change) error {
+	rights := RightsOf(ctx)
+	if rights.PermitTargets(&NetworkSettings{}, &c.NetworkSettings) == nil {
+		return nil
+	}
+	old, err := source.ShowNetwork(ctx, c.ID)
+	if err != nil {
+		old = &Network{} // it is new
+	}
+	return rights.PermitTargets(&old.NetworkSettings, &c.NetworkSettings)
+}
+
+const rightsHint = "an operator gives other rights with rootctl api-token create, rootctl sign-in console or rootctl console --role"
 
 type rightsKey struct{}
 
-// ServeAs answers a request of a script whose token has been checked.
-func (s *Server) ServeAs(w http.ResponseWriter, r *http.Request, name string, rights *Rights) {
-	if !allowsReadOnly(r) && (rights.Role == ConsoleLook || r.Method == http.MethodGet && rights.Role != ConsoleEverything) {
-		s.fail(w, rights.forbidden(r))
-		return
-	}
-	ctx := WithCaller(r.Context(), Caller{Name: name, ReadOnly: rights.Role == ConsoleLook})
-	s.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, rightsKey{}, rights)))
+// WithRights returns a context for the requests of a caller who may not do everything.
+func WithRights(ctx context.Context, r *Rights) context.Context {
+	return context.WithValue(ctx, rightsKey{}, r)
 }
 
-func (r *Rights) forbidden(req *http.Request) *Error {
-	why := "the token has the role " + r.Role
-	if len(r.Networks) > 0 {
-		why += fmt.Sprintf(", for the networks %v", r.Networks)
-	}
-	return &Error{Status: http.StatusForbidden, What: req.Method + " " + req.URL.Path, Why: why, Hint: "rootctl api-token create makes one with other rights"}
-}
-
-// authorize returns why the rights of a request do not allow q, or nil. What is not known to concern one network needs all rights.
-func authorize(req *http.Request, q any) *Error {
-	r, _ := req.Context().Value(rightsKey{}).(*Rights)
-	if r == nil || r.Role == ConsoleEverything || req.Method == http.MethodGet && len(r.Networks) == 0 {
-		return nil
-	}
-	if id, ok := networkOf(q); ok && r.Covers(id) {
-		return nil
-	}
-	return r.forbidden(req)
-}
-
-// networkOf returns the only network that a request concerns. It is 0 for a new one.
-func networkOf(q any) (_ vl2.NetworkID, ok bool) {
-	switch q := q.(type) {
-	case *vl2.NetworkID:
-		return *q, true
-	case *deviceFilter:
-		return q.ID, true
-	case *DeviceQuery:
-		return q.Network, true
-	case *DeviceChanges:
-		return q.Network, true
-	case *DeviceImport:
-		return q.Network, true
-	case *InvitationRequest:
-		return q.Network, true
-	case *InvitationName:
-		return q.Network, true
-	case *SignInPolicy:
-		return q.Network, true
-	case *Change: // a forward exposes what only members can reach
-		return q.ID, !slices.ContainsFunc(q.Services, func(s NetworkService) bool { return len(s.Forwards) > 0 })
-	}
-	return 0, false
+// RightsOf returns the rights of a request. They are nil for an operator.
+func RightsOf(ctx context.Context) *Rights {
+	r, _ := ctx.Value(rightsKey{}).(*Rights)
+	return r
 }

@@ -123,6 +123,9 @@ func (r *route) answerWith(answerType reflect.Type, answer func(ctx context.Cont
 		if err != nil {
 			return nil, err
 		}
+		if n, ok := v.(narrower); ok && RightsOf(ctx).Limited() {
+			n.narrow(RightsOf(ctx))
+		}
 		if r.list != "" {
 			return map[string]any{r.list: v}, nil
 		}
@@ -245,7 +248,10 @@ func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
 	if bad := r.decode(w, req, q); bad != nil {
 		return bad
 	}
-	return authorize(req, q)
+	if err := authorize(req, q); err != nil {
+		return errorFor(req.Pattern, err)
+	}
+	return nil
 }
 
 func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
@@ -257,6 +263,9 @@ func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 		b, err := r.readBody(w, req)
 		if err != nil {
 			return refuse(err.Error())
+		}
+		if err := permitBody(RightsOf(req.Context()), b); err != nil {
+			return errorFor(req.Pattern, err)
 		}
 		if err := input.JSON(b, q); err != nil {
 			return refuse("request not understood: " + err.Error())

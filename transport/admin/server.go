@@ -48,7 +48,7 @@ func NewServer(source Source, log *slog.Logger) *Server {
 	s := &Server{source: source, log: log, mux: http.NewServeMux()}
 	for _, r := range routes {
 		if h := r.handler(s); h != nil {
-			s.mux.HandleFunc(r.method+" "+r.path, s.syncFirst(r, h))
+			s.mux.HandleFunc(r.method+" "+r.path, s.guard(r, s.syncFirst(r, h)))
 		}
 	}
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl2"
@@ -52,6 +53,10 @@ type Provider struct {
 	GroupsClaim  string   `json:"groups_claim,omitempty"`  // "": groups
 	// TrustEmails takes addresses that the provider does not call verified. It is only safe if users cannot choose theirs.
 	TrustEmails bool `json:"trust_emails,omitempty"`
+	// DomainClaim names the organization of an account. Rules for a domain then need it, besides the address. "": hd, if the provider is
+	// Google or has sent that claim; "none": the address is enough.
+	DomainClaim string `json:"domain_claim,omitempty"`
+	CA          string `json:"ca,omitempty"` // PEM, for a provider with a private certificate
 }
 
 // SignInPolicy says who may sign devices in to a network. One match is enough. A policy that matches nobody turns sign-in off.
@@ -83,32 +88,45 @@ type SignInStatus struct {
 	Callback string         `json:"callback,omitempty"` // the redirect URI to register at the provider
 	Networks []SignInPolicy `json:"networks"`
 	Roles    []GroupRole    `json:"roles"`
+	Refusals []ChangeRecord `json:"refusals,omitempty"` // the last ones, with their causes
 }
 
-// Person is somebody who has signed devices in, or is barred.
+func (s *SignInStatus) narrow(to *Rights) {
+	s.Networks = slices.DeleteFunc(s.Networks, func(p SignInPolicy) bool { return !to.Covers(p.Network) })
+	s.Roles, s.Refusals = []GroupRole{}, nil
+}
+
+// Person is somebody who has signed in, owns a device, or is barred.
 type Person struct {
 	Name       string `json:"name"`
 	Devices    int    `json:"devices"`
 	Authorized int    `json:"authorized"`
 	Barred     bool   `json:"barred"`
+	// Issuer and Subject identify the account. They are empty until the person's first sign-in at feature level 5.
+	Issuer   string    `json:"issuer,omitempty"`
+	Subject  string    `json:"subject,omitempty"`
+	SignedIn time.Time `json:"signed_in,omitzero"` // the last time
 }
 
 // PersonChange bars a person, or readmits them.
 type PersonChange struct {
 	Name   string `json:"name"`
 	Barred bool   `json:"barred"`
+	// InAdvance bars an address that nobody has yet. Without it, that is an error with status 404.
+	InAdvance bool `json:"in_advance,omitempty"`
 }
 
-const maxSignIn = 32 << 10
+const maxSignIn = 256 << 10
 
 var (
 	pages        = plain("GET /v1/pages", "show pages", "Name and certificate of the public pages", SignIn.Pages)
 	setPages     = declare("PUT /v1/pages", "set pages", "Set these; only on the unix socket", SignIn.SetPages).limit(maxSignIn)
 	signInStatus = plain("GET /v1/sign-in", "show sign-in", "The provider, and who may sign in where", SignIn.SignInStatus)
-	setProvider  = declare("PUT /v1/sign-in/provider", "set provider", "Set the provider; only on the unix socket", SignIn.SetProvider)
+	setProvider  = declare("PUT /v1/sign-in/provider", "set provider", "Set the provider; only on the unix socket", SignIn.SetProvider).
+			limit(maxSignIn)
 	setPolicy    = declare("PUT /v1/sign-in/network", "set sign-in", "Set who may sign in to a network", SignIn.SetSignInPolicy).limit(maxSignIn)
 	setGroupRole = declare("PUT /v1/sign-in/role", "set role", "Give a group a role in the console; only on the unix socket", SignIn.SetGroupRole)
-	people       = plain("GET /v1/people", "list people", "Who has signed devices in", SignIn.People).in("people")
+	people       = plain("GET /v1/people", "list people", "Who has signed in, owns a device, or is shut out", SignIn.People).in("people")
 	barPerson    = declare("PUT /v1/people", "change person", "Shut out all devices of a person, or let them sign in again", SignIn.BarPerson)
 
 	_ SignIn = (*Client)(nil)

@@ -39,6 +39,9 @@ func (q *request) review(p *admin.Proposal) ([]string, error) {
 
 // saveChange changes a network, and returns the message for success with the warnings in the answer.
 func (q *request) saveChange(c *admin.Change, done string) (string, error) {
+	if err := admin.PermitChange(q.Context(), q.Source, c); err != nil {
+		return "", err
+	}
 	if _, err := q.review(&admin.Proposal{Change: c}); err != nil {
 		return "", err
 	}

@@ -15,14 +15,13 @@ import (
 	"unicode"
 
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 // role is what a user may do. Each role includes the previous one.
 type role int
 
 const (
-	look role = iota
+	_ role = iota // look
 	networks
 	everything
 )
@@ -52,11 +51,11 @@ type Logins struct {
 
 // session is a login, or a login link that has not been used yet.
 type session struct {
-	user     string
-	role     role
-	networks []vl2.NetworkID // it sees only these; none: everything
-	expires  time.Time
-	lasts    func() bool // the login has not ended
+	user    string
+	rights  *admin.Rights
+	parent  admin.Credential // with which it ends
+	expires time.Time
+	lasts   func() bool // the login has not ended
 	*notice
 }
 
@@ -86,18 +85,17 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	}
 	s := &session{user: q.Name, expires: time.Now().Add(linkTTL)}
 	if c, remote := admin.CallerOf(ctx); remote {
-		s.user = c.Name
+		s.user, s.parent = c.Name, c.Credential
 	}
-	i := slices.Index(roles, q.Role)
 	switch {
-	case i < 0:
+	case !slices.Contains(roles, q.Role):
 		return nil, admin.Refuse(what, fmt.Sprintf("there is no role %q", q.Role), "choose one of "+strings.Join(roles, ", "))
 	case len(s.user) > 64 || strings.ContainsFunc(s.user, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return nil, admin.Refuse(what, "the name is longer than 64 bytes, or has characters that cannot be printed", "")
 	case s.user == "":
 		s.user = "somebody"
 	}
-	s.role = role(i)
+	s.rights = &admin.Rights{Role: q.Role}
 	key := rand.Text()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -125,12 +123,12 @@ func (l *Logins) login(key string) (cookie string, s *session) {
 	expire(l.sessions)
 	k := sha256.Sum256([]byte(key))
 	link := l.links[k]
-	if link == nil || len(l.sessions) >= maxSessions {
+	if link == nil || !l.isValid(link) || len(l.sessions) >= maxSessions {
 		return "", nil
 	}
 	delete(l.links, k)
 	cookie = rand.Text()
-	s = &session{user: link.user, role: link.role, expires: time.Now().Add(l.o.Session), notice: new(notice)}
+	s = &session{user: link.user, rights: link.rights, parent: link.parent, expires: time.Now().Add(l.o.Session), notice: new(notice)}
 	s.lasts = func() bool { return l.find(cookie) != nil }
 	l.sessions[sha256.Sum256([]byte(cookie))] = s
 	return cookie, s
@@ -149,10 +147,15 @@ func (l *Logins) of(r *http.Request) *session {
 func (l *Logins) find(cookie string) *session {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := l.sessions[sha256.Sum256([]byte(cookie))]; s != nil && time.Now().Before(s.expires) {
+	if s := l.sessions[sha256.Sum256([]byte(cookie))]; s != nil && l.isValid(s) {
 		return s
 	}
 	return nil
+}
+
+// isValid reports whether neither a session nor its parent has ended.
+func (l *Logins) isValid(s *session) bool {
+	return time.Now().Before(s.expires) && (s.parent.Kind == "" || l.o.IsValid == nil || l.o.IsValid(s.parent))
 }
 
 // logout ends the session of a request.

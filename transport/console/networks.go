@@ -26,7 +26,7 @@ func networkList() *page {
 		path: "/networks", template: "networks.html", title: "Networks", tab: "/networks", every: 2 * time.Second,
 		show: func(q *request) (any, error) {
 			all, err := q.Source.Networks(q.Context())
-			return slices.DeleteFunc(all, func(n admin.Network) bool { return !q.session.covers(n.ID) }), err
+			return slices.DeleteFunc(all, func(n admin.Network) bool { return !q.session.rights.Covers(n.ID) }), err
 		},
 		do: map[string]action{"create": {networks, createNetwork}},
 	}
@@ -155,8 +155,8 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 		if err != nil {
 			return "", badInput(err)
 		}
-		if !q.session.covers(id) {
-			return "", errOtherNetwork
+		if err := q.session.rights.PermitNetwork(id); err != nil {
+			return "", err
 		}
 		c := admin.DeviceChanges{Network: id}
 		for _, text := range admin.SplitWords(q.PostForm["device"]...) {

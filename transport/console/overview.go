@@ -201,8 +201,18 @@ func voterNames(all *admin.Members) (names []string) {
 func changeList() *page {
 	return &page{
 		path: "/changes", template: "changes.html", title: "Changes", tab: "/changes", every: 5 * time.Second,
-		show: func(q *request) (any, error) { return q.Changes(q.Context()) },
+		show: func(q *request) (_ any, err error) {
+			d := &changesData{ChangeQuery: admin.ChangeQuery{By: strings.TrimSpace(q.FormValue("by")), What: strings.TrimSpace(q.FormValue("what"))}}
+			d.Found, err = admin.FindChanges(q.Context(), q.Source, &d.ChangeQuery)
+			return d, err
+		},
 	}
+}
+
+// changesData is a search in the record of changes.
+type changesData struct {
+	admin.ChangeQuery
+	Found []admin.ChangeRecord
 }
 
 const (

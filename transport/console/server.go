@@ -21,6 +21,7 @@ import (
 	"html/template"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -43,6 +44,8 @@ type Options struct {
 	Session     time.Duration  // how long a login lasts
 	Member      string         // name of this member
 	ID          string         // keeps cookies apart when a browser reaches several members at one address
+	// IsValid reports whether the credential that has asked for a link still works. nil: a login outlasts it.
+	IsValid func(admin.Credential) bool
 }
 
 func (o *Options) cookie() string { return "rootd-" + o.ID }
@@ -119,6 +122,20 @@ func pages() []*page {
 	}
 }
 
+// Page describes a URL of the console.
+type Page struct {
+	Path    string   // a pattern of [http.ServeMux]
+	Actions []string // the values of "do" that a POST to it takes
+}
+
+// Pages returns all pages of the console.
+func Pages() (all []Page) {
+	for _, p := range pages() {
+		all = append(all, Page{p.path, slices.Sorted(maps.Keys(p.do))})
+	}
+	return all
+}
+
 // item is an entry of the menu.
 type item struct{ Path, Title string }
 
@@ -165,6 +182,9 @@ func (q *request) run(a action) (done string, err error) {
 			return "", err
 		}
 	}
+	if !q.session.lasts() {
+		return "", &admin.Error{Status: http.StatusUnauthorized, Why: "your login has ended, or your role has changed", Hint: "load the page again"}
+	}
 	return a.run(q)
 }
 
@@ -178,7 +198,7 @@ func (q *request) recordedAs(what string) context.Context {
 type view struct {
 	Options  *Options
 	User     string
-	Role     role
+	Role     string
 	Title    string
 	Tab      string
 	Path     string // of the page, without the form's values
@@ -280,7 +300,8 @@ func (s *Server) answeredWithoutLogin(w http.ResponseWriter, r *http.Request) bo
 }
 
 func (s *Server) serveSession(w http.ResponseWriter, r *http.Request, session *session) {
-	ctx := admin.WithCaller(r.Context(), admin.Caller{Name: session.user, ReadOnly: session.role == look})
+	caller := admin.Caller{Name: session.user, ReadOnly: !session.rights.Includes(admin.ConsoleNetworks), Credential: session.parent}
+	ctx := admin.WithRights(admin.WithCaller(r.Context(), caller), session.rights)
 	s.mux.ServeHTTP(w, r.WithContext(context.WithValue(ctx, sessionKey{}, session)))
 }
 
@@ -351,8 +372,8 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request, p *page) {
 // change runs the action of a submitted form. If the action fails, it shows the page again with the submitted values.
 func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	q := s.request(r)
-	if p.maxUpload > 0 && q.session.role < networks { // before the upload takes memory
-		s.refuse(w, q, p, q.forbidden(networks))
+	if err := q.session.permit(networks); err != nil && p.maxUpload > 0 { // before the upload takes memory
+		s.refuse(w, q, p, err)
 		return
 	}
 	if err := q.parseForm(w, p); err != nil {
@@ -369,8 +390,8 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	switch {
 	case !ok:
 		err = &admin.Error{Status: http.StatusBadRequest, Why: "this page has no such button"}
-	case q.session.role < a.needs:
-		err = q.forbidden(a.needs)
+	case q.session.permit(a.needs) != nil:
+		err = q.session.permit(a.needs)
 	default:
 		done, err = q.run(a)
 	}
@@ -400,11 +421,6 @@ func (q *request) parseForm(w http.ResponseWriter, p *page) error {
 	}
 	q.Body = http.MaxBytesReader(w, q.Body, p.maxUpload)
 	return q.ParseMultipartForm(p.maxUpload)
-}
-
-// forbidden explains that a change needs another role.
-func (q *request) forbidden(needs role) error {
-	return &admin.Error{Status: http.StatusForbidden, Why: "you are logged in with the role " + q.session.role.String(), Hint: "rootctl console --role " + needs.String() + " makes a link with the required role"}
 }
 
 func (s *Server) refuse(w http.ResponseWriter, q *request, p *page, why error) {
@@ -446,10 +462,10 @@ func errorOf(err error) *admin.Error {
 }
 
 func (s *Server) view(q *request, p *page, data any) *view {
-	role := q.session.role
+	rights := q.session.rights
 	return &view{
-		Options: &s.logins.o, User: q.session.user, Role: role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
-		Data: data, Networks: role >= networks, All: role >= everything, Limited: len(q.session.networks) > 0,
+		Options: &s.logins.o, User: q.session.user, Role: rights.Role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
+		Data: data, Networks: rights.Includes(admin.ConsoleNetworks), All: rights.Includes(admin.ConsoleEverything), Limited: rights.Limited(),
 		Stale: q.stale, Held: q.held,
 	}
 }

@@ -36,9 +36,6 @@ func addService(q *request, n *admin.Network) (string, error) {
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
 		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target"))
 	}
-	if len(s.Forwards) > 0 && q.session.role < everything {
-		return "", q.forbidden(everything) // a forward exposes what only members can reach, including their local programs
-	}
 	if _, ok := n.Service(s.Name); ok {
 		return "", admin.Refuse("", "service "+s.Name+" already exists", "remove it first")
 	}

@@ -3,7 +3,6 @@ package console
 import (
 	"net/http"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 
@@ -11,7 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// ServeAs serves a person who has signed in elsewhere. rights returns what they may do now, or nil.
+// ServeAs serves a person who has signed in elsewhere. rights returns what they may do now, or nil. If the context has an
+// [admin.Caller], its credential stays.
 func (s *Server) ServeAs(w http.ResponseWriter, r *http.Request, name string, rights func() *admin.Rights) {
 	if s.answeredWithoutLogin(w, r) {
 		return
@@ -21,8 +21,9 @@ func (s *Server) ServeAs(w http.ResponseWriter, r *http.Request, name string, ri
 		s.showLogin(w, "")
 		return
 	}
+	caller, _ := admin.CallerOf(r.Context())
 	s.serveSession(w, r, &session{
-		user: name, role: role(slices.Index(roles, granted.Role)), networks: granted.Networks, notice: s.logins.noticeOf(name),
+		user: name, rights: granted, parent: caller.Credential, notice: s.logins.noticeOf(name),
 		lasts: func() bool { return reflect.DeepEqual(rights(), granted) },
 	})
 }
@@ -40,32 +41,33 @@ func (l *Logins) noticeOf(name string) *notice {
 	return l.notices[name]
 }
 
-// covers reports whether a session may see a network.
-func (s *session) covers(id vl2.NetworkID) bool {
-	return len(s.networks) == 0 || slices.Contains(s.networks, id)
-}
+// permit returns why a session may not use a button that needs a role, or nil.
+func (s *session) permit(needs role) error { return s.rights.PermitRole(needs.String(), "this change") }
 
-// reaches reports whether a session may open a page. One that is limited to some networks has only their pages, and the list of them.
-func (s *session) reaches(r *http.Request) bool {
-	if len(s.networks) == 0 || r.Pattern == "GET /networks" {
-		return true
+// permitPage returns why a session may not open a page, or nil. One that is limited to some networks has only their pages, and the list of
+// them.
+func (s *session) permitPage(r *http.Request) error {
+	if r.Pattern == "GET /networks" {
+		return nil
 	}
-	id, err := vl2.ParseNetworkID(r.PathValue("id"))
-	return strings.Contains(r.Pattern, " /networks/{id}") && err == nil && s.covers(id)
+	var id vl2.NetworkID
+	if strings.Contains(r.Pattern, " /networks/{id}") {
+		id, _ = vl2.ParseNetworkID(r.PathValue("id")) // no rights are limited to 0
+	}
+	return s.rights.PermitNetwork(id)
 }
-
-var errOtherNetwork = &admin.Error{Status: http.StatusForbidden, Why: "your role is only for some networks"}
 
 // guarded keeps sessions from the pages that they do not reach.
 func (s *Server) guarded(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		switch q := s.request(r); {
-		case q.session.reaches(r):
+		q := s.request(r)
+		switch err := q.session.permitPage(r); {
+		case err == nil:
 			serve(w, r)
 		case r.URL.Path == "/" && r.Method == http.MethodGet:
 			http.Redirect(w, r, "/networks", http.StatusSeeOther)
 		default:
-			s.explain(w, q, errOtherNetwork)
+			s.explain(w, q, err)
 		}
 	}
 }

@@ -3,6 +3,9 @@
 //
 // All its state is in records of the log, so any member can take any request. A device gets in by one log entry, which applies only while
 // the records that allowed it are unchanged. So an invitation is never used more often than it says, and no change of a rule is overtaken.
+//
+// Every right has a reason, and ends with it. A device has grants (grants.go), a person has an account (accounts.go), and what a token or a
+// login makes has it as its parent (children.go).
 package admission
 
 import (
@@ -11,11 +14,14 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 	"unicode"
+
+	"golang.org/x/time/rate"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
@@ -55,6 +61,8 @@ type Options struct {
 	Identity *vl1.SecretIdentity
 	Networks Networks
 	Pages    Pages
+	Audit    Audit
+	Logger   *slog.Logger
 }
 
 // Service is a member's part in admission. Any goroutine may use it.
@@ -65,6 +73,8 @@ type Service struct {
 	pageKey  []byte // for the MACs in the pages of devices
 	provider discovery
 
+	refusals, failures *rate.Limiter // of the records that strangers can cause
+
 	// Admitted counts the devices that this member has let in.
 	Admitted atomic.Uint64
 }
@@ -72,6 +82,7 @@ type Service struct {
 // New returns a service.
 func New(o Options) *Service {
 	a := &Service{o: o, records: records.NewEditor(o.Log), key: records.NewKey(o.Identity)}
+	a.refusals, a.failures = rate.NewLimiter(rate.Every(time.Second), 20), rate.NewLimiter(rate.Every(time.Minute), 5)
 	secret := []byte(o.Identity.SecretString())
 	a.pageKey, _ = hkdf.Key(sha256.New, secret, nil, "rootd sign-in pages", sha256.Size) // fails only for a wrong size
 	return a
@@ -99,6 +110,13 @@ func OnlyLocal(ctx context.Context) error {
 		return admin.Refuse("", "this cannot be done from another machine", "run it on a member")
 	}
 	return nil
+}
+
+// isFinalized reports whether the log can store accounts and grants.
+func isFinalized(s *fsm.State) bool { return s.Feature() >= fsm.RecordsLevel }
+
+func needsFinalize(what string) error {
+	return admin.Refuse("", fmt.Sprintf("%s needs feature level %d", what, fsm.RecordsLevel), "rootctl upgrade finalize")
 }
 
 func networkIn(s *fsm.State, id vl2.NetworkID) (*network.Entry, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"path"
 	"strings"
@@ -28,10 +29,8 @@ const home, office = recordstest.Home, recordstest.Office
 // surroundings are a controller for which every device asks, and pages with a name.
 type surroundings struct{}
 
-func (surroundings) Admit(_ *fsm.State, d *network.Device, a *controller.Admission) fsm.Command {
-	to := network.Device{Network: d.Network, Address: d.Address, Revision: d.Revision, Authorized: true, Name: a.Name, Owner: a.Owner}
-	const fields = network.DeviceAuthorized | network.DeviceName | network.DeviceOwner | network.DeviceRevision
-	return fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: fields, To: to}}}
+func (surroundings) Admit(s *fsm.State, d *network.Device, a *controller.Admission) fsm.Command {
+	return a.Command(s, d, time.Now().UnixMilli())
 }
 
 func (surroundings) Asking(context.Context, vl2.NetworkID, vl1.Address) (*admin.Device, error) {
@@ -47,6 +46,19 @@ func (surroundings) Links(path string) ([]install.Link, error) {
 }
 
 func (surroundings) AddressNotes() []string { return nil }
+
+// audit is a record of changes for one goroutine.
+type audit struct{ lines []admin.ChangeRecord }
+
+func (a *audit) Record(_ context.Context, by, what string) {
+	a.lines = append(a.lines, admin.ChangeRecord{By: by, What: what})
+}
+
+func (a *audit) FindChanges(context.Context, *admin.ChangeQuery) ([]admin.ChangeRecord, error) {
+	return a.lines, nil
+}
+
+var quiet = slog.New(slog.DiscardHandler)
 
 var root = sync.OnceValue(func() *vl1.SecretIdentity {
 	id, err := vl1.NewHasher().Generate()
@@ -65,7 +77,7 @@ type rig struct {
 func newRig(tb testing.TB, level int) *rig {
 	tb.Helper()
 	log := recordstest.New(tb, level, home, office)
-	r := &rig{New(Options{Log: log, Identity: root(), Networks: surroundings{}, Pages: surroundings{}}), tb, log}
+	r := &rig{New(Options{Log: log, Identity: root(), Networks: surroundings{}, Pages: surroundings{}, Audit: new(audit), Logger: quiet}), tb, log}
 	r.must(records.SignInProvider.Set(tb.Context(), r.records, "test", &records.Provider{Provider: &admin.Provider{Issuer: "i"}}))
 	return r
 }
@@ -99,7 +111,7 @@ func (r *rig) revoke(name *admin.InvitationName) {
 
 func (r *rig) bar(name string) {
 	r.tb.Helper()
-	_, err := r.BarPerson(r.tb.Context(), &admin.PersonChange{Name: name, Barred: true})
+	_, err := r.BarPerson(r.tb.Context(), &admin.PersonChange{Name: name, Barred: true, InAdvance: true})
 	r.must(err)
 }
 
@@ -107,6 +119,11 @@ func (r *rig) allow(p admin.SignInPolicy) {
 	r.tb.Helper()
 	_, err := r.SetSignInPolicy(r.tb.Context(), &p)
 	r.must(err)
+}
+
+// person returns somebody with a verified address, who has just signed in at the provider.
+func person(subject, address string, groups ...string) *Person {
+	return &Person{Profile: records.Profile{Issuer: "i", Subject: subject, Name: address, Email: address, Groups: groups}, At: time.Now()}
 }
 
 func (r *rig) isIn(device vl1.Address) bool { return r.state().Networks.Authorizes(device) }
@@ -162,7 +179,7 @@ func TestRedeem(t *testing.T) {
 
 func TestSignIn(t *testing.T) {
 	const device = 5
-	ann := &Person{Name: "ann@example.net", Email: "ann@example.net", Groups: []string{"staff"}}
+	ann := person("1", "ann@example.net", "staff")
 	byDomain := admin.SignInPolicy{Network: home, Domains: []string{" @Example.NET"}}
 	for why, c := range map[string]struct {
 		policy    admin.SignInPolicy
@@ -256,7 +273,7 @@ func TestAPITokens(t *testing.T) {
 
 // BenchmarkOneChange measures a change beside many records: from the request to the state, and its difference in the backup.
 func BenchmarkOneChange(b *testing.B) {
-	person := func(i int) record.Record {
+	barred := func(i int) record.Record {
 		return record.Record{Collection: records.BarredPeople.Name, Key: fmt.Sprint(i, "@example.net"), Value: "{}"}
 	}
 	for _, kind := range []struct {
@@ -265,7 +282,7 @@ func BenchmarkOneChange(b *testing.B) {
 		change func(r *rig, i int)
 	}{
 		{"invitations", invitationUntil(time.Now().Add(time.Hour)), func(r *rig, _ int) { r.invite(home, 1) }},
-		{"people", person, func(r *rig, i int) { r.bar(fmt.Sprint(i, "@example.org")) }},
+		{"people", barred, func(r *rig, i int) { r.bar(fmt.Sprint(i, "@example.org")) }},
 	} {
 		for _, n := range []int{100, 10_000, 100_000} {
 			b.Run(fmt.Sprint(kind.name, "=", n), func(b *testing.B) {

@@ -73,9 +73,9 @@ func (a *Service) RevokeAPIToken(ctx context.Context, name string) (revoked *adm
 }
 
 // TokenOf returns the token with a secret, or nil if there is none that is valid.
-func (a *Service) TokenOf(secret string) *admin.APIToken {
+func (a *Service) TokenOf(secret string) *records.APIToken {
 	if t := records.APITokens.Get(a.records.Now(), hashOf(secret)); t != nil && a.now().Before(t.Expires) {
-		return &t.APIToken
+		return t
 	}
 	return nil
 }

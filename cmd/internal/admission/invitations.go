@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -32,21 +33,23 @@ var _ admin.Invitations = (*Service)(nil)
 func describe(v *records.Invitation, now time.Time) admin.Invitation {
 	return admin.Invitation{
 		ID: v.ID(), Network: v.Network, Expires: v.Expires, Uses: v.Uses, Used: v.Used, State: v.State(now), Note: v.Note,
-		InvitationTerms: v.InvitationTerms,
+		Parent: v.Parent, InvitationTerms: v.InvitationTerms,
 	}
 }
 
 func isForgotten(v *records.Invitation, now time.Time) bool { return now.Sub(v.Expires) > keptFor }
 
-func checkInvitation(q *admin.InvitationRequest, n *network.Entry) error {
+func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) error {
 	why := ""
 	switch {
 	case q.Uses < 0 || q.Uses > maxUses:
 		why = fmt.Sprintf("an invitation has 1 to %d uses", maxUses)
 	case !isPrintable(q.Name, maxText) || !isPrintable(q.Note, maxText):
 		why = fmt.Sprintf("name and note must be one line of at most %d bytes", maxText)
-	case len(q.Tags) > maxTags:
-		why = fmt.Sprintf("an invitation has at most %d tags", maxTags)
+	case len(q.Tags) > maxTags || len(q.Capabilities) > maxTags:
+		why = fmt.Sprintf("an invitation has at most %d tags, and as many capabilities", maxTags)
+	case (len(q.Capabilities) > 0 || q.Bridge) && !isFinalized(s):
+		return needsFinalize("an invitation with a capability or a bridge")
 	case n.Public && q.ForSeconds != 0:
 		why = "access cannot end: " + network.ErrPublic.Error()
 	}
@@ -93,7 +96,7 @@ func add(tx *records.Tx, v *records.Invitation, now time.Time) error {
 func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin.NewInvitation, error) {
 	n, err := networkIn(a.state(), q.Network)
 	if err == nil {
-		err = checkInvitation(q, n)
+		err = checkInvitation(a.state(), q, n)
 	}
 	if err != nil {
 		return nil, err
@@ -111,6 +114,7 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		if _, err := networkIn(tx.State, v.Network); err != nil {
 			return err
 		}
+		v.Parent = records.ParentOf(ctx, tx)
 		return add(tx, v, a.now())
 	}
 	if err := a.records.Try(decide); err != nil { // before the network gets its DNS service
@@ -172,8 +176,12 @@ func (a *Service) Invitations(_ context.Context, id vl2.NetworkID) ([]admin.Invi
 func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName) (*admin.Invitation, error) {
 	id := strings.ToLower(q.ID)
 	var revoked *records.Invitation
+	var ended int
 	revoke := func(tx *records.Tx) error {
 		revoked = nil
+		if q.Cascade && !isFinalized(tx.State) {
+			return needsFinalize("--cascade")
+		}
 		for v := range records.Invitations.From(tx.State, id) {
 			if v.ID() != id {
 				break
@@ -188,6 +196,9 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 			const hint = "rootctl network invitation list shows them"
 			return &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: hint}
 		}
+		if q.Cascade {
+			ended = endGrants(tx, revoked)
+		}
 		return nil
 	}
 	var err error
@@ -199,5 +210,7 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 	if err != nil {
 		return nil, err
 	}
-	return new(describe(revoked, a.now())), nil
+	described := describe(revoked, a.now())
+	described.Ended = ended
+	return &described, nil
 }

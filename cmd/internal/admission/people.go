@@ -3,18 +3,22 @@ package admission
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
-// ownedDevices yields the devices that somebody has signed in.
+// ownedDevices yields the devices that have an owner.
 func ownedDevices(s *fsm.State) iter.Seq[*network.Device] {
 	return func(yield func(*network.Device) bool) {
 		for n := range s.Networks.Networks() {
@@ -34,57 +38,133 @@ func countDevice(who *admin.Person, d *network.Device) {
 	}
 }
 
+func describeAccount(account *records.Account) *admin.Person {
+	return &admin.Person{
+		Name: titleOf(&account.Profile), Barred: account.BarredAs != "",
+		Issuer: account.Issuer, Subject: account.Subject, SignedIn: account.SignedIn.Truncate(time.Second),
+	}
+}
+
 // People implements [admin.SignIn].
 func (a *Service) People(context.Context) ([]admin.Person, error) {
-	s, byName := a.state(), map[string]admin.Person{}
+	s := a.state()
+	people := map[string]*admin.Person{} // by the key of their account, or else by their name
+	bound := map[string]bool{}           // names that were barred with an account
+	for account := range records.Accounts.All(records.In(s)) {
+		people[account.Key], bound[account.BarredAs] = describeAccount(account), true
+	}
 	for barred := range records.BarredPeople.All(records.In(s)) {
-		byName[barred.Key] = admin.Person{Name: barred.Key, Barred: true}
+		if !bound[barred.Key] {
+			people[barred.Key] = &admin.Person{Name: barred.Key, Barred: true}
+		}
 	}
 	for d := range ownedDevices(s) {
-		who := byName[d.Owner]
-		who.Name = d.Owner
-		countDevice(&who, d)
-		byName[d.Owner] = who
+		key := cmp.Or(d.Account, d.Owner)
+		if people[key] == nil {
+			people[key] = &admin.Person{Name: d.Owner, Barred: bound[d.Owner]}
+		}
+		countDevice(people[key], d)
 	}
-	all := slices.AppendSeq([]admin.Person{}, maps.Values(byName))
-	slices.SortFunc(all, func(x, y admin.Person) int { return cmp.Compare(x.Name, y.Name) })
+	all := []admin.Person{}
+	for who := range maps.Values(people) {
+		all = append(all, *who)
+	}
+	slices.SortFunc(all, func(x, y admin.Person) int {
+		return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.Subject, y.Subject))
+	})
 	return all, nil
 }
 
-func personIn(s *fsm.State, name string) *admin.Person {
-	who := &admin.Person{Name: name, Barred: records.BarredPeople.Has(records.In(s), name)}
+// named is whom an operator means by a name. Two accounts can have had one address.
+type named struct {
+	name     string
+	accounts []*records.Account
+	byLogin  []*records.Account // people choose their logins, so these are meant only if something is taken away
+	renamed  *records.Account   // one that had the name earlier; may be nil
+}
+
+// lookUp finds the accounts with a name as an operator has typed it, or copied it from a list.
+func lookUp(s *fsm.State, typed string) (*named, error) {
+	typed = strings.TrimSpace(typed)
+	n := &named{name: typed}
+	if !strings.HasPrefix(typed, subjectPrefix) {
+		n.name = strings.ToLower(typed)
+	}
+	for account := range records.Accounts.All(records.In(s)) {
+		switch {
+		case slices.Contains([]string{account.Name, titleOf(&account.Profile), subjectPrefix + account.Subject}, n.name),
+			n.name != "" && account.BarredAs == n.name:
+			n.accounts = append(n.accounts, account)
+		case typed != "" && strings.EqualFold(account.Login, typed):
+			n.byLogin = append(n.byLogin, account)
+		case slices.Contains(account.FormerNames, n.name):
+			n.renamed = account
+		}
+	}
+	isName := strings.Contains(n.name, "@") || strings.HasPrefix(n.name, subjectPrefix)
+	if len(n.accounts) == 0 && (!isName || !isPrintable(n.name, maxPerson)) {
+		return nil, admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
+	}
+	return n, nil
+}
+
+func (n *named) owns(d *network.Device) bool {
+	return d.Owner == n.name || slices.ContainsFunc(n.accounts, func(account *records.Account) bool {
+		return (&Person{Profile: account.Profile}).owns(d)
+	})
+}
+
+func (n *named) describe(s *fsm.State) *admin.Person {
+	who := &admin.Person{Name: n.name, Barred: records.BarredPeople.Has(records.In(s), n.name)}
+	for _, account := range n.accounts {
+		who = describeAccount(cmp.Or(records.Accounts.Get(records.In(s), account.Key), account))
+	}
 	for d := range ownedDevices(s) {
-		if d.Owner == name {
+		if n.owns(d) {
 			countDevice(who, d)
 		}
 	}
 	return who
 }
 
-// personName returns the name of a person as an operator has typed it.
-func personName(typed string) (string, error) {
-	name := strings.TrimSpace(typed)
-	if !strings.HasPrefix(name, subjectPrefix) {
-		name = strings.ToLower(name)
+// checkKnown refuses a name that nothing in a state has. It is more likely a mistake than a precaution.
+func (n *named) checkKnown(s *fsm.State) error {
+	if who := n.describe(s); len(n.accounts) > 0 || who.Barred || who.Devices > 0 {
+		return nil
 	}
-	if !isPrintable(name, maxPerson) || !strings.Contains(name, "@") && !strings.HasPrefix(name, subjectPrefix) {
-		return "", admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
+	for policy := range records.SignInPolicies.All(records.In(s)) {
+		if slices.Contains(policy.Emails, n.name) {
+			return nil
+		}
 	}
-	return name, nil
+	why, hint := "nobody has signed in as "+n.name, "rootctl person list shows the names; to refuse this one from now on, add --in-advance"
+	if n.renamed != nil {
+		why = fmt.Sprintf("%s is now called %s", n.name, n.renamed.Name)
+		hint = "run the command again with that name"
+	}
+	return &admin.Error{Status: http.StatusNotFound, Why: why + "; nobody was shut out", Hint: hint}
 }
 
 // BarPerson implements [admin.SignIn].
 func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.Person, error) {
-	name, err := personName(q.Name)
+	who, err := lookUp(a.state(), q.Name)
 	if err != nil {
 		return nil, err
 	}
+	if q.Barred && len(who.accounts) == 0 {
+		who.accounts = who.byLogin
+	}
+	if err := who.checkKnown(a.state()); err != nil && q.Barred && !q.InAdvance {
+		return nil, err
+	}
 	change := func(tx *records.Tx) error {
+		if again, err := lookUp(tx.State, q.Name); err == nil { // an account that is renamed meanwhile stays meant, too
+			who.accounts = append(who.accounts, again.accounts...)
+		}
 		if q.Barred {
-			records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: name}})
-			tx.Add(shutOut(tx.State, name)...)
+			who.bar(tx)
 		} else {
-			records.BarredPeople.Delete(tx, name)
+			who.readmit(tx)
 		}
 		return nil
 	}
@@ -93,17 +173,132 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	if err == nil {
 		err = a.records.Edit(ctx, "change person", change)
 	}
-	return personIn(a.state(), name), err
+	return who.describe(a.state()), err
 }
 
-// shutOut returns the commands that bar all devices of a person.
-func shutOut(s *fsm.State, owner string) (commands []fsm.Command) {
-	for d := range ownedDevices(s) {
-		if d.Owner == owner && !d.Barred() {
-			device := network.Device{Network: d.Network, Address: d.Address}
-			change := network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceRefuse, To: device}
-			commands = append(commands, fsm.Devices{DeviceChanges: network.DeviceChanges{change}})
+// bar refuses the accounts, and their address too: the person may make a new account with it.
+func (n *named) bar(tx *records.Tx) {
+	if len(n.accounts) == 0 || !strings.HasPrefix(n.name, subjectPrefix) {
+		records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: n.name}})
+	}
+	for _, found := range n.accounts {
+		if account := records.Accounts.Get(tx, found.Key); account != nil && account.BarredAs == "" {
+			if account.BarredAs = n.name; strings.HasPrefix(n.name, subjectPrefix) {
+				account.BarredAs = account.Name
+			}
+			account.Generation++
+			records.Accounts.Put(tx, account)
+			records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: account.BarredAs}})
 		}
 	}
-	return commands
+	for d := range ownedDevices(tx.State) {
+		if n.owns(d) && !d.Barred() {
+			shutOut(tx, d)
+		}
+	}
+}
+
+func (n *named) readmit(tx *records.Tx) {
+	records.BarredPeople.Delete(tx, n.name)
+	for _, found := range n.accounts {
+		if account := records.Accounts.Get(tx, found.Key); account != nil && account.BarredAs != "" {
+			records.BarredPeople.Delete(tx, account.BarredAs)
+			account.BarredAs = ""
+			account.Generation++ // for a sign-in that was refused meanwhile
+			records.Accounts.Put(tx, account)
+		}
+	}
+}
+
+func shutOut(tx *records.Tx, d *network.Device) {
+	device := network.Device{Network: d.Network, Address: d.Address}
+	addDeviceChange(tx, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceRefuse, To: device})
+}
+
+var _ admin.DeviceOwners = (*Service)(nil)
+
+// GiveDevice implements [admin.DeviceOwners].
+func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.DeviceOwner, error) {
+	given := *q
+	err := a.records.Edit(ctx, "give device", func(tx *records.Tx) (err error) {
+		if _, err := networkIn(tx.State, q.Network); err != nil {
+			return err
+		}
+		d, known := tx.State.Networks.Device(q.Network, q.Device)
+		if !known {
+			why := fmt.Sprintf("network %s has no device %s", q.Network, q.Device)
+			return &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "rootctl network device list shows them"}
+		}
+		change := network.DeviceChange{Set: network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess, To: *d}
+		if change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner); err != nil {
+			return err
+		}
+		if given.Owner = change.To.Owner; given.Owner == d.Owner && change.To.Account == d.Account {
+			return nil
+		}
+		// A device that was shut out with its former owner counts as one whose access has ended, so that the new owner can sign it in.
+		if slices.ContainsFunc(d.Reasons(), isSignIn) || d.Barred() && d.Owner != "" && given.Owner != "" {
+			change.Set, change.To.Grants = change.Set|network.DeviceGrants, slices.DeleteFunc(d.Reasons(), isSignIn)
+			change.To.Grants[0].Tags = withoutTags(change.To.Grants[0].Tags, grantedTags(tx, d))
+		}
+		addDeviceChange(tx, change)
+		return nil
+	})
+	return &given, err
+}
+
+// ownerOf returns the name and the account of a person who is to get a device. One who has never signed in has no account.
+func ownerOf(tx *records.Tx, typed string) (name, account string, err error) {
+	if typed == "" {
+		return "", "", nil
+	}
+	who, err := lookUp(tx.State, typed)
+	if err != nil {
+		return "", "", err
+	}
+	owner := &Person{Profile: records.Profile{Name: who.name}}
+	switch len(who.accounts) {
+	case 0:
+	case 1:
+		owner.Profile, account = who.accounts[0].Profile, who.accounts[0].Key
+	default:
+		return "", "", admin.Refuse("", "several accounts are called "+who.name, "write id: and the subject that rootctl person list -o json shows")
+	}
+	if barredAs(tx, owner) != "" {
+		return "", "", admin.Refuse("", who.name+" is shut out", "first: rootctl person readmit "+who.name)
+	}
+	return titleOf(&owner.Profile), account, nil
+}
+
+// Run keeps out the people who are shut out, until ctx ends. A restore can bring their devices back, such as with a deleted network.
+func (a *Service) Run(ctx context.Context, isLeader func() bool) {
+	const unchecked = -1
+	for checked := int64(unchecked); wait.For(ctx, time.Second); {
+		switch restored := a.state().Cluster.Restored; {
+		case !isLeader():
+			checked = unchecked
+		case restored != checked && a.keepOut(ctx) == nil:
+			checked = restored
+		}
+	}
+}
+
+// keepOut shuts out the devices of barred accounts, unless an operator has let them in again.
+func (a *Service) keepOut(ctx context.Context) error {
+	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "shut out the restored devices of people who are shut out"})
+	return a.records.Edit(ctx, "keep people out", func(tx *records.Tx) error {
+		if !records.Accounts.Any(tx.State) {
+			return nil
+		}
+		for d := range ownedDevices(tx.State) {
+			byOperator := slices.ContainsFunc(d.Reasons(), func(g network.Grant) bool { return g.Kind == network.FromOperator })
+			if !d.Authorized || byOperator || len(d.Grants) == 0 {
+				continue
+			}
+			if account := records.Accounts.Get(records.In(tx.State), d.Account); account != nil && account.BarredAs != "" {
+				shutOut(tx, d)
+			}
+		}
+		return nil
+	})
 }

@@ -41,7 +41,10 @@ func usable(from records.Source, code string, now time.Time) (*records.Invitatio
 // mayUse returns the device that an invitation lets in, or why it does not. That may be [ErrIsIn].
 func mayUse(s *fsm.State, v *records.Invitation, address vl1.Address, now time.Time) (*network.Device, error) {
 	d, err := admissible(s, v.Network, address, now)
-	if err == nil && v.Used >= v.Uses {
+	switch {
+	case errors.Is(err, ErrIsIn):
+		return d, checkFurtherGrant(s, v, d.At(now.UnixMilli()))
+	case err == nil && v.Used >= v.Uses:
 		return nil, ErrUsed
 	}
 	return d, err
@@ -62,7 +65,7 @@ func (a *Service) Check(code string, address vl1.Address) (*records.Invitation, 
 	return v, err
 }
 
-// Redeem lets a device in. One that is in already uses nothing up, so a request whose answer was lost can be repeated. The error is
+// Redeem lets a device in. One that gains nothing uses nothing up, so a request whose answer was lost can be repeated. The error is
 // [ErrIsIn] only if the invitation was spent on other devices: its holder must learn no more about this one.
 func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error {
 	v, err := a.Check(code, who.Address)
@@ -105,7 +108,9 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 	v.Used++
 	v.Last = who.Address
 	records.Invitations.Put(tx, v)
-	terms := &controller.Admission{Name: cmp.Or(v.Name, CleanName(who.Name)), Tags: v.Tags, For: seconds(v.ForSeconds), Ephemeral: v.Ephemeral}
-	tx.Add(a.o.Networks.Admit(tx.State, d, terms))
+	a.admit(tx, d, &controller.Admission{
+		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
+		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge,
+	})
 	return nil
 }

@@ -5,36 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-func allows(p *records.Policy, who *Person) bool {
-	domain := who.Email[strings.LastIndex(who.Email, "@")+1:]
-	byAddress := who.Email != "" && (slices.Contains(p.Emails, who.Email) || slices.Contains(p.Domains, domain))
-	return p.Anybody || byAddress || slices.ContainsFunc(p.Groups, who.isIn)
-}
-
-// tagsOf returns the tags of a person's devices, and the IDs of all tags that depend on groups.
-func tagsOf(p *records.Policy, who *Person) (tags []admin.DeviceTag, all []uint32) {
-	for _, t := range p.Tags {
-		all = append(all, t.ID)
-		if who.isIn(t.Group) && !slices.ContainsFunc(tags, func(set admin.DeviceTag) bool { return set.ID == t.ID }) {
-			tags = append(tags, t.DeviceTag)
-		}
-	}
-	return tags, all
-}
+var errNotTheirs = &Rejection{http.StatusForbidden, "This device belongs to somebody else, or is in the network without a sign-in."}
 
 // policyFor returns the policy of a network if it lets a person in.
 func policyFor(from records.Source, id vl2.NetworkID, who *Person) (*records.Policy, error) {
 	policy := records.SignInPolicies.Get(from, id.String())
-	if policy != nil && providerIn(from) != nil && allows(policy, who) && !records.BarredPeople.Has(from, who.Name) {
+	if policy != nil && providerIn(from) != nil && allows(policy, who) && barredAs(from, who) == "" {
 		return policy, nil
 	}
 	why := who.Name + " may not join this network. Ask an operator."
@@ -55,38 +39,70 @@ func (a *Service) NetworksFor(who *Person) (open []vl2.NetworkID) {
 	return open
 }
 
+// DevicesOf returns the devices that a person can renew, in some networks.
+func (a *Service) DevicesOf(who *Person, among []vl2.NetworkID) (own []*network.Device) {
+	nets := a.state().Networks
+	for _, id := range among {
+		for d := range nets.Devices(id) {
+			if d.Owner != "" && who.owns(d) && !d.Barred() {
+				own = append(own, d)
+			}
+		}
+	}
+	return own
+}
+
 // SignIn lets a device in for a person, or renews the access of one that is theirs.
 func (a *Service) SignIn(ctx context.Context, who *Person, id vl2.NetworkID, device Applicant) error {
+	place := fmt.Sprintf("network %s", id)
 	if _, err := policyFor(a.records.Now(), id, who); err != nil {
+		a.NoteRefusal(ctx, who, place)
 		return err
 	}
-	if err := a.awaitAsking(ctx, id, device); err != nil {
+	err := a.o.Log.Confirm(ctx, "let a device in")
+	if d, known := a.state().Networks.Device(id, device.Address); err == nil && (!known || !who.owns(d)) { // their own may be switched off
+		err = a.awaitAsking(ctx, id, device)
+	}
+	if err != nil {
 		return err
 	}
 	what := fmt.Sprintf("device %s signed in to network %s, from %s", device.Address, id, device.From)
-	err := a.records.Edit(admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: what}), "sign in", func(tx *records.Tx) error {
-		policy, err := policyFor(tx, id, who)
-		if err != nil {
-			return err
-		}
-		d, err := admissible(tx.State, id, device.Address, a.now())
-		switch isIn := errors.Is(err, ErrIsIn); {
-		case d == nil:
-			return err
-		case d.Owner != who.Name && (d.Owner != "" || isIn):
-			return &Rejection{http.StatusForbidden, "This device belongs to somebody else, or is in the network without a sign-in."}
-		case isIn && d.Until == 0: // an operator has exempted it
-			return nil
-		}
-		terms := &controller.Admission{Name: CleanName(device.Name), For: seconds(policy.ForSeconds), Owner: who.Name}
-		terms.Tags, terms.Untag = tagsOf(policy, who)
-		tx.Add(a.o.Networks.Admit(tx.State, d, terms))
-		return nil
+	err = a.records.Edit(admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: what}), "sign in", func(tx *records.Tx) error {
+		return a.signIn(tx, latest(tx, who), id, device)
 	})
-	if err == nil {
+	switch {
+	case err == nil:
 		a.Admitted.Add(1)
+	case errors.Is(err, errNotTheirs):
+		a.noteRefusal(ctx, who, place, fmt.Sprintf("device %s is not theirs; see rootctl network device give", device.Address))
+	case errors.Is(err, errBarred):
+		a.noteRefusal(ctx, who, place, fmt.Sprintf("device %s is shut out", device.Address))
 	}
 	return err
+}
+
+func (a *Service) signIn(tx *records.Tx, who *Person, id vl2.NetworkID, device Applicant) error {
+	policy, err := policyFor(tx, id, who)
+	if err != nil {
+		return err
+	}
+	d, err := admissible(tx.State, id, device.Address, a.now())
+	switch isIn := errors.Is(err, ErrIsIn); {
+	case d == nil:
+		return err
+	case !who.owns(d) && (d.Owner != "" || isIn):
+		return errNotTheirs
+	case isIn && d.Until == 0 && !isFinalized(tx.State): // an operator has exempted it, and without grants it would get an end
+		return nil
+	}
+	terms := &controller.Admission{Kind: network.FromSignIn, Name: CleanName(device.Name), For: seconds(policy.ForSeconds), Owner: who.Name}
+	terms.Tags, terms.Untag = tagsOf(policy, who)
+	if isFinalized(tx.State) {
+		terms.Owner, terms.Account = titleOf(&who.Profile), accountKey(&who.Profile)
+		terms.From = terms.Account
+	}
+	a.admit(tx, d, terms)
+	return nil
 }
 
 // HasConsole reports whether anybody can sign in to the console.
@@ -96,38 +112,3 @@ func (a *Service) HasConsole() bool {
 
 // RightsOf returns what a person may do in the console, or nil. who may be nil.
 func (a *Service) RightsOf(who *Person) *admin.Rights { return rightsOf(a.records.Now(), who) }
-
-// rightsOf takes the groups with the highest role.
-func rightsOf(from records.Source, who *Person) (rights *admin.Rights) {
-	if who == nil || records.BarredPeople.Has(from, who.Name) {
-		return nil
-	}
-	rank := func(r *admin.Rights) int { return slices.Index(admin.Roles(), r.Role) }
-	for _, group := range who.Groups {
-		switch r := records.ConsoleRoles.Get(from, group); {
-		case r == nil:
-		case rights == nil || rank(&r.Rights) > rank(rights), rank(&r.Rights) == rank(rights) && len(r.Networks) == 0:
-			rights = &r.Rights
-		case rank(&r.Rights) == rank(rights) && len(rights.Networks) > 0:
-			rights.Networks = append(rights.Networks, r.Networks...)
-		}
-	}
-	return rights
-}
-
-// groupsInUse returns the groups that make any difference.
-func groupsInUse(from records.Source) map[string]bool {
-	groups := map[string]bool{}
-	for r := range records.ConsoleRoles.All(from) {
-		groups[r.Group] = true
-	}
-	for p := range records.SignInPolicies.All(from) {
-		for _, group := range p.Groups {
-			groups[group] = true
-		}
-		for _, t := range p.Tags {
-			groups[t.Group] = true
-		}
-	}
-	return groups
-}

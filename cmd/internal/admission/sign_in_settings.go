@@ -2,7 +2,6 @@ package admission
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -13,7 +12,7 @@ import (
 )
 
 // SignInStatus implements [admin.SignIn].
-func (a *Service) SignInStatus(context.Context) (*admin.SignInStatus, error) {
+func (a *Service) SignInStatus(ctx context.Context) (*admin.SignInStatus, error) {
 	now := a.records.Now()
 	status := &admin.SignInStatus{Provider: providerIn(now), Networks: []admin.SignInPolicy{}, Roles: []admin.GroupRole{}}
 	if pages := records.PublicPages.Read(now); pages.URL != "" {
@@ -27,7 +26,9 @@ func (a *Service) SignInStatus(context.Context) (*admin.SignInStatus, error) {
 	for r := range records.ConsoleRoles.All(now) {
 		status.Roles = append(status.Roles, r.GroupRole)
 	}
-	return status, nil
+	refusals, err := a.lastRefusals(ctx)
+	status.Refusals = refusals
+	return status, err
 }
 
 // providerIn returns the provider, or nil if sign-in is off.
@@ -60,13 +61,17 @@ func (a *Service) SetProvider(ctx context.Context, next *admin.Provider) (*admin
 	if err := checkProvider(a.records.Now(), next); err != nil {
 		return nil, err
 	}
-	if _, err := discover(ctx, next.Issuer); err != nil {
-		return nil, admin.Refuse("", fmt.Sprintf("%s is no provider of OpenID Connect: %.300v", next.Issuer, err),
-			"the issuer is the address before /.well-known/openid-configuration, exactly as that document has it")
+	if next.CA+next.DomainClaim != "" && !isFinalized(a.state()) {
+		return nil, needsFinalize("a provider with a CA or a domain claim")
+	}
+	if err := examine(ctx, next, records.PublicPages.Read(a.records.Now()).URL+CallbackPath); err != nil {
+		return nil, err
 	}
 	stored := &records.Provider{Provider: new(*next), Secret: records.SignInProvider.Seal(a.key, "", []byte(next.ClientSecret))}
 	stored.Provider.ClientSecret = ""
 	return a.editSignIn(ctx, what, func(tx *records.Tx) error {
+		old := records.SignInProvider.Read(tx)
+		stored.SendsHostedDomain = old.SendsHostedDomain && old.Provider.Issuer == next.Issuer
 		records.SignInProvider.Put(tx, stored)
 		return checkProvider(tx, next) // the pages may have lost their name meanwhile
 	})

@@ -1,17 +1,19 @@
 package admission
 
 import (
+	"encoding/json"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
 func FuzzTextsOfStrangers(f *testing.F) {
-	for _, seed := range []string{"a'b", "\xff\x1b[2J", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"} {
+	for _, seed := range []string{"a'b", "\xff\x1b[2J", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA", `{"a":{"b":["/g"]},"upn":"x@y\n"}`} {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -19,6 +21,14 @@ func FuzzTextsOfStrangers(f *testing.F) {
 			t.Errorf("name %q", name)
 		}
 		parseToken(text)
+		var c claims
+		if json.Unmarshal([]byte(text), &c) != nil {
+			return
+		}
+		provider := &records.Provider{Provider: &admin.Provider{GroupsClaim: "a.b", TrustEmails: len(text)%2 == 0}}
+		if who, err := personOf(provider, map[string]bool{"g": true}, "7", c, time.Now()); err == nil && !isPrintable(titleOf(&who.Profile), maxPerson) {
+			t.Errorf("owner %q", titleOf(&who.Profile))
+		}
 	})
 }
 
@@ -32,7 +42,7 @@ func TestClaims(t *testing.T) {
 		{map[string]any{"email": "ann@example.net", "groups": []any{"other", 7, "staff"}}, "id:7", 1},
 		{map[string]any{"email": "\u212aim@example.net", "email_verified": true}, "id:7", 0}, // the sign for Kelvin
 	} {
-		who, err := personOf(&admin.Provider{}, map[string]bool{"staff": true}, "7", test.claims, time.Now())
+		who, err := personOf(&records.Provider{Provider: &admin.Provider{}}, map[string]bool{"staff": true}, "7", test.claims, time.Now())
 		if err != nil || who.Name != test.name || len(who.Groups) != test.groups {
 			t.Errorf("%v: %+v, %v", test.claims, who, err)
 		}
@@ -48,11 +58,11 @@ func TestRightsOfSeveralGroups(t *testing.T) {
 		_, err := r.SetGroupRole(t.Context(), &admin.GroupRole{Group: group, Rights: rights})
 		r.must(err)
 	}
-	got := r.RightsOf(&Person{Groups: []string{"all", "a", "b", "c"}})
+	got := r.RightsOf(person("1", "a@b", "all", "a", "b", "c"))
 	if got.Role != "networks" || !slices.Equal(got.Networks, []vl2.NetworkID{1, 2}) {
 		t.Errorf("%+v", got)
 	}
-	if got := r.RightsOf(&Person{Groups: []string{"c", "all"}}); len(got.Networks) > 0 || r.RightsOf(&Person{}) != nil {
+	if got := r.RightsOf(person("1", "a@b", "c", "all")); len(got.Networks) > 0 || r.RightsOf(&Person{}) != nil {
 		t.Errorf("%+v", got)
 	}
 }

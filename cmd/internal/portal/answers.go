@@ -57,6 +57,9 @@ func (p *Portal) welcome(ctx context.Context, id vl2.NetworkID, a vl1.Address) (
 		}
 		if !d.Until.IsZero() {
 			text += ", until " + d.Until.Format(admission.TimeFormat)
+			if d.Owner != "" && p.Admission.Provider() != nil {
+				text += ". Its owner can renew that at any time, at " + p.pages().URL + "/signin"
+			}
 		}
 		return nil
 	})

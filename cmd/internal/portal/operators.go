@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 )
@@ -22,23 +23,43 @@ func (p *Portal) serveAPI(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	p.sync(r)
-	token := p.Admission.TokenOf(strings.TrimSpace(secret))
+	secret = strings.TrimSpace(secret)
+	// A member that is cut off does not learn of a revocation. It goes on showing its old state, but nothing that holds a secret: a
+	// snapshot, a link, or the stored answer to an earlier request.
+	if !p.sync(r) && !admin.OnlyReads(r) && p.Admission.TokenOf(secret) != nil {
+		if err := p.o.Cluster.Confirm(r.Context(), "confirm the token"); err != nil {
+			why := "this member cannot confirm that the token is still valid, because it reaches no quorum; this request changed nothing"
+			sendError(w, admin.Error{Status: http.StatusServiceUnavailable, Why: why, Hint: "use another member, or rootctl on this one"})
+			return
+		}
+	}
+	token := p.Admission.TokenOf(secret)
 	if token == nil {
 		p.noteGuess(r)
-		w.Header().Set("Content-Type", "application/json")
-		w.WriteHeader(http.StatusUnauthorized)
-		_ = json.NewEncoder(w).Encode(admin.Error{Status: http.StatusUnauthorized, Why: "the token is unknown, has expired, or was revoked"})
+		sendError(w, admin.Error{Status: http.StatusUnauthorized, Why: "the token is unknown, has expired, or was revoked"})
 		return
 	}
 	// The limits for strangers are too short for a large import or list.
 	connection, end := http.NewResponseController(w), time.Now().Add(10*time.Minute)
 	_, _ = connection.SetReadDeadline(end), connection.SetWriteDeadline(end)
-	p.operators.API.ServeAs(w, r, "token "+token.Name, &token.Rights)
+	p.operators.API.ServeAs(w, withCredential(r, token.Credential()), "token "+token.Name, &token.Rights)
+}
+
+func sendError(w http.ResponseWriter, e admin.Error) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(e.Status)
+	_ = json.NewEncoder(w).Encode(e) // the client may have disconnected
+}
+
+func withCredential(r *http.Request, c admin.Credential) *http.Request {
+	return r.WithContext(admin.WithCaller(r.Context(), admin.Caller{Credential: c}))
 }
 
 // serveConsole decides the role anew for each request, so a change of the settings counts at once.
 func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
+	if p.signedIn(r) != nil && !strings.HasPrefix(r.URL.Path, "/static/") { // the login may just have ended at another member
+		admin.SyncQuickly(r.Context(), p.o.Cluster, http.Header{})
+	}
 	who := p.signedIn(r)
 	rights := func() *admin.Rights { return p.Admission.RightsOf(p.signedIn(r)) }
 	switch {
@@ -47,12 +68,22 @@ func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
 	case who == nil:
 		p.show(w, http.StatusUnauthorized, "begin.html", "console")
 	case r.URL.Path == "/logout" && r.Method == http.MethodPost:
-		p.dropCookie(w, personCookie)
-		http.Redirect(w, r, "/", http.StatusSeeOther)
+		http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.logOut(w, r, who) })).ServeHTTP(w, r)
 	case rights() == nil:
 		p.dropCookie(w, personCookie)
-		p.showFailure(w, reject(http.StatusForbidden, who.Name+" is in no group that has a role in the console."))
+		p.showFailure(w, noRole(who))
 	default:
-		p.operators.Console.ServeAs(w, r, who.Name, rights)
+		p.operators.Console.ServeAs(w, withCredential(r, who.Credential()), who.Name, rights)
 	}
+}
+
+func (p *Portal) logOut(w http.ResponseWriter, r *http.Request, who *admission.Person) {
+	p.dropCookie(w, personCookie)
+	if err := p.Admission.LogOut(r.Context(), who); err != nil {
+		p.o.Logger.Warn("a login was not ended", "name", who.Name, "error", err)
+		p.showFailure(w, reject(http.StatusServiceUnavailable, "This browser is logged out, but the servers cannot end your other logins "+
+			"at the moment. Log in and out again in a minute."))
+		return
+	}
+	http.Redirect(w, r, "/", http.StatusSeeOther)
 }

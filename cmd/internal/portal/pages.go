@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -57,9 +58,17 @@ type phoneSteps struct {
 	AsksName   bool
 	Link       *install.Link // for computers; nil: none
 	Person     string
+	Own        []ownDevice // of that person
 	Failure    string
 	Device     string // as typed
 	Name       string
+}
+
+// ownDevice is a device that its owner can renew.
+type ownDevice struct {
+	In namedNetwork
+	*network.Device
+	Access string
 }
 
 type namedNetwork struct {

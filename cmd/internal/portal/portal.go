@@ -70,7 +70,8 @@ func New(o Options) *Portal {
 		o: o, records: records.NewEditor(c), key: records.NewKey(o.Identity),
 		limiter: packetpath.NewPrefixLimiter(1<<12, requestRate, requestBurst), direct: newHandedConns(),
 	}
-	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks, Pages: p})
+	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks, Pages: p, Audit: c, Logger: o.Logger})
+	c.SetTokenParents(p.Admission)
 	p.pinned = sync.OnceValues(func() (*pinnedKey, error) {
 		links, err := install.NewLinks(o.Identity.SecretString(), nil, o.Logger)
 		if err != nil {

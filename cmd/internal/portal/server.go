@@ -38,6 +38,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { p.certificate.Run(ctx) })
+	wg.Go(func() { p.Admission.Run(ctx, p.o.Cluster.IsLeader) })
 	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", acme.ChallengeProtocol}}
 	listeners := []net.Listener{tls.NewListener(p.direct, secure)}
 	if proxy != nil {
@@ -82,6 +83,7 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages.HandleFunc("POST /signin", p.ifSignIn(p.beginSignIn))
 	pages.HandleFunc("POST /signin/phone", p.ifSignIn(p.admitPhone))
 	pages.HandleFunc("GET "+admission.CallbackPath, p.ifSignIn(p.finishSignIn))
+	pages.HandleFunc("GET "+admission.TrialPath+"{trial}", p.ifSignIn(p.beginTrial))
 	pages.HandleFunc("GET /signin/{token}", p.ifSignIn(p.showDevice))
 	pages.HandleFunc("POST /signin/{token}", p.ifSignIn(p.beginSignIn))
 

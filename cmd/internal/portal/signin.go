@@ -2,6 +2,7 @@ package portal
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -72,49 +74,98 @@ func (p *Portal) beginSignIn(w http.ResponseWriter, r *http.Request) {
 		p.showFailure(w, err)
 		return
 	}
-	providerURL, err := p.Admission.ProviderURL(r.Context(), f)
-	if err != nil {
-		p.showProviderFailure(w, err)
-		return
-	}
-	p.setCookie(w, flowCookie, f)
-	http.Redirect(w, r, providerURL, http.StatusSeeOther)
+	p.sendToProvider(w, r, f)
 }
 
-func (p *Portal) showProviderFailure(w http.ResponseWriter, err error) {
-	p.o.Logger.Warn("a sign-in has failed at the provider", "error", fmt.Sprintf("%.300v", err))
-	p.showFailure(w, reject(http.StatusBadGateway, "The provider has not confirmed who you are. Try again; the log of the server has the cause."))
+// beginTrial begins the sign-in of rootctl sign-in test.
+func (p *Portal) beginTrial(w http.ResponseWriter, r *http.Request) {
+	f := admission.NewFlow()
+	f.Trial = r.PathValue("trial")
+	if err := p.Admission.CheckTrial(f.Trial); err != nil {
+		p.noteGuess(r)
+		p.showFailure(w, err)
+		return
+	}
+	p.sendToProvider(w, r, f)
+}
+
+func (p *Portal) sendToProvider(w http.ResponseWriter, r *http.Request, f *admission.Flow) {
+	providerURL, err := p.Admission.ProviderURL(r.Context(), f)
+	if err != nil {
+		p.finishFlow(w, r, f, nil, err)
+		return
+	}
+	p.setFlows(w, append(p.openFlows(r), *f))
+	http.Redirect(w, r, providerURL, http.StatusSeeOther)
 }
 
 // finishSignIn takes the browser back from the provider.
 func (p *Portal) finishSignIn(w http.ResponseWriter, r *http.Request) {
-	f, query := new(admission.Flow), r.URL.Query()
-	if !p.readCookie(r, flowCookie, f) || query.Get("state") != f.State {
+	f, query := p.takeFlow(w, r), r.URL.Query()
+	switch {
+	case f == nil:
 		p.noteGuess(r)
 		p.showFailure(w, reject(http.StatusBadRequest, "This sign-in was begun in another browser, or too long ago. Begin again."))
+	case query.Has("error"):
+		p.finishFlow(w, r, f, nil, fmt.Errorf("%q: %q", query.Get("error"), query.Get("error_description")))
+	default:
+		who, err := p.Admission.Identify(r.Context(), f, query.Get("code"))
+		p.finishFlow(w, r, f, who, err)
+	}
+}
+
+var errNotConfirmed = reject(http.StatusBadGateway, "The provider has not confirmed who you are. Try again; an operator can see the cause.")
+
+// finishFlow does what a sign-in was begun for. failure is why the provider has confirmed nobody, or nil.
+func (p *Portal) finishFlow(w http.ResponseWriter, r *http.Request, f *admission.Flow, who *admission.Person, failure error) {
+	ctx := r.Context()
+	if f.Trial != "" {
+		p.finishTrial(w, r, f, who, failure)
 		return
 	}
-	p.dropCookie(w, flowCookie)
-	var who *admission.Person
-	var err error
-	if query.Has("error") {
-		err = fmt.Errorf("%q: %q", query.Get("error"), query.Get("error_description"))
-	} else {
-		who, err = p.Admission.Identify(r.Context(), f, query.Get("code"))
+	if failure != nil {
+		p.Admission.NoteFailure(ctx, failure)
+		p.showFailure(w, errNotConfirmed)
+		return
+	}
+	// Operators need the console most when the quorum is lost.
+	if err := p.Admission.Arrive(ctx, who); err != nil && !(f.Console && errors.Is(err, admin.ErrUnavailable)) {
+		p.showFailure(w, err)
+		return
 	}
 	switch {
-	case err != nil:
-		p.showProviderFailure(w, err)
 	case f.Token != "":
 		p.admitByToken(w, r, who, f)
+	case f.Console && p.Admission.RightsOf(who) == nil:
+		p.Admission.NoteRefusal(ctx, who, "the console")
+		p.showFailure(w, noRole(who))
 	case f.Console:
 		p.setCookie(w, personCookie, who)
-		p.o.Logger.Info("login to the console", "name", who.Name, "source", sourceOf(r).String())
+		p.o.Cluster.Record(ctx, who.Name, fmt.Sprintf("log in to the console, from %s", sourceOf(r)))
 		http.Redirect(w, r, "/", http.StatusSeeOther)
+	case len(p.Admission.NetworksFor(who)) == 0:
+		p.Admission.NoteRefusal(ctx, who, "any network")
+		p.showFailure(w, noNetwork(who))
 	default:
 		p.setCookie(w, personCookie, who)
 		http.Redirect(w, r, "/signin", http.StatusSeeOther)
 	}
+}
+
+func noRole(who *admission.Person) error {
+	return reject(http.StatusForbidden, who.Name+" is in no group that has a role in the console.")
+}
+
+func noNetwork(who *admission.Person) error {
+	return reject(http.StatusForbidden, who.Name+" may join no network. Ask an operator.")
+}
+
+func (p *Portal) finishTrial(w http.ResponseWriter, r *http.Request, f *admission.Flow, who *admission.Person, failure error) {
+	if err := p.Admission.FinishTrial(r.Context(), f.Trial, who, failure); err != nil {
+		p.showFailure(w, err)
+		return
+	}
+	p.show(w, http.StatusOK, "message.html", message{"The test is over", "rootctl shows its result. Nobody was let in.", ""})
 }
 
 func (p *Portal) admitByToken(w http.ResponseWriter, r *http.Request, who *admission.Person, f *admission.Flow) {
@@ -132,13 +183,24 @@ func (p *Portal) admitByToken(w http.ResponseWriter, r *http.Request, who *admis
 // signedIn returns the person of a request, or nil.
 func (p *Portal) signedIn(r *http.Request) *admission.Person {
 	who := new(admission.Person)
-	if provider := p.Admission.Provider(); provider == nil || !p.readCookie(r, personCookie, who) || who.Issuer != provider.Issuer {
+	if !p.readCookie(r, personCookie, who) {
 		return nil
 	}
-	return who
+	return p.Admission.Resume(who)
 }
 
-// showPhoneSignIn is for the apps, which cannot show the page of their device.
+// accessOf tells its owner until when a device is in.
+func accessOf(d *network.Device) string {
+	switch {
+	case !d.Authorized:
+		return "not signed in"
+	case d.Until == 0:
+		return "in without an end"
+	}
+	return "in until " + time.UnixMilli(d.Until).UTC().Format(admission.TimeFormat)
+}
+
+// showPhoneSignIn is for the apps, which cannot show the page of their device. It also renews a device before its access ends.
 func (p *Portal) showPhoneSignIn(w http.ResponseWriter, r *http.Request) { p.showPhoneFor(w, r, nil) }
 
 func (p *Portal) showPhoneFor(w http.ResponseWriter, r *http.Request, failure error) {
@@ -150,11 +212,14 @@ func (p *Portal) showPhoneFor(w http.ResponseWriter, r *http.Request, failure er
 	open := p.Admission.NetworksFor(who)
 	if len(open) == 0 {
 		p.dropCookie(w, personCookie)
-		p.showFailure(w, reject(http.StatusForbidden, who.Name+" may join no network. Ask an operator."))
+		p.showFailure(w, noNetwork(who))
 		return
 	}
 	steps := p.phoneSteps(r, open...)
 	steps.Action, steps.Person = "/signin/phone", who.Name
+	for _, d := range p.Admission.DevicesOf(who, open) {
+		steps.Own = append(steps.Own, ownDevice{p.named(d.Network), d, accessOf(d)})
+	}
 	p.showPhone(w, steps, failure)
 }
 

@@ -20,6 +20,11 @@ type APIToken struct {
 	admin.APIToken
 }
 
+// Credential returns the parent of what the token makes.
+func (t *APIToken) Credential() admin.Credential {
+	return admin.Credential{Kind: admin.CredentialAPIToken, Name: t.Name, ID: t.Key}
+}
+
 func rightsText(r *admin.Rights) string {
 	if len(r.Networks) == 0 {
 		return "role " + r.Role

@@ -28,6 +28,8 @@ type Invitation struct {
 	Revoked bool        `json:"revoked"`
 	Note    string      `json:"note,omitempty"`
 	admin.InvitationTerms
+
+	Parent admin.Credential `json:"parent,omitzero"` // that has made it
 }
 
 // InvitationIDLen is the number of digits in the ID of an invitation.

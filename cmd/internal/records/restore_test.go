@@ -78,7 +78,7 @@ func (h *history) change() {
 		must(h.cluster.Propose(h.Context(), &fsm.Network{Change: network.Change{Op: op, To: network.Network{ID: id}}}))
 		return
 	}
-	c := collections[pick(h, slices.Sorted(maps.Keys(collections))...)]
+	c := collections[pick(h, h.usable()...)]
 	value := reflect.New(valueType(c))
 	row := Row{Key: pick(h, "a1", "b2")}
 	h.fill(value.Elem(), row.Key)
@@ -100,6 +100,13 @@ func (h *history) change() {
 	if err != nil {
 		h.Fatalf("%s in %s: %v", method, c.name(), err)
 	}
+}
+
+// usable returns the names of the collections that the feature level has.
+func (h *history) usable() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(collections)), func(name string) bool {
+		return fieldOf(collections[name], "Level").Uint() > uint64(h.state().Feature())
+	})
 }
 
 // fill gives a value of any type random contents.
@@ -186,7 +193,7 @@ func TestRestoresFollowTheRules(t *testing.T) {
 					}
 					moments = append(moments, h.archive())
 				}
-				if len(h.seen) != len(collections) {
+				if len(h.seen) != len(h.usable()) {
 					t.Errorf("only these collections differed in a restore: %v", slices.Sorted(maps.Keys(h.seen)))
 				}
 			})

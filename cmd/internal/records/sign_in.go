@@ -30,6 +30,8 @@ var SignInProvider = declareSingle(Stays, Collection[Provider]{
 type Provider struct {
 	Provider *admin.Provider `json:"provider,omitempty"` // without its secret; nil: sign-in is off
 	Secret   Sealed          `json:"secret,omitempty"`
+	// SendsHostedDomain is set once an account has come with Google's claim hd: see [admin.Provider.DomainClaim].
+	SendsHostedDomain bool `json:"sends_hd,omitempty"`
 }
 
 // SignInPolicies say who may sign devices in to a network.
@@ -159,7 +161,7 @@ func includes(wide, narrow *admin.Rights) bool {
 	return rank(wide) >= rank(narrow) && inItsNetworks
 }
 
-// BarredPeople are shut out. There is no limit.
+// BarredPeople are the names that are shut out, whichever account has them. There is no limit.
 var BarredPeople = declare(Stays, Collection[Barred]{
 	Name: record.BarredPeople, Noun: "person", Level: asDocuments,
 	Describe: func(*Barred) string { return "shut out" },

@@ -28,6 +28,8 @@ type Webhook struct {
 	Row
 	admin.Webhook
 	Target Sealed `json:"target"` // its URL and its secret
+
+	Parent admin.Credential `json:"parent,omitzero"` // that has added it
 }
 
 // WebhookQueue has the events that a webhook has not taken yet.
@@ -50,7 +52,9 @@ type Event struct {
 
 // Told is what events have been made for.
 type Told struct {
-	WaitingSince  int64    `json:"waiting_since"`  // devices that have first asked up to then, in ms since 1970
-	Down          []string `json:"down,omitempty"` // members
+	WaitingSince  int64    `json:"waiting_since"`           // devices that have first asked up to then, in ms since 1970
+	RefusedSince  int64    `json:"refused_since,omitempty"` // the same for refused sign-ins
+	EndingSince   int64    `json:"ending_since,omitempty"`  // the same for notices that an access ends
+	Down          []string `json:"down,omitempty"`          // members
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
 }

@@ -71,6 +71,7 @@ type watcher struct {
 	*Service
 	downSince map[string]time.Time
 	waitingAt time.Time // the last event about devices
+	peopleAt  time.Time // the last look at refusals and ends
 
 	backupsAt time.Time
 	backups   backup.Health
@@ -87,6 +88,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	next.Down = slices.Clone(told.Down)
 	waiting := w.waitingDevices(state, &next)
 	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
+	events = append(events, w.peopleChanges(state, &next)...)
 	if len(events) == 0 {
 		return nil
 	}

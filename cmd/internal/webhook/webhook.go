@@ -142,6 +142,7 @@ func (s *Service) AddWebhook(ctx context.Context, q *admin.NewWebhook) (*admin.W
 		case len(b.Hooks) == 0:
 			b.Queue = records.Queue{Told: records.Told{WaitingSince: tx.State.Time}}
 		}
+		h.Parent = records.ParentOf(ctx, tx)
 		b.Hooks = append(b.Hooks, *h)
 		return nil
 	})

@@ -1,0 +1,244 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Person is somebody who has signed in. The exported fields are the cookie of their login.
+type Person struct {
+	records.Profile
+	At         time.Time
+	Unverified string `json:",omitempty"` // an address that only counts against them
+	Generation uint64 `json:",omitempty"` // see [records.Account]
+	Epoch      string `json:",omitempty"` // of the cluster: one that was restored has forgotten who has logged out
+
+	// These explain a refusal.
+	claims        claims
+	sentGroups    []string
+	groupsUnknown bool // the provider could not say, so a group that is missing was not taken away
+	notes         []string
+}
+
+func (who *Person) isIn(group string) bool { return slices.Contains(who.Groups, group) }
+
+// Credential returns the parent of what the person makes in the console.
+func (who *Person) Credential() admin.Credential {
+	return admin.Credential{Kind: admin.CredentialPerson, Name: who.Name, ID: accountKey(&who.Profile)}
+}
+
+const issuerDigits = 8 // at the beginning of the key of an account
+
+func accountKey(p *records.Profile) string {
+	return hashOf(p.Issuer)[:issuerDigits] + hashOf(p.Issuer + "\x00" + p.Subject)[issuerDigits:]
+}
+
+// titleOf returns the name of a person as the owner of devices. A subject alone tells nobody who it is.
+func titleOf(p *records.Profile) string {
+	if title := p.Name + " (" + p.Login + ")"; p.Login != "" && len(title) <= maxPerson {
+		return title
+	}
+	return p.Name
+}
+
+// owns reports whether a device belongs to a person. One that is not bound to an account of their provider goes by the name.
+func (who *Person) owns(d *network.Device) bool {
+	key := accountKey(&who.Profile)
+	switch {
+	case d.Account == "":
+		return d.Owner == who.Name || d.Owner == subjectPrefix+who.Subject
+	case !strings.HasPrefix(d.Account, key[:issuerDigits]): // the provider was replaced
+		return who.Email != "" && d.Owner == who.Email
+	}
+	return d.Account == key
+}
+
+// barredAs returns the name under which a person is shut out, or "".
+func barredAs(from records.Source, who *Person) string {
+	if account := records.Accounts.Get(from, accountKey(&who.Profile)); account != nil && account.BarredAs != "" {
+		return account.BarredAs
+	}
+	for _, name := range []string{who.Name, subjectPrefix + who.Subject, who.Unverified} {
+		if name != "" && records.BarredPeople.Has(from, name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// latest returns a person with the profile of their last sign-in, which may have been in another browser.
+func latest(from records.Source, who *Person) *Person {
+	account := records.Accounts.Get(from, accountKey(&who.Profile))
+	if account == nil || !account.SignedIn.After(who.At) {
+		return who
+	}
+	return &Person{Profile: account.Profile, At: who.At, Generation: who.Generation, Epoch: who.Epoch}
+}
+
+// Resume returns the person of a cookie as they are now, or nil if their login has ended.
+func (a *Service) Resume(cookie *Person) *Person {
+	s := a.state()
+	from := records.In(s)
+	if provider := providerIn(from); provider == nil || provider.Issuer != cookie.Issuer {
+		return nil
+	}
+	if !isFinalized(s) {
+		return cookie
+	}
+	if cookie.Subject == "" || cookie.Epoch != s.Cluster.Epoch.String() {
+		return nil
+	}
+	// A person who is shut out gets to a page that says so.
+	if account := records.Accounts.Get(from, accountKey(&cookie.Profile)); account != nil && account.BarredAs == "" {
+		if account.Generation != cookie.Generation {
+			return nil
+		}
+	}
+	return latest(from, cookie)
+}
+
+// LogOut ends all logins of a person, in every browser and at every member.
+func (a *Service) LogOut(ctx context.Context, who *Person) error {
+	if !isFinalized(a.state()) {
+		return nil
+	}
+	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: "log out"})
+	return a.records.Edit(ctx, "log out", func(tx *records.Tx) error {
+		account := records.Accounts.Get(tx, accountKey(&who.Profile))
+		if account == nil { // the login began without a quorum
+			account = &records.Account{Row: records.Row{Key: accountKey(&who.Profile)}, Profile: who.Profile, SignedIn: who.At}
+		}
+		account.Generation++
+		records.Accounts.Put(tx, account)
+		return nil
+	})
+}
+
+// Arrive notes what the provider has just said about a person, and makes it a login. Their devices and their other logins follow.
+func (a *Service) Arrive(ctx context.Context, who *Person) error {
+	who.Epoch = a.state().Cluster.Epoch.String()
+	if !isFinalized(a.state()) {
+		return nil
+	}
+	attempt := &admin.Attempt{By: who.Name}
+	return a.records.Edit(admin.WithAttempt(ctx, attempt), "note a sign-in", func(tx *records.Tx) error {
+		attempt.What = arrive(tx, who)
+		return nil
+	})
+}
+
+const maxFormerNames = 3
+
+// arrive updates the account of a person, and returns a line for the record of changes, or "".
+func arrive(tx *records.Tx, who *Person) (what string) {
+	key, barred := accountKey(&who.Profile), barredAs(tx, who)
+	account := records.Accounts.Get(tx, key)
+	var was *Person
+	switch {
+	case account != nil:
+		was, who.Generation = &Person{Profile: account.Profile}, account.Generation
+	case barred == "" && !hasAnyRight(records.In(tx.State), who): // at a public provider, that is anybody in the world
+		return ""
+	default:
+		account = &records.Account{Row: records.Row{Key: key}, Profile: who.Profile}
+	}
+	if barred != "" { // it keeps the name that operators know
+		account.BarredAs = barred
+		records.Accounts.Put(tx, account)
+		return ""
+	}
+	is := &Person{Profile: who.Profile}
+	if who.groupsUnknown {
+		is.Groups = account.Groups
+	}
+	if account.Name != is.Name {
+		what = fmt.Sprintf("%s is now called %s", account.Name, is.Name)
+		account.FormerNames = append(account.FormerNames[max(0, len(account.FormerNames)-maxFormerNames+1):], account.Name)
+	}
+	account.Profile, account.SignedIn = is.Profile, who.At
+	records.Accounts.Put(tx, account)
+	noteHostedDomain(tx, who)
+	if was != nil && reflect.DeepEqual(was.Profile, is.Profile) {
+		return ""
+	}
+	if narrowed := follow(tx, was, is); narrowed > 0 {
+		what = strings.TrimPrefix(fmt.Sprintf("%s; the account has changed at the provider, so %d of its devices lose rights", what, narrowed), "; ")
+	}
+	return what
+}
+
+// noteHostedDomain learns that the provider names organizations as Google does, also if it has another issuer.
+func noteHostedDomain(tx *records.Tx, who *Person) {
+	if who.claims.text(hostedDomain) == "" {
+		return
+	}
+	if provider := records.SignInProvider.Read(tx); provider.Provider != nil && !provider.SendsHostedDomain {
+		provider.SendsHostedDomain = true
+		records.SignInProvider.Put(tx, provider)
+	}
+}
+
+// follow binds the devices of a person to their account, and takes from them what the account has lost. was is nil for a new account. It
+// returns the number of devices that lose something.
+func follow(tx *records.Tx, was, is *Person) (narrowed int) {
+	for d := range ownedDevices(tx.State) {
+		if !is.owns(d) {
+			continue
+		}
+		change := network.DeviceChange{Set: network.DeviceOwner | network.DeviceAccount | network.DeviceRevision, To: *d}
+		change.To.Owner, change.To.Account = titleOf(&is.Profile), accountKey(&is.Profile)
+		if policy := records.SignInPolicies.Get(tx, d.Network.String()); policy != nil && was != nil {
+			if grants := narrow(d, policy, was, is); !reflect.DeepEqual(grants, d.Reasons()) {
+				change.Set, change.To.Grants = change.Set|network.DeviceGrants, grants
+				narrowed++
+			}
+		}
+		addDeviceChange(tx, change)
+	}
+	return narrowed
+}
+
+// narrow returns the grants of a device without what its sign-in owed to a group or an address that the person no longer has. A change of
+// the policy alone takes nothing.
+func narrow(d *network.Device, policy *records.Policy, was, is *Person) []network.Grant {
+	grants := d.Reasons()
+	i := slices.IndexFunc(grants, isSignIn)
+	if i < 0 {
+		return grants
+	}
+	holder := &grants[i]
+	if d.Unrecorded() {
+		holder = &grants[0]
+	}
+	had, _ := tagsOf(policy, was)
+	has, _ := tagsOf(policy, is)
+	for _, t := range had {
+		if slices.Contains(has, t) || !slices.Contains(holder.Tags, vl2.Tag(t)) {
+			continue
+		}
+		holder.Tags = slices.DeleteFunc(slices.Clone(holder.Tags), func(held vl2.Tag) bool { return held.ID == t.ID })
+		if j := slices.IndexFunc(has, func(other admin.DeviceTag) bool { return other.ID == t.ID }); j >= 0 {
+			holder.Tags = append(holder.Tags, vl2.Tag(has[j]))
+		}
+	}
+	if allows(policy, was) && !allows(policy, is) {
+		return slices.Delete(grants, i, i+1)
+	}
+	return grants
+}
+
+func isSignIn(g network.Grant) bool { return g.Kind == network.FromSignIn }
+
+func addDeviceChange(tx *records.Tx, change network.DeviceChange) {
+	tx.Add(fsm.Devices{DeviceChanges: network.DeviceChanges{change}})
+}

@@ -1,0 +1,190 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+var _ admin.Credentials = (*Service)(nil)
+
+// IsValid reports whether a credential has neither expired nor been revoked, as far as this member knows.
+func (a *Service) IsValid(c admin.Credential) bool {
+	s := a.state()
+	return records.IsValid(records.In(s), s, c, a.now())
+}
+
+// NoteJoinToken implements [cluster.TokenParents].
+func (a *Service) NoteJoinToken(ctx context.Context, id string) error {
+	return a.records.Edit(ctx, "create token", func(tx *records.Tx) error {
+		parent := records.ParentOf(ctx, tx)
+		if parent.Kind == "" || records.JoinTokenParents.Has(tx, id) {
+			return nil
+		}
+		for other := range records.JoinTokenParents.From(tx.State, "") {
+			if joinToken(tx.State, other.Key) == nil && a.now().Sub(other.Noted) > time.Hour { // a younger one may be about to be made
+				records.JoinTokenParents.Delete(tx, other.Key)
+			}
+		}
+		records.JoinTokenParents.Put(tx, &records.JoinTokenParent{Row: records.Row{Key: id}, Parent: parent, Noted: a.now()})
+		return nil
+	})
+}
+
+// joinToken returns the token with an ID, or nil.
+func joinToken(s *fsm.State, id string) *fsm.Token {
+	if i := slices.IndexFunc(s.Tokens, func(t fsm.Token) bool { return hex.EncodeToString(t.ID[:]) == id }); i >= 0 {
+		return &s.Tokens[i]
+	}
+	return nil
+}
+
+// parentsNamed returns a test for the credentials with a name. It also finds those that were revoked, so an operator can look first.
+func parentsNamed(s *fsm.State, q *admin.CredentialName) (func(admin.Credential) bool, error) {
+	var accounts []*records.Account
+	switch q.Kind {
+	case admin.CredentialAPIToken, admin.CredentialOperator:
+	case admin.CredentialPerson:
+		who, err := lookUp(s, q.Name)
+		if err != nil {
+			return nil, err
+		}
+		accounts = who.accounts
+	default:
+		return nil, &admin.Error{Status: http.StatusNotFound, Why: "the kind of a credential is api-token, operator or person"}
+	}
+	return func(c admin.Credential) bool {
+		isTheirs := func(account *records.Account) bool { return account.Key == c.ID }
+		return c.Kind == q.Kind && (c.Name == q.Name || slices.ContainsFunc(accounts, isTheirs))
+	}, nil
+}
+
+// children is what some credentials have made.
+type children struct {
+	listed      []admin.Child
+	invitations []string // keys of the open ones
+	webhooks    []string // keys
+	joinTokens  []fsm.TokenID
+}
+
+func (a *Service) childrenOf(s *fsm.State, q *admin.CredentialName) (*children, error) {
+	isParent, err := parentsNamed(s, q)
+	if err != nil {
+		return nil, err
+	}
+	c := &children{listed: []admin.Child{}}
+	c.addInvitations(s, isParent, a.now())
+	c.addJoinTokens(s, isParent, a.now())
+	for h := range records.Webhooks.All(records.In(s)) {
+		if isParent(h.Parent) {
+			c.webhooks = append(c.webhooks, h.Key)
+			c.listed = append(c.listed, admin.Child{Kind: admin.ChildWebhook, ID: h.Name, Detail: "posts events to " + h.Host})
+		}
+	}
+	return c, nil
+}
+
+func (c *children) addInvitations(s *fsm.State, isParent func(admin.Credential) bool, now time.Time) {
+	invited := map[vl2.NetworkID]map[string]int{} // devices, by the ID of their invitation
+	for v := range records.Invitations.All(records.In(s)) {
+		if !isParent(v.Parent) {
+			continue
+		}
+		if v.State(now) == admin.InvitationOpen {
+			c.invitations = append(c.invitations, v.Key)
+			detail := fmt.Sprintf("used %d of %d times, until %s", v.Used, v.Uses, v.Expires.Format(TimeFormat))
+			c.listed = append(c.listed, admin.Child{Kind: admin.ChildInvitation, ID: v.ID(), Network: v.Network, Detail: detail})
+		}
+		if invited[v.Network] == nil {
+			invited[v.Network] = countInvited(s, v.Network)
+		}
+		if n := invited[v.Network][v.ID()]; n > 0 {
+			c.listed = append(c.listed, admin.Child{
+				Kind: admin.ChildDevices, ID: v.ID(), Network: v.Network, Detail: fmt.Sprintf("%d in by this invitation", n),
+				Command: fmt.Sprintf("rootctl network invitation revoke %s %s --cascade", v.Network, v.ID()),
+			})
+		}
+	}
+}
+
+func countInvited(s *fsm.State, id vl2.NetworkID) map[string]int {
+	counts := map[string]int{}
+	for d := range s.Networks.Devices(id) {
+		for i := range d.Grants {
+			if g := &d.Grants[i]; g.Kind == network.FromInvitation {
+				counts[g.From]++
+			}
+		}
+	}
+	return counts
+}
+
+func (c *children) addJoinTokens(s *fsm.State, isParent func(admin.Credential) bool, now time.Time) {
+	for p := range records.JoinTokenParents.All(records.In(s)) {
+		t := joinToken(s, p.Key)
+		if t == nil || !isParent(p.Parent) {
+			continue
+		}
+		if expires := time.UnixMilli(t.Expires).UTC(); t.Used == 0 && now.Before(expires) {
+			c.joinTokens = append(c.joinTokens, t.ID)
+			detail := fmt.Sprintf("%s, until %s", cmp.Or(t.Name, "no note"), expires.Format(TimeFormat))
+			c.listed = append(c.listed, admin.Child{Kind: admin.ChildJoinToken, ID: p.Key, Detail: detail})
+		}
+		if t.Used != 0 || t.EarlierUses > 0 {
+			c.listed = append(c.listed, admin.Child{
+				Kind: admin.ChildMember, ID: p.Key, Detail: "a machine has joined with this token, and got its secrets",
+				Command: "rootctl changes --by " + p.Key,
+			})
+		}
+	}
+}
+
+// Children implements [admin.Credentials].
+func (a *Service) Children(_ context.Context, q *admin.CredentialName) ([]admin.Child, error) {
+	c, err := a.childrenOf(a.state(), q)
+	if err != nil {
+		return nil, err
+	}
+	return c.listed, nil
+}
+
+// RevokeChildren implements [admin.Credentials]. If it stops half way, running it again revokes the rest.
+func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) ([]admin.Child, error) {
+	const what = "revoke what a credential has made"
+	c, err := a.childrenOf(a.state(), q)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range c.joinTokens { // a batch cannot hold these
+		if r, err := a.o.Log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: id}); err != nil && !errors.Is(r.Err, fsm.ErrTokenUnknown) {
+			return nil, err
+		}
+	}
+	for i := range c.listed {
+		c.listed[i].Revoked = c.listed[i].Command == ""
+	}
+	admin.Expect(ctx, c.listed)
+	return c.listed, a.records.Edit(ctx, what, func(tx *records.Tx) error {
+		for _, key := range c.invitations {
+			if v := records.Invitations.Get(tx, key); v != nil {
+				v.Revoked = true
+				records.Invitations.Put(tx, v)
+			}
+		}
+		for _, key := range c.webhooks {
+			records.Webhooks.Delete(tx, key)
+		}
+		return nil
+	})
+}

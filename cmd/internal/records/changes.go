@@ -1,0 +1,14 @@
+package records
+
+import "github.com/rootd/rootd/fsm"
+
+// The state machine writes the older lines of rootctl changes. They stay, so that a restore does not erase who did what.
+var _ = declare(Bookkeeping, Collection[archivedChange]{
+	Name: fsm.AuditCollection, Noun: "record of a change", Level: fsm.RecordsLevel, Limit: fsm.MaxArchivedAudit,
+})
+
+// archivedChange is read by [fsm.State.AuditRecords].
+type archivedChange struct {
+	Row
+	What string `json:"what"`
+}

@@ -1,0 +1,122 @@
+package webhook
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/admission"
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+const (
+	peopleEvery = time.Minute
+
+	// The end of an access is announced when a quarter of it is left, but no earlier than longestNotice before.
+	longestNotice  = 3 * 24 * time.Hour
+	shortestAccess = time.Hour // a shorter one is not announced
+	maxEnding      = 20        // devices in one event; the next event has the others
+)
+
+// peopleChanges returns the events about sign-ins that were refused, and about accesses that end soon.
+func (w *watcher) peopleChanges(state *fsm.State, next *records.Told) []records.Event {
+	if time.Since(w.peopleAt) < peopleEvery || state.Feature() < fsm.RecordsLevel {
+		return nil
+	}
+	w.peopleAt = time.Now()
+	return append(refusals(state, w.now(), next), endingDevices(state, w.now(), next)...)
+}
+
+// refusals returns one event for all sign-ins that were refused since the last one.
+func refusals(state *fsm.State, now time.Time, next *records.Told) []records.Event {
+	var data struct {
+		Count  int      `json:"count"`
+		Causes []string `json:"causes"`
+	}
+	since := max(next.RefusedSince, now.Add(-giveUpAfter).UnixMilli())
+	for r := range state.AuditRecords() {
+		if r.Time <= since {
+			break
+		}
+		if r.By != admission.RefusalAuthor {
+			continue
+		}
+		next.RefusedSince = max(next.RefusedSince, r.Time)
+		if data.Count++; data.Count <= maxListed {
+			data.Causes = append(data.Causes, r.What)
+		}
+	}
+	if data.Count == 0 {
+		return nil
+	}
+	text := admin.Sentence("the sign-in page has " + data.Causes[0])
+	if data.Count > 1 {
+		text = fmt.Sprintf("%d sign-ins were refused. rootctl sign-in status shows why.", data.Count)
+	}
+	return []records.Event{newEvent(state, now, "device.refused", text, data)}
+}
+
+// ending is a device whose access ends soon.
+type ending struct {
+	Network vl2.NetworkID `json:"network"`
+	Address vl1.Address   `json:"address"`
+	Name    string        `json:"name,omitempty"`
+	Owner   string        `json:"owner,omitempty"`
+	Until   time.Time     `json:"until"`
+
+	due int64 // when it is announced, in ms since 1970
+}
+
+// noticeDue returns when the end of the access of a device is announced, in ms since 1970, or 0 if it is not.
+func noticeDue(d *network.Device) int64 {
+	if d.Until == 0 || d.Ephemeral {
+		return 0
+	}
+	grants := d.Reasons()
+	last := grants[slices.IndexFunc(grants, func(g network.Grant) bool { return g.Until == d.Until })]
+	lasts := last.Until - last.Since
+	if lasts < shortestAccess.Milliseconds() {
+		return 0
+	}
+	return d.Until - min(lasts/4, longestNotice.Milliseconds())
+}
+
+// endingDevices returns one event for the devices whose notice has become due since the last one.
+func endingDevices(state *fsm.State, now time.Time, next *records.Told) []records.Event {
+	var data struct {
+		Devices []ending `json:"devices"`
+		RenewAt string   `json:"renew_at,omitempty"`
+	}
+	for n := range state.Networks.Networks() {
+		for d := range state.Networks.Devices(n.ID) {
+			if due := noticeDue(d); due > next.EndingSince && due <= now.UnixMilli() {
+				until := time.UnixMilli(d.Until).UTC().Truncate(time.Second)
+				data.Devices = append(data.Devices, ending{n.ID, d.Address, d.Name, d.Owner, until, due})
+			}
+		}
+	}
+	if len(data.Devices) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(data.Devices, func(a, b ending) int { return cmp.Compare(a.due, b.due) })
+	data.Devices = data.Devices[:min(len(data.Devices), maxEnding)]
+	next.EndingSince = data.Devices[len(data.Devices)-1].due
+
+	first := data.Devices[0]
+	text := fmt.Sprintf("The access of device %s ends at %s.", input.Clip(cmp.Or(first.Name, first.Address.String())), first.Until.Format(admission.TimeFormat))
+	if len(data.Devices) > 1 {
+		text = fmt.Sprintf("The access of %d devices ends soon.", len(data.Devices))
+	}
+	if slices.ContainsFunc(data.Devices, func(e ending) bool { return e.Owner != "" }) {
+		data.RenewAt = records.PublicPages.Read(records.In(state)).URL + "/signin"
+		text += " Owners renew it at " + data.RenewAt
+	}
+	return []records.Event{newEvent(state, now, "device.ending", text, data)}
+}

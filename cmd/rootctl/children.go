@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+const cascadeHelp = "It lists the open invitations, join tokens and webhooks that were made with it. They go on working, unless you add " +
+	"--cascade, now or later."
+
+func addCascade(c *cobra.Command, cascade *bool) {
+	c.Flags().BoolVar(cascade, "cascade", false, "also revoke the invitations, join tokens and webhooks that were made with it")
+}
+
+// childrenOf lists what a revoked credential has made, or revokes that too. revokeErr is the result of its own revocation. A credential
+// that is gone already is no error if its children are to be revoked.
+func (e *env) childrenOf(ctx context.Context, q admin.CredentialName, cascade bool, revokeErr error) ([]admin.Child, error) {
+	gone := errors.Is(revokeErr, admin.ErrNotFound)
+	if revokeErr != nil && (!gone || !cascade) {
+		return nil, revokeErr
+	}
+	children, err := e.rootd().Children(ctx, &q)
+	switch {
+	case gone && len(children) == 0:
+		return nil, revokeErr
+	case errors.Is(err, admin.ErrNotFound) && !cascade: // the previous release records no parents
+		return nil, nil
+	case err == nil && cascade && len(children) > 0:
+		children, err = e.rootd().RevokeChildren(ctx, &q)
+	}
+	if err != nil {
+		return nil, &userError{what: q.Name + " is revoked, but not what it has made", err: err, hint: "run the command again with --cascade"}
+	}
+	return children, nil
+}
+
+// printChildren prints the result of [env.childrenOf].
+func (e *env) printChildren(children []admin.Child) {
+	if len(children) == 0 {
+		return
+	}
+	e.printf("\n")
+	for c, row := range rows(e, children, "HAS MADE", "ID", "NETWORK", "STATE", "DETAIL") {
+		network, state := "-", "still works"
+		if c.Network != 0 {
+			network = c.Network.String()
+		}
+		if c.Revoked {
+			state = "revoked"
+		}
+		row(c.Kind, c.ID, network, state, c.Detail)
+	}
+	if slices.ContainsFunc(children, func(c admin.Child) bool { return !c.Revoked && c.Command == "" }) {
+		e.note("to revoke these too, run the command again with --cascade")
+	}
+	for _, c := range children {
+		if c.Command != "" {
+			e.note("for the %s of %s: %s", c.Kind, c.ID, c.Command)
+		}
+	}
+}

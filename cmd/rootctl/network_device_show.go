@@ -1,0 +1,98 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// shownDevice is a device in the output of -o json.
+type shownDevice struct {
+	admin.Device
+	Reasons []admin.Reason `json:"reasons"`
+}
+
+func newDeviceShow(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:               "show NETWORK DEVICE",
+		Short:             "Show a device, why it is in, and why it has each tag",
+		Example:           "  rootctl network device show home laptop",
+		ValidArgsFunction: e.completeDevices(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
+			d, err := e.knownDevice(cmd, n, args[1])
+			if err != nil {
+				return err
+			}
+			shown := shownDevice{*d, append([]admin.Reason{}, n.Reasons(d)...)}
+			return e.print(shown, nil, func() {
+				e.fields("address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
+					"DNS name", d.DNSName, "owner", d.Owner, "ends", accessEnd(d), "last seen", ago(e.now(), d.Seen), "version", d.Version)
+				if len(shown.Reasons) == 0 {
+					return
+				}
+				e.printf("\n")
+				for r, row := range rows(e, shown.Reasons, "RIGHT", "WHY", "UNTIL") {
+					until := "no end"
+					if !r.Until.IsZero() {
+						until = stamp(r.Until)
+					}
+					row(r.Right, r.Why, until)
+				}
+			})
+		}),
+	}
+}
+
+// knownDevice returns a device that the network has, with its grants.
+func (e *env) knownDevice(cmd *cobra.Command, n *admin.Network, name string) (*admin.Device, error) {
+	addresses, err := e.findDevices(cmd.Context(), n, oneDevice(name))
+	if err != nil {
+		return nil, err
+	}
+	found, err := e.devices(cmd.Context(), n, addresses[0].String())
+	if err == nil && len(found) == 0 {
+		err = &userError{what: fmt.Sprintf("network %s has no device %s", nameOf(n), addresses[0]), hint: "rootctl network device list shows them"}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &found[0], nil
+}
+
+func newDeviceGive(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "give NETWORK DEVICE PERSON|nobody",
+		Short: "Give a device to another person",
+		Long: "give changes the owner of a device, which keeps its name and its addresses. The sign-in of the former owner ends, with its tags. " +
+			"The new owner can sign the device in, also if it was shut out with the former one.",
+		Example:           "  rootctl network device give office laptop ben@example.net",
+		ValidArgsFunction: e.completeDevices(),
+		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
+			d, err := e.knownDevice(cmd, n, args[1])
+			if err != nil {
+				return err
+			}
+			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: args[2]}
+			if slices.Contains([]string{"nobody", "none"}, q.Owner) {
+				q.Owner = ""
+			}
+			if _, err := e.rootd().GiveDevice(cmd.Context(), q); err != nil {
+				return err
+			}
+			if d, err = e.knownDevice(cmd, n, d.Address.String()); err != nil {
+				return err
+			}
+			return e.printDevices([]admin.Device{*d}, func(d *admin.Device) string {
+				text := "belongs to " + cmp.Or(d.Owner, "nobody")
+				if !d.Authorized {
+					text += "; it is not in the network now"
+				}
+				return text
+			})
+		}),
+	}
+}

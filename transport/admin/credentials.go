@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Credential is what a caller from another machine has shown. It is the parent of the logins, invitations, join tokens and webhooks that
+// the caller makes. The zero value stands for the unix socket, which cannot be revoked.
+type Credential struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+	ID   string `json:"id"` // differs between two credentials that had the same name
+}
+
+// Kinds of a [Credential].
+const (
+	CredentialAPIToken = "api-token"
+	CredentialOperator = "operator"
+	CredentialPerson   = "person"
+)
+
+// String returns kind and name, or "" for the zero value.
+func (c Credential) String() string {
+	if c.Kind == "" {
+		return ""
+	}
+	return c.Kind + " " + c.Name
+}
+
+// Credentials is implemented by a [Source] that knows what each credential has made.
+type Credentials interface {
+	// Children returns what the credentials with a name have made, and what still works. They may have been revoked.
+	Children(ctx context.Context, q *CredentialName) ([]Child, error)
+	// RevokeChildren revokes them as far as it can, and returns all.
+	RevokeChildren(ctx context.Context, q *CredentialName) ([]Child, error)
+}
+
+// CredentialName names a credential.
+type CredentialName struct {
+	Kind string `path:"kind"`
+	Name string `path:"name"`
+}
+
+// Child is something that a credential has made.
+type Child struct {
+	Kind    string        `json:"kind"`
+	ID      string        `json:"id"`
+	Network vl2.NetworkID `json:"network,omitzero"`
+	Detail  string        `json:"detail"` // for people
+	Revoked bool          `json:"revoked"`
+	// Command takes back what revoking the child cannot: the devices of an invitation, or a member.
+	Command string `json:"command,omitempty"`
+}
+
+// Kinds of a [Child].
+const (
+	ChildInvitation = "invitation"
+	ChildJoinToken  = "join-token"
+	ChildWebhook    = "webhook"
+	ChildDevices    = "devices" // that an invitation has let in; they are never revoked with their parent
+	ChildMember     = "member"  // that has joined with a token; it is never removed with its parent
+)
+
+var (
+	children = declare("GET /v1/credentials/{kind}/{name}/children", "list what {kind} {name} has made",
+		"What an `api-token`, an `operator` or a `person` has made, and still works", Credentials.Children).in("children")
+	revokeChildren = declare("DELETE /v1/credentials/{kind}/{name}/children", "revoke what {kind} {name} has made",
+		"Revoke these invitations, join tokens and webhooks", Credentials.RevokeChildren).in("children")
+
+	_ Credentials = (*Client)(nil)
+)
+
+// Children implements [Credentials].
+func (c *Client) Children(ctx context.Context, q *CredentialName) ([]Child, error) {
+	return children.do(ctx, c, q)
+}
+
+// RevokeChildren implements [Credentials].
+func (c *Client) RevokeChildren(ctx context.Context, q *CredentialName) ([]Child, error) {
+	return revokeChildren.do(ctx, c, q)
+}
