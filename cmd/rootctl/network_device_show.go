@@ -64,7 +64,8 @@ func (e *env) knownDevice(cmd *cobra.Command, n *admin.Network, name string) (*a
 }
 
 func newDeviceGive(e *env) *cobra.Command {
-	return &cobra.Command{
+	var dryRun bool
+	c := &cobra.Command{
 		Use:   "give NETWORK DEVICE PERSON|nobody",
 		Short: "Give a device to another person",
 		Long: "give changes the owner of a device, which keeps its name and its addresses. The sign-in of the former owner ends, with its tags. " +
@@ -76,12 +77,15 @@ func newDeviceGive(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: args[2]}
+			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: args[2], DryRun: dryRun}
 			if slices.Contains([]string{"nobody", "none"}, q.Owner) {
 				q.Owner = ""
 			}
-			if _, err := e.rootd().GiveDevice(cmd.Context(), q); err != nil {
-				return err
+			given, err := e.rootd().GiveDevice(cmd.Context(), q)
+			if err != nil || dryRun {
+				return e.print(given, err, func() {
+					e.printf("%s would belong to %s.\nNothing was changed (--dry-run).\n", d.Address, cmp.Or(given.Owner, "nobody"))
+				})
 			}
 			if d, err = e.knownDevice(cmd, n, d.Address.String()); err != nil {
 				return err
@@ -95,4 +99,6 @@ func newDeviceGive(e *env) *cobra.Command {
 			})
 		}),
 	}
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "check everything; change nothing")
+	return c
 }

@@ -25,6 +25,7 @@ var notInFiles = map[string]string{
 	"Device.Created": "history", "Device.Revision": "history", "Device.Changed": "history", "Device.Edited": "history",
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
 	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "only a sign-in sets it",
+	"Device.Account": "only a sign-in sets it", "Device.AuthorizedBy": "history", "Device.Grants": "a file has their sum",
 	"Route.Flags": "no API sets it", "Route.Metric": "no API sets it",
 }
 
@@ -196,8 +197,9 @@ func TestFileHasEveryField(t *testing.T) {
 		case v.Kind() == reflect.Struct && v.Type().PkgPath() != "net/netip":
 			for field, value := range v.Fields() {
 				name := v.Type().Name() + "." + field.Name
-				set[name] = set[name] || !value.IsZero()
-				note(value)
+				if set[name] = set[name] || !value.IsZero(); notInFiles[name] == "" {
+					note(value)
+				}
 			}
 		}
 	}

@@ -99,7 +99,10 @@ type DeviceOwner struct {
 	Network vl2.NetworkID `json:"network"`
 	Device  vl1.Address   `json:"device"`
 	Owner   string        `json:"owner"` // "": nobody
+	DryRun  bool          `json:"dry_run,omitempty"`
 }
+
+func (q *DeviceOwner) preview() bool { return q.DryRun }
 
 // Detail describes the request for the record of changes.
 func (q *DeviceOwner) Detail() string {

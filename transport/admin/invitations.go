@@ -45,7 +45,7 @@ type Invitation struct {
 	Used    int           `json:"used"`
 	State   string        `json:"state,omitempty"`
 	Note    string        `json:"note,omitempty"`
-	Parent  Credential    `json:"parent,omitzero"` // that has made it
+	Parent  string        `json:"parent,omitempty"` // the [Credential] that has made it
 	// Ended is the number of devices whose grant has ended with it. Only the answer to a revocation with [InvitationName.Cascade] has it.
 	Ended int `json:"ended,omitempty"`
 	InvitationTerms

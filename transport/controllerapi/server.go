@@ -86,6 +86,7 @@ type Server struct {
 	token  string
 	log    *slog.Logger
 	mux    *http.ServeMux
+	routes []string // see [Routes]
 
 	changes chan struct{} // semaphore for maxChanges
 }
@@ -97,13 +98,13 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 		changes: make(chan struct{}, maxChanges),
 	}
 	get := func(path string, answer func(r *http.Request) (any, error)) {
-		s.mux.HandleFunc("GET "+path, func(w http.ResponseWriter, r *http.Request) {
+		s.handle("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 			v, err := answer(r)
 			s.answer(w, r, v, err)
 		})
 	}
 	change := func(method, path string, answer changeFunc) {
-		s.mux.HandleFunc(method+" "+path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, answer).Send(w) })
+		s.handle(method+" "+path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, answer).Send(w) })
 	}
 	get("/status", s.status)
 	get("/health", s.health)
@@ -135,6 +136,14 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 	change(http.MethodDelete, "/network/{id}", func(context.Context, *http.Request, map[string]any) (any, error) { return object{}, nil })
 	return s
 }
+
+func (s *Server) handle(pattern string, answer http.HandlerFunc) {
+	s.routes = append(s.routes, pattern)
+	s.mux.HandleFunc(pattern, answer)
+}
+
+// Routes returns all routes of the API, as patterns of [http.ServeMux].
+func Routes() []string { return NewServer(nil, "", nil).routes }
 
 // object is a JSON object. Its keys are written sorted, as in ZeroTier's controller.
 type object = map[string]any

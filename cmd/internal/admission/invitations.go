@@ -33,7 +33,7 @@ var _ admin.Invitations = (*Service)(nil)
 func describe(v *records.Invitation, now time.Time) admin.Invitation {
 	return admin.Invitation{
 		ID: v.ID(), Network: v.Network, Expires: v.Expires, Uses: v.Uses, Used: v.Used, State: v.State(now), Note: v.Note,
-		Parent: v.Parent, InvitationTerms: v.InvitationTerms,
+		Parent: v.Parent.String(), InvitationTerms: v.InvitationTerms,
 	}
 }
 

@@ -220,7 +220,7 @@ var _ admin.DeviceOwners = (*Service)(nil)
 // GiveDevice implements [admin.DeviceOwners].
 func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.DeviceOwner, error) {
 	given := *q
-	err := a.records.Edit(ctx, "give device", func(tx *records.Tx) (err error) {
+	give := func(tx *records.Tx) (err error) {
 		if _, err := networkIn(tx.State, q.Network); err != nil {
 			return err
 		}
@@ -243,8 +243,11 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 		}
 		addDeviceChange(tx, change)
 		return nil
-	})
-	return &given, err
+	}
+	if q.DryRun {
+		return &given, a.records.Try(give)
+	}
+	return &given, a.records.Edit(ctx, "give device", give)
 }
 
 // ownerOf returns the name and the account of a person who is to get a device. One who has never signed in has no account.

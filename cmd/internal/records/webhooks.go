@@ -54,7 +54,7 @@ type Event struct {
 type Told struct {
 	WaitingSince  int64    `json:"waiting_since"`           // devices that have first asked up to then, in ms since 1970
 	RefusedSince  int64    `json:"refused_since,omitempty"` // the same for refused sign-ins
-	EndingSince   int64    `json:"ending_since,omitempty"`  // the same for notices that an access ends
+	EndingAfter   string   `json:"ending_after,omitempty"`  // the last device whose end was announced
 	Down          []string `json:"down,omitempty"`          // members
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
 }

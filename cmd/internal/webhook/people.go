@@ -71,7 +71,7 @@ type ending struct {
 	Owner   string        `json:"owner,omitempty"`
 	Until   time.Time     `json:"until"`
 
-	due int64 // when it is announced, in ms since 1970
+	turn string // sorts by the time of the notice; many devices can have the same
 }
 
 // noticeDue returns when the end of the access of a device is announced, in ms since 1970, or 0 if it is not.
@@ -96,21 +96,26 @@ func endingDevices(state *fsm.State, now time.Time, next *records.Told) []record
 	}
 	for n := range state.Networks.Networks() {
 		for d := range state.Networks.Devices(n.ID) {
-			if due := noticeDue(d); due > next.EndingSince && due <= now.UnixMilli() {
+			due := noticeDue(d)
+			if due == 0 || due > now.UnixMilli() {
+				continue
+			}
+			if turn := fmt.Sprintf("%015d %s %s", due, n.ID, d.Address); turn > next.EndingAfter {
 				until := time.UnixMilli(d.Until).UTC().Truncate(time.Second)
-				data.Devices = append(data.Devices, ending{n.ID, d.Address, d.Name, d.Owner, until, due})
+				data.Devices = append(data.Devices, ending{n.ID, d.Address, d.Name, d.Owner, until, turn})
 			}
 		}
 	}
 	if len(data.Devices) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(data.Devices, func(a, b ending) int { return cmp.Compare(a.due, b.due) })
+	slices.SortFunc(data.Devices, func(a, b ending) int { return cmp.Compare(a.turn, b.turn) })
 	data.Devices = data.Devices[:min(len(data.Devices), maxEnding)]
-	next.EndingSince = data.Devices[len(data.Devices)-1].due
+	next.EndingAfter = data.Devices[len(data.Devices)-1].turn
 
 	first := data.Devices[0]
-	text := fmt.Sprintf("The access of device %s ends at %s.", input.Clip(cmp.Or(first.Name, first.Address.String())), first.Until.Format(admission.TimeFormat))
+	name := input.Clip(cmp.Or(first.Name, first.Address.String()))
+	text := fmt.Sprintf("The access of device %s ends at %s.", name, first.Until.Format(admission.TimeFormat))
 	if len(data.Devices) > 1 {
 		text = fmt.Sprintf("The access of %d devices ends soon.", len(data.Devices))
 	}
