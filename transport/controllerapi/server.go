@@ -86,7 +86,6 @@ type Server struct {
 	token  string
 	log    *slog.Logger
 	mux    *http.ServeMux
-	routes []string // see [Routes]
 
 	changes chan struct{} // semaphore for maxChanges
 }
@@ -97,14 +96,26 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 		source: source, token: token, log: log, mux: http.NewServeMux(),
 		changes: make(chan struct{}, maxChanges),
 	}
+	s.addRoutes(s.mux.HandleFunc)
+	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, nil, errNotFound) })
+	return s
+}
+
+// Routes returns all routes of the API, as patterns of [http.ServeMux].
+func Routes() (all []string) {
+	new(Server).addRoutes(func(pattern string, _ func(http.ResponseWriter, *http.Request)) { all = append(all, pattern) })
+	return all
+}
+
+func (s *Server) addRoutes(handle func(pattern string, answer func(http.ResponseWriter, *http.Request))) {
 	get := func(path string, answer func(r *http.Request) (any, error)) {
-		s.handle("GET "+path, func(w http.ResponseWriter, r *http.Request) {
+		handle("GET "+path, func(w http.ResponseWriter, r *http.Request) {
 			v, err := answer(r)
 			s.answer(w, r, v, err)
 		})
 	}
 	change := func(method, path string, answer changeFunc) {
-		s.handle(method+" "+path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, answer).Send(w) })
+		handle(method+" "+path, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, answer).Send(w) })
 	}
 	get("/status", s.status)
 	get("/health", s.health)
@@ -128,22 +139,11 @@ func NewServer(source Source, token string, log *slog.Logger) *Server {
 	change(http.MethodDelete, networks+"/{id}", s.deleteNetwork)
 	change(http.MethodDelete, networks+"/{id}/member/{address}", s.deleteMember)
 
-	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) { s.answer(w, r, nil, errNotFound) })
-
 	// Networks that the controller itself has joined. rootd is not a device, so there are none.
 	get("/network", func(*http.Request) (any, error) { return []string{}, nil })
 	get("/network/{id}", func(*http.Request) (any, error) { return nil, errNotJoined })
 	change(http.MethodDelete, "/network/{id}", func(context.Context, *http.Request, map[string]any) (any, error) { return object{}, nil })
-	return s
 }
-
-func (s *Server) handle(pattern string, answer http.HandlerFunc) {
-	s.routes = append(s.routes, pattern)
-	s.mux.HandleFunc(pattern, answer)
-}
-
-// Routes returns all routes of the API, as patterns of [http.ServeMux].
-func Routes() []string { return NewServer(nil, "", nil).routes }
 
 // object is a JSON object. Its keys are written sorted, as in ZeroTier's controller.
 type object = map[string]any
