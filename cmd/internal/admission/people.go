@@ -288,20 +288,27 @@ func (a *Service) Run(ctx context.Context, isLeader func() bool) {
 
 // keepOut shuts out the devices of barred accounts, unless an operator has let them in again.
 func (a *Service) keepOut(ctx context.Context) error {
+	if len(devicesOfBarred(a.state())) == 0 { // an empty transaction would be recorded, too
+		return nil
+	}
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "shut out the restored devices of people who are shut out"})
 	return a.records.Edit(ctx, "keep people out", func(tx *records.Tx) error {
-		if !records.Accounts.Any(tx.State) {
-			return nil
-		}
-		for d := range ownedDevices(tx.State) {
-			byOperator := slices.ContainsFunc(d.Reasons(), func(g network.Grant) bool { return g.Kind == network.FromOperator })
-			if !d.Authorized || byOperator || len(d.Grants) == 0 {
-				continue
-			}
-			if account := records.Accounts.Get(records.In(tx.State), d.Account); account != nil && account.BarredAs != "" {
-				shutOut(tx, d)
-			}
+		for _, d := range devicesOfBarred(tx.State) {
+			shutOut(tx, d)
 		}
 		return nil
 	})
+}
+
+func devicesOfBarred(s *fsm.State) (found []*network.Device) {
+	for d := range ownedDevices(s) {
+		byOperator := slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return g.Kind == network.FromOperator })
+		if !d.Authorized || byOperator || len(d.Grants) == 0 {
+			continue
+		}
+		if account := records.Accounts.Get(records.In(s), d.Account); account != nil && account.BarredAs != "" {
+			found = append(found, d)
+		}
+	}
+	return found
 }

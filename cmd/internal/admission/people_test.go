@@ -119,6 +119,8 @@ func TestRestoredDevicesOfBarredPeopleGo(t *testing.T) {
 	if r.must(r.keepOut(t.Context())); r.isIn(1) || !r.isIn(2) {
 		t.Errorf("the restored device is in: %v, and the one that an operator has let in: %v", r.isIn(1), r.isIn(2))
 	}
+	r.log.Overtake = func() { t.Error("the log gets an entry, although no device is to be shut out") }
+	r.must(r.keepOut(t.Context()))
 }
 
 // The log of level 4 does not know where a tag came from.
