@@ -248,21 +248,22 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 		return
 	}
 	d, _ := nets.Device(q.Network, q.Device.Address)
-	if nets.News(n, d, &q.Device, w.date()) {
+	now := w.date()
+	if nets.News(n, d, &q.Device, now) {
 		w.note(n, d, q, wait.Millis())
 	}
 	seen := w.devices.asked(q, w.steady())
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
 	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
-	case d == nil || !d.HasAccess(w.date()) || d.HasKey && d.Key != q.Device.Key:
+	case d == nil || !d.HasAccess(now) || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.deny(state, q)
 	case w.clock.doubtful(): // the device asks again in five seconds
 	case w.askForCertificate(state, q, seen):
 	default:
 		w.remind(q, seen)
-		to := &recipient{id: q.Device, record: d.At(w.date()), state: state, plain: !q.RulesEngine}
+		to := &recipient{id: q.Device, record: d.At(now), state: state, plain: !q.RulesEngine}
 		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 		w.noteAnswer(q, seen, to.time)
 		atomic.AddUint64(&w.counters.Answered, 1)

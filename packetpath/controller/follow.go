@@ -220,11 +220,12 @@ func (w *worker) push(p *push) {
 	nets := state.Networks
 	n, ok := nets.Network(p.network)
 	d, known := nets.Device(p.network, p.device)
-	if !ok || !known || !d.HasAccess(w.date()) || !d.HasKey { // without a key, it has never sent a request
+	now := w.date()
+	if !ok || !known || !d.HasAccess(now) || !d.HasKey { // without a key, it has never sent a request
 		return
 	}
 	id := vl1.Identity{Address: d.Address, Key: d.Key}
-	if nets.News(n, d, &id, w.date()) {
+	if nets.News(n, d, &id, now) {
 		select {
 		case w.news <- network.Asked{Network: p.network, Device: id}: // it needs an address; the assignment causes another push
 		default:
@@ -232,7 +233,7 @@ func (w *worker) push(p *push) {
 	}
 	seen := w.devices.get(deviceKey{p.network, p.device})
 	w.callBeforePush(seen, p)
-	to := &recipient{id: id, record: d.At(w.date()), state: state, plain: seen.plain.Load()}
+	to := &recipient{id: id, record: d.At(now), state: state, plain: seen.plain.Load()}
 	sent := true
 	chunks(n.ID, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) { sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent })
 	w.sent(sent, &w.counters.Pushed, p)
