@@ -27,6 +27,9 @@ func (a *Service) IsValid(c admin.Credential) bool {
 
 // NoteJoinToken implements [cluster.TokenParents].
 func (a *Service) NoteJoinToken(ctx context.Context, id string) error {
+	if caller, _ := admin.CallerOf(ctx); caller.Credential.Kind == "" { // an empty transaction would still cost an entry
+		return nil
+	}
 	return a.records.Edit(ctx, "create token", func(tx *records.Tx) error {
 		parent := records.ParentOf(ctx, tx)
 		if parent.Kind == "" || records.JoinTokenParents.Has(tx, id) {
