@@ -131,7 +131,8 @@ func newInvitationRevoke(e *env) *cobra.Command {
 		Example:           "  rootctl network invitation revoke home 3f9a1c07be",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			v, err := e.rootd().RevokeInvitation(cmd.Context(), &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade})
+			q := &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade}
+			v, err := e.rootd().RevokeInvitation(cmd.Context(), q)
 			return e.print(v, err, func() {
 				e.printf("invitation %s is %s; it has let %s in: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
 				if cascade {

@@ -202,7 +202,8 @@ func changeList() *page {
 	return &page{
 		path: "/changes", template: "changes.html", title: "Changes", tab: "/changes", every: 5 * time.Second,
 		show: func(q *request) (_ any, err error) {
-			d := &changesData{ChangeQuery: admin.ChangeQuery{By: strings.TrimSpace(q.FormValue("by")), What: strings.TrimSpace(q.FormValue("what"))}}
+			d := new(changesData)
+			d.By, d.What = strings.TrimSpace(q.FormValue("by")), strings.TrimSpace(q.FormValue("what"))
 			d.Found, err = admin.FindChanges(q.Context(), q.Source, &d.ChangeQuery)
 			return d, err
 		},

@@ -161,8 +161,9 @@ func arrive(tx *records.Tx, who *Person) (what string) {
 	if who.groupsUnknown {
 		is.Groups = account.Groups
 	}
+	var changes []string
 	if account.Name != is.Name {
-		what = fmt.Sprintf("%s is now called %s", account.Name, is.Name)
+		changes = append(changes, fmt.Sprintf("%s is now called %s", account.Name, is.Name))
 		account.FormerNames = append(account.FormerNames[max(0, len(account.FormerNames)-maxFormerNames+1):], account.Name)
 	}
 	account.Profile, account.SignedIn = is.Profile, who.At
@@ -172,9 +173,9 @@ func arrive(tx *records.Tx, who *Person) (what string) {
 		return ""
 	}
 	if narrowed := follow(tx, was, is); narrowed > 0 {
-		what = strings.TrimPrefix(fmt.Sprintf("%s; the account has changed at the provider, so %d of its devices lose rights", what, narrowed), "; ")
+		changes = append(changes, fmt.Sprintf("the account has changed at the provider, so %d of its devices lose rights", narrowed))
 	}
-	return what
+	return strings.Join(changes, "; ")
 }
 
 // noteHostedDomain learns that the provider names organizations as Google does, also if it has another issuer.

@@ -170,7 +170,8 @@ func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) (
 		return nil, err
 	}
 	for _, id := range c.joinTokens { // a batch cannot hold these
-		if r, err := a.o.Log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: id}); err != nil && !errors.Is(r.Err, fsm.ErrTokenUnknown) {
+		r, err := a.o.Log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: id})
+		if err != nil && !errors.Is(r.Err, fsm.ErrTokenUnknown) {
 			return nil, err
 		}
 	}

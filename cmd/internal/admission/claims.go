@@ -84,7 +84,8 @@ func groupsClaim(p *admin.Provider) string { return cmp.Or(p.GroupsClaim, "group
 
 // personOf reads the claims of an account. inUse has the groups that make any difference.
 func personOf(provider *records.Provider, inUse map[string]bool, subject string, c claims, now time.Time) (*Person, error) {
-	who := &Person{Profile: records.Profile{Issuer: provider.Provider.Issuer, Subject: subject, Name: subjectPrefix + subject}, At: now, claims: c}
+	profile := records.Profile{Issuer: provider.Provider.Issuer, Subject: subject, Name: subjectPrefix + subject}
+	who := &Person{Profile: profile, At: now, claims: c}
 	who.readAddress(provider.Provider, c)
 	if subject == "" || !isPrintable(who.Name, maxPerson) || !isPrintable(subject, maxPerson+1) {
 		return nil, fmt.Errorf("%.100q cannot be the name of a person", who.Name)
@@ -101,7 +102,8 @@ func (who *Person) readAddress(provider *admin.Provider, c claims) {
 		address = login // Entra ID often has no other
 	}
 	// Lower case outside ASCII could turn an address into that of somebody else.
-	isPlain := !strings.ContainsFunc(address, func(r rune) bool { return r > '~' }) && !strings.HasPrefix(strings.ToLower(address), subjectPrefix)
+	isASCII := !strings.ContainsFunc(address, func(r rune) bool { return r > '~' })
+	isPlain := isASCII && !strings.HasPrefix(strings.ToLower(address), subjectPrefix)
 	switch {
 	case !strings.Contains(address, "@") || !isPlain || !isPrintable(address, maxPerson):
 		who.notes = append(who.notes, "the provider has sent no usable e-mail address")

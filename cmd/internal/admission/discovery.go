@@ -75,9 +75,8 @@ func clientFor(p *admin.Provider) (*http.Client, error) {
 	if !trusted.AppendCertsFromPEM([]byte(p.CA)) {
 		return nil, errNoCertificate
 	}
-	client.Transport = &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12},
-	}
+	secure := &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
+	client.Transport = &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: secure}
 	return client, nil
 }
 

@@ -229,7 +229,8 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 			why := fmt.Sprintf("network %s has no device %s", q.Network, q.Device)
 			return &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "rootctl network device list shows them"}
 		}
-		change := network.DeviceChange{Set: network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess, To: *d}
+		const fields = network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess
+		change := network.DeviceChange{Set: fields, To: *d}
 		if change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner); err != nil {
 			return err
 		}
@@ -265,7 +266,8 @@ func ownerOf(tx *records.Tx, typed string) (name, account string, err error) {
 	case 1:
 		owner.Profile, account = who.accounts[0].Profile, who.accounts[0].Key
 	default:
-		return "", "", admin.Refuse("", "several accounts are called "+who.name, "write id: and the subject that rootctl person list -o json shows")
+		const hint = "write id: and the subject that rootctl person list -o json shows"
+		return "", "", admin.Refuse("", "several accounts are called "+who.name, hint)
 	}
 	if barredAs(tx, owner) != "" {
 		return "", "", admin.Refuse("", who.name+" is shut out", "first: rootctl person readmit "+who.name)

@@ -25,9 +25,8 @@ func (a *Service) BeginSignInTrial(ctx context.Context) (*admin.SignInTrial, err
 		return nil, records.ErrNoProvider
 	}
 	code := rand.Text()
-	begun := &admin.SignInTrial{
-		ID: hashOf(code), Link: records.PublicPages.Read(a.records.Now()).URL + TrialPath + code, Expires: a.now().Add(trialLasts).Round(time.Second),
-	}
+	link := records.PublicPages.Read(a.records.Now()).URL + TrialPath + code
+	begun := &admin.SignInTrial{ID: hashOf(code), Link: link, Expires: a.now().Add(trialLasts).Round(time.Second)}
 	admin.Expect(ctx, begun)
 	return begun, records.SignInTrial.Set(ctx, a.records, "test sign-in", &records.Trial{ID: begun.ID, Expires: begun.Expires})
 }

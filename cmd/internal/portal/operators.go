@@ -68,7 +68,7 @@ func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
 	case who == nil:
 		p.show(w, http.StatusUnauthorized, "begin.html", "console")
 	case r.URL.Path == "/logout" && r.Method == http.MethodPost:
-		http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.logOut(w, r, who) })).ServeHTTP(w, r)
+		p.logOut(w, r, who)
 	case rights() == nil:
 		p.dropCookie(w, personCookie)
 		p.showFailure(w, noRole(who))
@@ -78,6 +78,10 @@ func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *Portal) logOut(w http.ResponseWriter, r *http.Request, who *admission.Person) {
+	if err := http.NewCrossOriginProtection().Check(r); err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
 	p.dropCookie(w, personCookie)
 	if err := p.Admission.LogOut(r.Context(), who); err != nil {
 		p.o.Logger.Warn("a login was not ended", "name", who.Name, "error", err)
