@@ -49,6 +49,7 @@ var scenarios = map[string]scenario{
 		{"docs/sign-in.md", []step{
 			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
+			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
 		{"docs/services.md", []step{
