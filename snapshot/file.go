@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // An archive that is being written has the name .NAME.partial.
@@ -37,7 +38,7 @@ func Create(path string) (*File, error) {
 	dir, name := filepath.Split(path)
 	f := &File{path: path, partial: filepath.Join(dir, partialPrefix+name+partialSuffix)}
 	var err error
-	if f.f, err = os.OpenFile(f.partial, os.O_CREATE|os.O_RDWR, 0o600); err != nil {
+	if f.f, err = safefs.OpenFile(f.partial, os.O_CREATE|os.O_RDWR|safefs.NoFollow, 0o600); err != nil {
 		return nil, fmt.Errorf("create archive: %w", err)
 	}
 	err = lockPartial(f.f, f.partial)
@@ -65,7 +66,7 @@ func lockPartial(f *os.File, partial string) error {
 	if err != nil {
 		return err
 	}
-	if there, err := os.Stat(partial); err != nil || !os.SameFile(mine, there) {
+	if there, err := safefs.Stat(partial); err != nil || !os.SameFile(mine, there) {
 		return ErrBusy
 	}
 	return nil
@@ -84,14 +85,14 @@ const partialAge = time.Hour
 
 // RemovePartial removes a partial archive that an interrupted process has left. It leaves one that may still be written.
 func RemovePartial(path string) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	f, err := safefs.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return
 	}
 	defer f.Close()
 	fi, err := f.Stat()
 	if err == nil && time.Since(fi.ModTime()) > partialAge && lockPartial(f, path) == nil {
-		_ = os.Remove(path) // the next Put tries again
+		_ = safefs.Remove(path) // the next Put tries again
 	}
 }
 
@@ -132,7 +133,7 @@ func (f *File) Commit() error {
 	if err := f.Sync(); err != nil {
 		return err
 	}
-	if err := os.Rename(f.partial, f.path); err != nil {
+	if err := safefs.Rename(f.partial, f.path); err != nil {
 		return err
 	}
 	err := f.f.Close()
@@ -145,14 +146,14 @@ func (f *File) Abandon() {
 	if f.f == nil {
 		return
 	}
-	_ = os.Remove(f.partial) // the lock is held, so the file is ours
+	_ = safefs.Remove(f.partial) // the lock is held, so the file is ours
 	_ = f.f.Close()
 	f.f = nil
 }
 
 // Read opens the archive in a file. Close closes the file.
 func Read(path string) (*Archive, io.Closer, error) {
-	f, err := os.Open(path)
+	f, err := safefs.Open(path)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 )
@@ -106,7 +107,7 @@ func newConfigEdit(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			b, err := os.ReadFile(path)
+			b, err := safefs.ReadFile(path)
 			if err != nil {
 				return err
 			}
@@ -118,7 +119,7 @@ func newConfigEdit(e *env) *cobra.Command {
 			if err != nil {
 				return &userError{err: err, hint: "nothing was changed; your text is in " + path}
 			}
-			_ = os.Remove(path) // a temporary file
+			_ = safefs.Remove(path) // a temporary file
 			return e.print(changes, nil, func() {
 				if len(changes) == 0 {
 					e.note("nothing changed")

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/doctor"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -56,7 +56,7 @@ func (e *env) doctor(ctx context.Context, args, ignore []string) (*doctor.Report
 		return nil, u
 	}
 	o := doctor.Options{Ignore: ignore}
-	_, err := os.Stat(filepath.Join(e.dataDir, datadir.FileMeta))
+	_, err := safefs.Stat(filepath.Join(e.dataDir, datadir.FileMeta))
 	isMember := e.address != "" || e.socket != "" || !errors.Is(err, fs.ErrNotExist)
 	if isMember {
 		o.Member = e.rootd()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
@@ -372,7 +372,7 @@ func readPass(file string) (*pki.Pass, error) {
 	if file == "" {
 		return nil, broken("--address needs an operator's certificate: --cert FILE", hint)
 	}
-	fi, err := os.Stat(file)
+	fi, err := safefs.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, broken(fmt.Sprintf("--cert: there is no file %s", file), hint)
@@ -381,7 +381,7 @@ func readPass(file string) (*pki.Pass, error) {
 	case datadir.OpenToOthers(fi):
 		return nil, broken(fmt.Sprintf("--cert: %s holds a private key, but other users may open it (mode %04o)", file, fi.Mode().Perm()), "chmod 600 "+file)
 	}
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if err != nil {
 		return nil, broken("--cert: "+err.Error(), "")
 	}

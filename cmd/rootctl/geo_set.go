@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -45,7 +45,7 @@ func (e *env) setGeoDatabase(ctx context.Context, source string) (*admin.GeoData
 		e.note("the member downloads and checks the database")
 		return e.rootd().SetGeoDatabase(ctx, &admin.GeoDatabaseFile{FromURL: true, Body: strings.NewReader(source)})
 	}
-	if _, err := os.Stat(source); err != nil {
+	if _, err := safefs.Stat(source); err != nil {
 		return nil, err
 	}
 	return send(e, source, func(file io.Reader) (*admin.GeoDatabase, error) {

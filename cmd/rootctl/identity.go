@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -49,11 +49,11 @@ func newIdentityNew(e *env) *cobra.Command {
 func identityNew(e *env, dir string) error {
 	secret, public := filepath.Join(dir, datadir.FileSecret), filepath.Join(dir, datadir.FilePublic)
 	for _, path := range []string{secret, public} {
-		if _, err := os.Lstat(path); err == nil {
+		if _, err := safefs.Lstat(path); err == nil {
 			return &userError{what: path + " already exists", hint: "choose another directory with --dir; an identity is never replaced"}
 		}
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefs.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	id, err := vl1.NewHasher().Generate()
@@ -141,7 +141,7 @@ func (e *env) readIdentity(arg string) (id vl1.Identity, secret bool, err error)
 		text, err = io.ReadAll(io.LimitReader(e.stdin, 4096))
 	} else if isText(arg) {
 		text = []byte(arg)
-	} else if text, err = os.ReadFile(arg); err == nil && bytes.Count(text, []byte(":")) > 2 {
+	} else if text, err = safefs.ReadFile(arg); err == nil && bytes.Count(text, []byte(":")) > 2 {
 		text, err = datadir.ReadSecret(arg)
 	}
 	if err != nil {

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -68,7 +68,7 @@ func (r *oldRoot) warn(format string, args ...any) {
 }
 
 func exists(path string) bool {
-	_, err := os.Stat(path)
+	_, err := safefs.Stat(path)
 	return err == nil
 }
 
@@ -151,7 +151,7 @@ func (r *oldRoot) installMoon(d *datadir.Dir, moon adopt.WorldFile) error {
 	if held, _, err := readWorld(to); err == nil && held.ReplacedBy(moon.World) != nil {
 		return nil //nolint:nilerr // the copy is as new
 	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+	if err := safefs.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
 	return datadir.WriteFile(to, moon.Raw, 0o644)

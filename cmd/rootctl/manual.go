@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/docs"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 type page struct {
@@ -117,7 +117,7 @@ func newMan(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			commands, topics := filepath.Join(args[0], "man1"), filepath.Join(args[0], "man7")
 			for _, dir := range []string{commands, topics} {
-				if err := os.MkdirAll(dir, 0o755); err != nil {
+				if err := safefs.MkdirAll(dir, 0o755); err != nil {
 					return err
 				}
 			}
@@ -132,7 +132,7 @@ func newMan(e *env) *cobra.Command {
 			for _, p := range all {
 				_, body, _ := strings.Cut(p.text, "\n")
 				text := fmt.Sprintf("%% rootd-%s 7\n\n# NAME\nrootd-%s - %s\n%s", p.name, p.name, p.title, body)
-				if err := os.WriteFile(filepath.Join(topics, "rootd-"+p.name+".7"), md2man.Render([]byte(text)), 0o644); err != nil {
+				if err := safefs.WriteFile(filepath.Join(topics, "rootd-"+p.name+".7"), md2man.Render([]byte(text)), 0o644); err != nil {
 					return err
 				}
 			}

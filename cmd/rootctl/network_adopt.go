@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -223,7 +223,7 @@ func controllerOf(ctx context.Context, e *env, dir string, all []admin.Adopted, 
 		return 0, nil, err
 	}
 	path := filepath.Join(dir, datadir.FileSecret)
-	text, err := os.ReadFile(path)
+	text, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && len(all) > 0 {
 		for i := range known {
 			if known[i].Address == all[0].ID.Controller() {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/devicetable"
 )
@@ -48,7 +48,7 @@ func newDeviceImport(e *env) *cobra.Command {
 func (e *env) readTable(name string) ([]byte, error) {
 	r := e.stdin
 	if name != "-" {
-		f, err := os.Open(name)
+		f, err := safefs.Open(name)
 		if err != nil {
 			return nil, err
 		}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -106,7 +106,7 @@ func (e *env) confirmDifferences(a *admin.AppliedNetwork) error {
 func (e *env) readNetworkFile(path string) ([]byte, error) {
 	from := e.stdin
 	if path != "-" {
-		f, err := os.Open(path)
+		f, err := safefs.Open(path)
 		if err != nil {
 			return nil, err
 		}

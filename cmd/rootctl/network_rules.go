@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -73,7 +73,7 @@ func (e *env) readRules(path string) (*admin.Change, error) {
 	if path == "-" {
 		b, err = io.ReadAll(e.stdin)
 	} else {
-		b, err = os.ReadFile(path)
+		b, err = safefs.ReadFile(path)
 	}
 	if err != nil {
 		return nil, err

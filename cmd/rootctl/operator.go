@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -57,7 +58,7 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 		return usageError("--ttl %s: want 1m to %s", o.life, pki.OperatorLifeMax)
 	}
 	out := cmp.Or(o.out, name+".pem")
-	file, err := os.OpenFile(out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := safefs.OpenFile(out, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return &userError{what: out + " already exists", hint: "name another file: --out"}
 	}
@@ -66,7 +67,7 @@ func operatorCreate(ctx context.Context, e *env, name string, o *operatorOptions
 	}
 	defer func() {
 		if err = errors.Join(err, file.Close()); err != nil {
-			_ = os.Remove(out)
+			_ = safefs.Remove(out)
 		}
 	}()
 	key, err := pki.NewKey()

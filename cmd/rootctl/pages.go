@@ -3,11 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/wait"
@@ -91,7 +91,7 @@ func newPagesSet(e *env) *cobra.Command {
 
 // readText reads a file as people save it.
 func readText(path string, decode func([]byte) (string, error)) (string, error) {
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if err != nil {
 		return "", err
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"rsc.io/qr"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
@@ -108,7 +108,7 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 		_, err := e.stdout.Write(content)
 		return err
 	}
-	if _, err := os.Lstat(out); err == nil {
+	if _, err := safefs.Lstat(out); err == nil {
 		if err := mayReplace(out, w, w); err != nil {
 			return err
 		}

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -290,7 +290,7 @@ func mayReplace(path string, w, from *vl1.World) error {
 
 // writeWorld replaces the file atomically.
 func writeWorld(path string, raw []byte) error {
-	if fi, err := os.Stat(path); err == nil && !fi.Mode().IsRegular() {
+	if fi, err := safefs.Stat(path); err == nil && !fi.Mode().IsRegular() {
 		return &userError{what: path + " is not a regular file"}
 	}
 	return datadir.WriteFile(path, raw, 0o644)

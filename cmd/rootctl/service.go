@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // startFlag is --start of init and join.
@@ -83,7 +84,7 @@ func findRootd(given string) (string, error) {
 	}
 	if self, err := os.Executable(); err == nil {
 		beside := filepath.Join(filepath.Dir(self), "rootd")
-		if fi, err := os.Stat(beside); err == nil && fi.Mode().IsRegular() {
+		if fi, err := safefs.Stat(beside); err == nil && fi.Mode().IsRegular() {
 			return beside, nil
 		}
 	}

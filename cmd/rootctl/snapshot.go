@@ -15,6 +15,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
@@ -32,7 +33,7 @@ func newSnapshot(e *env) *cobra.Command {
 func (e *env) archive(name string, watch io.Writer) (*snapshot.Archive, func(), error) {
 	r, closer := e.stdin, func() {}
 	if name != "-" {
-		f, err := os.Open(name)
+		f, err := safefs.Open(name)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -50,7 +51,7 @@ func (e *env) archive(name string, watch io.Writer) (*snapshot.Archive, func(), 
 
 // fileSize returns the size of a file for the progress display, 0 if it is unknown.
 func fileSize(name string) int64 {
-	if fi, err := os.Stat(name); err == nil && fi.Mode().IsRegular() {
+	if fi, err := safefs.Stat(name); err == nil && fi.Mode().IsRegular() {
 		return fi.Size()
 	}
 	return 0

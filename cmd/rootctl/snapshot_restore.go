@@ -5,12 +5,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -267,7 +267,7 @@ func (e *env) sendNetworks(ctx context.Context, file string, o admin.NetworksRes
 
 // send sends an archive to rootd.
 func send[T any](e *env, file string, to func(io.Reader) (T, error)) (v T, err error) {
-	f, err := os.Open(file)
+	f, err := safefs.Open(file)
 	if err != nil {
 		return v, err
 	}

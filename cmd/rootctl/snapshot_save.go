@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -231,7 +231,7 @@ func (e *env) writeArchive(path, cluster string, p *progress, write func(io.Writ
 
 // mayReplaceArchive refuses to write over anything but an archive of the same cluster.
 func mayReplaceArchive(path, cluster string) error {
-	fi, err := os.Stat(path)
+	fi, err := safefs.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
@@ -50,7 +51,7 @@ const (
 
 func kindOf(where string) sourceKind {
 	_, notIP := netip.ParseAddr(where)
-	switch fi, err := os.Stat(where); {
+	switch fi, err := safefs.Stat(where); {
 	case strings.HasPrefix(where, "s3://"):
 		return bucketStore
 	case err == nil && fi.IsDir():
@@ -94,7 +95,7 @@ type sourced struct {
 
 func (s *sourced) remove() {
 	if s.scratch != "" {
-		_ = os.RemoveAll(s.scratch)
+		_ = safefs.RemoveAll(s.scratch)
 	}
 }
 
@@ -304,7 +305,7 @@ func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snaps
 	if err := s.makeScratch(scratch); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := safefs.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = errors.Join(m.Write(f, seal), f.Close())
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -35,7 +35,7 @@ func newUpgrade(e *env) *cobra.Command {
 		if len(args) == 0 {
 			return nil
 		}
-		if _, err := os.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], "./") && args[0] != "rootd" {
+		if _, err := safefs.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], "./") && args[0] != "rootd" {
 			return noArgs(cmd, args) // a mistyped command
 		}
 		return nil

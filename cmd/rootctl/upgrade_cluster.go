@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
@@ -170,7 +171,7 @@ func (e *env) sendPrograms(ctx context.Context, c *clusterOptions, line *statusL
 
 func openProgram(path string) (*os.File, error) {
 	const hint = "name a rootd, or the .tar.gz of a release"
-	info, err := os.Stat(path)
+	info, err := safefs.Stat(path)
 	switch {
 	case err != nil:
 		return nil, &userError{err: err, hint: hint}
@@ -179,7 +180,7 @@ func openProgram(path string) (*os.File, error) {
 	case info.Size() > program.MaxSize:
 		return nil, &userError{what: fmt.Sprintf("%s has %s, at most %s are taken", path, bytesText(info.Size()), bytesText(int64(program.MaxSize))), hint: hint}
 	}
-	return os.Open(path)
+	return safefs.Open(path)
 }
 
 // takeUpOperation watches or abandons the operation that is under way.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -46,7 +47,7 @@ func (e *env) ownKey() (program.Keys, error) {
 	path := e.secretKeyPath()
 	secret, err := e.readSecretKey(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(filepath.Dir(path), 0o755); err == nil {
+		if err = safefs.MkdirAll(filepath.Dir(path), 0o755); err == nil {
 			secret, err = program.CreateSecretKey(path)
 		}
 	}
@@ -58,7 +59,7 @@ func (e *env) ownKey() (program.Keys, error) {
 
 // parsePublicKeys reads a key, or a file with keys.
 func parsePublicKeys(arg string) (program.Keys, error) {
-	text, err := os.ReadFile(arg)
+	text, err := safefs.ReadFile(arg)
 	if err != nil {
 		text = []byte(arg)
 	}
@@ -211,7 +212,7 @@ type fileSigner struct {
 
 // signatureOf prefers a key that the operator has named, then a signature beside the file.
 func (s *fileSigner) signatureOf(path string) (string, error) {
-	if file, err := os.ReadFile(path + program.SignatureSuffix); err == nil && s.path == "" {
+	if file, err := safefs.ReadFile(path + program.SignatureSuffix); err == nil && s.path == "" {
 		return input.Text(file)
 	}
 	return s.sign(path)

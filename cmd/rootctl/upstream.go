@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -38,7 +38,7 @@ func newUpstreamSet(e *env) *cobra.Command {
 		Example: "  rootctl upstream set /var/lib/zerotier-one --dry-run\n  ssh laptop cat /var/lib/zerotier-one/planet | rootctl upstream set -",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			name := args[0]
-			if info, err := os.Stat(name); err == nil && info.IsDir() {
+			if info, err := safefs.Stat(name); err == nil && info.IsDir() {
 				name = filepath.Join(name, datadir.FilePlanet)
 			}
 			if _, q.Planet, err = e.world(cmd.Context(), name); err != nil {
@@ -229,7 +229,7 @@ func newUpstreamMoon(e *env) *cobra.Command {
 				return &userError{what: "there is no foreign planet", hint: "rootctl upstream set takes one"}
 			}
 			path := filepath.Join(args[0], worldID(moon.ID)+".moon")
-			if err = os.MkdirAll(args[0], 0o755); err == nil {
+			if err = safefs.MkdirAll(args[0], 0o755); err == nil {
 				err = datadir.WriteFile(path, u.Moon, 0o644)
 			}
 			if err == nil && !u.Forward {

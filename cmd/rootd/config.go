@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/join"
@@ -245,7 +246,7 @@ func parseInvocation(args []string, usage io.Writer, usual string) (*Invocation,
 	if inv == nil || inv.File != "" || inv.namesDataDir || inv.Version {
 		return inv, err
 	}
-	if _, missing := os.Stat(usual); errors.Is(missing, fs.ErrNotExist) {
+	if _, missing := safefs.Stat(usual); errors.Is(missing, fs.ErrNotExist) {
 		return inv, err
 	}
 	return ParseArgs(append([]string{"-config", usual}, args...), usage)

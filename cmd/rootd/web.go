@@ -18,7 +18,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -28,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
@@ -81,7 +81,7 @@ func consoleTLS(c *ConsoleConfig, dir string) (*tls.Config, string, error) {
 		return &tls.Config{GetCertificate: files.get, MinVersion: tls.VersionTLS12}, "", err
 	}
 	path := filepath.Join(dir, "console.pem")
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if b, err = ownCertificate(); err == nil {
 			err = datadir.CreateFile(path, b, 0o600)
@@ -129,13 +129,25 @@ type certificateFiles struct {
 	pair    *tls.Certificate
 }
 
+func (f *certificateFiles) load() (tls.Certificate, error) {
+	certificate, err := safefs.ReadFile(f.certificate)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := safefs.ReadFile(f.key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
+}
+
 func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	fi, err := os.Stat(f.certificate)
+	fi, err := safefs.Stat(f.certificate)
 	if err == nil && (f.pair == nil || !fi.ModTime().Equal(f.changed)) {
 		var pair tls.Certificate
-		if pair, err = tls.LoadX509KeyPair(f.certificate, f.key); err == nil {
+		if pair, err = f.load(); err == nil {
 			f.pair, f.changed = &pair, fi.ModTime()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -35,7 +36,7 @@ const (
 // openAuditor reads the records that the log does not have yet.
 func openAuditor(s self, dir *datadir.Dir) *Auditor {
 	a := &Auditor{self: s, path: filepath.Join(dir.Path, "changes.json")}
-	b, err := os.ReadFile(a.path)
+	b, err := safefs.ReadFile(a.path)
 	if os.IsNotExist(err) {
 		return a
 	}
@@ -75,7 +76,7 @@ func (a *Auditor) propose(ctx context.Context, records []fsm.AuditRecord) error 
 
 // store writes the pending records, or removes the file if there are none. The caller holds mu.
 func (a *Auditor) store() {
-	err := os.Remove(a.path)
+	err := safefs.Remove(a.path)
 	if len(a.pending) > 0 {
 		var b []byte
 		if b, err = json.Marshal(describeAudit(a.pending)); err == nil {

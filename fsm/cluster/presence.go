@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
@@ -527,7 +527,7 @@ func (p *Presence) epoch() string { return p.network.keychain.Load().Credential.
 
 // read loads the file. A damaged file does not prevent the start, because the log has addresses too.
 func (p *Presence) read() {
-	b, err := os.ReadFile(p.path())
+	b, err := safefs.ReadFile(p.path())
 	var m membersFile
 	if err == nil {
 		err = datadir.UnmarshalChecked(b, &m)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -110,12 +111,12 @@ func (c *Cluster) saveState(path string) error {
 		return err
 	}
 	defer state.Release()
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	file, err := safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|safefs.NoFollow, 0o600)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(state.Write(file), file.Close()); err != nil {
-		return errors.Join(err, os.Remove(path)) // the new log needs the room
+		return errors.Join(err, safefs.Remove(path)) // the new log needs the room
 	}
 	return nil
 }

@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -31,7 +31,7 @@ type viewAge struct {
 
 func openViewAge(log *Log, raftDir string) *viewAge {
 	a := &viewAge{log: log, path: filepath.Join(raftDir, fileConfirmed), opened: time.Now(), logged: millis(log.view.State().Time)}
-	if text, err := os.ReadFile(a.path); err == nil && !a.logged.IsZero() {
+	if text, err := safefs.ReadFile(a.path); err == nil && !a.logged.IsZero() {
 		a.stored, _ = time.Parse(time.RFC3339, strings.TrimSpace(string(text))) // a torn file counts as none
 	}
 	return a
@@ -83,7 +83,7 @@ func (a *viewAge) store(ctx context.Context, confirmed time.Time) {
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		if err := os.WriteFile(a.path, []byte(byClock.UTC().Format(time.RFC3339)+"\n"), 0o600); err != nil {
+		if err := safefs.WriteFile(a.path, []byte(byClock.UTC().Format(time.RFC3339)+"\n"), 0o600); err != nil {
 			a.log.logger.Debug("age of the state not stored", "error", err)
 		}
 	}()

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -27,7 +27,7 @@ type Addresses struct {
 // ReadAddresses returns the record, which is empty if there is no file.
 func (d *Dir) ReadAddresses() (Addresses, error) {
 	path := filepath.Join(d.Path, FileAddresses)
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return Addresses{}, nil
 	} else if err != nil {

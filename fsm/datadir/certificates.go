@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -48,7 +48,7 @@ func (d *Dir) SaveAuthority(a *pki.Authority) error {
 // SaveNext stores the authority that a rotation will activate; nil removes it.
 func (d *Dir) SaveNext(a *pki.Authority) error {
 	if a == nil {
-		if err := os.Remove(filepath.Join(d.Path, FileCANext)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := safefs.Remove(filepath.Join(d.Path, FileCANext)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove %s: %w", FileCANext, err)
 		}
 	} else if err := d.writeAuthority(FileCANext, a); err != nil {
@@ -163,7 +163,7 @@ func readAuthority(dir, name string, cluster pki.ClusterID) (*pki.Authority, err
 func readKeys(path string, m *Meta) (pki.Keys, error) {
 	var k pki.Keys
 	file := filepath.Join(path, FileCA)
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if err != nil {
 		return k, missingFile(file, err, hintCopy)
 	}
@@ -175,7 +175,7 @@ func readKeys(path string, m *Meta) (pki.Keys, error) {
 		return k, missingFile(filepath.Join(path, FileNodeKey), err, hintRejoin)
 	}
 	file = filepath.Join(path, FileNode)
-	if b, err = os.ReadFile(file); err != nil {
+	if b, err = safefs.ReadFile(file); err != nil {
 		return k, missingFile(file, err, hintRejoin)
 	}
 	if k.Credential, err = pki.NewCredential(key, b); err != nil {

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
@@ -143,7 +143,7 @@ func (o *Options) checkPartial(path string) error {
 		return otherIdentity(path, id.Address)
 	}
 	planetPath := filepath.Join(path, FilePlanet)
-	raw, err := os.ReadFile(planetPath)
+	raw, err := safefs.ReadFile(planetPath)
 	if err == nil {
 		raw = input.Bytes(raw)
 	}

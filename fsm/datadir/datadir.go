@@ -40,6 +40,9 @@
 // at any moment, the same call continues. [Open] takes the lock until [Dir.Close].
 // [Read] takes no lock and changes nothing. A refusal leaves the directory as it was.
 //
+// The account of the service can change every file here. So all code that uses them goes through package safefs, and checks a name that it
+// reads from a file.
+//
 // One goroutine at a time may use a [Dir] or [Joining]; another one may call [Dir.SaveKeys]. An error that an operator can
 // fix is an [*Error].
 package datadir
@@ -60,6 +63,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
@@ -195,7 +199,7 @@ func (d *Dir) RaftDir() string { return filepath.Join(d.Path, DirRaft) }
 
 // UpgradeKeys returns the text of upgrade.pub, or "" if it cannot be read.
 func (d *Dir) UpgradeKeys() string {
-	file, _ := os.ReadFile(filepath.Join(d.Path, FileUpgradeKeys))
+	file, _ := safefs.ReadFile(filepath.Join(d.Path, FileUpgradeKeys))
 	text, _ := input.Text(file)
 	return text
 }
@@ -244,7 +248,7 @@ func Open(path string) (*Dir, error) {
 	d.lock = l
 	removeTemp(path)
 	for _, mark := range []string{FileJoin, FileRestore} { // the join or restore has finished; the files are harmless if they stay
-		_ = os.Remove(filepath.Join(path, mark))
+		_ = safefs.Remove(filepath.Join(path, mark))
 	}
 	return d, nil
 }
@@ -304,7 +308,7 @@ var createdFiles = [...]string{FileSecret, FilePublic, FilePlanet, FileKey, File
 
 // inspect returns how complete the directory is, and refuses a directory of another program. It changes nothing.
 func inspect(path string) (state, error) {
-	fi, err := os.Stat(path)
+	fi, err := safefs.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return stateMissing, nil
 	} else if err != nil {
@@ -319,7 +323,7 @@ func inspect(path string) (state, error) {
 			Fix: "chmod 700 " + path,
 		}
 	}
-	entries, err := os.ReadDir(path)
+	entries, err := safefs.ReadDir(path)
 	if err != nil {
 		return 0, Explain(path, err)
 	}
@@ -396,7 +400,7 @@ func Read(path string) (*Dir, error) {
 		return nil, err
 	}
 	planetPath := filepath.Join(path, FilePlanet)
-	file, err := os.ReadFile(planetPath)
+	file, err := safefs.ReadFile(planetPath)
 	if err != nil {
 		return nil, missingFile(planetPath, err, "restore it from a client or a backup; clients would not accept a new one")
 	}
@@ -419,7 +423,7 @@ func Read(path string) (*Dir, error) {
 
 func readMeta(path string) (Meta, error) {
 	var m Meta
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if err != nil {
 		return m, Explain(path, err)
 	}
@@ -449,7 +453,7 @@ func readIdentity(dir string) (*vl1.SecretIdentity, error) {
 		return nil, err
 	}
 	path := filepath.Join(dir, FilePublic)
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return id, nil
 	} else if err != nil {
@@ -588,14 +592,15 @@ type Moon struct {
 
 // Moons reads the moons that this root serves: the files moons.d/*.moon in the format of clients. A damaged file is an error.
 func (d *Dir) Moons() ([]Moon, error) {
-	files, err := filepath.Glob(filepath.Join(d.Path, "moons.d", "*.moon"))
-	if err != nil {
+	dir := filepath.Join(d.Path, "moons.d")
+	names, err := safefs.Matches(dir, "*.moon")
+	if err != nil && !errors.Is(err, fs.ErrPermission) { // earlier versions have served without the moons then
 		return nil, err
 	}
-	slices.Sort(files)
 	var moons []Moon
-	for _, f := range files {
-		file, err := os.ReadFile(f)
+	for _, name := range names {
+		f := filepath.Join(dir, name)
+		file, err := safefs.ReadFile(f)
 		if err != nil {
 			return nil, err
 		}

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -23,7 +23,7 @@ const (
 // FirstDocuments returns the documents with which the log of a new cluster begins, by their names.
 func (d *Dir) FirstDocuments() (map[string]string, error) {
 	path, all := filepath.Join(d.Path, FileDocuments), map[string]string{}
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return all, nil
 	} else if err != nil {
@@ -70,6 +70,6 @@ func (j *Joining) Found(o Options, documents map[string]string) (*Dir, error) {
 		return nil, err
 	}
 	giveAllToOwner(j.Path)
-	_ = os.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
+	_ = safefs.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
 	return Read(j.Path)
 }

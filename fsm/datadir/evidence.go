@@ -1,11 +1,11 @@
 package datadir
 
 import (
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // fileHasLog exists once the member has had a log. It holds the index that the member's own backups had reached when it was made.
@@ -13,7 +13,7 @@ const fileHasLog = "has-log"
 
 // HasBackups reports whether a data directory holds an archive of its own cluster.
 func HasBackups(path string) bool {
-	archives, _ := fs.Glob(os.DirFS(path), DirBackups+"/*.rootd")
+	archives, _ := safefs.Matches(filepath.Join(path, DirBackups), "*.rootd")
 	return len(archives) > 0
 }
 
@@ -31,7 +31,7 @@ func (d *Dir) NoteLog(backedUp uint64) error {
 // LogEvidence returns what the files beside the log show of it: that there was one, and an index that it has reached. backedUp is the index
 // of the last change in the member's own backups, or 0.
 func (d *Dir) LogEvidence(backedUp uint64) (existed bool, reached uint64) {
-	text, err := os.ReadFile(filepath.Join(d.Path, fileHasLog))
+	text, err := safefs.ReadFile(filepath.Join(d.Path, fileHasLog))
 	noted := err == nil
 	existed = noted || d.Meta.Grown || backedUp > 0
 	// Versions of feature level 4 begin a new log when the old one is gone. Backups from before the note may be of that old one.

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // tempPrefix begins the names of files that are being written. After a crash, the next start removes them.
@@ -27,8 +29,8 @@ func WriteFile(path string, data []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Rename(tmp, path); err != nil {
-		_ = os.Remove(tmp)
+	if err := safefs.Rename(tmp, path); err != nil {
+		_ = safefs.Remove(tmp)
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
@@ -40,8 +42,8 @@ func CreateFile(path string, data []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(tmp)
-	if err := os.Link(tmp, path); err != nil { // unlike a rename, a link never replaces a file
+	defer safefs.Remove(tmp)
+	if err := safefs.Link(tmp, path); err != nil { // unlike a rename, a link never replaces a file
 		if errors.Is(err, fs.ErrExist) {
 			return &fs.PathError{Op: "create", Path: path, Err: fs.ErrExist}
 		}
@@ -96,14 +98,14 @@ func writeJSON(write writeFunc, dir, name string, v any, mode fs.FileMode) error
 
 func writeTemp(path string, data []byte, mode fs.FileMode) (name string, err error) {
 	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, tempPrefix+filepath.Base(path)+"-")
+	f, err := safefs.CreateTemp(dir, tempPrefix+filepath.Base(path)+"-")
 	if err != nil {
 		return "", Explain(path, err)
 	}
 	defer func() {
 		if err != nil {
 			_ = f.Close()
-			_ = os.Remove(f.Name())
+			_ = safefs.Remove(f.Name())
 		}
 	}()
 	giveToOwner(f, dir)
@@ -124,26 +126,23 @@ func writeTemp(path string, data []byte, mode fs.FileMode) (name string, err err
 
 // removeTemp removes files that a crash left half written. The caller holds the lock.
 func removeTemp(path string) {
-	names, err := filepath.Glob(filepath.Join(path, tempPrefix+"*"))
-	if err != nil {
-		return
-	}
-	for _, n := range names {
-		_ = os.Remove(n) // harmless if it stays
+	names, _ := safefs.Matches(path, tempPrefix+"*")
+	for _, name := range names {
+		_ = safefs.Remove(filepath.Join(path, name)) // harmless if it stays
 	}
 }
 
 // exists reports whether there is a file. A permission error counts as yes: otherwise rootd could replace an identity, or begin a second
 // log.
 func exists(path string) bool {
-	_, err := os.Lstat(path)
+	_, err := safefs.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // ReadSecret reads a file that only its owner may read. It refuses a file that other users can read: they may know the
 // secret already, and the operator must decide.
 func ReadSecret(path string) ([]byte, error) {
-	fi, err := os.Stat(path)
+	fi, err := safefs.Stat(path)
 	if err != nil {
 		return nil, Explain(path, err)
 	}
@@ -160,7 +159,7 @@ func ReadSecret(path string) ([]byte, error) {
 	if fi.Size() > maxFile {
 		return nil, &Error{Path: path, Err: ErrBroken, Why: fmt.Sprintf("is too large (%d bytes)", fi.Size())}
 	}
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if err != nil {
 		return nil, Explain(path, err)
 	}
@@ -189,7 +188,7 @@ func Describe(err error) string {
 // over the directories of users.
 func hidden(path string) bool {
 	return slices.ContainsFunc([]string{"/home", "/root", "/run/user"}, func(dir string) bool {
-		fi, err := os.Stat(dir)
+		fi, err := safefs.Stat(dir)
 		return err == nil && fi.Mode().Perm() == 0 && strings.HasPrefix(path, dir+"/")
 	})
 }
@@ -236,7 +235,7 @@ func denied(path, dir string) *Error {
 // checkRaft returns an error with a hint if this process may not use a file of the log. Without the check, a log that
 // belongs to root would look like a missing one.
 func checkRaft(path string) error {
-	if !exists(filepath.Join(path, DirRaft)) {
+	if os.Geteuid() == 0 || !exists(filepath.Join(path, DirRaft)) { // root may use every file, and must not follow links here
 		return nil
 	}
 	return filepath.WalkDir(filepath.Join(path, DirRaft), func(name string, d fs.DirEntry, err error) error {
@@ -259,7 +258,7 @@ func prepare(path string, check func() error) (*os.File, error) {
 	if err := check(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := safefs.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("create data directory: %w", Explain(path, err))
 	}
 	l, err := acquire(path)
@@ -277,11 +276,15 @@ func prepare(path string, check func() error) (*os.File, error) {
 // The file is never removed, because two processes could then lock two files of the same name.
 func acquire(dir string) (*os.File, error) {
 	path := filepath.Join(dir, FileLock)
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	f, err := safefs.OpenFile(path, os.O_RDWR|os.O_CREATE|safefs.NoFollow, 0o600)
 	if err != nil {
 		return nil, Explain(path, err)
 	}
-	giveToOwner(f, dir)
+	info, err := f.Stat()
+	isShared := err != nil || safefs.HasHardLinks(info) // as after cp -al: the file locks, but must not change
+	if !isShared {
+		giveToOwner(f, dir)
+	}
 	held, err := TryLock(f)
 	if err != nil {
 		_ = f.Close()
@@ -299,6 +302,9 @@ func acquire(dir string) (*os.File, error) {
 			Path: dir, Err: ErrInUse, Why: holder + " uses this directory",
 			Fix: "stop it first, or use another directory: -data-dir",
 		}
+	}
+	if isShared {
+		return f, nil
 	}
 	if err = f.Truncate(0); err == nil {
 		_, err = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)

@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // TryLock locks a file until it is closed, and reports whether this process got the lock. It returns false if another process has it.
@@ -26,7 +28,7 @@ func TryLock(f *os.File) (bool, error) {
 func currentUser() string { return userName(os.Geteuid()) }
 
 func ownerName(path string) string {
-	fi, err := os.Stat(path)
+	fi, err := safefs.Stat(path)
 	if err != nil {
 		return "another user"
 	}
@@ -46,7 +48,7 @@ func mayRead(path string) error        { return access(path, unix.R_OK) }
 
 func mayWrite(path string) error {
 	mode := uint32(unix.R_OK | unix.W_OK)
-	if fi, err := os.Stat(path); err == nil && fi.IsDir() {
+	if fi, err := safefs.Stat(path); err == nil && fi.IsDir() {
 		mode |= unix.X_OK
 	}
 	return access(path, mode)
@@ -65,7 +67,7 @@ func giveToOwner(f *os.File, dir string) {
 	if os.Geteuid() != 0 {
 		return
 	}
-	if fi, err := os.Stat(dir); err == nil {
+	if fi, err := safefs.Stat(dir); err == nil {
 		owner := fi.Sys().(*syscall.Stat_t)
 		_ = f.Chown(int(owner.Uid), int(owner.Gid))
 	}
@@ -77,7 +79,7 @@ func giveAllToOwner(path string) {
 	if os.Geteuid() != 0 {
 		return
 	}
-	root, err := os.OpenRoot(path)
+	root, err := safefs.OpenRoot(path)
 	if err != nil {
 		return
 	}
@@ -104,7 +106,7 @@ func giveAllToOwner(path string) {
 			return nil //nolint:nilerr // the same
 		}
 		// Skip hard links: the owner of the directory may have linked another user's file into it.
-		if now := fi.Sys().(*syscall.Stat_t); now.Uid == 0 && (fi.IsDir() || now.Nlink == 1) {
+		if fi.Sys().(*syscall.Stat_t).Uid == 0 && safefs.IsOnlyName(root, name, fi) {
 			_ = f.Chown(int(owner.Uid), int(owner.Gid))
 		}
 		return nil
@@ -113,7 +115,7 @@ func giveAllToOwner(path string) {
 
 // SyncDir makes new and renamed files of a directory durable.
 func SyncDir(path string) error {
-	d, err := os.Open(path)
+	d, err := safefs.Open(path)
 	if err != nil {
 		return err
 	}

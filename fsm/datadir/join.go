@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -166,7 +167,7 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 	if err := writeChecked(add, j.Path, FileMeta, m); err != nil {
 		return nil, err
 	}
-	_ = os.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
+	_ = safefs.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
 	d, err := Read(j.Path)
 	if err != nil {
 		return nil, err
@@ -220,7 +221,7 @@ func (j *Joining) Abandon() error {
 		return nil
 	}
 	for _, name := range []string{FileNodeKey, FilePublic, FileSecret, j.mark} { // join.json last: a key alone looks like an incomplete root
-		if err := os.Remove(filepath.Join(j.Path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := safefs.Remove(filepath.Join(j.Path, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("undo join: %w", err)
 		}
 	}
@@ -240,7 +241,7 @@ func (j *Joining) Close() error {
 func readIntent(path string) (intent, error) {
 	var in intent
 	file := filepath.Join(path, FileJoin)
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if err != nil {
 		return in, Explain(file, err)
 	}

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 const (
@@ -70,7 +71,7 @@ func (r *Repair) Unfinished() bool { return r != nil && r.Step != RepairDone }
 // counts as none: the cause of an unfinished repair is then found again.
 func (d *Dir) LastRepair() *Repair {
 	r := new(Repair)
-	text, err := os.ReadFile(filepath.Join(d.Path, fileRepair))
+	text, err := safefs.ReadFile(filepath.Join(d.Path, fileRepair))
 	if err != nil || UnmarshalChecked(text, r) != nil {
 		return nil
 	}
@@ -96,13 +97,13 @@ func (d *Dir) SaveRepair(r *Repair) error {
 // makeKept makes the folder of a repair, and removes the oldest ones.
 func makeKept(dir string, r *Repair) error {
 	kept := filepath.Join(dir, r.Kept)
-	if err := os.MkdirAll(kept, 0o700); err != nil {
+	if err := safefs.MkdirAll(kept, 0o700); err != nil {
 		return fmt.Errorf("create folder for the old files: %w", Explain(kept, err))
 	}
-	all, _ := fs.Glob(os.DirFS(dir), keptPrefix+"*")
+	all, _ := safefs.Matches(dir, keptPrefix+"*")
 	others := slices.DeleteFunc(all, func(name string) bool { return name == r.Kept })
 	for _, name := range others[:max(0, len(others)+1-keptAtMost)] {
-		_ = os.RemoveAll(filepath.Join(dir, name)) // the next repair tries again
+		_ = safefs.RemoveAll(filepath.Join(dir, name)) // the next repair tries again
 	}
 	return nil
 }
@@ -136,7 +137,7 @@ func keep(dir string, r *Repair, name string) error {
 	for n := 2; exists(to); n++ {
 		to = filepath.Join(dir, r.Kept, fmt.Sprintf("%s.%d", name, n))
 	}
-	if err := os.Rename(filepath.Join(dir, name), to); err != nil {
+	if err := safefs.Rename(filepath.Join(dir, name), to); err != nil {
 		return fmt.Errorf("keep the old %s: %w", name, err)
 	}
 	return SyncDir(dir)
@@ -144,7 +145,7 @@ func keep(dir string, r *Repair, name string) error {
 
 // forgetRepair removes the record of a repair, after the log was replaced in another way.
 func forgetRepair(dir string) error {
-	if err := os.Remove(filepath.Join(dir, fileRepair)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := safefs.Remove(filepath.Join(dir, fileRepair)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove %s: %w", fileRepair, err)
 	}
 	return nil

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -68,7 +67,7 @@ func (j *Joining) Undo() error {
 	if err := j.clear(); err != nil {
 		return err
 	}
-	if err := os.Remove(filepath.Join(j.Path, FileRestore)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := safefs.Remove(filepath.Join(j.Path, FileRestore)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("undo restore: %w", err)
 	}
 	return nil
@@ -78,7 +77,7 @@ func (j *Joining) Undo() error {
 func (j *Joining) clear() error {
 	removeTemp(j.Path)
 	for _, name := range append(createdFiles[:], DirRaft) {
-		if err := os.RemoveAll(filepath.Join(j.Path, name)); err != nil {
+		if err := safefs.RemoveAll(filepath.Join(j.Path, name)); err != nil {
 			return fmt.Errorf("remove files of an interrupted restore: %w", err)
 		}
 	}
@@ -105,7 +104,7 @@ func (d *Dir) SetSuperseded(why string, now time.Time) error {
 
 func checkSuperseded(path string) error {
 	file := filepath.Join(path, FileOver)
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -135,17 +134,17 @@ type Recovery struct {
 // NewRaftDir returns an empty directory for the new log.
 func (d *Dir) NewRaftDir() (string, error) {
 	path := filepath.Join(d.Path, dirRaftNew)
-	if err := os.RemoveAll(path); err != nil {
+	if err := safefs.RemoveAll(path); err != nil {
 		return "", fmt.Errorf("remove files of an interrupted recovery: %w", err)
 	}
-	if err := os.Mkdir(path, 0o700); err != nil {
+	if err := safefs.Mkdir(path, 0o700); err != nil {
 		return "", fmt.Errorf("create directory for the new log: %w", err)
 	}
 	return path, nil
 }
 
 // DropRaftDir removes the directory of NewRaftDir.
-func (d *Dir) DropRaftDir() { _ = os.RemoveAll(filepath.Join(d.Path, dirRaftNew)) } // harmless if it stays
+func (d *Dir) DropRaftDir() { _ = safefs.RemoveAll(filepath.Join(d.Path, dirRaftNew)) } // harmless if it stays
 
 // Recover replaces the log and the certificate of this member, both or none: it writes a plan first, and after an
 // interruption the next Open completes the plan. It keeps the old log and returns its directory, or "" if the log was gone.
@@ -180,24 +179,26 @@ func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 // finishRecovery completes the plan of a recovery, if there is one. It may have been interrupted at any step.
 func finishRecovery(path string) error {
 	file := filepath.Join(path, FileRecover)
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return Explain(file, err)
 	}
 	var r Recovery
-	if err := json.Unmarshal(b, &r); err != nil || !strings.HasPrefix(r.Old, DirRaft+".old-") || len(r.Chain) == 0 {
+	err = json.Unmarshal(b, &r)
+	isOldLog, _ := filepath.Match(DirRaft+".old-*", r.Old) // one name, so it cannot lead out of the directory
+	if err != nil || !isOldLog || len(r.Chain) == 0 {
 		return &Error{Path: file, Err: ErrBroken, Why: "damaged", Fix: "copy the directory, then restore the cluster from an archive: rootctl init --from"}
 	}
 	raft, next, old := filepath.Join(path, DirRaft), filepath.Join(path, dirRaftNew), filepath.Join(path, r.Old)
 	if exists(next) {
 		if exists(raft) {
-			if err := os.Rename(raft, old); err != nil {
+			if err := safefs.Rename(raft, old); err != nil {
 				return fmt.Errorf("keep the old log: %w", err)
 			}
 		}
-		if err := os.Rename(next, raft); err != nil {
+		if err := safefs.Rename(next, raft); err != nil {
 			return fmt.Errorf("activate the new log: %w", err)
 		}
 		if err := SyncDir(path); err != nil {
@@ -218,7 +219,7 @@ func finishRecovery(path string) error {
 	if err := forgetRepair(path); err != nil {
 		return err
 	}
-	if err := os.Remove(file); err != nil {
+	if err := safefs.Remove(file); err != nil {
 		return fmt.Errorf("remove %s: %w", FileRecover, err)
 	}
 	return SyncDir(path)

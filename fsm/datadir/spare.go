@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // A member cannot ask the others for the files with which it proves who it is. So a member of a cluster has a second copy of each in
@@ -23,11 +24,11 @@ var (
 
 // keepSpares makes or renews the spare copies. From then on, put keeps them current.
 func keepSpares(dir string) error {
-	if err := os.MkdirAll(filepath.Join(dir, dirSpare), 0o700); err != nil {
+	if err := safefs.MkdirAll(filepath.Join(dir, dirSpare), 0o700); err != nil {
 		return fmt.Errorf("create folder for spare copies: %w", err)
 	}
 	for _, name := range spareFiles {
-		content, err := os.ReadFile(filepath.Join(dir, name))
+		content, err := safefs.ReadFile(filepath.Join(dir, name))
 		if err != nil {
 			continue // identity.public may be missing
 		}
@@ -44,7 +45,7 @@ func updateSpare(dir, name string, content []byte) error {
 		return nil
 	}
 	path := filepath.Join(dir, dirSpare, name)
-	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
+	if old, err := safefs.ReadFile(path); err == nil && bytes.Equal(old, content) {
 		return nil
 	}
 	if err := WriteFile(path, content, 0o600); err != nil {
@@ -106,8 +107,8 @@ func planFileRepair(path string) (replace, drop []string, ok bool) {
 		return nil, nil, false
 	}
 	for _, name := range spareFiles {
-		copied, err := os.ReadFile(filepath.Join(spare.Path, name))
-		current, _ := os.ReadFile(filepath.Join(path, name))
+		copied, err := safefs.ReadFile(filepath.Join(spare.Path, name))
+		current, _ := safefs.ReadFile(filepath.Join(path, name))
 		if err == nil && !bytes.Equal(current, copied) {
 			replace = append(replace, name)
 		}
@@ -136,7 +137,7 @@ func replaceFiles(path string, r *Repair, replace, drop []string) error {
 		}
 	}
 	for _, name := range replace {
-		content, err := os.ReadFile(filepath.Join(path, dirSpare, name))
+		content, err := safefs.ReadFile(filepath.Join(path, dirSpare, name))
 		if err != nil {
 			return err
 		}

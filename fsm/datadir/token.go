@@ -6,8 +6,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // FileToken has the token of the HTTP API for front ends. zerotier-one uses the same file name.
@@ -19,7 +20,7 @@ const tokenLen = 24
 // secret and writes the file. So all members have the same token, and a front end can use any of them.
 func (d *Dir) Token() (string, error) {
 	path := filepath.Join(d.Path, FileToken)
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	bolterrors "go.etcd.io/bbolt/errors"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -71,7 +72,7 @@ func explain(path string, err error) error {
 // isEnvironmental reports whether an error comes from the limits or the permissions of this process, and says nothing about a file.
 func isEnvironmental(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
-		errors.Is(err, syscall.ENOMEM)
+		errors.Is(err, syscall.ENOMEM) || errors.As(err, new(*safefs.LinkError))
 }
 
 // replaceDamagedEvery is the time between two checks whether a snapshot must replace damaged files.

@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 const (
@@ -53,7 +55,7 @@ func decodeMark(b []byte) (m mark, ok bool) {
 
 // readHighWater returns the mark in a replica's directory. A mark that is missing or damaged proves nothing.
 func readHighWater(dir string) (m mark, ok bool) {
-	b, _ := os.ReadFile(filepath.Join(dir, highWaterName))
+	b, _ := safefs.ReadFile(filepath.Join(dir, highWaterName))
 	return decodeMark(b)
 }
 
@@ -74,14 +76,14 @@ type highWater struct {
 func openHighWater(s store, dir string, found mark, log *slog.Logger) *highWater {
 	h := &highWater{store: s, mark: found}
 	path := filepath.Join(dir, highWaterName)
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	file, err := safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|safefs.NoFollow, 0o600)
 	if err == nil {
 		_, err = file.WriteAt(found.encode(), 0)
 	}
 	if err != nil { // a member must start with a full disk
 		log.Warn("cannot write the high-water mark: a loss of the newest entries would not be noticed", "error", err)
 		_ = file.Close()
-		_ = os.Remove(path) // an old mark could become too high
+		_ = safefs.Remove(path) // an old mark could become too high
 		return h
 	}
 	h.file = file

@@ -15,6 +15,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 const (
@@ -72,7 +73,7 @@ func openJournal(db store, dir string, allowed func() bool) (_ *journal, err err
 }
 
 func (j *journal) load() error {
-	content, err := os.ReadFile(j.path)
+	content, err := safefs.ReadFile(j.path)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return fmt.Errorf("%w: the file is missing", ErrDamaged)
@@ -96,7 +97,7 @@ func (j *journal) load() error {
 	}
 	j.tail.Store(tail)
 	j.last += uint64(len(tail))
-	if j.file, err = os.OpenFile(j.path, os.O_WRONLY, 0); err != nil {
+	if j.file, err = safefs.OpenFile(j.path, os.O_WRONLY|safefs.NoFollow, 0); err != nil {
 		return err
 	}
 	return syncData(j.file) // a killed process may have left its last record in the page cache only
@@ -209,7 +210,7 @@ func (j *journal) beginRound() error {
 
 // createJournal writes all blocks of the file. A later write then changes no metadata that would need a sync of its own.
 func createJournal(path string) (*os.File, error) {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	file, err := safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|safefs.NoFollow, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +222,7 @@ func createJournal(path string) (*os.File, error) {
 		err = errors.Join(file.Sync(), datadir.SyncDir(filepath.Dir(path)))
 	}
 	if err != nil {
-		return nil, errors.Join(err, file.Close(), os.Remove(path))
+		return nil, errors.Join(err, file.Close(), safefs.Remove(path))
 	}
 	return file, nil
 }

@@ -2,11 +2,12 @@ package replica
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // Salvage is [Examine] for a damaged replica. It applies what is intact: the newest snapshot that can be restored, and the entries after it
@@ -57,7 +58,7 @@ func salvageSnapshot(o *Options, survey *Survey) error {
 	}
 	for _, name := range names {
 		path := filepath.Join(dir, name.String())
-		state, err := os.Open(filepath.Join(path, stateName))
+		state, err := safefs.Open(filepath.Join(path, stateName))
 		if err == nil {
 			err = o.FSM.Restore(state)
 		}
@@ -81,7 +82,7 @@ func salvageSnapshot(o *Options, survey *Survey) error {
 func salvageJournal(db raft.StableStore, dir string) []*raft.Log {
 	var round uint64
 	_ = recovering(func() (err error) { round, err = db.GetUint64(roundKey); return err }) // without the round, no record counts
-	content, _ := os.ReadFile(filepath.Join(dir, journalName))
+	content, _ := safefs.ReadFile(filepath.Join(dir, journalName))
 	entries, _, _ := readRecords(content, round)
 	if round == 0 || len(entries) == 0 || !follows(entries, entries[0].Index-1) {
 		return nil

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // Survey is the content of a replica's directory.
@@ -26,7 +26,7 @@ type Survey struct {
 // Dir and FSM of the options. It does not change the log. While the replica runs, it returns [ErrInUse]; for a damaged log, a [*Damage].
 func Examine(o Options) (*Survey, error) {
 	o = o.withDefaults()
-	if _, err := os.Stat(filepath.Join(o.Dir, databaseName)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := safefs.Stat(filepath.Join(o.Dir, databaseName)); errors.Is(err, fs.ErrNotExist) {
 		mark, _ := readHighWater(o.Dir)
 		return nil, &Damage{Path: o.Dir, Err: fmt.Errorf("%w: there is no log", ErrDamaged), Committed: mark.Commit}
 	}

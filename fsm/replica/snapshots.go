@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -12,13 +11,16 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // snapshots are Raft's snapshots in files. The library never removes a half-written snapshot, which remains after an error or a crash: they
 // would fill the disk. This store removes them.
 type snapshots struct {
-	*raft.FileSnapshotStore
-	dir string
+	files *raft.FileSnapshotStore
+	base  *safefs.Dir // the library opens its files by their paths, so each call of it goes through base.Do
+	dir   string
 
 	stored  func(index uint64) // is called when a snapshot is on the disk; may be nil
 	damaged atomic.Bool        // the newest snapshot was found damaged, and none was taken since
@@ -36,11 +38,19 @@ const (
 )
 
 func openSnapshots(o *Options) (*snapshots, error) {
-	files, err := raft.NewFileSnapshotStoreWithLogger(o.Dir, snapshotsKept, newHCLog(o.Logger))
+	base, err := safefs.OpenDir(o.Dir)
 	if err != nil {
+		return nil, fmt.Errorf("open snapshots: %w", err)
+	}
+	s := &snapshots{base: base, dir: filepath.Join(o.Dir, snapshotsName), open: map[string]struct{}{}}
+	err = base.Do(func() (err error) {
+		s.files, err = raft.NewFileSnapshotStoreWithLogger(base.Path, snapshotsKept, newHCLog(o.Logger))
+		return err
+	})
+	if err != nil {
+		base.Close()
 		return nil, fmt.Errorf("open snapshots in %s: %w", o.Dir, err)
 	}
-	s := &snapshots{FileSnapshotStore: files, dir: filepath.Join(o.Dir, snapshotsName), open: map[string]struct{}{}}
 	s.sweep()
 	return s, nil
 }
@@ -49,7 +59,11 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweep()
-	sink, err := s.FileSnapshotStore.Create(version, index, term, conf, confIndex, tr)
+	var sink raft.SnapshotSink
+	err := s.base.Do(func() (err error) {
+		sink, err = s.files.Create(version, index, term, conf, confIndex, tr)
+		return err
+	})
 	if err != nil {
 		s.failed(err)
 		return nil, err
@@ -60,10 +74,10 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, con
 
 // sweep removes half-written snapshots. It runs at the start, before each snapshot and after an error.
 func (s *snapshots) sweep() {
-	files, _ := os.ReadDir(s.dir)
+	files, _ := safefs.ReadDir(s.dir)
 	for _, f := range files {
 		if _, open := s.open[f.Name()]; !open && strings.HasSuffix(f.Name(), unfinishedName) {
-			_ = os.RemoveAll(filepath.Join(s.dir, f.Name()))
+			_ = safefs.RemoveAll(filepath.Join(s.dir, f.Name()))
 		}
 	}
 }
@@ -77,7 +91,7 @@ func (s *snapshots) failed(err error) {
 	}
 	all, err := s.List()
 	for i := 1; err == nil && i < len(all); i++ {
-		_ = os.RemoveAll(filepath.Join(s.dir, all[i].ID))
+		_ = safefs.RemoveAll(filepath.Join(s.dir, all[i].ID))
 	}
 }
 
@@ -100,7 +114,7 @@ func (s *snapshotSink) Write(b []byte) (int, error) {
 
 func (s *snapshotSink) Close() error {
 	again := s.ended
-	if err := s.end(s.SnapshotSink.Close()); err != nil || again {
+	if err := s.end(s.store.base.Do(s.SnapshotSink.Close)); err != nil || again {
 		return err
 	}
 	s.store.damaged.Store(false)
@@ -112,7 +126,7 @@ func (s *snapshotSink) Close() error {
 }
 
 // Cancel implements [raft.SnapshotSink]. Raft calls it after an error of Write.
-func (s *snapshotSink) Cancel() error { return s.end(s.SnapshotSink.Cancel()) }
+func (s *snapshotSink) Cancel() error { return s.end(s.store.base.Do(s.SnapshotSink.Cancel)) }
 
 func (s *snapshotSink) end(err error) error {
 	s.store.mu.Lock()

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -11,6 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 var (
@@ -47,6 +48,9 @@ func (s *stores) close() error {
 	if !s.closed.CompareAndSwap(false, true) {
 		return nil
 	}
+	if s.snapshots != nil {
+		s.snapshots.base.Close()
+	}
 	if s.log != nil && s.log.writes.Load() > 0 {
 		// Versions of feature level 4 find the commit index only under this key. After an error, they wait for the leader to tell them.
 		_ = s.bolt.SetUint64(commitKey, s.log.persisted())
@@ -73,7 +77,7 @@ func (s *stores) closeAfter(ended ...<-chan struct{}) <-chan error {
 
 // measure measures the log and the free space. It hangs if the disk hangs.
 func (s *stores) measure() {
-	if fi, err := os.Stat(s.path); err == nil {
+	if fi, err := safefs.Stat(s.path); err == nil {
 		s.size.Store(fi.Size())
 	}
 	if free, err := freeSpace(s.path); err == nil {
@@ -87,7 +91,7 @@ func openStores(o Options) (*stores, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := safefs.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create Raft directory: %w", err)
 	}
 	s := &stores{path: filepath.Join(o.Dir, databaseName)}
@@ -98,6 +102,7 @@ func openStores(o Options) (*stores, error) {
 				Timeout:        lockTimeout,
 				NoFreelistSync: true,
 				FreelistType:   bbolt.FreelistMapType,
+				OpenFile:       safefs.OpenFile,
 			},
 			MsgpackUseNewTimeFormat: true,
 		})

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -14,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // holdings are what the log, the stable store and the snapshots hold.
@@ -41,7 +41,7 @@ func (e *evidence) committed() uint64 { return max(e.mark.Commit, e.inJournal, e
 func verify(o *Options) (mark, error) {
 	known := evidence{elsewhere: o.Reached, mustExist: o.MustExist}
 	known.mark, known.hasMark = readHighWater(o.Dir)
-	records, _ := os.ReadFile(filepath.Join(o.Dir, journalName)) // openJournal reports an error if the file is needed
+	records, _ := safefs.ReadFile(filepath.Join(o.Dir, journalName)) // openJournal reports an error if the file is needed
 	known.inJournal = committedInRecords(records)
 
 	held, err := readHoldings(o)
@@ -203,7 +203,7 @@ func isPlausible(e *raft.Log) bool {
 
 // openReadOnly opens raft.db if it passes the check. A file that is missing or empty, as after a crash at its creation, is an empty store.
 func openReadOnly(path string, check func(string, *bbolt.Tx) error) (_ store, closeDB func(), err error) {
-	options := &bbolt.Options{ReadOnly: true, Timeout: lockTimeout}
+	options := &bbolt.Options{ReadOnly: true, Timeout: lockTimeout, OpenFile: safefs.OpenFile}
 	var db *raftboltdb.BoltStore
 	err = guard(path, func() error {
 		used, err := viewDatabase(path, options, check)
@@ -220,7 +220,7 @@ func openReadOnly(path string, check func(string, *bbolt.Tx) error) (_ store, cl
 
 // viewDatabase runs a check of raft.db, and reports whether the file has buckets.
 func viewDatabase(path string, options *bbolt.Options, check func(string, *bbolt.Tx) error) (used bool, err error) {
-	info, err := os.Stat(path)
+	info, err := safefs.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
@@ -253,7 +253,7 @@ func viewDatabase(path string, options *bbolt.Options, check func(string, *bbolt
 
 // checkDatabase checks the structure of raft.db.
 func checkDatabase(path string, tx *bbolt.Tx) error {
-	file, err := os.Open(path)
+	file, err := safefs.Open(path)
 	if err != nil {
 		return err
 	}

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // A snapshot's meta.json has no checksum. But each of its fields also stands in a place that damage does not change with it: term and
@@ -34,7 +34,7 @@ func (n snapshotName) String() string { return fmt.Sprintf("%d-%d-%d", n.term, n
 
 // snapshotNames returns the complete snapshots in a directory, the newest first.
 func snapshotNames(dir string) ([]snapshotName, error) {
-	files, err := os.ReadDir(dir)
+	files, err := safefs.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
@@ -55,7 +55,7 @@ func snapshotNames(dir string) ([]snapshotName, error) {
 // readSnapshotMeta returns the checked meta.json of a snapshot.
 func readSnapshotMeta(dir string, name snapshotName) (*raft.SnapshotMeta, error) {
 	path := filepath.Join(dir, name.String())
-	text, err := os.ReadFile(filepath.Join(path, metaName))
+	text, err := safefs.ReadFile(filepath.Join(path, metaName))
 	if err != nil {
 		return nil, snapshotError(path, err)
 	}
@@ -73,7 +73,7 @@ func readSnapshotMeta(dir string, name snapshotName) (*raft.SnapshotMeta, error)
 }
 
 func compareWithState(path string, meta *raft.SnapshotMeta) error {
-	file, err := os.Open(path)
+	file, err := safefs.Open(path)
 	if err != nil {
 		return err
 	}
@@ -127,8 +127,11 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // Open implements [raft.SnapshotStore]. The library checks the CRC of state.bin.
-func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	meta, state, err := s.FileSnapshotStore.Open(id)
+func (s *snapshots) Open(id string) (meta *raft.SnapshotMeta, state io.ReadCloser, err error) {
+	err = s.base.Do(func() (err error) {
+		meta, state, err = s.files.Open(id)
+		return err
+	})
 	if err != nil {
 		err = snapshotError(filepath.Join(s.dir, id), err)
 	}
@@ -154,6 +157,6 @@ func (s *snapshots) restore(id string, f *fsm.FSM) error {
 func (s *snapshots) removeOld() {
 	names, _ := snapshotNames(s.dir)
 	for _, name := range names[min(len(names), snapshotsKept):] {
-		_ = os.RemoveAll(filepath.Join(s.dir, name.String())) // the next snapshot tries again
+		_ = safefs.RemoveAll(filepath.Join(s.dir, name.String())) // the next snapshot tries again
 	}
 }

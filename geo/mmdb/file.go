@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // maxSize is the largest accepted file in bytes. A 32-bit process has room for half of it.
@@ -82,7 +83,7 @@ func (f *File) Reload() {
 
 // check reads the file if it has changed.
 func (f *File) check(force bool) {
-	now, err := os.Stat(f.opts.Path)
+	now, err := safefs.Stat(f.opts.Path)
 	if f.opts.Optional && errors.Is(err, fs.ErrNotExist) {
 		f.forget()
 		return
@@ -129,7 +130,7 @@ func (f *File) forget() {
 
 // Open reads and verifies a file.
 func Open(path string) (*DB, error) {
-	fi, err := os.Stat(path)
+	fi, err := safefs.Stat(path)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("open geo database: %w", err)
@@ -138,7 +139,7 @@ func Open(path string) (*DB, error) {
 	case fi.Size() > maxSize:
 		return nil, fmt.Errorf("open geo database %s: %d bytes, at most %d", path, fi.Size(), maxSize)
 	}
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("open geo database: %w", err)
 	}

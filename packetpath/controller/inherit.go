@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -25,7 +25,7 @@ const FileNetworks = "known-networks"
 // configuration, and [Controller.Problems] has the reason.
 func (c *Controller) inherit(ctx context.Context) {
 	file := filepath.Join(c.cluster.DataDir(), FileNetworks)
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -54,7 +54,7 @@ func (c *Controller) inherit(ctx context.Context) {
 		}
 	}
 	c.takeoverProblem.Store(nil)
-	if err := os.Remove(file); err != nil {
+	if err := safefs.Remove(file); err != nil {
 		c.out.Warn("file not removed", "error", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
@@ -104,13 +104,13 @@ func (s *Steering) reconnect(ctx context.Context) {
 	if answered > 0 {
 		s.log.Info("peers of the last run have answered", "peers", answered)
 	}
-	if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := safefs.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("file not removed", "error", err)
 	}
 }
 
 func readKnownPeers(file string) ([]packetpath.KnownPeer, error) {
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {

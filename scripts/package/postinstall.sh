@@ -40,7 +40,8 @@ fi
 case "$state" in
 active | activating | reloading) ;;
 *)
-  if [ -e /var/lib/rootd/rootd.json ]; then
+  # -L comes first: root does not follow a link in the directory of the service.
+  if [ -L /var/lib/rootd/rootd.json ] || [ -e /var/lib/rootd/rootd.json ]; then
     echo "rootd: this machine has a member, which is stopped. To start it: sudo systemctl enable --now rootd"
   else
     cat <<'END'

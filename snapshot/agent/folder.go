@@ -12,6 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 )
 
@@ -32,7 +33,7 @@ func Folder(s Store, name string) Store {
 // putFile makes the store and the folder, but nothing above them: a disk that is not mounted must not go unnoticed.
 func (d *Dir) putFile(name string, write func(io.Writer) error) error {
 	for _, dir := range []string{filepath.Dir(d.path), d.path} {
-		if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+		if err := safefs.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 			return datadir.Explain(dir, err)
 		}
 	}

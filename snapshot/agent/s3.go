@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/input"
 )
@@ -126,11 +127,11 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 	if s.folder {
 		return s.putFile(ctx, name, write)
 	}
-	if err := os.Mkdir(s.o.Scratch, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := safefs.Mkdir(s.o.Scratch, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
 	local := filepath.Join(s.o.Scratch, "outgoing"+suffix)
-	defer os.Remove(local)
+	defer safefs.Remove(local)
 	f, err := snapshot.Create(local)
 	if err != nil {
 		return err

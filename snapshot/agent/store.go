@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -233,7 +234,7 @@ func (d *Dir) Put(ctx context.Context, name string, write func(io.Writer) error)
 	if d.folder {
 		return full(d.putFile(name, write))
 	}
-	if err := os.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := safefs.Mkdir(d.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return full(datadir.Explain(d.path, err))
 	}
 	d.removePartial(ctx, name)
@@ -275,11 +276,11 @@ func (d *Dir) removePartial(ctx context.Context, name string) {
 }
 
 func (d *Dir) Open(_ context.Context, name string) (io.ReadCloser, error) {
-	return os.Open(filepath.Join(d.path, name))
+	return safefs.Open(filepath.Join(d.path, name))
 }
 
 func (d *Dir) List(context.Context) (files []File, err error) {
-	es, err := os.ReadDir(d.path)
+	es, err := safefs.ReadDir(d.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}
@@ -299,7 +300,7 @@ func (d *Dir) List(context.Context) (files []File, err error) {
 }
 
 func (d *Dir) Remove(_ context.Context, name string) error {
-	return os.Remove(filepath.Join(d.path, name))
+	return safefs.Remove(filepath.Join(d.path, name))
 }
 
 func (d *Dir) String() string { return d.path }

@@ -9,13 +9,13 @@ import (
 	"io"
 	"io/fs"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -114,7 +114,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 // read reads the whole archive into a state machine. Without [ArchiveOptions.Key], it leaves the secrets sealed.
 func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, error) {
 	began := time.Now()
-	file, err := os.Open(a.o.Path)
+	file, err := safefs.Open(a.o.Path)
 	if err != nil {
 		return nil, 0, err
 	}

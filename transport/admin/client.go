@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -29,7 +30,7 @@ func NewClient(socket string) *Client {
 	c := &Client{socket: socket}
 	c.http.Transport = &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
+			return safefs.DialUnix(ctx, socket)
 		},
 		DisableCompression: true,
 	}
@@ -114,8 +115,11 @@ func (c *Client) unreachable(err error) error {
 		return c.unreachableRemote(err)
 	}
 	e := &Error{What: "cannot reach rootd at " + c.socket, Why: err.Error()}
-	_, missing := os.Stat(c.socket) // Windows reports a missing socket in other ways
+	_, missing := safefs.Stat(c.socket) // Windows reports a missing socket in other ways
+	link, isLink := errors.AsType[*safefs.LinkError](err)
 	switch {
+	case isLink:
+		e.Why, e.Hint = link.Error(), link.Hint()
 	case errors.Is(err, os.ErrNotExist), errors.Is(missing, os.ErrNotExist):
 		e.Why = "there is no such socket"
 		e.Hint = "is rootd running? Name its directory with --data-dir, or its socket with --socket. For a member on another machine: --address and --cert"

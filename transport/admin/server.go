@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -62,7 +63,7 @@ func NewServer(source Source, log *slog.Logger) *Server {
 
 // Listen opens the socket with mode 0600. A socket left by a dead process is replaced, one that answers is not.
 func Listen(path string) (net.Listener, error) {
-	fi, err := os.Lstat(path)
+	fi, err := safefs.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -70,15 +71,23 @@ func Listen(path string) (net.Listener, error) {
 	case fi.Mode().Type() != fs.ModeSocket:
 		return nil, fmt.Errorf("open admin socket: %s exists but is not a socket: remove it or set admin.socket", path)
 	default:
-		if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
-			_ = c.Close()
+		if answers(path) {
 			return nil, fmt.Errorf("open admin socket: %s is in use by another process: stop it or set admin.socket", path)
 		}
-		if err := os.Remove(path); err != nil {
+		if err := safefs.Remove(path); err != nil {
 			return nil, fmt.Errorf("open admin socket: %w", err)
 		}
 	}
 	return listenPrivate(path)
+}
+
+// answers reports whether a process listens on a socket. A unix socket connects at once or not at all.
+func answers(socket string) bool {
+	conn, err := safefs.DialUnix(context.Background(), socket) //nolint:forbidigo // Listen has no context
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
 }
 
 // Run serves l until ctx ends. Then it gives open requests two seconds, closes l and returns nil.
@@ -207,21 +216,37 @@ func listenPrivate(path string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open admin socket: %w", err)
 	}
-	defer os.RemoveAll(dir)
-	tmp := filepath.Join(dir, "s")
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: tmp, Net: "unix"})
+	defer safefs.RemoveAll(dir)
+	l, err := listenIn(dir, "s")
 	if err != nil {
 		return nil, fmt.Errorf("open admin socket %s: %w", path, err)
 	}
-	l.SetUnlinkOnClose(false) // listener.Close removes it under its final name
-	if err = os.Chmod(tmp, 0o600); err == nil {
-		err = os.Rename(tmp, path)
-	}
-	if err != nil {
+	if err := safefs.Rename(filepath.Join(dir, "s"), path); err != nil {
 		_ = l.Close()
 		return nil, fmt.Errorf("open admin socket: %w", err)
 	}
 	return &listener{UnixListener: l, path: path}, nil
+}
+
+// listenIn creates a socket with mode 0600.
+func listenIn(dir, name string) (l *net.UnixListener, err error) {
+	held, err := safefs.OpenDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer held.Close()
+	path := filepath.Join(held.Path, name)
+	err = held.Do(func() error {
+		if l, err = net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"}); err != nil {
+			return err
+		}
+		l.SetUnlinkOnClose(false) // listener.Close removes it under its final name
+		if err := os.Chmod(path, 0o600); err != nil {
+			return errors.Join(err, l.Close())
+		}
+		return nil
+	})
+	return l, err
 }
 
 // privateDir creates a directory with a short name. The path of a socket has at most 107 bytes, and the temporary path must not
@@ -229,7 +254,7 @@ func listenPrivate(path string) (net.Listener, error) {
 func privateDir(parent string) (string, error) {
 	for try := 0; ; try++ {
 		dir := filepath.Join(parent, fmt.Sprintf(".%04x", rand.N(1<<16)))
-		if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) || try == 100 {
+		if err := safefs.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) || try == 100 {
 			return dir, err
 		}
 	}
@@ -249,7 +274,7 @@ func (l *listener) SetUnlinkOnClose(unlink bool) { l.keep.Store(!unlink) }
 func (l *listener) Close() error {
 	err := l.UnixListener.Close()
 	if err == nil && !l.keep.Load() {
-		_ = os.Remove(l.path) // the next start replaces a socket that is left
+		_ = safefs.Remove(l.path) // the next start replaces a socket that is left
 	}
 	return err
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo/mmdb"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
@@ -78,7 +79,7 @@ func (k *Keeper) Status() (_ *admin.GeoDatabase, trouble string) {
 
 // Run makes the file follow the log, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	if file, err := os.Open(k.path); err == nil {
+	if file, err := safefs.Open(k.path); err == nil {
 		sum := sha256.New()
 		_, _ = io.Copy(sum, file) // after an error, the hash is not the one in the log
 		_ = file.Close()
@@ -148,7 +149,7 @@ func (k *Keeper) follow(ctx context.Context) error {
 func (k *Keeper) store(file []byte, hash string) (err error) {
 	if hash != "" {
 		err = datadir.WriteFile(k.path, file, 0o600)
-	} else if err = os.Remove(k.path); errors.Is(err, fs.ErrNotExist) {
+	} else if err = safefs.Remove(k.path); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	if err == nil {
@@ -249,7 +250,7 @@ func (k *Keeper) open(digest string) (*os.File, error) {
 	if digest != *k.held.Load() {
 		return nil, errors.New("this member does not have that database")
 	}
-	return os.Open(k.path)
+	return safefs.Open(k.path)
 }
 
 // fetch gets the file from the first member that has it.

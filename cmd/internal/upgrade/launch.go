@@ -14,6 +14,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -58,7 +59,7 @@ func (l *Launcher) Lock() (err error) {
 	if err := ownsDirectory(dataDir); err != nil {
 		return fmt.Errorf("%s has the program of an upgrade, but %w", dataDir, err)
 	}
-	if l.lock, err = os.Open(l.store.Dir); err != nil {
+	if l.lock, err = safefs.Open(l.store.Dir); err != nil {
 		return err
 	}
 	if locked, err := datadir.TryLock(l.lock); err != nil || !locked {
@@ -69,6 +70,9 @@ func (l *Launcher) Lock() (err error) {
 
 // Next implements [handover.Policy].
 func (l *Launcher) Next() string {
+	if ownsDirectory(filepath.Dir(l.store.Dir)) != nil { // the owner may have changed since the start
+		return l.installed
+	}
 	s, err := readState(l.store)
 	if err != nil {
 		l.log.Warn("the record of upgrades is ignored", "error", err)
@@ -101,7 +105,7 @@ func (l *Launcher) Next() string {
 
 // ownsDirectory refuses to run a program with more rights than the user has who can change it.
 func ownsDirectory(dataDir string) error {
-	info, err := os.Stat(dataDir)
+	info, err := safefs.Stat(dataDir)
 	if err != nil {
 		return err
 	}
@@ -158,16 +162,17 @@ func (l *Launcher) save(s state) {
 
 // OpenLastWords opens the file to which a supervised process writes why it ends.
 func OpenLastWords(dataDir string) (*os.File, error) {
-	return os.OpenFile(filepath.Join(program.StoreOf(dataDir).Dir, fileLastWords), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	path := filepath.Join(program.StoreOf(dataDir).Dir, fileLastWords)
+	return safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|safefs.NoFollow, 0o600)
 }
 
 // TakeLastWords returns one line from that file, and empties it.
 func TakeLastWords(dataDir string) string {
 	path := filepath.Join(program.StoreOf(dataDir).Dir, fileLastWords)
-	text, err := os.ReadFile(path)
+	text, err := safefs.ReadFile(path)
 	if err != nil {
 		return ""
 	}
-	_ = os.Truncate(path, 0) // otherwise these words would come first the next time
+	_ = safefs.WriteFile(path, nil, 0o600) // otherwise these words would come first the next time
 	return program.LastWords(string(text))
 }

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -93,7 +93,7 @@ func (s state) prefersInstalled(ctx context.Context, installed string) (digest s
 
 func readState(store program.Store) (s state, err error) {
 	path := filepath.Join(store.Dir, fileState)
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
@@ -109,7 +109,7 @@ func readState(store program.Store) (s state, err error) {
 func (s state) write(store program.Store) error {
 	b, err := json.MarshalIndent(s, "", "  ")
 	if err == nil {
-		err = os.MkdirAll(store.Dir, 0o700)
+		err = safefs.MkdirAll(store.Dir, 0o700)
 	}
 	if err != nil {
 		return err

@@ -152,3 +152,29 @@ func TestProgramLookups(t *testing.T) {
 		}
 	})
 }
+
+// TestFilesGoThroughSafefs keeps root from following the links of the service's account: new code cannot forget package safefs.
+func TestFilesGoThroughSafefs(t *testing.T) {
+	byPath := map[string]*regexp.Regexp{
+		"os": regexp.MustCompile(`^(Open|OpenFile|OpenRoot|OpenInRoot|Create|CreateTemp|ReadFile|WriteFile|ReadDir|Mkdir|MkdirAll|Remove|` +
+			`RemoveAll|Rename|Link|Symlink|Stat|Lstat|Chmod|Chown|Lchown|Chtimes|Truncate|DirFS|CopyFS)$`),
+		"filepath": regexp.MustCompile(`^(Glob|Walk|WalkDir)$`),
+	}
+	// These do not use a data directory.
+	elsewhere := regexp.MustCompile(`_test\.go$|_windows\.go$|^(internal|scripts|fsm/doctor|cmd/rootswarm|cmd/internal/(lab|host|adopt))/`)
+	allowed := map[string]string{
+		"fsm/datadir/file.go WalkDir":                           "not as root",
+		"transport/admin/server.go Chmod":                       "within safefs.Dir.Do",
+		"cmd/rootctl/config.go CreateTemp":                      "in the directory for temporary files",
+		"cmd/internal/backup/drill/drill.go RemoveAll":          "its own temporary directory",
+		"cmd/internal/upgrade/rollout/process_unix.go ReadFile": "in /proc",
+	}
+	load().calls(func(file, of, name string, at token.Position, args []ast.Expr) {
+		if byPath[of] == nil || !byPath[of].MatchString(name) || elsewhere.MatchString(file) || allowed[file+" "+name] != "" {
+			return
+		}
+		if path, ok := args[0].(*ast.BasicLit); !ok || !strings.HasPrefix(path.Value, `"/proc/`) {
+			t.Errorf("%s: %s.%s follows links as root: use package safefs", at, of, name)
+		}
+	})
+}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/udp"
 )
 
@@ -130,7 +131,7 @@ func (l *unixListener) SetUnlinkOnClose(unlink bool) { l.unlink.Store(unlink) }
 func (l *unixListener) Close() error {
 	err := l.UnixListener.Close()
 	if err == nil && l.unlink.Load() {
-		_ = os.Remove(l.path) // the next start replaces a socket that is left
+		_ = safefs.Remove(l.path) // the next start replaces a socket that is left
 	}
 	return err
 }

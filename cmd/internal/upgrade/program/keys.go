@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"aead.dev/minisign"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -54,7 +54,7 @@ func ParseKeys(file []byte) (Keys, error) {
 // ReadKeys returns the keys of the member with a data directory. Without the file there are none.
 func ReadKeys(dataDir string) (Keys, error) {
 	path := filepath.Join(dataDir, datadir.FileUpgradeKeys)
-	file, err := os.ReadFile(path)
+	file, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // Store is the directory for programs in a data directory. Each file is named by its SHA-256, and appears whole or not at all:
@@ -43,7 +44,7 @@ func (s Store) OpenSigned(digest string) (*os.File, error) {
 	if !digestText.MatchString(digest) {
 		return nil, fmt.Errorf("%q is not a SHA-256", digest)
 	}
-	return os.Open(filepath.Join(s.Dir, digest+signedSuffix))
+	return safefs.Open(filepath.Join(s.Dir, digest+signedSuffix))
 }
 
 // Signed describes a stored file.
@@ -102,7 +103,7 @@ func (s Store) unpack(file *os.File, signature string, keys Keys) (*part, error)
 
 // Keep copies an executable of this machine, which a package may replace at any time.
 func (s Store) Keep(ctx context.Context, file string) (Program, error) {
-	f, err := os.Open(file)
+	f, err := safefs.Open(file)
 	if err != nil {
 		return Program{}, err
 	}
@@ -118,7 +119,7 @@ func (s Store) install(ctx context.Context, from *part) (Program, error) {
 	defer from.discard()
 	p := Program{Digest: from.digest}
 	if s.Check(p) != nil {
-		if err := os.MkdirAll(filepath.Dir(s.Path(p)), 0o700); err != nil {
+		if err := safefs.MkdirAll(filepath.Dir(s.Path(p)), 0o700); err != nil {
 			return p, err
 		}
 		if err := errors.Join(from.keepAs(s.Path(p), 0o700), datadir.SyncDir(s.Dir)); err != nil {
@@ -148,7 +149,7 @@ func Identify(ctx context.Context, file string) (Program, error) {
 
 // DigestOf returns the SHA-256 of a file.
 func DigestOf(file string) (string, error) {
-	f, err := os.Open(file)
+	f, err := safefs.Open(file)
 	if err != nil {
 		return "", err
 	}
@@ -166,7 +167,7 @@ const maxUnused = 12
 
 // Prune removes old files and programs, except those with the given digests.
 func (s Store) Prune(keep ...string) {
-	entries, _ := os.ReadDir(s.Dir) // there may be none
+	entries, _ := safefs.ReadDir(s.Dir) // there may be none
 	var unused []os.FileInfo
 	for _, e := range entries {
 		digest := strings.TrimSuffix(e.Name(), signedSuffix)
@@ -178,7 +179,7 @@ func (s Store) Prune(keep ...string) {
 	slices.SortFunc(unused, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	for i, info := range unused {
 		if i >= maxUnused || time.Since(info.ModTime()).Abs() > unusedFor {
-			_ = os.RemoveAll(filepath.Join(s.Dir, info.Name())) // the next call tries again
+			_ = safefs.RemoveAll(filepath.Join(s.Dir, info.Name())) // the next call tries again
 		}
 	}
 }
@@ -192,10 +193,10 @@ type part struct {
 
 // receive copies r into a part. The result is open for reading only, because Linux does not run a file that is open for writing.
 func (s Store) receive(r io.Reader) (_ *part, err error) {
-	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+	if err := safefs.MkdirAll(s.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	f, err := os.CreateTemp(s.Dir, partPrefix)
+	f, err := safefs.CreateTemp(s.Dir, partPrefix)
 	if err != nil {
 		return nil, err
 	}
@@ -204,10 +205,10 @@ func (s Store) receive(r io.Reader) (_ *part, err error) {
 		err = errTooLarge
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		p.File, err = os.Open(f.Name())
+		p.File, err = safefs.Open(f.Name())
 	}
 	if err != nil {
-		_ = os.Remove(f.Name())
+		_ = safefs.Remove(f.Name())
 		return nil, fmt.Errorf("store the file: %w", err)
 	}
 	p.digest = hex.EncodeToString(sum.Sum(nil))
@@ -218,7 +219,7 @@ func (p *part) keepAs(path string, mode os.FileMode) error {
 	if err := errors.Join(p.Chmod(mode), p.Sync()); err != nil {
 		return err
 	}
-	if err := os.Rename(p.Name(), path); err != nil {
+	if err := safefs.Rename(p.Name(), path); err != nil {
 		return err
 	}
 	return datadir.SyncDir(filepath.Dir(path))
@@ -227,5 +228,5 @@ func (p *part) keepAs(path string, mode os.FileMode) error {
 // discard closes the part, and removes it unless it was kept.
 func (p *part) discard() {
 	_ = p.Close()
-	_ = os.Remove(p.Name())
+	_ = safefs.Remove(p.Name())
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -59,7 +59,7 @@ var ErrFleet = errors.New("fleet file")
 
 // Read reads a fleet file.
 func Read(path string) (*Fleet, error) {
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrFleet, err)
 	}
