@@ -5,12 +5,13 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/devicetable"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -186,22 +187,19 @@ func (e *env) namesOf(ctx context.Context, devices []vl1.Address) map[vl1.Addres
 func (o *ruleOptions) rules(e *env, verdict string, args []string) ([]admin.AccessRule, error) {
 	var rules []admin.AccessRule
 	named := map[vl1.Address]bool{}
-	add := func(text, note string) error {
-		a, err := vl1.ParseAddress(text)
-		if err != nil {
-			return err
-		}
+	add := func(a vl1.Address, note string) {
 		if !named[a] {
 			named[a] = true
 			rules = append(rules, admin.AccessRule{Address: a, Verdict: verdict, Note: note})
 		}
-		return nil
 	}
 	for _, arg := range args {
 		for _, text := range strings.FieldsFunc(arg, func(r rune) bool { return r == ',' || r == ' ' }) {
-			if err := add(text, o.note); err != nil {
+			a, err := vl1.ParseAddress(text)
+			if err != nil {
 				return nil, &userError{err: err, usage: true, hint: "zerotier-cli info shows the address of a device: ten hexadecimal digits"}
 			}
+			add(a, o.note)
 		}
 	}
 	if o.file != "" {
@@ -209,20 +207,12 @@ func (o *ruleOptions) rules(e *env, verdict string, args []string) ([]admin.Acce
 		if err != nil {
 			return nil, err
 		}
-		n := 0
-		for line := range strings.Lines(text) {
-			n++
-			const blanks = " \t\n,;\"" // also the separators and quotes of CSV
-			line, comment, _ := strings.Cut(line, "#")
-			line = strings.Trim(line, blanks)
-			if line == "" {
-				continue
-			}
-			end := strings.IndexAny(line+" ", blanks)
-			note := cmp.Or(strings.Trim(line[end:], blanks), strings.Trim(comment, blanks), o.note)
-			if err := add(line[:end], note); err != nil {
-				return nil, &userError{what: fmt.Sprintf("%s, line %d", o.file, n), err: err, hint: "nothing was changed; write one address per line"}
-			}
+		listed, err := devicetable.ReadList(text, verdict == "allow")
+		if err != nil {
+			return nil, &userError{what: o.file, err: err, hint: "nothing was changed; write one address per line"}
+		}
+		for _, device := range listed {
+			add(device.Address, cmp.Or(device.Note, o.note))
 		}
 	}
 	if len(rules) == 0 {
@@ -235,7 +225,7 @@ func (o *ruleOptions) rules(e *env, verdict string, args []string) ([]admin.Acce
 func (e *env) readText(file string) (string, error) {
 	r := e.stdin
 	if file != "-" {
-		f, err := os.Open(file)
+		f, err := safefs.Open(file)
 		if err != nil {
 			return "", err
 		}

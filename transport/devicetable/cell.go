@@ -130,10 +130,28 @@ var (
 // waiting is the word for a device that was neither authorized nor shut out.
 const waiting = "waiting"
 
+// accessWords are what other controllers, and people, write in the column "authorized".
+var accessWords = map[string]Choice{
+	"authorized": Yes, "authorised": Yes, "approved": Yes, "allowed": Yes, "allow": Yes, "enabled": Yes, "granted": Yes,
+	"notauthorized": No, "notauthorised": No, "unauthorized": No, "unauthorised": No, "deauthorized": No, "deauthorised": No,
+	"denied": No, "deny": No, "rejected": No, "refused": No, "revoked": No, "blocked": No, "disabled": No, "shutout": No,
+	waiting: Empty, "pending": Empty,
+}
+
+var withoutGaps = strings.NewReplacer(" ", "", "_", "", "-", "")
+
+// parseAccess reads a cell of the column "authorized".
+func parseAccess(cell string) (Choice, error) {
+	if choice, ok := accessWords[withoutGaps.Replace(strings.ToLower(cell))]; ok {
+		return choice, nil
+	}
+	return parseChoice(columnAuthorized, cell)
+}
+
 func parseChoice(c column, cell string) (Choice, error) {
 	word := strings.ToLower(cell)
 	switch {
-	case word == "", c == columnAuthorized && word == waiting:
+	case word == "":
 		return Empty, nil
 	case slices.Contains(yesWords, word):
 		return Yes, nil

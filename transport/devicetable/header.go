@@ -39,9 +39,12 @@ var titles = [columnKinds][]string{
 		"managedips", "managedip", "zerotierip", "ztip", "ipassignments", "assignedips", "assignedip", "staticip",
 		"ip", "ips", "ipaddress", "ipaddresses", "ipaddr",
 	},
-	columnIPv4:         {"ipv4", "ipv4address", "ip4"},
-	columnIPv6:         {"ipv6", "ipv6address", "ip6"},
-	columnAuthorized:   {"authorized", "authorised", "authorize", "authorise", "isauthorized", "auth", "approved", "allowed", "enabled"},
+	columnIPv4: {"ipv4", "ipv4address", "ip4"},
+	columnIPv6: {"ipv6", "ipv6address", "ip6"},
+	columnAuthorized: {
+		"authorized", "authorised", "authorize", "authorise", "isauthorized", "configauthorized", "authorization", "authorisation",
+		"auth", "approved", "allowed", "enabled",
+	},
 	columnTags:         {"tags", "tag"},
 	columnCapabilities: {"capabilities", "capability", "caps"},
 	columnBridge:       {"bridge", "activebridge"},
@@ -67,6 +70,7 @@ type header struct {
 	index     [columnKinds]int // in cells; -1: the table lacks the column
 	known     int              // number of columns that are imported
 	ignored   []string         // the others, quoted
+	skipped   []skipped        // the same, and those without a title
 	// aboveDevice is true if the next row has a device. It tells the header from a line such as "Device,router" above it.
 	aboveDevice bool
 }
@@ -157,18 +161,23 @@ func newHeader(rec record, separator rune) *header {
 func (h *header) check() error {
 	const mostIgnored = 30
 	for i, cell := range h.cells {
-		if slices.Contains(h.index[:], i) || trim(cell) == "" {
+		if slices.Contains(h.index[:], i) {
 			continue
 		}
 		key, title := titleKey(cell), input.Clip(trim(cell))
+		if title == "" {
+			h.skipped = append(h.skipped, skipped{index: i, title: fmt.Sprint(i + 1)})
+			continue
+		}
+		h.skipped = append(h.skipped, skipped{index: i, title: fmt.Sprintf("%q", title), meaning: meaningOf(key)})
 		for _, used := range h.index {
 			if used >= 0 && titleKey(h.cells[used]) == key {
 				return fmt.Errorf("row %d: columns %d and %d are both called %q: rename or remove one", h.row, used+1, i+1, title)
 			}
 		}
 		if !h.has(columnAuthorized) && likeAuthorized(key) {
-			return fmt.Errorf("row %d: the column %q is not known, and without it every device would be authorized: "+
-				"call it \"authorized\", or remove it", h.row, title)
+			return fmt.Errorf("row %d: the column %q is not known, and without it every device would be authorized: %s",
+				h.row, title, renameHint)
 		}
 		if len(h.ignored) < mostIgnored {
 			h.ignored = append(h.ignored, fmt.Sprintf("%q", title))

@@ -3,6 +3,8 @@
 //	read.go     splits a file into rows
 //	header.go   finds the separator, the header and the columns
 //	cell.go     reads one cell
+//	refusal.go  finds a refusal in what is not imported
+//	list.go     reads a list of devices without a header
 //	write.go    writes a table that imports again
 //	mistake.go  lists the bad rows
 //
@@ -11,6 +13,7 @@ package devicetable
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -81,6 +84,11 @@ func Read(file []byte) (*Table, error) {
 	}
 	if r.count == 0 {
 		return nil, fmt.Errorf("the table has no devices below its header in row %d", h.row)
+	}
+	for i := range h.skipped {
+		if err := h.skipped[i].checkFlag(); err != nil && !t.HasAuthorized {
+			return nil, fmt.Errorf("row %d: %w", h.row, err)
+		}
 	}
 	if len(h.ignored) > 0 {
 		t.Warnings = append(t.Warnings, "columns that are not imported: "+strings.Join(h.ignored, ", "))
@@ -181,6 +189,8 @@ type reader struct {
 	lossy   bool
 	indexOf map[vl1.Address]int // in Rows
 	count   int                 // of good and bad rows
+
+	refusing error // for the next device: see noteHeading
 }
 
 func (r *reader) add(rec record) {
@@ -189,6 +199,7 @@ func (r *reader) add(rec record) {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("row %d is not imported, because it is above the header in row %d", rec.row, h.row))
 	}
 	if rec.row <= h.row || rec.err == nil && r.skips(rec.cells) {
+		r.noteHeading(rec)
 		return
 	}
 	r.count++
@@ -206,6 +217,36 @@ func (r *reader) add(rec record) {
 	} else if !r.Rows[i].same(&row) {
 		r.Mistakes.Add(rec.row, fmt.Errorf("device %s is in row %d too, with other values", row.Address, r.Rows[i].Number))
 	}
+}
+
+// noteHeading remembers a title or a comment such as "revoked devices". A device that is a comment, too, ends its effect.
+func (r *reader) noteHeading(rec record) {
+	if r.HasAuthorized || rec.err != nil || slices.Equal(rec.cells, r.header.cells) {
+		return
+	}
+	text := strings.Join(rec.cells, " ")
+	if addressInText.MatchString(text) {
+		r.refusing = nil
+	} else if word := refusalIn(text); word != "" {
+		r.refusing = fmt.Errorf("%q in row %d may say that the devices below are refused: add a column \"authorized\" with yes and no, "+
+			"or remove that row", word, rec.row)
+	}
+}
+
+// checkSkipped refuses a row that authorizes its device, while a column that is not imported may say the opposite.
+func (r *reader) checkSkipped(row *Row, cells []string) (err error) {
+	if r.HasAuthorized && row.Authorized != Yes {
+		return nil
+	}
+	err, r.refusing = r.refusing, nil
+	for i := range r.header.skipped {
+		column, cell := &r.header.skipped[i], ""
+		if column.index < len(cells) {
+			cell = trim(cells[column.index])
+		}
+		err = cmp.Or(err, column.check(cell, r.HasAuthorized))
+	}
+	return err
 }
 
 func (r *Row) same(o *Row) bool {
@@ -260,7 +301,10 @@ func (r *reader) row(rec record) (row Row, err error) {
 		note(wrong)
 	}
 	row.Tags, row.Capabilities = unprotect(h.cell(rec.cells, columnTags)), unprotect(h.cell(rec.cells, columnCapabilities))
-	row.Authorized, row.Bridge, row.NoAutoAssign = choice(columnAuthorized), choice(columnBridge), choice(columnNoAutoAssign)
+	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
+	note(wrong)
+	row.Authorized, row.Bridge, row.NoAutoAssign = access, choice(columnBridge), choice(columnNoAutoAssign)
+	note(r.checkSkipped(&row, rec.cells))
 	return row, err
 }
 
