@@ -100,6 +100,12 @@ func newBackupSet(e *env) *cobra.Command {
 				return err
 			}
 			s, err := e.rootd().ChangeBackups(cmd.Context(), change)
+			if err == nil && o.newKey != "" {
+				e.sealForNewKey(o.newKey)
+			}
+			if err == nil && strings.HasPrefix(o.store, "s3://") {
+				e.note("note: keep the address, the endpoint and the credentials of this bucket beside recovery.key: a restore from it needs them")
+			}
 			return e.print(s, err, func() {
 				if e.printSchedule(s); o.newKey != "" {
 					e.printf("\nKeep a copy of %s away from the members: nothing else opens the backups.\n", o.newKey)

@@ -163,6 +163,9 @@ func initialize(ctx context.Context, e *env, o *initOptions) error {
 		if recoveryKey, err = backup.TurnOn(d); err != nil {
 			return err
 		}
+		if err := e.sealFor(recoveryKey, d); err != nil {
+			return err
+		}
 	}
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)

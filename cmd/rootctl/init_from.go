@@ -50,6 +50,7 @@ func (o *initFrom) given() bool {
 // restored is the plan or the result of init --from.
 type restored struct {
 	*restore.Founding
+	beyondState
 	Source  *sourced `json:"source,omitempty"` // nil: an archive
 	Backups string   `json:"backups"`          // where they go from now on; "": they are off
 	Running bool     `json:"running"`
@@ -96,7 +97,7 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if err := d.RecordEndpoints(d.Meta.Endpoints, len(o.endpoints) == 0); err != nil {
 		return err
 	}
-	upgrades, err := e.trustAtInit(&o.upgradeKey)
+	upgrades, err := e.trustAfterRestore(&out.beyondState, &o.upgradeKey, d)
 	if err != nil {
 		return err
 	}
@@ -119,6 +120,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 		Path: source.File, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now, Secrets: given,
 		Key: func(m *snapshot.Meta) (snapshot.Key, error) { line.done(); return e.unseal(m, &o.from.unseal) },
 		Adjust: func(s *fsm.State) []fsm.Command {
+			out.beyondState = planBeyondState(s, o)
 			policy, commands := backup.Restored(s, o.noBackups)
 			if policy.On {
 				out.Backups = "the disks of the members"
@@ -238,5 +240,6 @@ func (e *env) printFounding(f *restored) {
 	if f.Source != nil {
 		e.printRecordsDiff(f.Source.Records, listedRecords, "-o json lists up to 1,000")
 	}
+	e.printNotRestored(&f.beyondState)
 	e.printOthers(f.Others)
 }

@@ -251,8 +251,8 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, 
 	if err != nil {
 		return nil, err
 	}
-	if keys := o.upgradeKey.or(res.Offer.UpgradeKeys); len(keys) > 0 {
-		err = keys.Save(d.Path)
+	if trust := o.upgradeKey.or(res.Offer.UpgradeKeys); len(trust.Keys) > 0 {
+		err = trust.Save(d.Path)
 	}
 	return d, errors.Join(err, d.Close()) // rootd needs the lock
 }
@@ -413,7 +413,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 		"address", r.Address,
 		"endpoints", joinAddrs(r.Endpoints),
 		"directory", e.dataDir,
-		"upgrades", describeTrust(o.upgradeKey.or(p.UpgradeKeys)),
+		"upgrades", describeTrust(o.upgradeKey.or(p.UpgradeKeys).Keys),
 	)
 	e.printf("\nMembers:\n")
 	for m, row := range rows(e, p.Members, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS") {

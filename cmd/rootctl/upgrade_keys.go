@@ -18,17 +18,13 @@ import (
 	"github.com/rootd/rootd/transport/input"
 )
 
-const (
-	noUpgradeKey = "none"
-	// Below serviceDirectory, rootd runs as a user of its own, which cannot read serviceSecretKey.
-	serviceDirectory = "/var/lib/rootd"
-	serviceSecretKey = "/etc/rootd/upgrade.key"
-)
+const noUpgradeKey = "none"
 
 // secretKeyPath returns where this machine keeps the key that signs programs.
 func (e *env) secretKeyPath() string {
-	if dir := filepath.Clean(e.dataDir); os.Geteuid() == 0 && (e.isServiceDir() || strings.HasPrefix(dir+"/", serviceDirectory+"/")) {
-		return serviceSecretKey
+	isService := e.isServiceDir() || strings.HasPrefix(filepath.Clean(e.dataDir)+"/", program.ServiceDirectory+"/")
+	if os.Geteuid() == 0 && isService {
+		return program.ServiceSecretKey
 	}
 	return filepath.Join(e.dataDir, datadir.FileUpgradeSecret)
 }
@@ -93,12 +89,12 @@ func (f *upgradeKeyFlag) parse() (err error) {
 }
 
 // or returns the keys of the flag, or without it those that a member has offered.
-func (f *upgradeKeyFlag) or(offered string) program.Keys {
+func (f *upgradeKeyFlag) or(offered string) program.Trust {
 	if f.text != "" {
-		return f.keys
+		return program.Trust{Keys: f.keys}
 	}
-	keys, _ := program.ParseKeys([]byte(offered)) // none, if that member's file is damaged
-	return keys
+	trust, _ := program.ParseTrust([]byte(offered)) // none, if that member's file is damaged
+	return trust
 }
 
 // trustAtInit gives a new root its keys, and returns a sentence about them.
@@ -126,37 +122,53 @@ func describeTrust(keys program.Keys) string {
 
 func newUpgradeTrust(e *env) *cobra.Command {
 	var create, remove bool
+	var recoveryKey string
 	c := &cobra.Command{
 		Use:   "trust [KEY]",
 		Short: "Show or change the keys whose programs this member runs",
 		Long: "A member runs a program from rootctl upgrade only if one of its keys has signed it. trust adds a public key of minisign, given as text " +
 			"or as a file. Whoever has the secret of that key can run any code as rootd on this machine.\n\n" +
 			"trust changes the file upgrade.pub in the data directory, so run it on each member. It takes effect at once. " +
-			"rootctl init and rootctl join set the first key. The setting upgrade.accept turns all keys off.",
+			"rootctl init and rootctl join set the first key. The setting upgrade.accept turns all keys off.\n\n" +
+			"--recovery-key gives this machine the secret key after the one that had it is lost. With any change, it also lets a restore " +
+			"with that recovery key give the change back.",
 		Example: "  rootctl upgrade trust\n  rootctl upgrade trust --new\n  rootctl upgrade trust minisign.pub\n" +
-			"  rootctl upgrade trust --remove 5D3A1C0E9B7F2468",
+			"  rootctl upgrade trust --remove 5D3A1C0E9B7F2468\n  rootctl upgrade trust --recovery-key recovery.key",
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case e.address != "":
 				return &userError{what: "keys cannot be changed or read from another machine", hint: "run this on the member", usage: true}
 			case create && len(args) > 0, remove && len(args) == 0:
 				return usageError("--remove needs a KEY, and --new takes none")
 			}
-			if _, err := datadir.Read(e.dataDir); err != nil {
+			d, err := datadir.Read(e.dataDir)
+			if err != nil {
 				return err
 			}
+			changes := create || len(args) > 0
+			if own := filepath.Join(e.dataDir, datadir.FileRecoveryKey); changes && recoveryKey == "" && fileSize(own) > 0 {
+				recoveryKey = own
+			}
 			keys, err := program.ReadKeys(e.dataDir)
-			if err == nil && (create || len(args) > 0) {
+			if err == nil && changes {
 				if keys, err = e.changeKeys(keys, args, remove); err == nil {
 					err = keys.Save(e.dataDir)
 				}
+			}
+			switch {
+			case err != nil:
+			case recoveryKey != "":
+				err = e.syncWithRecoveryKey(cmd.Context(), recoveryKey, d, !changes)
+			case changes && !remove:
+				e.note("note: a restore gives this key back only if you add --recovery-key recovery.key on one member")
 			}
 			return e.printKeys(keys, err)
 		},
 	}
 	c.Flags().BoolVar(&create, "new", false, "trust the key of this machine, and make it if there is none")
 	c.Flags().BoolVar(&remove, "remove", false, "stop trusting a key, given as text, as a file or by its ID")
+	c.Flags().StringVar(&recoveryKey, "recovery-key", "", "the cluster's recovery.key `FILE`: get the secret key back, or seal a change for a restore")
 	c.MarkFlagsMutuallyExclusive("new", "remove")
 	return c
 }
@@ -233,7 +245,8 @@ func (s *fileSigner) sign(path string) (string, error) {
 		if errors.Is(err, fs.ErrNotExist) && s.path == "" {
 			return "", &userError{
 				what: fmt.Sprintf("%s is not signed: there is no %s, and no key in %s", path, path+program.SignatureSuffix, keyPath),
-				hint: "run this where rootctl init made the key, or name a key with --key, or sign the file there: rootctl upgrade sign FILE",
+				hint: "run this where rootctl init made the key, or name a key with --key, or sign the file there: rootctl upgrade sign FILE. " +
+					"If that machine is lost: rootctl upgrade trust --recovery-key recovery.key",
 			}
 		} else if err != nil {
 			return "", err

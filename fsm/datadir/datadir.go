@@ -11,7 +11,7 @@
 //	node.pem          0644  the certificate of this member and of the authority that signed it
 //	node.key          0600  the private key of this member; it never leaves this directory
 //	authtoken.secret  0600  the token of the HTTP API for front ends
-//	upgrade.pub       0644  the keys whose programs this member runs; optional
+//	upgrade.pub       0644  the keys whose programs this member runs, and spares of them for the recovery key; optional
 //	upgrade.key       0600  the secret of such a key, if rootctl init had no safer place for it
 //	recovery.key      0600  opens the backups; rootd does not read it, and the operator keeps a copy elsewhere
 //	documents.json    0600  what the log of a new cluster begins with: the schedule of backups, the other cluster

@@ -68,6 +68,8 @@ type UpgradeTurn struct {
 type UpgradeStatus struct {
 	Members []MemberProgram `json:"members"`
 	Roots   []string        `json:"roots"` // one sentence for each other root
+	// Sealed are the spares of the keys for upgrades. Only a recovery key opens them.
+	Sealed []string `json:"sealed,omitempty"`
 }
 
 // MemberProgram is what a member reports about its program.

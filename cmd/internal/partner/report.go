@@ -9,10 +9,12 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
@@ -31,6 +33,8 @@ type report struct {
 	Rules      string              `json:"rules"`  // hash of the access rules, without dates and notes
 	Recipients []string            `json:"recipients"`
 	Voucher    []byte              `json:"voucher"` // for the receiver
+	// UpgradeKeys are the IDs of the keys whose programs its members run. Earlier versions send none.
+	UpgradeKeys []string `json:"upgrade_keys,omitempty"`
 }
 
 const (
@@ -44,11 +48,16 @@ func (f *Fleet) report(ctx context.Context, to vl1.Identity) *report {
 	r := &report{
 		Health: f.health(ctx, s), Epoch: s.Cluster.Epoch.String(), Addresses: addressesOf(s), Access: s.Access.Mode.String(),
 		Rules: rulesHash(&s.Access), Recipients: backup.PolicyOf(s).Recipients, Voucher: f.voucherFor(to), Others: otherAddressesOf(s),
+		UpgradeKeys: upgradeKeysOf(s),
 	}
 	if s.Planet != nil {
 		r.Planet = s.Planet.Raw
 	}
 	return r
+}
+
+func upgradeKeysOf(s *fsm.State) []string {
+	return slices.Sorted(slices.Values(program.LoggedTrust(s).Keys.IDs()))
 }
 
 func rulesHash(a *fsm.Access) string {
@@ -101,6 +110,9 @@ func (r *report) clean() {
 	texts := []*string{&h.Name, &h.Leader, &h.Planet, &r.Access}
 	for i := range h.Wrong {
 		texts = append(texts, &h.Wrong[i])
+	}
+	for i := range r.UpgradeKeys {
+		texts = append(texts, &r.UpgradeKeys[i])
 	}
 	for i := range h.Members {
 		m := &h.Members[i]

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -55,6 +57,10 @@ func differences(s *fsm.State, theirs *report) (all []string) {
 		all = append(all, fmt.Sprintf("access to the root is %q here, and %q in cluster %s: compare rootctl access", mode, theirs.Access, name))
 	case rulesHash(&s.Access) != theirs.Rules:
 		all = append(all, fmt.Sprintf("cluster %s has other access rules: compare rootctl access", name))
+	}
+	if ours := upgradeKeysOf(s); len(ours) > 0 && len(theirs.UpgradeKeys) > 0 && !slices.Equal(ours, theirs.UpgradeKeys) {
+		all = append(all, fmt.Sprintf("this cluster trusts the upgrade keys %s, and cluster %s trusts %s, so one may not follow the other: "+
+			"compare rootctl upgrade trust", strings.Join(ours, ", "), name, input.Clip(strings.Join(theirs.UpgradeKeys, ", "))))
 	}
 	if w, _, err := vl1.DecodeWorld(theirs.Planet); err == nil && s.Planet != nil && datadir.Fingerprint(s.Planet.Raw) != theirs.Health.Planet {
 		if newest := time.UnixMilli(int64(max(w.Timestamp, s.Planet.World.Timestamp))); time.Since(newest).Abs() > planetTravels {

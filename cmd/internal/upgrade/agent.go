@@ -7,6 +7,8 @@
 //	trial.go      the new process checks itself; network.go is the virtual network for that
 //	state.go      which program runs, on the disk; launch.go starts it, and goes back after a crash
 //	reload.go     the turn that a member asks for
+//	catch_up.go   the leader upgrades a member that has joined with an older program
+//	keys.go       members report their keys, for backups and to notice a lost secret
 //	follow.go     this cluster follows another root; roots.go is how roots talk
 //
 // The log has the plan and the progress, so any leader can go on. The disk of a member has all that it needs to go back, so that works
@@ -21,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/cmd/internal/upgrade/selfcheck"
@@ -82,11 +85,12 @@ type Options struct {
 // Agent is a member's part in upgrades. Any goroutine may call its methods.
 type Agent struct {
 	Options
-	store  program.Store
-	hellos rollout.Prober // to the members
-	asRoot *probe.Prober  // to other roots
-	orders chan order     // holds one
-	busy   chan struct{}  // a lock, held while a program is prepared
+	store   program.Store
+	records *records.Editor
+	hellos  rollout.Prober // to the members
+	asRoot  *probe.Prober  // to other roots
+	orders  chan order     // holds one
+	busy    chan struct{}  // a lock, held while a program is prepared
 
 	mu      sync.Mutex // guards the following. Only the goroutine of tend changes state.
 	state   state
@@ -95,6 +99,7 @@ type Agent struct {
 	began   time.Time        // when this process took over
 	passes  bool             // see [admin.MemberTurn]
 	follows string           // see [admin.MemberProgram]
+	lagging string           // why a member cannot take the program of the cluster; "": none has to
 }
 
 // plan is the plan of an operation in the log.
@@ -108,9 +113,21 @@ type plan struct {
 	Offered bool                `json:"offered,omitempty"` // other roots may follow
 	Follows vl1.Address         `json:"follows,omitzero"`  // the root that must stay well
 
+	CatchesUp bool     `json:"catches_up,omitempty"` // it is for members that lag behind
+	OfferOf   string   `json:"offer_of,omitempty"`   // then: ID of the upgrade before it, which other roots may still follow
+	only      []string // then: those members
+
 	Watch  time.Duration `json:"watch_ns"`
 	Settle time.Duration `json:"settle_ns"`
 	Bake   time.Duration `json:"bake_ns"`
+}
+
+// offer returns the ID under which other roots may follow the operation with this plan and ID, or "".
+func (p *plan) offer(id string) string {
+	if p.Offered {
+		return id
+	}
+	return p.OfferOf
 }
 
 // latest returns the latest operation of a state, and its plan. That is nil for an operation of a tool.
@@ -134,7 +151,7 @@ const (
 func New(o Options) *Agent {
 	a := &Agent{
 		Options: o, store: program.StoreOf(o.Cluster.DataDir()), hellos: rollout.Prober{Client: o.Prober}, asRoot: probe.New(nil),
-		orders: make(chan order, 1), busy: make(chan struct{}, 1), turning: true,
+		orders: make(chan order, 1), busy: make(chan struct{}, 1), turning: true, records: records.NewEditor(o.Cluster),
 	}
 	a.asRoot.UseIdentity(o.Identity)
 	var err error
@@ -159,6 +176,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	wg.Go(func() { a.tend(ctx) })
 	wg.Go(func() { a.lead(ctx) })
 	wg.Go(func() { a.follow(ctx) })
+	wg.Go(func() { a.catchUp(ctx) })
+	wg.Go(func() { a.noteKeys(ctx) })
 	wg.Wait()
 	return nil
 }
@@ -222,14 +241,17 @@ func (a *Agent) reports(ctx context.Context) []admin.MemberProgram {
 // Notices returns what the status of this member should say about upgrades.
 func (a *Agent) Notices() (all []string) {
 	operation, _ := latest(a.Cluster.View().State())
+	secret := program.SecretNotice(program.Reports(a.Cluster.View().State()))
 	inHistory := rollout.Failure(operation, operation.ID) != ""
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if t := a.state.Turn; t != nil && t.failed() && (t.Operation == operation.ID && !inHistory || t.Local) {
 		all = append(all, describeFailure(a.Cluster.Name(), &t.MemberTurn))
 	}
-	if a.follows != "" {
-		all = append(all, a.follows)
+	for _, notice := range []string{a.follows, a.lagging, secret} {
+		if notice != "" {
+			all = append(all, notice)
+		}
 	}
 	return all
 }

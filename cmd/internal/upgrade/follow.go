@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -122,7 +123,22 @@ func (a *Agent) wants(r *otherRoot) bool {
 	}
 	operation, _ := latest(a.Cluster.View().State())
 	own := program.Program{Version: build.Current().Version}
-	return len(rollout.Lines(operation, r.Offer)) == 0 && r.Version != own.Version && (program.Program{Version: r.Version}).Compare(own) >= 0
+	isNewer := r.Version != own.Version && (program.Program{Version: r.Version}).Compare(own) >= 0
+	return len(rollout.Lines(operation, a.followID(r))) == 0 && isNewer
+}
+
+// followID returns the ID of the operation that follows an offer. A restored cluster has completed it, but runs the program of its new
+// machine. It follows once more.
+func (a *Agent) followID(r *otherRoot) string {
+	state, own := a.Cluster.View().State(), a.current()
+	operation, p := latest(state)
+	p = completed(operation, p)
+	isNewMachine := own.Current == nil && own.Former == nil && own.Turn == nil
+	anyRunsIt := slices.ContainsFunc(state.Members, func(m fsm.Member) bool { return m.Version == r.Version })
+	if p != nil && p.Version == r.Version && isNewMachine && !anyRunsIt {
+		return derivedID(r.Offer, state.Cluster.Epoch.String())
+	}
+	return r.Offer
 }
 
 // followNow fetches the files for the platforms of this cluster, and begins the upgrade.
@@ -150,7 +166,7 @@ func (a *Agent) followNow(ctx context.Context, r *otherRoot) error {
 	if len(p.Files) == 0 {
 		return fmt.Errorf("it has no file for %s", program.Platform)
 	}
-	q := &admin.UpgradeRequest{ID: r.Offer, Kind: rollout.Upgrade, By: "root " + r.Identity.Address.String(), Files: p.Files}
+	q := &admin.UpgradeRequest{ID: a.followID(r), Kind: rollout.Upgrade, By: "root " + r.Identity.Address.String(), Files: p.Files}
 	if why := checkRequest(q, p); why != "" {
 		return errors.New(why)
 	}

@@ -23,6 +23,7 @@ const (
 // lead drives the running operation whenever this member leads, until ctx ends.
 func (a *Agent) lead(ctx context.Context) {
 	var tidied fsm.Operation // the last one after which no network was left
+	var noted fsm.Operation  // the last one whose program is in the log
 	var examined string      // the last versions for which no late failure had to be taken back
 	for wait.For(ctx, leadEvery) {
 		state := a.Cluster.View().State()
@@ -31,6 +32,9 @@ func (a *Agent) lead(ctx context.Context) {
 		}
 		if mixed := mixedVersions(state); mixed != examined && (mixed == "" || a.takeBackLateFailure(ctx, state)) {
 			examined = mixed
+		}
+		if state.Operation != noted && a.noteProgram(ctx) {
+			noted = state.Operation
 		}
 		if state.Operation == tidied {
 			continue
@@ -61,8 +65,9 @@ func mixedVersions(s *fsm.State) (text string) {
 // takeBackLateFailure begins a rollback if a member has failed its trial in the last moment of an upgrade, when the driver no longer looked.
 // It returns false if it must be called again.
 func (a *Agent) takeBackLateFailure(ctx context.Context, state *fsm.State) (done bool) {
-	operation, _ := latest(state)
-	if operation.Kind != rollout.Upgrade || rollout.RollsBack(operation) {
+	operation, p := latest(state)
+	catchesUp := p != nil && p.CatchesUp // the other members have run the program for a while
+	if operation.Kind != rollout.Upgrade || rollout.RollsBack(operation) || catchesUp {
 		return true
 	}
 	reports := a.reports(ctx)

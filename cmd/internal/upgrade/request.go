@@ -48,7 +48,7 @@ func (a *Agent) AddProgram(_ context.Context, file io.Reader, signature string) 
 
 // UpgradeStatus implements [admin.Upgrades].
 func (a *Agent) UpgradeStatus(ctx context.Context) (*admin.UpgradeStatus, error) {
-	s := &admin.UpgradeStatus{Members: a.reports(ctx), Roots: []string{}}
+	s := &admin.UpgradeStatus{Members: a.reports(ctx), Roots: []string{}, Sealed: program.LoggedTrust(a.Cluster.View().State()).Sealed}
 	for _, r := range a.otherRoots(ctx) {
 		s.Roots = append(s.Roots, r.String())
 	}
@@ -224,7 +224,7 @@ func (a *Agent) prepareAll(ctx context.Context, p *plan) map[string]prepared {
 	var mu sync.Mutex // guards versions
 	var wg sync.WaitGroup
 	for _, m := range a.Cluster.View().State().Members {
-		if m.Status != fsm.StatusUp {
+		if m.Status != fsm.StatusUp || p.CatchesUp && !slices.Contains(p.only, m.Name) {
 			continue
 		}
 		wg.Go(func() {

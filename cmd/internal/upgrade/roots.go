@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
-	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
@@ -51,10 +50,8 @@ func (a *Agent) standing() standing {
 	if s.Busy {
 		s.Trouble = fmt.Sprintf("%s by %s is under way", operation.Kind, operation.By)
 	}
-	if lines := rollout.Lines(operation, operation.ID); p != nil && p.Offered && len(lines) > 0 {
-		if lines[len(lines)-1].Text == rollout.Upgrade+rollout.LineComplete {
-			s.Offer, s.Plan = operation.ID, &plan{Version: p.Version, Files: p.Files, Watch: p.Watch, Settle: p.Settle, Bake: p.Bake}
-		}
+	if p = completed(operation, p); p != nil && p.offer(operation.ID) != "" {
+		s.Offer, s.Plan = p.offer(operation.ID), &plan{Version: p.Version, Files: p.Files, Watch: p.Watch, Settle: p.Settle, Bake: p.Bake}
 	}
 	return s
 }

@@ -203,7 +203,7 @@ func (a *Agent) dropUnusableFormer() {
 	}
 }
 
-// prune keeps the present program, the former one, and the files of the last plan, which another root may still fetch.
+// prune keeps the present program and the former one, and the files that another root or a new member may still fetch.
 func (a *Agent) prune() {
 	s := a.current()
 	var keep []string
@@ -213,6 +213,11 @@ func (a *Agent) prune() {
 		}
 	}
 	if _, p := latest(a.Cluster.View().State()); p != nil {
+		for _, f := range p.Files {
+			keep = append(keep, f.Digest)
+		}
+	}
+	if p := clusterProgram(a.Cluster.View().State()); p != nil {
 		for _, f := range p.Files {
 			keep = append(keep, f.Digest)
 		}

@@ -11,15 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"aead.dev/minisign"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -53,33 +50,21 @@ func ParseKeys(file []byte) (Keys, error) {
 
 // ReadKeys returns the keys of the member with a data directory. Without the file there are none.
 func ReadKeys(dataDir string) (Keys, error) {
-	path := filepath.Join(dataDir, datadir.FileUpgradeKeys)
-	file, err := safefs.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, datadir.Explain(path, err)
-	}
-	keys, err := ParseKeys(file)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return keys, nil
+	t, err := ReadTrust(dataDir)
+	return t.Keys, err
 }
 
-// Save replaces the keys of the member with a data directory.
+// Save replaces the keys of the member with a data directory. Its spares stay.
 func (k Keys) Save(dataDir string) error {
-	var text strings.Builder
-	for _, key := range k {
-		fmt.Fprintf(&text, "%s minisign public key %s\n%s\n", commentPrefix, KeyID(key.ID()), key)
-	}
-	return datadir.WriteFile(filepath.Join(dataDir, datadir.FileUpgradeKeys), []byte(text.String()), 0o644)
+	t, _ := ReadTrust(dataDir) // a damaged file is replaced
+	t.Keys = k
+	return t.Save(dataDir)
 }
 
 // With returns the keys with some more. It skips those that are there.
 func (k Keys) With(more ...minisign.PublicKey) Keys {
 	for _, key := range more {
-		if !slices.ContainsFunc(k, func(have minisign.PublicKey) bool { return have.Equal(key) }) {
+		if !k.Has(key) {
 			k = append(slices.Clip(k), key)
 		}
 	}
@@ -192,15 +177,20 @@ func ReadSecretKey(path string, passphrase func() (string, error)) (key minisign
 	return key, nil
 }
 
-// CreateSecretKey makes a key without a passphrase, in a file that only its owner can read. It never replaces a file.
+// CreateSecretKey makes a key, and writes it with [WriteSecretKey].
 func CreateSecretKey(path string) (minisign.PrivateKey, error) {
 	_, key, err := minisign.GenerateKey(rand.Reader)
 	if err != nil {
 		return key, err
 	}
+	return key, WriteSecretKey(path, key)
+}
+
+// WriteSecretKey writes a key without a passphrase, to a file that only its owner can read. It never replaces a file.
+func WriteSecretKey(path string, key minisign.PrivateKey) error {
 	text, err := key.MarshalText()
 	if err != nil {
-		return key, err
+		return err
 	}
-	return key, datadir.CreateFile(path, append(text, '\n'), 0o600)
+	return datadir.CreateFile(path, append(text, '\n'), 0o600)
 }

@@ -1,0 +1,42 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// noteKeysEvery is short, so that a backup has a change of the keys about as soon as any other change.
+const noteKeysEvery = 500 * time.Millisecond
+
+// noteKeys keeps this member's record of its keys current, until ctx ends. The records show where the secret key is, and go into backups.
+func (a *Agent) noteKeys(ctx context.Context) {
+	for ok := true; ok; ok = wait.For(ctx, noteKeysEvery) {
+		if a.Cluster.View().State().Feature() < fsm.RecordsLevel || a.Cluster.Behind() {
+			continue
+		}
+		trust, err := program.ReadTrust(a.Cluster.DataDir())
+		if err != nil {
+			continue // rootctl upgrade status reports it
+		}
+		own := records.MemberKeys{Member: a.Cluster.Name(), File: trust.Text(), HasSecret: program.HasSecretKey(a.Cluster.DataDir())}
+		own.Key = fmt.Sprint(a.Cluster.ID())
+		err = a.records.Edit(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
+			if own.File != "" || records.UpgradeKeys.Any(tx.State) {
+				records.UpgradeKeys.Put(tx, &own)
+			}
+			for _, key := range program.Obsolete(program.Reports(tx.State)) {
+				records.UpgradeKeys.Delete(tx, key)
+			}
+			return nil
+		})
+		if err != nil {
+			a.Logger.Debug("keys for upgrades not in the log yet", "error", err)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package program
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+)
+
+// Report is a record of keys, with what has become of its member.
+type Report struct {
+	*records.MemberKeys
+	trust         Trust
+	removed, down bool
+}
+
+// Reports returns the records of all members, also of removed ones.
+func Reports(s *fsm.State) (all []Report) {
+	for r := range records.UpgradeKeys.All(records.In(s)) {
+		report := Report{MemberKeys: r}
+		report.trust, _ = ParseTrust([]byte(r.File)) // a damaged one has no keys
+		i := slices.IndexFunc(s.Members, func(m fsm.Member) bool { return fmt.Sprint(m.ID) == r.Key })
+		report.removed = i < 0
+		report.down = i >= 0 && s.StatusOf(s.Members[i].ID) == fsm.StatusDown
+		all = append(all, report)
+	}
+	return all
+}
+
+// lostSecret returns the member that has or had the secret of a key in use, if no member that runs has a secret. Otherwise it returns nil.
+func lostSecret(all []Report) (lost *Report) {
+	var inUse Keys
+	for _, r := range all {
+		if r.HasSecret && !r.removed && !r.down {
+			return nil
+		}
+		if !r.removed {
+			inUse = inUse.With(r.trust.Keys...)
+		}
+	}
+	for i, r := range all {
+		if r.HasSecret && slices.ContainsFunc(r.trust.Keys, inUse.Has) && (lost == nil || !r.removed) {
+			lost = &all[i]
+		}
+	}
+	return lost
+}
+
+// Obsolete returns the keys of the records of removed members. They stay while they tell of a lost secret, or no other member has one.
+func Obsolete(all []Report) (keys []string) {
+	if lostSecret(all) != nil || !slices.ContainsFunc(all, func(r Report) bool { return !r.removed }) {
+		return nil
+	}
+	for _, r := range all {
+		if r.removed {
+			keys = append(keys, r.Key)
+		}
+	}
+	return keys
+}
+
+// SecretNotice returns a sentence if nobody may be able to sign an upgrade, or "".
+func SecretNotice(all []Report) string {
+	lost := lostSecret(all)
+	if lost == nil {
+		return ""
+	}
+	fix := "rootctl upgrade trust --new on one member, and rootctl upgrade trust KEY on all others"
+	if len(lost.trust.Sealed) > 0 {
+		fix = "rootctl upgrade trust --recovery-key recovery.key on a member"
+	}
+	if lost.removed {
+		return fmt.Sprintf("the key that signs upgrades was on member %s, which is gone: run %s", lost.Member, fix)
+	}
+	return fmt.Sprintf("the key that signs upgrades is on member %s, which is down; if it is lost: run %s", lost.Member, fix)
+}
+
+// LoggedTrust returns the keys that the members of a cluster report, and the spares of all records.
+func LoggedTrust(s *fsm.State) (trust Trust) {
+	all := Reports(s)
+	noneIsLeft := !slices.ContainsFunc(all, func(r Report) bool { return !r.removed }) // right after a restore
+	for _, r := range all {
+		if r.removed && !noneIsLeft {
+			r.trust.Keys = nil
+		}
+		trust = trust.With(r.trust)
+	}
+	return trust
+}
