@@ -163,6 +163,8 @@ func initialize(ctx context.Context, e *env, o *initOptions) error {
 		if recoveryKey, err = backup.TurnOn(d); err != nil {
 			return err
 		}
+	}
+	if d.Created { // later, the service may have put a key of its own there
 		if err := e.sealFor(recoveryKey, d); err != nil {
 			return err
 		}

@@ -147,9 +147,6 @@ func newUpgradeTrust(e *env) *cobra.Command {
 				return err
 			}
 			changes := create || len(args) > 0
-			if own := filepath.Join(e.dataDir, datadir.FileRecoveryKey); changes && recoveryKey == "" && fileSize(own) > 0 {
-				recoveryKey = own
-			}
 			keys, err := program.ReadKeys(e.dataDir)
 			if err == nil && changes {
 				if keys, err = e.changeKeys(keys, args, remove); err == nil {
@@ -160,8 +157,10 @@ func newUpgradeTrust(e *env) *cobra.Command {
 			case err != nil:
 			case recoveryKey != "":
 				err = e.syncWithRecoveryKey(cmd.Context(), recoveryKey, d, !changes)
-			case changes && !remove:
-				e.note("note: a restore gives this key back only if you add --recovery-key recovery.key on one member")
+			case changes:
+				if renewed := e.renewSpare(); create || !renewed && !remove {
+					e.note("note: to have a restore give this key back, repeat the command with --recovery-key recovery.key on one member")
+				}
 			}
 			return e.printKeys(keys, err)
 		},

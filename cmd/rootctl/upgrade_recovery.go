@@ -47,23 +47,31 @@ func (e *env) putSecretKey(key *minisign.PrivateKey) error {
 
 // sealSpare writes upgrade.pub with a spare of its keys, and of the secret key if this machine or an earlier spare has it.
 func (e *env) sealSpare(trust program.Trust, earlier *program.Spare, with program.RecoveryKey, root vl1.Address) error {
-	spare := program.Spare{Keys: trust.Keys, Root: root, Time: e.now().UnixNano()}
 	own, err := e.plainSecretKey()
-	switch {
-	case err != nil && !errors.Is(err, errPassphrase):
+	if err != nil && !errors.Is(err, errPassphrase) {
 		return err
-	case trust.Keys.Signs(own):
-		spare.Secret = own
-	case earlier != nil && trust.Keys.Signs(earlier.Secret):
-		spare.Secret, spare.Root = earlier.Secret, earlier.Root
 	}
-	if earlier != nil {
-		spare.Time = max(spare.Time, earlier.Time+1) // the clock may be wrong
-	}
-	if trust, err = trust.Seal(with, spare); err != nil {
+	return e.saveWithSpare(trust, program.Spare{Secret: own, Root: root}.Renewed(trust.Keys, earlier, e.now()), with)
+}
+
+func (e *env) saveWithSpare(trust program.Trust, spare program.Spare, with program.RecoveryKey) error {
+	trust, err := trust.Seal(with, spare)
+	if err != nil {
 		return err
 	}
 	return trust.Save(e.dataDir)
+}
+
+// renewSpare updates the keys in the spare, if the data directory still has the recovery key, and reports whether it has. It never adds
+// the secret of this machine: the service may have put a recovery key of its own there, with a spare.
+func (e *env) renewSpare() bool {
+	key, _ := readRecoveryKey(filepath.Join(e.dataDir, datadir.FileRecoveryKey)) // without it, no spare opens
+	trust, _ := program.ReadTrust(e.dataDir)                                     // the same
+	earlier := trust.Open(key)
+	if earlier == nil {
+		return false
+	}
+	return e.saveWithSpare(trust, program.Spare{Root: earlier.Root}.Renewed(trust.Keys, earlier, e.now()), key) == nil
 }
 
 // sealFor lets the recovery key in a file give back the keys of this member. It does nothing for "", or if the member has no keys.

@@ -7,7 +7,7 @@ import (
 
 // UpgradeKeys has what each member reports about its keys for upgrades, by its ID. No member trusts a key because it is here.
 var UpgradeKeys = declare(Bookkeeping, Collection[MemberKeys]{
-	Name: "upgrade.keys", Noun: "report of the keys for upgrades", Level: fsm.RecordsLevel,
+	Name: "upgrade.keys", Noun: "report of the keys for upgrades", Level: fsm.RecordsLevel, Limit: 4096,
 })
 
 // MemberKeys is a record of [UpgradeKeys].

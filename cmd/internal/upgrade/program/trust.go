@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"aead.dev/minisign"
 	"filippo.io/age"
@@ -103,6 +104,23 @@ type Spare struct {
 	Secret *minisign.PrivateKey `json:"secret,omitempty"` // nil: the key that signs is kept elsewhere
 	Root   vl1.Address          `json:"root"`             // of the cluster on whose machine the secret was
 	Time   int64                `json:"time"`             // in ns; orders the spares of one recovery key
+}
+
+// Renewed returns the spare for the keys that are trusted now. Unless it has the secret of one, it takes that of the earlier spare, which
+// may be nil.
+func (s Spare) Renewed(keys Keys, earlier *Spare, now time.Time) Spare {
+	s.Keys, s.Time = keys, now.UnixNano()
+	if !keys.Signs(s.Secret) {
+		s.Secret = nil
+	}
+	if earlier == nil {
+		return s
+	}
+	s.Time = max(s.Time, earlier.Time+1) // the clock may be wrong
+	if s.Secret == nil && keys.Signs(earlier.Secret) {
+		s.Secret, s.Root = earlier.Secret, earlier.Root
+	}
+	return s
 }
 
 // RecoveryKey seals and opens spares. The zero value opens none.
