@@ -83,11 +83,15 @@ type skipped struct {
 
 	// A column with nothing but yes, no and empty cells is a flag, whatever its header means.
 	hasText, hasYes, hasNo, hasEmpty bool
+	hasPlainWord                     bool   // then it is a flag also with other text, such as "maybe"
 	lastText                         string // without a refusal; many columns repeat their cells
 }
 
 // harmlessStatus are the cells of a status that leave no doubt that the device may get in.
 var harmlessStatus = strings.Fields("active ok online offline connected disconnected up down direct relay relayed")
+
+// plainWords are yes and no as they stand in no other column, unlike 1 and x.
+var plainWords = strings.Fields("yes no true false ja nein oui non")
 
 const renameHint = `call it "authorized", with yes and no, or remove it`
 
@@ -98,6 +102,7 @@ func (s *skipped) check(cell string, isExplicit bool) error {
 	isYes := choice == Yes
 	isNo := choice == No && !onlyRefusal.MatchString(strings.ToLower(cell))
 	s.hasYes, s.hasNo, s.hasEmpty = s.hasYes || isYes, s.hasNo || isNo, s.hasEmpty || isEmpty
+	s.hasPlainWord = s.hasPlainWord || slices.ContainsFunc(plainWords, func(word string) bool { return strings.EqualFold(word, cell) })
 	s.hasText = s.hasText || !isEmpty && !isYes && !isNo
 	var doubt bool
 	switch {
@@ -129,7 +134,9 @@ func (s *skipped) check(cell string, isExplicit bool) error {
 
 // checkFlag returns an error for a column that divides the devices by yes and no, or says no to all. It needs all cells of the column.
 func (s *skipped) checkFlag() error {
-	if s.meaning != meansUnknown || s.hasText || !(s.hasNo || s.hasYes && s.hasEmpty) {
+	isFlag := !s.hasText || s.hasPlainWord
+	divides := s.hasNo || s.hasYes && (s.hasEmpty || s.hasText)
+	if s.meaning != meansUnknown || !isFlag || !divides {
 		return nil
 	}
 	return fmt.Errorf("the column %s has yes and no but is not known, and without it every device would be authorized: %s", s.title, renameHint)

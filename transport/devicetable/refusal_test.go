@@ -59,6 +59,8 @@ func TestRefusalsAreNotSkipped(t *testing.T) {
 			{"Valid until", "", "2020-01-01"},
 			{"Gesperrt", "nein", "ja"},
 			{"Godkänd", "x", ""},
+			{"Godkänd", "ja", "nej"},
+			{"In?", "maybe", "no"},
 			{"許可", "TRUE", "FALSE"},
 			{"OK?", "✓", "✗"},
 			{"", "", "no"},
