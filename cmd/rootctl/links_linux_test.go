@@ -243,6 +243,9 @@ func (s *site) runAll() (failed []string) {
 
 // TestRootInTheDirectoryOfTheService: without links, root can do everything, and leaves no file that the service cannot use.
 func TestRootInTheDirectoryOfTheService(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts many processes")
+	}
 	t.Parallel()
 	s := newLinkLab(t).newSite()
 	defer s.remove()
@@ -278,7 +281,7 @@ func TestRootFollowsNoLink(t *testing.T) {
 			s.remove()
 		}
 	}
-	t.Logf("%d names: %v", len(names), names)
+	t.Logf("%d files and folders", len(names))
 }
 
 // allCommands returns a line for each command of rootctl, with a word for each argument that it needs.

@@ -305,7 +305,7 @@ func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snaps
 	if err := s.makeScratch(scratch); err != nil {
 		return err
 	}
-	f, err := safefs.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
 		err = errors.Join(m.Write(f, seal), f.Close())
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/rootd/rootd/internal/safefs"
 )
 
 // tree is the repository: paths, with the text of documents and the syntax of Go files.
@@ -165,6 +167,7 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 	allowed := map[string]string{
 		"fsm/datadir/file.go WalkDir":                           "not as root",
 		"transport/admin/server.go Chmod":                       "within safefs.Dir.Do",
+		"cmd/rootctl/snapshot_source.go OpenFile":               "in its own temporary directory",
 		"cmd/rootctl/config.go CreateTemp":                      "in the directory for temporary files",
 		"cmd/internal/backup/drill/drill.go RemoveAll":          "its own temporary directory",
 		"cmd/internal/upgrade/rollout/process_unix.go ReadFile": "in /proc",
