@@ -36,7 +36,7 @@ func planBeyondState(s *fsm.State, o *initOptions) (b beyondState) {
 	}
 	b.Missing = append(b.Missing, missingFiles(s, o.noBackups)...)
 	if ran := newerVersion(s, build.Current().Version); ran != "" {
-		b.Missing = append(b.Missing, fmt.Sprintf("the program: the cluster ran rootd %s. If this machine has an older one: rootctl upgrade FILE", ran))
+		b.Missing = append(b.Missing, "the program: the cluster ran rootd "+ran+". If this machine has an older one: rootctl upgrade FILE")
 	}
 	return b
 }
@@ -47,7 +47,7 @@ func missingKeys(trusted, doubtful program.Keys, spare *program.Spare) (missing 
 		missing = append(missing, "the key that signs upgrades: this member uses a key of this machine. "+
 			"A second cluster follows once its members trust that key; rootctl upgrade trust prints it")
 	case !trusted.Signs(spare.Secret):
-		missing = append(missing, "the secret of upgrade key "+strings.Join(trusted.IDs(), " or ")+": it was kept elsewhere, so sign programs there")
+		missing = append(missing, "the secret of upgrade key "+strings.Join(trusted.IDs(), " or ")+": sign programs where you keep it")
 	}
 	for _, key := range doubtful {
 		missing = append(missing, fmt.Sprintf("the trust in upgrade key %s, because the recovery key does not confirm it. "+

@@ -201,7 +201,8 @@ func (s *site) serve() (served bool) {
 func (s *site) runScripts() {
 	paths := regexp.MustCompile(`(\s)(/(var|etc|usr|run)/)`)
 	s.check(os.MkdirAll(s.top+"/var/lib/rootd-backups", 0o700), os.Symlink(s.data, s.top+"/var/lib/rootd"))
-	for _, call := range [][2]string{{"postinstall", "configure"}, {"preremove", "remove"}, {"postremove", "remove"}, {"postremove", "purge"}} {
+	calls := [][2]string{{"postinstall", "configure"}, {"preremove", "remove"}, {"postremove", "remove"}, {"postremove", "purge"}}
+	for _, call := range calls {
 		text, err := os.ReadFile("../../scripts/package/" + call[0] + ".sh")
 		s.check(err)
 		const stubs = "getent() { :; }; useradd() { :; }; userdel() { :; }; install() { :; }; rmdir() { :; }\n"

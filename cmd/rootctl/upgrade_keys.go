@@ -167,7 +167,8 @@ func newUpgradeTrust(e *env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&create, "new", false, "trust the key of this machine, and make it if there is none")
 	c.Flags().BoolVar(&remove, "remove", false, "stop trusting a key, given as text, as a file or by its ID")
-	c.Flags().StringVar(&recoveryKey, "recovery-key", "", "the cluster's recovery.key `FILE`: get the secret key back, or seal a change for a restore")
+	c.Flags().StringVar(&recoveryKey, "recovery-key", "",
+		"the cluster's recovery.key `FILE`: get the secret key back, or seal a change for a restore")
 	c.MarkFlagsMutuallyExclusive("new", "remove")
 	return c
 }

@@ -99,10 +99,11 @@ func (e *env) sealForNewKey(keyFile string) {
 			return
 		}
 	}
-	e.note("note: to let %s give back the key that signs upgrades, run this where that key is: rootctl upgrade trust --recovery-key %[1]s", keyFile)
+	e.note("note: to let %s give back the key that signs upgrades, run this where that key is: "+
+		"rootctl upgrade trust --recovery-key %[1]s", keyFile)
 }
 
-// syncWithRecoveryKey is upgrade trust --recovery-key. It takes the secret key from a spare if this machine lacks it, and seals a new spare.
+// syncWithRecoveryKey seals a new spare for the key in a file. With takeSecret, it first gives this machine the secret if it lacks it.
 func (e *env) syncWithRecoveryKey(ctx context.Context, keyFile string, d *datadir.Dir, takeSecret bool) error {
 	key, err := readRecoveryKey(keyFile)
 	if err != nil {

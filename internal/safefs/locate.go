@@ -197,7 +197,7 @@ func IsOnlyName(root *os.Root, name string, opened fs.FileInfo) bool {
 	return err == nil && os.SameFile(now, opened) && !HasHardLinks(opened) && !HasHardLinks(now)
 }
 
-// asUser runs an operation with the rights of the user. Its path begins at the open directory, because the user may be unable to reach that.
+// asUser runs an operation with the rights of the user. Its path begins at the open directory, which the user may be unable to reach.
 func (p *place) asUser(op func(path string) error) error {
 	dir, err := p.openDir()
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 )
 
 // The words are in the languages of yesWords. A word that is missing here authorizes a device, and one too many only refuses a file.
-const refusalWords = `(un|de|non|not|nicht|no|never)[ _-]?(auth[oz]\w*|autori\S*|approv\w*|allow\w*|permit\w*|trust\w*|accept\w*|admit\w*|` +
-	`access|zugelassen|erlaubt|freigegeben)|(do not|don'?t) (authori[sz]e|allow|approve|admit)|` +
+const refusalWords = `(un|de|non|not|nicht|no|never)[ _-]?(auth[oz]\w*|autori\S*|approv\w*|allow\w*|permit\w*|trust\w*|` +
+	`accept\w*|admit\w*|access|zugelassen|erlaubt|freigegeben)|(do not|don'?t) (authori[sz]e|allow|approve|admit)|` +
 	`disallow(ed)?|den(y|ied)|refused?|reject(ed)?|revoked?|blocked|(black|block|deny) ?list(ed)?|ban(ned)?|forbidden|disabled|` +
 	`deactivated|inactive|suspended|locked|quarantined?|shut[ _-]?out|kicked|expired|stolen|lost|compromised|retired|decommissioned|` +
 	`removed|deleted|terminated|pending|waiting|` +
@@ -139,5 +139,6 @@ func (s *skipped) checkFlag() error {
 	if s.meaning != meansUnknown || !isFlag || !divides {
 		return nil
 	}
-	return fmt.Errorf("the column %s has yes and no but is not known, and without it every device would be authorized: %s", s.title, renameHint)
+	return fmt.Errorf("the column %s has yes and no but is not known, and without it every device would be authorized: %s",
+		s.title, renameHint)
 }

@@ -14,8 +14,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/rootd/rootd/internal/safefs"
 )
 
 // tree is the repository: paths, with the text of documents and the syntax of Go files.
