@@ -103,6 +103,8 @@ linters:
         - (*net.UDPConn).Close
         - (net.Listener).Close
         - (io.ReadCloser).Close
+        - github.com/rootd/rootd/internal/safefs.Remove # as the preset does for package os
+        - github.com/rootd/rootd/internal/safefs.RemoveAll
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
