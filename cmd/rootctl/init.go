@@ -164,6 +164,11 @@ func initialize(ctx context.Context, e *env, o *initOptions) error {
 			return err
 		}
 	}
+	if d.Created { // later, the service may have put a key of its own there
+		if err := e.sealFor(recoveryKey, d); err != nil {
+			return err
+		}
+	}
 	if o.second.offered && d.Created {
 		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
