@@ -58,19 +58,15 @@ func (s *diskStore) List(ctx context.Context) ([]agent.File, error) {
 	return files, err
 }
 
-// roomWriter fails before the disk has less than the reserve.
+// roomWriter fails before the disk has less than the reserve. It looks before each write, because several files may grow at once.
 type roomWriter struct {
 	io.Writer
-	dir     string
-	allowed int // bytes until the next look at the disk
+	dir string
 }
 
 func (w *roomWriter) Write(b []byte) (int, error) {
-	if w.allowed -= len(b); w.allowed < 0 {
-		if free, known := freeSpace(w.dir); known && free < reserve+uint64(len(b)) {
-			return 0, fmt.Errorf("the disk of %s has %d MiB left, which the log needs (%w)", w.dir, free>>20, agent.ErrFull)
-		}
-		w.allowed = 8 << 20
+	if free, known := freeSpace(w.dir); known && free < reserve+uint64(len(b)) {
+		return 0, fmt.Errorf("the disk of %s has %d MiB left, which the log needs (%w)", w.dir, free>>20, agent.ErrFull)
 	}
 	return w.Writer.Write(b)
 }

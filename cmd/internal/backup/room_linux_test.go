@@ -1,0 +1,33 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+	"testing"
+
+	"github.com/rootd/rootd/snapshot/agent"
+)
+
+func TestOtherClusterLeavesRoomForTheLog(t *testing.T) {
+	const promised, buffer = 256 << 20, 1 << 20 // a file holds its last bytes in memory
+	dir := t.TempDir()
+	if err := syscall.Mount("none", dir, "tmpfs", 0, fmt.Sprint("size=", promised+10<<20)); err != nil {
+		t.Skipf("cannot mount a small disk: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+
+	var left uint64
+	err := Shelf(dir).Archives.Put(t.Context(), "endless", func(w io.Writer) error {
+		for b := make([]byte, 32<<10); ; {
+			if _, err := w.Write(b); err != nil {
+				left, _ = freeSpace(dir)
+				return err
+			}
+		}
+	})
+	if !errors.Is(err, agent.ErrFull) || left < promised-buffer || left > promised+buffer {
+		t.Errorf("%d bytes are left, want %d: %v", left, promised, err)
+	}
+}
