@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -606,4 +607,20 @@ func (c *ownUpgrades) kill(victim, operation string) {
 	default:
 		_ = syscall.Kill(children[len(children)-1], syscall.SIGKILL)
 	}
+}
+
+func TestRemovedKeyIsNotFollowed(t *testing.T) {
+	alice, bob := foundTwo(t, 1, 1)
+	bob.must(0, "", "upgrade", "trust", "--new")
+	bob.must(0, "", "upgrade", "trust", "--remove", filepath.Join(alice.Members[0].DataDir, "upgrade.pub"))
+	alice.settled("devel")
+	alice.must(0, "upgrade is complete", alice.upgrade()...)
+	refusal := regexp.MustCompile(`cannot follow: member b1: the file is signed by key \w+, but it trusts only`)
+	bob.until("Bob refuses the offer", func() error {
+		if status, _ := bob.ctl("status").CombinedOutput(); !refusal.Match(status) {
+			return errors.New(string(status))
+		}
+		return nil
+	})
+	bob.settled("devel")
 }

@@ -37,6 +37,7 @@ type foreignRoot struct {
 	received    []received
 	collides    vl1.Address                                                   // it knows this address with another key
 	lies        func(question uint64, id vl1.Identity) (uint64, vl1.Identity) // changes the answers to WHOIS; may be nil
+	relays      func(datagram []byte) bool                                    // decides whether it passes one on; nil: all
 }
 
 type foreignPeer struct {
@@ -172,7 +173,7 @@ func (p *foreignPeer) route() (netip.AddrPort, bool) {
 
 func (r *foreignRoot) relay(b []byte, source, dest vl1.Address) {
 	to, ok := r.peers[dest].route()
-	if !ok {
+	if !ok || r.relays != nil && !r.relays(b) {
 		return
 	}
 	if vl1.IsFragment(b) {

@@ -215,3 +215,26 @@ func TestEightTakeOneNameAtOnce(t *testing.T) {
 		t.Errorf("%d devices have only the numbers %v", len(spellings), numbers)
 	}
 }
+
+func TestNoAccountLetsInADeviceThatIsShutOut(t *testing.T) {
+	const byOperator, withItsOwner, stranger = 1, 2, 3
+	atBothLevels(t, func(r *rig) {
+		ann, ben := person("1", "ann@example.net"), person("2", "ben@example.net")
+		r.allow(admin.SignInPolicy{Network: home, Anybody: true})
+		r.must(r.signIn(ann, byOperator))
+		r.must(r.signIn(ben, withItsOwner))
+		r.bar(ben.Name)
+		out := network.Device{Network: home, Address: byOperator}
+		r.log.Must(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: out}}})
+
+		for _, who := range []*Person{ann, ben, person("3", "eve@example.net")} {
+			for _, device := range []vl1.Address{byOperator, withItsOwner} {
+				_ = r.Arrive(t.Context(), who) // may refuse a person who is shut out
+				if err := r.SignIn(t.Context(), who, home, Applicant{Address: device}); err == nil || r.isIn(device) {
+					r.tb.Errorf("%s lets device %v in: %v", who.Name, device, err)
+				}
+			}
+		}
+		r.must(r.signIn(ann, stranger))
+	})
+}

@@ -118,3 +118,25 @@ func TestOneSupervisorForADirectory(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDataDirectoryDecidesWhatRuns(t *testing.T) {
+	m := upgraded(t, admin.TurnKept) // no key has signed its programs
+	m.Launcher = NewLauncher(t.Context(), m.dataDir, m.installed, m.log)
+	if !m.Needed() {
+		t.Error("after a restart, the installed program runs")
+	}
+	m.starts("new", "")
+}
+
+func TestRootRunsNoProgramOfAnotherUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	m := upgraded(t, admin.TurnKept)
+	if err := os.Chown(m.dataDir, 65534, 65534); err != nil {
+		t.Skipf("no other users here: %v", err)
+	}
+	if err := m.Lock(); !errors.Is(err, errOtherOwner) {
+		t.Errorf("root may supervise the stored program: %v", err)
+	}
+}

@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/partner"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 )
 
@@ -117,4 +119,65 @@ func TestDeletedNetworkComesBack(t *testing.T) {
 	m.awaitOutput("back in network home: 1000000001", "snapshot", "restore", "--network", "home", "--at", before, "--dry-run")
 	m.must("snapshot", "restore", "--network", "home", "--at", before, "--yes")
 	m.hasAuthorized(firstDevice)
+}
+
+func TestRightsOfTheSecondCluster(t *testing.T) {
+	t.Parallel()
+	alice, dir := firstMember(t, "alice"), t.TempDir()
+	bob := newSecondCluster(t, alice)
+	alice.must("network", "create", "home")
+	alice.awaitCopies(2)
+	decisions := func() string {
+		return alice.must("network", "list", "-o", "json") + alice.must("access", "-o", "json") + alice.must("config", "get", "max_peers")
+	}
+	before := decisions()
+
+	// Alice takes Bob's planet and his report, and nothing else that he has changed.
+	bob.must("network", "create", "office")
+	bob.must("config", "set", "max_peers", "12345")
+	bob.must("access", "deny", "1000000009")
+	bob.must("config", "set", "planet_auto", "off")
+	planet := filepath.Join(dir, "planet")
+	bob.must("planet", "make", "--from", "current", "--add", bob.status().Address.String()+"=127.0.0.1:1", "--out", planet)
+	bob.must("planet", "publish", planet)
+	alice.awaitOutput("127.0.0.1:1", "planet", "inspect", "current")
+	alice.awaitOutput("cluster bob has other access rules", "status")
+	if after := decisions(); after != before {
+		t.Errorf("Alice had\n%s\nand has\n%s", before, after)
+	}
+	certificate := filepath.Join(dir, "ann.pem")
+	bob.must("operator", "create", "ann", "--out", certificate)
+	remote := exec.CommandContext(t.Context(), bob.rootctl, "status", "--address", alice.Cluster.String(), "--cert", certificate)
+	if output, err := remote.CombinedOutput(); err == nil || !strings.Contains(string(output), "not signed by the CA") {
+		t.Errorf("an operator of Bob at Alice: %v\n%s", err, output)
+	}
+
+	// Bob can delete the copy that he holds.
+	alice.Kill()
+	next := newMachine(t, "next")
+	restore := append(next.at("init", "--from", bob.Cluster.String(), "--archive-key", alice.recoveryKey()), "--dry-run")
+	next.must(restore...)
+	if err := os.RemoveAll(filepath.Join(bob.DataDir, datadir.DirPartner)); err != nil {
+		t.Fatal(err)
+	}
+	next.refuses("has no backup", restore...)
+}
+
+func TestNewRecoveryKey(t *testing.T) {
+	t.Parallel()
+	alice, next, key := firstMember(t, "alice"), newMachine(t, "next"), filepath.Join(t.TempDir(), "new.key")
+	bob := newSecondCluster(t, alice)
+	alice.awaitCopies(2)
+	restore := func(from, key string) []string {
+		return append(next.at("init", "--from", from, "--archive-key", key), "--force", "--dry-run")
+	}
+	next.must(restore(bob.Cluster.String(), alice.recoveryKey())...)
+
+	store := t.TempDir()
+	alice.must("backup", "set", "--new-key", key, "--store", store)
+	alice.awaitCopies(3)
+	next.awaitOutput("this key does not open the backups", restore(bob.Cluster.String(), alice.recoveryKey())...)
+	next.awaitSuccess(restore(bob.Cluster.String(), key)...)
+	next.must(restore(store, key)...)
+	next.refuses("key", restore(store, alice.recoveryKey())...)
 }

@@ -46,6 +46,7 @@ func TestUnit(t *testing.T) {
 	t.Run("no quorum", s.startsWithoutQuorum)
 	t.Run("recovered by root", s.recovers)
 	t.Run("upgraded", s.upgrades)
+	t.Run("sandbox of a new program", s.staysInSandbox)
 	t.Run("removed", s.removed)
 }
 
@@ -472,6 +473,29 @@ func (s server) upgrades(t *testing.T) {
 	}
 	s.configure(t)
 	s.run(t, "dpkg", "--configure", "rootd")
+}
+
+// staysInSandbox looks at the process that has taken over, which rootd has started and not systemd.
+func (s server) staysInSandbox(t *testing.T) {
+	s.run(t, "systemctl", "reload", "rootd")
+	supervisor, uid := s.property(t, "MainPID"), strings.TrimSpace(s.run(t, "id", "-u", "rootd"))
+	pid := strings.TrimSpace(s.run(t, "cat", "/var/lib/rootd/lock"))
+	if pid == supervisor {
+		t.Fatal("no new process serves")
+	}
+	status := s.run(t, "cat", "/proc/"+pid+"/status")
+	const onlyLowPorts = "0000000000000400"
+	for _, line := range []string{"Uid:" + strings.Repeat("\t"+uid, 4), "NoNewPrivs:\t1", "Seccomp:\t2", "CapBnd:\t" + onlyLowPorts} {
+		if !strings.Contains(status, line+"\n") {
+			t.Errorf("the process lacks %q:\n%s", line, status)
+		}
+	}
+	if out, err := s.command("touch", "/proc/"+pid+"/root/etc/new").CombinedOutput(); !strings.Contains(string(out), "Read-only") {
+		t.Errorf("its /etc is not read-only: %v: %s", err, out)
+	}
+	if out, err := s.command("runuser", "-u", "rootd", "--", "cat", "/etc/rootd/upgrade.key").CombinedOutput(); !strings.Contains(string(out), "denied") {
+		t.Errorf("the account rootd reads upgrade.key: %v", err)
+	}
 }
 
 // removed: not even a purge deletes the keys of the root.
