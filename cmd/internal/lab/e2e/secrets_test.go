@@ -128,7 +128,8 @@ func TestCopyOfTheCAKey(t *testing.T) {
 		verifier := must(pki.NewVerifier(pki.VerifierOptions{Keychain: keys, Now: time.Now, Admit: func(pki.Peer) error { return nil }}))
 		ln := must(mux.ListenTCP(ctx, "127.0.0.1:0"))
 		defer ln.Close()
-		port := must(mux.New(mux.Options{Keychain: keys, Verifier: verifier, Listener: ln, Dial: mux.DialTCP, Logger: slog.New(slog.DiscardHandler)}))
+		quiet := slog.New(slog.DiscardHandler)
+		port := must(mux.New(mux.Options{Keychain: keys, Verifier: verifier, Listener: ln, Dial: mux.DialTCP, Logger: quiet}))
 		conn, err := port.Dial(ctx, mux.RPC, address, 0)
 		if err == nil {
 			_ = conn.Close()

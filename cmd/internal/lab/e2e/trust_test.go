@@ -132,7 +132,8 @@ func TestFrontEndTokenIsOnlyForNetworks(t *testing.T) {
 	for _, route := range admin.Routes() {
 		v.gets(http.StatusNotFound, "", route.Method+" "+api+s.pathInHome(route.Path), "{}", header...)
 	}
-	if status, answer := v.try(http.MethodPost, "/v1/tokens", "{}", header...); status != http.StatusUnauthorized && status != http.StatusNotFound {
+	status, answer := v.try(http.MethodPost, "/v1/tokens", "{}", header...)
+	if status != http.StatusUnauthorized && status != http.StatusNotFound {
 		t.Errorf("the pages answer the token with %d: %s", status, answer)
 	}
 	if after := membersAndPlanet(); after != before {

@@ -493,7 +493,8 @@ func (s server) staysInSandbox(t *testing.T) {
 	if out, err := s.command("touch", "/proc/"+pid+"/root/etc/new").CombinedOutput(); !strings.Contains(string(out), "Read-only") {
 		t.Errorf("its /etc is not read-only: %v: %s", err, out)
 	}
-	if out, err := s.command("runuser", "-u", "rootd", "--", "cat", "/etc/rootd/upgrade.key").CombinedOutput(); !strings.Contains(string(out), "denied") {
+	out, err := s.command("runuser", "-u", "rootd", "--", "cat", "/etc/rootd/upgrade.key").CombinedOutput()
+	if !strings.Contains(string(out), "denied") {
 		t.Errorf("the account rootd reads upgrade.key: %v", err)
 	}
 }

@@ -102,7 +102,10 @@ var claims = map[string][]claim{
 		{remedy, "set a new one", "e2e.TestNewFrontEndToken"},
 	},
 	"recovery.key": {
-		{gives, "fetch the backups from the second cluster, and open the first three secrets", "e2e.TestRestoreFromTheSecondCluster restore.TestFromArchive"},
+		{
+			gives, "fetch the backups from the second cluster, and open the first three secrets",
+			"e2e.TestRestoreFromTheSecondCluster restore.TestFromArchive",
+		},
 		{remedy, "as for these, and rootctl backup set --new-key", "e2e.TestNewRecoveryKey"},
 	},
 	"a join token": {
@@ -186,7 +189,8 @@ func TestSecurityClaims(t *testing.T) {
 	r, tests := load(), map[string]bool{}
 	for file, syntax := range r.code {
 		for _, d := range syntax.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok && f.Recv == nil && strings.HasSuffix(file, "_test.go") && strings.HasPrefix(f.Name.Name, "Test") {
+			f, ok := d.(*ast.FuncDecl)
+			if ok && f.Recv == nil && strings.HasSuffix(file, "_test.go") && strings.HasPrefix(f.Name.Name, "Test") {
 				tests[path.Base(path.Dir(file))+"."+f.Name.Name] = true
 			}
 		}
