@@ -99,7 +99,7 @@ func (c *SetClock) apply(f *FSM) error {
 	by := c.Offset - st.Offsets.Date
 	switch now := st.Time + by; {
 	case now <= 0 || now > maxTime:
-		return fmt.Errorf("%w: %s", ErrTime, time.UnixMilli(now).UTC().Format(time.DateTime))
+		return fmt.Errorf("%w: %s", ErrTime, time.UnixMilli(now).UTC().Format(time.DateTime+"Z"))
 	case by == 0:
 		return nil
 	case by < 0:

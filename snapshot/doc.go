@@ -11,6 +11,7 @@
 //	state/000000.zst     the state: 4 MiB of it compressed with zstd, and
 //	state/000001.zst     so on; only the last one may be shorter. cat state/* | zstd -d
 //	secrets.age          identity, authority and planet key, sealed with age; optional, see Meta
+//	signature            of the entries before it and of the file's name, by the root; optional, see Archive.Signature
 //	SHA256SUMS           SHA-256 of every entry before it, as sha256sum writes and checks it
 //
 // Every header is mode 0600, owner 0, without names, and has one time: that of the archive. docs/snapshot-format.md has the rest.
@@ -19,8 +20,8 @@
 //
 // Each byte of an archive is checked: by a SHA-256, or because it has only one valid value. Unknown entries, a different order, and
 // trailing bytes are refused. Trust nothing before [Archive.State] has returned [io.EOF], which it does only after it has checked the whole
-// file. A file without secrets.age holds no secret. Checksums detect damage, not forgery. But secrets that open with a passphrase prove
-// that the author of the archive knew it.
+// file. A file without secrets.age holds no secret. Checksums detect damage, and the signature forgery. An archive without a
+// signature proves nothing about its author, unless its secrets open with a passphrase.
 //
 // An [Archive] belongs to one goroutine at a time. Goroutines that Write and State start end with them.
 package snapshot

@@ -36,6 +36,9 @@ type Archive struct {
 	sizes   [4]Section // metadata, state, secrets, checksums
 	secrets []byte
 	mark    string // see sums.mark
+
+	signed     bool
+	signedName string
 }
 
 // Open reads the metadata of an archive. It is unverified until State returns [io.EOF], or Verify succeeds. Errors wrap [ErrForeign],
@@ -143,6 +146,17 @@ func (a *Archive) finish(name string, size int64) (err error) {
 		if name, size, err = a.tar.next(); err != nil {
 			return err
 		}
+	}
+	if name == entrySignature && a.meta.Signable() {
+		if err := a.readSignature(size); err != nil {
+			return err
+		}
+		if name, size, err = a.tar.next(); err != nil {
+			return err
+		}
+	}
+	if a.meta.mustBeSigned() && !a.signed {
+		return damaged("its signature is missing")
 	}
 	if name != entrySums {
 		return damaged("%q is not the entry that comes next", name)

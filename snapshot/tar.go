@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -63,13 +64,14 @@ func (t *tarReader) next() (name string, size int64, err error) {
 		if n == 0 && !t.started && err == io.EOF { //nolint:errorlint // io.ReadFull returns it as it is
 			return "", 0, &Error{Err: ErrForeign, Why: "the file is empty", Fix: "use another copy, or another backup: this one was never written"}
 		}
-		if !t.started && !bytes.HasPrefix(t.block[:n], []byte(entryMeta)) {
-			return "", 0, foreign()
+		isShort := errors.Is(err, io.ErrUnexpectedEOF) // any other error is not about the file
+		if isShort && !t.started && !bytes.HasPrefix(t.block[:n], []byte(entryMeta)) {
+			return "", 0, foreign(t.block[:n])
 		}
 		return "", 0, truncated("the header of an entry", err)
 	}
 	if !t.started && !bytes.HasPrefix(t.block[:], []byte(entryMeta+"\x00")) {
-		return "", 0, foreign()
+		return "", 0, foreign(t.block[:])
 	}
 	if t.block == [tarBlock]byte{} {
 		return "", 0, t.end()
@@ -88,7 +90,10 @@ func (t *tarReader) next() (name string, size int64, err error) {
 	return h.Name, h.Size, nil
 }
 
-func foreign() error {
+func foreign(start []byte) error {
+	if IsSealed(start) {
+		return &Error{Err: ErrSealed, Why: "the whole archive is sealed", Fix: "name its key: --archive-key recovery.key"}
+	}
 	return &Error{
 		Err: ErrForeign, Why: "it does not begin with " + entryMeta,
 		Fix: "name a file that rootctl snapshot save or a scheduled backup made; Raft's snapshots in a data directory are not archives",

@@ -23,8 +23,15 @@ type Written struct {
 // m.Secrets, and m.Created if that is zero. It compresses the state in parallel. After an error the output is not a valid archive, and the
 // caller removes it.
 //
+// With the root's identity among the secrets it signs the archive, if [Meta.Signable].
+//
 // Write does not check the state. Use [Archive.Verify] for that.
 func Write(w io.Writer, m Meta, state func(io.Writer) error, s Secrets, seal Seal) (*Written, error) {
+	return WriteAs(w, "", m, state, s, seal)
+}
+
+// WriteAs is [Write] for a file with this name. The signature covers the name: see [Archive.Signature].
+func WriteAs(w io.Writer, name string, m Meta, state func(io.Writer) error, s Secrets, seal Seal) (*Written, error) {
 	out := &writer{counter: counter{w: w}}
 	out.tar = tar.NewWriter(&out.counter)
 	m.Format = Format
@@ -50,6 +57,9 @@ func Write(w io.Writer, m Meta, state func(io.Writer) error, s Secrets, seal Sea
 		if sealed, err = seal.close(&s, out.sums.mark()); err == nil {
 			err = out.entry(entrySecrets, sealed)
 		}
+	}
+	if err == nil {
+		err = out.sign(&m, name, s.Identity)
 	}
 	if err == nil {
 		err = out.entry(entrySums, []byte(out.sums.text.String()))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,21 +13,24 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 func newBackup(e *env) *cobra.Command {
 	return group("backup", "Show and change the backups of the cluster",
 		"A cluster makes archives on a schedule, and sends every change after them within seconds: to the disks of its members, to a store, and to the "+
-			"second cluster. rootctl snapshot restore and rootctl init --from restore any moment.",
-		newBackupStatus(e), newBackupSet(e))
+			"second cluster. rootctl restore brings any moment back.",
+		newBackupStatus(e), newBackupList(e), newBackupSet(e), newBackupAbandon(e))
 }
 
 func newBackupStatus(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "status",
-		Short:   "Show the schedule, and how each copy is",
-		Long:    "status prints the schedule and all copies. The exit code is 1 if there is a warning, as when no copy would survive the cluster.",
+		Use:   "status",
+		Short: "Check each copy, and show up to when it can be restored",
+		Long: "status has the members read each copy back, and send again what is missing. It prints the schedule and the results. " +
+			"The exit code is 0 only if a restore from each copy would give the present state, and one copy would survive the cluster.",
 		Example: "  rootctl backup status\n  rootctl backup status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().BackupStatus(cmd.Context())
@@ -42,6 +46,13 @@ func (e *env) printSchedule(s *admin.BackupStatus) {
 	schedule, store, drill := "off", "none", ""
 	if s.On {
 		schedule = fmt.Sprintf("an archive every %s; any moment of the last %s can be restored", span(seconds(s.Every)), span(seconds(s.History)))
+		if s.HistoryBytes > 0 {
+			schedule += ", within " + bytesText(s.HistoryBytes) + " of changes"
+		}
+	}
+	history := ""
+	if h := s.Current; h != nil {
+		history = strings.TrimSuffix(h.Name+", "+beginningOf(h), ", ")
 	}
 	if k := s.Keep; s.Store != nil {
 		store = fmt.Sprintf("%s; keeps the last %d archives, and %d hourly, %d daily, %d weekly, %d monthly", s.Store.Where, k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly)
@@ -49,33 +60,62 @@ func (e *env) printSchedule(s *admin.BackupStatus) {
 	if s.Drill != nil {
 		drill = cmp.Or(s.Drill.Failure, "passed") + ", " + ago(e.now(), s.Drill.At)
 	}
-	e.fields("schedule", schedule, "store", store, "sealed to", strings.Join(s.Recipients, ", "), "last drill", drill)
+	e.fields("schedule", schedule, "store", store, "sealed to", strings.Join(s.Recipients, ", "), "history", history, "last drill", drill)
+}
+
+func describeRestorable(r *admin.BackupRestorable) string {
+	if r == nil {
+		return ""
+	}
+	return r.String()
 }
 
 func (e *env) printBackups(s *admin.BackupStatus) {
 	if e.printSchedule(s); len(s.Copies) > 0 {
 		e.printf("\n")
-		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "ARCHIVE", "CHANGES") {
-			changes := "up to date"
-			switch {
-			case c.Problem != "":
-				changes = "failing"
-			case c.Archive.IsZero():
-				changes = "-"
-			case c.Behind >= 1:
-				changes = span(seconds(int64(c.Behind))) + " behind"
-			}
-			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changes)
+		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "ARCHIVE", "CHANGES", "RESTORABLE UP TO", "CHECKED AT") {
+			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changesText(c), orDash(exactStamp(c.RestorableTo)),
+				orDash(stamp(c.Checked)))
 		}
+	}
+	if s.Restorable != nil {
+		e.printf("\n%s\n", s.Restorable)
+	}
+	for _, c := range s.Copies {
+		for _, h := range c.Others {
+			if h.Ended && c.Kind != admin.CopyDisk {
+				e.printf("note: %s also holds the ended history %s (%s); to remove it: rootctl backup abandon %[2]s --delete\n",
+					c.Where, h.Name, bytesText(h.Bytes))
+			}
+		}
+	}
+	for _, note := range s.Notes {
+		e.printf("note: %s\n", note)
 	}
 	for _, w := range s.Warnings {
 		e.printf("! %s\n", w)
 	}
 }
 
+func changesText(c *admin.BackupCopy) string {
+	switch {
+	case c.Problem != "":
+		return "failing"
+	case c.Archive.IsZero():
+		return "-"
+	case slices.ContainsFunc(c.Others, func(h admin.BackupHistory) bool { return !h.Ended }):
+		return "two histories"
+	case c.Behind >= 1:
+		return span(seconds(int64(c.Behind))) + " behind"
+	}
+	return "up to date"
+}
+
 type backupSetOptions struct {
 	off            bool
 	every, history time.Duration
+	historySize    config.Bytes
+	seal           bool
 	keep           admin.BackupKeep
 	recipients     []string
 	newKey         string
@@ -84,7 +124,7 @@ type backupSetOptions struct {
 }
 
 func newBackupSet(e *env) *cobra.Command {
-	var o backupSetOptions
+	o := backupSetOptions{historySize: backup.DefaultHistoryBytes}
 	c := &cobra.Command{
 		Use:   "set",
 		Short: "Turn backups on, or change their schedule, store or key",
@@ -102,7 +142,7 @@ func newBackupSet(e *env) *cobra.Command {
 			s, err := e.rootd().ChangeBackups(cmd.Context(), change)
 			return e.print(s, err, func() {
 				if e.printSchedule(s); o.newKey != "" {
-					e.printf("\nKeep a copy of %s away from the members: nothing else opens the backups.\n", o.newKey)
+					e.printf("\nMove %s to a safe place away from the members: nothing else opens the backups.\n", o.newKey)
 				}
 			})
 		},
@@ -111,6 +151,8 @@ func newBackupSet(e *env) *cobra.Command {
 	f.BoolVar(&o.off, "off", false, "make no backups; those that exist stay")
 	f.DurationVar(&o.every, "every", usual.Every, "time between two archives")
 	f.DurationVar(&o.history, "history", usual.History, "how far back any moment can be restored")
+	f.Var(&o.historySize, "history-size", "limit of the changes in each copy; the oldest go first")
+	f.BoolVar(&o.seal, "seal", false, "encrypt new archives in the store as a whole (default: yes in a new store); --seal=false ends that")
 	f.StringVar(&o.store, "store", "", "a directory, s3://BUCKET/PREFIX, or none")
 	f.StringVar(&o.newKey, "new-key", "", "seal backups to the key in this file, and make it if there is none")
 	f.StringArrayVarP(&o.recipients, "recipient", "r", nil, "seal backups to this public key of age (age1...); may be repeated")
@@ -141,6 +183,15 @@ func (o *backupSetOptions) change(ctx context.Context, e *env, f *pflag.FlagSet)
 	if f.Changed("history") {
 		c.History = new(int64(o.history.Seconds()))
 	}
+	if now.Current == nil && (f.Changed("history-size") || f.Changed("seal")) {
+		return nil, &userError{what: "this member knows neither --history-size nor --seal", hint: "upgrade it: rootctl upgrade"}
+	}
+	if f.Changed("history-size") {
+		c.HistoryBytes = new(int64(o.historySize))
+	}
+	if f.Changed("seal") {
+		c.Seal = &o.seal
+	}
 	for name, n := range keepFields(&o.keep) {
 		if f.Changed("keep-" + name) {
 			c.Keep, *keepFields(&now.Keep)[name] = &now.Keep, *n
@@ -152,13 +203,30 @@ func (o *backupSetOptions) change(ctx context.Context, e *env, f *pflag.FlagSet)
 		}
 	}
 	if o.newKey != "" {
-		recipient, err := backup.RecoveryKey(o.newKey)
+		recipient, proof, err := e.recoveryKey(ctx, o.newKey, now.Current != nil)
 		if err != nil {
 			return nil, err
 		}
-		c.Recipients = append(c.Recipients, recipient)
+		c.Recipients, c.KeyProof = append(c.Recipients, recipient), proof
 	}
 	return c, nil
+}
+
+// recoveryKey reads or makes a key for the running cluster. A member of an earlier version takes no proof.
+func (e *env) recoveryKey(ctx context.Context, file string, takesProof bool) (recipient string, proof []byte, err error) {
+	if !takesProof {
+		recipient, err = backup.RecoveryKey(file)
+		return recipient, nil, err
+	}
+	s, err := e.rootd().Status(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	root, err := vl1.ParseIdentity(s.Identity)
+	if err != nil {
+		return "", nil, fmt.Errorf("identity of the root: %w", err)
+	}
+	return backup.RecoveryKeyFor(file, root)
 }
 
 func (o *backupSetOptions) storeSetting(e *env) (*admin.BackupStore, error) {

@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -223,7 +222,7 @@ func newConfigHistory(e *env) *cobra.Command {
 			return e.print(list, err, func() {
 				slices.Reverse(list)
 				for c, row := range rows(e, list, "TIME", "BY", "KEY", "BEFORE", "AFTER") {
-					row(c.Time.UTC().Format(time.DateTime), orDash(c.By), c.Key, orDefault(c.Old), orDefault(c.New))
+					row(stamp(c.Time), orDash(c.By), c.Key, orDefault(c.Old), orDefault(c.New))
 				}
 			})
 		},

@@ -36,6 +36,7 @@ type drillOptions struct {
 	record   bool
 
 	inside bool   // already inside the network namespace
+	living string // how the backup compares with the running cluster
 	madeOf string // the backups from which the archive was made; "": it is one that the operator has named
 }
 
@@ -46,7 +47,8 @@ func newSnapshotDrill(e *env) *cobra.Command {
 		Short: "Test a backup: restore it into a temporary cluster",
 		Long: "drill restores a backup into a cluster of real members in a temporary directory, compares their state with it, and deletes them. " +
 			"It prints the age of the backup (RPO: what you would lose) and the time that the restore took (RTO).\n\n" + sourceHelp +
-			" Without BACKUP, drill takes the copy on this member. The default key is its recovery.key.\n\n" +
+			" Without BACKUP, drill takes the copy on this member. On a member it needs no key, and fails if a store or the other cluster lacks " +
+			"a change of the running cluster.\n\n" +
 			"The members run in an empty network namespace, so they reach neither the real cluster nor its clients. This needs Linux, and root or unprivileged user namespaces. " +
 			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.\n\n" +
 			"With --schedule, a timer of systemd repeats the drill once it has passed. rootctl status then warns if the last one has failed.",
@@ -80,8 +82,10 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	f.BoolVar(&o.record, "record", false, "tell the rootd on this machine the result, for rootctl status")
 	f.BoolVar(&o.inside, "inside", false, "")
 	f.StringVar(&o.madeOf, "made-of", "", "")
-	_, _ = f.MarkHidden("inside"), f.MarkHidden("made-of")
+	f.StringVar(&o.living, "living", "", "")
+	_, _, _ = f.MarkHidden("inside"), f.MarkHidden("made-of"), f.MarkHidden("living")
 	c.MarkFlagsMutuallyExclusive("schedule", "at")
+	c.MarkFlagsMutuallyExclusive("schedule", "history")
 	return c
 }
 
@@ -107,24 +111,41 @@ func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.W
 	if o.rootd, err = findRootd(o.rootd); err != nil {
 		return err
 	}
+	borrowed := e.chooseDrillSecrets(&o)
 	given, err := restore.ReadSecrets(o.identity, "", "")
 	if err != nil {
 		return err
 	}
-	if own := filepath.Join(e.dataDir, datadir.FileRecoveryKey); !o.given() && fileSize(own) > 0 {
-		o.fallback = own
+	o.root, o.hasFiles, o.source.scratch = given.Identity, o.identity != "" && o.ca != "", o.dir
+	before, err := e.askLiving(ctx)
+	if err != nil {
+		return err
 	}
-	o.source.scratch = o.dir
-	archive, err := e.archiveForNewCluster(ctx, where, &o.source, &o.keyOptions, given.Identity)
+	archive, err := e.archiveForNewCluster(ctx, where, &o.source, &o.keyOptions)
 	if err != nil {
 		return err
 	}
 	defer archive.remove()
-	if err := e.unsealForDrill(archive.File, &o); err != nil {
+	if len(archive.skipped) > 0 {
+		return fmt.Errorf("drill: %w", archive.skipped[0])
+	}
+	if archive.From == "" {
+		if _, err := e.verifySource(archive, o.keyOptions); err != nil {
+			return fmt.Errorf("drill: %w", err)
+		}
+	}
+	// The member's files only stand in for the key. An archive that lacks the secrets must fail, as it would after a disaster.
+	if held := archive.meta.Secrets; borrowed && (held.Seal != snapshot.SealRecipients || held.Identity == "" || held.Authority == "") {
+		o.identity, o.ca, o.hasFiles = "", "", false
+	}
+	if err := e.unsealForDrill(archive.meta, &o); err != nil {
 		return err
 	}
+	if o.living, err = e.compareWithLiving(ctx, before, archive); err != nil {
+		return fmt.Errorf("drill: %w", err)
+	}
 	args := []string{"snapshot", "drill", archive.File, "--inside", "--rootd", o.rootd, "--members", fmt.Sprint(o.members), "--output", e.output}
-	args = append(args, flagsWithValues("--dir", o.dir, "--made-of", archive.From)...)
+	args = append(args, flagsWithValues("--dir", o.dir, "--made-of", archive.From, "--living", o.living, "--data-dir", e.dataDir)...)
 	cmd := exec.CommandContext(ctx, thisProgram, append(args, o.secretFlags()...)...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Env = append(os.Environ(), passphraseVariable+"="+o.phrase)
@@ -136,6 +157,20 @@ func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.W
 		return exitCode(exitFailed) // the process has printed the reason
 	}
 	return err
+}
+
+// chooseDrillSecrets uses what this member has, if the operator has named nothing: its recovery key, or else its identity and its CA.
+func (e *env) chooseDrillSecrets(o *drillOptions) (borrowed bool) {
+	own := func(name string) string { return filepath.Join(e.dataDir, name) }
+	switch {
+	case o.given():
+	case fileSize(own(datadir.FileRecoveryKey)) > 0:
+		o.fallback = own(datadir.FileRecoveryKey)
+	case o.identity == "" && o.ca == "" && fileSize(own(datadir.FileCAKey)) > 0 && e.member() != nil:
+		o.identity, o.ca = own(datadir.FileSecret), own(datadir.FileCAKey)
+		return true
+	}
+	return false
 }
 
 const thisProgram = "/proc/self/exe" // works even if an upgrade has replaced the file
@@ -152,17 +187,11 @@ func flagsWithValues(pairs ...string) (flags []string) {
 
 // secretFlags returns the flags of rootctl init --from for the secrets.
 func (o *drillOptions) secretFlags() []string {
-	return flagsWithValues("--archive-key", o.keyFile, "--identity", o.identity, "--ca", o.ca)
+	return flagsWithValues("--archive-key", o.keyFile, "--identity", o.identity, "--ca", o.ca, "--trust-root", o.trustRoot)
 }
 
 // unsealForDrill checks before the start that the secrets are available, and asks for the passphrase.
-func (e *env) unsealForDrill(file string, o *drillOptions) error {
-	a, closer, err := e.archive(file, io.Discard)
-	if err != nil {
-		return err
-	}
-	defer closer()
-	m := a.Meta()
+func (e *env) unsealForDrill(m *snapshot.Meta, o *drillOptions) (err error) {
 	if m.Secrets.Seal == snapshot.SealPassphrase { // ask once, and pass it to all processes
 		if o.phrase, err = e.passphrase(&o.keyOptions); err != nil {
 			return err
@@ -171,8 +200,10 @@ func (e *env) unsealForDrill(file string, o *drillOptions) error {
 			o.phrase = text // an environment variable cannot hold UTF-16
 		}
 		o.passphraseFile = ""
-	} else if _, err := e.unseal(m, &o.keyOptions); err != nil {
-		return err
+	} else if m.Secrets.Any() && !o.needsNoSecrets(m) {
+		if _, err := e.unseal(m, &o.keyOptions); err != nil {
+			return err
+		}
 	}
 	if m.Secrets.Identity == "" && o.identity == "" || m.Secrets.Authority == "" && o.ca == "" {
 		return &userError{what: "a restore needs the root's identity and the cluster's authority, and the archive does not hold both", hint: "name them, as for rootctl init --from: --identity identity.secret --ca ca.key"}
@@ -228,6 +259,7 @@ type drilled struct {
 	Meta     *snapshot.Meta `json:"meta"`
 	Contents string         `json:"contents_hash"`
 	Members  int            `json:"members"`
+	Living   string         `json:"running_cluster"` // how the backup compares with it
 	RPO      float64        `json:"rpo_seconds"`
 	// RTO is the time until the first member served clients, All until all members had the same state.
 	RTO      float64 `json:"rto_seconds"`
@@ -238,11 +270,11 @@ type drilled struct {
 
 // drillInside is the process in the network namespace.
 func (e *env) drillInside(ctx context.Context, file string, o *drillOptions) error {
-	v, err := e.verify(file, nil)
+	v, err := e.verify(file, &keyOptions{leaveSecrets: true, trustRoot: o.trustRoot})
 	if err != nil {
 		return fmt.Errorf("drill: %w", err)
 	}
-	out := drilled{File: cmp.Or(o.madeOf, file), Meta: v.Meta, Contents: v.state.Contents().String(), Members: o.members}
+	out := drilled{File: cmp.Or(o.madeOf, file), Meta: v.Meta, Contents: v.state.Contents().String(), Members: o.members, Living: o.living}
 	out.Verified, out.RPO = v.took.Seconds(), e.now().Sub(v.Meta.Created).Seconds()
 	line := e.newStatusLine()
 	times, err := drill.Run(ctx, drill.Options{
@@ -262,12 +294,13 @@ func (d *drilled) print(e *env, withChanges bool) {
 	}
 	rpo := span(s(d.RPO)) + ": changes of this time would be lost now"
 	if withChanges {
-		rpo = "its last change is " + span(s(d.RPO)) + " old; rootctl backup status shows whether later ones wait"
+		rpo = "its last change is " + span(s(d.RPO)) + " old"
 	}
 	e.fields(
 		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the archive has",
-		"Archive", fmt.Sprintf("%s of %s, index %d, %s", d.File, d.Meta.Created.Format(time.DateTime), d.Meta.Index, plural(d.Meta.Counts.Peers, "peer", "peers")),
+		"Archive", fmt.Sprintf("%s of %s, index %d, %s", d.File, stamp(d.Meta.Created), d.Meta.Index, plural(d.Meta.Counts.Peers, "peer", "peers")),
 		"Contents", d.Contents,
+		"Cluster", d.Living,
 		"RPO", rpo,
 		"RTO", fmt.Sprintf("%v until the first member served (verified %v, restored %v), %v until all had it", s(d.RTO), s(d.Verified), s(d.Restored), s(d.All)),
 	)

@@ -275,7 +275,7 @@ func newRoot(e *env) *cobra.Command {
 		newRTT(e),
 		newSteering(e),
 	)
-	add(files, newSnapshot(e), newInit(e), newJoin(e), newRecover(e), newIdentity(e), newPlanet(e))
+	add(files, newSnapshot(e), newInit(e), newJoin(e), newRestore(e), newRecover(e), newIdentity(e), newPlanet(e))
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(newHelp(e))
 	root.AddCommand(newVersion(e), newCompletion(e), newMan(e))

@@ -65,7 +65,7 @@ func newInit(e *env) *cobra.Command {
 				return initializeFrom(cmd.Context(), e, o)
 			}
 			if o.from.given() {
-				return usageError("--address, --at, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
+				return usageError("--address, --at, --history, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
 			}
 			return initialize(cmd.Context(), e, &o)
 		},
@@ -357,8 +357,8 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 		e.printf("     its networks:   rootd takes over %s with the same IDs and addresses\n", plural(len(from.networks), "network", "networks"))
 	}
 	if recoveryKey != "" {
-		e.printf("  3. keep safe:      a copy of %s, away from this machine. It opens the backups,\n"+
-			"                     and rootctl status says what they still need\n", recoveryKey)
+		e.printf("  3. keep safe:      %s opens the backups: move it off this machine.\n"+
+			"                     rootctl status says what they still need\n", recoveryKey)
 	} else if d.SigningKey != nil && d.Created {
 		e.printf("  3. keep safe:      copies of identity.secret, planet.key and ca.key, offline. Without them, every\n" +
 			"                     client must be changed by hand after a disaster\n")

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -44,7 +45,7 @@ func (o *initFrom) flags(c *cobra.Command) {
 
 // given reports whether any flag other than --from is set.
 func (o *initFrom) given() bool {
-	return o.address != "" || o.ca != "" || o.unseal.given() || o.source != sourceOptions{} || o.dryRun || o.force || o.yes
+	return o.address != "" || o.ca != "" || o.unseal.given() || o.unseal.trustRoot != "" || o.source != sourceOptions{} || o.dryRun || o.force || o.yes
 }
 
 // restored is the plan or the result of init --from.
@@ -68,7 +69,8 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		return err
 	}
 	o.from.source.cluster = o.cluster
-	source, err := e.archiveForNewCluster(ctx, o.from.path, &o.from.source, &o.from.unseal, given.Identity)
+	o.from.unseal.root, o.from.unseal.hasFiles = given.Identity, given.Identity != nil && given.Authority != nil
+	source, err := e.archiveForNewCluster(ctx, o.from.path, &o.from.source, &o.from.unseal)
 	if err != nil {
 		return err
 	}
@@ -115,6 +117,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 	}
 	line, out := e.newStatusLine(), new(restored)
 	defer line.done()
+	var state *fsm.State
 	a := restore.ArchiveOptions{
 		Path: source.File, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now, Secrets: given,
 		Key: func(m *snapshot.Meta) (snapshot.Key, error) { line.done(); return e.unseal(m, &o.from.unseal) },
@@ -126,8 +129,27 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 			if policy.On && policy.Store != nil {
 				out.Backups += " and " + policy.Store.Where
 			}
-			return commands
+			return append(commands, backup.NoteParent(s)...)
 		},
+		Check: func(archive *snapshot.Archive, s *fsm.State) error {
+			state = s
+			if source.From != "" {
+				return nil // the origin was checked when this archive was made
+			}
+			origin, err := e.originOf(source.File, archive, s, &o.from.unseal)
+			line.done()
+			if err != nil {
+				return fmt.Errorf("%s: %w", o.from.path, err)
+			}
+			e.warnOfOrigin(origin, archive.Meta())
+			return nil
+		},
+	}
+	if archive, closer, err := snapshot.Read(source.File); err == nil { // otherwise FromArchive reports it
+		_ = closer.Close()
+		if o.from.unseal.needsNoSecrets(archive.Meta()) {
+			a.Key = nil
+		}
 	}
 	if isTerminal(e.stderr) {
 		a.Progress = readProgress(line)
@@ -136,10 +158,33 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 	if err != nil {
 		return nil, nil, err
 	}
+	if !o.from.force {
+		if err := refuseSeenAlive(ctx, state, o.from.unseal.keyFile); err != nil {
+			return nil, nil, err
+		}
+	}
 	if out.Founding = archive.Plan(); source.From != "" {
 		out.Source = source
 	}
 	return archive, out, nil
+}
+
+// refuseSeenAlive refuses to replace a cluster that this machine cannot reach, but its partner can.
+func refuseSeenAlive(ctx context.Context, s *fsm.State, keyFile string) error {
+	if keyFile == "" {
+		return nil
+	}
+	key, err := readArchiveKey(keyFile)
+	if err != nil {
+		return err
+	}
+	if name, alive := partner.SeesAlive(ctx, s, key.Identities()); alive {
+		return &userError{
+			what: fmt.Sprintf("the cluster is running: this machine does not reach it, but its second cluster %s does", name),
+			hint: "to try a restore without harm, use rootctl snapshot drill; --force replaces the cluster anyway",
+		}
+	}
+	return nil
 }
 
 // startRestored starts the service, and makes a token for as many machines as the cluster has lost.

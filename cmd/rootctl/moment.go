@@ -1,39 +1,60 @@
 package main
 
 import (
+	"math"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
 )
 
-// parseMoment reads the value of --at. Without a zone, a time is in that of now. Without a date, it is the last such time.
+// parseMoment reads the value of --at. Without a zone, a time is in that of now. Without a date, it is the last such time. A date alone is
+// the start of that day.
 func parseMoment(text string, now time.Time) (time.Time, error) {
-	at, ok := readMoment(strings.Join(strings.Fields(text), " "), now)
+	at, ok := readMoment(strings.ToUpper(strings.Join(strings.Fields(text), " ")), now)
 	switch {
-	case !ok || at.Year() < 2020:
-		return time.Time{}, usageError("--at %q: write 14:02, \"2026-12-21 14:02:30\", 2026-12-21T13:02:30Z or \"15m ago\"", text)
+	case !ok || at.Year() < 2020 || at.UTC().Year() < 2020:
+		return time.Time{}, usageError("--at %q: write 14:02, \"2026-12-21 14:02:30\", 2026-12-21T13:02:30Z or \"15 minutes ago\"", text)
 	case at.After(now):
 		return time.Time{}, usageError("--at %s is in the future: this machine has %s", stamp(at), stamp(now))
 	}
 	return at, nil
 }
 
+// readMoment reads a text in upper case, with single blanks.
 func readMoment(text string, now time.Time) (time.Time, bool) {
-	if length, relative := strings.CutSuffix(text, " ago"); relative {
-		d, err := time.ParseDuration(strings.ReplaceAll(length, " ", ""))
-		return now.Add(-d), err == nil
+	if length, relative := strings.CutSuffix(text, " AGO"); relative {
+		d, ok := readLength(length)
+		return now.Add(-d), ok
 	}
-	text = strings.Replace(strings.Replace(strings.ToUpper(text), " UTC", "Z", 1), " ", "T", 1)
-	for _, clock := range []string{"15:04", "15:04:05", "15:04Z07:00", "15:04:05Z07:00"} {
-		if at, err := time.ParseInLocation("2006-01-02T"+clock, text, now.Location()); err == nil {
+	if text == "NOW" {
+		return now, true
+	}
+	if at, err := time.Parse("20060102T150405Z", text); err == nil { // in the names of files
+		return at, true
+	}
+	text, zone, ok := cutZone(text, now)
+	if !ok {
+		return time.Time{}, false
+	}
+	for word, days := range map[string]int{"TODAY ": 0, "YESTERDAY ": -1} {
+		if clock, found := strings.CutPrefix(text, word); found {
+			text = now.In(zone).AddDate(0, 0, days).Format(time.DateOnly) + " " + clock
+		}
+	}
+	return readWallTime(strings.Replace(text, "T", " ", 1), zone, now)
+}
+
+func readWallTime(text string, zone *time.Location, now time.Time) (time.Time, bool) {
+	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
+		if at, err := time.ParseInLocation(layout, text, zone); err == nil {
 			return at, true
 		}
-		if at, err := time.ParseInLocation(clock, text, now.Location()); err == nil {
-			zone := now.Location() // for the year 0, Parse takes the zone's oldest rules
-			if _, offset := at.Zone(); strings.Contains(clock, "Z") {
-				zone = time.FixedZone("", offset)
-			}
+	}
+	for _, layout := range []string{"15:04", time.TimeOnly} {
+		if clock, err := time.Parse(layout, text); err == nil {
 			year, month, day := now.In(zone).Date()
-			at = time.Date(year, month, day, at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), zone)
+			at := time.Date(year, month, day, clock.Hour(), clock.Minute(), clock.Second(), clock.Nanosecond(), zone)
 			if at.After(now) {
 				at = at.AddDate(0, 0, -1)
 			}
@@ -41,4 +62,83 @@ func readMoment(text string, now time.Time) (time.Time, bool) {
 		}
 	}
 	return time.Time{}, false
+}
+
+// zoneAfterClock matches an offset, which the name of a zone may follow, or a name alone.
+var zoneAfterClock = regexp.MustCompile(`^(.*:\d\d(?:[.,]\d+)?) ?(?:(?:UTC|GMT)?([+-])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]{1,5})?|([A-Z]{1,5}))$`)
+
+// cutZone removes the zone from the end of a time. Of the names of zones it knows UTC and the machine's own, because others are ambiguous.
+func cutZone(text string, now time.Time) (rest string, zone *time.Location, ok bool) {
+	m := zoneAfterClock.FindStringSubmatch(text)
+	if m == nil {
+		return text, now.Location(), true
+	}
+	rest, sign, name := m[1], m[2], m[5]
+	switch name {
+	case "":
+		hours, _ := strconv.Atoi(m[3])   // they are digits
+		minutes, _ := strconv.Atoi(m[4]) // 0 without any
+		offset := hours*3600 + minutes*60
+		if sign == "-" {
+			offset = -offset
+		}
+		return rest, time.FixedZone("", offset), hours < 24
+	case "Z", "UTC", "GMT":
+		return rest, time.UTC, true
+	}
+	for months := range 12 { // in summer it has another name
+		if own, offset := now.AddDate(0, -months, 0).Zone(); strings.EqualFold(own, name) {
+			return rest, time.FixedZone(own, offset), true
+		}
+	}
+	return "", nil, false
+}
+
+var lengthPart = regexp.MustCompile(`^(?:(\d+(?:\.\d+)?) ?|AN? )([A-Z]+)(?:,? (?:AND )?)?`)
+
+// lengthUnits has the words for each unit, between blanks.
+var lengthUnits = map[time.Duration]string{
+	time.Millisecond:   " MS ",
+	time.Second:        " S SEC SECS SECOND SECONDS ",
+	time.Minute:        " M MIN MINS MINUTE MINUTES ",
+	time.Hour:          " H HR HRS HOUR HOURS ",
+	24 * time.Hour:     " D DAY DAYS ",
+	7 * 24 * time.Hour: " W WEEK WEEKS ",
+}
+
+// readLength reads such as 1D 3H, 5 MINUTES or AN HOUR.
+func readLength(text string) (time.Duration, bool) {
+	text, negative := strings.CutPrefix(text, "-")
+	var sum float64
+	for first := true; first || text != ""; first = false {
+		m := lengthPart.FindStringSubmatch(text)
+		if m == nil {
+			return 0, false
+		}
+		amount := 1.0
+		if m[1] != "" {
+			amount, _ = strconv.ParseFloat(m[1], 64) // too many digits give infinity
+		}
+		unit := unitOf(m[2])
+		if unit == 0 {
+			return 0, false
+		}
+		sum, text = sum+amount*float64(unit), text[len(m[0]):]
+	}
+	if sum > math.MaxInt64/2 {
+		return 0, false
+	}
+	if negative {
+		sum = -sum
+	}
+	return time.Duration(sum), true
+}
+
+func unitOf(word string) time.Duration {
+	for unit, words := range lengthUnits {
+		if strings.Contains(words, " "+word+" ") {
+			return unit
+		}
+	}
+	return 0
 }

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -317,5 +316,5 @@ func (e *env) backupText(b *admin.Backup) string {
 	if b == nil {
 		return "none"
 	}
-	return fmt.Sprintf("%s  %s (%s), index %d", b.Where, b.Taken.Format(time.DateTime), ago(e.now(), b.Taken), b.Index)
+	return fmt.Sprintf("%s  %s (%s), index %d", b.Where, stamp(b.Taken), ago(e.now(), b.Taken), b.Index)
 }

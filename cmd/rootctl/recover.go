@@ -50,15 +50,16 @@ func newRecover(e *env) *cobra.Command {
 
 func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	if o.from == "" && o.source != (sourceOptions{}) {
-		return usageError("--at and the flags of a store need --from BACKUP")
+		return usageError("--at, --history and the flags of a store need --from BACKUP")
 	}
 	d, err := datadir.Read(e.dataDir)
 	if err != nil {
 		return err
 	}
 	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now, Salvage: o.salvage, BackedUp: backup.Reached(ctx, d)}
+	m.Adjust = backup.NoteParent
 	if o.from != "" {
-		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source)
+		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source, new(keyOptions))
 		if err != nil {
 			return err
 		}
@@ -66,6 +67,8 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 		m.Archive = source.File
 		if source.From != "" {
 			e.note("backup: %s", source.describe())
+		} else if _, err := e.verifySource(source, keyOptions{}); err != nil {
+			return err
 		}
 	}
 	plan, err := m.Plan(ctx)

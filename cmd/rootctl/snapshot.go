@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -28,8 +29,8 @@ func newSnapshot(e *env) *cobra.Command {
 		newSnapshotSave(e), newSnapshotList(e), newSnapshotFetch(e), newSnapshotInspect(e), newSnapshotVerify(e), newSnapshotDiff(e), newSnapshotDrill(e), newSnapshotRestore(e))
 }
 
-// archive opens the archive in a file, or on standard input.
-func (e *env) archive(name string, watch io.Writer) (*snapshot.Archive, func(), error) {
+// archive opens the archive in a file, or on standard input. The keys are for one that is sealed whole.
+func (e *env) archive(name string, watch io.Writer, keys *keyOptions) (*snapshot.Archive, func(), error) {
 	r, closer := e.stdin, func() {}
 	if name != "-" {
 		f, err := os.Open(name)
@@ -40,12 +41,21 @@ func (e *env) archive(name string, watch io.Writer) (*snapshot.Archive, func(), 
 	} else {
 		name = "standard input"
 	}
-	a, err := snapshot.Open(bufio.NewReaderSize(io.TeeReader(r, watch), 1<<18))
+	a, err := e.openArchive(io.TeeReader(r, watch), keys)
 	if err != nil {
 		closer()
 		return nil, nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return a, closer, nil
+}
+
+func (e *env) openArchive(r io.Reader, keys *keyOptions) (*snapshot.Archive, error) {
+	plain, sealed, err := backup.Unseal(r, e.sealKeys(keys))
+	if err != nil {
+		return nil, err
+	}
+	keys.unsealed = keys.unsealed || sealed
+	return snapshot.Open(bufio.NewReaderSize(plain, 1<<18))
 }
 
 // fileSize returns the size of a file for the progress display, 0 if it is unknown.
@@ -63,14 +73,26 @@ const passphraseVariable = "ROOTD_PASSPHRASE"
 type keyOptions struct {
 	keyFile        string
 	passphraseFile string
+	trustRoot      string
 
-	fallback string // key file that is used if an archive needs one, and none is named
-	phrase   string // once it is known, so that nobody is asked twice
+	root         *vl1.SecretIdentity // from a file; nil: none was named
+	hasFiles     bool                // files with the identity and the CA were named, so the secrets may stay sealed
+	leaveSecrets bool                // the key is only for an archive that is sealed whole
+	unsealed     bool                // such an archive was opened
+	fallback     string              // key file that is used if an archive needs one, and none is named
+	phrase       string              // once it is known, so that nobody is asked twice
+}
+
+// keyFlag adds the flags for a command that leaves the secrets sealed.
+func (o *keyOptions) keyFlag(c *cobra.Command, prefix string) {
+	f := c.Flags()
+	f.StringVar(&o.keyFile, "archive-key", "", prefix+"file with the age secret key (AGE-SECRET-KEY-1...) that opens the archive, such as recovery.key")
+	f.StringVar(&o.trustRoot, "trust-root", "", prefix+"accept only archives of the root with this `ADDRESS` (default: those that the key was given to)")
 }
 
 func (o *keyOptions) flags(c *cobra.Command, prefix string) {
+	o.keyFlag(c, prefix)
 	f := c.Flags()
-	f.StringVar(&o.keyFile, "archive-key", "", prefix+"file with the age secret key (AGE-SECRET-KEY-1...) that opens the secrets of the archive")
 	f.StringVar(&o.passphraseFile, "passphrase-file", "", prefix+"file with the passphrase of the archive on its first line (default: "+passphraseVariable+", or a prompt)")
 	c.MarkFlagsMutuallyExclusive("archive-key", "passphrase-file")
 }
@@ -78,6 +100,11 @@ func (o *keyOptions) flags(c *cobra.Command, prefix string) {
 func (o *keyOptions) given() bool { return o.keyFile != "" || o.passphraseFile != "" }
 
 func (o *keyOptions) useFallback() { o.keyFile = cmp.Or(o.keyFile, o.fallback) }
+
+// needsNoSecrets reports whether a restore takes the secrets from files, because the key of an archive is not here.
+func (o *keyOptions) needsNoSecrets(m *snapshot.Meta) bool {
+	return o.hasFiles && m.Secrets.Seal == snapshot.SealRecipients && !o.given() && o.fallback == ""
+}
 
 // unseal returns the key that opens the secrets of an archive.
 func (e *env) unseal(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
@@ -116,9 +143,13 @@ func readArchiveKey(path string) (snapshot.Key, error) {
 	}
 	k, err := snapshot.ParseKey(string(text))
 	if err != nil {
-		return k, &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the archive needs the key of one of its recipients"}
+		return k, badKeyFile(path, err)
 	}
 	return k, nil
+}
+
+func badKeyFile(path string, err error) error {
+	return &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the archive needs the key of one of its recipients"}
 }
 
 // passphrase returns the passphrase of an archive: from a file, from the environment, or from a prompt.
@@ -165,17 +196,20 @@ func (e *env) readHidden(prompt string) (string, error) {
 }
 
 func newSnapshotInspect(e *env) *cobra.Command {
-	return &cobra.Command{
+	o := keyOptions{leaveSecrets: true}
+	c := &cobra.Command{
 		Use:   "inspect FILE|-",
 		Short: "Show what is in an archive",
 		Long: "inspect reads an archive to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, the kinds of secrets, and who can open them. It shows no " +
-			"secrets, and needs neither rootd nor a key.",
+			"secrets, and needs no rootd. It needs a key only for an archive that is sealed whole, and not on a member.",
 		Example: "  rootctl snapshot inspect alice.rootd\n  rootctl snapshot inspect alice.rootd -o json",
 		RunE: func(_ *cobra.Command, args []string) error {
-			v, err := e.verify(args[0], nil)
+			v, err := e.verify(args[0], &o)
 			return e.print(v, err, func() { v.print(e) })
 		},
 	}
+	o.keyFlag(c, "")
+	return c
 }
 
 func newSnapshotVerify(e *env) *cobra.Command {
@@ -183,7 +217,7 @@ func newSnapshotVerify(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "verify FILE|-",
 		Short: "Check every byte of an archive",
-		Long: "verify reads an archive to its end and checks all of it: checksums, every record, the state hash. With --archive-key, --passphrase-file or " + passphraseVariable +
+		Long: "verify reads an archive to its end and checks all of it: checksums, every record, the state hash, the root's signature, and that it was not renamed. With --archive-key, --passphrase-file or " + passphraseVariable +
 			" it also opens the secrets, and checks that they belong to this root and this planet. It changes nothing, shows no secrets, and needs no rootd.",
 		Example: "  rootctl snapshot verify alice.rootd\n  rootctl snapshot verify alice.rootd --archive-key key.txt",
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -197,7 +231,7 @@ func newSnapshotVerify(e *env) *cobra.Command {
 					secrets = "sealed, not opened"
 				}
 				e.fields("Verified", fmt.Sprintf("%s  %s", v.File, bytesText(v.Bytes)), "State hash", v.Meta.StateHash, "Peers", count(v.Meta.Counts.Peers), "Secrets", secrets,
-					"Took", fmt.Sprintf("%s, %s", v.took.Round(time.Millisecond), throughput(v.Bytes, v.took)))
+					"Origin", originText(v.Origin, v.Meta), "Took", fmt.Sprintf("%s, %s", v.took.Round(time.Millisecond), throughput(v.Bytes, v.took)))
 			})
 		},
 	}
@@ -212,6 +246,7 @@ type verified struct {
 	Meta     *snapshot.Meta     `json:"meta"`
 	Sections []snapshot.Section `json:"sections"`
 	Opened   bool               `json:"secrets_opened"`
+	Origin   backup.Origin      `json:"origin"`
 	Networks int                `json:"networks"`
 	Devices  int                `json:"devices"` // of all networks
 
@@ -219,12 +254,12 @@ type verified struct {
 	took  time.Duration
 }
 
-// verify reads an archive to its end. It opens the secrets if a key or passphrase is given. If o is nil, it leaves them sealed.
+// verify reads an archive to its end. It opens the secrets if a key or passphrase is given.
 func (e *env) verify(file string, o *keyOptions) (*verified, error) {
 	began := time.Now()
 	p := e.newProgress("verifying", fileSize(file))
 	defer p.done()
-	a, closer, err := e.archive(file, p)
+	a, closer, err := e.archive(file, p, o)
 	if err != nil {
 		return nil, err
 	}
@@ -235,8 +270,9 @@ func (e *env) verify(file string, o *keyOptions) (*verified, error) {
 	}
 	v.Meta, v.Sections, v.Bytes = a.Meta(), a.Sections(), p.n
 	v.Networks, v.Devices = v.state.Networks.Len()
-	fromVariable := o != nil && !o.given() && a.Meta().Secrets.Seal == snapshot.SealPassphrase && e.getenv(passphraseVariable) != ""
-	if o != nil && o.given() || fromVariable {
+	fromVariable := !o.given() && a.Meta().Secrets.Seal == snapshot.SealPassphrase && e.getenv(passphraseVariable) != ""
+	keyWasForSeal := o.unsealed && !a.Meta().Secrets.Any()
+	if (o.given() || fromVariable) && !o.leaveSecrets && !keyWasForSeal {
 		key, err := e.unseal(a.Meta(), o)
 		if err != nil {
 			return nil, err
@@ -252,6 +288,9 @@ func (e *env) verify(file string, o *keyOptions) (*verified, error) {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		v.Opened = true
+	}
+	if v.Origin, err = e.originOf(file, a, v.state, o); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	v.took = time.Since(began)
 	return v, nil
@@ -288,7 +327,7 @@ func (v *verified) print(e *env) {
 	m := v.Meta
 	planet := "none"
 	if p := m.Planet; p != nil {
-		planet = fmt.Sprintf("%s of %s, %s, %s", p.WorldID, time.UnixMilli(int64(p.Timestamp)).UTC().Format(time.DateTime), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"))
+		planet = fmt.Sprintf("%s of %s, %s, %s", p.WorldID, stamp(time.UnixMilli(int64(p.Timestamp))), plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"))
 	}
 	root := m.Cluster.Root
 	if id, err := vl1.ParseIdentity(root); err == nil {
@@ -296,10 +335,10 @@ func (v *verified) print(e *env) {
 	}
 	e.fields(
 		"Archive", fmt.Sprintf("%s  %s, format %d, whole", v.File, bytesText(v.Bytes), m.Format),
-		"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
+		"Made", fmt.Sprintf("%s by rootd %s, from %s", stamp(m.Created), orDash(m.Software), fromText(m)),
 		"Cluster", fmt.Sprintf("%s  %s, epoch %s", m.Cluster.Name, m.Cluster.ID, m.Cluster.Epoch),
 		"Root", root,
-		"Index", fmt.Sprintf("%d, term %d, at %s", m.Index, m.Term, m.Time.Format(time.DateTime)),
+		"Index", fmt.Sprintf("%d, term %d, at %s", m.Index, m.Term, stamp(m.Time)),
 		"State hash", m.StateHash,
 		"Peers", count(m.Counts.Peers),
 		"Networks", v.networksText(),
@@ -308,6 +347,7 @@ func (v *verified) print(e *env) {
 		"Tokens", fmt.Sprint(m.Counts.Tokens),
 		"Planet", planet,
 		"Secrets", secretsText(m),
+		"Origin", originText(v.Origin, m),
 	)
 	if m.Planet != nil && !m.HoldsPlanetKey() {
 		e.note("warning: the planet's signing key is not in it")

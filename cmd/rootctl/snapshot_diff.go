@@ -16,17 +16,19 @@ import (
 
 func newSnapshotDiff(e *env) *cobra.Command {
 	limit := 20
+	var keys keyOptions
 	c := &cobra.Command{
 		Use:   "diff OLD NEW",
 		Short: "Show the differences between two archives",
 		Long: "diff verifies two archives and lists differences in peers, members, settings, planet, secrets, networks and their devices, " +
 			"invitations, sign-in, tokens and webhooks. Peers that differ only in the time when they were last seen are " +
 			"counted, not listed. Devices that wait for authorization are not compared. " +
-			"It needs no rootd and no key.",
+			"It needs no rootd. It needs a key only for an archive that is sealed whole, and not on a member.",
 		Example: "  rootctl snapshot diff monday.rootd tuesday.rootd\n  rootctl snapshot diff monday.rootd tuesday.rootd --limit 0 -o json",
-		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit) },
+		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit, &keys) },
 	}
 	c.Flags().IntVar(&limit, "limit", limit, "number of peers, networks, devices and records to list; 0 lists all")
+	keys.keyFlag(c, "")
 	return c
 }
 
@@ -65,7 +67,7 @@ type otherDifference struct {
 	New  string `json:"new"`
 }
 
-func snapshotDiff(e *env, oldName, newName string, limit int) error {
+func snapshotDiff(e *env, oldName, newName string, limit int, keys *keyOptions) error {
 	if oldName == "-" && newName == "-" {
 		return usageError("only one of the two can be standard input")
 	}
@@ -74,12 +76,12 @@ func snapshotDiff(e *env, oldName, newName string, limit int) error {
 	}
 	p := e.newProgress("comparing", fileSize(oldName)+fileSize(newName))
 	defer p.done()
-	a, closeA, err := e.archive(oldName, p)
+	a, closeA, err := e.archive(oldName, p, keys)
 	if err != nil {
 		return err
 	}
 	defer closeA()
-	b, closeB, err := e.archive(newName, p)
+	b, closeB, err := e.archive(newName, p, keys)
 	if err != nil {
 		return err
 	}
@@ -158,7 +160,7 @@ func planetOf(m *snapshot.Meta) string {
 	if m.Planet == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s of %s (%.16s…)", m.Planet.WorldID, time.UnixMilli(int64(m.Planet.Timestamp)).UTC().Format(time.DateTime), m.Planet.Fingerprint)
+	return fmt.Sprintf("%s of %s (%.16s…)", m.Planet.WorldID, stamp(time.UnixMilli(int64(m.Planet.Timestamp))), m.Planet.Fingerprint)
 }
 
 func memberOf(m *fsm.Member) string {
@@ -171,8 +173,8 @@ func memberOf(m *fsm.Member) string {
 func (d *difference) print(e *env) {
 	c := &d.Peers
 	e.fields(
-		"Old", fmt.Sprintf("index %d, at %s, %s", d.Old.Index, d.Old.Time.Format(time.DateTime), plural(d.Old.Counts.Peers, "peer", "peers")),
-		"New", fmt.Sprintf("index %d, at %s, %s", d.New.Index, d.New.Time.Format(time.DateTime), plural(d.New.Counts.Peers, "peer", "peers")),
+		"Old", fmt.Sprintf("index %d, at %s, %s", d.Old.Index, stamp(d.Old.Time), plural(d.Old.Counts.Peers, "peer", "peers")),
+		"New", fmt.Sprintf("index %d, at %s, %s", d.New.Index, stamp(d.New.Time), plural(d.New.Counts.Peers, "peer", "peers")),
 	)
 	if d.Same {
 		e.printf("\nThe states are the same, to the byte.\n")

@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -14,75 +16,39 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 )
 
 func newSnapshotList(e *env) *cobra.Command {
-	var o storeOptions
+	var o listOptions
 	c := &cobra.Command{
 		Use:   "list STORE",
 		Short: "List the archives in a store",
-		Long: "list lists the archives in a store, the newest first: the automatic backups of rootd, and archives that were saved manually under any name. A store is a directory, or " +
-			"s3://BUCKET/PREFIX of an S3-compatible server. list needs no rootd. It does not verify the archives: see fetch and verify.",
+		Long: "list lists the archives in a store, the newest first: the automatic backups of rootd, and archives that were saved manually " +
+			"under any name. A store is a directory, s3://BUCKET/PREFIX of an S3-compatible server, or HOST:PORT of the other cluster. " +
+			"list needs no rootd. It does not verify the archives: see fetch and verify. rootctl backup list also shows the histories.",
 		Example: "  rootctl snapshot list /mnt/backup/alice\n  rootctl snapshot list s3://backups/alice --s3-endpoint https://s3.example.net",
-		RunE:    func(cmd *cobra.Command, args []string) error { return snapshotList(cmd.Context(), e, args[0], &o) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, _, err := e.listArchives(cmd.Context(), args[0], &o)
+			return e.print(all, err, func() { e.printArchives(args[0], all) })
+		},
 	}
 	o.flags(c)
 	return c
 }
 
-// listed is an archive as list prints it.
-type listed struct {
-	Name    string    `json:"name"`
-	URL     string    `json:"url"`
-	Cluster string    `json:"cluster"` // the first 8 digits of its ID
-	Taken   time.Time `json:"taken"`
-	Index   uint64    `json:"index"`
-	Bytes   int64     `json:"bytes"`
-}
-
-func snapshotList(ctx context.Context, e *env, where string, o *storeOptions) error {
-	store, err := o.open(e, where)
-	if err != nil {
-		return err
-	}
-	all, err := e.archives(ctx, store)
-	if err != nil {
-		return err
-	}
-	out := []listed{}
-	for _, b := range all {
-		out = append(out, listed{b.Name, store.String() + "/" + b.Name, b.Cluster, b.Taken, b.Index, b.Size})
-	}
-	return e.print(out, nil, func() {
-		if len(out) == 0 {
-			e.note("no backups in %s", store)
-			return
-		}
-		for b, row := range rows(e, out, "TAKEN", "CLUSTER", "INDEX", "SIZE", "ARCHIVE") {
-			row(b.Taken.UTC().Format(time.DateTime), b.Cluster, count(b.Index), bytesText(b.Bytes), b.URL)
-		}
-	})
-}
-
-// archives lists the archives in a store, and warns of files that cannot be read.
-func (e *env) archives(ctx context.Context, store agent.Store) ([]agent.Backup, error) {
-	all, unread, err := agent.Archives(ctx, store)
-	for _, err := range unread {
-		e.note("warning: %v", err)
-	}
-	return all, err
-}
-
 func newSnapshotFetch(e *env) *cobra.Command {
-	var o storeOptions
+	var o listOptions
 	c := &cobra.Command{
 		Use:   "fetch ARCHIVE|STORE FILE",
 		Short: "Copy an archive out of a store, and verify it",
 		Long: "fetch copies an archive from a store (see list) to a file, as it is: without the changes after it. If you name a store instead of an archive, fetch takes the " +
 			"newest archive; it refuses a store with archives of several clusters.\n\n" +
-			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is an archive of the same cluster.",
+			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is an archive of the same cluster. " +
+			"An archive that is sealed whole stays so; to verify it, fetch needs its key, or must run on a member.",
 		Example: "  rootctl snapshot fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
 			"  rootctl snapshot fetch s3://backups/alice/alice-0b1f8a2c-20261122T170501Z-i4711.rootd alice.rootd",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -98,31 +64,39 @@ type fetched struct {
 	File  string         `json:"file"`
 	From  string         `json:"from"`
 	Bytes int64          `json:"bytes"`
-	Meta  *snapshot.Meta `json:"meta"`
+	Meta  *snapshot.Meta `json:"meta"` // nil: it is sealed whole, and no key was given
 
 	took time.Duration
 }
 
-func snapshotFetch(ctx context.Context, e *env, where, file string, o *storeOptions) error {
+func snapshotFetch(ctx context.Context, e *env, where, file string, o *listOptions) error {
 	if file == "-" {
 		return usageError("fetch verifies what it has written: name a file")
 	}
 	began := time.Now()
-	store, b, err := e.locate(ctx, where, o)
+	if kindOf(where) == otherCluster {
+		hint := "rootctl restore and rootctl snapshot drill take " + where + " as it is"
+		return &userError{what: "fetch cannot read from the other cluster", hint: hint, usage: true}
+	}
+	store, b, err := e.locate(ctx, where, &o.source.store)
 	if err != nil {
 		return err
 	}
 	out := fetched{File: file, From: store.String() + "/" + b.Name}
-	if out.Meta, out.Bytes, err = e.fetch(ctx, store, b.Name, file, b.Size); err != nil {
+	if out.Meta, out.Bytes, err = e.fetch(ctx, store, b, file, &o.keys); err != nil {
 		return err
 	}
 	out.took = time.Since(began)
 	return e.print(out, nil, func() {
 		m := out.Meta
+		if m == nil {
+			e.fields("Fetched", fmt.Sprintf("%s  %s, sealed", out.File, bytesText(out.Bytes)), "From", out.From)
+			return
+		}
 		e.fields(
 			"Fetched", fmt.Sprintf("%s  %s, verified", out.File, bytesText(out.Bytes)),
 			"From", out.From,
-			"Made", fmt.Sprintf("%s by rootd %s, from %s", m.Created.Format(time.DateTime), orDash(m.Software), fromText(m)),
+			"Made", fmt.Sprintf("%s by rootd %s, from %s", stamp(m.Created), orDash(m.Software), fromText(m)),
 			"Cluster", fmt.Sprintf("%s  %s", m.Cluster.Name, m.Cluster.ID),
 			"Peers", count(m.Counts.Peers),
 			"Secrets", secretsText(m),
@@ -162,11 +136,21 @@ func (e *env) locate(ctx context.Context, where string, o *storeOptions) (agent.
 		}
 	}
 	b, err := agent.Newest(ctx, store, all)
+	if errors.Is(err, snapshot.ErrSealed) {
+		b, err = all[0], nil // only the dates are known
+	}
+	history := backup.HistoryInName(b.Name)
+	if slices.ContainsFunc(all, func(a agent.Backup) bool {
+		return !slices.Contains([]string{"", history}, backup.HistoryInName(a.Name))
+	}) {
+		e.note("warning: %s has several histories, and this is the newest archive of any; rootctl backup list compares them", store)
+	}
 	return store, b.File, err
 }
 
 // fetch copies an archive out of a store. It replaces a file only after the new one was read back from the disk and verified.
-func (e *env) fetch(ctx context.Context, store agent.Store, name, file string, size int64) (*snapshot.Meta, int64, error) {
+func (e *env) fetch(ctx context.Context, store agent.Store, from agent.File, file string, keys *keyOptions) (*snapshot.Meta, int64, error) {
+	name, size := from.Name, from.Size
 	r, err := store.Open(ctx, name)
 	if err != nil {
 		return nil, 0, err
@@ -186,14 +170,51 @@ func (e *env) fetch(ctx context.Context, store agent.Store, name, file string, s
 	p.done()
 	check := e.newProgress("verifying", n)
 	defer check.done()
-	a, err := f.Verify(check)
-	if err != nil {
+	meta, err := e.verifyFetched(f, name, check, keys)
+	cluster := ""
+	switch named, _ := agent.ParseName(name); {
+	case err == nil:
+		cluster = meta.Cluster.ID
+	case errors.Is(err, errNeedsKey) && (size == 0 || size == n):
+		e.note("warning: %s is sealed, so only its size was checked; to check all of it, add --archive-key", name)
+		cluster = named.Cluster
+	default:
 		return nil, n, fmt.Errorf("%s in %s: %w", name, store, err)
 	}
-	if err := mayReplaceArchive(filepath.Clean(file), a.Meta().Cluster.ID); err != nil {
-		return nil, n, err
+	if sealed, _ := f.IsSealed(); !sealed || !isSealedFile(file) { // a sealed file does not show its cluster
+		if err := mayReplaceArchive(filepath.Clean(file), cluster); err != nil {
+			return nil, n, err
+		}
 	}
-	return a.Meta(), n, f.Commit()
+	return meta, n, f.Commit()
+}
+
+func (e *env) verifyFetched(f *snapshot.File, name string, watch io.Writer, keys *keyOptions) (*snapshot.Meta, error) {
+	r, err := f.ReadBack()
+	if err != nil {
+		return nil, err
+	}
+	a, err := e.openArchive(io.TeeReader(r, watch), keys)
+	if err != nil {
+		return nil, err
+	}
+	var state *fsm.State
+	if err := a.Peers(func(s *fsm.State) error { state = s; return nil }, nil); err != nil {
+		return nil, err
+	}
+	_, err = e.originOf(name, a, state, keys)
+	return a.Meta(), err
+}
+
+func isSealedFile(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	start := make([]byte, snapshot.SealedPrefix)
+	_, err = io.ReadFull(f, start)
+	return err == nil && snapshot.IsSealed(start)
 }
 
 // storeOptions configure an S3-compatible store. Credentials come from a file, the environment, or the machine's role.

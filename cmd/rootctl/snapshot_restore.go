@@ -22,6 +22,7 @@ type restoreOptions struct {
 	yes    bool
 
 	source   sourceOptions
+	keys     keyOptions
 	networks []string
 	readmit  bool
 }
@@ -50,6 +51,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 		},
 	}
 	o.source.flags(c, "")
+	o.keys.keyFlag(c, "")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the archive, show what would be replaced, change nothing")
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
 	outageFlag(c, &o.alone)
@@ -81,13 +83,13 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	if where == "-" {
 		return usageError("restore reads the archive twice: name a file")
 	}
-	source, err := e.archiveForRunningCluster(ctx, where, &o.source)
+	source, err := e.archiveForRunningCluster(ctx, where, &o.source, &o.keys)
 	if err != nil {
 		return err
 	}
 	defer source.remove()
 	file := source.File
-	v, err := e.verify(file, nil)
+	v, err := e.verifySource(source, o.keys)
 	if err != nil {
 		return err
 	}

@@ -86,6 +86,9 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	} else {
 		out.Warnings = []string{"the archive contains no secrets: to restore it on new machines you also need identity.secret, ca.key and planet.key"}
 	}
+	if own := e.member(); o.noSecrets && own != nil {
+		secrets.Identity = own.Identity // it signs the archive, and stays out of it
+	}
 	if err := e.saveFrom(ctx, e.rootd(), file, o.stale, dir, secrets, seal, out); err != nil {
 		return err
 	}
@@ -114,7 +117,7 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	p := e.newProgress("saving", head.Bytes)
 	defer p.done()
 	write := func(to io.Writer) (*snapshot.Written, error) {
-		return snapshot.Write(to, meta, func(w io.Writer) error {
+		return snapshot.WriteAs(to, filepath.Base(file), meta, func(w io.Writer) error {
 			_, err := io.CopyBuffer(struct{ io.Writer }{io.MultiWriter(w, p)}, struct{ io.Reader }{state}, make([]byte, 1<<18))
 			return err
 		}, secrets, seal)
@@ -248,7 +251,7 @@ func mayReplaceArchive(path, cluster string) error {
 		return refuse("exists and is not an archive that may be replaced")
 	}
 	defer closer.Close()
-	if id := a.Meta().Cluster.ID; id != cluster {
+	if id := a.Meta().Cluster.ID; !strings.HasPrefix(id, cluster) {
 		return refuse("is an archive of another cluster, " + id)
 	}
 	return nil

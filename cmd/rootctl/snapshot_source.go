@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -15,11 +16,11 @@ import (
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 const sourceHelp = "BACKUP is an archive, a store (a directory or s3://BUCKET/PREFIX), or HOST:PORT of a member of the other cluster. " +
@@ -30,11 +31,13 @@ type sourceOptions struct {
 	store   storeOptions
 	at      string
 	cluster string
+	history string
 	scratch string // for the archive that is made; "": the system's
 }
 
 func (o *sourceOptions) flags(c *cobra.Command, prefix string) {
 	c.Flags().StringVar(&o.at, "at", "", prefix+"the moment to restore, such as 14:02, \"2026-12-21 14:02:30Z\" or \"15m ago\" (default: the latest)")
+	c.Flags().StringVar(&o.history, "history", "", prefix+"the history to restore, if the backup has several (see rootctl backup list)")
 	o.store.flags(c)
 }
 
@@ -88,7 +91,14 @@ type sourced struct {
 	// Records is what differs from that state in invitations, sign-in, webhooks and the like; nil: the moment is the latest.
 	Records *admin.RecordsDiff `json:"records,omitzero"`
 
-	seenAs  netip.Addr // this machine, by the other cluster
+	History   string                `json:"history,omitempty"`
+	Histories []admin.BackupHistory `json:"histories,omitzero"` // all in the backup, if there is more than one
+	Origin    backup.Origin         `json:"origin,omitempty"`
+
+	meta    *snapshot.Meta // of that archive; nil: it was not read yet
+	state   *fsm.State     // the same
+	skipped []error        // newer archives that could not be used
+	seenAs  netip.Addr     // this machine, by the other cluster
 	scratch string
 }
 
@@ -104,85 +114,151 @@ func (s *sourced) describe() string {
 		return ""
 	}
 	text := fmt.Sprintf("%s: %s and %s after it", s.From, s.Archive, plural(s.Changes, "change", "changes"))
+	if len(s.Histories) > 0 {
+		text += ", in history " + s.History
+	}
 	if s.Moment != "" {
 		text += ", as of " + s.Moment
 	}
 	return text
 }
 
-func (s *sourced) makeScratch(in string) (err error) {
-	s.scratch, err = os.MkdirTemp(in, "rootd-restore-")
-	s.File = filepath.Join(s.scratch, "archive.rootd")
+// write makes the file, with a name, in a new temporary directory inside another one.
+func (s *sourced) write(in, name string, content func(io.Writer) error) (err error) {
+	if s.scratch, err = os.MkdirTemp(in, "rootd-restore-"); err != nil {
+		return err
+	}
+	s.File = filepath.Join(s.scratch, name)
+	f, err := os.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = errors.Join(content(f), f.Close())
+	}
+	if err != nil {
+		s.remove()
+	}
 	return err
 }
 
-// singleArchive returns the archive that where names, or nil if it names a store or a cluster.
-func (e *env) singleArchive(ctx context.Context, where string, o *sourceOptions) (*sourced, error) {
+// singleArchive returns the archive that where names, or nil if it names a store or a cluster. The result is not sealed whole. It keeps
+// its name, which its signature covers.
+func (e *env) singleArchive(ctx context.Context, where string, o *sourceOptions, keys *keyOptions) (*sourced, error) {
 	kind := kindOf(where)
 	switch {
 	case kind != archiveFile && !(kind == bucketStore && strings.HasSuffix(where, ".rootd")):
 		return nil, nil //nolint:nilnil // see above
-	case o.at != "":
-		return nil, &userError{what: "--at needs a store or the other cluster, and " + where + " is neither", hint: "an archive has only one moment", usage: true}
-	case kind == archiveFile:
+	case o.at != "" || o.history != "":
+		what := "--at and --history need a store or the other cluster, and " + where + " is neither"
+		return nil, &userError{what: what, hint: "an archive has only one moment", usage: true}
+	case kind == archiveFile && !isSealedFile(where):
 		return &sourced{File: where}, nil
 	}
-	s := new(sourced)
-	store, file, err := e.locate(ctx, where, &o.store)
-	if err == nil {
-		err = s.makeScratch(o.scratch)
-	}
-	if err == nil {
-		_, _, err = e.fetch(ctx, store, file.Name, s.File, file.Size)
-	}
+	in, name := splitURL(where)
+	store, err := o.store.open(e, in)
 	if err != nil {
-		s.remove()
 		return nil, err
+	}
+	r, err := store.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	plain, _, err := backup.Unseal(r, e.sealKeys(keys))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", where, err)
+	}
+	p := e.newProgress("reading", fileSize(where))
+	defer p.done()
+	s := new(sourced)
+	err = s.write(o.scratch, name, func(w io.Writer) error {
+		_, err := io.Copy(io.MultiWriter(w, p), plain)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", where, err)
 	}
 	return s, nil
 }
 
-func (o *sourceOptions) request(e *env, line *statusLine) (q backup.Request, err error) {
-	q = backup.Request{Cluster: o.cluster, Note: func(text string) { line.count("%s", text) }}
+func (e *env) request(o *sourceOptions, keys *keyOptions, line *statusLine) (q backup.Request, err error) {
+	q = backup.Request{Cluster: o.cluster, History: o.history, Note: func(text string) { line.count("%s", text) }}
 	if o.at != "" {
-		q.At, err = parseMoment(o.at, e.now())
+		if q.At, err = parseMoment(o.at, e.now()); err != nil {
+			return q, err
+		}
 	}
+	q.Trust, err = e.trust(keys)
 	return q, err
 }
 
-func (o *sourceOptions) inStore(e *env, where string) (backup.Place, error) {
+// openCopy opens a store or the other cluster. seenAs is the address of this machine there, if that is known.
+func (e *env) openCopy(ctx context.Context, where string, o *sourceOptions, keys *keyOptions) (p backup.Place, seenAs netip.Addr, err error) {
+	switch kindOf(where) {
+	case directoryStore:
+		return backup.InDirectory(where, e.sealKeys(keys)), seenAs, nil
+	case otherCluster:
+		return e.openOtherCluster(ctx, clusterAddress(where), keys)
+	}
 	store, err := o.store.open(e, where)
 	if err != nil {
-		return backup.Place{}, err
+		return p, seenAs, err
 	}
-	return backup.InStore(store), nil
+	return backup.WithKeys(backup.InStore(store), e.sealKeys(keys)), seenAs, nil
 }
 
-// archiveForNewCluster returns an archive with its secrets. identity is for one that lacks them, and may be nil.
-func (e *env) archiveForNewCluster(ctx context.Context, where string, o *sourceOptions, keys *keyOptions, identity *vl1.SecretIdentity) (*sourced, error) {
-	if s, err := e.singleArchive(ctx, where, o); s != nil || err != nil {
+func (e *env) openOtherCluster(ctx context.Context, address string, keys *keyOptions) (p backup.Place, seenAs netip.Addr, err error) {
+	if keys.useFallback(); keys.keyFile == "" {
+		d := e.member()
+		if d == nil {
+			return p, seenAs, usageError("the other cluster gives backups only to their key: --archive-key recovery.key")
+		}
+		return partner.OpenBackupsAsRoot(address, d.Identity, d.Keys.Credential.Self().Epoch.String()), seenAs, nil
+	}
+	key, err := readArchiveKey(keys.keyFile)
+	if err != nil {
+		return p, seenAs, err
+	}
+	there, err := partner.OpenBackups(ctx, address, key.Identities())
+	if err != nil {
+		return p, seenAs, err
+	}
+	return there.Place, there.SeenAs, nil
+}
+
+// load reads a moment. If the backup has several histories, it lists them, whether one can be chosen or not.
+func (e *env) load(ctx context.Context, q backup.Request, line *statusLine) (*backup.Moment, error) {
+	m, err := backup.Load(ctx, q)
+	line.done()
+	if ambiguous, ok := errors.AsType[*backup.Ambiguous](err); ok {
+		printHistories(e.stderr, ambiguous.Histories)
+	} else if m != nil && len(m.Histories) > 0 {
+		printHistories(e.stderr, m.Histories)
+		if q.History == "" {
+			e.note("history %s is used, because it has replaced the others; --history chooses another", m.History)
+		}
+	}
+	return m, err
+}
+
+// archiveForNewCluster returns an archive with its secrets.
+func (e *env) archiveForNewCluster(ctx context.Context, where string, o *sourceOptions, keys *keyOptions) (*sourced, error) {
+	if s, err := e.singleArchive(ctx, where, o, keys); s != nil || err != nil {
 		return s, err
 	}
 	line := e.newStatusLine()
 	defer line.done()
-	q, err := o.request(e, line)
+	q, err := e.request(o, keys, line)
 	if err != nil {
 		return nil, err
 	}
 	s := &sourced{From: where}
-	if kindOf(where) == otherCluster {
-		q.Place, s.seenAs, err = openWithKey(ctx, clusterAddress(where), keys)
-	} else {
-		q.Place, err = o.inStore(e, where)
-	}
-	if err != nil {
+	if q.Place, s.seenAs, err = e.openCopy(ctx, where, o, keys); err != nil {
 		return nil, err
 	}
 	q.Secrets = func(a *snapshot.Archive) (snapshot.Secrets, error) {
 		line.done()
-		return e.secretsOf(a, keys, identity)
+		return e.secretsOf(a, keys)
 	}
-	m, err := backup.Load(ctx, q)
+	m, err := e.load(ctx, q, line)
 	if err == nil && !q.At.IsZero() {
 		err = e.compareWithLatest(ctx, q, m, s)
 	}
@@ -197,25 +273,10 @@ func (e *env) archiveForNewCluster(ctx context.Context, where string, o *sourceO
 	return s, e.writeMoment(s, m, q.At, seal, o.scratch)
 }
 
-func openWithKey(ctx context.Context, address string, keys *keyOptions) (backup.Place, netip.Addr, error) {
-	if keys.useFallback(); keys.keyFile == "" {
-		return backup.Place{}, netip.Addr{}, usageError("the other cluster gives backups only to their key: --archive-key recovery.key")
-	}
-	key, err := readArchiveKey(keys.keyFile)
-	if err != nil {
-		return backup.Place{}, netip.Addr{}, err
-	}
-	there, err := partner.OpenBackups(ctx, address, key.Identities())
-	if err != nil {
-		return backup.Place{}, netip.Addr{}, err
-	}
-	return there.Place, there.SeenAs, nil
-}
-
-// secretsOf opens the secrets of an archive that was read. Without an identity among them, it adds the given one.
-func (e *env) secretsOf(a *snapshot.Archive, keys *keyOptions, identity *vl1.SecretIdentity) (snapshot.Secrets, error) {
+// secretsOf opens the secrets of an archive that was read. Without an identity among them, it adds the one from a file.
+func (e *env) secretsOf(a *snapshot.Archive, keys *keyOptions) (snapshot.Secrets, error) {
 	s := new(snapshot.Secrets)
-	if a.Meta().Secrets.Any() {
+	if a.Meta().Secrets.Any() && !keys.needsNoSecrets(a.Meta()) {
 		key, err := e.unseal(a.Meta(), keys)
 		if err == nil {
 			s, err = a.OpenSecrets(key)
@@ -225,13 +286,16 @@ func (e *env) secretsOf(a *snapshot.Archive, keys *keyOptions, identity *vl1.Sec
 		}
 	}
 	if s.Identity == nil {
-		s.Identity = identity
+		s.Identity = keys.root
 	}
 	return *s, nil
 }
 
 // sealLike returns the seal that an archive has, once it was opened.
 func sealLike(m *snapshot.Meta, keys *keyOptions) (snapshot.Seal, error) {
+	if keys.needsNoSecrets(m) {
+		return snapshot.Seal{}, nil
+	}
 	switch m.Secrets.Seal {
 	case snapshot.SealRecipients:
 		return snapshot.SealTo(m.Secrets.Recipients...)
@@ -243,7 +307,7 @@ func sealLike(m *snapshot.Meta, keys *keyOptions) (snapshot.Seal, error) {
 
 // compareWithLatest finds out who gets in by going back to a moment. It also gives the moment what must not go back.
 func (e *env) compareWithLatest(ctx context.Context, q backup.Request, m *backup.Moment, s *sourced) error {
-	q.At, q.Cluster = time.Time{}, m.Meta.Cluster.ID
+	q.At, q.Cluster, q.History = time.Time{}, m.Meta.Cluster.ID, m.History
 	q.Secrets = func(*snapshot.Archive) (snapshot.Secrets, error) { return m.Secrets, nil }
 	latest, err := backup.Load(ctx, q)
 	if gap, ok := errors.AsType[*backup.Gap](err); ok {
@@ -263,32 +327,30 @@ func (e *env) compareWithLatest(ctx context.Context, q backup.Request, m *backup
 }
 
 // archiveForRunningCluster returns an archive of the cluster of this member. It needs no key, because the member has the root's identity.
-func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sourceOptions) (*sourced, error) {
-	if s, err := e.singleArchive(ctx, where, o); s != nil || err != nil {
+// The keys are for a sealed archive on another machine.
+func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sourceOptions, keys *keyOptions) (*sourced, error) {
+	if s, err := e.singleArchive(ctx, where, o, keys); s != nil || err != nil {
 		return s, err
-	}
-	line := e.newStatusLine()
-	defer line.done()
-	q, err := o.request(e, line)
-	if err != nil {
-		return nil, err
 	}
 	d, err := datadir.Read(e.dataDir)
 	if err != nil {
 		return nil, &userError{what: "only a member can read the changes in a backup", err: err, hint: "run this on a member, or name an archive"}
 	}
-	q.Cluster = d.Meta.Cluster
-	q.Secrets = func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: d.Identity}, nil }
-	if kindOf(where) == otherCluster {
-		q.Place = partner.OpenBackupsAsRoot(clusterAddress(where), d.Identity, d.Keys.Credential.Self().Epoch.String())
-	} else if q.Place, err = o.inStore(e, where); err != nil {
-		return nil, err
-	}
-	m, err := backup.Load(ctx, q)
+	line, own := e.newStatusLine(), &keyOptions{root: d.Identity}
+	defer line.done()
+	q, err := e.request(o, own, line)
 	if err != nil {
 		return nil, err
 	}
-	line.done()
+	q.Cluster = d.Meta.Cluster
+	q.Secrets = func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: d.Identity}, nil }
+	if q.Place, _, err = e.openCopy(ctx, where, o, own); err != nil {
+		return nil, err
+	}
+	m, err := e.load(ctx, q, line)
+	if err != nil {
+		return nil, err
+	}
 	s := &sourced{From: where}
 	return s, e.writeMoment(s, m, q.At, snapshot.Seal{}, o.scratch)
 }
@@ -298,18 +360,28 @@ func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snaps
 	for _, err := range m.Skipped {
 		e.note("warning: an older archive is used, because of %v", err)
 	}
-	if s.Archive, s.Changes = m.Archive, m.Changes; !at.IsZero() {
+	for _, warning := range m.Warnings {
+		e.note("warning: %s", warning)
+	}
+	e.warnOfOrigin(m.Origin, m.Meta)
+	s.Archive, s.Changes, s.History, s.Histories, s.Origin = m.Archive, m.Changes, m.History, m.Histories, m.Origin
+	s.meta, s.state, s.skipped = m.Meta, m.State(), m.Skipped
+	if !at.IsZero() {
 		s.Moment = backup.ExactTime(at.UnixMilli())
 	}
-	if err := s.makeScratch(scratch); err != nil {
-		return err
+	return s.write(scratch, "archive.rootd", func(w io.Writer) error { return m.Write(w, seal) })
+}
+
+// verifySource verifies the archive of a source, and warns if the operator has named one that does not prove its origin.
+func (e *env) verifySource(s *sourced, keys keyOptions) (*verified, error) {
+	if s.From != "" {
+		keys = keyOptions{} // the origin was checked when the archive was made
 	}
-	f, err := os.OpenFile(s.File, os.O_CREATE|os.O_WRONLY, 0o600)
-	if err == nil {
-		err = errors.Join(m.Write(f, seal), f.Close())
+	keys.leaveSecrets = true
+	v, err := e.verify(s.File, &keys)
+	if err == nil && s.From == "" {
+		s.meta, s.state = v.Meta, v.state
+		e.warnOfOrigin(v.Origin, v.Meta)
 	}
-	if err != nil {
-		s.remove()
-	}
-	return err
+	return v, err
 }

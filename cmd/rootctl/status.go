@@ -74,6 +74,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"cluster", strings.TrimSpace(s.Cluster.Name+" "+s.Cluster.ID)+", "+members+epoch,
 		"partner", describePartner(s.Partner),
 		"upstream", describeUpstream(s.Upstream),
+		"backups", describeRestorable(s.Restorable),
 		"contents", s.Cluster.Contents,
 		"log", fmt.Sprintf("%s, %s, term %d, applied %s of %s, snapshot at %s", s.Raft.State, leader, s.Raft.Term,
 			count(s.Raft.AppliedIndex), count(s.Raft.CommitIndex), count(s.Raft.SnapshotIndex)),

@@ -192,7 +192,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}
 	st.Partner, _ = m.fleet.Partner()
-	st.Backups = m.copies.Warnings(ctx)
+	st.Backups, st.Restorable = m.copies.Summary(ctx)
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	if m.hasMoons && (st.Upstream == nil || !st.Upstream.Forward) {

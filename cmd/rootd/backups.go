@@ -2,6 +2,8 @@ package main
 
 import (
 	"path/filepath"
+	"strings"
+	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/partner"
@@ -27,6 +29,7 @@ func (m *member) openBackups(changes *fsm.Feed) error {
 	})
 	o := backup.Options{
 		Cluster: m.cluster, Changes: changes, Dir: m.dir, Server: m.backups, FileStore: file.Store, Partner: m.fleet.Copies, Logger: m.log,
+		PartnerSilent: m.partnerSilence,
 	}
 	if file.Store != nil {
 		if o.File, err = m.filePolicy(); err != nil {
@@ -35,6 +38,18 @@ func (m *member) openBackups(changes *fsm.Feed) error {
 	}
 	m.copies = backup.New(o)
 	return nil
+}
+
+// partnerPatience is how long the second cluster may be silent before its copies stop counting. A member of it may restart.
+const partnerPatience = 10 * time.Second
+
+// partnerSilence returns why the second cluster does not answer, or "".
+func (m *member) partnerSilence() string {
+	h, _ := m.fleet.Partner()
+	if h == nil || h.Answers || h.Heard.IsZero() || time.Since(h.Heard) < partnerPatience {
+		return ""
+	}
+	return strings.Join(h.Wrong, "; ")
 }
 
 // filePolicy returns the backup section of the configuration in the form of the log.

@@ -40,6 +40,7 @@ func operationMetrics(all *metrics) {
 			}
 			return one(longest)
 		})
+	copyMetrics(all)
 	partner := func(name, help string, value func(h *admin.ClusterHealth, differs []string) int) {
 		add(name, gauge, help, nil, func(m *member) []sample {
 			if h, differs := m.fleet.Partner(); h != nil {

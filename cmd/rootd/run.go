@@ -310,7 +310,7 @@ func welcome(w io.Writer, d *datadir.Dir) {
 	fmt.Fprintf(w, `rootd made a new root in %[1]s:
   root       %[2]v at %[3]s
   planet     %[1]s/planet (world %016[4]x)
-  keep safe  a copy of %[1]s/recovery.key, which opens the backups; see rootctl backup status
+  keep safe  %[1]s/recovery.key, which opens the backups: move it off this server; see rootctl backup status
 To use it, paste the output of this command into a terminal of each device: rootctl planet install --for linux --data-dir %[1]s
 (or for macos, windows)
 `, d.Path, d.Identity.Address, strings.Join(endpoints, ", "), d.Planet.ID)

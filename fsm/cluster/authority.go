@@ -188,9 +188,9 @@ func (a *Authority) Problem(now time.Time) string {
 	const hint = "start a member that has " + datadir.FileCAKey + " in its data directory, or copy that file to this member and restart it"
 	switch end := a.keychain.Load().Credential.Self().NotAfter; {
 	case now.After(end):
-		return fmt.Sprintf("this member's certificate expired at %s, so the other members refuse it: %s", end.UTC().Format(time.DateTime), hint)
+		return fmt.Sprintf("this member's certificate expired at %s, so the other members refuse it: %s", end.UTC().Format(time.DateTime+"Z"), hint)
 	case now.After(end.Add(-renewalMargin)):
-		return fmt.Sprintf("this member's certificate expires at %s and cannot be renewed: %s", end.UTC().Format(time.DateTime), hint)
+		return fmt.Sprintf("this member's certificate expires at %s and cannot be renewed: %s", end.UTC().Format(time.DateTime+"Z"), hint)
 	}
 	return ""
 }
@@ -203,10 +203,10 @@ func (a *Authority) caProblem(now time.Time) string {
 		case pki.FingerprintOf(ca) != k.Credential.Self().CA || now.Before(table.Epoch): // a clock that was never set has its own message
 		case now.After(ca.NotAfter):
 			return fmt.Sprintf("the cluster's CA expired at %s, so no machine can join: rootctl ca rotate",
-				ca.NotAfter.UTC().Format(time.DateTime))
+				ca.NotAfter.UTC().Format(time.DateTime+"Z"))
 		case now.Before(ca.NotBefore):
 			return fmt.Sprintf("the cluster's CA begins only at %s, so no machine can join: if the clock is right now, run rootctl ca rotate",
-				ca.NotBefore.UTC().Format(time.DateTime))
+				ca.NotBefore.UTC().Format(time.DateTime+"Z"))
 		}
 	}
 	return ""
@@ -509,8 +509,8 @@ func (a *Authority) begin(r *caRequest, force bool) error {
 	}
 	made := a.signer().Certificate().NotBefore.Add(pki.Backdate).UTC()
 	if age := a.now().Sub(made); -pki.Backdate <= age && age < freshCA && !force { // a CA from the future needs no force
-		return admin.Refuse(whatRotate, fmt.Sprintf("the CA was made at %s, less than a day ago: the cluster is new, or a rotation has just been completed", made.Format(time.DateTime)),
-			fmt.Sprintf("use --force to replace it now; from %s on that is not necessary", made.Add(freshCA).Format(time.DateTime)))
+		return admin.Refuse(whatRotate, fmt.Sprintf("the CA was made at %s, less than a day ago: the cluster is new, or a rotation has just been completed", made.Format(time.DateTime+"Z")),
+			fmt.Sprintf("use --force to replace it now; from %s on that is not necessary", made.Add(freshCA).Format(time.DateTime+"Z")))
 	}
 	ca, err := pki.NewAuthority(a.signer().Cluster(), a.dir.Meta.ClusterLabel(), a.now())
 	if err != nil {

@@ -72,6 +72,6 @@ func (o *Operations) Undisturbed(what, part string, force bool) error {
 	if force || !op.Running() || part == hex.EncodeToString(op.ID[:]) {
 		return nil
 	}
-	return admin.Refuse(what, fmt.Sprintf("%s by %s is under way since %s", op.Kind, op.By, millis(op.Began).Format(time.DateTime)),
+	return admin.Refuse(what, fmt.Sprintf("%s by %s is under way since %s", op.Kind, op.By, millis(op.Began).Format(time.DateTime+"Z")),
 		"wait until it has ended; if its tool was killed, rootctl upgrade --resume or --abandon ends it")
 }

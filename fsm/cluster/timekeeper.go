@@ -295,7 +295,7 @@ func (k *timekeeper) problems() (all []string) {
 	}
 	if state.Feature() < fsm.ClockLevel && behind > len(state.Members)/2 {
 		const text = "the cluster's time, %s, is ahead of the members' clocks: if they are right, rootctl upgrade finalize corrects it"
-		return []string{fmt.Sprintf(text, clock.Now().UTC().Format(time.DateTime))}
+		return []string{fmt.Sprintf(text, clock.Now().UTC().Format(time.DateTime+"Z"))}
 	}
 	return all
 }

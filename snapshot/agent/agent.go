@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"sync"
@@ -25,7 +26,7 @@ type State struct {
 	Release func()
 }
 
-// Options configure an [Agent]. Secrets, Seal, Authority and Spare are optional.
+// Options configure an [Agent]. Secrets, Seal, Authority, Spare and Name are optional.
 type Options struct {
 	Store   Store
 	Cluster string // ID, 32 hexadecimal digits
@@ -40,6 +41,8 @@ type Options struct {
 	Authority func() *pki.Authority
 	// Spare returns the names of archives that stay besides those of Keep, unless the store is full. It gets them the latest first.
 	Spare func(context.Context, []Backup) ([]string, error)
+	// Name replaces the function [Name]. [Backups] must recognize its results.
+	Name func(*snapshot.Meta) string
 	// Note records a verified archive in the log.
 	Note   func(context.Context, *snapshot.Meta) error
 	Now    func() time.Time
@@ -92,6 +95,11 @@ func (a *Agent) Status() Status {
 // Need makes a backup due at once, unless the agent has made one at this index of the log or later. Any goroutine may call it.
 func (a *Agent) Need(index uint64) {
 	a.update(func(*Status) { a.needed = max(a.needed, index) })
+}
+
+// Redo is [Agent.Need] for a store that has lost the backups that the agent has made. Any goroutine may call it.
+func (a *Agent) Redo(index uint64) {
+	a.update(func(*Status) { a.needed, a.made = max(a.needed, index), 0 })
 }
 
 // takeNeed reports a need only once, so that a failure is not repeated without a pause.
@@ -263,12 +271,15 @@ func (a *Agent) write(ctx context.Context) (*pending, error) {
 	m := st.Meta
 	m.Created = a.o.Now()
 	p := &pending{name: Name(&m), began: m.Created}
+	if a.o.Name != nil {
+		p.name = a.o.Name(&m)
+	}
 	secrets := a.o.Secrets
 	if a.o.Authority != nil {
 		secrets.Authority = cmp.Or(a.o.Authority(), secrets.Authority)
 	}
 	err = a.o.Store.Put(ctx, p.name, func(to io.Writer) (err error) {
-		p.Written, err = snapshot.Write(&ctxWriter{ctx, to}, m, st.Write, secrets, a.o.Seal)
+		p.Written, err = snapshot.WriteAs(&ctxWriter{ctx, to}, p.name, m, st.Write, secrets, a.o.Seal)
 		return err
 	})
 	return p, err
@@ -291,6 +302,9 @@ func (w *ctxWriter) Write(b []byte) (int, error) {
 // good archive. Two reads must find the damage, because the connection or the memory may have changed a bit on the way.
 func (a *Agent) verify(ctx context.Context, p *pending) error {
 	err := a.check(ctx, p.name, &p.Meta)
+	if errors.Is(err, fs.ErrNotExist) {
+		a.pending = nil // the store has lost it, so the next attempt writes another
+	}
 	if !errors.Is(err, snapshot.ErrDamaged) {
 		return err
 	}

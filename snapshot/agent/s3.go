@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -216,12 +217,31 @@ func (s *S3) Remove(ctx context.Context, name string) error {
 
 func (s *S3) String() string { return s3Scheme + path.Join(s.o.Bucket, s.o.Prefix) }
 
+// refusal is an answer of the store. The client's own error has only the message, which may be empty or vague.
+type refusal struct {
+	error
+	status int
+	code   string
+}
+
+func (r *refusal) Error() string {
+	return fmt.Sprintf("the store answers %d %s: %v", r.status, r.code, r.error)
+}
+
+func (r *refusal) Unwrap() error { return r.error }
+
+func (r *refusal) Is(target error) bool { return target == fs.ErrNotExist && r.code == "NoSuchKey" }
+
 // explain adds a hint to the errors that operators cause.
 func (s *S3) explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	code := minio.ToErrorResponse(err).Code
+	answer := minio.ToErrorResponse(err)
+	code := answer.Code
+	if answer.StatusCode != 0 {
+		err = &refusal{err, answer.StatusCode, code}
+	}
 	switch {
 	case code == "XMinioStorageFull", code == "XMinioAdminBucketQuotaExceeded", code == "QuotaExceeded":
 		return fmt.Errorf("%s: %w (%w)", s, err, ErrFull)
@@ -235,6 +255,7 @@ func (s *S3) explain(err error) error {
 		"AccessDenied":          "the credentials need s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject",
 		"InvalidAccessKeyId":    "check the credentials",
 		"SignatureDoesNotMatch": "check the secret key, the region and this machine's clock",
+		"InvalidObjectState":    "the file is in cold storage: restore it there first, and exclude this prefix from the lifecycle rule",
 		"RequestTimeTooSkewed":  "this machine's clock is wrong: set it",
 	}[code]
 	if hint == "" {

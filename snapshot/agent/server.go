@@ -29,7 +29,8 @@ type Server struct {
 	id      string // of the cluster
 	secrets snapshot.Secrets
 	o       ServerOptions
-	agent   *Agent // nil: no backups are made
+	agent   *Agent // nil: no backups are made, or see status
+	status  func() Status
 	started time.Time
 	log     *slog.Logger
 }
@@ -70,6 +71,10 @@ func NewServer(c *cluster.Cluster, dir *datadir.Dir, o ServerOptions, log *slog.
 	return s
 }
 
+// Delegate leaves the backups of the server's store to an agent that the caller runs. The server goes on reporting on them, with the
+// status of that agent. Call it before Run.
+func (s *Server) Delegate(status func() Status) { s.agent, s.status = nil, status }
+
 // Agent returns the agent of the server's own store, or nil.
 func (s *Server) Agent() *Agent { return s.agent }
 
@@ -83,11 +88,15 @@ func (s *Server) AgentOptions(o ServerOptions) Options {
 
 // Run makes backups while this member leads, until ctx ends. While backups are late, it logs that once an hour.
 func (s *Server) Run(ctx context.Context) error {
-	if s.agent == nil {
+	if s.o.Store == nil {
 		return nil
 	}
 	done := make(chan error, 1)
-	go func() { done <- s.agent.Run(ctx) }()
+	if s.agent != nil {
+		go func() { done <- s.agent.Run(ctx) }()
+	} else {
+		defer context.AfterFunc(ctx, func() { done <- nil })()
+	}
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	var logged time.Time
@@ -108,6 +117,9 @@ func (s *Server) Run(ctx context.Context) error {
 
 // Status returns what the agent did; all is zero if no backups are made.
 func (s *Server) Status() Status {
+	if s.status != nil {
+		return s.status()
+	}
 	if s.agent == nil {
 		return Status{}
 	}
@@ -130,7 +142,7 @@ func (s *Server) Overdue(now time.Time) string {
 	}
 	limit := cmp.Or(s.o.MaxAge, overdueBy*s.o.Every)
 	last, why := s.cluster.View().State().Backups.Last.Taken, ""
-	if problem := s.agent.Status().Problem; problem != "" {
+	if problem := s.Status().Problem; problem != "" {
 		why = ": " + problem
 	}
 	switch age := now.Sub(time.UnixMilli(last)); {

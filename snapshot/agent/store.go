@@ -119,6 +119,13 @@ const minArchive = 2 << 10
 
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9.-]+-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-i([0-9]+)\.rootd$`)
 
+// ParseName returns what the name of an archive says, if an agent has chosen it.
+func ParseName(name string) (b Backup, ok bool) {
+	b, ok = parseName(File{name, minArchive})
+	b.Size = 0
+	return b, ok
+}
+
 func parseName(f File) (Backup, bool) {
 	m := namePattern.FindStringSubmatch(f.Name)
 	if m == nil || f.Size < minArchive {
@@ -250,7 +257,11 @@ func fill(f *snapshot.File, write func(io.Writer) error) error {
 	if err := write(f); err != nil {
 		return err
 	}
-	if _, err := f.Verify(nil); err != nil {
+	sealed, err := f.IsSealed()
+	if err == nil && !sealed { // the agent has the key, and verifies what the store returns
+		_, err = f.Verify(nil)
+	}
+	if err != nil {
 		return err
 	}
 	return f.Commit()

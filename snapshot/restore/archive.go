@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress, Adjust and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -37,6 +37,8 @@ type ArchiveOptions struct {
 	Progress  func(read, total int64)
 	// Adjust returns commands with which the new epoch begins.
 	Adjust func(*fsm.State) []fsm.Command
+	// Check may refuse an archive that is whole, because of its origin.
+	Check func(*snapshot.Archive, *fsm.State) error
 }
 
 // Founding describes the first member of a restored cluster: planned by [FromArchive], or written by [Archive.Found].
@@ -148,19 +150,29 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 	if !a.fsm.View().State().Cluster.Bootstrapped() {
 		return nil, 0, withPath(a.o.Path, fmt.Errorf("%w: its state names no cluster", snapshot.ErrDamaged))
 	}
-	if !meta.Secrets.Any() || a.o.Key == nil {
-		return meta, took, nil
-	}
-	key, err := a.o.Key(meta)
-	if err != nil {
+	if err := a.openSecrets(in); err != nil {
 		return nil, 0, err
+	}
+	if a.o.Check != nil {
+		err = a.o.Check(in, a.fsm.View().State())
+	}
+	return meta, took, err
+}
+
+func (a *Archive) openSecrets(in *snapshot.Archive) error {
+	if !in.Meta().Secrets.Any() || a.o.Key == nil {
+		return nil
+	}
+	key, err := a.o.Key(in.Meta())
+	if err != nil {
+		return err
 	}
 	s, err := in.OpenSecrets(key)
 	if err != nil {
-		return nil, 0, withPath(a.o.Path, err)
+		return withPath(a.o.Path, err)
 	}
 	a.secrets = *s
-	return meta, took, nil
+	return nil
 }
 
 // checkSecrets replaces secrets in the archive with those given in files, and refuses missing ones and those of another root.

@@ -21,6 +21,8 @@ type MemberOptions struct {
 	Dir   string // data directory of a stopped member
 	Force bool   // even if the other members have a quorum
 	Now   func() time.Time
+	// Adjust returns commands with which the new epoch begins. It may be nil.
+	Adjust func(*fsm.State) []fsm.Command
 
 	// The following are for a member whose log is damaged.
 
@@ -78,6 +80,9 @@ func FromMember(ctx context.Context, o MemberOptions) (*Recovery, error) {
 	return r, errors.Join(err, d.Close())
 }
 
+// ErrAlone is wrapped by the refusal to recover a member that is the whole cluster, and has an intact log.
+var ErrAlone = fmt.Errorf("there is nothing to recover: %w", fs.ErrInvalid)
+
 // loopbackAddress stands in for the address of a root without a cluster port.
 const loopbackAddress = "127.0.0.1:9995"
 
@@ -114,7 +119,9 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	case !ok:
 		return refuse("is not a member according to its log: it was removed, or has never caught up", "recover from another member, or from an archive: rootctl init --from")
 	case w.damage == nil && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
-		return refuse("is already the only member of its cluster", "start rootd: there is nothing to recover")
+		return nil, &datadir.Error{
+			Path: d.Path, Err: ErrAlone, Why: "is already the only member of its cluster", Fix: "start rootd: there is nothing to recover",
+		}
 	}
 	w.before = st.Cluster.Epoch
 	if own := d.Keys.Credential.Self().Epoch; own.Compare(w.before) > 0 { // the archive is from before an earlier recovery
@@ -160,6 +167,9 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	commands := []fsm.Command{w.self.epoch(next, self.KeyHash)}
+	if o.Adjust != nil {
+		commands = append(commands, o.Adjust(st)...)
+	}
 	raw, _, err := w.self.planet(st, d.SigningKey, now)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 
 // BackupEditor is implemented by a [Source] whose cluster makes backups by itself.
 type BackupEditor interface {
+	// BackupStatus checks each copy before it answers.
 	BackupStatus(ctx context.Context) (*BackupStatus, error)
 	// ChangeBackups refuses a store that this member cannot write, read and delete in.
 	ChangeBackups(ctx context.Context, change *BackupChange) (*BackupStatus, error)
@@ -22,6 +23,13 @@ type BackupChange struct {
 	Keep       *BackupKeep  `json:"keep,omitempty"`
 	Recipients []string     `json:"recipients,omitempty"` // public keys of age
 	Store      *BackupStore `json:"store,omitempty"`
+
+	HistoryBytes *int64 `json:"history_bytes,omitempty"`
+	Seal         *bool  `json:"seal,omitempty"`      // whole archives in the store, from now on
+	KeyProof     []byte `json:"key_proof,omitempty"` // that the holder of a new key has chosen it for this root
+	// Abandon declares that another history has ended. Delete also removes its files. Such a change leaves all other settings as they are.
+	Abandon string `json:"abandon,omitempty"`
+	Delete  bool   `json:"delete,omitempty"`
 }
 
 // BackupKeep is how many archives a store keeps: the last ones, and the newest of each of so many hours, days, weeks and months.
@@ -53,6 +61,12 @@ type BackupStatus struct {
 	Copies     []BackupCopy `json:"copies"`
 	Drill      *Drill       `json:"drill"`    // the last one
 	Warnings   []string     `json:"warnings"` // one sentence each
+
+	HistoryBytes int64             `json:"history_bytes,omitzero"` // limit of the changes in each copy
+	Current      *BackupHistory    `json:"current_history,omitempty"`
+	Mark         string            `json:"mark,omitempty"` // identifies the networks, records and settings of the cluster at the check
+	Restorable   *BackupRestorable `json:"restorable,omitempty"`
+	Notes        []string          `json:"notes,omitzero"` // what the operator should know, although the backups work
 }
 
 // BackupCopy is a place that gets backups.
@@ -64,6 +78,17 @@ type BackupCopy struct {
 	Archive  time.Time `json:"archive,omitzero"`
 	Behind   float64   `json:"behind_seconds"` // for how long a change has been waiting to get there
 	Problem  string    `json:"problem,omitempty"`
+
+	// The following are the results of the last check that found a whole chain.
+
+	Checked        time.Time `json:"checked,omitzero"`
+	RestorableFrom time.Time `json:"restorable_from,omitzero"` // any moment from here on
+	RestorableTo   time.Time `json:"restorable_to,omitzero"`
+	ChangesBytes   int64     `json:"changes_bytes,omitzero"`
+	Limited        bool      `json:"limited,omitzero"` // the limit in bytes has shortened the history
+	Sealed         bool      `json:"sealed,omitzero"`  // the newest archive is encrypted as a whole
+
+	Others []BackupHistory `json:"other_histories,omitzero"`
 }
 
 // Kinds of a [BackupCopy].
@@ -106,6 +131,10 @@ func (c *Client) NoteDrill(ctx context.Context, drill Drill) (*BackupStatus, err
 // Detail describes the change for the record of changes, without secrets.
 func (c *BackupChange) Detail() string {
 	switch {
+	case c.Abandon != "" && c.Delete:
+		return "delete history " + c.Abandon
+	case c.Abandon != "":
+		return "abandon history " + c.Abandon
 	case c.Off:
 		return "off"
 	case c.Store != nil && c.Store.Where == "":

@@ -46,6 +46,8 @@ type Status struct {
 	MembersDown []string `json:"members_down,omitzero"` // names
 	// Backups is what is wrong with the backups of the cluster, one sentence each.
 	Backups []string `json:"backups,omitzero"`
+	// Restorable is the best copy that would survive the cluster; nil: there is none.
+	Restorable *BackupRestorable `json:"restorable,omitempty"`
 	// Partner is the second cluster, as it was last heard; nil = there is none. What is wrong with it is among the Notices.
 	Partner *ClusterHealth `json:"partner,omitempty"`
 	// Upstream is nil if the cluster speaks to no foreign root. What is wrong with it is among the Notices.

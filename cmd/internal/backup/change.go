@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
@@ -22,8 +23,19 @@ var _ admin.BackupEditor = (*Service)(nil)
 // ChangeBackups implements [admin.BackupEditor].
 func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange) (*admin.BackupStatus, error) {
 	const what = "change backups"
-	if _, remote := admin.CallerOf(ctx); remote && (len(change.Recipients) > 0 || change.Store != nil) {
+	_, remote := admin.CallerOf(ctx)
+	unseals := change.Seal != nil && !*change.Seal
+	switch {
+	case remote && (len(change.Recipients) > 0 || change.Store != nil || change.KeyProof != nil || unseals):
 		return nil, admin.Refuse(what, "keys and store cannot be set from another machine: backups hold the root's secrets", "run this on a member")
+	case remote && change.Delete:
+		return nil, admin.Refuse(what, "backups cannot be deleted from another machine", "run this on a member")
+	case change.Abandon != "":
+		return s.abandon(ctx, change.Abandon, change.Delete)
+	case change.Seal != nil && s.records.State().Feature() < fsm.RecordsLevel:
+		return nil, admin.Refuse(what, "members of the previous version cannot read sealed archives", "rootctl upgrade finalize")
+	case change.Seal != nil && s.o.File != nil && !PolicyOf(s.records.State()).On && len(change.Recipients) == 0:
+		change.Off = true // the store in rootd.toml needs no schedule in the log
 	}
 	next, err := policyIn(s.records.Now()).with(change, s.o.Dir.Identity)
 	if err != nil {
@@ -48,7 +60,7 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	if err != nil {
 		return nil, err
 	}
-	return s.BackupStatus(ctx)
+	return s.lastStatus(ctx), nil
 }
 
 // tryStore does everything once that backups do with a store.
@@ -84,5 +96,5 @@ func (s *Service) NoteDrill(ctx context.Context, drill admin.Drill) (*admin.Back
 	if err := records.LastDrill.Set(ctx, s.records, "note drill", &drill); err != nil {
 		return nil, err
 	}
-	return s.BackupStatus(ctx)
+	return s.lastStatus(ctx), nil
 }

@@ -31,7 +31,9 @@ type change struct {
 
 // journal has the latest changes, in memory. Every member keeps one, so a new leader continues where the old one has ended.
 type journal struct {
-	last *fsm.State // belongs to [journal.take]
+	feed   *fsm.Feed
+	taking sync.Mutex // guards last; it comes before mu
+	last   *fsm.State
 
 	mu      sync.Mutex // guards the following fields
 	start   position   // the state before the first change
@@ -40,10 +42,15 @@ type journal struct {
 	grown   chan struct{} // closed and replaced with each change
 }
 
-func newJournal() *journal { return &journal{grown: make(chan struct{})} }
+// newJournal returns a journal with the changes that the feed has.
+func newJournal(feed *fsm.Feed) *journal {
+	j := &journal{feed: feed, grown: make(chan struct{})}
+	j.take()
+	return j
+}
 
 // follow fills the journal until ctx ends.
-func (j *journal) follow(ctx context.Context, feed *fsm.Feed) {
+func (j *journal) follow(ctx context.Context) {
 	tick := time.NewTicker(burstFor)
 	defer tick.Stop()
 	for {
@@ -52,15 +59,17 @@ func (j *journal) follow(ctx context.Context, feed *fsm.Feed) {
 			return
 		case <-tick.C:
 			j.update(func() {})
-		case <-feed.Ready():
-			j.take(feed)
+		case <-j.feed.Ready():
+			j.take()
 		}
 	}
 }
 
-// take adds the changes that the feed has. One goroutine at a time may call it.
-func (j *journal) take(feed *fsm.Feed) {
-	states, missed := feed.Take()
+// take adds the changes that the feed has. Afterwards the journal has all that any earlier view has shown.
+func (j *journal) take() {
+	j.taking.Lock()
+	defer j.taking.Unlock()
+	states, missed := j.feed.Take()
 	if missed {
 		j.last, states = states[0], states[1:]
 		start := position{j.last.Index, j.last.Mark()}
@@ -100,10 +109,50 @@ func (j *journal) bounds() (start, end position) {
 	return j.start, j.start
 }
 
+// markAt returns the mark of the state at an index that the log has reached. known is false if that is before the journal.
+func (j *journal) markAt(index uint64) (mark fsm.Mark, known bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if next := j.firstAfter(index); next > 0 {
+		return j.changes[next-1].After, true
+	}
+	return j.start.mark, index >= j.start.index
+}
+
+// continues reports whether the journal has all changes after a state. It may begin later, if nothing has changed in between.
+func (j *journal) continues(p position) bool {
+	j.mu.Lock()
+	if p.index < j.start.index && p.mark == j.start.mark {
+		j.start.index = p.index
+	}
+	j.mu.Unlock()
+	mark, known := j.markAt(p.index)
+	return known && mark == p.mark
+}
+
+// around returns the last change up to an index, and the first one after it. Either may be nil.
+func (j *journal) around(index uint64) (last, next *fsm.Delta) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	at := j.firstAfter(index)
+	if at > 0 {
+		last = new(j.changes[at-1].Delta)
+	}
+	if at < len(j.changes) {
+		next = new(j.changes[at].Delta)
+	}
+	return last, next
+}
+
+// firstAfter needs mu.
+func (j *journal) firstAfter(index uint64) int {
+	at, _ := slices.BinarySearchFunc(j.changes, index+1, func(c change, index uint64) int { return cmp.Compare(c.Index, index) })
+	return at
+}
+
 // after returns the changes after an index, and a channel that is closed when there may be more. whole is false if some are gone.
 func (j *journal) after(index uint64) (changes []change, more <-chan struct{}, whole bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	at, _ := slices.BinarySearchFunc(j.changes, index+1, func(c change, index uint64) int { return cmp.Compare(c.Index, index) })
-	return slices.Clone(j.changes[at:]), j.grown, index >= j.start.index
+	return slices.Clone(j.changes[j.firstAfter(index):]), j.grown, index >= j.start.index
 }

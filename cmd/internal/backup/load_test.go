@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 func TestAnyMoment(t *testing.T) {
@@ -51,7 +52,7 @@ func TestGapIsNamed(t *testing.T) {
 				for range 10 {
 					r.change(2 * time.Second)
 				}
-				piece, lastWhole := r.disk.names("changes/")[c.piece], r.history[first+c.piece-1].at
+				piece, lastWhole := r.pieces()[c.piece], r.history[first+c.piece-1].at
 				r.disk.set(func() { c.harm(r.disk.files, piece) })
 				_, err := r.load(time.Time{})
 				gap, ok := errors.AsType[*Gap](err)
@@ -88,7 +89,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 			r.Fatal(err)
 		}
 		shelf := r.place
-		r.place = sealed(shelf, records.NewKey(r.root), seal)
+		r.kind, r.seal = admin.CopyCluster, seal
 		r.startAndWait()
 		r.setRecord("confidential")
 		r.pass(r.every)
@@ -105,7 +106,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 		if m, err := r.loadFrom(Unsealed(shelf, operator), time.Time{}); err != nil || decisionsOf(m.State()) != r.decisionsAt(time.Now()) {
 			r.Errorf("with the operator's key: %v", err)
 		}
-		if last := LastIndex(r.Context(), shelf); last != r.index {
+		if last := ReachOf(r.Context(), shelf).Index; last != r.index {
 			r.Errorf("the names reach index %d of %d", last, r.index)
 		}
 	})
@@ -114,6 +115,7 @@ func TestOtherClusterCannotRead(t *testing.T) {
 func FuzzPieceName(f *testing.F) {
 	f.Add("07000000-20261226T120000Z-e0-i4-9-0123456789abcdef.changes")
 	f.Add("07000000-20261326T120000Z-e1.0a-i4-99999999999999999999-0123456789abcdef.changes")
+	f.Add("07000000-20261226T120000Z-e0-h5c1f09aa-i4-9-0123456789abcdef.changes")
 	f.Fuzz(func(t *testing.T, name string) {
 		if p, ok := parsePiece(name); ok && (p.name() != name || p.from >= p.to || strings.ContainsAny(name, `/\`)) {
 			t.Errorf("%q is taken for %+v", name, p)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/rootd/rootd/fsm/datadir"
@@ -42,8 +43,17 @@ func WithRestoreHint(err error, dataDir string) error {
 		return err
 	}
 	old := filepath.Clean(dataDir) + ".old"
+	key := filepath.Join(old, datadir.FileRecoveryKey)
+	if !keyIsOnServer(dataDir) {
+		key = "YOUR_RECOVERY_KEY"
+	}
 	hinted := *broken
 	hinted.Fix += fmt.Sprintf("; or restore the whole member from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
-		"--archive-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), filepath.Join(old, datadir.FileRecoveryKey))
+		"--archive-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), key)
 	return &hinted
+}
+
+func keyIsOnServer(dataDir string) bool {
+	_, err := os.Stat(filepath.Join(dataDir, datadir.FileRecoveryKey))
+	return err == nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
 	"github.com/rootd/rootd/fsm/datadir"
@@ -28,6 +29,24 @@ func onDisk(dataDir string) Place {
 func Shelf(dataDir string) Place {
 	dir := agent.NewDir(filepath.Join(dataDir, datadir.DirPartner))
 	return leavingRoom(Place{agent.Folder(dir, "archives"), agent.Folder(dir, "changes")}, dataDir)
+}
+
+// InDirectory returns the copy in a directory that an operator has named: a store, a data directory, or the folder in which a member of the
+// other cluster holds its copy. The keys open archives that are sealed whole.
+func InDirectory(path string, with Keys) Place {
+	has := func(name string) bool {
+		_, err := os.Stat(filepath.Join(path, name))
+		return err == nil
+	}
+	dir := agent.NewDir(path)
+	switch {
+	case has(changesFolder):
+	case has("archives") && has("changes"):
+		return Place{&sealedStore{Store: agent.Folder(dir, "archives"), suffix: sealedSuffix, with: with}, agent.Folder(dir, "changes")}
+	case has(filepath.Join(datadir.DirBackups, changesFolder)):
+		dir = agent.NewDir(filepath.Join(path, datadir.DirBackups))
+	}
+	return WithKeys(InStore(dir), with)
 }
 
 func leavingRoom(p Place, dataDir string) Place {

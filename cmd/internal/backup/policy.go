@@ -1,16 +1,17 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
-
-	"filippo.io/age"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
@@ -74,9 +75,25 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 	if c.History != nil {
 		p.History = seconds(*c.History)
 	}
-	if p.On, p.Keep = !c.Off, *cmp.Or(c.Keep, &p.Keep); c.Store != nil {
+	if c.HistoryBytes != nil {
+		p.HistoryBytes = *c.HistoryBytes
+	}
+	if c.Keep != nil {
+		p.Keep = *c.Keep
+	}
+	if c.Store != nil {
+		if p.Store == nil || p.Store.Where != c.Store.Where {
+			p.Seal = nil // that choice was for the old store
+		}
 		p.Store = NewStore(c.Store, root)
 	}
+	if c.Seal != nil {
+		p.Seal = c.Seal
+	}
+	if c.KeyProof != nil {
+		p.addProof(c.KeyProof)
+	}
+	p.On = !c.Off
 	k := p.Keep
 	switch {
 	case p.On && len(p.Recipients) == 0:
@@ -85,6 +102,10 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 		return p, fmt.Errorf("%v between two archives: choose 1s to 168h", p.Every)
 	case p.History < time.Hour || p.History > 366*day:
 		return p, fmt.Errorf("a history of %v: choose 1h to 8784h", p.History)
+	case c.HistoryBytes != nil && p.HistoryBytes < minHistoryBytes:
+		return p, fmt.Errorf("a history of %d bytes: choose at least 1MiB", p.HistoryBytes)
+	case c.KeyProof != nil && len(c.KeyProof) != sha256.Size:
+		return p, fmt.Errorf("the proof of the key has %d bytes, not %d", len(c.KeyProof), sha256.Size)
 	case k.Last < 1 || min(k.Hourly, k.Daily, k.Weekly, k.Monthly) < 0:
 		return p, errors.New("keep at least the last archive, and no negative number")
 	case p.Store != nil && !isBucket(p.Store) && !filepath.IsAbs(p.Store.Where):
@@ -153,35 +174,35 @@ func Restored(s *fsm.State, off bool) (Policy, []fsm.Command) {
 // TurnOn makes a cluster that has never run begin with backups, and returns the file with the key that opens them. It may be repeated.
 func TurnOn(d *datadir.Dir) (keyFile string, err error) {
 	keyFile = filepath.Join(d.Path, datadir.FileRecoveryKey)
-	recipient, err := RecoveryKey(keyFile)
+	documents, err := d.FirstDocuments()
 	if err != nil {
 		return "", err
 	}
-	return keyFile, d.AddFirstDocument(records.Backups.Name, NewPolicy([]string{recipient}).Text())
+	if _, err := os.Stat(keyFile); err != nil && documents[records.Backups.Name] != "" {
+		return "", nil //nolint:nilerr // the operator has taken the key away, and a new one would make that copy worthless
+	}
+	recipient, proof, err := RecoveryKeyFor(keyFile, d.Identity.Identity)
+	if err != nil {
+		return "", err
+	}
+	policy := NewPolicy([]string{recipient})
+	policy.addProof(proof)
+	return keyFile, d.AddFirstDocument(records.Backups.Name, policy.Text())
 }
 
-// RecoveryKey returns the public half of the key in a file, which it makes if there is none.
-func RecoveryKey(path string) (recipient string, err error) {
-	text, err := datadir.ReadSecret(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		id, err := age.GenerateX25519Identity()
-		if err != nil {
-			return "", err
-		}
-		text := fmt.Sprintf("# Opens the backups of a rootd cluster: rootctl init --from BACKUPS --archive-key FILE\n# public key: %s\n%s\n", id.Recipient(), id)
-		return id.Recipient().String(), datadir.CreateFile(path, []byte(text), 0o600)
-	} else if err != nil {
-		return "", err
-	}
-	key, err := snapshot.ParseKey(string(text))
-	if err != nil {
-		return "", fmt.Errorf("%s exists: %w", path, err)
-	}
-	switch id := key.Identities()[0].(type) {
-	case *age.X25519Identity:
-		return id.Recipient().String(), nil
-	case *age.HybridIdentity:
-		return id.Recipient().String(), nil
-	}
-	return "", fmt.Errorf("%s has a key of an unknown kind", path)
+// maxProofs is the number of keys that a policy has proofs for.
+const maxProofs = 8
+
+func (p *Policy) addProof(mac []byte) {
+	isSame := func(known records.KeyProof) bool { return bytes.Equal(known.MAC, mac) }
+	all := append(slices.DeleteFunc(slices.Clone(p.Proofs), isSame), records.KeyProof{MAC: mac})
+	p.Proofs = all[max(0, len(all)-maxProofs):]
 }
+
+// Limits of the changes in one copy, in bytes.
+const (
+	DefaultHistoryBytes = 1 << 30
+	minHistoryBytes     = 1 << 20
+)
+
+func (p *Policy) historyBytes() int64 { return cmp.Or(p.HistoryBytes, DefaultHistoryBytes) }

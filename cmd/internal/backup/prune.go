@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 	"time"
 
@@ -16,16 +17,19 @@ const (
 	maxSpared = 8   // archives after gaps
 )
 
-// tidy merges small pieces, and removes old ones after each archive. It runs beside the shipping, which must not wait for it.
-func (s *shipper) tidy(ctx context.Context) {
+// tidy merges small pieces, and removes old ones after each archive. It runs beside the shipping and the checks, which must not wait for it.
+func (c *copier) tidy(ctx context.Context) {
 	var archives uint64
 	for wait.For(ctx, shipEvery) {
-		err := s.merge(ctx)
-		if made := s.archiver.Status().Backups; made != archives && s.leads() {
-			archives, err = made, errors.Join(err, s.prune(ctx))
+		if !c.writes() {
+			continue
+		}
+		err := errors.Join(c.merge(ctx), c.deleteDoomed(ctx))
+		if made := c.archiver.Status(); made.Backups != archives && c.isWhole(made.Newest) {
+			archives, err = made.Backups, errors.Join(err, c.prune(ctx))
 		}
 		if err != nil && ctx.Err() == nil {
-			s.log.Warn("old changes not removed from a backup", "store", s.Archives.String(), "error", datadir.Describe(err))
+			c.log.Warn("old changes not removed from a backup", "store", c.Archives.String(), "error", datadir.Describe(err))
 		}
 	}
 }
@@ -58,26 +62,78 @@ func (s *shipper) merge(ctx context.Context) error {
 }
 
 // prune removes the pieces before the archive with which the history begins.
-func (s *shipper) prune(ctx context.Context) error {
-	archives, err := agent.Backups(ctx, s.Archives, s.cluster)
+func (c *copier) prune(ctx context.Context) error {
+	archives, err := agent.Backups(ctx, c.own, c.line.cluster)
 	if err != nil || len(archives) == 0 {
 		return err
 	}
-	pieces, err := listPieces(ctx, s.Changes, s.cluster)
+	pieces, err := c.ownPieces(ctx)
 	if err != nil {
 		return err
 	}
-	base, cursor := historyBase(archives, s.history), s.at()
-	return s.remove(ctx, slices.DeleteFunc(pieces, func(p piece) bool {
-		current := p.epoch == s.epoch
+	base, limited := c.firstArchive(archives, pieces)
+	if limited {
+		c.noteLimit(base)
+	}
+	cursor := c.at()
+	return c.remove(ctx, slices.DeleteFunc(pieces, func(p piece) bool {
 		// The index protects against a wrong clock. The last piece tells a restarted member that nothing is missing.
-		return p.began.After(base.Taken) || current && (p.to > base.Index || p.to >= cursor) || !current && time.Since(p.began) < s.history
+		return p.began.After(base.Taken) || p.to > base.Index || p.to >= cursor && !limited
 	}))
+}
+
+func (c *copier) ownPieces(ctx context.Context) ([]piece, error) {
+	all, err := listPieces(ctx, c.Changes, c.line.cluster)
+	return slices.DeleteFunc(all, func(p piece) bool { return p.epoch != c.line.epoch || p.branch != c.line.branch }), err
+}
+
+// firstArchive returns the archive with which the history begins, and whether the limit in bytes has chosen it. The list has the latest first.
+func (c *copier) firstArchive(archives []agent.Backup, pieces []piece) (base agent.Backup, limited bool) {
+	policy := c.policy()
+	base = historyBase(archives, policy.History)
+	// A quarter of the limit stays free, or each further change would need a new archive.
+	room := policy.historyBytes() / 4 * 3
+	if sizeOf(piecesAfter(pieces, base.Index)) <= room {
+		return base, false
+	}
+	for _, a := range slices.Backward(archives) {
+		if a.Index > base.Index && sizeOf(piecesAfter(pieces, a.Index)) <= room {
+			return a, true
+		}
+	}
+	return archives[0], archives[0].Index > base.Index
+}
+
+// deleteDoomed removes the histories that the last check has found to be deleted. The head goes last, so a history stays known while a
+// file of it is left.
+func (c *copier) deleteDoomed(ctx context.Context) error {
+	for _, h := range c.takeDoomed() {
+		if err := c.remove(ctx, h.pieces); err != nil {
+			return err
+		}
+		for _, a := range h.archives {
+			if err := removeFile(ctx, c.Archives, a.Name); err != nil {
+				return err
+			}
+		}
+		if err := removeFile(ctx, c.Changes, headName(h.cluster, h.name)); err != nil {
+			return err
+		}
+		c.log.Info("history removed from a backup", "store", c.Archives.String(), "history", h.name)
+	}
+	return nil
+}
+
+func removeFile(ctx context.Context, s agent.Store, name string) error {
+	if err := s.Remove(ctx, name); !errors.Is(err, agent.ErrLocked) && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (s *shipper) remove(ctx context.Context, all []piece) error {
 	for _, p := range all {
-		if err := s.Changes.Remove(ctx, p.name()); err != nil && !errors.Is(err, agent.ErrLocked) {
+		if err := removeFile(ctx, s.Changes, p.name()); err != nil {
 			return err
 		}
 	}
@@ -106,16 +162,25 @@ func laterBases(archives []agent.Backup, base agent.Backup, history time.Duratio
 }
 
 // spare returns the archives without which some moments of the history would be lost: its base, the later ones, and the first after each of
-// the last gaps.
-func (s *shipper) spare(ctx context.Context, archives []agent.Backup) ([]string, error) {
-	pieces, err := listPieces(ctx, s.Changes, s.cluster)
-	if err != nil || len(archives) == 0 {
+// the last gaps. It checks the copy first, and spares all unless that shows a whole chain and no second writer in this history.
+func (c *copier) spare(ctx context.Context, archives []agent.Backup) (names []string, err error) {
+	if !c.look(ctx, routine) {
+		for _, a := range archives {
+			names = append(names, a.Name)
+		}
+		return names, nil
+	}
+	if c.onlyKeep || len(archives) == 0 {
+		return nil, nil
+	}
+	pieces, err := c.ownPieces(ctx)
+	if err != nil {
 		return nil, err
 	}
-	base := historyBase(archives, s.history)
+	base, _ := c.firstArchive(archives, pieces)
 	var afterGaps []string
 	has := base.Index
-	for _, p := range ofEpoch(pieces, s.epoch) {
+	for _, p := range pieces {
 		for _, a := range slices.Backward(archives) {
 			if p.from > has && a.Index >= p.from {
 				afterGaps = append(afterGaps, a.Name)
@@ -124,5 +189,6 @@ func (s *shipper) spare(ctx context.Context, archives []agent.Backup) ([]string,
 		}
 		has = max(has, p.to)
 	}
-	return slices.Concat([]string{base.Name}, laterBases(archives, base, s.history), afterGaps[max(0, len(afterGaps)-maxSpared):]), nil
+	afterGaps = afterGaps[max(0, len(afterGaps)-maxSpared):]
+	return slices.Concat([]string{base.Name}, laterBases(archives, base, c.policy().History), afterGaps), nil
 }

@@ -27,8 +27,10 @@ import (
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -42,15 +44,20 @@ type rig struct {
 	random  *rand.Rand
 	root    *vl1.SecretIdentity
 	log     *fsm.FSM
+	logging sync.Mutex // guards index and history: the member writes to the log, too
 	index   uint64
 	history []recorded
+	name    string
+	kind    string
+	seal    snapshot.Seal
+	notes   bool // archives are recorded in the log
 	disk    *memory
 	place   Place
 
-	every, keepsHistory time.Duration
-	leads               atomic.Bool
-	shipper             *shipper
-	stop                func()
+	every   time.Duration
+	leads   atomic.Bool
+	running atomic.Pointer[copier]
+	stop    func()
 }
 
 // recorded is what people had decided from some time on.
@@ -80,7 +87,11 @@ func rootIdentity(t testing.TB, n int) *vl1.SecretIdentity {
 func inRig(t *testing.T, test func(*rig)) {
 	t.Helper()
 	t.Parallel()
-	root := rootIdentity(t, 0)
+	inBubble(t, rootIdentity(t, 0), test)
+}
+
+func inBubble(t *testing.T, root *vl1.SecretIdentity, test func(*rig)) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		log, err := fsm.New(fsm.Options{})
 		if err != nil {
@@ -88,8 +99,8 @@ func inRig(t *testing.T, test func(*rig)) {
 		}
 		disk := &memory{files: map[string][]byte{}}
 		r := &rig{
-			T: t, random: rand.New(rand.NewPCG(40, 1)), root: root, log: log, disk: disk, every: time.Hour, keepsHistory: day, stop: func() {},
-			place: Place{&folder{disk, "archives/"}, &folder{disk, "changes/"}},
+			T: t, random: rand.New(rand.NewPCG(40, 1)), root: root, log: log, disk: disk, every: time.Hour, stop: func() {},
+			place: Place{&folder{disk, "archives/"}, &folder{disk, "changes/"}}, name: "m1", kind: admin.CopyStore,
 		}
 		defer func() { r.stop() }()
 		r.leads.Store(true)
@@ -97,12 +108,15 @@ func inRig(t *testing.T, test func(*rig)) {
 		r.do(&fsm.MemberUp{ID: 1, Name: "m1"})
 		r.do(&fsm.Set{Key: "feature_level", Value: fmt.Sprint(fsm.RecordsLevel)})
 		r.do(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		r.setPolicy(func(p *Policy) { p.History, p.Seal = day, new(false) })
 		test(r)
 	})
 }
 
 func (r *rig) do(c fsm.Command) {
 	r.Helper()
+	r.logging.Lock()
+	defer r.logging.Unlock()
 	entry, err := fsm.Encode(c)
 	if err != nil {
 		r.Fatal(err)
@@ -115,6 +129,52 @@ func (r *rig) do(c fsm.Command) {
 	r.history = append(r.history, recorded{time.Now(), decisionsOf(r.log.View().State())})
 }
 
+func (r *rig) state() *fsm.State        { return r.log.View().State() }
+func (*rig) now() time.Time             { return time.Now() }
+func (r *rig) isLeader() bool           { return r.leads.Load() }
+func (*rig) sync(context.Context) error { return nil }
+func (r *rig) machine() string          { return r.name }
+
+func (r *rig) edit(_ context.Context, _ string, decide func(*records.Tx) error) error {
+	tx := records.Begin(r.state())
+	if err := decide(tx); err != nil {
+		return err
+	}
+	commands, err := tx.Commands()
+	if err == nil && len(commands) > 0 {
+		r.do(&fsm.Batch{Commands: commands})
+	}
+	return err
+}
+
+func (r *rig) setPolicy(change func(*Policy)) {
+	r.Helper()
+	if err := r.edit(r.Context(), "", func(tx *records.Tx) error {
+		p := policyIn(tx)
+		change(&p)
+		records.Backups.Put(tx, p.record())
+		return nil
+	}); err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *rig) copier() *copier { return r.running.Load() }
+
+// status returns the warnings of rootctl backup status.
+func (r *rig) status() []string {
+	return verdict(r.state(), []admin.BackupCopy{r.copier().checkNow(r.Context())})
+}
+
+// reported returns what the member says by itself, as to a webhook.
+func (r *rig) reported() []string {
+	return failures(r.state(), []admin.BackupCopy{r.copier().report()}, lateAfter)
+}
+
+func (r *rig) pieces() []string {
+	return slices.DeleteFunc(r.disk.names("changes/"), func(name string) bool { return !strings.HasSuffix(name, ".changes") })
+}
+
 func (r *rig) setRecord(value string) {
 	r.Helper()
 	r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: "notes", Value: value}}}})
@@ -123,12 +183,12 @@ func (r *rig) setRecord(value string) {
 // change makes one random decision, and lets some time pass.
 func (r *rig) change(pause time.Duration) {
 	r.Helper()
-	device, note := vl1.Address(1+r.random.IntN(30)), fmt.Sprint("n", r.index)
+	device, note := vl1.Address(1+r.random.IntN(30)), fmt.Sprint("n", r.random.Uint32())
 	switch r.random.IntN(5) {
 	case 0:
 		r.do(&fsm.SetAccess{Rules: []fsm.AccessRule{{Address: device, Verdict: fsm.AccessDeny, Note: note}}})
 	case 1:
-		r.do(&fsm.Set{Key: "max_peers", Value: fmt.Sprint(1000 + r.index)})
+		r.do(&fsm.Set{Key: "max_peers", Value: fmt.Sprint(1000 + r.random.IntN(1e6))})
 	default:
 		to := network.Device{Network: lan, Address: device, Authorized: r.random.IntN(2) == 0, Name: note}
 		r.do(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceName, To: to}}})
@@ -149,25 +209,43 @@ func (*rig) pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// start starts the member. It has nothing in memory.
+// start starts the member. It has nothing in memory. Like the service, it replaces its copier when a new history begins.
 func (r *rig) start() {
-	s := &shipper{
-		Place: r.place, journal: newJournal(), key: records.NewKey(r.root), cluster: clusterID, epoch: r.log.View().State().Cluster.Epoch.String(),
-		history: r.keepsHistory, leads: r.leads.Load, log: slog.New(slog.DiscardHandler),
-	}
-	s.archiver = agent.New(agent.Options{
-		Store: s.Archives, Cluster: clusterID, Every: r.every, Keep: agent.Keep{Last: 2}, Leads: s.leads, Spare: s.spare, State: r.freeze,
-		Note: func(context.Context, *snapshot.Meta) error { return nil }, Now: time.Now, Logger: s.log,
-	})
 	feed := r.log.Follow()
-	s.journal.take(feed)
+	journal, log := newJournal(feed), slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(r.Context())
+	begin := func() {
+		c := newCopier(copyOptions{
+			kind: r.kind, label: "the store", place: r.place, seal: r.seal, pace: metered, line: lineOf(r.state()), member: r, journal: journal,
+			key: records.NewKey(r.root), log: log,
+			agent: agent.Options{
+				Cluster: clusterID, Every: r.every, Keep: agent.Keep{Last: 2}, State: r.freeze, Note: r.note, Now: time.Now, Logger: log,
+				Secrets: snapshot.Secrets{Identity: r.root},
+			},
+		})
+		r.running.Store(c)
+		c.start(ctx)
+	}
+	begin()
 	var wg sync.WaitGroup
-	wg.Go(func() { s.journal.follow(ctx, feed) })
-	wg.Go(func() { s.run(ctx) })
-	wg.Go(func() { s.tidy(ctx) })
-	wg.Go(func() { _ = s.archiver.Run(ctx) })
-	r.shipper, r.stop = s, func() { cancel(); wg.Wait(); feed.Stop() }
+	wg.Go(func() { journal.follow(ctx) })
+	wg.Go(func() {
+		for wait.For(ctx, 4*planEvery) {
+			if c := r.copier(); c.line.name() != HistoryOf(r.state()) {
+				c.stop()
+				begin()
+			}
+		}
+		r.copier().stop()
+	})
+	r.stop = func() { cancel(); wg.Wait(); feed.Stop() }
+}
+
+func (r *rig) note(_ context.Context, m *snapshot.Meta) error {
+	if r.notes {
+		r.do(&fsm.Backup{Index: m.Index, Taken: m.Created.UnixMilli(), Where: "store"})
+	}
+	return nil
 }
 
 // kill ends the member so that nothing more reaches the store.
@@ -189,12 +267,22 @@ func (r *rig) freeze(context.Context) (*agent.State, error) {
 func (r *rig) load(at time.Time) (*Moment, error) {
 	files := new(memory)
 	r.disk.set(func() { files.files = maps.Clone(r.disk.files) })
-	return r.loadFrom(Place{&folder{files, "archives/"}, &folder{files, "changes/"}}, at)
+	return r.loadFrom(r.unsealed(Place{&folder{files, "archives/"}, &folder{files, "changes/"}}), at)
+}
+
+func (r *rig) unsealed(p Place) Place {
+	return WithKeys(p, fixedKeys(RootIdentity{records.NewKey(r.root)}))
 }
 
 func (r *rig) loadFrom(p Place, at time.Time) (*Moment, error) {
+	q := r.request(p)
+	q.At = at
+	return Load(r.Context(), q)
+}
+
+func (r *rig) request(p Place) Request {
 	secrets := func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: r.root}, nil }
-	return Load(r.Context(), Request{Place: p, At: at, Secrets: secrets, Note: func(string) {}})
+	return Request{Place: p, Secrets: secrets, Trust: Trust{Root: &r.root.Identity}, Note: func(string) {}}
 }
 
 // decisionsAt returns what the log had at a time.
@@ -243,13 +331,14 @@ func (r *rig) momentAfter(first time.Time) time.Time {
 
 // memory has the files of a store.
 type memory struct {
-	mu       sync.Mutex // guards all
-	files    map[string][]byte
-	failure  error
-	hangs    bool
-	latency  time.Duration
-	room     int // bytes; 0: unlimited
-	requests int
+	mu            sync.Mutex // guards all
+	files         map[string][]byte
+	failure       error
+	hangs         bool
+	latency       time.Duration
+	room          int // bytes; 0: unlimited
+	requests      int
+	written, read int // bytes
 }
 
 func (m *memory) set(change func()) {
@@ -307,6 +396,7 @@ func (f *folder) Put(ctx context.Context, name string, write func(io.Writer) err
 			return agent.ErrFull
 		}
 		f.files[f.prefix+name] = file.Bytes()
+		f.written += file.Len()
 		return nil
 	})
 }
@@ -314,6 +404,7 @@ func (f *folder) Put(ctx context.Context, name string, write func(io.Writer) err
 func (f *folder) Open(ctx context.Context, name string) (r io.ReadCloser, err error) {
 	err = f.request(ctx, func() error {
 		file, ok := f.files[f.prefix+name]
+		f.read += len(file)
 		if r = io.NopCloser(bytes.NewReader(file)); !ok {
 			return fs.ErrNotExist
 		}
@@ -329,8 +420,10 @@ func (f *folder) List(ctx context.Context) (all []agent.File, err error) {
 				all = append(all, agent.File{Name: name, Size: int64(len(file))})
 			}
 		}
+		f.requests += len(all) / 1000 // the pages of a bucket
 		return nil
 	})
+	slices.SortFunc(all, func(a, b agent.File) int { return strings.Compare(a.Name, b.Name) })
 	return all, err
 }
 

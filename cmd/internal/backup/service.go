@@ -28,13 +28,15 @@ type Options struct {
 	Changes *fsm.Feed
 	Dir     *datadir.Dir
 	Server  *agent.Server
-	// File is the backup section of this member's rootd.toml, and FileStore its store. The server writes the archives there. It takes the
-	// place of the store in the log. Both are nil without it.
+	// File is the backup section of this member's rootd.toml, and FileStore its store. It takes the place of the store in the log. Both are
+	// nil without it.
 	File      *Policy
 	FileStore agent.Store
 	// Partner returns the copies at the members of the other cluster, by the names of those members.
 	Partner func() map[string]Place
-	Logger  *slog.Logger
+	// PartnerSilent returns why the other cluster does not answer, or "".
+	PartnerSilent func() string
+	Logger        *slog.Logger
 }
 
 // Service is a member's part in the backups of its cluster.
@@ -42,22 +44,14 @@ type Service struct {
 	o       Options
 	records *records.Editor
 	key     records.Key
-	journal *journal
+	journal *journal // nil until backups are wanted
 	turns   turns
 	started time.Time
 	copies  atomic.Pointer[[]*copier] // those that run
 }
 
-// copier keeps one copy.
-type copier struct {
-	*shipper
-	kind  string // see [admin.BackupCopy]
-	label string
-	stop  func() // returns when it has ended
-}
-
 // plan describes a copy. If it changes, the copier is replaced.
-type plan struct{ kind, label, where, policy string }
+type plan struct{ kind, label, where, policy, history string }
 
 // Scratch is the folder in the data directory for archives on their way to a bucket.
 const Scratch = "backup.tmp"
@@ -70,11 +64,14 @@ const (
 // New returns a service. Call it before the cluster runs.
 func New(o Options) *Service {
 	s := &Service{
-		o: o, records: records.NewEditor(o.Cluster), key: records.NewKey(o.Dir.Identity), journal: newJournal(), turns: newTurns(),
-		started: time.Now(),
+		o: o, records: records.NewEditor(o.Cluster), key: records.NewKey(o.Dir.Identity), turns: newTurns(), started: time.Now(),
 	}
 	s.copies.Store(new([]*copier))
+	if o.File != nil {
+		o.Server.Delegate(s.fileStatus)
+	}
 	callCopies.Handle(o.Cluster.Calls, s.handleCopies)
+	callCheck.Handle(o.Cluster.Calls, s.handleCheck)
 	return s
 }
 
@@ -98,8 +95,8 @@ func (s *Service) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stopFollowing()
-	s.journal.take(feed)
-	wg.Go(func() { s.journal.follow(following, feed) })
+	s.journal = newJournal(feed)
+	wg.Go(func() { s.journal.follow(following) })
 
 	running, makeup := map[plan]*copier{}, s.makeup(c.View().State())
 	defer func() { stopAll(slices.Collect(maps.Values(running))) }()
@@ -122,7 +119,7 @@ func (s *Service) wanted(state *fsm.State) bool {
 }
 
 // makeup describes what a restore needs and changes do not carry: the members, which it must shut out, the CA, and the
-// keys that open the secrets. It also changes when a member had a wrong state, which it may have written to a copy as the leader.
+// keys and the seal of archives. It also changes when a member had a wrong state, which it may have written to a copy as the leader.
 func (s *Service) makeup(state *fsm.State) (text string) {
 	for i := range state.Members {
 		text += fmt.Sprintln(state.Members[i].ID, state.Members[i].Address)
@@ -135,25 +132,29 @@ func (s *Service) makeup(state *fsm.State) (text string) {
 	if ca := s.o.Cluster.Signer(); ca != nil {
 		text += ca.Fingerprint().String()
 	}
-	return text + fmt.Sprint(PolicyOf(state).Recipients)
+	policy := PolicyOf(state)
+	if policy.Seal != nil {
+		text += fmt.Sprint(*policy.Seal)
+	}
+	return text + fmt.Sprint(policy.Recipients)
 }
 
 // replan starts and stops copiers.
 func (s *Service) replan(ctx context.Context, state *fsm.State, running map[plan]*copier) {
 	policy, partner := PolicyOf(state), s.o.Partner()
-	text := policy.Text()
+	text, history := policy.Text(), HistoryOf(state)
 	var plans []plan
 	if policy.On {
-		plans = append(plans, plan{admin.CopyDisk, filepath.Join(s.o.Dir.Path, datadir.DirBackups), "", text})
+		plans = append(plans, plan{admin.CopyDisk, filepath.Join(s.o.Dir.Path, datadir.DirBackups), "", text, history})
 	}
 	if s.o.File != nil {
-		plans = append(plans, plan{admin.CopyStore, s.o.FileStore.String(), "", ""})
+		plans = append(plans, plan{admin.CopyStore, s.o.FileStore.String(), "", fmt.Sprint(policy.Recipients), history})
 	} else if policy.On && policy.Store != nil {
-		plans = append(plans, plan{admin.CopyStore, policy.Store.Where, "", text})
+		plans = append(plans, plan{admin.CopyStore, policy.Store.Where, "", text, history})
 	}
 	for _, name := range slices.Sorted(maps.Keys(partner)) {
 		if policy.On {
-			plans = append(plans, plan{admin.CopyCluster, name, partner[name].Archives.String(), text})
+			plans = append(plans, plan{admin.CopyCluster, name, partner[name].Archives.String(), text, history})
 		}
 	}
 	var outdated, all []*copier
@@ -166,7 +167,7 @@ func (s *Service) replan(ctx context.Context, state *fsm.State, running map[plan
 	stopAll(outdated)
 	for _, p := range plans {
 		if running[p] == nil {
-			c, err := s.start(ctx, p, &policy, partner[p.label])
+			c, err := s.start(ctx, p, state, partner[p.label])
 			if err != nil {
 				s.o.Logger.Error("backup failed", "store", p.label, "error", err)
 				wait.For(ctx, retryUpTo)
@@ -188,65 +189,68 @@ func stopAll(all []*copier) {
 }
 
 // start starts the copier of a plan. remote is its place, if that is at the other cluster.
-func (s *Service) start(ctx context.Context, p plan, policy *Policy, remote Place) (*copier, error) {
-	state := s.o.Cluster.View().State()
-	c := &copier{kind: p.kind, label: p.label, shipper: &shipper{
-		journal: s.journal, key: s.key, cluster: s.o.Dir.Meta.Cluster, epoch: state.Cluster.Epoch.String(), history: policy.History,
-		leads: s.o.Cluster.IsLeader, log: s.o.Logger,
-	}}
-	parts := []func(context.Context){c.run, c.tidy}
-	if p.kind == admin.CopyStore && s.o.File != nil {
-		c.Place, c.archiver = InStore(s.o.FileStore), s.o.Server.Agent()
-	} else {
-		if err := s.prepare(c, policy, remote); err != nil {
-			return nil, err
-		}
-		parts = append(parts, func(ctx context.Context) { _ = c.archiver.Run(ctx) }) // always nil
+func (s *Service) start(ctx context.Context, p plan, state *fsm.State, remote Place) (*copier, error) {
+	policy := PolicyOf(state)
+	o := copyOptions{
+		kind: p.kind, label: p.label, line: lineOf(state), journal: s.journal, key: s.key, log: s.o.Logger, member: serviceMember{s},
+		pace: nearby,
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	for _, part := range parts {
-		wg.Go(func() { part(ctx) })
-	}
-	ended := make(chan struct{})
-	go func() { wg.Wait(); close(ended) }()
-	c.stop = func() {
-		cancel()
-		select {
-		case <-ended:
-		case <-time.After(stopAfter):
-		}
-	}
-	return c, nil
-}
-
-// prepare gives a copier its place, and the agent that writes archives there.
-func (s *Service) prepare(c *copier, policy *Policy, remote Place) error {
-	seal, err := policy.seal()
-	if err != nil {
-		return err
-	}
-	keep := keepOnDisks
-	switch c.kind {
-	case admin.CopyDisk:
-		c.Place, c.leads = onDisk(s.o.Dir.Path), func() bool { return true }
-	case admin.CopyCluster:
-		c.Place = sealed(remote, s.key, seal)
+	keep, secrets := keepOnDisks, policy
+	switch {
+	case p.kind == admin.CopyDisk:
+		o.place = onDisk(s.o.Dir.Path)
+	case p.kind == admin.CopyCluster:
+		o.place = remote
+	case s.o.File != nil:
+		secrets = *s.o.File
+		o.place, o.onlyKeep, keep = InStore(s.o.FileStore), true, agent.Keep(secrets.Keep)
 	default:
 		store, err := openStore(policy.Store, s.key, filepath.Join(s.o.Dir.Path, Scratch))
 		if err != nil {
-			return err
+			return nil, err
 		}
-		c.Place, keep = InStore(store), agent.Keep(policy.Keep)
+		o.place, keep = InStore(store), agent.Keep(policy.Keep)
 	}
-	o := s.o.Server.AgentOptions(agent.ServerOptions{Store: c.Archives, Every: policy.Every, Keep: keep, Seal: seal})
-	o.Leads, o.Spare = c.leads, c.spare
-	if c.kind == admin.CopyDisk { // it is lost with the member, so the log does not count it as a backup
-		o.State, o.Note = s.o.Server.OwnState, func(context.Context, *snapshot.Meta) error { return nil }
+	if _, isBucket := o.place.Archives.(*agent.S3); isBucket {
+		o.pace = metered
 	}
-	o.State = s.turns.before(o.State)
-	c.archiver = agent.New(o)
-	return nil
+	seal, err := secrets.seal()
+	if err != nil {
+		return nil, err
+	}
+	o.seal = seal
+	if !seal.Any() { // an archive without secrets must still open without the lost root's identity
+		if o.seal, err = policy.seal(); err != nil {
+			return nil, err
+		}
+	}
+	o.agent = s.o.Server.AgentOptions(agent.ServerOptions{Store: o.place.Archives, Every: secrets.Every, Keep: keep, Seal: seal})
+	if p.kind == admin.CopyDisk { // it is lost with the member, so the log does not count it as a backup
+		o.agent.State, o.agent.Note = s.o.Server.OwnState, func(context.Context, *snapshot.Meta) error { return nil }
+	}
+	o.agent.State = s.turns.before(o.agent.State)
+	c := newCopier(o)
+	c.start(ctx)
+	return c, nil
+}
+
+// serviceMember is the [member] of a service.
+type serviceMember struct{ *Service }
+
+func (m serviceMember) state() *fsm.State              { return m.o.Cluster.View().State() }
+func (m serviceMember) now() time.Time                 { return m.o.Cluster.View().Clock().Now() }
+func (m serviceMember) isLeader() bool                 { return m.o.Cluster.IsLeader() }
+func (m serviceMember) sync(ctx context.Context) error { return m.o.Cluster.Sync(ctx) }
+
+func (m serviceMember) machine() string {
+	if all := m.o.Cluster.Endpoints(); len(all) > 0 {
+		return fmt.Sprintf("%s at %v", m.o.Cluster.Name(), all[0].Addr())
+	}
+	return m.o.Cluster.Name()
+}
+
+func (m serviceMember) edit(ctx context.Context, what string, decide func(*records.Tx) error) error {
+	return m.records.Edit(ctx, what, decide)
 }
 
 // noteFile puts the leader's backup section into the log, so that a restored cluster goes on with it.

@@ -69,7 +69,7 @@ func TestSmallPiecesAreMerged(t *testing.T) {
 		for range 3*mergeFrom + 10 {
 			r.change(2 * time.Second)
 		}
-		if pieces := r.disk.names("changes/"); len(pieces) > 20 {
+		if pieces := r.pieces(); len(pieces) > 20 {
 			r.Errorf("%d pieces", len(pieces))
 		}
 		r.expect(r.momentAfter(began))
@@ -79,7 +79,8 @@ func TestSmallPiecesAreMerged(t *testing.T) {
 
 func TestHistoryOutlivesTheRulesForArchives(t *testing.T) {
 	inRig(t, func(r *rig) {
-		r.every, r.keepsHistory = 10*time.Minute, time.Hour
+		r.every = 10 * time.Minute
+		r.setPolicy(func(p *Policy) { p.History = time.Hour })
 		began := r.startAndWait()
 		r.work(150, 4*time.Minute)
 		for range 20 {
@@ -88,7 +89,7 @@ func TestHistoryOutlivesTheRulesForArchives(t *testing.T) {
 		if _, err := r.load(began); err == nil || !strings.Contains(err.Error(), "nothing that old") {
 			r.Errorf("a moment before the history: %v", err)
 		}
-		if archives, pieces := r.disk.names("archives/"), r.disk.names("changes/"); len(archives) > 5 || len(pieces) > 80 {
+		if archives, pieces := r.disk.names("archives/"), r.pieces(); len(archives) > 5 || len(pieces) > 80 {
 			r.Errorf("%d archives and %d pieces are left", len(archives), len(pieces))
 		}
 	})
@@ -137,7 +138,7 @@ func TestStoreAwayForAnHour(t *testing.T) {
 		for away := time.Now(); time.Since(away) < time.Hour; r.expectTrue() {
 			r.work(10, time.Minute)
 		}
-		if behind, problem := r.shipper.status(); behind < time.Hour || problem == "" {
+		if behind, problem := r.copier().status(); behind < time.Hour || problem == "" {
 			r.Errorf("%v behind, because %q", behind, problem)
 		}
 		r.disk.set(func() { r.disk.hangs = false })
@@ -145,7 +146,7 @@ func TestStoreAwayForAnHour(t *testing.T) {
 		for range 20 {
 			r.expect(r.momentAfter(began))
 		}
-		if behind, problem := r.shipper.status(); behind != 0 || problem != "" {
+		if behind, problem := r.copier().status(); behind != 0 || problem != "" {
 			r.Errorf("still %v behind, because %q", behind, problem)
 		}
 	})
@@ -163,8 +164,8 @@ func TestJournalOverflows(t *testing.T) {
 		for i := range 2 * journalSize / size {
 			r.setRecord(strings.Repeat(string(rune('a'+i%2)), size))
 		}
-		if r.pass(3 * burstFor); r.shipper.journal.size > journalSize {
-			r.Errorf("the journal has %d bytes", r.shipper.journal.size)
+		if r.pass(3 * burstFor); r.copier().journal.size > journalSize {
+			r.Errorf("the journal has %d bytes", r.copier().journal.size)
 		}
 		r.disk.set(func() { r.disk.failure = nil })
 		r.pass(retryUpTo + firstArchive)
@@ -191,7 +192,7 @@ func TestFullStore(t *testing.T) {
 				reached = now
 			}
 		}
-		if _, problem := r.shipper.status(); !strings.Contains(problem+r.shipper.archiver.Status().Problem, "full") {
+		if _, problem := r.copier().status(); !strings.Contains(problem+r.copier().archiver.Status().Problem, "full") {
 			r.Errorf("the problem is %q", problem)
 		}
 		r.disk.set(func() { r.disk.room = 0 })
@@ -203,7 +204,8 @@ func TestFullStore(t *testing.T) {
 // The store is slow, and archives and merges are frequent, so that most kills hit a request.
 func TestKilledAtAnyMoment(t *testing.T) {
 	inRig(t, func(r *rig) {
-		r.every, r.keepsHistory, r.disk.latency = 10*time.Second, 30*time.Second, 300*time.Millisecond
+		r.every, r.disk.latency = 10*time.Second, 300*time.Millisecond
+		r.setPolicy(func(p *Policy) { p.History = 30 * time.Second })
 		began := r.startAndWait()
 		reached := r.expectTrue()
 		for range 200 {

@@ -1,8 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"encoding/hex"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -10,13 +13,18 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 )
 
-// callCopies asks a member for the copies that it writes.
-const callCopies cluster.Call[cluster.None, []admin.BackupCopy] = "backups/1"
+const (
+	// callCopies asks a member for the copies that it writes.
+	callCopies cluster.Call[cluster.None, []admin.BackupCopy] = "backups/1"
+	// callCheck is callCopies after a new check of each.
+	callCheck cluster.Call[cluster.None, []admin.BackupCopy] = "backups-check/1"
+)
 
 const (
 	askWithin    = time.Second
@@ -29,32 +37,61 @@ func (s *Service) handleCopies(context.Context, pki.Peer, cluster.None) ([]admin
 	return s.Copies(), nil
 }
 
-// Copies returns the copies that this member writes now.
+func (s *Service) handleCheck(ctx context.Context, _ pki.Peer, _ cluster.None) ([]admin.BackupCopy, error) {
+	return s.checkCopies(ctx), nil
+}
+
+func (s *Service) leading() []*copier {
+	return slices.DeleteFunc(slices.Clone(*s.copies.Load()), func(c *copier) bool { return !c.leads() })
+}
+
+// Copies returns the copies that this member writes now, as they were at their last check.
 func (s *Service) Copies() (all []admin.BackupCopy) {
-	for _, c := range *s.copies.Load() {
-		if !c.leads() {
-			continue
+	for _, c := range s.leading() {
+		one := s.complete(c.report())
+		if why := s.o.PartnerSilent(); c.kind == admin.CopyCluster && why != "" {
+			one.Survives, one.Problem = false, cmp.Or(one.Problem, why)
 		}
-		archives := c.archiver.Status()
-		behind, problem := c.status()
-		if archives.Problem != "" {
-			problem = archives.Problem
-		}
-		all = append(all, admin.BackupCopy{
-			Kind: c.kind, Where: c.label, Member: s.o.Cluster.Name(), Archive: archives.Newest, Behind: behind.Seconds(), Problem: problem,
-			Survives: c.kind != admin.CopyDisk && !sameDisk(c.label, s.o.Dir.Path),
-		})
+		all = append(all, one)
 	}
 	return all
 }
 
-// Counters returns the sums over the archives that this member writes, and the size and the duration of the newest.
-func (s *Service) Counters() agent.Status {
-	sum := s.o.Server.Status()
+// checkCopies is [Service.Copies] after a new check of each.
+func (s *Service) checkCopies(ctx context.Context) []admin.BackupCopy {
+	copiers := s.leading()
+	all := make([]admin.BackupCopy, len(copiers))
+	var wg sync.WaitGroup
+	for i, c := range copiers {
+		wg.Go(func() { all[i] = s.complete(c.checkNow(ctx)) })
+	}
+	wg.Wait()
+	return all
+}
+
+func (s *Service) complete(c admin.BackupCopy) admin.BackupCopy {
+	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !sameDisk(c.Where, s.o.Dir.Path)
+	return c
+}
+
+// fileStatus returns the status of the archives for the store in rootd.toml.
+func (s *Service) fileStatus() agent.Status {
 	for _, c := range *s.copies.Load() {
-		if c.archiver == s.o.Server.Agent() {
+		if c.kind != admin.CopyStore {
 			continue
 		}
+		status := c.archiver.Status()
+		if !c.writes() && c.leads() { // the agent waits for the first check
+			status.Problem = c.report().Problem
+		}
+		return status
+	}
+	return agent.Status{}
+}
+
+// Counters returns the sums over the archives that this member writes, and the size and the duration of the newest.
+func (s *Service) Counters() (sum agent.Status) {
+	for _, c := range *s.copies.Load() {
 		one := c.archiver.Status()
 		sum.Backups, sum.Failures, sum.Removed = sum.Backups+one.Backups, sum.Failures+one.Failures, sum.Removed+one.Removed
 		if one.Backups > 0 && one.Newest.After(sum.Newest) {
@@ -86,10 +123,23 @@ func (s *Service) Overdue(now time.Time) string {
 	return ""
 }
 
-// allCopies returns the copies that this member and the leader write. With all set, it asks every member that is up.
-func (s *Service) allCopies(ctx context.Context, state *fsm.State, all bool) (copies []admin.BackupCopy, leaderKnown bool) {
+// lastCopies returns the copies that this member and the leader write, as they were at their last check.
+func (s *Service) lastCopies(ctx context.Context, state *fsm.State) (copies []admin.BackupCopy, leaderKnown bool) {
 	c := s.o.Cluster
+	copies, leader := s.Copies(), fsm.ServerMember(c.Replica.Stats().LeaderID)
+	if _, known := state.Member(leader); !known || leader == c.ID() {
+		return copies, known
+	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	theirs, err := callCopies.Ask(ctx, c.Calls, leader, cluster.None{})
+	return append(copies, theirs...), err == nil
+}
+
+// checkedCopies has each member that is up check its copies.
+func (s *Service) checkedCopies(ctx context.Context, state *fsm.State) (copies []admin.BackupCopy, leaderKnown bool) {
+	c := s.o.Cluster
+	ctx, cancel := context.WithTimeout(ctx, lookWithin+askWithin)
 	defer cancel()
 	leader := fsm.ServerMember(c.Replica.Stats().LeaderID)
 	answers, failures := make([][]admin.BackupCopy, len(state.Members)), make([]error, len(state.Members))
@@ -97,9 +147,13 @@ func (s *Service) allCopies(ctx context.Context, state *fsm.State, all bool) (co
 	for i := range state.Members {
 		switch m := &state.Members[i]; {
 		case m.ID == c.ID():
-			answers[i] = s.Copies()
-		case m.ID == leader || all && m.Status == fsm.StatusUp:
-			wg.Go(func() { answers[i], failures[i] = callCopies.Ask(ctx, c.Calls, m.ID, cluster.None{}) })
+			wg.Go(func() { answers[i] = s.checkCopies(ctx) })
+		case m.ID == leader || m.Status == fsm.StatusUp:
+			call := callCheck
+			if m.Feature < fsm.RecordsLevel {
+				call = callCopies
+			}
+			wg.Go(func() { answers[i], failures[i] = call.Ask(ctx, c.Calls, m.ID, cluster.None{}) })
 		}
 	}
 	wg.Wait()
@@ -107,16 +161,42 @@ func (s *Service) allCopies(ctx context.Context, state *fsm.State, all bool) (co
 	return slices.Concat(answers...), at >= 0 && failures[at] == nil
 }
 
-// Warnings returns what is wrong with the backups, one sentence each.
-func (s *Service) Warnings(ctx context.Context) []string {
+// Summary returns what is wrong with the backups, one sentence each, and the best copy that would survive the cluster, if any.
+func (s *Service) Summary(ctx context.Context) (warnings []string, best *admin.BackupRestorable) {
 	state := s.o.Cluster.View().State()
-	if !s.Scheduled() {
-		return s.warnings(state, s.Copies(), true)
+	copies, leaderKnown := s.Copies(), true
+	if s.Scheduled() {
+		copies, leaderKnown = s.lastCopies(ctx, state)
 	}
-	copies, leaderKnown := s.allCopies(ctx, state, false)
-	return s.warnings(state, copies, leaderKnown)
+	warnings = slices.Concat(s.warnings(state, copies, leaderKnown), failures(state, copies, lateAfter), s.reminders(copies))
+	return warnings, bestOf(copies)
 }
 
+func bestOf(copies []admin.BackupCopy) (best *admin.BackupRestorable) {
+	for _, c := range copies {
+		if c.Survives && !c.Checked.IsZero() && (best == nil || c.RestorableTo.After(best.To)) {
+			best = &admin.BackupRestorable{Where: c.Where, To: c.RestorableTo, Checked: c.Checked}
+		}
+	}
+	return best
+}
+
+// reminders returns what needs the operator, although the backups work.
+func (s *Service) reminders(copies []admin.BackupCopy) (all []string) {
+	if keyIsOnServer(s.o.Dir.Path) {
+		all = append(all, fmt.Sprintf("%s is still on this server, where it is lost with the server and opens all backups to an intruder: "+
+			"copy it to a safe place, then delete it here", filepath.Join(s.o.Dir.Path, datadir.FileRecoveryKey)))
+	}
+	for _, c := range copies {
+		if c.Limited {
+			all = append(all, fmt.Sprintf("the limit in bytes has shortened the history in %s, which now begins at %s; to raise it: "+
+				"rootctl backup set --history-size", c.Where, c.RestorableFrom.UTC().Format(time.RFC3339)))
+		}
+	}
+	return all
+}
+
+// warnings returns what is not set up, or late.
 func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKnown bool) (all []string) {
 	now := s.o.Cluster.View().Clock().Now()
 	survives := slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives && !c.Archive.IsZero() })
@@ -126,6 +206,8 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	case survives || !leaderKnown:
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives }):
 		all = append(all, "no backup would survive this cluster yet: the first archive has not arrived; see rootctl backup status")
+	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk && c.Problem != "" }):
+		all = append(all, "no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status")
 	default:
 		all = append(all, "no backup would survive this cluster: all are on the disks of its members; "+
 			"add a second cluster (rootctl token create --second-cluster) or a store (rootctl backup set --store)")
@@ -133,13 +215,14 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	if why := s.Overdue(now); why != "" && s.o.File == nil { // with a file, it is among the problems of the member
 		all = append(all, why+"; see rootctl backup status")
 	}
-	return append(all, failures(state, copies)...)
+	return all
 }
 
 // Health is how the backups outside the members are. With neither failures nor Working, they are off or have not begun.
 type Health struct {
-	Failures []string // like [Service.Warnings], but only what has gone wrong, and not what is not set up
-	Working  bool     // nothing fails, a copy outside the members is known, and each copy has an archive
+	Failures []string                // like [Service.Summary], but only what has gone wrong, and not what is not set up
+	Working  bool                    // nothing fails, a copy outside the members is known, and each copy has an archive
+	Best     *admin.BackupRestorable // of the copies that would survive the cluster; nil: there is none
 }
 
 // Health asks the leader for its copies.
@@ -148,7 +231,7 @@ func (s *Service) Health(ctx context.Context) Health {
 		return Health{}
 	}
 	state := s.o.Cluster.View().State()
-	copies, _ := s.allCopies(ctx, state, false)
+	copies, _ := s.lastCopies(ctx, state)
 	return healthOf(state, copies, s.Overdue(s.o.Cluster.View().Clock().Now()))
 }
 
@@ -156,7 +239,8 @@ func healthOf(state *fsm.State, copies []admin.BackupCopy, overdue string) (h He
 	if overdue != "" {
 		h.Failures = append(h.Failures, overdue)
 	}
-	h.Failures = append(h.Failures, failures(state, copies)...)
+	h.Failures = append(h.Failures, failures(state, copies, lateAfter)...)
+	h.Best = bestOf(copies)
 	// Only a leader reports the copies outside the members, and one that is stepping down reports none.
 	outside := func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk }
 	unproven := func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Problem != "" }
@@ -164,17 +248,41 @@ func healthOf(state *fsm.State, copies []admin.BackupCopy, overdue string) (h He
 	return h
 }
 
-func failures(state *fsm.State, copies []admin.BackupCopy) (all []string) {
+// failures returns what has gone wrong. A problem that is younger than patience is left out, because most are fixed within seconds.
+func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duration) (all []string) {
 	for _, c := range copies {
 		switch behind := time.Duration(c.Behind * float64(time.Second)); {
-		case c.Problem != "" && (behind == 0 || behind > lateAfter):
+		case c.Problem != "" && (behind == 0 || behind > patience):
 			all = append(all, fmt.Sprintf("backups from %s to %s fail: %s", c.Member, c.Where, c.Problem))
 		case behind > lateAfter:
 			all = append(all, fmt.Sprintf("changes have been waiting for %v to reach the backup in %s", behind.Round(time.Second), c.Where))
 		}
+		for _, h := range c.Others {
+			if !h.Ended {
+				all = append(all, secondWriter(c.Where, &h))
+			}
+		}
 	}
 	if d := lastDrill(state); d != nil && d.Failure != "" {
 		all = append(all, fmt.Sprintf("the drill of %s has failed: %s", d.At.Format(time.DateOnly), d.Failure))
+	}
+	return all
+}
+
+func secondWriter(where string, h *admin.BackupHistory) string {
+	return fmt.Sprintf("%s has a second history of this cluster, %s, which %s last wrote at %s: a trial of a restore, a clone, an old server, "+
+		"or this one before a rollback. A restore will not choose between them. rootctl backup list BACKUP compares them. "+
+		"If this is the real cluster, switch the other machine off, then: rootctl backup abandon %[2]s",
+		where, h.Name, cmp.Or(h.Machine, "an unknown machine"), h.LastChange.UTC().Format(time.RFC3339))
+}
+
+// verdict returns the warnings about copies that were checked just now. Without any, a restore from each gets the present state.
+func verdict(state *fsm.State, copies []admin.BackupCopy) []string {
+	all := failures(state, copies, 0)
+	for _, c := range copies {
+		if c.Archive.IsZero() && c.Problem == "" {
+			all = append(all, fmt.Sprintf("%s has no archive from %s yet", c.Where, c.Member))
+		}
 	}
 	return all
 }
@@ -204,13 +312,27 @@ func lastDrill(state *fsm.State) *admin.Drill { return records.LastDrill.Get(rec
 // BackupStatus implements [admin.BackupEditor].
 func (s *Service) BackupStatus(ctx context.Context) (*admin.BackupStatus, error) {
 	state := s.o.Cluster.View().State()
-	p := PolicyOf(state)
-	copies, leaderKnown := s.allCopies(ctx, state, true)
+	copies, leaderKnown := s.checkedCopies(ctx, state)
+	return s.describe(state, copies, leaderKnown), nil
+}
+
+// lastStatus is BackupStatus without a new check, as the answer to a change.
+func (s *Service) lastStatus(ctx context.Context) *admin.BackupStatus {
+	state := s.o.Cluster.View().State()
+	copies, leaderKnown := s.lastCopies(ctx, state)
+	return s.describe(state, copies, leaderKnown)
+}
+
+func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKnown bool) *admin.BackupStatus {
+	p, mark := PolicyOf(state), state.Mark()
 	out := &admin.BackupStatus{
 		On: p.On, Every: int64(p.Every.Seconds()), History: int64(p.History.Seconds()), Keep: p.Keep, Drill: lastDrill(state),
 		Recipients: append([]string{}, p.Recipients...), Copies: append([]admin.BackupCopy{}, copies...),
-		Warnings: append([]string{}, s.warnings(state, copies, leaderKnown)...),
+		Warnings:     append([]string{}, slices.Concat(s.warnings(state, copies, leaderKnown), verdict(state, copies))...),
+		HistoryBytes: p.historyBytes(), Current: lineOf(state).describe(), Mark: hex.EncodeToString(mark[:]),
+		Restorable: bestOf(copies), Notes: s.reminders(copies),
 	}
+	out.Current.Index = state.Index
 	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" && s.o.File != nil {
 		out.Warnings = append(out.Warnings, why)
 	}
@@ -220,5 +342,13 @@ func (s *Service) BackupStatus(ctx context.Context) (*admin.BackupStatus, error)
 	if p.Store != nil {
 		out.Store = &admin.BackupStore{Where: p.Store.Where, Endpoint: p.Store.Endpoint, Region: p.Store.Region}
 	}
-	return out, nil
+	stored := slices.IndexFunc(copies, func(c admin.BackupCopy) bool { return c.Kind == admin.CopyStore })
+	if stored < 0 && leaderKnown && p.On && p.Store != nil {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the leader has not begun to write to %s", p.Store.Where))
+	}
+	if stored >= 0 && !copies[stored].Checked.IsZero() && !copies[stored].Sealed && p.Seal == nil && state.Feature() >= fsm.RecordsLevel {
+		out.Notes = append(out.Notes, fmt.Sprintf("anybody who reads %s sees all devices and people; to seal new archives whole: "+
+			"rootctl backup set --seal", copies[stored].Where))
+	}
+	return out
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -56,6 +57,9 @@ func (c *client) do(ctx context.Context, method, path string, body io.Reader) (i
 	why := printable(string(bytes.TrimSpace(text)))
 	if resp.StatusCode == http.StatusInsufficientStorage {
 		return nil, fmt.Errorf("%s has no room (%w)", c.address, agent.ErrFull)
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, fmt.Errorf("%s: %s (%w)", c.address, why, fs.ErrNotExist)
 	}
 	return nil, fmt.Errorf("%s: %s", c.address, why)
 }

@@ -5,6 +5,7 @@
 //
 //	POST /report                    the health, the members and the planet of the sender; the answer is the same of the receiver
 //	GET, PUT, DELETE /{shelf}/NAME  the sender's backups, which the receiver holds but cannot read
+//	GET /partner-alive              whether the receiver's partner answers it, before a machine restores that cluster
 //	GET /upgrade/…                  the state of an upgrade, and its signed programs: see package upgrade
 //
 // So a partner can make a cluster note its addresses, take a planet with a valid signature, and hold files. It cannot propose anything.

@@ -62,14 +62,14 @@ const othersWithin = 2 * time.Second
 func latest(ctx context.Context, addresses []string, open func(address string) *client) backup.Place {
 	ctx, cancel := context.WithTimeout(ctx, othersWithin)
 	defer cancel()
-	places, reach := make([]backup.Place, len(addresses)), make([]uint64, len(addresses))
+	places, reach := make([]backup.Place, len(addresses)), make([]backup.Reach, len(addresses))
 	var wg sync.WaitGroup
 	for i, at := range addresses {
 		places[i] = open(at).place()
-		wg.Go(func() { reach[i] = backup.LastIndex(ctx, places[i]) })
+		wg.Go(func() { reach[i] = backup.ReachOf(ctx, places[i]) })
 	}
 	wg.Wait()
-	return places[slices.Index(reach, slices.Max(reach))]
+	return places[slices.Index(reach, slices.MaxFunc(reach, backup.Reach.Compare))]
 }
 
 func connectWithKey(ctx context.Context, address string, keys []age.Identity) (net.Conn, *hello, error) {

@@ -94,7 +94,7 @@ func (f *Fleet) AdmitPartner(ctx context.Context, r *join.Request, use *fsm.Clus
 	this.Others = neededAddresses(founder, &report{Addresses: this.Members, Others: otherAddressesOf(s)})
 	documents := map[string]string{records.SecondCluster.Name: textOf(&records.Trust{Partner: this})}
 	if policy.On {
-		documents[records.Backups.Name] = backup.NewPolicy(policy.Recipients).Text()
+		documents[records.Backups.Name] = policy.ForSecondCluster(f.o.Identity, *r.Root).Text()
 	}
 	return documents, nil
 }

@@ -40,6 +40,10 @@ type BackupPolicy struct {
 	History    time.Duration    `json:"history"`
 	Keep       admin.BackupKeep `json:"keep"` // in the store
 	Store      *BackupStore     `json:"store,omitempty"`
+
+	HistoryBytes int64      `json:"history_bytes,omitempty"` // of the changes in each copy; 0: the default
+	Seal         *bool      `json:"seal,omitempty"`          // whole archives in the store; nil: unless it has readable ones
+	Proofs       []KeyProof `json:"proofs,omitempty"`        // the latest last
 }
 
 // BackupStore is the store of a [BackupPolicy].

@@ -131,12 +131,21 @@ func backupChanges(state *fsm.State, now time.Time, health backup.Health, next *
 	switch {
 	case len(health.Failures) > 0 && !next.BackupsFailed:
 		next.BackupsFailed = true
-		return []records.Event{newEvent(state, now, "backup.failed", admin.Sentence(strings.Join(health.Failures, "; ")), nil)}
+		// The evidence comes first, because a long text is cut.
+		text := "Backups fail" + evidence(health) + ". " + admin.Sentence(strings.Join(health.Failures, "; "))
+		return []records.Event{newEvent(state, now, "backup.failed", text, health.Best)}
 	case health.Working && next.BackupsFailed:
 		next.BackupsFailed = false
-		return []records.Event{newEvent(state, now, "backup.recovered", "Backups work again.", nil)}
+		return []records.Event{newEvent(state, now, "backup.recovered", "Backups work again"+evidence(health)+".", health.Best)}
 	}
 	return nil
+}
+
+func evidence(health backup.Health) string {
+	if health.Best == nil {
+		return ""
+	}
+	return ": " + health.Best.String()
 }
 
 // waitingDevices returns one event for all devices that have begun to wait since the last one.

@@ -34,6 +34,15 @@ var byteUnits = [...]struct {
 	size Bytes
 }{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
+// Set implements [flag.Value].
+func (b *Bytes) Set(s string) (err error) {
+	*b, err = parseBytes(s)
+	return err
+}
+
+// Type names the values in the help of a command.
+func (*Bytes) Type() string { return "size" }
+
 func parseBytes(s string) (Bytes, error) {
 	size := Bytes(1)
 	number := s

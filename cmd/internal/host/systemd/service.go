@@ -159,6 +159,9 @@ func (i Instance) Start(ctx context.Context) error {
 	return run(ctx, "systemctl", "enable", "--now", i.Unit())
 }
 
+// Stop stops the service until it is started again.
+func (i Instance) Stop(ctx context.Context) error { return run(ctx, "systemctl", "stop", i.Unit()) }
+
 func run(ctx context.Context, program string, args ...string) error {
 	out, err := exec.CommandContext(ctx, program, args...).CombinedOutput()
 	if err != nil {

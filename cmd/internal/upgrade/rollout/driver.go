@@ -142,7 +142,7 @@ func (d *Driver) takeUp(seen []*Observation, o *admin.Operation) error {
 	for _, s := range seen {
 		d.read(s, d.ID)
 	}
-	underWay := fmt.Sprintf("%s by %s is under way since %s", o.Kind, o.By, o.Began.Local().Format(time.DateTime))
+	underWay := fmt.Sprintf("%s by %s is under way since %s", o.Kind, o.By, o.Began.UTC().Format(time.DateTime+"Z"))
 	h := holderOf(o, d.ID)
 	switch {
 	case o.ByLeader && !d.InPlace:

@@ -1,0 +1,53 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+)
+
+// maxAbandoned is how many decisions the log keeps. The head in each copy keeps those that its checks have seen.
+const maxAbandoned = 64
+
+const whatAbandon = "abandon history"
+
+// abandon records that another history has ended where the copies have it now.
+func (s *Service) abandon(ctx context.Context, name string, deleteFiles bool) (*admin.BackupStatus, error) {
+	state := s.records.State()
+	copies, _ := s.checkedCopies(ctx, state)
+	err := s.records.Edit(ctx, whatAbandon, func(tx *records.Tx) error { return abandonIn(tx, copies, name, deleteFiles) })
+	if err != nil {
+		return nil, err
+	}
+	return s.BackupStatus(ctx) // the check writes the decision to each copy
+}
+
+func abandonIn(tx *records.Tx, copies []admin.BackupCopy, name string, deleteFiles bool) error {
+	if name == HistoryOf(tx.State) {
+		return admin.Refuse(whatAbandon, fmt.Sprintf("%s is the history of this cluster", name), "to go on with another, restore it")
+	}
+	r := records.BackupHistory.Read(tx)
+	decision, known := records.Abandoned{History: name}, false
+	if earlier := r.Of(name); earlier != nil {
+		decision, known = *earlier, true
+	}
+	for _, c := range copies {
+		for _, h := range c.Others {
+			if h.Name == name {
+				decision.Index, known = max(decision.Index, h.Index), true
+			}
+		}
+	}
+	if !known {
+		return admin.Refuse(whatAbandon, fmt.Sprintf("no copy has a history %q", input.Clip(name)), "rootctl backup status lists them")
+	}
+	decision.Delete = deleteFiles
+	r.Abandoned = append(slices.DeleteFunc(r.Abandoned, func(a records.Abandoned) bool { return a.History == name }), decision)
+	r.Abandoned = r.Abandoned[max(0, len(r.Abandoned)-maxAbandoned):]
+	records.BackupHistory.Put(tx, r)
+	return nil
+}
