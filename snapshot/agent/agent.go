@@ -73,8 +73,9 @@ type Agent struct {
 // pending is an archive in the store that is not verified, or not in the log. The next attempt continues with it: a store that cannot be
 // read, or a log without a leader, must not fill the store with one archive per attempt.
 type pending struct {
-	name  string
-	began time.Time
+	name   string
+	began  time.Time
+	missed bool // the store did not have it when it was read back
 	*snapshot.Written
 }
 
@@ -303,7 +304,10 @@ func (w *ctxWriter) Write(b []byte) (int, error) {
 func (a *Agent) verify(ctx context.Context, p *pending) error {
 	err := a.check(ctx, p.name, &p.Meta)
 	if errors.Is(err, fs.ErrNotExist) {
-		a.pending = nil // the store has lost it, so the next attempt writes another
+		if p.missed {
+			a.pending = nil // the store has lost it, so the next attempt writes another
+		}
+		p.missed = true // some stores show a new file late
 	}
 	if !errors.Is(err, snapshot.ErrDamaged) {
 		return err

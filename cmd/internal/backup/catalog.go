@@ -25,6 +25,7 @@ type history struct {
 	saved         []agent.Backup // by hand, under other names
 	pieces        []piece        // in the order of [sortPieces]
 	headListed    bool
+	headSize      int64
 	head          *head // nil: not read, missing or damaged
 	bytes         int64
 }
@@ -77,7 +78,8 @@ func survey(ctx context.Context, p Place, cluster string, archives []agent.Backu
 	for _, f := range files {
 		c.endListed = c.endListed || f.Name == endName(cluster)
 		if m := headPattern.FindStringSubmatch(f.Name); m != nil && m[1] == cluster {
-			c.history(m[2]).headListed = true
+			h := c.history(m[2])
+			h.headListed, h.headSize = true, f.Size
 		} else if p, ok := parsePiece(f.Name); ok && p.cluster == cluster {
 			h := c.history(p.history())
 			p.size = f.Size

@@ -70,12 +70,13 @@ type recall struct {
 	redone     time.Time
 	redoAfter  time.Duration
 
-	begun   bool // the copy was listed once
-	head    head
-	written []byte // the head in the copy
-	base    readArchive
-	pieces  map[string]*readPiece
-	others  map[string]*history // as last seen, with their heads
+	begun     bool // the copy was listed once
+	head      head
+	written   []byte // the head in the copy
+	writtenAt time.Time
+	base      readArchive
+	pieces    map[string]*readPiece
+	others    map[string]*history // as last seen, with their heads
 }
 
 func (c *checker) watch(ctx context.Context) {
@@ -152,7 +153,9 @@ func (c *checker) checkAndNote(ctx context.Context, d depth) (whole bool) {
 	if ctx.Err() != nil {
 		return false
 	}
-	if whole = err == nil; whole {
+	whole = err == nil
+	if whole {
+		c.hurryArchiver(d)
 		c.retry, c.redoAfter = 0, 0
 	} else {
 		c.retry = min(max(2*c.retry, shipEvery), recheckUpTo)
@@ -171,6 +174,15 @@ func (c *checker) checkAndNote(ctx context.Context, d depth) (whole bool) {
 		c.log.Warn("a backup does not pass its check", "store", c.Archives.String(), "error", datadir.Describe(err))
 	}
 	return whole
+}
+
+// hurryArchiver ends the pause after a failed archive if the store works again, or an operator is looking. It may last for an hour.
+func (c *checker) hurryArchiver(d depth) {
+	recovered := c.retry != 0
+	if c.archiver.Status().Problem != "" && (recovered || d.fresh && time.Since(c.redone) > redoFirst) {
+		c.redone = time.Now()
+		c.archiver.Redo(c.state().Index)
+	}
 }
 
 // check reads the copy. If changes are missing, it sends them again and reads once more. If that does not help, it asks for an archive.
@@ -215,8 +227,8 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 		c.noteEnd(s.chain)
 	}
 	err = cmp.Or(err, c.writeHead(ctx, s.own), s.cut)
-	if err == nil && !s.endListed {
-		err = writeSealed(ctx, c.Changes, c.key, endName(s.cluster), nil)
+	if err == nil && !(s.endListed && s.own.headListed) {
+		err = c.writeEnd(ctx)
 	}
 	if s.flaw != nil {
 		return cmp.Or(err, c.redo(s))
@@ -273,12 +285,30 @@ func (c *checker) writeHead(ctx context.Context, own *history) error {
 	if own.headListed && bytes.Equal(text, c.written) {
 		return nil
 	}
-	c.written = nil
-	if err := writeSealed(ctx, c.Changes, c.key, headName(own.cluster, own.name), text); err != nil {
+	name := headName(own.cluster, own.name)
+	c.written, c.writtenAt = nil, time.Now()
+	if err := writeSealed(ctx, c.Changes, c.key, name, text); err != nil {
 		return err
 	}
-	c.written = text
-	return nil
+	stored, err := readSealed(ctx, c.Changes, c.key, name, maxHead)
+	if lost(err) || err == nil && !bytes.Equal(stored, text) {
+		return fmt.Errorf("the store does not return %s as it was just written", name)
+	}
+	c.written = stored
+	return err
+}
+
+// writeEnd writes the file of [endName], and checks that the store lists it.
+func (c *checker) writeEnd(ctx context.Context) error {
+	name := endName(c.line.cluster)
+	if err := writeSealed(ctx, c.Changes, c.key, name, nil); err != nil {
+		return err
+	}
+	files, err := c.Changes.List(ctx)
+	if err == nil && !slices.ContainsFunc(files, func(f agent.File) bool { return f.Name == name }) {
+		return errCutList
+	}
+	return err
 }
 
 func (c *checker) evidence(s *inspection) admin.BackupCopy {

@@ -86,9 +86,13 @@ func (c *checker) list(ctx context.Context) (all *catalog, err error) {
 	return survey(ctx, c.Place, c.line.cluster, archives, c.sorter)
 }
 
+const headSettles = 15 * time.Minute
+
 // readOwnHead takes over what an earlier leader has noted.
 func (c *checker) readOwnHead(ctx context.Context, own *history, d depth) error {
-	if c.written != nil && !d.fresh {
+	// Soon after a write, one that was under way for long may still replace the head.
+	settled := c.written != nil && own.headSize == sealedSize(c.written) && time.Since(c.writtenAt) > headSettles
+	if settled && !d.fresh {
 		return nil
 	}
 	if err := own.readHead(ctx, c.Changes, c.key); err != nil {
@@ -99,7 +103,7 @@ func (c *checker) readOwnHead(ctx context.Context, own *history, d depth) error 
 		return nil
 	}
 	c.written = own.head.text()
-	if c.head.Epoch == "" {
+	if c.head.Epoch == "" { // the first check of this leader
 		c.head = *own.head
 		c.head.Ended = maps.Clone(own.head.Ended)
 	}

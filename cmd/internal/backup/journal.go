@@ -35,11 +35,12 @@ type journal struct {
 	taking sync.Mutex // guards last; it comes before mu
 	last   *fsm.State
 
-	mu      sync.Mutex // guards the following fields
-	start   position   // the state before the first change
-	changes []change
-	size    int
-	grown   chan struct{} // closed and replaced with each change
+	mu        sync.Mutex // guards the following fields
+	start     position   // the state before the first change
+	startTime int64      // of that state, in ms since 1970
+	changes   []change
+	size      int
+	grown     chan struct{} // closed and replaced with each change
 }
 
 // newJournal returns a journal with the changes that the feed has.
@@ -73,7 +74,7 @@ func (j *journal) take() {
 	if missed {
 		j.last, states = states[0], states[1:]
 		start := position{j.last.Index, j.last.Mark()}
-		j.update(func() { j.start, j.changes, j.size = start, nil, 0 })
+		j.update(func() { j.start, j.startTime, j.changes, j.size = start, j.last.Time, nil, 0 })
 	}
 	for _, next := range states {
 		if d := j.last.DeltaTo(next); d.Before != d.After {
@@ -91,7 +92,7 @@ func (j *journal) update(edit func()) {
 	dropped := 0
 	for ; j.size > journalBurst || j.size > journalSize && time.Since(j.changes[dropped].arrived) > burstFor; dropped++ {
 		old := &j.changes[dropped]
-		j.start, j.size = position{old.Index, old.After}, j.size-old.Size()
+		j.start, j.startTime, j.size = position{old.Index, old.After}, old.Time, j.size-old.Size()
 	}
 	clear(j.changes[:dropped])
 	j.changes = j.changes[dropped:]
@@ -142,6 +143,18 @@ func (j *journal) around(index uint64) (last, next *fsm.Delta) {
 		next = new(j.changes[at].Delta)
 	}
 	return last, next
+}
+
+// timeAt returns when the state at an index came about, or the zero time if that is before the journal.
+func (j *journal) timeAt(index uint64) time.Time {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if next := j.firstAfter(index); next > 0 {
+		return time.UnixMilli(j.changes[next-1].Time)
+	} else if index < j.start.index || j.startTime == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(j.startTime)
 }
 
 // firstAfter needs mu.

@@ -114,6 +114,12 @@ func writeSealed(ctx context.Context, s agent.Store, key records.Key, name strin
 	})
 }
 
+// sealedSize returns the size of the file that [writeSealed] makes.
+func sealedSize(text []byte) int64 {
+	const nonceAndTag = 12 + 16
+	return int64(len(pieceMagic) + nonceAndTag + len(text))
+}
+
 // errDamaged is wrapped if a piece was read to its end, and is not what was written.
 var errDamaged = errors.New("is damaged")
 

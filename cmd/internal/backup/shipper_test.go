@@ -42,20 +42,24 @@ func TestRequestsToTheStore(t *testing.T) {
 		r.startAndWait()
 		for _, c := range []struct {
 			what string
-			most int
-			run  func()
+			// most counts all requests, and pieces those that write changes. The others check the copy.
+			most, pieces int
+			run          func()
 		}{
-			{"an idle day", 40, func() { r.pass(day) }},
-			{"1000 changes in 10 s", 11, func() { r.work(1000, 18*time.Millisecond) }},
-			{"strangers who ask for 5 minutes", 6, func() {
+			{"an idle day", 500, 0, func() { r.pass(day) }},
+			{"1000 changes in 10 s", 20, 11, func() { r.work(1000, 18*time.Millisecond) }},
+			{"strangers who ask for 5 minutes", 25, 6, func() {
 				for i := range 300 {
 					r.do(fsm.Asked{AskedDevices: network.AskedDevices{{Network: lan, Device: vl1.Identity{Address: vl1.Address(1000 + i)}}}})
 					r.pass(time.Second)
 				}
 			}},
 		} {
-			before := r.requests()
+			before, piecesBefore := r.requests(), len(r.pieces())
 			c.run()
+			if written := len(r.pieces()) - piecesBefore; written > c.pieces {
+				r.Errorf("%s: %d pieces, more than %d", c.what, written, c.pieces)
+			}
 			if r.Logf("%s: %d requests", c.what, r.requests()-before); r.requests()-before > c.most {
 				r.Errorf("%s: more than %d", c.what, c.most)
 			}

@@ -270,10 +270,14 @@ func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duratio
 }
 
 func secondWriter(where string, h *admin.BackupHistory) string {
-	return fmt.Sprintf("%s has a second history of this cluster, %s, which %s last wrote at %s: a trial of a restore, a clone, an old server, "+
+	writer := cmp.Or(h.Machine, "an unknown machine")
+	if !h.LastChange.IsZero() {
+		writer += ", last changed at " + h.LastChange.UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("%s has a second history of this cluster, %s (written by %s): a trial of a restore, a clone, an old server, "+
 		"or this one before a rollback. A restore will not choose between them. rootctl backup list BACKUP compares them. "+
 		"If this is the real cluster, switch the other machine off, then: rootctl backup abandon %[2]s",
-		where, h.Name, cmp.Or(h.Machine, "an unknown machine"), h.LastChange.UTC().Format(time.RFC3339))
+		where, h.Name, writer)
 }
 
 // verdict returns the warnings about copies that were checked just now. Without any, a restore from each gets the present state.

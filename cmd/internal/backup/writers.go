@@ -98,10 +98,7 @@ func (c *checker) lastShared(s *inspection, foreign claim) (index uint64, at tim
 	if foreign.piece != nil && foreign.piece.from <= c.state().Index {
 		index = max(index, foreign.piece.from)
 	}
-	if last, _ := c.journal.around(index); last != nil {
-		return last.Index, time.UnixMilli(last.Time)
-	}
-	return index, time.Time{}
+	return index, c.journal.timeAt(index)
 }
 
 // judgeOthers decides which other histories have ended, and notes them in the head. The others have a second writer, or have had one.
