@@ -50,6 +50,7 @@ type rig struct {
 	name    string
 	kind    string
 	seal    snapshot.Seal
+	forgets bool // history stays empty
 	notes   bool // archives are recorded in the log
 	disk    *memory
 	place   Place
@@ -126,7 +127,9 @@ func (r *rig) do(c fsm.Command) {
 	if response, _ := r.log.Apply(&raft.Log{Index: r.index, Type: raft.LogCommand, Data: entry}).(fsm.Response); response.Err != nil {
 		r.Fatal(response.Err)
 	}
-	r.history = append(r.history, recorded{time.Now(), decisionsOf(r.log.View().State())})
+	if !r.forgets {
+		r.history = append(r.history, recorded{time.Now(), decisionsOf(r.log.View().State())})
+	}
 }
 
 func (r *rig) state() *fsm.State        { return r.log.View().State() }
