@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -78,7 +80,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 		f := r.cmd.Flags().Lookup("address")
 		r.address, f.Changed = f.Value.String(), false
 	}
-	if r.address != "" || r.rootdAnswers(ctx) {
+	if r.address != "" || r.rootdListens(ctx) {
 		return r.withRootd(ctx, args)
 	}
 	if datadir.CheckRestore(r.dataDir) != nil {
@@ -92,6 +94,15 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 	}
 	r.note("%s is empty: restoring the cluster on this machine, as rootctl init --from does", r.dataDir)
 	return r.delegate(r.anew, "an empty machine", nil, args[0])
+}
+
+// rootdListens reports whether a rootd runs here. One without a quorum takes seconds for an answer, so it is not asked.
+func (r *restorer) rootdListens(ctx context.Context) bool {
+	c, err := new(net.Dialer).DialContext(ctx, "unix", cmp.Or(r.socket, filepath.Join(r.dataDir, datadir.FileSocket)))
+	if err == nil {
+		_ = c.Close()
+	}
+	return err == nil
 }
 
 func (r *restorer) withRootd(ctx context.Context, args []string) error {

@@ -99,6 +99,21 @@ groups:
           summary: "The newest backup of root {{ $labels.root }} is too old"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupoverdue
 
+      - alert: RootdBackupUnchecked
+        expr: max by (root) (time() - rootd_backup_checked_timestamp_seconds{kind!="disk"}) > 1800
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup of root {{ $labels.root }} has not passed its check for half an hour"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupunchecked
+
+      - alert: RootdBackupSecondHistory
+        expr: max by (root) (rootd_backup_second_histories) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup of root {{ $labels.root }} has a second history"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupsecondhistory
+
       - alert: RootdBackupBehind
         expr: max by (root) (rootd_backup_behind_seconds) > 300
         for: 5m

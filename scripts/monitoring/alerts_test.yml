@@ -126,6 +126,26 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdBackupOverdue"}', value: 1}]
 
+  - name: RootdBackupUnchecked
+    interval: 1m
+    input_series:
+      - series: 'rootd_backup_checked_timestamp_seconds{job="rootd",root="r",instance="fra1",kind="store",copy="s3://b"}'
+        values: 60x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdBackupUnchecked"}', value: 1}]
+
+  - name: RootdBackupSecondHistory
+    interval: 1m
+    input_series:
+      - series: 'rootd_backup_second_histories{job="rootd",root="r",instance="fra1",kind="store",copy="s3://b"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdBackupSecondHistory"}', value: 1}]
+
   - name: RootdBackupBehind
     interval: 1m
     input_series:

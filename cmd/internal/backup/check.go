@@ -66,6 +66,7 @@ type checker struct {
 type recall struct {
 	checked    time.Time     // start of the last check
 	followedUp time.Time     // start of the last check after a shipment
+	reread     time.Time     // when a check last read a piece again
 	retry      time.Duration // after a problem; 0: there is none
 	redone     time.Time
 	redoAfter  time.Duration
@@ -192,7 +193,10 @@ func (c *checker) check(ctx context.Context, d depth) error {
 		c.sorter.retry()
 		_ = c.flush(ctx) // a failure shows as a chain that ends too early
 	}
-	c.forgetPieces(d.pieces)
+	if d.fresh || time.Since(c.reread) >= c.pace.idle/2 {
+		c.reread = time.Now()
+		c.forgetPieces(d.pieces)
+	}
 	s, err := c.inspect(ctx, d)
 	if err != nil {
 		return err
@@ -227,8 +231,11 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 		c.noteEnd(s.chain)
 	}
 	err = cmp.Or(err, c.writeHead(ctx, s.own), s.cut)
-	if err == nil && !(s.endListed && s.own.headListed) {
-		err = c.writeEnd(ctx)
+	if err == nil && !s.endListed {
+		err = writeSealed(ctx, c.Changes, c.key, endName(s.cluster), nil)
+	}
+	if listGrew := !s.endListed || !s.own.headListed; err == nil && listGrew {
+		err = c.checkEndIsListed(ctx)
 	}
 	if s.flaw != nil {
 		return cmp.Or(err, c.redo(s))
@@ -298,12 +305,8 @@ func (c *checker) writeHead(ctx context.Context, own *history) error {
 	return err
 }
 
-// writeEnd writes the file of [endName], and checks that the store lists it.
-func (c *checker) writeEnd(ctx context.Context) error {
+func (c *checker) checkEndIsListed(ctx context.Context) error {
 	name := endName(c.line.cluster)
-	if err := writeSealed(ctx, c.Changes, c.key, name, nil); err != nil {
-		return err
-	}
 	files, err := c.Changes.List(ctx)
 	if err == nil && !slices.ContainsFunc(files, func(f agent.File) bool { return f.Name == name }) {
 		return errCutList

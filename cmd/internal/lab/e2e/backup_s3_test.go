@@ -240,11 +240,14 @@ func TestBackupsToS3(t *testing.T) {
 		t.Fatal(err)
 	}
 	archive := filepath.Join(secrets, "alice.rootd")
-	output := b.fetch(t, store, "fetch", where, archive)
+	key := file("backup.key", testKey+"\n")
+	if output := b.fetch(t, store, "fetch", where, archive); !strings.Contains(output, "only its size was checked") {
+		t.Errorf("rootctl snapshot fetch without the key:\n%s", output)
+	}
+	output := b.fetch(t, store, "fetch", where, archive, "--archive-key", key)
 	if !strings.Contains(output, "verified") || strings.Contains(output, store.secret) {
 		t.Errorf("rootctl snapshot fetch:\n%s", output)
 	}
-	key := file("backup.key", testKey+"\n")
 	n := procs.MemberTest(t, b.rootd())
 	n.DataDir = filepath.Join(t.TempDir(), "new")
 	b.ctl(t, n, "snapshot", "verify", archive, "--archive-key", key)
