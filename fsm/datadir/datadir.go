@@ -13,7 +13,7 @@
 //	authtoken.secret  0600  the token of the HTTP API for front ends
 //	upgrade.pub       0644  the keys whose programs this member runs; optional
 //	upgrade.key       0600  the secret of such a key, if rootctl init had no safer place for it
-//	recovery.key      0600  opens the backups; rootd does not read it, and the operator keeps a copy elsewhere
+//	recovery.key      0600  opens the backups; rootd does not read it, and the operator moves it off the server
 //	documents.json    0600  what the log of a new cluster begins with: the schedule of backups, the other cluster
 //	geo.mmdb          0600  the geo database of the cluster
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
