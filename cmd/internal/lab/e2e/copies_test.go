@@ -159,11 +159,13 @@ func TestCopyAtTheSecondCluster(t *testing.T) {
 	if err := lost.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := eventually(t.Context(), "the old server stops", func(ctx context.Context) error {
-		return lost.Process().WaitOutput(ctx, "epoch is over")
-	}); err != nil {
-		t.Fatal(err)
-	}
+	refused := regexp.MustCompile("epoch is over|was restored elsewhere") // by the new cluster, or by Bob
+	lost.await(func(context.Context) error {
+		if output := lost.Process().Output(); !refused.MatchString(output) {
+			return fmt.Errorf("the old server is not refused:\n%s", output)
+		}
+		return nil
+	})
 	s.statusIsTrue()
 }
 

@@ -48,7 +48,8 @@ func startSeaweed(t *testing.T) *seaweed {
 		"-s3.localSocket=" + filepath.Join(dir, "s3.sock"), "-filer.localSocket=" + filepath.Join(dir, "filer.sock"),
 	}
 	var address netip.AddrPort // the last is that of S3
-	for _, name := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc s3.port") {
+	const ports = "master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc s3.port"
+	for name := range strings.FieldsSeq(ports) {
 		var err error
 		if address, err = procs.FreePort(netip.MustParseAddr("127.0.0.1")); err != nil {
 			t.Fatal(err)
