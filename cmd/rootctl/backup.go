@@ -82,7 +82,7 @@ func (e *env) printBackups(s *admin.BackupStatus) {
 		e.printf("\n%s\n", s.Restorable)
 	}
 	for _, c := range s.Copies {
-		for _, h := range c.Others {
+		for _, h := range c.OtherHistories() {
 			if h.Ended && c.Kind != admin.CopyDisk {
 				e.printf("note: %s also holds the ended history %s (%s); to remove it: rootctl backup abandon %[2]s --delete\n",
 					c.Where, h.Name, bytesText(h.Bytes))
@@ -103,7 +103,7 @@ func changesText(c *admin.BackupCopy) string {
 		return "failing"
 	case c.Archive.IsZero():
 		return "-"
-	case slices.ContainsFunc(c.Others, func(h admin.BackupHistory) bool { return !h.Ended }):
+	case slices.ContainsFunc(c.OtherHistories(), func(h admin.BackupHistory) bool { return !h.Ended }):
 		return "two histories"
 	case c.Behind >= 1:
 		return span(seconds(int64(c.Behind))) + " behind"

@@ -33,7 +33,7 @@ func copyMetrics(all *metrics) {
 	add("backup_history_limited", "1 if the limit in bytes has shortened the history in a copy.",
 		func(c *admin.BackupCopy) float64 { return yes(c.Limited) })
 	add("backup_second_histories", "Other histories of this cluster in a copy that have not ended.", func(c *admin.BackupCopy) (n float64) {
-		for _, h := range c.Others {
+		for _, h := range c.OtherHistories() {
 			n += yes(!h.Ended)
 		}
 		return n

@@ -88,7 +88,16 @@ type BackupCopy struct {
 	Limited        bool      `json:"limited,omitzero"` // the limit in bytes has shortened the history
 	Sealed         bool      `json:"sealed,omitzero"`  // the newest archive is encrypted as a whole
 
-	Others []BackupHistory `json:"other_histories,omitzero"`
+	// Others is a pointer, so that programs can still compare copies with ==. See [BackupCopy.OtherHistories].
+	Others *[]BackupHistory `json:"other_histories,omitempty"`
+}
+
+// OtherHistories returns the other histories of the cluster in the copy.
+func (c *BackupCopy) OtherHistories() []BackupHistory {
+	if c.Others == nil {
+		return nil
+	}
+	return *c.Others
 }
 
 // Kinds of a [BackupCopy].

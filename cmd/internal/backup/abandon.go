@@ -36,7 +36,7 @@ func abandonIn(tx *records.Tx, copies []admin.BackupCopy, name string, deleteFil
 		decision, known = *earlier, true
 	}
 	for _, c := range copies {
-		for _, h := range c.Others {
+		for _, h := range c.OtherHistories() {
 			if h.Name == name {
 				decision.Index, known = max(decision.Index, h.Index), true
 			}

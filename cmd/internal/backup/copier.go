@@ -170,7 +170,10 @@ const slowList = 10 * time.Second
 func (c *copier) report() admin.BackupCopy {
 	f := c.findingsNow()
 	out := f.evidence
-	out.Kind, out.Where, out.Others = c.kind, c.label, f.others
+	out.Kind, out.Where = c.kind, c.label
+	if len(f.others) > 0 {
+		out.Others = &f.others
+	}
 	out.Limited = !f.limited.IsZero() && c.now().Sub(f.limited) < c.policy().History
 	behind, problem := c.status()
 	if f.problem != nil {

@@ -257,7 +257,7 @@ func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duratio
 		case behind > lateAfter:
 			all = append(all, fmt.Sprintf("changes have been waiting for %v to reach the backup in %s", behind.Round(time.Second), c.Where))
 		}
-		for _, h := range c.Others {
+		for _, h := range c.OtherHistories() {
 			if !h.Ended {
 				all = append(all, secondWriter(c.Where, &h))
 			}

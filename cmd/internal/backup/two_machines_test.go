@@ -306,7 +306,7 @@ func (s *story) heal() {
 
 func (s *story) abandonOthers(m *machine) {
 	found := []admin.BackupCopy{m.copier().checkNow(s.Context())}
-	for _, h := range found[0].Others {
+	for _, h := range found[0].OtherHistories() {
 		deleteFiles := s.random.IntN(4) == 0
 		if deleteFiles {
 			s.disk.set(func() { s.deletable = append(s.deletable, h.Name) })

@@ -203,7 +203,7 @@ func TestRestoresFollowTheRules(t *testing.T) {
 
 var (
 	seed   = flag.Uint64("records.seed", 1, "seed of TestRestoresFollowTheRules")
-	rounds = flag.Int("records.rounds", 9, "its moments")
+	rounds = flag.Int("records.rounds", 13, "its moments")
 )
 
 func (h *history) restore(archive []byte) {
