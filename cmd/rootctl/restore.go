@@ -19,6 +19,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/snapshot/restore"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -110,7 +111,7 @@ func (r *restorer) withRootd(ctx context.Context, args []string) error {
 	waiting, cancel := context.WithTimeout(ctx, electionWithin)
 	defer cancel()
 	hasLeader := wait.Until(waiting, 200*time.Millisecond, func() bool {
-		status, failure := r.rootd().Status(ctx)
+		status, failure := r.rootd().Status(admin.WithReads(ctx, new(admin.Reads))) // this accepts the old state of a member without a quorum
 		err = failure
 		return err != nil || status.Raft.Leader != ""
 	})
