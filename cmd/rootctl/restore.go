@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -20,7 +19,6 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // restorer is rootctl restore. It has the flags of three commands, and runs the one that fits this machine.
@@ -73,9 +71,6 @@ func (r *restorer) borrowFlags() {
 	}
 }
 
-// electionWithin is how long a member may lack a leader before it counts as one without a quorum.
-const electionWithin = 5 * time.Second
-
 func (r *restorer) run(ctx context.Context, args []string) error {
 	if r.pass != "" && r.cmd.Flags().Changed("address") { // with a certificate, it is that of a remote member
 		f := r.cmd.Flags().Lookup("address")
@@ -107,17 +102,15 @@ func (r *restorer) rootdListens(ctx context.Context) bool {
 }
 
 func (r *restorer) withRootd(ctx context.Context, args []string) error {
-	var err error
-	waiting, cancel := context.WithTimeout(ctx, electionWithin)
-	defer cancel()
-	hasLeader := wait.Until(waiting, 200*time.Millisecond, func() bool {
-		status, failure := r.rootd().Status(admin.WithReads(ctx, new(admin.Reads))) // this accepts the old state of a member without a quorum
-		err = failure
-		return err != nil || status.Raft.Leader != ""
-	})
+	// This read waits for an election, and fails unless a quorum confirms it. A member may name a leader that is gone.
+	status, err := r.rootd().Status(ctx)
+	hasLeader := err == nil && status.Raft.Leader != ""
+	if !hasLeader {
+		_, err = r.rootd().Status(admin.WithReads(ctx, new(admin.Reads))) // this one accepts an old state
+	}
 	switch {
-	case err != nil || ctx.Err() != nil:
-		return cmp.Or(err, ctx.Err())
+	case err != nil:
+		return err
 	case hasLeader:
 		r.note("the cluster is running: restoring into it, as rootctl snapshot restore does")
 		return r.delegate(r.running, "a running cluster", args, "")
