@@ -45,7 +45,10 @@ type answers struct {
 // These are embedded under names that their methods do not have.
 type (
 	secondCluster = admin.Fleet
-	hooks         = admin.Webhooks
+	hooks         = interface {
+		admin.Webhooks
+		admin.WebhookRotator
+	}
 )
 
 // pages is what the admin API gets of package portal.
@@ -94,6 +97,7 @@ var _ interface {
 	admin.Committer
 	admin.Upgrades
 	admin.Webhooks
+	admin.WebhookRotator
 	admin.Upstreams
 	admin.Fleet
 	admin.SignIn

@@ -58,6 +58,7 @@ func operationMetrics(all *metrics) {
 	add("pages_guesses_total", counter, "Requests to the public pages with a wrong code, link or token.", nil, func(m *member) []sample {
 		return one(float64(m.portal.Load().Guesses.Load()))
 	})
+	webhookMetrics(all)
 	add("problems", gauge, "Problems that rootctl status names at this member.", nil, func(m *member) []sample {
 		_, problems := m.ready()
 		return one(float64(len(problems)))

@@ -168,3 +168,56 @@ func TestWebhooksGiveUp(t *testing.T) {
 		}
 	})
 }
+
+// TestRefusedEventHoldsUpNoOther: the server refuses one event, takes the next, and takes the first one later.
+func TestRefusedEventHoldsUpNoOther(t *testing.T) {
+	withWebhooks(t, 1, func(l *lan, r *receiver) {
+		var refusedID atomic.Pointer[string]
+		l.web.server.Store(new(http.RoundTripper(roundTripFunc(func(q *http.Request) (*http.Response, error) {
+			id := q.Header.Get("webhook-id")
+			if refusedID.CompareAndSwap(nil, &id); *refusedID.Load() == id {
+				return &http.Response{StatusCode: http.StatusBadRequest, Body: io.NopCloser(strings.NewReader("invalid_payload"))}, nil
+			}
+			return r.RoundTrip(q)
+		}))))
+		l.asks(l.id)
+		time.Sleep(30 * time.Second)
+		l.asks(l.id)
+		time.Sleep(time.Minute)
+		r.got("/all device.waiting")
+		if notices := l.leader().webhooks.Notices(); len(notices) != 1 || !strings.Contains(notices[0], "status 400: invalid_payload") {
+			l.Errorf("notices: %q", notices)
+		}
+		refusedID.Store(new(""))
+		time.Sleep(100 * time.Second)
+		r.got("/all device.waiting")
+		if notices := l.leader().webhooks.Notices(); notices != nil {
+			l.Errorf("notices: %q", notices)
+		}
+	})
+}
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(q *http.Request) (*http.Response, error) { return f(q) }
+
+// TestWebhookThatIsGone: after status 410 it gets nothing, until a test passes.
+func TestWebhookThatIsGone(t *testing.T) {
+	withWebhooks(t, 1, func(l *lan, r *receiver) {
+		r.status.Store(http.StatusGone)
+		for range 2 {
+			l.asks(l.id)
+			time.Sleep(time.Minute)
+		}
+		if hooks, _ := l.leader().webhooks.Webhooks(l.ctx); r.got() != 1 || !hooks[0].Disabled || hooks[0].Waiting > 0 {
+			l.Errorf("it is not disabled after one request: %+v", hooks)
+		}
+		r.status.Store(http.StatusOK)
+		if _, err := l.leader().webhooks.TestWebhook(l.ctx, "all"); err != nil {
+			l.Fatal(err)
+		}
+		l.asks(l.id)
+		time.Sleep(time.Minute)
+		r.got("/all device.waiting", "/all test")
+	})
+}

@@ -24,6 +24,20 @@ const (
 // Subjects returns all subjects of webhooks.
 func Subjects() []string { return []string{SubjectDevice, SubjectMember, SubjectBackup} }
 
+// The formats of webhooks. All but the first are messages for a chat.
+const (
+	FormatJSON       = "json"
+	FormatSlack      = "slack"
+	FormatDiscord    = "discord"
+	FormatMattermost = "mattermost"
+	FormatNtfy       = "ntfy"
+)
+
+// WebhookFormats returns all formats of webhooks.
+func WebhookFormats() []string {
+	return []string{FormatJSON, FormatSlack, FormatDiscord, FormatMattermost, FormatNtfy}
+}
+
 // Webhook is a web server that gets events.
 type Webhook struct {
 	Name      string    `json:"name"`
@@ -32,6 +46,10 @@ type Webhook struct {
 	Delivered time.Time `json:"delivered,omitzero"` // its last event
 	Waiting   int       `json:"waiting"`            // events that it has not taken yet
 	Problem   string    `json:"problem,omitempty"`  // why the last try has failed
+
+	Format       string `json:"format,omitempty"`
+	RetrySeconds uint32 `json:"retry_seconds,omitempty"` // how long an event is repeated
+	Disabled     bool   `json:"disabled,omitempty"`      // its server has answered 410; a test that passes enables it
 }
 
 // NewWebhook describes the webhook to add.
@@ -40,7 +58,25 @@ type NewWebhook struct {
 	URL      string   `json:"url"`
 	Secret   string   `json:"secret"`             // signs the events: "whsec_", then 24 to 64 random bytes in base64
 	Subjects []string `json:"subjects,omitempty"` // none: all
+
+	Format       string `json:"format,omitempty"`        // "": that of the chat which the URL belongs to, or else "json"
+	RetrySeconds uint32 `json:"retry_seconds,omitempty"` // 0: six hours
 }
+
+// WebhookRotator is implemented by a [Source] that replaces the secrets of webhooks.
+type WebhookRotator interface {
+	RotateWebhook(ctx context.Context, q *WebhookRotation) (*Webhook, error)
+}
+
+// WebhookRotation gives a webhook a new secret. For a day, events are signed with the old one, too.
+type WebhookRotation struct {
+	Name   string `json:"name"`
+	Secret string `json:"secret"`        // see [NewWebhook]
+	Now    bool   `json:"now,omitempty"` // old secrets end at once
+}
+
+// Detail describes the request for the record of changes.
+func (q *WebhookRotation) Detail() string { return q.Name }
 
 // Detail describes the request for the record of changes.
 func (q *NewWebhook) Detail() string { return q.Name }
@@ -50,6 +86,8 @@ var (
 	addWebhook    = declare("POST /v1/webhooks", "add webhook", "Post events to a URL", Webhooks.AddWebhook)
 	removeWebhook = value("DELETE /v1/webhooks/{name}", "remove webhook {name}", "Remove a webhook", Webhooks.RemoveWebhook)
 	testWebhook   = value("POST /v1/webhooks/{name}/test", "test webhook {name}", "Post a test event", Webhooks.TestWebhook).dependsOn(ownState)
+	rotateWebhook = declare("PATCH /v1/webhooks", "rotate the secret of a webhook", "Replace the secret of a webhook",
+		WebhookRotator.RotateWebhook)
 
 	_ Webhooks = (*Client)(nil)
 )
@@ -72,4 +110,9 @@ func (c *Client) RemoveWebhook(ctx context.Context, name string) (*Webhook, erro
 // TestWebhook implements [Webhooks].
 func (c *Client) TestWebhook(ctx context.Context, name string) (*Webhook, error) {
 	return testWebhook.do(ctx, c, &name)
+}
+
+// RotateWebhook implements [WebhookRotator].
+func (c *Client) RotateWebhook(ctx context.Context, q *WebhookRotation) (*Webhook, error) {
+	return rotateWebhook.do(ctx, c, q)
 }

@@ -15,7 +15,7 @@ var Webhooks = declare(GoesBack, Collection[Webhook]{
 	Label:    func(h *Webhook) string { return h.Name },
 	Describe: func(h *Webhook) string { return h.Host + ": " + strings.Join(h.Subjects, ", ") },
 	Merge: func(now, then *Webhook) *Webhook {
-		then.Delivered, then.Problem = now.Delivered, now.Problem
+		then.Delivered, then.Problem, then.Disabled = now.Delivered, now.Problem, now.Disabled
 		return then
 	},
 	Opens: func(now, next *Webhook) string {

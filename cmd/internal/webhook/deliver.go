@@ -1,54 +1,36 @@
 package webhook
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
-	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
-
 	"github.com/rootd/rootd/cmd/internal/records"
-	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
 	stepEvery  = time.Second
 	stepWithin = 30 * time.Second
-	postWithin = 10 * time.Second
-
-	firstRetry, longestRetry = 5 * time.Second, 10 * time.Minute
-	giveUpAfter              = 6 * time.Hour
 
 	maxProblem = 200 // bytes
 )
 
-// retry is when a hook that has failed gets its next try.
-type retry struct {
-	at    time.Time
-	pause time.Duration
-	noted bool // the failure is in the log
-}
-
 // Run finds and posts events while this member leads, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	var w *watcher
-	var retries map[string]retry
+	var retries map[string]*schedule
 	for wait.For(ctx, stepEvery) {
 		if len(s.book().Hooks) == 0 || !s.o.Cluster.IsLeader() {
 			w = nil
 			continue
 		}
 		if w == nil {
-			w, retries = &watcher{Service: s, downSince: map[string]time.Time{}}, map[string]retry{}
+			w, retries = &watcher{Service: s, downSince: map[string]time.Time{}}, map[string]*schedule{}
 		}
 		step, cancel := context.WithTimeout(ctx, stepWithin)
 		if err := errors.Join(w.watch(step), s.deliver(step, retries)); err != nil && ctx.Err() == nil {
@@ -62,58 +44,75 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) now() time.Time { return s.o.Cluster.View().Clock().Now() }
 
 // deliver posts the oldest event of each hook that is due.
-func (s *Service) deliver(ctx context.Context, retries map[string]retry) error {
+func (s *Service) deliver(ctx context.Context, retries map[string]*schedule) error {
 	b := s.book()
 	events, failures := make([]*records.Event, len(b.Hooks)), make([]error, len(b.Hooks))
 	var posting sync.WaitGroup
 	for i := range b.Hooks {
 		h := &b.Hooks[i]
-		if retries[h.Name].noted && h.Problem == "" { // a test has passed, or it is a new hook with the same name
-			delete(retries, h.Name)
+		plan := retries[h.Name]
+		if plan == nil || plan.noted && h.Problem == "" { // a test has passed, or it is a new hook with the same name
+			plan = new(schedule)
+			retries[h.Name] = plan
 		}
-		first := slices.IndexFunc(b.Events, func(e records.Event) bool { return slices.Contains(e.For, h.Name) })
-		if first >= 0 && !time.Now().Before(retries[h.Name].at) {
-			events[i] = &b.Events[first]
+		if events[i] = plan.next(b.Events, h.Name, time.Now()); events[i] != nil {
 			posting.Go(func() { failures[i] = s.post(ctx, h, events[i]) })
 		}
 	}
 	posting.Wait()
 	var errs []error
 	for i, e := range events {
-		if e == nil {
-			continue
+		if e != nil {
+			errs = append(errs, s.conclude(ctx, &b.Hooks[i], e, failures[i], retries[b.Hooks[i].Name]))
 		}
-		h := &b.Hooks[i]
-		err := s.note(ctx, h, e, failures[i])
-		if errs = append(errs, err); failures[i] == nil && err == nil {
-			delete(retries, h.Name)
-			continue
-		}
-		pause := min(max(firstRetry, 2*retries[h.Name].pause), longestRetry)
-		retries[h.Name] = retry{at: time.Now().Add(pause), pause: pause, noted: err == nil}
 	}
 	return errors.Join(errs...)
 }
 
-// note writes the outcome of a try to the log, unless that has it already.
-func (s *Service) note(ctx context.Context, h *records.Webhook, tried *records.Event, failure error) error {
-	now := s.now()
-	expired := func(e *records.Event) bool { return now.Sub(e.At) > giveUpAfter }
-	if failure != nil && h.Problem != "" && !expired(tried) {
+// conclude plans what follows a try, and writes its outcome to the log.
+func (s *Service) conclude(ctx context.Context, h *records.Webhook, e *records.Event, failure error, plan *schedule) error {
+	if failure != nil {
+		plan.failed(e, failure, time.Now())
+		err := s.noteFailure(ctx, h, e, failure)
+		plan.noted = err == nil
+		return err
+	}
+	plan.taken(e)
+	err := s.noteHook(ctx, h.Name, func(_ *records.Tx, b *book, h *records.Webhook) {
+		h.Delivered = s.now().UTC().Truncate(time.Second)
+		if len(plan.refused) == 0 {
+			h.Problem = ""
+		}
+		b.settle(h.Name, func(other *records.Event) bool { return other.ID == e.ID })
+	})
+	if err != nil { // the event is still queued, and must not come again every second
+		plan.failed(e, err, time.Now())
+		plan.noted = false
+	}
+	return err
+}
+
+// noteFailure writes a failure to the log, unless that has it already.
+func (s *Service) noteFailure(ctx context.Context, h *records.Webhook, tried *records.Event, failure error) error {
+	to, _ := s.targetOf(h) // the failure has reported that error
+	now, problem := s.now(), fmt.Sprintf("%.*s", maxProblem, failure.Error())
+	expired := func(e *records.Event) bool { return now.Sub(e.At) > to.retriesFor() }
+	if h.Problem == problem && !expired(tried) {
 		return nil
 	}
-	if failure != nil {
-		s.o.Logger.Warn("a webhook has not taken an event", "name", h.Name, "error", failure)
-	}
-	return s.update(ctx, "note the outcome of a webhook", func(_ *records.Tx, b *book) error {
-		switch i := b.index(h.Name); {
-		case i < 0:
-		case failure == nil:
-			b.Hooks[i].Delivered, b.Hooks[i].Problem = now.UTC().Truncate(time.Second), ""
-			b.settle(h.Name, func(e *records.Event) bool { return e.ID == tried.ID })
-		default:
-			b.Hooks[i].Problem = fmt.Sprintf("%.*s", maxProblem, failure.Error())
-			b.settle(h.Name, expired)
+	s.o.Logger.Warn("a webhook has not taken an event", "name", h.Name, "error", failure)
+	return s.noteHook(ctx, h.Name, func(tx *records.Tx, b *book, h *records.Webhook) {
+		h.Problem = problem
+		h.Disabled = isGone(failure) && tx.State.Feature() >= fsm.RecordsLevel
+		b.settle(h.Name, func(e *records.Event) bool { return h.Disabled || expired(e) })
+	})
+}
+
+// noteHook changes a hook, unless it was removed meanwhile.
+func (s *Service) noteHook(ctx context.Context, name string, change func(*records.Tx, *book, *records.Webhook)) error {
+	return s.update(ctx, "note the outcome of a webhook", func(tx *records.Tx, b *book) error {
+		if i := b.index(name); i >= 0 {
+			change(tx, b, &b.Hooks[i])
 		}
 		return nil
 	})
@@ -135,62 +134,4 @@ func (b *book) forgetRemoved() {
 		b.Events[i].For = slices.DeleteFunc(b.Events[i].For, func(name string) bool { return b.index(name) < 0 })
 	}
 	b.Events = slices.DeleteFunc(b.Events, func(e records.Event) bool { return len(e.For) == 0 })
-}
-
-// post sends one event. Its errors do not have the URL, which may be a secret.
-func (s *Service) post(ctx context.Context, h *records.Webhook, e *records.Event) error {
-	ctx, cancel := context.WithTimeout(ctx, postWithin)
-	defer cancel()
-	request, err := s.request(ctx, h, e)
-	if err != nil {
-		return fmt.Errorf("its URL cannot be used; add it again: %w", withoutURL(err))
-	}
-	client := http.Client{Transport: s.o.Transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	response, err := client.Do(request)
-	if err != nil {
-		return fmt.Errorf("%s does not answer: %w", h.Host, withoutURL(err))
-	}
-	defer response.Body.Close()
-	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("%s answers with status %d", h.Host, response.StatusCode)
-	}
-	return nil
-}
-
-func withoutURL(err error) error {
-	if e, ok := errors.AsType[*url.Error](err); ok {
-		return e.Err
-	}
-	return err
-}
-
-func (s *Service) request(ctx context.Context, h *records.Webhook, e *records.Event) (*http.Request, error) {
-	var to target
-	text, err := records.Webhooks.Open(s.key, h.Key, h.Target)
-	if err == nil {
-		err = json.Unmarshal(text, &to)
-	}
-	if err != nil {
-		return nil, err
-	}
-	signer, err := standardwebhooks.NewWebhook(to.Secret)
-	if err != nil {
-		return nil, err
-	}
-	now := s.now()
-	signature, err := signer.Sign(e.ID, now, e.Body)
-	if err != nil {
-		return nil, err
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, bytes.NewReader(e.Body))
-	if err != nil {
-		return nil, err
-	}
-	request.Close = true // events are rare
-	request.Header.Set("Content-Type", "application/json")
-	request.Header.Set("User-Agent", "rootd/"+build.Current().Version)
-	request.Header.Set(standardwebhooks.HeaderWebhookID, e.ID)
-	request.Header.Set(standardwebhooks.HeaderWebhookTimestamp, strconv.FormatInt(now.Unix(), 10))
-	request.Header.Set(standardwebhooks.HeaderWebhookSignature, signature)
-	return request, nil
 }

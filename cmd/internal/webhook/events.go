@@ -47,7 +47,7 @@ func newEvent(state *fsm.State, now time.Time, kind, text string, data any) reco
 func (b *book) enqueue(e records.Event) {
 	subject, _, _ := strings.Cut(e.Type, ".")
 	for i := range b.Hooks {
-		if slices.Contains(b.Hooks[i].Subjects, subject) {
+		if slices.Contains(b.Hooks[i].Subjects, subject) && !b.Hooks[i].Disabled {
 			e.For = append(e.For, b.Hooks[i].Name)
 		}
 	}

@@ -1,13 +1,12 @@
 // Package webhook posts events of a cluster to the web servers of its operators, as the Standard Webhooks specification has it.
 //
 // The leader finds the events (events.go). One change of the log queues them and notes that they are known, so each is found once, whoever
-// leads. It stays there until its servers have taken it (deliver.go).
+// leads. It stays there until its servers have taken it (deliver.go, schedule.go). Chats get it in their own form (format.go).
 package webhook
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -15,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -37,6 +37,9 @@ type Service struct {
 	o       Options
 	key     records.Key
 	records *records.Editor
+
+	// Taken and Failed count the posts of this member.
+	Taken, Failed atomic.Uint64
 }
 
 var _ admin.Webhooks = (*Service)(nil)
@@ -78,12 +81,6 @@ func (s *Service) update(ctx context.Context, what string, change func(*records.
 	})
 }
 
-// target is the secret part of a hook.
-type target struct {
-	URL    string `json:"url"`
-	Secret string `json:"secret"`
-}
-
 const maxURL = 512
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,31}$`)
@@ -92,8 +89,11 @@ func (b *book) index(name string) int {
 	return slices.IndexFunc(b.Hooks, func(h records.Webhook) bool { return strings.EqualFold(h.Name, name) })
 }
 
-func (b *book) describe(h *records.Webhook) *admin.Webhook {
+func (s *Service) describe(b *book, h *records.Webhook) *admin.Webhook {
 	described := h.Webhook
+	if to, err := s.targetOf(h); err == nil {
+		described.Format, described.RetrySeconds = to.format(), uint32(to.retriesFor().Seconds())
+	}
 	for i := range b.Events {
 		if slices.Contains(b.Events[i].For, h.Name) {
 			described.Waiting++
@@ -110,7 +110,7 @@ func notFound(name string) error {
 func (s *Service) Webhooks(context.Context) ([]admin.Webhook, error) {
 	b, all := s.book(), []admin.Webhook{}
 	for i := range b.Hooks {
-		all = append(all, *b.describe(&b.Hooks[i]))
+		all = append(all, *s.describe(b, &b.Hooks[i]))
 	}
 	return all, nil
 }
@@ -119,7 +119,11 @@ func (s *Service) Webhooks(context.Context) ([]admin.Webhook, error) {
 func (s *Service) Notices() (all []string) {
 	b := s.book()
 	for i := range b.Hooks {
-		if h := &b.Hooks[i]; h.Problem != "" {
+		switch h := &b.Hooks[i]; {
+		case h.Disabled:
+			const notice = "webhook %s is disabled: %s; remove it, or enable it with rootctl webhook test %[1]s"
+			all = append(all, fmt.Sprintf(notice, h.Name, h.Problem))
+		case h.Problem != "":
 			all = append(all, fmt.Sprintf("webhook %s does not take its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
 		}
 	}
@@ -146,13 +150,13 @@ func (s *Service) AddWebhook(ctx context.Context, q *admin.NewWebhook) (*admin.W
 		b.Hooks = append(b.Hooks, *h)
 		return nil
 	})
-	return &h.Webhook, err
+	return s.describe(new(book), h), err
 }
 
 func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 	const what = "add webhook"
 	to, err := url.Parse(strings.TrimSpace(q.URL))
-	secret, badSecret := base64.StdEncoding.DecodeString(strings.TrimPrefix(q.Secret, "whsec_"))
+	format := strings.ToLower(q.Format)
 	switch {
 	case !validName.MatchString(q.Name):
 		return nil, admin.Refuse(what, "a name has up to 32 letters, digits, dots, hyphens and underscores", "")
@@ -160,8 +164,13 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 		return nil, admin.Refuse(what, "that is not a URL that begins with https:// or http://", "")
 	case len(q.URL) > maxURL:
 		return nil, admin.Refuse(what, fmt.Sprintf("the URL is longer than %d bytes", maxURL), "")
-	case badSecret != nil || len(secret) < 24 || len(secret) > 64:
-		return nil, admin.Refuse(what, "a secret is whsec_ and 24 to 64 bytes in base64", "")
+	case format != "" && !slices.Contains(admin.WebhookFormats(), format):
+		return nil, admin.Refuse(what, fmt.Sprintf("there is no format %q", q.Format), "choose among "+strings.Join(admin.WebhookFormats(), ", "))
+	case float64(q.RetrySeconds) > latestGiveUp.Seconds():
+		return nil, admin.Refuse(what, "an event is repeated for 7d at most", "")
+	}
+	if err := checkSecret(what, q.Secret); err != nil {
+		return nil, err
 	}
 	subjects := admin.Subjects()
 	for _, subject := range q.Subjects {
@@ -172,9 +181,8 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 	if len(q.Subjects) > 0 {
 		subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !slices.Contains(q.Subjects, subject) })
 	}
-	text, _ := json.Marshal(target{to.String(), q.Secret}) //nolint:gosec // it is sealed at once
 	h := &records.Webhook{Row: records.Row{Key: strings.ToLower(q.Name)}, Webhook: admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}}
-	h.Target = records.Webhooks.Seal(s.key, h.Key, text)
+	s.seal(h, &target{URL: to.String(), Secret: q.Secret, Format: format, RetrySeconds: q.RetrySeconds})
 	return h, nil
 }
 
@@ -185,7 +193,7 @@ func (s *Service) RemoveWebhook(ctx context.Context, name string) (removed *admi
 		if i < 0 {
 			return notFound(name)
 		}
-		removed = b.describe(&b.Hooks[i])
+		removed = s.describe(b, &b.Hooks[i])
 		records.Webhooks.Delete(tx, b.Hooks[i].Key)
 		b.Hooks = slices.Delete(b.Hooks, i, i+1)
 		return nil
@@ -203,17 +211,26 @@ func (s *Service) TestWebhook(ctx context.Context, name string) (*admin.Webhook,
 	}
 	h := &b.Hooks[i]
 	if err := s.post(ctx, h, new(newEvent(state, s.now(), "test", "This is a test.", nil))); err != nil {
-		return nil, admin.Refuse("test webhook "+h.Name, err.Error(), "")
+		return nil, admin.Refuse("test webhook "+h.Name, err.Error(), hintFor(err, s.describe(b, h)))
 	}
 	if h.Problem == "" {
-		return b.describe(h), nil
+		return s.describe(b, h), nil
 	}
-	cured := b.describe(h)
-	cured.Problem = ""
+	cured := s.describe(b, h)
+	cured.Problem, cured.Disabled = "", false
 	return cured, s.update(ctx, "test webhook", func(_ *records.Tx, b *book) error {
 		if i := b.index(name); i >= 0 {
-			b.Hooks[i].Problem = ""
+			b.Hooks[i].Problem, b.Hooks[i].Disabled = "", false
 		}
 		return nil
 	})
+}
+
+// hintFor returns what may help after a failed test, or "".
+func hintFor(failure error, h *admin.Webhook) string {
+	r, answered := errors.AsType[*refusal](failure)
+	if answered && r.status == http.StatusBadRequest && h.Format == admin.FormatJSON {
+		return "if it is a chat, remove the webhook, and add it again with --format " + strings.Join(admin.WebhookFormats()[1:], ", ")
+	}
+	return ""
 }
