@@ -22,7 +22,7 @@ func newNetwork(e *env) *cobra.Command {
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
 		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
 		newNetworkAdopt(e), newNetworkController(e),
-		newNetworkExport(e), newNetworkApply(e), newNetworkDevice(e), newNetworkInvite(e), newNetworkInvitation(e),
+		newNetworkExport(e), newNetworkApply(e), newNetworkDevice(e), newNetworkInvite(e), newNetworkInvitation(e), newNetworkMove(e),
 		e.changingBelow(newNetworkRules(e), "set"),
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
 		e.changingBelow(newNetworkRecord(e), "add", "remove"),

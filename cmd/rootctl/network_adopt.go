@@ -19,22 +19,42 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-type networkAdoptOptions struct{ dryRun, force, upstream bool }
+type networkAdoptOptions struct {
+	dryRun, force, upstream bool
+
+	tokenFile string // these are for ZeroTier Central
+	networks  []string
+}
 
 func newNetworkAdopt(e *env) *cobra.Command {
 	var o networkAdoptOptions
 	c := &cobra.Command{
-		Use:   "adopt DIR",
-		Short: "Take over the networks of a zerotier-one",
+		Use:   "adopt DIR|URL|FILE...",
+		Short: "Take over the networks of a zerotier-one, or of ZeroTier Central",
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
 			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
 			"adopt checks everything first, then takes all of it or nothing. It warns of what it cannot take over. " +
 			"It changes nothing in the directory. Devices on the planet of this cluster need no change. If the controller used another planet, " +
 			"adopt offers it as the upstream, and then its devices need none either.\n\n" +
-			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.",
-		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one",
-		RunE:    func(cmd *cobra.Command, args []string) error { return networkAdopt(cmd.Context(), e, args[0], &o) },
+			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.\n\n" +
+			"From ZeroTier Central, adopt reads the API at " + adopt.LegacyCentral + " or " + adopt.NewCentral + ", " +
+			"or the JSON of networks and members that you have saved. It changes nothing at Central. Such a network gets a new ID, " +
+			"so adopt prints a line that moves its devices: see rootctl network move.",
+		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one\n" +
+			"  rootctl network adopt " + adopt.LegacyCentral + " --token-file token.txt\n  rootctl network adopt network.json members.json",
+		Args: wantArgs("DIR..."),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case isCentral(args):
+				return adoptCentral(cmd.Context(), e, args, &o)
+			case o.tokenFile != "" || o.networks != nil:
+				return usageError("--token-file and --network are for ZeroTier Central: name its URL, such as %s", adopt.LegacyCentral)
+			}
+			return networkAdopt(cmd.Context(), e, args[0], &o)
+		},
 	}
+	c.Flags().StringVar(&o.tokenFile, "token-file", "", "file with the API token of Central, or - (default: $"+centralTokenVariable+")")
+	c.Flags().StringArrayVar(&o.networks, "network", nil, "take only this network of Central, by ID or name; may be repeated")
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
 	c.Flags().BoolVar(&o.upstream, "upstream", false, "become a guest on the planet of that zerotier-one without a question: see rootctl upstream")
 	c.Flags().BoolVar(&o.force, "force", false, "take over a controller that is also the root of another planet")

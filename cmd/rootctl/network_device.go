@@ -62,6 +62,7 @@ func newDeviceList(e *env) *cobra.Command {
 				if ending {
 					header = append(header, "ENDS")
 				}
+				defer e.noteUnmoved(n, devices)
 				var clones cloneNotes
 				defer clones.print(e)
 				for d, row := range rows(e, devices, header...) {
@@ -125,6 +126,8 @@ func (e *env) devices(ctx context.Context, n *admin.Network, prefix string) ([]a
 
 func deviceState(d *admin.Device) string {
 	switch {
+	case d.Move != "":
+		return d.Move
 	case d.Authorized && d.Online:
 		return "online"
 	case d.Authorized:

@@ -115,7 +115,11 @@ func newNetworkInvitation(e *env) *cobra.Command {
 					return
 				}
 				for v, row := range rows(e, all, "ID", "STATE", "USED", "UNTIL", "NOTE") {
-					row(v.ID, v.State, fmt.Sprintf("%d of %d", v.Used, v.Uses), stamp(v.Expires), orDash(v.Note))
+					used := fmt.Sprintf("%d of %d", v.Used, v.Uses)
+					if v.MovesFrom != 0 {
+						used = "moves from " + v.MovesFrom.String()
+					}
+					row(v.ID, v.State, used, stamp(v.Expires), orDash(v.Note))
 				}
 			})
 		}),

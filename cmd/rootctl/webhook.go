@@ -78,6 +78,9 @@ func newWebhookAdd(e *env) *cobra.Command {
 			}
 			q.Secret = newWebhookSecret()
 			h, err := e.rootd().AddWebhook(cmd.Context(), &q)
+			if err == nil && h.Format == "" && (q.Format != "" || q.RetrySeconds != 0) {
+				e.note("warning: this rootd is too old for --format and --retry-for: upgrade it, and add the webhook again")
+			}
 			return e.print(webhookWithSecret{h, q.Secret}, err, func() {
 				e.fields("webhook", h.Name, "host", h.Host, "format", orDash(h.Format), "subjects", strings.Join(h.Subjects, ", "), "secret", q.Secret)
 				e.note("next: rootctl webhook test %s", h.Name)

@@ -102,6 +102,9 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 			a.Version = fmt.Sprintf("%d.%d.%d", s.version>>32, s.version>>16&0xffff, s.version&0xffff)
 		}
 	}
+	if c.moves != nil && d.Authorized {
+		a.Move = c.moves(c.view.State(), d.Network, d.Address, a.Seen)
+	}
 	return a
 }
 

@@ -102,6 +102,12 @@ type SignInPage func(state *fsm.State, id vl2.NetworkID, device *vl1.Identity) s
 // SetSignIn lets devices sign in. Call it before [packetpath.Root.Run].
 func (c *Controller) SetSignIn(page SignInPage) { c.signIn = page }
 
+// MoveState returns the value of [admin.Device.Move] for an authorized device. seen is the time of its last request.
+type MoveState func(state *fsm.State, id vl2.NetworkID, a vl1.Address, seen time.Time) string
+
+// SetMoves makes lists show the devices that have not moved. Call it before [packetpath.Root.Run].
+func (c *Controller) SetMoves(state MoveState) { c.moves = state }
+
 func (w *worker) signInPage(state *fsm.State, id vl2.NetworkID, device *vl1.Identity) string {
 	if w.signIn == nil {
 		return ""

@@ -81,6 +81,7 @@ type Controller struct {
 	names    *names.Names       // nil: none
 	forwards *forward.Forwarder // of this member; nil: none
 	signIn   SignInPage         // nil: none
+	moves    MoveState          // may be nil
 
 	fileTables []FileTable
 	member     uint16                                  // the ID of this member

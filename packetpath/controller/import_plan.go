@@ -82,6 +82,7 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 		e.Set |= network.DeviceNoAutoAssign
 	}
 	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.To.Check())
+	err = errors.Join(err, e.pin(old))
 	if e.Set != 0 && e.Set&network.DeviceAuthorized == 0 {
 		e.Set |= network.DeviceKeepAccess
 	}
@@ -91,6 +92,18 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 		p.keptRights = append(p.keptRights, row)
 	}
 	return e, err
+}
+
+// pin gives the device the identity of its row, if that has one.
+func (e *edit) pin(old *network.Device) error {
+	switch id := e.row.Identity; {
+	case id == nil:
+	case !old.HasKey:
+		e.Set, e.To.Key, e.To.HasKey = e.Set|network.DeviceKey, id.Key, true
+	case old.Key != id.Key:
+		return fmt.Errorf("device %s has another identity here: if the table is right, forget that device first", id.Address)
+	}
+	return nil
 }
 
 // noDevice stands for a device that the network does not have. It is never changed.

@@ -24,6 +24,10 @@ type InvitationTerms struct {
 
 	Capabilities []uint32 `json:"capabilities,omitempty"` // these need feature level 5
 	Bridge       bool     `json:"bridge,omitempty"`
+
+	// MovesFrom is a network of another controller. The invitation then lets no device in: its line moves those that are authorized here
+	// from that network to this one, however many they are. It takes no other terms.
+	MovesFrom vl2.NetworkID `json:"moves_from,omitzero"`
 }
 
 // InvitationRequest describes the invitation to make.

@@ -158,6 +158,8 @@ type Device struct {
 	Lapsed    bool      `json:"lapsed,omitempty"`
 	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for some minutes
 	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in, or was given it
+	// Move is [MoveWaits], [MoveRuns] or [MoveFailed] for an authorized device that is still in the network which this one replaces.
+	Move string `json:"move,omitempty"`
 	// Grants are the reasons for its rights: see [Network.Reasons]. Only answers about one address have them.
 	Grants []Grant `json:"grants,omitempty"`
 	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
@@ -165,6 +167,13 @@ type Device struct {
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
 	Warnings []string `json:"warnings,omitempty"`
 }
+
+// Values of [Device.Move].
+const (
+	MoveWaits  = "not moved"
+	MoveRuns   = "moving"
+	MoveFailed = "went back"
+)
 
 // DeviceSettings are the properties of a device that operators can change.
 type DeviceSettings struct {

@@ -29,6 +29,9 @@ func parseAddress(cell string) (vl1.Address, error) {
 	if quoted, ok := strings.CutPrefix(text, `="`); ok { // another way to keep digits as text
 		text = strings.TrimSuffix(quoted, `"`)
 	}
+	if strings.Contains(text, "-") {
+		text = memberID.ReplaceAllString(text, "$2")
+	}
 	a, err := vl1.ParseAddress(text)
 	switch {
 	case err != nil:

@@ -73,6 +73,7 @@ type header struct {
 	skipped   []skipped        // the same, and those without a title
 	// aboveDevice is true if the next row has a device. It tells the header from a line such as "Device,router" above it.
 	aboveDevice bool
+	central     *centralColumns // nil: the table is not from ZeroTier Central
 }
 
 func (h *header) has(c column) bool { return h.index[c] >= 0 }
@@ -91,6 +92,8 @@ func (h *header) cell(cells []string, c column) string {
 const (
 	maxRowsAbove = 50      // rows with titles above the header
 	maxBytesHead = 1 << 20 // of a file, in which the header is searched
+
+	maxBytesSample = 64 << 10 // of a file, in which IDs of Central are searched
 )
 
 // findHeader tries each separator on the first rows, and returns the row that is most like a header.
@@ -104,9 +107,13 @@ func findHeader(text string) (*header, error) {
 			}
 		}
 	}
+	if headless := manualHeader(text); headless != nil {
+		best = headless
+	}
 	if best == nil {
 		return nil, noHeader(text)
 	}
+	best.findCentralColumns(text[:min(len(text), maxBytesSample)])
 	return best, best.check()
 }
 
@@ -161,7 +168,7 @@ func newHeader(rec record, separator rune) *header {
 func (h *header) check() error {
 	const mostIgnored = 30
 	for i, cell := range h.cells {
-		if slices.Contains(h.index[:], i) {
+		if slices.Contains(h.index[:], i) || h.central.reads(i) {
 			continue
 		}
 		key, title := titleKey(cell), input.Clip(trim(cell))
@@ -175,7 +182,7 @@ func (h *header) check() error {
 				return fmt.Errorf("row %d: columns %d and %d are both called %q: rename or remove one", h.row, used+1, i+1, title)
 			}
 		}
-		if !h.has(columnAuthorized) && likeAuthorized(key) {
+		if !h.has(columnAuthorized) && h.central == nil && likeAuthorized(key) {
 			return fmt.Errorf("row %d: the column %q is not known, and without it every device would be authorized: %s",
 				h.row, title, renameHint)
 		}
@@ -198,7 +205,8 @@ func likeAuthorized(key string) bool {
 func noHeader(text string) error {
 	first, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if strings.HasPrefix(first, "{") || strings.HasPrefix(first, "[") {
-		return errors.New("the file is JSON or TOML, not a table: rootctl network device list NETWORK -o csv writes one")
+		return errors.New("the file is JSON or TOML, not a table: rootctl network device list NETWORK -o csv writes one, " +
+			"and rootctl network adopt reads the JSON of ZeroTier Central")
 	}
 	return fmt.Errorf("no row names a column \"address\" or \"node id\": put a header such as address,name,ip above the devices, "+
 		"with commas, semicolons or tabs; the file begins with %q", input.Clip(first))

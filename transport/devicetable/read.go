@@ -4,6 +4,7 @@
 //	header.go   finds the separator, the header and the columns
 //	cell.go     reads one cell
 //	refusal.go  finds a refusal in what is not imported
+//	central.go  reads the tables of ZeroTier Central
 //	list.go     reads a list of devices without a header
 //	write.go    writes a table that imports again
 //	mistake.go  lists the bad rows
@@ -45,6 +46,8 @@ type Row struct {
 	Address vl1.Address
 	Name    string
 	IPs     []netip.Addr
+	// Identity is the only one that may use the address. Tables from ZeroTier Central have it.
+	Identity *vl1.Identity
 	// Tags and Capabilities stay text, because only the rules of a network give them a meaning.
 	Tags, Capabilities               string
 	Authorized, Bridge, NoAutoAssign Choice
@@ -74,6 +77,12 @@ func Read(file []byte) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{HasAuthorized: h.has(columnAuthorized), HasTags: h.has(columnTags), HasCapabilities: h.has(columnCapabilities)}
+	if c := h.central; c != nil {
+		if !t.HasAuthorized {
+			t.Warnings = append(t.Warnings, lacksAccessWarning)
+		}
+		t.HasAuthorized, t.HasTags, t.HasCapabilities = true, t.HasTags || c.tags != nil, t.HasCapabilities || c.capabilities != nil
+	}
 	expected := min(strings.Count(text, "\n"), len(text)/(2*vl1.AddressLen), admin.MaxDeviceChanges)
 	t.Rows = make([]Row, 0, expected)
 	r := &reader{Table: t, header: h, lossy: lossy, indexOf: make(map[vl1.Address]int, expected)}
@@ -252,7 +261,8 @@ func (r *reader) checkSkipped(row *Row, cells []string) (err error) {
 func (r *Row) same(o *Row) bool {
 	sameText := r.Name == o.Name && r.Tags == o.Tags && r.Capabilities == o.Capabilities
 	sameChoices := r.Authorized == o.Authorized && r.Bridge == o.Bridge && r.NoAutoAssign == o.NoAutoAssign
-	return sameText && sameChoices && slices.Equal(r.IPs, o.IPs)
+	sameIdentity := r.Identity == o.Identity || r.Identity != nil && o.Identity != nil && *r.Identity == *o.Identity
+	return sameText && sameChoices && sameIdentity && slices.Equal(r.IPs, o.IPs)
 }
 
 func (r *reader) hasDevice(cells []string) bool {
@@ -304,6 +314,9 @@ func (r *reader) row(rec record) (row Row, err error) {
 	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
 	note(wrong)
 	row.Authorized, row.Bridge, row.NoAutoAssign = access, choice(columnBridge), choice(columnNoAutoAssign)
+	if h.central != nil {
+		note(h.central.read(&row, h, rec.cells))
+	}
 	note(r.checkSkipped(&row, rec.cells))
 	return row, err
 }

@@ -10,36 +10,61 @@ fail() {
   exit 1
 }
 
-# find_client finds the directory of ZeroTier, the command that restarts it, and its command-line tool.
+# await SECONDS COMMAND... repeats a command until it succeeds.
+await() {
+  end=$(($(date +%s) + $1))
+  shift
+  until "$@"; do
+    [ "$(date +%s)" -lt "$end" ] || return 1
+    sleep 0.2 2>/dev/null || sleep 1
+  done
+}
+
+zt() { $cli ${other_home:+"-D$other_home"} "$@"; }
+
+@PROCESS@
+# find_client finds the directory of ZeroTier, its command-line tool, and the command that restarts it. That is empty if there is none.
 find_client() {
-  cli=zerotier-cli
-  home=/var/lib/zerotier-one
+  cli=zerotier-cli other_home='' by_hand=''
+  find_process "${ZEROTIER_HOME:-}"
+  home=${process_home:-${ZEROTIER_HOME:-$usual_home}}
+  [ "$home" = "$usual_home" ] || other_home=$home
   if [ -d '/Library/Application Support/ZeroTier/One' ]; then
-    home='/Library/Application Support/ZeroTier/One'
+    home=${other_home:-'/Library/Application Support/ZeroTier/One'}
     restart='launchctl kickstart -k system/com.zerotier.one'
   elif [ -d /var/db/zerotier-one ]; then
-    home=/var/db/zerotier-one
+    home=${other_home:-/var/db/zerotier-one}
     restart='service zerotier restart'
   elif [ -f /etc/config/zerotier ]; then
     restart='/etc/init.d/zerotier restart'
     find_openwrt_home
-  elif systemctl cat zerotier-one.service >/dev/null 2>&1; then
+  elif systemctl cat zerotier-one.service >/dev/null 2>&1 && { [ -z "$pid" ] || [ "$unit" = zerotier-one.service ]; }; then
     restart='systemctl restart zerotier-one'
-  elif [ -x /etc/init.d/zerotier-one ]; then
+  elif [ -x /etc/init.d/zerotier-one ] && [ -z "$other_home" ] && [ "$pid" != 1 ]; then
     restart='/etc/init.d/zerotier-one restart'
   elif [ -d /var/snap/zerotier/common ]; then
     home=/var/snap/zerotier/common
     restart='snap restart zerotier'
-    cli=zerotier
+    cli=zerotier other_home=''
+  elif [ -n "$pid" ]; then
+    use_process
   elif container=$(docker ps --format '{{.Image}} {{.Names}}' 2>/dev/null | sed -n '/planet/d; s/^[^ ]*zerotier[^ ]* //p' | head -n 1) && [ -n "$container" ]; then
     home=$(docker inspect -f '{{range .Mounts}}{{if eq .Destination "/var/lib/zerotier-one"}}{{.Source}}{{end}}{{end}}' "$container")
     restart="docker restart $container"
     cli="docker exec $container zerotier-cli"
     [ -n "$home" ] || fail "The container $container has no volume for /var/lib/zerotier-one, so it would lose the planet. Nothing was changed."
+  elif zt info 2>/dev/null | grep -q '^200 info'; then
+    restart='' # it runs where this script cannot see it, such as in another container
+  elif command -v zerotier-one >/dev/null; then
+    fail "ZeroTier does not run: start it with zerotier-one -d${other_home:+ $other_home}. Nothing was changed."
   else
     fail 'No service of ZeroTier was found. Install ZeroTier first: https://www.zerotier.com/download/'
   fi
   [ -d "$home" ] || fail "The directory $home does not exist. Start ZeroTier once, then run this again."
+}
+
+restart_client() {
+  if [ -n "$by_hand" ]; then restart_process; else $restart; fi
 }
 
 # OpenWrt empties the directory of ZeroTier at each start, except for what is in config_path.
@@ -80,13 +105,17 @@ begin() {
   [ "$(id -u)" = 0 ] || fail 'Run this as root.'
   umask 022
   trap '' HUP # the terminal may be connected through ZeroTier
-  find_client
   sudo=$(command -v sudo >/dev/null && echo 'sudo ')
+  find_client
+  [ -z "$other_home" ] || export ZEROTIER_HOME="$other_home"
+  shown_cli="$sudo$cli${other_home:+ -D'$other_home'}"
+  file=$home/planet
+  backup=$home/planet.before
+  undo_planet="${sudo}mv -f '$backup' '$file' && $sudo$restart"
+  [ -n "$restart" ] || undo_planet="${sudo}mv -f '$backup' '$file' # then restart ZeroTier"
 }
 
 replace_planet() {
-  file=$home/planet
-  backup=$home/planet.before
   if grep -Eq "^($roots):" "$home/identity.public" 2>/dev/null; then
     fail "The ZeroTier in $home has the identity of the root itself, and must not run beside it. Nothing was changed."
   fi
@@ -103,12 +132,12 @@ replace_planet() {
 }
 
 root_answers() {
-  $cli listpeers 2>/dev/null | grep -Eq " ($roots) [^-].* PLANET"
+  zt listpeers 2>/dev/null | grep -Eq " ($roots) [^-].* PLANET"
 }
 
 explain_silence() {
   [ ! -S /var/lib/rootd/admin.sock ] || fail 'The root does not answer. rootd runs on this machine: if it has the port of ZeroTier, set another "primaryPort" in local.conf.'
-  echo "The root does not answer yet. Does a firewall block UDP to @ENDPOINTS@? To see it: $sudo$cli peers" >&2
+  echo "The root does not answer yet. Does a firewall block UDP to @ENDPOINTS@? To see it: $shown_cli peers" >&2
   [ -z "$relay" ] || fail "If UDP stays blocked, use TCP: put this into $home/local.conf, and restart ZeroTier:
 
   {\"settings\": {\"tcpFallbackRelay\": \"$relay\"}}

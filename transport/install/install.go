@@ -24,6 +24,11 @@ var shell string
 //go:embed client.sh
 var sharedShell string
 
+// processShell finds and restarts a ZeroTier that has no service.
+//
+//go:embed process.sh
+var processShell string
+
 //go:embed planet.ps1
 var powershell string
 
@@ -51,7 +56,8 @@ func fillShell(script string, w Planet) string {
 		}
 		b.WriteString("'\n")
 	}
-	return fill(strings.Replace(script, "@CLIENT@", sharedShell, 1), w, strings.TrimSuffix(b.String(), "\n"), len(raw))
+	client := strings.Replace(sharedShell, "@PROCESS@", processShell, 1)
+	return fill(strings.Replace(script, "@CLIENT@", client, 1), w, strings.TrimSuffix(b.String(), "\n"), len(raw))
 }
 
 // PowerShell returns the script for Windows.

@@ -94,10 +94,15 @@ func (d *device) read(name string) string {
 
 // run runs a script of the product, with its paths below the root of the device.
 func (d *device) run(shell, script string) (string, error) {
-	for _, dir := range []string{"/var/", "/etc/", "/Library/"} {
-		script = strings.ReplaceAll(script, dir, d.root+dir)
+	return d.sh(shell, d.confined(script))
+}
+
+func (d *device) confined(script string) string {
+	var pairs []string
+	for _, dir := range []string{"/var/", "/etc/", "/Library/", "/proc/", "/dev/net/", "/dev/tun"} {
+		pairs = append(pairs, dir, d.root+dir)
 	}
-	return d.sh(shell, script)
+	return strings.NewReplacer(pairs...).Replace(script)
 }
 
 func (d *device) sh(shell, script string) (string, error) {

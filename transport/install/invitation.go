@@ -19,6 +19,20 @@ var invitationShell string
 //go:embed invitation.ps1
 var invitationPowerShell string
 
+//go:embed move.sh
+var moveShell string
+
+//go:embed move.ps1
+var movePowerShell string
+
+// joinShell and joinPowerShell have what the scripts for invitations and for moves share.
+var (
+	//go:embed join.sh
+	joinShell string
+	//go:embed join.ps1
+	joinPowerShell string
+)
+
 // Link is the address of an invitation at one server.
 type Link struct {
 	URL string // only characters that need no quotes in any shell, but for the brackets of IPv6
@@ -33,6 +47,18 @@ func (l Link) options() string {
 		return ""
 	}
 	return "-k --pinnedpubkey " + l.Pin + " "
+}
+
+// wgetOptions is [Link.options] for GNU wget, which checks a pin also without the certificate. The wget of BusyBox may check nothing, and
+// fails at these options.
+func (l Link) wgetOptions() string {
+	switch {
+	case l.Pin != "":
+		return "--no-check-certificate --pinnedpubkey=" + l.Pin + " "
+	case strings.HasPrefix(l.URL, "https:"):
+		return "--check-certificate "
+	}
+	return ""
 }
 
 // addresses returns the value for curl's --resolve, or "". Where a proxy is set, or curl is older than 7.59, it has no effect.
@@ -73,7 +99,15 @@ func (l Link) download(form string) string {
 }
 
 // ShellLine returns the line for Linux and macOS. Unlike a pipe, it fails if the download does, and never runs a part of the script.
-func (l Link) ShellLine() string { return `sh -c "$(curl ` + l.download("sh") + ` || echo exit 1)"` }
+// It uses wget only where curl is missing: otherwise a whole script could follow a part of one.
+func (l Link) ShellLine() string {
+	target := l.URL + "/sh"
+	if strings.Contains(target, "[") {
+		target = `"` + target + `"`
+	}
+	wget := `sh -c '! command -v curl >/dev/null && wget -qO- -t1 ` + l.wgetOptions() + target + `'`
+	return `sh -c "$(curl ` + l.download("sh") + ` || ` + wget + ` || echo exit 1)"`
+}
 
 // PowerShellLine returns the line for Windows.
 func (l Link) PowerShellLine() string {
@@ -89,16 +123,23 @@ type Invitation struct {
 	Names       *Names        // nil: the network has none
 	// ForeignRoots are those of a planet on which the cluster is a guest. A device that has one of them keeps its planet.
 	ForeignRoots []vl1.Address
+	// MovesFrom is the network that the device leaves for this one. It goes back there if this one does not come up. 0: none.
+	MovesFrom vl2.NetworkID
 }
 
 func (v *Invitation) fill(script, names string) string {
-	var links []string
+	var links, wgetLinks []string
 	for _, l := range v.Links {
 		links = append(links, l.inScript())
+		wgetLinks = append(wgetLinks, l.wgetOptions()+l.URL)
+		if other := l.IPv6URL(); other != "" { // wget cannot give a URL two addresses
+			wgetLinks = append(wgetLinks, l.wgetOptions()+other)
+		}
 	}
 	return strings.NewReplacer(
 		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),
 		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names, "@FOREIGN_ROOTS@", anyOf(v.ForeignRoots),
+		"@WGET_LINKS@", strings.Join(wgetLinks, "\n"), "@OLD_NETWORK@", v.MovesFrom.String(),
 	).Replace(script)
 }
 
@@ -119,12 +160,20 @@ func (v *Invitation) Shell() string {
 			names = script
 		}
 	}
-	return v.fill(fillShell(invitationShell, v.Planet), names)
+	script := invitationShell
+	if v.MovesFrom != 0 {
+		script = moveShell
+	}
+	return v.fill(fillShell(strings.Replace(script, "@JOIN@", joinShell, 1), v.Planet), names)
 }
 
 // PowerShell returns the script for Windows.
 func (v *Invitation) PowerShell() string {
-	return v.fill(fillPowerShell(invitationPowerShell, v.Planet), "")
+	script := invitationPowerShell
+	if v.MovesFrom != 0 {
+		script = movePowerShell
+	}
+	return v.fill(fillPowerShell(strings.Replace(script, "@JOIN@", joinPowerShell, 1), v.Planet), "")
 }
 
 // RefusingShell returns a script that only prints why there is no other.

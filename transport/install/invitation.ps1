@@ -1,91 +1,20 @@
 & {
   # Lets this device into a ZeroTier network by an invitation, and prints how to undo it.
-  $ErrorActionPreference = 'Stop'
-  $roots = '@ROOTS@'
-  $network = '@NETWORK@'
-  $links = '@LINKS@' -split '\r?\n'
-  $planet = [Convert]::FromBase64String('
-@PLANET@
-')
-  $user = New-Object Security.Principal.WindowsPrincipal([Security.Principal.WindowsIdentity]::GetCurrent())
-  if (-not $user.IsInRole([Security.Principal.WindowsBuiltInRole]::Administrator)) {
-    throw 'Start PowerShell with "Run as administrator", then run this again. Nothing was changed.'
-  }
-  $zt = Join-Path ([Environment]::GetFolderPath('CommonApplicationData')) 'ZeroTier\One'
-  if (-not (Test-Path $zt) -or -not (Get-Service ZeroTierOneService -ErrorAction SilentlyContinue)) {
-    throw 'No service of ZeroTier was found. Install ZeroTier first: https://www.zerotier.com/download/'
-  }
-  $file = Join-Path $zt 'planet'
-  $backup = Join-Path $zt 'planet.before'
-
-  function Invoke-Client($path, $method = 'GET', $body = $null) {
-    $port = [IO.File]::ReadAllText((Join-Path $zt 'zerotier-one.port')).Trim()
-    $token = [IO.File]::ReadAllText((Join-Path $zt 'authtoken.secret')).Trim()
-    $reply = Invoke-RestMethod "http://127.0.0.1:$port/$path" -Method $method -Body $body -ContentType application/json -Headers @{ 'X-ZT1-Auth' = $token }
-    $reply # a list is unrolled only from a variable
-  }
-
-  # Invoke-Server returns the answer of the first member that has one, and throws a refusal.
-  function Invoke-Server($action) {
-    $ErrorActionPreference = 'Continue' # otherwise Windows PowerShell stops at what curl prints
-    foreach ($round in 1..5) {
-      foreach ($link in $links) {
-        $options = "$link/$action" -split ' '
-        $lines = @(curl.exe -gsS --stderr - --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "device=$address" --data-urlencode "host=$([Environment]::MachineName)" @options)
-        $answer = ($lines | Select-Object -SkipLast 1 | Out-String).Trim()
-        if ($lines[-1] -eq '200') { return $answer }
-        if ($lines[-1] -in '403', '404', '409', '410') { throw $answer }
-      }
-      Start-Sleep -Seconds 1
-    }
-    throw "No server could answer: $answer"
-  }
-
-  function Wait-Until($condition) {
-    for ($end = (Get-Date).AddSeconds(30); (Get-Date) -lt $end; Start-Sleep -Milliseconds 200) {
-      try { if (& $condition) { return $true } } catch { } # ZeroTier is still starting
-    }
-    $false
-  }
-
-  function Get-Roots($wanted = $roots) { Invoke-Client peer | Where-Object { $_.address -match "^($wanted)$" -and $_.role -eq 'PLANET' } }
-
-  try { $address = (Invoke-Client status).address } catch { throw 'ZeroTier does not run: start it with Start-Service ZeroTierOneService. Nothing was changed.' }
-  try { $null = Invoke-Server check } catch { throw "$_ Nothing was changed." }
-  $before = @(Invoke-Client network | ForEach-Object { $_.id })
-  $guest = [bool](Get-Roots '@FOREIGN_ROOTS@') # such a device keeps its planet
-  if ($guest) { $roots = '@FOREIGN_ROOTS@' }
-  $replaced = -not (Get-Roots)
-  $lost = $before | Where-Object { $_ -notmatch '^(@CONTROLLERS@)' }
-  if ($replaced -and $lost) {
-    Write-Host "This network has roots of its own. With them, this device loses its other networks: $lost"
-    if ((Read-Host 'Go on? [y/N]') -notmatch '^y') { throw 'Nothing was changed.' }
-  }
-  if ($replaced) {
-    if (Test-Path $file) { Copy-Item -Force $file $backup } else { [IO.File]::WriteAllBytes($backup, [byte[]]@()) }
-  }
+@JOIN@
+  Confirm-Loss
   try {
-    if ($replaced) {
-      [IO.File]::WriteAllBytes($file, $planet)
-      Restart-Service ZeroTierOneService -Force
-    }
-    Write-Host 'Waiting for the root...'
-    if (-not (Wait-Until { Get-Roots | Where-Object { $_.paths | Where-Object { $_.active } } })) {
-      if ($guest) { throw 'The roots of this device do not answer it.' }
-      throw 'The root does not answer. Does a firewall block UDP to @ENDPOINTS@?'
-    }
-    $null = Invoke-Client "network/$network" POST '{}'
+    Connect-Root
+    Join-Network
     $answer = Invoke-Server redeem
+    $done.all = $true
   } catch {
-    $why = "$_"
-    if ($network -notin $before) { try { $null = Invoke-Client "network/$network" DELETE } catch { } } # it has not joined
-    if ($replaced) { Move-Item -Force $backup $file; Restart-Service ZeroTierOneService -Force }
-    throw "$why This device is as it was."
+    throw "$_ This device is as it was."
+  } finally { # unlike catch, it also runs at Ctrl-C
+    if (-not $done.all) { Undo-Join; Undo-Planet }
   }
   if ($@HAS_NAMES@) { $null = Invoke-Client "network/$network" POST '{"allowDNS": true}' }
-  $works = Wait-Until { (Invoke-Client "network/$network").status -eq 'OK' }
-  $undo = "zerotier-cli leave $network"
-  if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
-  Write-Host "$answer`nThis line undoes it all:`n`n  $undo`n"
+  $works = Wait-Until { (Get-Network $network).status -eq 'OK' }
+  Write-Host $answer
+  Write-Undo "zerotier-cli leave $network"
   if (-not $works) { throw 'The device is let in, but ZeroTier has not set up the network: see zerotier-cli listnetworks' }
 }

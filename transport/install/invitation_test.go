@@ -37,6 +37,7 @@ func invitedDevice(t *testing.T, files map[string]string) *device {
 	t.Helper()
 	d := newDevice(t, "var/lib/zerotier-one", map[string]string{
 		"systemd": "", "networks": "", "var/lib/zerotier-one/planet": oldPlanet, "answer-check": "ok\n200", "answer-redeem": "Welcome.\n200",
+		"dev/net/tun": "",
 	})
 	d.write("bin/zerotier-cli", strings.ReplaceAll(clientStub, "ROOT", d.root))
 	d.write("bin/curl", strings.ReplaceAll(curlStub, "ROOT", d.root))
@@ -46,19 +47,23 @@ func invitedDevice(t *testing.T, files map[string]string) *device {
 	return d
 }
 
-// redeem runs the script as the line does, without a terminal.
-func (d *device) redeem(args ...string) (string, error) {
-	script := (&install.Invitation{
+func invitation() *install.Invitation {
+	return &install.Invitation{
 		Planet: planet(), Network: 0xa7971e720d000001, Controllers: []vl1.Address{0xa7971e720d},
 		ForeignRoots: []vl1.Address{0x62f865ae71, 0x778cde7190},
 		Links:        []install.Link{{URL: "https://dead/i/code"}, {URL: "https://[2001:db8::1]/i/code", Pin: "sha256//x"}},
-	}).Shell()
-	for _, dir := range []string{"/var/", "/etc/", "/Library/"} {
-		script = strings.ReplaceAll(script, dir, d.root+dir)
 	}
-	c := exec.CommandContext(d.t.Context(), "sh", append([]string{"-c", script, "sh"}, args...)...)
+}
+
+// line returns a command that runs a script as the line does, without a terminal.
+func (d *device) line(script string, args ...string) *exec.Cmd {
+	c := exec.CommandContext(d.t.Context(), "sh", append([]string{"-c", d.confined(script), "sh"}, args...)...)
 	c.Env, c.SysProcAttr = []string{"PATH=" + d.root + "/bin:/usr/bin:/bin"}, &syscall.SysProcAttr{Setsid: true}
-	output, err := c.CombinedOutput()
+	return c
+}
+
+func (d *device) redeem(args ...string) (string, error) {
+	output, err := d.line(invitation().Shell(), args...).CombinedOutput()
 	return string(output), err
 }
 

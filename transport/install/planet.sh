@@ -1,4 +1,4 @@
-{ tr -d '\r' | $(sh -c '[ "$(id -u)" = 0 ] || command -v sudo') sh; } <<'END_OF_SCRIPT'
+{ tr -d '\r' | $(sh -c '[ "$(id -u)" = 0 ] || command -v sudo') env ${ZEROTIER_HOME:+"ZEROTIER_HOME=$ZEROTIER_HOME"} sh; } <<'END_OF_SCRIPT'
 # Puts the planet of your own root on this device, restarts ZeroTier, and prints how to undo it.
 # For Linux, OpenWrt, macOS and FreeBSD. Paste all of it into a terminal, or run it with sh.
 
@@ -8,9 +8,10 @@ main() {
   replace_planet
   echo 'The planet is installed. This line undoes it:'
   echo
-  echo "  ${sudo}mv -f '$backup' '$file' && $sudo$restart"
+  echo "  $undo_planet"
   echo
-  $restart || fail "ZeroTier did not restart: run $restart"
+  [ -n "$restart" ] || fail 'ZeroTier uses the planet after its next start: restart it, or its container.'
+  restart_client || fail "ZeroTier did not restart: run $restart"
 
   echo 'Waiting for the root...'
   tries=30

@@ -61,6 +61,9 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 	if why != "" {
 		return admin.Refuse("", why, "")
 	}
+	if q.MovesFrom != 0 {
+		return checkMove(s, q)
+	}
 	return nil
 }
 
@@ -106,15 +109,22 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 	if err != nil {
 		return nil, err
 	}
+	ttl := defaultTTL
+	if q.MovesFrom != 0 {
+		ttl = defaultMoveTTL
+	}
 	v := &records.Invitation{
 		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
-		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTTL)).Round(time.Second),
+		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), ttl)).Round(time.Second),
 	}
 	decide := func(tx *records.Tx) error {
 		if _, err := networkIn(tx.State, v.Network); err != nil {
 			return err
 		}
 		v.Parent = records.ParentOf(ctx, tx)
+		if v.MovesFrom != 0 {
+			listUnmoved(tx, v.Network)
+		}
 		return add(tx, v, a.now())
 	}
 	if err := a.records.Try(decide); err != nil { // before the network gets its DNS service

@@ -40,6 +40,9 @@ func usable(from records.Source, code string, now time.Time) (*records.Invitatio
 
 // mayUse returns the device that an invitation lets in, or why it does not. That may be [ErrIsIn].
 func mayUse(s *fsm.State, v *records.Invitation, address vl1.Address, now time.Time) (*network.Device, error) {
+	if v.MovesFrom != 0 {
+		return nil, mayMove(s, v, address, now)
+	}
 	d, err := admissible(s, v.Network, address, now)
 	switch {
 	case errors.Is(err, ErrIsIn):

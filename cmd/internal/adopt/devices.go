@@ -45,7 +45,7 @@ func (h Home) readDevices(n *admin.Adopted, dir string) error {
 	if err != nil {
 		return err
 	}
-	h.settleAddresses(n, all)
+	settleAddresses(n, all, h.signsOfLife)
 	waiting := 0
 	for _, d := range all {
 		if d.Identity != "" {
@@ -108,11 +108,11 @@ func readDeviceRecords(n *admin.Adopted, dir string) (all []*storedDevice, err e
 }
 
 // settleAddresses leaves each IP address with one device. ZeroTier's controller lets several have it, such as a server and its successor.
-func (h Home) settleAddresses(n *admin.Adopted, all []*storedDevice) {
+func settleAddresses(n *admin.Adopted, all []*storedDevice, signsOfLife func(*storedDevice) []uint64) {
 	holder := map[netip.Addr]*storedDevice{}
 	for _, d := range all {
 		for _, ip := range d.Addresses {
-			if other := holder[ip]; other == nil || slices.Compare(h.signsOfLife(d), h.signsOfLife(other)) > 0 {
+			if other := holder[ip]; other == nil || slices.Compare(signsOfLife(d), signsOfLife(other)) > 0 {
 				holder[ip] = d
 			}
 		}

@@ -1,4 +1,5 @@
-// Package adopt reads the home directory of a zerotier-one, for rootctl init and rootctl network adopt. It never writes there.
+// Package adopt reads the home directory of a zerotier-one, and the networks of ZeroTier Central, for rootctl init and rootctl network
+// adopt. It never writes there.
 //
 //	home.go         the directory, its port and its process
 //	worlds.go       planets, moons and their signing keys, also where containers keep them
@@ -6,6 +7,7 @@
 //	networks.go     the networks of a controller
 //	devices.go      their devices, and which of them keeps an address
 //	differences.go  warnings of what rootd cannot take over
+//	central*.go     Central's API and saved answers, and their networks, members and rules
 package adopt
 
 import (

@@ -85,6 +85,7 @@ func New(o Options) *Portal {
 	})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)
+	o.Networks.SetMoves(admission.MoveOf)
 	return p
 }
 

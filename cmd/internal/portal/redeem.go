@@ -108,7 +108,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 		return nil, errUnavailable
 	}
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
-	script.ForeignRoots = p.o.ForeignRoots()
+	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
 	if at := p.o.Listens(); at.Addr().Is4() {
 		script.TCP = at
 	}

@@ -39,6 +39,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	defer cancel()
 	wg.Go(func() { p.certificate.Run(ctx) })
 	wg.Go(func() { p.Admission.Run(ctx, p.o.Cluster.IsLeader) })
+	wg.Go(func() { p.Admission.WatchMoves(ctx, p.o.Cluster.IsLeader, p.o.Networks.Devices) })
 	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", acme.ChallengeProtocol}}
 	listeners := []net.Listener{tls.NewListener(p.direct, secure)}
 	if proxy != nil {
@@ -79,6 +80,9 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages.HandleFunc("GET /i/{code}/{form}", p.sendScript)
 	pages.HandleFunc("POST /i/{code}/check", p.checkForScript)
 	pages.HandleFunc("POST /i/{code}/redeem", p.redeemForScript)
+	pages.HandleFunc("POST /i/{code}/moving", p.reportMove(admin.MoveRuns))
+	pages.HandleFunc("POST /i/{code}/back", p.reportMove(admin.MoveFailed))
+	pages.HandleFunc("POST /i/{code}/moved", p.reportMove(""))
 	pages.HandleFunc("GET /signin", p.ifSignIn(p.showPhoneSignIn))
 	pages.HandleFunc("POST /signin", p.ifSignIn(p.beginSignIn))
 	pages.HandleFunc("POST /signin/phone", p.ifSignIn(p.admitPhone))
