@@ -20,6 +20,9 @@ var (
 	memberID       = regexp.MustCompile(`(?i)^([0-9a-f]{16})-([0-9a-f]{10})$`)
 	memberIDInText = regexp.MustCompile(`(?im)(^|[,;\t|] ?)"?[0-9a-f]{16}-[0-9a-f]{10}"?([,;\t|]|$)`)
 
+	// nestedAccess is in a cell that holds a whole config, as JSON, Python or PowerShell writes it.
+	nestedAccess = regexp.MustCompile(`(?i)[{;,] ?["']*authorized["']* ?[:=] ?(true|false)`)
+
 	// These match a header, as [titleKey] returns it.
 	centralTitle = regexp.MustCompile(`^(config(authorized|ipassignments\d*|identity)|ipassignments\d+|ipv[46]assignments\d*)$`)
 	listTitle    = regexp.MustCompile(`^(?:config)?(ipassignments?|ipv[46]assignments|tags|capabilities)\d*$`)
@@ -65,7 +68,8 @@ func (h *header) findCentralColumns(text string) {
 		return slices.IndexFunc(keys, func(key string) bool { return slices.Contains(titles, key) })
 	}
 	isNewAPI := first("deviceid") >= 0 && first("status") >= 0 && first("networkid", "identity", "activebridge", "noautoassignips") >= 0
-	if !isNewAPI && !slices.ContainsFunc(keys, centralTitle.MatchString) && !memberIDInText.MatchString(text) {
+	hasCentralCells := memberIDInText.MatchString(text) || nestedAccess.MatchString(text)
+	if !isNewAPI && !hasCentralCells && !slices.ContainsFunc(keys, centralTitle.MatchString) {
 		return
 	}
 	c := &centralColumns{identity: first("configidentity", "identity")}

@@ -42,7 +42,7 @@ find_client() {
     restart='systemctl restart zerotier-one'
   elif [ -x /etc/init.d/zerotier-one ] && [ -z "$other_home" ] && [ "$pid" != 1 ]; then
     restart='/etc/init.d/zerotier-one restart'
-  elif [ -d /var/snap/zerotier/common ]; then
+  elif [ -d /var/snap/zerotier/common ] && { [ -z "$other_home" ] || [ "$home" -ef /var/snap/zerotier/common ]; }; then
     home=/var/snap/zerotier/common
     restart='snap restart zerotier'
     cli=zerotier other_home=''
