@@ -39,6 +39,7 @@ type device struct {
 const stub = `#!/bin/sh
 case "${0##*/} $*" in
 "id -u") if [ -e ROOT/user ]; then echo 1000; else echo 0; fi ;;
+"id -u "*) exit 1 ;;
 "sleep 1") ;;
 "sudo "*) exec "$@" ;;
 "systemctl cat zerotier-one.service") [ -e ROOT/systemd ] ;;

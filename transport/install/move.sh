@@ -114,7 +114,8 @@ detach() {
   while [ -n "$running" ]; do
     sleep 0.2 2>/dev/null || sleep 1
     kill -0 "$worker" 2>/dev/null || running=''
-    lines=$(($(wc -l <"$log")))
+    lines=$(wc -l <"$log") || continue # Ctrl-C ends wc, too
+    lines=$((lines))
     [ "$lines" -le "$shown" ] || sed -n "$((shown + 1)),${lines}p" "$log"
     shown=$lines
   done

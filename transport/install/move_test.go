@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -18,7 +19,7 @@ const oldNetwork = "8056c2e21c000001\n"
 const (
 	movingClient = `#!/bin/sh
 case $1 in
-get) if grep -qsx "$2 $3=1" ROOT/settings; then echo 1; else echo 0; fi ;;
+get) if [ "$3" = allowManaged ] || grep -qsx "$2 $3=1" ROOT/settings; then echo 1; else echo 0; fi ;;
 set) echo "$2 $3" >>ROOT/settings ;;
 leave) grep -v "$2" ROOT/settings >ROOT/kept; mv ROOT/kept ROOT/settings; exec ROOT/bin/client "$@" ;;
 listnetworks) if [ -e ROOT/slow ] && [ ! -e ROOT/up ]; then status=REQUESTING_CONFIGURATION; else status=OK; fi
@@ -77,6 +78,14 @@ func startUntil(t *testing.T, c *exec.Cmd, text string) (wait func() (string, er
 	}
 }
 
+// allowInterrupts lets child processes get SIGINT. They would ignore it if a shell has started the tests in the background.
+func allowInterrupts(t *testing.T) {
+	t.Helper()
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
+}
+
 func (d *device) hasReported(want string) {
 	d.t.Helper()
 	if got := strings.Join(strings.Fields(d.read("reports")), " "); got != want {
@@ -101,6 +110,8 @@ func TestMoveKeepsTheSettings(t *testing.T) {
 
 func TestMoveGoesBackAtCtrlC(t *testing.T) {
 	testenv.Program(t, "setsid")
+	testenv.Program(t, "ps")
+	allowInterrupts(t)
 	d, line := movingDevice(t)
 	d.write("slow", "")
 	wait := startUntil(t, line, "Waiting for network")

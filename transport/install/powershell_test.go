@@ -191,6 +191,7 @@ func TestPowerShellRefusal(t *testing.T) {
 func TestPowerShellCtrlC(t *testing.T) {
 	w := newWindows(t)
 	w.silent = true
+	allowInterrupts(t)
 	line := w.line(w.script(false), "ROOTD_YES=1")
 	wait := startUntil(t, line, "Waiting for the root")
 	w.is(true, "check", oldID)

@@ -168,8 +168,8 @@ func TestAdoptFromCentral(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := fmt.Sprintln(n.Name, n.Public, n.Broadcast, n.MTU, n.MulticastLimit, n.Assign, n.Routes, n.Pools, n.DNS, string(n.Extra))
-		const want = "office false false 1400 64 {true false false false} [{10.147.0.0/16 invalid IP} {192.168.1.0/24 10.147.0.2}] " +
-			`[{10.147.0.1 10.147.255.254}] {office.example [10.147.0.1]} {"description":"Head office","movedFrom":"8056c2e21c000001"}` + "\n"
+		const want = "office false false 1400 64 {true false false false} [10.147.0.0/16 192.168.1.0/24 via 10.147.0.2] " +
+			`[10.147.0.1-10.147.255.254] {office.example [10.147.0.1]} {"description":"Head office","movedFrom":"8056c2e21c000001"}` + "\n"
 		if got != want || n.RulesSource != centraltest.Rules {
 			t.Errorf("%s: the network is\n%s%s", name, got, n.RulesSource)
 		}

@@ -70,6 +70,10 @@ var scenarios = map[string]scenario{
 			at: "sudo rootctl upstream set", do: func(r *reader) { r.install("fra1", "tok1") },
 			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; ssh root@203.0.113.2 cat /var/lib/rootd/planet >stock.planet`,
 		}}},
+		{"docs/central.md", []step{
+			{at: "sudo rootctl network adopt", not: "needs Central: TestAdoptFromCentral types it"},
+			{at: "sudo rootctl network move", before: "rootctl network create office", replace: []string{"office", "office --from 8056c2e21c000001"}},
+		}},
 		{"docs/webhooks.md", []step{{at: "sudo rootctl webhook test", not: "needs a web server: TestWebhookCommands types it"}}},
 	}},
 	"planets": {machines: []string{"fra1", "tok1"}, chapters: []chapter{

@@ -4,11 +4,15 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 )
 
 func TestWebhookCommands(t *testing.T) {
@@ -32,6 +36,16 @@ func TestWebhookCommands(t *testing.T) {
 	}
 	verifier.Store(v)
 	s.says("has taken the event", "webhook", "test", "chat")
+	s.decode(&added, "webhook", "rotate", "chat")
+	s.says("has taken the event", "webhook", "test", "chat") // by the old secret
+	s.decode(&added, "webhook", "rotate", "chat", "--now")
+	s.refuses("status 403", "webhook", "test", "chat")
+	if v, err = standardwebhooks.NewWebhook(added.Secret); err != nil {
+		t.Fatal(err)
+	}
+	verifier.Store(v)
+	s.says("has taken the event", "webhook", "test", "chat")
+	s.refuses(`no format "teams"`, "webhook", "add", "other", server.URL, "--format", "teams")
 	s.refuses("one with that name", "webhook", "add", "Chat", server.URL)
 	s.refuses("not a URL", "webhook", "add", "other", "chat.example.net/hush")
 	s.refuses(`no subject "members"`, "webhook", "add", "other", server.URL, "--subject", "members")
@@ -45,4 +59,23 @@ func TestWebhookCommands(t *testing.T) {
 	}
 	s.ctl("webhook", "remove", "chat")
 	s.refuses("no webhook", "webhook", "test", "chat")
+}
+
+func TestNtfyShowsTheText(t *testing.T) {
+	t.Parallel()
+	ntfy, err := exec.LookPath("ntfy")
+	if err != nil {
+		t.Skip("needs ntfy, which Debian does not have: see docs/testing.md")
+	}
+	s, at := newSite(t, 1), freePort(t).String()
+	server := procs.StartTest(t, procs.Command{Path: ntfy, Args: []string{"serve", "--config", saved(t, "{}"), "--listen-http", at}})
+	if err := server.WaitReady(deadline(t), "http://"+at+"/v1/health"); err != nil {
+		t.Fatal(err)
+	}
+	s.says("ntfy", "webhook", "add", "phone", "http://"+at+"/alerts", "--format", "ntfy")
+	s.ctl("webhook", "test", "phone")
+	eventually(t, "the message in the topic", func() bool {
+		shown, _ := exec.CommandContext(t.Context(), ntfy, "subscribe", "--config", saved(t, "{}"), "--poll", "http://"+at+"/alerts").Output()
+		return regexp.MustCompile(`"message":"rootd [^:"]*: This is a test."`).Match(shown)
+	})
 }
