@@ -70,9 +70,11 @@ func closing(file *os.File, err error) error {
 
 // onFiles are the operations that follow a link at the end of their path.
 var onFiles = map[string]func(path string) error{
-	"read":     func(path string) error { _, err := safefs.ReadFile(path); return err },
-	"truncate": func(path string) error { return closing(safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)) },
-	"write":    func(path string) error { return safefs.WriteFile(path, []byte("new"), 0o600) },
+	"read": func(path string) error { _, err := safefs.ReadFile(path); return err },
+	"truncate": func(path string) error {
+		return closing(safefs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600))
+	},
+	"write": func(path string) error { return safefs.WriteFile(path, []byte("new"), 0o600) },
 }
 
 // inFolders are operations on a folder that holds "file". The folder above it holds "spare".
@@ -122,7 +124,10 @@ func TestLinksToTheOutside(t *testing.T) {
 			}
 		})
 	}
-	relative := func(from, to string) error { _, rest, _ := strings.Cut(from, "/outside"); return os.Symlink("../outside"+rest, to) }
+	relative := func(from, to string) error {
+		_, rest, _ := strings.Cut(from, "/outside")
+		return os.Symlink("../outside"+rest, to)
+	}
 	for name, op := range onFiles {
 		try(name+", absolute", "file", os.Symlink, op)
 		try(name+", relative", "file", relative, op)

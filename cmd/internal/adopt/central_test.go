@@ -24,7 +24,9 @@ func jsonOf(v any) string {
 	return string(text)
 }
 
-func legacyMembers(n int) []object { return centraltest.Each(centraltest.Members(n), (*centraltest.Member).Legacy) }
+func legacyMembers(n int) []object {
+	return centraltest.Each(centraltest.Members(n), (*centraltest.Member).Legacy)
+}
 
 func successorOf(files ...string) (*Successor, error) {
 	var f CentralFiles

@@ -120,8 +120,10 @@ func sharedConfig() Object {
 	}
 }
 
-func pools() []any { return []any{Object{"ipRangeStart": "10.147.0.1", "ipRangeEnd": "10.147.255.254"}} }
-func lan() Object  { return Object{"target": "192.168.1.0/24", "via": "10.147.0.2"} }
+func pools() []any {
+	return []any{Object{"ipRangeStart": "10.147.0.1", "ipRangeEnd": "10.147.255.254"}}
+}
+func lan() Object { return Object{"target": "192.168.1.0/24", "via": "10.147.0.2"} }
 
 // LegacyNetwork returns the network as the legacy API does.
 func LegacyNetwork() Object {
