@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/rootd/rootd/fsm"
@@ -88,8 +89,13 @@ func (u *upload) withRecords(ctx context.Context, archived *fsm.State, scope Sco
 	if index, err = end(); err != nil {
 		return 0, err
 	}
+	if u.planRecords == nil {
+		return index, nil
+	}
+	before := now
 	now = u.cluster.View().State()
-	if edit, _ = u.recordsPlan(now, archived, scope); edit == nil || len(edit.Changes) == 0 {
+	next, _ := (*u.planRecords)(withRecordsOfReplaced(now, before), archived, scope)
+	if edit = recordsEdit(now.Records, next); len(edit.Changes) == 0 {
 		return index, nil
 	}
 	commands, err := now.ChangeRecords(edit)
@@ -100,4 +106,25 @@ func (u *upload) withRecords(ctx context.Context, archived *fsm.State, scope Sco
 		return 0, admin.Refuse(whatRestore, "invitations, sign-in and webhooks were not restored, but all else was: "+err.Error(), "run it again")
 	}
 	return index, nil
+}
+
+// withRecordsOfReplaced returns a state with the records that replaced networks had before the restore. Documents name a network with the
+// time of its creation, so a restore that brings back a deleted one revives its old records, and hides those of its successor.
+func withRecordsOfReplaced(now, before *fsm.State) *fsm.State {
+	var changes []record.Record
+	for present, earlier := range now.Records.Diff(before.Records) {
+		r := cmp.Or(present, earlier)
+		is, exists := now.Networks.Network(r.Network)
+		was, existed := before.Networks.Network(r.Network)
+		switch {
+		case !exists, existed && was.Created == is.Created:
+		case earlier == nil:
+			changes = append(changes, record.Record{Collection: r.Collection, Key: r.Key})
+		default:
+			changes = append(changes, *earlier)
+		}
+	}
+	corrected := *now
+	corrected.Records = now.Records.With(changes...)
+	return &corrected
 }
