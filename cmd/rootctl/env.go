@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
+	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
@@ -47,6 +48,7 @@ type env struct {
 	stdout, stderr io.Writer
 	getenv         func(string) string
 	now            func() time.Time
+	listeners      func() webport.Listeners // of this machine; nil: none
 
 	// Flags that every command has.
 	dataDir  string
@@ -228,10 +230,11 @@ func newRoot(e *env) *cobra.Command {
 	root.SetErr(e.stderr)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &userError{err: err, usage: true} })
 
+	socket := cmp.Or(e.getenv("ROOTD_SOCKET"), e.getenv("ROOTD_ADMIN_SOCKET")) // the second one is the setting of rootd
 	f := root.PersistentFlags()
 	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.getenv("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
 	f.StringVar((*string)(&e.instance), "instance", "", "use a further rootd on this machine: the service rootd@NAME, with /var/lib/rootd-NAME")
-	f.StringVar(&e.socket, "socket", e.getenv("ROOTD_SOCKET"), "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
+	f.StringVar(&e.socket, "socket", socket, "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
 	f.StringVar(&e.address, "address", e.getenv("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
 	f.StringVar(&e.pass, "cert", e.getenv("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
 	f.StringVarP(&e.output, "output", "o", "table", "table or json")

@@ -153,6 +153,7 @@ func initialize(ctx context.Context, e *env, o *initOptions) error {
 		if upgrades, err = e.trustAtInit(&o.upgradeKey); err != nil {
 			return err
 		}
+		warnings = append(warnings, e.leaveWebPort()...)
 		guessed := len(o.endpoints) == 0 && opts.Planet == nil && len(from.moonEndpoints()) == 0
 		if err := d.RecordEndpoints(own, guessed); err != nil {
 			return err
@@ -349,7 +350,7 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 		e.printf("  2. its devices:    they use other roots. To leave them as they are: rootctl upstream set %s\n", from.foreignPlanet())
 		e.printf("                     Or give each the planet of this root: rootctl planet install\n")
 	case running:
-		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port 443, too\n")
+		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port %d, too\n", e.webPort())
 	default:
 		e.printf("  2. on each client: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
 	}

@@ -101,6 +101,7 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		return err
 	}
 	e.note("upgrades: this member %s", upgrades)
+	e.noteWebPort()
 	if o.start.on {
 		err = e.startRestored(ctx, d, out)
 	}

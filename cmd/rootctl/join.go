@@ -38,6 +38,7 @@ type joinOptions struct {
 	second    secondPort
 	dryRun    bool
 	force     bool
+	returns   bool
 	yes       bool
 	cluster   string
 	start     startFlag
@@ -89,6 +90,7 @@ func newJoin(e *env) *cobra.Command {
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
 	f.BoolVar(&o.force, "force", false, "join without testing the endpoints")
+	f.BoolVar(&o.returns, "return", false, "take the place of the member that had this endpoint, if it is down: for a lost data directory")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the member's name)")
 	o.start.add(c)
@@ -165,10 +167,11 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	if r.Name, err = memberName(o.name); err != nil {
 		return nil, err
 	}
+	r.Return = o.returns && !token.SecondCluster
 	var seenAs netip.Addr
+	var plan *join.Plan
 	if o.name == "" || len(o.endpoints) == 0 {
-		plan, err := inquire(ctx, r, kept)
-		if err != nil {
+		if plan, err = inquire(ctx, r, kept); err != nil {
 			return nil, err
 		}
 		if seenAs = plan.SeenAs; o.name == "" && !token.SecondCluster {
@@ -177,6 +180,9 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	}
 	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, !o.yes && e.terminal()); err != nil {
 		return nil, err
+	}
+	if r.Return && o.name == "" {
+		r.Name = cmp.Or(formerName(plan, r.Endpoints), r.Name)
 	}
 	line := e.newStatusLine()
 	defer line.done()
@@ -216,6 +222,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	if err != nil {
 		return nil, err
 	}
+	e.noteWebPort()
 	return d, d.RecordEndpoints(r.Endpoints, len(o.endpoints) == 0)
 }
 
@@ -401,6 +408,8 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 	switch {
 	case r.Token.SecondCluster:
 		member += ", the first of a second cluster"
+	case p.ReturnsAs != "":
+		member += ", in the place of the member of that name"
 	case p.Again:
 		member += fmt.Sprintf(", ID %d: continues an interrupted join", p.Member)
 	case p.Member != 0:

@@ -12,11 +12,17 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	_ "golang.org/x/crypto/x509roots/fallback" // for machines without certificates, which a restore from S3 needs
+
+	"github.com/rootd/rootd/cmd/internal/host/webport"
 )
 
-func main() {
+func main() { mainWith(webport.ReadListeners) }
+
+func mainWith(listeners func() webport.Listeners) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	e := &env{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, now: time.Now}
+	e := &env{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, now: time.Now, listeners: listeners}
 	code := run(ctx, e, os.Args[1:])
 	stop()
 	os.Exit(code)

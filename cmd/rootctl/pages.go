@@ -16,11 +16,14 @@ import (
 func newPages(e *env) *cobra.Command {
 	status := &cobra.Command{
 		Use:     "status",
-		Short:   "Show the name and the certificate of the pages",
+		Short:   "Fetch the pages as a device would, and show their name and certificate",
 		Example: "  rootctl pages status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Pages(cmd.Context())
-			return e.printPages(s, err)
+			if err := e.printPages(s, err); err != nil || s.Unreached == "" {
+				return err
+			}
+			return exitCode(exitFailed)
 		},
 	}
 	return group("pages", "Give the public pages a name and a certificate",
@@ -38,8 +41,15 @@ func (e *env) printPages(s *admin.PagesStatus, err error) error {
 		case s.ACME != nil:
 			certificate = "by ACME, not there yet"
 		}
-		if e.fields("name", cmp.Or(s.URL, "none"), "served", yesNo(s.Served), "certificate", certificate); s.Problem != "" {
-			e.printf("! %s\n", s.Problem)
+		served := yesNo(s.Served)
+		if s.Served && !s.Fetched {
+			served = "yes, but " + notFetched
+		}
+		e.fields("name", cmp.Or(s.URL, "none"), "served", served, "certificate", certificate)
+		for _, problem := range append([]string{s.Problem, s.Unreached}, s.Expiring...) {
+			if problem != "" {
+				e.printf("! %s\n", problem)
+			}
 		}
 	})
 	if err == nil && s.Problem != "" {
@@ -48,18 +58,44 @@ func (e *env) printPages(s *admin.PagesStatus, err error) error {
 	return err
 }
 
+const notFetched = "not tried from this member: open the link of an invitation on a device"
+
+// refetchPages makes the member fetch its pages now. If it cannot, the status keeps the last result.
+func (e *env) refetchPages(ctx context.Context, s *admin.Status) {
+	if s.Pages == nil || s.Raft.Leader == "" { // without a leader, each request waits for one
+		return
+	}
+	if pages, err := e.rootd().Pages(ctx); err == nil {
+		s.Pages = pages
+	}
+}
+
+// describePages returns the line of rootctl status, or "".
+func describePages(s *admin.PagesStatus) string {
+	switch {
+	case s == nil || !s.Served && s.Unreached == "":
+		return ""
+	case !s.Served:
+		return "NOT SERVED"
+	case !s.Fetched:
+		return notFetched
+	}
+	return "served at " + cmp.Or(s.URL, "the address of this member")
+}
+
 func newPagesSet(e *env) *cobra.Command {
 	var acme admin.ACME
 	var rootFile string
 	var noACME bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use:   "set NAME|none",
-		Short: "Set the domain name, and get a certificate for it",
+		Use:   "set NAME|ADDRESS|none",
+		Short: "Set the domain name or the IP address, and get a certificate for it",
 		Long: "set names the pages. The name must lead to TCP port 443 of one or more members. The cluster gets a certificate from Let's Encrypt, " +
-			"whose terms you accept by this, and renews it.\n\n" +
+			"whose terms you accept by this, and renews it. Without a domain, give the public IP address of a member.\n\n" +
 			"Behind nginx or Caddy, give --no-acme, and let the web server pass requests to the address in the setting pages.proxy.",
-		Example: "  rootctl pages set zt.example.net\n  rootctl pages set zt.example.net --no-acme\n  rootctl pages set none",
+		Example: "  rootctl pages set zt.example.net\n  rootctl pages set 203.0.113.1\n" +
+			"  rootctl pages set zt.example.net --no-acme\n  rootctl pages set none",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			next := &admin.Pages{URL: args[0], ACME: &acme}
 			if args[0] == "none" {

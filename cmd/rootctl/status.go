@@ -20,6 +20,9 @@ func newStatus(e *env) *cobra.Command {
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Status(cmd.Context())
+			if err == nil {
+				e.refetchPages(cmd.Context(), s)
+			}
 			err = e.print(s, err, func() { e.printStatus(s) })
 			if err == nil && !s.Ready {
 				err = &userError{what: fmt.Sprintf("member %s is not ready", s.Name), err: errors.New(strings.Join(s.Problems, "; "))}
@@ -82,6 +85,8 @@ func (e *env) printStatus(s *admin.Status) {
 		"planet", planet,
 		"endpoints", joinAddrs(s.Endpoints),
 		"listening", strings.Join(listen, ", "),
+		"tcp", s.TCP,
+		"pages", describePages(s.Pages),
 		"traffic", fmt.Sprintf("in %s (%s), out %s (%s), dropped %s", rate(s.Rates.PacketsReceived), bitRate(s.Rates.BytesReceived),
 			rate(s.Rates.PacketsSent), bitRate(s.Rates.BytesSent), rate(s.Rates.Dropped)),
 		"work", fmt.Sprintf("HELLO %s, WHOIS %s, relayed %s, introductions %s, log entries %s", rate(s.Rates.Hellos), rate(s.Rates.Whois),
@@ -92,5 +97,8 @@ func (e *env) printStatus(s *admin.Status) {
 	)
 	for _, p := range slices.Concat(s.Problems, s.Notices, s.Targets, s.Backups) {
 		e.printf("! %s\n", p)
+	}
+	if s.Pages != nil && s.Pages.Unreached != "" {
+		e.printf("! %s\n", s.Pages.Unreached)
 	}
 }

@@ -195,6 +195,8 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}
+	st.Notices = append(st.Notices, m.returns.Notices()...)
+	st.Pages, st.TCP = m.pagesStatus(), m.describeTCP()
 	st.Partner, _ = m.fleet.Partner()
 	st.Backups = m.copies.Warnings(ctx)
 	st.Targets = m.forwards.Problems()

@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/geo"
@@ -55,6 +56,9 @@ type Config struct {
 	Backup    BackupConfig    `section:"backup" help:"A store in place of that of rootctl backup set. Use the same values on all members."`
 	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
+
+	Join    enroll.JoinConfig    `section:"join" help:"With an empty data directory, rootd joins a cluster in place of founding a root."`
+	Restore enroll.RestoreConfig `section:"restore" help:"With an empty data directory, rootd restores a lost cluster in place of founding a root."`
 }
 
 // GeoConfig configures how peers are located.
@@ -83,6 +87,7 @@ type FrontendsConfig struct {
 // PagesConfig is the section [pages].
 type PagesConfig struct {
 	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the pages. Its X-Forwarded-For is believed. Empty: none."`
+	Check bool           `key:"check" default:"true" help:"Fetch the pages as a device would, for rootctl status and before an invitation. Turn it off if this member cannot reach them by their name."`
 }
 
 // ConsoleConfig configures the web console.
@@ -117,7 +122,7 @@ type UDPConfig struct {
 
 // TCPConfig configures the relay for clients whose UDP is blocked.
 type TCPConfig struct {
-	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use."`
+	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use. If another program has the default port, rootd leaves it for good, and takes 8443."`
 	Connections     int              `key:"connections" default:"1000" limits:"1..1000000" help:"Connections of devices."`
 	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the public pages: invitations, sign-in, console and API."`
 	PacketRate      float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
@@ -233,7 +238,8 @@ type Invocation struct {
 	Version bool   // only print the version
 	Reload  bool   // only ask the running rootd for a turn
 
-	namesDataDir bool // by a flag
+	namesDataDir bool             // by a flag
+	unknown      []config.Unknown // environment variables
 }
 
 // usualFile is the configuration of the member that is installed on a machine.
@@ -251,11 +257,15 @@ func parseInvocation(args []string, usage io.Writer, usual string) (*Invocation,
 	return ParseArgs(append([]string{"-config", usual}, args...), usage)
 }
 
-// ParseArgs reads the command line and the configuration file: defaults, then the file, then flags. It reports all mistakes together
+// ParseArgs reads the configuration: defaults, then the file, then the environment, then flags. It reports all mistakes together
 // in a [config.Mistakes]. For -help it writes the help to usage and returns [flag.ErrHelp].
 //
 // If only settings are wrong, it also returns the others: the program that serves may be newer, and know more of them.
 func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
+	return parseWith(os.Environ(), args, usage)
+}
+
+func parseWith(environment, args []string, usage io.Writer) (*Invocation, error) {
 	inv := &Invocation{Config: DefaultConfig()}
 	l := config.NewLoader(allSettings(), &inv.Config)
 
@@ -292,6 +302,7 @@ func ParseArgs(args []string, usage io.Writer) (*Invocation, error) {
 	if inv.File != "" {
 		err = l.File(inv.File)
 	}
+	inv.unknown = l.Environment(environment)
 	for _, set := range given {
 		set()
 	}
@@ -345,6 +356,10 @@ Usage: rootd [-config FILE] [flags]
 	Print the version and exit.
 
 With an empty data directory, rootd creates an identity, a planet and its signing key.
+With -join-token it joins a cluster instead, and with -restore-from it restores one.
+
+Each setting is also an environment variable: -log-level is ROOTD_LOG_LEVEL. Variables
+override the file, and flags override both.
 
 Settings (with their key in the file):
 
@@ -397,6 +412,12 @@ func (c *Config) rules(complain func(key, what string)) {
 		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that is built into clients: use another one, or none for a random one", c.Planet.WorldID))
 	}
 	complain(c.Backup.check())
+	if c.Join.Token != "" && c.Join.TokenFile != "" {
+		complain("join.token", "must not be set together with join.token_file")
+	}
+	if within, err := filepath.Rel(c.DataDir, c.Join.ReturnFile); c.Join.ReturnFile != "" && err == nil && filepath.IsLocal(within) {
+		complain("join.return_file", "is in the data directory, and would be lost with it: choose another volume or disk")
+	}
 }
 
 // MemberName returns the configured name, or one from the host name.

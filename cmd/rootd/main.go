@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	_ "golang.org/x/crypto/x509roots/fallback" // the image has no certificates, which backups to S3 need
+	_ "golang.org/x/crypto/x509roots/fallback" // for machines without certificates, which backups to S3 need
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/fsm/build"
@@ -70,7 +70,8 @@ func mainExit(ctx context.Context, process *handover.Process, args []string, std
 		return exitOK
 	case inv.Check:
 		d, _ := datadir.Read(inv.Config.DataDir) // without a data directory, some checks are skipped
-		for _, w := range slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems()) {
+		warnings := slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems())
+		for _, w := range slices.Concat(inv.environmentWarnings(), warnings) {
 			fmt.Fprintln(stdout, "warning:", w)
 		}
 		if err := checkGeoDatabase(inv.Config.Geo.Database, stdout); err != nil {
@@ -79,6 +80,13 @@ func mainExit(ctx context.Context, process *handover.Process, args []string, std
 		}
 		fmt.Fprintln(stdout, "configuration is good")
 		return exitOK
+	}
+	if err := enrollIfEmpty(ctx, process, inv, newLogger(inv.Config.Log, stderr)); ctx.Err() != nil {
+		return exitOK
+	} else if err != nil {
+		complain(keepLastWords(process, inv.Config.DataDir, stderr), err)
+		process.ExitsOrderly()
+		return exitError
 	}
 	return serveUntilExit(ctx, process, &inv.Config, stderr)
 }

@@ -220,6 +220,7 @@ func memberMetrics() metrics {
 	prop("proposer_dropped_total", counter, "Changes dropped because too many were waiting; the peers are observed again later.", func(s *replica.ProposerMetrics) float64 { return float64(s.Dropped) })
 	prop("proposer_deferred_total", counter, "Endpoint changes delayed because they followed too soon after the last one.", func(s *replica.ProposerMetrics) float64 { return float64(s.Deferred) })
 	operationMetrics(&all)
+	pagesMetrics(&all)
 	upstreamMetrics(&all)
 	clusterMetrics(&all)
 	networkMetrics(&all)

@@ -3,8 +3,11 @@ package main
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/portal"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 // listenForProxy opens the port for a web server in front of the public pages. If that fails, rootd still serves clients.
@@ -20,10 +23,33 @@ func (m *member) listenForProxy(ctx context.Context) {
 func (m *member) newPortal() *portal.Portal {
 	o := portal.Options{Cluster: m.cluster, Identity: m.dir.Identity, Networks: m.networks, Listens: m.servesPages, Logger: m.log}
 	o.ForeignRoots, o.ListensIPv6 = m.upstream.Serving, m.servesPagesIPv6
+	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
+	o.Check = m.cfg.Pages.Check && m.process != nil // in tests, members share a process and have no real network
 	if c := &m.cfg.Console; c.Certificate != "" {
 		o.Certificate = (&certificateFiles{certificate: c.Certificate, key: c.Key}).get
 	}
 	return portal.New(o)
+}
+
+// isBehindNAT reports whether an address is in the endpoints of this member, but on none of its interfaces.
+func (m *member) isBehindNAT(ip netip.Addr) bool {
+	isOwn := slices.ContainsFunc(m.cluster.Endpoints(), func(e netip.AddrPort) bool { return e.Addr() == ip })
+	machine, err := datadir.ReadInterfaces()
+	return isOwn && err == nil && !ip.IsLoopback() && !slices.Contains(machine.All, ip)
+}
+
+// pagesStatus returns nil if there is nothing to report.
+func (m *member) pagesStatus() *admin.PagesStatus {
+	s := m.portal.Load().LastStatus()
+	if !s.Served && s.Unreached == "" && len(s.Expiring) == 0 {
+		return nil
+	}
+	return s
+}
+
+// Invite implements [admin.Invitations].
+func (a answers) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin.NewInvitation, error) {
+	return a.m.portal.Load().Invite(ctx, q)
 }
 
 // servesPages returns the public address at which the relay takes browsers, or the zero value.

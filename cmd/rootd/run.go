@@ -18,8 +18,10 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/host/config"
+	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -80,6 +82,9 @@ type member struct {
 	tcp       *tcprelay.Relay // nil: none
 	dir       *datadir.Dir
 
+	webServer  *webport.Note // nil: rootd does not leave port 443 to one
+	tcpFailure error         // why addresses of tcp.listen are missing
+
 	cluster  *cluster.Cluster
 	root     *packetpath.Root
 	reporter *steering.Reporter
@@ -97,6 +102,7 @@ type member struct {
 	upstream *upstream.Node
 	hasMoons bool
 	webhooks *webhook.Service
+	returns  *enroll.Returns
 	logins   *console.Logins
 	rates    packetpath.Rates
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
@@ -207,6 +213,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.webhooks = webhook.New(webhook.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
 	})
+	m.returns = enroll.NewReturns(m.cluster, cfg.Join, m.log)
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
 	m.listenForProxy(ctx)

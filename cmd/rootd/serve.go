@@ -131,6 +131,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	g.Go(m.onceServing(serving, m.copies.Run))
 	g.Go(m.onceServing(serving, m.fleet.Run))
 	g.Go(m.onceServing(serving, m.geo.Run))
+	g.Go(m.onceServing(serving, m.returns.Run))
 	g.Go(m.onceServing(serving, m.webhooks.Run))
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})

@@ -26,17 +26,12 @@ func maxTCP() int {
 	return int(min(files.Cur/4, 1<<20))
 }
 
-// listenTCP starts the relay for clients whose UDP is blocked. If the port is in use, rootd runs without the relay.
+// listenTCP starts the relay for clients whose UDP is blocked. If it gets no port, rootd runs without the relay.
 func (m *member) listenTCP(ctx context.Context) {
 	c := &m.cfg.TCP
-	addrs, _ := served(c.Listen)
-	var listeners []net.Listener
-	for _, addr := range addrs {
-		if l, err := m.listenForTCPClients(ctx, addr); err != nil {
-			m.log.Warn("a TCP port for clients without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
-		} else {
-			listeners = append(listeners, l)
-		}
+	listeners, err := m.openTCPPorts(ctx)
+	if m.tcpFailure = err; err != nil {
+		m.log.Warn("a TCP port for clients without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
 	}
 	if len(listeners) == 0 {
 		return

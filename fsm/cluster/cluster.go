@@ -337,6 +337,7 @@ func (c *Cluster) makeParts() {
 	c.AccessEditor = &AccessEditor{self: s, incarnation: c.Incarnation}
 	c.Publisher = &Publisher{self: s, dir: o.Dir, members: c.Membership, incarnation: c.Incarnation}
 	c.JoinHandler = &JoinHandler{self: s, dir: o.Dir, network: c.Network, authority: c.Authority, prober: p, auditor: c.Auditor}
+	c.JoinHandler.members = c.Membership
 	c.OperatorAccess = &OperatorAccess{self: s, network: c.Network, authority: c.Authority}
 	c.Consistency = newConsistencyChecker(c)
 	c.age = openViewAge(c.Log, o.Dir.RaftDir())

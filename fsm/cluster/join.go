@@ -31,6 +31,8 @@ type JoinHandler struct {
 	partners  Partners // nil: no second cluster can join
 	auditor   *Auditor
 	parents   TokenParents // nil: they are not recorded
+	returns   ReturnTokens // nil: a return needs an open token
+	members   *Membership
 }
 
 var (
@@ -141,9 +143,9 @@ func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
 	}
 }
 
-// check returns what a join would do. It runs at the leader.
-func (j *JoinHandler) check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
-	s, now := j.view.State(), j.now().UnixMilli()
+// checkIn returns what a join would do in a state.
+func (j *JoinHandler) checkIn(ctx context.Context, s *fsm.State, r *join.Request, note func(string)) (*join.Plan, error) {
+	now := j.now().UnixMilli()
 	_, again := s.MemberByKeyHash(r.KeyHash)
 	token, known := s.Token(fsm.TokenID(r.Token))
 	if known && token.Terms.SecondCluster {
@@ -217,6 +219,11 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	if refusal := checkRejoin(s, r); refusal != nil {
 		return nil, refusal
 	}
+	r, err := j.makeRoom(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	s = j.view.State()
 	answer, err := j.log.Propose(ctx, joinCommand(s, r))
 	for errors.Is(answer.Err, fsm.ErrMemberID) && j.view.State().NextMemberID() != s.NextMemberID() { // another machine was faster
 		s = j.view.State()

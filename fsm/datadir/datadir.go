@@ -18,6 +18,7 @@
 //	geo.mmdb          0600  the geo database of the cluster
 //	known-peers       0600  the clients of the root that this one replaces, until rootd has contacted them
 //	addresses.json    0644  which endpoints were on an interface, and which of them were guessed
+//	web-server.json   0644  another program has TCP port 443, so rootd uses the port in this file
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
 //	restore.json      0644  the same for a restore from an archive
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it

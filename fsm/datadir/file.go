@@ -150,7 +150,7 @@ func ReadSecret(path string) ([]byte, error) {
 	if !fi.Mode().IsRegular() {
 		return nil, &Error{Path: path, Err: ErrBroken, Why: "is not a regular file"}
 	}
-	if OpenToOthers(fi) {
+	if OpenToOthers(fi) && !isMountedSecret(path) {
 		return nil, &Error{
 			Path: path, Err: ErrPermission,
 			Why: fmt.Sprintf("holds a secret but other users may open it (mode %04o)", fi.Mode().Perm()),
@@ -165,6 +165,11 @@ func ReadSecret(path string) ([]byte, error) {
 		return nil, Explain(path, err)
 	}
 	return b, nil
+}
+
+// isMountedSecret reports whether a file is where container engines put secrets. They give it mode 0444 or 0644, within one container.
+func isMountedSecret(path string) bool {
+	return strings.HasPrefix(strings.TrimPrefix(filepath.Clean(path), "/var"), "/run/secrets/")
 }
 
 // CheckWritable returns an error with a hint if this process may not write into the directory, or may not make it.

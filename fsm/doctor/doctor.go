@@ -38,8 +38,8 @@ const (
 // Kinds lists the kinds of findings. The names are stable, for scripts.
 var Kinds = []string{
 	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "hairpin", "ipv4", "ipv6",
-	"log-gone", "machine", "member", "memory", "mtu", "nat", "offline", "planet", "planet-key", "port", "port-taken", "proxy", "quorum",
-	"rootd", "silent", "target", "udp", "unreachable", "unstarted", "upstream",
+	"log-gone", "machine", "member", "memory", "mtu", "nat", "offline", "pages", "planet", "planet-key", "port", "port-taken", "proxy",
+	"quorum", "rootd", "silent", "target", "udp", "unreachable", "unstarted", "upstream",
 }
 
 // Finding is something to fix.

@@ -39,6 +39,7 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, s
 		}
 		return []Finding{f}, nil, nil
 	}
+	refetchPages(ctx, m, status)
 	r.Express, r.Upstream = status.Express, status.Upstream
 	for _, p := range admin.Problems(status, members, backups) {
 		f := Finding{Kind: p.ID, Severity: Warning, Text: p.Text, Fix: p.Command}
@@ -66,4 +67,17 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, s
 		}
 	}
 	return append(found, examineSources(ctx, m, status)...), status, members
+}
+
+// refetchPages makes the member fetch its public pages now. If it cannot, the status keeps the last result.
+func refetchPages(ctx context.Context, m Member, status *admin.Status) {
+	fetcher, ok := m.(interface {
+		Pages(context.Context) (*admin.PagesStatus, error)
+	})
+	if !ok || status.Pages == nil {
+		return
+	}
+	if pages, err := fetcher.Pages(ctx); err == nil {
+		status.Pages = pages
+	}
 }

@@ -47,6 +47,7 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 			all = append(all, Problem{ID: "upstream", Bad: true, Text: Sentence(text), Command: "rootctl upstream status"})
 		}
 	}
+	all = append(all, s.Pages.problems(s.Name)...)
 	for _, text := range s.Backups {
 		all = append(all, Problem{ID: "backup", Text: Sentence(text), Command: "rootctl backup status"})
 	}
@@ -66,6 +67,19 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 		}
 		return 1
 	})
+	return all
+}
+
+// problems returns what is wrong with the pages of a member. p may be nil.
+func (p *PagesStatus) problems(member string) (all []Problem) {
+	if p == nil {
+		return nil
+	}
+	for _, text := range append([]string{p.Unreached, p.Problem}, p.Expiring...) {
+		if text != "" {
+			all = append(all, Problem{ID: "pages", Bad: text == p.Unreached, Text: Sentence(text), Command: "rootctl pages status", Member: member})
+		}
+	}
 	return all
 }
 

@@ -39,9 +39,14 @@ type ACME struct {
 // PagesStatus is the state of the public pages.
 type PagesStatus struct {
 	Pages
-	Served  bool      `json:"served"`                     // there is something to serve
+	Served  bool      `json:"served"`                     // there is something to serve, and no fetch has failed
 	Expires time.Time `json:"certificate_until,omitzero"` // of the certificate by ACME
 	Problem string    `json:"problem,omitempty"`
+
+	// Fetched is set if the member has fetched the pages as a device would. Behind a NAT, it may be unable to.
+	Fetched   bool     `json:"fetched,omitempty"`
+	Unreached string   `json:"unreached,omitempty"` // why that has failed
+	Expiring  []string `json:"expiring,omitzero"`   // certificates that are about to end, one sentence each
 }
 
 // Provider is a provider of OpenID Connect.

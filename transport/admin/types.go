@@ -50,6 +50,10 @@ type Status struct {
 	Partner *ClusterHealth `json:"partner,omitempty"`
 	// Upstream is nil if the cluster speaks to no foreign root. What is wrong with it is among the Notices.
 	Upstream *Upstream `json:"upstream,omitempty"`
+	// Pages has the last fetch of the public pages; nil: there is nothing to serve, and no certificate. [Client.Pages] fetches again.
+	Pages *PagesStatus `json:"pages,omitempty"`
+	// TCP describes the port for the pages and for clients without UDP; "": it is off.
+	TCP string `json:"tcp,omitempty"`
 
 	Cluster   ClusterStatus    `json:"cluster"`
 	Raft      RaftStatus       `json:"raft"`

@@ -30,6 +30,7 @@ type Options struct {
 	Root      *vl1.Identity    // of the second cluster, if the token is for one
 	DryRun    bool             // only return the plan
 	Force     bool             // ignore forceable problems
+	Return    bool             // see [Application]
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) // nil: TCP
 	Now  func() time.Time                                            // nil: [time.Now]
@@ -207,7 +208,7 @@ func (o *Options) hello() ([]byte, error) {
 	}
 	a := Application{
 		Token: o.Token.ID, CSR: csr, Name: o.Name, Address: o.Address, Endpoints: o.Endpoints, Version: o.Version, Feature: o.Feature,
-		Probe: o.Probe, Root: o.Root, DryRun: o.DryRun, Force: o.Force,
+		Probe: o.Probe, Root: o.Root, DryRun: o.DryRun, Force: o.Force, Return: o.Return,
 	}
 	return json.Marshal(helloJSON{a, o.Token.secret.Reveal(), o.Now().UnixMilli()})
 }

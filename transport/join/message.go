@@ -28,6 +28,8 @@ type Application struct {
 	// DryRun: change nothing. Force: ignore forceable problems.
 	DryRun bool `json:"dry_run,omitempty"`
 	Force  bool `json:"force,omitempty"`
+	// Return means that the machine takes the place of a member with its name and an endpoint of it, if that member is down.
+	Return bool `json:"return,omitempty"`
 }
 
 // Request is the request of a machine, as the [Handler] gets it. Its JSON form lets a follower forward it to the leader.
@@ -56,6 +58,7 @@ type Plan struct {
 	ServerClock time.Time    `json:"server_clock,omitzero"`  // its clock
 	UpgradeKeys string       `json:"upgrade_keys,omitempty"` // see [Offer]
 	SeenAs      netip.Addr   `json:"seen_as,omitzero"`       // the address from which the machine has connected
+	ReturnsAs   string       `json:"returns_as,omitempty"`   // the member whose place the machine takes
 }
 
 // Member is a present member.

@@ -16,17 +16,20 @@ type server struct {
 	v4, v6 netip.AddrPort
 }
 
-// Links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others.
+// Links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others. If
+// this member cannot fetch the pages by their name, but at its address, the name comes last.
 func (p *Portal) Links(path string) (all []install.Link, err error) {
-	if pages := p.pages(); pages.URL != "" && (pages.ACME == nil || validAt(p.certificate.Current(), p.now())) {
-		all = append(all, install.Link{URL: pages.URL + path})
-	}
 	key, err := p.pinned()
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range append([]server{p.ownServer()}, p.otherServers()...) {
 		all = append(all, s.links(path, key.pin)...)
+	}
+	r := p.lastReach()
+	if name, ok := p.nameLink(r.ownKey); ok {
+		name.URL += path
+		all = withName(all, name, r.nameFails() && r.address != nil && r.address.err == nil)
 	}
 	if len(all) == 0 {
 		return nil, admin.Refuse("", "devices cannot reach this member by HTTPS: it has no TCP port for them",
@@ -35,10 +38,30 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 	return all, nil
 }
 
+// withName adds the link with the name. That name may be the address of a member, whose link has the other family, too.
+func withName(all []install.Link, name install.Link, last bool) []install.Link {
+	if i := slices.IndexFunc(all, func(l install.Link) bool { return l.URL == name.URL && l.Pin == name.Pin }); i >= 0 {
+		name = all[i]
+		all = slices.Delete(all, i, i+1)
+	}
+	if last {
+		return append(all, name)
+	}
+	return slices.Insert(all, 0, name)
+}
+
 // AddressNotes implements [admission.Pages].
 func (p *Portal) AddressNotes() []string {
 	notes := missingFamily(p.ownServer(), p.otherServers())
-	return append(notes, "browsers warn of the link until the cluster has a domain name: rootctl pages set NAME")
+	name, named := p.nameLink(p.lastReach().ownKey)
+	switch {
+	case !named || p.lastReach().nameFails():
+		return append(notes, "browsers warn of the link until the cluster has a domain name or a certificate for its address: "+
+			"rootctl pages set NAME|ADDRESS")
+	case isAddress(name.URL) && p.pages().ACME != nil:
+		return notes
+	}
+	return []string{"browsers warn of the link unless they trust the certificate of " + hostOf(name.URL) + "; the lines pin its key"}
 }
 
 func (p *Portal) ownServer() server {

@@ -15,24 +15,38 @@ import (
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/portal/acme"
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Pages implements [admin.SignIn].
-func (p *Portal) Pages(context.Context) (*admin.PagesStatus, error) {
-	s := &admin.PagesStatus{Pages: p.pages().Pages, Served: p.isOn(), Problem: p.certificate.Problem()}
+// Pages implements [admin.SignIn]. It fetches the pages as a device would.
+func (p *Portal) Pages(ctx context.Context) (*admin.PagesStatus, error) {
+	p.check(ctx, 0)
+	return p.LastStatus(), nil
+}
+
+// LastStatus is [Portal.Pages] with the result of the last fetch. It does not wait.
+func (p *Portal) LastStatus() *admin.PagesStatus {
+	r := p.lastReach()
+	s := &admin.PagesStatus{Pages: p.pages().Pages, Problem: p.certificate.Problem()}
+	if p.isOn() {
+		s.Served, s.Unreached = r.problem == "", r.problem
+		s.Fetched = !r.at.IsZero() && !r.unknown
+	}
 	if c := p.certificate.Current(); c != nil {
 		s.Expires = c.Leaf.NotAfter.UTC()
 	}
-	return s, nil
+	s.Expiring = p.ExpiringCertificates()
+	return s
 }
 
-// Notices returns what an operator must know about the pages.
+// Notices returns what an operator must know about the certificates of the pages.
 func (p *Portal) Notices() []string {
 	if problem := p.certificate.Problem(); problem != "" {
-		return []string{problem}
+		return append(p.ExpiringCertificates(), problem)
 	}
-	return nil
+	return p.ExpiringCertificates()
 }
 
 // SetPages implements [admin.SignIn].
@@ -45,11 +59,14 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 			return nil, err
 		}
 	}
-	_, notIP := netip.ParseAddr(hostOf(next.URL))
 	switch acme := next.ACME; {
 	case acme == nil:
-	case !strings.HasPrefix(next.URL, "https://") || notIP == nil || !strings.Contains(hostOf(next.URL), "."):
-		return nil, admin.Refuse("", "a certificate by ACME needs a domain name, such as zt.example.net", "--no-acme does without")
+	case !strings.HasPrefix(next.URL, "https://") || !strings.ContainsAny(hostOf(next.URL), ".:"):
+		return nil, admin.Refuse("", "a certificate by ACME needs a domain name or an IP address", "--no-acme does without")
+	case isAddress(next.URL) && p.state().Feature() < fsm.RecordsLevel: // an older leader would order it with another key
+		return nil, admin.Refuse("", "a certificate for an IP address needs feature level 5", "finish the upgrade: rootctl upgrade finalize")
+	case isAddress(next.URL) && acme.Directory == "" && !datadir.IsPublic(netip.MustParseAddr(hostOf(next.URL))):
+		return nil, admin.Refuse("", "Let's Encrypt issues no certificate for a private address", "give the public address of a member")
 	case acme.Directory != "" && !strings.HasPrefix(acme.Directory, "https://"):
 		return nil, admin.Refuse("", "the directory of ACME must begin with https://", "")
 	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):
@@ -70,7 +87,11 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 
 // cleanURL returns scheme and host of an address as people type it. The result goes into scripts, so it has no special characters.
 func cleanURL(text string) (string, error) {
-	if text = strings.TrimSpace(text); !strings.Contains(text, "://") {
+	text = strings.TrimSpace(text)
+	if ip, err := netip.ParseAddr(text); err == nil && ip.Is6() {
+		text = "[" + text + "]"
+	}
+	if !strings.Contains(text, "://") {
 		text = "https://" + text
 	}
 	u, err := url.Parse(text)
@@ -81,6 +102,9 @@ func cleanURL(text string) (string, error) {
 	ip, notIP := netip.ParseAddr(host)
 	if notIP != nil {
 		host, err = idna.Lookup.ToASCII(host)
+	} else {
+		ip = ip.Unmap()
+		host = ip.String() // as in a certificate
 	}
 	switch {
 	case err != nil || host == "" || strings.HasSuffix(host, ".") || ip.Zone() != "":
@@ -101,6 +125,12 @@ func hostOf(address string) string {
 		return ""
 	}
 	return u.Hostname()
+}
+
+// isAddress reports whether the host of a URL is an IP address.
+func isAddress(address string) bool {
+	_, err := netip.ParseAddr(hostOf(address))
+	return err == nil
 }
 
 func (p *Portal) wantedCertificate() acme.Order {
@@ -136,6 +166,10 @@ func (p *Portal) certificateFor(hello *tls.ClientHelloInfo) (*tls.Certificate, e
 	key, err := p.pinned()
 	if err != nil {
 		return nil, err
+	}
+	// A handshake to an IP address has no name. The certificate of the address has the pinned key, so it serves browsers and lines.
+	if c := p.certificate.Current(); hello.ServerName == "" && validAt(c, p.now()) && pinOf(c.Leaf) == key.pin {
+		return c, nil
 	}
 	return key.certificate, nil
 }

@@ -1,6 +1,7 @@
 package portal
 
 import (
+	"crypto"
 	"crypto/tls"
 	"log/slog"
 	"net/http"
@@ -33,7 +34,12 @@ type Options struct {
 	ForeignRoots func() []vl1.Address
 	// Certificate is the operator's own for the name of the pages. It may be nil.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
-	Logger      *slog.Logger
+	// Proxied is set if this member has a port for a web server.
+	Proxied bool
+	// Check lets the member fetch its own pages. BehindNAT then reports whether an address is its own, but on none of its interfaces.
+	Check     bool
+	BehindNAT func(netip.Addr) bool
+	Logger    *slog.Logger
 }
 
 // Portal is a member's part of the public pages. Any goroutine may use it.
@@ -52,6 +58,9 @@ type Portal struct {
 	direct    *handedConns
 	operators Operators
 	routes    *http.ServeMux
+
+	checking sync.Mutex // held during a fetch, so that callers share it
+	reach    atomic.Pointer[reach]
 
 	// Guesses counts the requests with a wrong secret.
 	Guesses atomic.Uint64
@@ -81,11 +90,19 @@ func New(o Options) *Portal {
 		return &pinnedKey{certificate, pin}, err
 	})
 	p.certificate = acme.New(acme.Options{
-		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, Port: func() uint16 { return o.Listens().Port() }, Logger: o.Logger,
+		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, AddressKey: p.pinnedPrivateKey, Logger: o.Logger,
 	})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)
 	return p
+}
+
+func (p *Portal) pinnedPrivateKey() (crypto.PrivateKey, error) {
+	key, err := p.pinned()
+	if err != nil {
+		return nil, err
+	}
+	return key.certificate.PrivateKey, nil
 }
 
 func (p *Portal) state() *fsm.State { return p.o.Cluster.View().State() }

@@ -28,6 +28,8 @@ const (
 	maxConns  = 4096 // several times what one address may have
 	maxHeader = 16 << 10
 	maxForm   = 4 << 10
+
+	contentPolicy = "default-src 'none'; style-src 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 
 // Run serves the connections of [Portal.ServeConn], and those of a reverse proxy, until ctx ends. proxy may be nil.
@@ -38,6 +40,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() { p.certificate.Run(ctx) })
+	wg.Go(func() { p.runChecks(ctx) })
 	wg.Go(func() { p.Admission.Run(ctx, p.o.Cluster.IsLeader) })
 	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", acme.ChallengeProtocol}}
 	listeners := []net.Listener{tls.NewListener(p.direct, secure)}
@@ -74,6 +77,7 @@ func (p *Portal) LimitHits() []packetpath.LimitHit { return p.limitHits.Recent(w
 func (p *Portal) newRoutes() *http.ServeMux {
 	pages := http.NewServeMux()
 	pages.HandleFunc("GET /pages.css", serveStyle)
+	pages.HandleFunc("GET "+checkPath, p.serveCheck)
 	pages.HandleFunc("GET /i/{code}", p.showInvitation)
 	pages.HandleFunc("POST /i/{code}", p.redeemByForm)
 	pages.HandleFunc("GET /i/{code}/{form}", p.sendScript)
@@ -98,7 +102,7 @@ func (p *Portal) newRoutes() *http.ServeMux {
 
 func (p *Portal) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'self'; base-uri 'none'; frame-ancestors 'none'")
+	h.Set("Content-Security-Policy", contentPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin") // paths hold secrets
 	h.Set("Cache-Control", "no-store")

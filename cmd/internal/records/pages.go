@@ -40,4 +40,6 @@ var ACMEOutcome = declareSingle(Bookkeeping, Collection[Outcome]{Name: "acme", N
 type Outcome struct {
 	Placed  int64  `json:"placed,omitempty"` // [Pages.Set] of its order
 	Failure string `json:"failure,omitempty"`
+	Pause   int64  `json:"pause,omitempty"`    // after this failure, in ms; the next one doubles it
+	RetryAt int64  `json:"retry_at,omitempty"` // in ms since 1970
 }

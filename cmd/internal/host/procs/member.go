@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,7 @@ type Member struct {
 	Proxy   netip.AddrPort // where other members reach Cluster; zero: directly
 	TCP     string         // for clients without UDP; "": no flag, because the first release has none
 	Args    []string       // further flags, which override the others
+	Env     []string       // "KEY=value"; it inherits no variable of rootd
 	Tee     io.Writer      // receives a copy of the output; may be nil
 
 	proc *Process
@@ -74,12 +76,22 @@ func (m *Member) Start() error {
 	if m.Proxy.IsValid() {
 		args = append(args, "-cluster-address", m.Proxy.String())
 	}
-	p, err := Start(Command{Path: m.Binary, Args: append(args, m.Args...), Tee: m.Tee})
+	p, err := Start(Command{Path: m.Binary, Args: append(args, m.Args...), Env: append(withoutSettings(), m.Env...), Tee: m.Tee})
 	if err != nil {
 		return err
 	}
 	m.proc = p
 	return nil
+}
+
+// withoutSettings empties the inherited variables of rootd. The member of a drill must not get the store or the token of the real one.
+func withoutSettings() (env []string) {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "ROOTD_") {
+			env = append(env, name+"=")
+		}
+	}
+	return env
 }
 
 // Running reports whether the process is running.

@@ -7,11 +7,13 @@ package acme
 import (
 	"cmp"
 	"context"
+	"crypto"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/caddyserver/certmagic"
 	"github.com/mholt/acmez/v3"
+	"github.com/miekg/dns"
 	"go.uber.org/zap"
 
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -38,13 +41,29 @@ type Order struct {
 	admin.ACME
 }
 
+// IsAddress reports whether the order is for an IP address.
+func (o *Order) IsAddress() bool {
+	_, err := netip.ParseAddr(o.Name)
+	return err == nil
+}
+
+// challengeName returns the name in the handshake of a challenge. For an IP address, that is its reverse name (RFC 8738).
+func (o *Order) challengeName() string {
+	if reverse, err := dns.ReverseAddr(o.Name); err == nil {
+		return strings.TrimSuffix(reverse, ".")
+	}
+	return o.Name
+}
+
 // Options configure a [Keeper].
 type Options struct {
 	Cluster *cluster.Cluster
 	Key     records.Key
 	Wanted  func() Order
-	Port    func() uint16 // at which this member answers challenges; 0: none
 	Logger  *slog.Logger
+	// AddressKey returns the key for the certificate of an IP address. A handshake to an address does not show whether it comes from a
+	// browser, or from the line of an invitation. So the certificate must have the key that those lines pin.
+	AddressKey func() (crypto.PrivateKey, error)
 }
 
 // Keeper keeps the certificate. Any goroutine may use it.
@@ -67,6 +86,7 @@ const (
 	firstRetry  = 2 * time.Minute // Let's Encrypt allows five failures an hour
 	retryUpTo   = time.Hour
 	maxFailure  = 600 // bytes
+	loopback    = "127.0.0.1"
 )
 
 // New returns a keeper.
@@ -112,6 +132,9 @@ func (k *Keeper) Problem() string {
 	if c := k.Current(); c != nil {
 		have = "the present one ends at " + c.Leaf.NotAfter.UTC().Format("2006-01-02 15:04Z")
 	}
+	if last.RetryAt != 0 {
+		have += "; the next attempt is at " + time.UnixMilli(last.RetryAt).UTC().Format("2006-01-02 15:04Z")
+	}
 	return fmt.Sprintf("no new certificate for %s (%s): %s", order.Name, have, last.Failure)
 }
 
@@ -123,18 +146,30 @@ func IsChallenge(hello *tls.ClientHelloInfo) bool {
 // Answer returns the certificate that answers a challenge.
 func (k *Keeper) Answer(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	order := k.o.Wanted()
-	if order.Name == "" || !strings.EqualFold(hello.ServerName, order.Name) {
+	if order.Name == "" || !strings.EqualFold(hello.ServerName, order.challengeName()) {
 		return nil, errors.New("no certificate is ordered for this name")
 	}
 	_ = k.o.Cluster.Sync(hello.Context()) // the leader has just stored the challenge; without a quorum it is not found
-	config, err := k.config(&order)
+	config, err := k.config(&order, &attempt{})
 	if err != nil {
 		return nil, err
 	}
 	return config.GetCertificate(hello)
 }
 
-func (k *Keeper) config(order *Order) (*certmagic.Config, error) {
+// attempt has what differs between the orders of one certificate.
+type attempt struct {
+	profile  string
+	port     int  // on loopback, and in use
+	replaces bool // the order names the old certificate, which exempts it from rate limits
+	refusals refusals
+}
+
+type keySource func() (crypto.PrivateKey, error)
+
+func (f keySource) GenerateKey() (crypto.PrivateKey, error) { return f() }
+
+func (k *Keeper) config(order *Order, a *attempt) (*certmagic.Config, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.closed {
@@ -145,17 +180,14 @@ func (k *Keeper) config(order *Order) (*certmagic.Config, error) {
 		unused := func(certmagic.Certificate) (*certmagic.Config, error) { return nil, errors.ErrUnsupported }
 		k.cache = certmagic.NewCache(certmagic.CacheOptions{GetConfigForCert: unused, Logger: quiet})
 	}
-	config := certmagic.New(k.cache, certmagic.Config{
-		Storage: k.storage, Logger: quiet, DisableStorageCheck: true, DisableARI: true, ReusePrivateKeys: true,
-	})
-	// certmagic would open the port itself. It leaves the challenge to us when it finds the port in use.
-	issuer := certmagic.ACMEIssuer{
-		CA: order.directory(), TestCA: order.directory(), Email: order.Email, Agreed: true, Logger: quiet,
-		DisableHTTPChallenge: true, AltTLSALPNPort: int(k.o.Port()),
+	template := certmagic.Config{Storage: k.storage, Logger: quiet, DisableStorageCheck: true, DisableARI: !a.replaces, ReusePrivateKeys: true}
+	if order.IsAddress() {
+		template.KeySource = keySource(k.o.AddressKey)
 	}
-	if order.Root != "" {
-		issuer.TrustedRoots = x509.NewCertPool()
-		issuer.TrustedRoots.AppendCertsFromPEM([]byte(order.Root))
+	config := certmagic.New(k.cache, template)
+	issuer := certmagic.ACMEIssuer{
+		CA: order.directory(), TestCA: order.directory(), Email: order.Email, Agreed: true, Logger: zap.New(&a.refusals),
+		DisableHTTPChallenge: true, ListenHost: loopback, AltTLSALPNPort: a.port, Profile: a.profile, TrustedRoots: order.roots(),
 	}
 	config.Issuers = []certmagic.Issuer{unattended{certmagic.NewACMEIssuer(config, issuer)}}
 	return config, nil
@@ -193,19 +225,63 @@ func (s *schedule) note() {
 	s.notBefore = time.Now().Add(s.retry)
 }
 
+// resume continues the pauses that a former leader has logged. now is the time of the cluster.
+func (s *schedule) resume(order Order, last *records.Outcome, now time.Time) {
+	*s = schedule{order: order}
+	if last.Placed == order.Placed && last.RetryAt != 0 {
+		s.retry = time.Duration(last.Pause) * time.Millisecond
+		s.notBefore = time.Now().Add(min(time.UnixMilli(last.RetryAt).Sub(now), retryAfterUpTo))
+	}
+}
+
+// obey makes the pause as long as the CA has asked for.
+func (s *schedule) obey(pause time.Duration) {
+	if until := time.Now().Add(pause); until.After(s.notBefore) {
+		s.notBefore = until
+	}
+}
+
+func (k *Keeper) now() time.Time { return k.o.Cluster.View().Clock().Now() }
+
+// isDue reports whether the certificate is due by its dates, or by the advice of the CA.
+func (k *Keeper) isDue(advised *advice) bool {
+	c := k.Current()
+	return isDue(c, k.now()) || advised.isDue(c.Leaf, k.now())
+}
+
 // Run orders certificates while this member leads, until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
 	defer k.close()
 	var attempts schedule
+	var advised advice
 	for wait.For(ctx, checkEvery) {
-		switch order := k.o.Wanted(); {
-		case order.Name == "" || !k.o.Cluster.IsLeader() || !isDue(k.Current(), k.o.Cluster.View().Clock().Now()):
+		order := k.o.Wanted()
+		if order.Name == "" || !k.o.Cluster.IsLeader() {
 			attempts = schedule{}
-		case attempts.allows(order):
-			err := k.order(ctx, &order)
-			if attempts.note(); ctx.Err() == nil {
-				k.report(ctx, &order, err)
+			continue
+		}
+		if c := k.Current(); !isDue(c, k.now()) {
+			advised.update(ctx, &order, c.Leaf, k.now())
+		}
+		if !k.isDue(&advised) {
+			attempts = schedule{}
+			continue
+		}
+		if attempts.order != order {
+			if k.o.Cluster.Sync(ctx) != nil { // the former leader may have logged a failure
+				continue
 			}
+			attempts.resume(order, records.ACMEOutcome.Read(k.records.Now()), k.now())
+		}
+		if !attempts.allows(order) {
+			continue
+		}
+		a := &attempt{replaces: attempts.retry == 0} // the old certificate may be the cause of a failure
+		err := k.order(ctx, &order, a, &advised)
+		attempts.note()
+		attempts.obey(time.Duration(a.refusals.pause.Load()))
+		if ctx.Err() == nil {
+			k.report(ctx, &attempts, err)
 		}
 	}
 }
@@ -220,17 +296,24 @@ func (k *Keeper) close() {
 	}
 }
 
-func (k *Keeper) order(ctx context.Context, order *Order) error {
+func (k *Keeper) order(ctx context.Context, order *Order, a *attempt, advised *advice) error {
 	ctx, cancel := context.WithTimeout(ctx, orderWithin)
 	defer cancel()
-	if k.o.Port() == 0 {
-		return fmt.Errorf("member %s does not listen on TCP: see tcp.listen", k.o.Cluster.Name())
+	if err := k.o.Cluster.Sync(ctx); err != nil || !k.isDue(advised) { // the former leader may have stored one
+		return err
 	}
-	config, err := k.config(order)
-	if err == nil {
-		err = k.o.Cluster.Sync(ctx) // the former leader may have stored one
+	// certmagic would open a port for the challenge, unless it finds that port in use. Any member answers, so the leader needs none.
+	held, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(loopback, "0"))
+	if err != nil {
+		return err
 	}
-	if err != nil || !isDue(k.Current(), k.o.Cluster.View().Clock().Now()) {
+	defer held.Close()
+	a.port = held.Addr().(*net.TCPAddr).Port
+	if a.profile, err = order.profile(ctx); err != nil {
+		return err
+	}
+	config, err := k.config(order, a)
+	if err != nil {
 		return err
 	}
 	site, account := certmagic.StorageKeys.CertsSitePrefix(order.issuer(), order.Name), "acme/"+certmagic.StorageKeys.Safe(order.issuer())
@@ -243,10 +326,12 @@ func (k *Keeper) order(ctx context.Context, order *Order) error {
 	return config.RenewCertSync(ctx, order.Name, true)
 }
 
-func (k *Keeper) report(ctx context.Context, order *Order, err error) {
+func (k *Keeper) report(ctx context.Context, attempts *schedule, err error) {
+	order := &attempts.order
 	next := records.Outcome{Placed: order.Placed}
 	if err != nil {
 		next.Failure = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxFailure, strings.Join(strings.Fields(err.Error()), " ")), "?")
+		next.Pause, next.RetryAt = attempts.retry.Milliseconds(), k.now().Add(time.Until(attempts.notBefore)).UnixMilli()
 		k.o.Logger.Warn("no certificate by ACME; retrying", "name", order.Name, "error", next.Failure)
 	} else {
 		k.o.Logger.Info("got a certificate by ACME", "name", order.Name)

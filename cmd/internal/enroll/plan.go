@@ -1,0 +1,196 @@
+package enroll
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"strings"
+
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/join"
+)
+
+// JoinConfig is the section [join] of the configuration.
+type JoinConfig struct {
+	Token      string `key:"token" help:"Token of rootctl token create. rootd joins that cluster, and tries until it succeeds."`
+	TokenFile  string `key:"token_file" help:"File with that token, in place of join.token."`
+	ReturnFile string `key:"return_file" help:"File outside the data directory, which rootd writes. With it, a member that has lost the directory comes back under its name, and never founds a new root."`
+}
+
+// RestoreConfig is the section [restore].
+type RestoreConfig struct {
+	From           string `key:"from" help:"An archive, a store, or HOST:PORT of the other cluster. rootd restores the lost cluster, as rootctl init --from does. A bucket uses the backup.s3 settings."`
+	KeyFile        string `key:"key_file" help:"File with the recovery key."`
+	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of an archive, in place of the key."`
+	At             string `key:"at" help:"The moment to restore. Empty: the latest."`
+	Cluster        string `key:"cluster" help:"Name of the cluster, if the store has several."`
+}
+
+// Member describes the member that a data directory is for. rootctl chooses what is empty.
+type Member struct {
+	DataDir   string
+	Name      string
+	Address   string
+	Endpoints []netip.AddrPort
+
+	Join    JoinConfig
+	Restore RestoreConfig
+
+	S3Endpoint, S3Region, S3Credentials string
+
+	// Signs are other things that name a cluster, each as the subject of a sentence.
+	Signs []string
+}
+
+// step is one way to fill the data directory.
+type step struct {
+	source string   // the setting, for messages
+	args   []string // of rootctl
+	token  string   // "": a restore
+	hint   string   // in addition to that of rootctl
+}
+
+const joinOrRestore = "to join that cluster, set join.token (ROOTD_JOIN_TOKEN); if it is lost, set restore.from (ROOTD_RESTORE_FROM); " +
+	"for a new root, run rootctl init"
+
+// plan returns the steps to try, in order. Without steps and without an error, nothing names a cluster.
+func (m *Member) plan() ([]step, error) {
+	token, err := m.Join.ReadToken()
+	if err != nil {
+		return nil, err
+	}
+	if token != "" && m.Restore.From != "" {
+		return nil, &cluster.Hinted{
+			Err:  errors.New("both a join token and restore.from are set"),
+			Text: "if the cluster runs, remove restore.from; if it is lost, remove the token",
+		}
+	}
+	var steps []step
+	if file := m.Join.ReturnFile; exists(file) {
+		text, err := readToken(file)
+		if err == nil {
+			hint := "if no other member is left, set restore.from; for a new root, delete " + file
+			steps = append(steps, step{source: "join.return_file", args: m.joinArgs(), token: text, hint: hint})
+		} else if token == "" && m.Restore.From == "" {
+			return nil, &cluster.Hinted{Err: fmt.Errorf("this machine was a member, but join.return_file is unusable: %w", err), Text: joinOrRestore}
+		}
+	}
+	if token != "" {
+		steps = append(steps, step{source: "join.token", args: m.joinArgs(), token: token})
+	}
+	if m.Restore.From != "" {
+		steps = append(steps, step{source: "restore.from", args: m.restoreArgs()})
+	}
+	if signs := m.signs(); len(steps) == 0 && len(signs) > 0 {
+		err := fmt.Errorf("%s holds no member, and rootd founds no new root: %s names an existing cluster", m.DataDir, signs[0])
+		return nil, &cluster.Hinted{Err: err, Text: joinOrRestore}
+	}
+	return steps, nil
+}
+
+// signs returns what names a cluster, but does not lead into it. A compose file names the key before there is one, so only a file counts.
+func (m *Member) signs() (all []string) {
+	for _, file := range []string{m.Restore.KeyFile, m.Restore.PassphraseFile} {
+		if exists(file) {
+			all = append(all, "the key in "+file)
+		}
+	}
+	if m.Restore.At != "" || m.Restore.Cluster != "" {
+		all = append(all, "a restore setting")
+	}
+	return append(all, m.Signs...)
+}
+
+// exists is also true if it cannot be known.
+func exists(file string) bool {
+	if file == "" {
+		return false
+	}
+	_, err := os.Lstat(file)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// ReadToken returns the text of the join token, or "" if none is set.
+func (c *JoinConfig) ReadToken() (string, error) {
+	const hint = "copy the whole token from the output of rootctl token create"
+	if c.TokenFile != "" {
+		text, err := readToken(c.TokenFile)
+		if err != nil {
+			return "", &cluster.Hinted{Err: fmt.Errorf("join.token_file: %w", err), Text: hint}
+		}
+		return text, nil
+	}
+	if c.Token == "" {
+		return "", nil
+	}
+	text, err := tokenIn(c.Token)
+	if err != nil {
+		return "", &cluster.Hinted{Err: fmt.Errorf("join.token: %w", err), Text: hint}
+	}
+	return text, nil
+}
+
+func readToken(file string) (string, error) {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	text, err := input.Text(b)
+	if err == nil {
+		text, err = tokenIn(text)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", file, err)
+	}
+	return text, nil
+}
+
+// tokenIn returns the token in a text. People also copy the command in front of it.
+func tokenIn(text string) (string, error) {
+	if _, after, found := strings.Cut(text, "rootctl join "); found {
+		text = after
+	}
+	token, err := join.ParseToken(text)
+	if err != nil {
+		return "", err
+	}
+	return token.Text(), nil
+}
+
+func (m *Member) commonArgs() []string {
+	args := []string{"--data-dir=" + m.DataDir, "--yes", "--start=false"}
+	args = appendFlag(args, "name", m.Name)
+	args = appendFlag(args, "address", m.Address)
+	for _, endpoint := range m.Endpoints {
+		args = appendFlag(args, "endpoint", endpoint.String())
+	}
+	return args
+}
+
+func (m *Member) joinArgs() []string {
+	return append([]string{"join", "-", "--return", "--wait=0"}, m.commonArgs()...)
+}
+
+func (m *Member) restoreArgs() []string {
+	args := append([]string{"init", "--from=" + m.Restore.From}, m.commonArgs()...)
+	if m.Restore.PassphraseFile != "" {
+		args = appendFlag(args, "passphrase-file", m.Restore.PassphraseFile)
+	} else {
+		args = appendFlag(args, "archive-key", m.Restore.KeyFile)
+	}
+	args = appendFlag(args, "at", m.Restore.At)
+	args = appendFlag(args, "cluster", m.Restore.Cluster)
+	args = appendFlag(args, "s3-endpoint", m.S3Endpoint)
+	args = appendFlag(args, "s3-region", m.S3Region)
+	return appendFlag(args, "s3-credentials", m.S3Credentials)
+}
+
+func appendFlag(args []string, name, value string) []string {
+	if value == "" {
+		return args
+	}
+	return append(args, "--"+name+"="+value)
+}

@@ -1,0 +1,149 @@
+package enroll
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+const (
+	firstRetry = time.Second
+	retryUpTo  = 20 * time.Second
+	exitUsage  = 2 // of rootctl: another try cannot help
+)
+
+// Run fills an empty data directory by a join or a restore. It tries until one succeeds or ctx ends, and passes each failure to waiting.
+// If it returns nil and the directory is still empty, nothing names a cluster, and the caller may found a root.
+func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why string)) error {
+	for pause := firstRetry; ; pause = min(2*pause, retryUpTo) {
+		steps, err := m.plan() // in each round: an operator may replace a file
+		if err != nil || len(steps) == 0 {
+			return err
+		}
+		for _, s := range steps {
+			output, err := s.run(ctx, len(steps) > 1)
+			if err == nil {
+				logResult(log, s.source, output)
+				return nil
+			}
+			failed, ran := errors.AsType[*failure](err)
+			switch {
+			case ctx.Err() != nil:
+				return ctx.Err()
+			case !ran:
+				return err
+			case failed.code == exitUsage:
+				return &cluster.Hinted{Err: fmt.Errorf("%s: %w", s.source, err), Text: failed.hint}
+			}
+			hint := strings.Trim(failed.hint+"; "+s.hint, "; ")
+			log.Warn("not a member yet; retrying", "by", s.source, "error", failed.why, "hint", hint, "retry_in", pause)
+			waiting(s.source + ": " + failed.why)
+		}
+		if !wait.For(ctx, pause) {
+			return ctx.Err()
+		}
+		if _, err := datadir.Read(m.DataDir); err == nil { // an operator has run a command meanwhile
+			return nil
+		}
+	}
+}
+
+// run takes the step. A failed join may leave files that keep other steps out, so with careful it begins with a dry run.
+func (s *step) run(ctx context.Context, careful bool) (output string, err error) {
+	if careful && s.token != "" {
+		if _, err := rootctl(ctx, s.token, append(slices.Clone(s.args), "--dry-run")); err != nil {
+			return "", err
+		}
+	}
+	return rootctl(ctx, s.token, s.args)
+}
+
+// logResult logs what rootctl has printed, without the next steps: rootd takes those itself.
+func logResult(log *slog.Logger, source, output string) {
+	result, _, _ := strings.Cut(output, "\nNext:")
+	var lines []string
+	for line := range strings.Lines(result) {
+		if line = strings.Join(strings.Fields(line), " "); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	log.Info("the data directory is ready", "by", source, "outcome", strings.Join(lines, "; "))
+}
+
+// failure is the error that rootctl has printed.
+type failure struct {
+	code      int
+	why, hint string
+}
+
+func (f *failure) Error() string { return f.why }
+
+func parseFailure(code int, stderr string) *failure {
+	if _, after, found := strings.Cut(stderr, "rootctl: "); found {
+		stderr = after
+	}
+	why, hint, _ := strings.Cut(stderr, "\nhint: ")
+	why = cmp.Or(strings.TrimSpace(why), fmt.Sprintf("rootctl has ended with code %d", code))
+	return &failure{code: code, why: why, hint: strings.TrimSpace(hint)}
+}
+
+// rootctl runs the program that an operator would run, so that both ways have the same checks.
+func rootctl(ctx context.Context, stdin string, args []string) (string, error) {
+	path, err := findRootctl()
+	if err != nil {
+		return "", err
+	}
+	var stdout, stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Env = append(os.Environ(), "ROOTD_ADDRESS=", "ROOTD_SOCKET=") // they name another rootd
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 5 * time.Second
+	err = cmd.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return "", parseFailure(exit.ExitCode(), stderr.String())
+	}
+	return stderr.String() + stdout.String(), err
+}
+
+func findRootctl() (string, error) {
+	if self, err := os.Executable(); err == nil {
+		if path, err := exec.LookPath(filepath.Join(filepath.Dir(self), "rootctl")); err == nil {
+			return path, nil
+		}
+	}
+	path, err := exec.LookPath("rootctl")
+	if err != nil {
+		return "", &cluster.Hinted{Err: fmt.Errorf("cannot join or restore: %w", err), Text: "put rootctl beside rootd, or into PATH"}
+	}
+	return path, nil
+}
+
+// CheckOwnRoot refuses a directory with a root of its own, if the join token is for another cluster. Members are not checked: the token
+// that they have joined with may be older than a rotation of the CA.
+func (c *JoinConfig) CheckOwnRoot(d *datadir.Dir) error {
+	text, _ := c.ReadToken() // a member needs no token
+	token, _ := join.ParseToken(text)
+	if token == nil || token.SecondCluster || !d.Meta.Founds() || d.Keys.Bundle == nil || d.Keys.Bundle.Has(token.CA) {
+		return nil
+	}
+	return &cluster.Hinted{
+		Err:  fmt.Errorf("%s holds the root %s, but the join token is for another cluster", d.Path, d.Identity.Address),
+		Text: "to join, delete this data directory (in a container: its volume); to keep this root, remove the token",
+	}
+}
