@@ -15,6 +15,8 @@ jobs:
     timeout-minutes: 45
     permissions:
       contents: write
+      packages: write # the image
+      id-token: write # cosign signs as this workflow, without a stored key
     steps:
       - uses: actions/checkout@v4
         with:
@@ -28,6 +30,19 @@ jobs:
       - name: Take the notes from the changelog
         run: scripts/release-notes.sh "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: make dist
+      - uses: sigstore/cosign-installer@v3
+      - name: Sign the checksums
+        run: cosign sign-blob --yes --new-bundle-format --bundle dist/SHA256SUMS.sigstore.json dist/SHA256SUMS
+      - name: Push the image for all platforms, and sign it
+        env:
+          TOKEN: ${{ github.token }}
+          REGISTRY_AUTH_FILE: ${{ runner.temp }}/registry/config.json # for podman
+          DOCKER_CONFIG: ${{ runner.temp }}/registry # for cosign
+        run: |
+          mkdir -p "$DOCKER_CONFIG"
+          podman login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          image=$(scripts/package/publish.sh dist "${GITHUB_REF_NAME#v}" "ghcr.io/${GITHUB_REPOSITORY,,}")
+          cosign sign --yes --recursive "$image"
       - name: Draft the release, with SHA256SUMS
         env:
           GH_TOKEN: ${{ github.token }}

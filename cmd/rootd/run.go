@@ -212,6 +212,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
 	m.webhooks = webhook.New(webhook.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
+		Expiring: func() []string { return m.portal.Load().ExpiringCertificates() },
 	})
 	m.returns = enroll.NewReturns(m.cluster, cfg.Join, m.log)
 	m.listenConsole(ctx)

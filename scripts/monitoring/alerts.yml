@@ -215,3 +215,19 @@ groups:
         annotations:
           summary: "A foreign root knows an address of root {{ $labels.root }} with another key"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamcollision
+
+      - alert: RootdCertificateExpires
+        expr: rootd_certificates_expiring > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} is about to expire"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdcertificateexpires
+
+      - alert: RootdPagesUnreached
+        expr: rootd_pages_unreached > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Devices cannot fetch the pages of {{ $labels.instance }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpagesunreached

@@ -22,6 +22,26 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdNotReady"}', value: 1}]
 
+  - name: RootdCertificateExpires
+    interval: 1m
+    input_series:
+      - series: 'rootd_certificates_expiring{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdCertificateExpires"}', value: 1}]
+
+  - name: RootdPagesUnreached
+    interval: 1m
+    input_series:
+      - series: 'rootd_pages_unreached{job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdPagesUnreached"}', value: 1}]
+
   - name: RootdNoLeader
     interval: 1m
     input_series:

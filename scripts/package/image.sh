@@ -20,8 +20,9 @@ blob() {
 }
 
 # Any user may make a data directory in /var/lib, so the image runs as any user.
-mkdir -p "$image"/{root/usr/bin,root/var/lib,root/tmp,layout/blobs/sha256}
+mkdir -p "$image"/{root/usr/bin,root/etc/ssl/certs,root/var/lib,root/tmp,layout/blobs/sha256}
 install -m 755 "$dir/rootd" "$dir/rootctl" "$image/root/usr/bin/"
+(cd "$(dirname "$0")" && GOOS='' GOARCH='' "${GO:-go}" run ./authorities) >"$image/root/etc/ssl/certs/ca-certificates.crt"
 chmod 1777 "$image"/root/{tmp,var/lib}
 archive "$image/root" >"$image/layer"
 content=$(sha256sum "$image/layer" | cut -d' ' -f1)
@@ -31,10 +32,11 @@ layer=$sum layer_size=$size
 
 cat >"$image/config" <<END
 {"created":"$created",$platform,
-"config":{"User":"65532:65532","Env":["PATH=/usr/bin"],"Cmd":["rootd"],"WorkingDir":"/","StopSignal":"SIGTERM",
-"Volumes":{"/var/lib":{}},"ExposedPorts":{"9993/udp":{},"9995/tcp":{},"9995/udp":{}},
+"config":{"User":"65532:65532","Env":["PATH=/usr/bin","ROOTD_UPGRADE_ACCEPT=false"],"Cmd":["rootd"],"WorkingDir":"/","StopSignal":"SIGTERM",
+"Volumes":{"/var/lib":{}},"ExposedPorts":{"443/tcp":{},"9993/udp":{},"9995/tcp":{},"9995/udp":{}},
 "Healthcheck":{"Test":["CMD","rootctl","status"],"Interval":30000000000,"Timeout":10000000000,"StartPeriod":60000000000},
-"Labels":{"org.opencontainers.image.title":"rootd","org.opencontainers.image.version":"$version","org.opencontainers.image.licenses":"Apache-2.0"}},
+"Labels":{"org.opencontainers.image.source":"https://github.com/rootd/rootd",
+"org.opencontainers.image.title":"rootd","org.opencontainers.image.version":"$version","org.opencontainers.image.licenses":"Apache-2.0"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$content"]},"history":[{"created":"$created","created_by":"make dist"}]}
 END
 blob "$image/config"

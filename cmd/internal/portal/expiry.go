@@ -44,7 +44,7 @@ func (p *Portal) Certificates() map[string]*x509.Certificate {
 }
 
 // endsSoon reports whether a certificate is in the last sixth of its life, and in its last 30 days. A renewal is due in the last third,
-// so it has failed for a while. The alert RootdCertificateExpires has the same rule.
+// so it has failed for a while.
 func endsSoon(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) < min(c.NotAfter.Sub(c.NotBefore)/6, 30*24*time.Hour)
 }

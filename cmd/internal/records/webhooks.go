@@ -57,4 +57,5 @@ type Told struct {
 	EndingSince   int64    `json:"ending_since,omitempty"`  // the same for notices that an access ends
 	Down          []string `json:"down,omitempty"`          // members
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
+	CertificateAt int64    `json:"certificate_at,omitempty"` // the last event about a certificate, in ms since 1970
 }

@@ -89,6 +89,9 @@ func (w *watcher) watch(ctx context.Context) error {
 	waiting := w.waitingDevices(state, &next)
 	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
 	events = append(events, w.peopleChanges(state, &next)...)
+	if w.o.Expiring != nil {
+		events = append(events, certificateChanges(state, w.now(), w.o.Expiring(), &next)...)
+	}
 	if len(events) == 0 {
 		return nil
 	}

@@ -30,6 +30,8 @@ type Options struct {
 	Backups   func(context.Context) backup.Health
 	Transport http.RoundTripper // nil: the usual one
 	Logger    *slog.Logger
+
+	Expiring func() []string // a sentence for each certificate that is about to end; may be nil
 }
 
 // Service is a member's part of the webhooks.

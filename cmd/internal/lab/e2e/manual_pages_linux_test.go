@@ -31,6 +31,9 @@ var scenarios = map[string]scenario{
 			{at: "sudo apt install", not: "TestUnit does it"},
 			{at: "sudo rootctl init", do: func(r *reader) { r.copyPrograms("fra1") }, before: "ln -s . bin"},
 			{at: "sudo rootctl network invite", keep: `LINE=sh -c .*`},
+			{at: "docker compose up", not: engine},
+			{at: "docker compose exec", not: engine},
+			{at: "docker compose exec", not: engine},
 			{at: "make run", do: (*reader).acceptInvitation, not: minutes},
 			{at: "make test", not: minutes},
 		}},
@@ -46,8 +49,18 @@ var scenarios = map[string]scenario{
 		{"docs/invitations.md", []step{
 			{at: "sudo rootctl network invite", keep: "INVITATION-ID=[0-9a-f]{10}"},
 		}},
+		{"docs/containers.md", []step{
+			{at: "docker compose cp", not: engine},
+			{at: "docker compose exec", not: engine},
+			{at: "docker compose up", not: engine},
+			{at: "docker compose up", not: engine},
+			{at: "docker compose exec", not: engine},
+			{at: "docker compose exec", not: engine},
+			{at: "cosign verify", not: "needs a release"},
+		}},
+		{"docs/web-server.md", nil},
 		{"docs/sign-in.md", []step{
-			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
+			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}, before: "echo 203.0.113.1 zt.example.net >>/etc/hosts"},
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
 		}},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
@@ -88,9 +101,6 @@ var scenarios = map[string]scenario{
 		{"docs/install.md", []step{
 			{at: "sudo apt install", not: "TestUnit does it", do: func(r *reader) { r.install("fra1") }},
 			{at: "sudo systemctl edit", not: editor, before: `printf '[Service]\nReadWritePaths=/mnt/backup/alice\n' >/etc/systemd/system/rootd.service.d/backup.conf; systemctl daemon-reload`},
-			{at: "docker load", not: engine},
-			{at: "docker run", not: engine},
-			{at: "docker exec", not: engine},
 			{at: "sudo useradd", not: "done before"},
 		}},
 		{"docs/clients.md", []step{

@@ -1,0 +1,303 @@
+package e2e_test
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"net"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+const (
+	packaging   = "../../../../scripts/package/"
+	nextVersion = "9.9.9"
+	inContainer = `podman exec "$(podman ps --quiet)" ` // faster than docker compose exec
+)
+
+// engineFiles configure podman without systemd and cgroups. It gets the public image from the registry of the test.
+var engineFiles = map[string]string{
+	"containers.conf": `[containers]
+		cgroups = "disabled"
+		log_driver = "k8s-file"
+		default_ulimits = []
+		[engine]
+		cgroup_manager = "cgroupfs"
+		events_logger = "file"
+		runtime = "crun"
+		tmp_dir = "/var/lib/engine/tmp"
+		[network]
+		network_config_dir = "/var/lib/engine/networks"`,
+	"storage.conf": `[storage]
+		driver = "vfs"
+		runroot = "/var/lib/engine/run"
+		graphroot = "/var/lib/engine/storage"`,
+	"registries.conf": `[[registry]]
+		prefix = "ghcr.io"
+		location = "` + hub + `:5000"
+		insecure = true
+		[[registry]]
+		location = "` + hub + `:5000"
+		insecure = true`,
+	// The commands of the manual are those of Docker, at a terminal.
+	"docker": `#!/bin/sh
+		shift
+		if [ "$1" = exec ]; then shift; exec docker-compose exec -T "$@"; fi
+		exec docker-compose "$@"`,
+}
+
+// composeHost is a server with a container engine and the compose file.
+type composeHost struct {
+	*host
+	file   string
+	edited int // lines
+}
+
+func newEngine(t *testing.T, name string, n int) *host {
+	t.Helper()
+	h := newHost(t, name, n)
+	for file, text := range engineFiles {
+		h.write("engine/"+file, text+"\n")
+	}
+	at := h.dir + "/engine/"
+	h.env = []string{
+		"CONTAINERS_CONF=" + at + "containers.conf", "CONTAINERS_STORAGE_CONF=" + at + "storage.conf",
+		"CONTAINERS_REGISTRIES_CONF=" + at + "registries.conf", "DOCKER_HOST=unix://" + at + "socket", "DOCKER_CONFIG=" + at,
+		"PATH=" + at + ":" + os.Getenv("PATH"), "TMPDIR=/var/lib",
+	}
+	h.sh("chmod +x engine/docker")
+	return h
+}
+
+func newComposeHost(t *testing.T, name string, n int) *composeHost {
+	t.Helper()
+	h := &composeHost{host: newEngine(t, name, n), file: blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0]}
+	h.start("podman system service --time=0 $DOCKER_HOST")
+	h.await("OK", "curl -s --unix-socket engine/socket http://engine/_ping")
+	h.write("compose.yaml", h.file)
+	t.Cleanup(func() {
+		if t.Failed() {
+			c := h.command("podman logs --tail 40 --latest")
+			cmd := exec.Command(c.Path, c.Args...)
+			cmd.Env = append(os.Environ(), c.Env...)
+			output, _ := cmd.CombinedOutput()
+			t.Logf("log of %s:\n%s", name, output)
+		}
+	})
+	return h
+}
+
+// set edits the line of a key in the compose file, or adds a variable.
+func (h *composeHost) set(key, value string) {
+	line := regexp.MustCompile(`(?m)^( +` + key + `: ).*$`)
+	if !line.MatchString(h.file) {
+		h.file = strings.Replace(h.file, "environment:\n", "environment:\n      "+key+": \n", 1)
+	}
+	h.file = line.ReplaceAllString(h.file, "${1}"+value)
+	h.edited++
+	h.write("compose.yaml", h.file)
+}
+
+func (h *composeHost) up() {
+	h.t.Helper()
+	h.sh("docker compose up -d")
+	h.await("", `podman healthcheck run "$(podman ps --quiet)"`)
+}
+
+func (h *composeHost) decode(answer any, command string) {
+	h.t.Helper()
+	if err := json.Unmarshal([]byte(h.sh(inContainer+"rootctl "+command+" -o json 2>/dev/null")), answer); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *composeHost) status() (s admin.Status) {
+	h.t.Helper()
+	h.decode(&s, "status")
+	return s
+}
+
+func (h *composeHost) awaitThreeVoters() {
+	h.t.Helper()
+	h.await(`^NAME.*\n(\w+\*? +\d+ +up +(leader|voter) .*\n){3}$`, inContainer+"rootctl member list 2>&1 | grep -v '^!' | grep .")
+}
+
+// buildImages returns a directory with the programs, and the images of two versions. Those for ARM hold no real programs.
+func buildImages(t *testing.T, version string) string {
+	t.Helper()
+	dir := procs.Build(t, "../../../rootd", "../../../rootctl")
+	next := procs.Build(t, "../../../rootctl", "-ldflags=-X github.com/rootd/rootd/fsm/build.version=v"+nextVersion, "../../../rootd")
+	const script = `mkdir "$1/arm"; touch "$1/arm/rootd" "$1/arm/rootctl"
+		$0 "$1" "$5" "$2" "$1"; $0 "$3" "$5" "$4" "$1"
+		for arch in amd64 arm64 arm; do [ $arch = "$5" ] || $0 "$1/arm" $arch "$2" "$1"; done`
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, packaging+"image.sh", dir, version, next, nextVersion, runtime.GOARCH)
+	cmd.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1700000000")
+	if output, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	return dir
+}
+
+// publish starts a registry, and pushes the images as the release workflow does.
+func publish(t *testing.T, dir, version string) {
+	t.Helper()
+	h := newEngine(t, "release", 99)
+	h.write("registry.yml", "version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\nhttp: {addr: '"+hub+":5000'}\n")
+	procs.StartTest(t, procs.Command{Path: "docker-registry", Args: []string{"serve", h.dir + "/registry.yml"}})
+	h.await("{}", "curl -s http://"+hub+":5000/v2/")
+	script, err := filepath.Abs(packaging + "publish.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, v := range []string{nextVersion, version} {
+		h.says(`/rootd/rootd@sha256:[0-9a-f]{64}\n$`, script+" "+dir+" "+v+" "+hub+":5000/rootd/rootd")
+	}
+	const accept = "-H 'Accept: application/vnd.docker.distribution.manifest.list.v2+json' "
+	h.says(`(?s)"amd64".*"arm".*"v6".*"arm64"|"amd64".*"arm64".*"arm".*"v6"`, "curl -s "+accept+"http://"+hub+":5000/v2/rootd/rootd/manifests/"+version)
+}
+
+// TestCompose follows the README and docs/containers.md with a real engine.
+func TestCompose(t *testing.T) {
+	t.Parallel()
+	version := regexp.MustCompile(`image: .*:(.*)`).FindStringSubmatch(blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0])[1]
+	dir, inside := isolated(t, []string{"podman", "crun", "docker-compose", "docker-registry"}, func() string { return buildImages(t, version) })
+	if !inside {
+		return
+	}
+	publish(t, dir, version)
+	laptop, desktop := newDevice(t, binaries{dir}, "laptop", 11), newDevice(t, binaries{dir}, "desktop", 12)
+	members := []*composeHost{newComposeHost(t, "fra1", 1), newComposeHost(t, "ams1", 2), newComposeHost(t, "nyc1", 3)}
+	first := members[0]
+
+	commands := blocksOf(t, "README.md", "## With Docker Compose", "sh")[0]
+	invitation := first.sh(commands)
+	laptop.accept(invitation)
+	desktop.accept(invitation)
+	laptop.reaches(desktop)
+	t.Logf("figure: to two devices (real clients: %v): %d commands, %d edited lines", hasRealClient(), strings.Count(commands, "\n"), first.edited)
+	first.says(`pages +served`, inContainer+"rootctl status")
+	first.says("Mozilla's: 1[0-9][0-9]\n", `echo "Mozilla's: $(podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac BEGIN)"`)
+	first.sh("podman cp $(podman ps -q):/var/lib/rootd/recovery.key .") // docker-compose 1 has no cp
+	root := first.status().Address
+
+	for _, m := range members[1:] {
+		var token admin.NewToken
+		first.decode(&token, "token create")
+		m.set("ROOTD_JOIN_TOKEN", token.Text)
+		m.up()
+	}
+	first.awaitThreeVoters()
+
+	for _, m := range []*composeHost{members[1], first} { // the token of the one is used up, and the other never had one
+		began := time.Now()
+		m.sh("docker compose kill; docker compose down -v")
+		m.up()
+		if s := m.status(); s.Address != root || s.Name != m.name {
+			t.Fatalf("%s is back as member %s of root %s, not of %s", m.name, s.Name, s.Address, root)
+		}
+		t.Logf("figure: %s is back with an empty volume after %.0f s", m.name, time.Since(began).Seconds())
+		m.awaitThreeVoters()
+	}
+	laptop.reaches(desktop)
+
+	upgradeUnderPings(t, members, laptop, desktop)
+	restoreFromBucket(t, members)
+	if s := first.status(); s.Address != root {
+		t.Fatalf("the restored root is %s, not %s", s.Address, root)
+	}
+	tablet := newDevice(t, binaries{dir}, "tablet", 13)
+	tablet.accept(first.sh(inContainer + "rootctl network invite home"))
+	if hasRealClient() {
+		laptop.sh("/etc/init.d/zerotier-one restart") // it may be at a member that is gone, and would need minutes to leave
+		laptop.await("OK", "zerotier-cli listnetworks")
+		laptop.reaches(tablet)
+	}
+}
+
+func upgradeUnderPings(t *testing.T, members []*composeHost, from, to *host) {
+	t.Helper()
+	members[0].says("new image", inContainer+"rootctl upgrade /usr/bin/rootd --yes")
+	var pings *procs.Process
+	if hasRealClient() {
+		pings = from.start("ping -n -i 0.1 " + to.virtualAddress())
+	}
+	for _, m := range members {
+		m.set("image", "ghcr.io/rootd/rootd:"+nextVersion)
+		m.up()
+		m.awaitThreeVoters()
+		if got := m.status().Version; !strings.Contains(got, nextVersion) {
+			t.Fatalf("%s runs %s", m.name, got)
+		}
+	}
+	members[0].sh(inContainer + "rootctl upgrade finalize --yes")
+	if pings == nil {
+		return
+	}
+	from.reaches(to)
+	_ = pings.Signal(syscall.SIGINT)
+	<-pings.Done()
+	sent := regexp.MustCompile(`(\d+) packets transmitted, (\d+) received`).FindStringSubmatch(pings.Output())
+	longest, last := 0, 0
+	for _, answer := range regexp.MustCompile(`icmp_seq=(\d+) ttl`).FindAllStringSubmatch(pings.Output(), -1) {
+		n, _ := strconv.Atoi(answer[1])
+		longest, last = max(longest, n-last-1), max(last, n)
+	}
+	if sent == nil || last == 0 || longest > 100 { // the ten seconds that the lab allows
+		t.Fatalf("%d pings in a row are lost:\n%s", longest, pings.Output())
+	}
+	t.Logf("figure: three new images: %s of %s relayed pings answered, at most %d lost in a row", sent[2], sent[1], longest)
+}
+
+// restoreFromBucket loses all members, and restores the first one.
+func restoreFromBucket(t *testing.T, members []*composeHost) {
+	t.Helper()
+	store := newBucket(t)
+	certificate, key := selfSigned(t, hub)
+	pair, err := tls.X509KeyPair([]byte(certificate), []byte(key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := httptest.NewUnstartedServer(store)
+	_ = server.Listener.Close()
+	if server.Listener, err = net.Listen("tcp", hub+":0"); err != nil {
+		t.Fatal(err)
+	}
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.StartTLS()
+	defer server.Close()
+	for _, m := range members {
+		m.write("secrets/ca.pem", certificate)
+		m.write("secrets/s3", store.access+"\r\n"+store.secret+"\r\n")
+		m.set("SSL_CERT_FILE", "/run/secrets/ca.pem")
+		m.up()
+		m.awaitThreeVoters()
+	}
+	first := members[0]
+	first.sh(inContainer + "rootctl backup set --store s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint " + server.URL)
+	first.await("", inContainer+"rootctl snapshot list s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint "+server.URL+" | grep '[.]rootd'")
+	for _, m := range members {
+		m.sh("docker compose kill; docker compose down -v")
+	}
+
+	first.sh("docker compose up -d")
+	first.await("set restore.from", "podman logs --latest")
+	began := time.Now()
+	first.sh("mv recovery.key secrets/")
+	first.set("ROOTD_RESTORE_FROM", "s3://backups/alice")
+	first.set("ROOTD_BACKUP_S3_ENDPOINT", server.URL)
+	first.set("ROOTD_BACKUP_S3_CREDENTIALS", "/run/secrets/s3")
+	first.up()
+	first.says("home", inContainer+"rootctl network list")
+	t.Logf("figure: restored from S3 with TLS after %.0f s", time.Since(began).Seconds())
+}
