@@ -34,7 +34,8 @@ cat >"$image/config" <<END
 {"created":"$created",$platform,
 "config":{"User":"65532:65532","Env":["PATH=/usr/bin","ROOTD_UPGRADE_ACCEPT=false"],"Cmd":["rootd"],"WorkingDir":"/","StopSignal":"SIGTERM",
 "Volumes":{"/var/lib":{}},"ExposedPorts":{"443/tcp":{},"9993/udp":{},"9995/tcp":{},"9995/udp":{}},
-"Healthcheck":{"Test":["CMD","rootctl","status"],"Interval":30000000000,"Timeout":10000000000,"StartPeriod":60000000000},
+"Healthcheck":{"Test":["CMD","rootctl","status"],"Interval":30000000000,"Timeout":10000000000,
+"StartPeriod":60000000000,"StartInterval":1000000000},
 "Labels":{"org.opencontainers.image.source":"https://github.com/rootd/rootd",
 "org.opencontainers.image.title":"rootd","org.opencontainers.image.version":"$version","org.opencontainers.image.licenses":"Apache-2.0"}},
 "rootfs":{"type":"layers","diff_ids":["sha256:$content"]},"history":[{"created":"$created","created_by":"make dist"}]}

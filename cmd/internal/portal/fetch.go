@@ -63,10 +63,11 @@ type fetcher struct {
 	roots   *x509.CertPool // nil: those of this machine
 	cluster string         // the pin
 	now     time.Time
+	within  time.Duration
 }
 
 func (f *fetcher) fetch(ctx context.Context, link install.Link) (result fetched) {
-	ctx, cancel := context.WithTimeout(ctx, fetchWithin)
+	ctx, cancel := context.WithTimeout(ctx, f.within)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, link.URL+checkPath, nil)
 	if err != nil {

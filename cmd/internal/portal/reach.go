@@ -53,7 +53,7 @@ func (p *Portal) check(ctx context.Context, maxAge time.Duration) {
 		return
 	}
 	r := &reach{of: *p.pages(), at: time.Now()}
-	f := &fetcher{dial: dialPages, cluster: key.pin, now: p.now()}
+	f := &fetcher{dial: dialPages, cluster: key.pin, now: p.now(), within: fetchWithin}
 	var wg sync.WaitGroup
 	own := p.ownServer().links("", key.pin)
 	if len(own) > 0 {

@@ -23,7 +23,7 @@ import (
 const (
 	packaging   = "../../../../scripts/package/"
 	nextVersion = "9.9.9"
-	inContainer = `podman exec "$(podman ps --quiet)" ` // faster than docker compose exec
+	inContainer = "docker compose exec rootd "
 )
 
 // engineFiles configure podman without systemd and cgroups. It gets the public image from the registry of the test.
@@ -50,11 +50,16 @@ var engineFiles = map[string]string{
 		[[registry]]
 		location = "` + hub + `:5000"
 		insecure = true`,
-	// The commands of the manual are those of Docker, at a terminal.
+	"config.json": "{}", // no logins
+	// The manual has the commands of Docker. Version 1 of docker-compose needs Docker for exec, and without systemd, podman starts no
+	// health checks by itself.
 	"docker": `#!/bin/sh
 		shift
-		if [ "$1" = exec ]; then shift; exec docker-compose exec -T "$@"; fi
-		exec docker-compose "$@"`,
+		case $* in
+		exec*) shift 2; exec podman exec "$(podman ps --quiet)" "$@" ;;
+		*--wait) docker-compose up -d && timeout 170 sh -c 'until podman healthcheck run "$(podman ps --quiet)"; do sleep 0.5; done' ;;
+		*) exec docker-compose "$@" ;;
+		esac`,
 }
 
 // composeHost is a server with a container engine and the compose file.
@@ -111,8 +116,7 @@ func (h *composeHost) set(key, value string) {
 
 func (h *composeHost) up() {
 	h.t.Helper()
-	h.sh("docker compose up -d")
-	h.await("", `podman healthcheck run "$(podman ps --quiet)"`)
+	h.sh("docker compose up -d --wait")
 }
 
 func (h *composeHost) decode(answer any, command string) {

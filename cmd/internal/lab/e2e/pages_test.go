@@ -32,7 +32,10 @@ func newSite(t *testing.T, members int) *site {
 		t.Skip("builds and starts processes")
 	}
 	s := &site{bin: binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}}
-	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) { m.TCP = freePort(t).String() })
+	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
+		m.TCP = freePort(t).String()
+		m.Env = []string{"ROOTD_PAGES_CHECK=false"} // it would ask the machine's resolver for the name
+	})
 	for len(s.Members) < members {
 		s.Grow()
 	}
