@@ -5,7 +5,7 @@ import "github.com/rootd/rootd/cmd/internal/host/webport"
 // leaveWebPort keeps a new member from taking the port of a web server, and returns what the operator must know. Call it before the
 // member starts.
 func (e *env) leaveWebPort() (warnings []string) {
-	if e.listeners == nil {
+	if e.listeners == nil || e.instance != "" { // a further rootd on a machine has no TCP port for devices
 		return nil
 	}
 	listeners := e.listeners()
