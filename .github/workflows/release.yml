@@ -30,9 +30,9 @@ jobs:
       - name: Take the notes from the changelog
         run: scripts/release-notes.sh "$GITHUB_REF_NAME" >"$RUNNER_TEMP/notes.md"
       - run: make dist
-      - uses: sigstore/cosign-installer@v3
+      - uses: sigstore/cosign-installer@v4.0.0 # cosign 3
       - name: Sign the checksums
-        run: cosign sign-blob --yes --new-bundle-format --bundle dist/SHA256SUMS.sigstore.json dist/SHA256SUMS
+        run: cosign sign-blob --yes --bundle dist/SHA256SUMS.sigstore.json dist/SHA256SUMS
       - name: Push the image for all platforms, and sign it
         env:
           TOKEN: ${{ github.token }}

@@ -1,6 +1,10 @@
 package main
 
-import "github.com/rootd/rootd/cmd/internal/host/webport"
+import (
+	"fmt"
+
+	"github.com/rootd/rootd/cmd/internal/host/webport"
+)
 
 // leaveWebPort keeps a new member from taking the port of a web server, and returns what the operator must know. Call it before the
 // member starts.
@@ -14,7 +18,8 @@ func (e *env) leaveWebPort() (warnings []string) {
 	}
 	note, err := webport.Leave(e.dataDir, listeners)
 	if err != nil {
-		return []string{note.Holder() + " has TCP port 443: set tcp.listen to another port, or rootd may take it at the next boot (" + err.Error() + ")"}
+		const warning = "%s has TCP port 443: set tcp.listen to another port, or rootd may take it at the next boot (%v)"
+		return []string{fmt.Sprintf(warning, note.Holder(), err)}
 	}
 	return []string{note.Advice()}
 }

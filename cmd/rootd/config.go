@@ -58,7 +58,7 @@ type Config struct {
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
 
 	Join    enroll.JoinConfig    `section:"join" help:"With an empty data directory, rootd joins a cluster in place of founding a root."`
-	Restore enroll.RestoreConfig `section:"restore" help:"With an empty data directory, rootd restores a lost cluster in place of founding a root."`
+	Restore enroll.RestoreConfig `section:"restore" help:"With an empty data directory, rootd restores a lost cluster."`
 }
 
 // GeoConfig configures how peers are located.
@@ -87,7 +87,7 @@ type FrontendsConfig struct {
 // PagesConfig is the section [pages].
 type PagesConfig struct {
 	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the pages. Its X-Forwarded-For is believed. Empty: none."`
-	Check bool           `key:"check" default:"true" help:"Fetch the pages as a device would, for rootctl status and before an invitation. Turn it off if this member cannot reach them by their name."`
+	Check bool           `key:"check" default:"true" help:"Fetch the pages as a device would, for rootctl status and invitations."`
 }
 
 // ConsoleConfig configures the web console.
@@ -122,7 +122,7 @@ type UDPConfig struct {
 
 // TCPConfig configures the relay for clients whose UDP is blocked.
 type TCPConfig struct {
-	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses; \"off\" for none. rootd skips addresses that are in use. If another program has the default port, rootd leaves it for good, and takes 8443."`
+	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses, or \"off\". Default beside a web server: port 8443."`
 	Connections     int              `key:"connections" default:"1000" limits:"1..1000000" help:"Connections of devices."`
 	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the public pages: invitations, sign-in, console and API."`
 	PacketRate      float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`

@@ -152,7 +152,8 @@ func (j *JoinHandler) makeRoom(ctx context.Context, r *join.Request) (*join.Requ
 		if _, err := j.members.RemoveMember(ctx, c.lost.Name, admin.RemoveOptions{Alone: true}); err != nil {
 			return nil, returnRefusal(err)
 		}
-		j.auditor.Record(ctx, "token "+r.Token.String(), fmt.Sprintf("member %s is removed: it returns with an empty data directory", r.Name))
+		what := fmt.Sprintf("member %s is removed: it returns with an empty data directory", r.Name)
+		j.auditor.Record(ctx, "token "+r.Token.String(), what)
 	}
 	if !c.granted {
 		return r, nil

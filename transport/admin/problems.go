@@ -77,7 +77,8 @@ func (p *PagesStatus) problems(member string) (all []Problem) {
 	}
 	for _, text := range append([]string{p.Unreached, p.Problem}, p.Expiring...) {
 		if text != "" {
-			all = append(all, Problem{ID: "pages", Bad: text == p.Unreached, Text: Sentence(text), Command: "rootctl pages status", Member: member})
+			bad := text == p.Unreached
+			all = append(all, Problem{ID: "pages", Bad: bad, Text: Sentence(text), Command: "rootctl pages status", Member: member})
 		}
 	}
 	return all

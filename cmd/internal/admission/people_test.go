@@ -159,12 +159,16 @@ func TestFurtherInvitation(t *testing.T) {
 		"lets a runner stay": {5, admin.InvitationTerms{Ephemeral: true}, admin.InvitationTerms{}, false, func(d *network.Device) bool {
 			return !d.Ephemeral
 		}},
-		"lends rights": {5, admin.InvitationTerms{Tags: guest}, admin.InvitationTerms{Tags: admins, Bridge: true, Capabilities: []uint32{4}, ForSeconds: 60},
+		"lends rights": {
+			5,
+			admin.InvitationTerms{Tags: guest},
+			admin.InvitationTerms{Tags: admins, Bridge: true, Capabilities: []uint32{4}, ForSeconds: 60},
 			false, func(d *network.Device) bool {
 				later := d.At(d.NextEnd())
 				lent := d.Tags[0].Value == adminRole && d.Bridge && len(d.Capabilities) == 1
 				return lent && later.Authorized && later.Tags[0].Value == 1 && !later.Bridge && later.Capabilities == nil
-			}},
+			},
+		},
 		"adds nothing": {5, admin.InvitationTerms{}, admin.InvitationTerms{ForSeconds: 60}, false, func(d *network.Device) bool {
 			return len(d.Grants) == 2
 		}},

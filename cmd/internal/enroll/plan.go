@@ -17,12 +17,12 @@ import (
 type JoinConfig struct {
 	Token      string `key:"token" help:"Token of rootctl token create. rootd joins that cluster, and tries until it succeeds."`
 	TokenFile  string `key:"token_file" help:"File with that token, in place of join.token."`
-	ReturnFile string `key:"return_file" help:"File outside the data directory, which rootd writes. With it, a member that has lost the directory comes back under its name, and never founds a new root."`
+	ReturnFile string `key:"return_file" help:"File that rootd writes, on another volume. With it, a member survives a lost data directory."`
 }
 
 // RestoreConfig is the section [restore].
 type RestoreConfig struct {
-	From           string `key:"from" help:"An archive, a store, or HOST:PORT of the other cluster. rootd restores the lost cluster, as rootctl init --from does. A bucket uses the backup.s3 settings."`
+	From           string `key:"from" help:"An archive, a store, or HOST:PORT of the other cluster. A bucket uses the backup.s3 settings."`
 	KeyFile        string `key:"key_file" help:"File with the recovery key."`
 	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of an archive, in place of the key."`
 	At             string `key:"at" help:"The moment to restore. Empty: the latest."`
@@ -75,7 +75,8 @@ func (m *Member) plan() ([]step, error) {
 			hint := "if no other member is left, set restore.from; for a new root, delete " + file
 			steps = append(steps, step{source: "join.return_file", args: m.joinArgs(), token: text, hint: hint})
 		} else if token == "" && m.Restore.From == "" {
-			return nil, &cluster.Hinted{Err: fmt.Errorf("this machine was a member, but join.return_file is unusable: %w", err), Text: joinOrRestore}
+			err = fmt.Errorf("this machine was a member, but join.return_file is unusable: %w", err)
+			return nil, &cluster.Hinted{Err: err, Text: joinOrRestore}
 		}
 	}
 	if token != "" {

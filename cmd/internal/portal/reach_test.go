@@ -36,7 +36,9 @@ func TestFetchAsADevice(t *testing.T) {
 		"another site":    {failure: "status 200"},
 		"another cluster": {header: http.Header{checkHeader: {"theirs"}}, failure: "another cluster"},
 	} {
-		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { maps.Copy(w.Header(), c.header) }))
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			maps.Copy(w.Header(), c.header)
+		}))
 		server.Config.ErrorLog = log.New(io.Discard, "", 0)
 		server.StartTLS()
 		f := &fetcher{roots: x509.NewCertPool(), cluster: "ours", now: time.Now().Add(c.age), within: time.Minute}
@@ -46,7 +48,8 @@ func TestFetchAsADevice(t *testing.T) {
 		if !c.untrusted {
 			f.roots.AddCert(server.Certificate())
 		}
-		got := f.fetch(t.Context(), install.Link{URL: "https://example.com", Pin: strings.Replace(c.pin, "right", pinOf(server.Certificate()), 1)})
+		pin := strings.Replace(c.pin, "right", pinOf(server.Certificate()), 1)
+		got := f.fetch(t.Context(), install.Link{URL: "https://example.com", Pin: pin})
 		server.Close()
 		if (got.err == nil) != (c.failure == "") || !strings.Contains(fmt.Sprint(got.err), c.failure) || got.leaf == nil {
 			t.Errorf("%s: %v, want %q", name, got.err, c.failure)
@@ -84,8 +87,12 @@ func TestCertificateEndsSoon(t *testing.T) {
 		life, left time.Duration
 		notice     string
 	}{
-		{90 * day, 29 * day, ""}, {90 * day, 14 * day, "expires"}, {90 * day, -day, "has expired"},
-		{160 * time.Hour, 50 * time.Hour, ""}, {160 * time.Hour, day, "expires"}, {3650 * day, 31 * day, ""},
+		{90 * day, 29 * day, ""},
+		{90 * day, 14 * day, "expires"},
+		{90 * day, -day, "has expired"},
+		{160 * time.Hour, 50 * time.Hour, ""},
+		{160 * time.Hour, day, "expires"},
+		{3650 * day, 31 * day, ""},
 	} {
 		now := time.Now()
 		leaf := &x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}

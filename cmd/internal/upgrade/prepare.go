@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	errOff        = errors.New("upgrade.accept is off in its configuration; a container is upgraded by a new image (rootctl help containers)")
+	errOff        = errors.New("upgrade.accept is off in its configuration; a container needs a new image")
 	errTooOld     = errors.New("cannot take over from a running rootd")
 	errOtherOwner = errors.New("rootd runs as root, and the data directory belongs to another user: run rootd as that user")
 )

@@ -166,7 +166,8 @@ func TestCertificateForAnAddress(t *testing.T) {
 		if download == nil {
 			t.Fatalf("no pin in %s", line)
 		}
-		if output, err := exec.CommandContext(deadline(t), curl, strings.Fields("--noproxy * "+download[1])...).CombinedOutput(); err != nil {
+		args := strings.Fields("--noproxy * " + download[1])
+		if output, err := exec.CommandContext(deadline(t), curl, args...).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", line, err, output)
 		}
 	}
@@ -180,7 +181,7 @@ func TestAuthorityAsksForAPause(t *testing.T) {
 		w.Header().Set("Replay-Nonce", "AAAA")
 		w.Header().Set("Content-Type", "application/json")
 		if r.Method != http.MethodPost {
-			fmt.Fprintf(w, `{"newNonce": "https://%s/nonce", "newAccount": "https://%[1]s/account", "newOrder": "https://%[1]s/order"}`, r.Host)
+			fmt.Fprintf(w, `{"newNonce": "%s/nonce", "newAccount": "%[1]s/account", "newOrder": "%[1]s/order"}`, "https://"+r.Host)
 			return
 		}
 		attempts.Add(1)

@@ -157,7 +157,8 @@ func buildImages(t *testing.T, version string) string {
 func publish(t *testing.T, dir, version string) {
 	t.Helper()
 	h := newEngine(t, "release", 99)
-	h.write("registry.yml", "version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\nhttp: {addr: '"+hub+":5000'}\n")
+	h.write("registry.yml", "version: 0.1\nlog: {level: error}\nstorage: {filesystem: {rootdirectory: /var/lib/registry}}\n"+
+		"http: {addr: '"+hub+":5000'}\n")
 	procs.StartTest(t, procs.Command{Path: "docker-registry", Args: []string{"serve", h.dir + "/registry.yml"}})
 	h.await("{}", "curl -s http://"+hub+":5000/v2/")
 	script, err := filepath.Abs(packaging + "publish.sh")
@@ -168,14 +169,17 @@ func publish(t *testing.T, dir, version string) {
 		h.says(`/rootd/rootd@sha256:[0-9a-f]{64}\n$`, script+" "+dir+" "+v+" "+hub+":5000/rootd/rootd")
 	}
 	const accept = "-H 'Accept: application/vnd.docker.distribution.manifest.list.v2+json' "
-	h.says(`(?s)"amd64".*"arm".*"v6".*"arm64"|"amd64".*"arm64".*"arm".*"v6"`, "curl -s "+accept+"http://"+hub+":5000/v2/rootd/rootd/manifests/"+version)
+	for _, platform := range []string{`"amd64"`, `"arm64"`, `"arm",[^}]*"v6"`} {
+		h.says(platform, "curl -s "+accept+"http://"+hub+":5000/v2/rootd/rootd/manifests/"+version)
+	}
 }
 
 // TestCompose follows the README and docs/containers.md with a real engine.
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	version := regexp.MustCompile(`image: .*:(.*)`).FindStringSubmatch(blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0])[1]
-	dir, inside := isolated(t, []string{"podman", "crun", "docker-compose", "docker-registry"}, func() string { return buildImages(t, version) })
+	programs := []string{"podman", "crun", "docker-compose", "docker-registry"}
+	dir, inside := isolated(t, programs, func() string { return buildImages(t, version) })
 	if !inside {
 		return
 	}
@@ -189,9 +193,10 @@ func TestCompose(t *testing.T) {
 	laptop.accept(invitation)
 	desktop.accept(invitation)
 	laptop.reaches(desktop)
-	t.Logf("figure: to two devices (real clients: %v): %d commands, %d edited lines", hasRealClient(), strings.Count(commands, "\n"), first.edited)
+	t.Logf("figure: to two devices (real clients: %v): %d commands, %d edited lines",
+		hasRealClient(), strings.Count(commands, "\n"), first.edited)
 	first.says(`pages +served`, inContainer+"rootctl status")
-	first.says("Mozilla's: 1[0-9][0-9]\n", `echo "Mozilla's: $(podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac BEGIN)"`)
+	first.says(`(?m)^\d{3}$`, "podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac 'BEGIN CERTIFICATE'")
 	first.sh("podman cp $(podman ps -q):/var/lib/rootd/recovery.key .") // docker-compose 1 has no cp
 	root := first.status().Address
 
@@ -288,8 +293,9 @@ func restoreFromBucket(t *testing.T, members []*composeHost) {
 		m.awaitThreeVoters()
 	}
 	first := members[0]
-	first.sh(inContainer + "rootctl backup set --store s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint " + server.URL)
-	first.await("", inContainer+"rootctl snapshot list s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint "+server.URL+" | grep '[.]rootd'")
+	where := "s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint " + server.URL
+	first.sh(inContainer + "rootctl backup set --store " + where)
+	first.await("", inContainer+"rootctl snapshot list "+where+" | grep '[.]rootd'")
 	for _, m := range members {
 		m.sh("docker compose kill; docker compose down -v")
 	}

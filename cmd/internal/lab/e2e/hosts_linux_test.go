@@ -84,7 +84,8 @@ func newHost(t *testing.T, name string, n int) *host {
 	h := &host{t: t, name: name, address: fmt.Sprint("203.0.113.", n), dir: filepath.Join("/run/hosts", name)}
 	const setup = `mount -t tmpfs -o mode=755 tmpfs /var/lib; mount -t tmpfs -o mode=755 tmpfs /dev/shm; mkdir -p "$1"
 		hostname "$0"; echo ready; exec sleep infinity`
-	holder := procs.StartTest(t, procs.Command{Path: "unshare", Args: []string{"--net", "--mount", "--uts", "sh", "-ec", setup, name, h.dir}})
+	args := []string{"--net", "--mount", "--uts", "sh", "-ec", setup, name, h.dir}
+	holder := procs.StartTest(t, procs.Command{Path: "unshare", Args: args})
 	if err := holder.WaitOutput(deadline(t), "ready"); err != nil {
 		t.Fatal(err)
 	}

@@ -38,7 +38,8 @@ func (o *Order) roots() *x509.CertPool {
 // client returns a client for the questions that need no account.
 func (o *Order) client() *protocol.Client {
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: o.roots(), MinVersion: tls.VersionTLS12},
+		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true,
+		TLSClientConfig: &tls.Config{RootCAs: o.roots(), MinVersion: tls.VersionTLS12},
 	}
 	return &protocol.Client{Directory: o.directory(), UserAgent: "rootd", HTTPClient: &http.Client{Transport: transport, Timeout: askWithin}}
 }

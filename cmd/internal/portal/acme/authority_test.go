@@ -70,7 +70,9 @@ func TestNewLeaderKeepsThePause(t *testing.T) {
 
 func FuzzRetryAfter(f *testing.F) {
 	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	known := map[string]time.Duration{"": 0, "120": 2 * time.Minute, "4000000000": retryAfterUpTo, "Tue, 01 Jan 2030 03:00:00 GMT": 3 * time.Hour}
+	known := map[string]time.Duration{
+		"": 0, "120": 2 * time.Minute, "4000000000": retryAfterUpTo, "Tue, 01 Jan 2030 03:00:00 GMT": 3 * time.Hour,
+	}
 	for value := range known {
 		f.Add(value)
 	}

@@ -180,7 +180,9 @@ func (k *Keeper) config(order *Order, a *attempt) (*certmagic.Config, error) {
 		unused := func(certmagic.Certificate) (*certmagic.Config, error) { return nil, errors.ErrUnsupported }
 		k.cache = certmagic.NewCache(certmagic.CacheOptions{GetConfigForCert: unused, Logger: quiet})
 	}
-	template := certmagic.Config{Storage: k.storage, Logger: quiet, DisableStorageCheck: true, DisableARI: !a.replaces, ReusePrivateKeys: true}
+	template := certmagic.Config{
+		Storage: k.storage, Logger: quiet, DisableStorageCheck: true, DisableARI: !a.replaces, ReusePrivateKeys: true,
+	}
 	if order.IsAddress() {
 		template.KeySource = keySource(k.o.AddressKey)
 	}
