@@ -5,8 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
-	"log"
+	"log/slog"
 	"maps"
 	"net"
 	"net/http"
@@ -39,7 +38,7 @@ func TestFetchAsADevice(t *testing.T) {
 		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			maps.Copy(w.Header(), c.header)
 		}))
-		server.Config.ErrorLog = log.New(io.Discard, "", 0)
+		server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)
 		server.StartTLS()
 		f := &fetcher{roots: x509.NewCertPool(), cluster: "ours", now: time.Now().Add(c.age), within: time.Minute}
 		f.dial = func(ctx context.Context, _ string, _ func(netip.Addr)) (net.Conn, error) {

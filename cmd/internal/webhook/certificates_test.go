@@ -12,11 +12,12 @@ func TestCertificateIsReportedOnceADay(t *testing.T) {
 	start, ending := time.Now(), []string{"the certificate of the pages expires"}
 	var told records.Told
 	for _, step := range []struct {
-		hour     time.Duration
+		hour     int
 		expiring []string
 		events   int
 	}{{0, nil, 0}, {1, ending, 1}, {2, nil, 0}, {24, ending, 0}, {26, ending, 1}, {60, nil, 0}} {
-		if got := certificateChanges(&fsm.State{}, start.Add(step.hour*time.Hour), step.expiring, &told); len(got) != step.events {
+		now := start.Add(time.Duration(step.hour) * time.Hour)
+		if got := certificateChanges(&fsm.State{}, now, step.expiring, &told); len(got) != step.events {
 			t.Errorf("hour %d: %d events, want %d", step.hour, len(got), step.events)
 		}
 	}

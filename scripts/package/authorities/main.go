@@ -4,7 +4,7 @@ package main
 
 import (
 	"encoding/pem"
-	"log"
+	"fmt"
 	"os"
 
 	"golang.org/x/crypto/x509roots/fallback/bundle"
@@ -16,7 +16,8 @@ func main() {
 			continue
 		}
 		if err := pem.Encode(os.Stdout, &pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate}); err != nil {
-			log.Fatal(err)
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
 		}
 	}
 }
