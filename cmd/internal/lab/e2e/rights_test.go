@@ -171,7 +171,7 @@ func TestRevokedCredentials(t *testing.T) {
 	makes(&invitation, "POST /v1/invitations", `{"network": "`+s.home.String()+`", "uses": 2}`)
 	makes(&join, "POST /v1/tokens", "{}")
 	makes(new(admin.Webhook), "POST /v1/webhooks", `{"name": "spy", "url": "http://127.0.0.1:1/", "secret": "whsec_`+strings.Repeat("A", 32)+`"}`)
-	overview := strings.Split(link.URL, "login?")[0]
+	overview, _, _ := strings.Cut(link.URL, "login?")
 	v.gets(http.StatusOK, "token ci", "GET "+link.URL, "")
 	invited, at := s.asking(s.home, 2), "/i/"+invitation.Link[strings.LastIndex(invitation.Link, "/")+1:]
 	v.gets(http.StatusOK, "is in the network", "POST "+at+"/redeem", deviceForm(invited[0]))
