@@ -46,7 +46,7 @@ func (e *env) printPages(s *admin.PagesStatus, err error) error {
 			served = "yes, but " + notFetched
 		}
 		e.fields("name", cmp.Or(s.URL, "none"), "served", served, "certificate", certificate)
-		for _, problem := range append([]string{s.Problem, s.Unreached}, s.Expiring...) {
+		for _, problem := range []string{s.Problem, s.Unreached, s.Expiring} {
 			if problem != "" {
 				e.printf("! %s\n", problem)
 			}

@@ -41,7 +41,7 @@ func (m *member) isBehindNAT(ip netip.Addr) bool {
 // pagesStatus returns nil if there is nothing to report.
 func (m *member) pagesStatus() *admin.PagesStatus {
 	s := m.portal.Load().LastStatus()
-	if !s.Served && s.Unreached == "" && len(s.Expiring) == 0 {
+	if !s.Served && s.Unreached == "" && s.Expiring == "" {
 		return nil
 	}
 	return s

@@ -75,7 +75,7 @@ func (p *PagesStatus) problems(member string) (all []Problem) {
 	if p == nil {
 		return nil
 	}
-	for _, text := range append([]string{p.Unreached, p.Problem}, p.Expiring...) {
+	for _, text := range []string{p.Unreached, p.Problem, p.Expiring} {
 		if text != "" {
 			bad := text == p.Unreached
 			all = append(all, Problem{ID: "pages", Bad: bad, Text: Sentence(text), Command: "rootctl pages status", Member: member})

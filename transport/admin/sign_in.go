@@ -44,9 +44,9 @@ type PagesStatus struct {
 	Problem string    `json:"problem,omitempty"`
 
 	// Fetched is set if the member has fetched the pages as a device would. Behind a NAT, it may be unable to.
-	Fetched   bool     `json:"fetched,omitempty"`
-	Unreached string   `json:"unreached,omitempty"` // why that has failed
-	Expiring  []string `json:"expiring,omitzero"`   // certificates that are about to end, one sentence each
+	Fetched   bool   `json:"fetched,omitempty"`
+	Unreached string `json:"unreached,omitempty"` // why that has failed
+	Expiring  string `json:"expiring,omitempty"`  // the certificates that are about to end
 }
 
 // Provider is a provider of OpenID Connect.

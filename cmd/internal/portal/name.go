@@ -37,7 +37,7 @@ func (p *Portal) LastStatus() *admin.PagesStatus {
 	if c := p.certificate.Current(); c != nil {
 		s.Expires = c.Leaf.NotAfter.UTC()
 	}
-	s.Expiring = p.ExpiringCertificates()
+	s.Expiring = strings.Join(p.ExpiringCertificates(), "; ")
 	return s
 }
 

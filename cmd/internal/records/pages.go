@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -40,6 +41,14 @@ var ACMEOutcome = declareSingle(Bookkeeping, Collection[Outcome]{Name: "acme", N
 type Outcome struct {
 	Placed  int64  `json:"placed,omitempty"` // [Pages.Set] of its order
 	Failure string `json:"failure,omitempty"`
-	Pause   int64  `json:"pause,omitempty"`    // after this failure, in ms; the next one doubles it
-	RetryAt int64  `json:"retry_at,omitempty"` // in ms since 1970
+}
+
+// ACMERetry is the pause after a failed order, so that a new leader keeps it.
+var ACMERetry = declareSingle(Bookkeeping, Collection[Retry]{Name: "acme.retry", Noun: "pause of ACME", Level: fsm.RecordsLevel})
+
+// Retry is the pause after a failure.
+type Retry struct {
+	Placed  int64 `json:"placed,omitempty"`   // [Pages.Set] of its order
+	Pause   int64 `json:"pause,omitempty"`    // in ms; the next failure doubles it
+	RetryAt int64 `json:"retry_at,omitempty"` // in ms since 1970
 }

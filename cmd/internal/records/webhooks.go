@@ -57,5 +57,4 @@ type Told struct {
 	EndingAfter   string   `json:"ending_after,omitempty"`  // the last device whose end was announced
 	Down          []string `json:"down,omitempty"`          // members
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
-	CertificateAt int64    `json:"certificate_at,omitempty"` // the last event about a certificate, in ms since 1970
 }

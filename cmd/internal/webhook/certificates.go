@@ -9,15 +9,13 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// certificateReminder is the time between two events while a certificate is about to end. Members may have different certificates, so
-// the calendar limits the events, and not what the last leader has seen.
+// certificateReminder is the time between two events while a certificate is about to end. A new leader sends one at once.
 const certificateReminder = 24 * time.Hour
 
 // certificateChanges returns an event for the certificates that are about to end. Its subject is one that existing webhooks have.
-func certificateChanges(state *fsm.State, now time.Time, expiring []string, next *records.Told) []records.Event {
-	if len(expiring) == 0 || now.Sub(time.UnixMilli(next.CertificateAt)).Abs() < certificateReminder {
+func certificateChanges(state *fsm.State, now time.Time, expiring []string, last time.Time) []records.Event {
+	if len(expiring) == 0 || now.Sub(last).Abs() < certificateReminder {
 		return nil
 	}
-	next.CertificateAt = now.UnixMilli()
 	return []records.Event{newEvent(state, now, "member.certificate", admin.Sentence(strings.Join(expiring, "; ")), nil)}
 }

@@ -73,6 +73,8 @@ type watcher struct {
 	waitingAt time.Time // the last event about devices
 	peopleAt  time.Time // the last look at refusals and ends
 
+	expiringAt time.Time // the last event about certificates
+
 	backupsAt time.Time
 	backups   backup.Health
 }
@@ -89,9 +91,11 @@ func (w *watcher) watch(ctx context.Context) error {
 	waiting := w.waitingDevices(state, &next)
 	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
 	events = append(events, w.peopleChanges(state, &next)...)
+	var expiring []records.Event
 	if w.o.Expiring != nil {
-		events = append(events, certificateChanges(state, w.now(), w.o.Expiring(), &next)...)
+		expiring = certificateChanges(state, w.now(), w.o.Expiring(), w.expiringAt)
 	}
+	events = append(events, expiring...)
 	if len(events) == 0 {
 		return nil
 	}
@@ -104,6 +108,9 @@ func (w *watcher) watch(ctx context.Context) error {
 		}
 		return nil
 	})
+	if err == nil && expiring != nil {
+		w.expiringAt = w.now()
+	}
 	if err == nil && waiting != nil {
 		w.waitingAt = time.Now()
 	}

@@ -61,7 +61,7 @@ var scenarios = map[string]scenario{
 		{"docs/web-server.md", nil},
 		{"docs/sign-in.md", []step{
 			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
-			{at: "sudo rootctl pages status", before: "echo 203.0.113.1 zt.example.net >>/etc/hosts"},
+			{at: "sudo rootctl pages status", before: "echo 203.0.113.1 zt.example.net >>/etc/hosts", until: "served +yes"},
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
 		}},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},

@@ -50,7 +50,7 @@ func TestAskTheAuthority(t *testing.T) {
 func TestNewLeaderKeepsThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		order, clusterTime := Order{Name: "zt.example.test", Placed: 7}, time.Now().Add(48*time.Hour) // this machine's clock is wrong
-		last := &records.Outcome{Placed: 7, Pause: (16 * time.Minute).Milliseconds(), RetryAt: clusterTime.Add(10 * time.Minute).UnixMilli()}
+		last := &records.Retry{Placed: 7, Pause: (16 * time.Minute).Milliseconds(), RetryAt: clusterTime.Add(10 * time.Minute).UnixMilli()}
 		var s schedule
 		s.resume(order, last, clusterTime)
 		early := s.allows(order)

@@ -132,8 +132,8 @@ func (k *Keeper) Problem() string {
 	if c := k.Current(); c != nil {
 		have = "the present one ends at " + c.Leaf.NotAfter.UTC().Format("2006-01-02 15:04Z")
 	}
-	if last.RetryAt != 0 {
-		have += "; the next attempt is at " + time.UnixMilli(last.RetryAt).UTC().Format("2006-01-02 15:04Z")
+	if retry := records.ACMERetry.Read(k.records.Now()); retry.RetryAt != 0 && retry.Placed == order.Placed {
+		have += "; the next attempt is at " + time.UnixMilli(retry.RetryAt).UTC().Format("2006-01-02 15:04Z")
 	}
 	return fmt.Sprintf("no new certificate for %s (%s): %s", order.Name, have, last.Failure)
 }
@@ -228,7 +228,7 @@ func (s *schedule) note() {
 }
 
 // resume continues the pauses that a former leader has logged. now is the time of the cluster.
-func (s *schedule) resume(order Order, last *records.Outcome, now time.Time) {
+func (s *schedule) resume(order Order, last *records.Retry, now time.Time) {
 	*s = schedule{order: order}
 	if last.Placed == order.Placed && last.RetryAt != 0 {
 		s.retry = time.Duration(last.Pause) * time.Millisecond
@@ -273,7 +273,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			if k.o.Cluster.Sync(ctx) != nil { // the former leader may have logged a failure
 				continue
 			}
-			attempts.resume(order, records.ACMEOutcome.Read(k.records.Now()), k.now())
+			attempts.resume(order, records.ACMERetry.Read(k.records.Now()), k.now())
 		}
 		if !attempts.allows(order) {
 			continue
@@ -331,12 +331,17 @@ func (k *Keeper) order(ctx context.Context, order *Order, a *attempt, advised *a
 func (k *Keeper) report(ctx context.Context, attempts *schedule, err error) {
 	order := &attempts.order
 	next := records.Outcome{Placed: order.Placed}
+	var retry records.Retry
 	if err != nil {
 		next.Failure = strings.ToValidUTF8(fmt.Sprintf("%.*s", maxFailure, strings.Join(strings.Fields(err.Error()), " ")), "?")
-		next.Pause, next.RetryAt = attempts.retry.Milliseconds(), k.now().Add(time.Until(attempts.notBefore)).UnixMilli()
+		retry.Placed = order.Placed
+		retry.Pause, retry.RetryAt = attempts.retry.Milliseconds(), k.now().Add(time.Until(attempts.notBefore)).UnixMilli()
 		k.o.Logger.Warn("no certificate by ACME; retrying", "name", order.Name, "error", next.Failure)
 	} else {
 		k.o.Logger.Info("got a certificate by ACME", "name", order.Name)
+	}
+	if *records.ACMERetry.Read(k.records.Now()) != retry {
+		_ = records.ACMERetry.Set(ctx, k.records, "note the pause of ACME", &retry) // below its feature level, only this leader keeps it
 	}
 	if *records.ACMEOutcome.Read(k.records.Now()) != next {
 		_ = records.ACMEOutcome.Set(ctx, k.records, "note the result of ACME", &next) // the log has it, too
