@@ -79,7 +79,7 @@ linters:
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
-            - {pkg: github.com/rootd/rootd/internal/testenv, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/scripts/testenv, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/lab/rig, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/records/recordstest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
@@ -103,8 +103,8 @@ linters:
         - (*net.UDPConn).Close
         - (net.Listener).Close
         - (io.ReadCloser).Close
-        - github.com/rootd/rootd/internal/safefs.Remove # as the preset does for package os
-        - github.com/rootd/rootd/internal/safefs.RemoveAll
+        - github.com/rootd/rootd/transport/safefs.Remove # as the preset does for package os
+        - github.com/rootd/rootd/transport/safefs.RemoveAll
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln

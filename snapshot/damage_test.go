@@ -15,7 +15,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/snapshot"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // An archive that is being written has the name .NAME.partial.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 type listOptions struct {
@@ -147,7 +147,7 @@ func (e *env) listArchives(ctx context.Context, where string, o *listOptions) ([
 }
 
 func (e *env) listFile(file string, keys *keyOptions) ([]listed, error) {
-	if _, err := os.Stat(file); err != nil {
+	if _, err := safefs.Stat(file); err != nil {
 		return nil, &userError{err: err, hint: "name an archive, a directory, s3://BUCKET/PREFIX, or HOST:PORT of the other cluster"}
 	}
 	a, closer, err := e.archive(file, io.Discard, keys)

@@ -21,10 +21,10 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Exit codes.

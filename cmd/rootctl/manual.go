@@ -14,7 +14,7 @@ import (
 
 	"github.com/rootd/rootd/docs"
 	"github.com/rootd/rootd/fsm/build"
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 type page struct {

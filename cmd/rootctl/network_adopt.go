@@ -13,8 +13,8 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )

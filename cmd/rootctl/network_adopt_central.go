@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -26,11 +26,11 @@ func isCentral(sources []string) bool {
 	if len(sources) > 1 || source == "-" || isURL(source) {
 		return true
 	}
-	info, err := os.Stat(source)
+	info, err := safefs.Stat(source)
 	if err != nil {
 		return strings.EqualFold(filepath.Ext(source), ".json")
 	}
-	_, notHome := os.Stat(filepath.Join(source, "identity.public"))
+	_, notHome := safefs.Stat(filepath.Join(source, "identity.public"))
 	return !info.IsDir() || notHome != nil && !(adopt.Home{Dir: source}).HasNetworks() && len(jsonFilesIn(source)) > 0
 }
 
@@ -39,7 +39,7 @@ func isURL(text string) bool {
 }
 
 func jsonFilesIn(dir string) (paths []string) {
-	entries, _ := os.ReadDir(dir) // a file has none
+	entries, _ := safefs.ReadDir(dir) // a file has none
 	for _, entry := range entries {
 		if strings.EqualFold(filepath.Ext(entry.Name()), ".json") && !strings.HasPrefix(entry.Name(), ".") {
 			paths = append(paths, filepath.Join(dir, entry.Name()))
@@ -218,7 +218,7 @@ func (e *env) readFileOrStdin(path string) ([]byte, error) {
 	if path == "-" {
 		return io.ReadAll(e.stdin)
 	}
-	return os.ReadFile(path)
+	return safefs.ReadFile(path)
 }
 
 func (e *env) fetchCentral(ctx context.Context, address string, o *networkAdoptOptions) ([]*adopt.CentralNetwork, error) {

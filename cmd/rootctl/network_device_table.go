@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/devicetable"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 func newDeviceImport(e *env) *cobra.Command {

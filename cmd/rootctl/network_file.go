@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // exitDiffers is the exit code of a dry run of apply that has found differences.

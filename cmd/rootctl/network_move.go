@@ -37,27 +37,35 @@ func newNetworkMove(e *env) *cobra.Command {
 			}
 			line, err := e.moveLine(cmd.Context(), q)
 			return e.print(line, err, func() {
-				e.printMove(line)
+				if q.DryRun {
+					e.printf("The line would move authorized devices from %s to %s.\nNothing was changed (--dry-run).\n", line.MovesFrom, n.ID)
+				} else {
+					e.printMove(line)
+				}
 				e.noteOwnPlanet(cmd.Context())
 			})
 		}),
 	}
 	c.Flags().StringVar(&from, "from", "", "ID of the old network (default: the one that it was adopted from)")
 	c.Flags().Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long the line can be used (default: 30d)")
+	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no line")
 	return c
 }
 
 // moveLine makes the invitation of a move.
 func (e *env) moveLine(ctx context.Context, q admin.InvitationRequest) (*admin.NewInvitation, error) {
-	q.DryRun = true
-	trial, err := e.rootd().Invite(ctx, &q)
+	check := q
+	check.DryRun = true
+	trial, err := e.rootd().Invite(ctx, &check)
 	if err != nil {
 		return nil, err
 	}
 	if trial.MovesFrom != q.MovesFrom { // it would make an invitation that lets a device in
 		return nil, &userError{what: "this rootd is too old to move devices", hint: "upgrade it, and run rootctl upgrade finalize"}
 	}
-	q.DryRun = false
+	if q.DryRun {
+		return trial, nil
+	}
 	return e.rootd().Invite(ctx, &q)
 }
 

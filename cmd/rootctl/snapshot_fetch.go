@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 func newSnapshotList(e *env) *cobra.Command {
@@ -207,7 +207,7 @@ func (e *env) verifyFetched(f *snapshot.File, name string, watch io.Writer, keys
 }
 
 func isSealedFile(path string) bool {
-	f, err := os.Open(path)
+	f, err := safefs.Open(path)
 	if err != nil {
 		return false
 	}

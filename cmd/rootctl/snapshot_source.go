@@ -18,10 +18,10 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 const sourceHelp = "BACKUP is an archive, a store (a directory or s3://BUCKET/PREFIX), or HOST:PORT of a member of the other cluster. " +

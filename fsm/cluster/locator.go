@@ -17,6 +17,7 @@ import (
 	"github.com/rootd/rootd/geo/mmdb"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Locator finds the places of IP addresses. It tries the member's configuration, then the cluster's settings, then a database. The place of
@@ -62,7 +63,9 @@ func (l *Locator) open() {
 	l.config, l.last = geo.NewOverrides(l.o.Overrides, fromConfig), l.view.State().Settings
 	l.settings.Store(geo.NewOverrides(l.last.GeoOverrides(), fromSettings))
 	if path := cmp.Or(l.o.Database, l.o.Shared); path != "" {
-		l.file = mmdb.NewFile(mmdb.Options{Path: path, Logger: l.logger, Changed: l.changed, Optional: l.o.Database == ""})
+		l.file = mmdb.NewFile(mmdb.Options{
+			Path: path, Files: safefs.Files{}, Logger: l.logger, Changed: l.changed, Optional: l.o.Database == "",
+		})
 	}
 	callLocate.Handle(l.calls, func(_ context.Context, _ pki.Peer, text string) (admin.GeoPlace, error) {
 		ip, err := netip.ParseAddr(text)

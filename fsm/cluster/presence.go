@@ -18,10 +18,10 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 

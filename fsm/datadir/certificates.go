@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // firstMember is the ID of the member that founds a cluster.

@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

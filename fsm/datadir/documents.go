@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

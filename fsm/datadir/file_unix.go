@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // TryLock locks a file until it is closed, and reports whether this process got the lock. It returns false if another process has it.

@@ -10,7 +10,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // A member cannot ask the others for the files with which it proves who it is. So a member of a cluster has a second copy of each in

@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // FileToken has the token of the HTTP API for front ends. zerotier-one uses the same file name.

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Salvage is [Examine] for a damaged replica. It applies what is intact: the newest snapshot that can be restored, and the entries after it

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // snapshots are Raft's snapshots in files. The library never removes a half-written snapshot, which remains after an error or a crash: they

@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // holdings are what the log, the stable store and the snapshots hold.

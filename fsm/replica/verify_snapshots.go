@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // A snapshot's meta.json has no checksum. But each of its fields also stands in a place that damage does not change with it: term and

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/geo"
-	"github.com/rootd/rootd/internal/safefs"
 )
 
 // maxSize is the largest accepted file in bytes. A 32-bit process has room for half of it.
@@ -28,7 +27,20 @@ type Options struct {
 	Logger   *slog.Logger  // nil: no logging
 	Changed  func()        // called after a new database is in use; may be nil
 	Optional bool          // a missing file means no database, and is no error
+	Files    Files         // nil: package os
 }
+
+// Files reads files by their paths.
+type Files interface {
+	Stat(path string) (fs.FileInfo, error)
+	ReadFile(path string) ([]byte, error)
+}
+
+type osFiles struct{}
+
+func (osFiles) Stat(path string) (fs.FileInfo, error) { return os.Stat(path) }
+
+func (osFiles) ReadFile(path string) ([]byte, error) { return os.ReadFile(path) }
 
 // File has the last good database of a file.
 type File struct {
@@ -51,6 +63,9 @@ func NewFile(o Options) *File {
 	o.Interval = cmp.Or(o.Interval, 10*time.Second)
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Files == nil {
+		o.Files = osFiles{}
 	}
 	return &File{opts: o, reload: make(chan struct{}, 1)}
 }
@@ -83,7 +98,7 @@ func (f *File) Reload() {
 
 // check reads the file if it has changed.
 func (f *File) check(force bool) {
-	now, err := safefs.Stat(f.opts.Path)
+	now, err := f.opts.Files.Stat(f.opts.Path)
 	if f.opts.Optional && errors.Is(err, fs.ErrNotExist) {
 		f.forget()
 		return
@@ -99,7 +114,7 @@ func (f *File) check(force bool) {
 	}
 	var db *DB
 	if err == nil {
-		db, err = Open(f.opts.Path)
+		db, err = OpenWith(f.opts.Files, f.opts.Path)
 	}
 	held := f.db.Load()
 	f.mu.Lock()
@@ -129,8 +144,11 @@ func (f *File) forget() {
 }
 
 // Open reads and verifies a file.
-func Open(path string) (*DB, error) {
-	fi, err := safefs.Stat(path)
+func Open(path string) (*DB, error) { return OpenWith(osFiles{}, path) }
+
+// OpenWith is like [Open], and reads the file through files.
+func OpenWith(files Files, path string) (*DB, error) {
+	fi, err := files.Stat(path)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("open geo database: %w", err)
@@ -139,7 +157,7 @@ func Open(path string) (*DB, error) {
 	case fi.Size() > maxSize:
 		return nil, fmt.Errorf("open geo database %s: %d bytes, at most %d", path, fi.Size(), maxSize)
 	}
-	b, err := safefs.ReadFile(path)
+	b, err := files.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("open geo database: %w", err)
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 

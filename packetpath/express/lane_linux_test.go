@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/wait"
 )
 

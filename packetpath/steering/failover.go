@@ -12,9 +12,9 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Folder returns a folder of a [Dir] or an [S3], for files that are no archives: Put does not verify them. In a bucket, each must fit into

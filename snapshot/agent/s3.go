@@ -21,9 +21,9 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // S3Options name a bucket of an S3-compatible store.

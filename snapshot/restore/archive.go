@@ -15,9 +15,9 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
-	"github.com/rootd/rootd/internal/safefs"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // ArchiveOptions configure [FromArchive]. Progress, Adjust, Check and the secrets are optional.

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/install"
 )
 
@@ -54,9 +54,10 @@ function Invoke-CimMethod($ClassName, $MethodName, $Arguments) {
 
 func newWindows(t *testing.T) *windows {
 	t.Helper()
-	if _, err := exec.LookPath("pwsh"); err != nil || testing.Short() {
-		t.Skip("starts PowerShell, which Debian does not have: see docs/testing.md")
+	if testing.Short() {
+		t.Skip("starts PowerShell")
 	}
+	testenv.Program(t, "pwsh")
 	t.Parallel()
 	w := &windows{device: &device{t: t, root: t.TempDir()}}
 	w.networks = map[string]map[string]any{oldID: {"allowManaged": true, "allowGlobal": false, "allowDefault": true, "allowDNS": false}}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 const (

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Reached returns the index of the last change in the backups on a member's own disk, or 0. They are written after the log, so the log has
@@ -54,6 +54,6 @@ func WithRestoreHint(err error, dataDir string) error {
 }
 
 func keyIsOnServer(dataDir string) bool {
-	_, err := os.Stat(filepath.Join(dataDir, datadir.FileRecoveryKey))
+	_, err := safefs.Stat(filepath.Join(dataDir, datadir.FileRecoveryKey))
 	return err == nil
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Place holds a copy of a cluster.
@@ -35,7 +35,7 @@ func Shelf(dataDir string) Place {
 // other cluster holds its copy. The keys open archives that are sealed whole.
 func InDirectory(path string, with Keys) Place {
 	has := func(name string) bool {
-		_, err := os.Stat(filepath.Join(path, name))
+		_, err := safefs.Stat(filepath.Join(path, name))
 		return err == nil
 	}
 	dir := agent.NewDir(path)

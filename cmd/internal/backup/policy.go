@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -178,7 +178,7 @@ func TurnOn(d *datadir.Dir) (keyFile string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if _, err := os.Stat(keyFile); err != nil && documents[records.Backups.Name] != "" {
+	if _, err := safefs.Stat(keyFile); err != nil && documents[records.Backups.Name] != "" {
 		return "", nil //nolint:nilerr // the operator has taken the key away, and a new one would make that copy worthless
 	}
 	recipient, proof, err := RecoveryKeyFor(keyFile, d.Identity.Identity)

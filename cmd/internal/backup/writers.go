@@ -37,7 +37,7 @@ func (c *checker) checkWriter(ctx context.Context, s *inspection) error {
 		return fmt.Errorf("%w; nothing is written there until a new history begins: %w", errSecondWriter, err)
 	}
 	c.log.Error("a backup has changes that this cluster never made, so it begins a new history; see rootctl backup status",
-		"store", c.Archives.String(), "left", c.line.name(), "index", index)
+		"store", c.Archives.String(), "history", c.line.name(), "index", index)
 	return errSecondWriter
 }
 

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"os"
 	"strings"
 
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // JoinConfig is the section [join] of the configuration.
@@ -110,7 +110,7 @@ func exists(file string) bool {
 	if file == "" {
 		return false
 	}
-	_, err := os.Lstat(file)
+	_, err := safefs.Lstat(file)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
@@ -135,7 +135,7 @@ func (c *JoinConfig) ReadToken() (string, error) {
 }
 
 func readToken(file string) (string, error) {
-	b, err := os.ReadFile(file)
+	b, err := safefs.ReadFile(file)
 	if err != nil {
 		return "", err
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -155,7 +155,7 @@ func (k *Returns) keepFile(s *fsm.State, self *fsm.Member) (err error) {
 	if text == k.written && exists(path) {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := safefs.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	if err := datadir.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // This file has light machines without a service manager: each has its own network, mounts and host name, on one bridge.

@@ -21,7 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // seaweed is a SeaweedFS on loopback with the bucket "backups", behind a proxy that has faults.

@@ -15,7 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 const providerPackage = "oidc-provider@8.8.1"

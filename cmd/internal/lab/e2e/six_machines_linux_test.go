@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // TestSixMachines makes Alice and Bob from machines that have nothing but the programs, with one command on each.

@@ -13,6 +13,7 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func TestWebhookCommands(t *testing.T) {
@@ -63,10 +64,7 @@ func TestWebhookCommands(t *testing.T) {
 
 func TestNtfyShowsTheText(t *testing.T) {
 	t.Parallel()
-	ntfy, err := exec.LookPath("ntfy")
-	if err != nil {
-		t.Skip("needs ntfy, which Debian does not have: see docs/testing.md")
-	}
+	ntfy := testenv.Program(t, "ntfy")
 	s, at := newSite(t, 1), freePort(t).String()
 	server := procs.StartTest(t, procs.Command{Path: ntfy, Args: []string{"serve", "--config", saved(t, "{}"), "--listen-http", at}})
 	if err := server.WaitReady(deadline(t), "http://"+at+"/v1/health"); err != nil {

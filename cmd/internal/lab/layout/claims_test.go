@@ -126,8 +126,9 @@ var claims = map[string][]claim{
 		{remedy, "rootctl operator revoke --cascade", "e2e.TestWhatAnOperatorHasMade"},
 	},
 	"a backup": {
-		{gives, "read all peers, networks and devices in the archives of a store", "snapshot.TestSeals"},
-		{gives, "with its key or passphrase, the first three secrets", "snapshot.TestSeals"},
+		{gives, "withhold it", "backup.TestGapIsNamed backup.TestRestoreNoticesAMissingEnd"},
+		{gives, "read all peers, networks and devices in archives that are not sealed whole", "snapshot.TestSeals backup.TestOnlyANewStoreIsSealed"},
+		{gives, "with its key or passphrase, everything, and the first three secrets", "snapshot.TestSeals e2e.TestArchivesProveTheirOrigin"},
 	},
 
 	// Programs from the network

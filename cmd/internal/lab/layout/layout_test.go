@@ -161,9 +161,12 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 		"filepath": regexp.MustCompile(`^(Glob|Walk|WalkDir)$`),
 	}
 	// These do not use a data directory.
-	elsewhere := regexp.MustCompile(`_test\.go$|_windows\.go$|^(internal|scripts|fsm/doctor|cmd/rootswarm|cmd/internal/(lab|host|adopt))/`)
+	elsewhere := regexp.MustCompile(`_test\.go$|_windows\.go$|` +
+		`^(transport/safefs|scripts|fsm/doctor|cmd/rootswarm|cmd/internal/(lab|host|adopt))/`)
 	allowed := map[string]string{
 		"fsm/datadir/file.go WalkDir":                           "not as root",
+		"geo/mmdb/file.go Stat":                                 "rootd passes safefs.Files",
+		"geo/mmdb/file.go ReadFile":                             "rootd passes safefs.Files",
 		"transport/admin/server.go Chmod":                       "within safefs.Dir.Do",
 		"cmd/rootctl/snapshot_source.go OpenFile":               "in its own temporary directory",
 		"cmd/rootctl/config.go CreateTemp":                      "in the directory for temporary files",

@@ -20,7 +20,7 @@ import (
 
 	"aead.dev/minisign"
 
-	"github.com/rootd/rootd/internal/testenv"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func newKey(t testing.TB) (Keys, minisign.PrivateKey) {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Store is the directory for programs in a data directory. Each file is named by its SHA-256, and appears whole or not at all:

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
-	"github.com/rootd/rootd/internal/safefs"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // service is the ID of an account without a name.

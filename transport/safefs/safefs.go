@@ -250,3 +250,12 @@ func withPath(op, path string, err error) error {
 	}
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }
+
+// Files has functions of this package as methods, for packages that cannot import it.
+type Files struct{}
+
+// Stat calls [Stat].
+func (Files) Stat(path string) (fs.FileInfo, error) { return Stat(path) }
+
+// ReadFile calls [ReadFile].
+func (Files) ReadFile(path string) ([]byte, error) { return ReadFile(path) }
