@@ -13,6 +13,11 @@ import (
 const cascadeHelp = "It lists the open invitations, join tokens and webhooks that were made with it. They go on working, unless you add " +
 	"--cascade, now or later."
 
+const (
+	noParents     = "what was made with it goes on: only feature level 5 records that"
+	noParentsHint = "rootctl changes shows the invitations, join tokens and webhooks to revoke"
+)
+
 func addCascade(c *cobra.Command, cascade *bool) {
 	c.Flags().BoolVar(cascade, "cascade", false, "also revoke the invitations, join tokens and webhooks that were made with it")
 }
@@ -25,10 +30,14 @@ func (e *env) childrenOf(ctx context.Context, q admin.CredentialName, cascade bo
 		return nil, revokeErr
 	}
 	children, err := e.rootd().Children(ctx, &q)
+	unrecorded := errors.Is(err, admin.ErrNotFound) || errors.Is(err, admin.ErrRefused) // by an older rootd, or below feature level 5
 	switch {
 	case gone && len(children) == 0:
 		return nil, revokeErr
-	case errors.Is(err, admin.ErrNotFound) && !cascade: // the previous release records no parents
+	case unrecorded && cascade:
+		return nil, &userError{what: q.Name + " is revoked, but " + noParents, hint: noParentsHint}
+	case unrecorded:
+		e.note("warning: %s; %s", noParents, noParentsHint)
 		return nil, nil
 	case err == nil && cascade && len(children) > 0:
 		children, err = e.rootd().RevokeChildren(ctx, &q)
@@ -60,7 +69,23 @@ func (e *env) printChildren(children []admin.Child) {
 	}
 	for _, c := range children {
 		if c.Command != "" {
-			e.note("for the %s of %s: %s", c.Kind, c.ID, c.Command)
+			e.note("for %s %s: %s", c.Kind, c.ID, c.Command)
 		}
+	}
+}
+
+// checkCascade returns an error if devices that a revoked invitation has let in may still be in.
+func checkCascade(v *admin.Invitation) error {
+	unrecorded := v.Used
+	if v.Cascade != nil {
+		unrecorded = v.Cascade.Unrecorded
+	}
+	if unrecorded == 0 {
+		return nil
+	}
+	return &userError{
+		what: plural(unrecorded, "device", "devices") + " of this invitation may still be in: " +
+			"before feature level 5, a device did not record its invitation",
+		hint: "rootctl changes --by 'invitation " + v.ID + "' lists them; shut them out with rootctl network device deauthorize",
 	}
 }

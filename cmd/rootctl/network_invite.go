@@ -137,15 +137,19 @@ func newInvitationRevoke(e *env) *cobra.Command {
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			q := &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade}
 			v, err := e.rootd().RevokeInvitation(cmd.Context(), q)
-			return e.print(v, err, func() {
+			err = e.print(v, err, func() {
 				e.printf("invitation %s is %s; it has let %s in: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
-				if cascade {
-					e.printf("what it has given ends for %s\n", plural(v.Ended, "device", "devices"))
+				if v.Cascade != nil {
+					e.printf("what it has given ends for %s\n", plural(v.Cascade.Ended, "device", "devices"))
 				}
 				if dryRun {
 					e.printf("Nothing was changed (--dry-run).\n")
 				}
 			})
+			if err != nil || !cascade {
+				return err
+			}
+			return checkCascade(v)
 		}),
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the invitation; change nothing")

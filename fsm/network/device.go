@@ -15,7 +15,7 @@ func (d *Device) HasAccess(now int64) bool { return d.Authorized && (d.Until == 
 
 // Passing reports whether the device is in the network only for a time, or has some of its rights only for a time.
 func (d *Device) Passing() bool {
-	lends := func(g Grant) bool { return g.Until != 0 && g.HasRights() }
+	lends := func(g Grant) bool { return (g.Until != 0 || g.Ephemeral) && g.HasRights() }
 	return d.Until != 0 || d.Lapsed || d.Ephemeral && !d.Barred() || slices.ContainsFunc(d.Grants, lends)
 }
 

@@ -82,6 +82,11 @@ func (d *Device) At(now int64) *Device {
 	return d.WithGrants(slices.DeleteFunc(d.Reasons(), func(g Grant) bool { return g.Ended(now) }))
 }
 
+// HasEphemeralGrant reports whether the device loses anything when it has been silent for a while.
+func (d *Device) HasEphemeralGrant() bool {
+	return d.Ephemeral || slices.ContainsFunc(d.Grants, func(g Grant) bool { return g.Ephemeral })
+}
+
 // WithGrants returns a copy of the device whose rights are the sum of other grants. The first must be [SetByHand].
 func (d *Device) WithGrants(grants []Grant) *Device {
 	next := *d

@@ -78,20 +78,25 @@ func (c *Controller) watchEnds(ctx context.Context) {
 func (e *ends) step(ctx context.Context) {
 	nets := e.view.State().Networks
 	e.follow(nets)
-	var lapsed, narrowed network.DeviceChanges
-	for _, c := range e.lapsed(nets) {
+	e.end(ctx, "access ended", e.lapsed(nets))
+	if time.Since(e.counted) >= silenceEvery {
+		e.counted = time.Now()
+		e.end(ctx, "ephemeral and silent, forgotten", e.silent(ctx, nets))
+	}
+}
+
+// end proposes changes. The record of changes tells the devices that are out for a reason from those that stay.
+func (e *ends) end(ctx context.Context, why string, changes network.DeviceChanges) {
+	var out, narrowed network.DeviceChanges
+	for _, c := range changes {
 		if c.To.Authorized {
 			narrowed = append(narrowed, c)
 		} else {
-			lapsed = append(lapsed, c)
+			out = append(out, c)
 		}
 	}
-	e.apply(ctx, "access ended", lapsed)
+	e.apply(ctx, why, out)
 	e.apply(ctx, "a grant ended, and others last", narrowed)
-	if time.Since(e.counted) >= silenceEvery {
-		e.counted = time.Now()
-		e.apply(ctx, "ephemeral and silent, forgotten", e.silent(ctx, nets))
-	}
 }
 
 // follow adds changed devices to the index. Those that are gone leave it when their turn comes.
@@ -100,7 +105,7 @@ func (e *ends) follow(nets *network.Set) {
 		if delete(e.until, deviceKey{d.Network, d.Address}); d.NextEnd() != 0 {
 			e.until[deviceKey{d.Network, d.Address}] = d.NextEnd()
 		}
-		if d.Ephemeral {
+		if d.HasEphemeralGrant() {
 			if e.silence[d.Network] == nil {
 				e.silence[d.Network] = map[vl1.Address]float64{}
 			}
@@ -144,8 +149,9 @@ func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.D
 		}
 		seen, complete := e.seenByAll(ctx, n, 0, 1<<(8*vl1.AddressLen)-1)
 		for a := range devices {
-			switch d, ok := nets.Device(id, a); {
-			case !ok || !d.Ephemeral || d.Barred(): // forgetting it would let it back in
+			d, ok := nets.Device(id, a)
+			switch {
+			case !ok || !d.HasEphemeralGrant() || d.Barred(): // forgetting it would let it back in
 				delete(devices, a)
 			case e.date()-seen[a].asked < onlineFor:
 				devices[a] = 0
@@ -155,11 +161,20 @@ func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.D
 				devices[a] += doubtfulRound
 			}
 			if devices[a] >= silentRounds {
-				changes = append(changes, network.DeviceChange{Forget: true, To: network.Device{Network: id, Address: a}})
+				changes = append(changes, afterSilence(d))
 			}
 		}
 	}
 	return changes
+}
+
+// afterSilence forgets a device that has only ephemeral grants. Another one loses these, and stays.
+func afterSilence(d *network.Device) network.DeviceChange {
+	if d.Ephemeral {
+		return network.DeviceChange{Forget: true, To: network.Device{Network: d.Network, Address: d.Address}}
+	}
+	lasting := slices.DeleteFunc(d.Reasons(), func(g network.Grant) bool { return g.Ephemeral })
+	return network.DeviceChange{Set: network.DeviceGrants | network.DeviceRevision, To: *d.WithGrants(lasting)}
 }
 
 // apply proposes changes. What the log refuses, because a device has changed meanwhile, is decided again in the next round.

@@ -10,14 +10,41 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
+
+func (l *leading) finalize() {
+	l.Helper()
+	if _, err := l.memory.Change(l.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GrantsLevel)}); err != nil {
+		l.Fatal(err)
+	}
+}
+
+func TestEphemeralGrantEndsBesideOthers(t *testing.T) {
+	whileLeading(t, func(l *leading) {
+		const silent, running = 1, 2
+		l.finalize()
+		for _, a := range []vl1.Address{silent, running} {
+			l.letIn(a, &Admission{Kind: network.FromInvitation, From: "guest"})
+			l.letIn(a, &Admission{Kind: network.FromInvitation, From: "ci", Ephemeral: true, Tags: []admin.DeviceTag{{ID: 1, Value: 7}}})
+		}
+		for range 15 {
+			l.asks(running)
+			l.pass(time.Minute, time.Second)
+		}
+		if d := l.stored(silent); !d.Authorized || len(d.Tags) != 0 {
+			l.Errorf("the silent device must stay, without the tag: %+v", d)
+		}
+		if d := l.stored(running); len(d.Tags) != 1 {
+			l.Errorf("the running device has lost its tag: %+v", d)
+		}
+	})
+}
 
 func TestOneGrantEnds(t *testing.T) {
 	whileLeading(t, func(l *leading) {
 		const laptop = 1
-		if _, err := l.memory.Change(l.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GrantsLevel)}); err != nil {
-			l.Fatal(err)
-		}
+		l.finalize()
 		reasons := func() (all []string) {
 			n, _ := l.ShowNetwork(l.Context(), l.home)
 			_ = l.Devices(l.Context(), l.home, "0000000001", func(d *admin.Device) error {

@@ -21,6 +21,14 @@ const (
 	CredentialPerson   = "person"
 )
 
+// Author returns the name of the caller in the record of changes, and in the grants of the devices that it authorizes.
+func (c Credential) Author() string {
+	if c.Kind == CredentialAPIToken {
+		return "token " + c.Name
+	}
+	return c.Name
+}
+
 // String returns kind and name, or "" for the zero value.
 func (c Credential) String() string {
 	if c.Kind == "" {
@@ -50,17 +58,18 @@ type Child struct {
 	Network vl2.NetworkID `json:"network,omitzero"`
 	Detail  string        `json:"detail"` // for people
 	Revoked bool          `json:"revoked"`
-	// Command takes back what revoking the child cannot: the devices of an invitation, or a member.
+	// Command takes back what revoking the child cannot: devices, or a member.
 	Command string `json:"command,omitempty"`
 }
 
 // Kinds of a [Child].
 const (
-	ChildInvitation = "invitation"
-	ChildJoinToken  = "join-token"
-	ChildWebhook    = "webhook"
-	ChildDevices    = "devices" // that an invitation has let in; they are never revoked with their parent
-	ChildMember     = "member"  // that has joined with a token; it is never removed with its parent
+	ChildInvitation     = "invitation"
+	ChildJoinToken      = "join-token"
+	ChildWebhook        = "webhook"
+	ChildDevices        = "devices"        // that an invitation has let in; they are never revoked with their parent
+	ChildAuthorizations = "authorizations" // that it has given to the devices of a network; they are never revoked with their parent
+	ChildMember         = "member"         // that has joined with a token; it is never removed with its parent
 )
 
 var (

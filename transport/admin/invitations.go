@@ -50,9 +50,15 @@ type Invitation struct {
 	State   string        `json:"state,omitempty"`
 	Note    string        `json:"note,omitempty"`
 	Parent  string        `json:"parent,omitempty"` // the [Credential] that has made it
-	// Ended is the number of devices whose grant has ended with it. Only the answer to a revocation with [InvitationName.Cascade] has it.
-	Ended int `json:"ended,omitempty"`
+	// Cascade is only in the answer to a revocation with [InvitationName.Cascade]. An older rootd ignores that, and sends none.
+	Cascade *Cascade `json:"cascade,omitempty"`
 	InvitationTerms
+}
+
+// Cascade is what has become of the devices of a revoked invitation.
+type Cascade struct {
+	Ended      int `json:"ended"`      // devices whose grant has ended
+	Unrecorded int `json:"unrecorded"` // uses from before feature level 5: their devices are not known, and stay
 }
 
 // States of an [Invitation].

@@ -131,7 +131,7 @@ func (a *Service) Arrive(ctx context.Context, who *Person) error {
 		return nil
 	}
 	attempt := &admin.Attempt{By: who.Name}
-	return a.records.Edit(admin.WithAttempt(ctx, attempt), "note a sign-in", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(admin.WithAttempt(ctx, attempt), "note a sign-in", func(tx *records.Tx) error {
 		attempt.What = arrive(tx, who)
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -27,10 +28,7 @@ func (a *Service) IsValid(c admin.Credential) bool {
 
 // NoteJoinToken implements [cluster.TokenParents].
 func (a *Service) NoteJoinToken(ctx context.Context, id string) error {
-	if caller, _ := admin.CallerOf(ctx); caller.Credential.Kind == "" { // an empty transaction would still cost an entry
-		return nil
-	}
-	return a.records.Edit(ctx, "create token", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(ctx, "create token", func(tx *records.Tx) error {
 		parent := records.ParentOf(ctx, tx)
 		if parent.Kind == "" || records.JoinTokenParents.Has(tx, id) {
 			return nil
@@ -53,24 +51,38 @@ func joinToken(s *fsm.State, id string) *fsm.Token {
 	return nil
 }
 
-// parentsNamed returns a test for the credentials with a name. It also finds those that were revoked, so an operator can look first.
-func parentsNamed(s *fsm.State, q *admin.CredentialName) (func(admin.Credential) bool, error) {
-	var accounts []*records.Account
+// parents are the credentials with a name. They include those that were revoked, so an operator can look first.
+type parents struct {
+	admin.CredentialName
+	accounts []*records.Account // of a person
+}
+
+func parentsNamed(s *fsm.State, q *admin.CredentialName) (*parents, error) {
 	switch q.Kind {
 	case admin.CredentialAPIToken, admin.CredentialOperator:
+		return &parents{CredentialName: *q}, nil
 	case admin.CredentialPerson:
 		who, err := lookUp(s, q.Name)
 		if err != nil {
 			return nil, err
 		}
-		accounts = who.accounts
-	default:
-		return nil, &admin.Error{Status: http.StatusNotFound, Why: "the kind of a credential is api-token, operator or person"}
+		return &parents{CredentialName: *q, accounts: who.accounts}, nil
 	}
-	return func(c admin.Credential) bool {
-		isTheirs := func(account *records.Account) bool { return account.Key == c.ID }
-		return c.Kind == q.Kind && (c.Name == q.Name || slices.ContainsFunc(accounts, isTheirs))
-	}, nil
+	return nil, &admin.Error{Status: http.StatusNotFound, Why: "the kind of a credential is api-token, operator or person"}
+}
+
+func (p *parents) include(c admin.Credential) bool {
+	isTheirs := func(account *records.Account) bool { return account.Key == c.ID }
+	return c.Kind == p.Kind && (c.Name == p.Name || slices.ContainsFunc(p.accounts, isTheirs))
+}
+
+// authors returns the names under which the parents have made changes.
+func (p *parents) authors() []string {
+	names := []string{admin.Credential{Kind: p.Kind, Name: p.Name}.Author()}
+	for _, account := range p.accounts {
+		names = append(append(names, account.Name), account.FormerNames...)
+	}
+	return names
 }
 
 // children is what some credentials have made.
@@ -82,12 +94,16 @@ type children struct {
 }
 
 func (a *Service) childrenOf(s *fsm.State, q *admin.CredentialName) (*children, error) {
-	isParent, err := parentsNamed(s, q)
+	if !isFinalized(s) {
+		return nil, needsFinalize("a list of what a credential has made")
+	}
+	parents, err := parentsNamed(s, q)
 	if err != nil {
 		return nil, err
 	}
-	c := &children{listed: []admin.Child{}}
+	c, isParent := &children{listed: []admin.Child{}}, parents.include
 	c.addInvitations(s, isParent, a.now())
+	c.addAuthorizations(s, parents.authors())
 	c.addJoinTokens(s, isParent, a.now())
 	for h := range records.Webhooks.All(records.In(s)) {
 		if isParent(h.Parent) {
@@ -131,6 +147,34 @@ func countInvited(s *fsm.State, id vl2.NetworkID) map[string]int {
 		}
 	}
 	return counts
+}
+
+// maxNamed is the number of devices in one command. Running the revocation again names the next ones.
+const maxNamed = 50
+
+// addAuthorizations lists the devices that some authors have let in by hand, the latest first.
+func (c *children) addAuthorizations(s *fsm.State, authors []string) {
+	byAuthor := func(g network.Grant) bool { return g.Kind == network.FromOperator && slices.Contains(authors, g.From) }
+	for n := range s.Networks.Networks() {
+		var found []*network.Device
+		for d := range s.Networks.Devices(n.ID) {
+			if slices.ContainsFunc(d.Reasons(), byAuthor) {
+				found = append(found, d)
+			}
+		}
+		if len(found) == 0 {
+			continue
+		}
+		slices.SortStableFunc(found, func(x, y *network.Device) int { return cmp.Compare(y.AuthorizedAt, x.AuthorizedAt) })
+		command := []string{"rootctl network device deauthorize", n.ID.String()}
+		for _, d := range found[:min(len(found), maxNamed)] {
+			command = append(command, d.Address.String())
+		}
+		c.listed = append(c.listed, admin.Child{
+			Kind: admin.ChildAuthorizations, ID: n.ID.String(), Network: n.ID, Command: strings.Join(command, " "),
+			Detail: fmt.Sprintf("%d in, the latest since %s", len(found), time.UnixMilli(found[0].AuthorizedAt).UTC().Format(TimeFormat)),
+		})
+	}
 }
 
 func (c *children) addJoinTokens(s *fsm.State, isParent func(admin.Credential) bool, now time.Time) {

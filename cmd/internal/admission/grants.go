@@ -88,10 +88,14 @@ func checkFurtherGrant(s *fsm.State, v *records.Invitation, d *network.Device) e
 // hasUsed reports whether a device is in by an invitation. Without grants, the length of its access is the only sign.
 func hasUsed(d *network.Device, v *records.Invitation) bool {
 	if !d.Unrecorded() {
-		return slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return isFrom(g, v) })
+		return hasGrantOf(d, v)
 	}
 	lasts := time.Duration(d.Until-d.AuthorizedAt) * time.Millisecond
 	return v.Last == d.Address || v.Used > 0 && v.ForSeconds != 0 && (lasts-seconds(v.ForSeconds)).Abs() < time.Minute
+}
+
+func hasGrantOf(d *network.Device, v *records.Invitation) bool {
+	return slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return isFrom(g, v) })
 }
 
 func isFrom(g network.Grant, v *records.Invitation) bool {
@@ -112,7 +116,7 @@ func hasForGood(grants []network.Grant, d *network.Device, terms *admin.Invitati
 // invitedBy returns the devices that have a grant of an invitation.
 func invitedBy(s *fsm.State, v *records.Invitation) (found []*network.Device) {
 	for d := range s.Networks.Devices(v.Network) {
-		if slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return isFrom(g, v) }) {
+		if hasGrantOf(d, v) {
 			found = append(found, d)
 		}
 	}

@@ -39,6 +39,17 @@ func describe(v *records.Invitation, now time.Time) admin.Invitation {
 
 func isForgotten(v *records.Invitation, now time.Time) bool { return now.Sub(v.Expires) > keptFor }
 
+// linksDevicesToParent reports whether an invitation is needed to tell which devices a credential has let in.
+func linksDevicesToParent(s *fsm.State, v *records.Invitation) bool {
+	if v.Parent.Kind == "" || v.Used == 0 {
+		return false
+	}
+	if last, known := s.Networks.Device(v.Network, v.Last); known && hasGrantOf(last, v) {
+		return true
+	}
+	return v.Used > 1 && len(invitedBy(s, v)) > 0
+}
+
 func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) error {
 	why := ""
 	switch {
@@ -75,7 +86,7 @@ func add(tx *records.Tx, v *records.Invitation, now time.Time) error {
 			if looked++; looked > tidiedEach {
 				break
 			}
-			if isForgotten(other, now) {
+			if isForgotten(other, now) && !linksDevicesToParent(tx.State, other) {
 				records.Invitations.Delete(tx, other.Key)
 			}
 		}
@@ -184,30 +195,19 @@ func (a *Service) Invitations(_ context.Context, id vl2.NetworkID) ([]admin.Invi
 
 // RevokeInvitation implements [admin.Invitations].
 func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName) (*admin.Invitation, error) {
-	id := strings.ToLower(q.ID)
-	var revoked *records.Invitation
-	var ended int
+	var revoked admin.Invitation
 	revoke := func(tx *records.Tx) error {
-		revoked = nil
 		if q.Cascade && !isFinalized(tx.State) {
 			return needsFinalize("--cascade")
 		}
-		for v := range records.Invitations.From(tx.State, id) {
-			if v.ID() != id {
-				break
-			}
-			if v.Network == q.Network { // two may have the same ID
-				v.Revoked = v.Revoked || !q.DryRun
-				records.Invitations.Put(tx, v)
-				revoked = v
-			}
-		}
-		if revoked == nil {
+		v := revokeInvitation(tx, q)
+		if v == nil {
 			const hint = "rootctl network invitation list shows them"
 			return &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: hint}
 		}
+		revoked = describe(v, a.now())
 		if q.Cascade {
-			ended = endGrants(tx, revoked)
+			revoked.Cascade = &admin.Cascade{Ended: endGrants(tx, v), Unrecorded: v.Used - v.Granted}
 		}
 		return nil
 	}
@@ -215,12 +215,35 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 	if q.DryRun {
 		err = a.records.Try(revoke)
 	} else {
-		err = a.records.Edit(ctx, "revoke invitation "+id, revoke)
+		err = a.records.Edit(ctx, "revoke invitation "+strings.ToLower(q.ID), revoke)
 	}
 	if err != nil {
 		return nil, err
 	}
-	described := describe(revoked, a.now())
-	described.Ended = ended
-	return &described, nil
+	return &revoked, nil
+}
+
+// revokeInvitation returns the invitation with a name, or nil. One that the cluster has forgotten is still known by its devices.
+func revokeInvitation(tx *records.Tx, q *admin.InvitationName) (revoked *records.Invitation) {
+	id := strings.ToLower(q.ID)
+	for v := range records.Invitations.From(tx.State, id) {
+		if v.ID() != id {
+			break
+		}
+		if v.Network == q.Network { // two may have the same ID
+			v.Revoked = v.Revoked || !q.DryRun
+			records.Invitations.Put(tx, v)
+			revoked = v
+		}
+	}
+	if revoked != nil || len(id) != records.InvitationIDLen {
+		return revoked
+	}
+	forgotten := &records.Invitation{Row: records.Row{Key: id, Network: q.Network}, Revoked: true}
+	devices := len(invitedBy(tx.State, forgotten))
+	if devices == 0 {
+		return nil
+	}
+	forgotten.Uses, forgotten.Used, forgotten.Granted = devices, devices, devices
+	return forgotten
 }

@@ -290,11 +290,8 @@ func (a *Service) Run(ctx context.Context, isLeader func() bool) {
 
 // keepOut shuts out the devices of barred accounts, unless an operator has let them in again.
 func (a *Service) keepOut(ctx context.Context) error {
-	if len(devicesOfBarred(a.state())) == 0 { // an empty transaction would be recorded, too
-		return nil
-	}
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "shut out the restored devices of people who are shut out"})
-	return a.records.Edit(ctx, "keep people out", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(ctx, "keep people out", func(tx *records.Tx) error {
 		for _, d := range devicesOfBarred(tx.State) {
 			shutOut(tx, d)
 		}

@@ -64,6 +64,15 @@ func TestPeopleOfLevel4AreBound(t *testing.T) {
 	}
 }
 
+// At a public provider, anybody in the world can get this far.
+func TestStrangerCostsNoEntry(t *testing.T) {
+	r := newRig(t, fsm.RecordsLevel)
+	before := r.state().Index
+	if r.must(r.Arrive(t.Context(), person("1", "eve@example.net"))); r.state().Index != before {
+		t.Error("a sign-in without any right has written to the log")
+	}
+}
+
 func TestNewProviderKeepsDevicesAndBars(t *testing.T) {
 	r := newRig(t, fsm.RecordsLevel)
 	r.allow(admin.SignInPolicy{Network: home, Anybody: true})

@@ -110,6 +110,9 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 	}
 	v.Used++
 	v.Last = who.Address
+	if isFinalized(tx.State) {
+		v.Granted++
+	}
 	records.Invitations.Put(tx, v)
 	a.admit(tx, d, &controller.Admission{
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),

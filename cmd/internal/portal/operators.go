@@ -42,7 +42,7 @@ func (p *Portal) serveAPI(w http.ResponseWriter, r *http.Request) {
 	// The limits for strangers are too short for a large import or list.
 	connection, end := http.NewResponseController(w), time.Now().Add(10*time.Minute)
 	_, _ = connection.SetReadDeadline(end), connection.SetWriteDeadline(end)
-	p.operators.API.ServeAs(w, withCredential(r, token.Credential()), "token "+token.Name, &token.Rights)
+	p.operators.API.ServeAs(w, withCredential(r, token.Credential()), token.Credential().Author(), &token.Rights)
 }
 
 func sendError(w http.ResponseWriter, e admin.Error) {

@@ -116,6 +116,24 @@ func (e *Editor) Edit(ctx context.Context, what string, decide func(*Tx) error) 
 	return err
 }
 
+// errNoChange ends a transaction that would change nothing.
+var errNoChange = errors.New("no change")
+
+// EditIfNeeded is [Editor.Edit] without a log entry if the transaction changes nothing. Then nothing confirms what it has read, so it is
+// not for the requests of operators.
+func (e *Editor) EditIfNeeded(ctx context.Context, what string, decide func(*Tx) error) error {
+	err := e.Edit(ctx, what, func(tx *Tx) error {
+		if err := decide(tx); err != nil || len(tx.edit.Changes)+len(tx.commands) > 0 {
+			return err
+		}
+		return errNoChange
+	})
+	if errors.Is(err, errNoChange) {
+		return nil
+	}
+	return err
+}
+
 // Try returns why a transaction would fail now. It changes nothing.
 func (e *Editor) Try(decide func(*Tx) error) error {
 	_, err := e.commandsOf(decide)

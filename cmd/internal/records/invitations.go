@@ -29,7 +29,8 @@ type Invitation struct {
 	Note    string      `json:"note,omitempty"`
 	admin.InvitationTerms
 
-	Parent admin.Credential `json:"parent,omitzero"` // that has made it
+	Parent  admin.Credential `json:"parent,omitzero"`   // that has made it
+	Granted int              `json:"granted,omitempty"` // uses that are recorded at their devices; below feature level 5, none is
 }
 
 // InvitationIDLen is the number of digits in the ID of an invitation.

@@ -79,9 +79,13 @@ func noticeDue(d *network.Device) int64 {
 	if d.Until == 0 || d.Ephemeral {
 		return 0
 	}
-	grants := d.Reasons()
-	last := grants[slices.IndexFunc(grants, func(g network.Grant) bool { return g.Until == d.Until })]
-	lasts := last.Until - last.Since
+	var since int64 // of the newest grant with that end: an operator who shortens an access gives it to older ones, too
+	for _, g := range d.Reasons() {
+		if g.Until == d.Until {
+			since = max(since, g.Since)
+		}
+	}
+	lasts := d.Until - since
 	if lasts < shortestAccess.Milliseconds() {
 		return 0
 	}

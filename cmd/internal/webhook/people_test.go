@@ -39,6 +39,20 @@ func TestEachEndIsAnnouncedOnce(t *testing.T) {
 	}
 }
 
+// A notice that was due before the last one would never be sent.
+func TestShortenedAccessIsAnnouncedLater(t *testing.T) {
+	const hour = int64(time.Hour / time.Millisecond)
+	const now = 1000 * hour
+	d := new(network.Device).WithGrants([]network.Grant{
+		{Kind: network.SetByHand},
+		{Kind: network.FromSignIn, Since: now - 500*hour, Until: now + 8*hour},
+		{Kind: network.FromOperator, Since: now, Until: now + 8*hour},
+	})
+	if due := noticeDue(d); due != now+6*hour {
+		t.Errorf("the notice is due in %d hours, want 6", (due-now)/hour)
+	}
+}
+
 func TestRefusalsAreToldOnce(t *testing.T) {
 	log := recordstest.New(t, fsm.RecordsLevel)
 	log.Must(&fsm.Audit{Records: []fsm.AuditRecord{{By: admission.RefusalAuthor, What: "refused eve"}, {By: "ann", What: "log out"}}})

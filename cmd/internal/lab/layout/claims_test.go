@@ -75,7 +75,10 @@ var claims = map[string][]claim{
 	},
 	"a member, and whoever is root on its machine": {
 		{can, "everything that the root can", "join.TestJoin e2e.TestCopyOfTheIdentity e2e.TestCopyOfThePlanetKey e2e.TestCopyOfTheCAKey"},
-		{cannot, "run a program on another member, unless upgrade.key is on this machine", "rootctl.TestProgramsAreRefused"},
+		{
+			cannot, "run a program on another member, unless upgrade.key or recovery.key is on this machine",
+			"rootctl.TestProgramsAreRefused program.TestOnlyTheRecoveryKeyOpensASpare program.TestLogCannotAddAnUpgradeKey",
+		},
 	},
 
 	// Secrets
@@ -106,6 +109,7 @@ var claims = map[string][]claim{
 			gives, "fetch the backups from the second cluster, and open the first three secrets",
 			"e2e.TestRestoreFromTheSecondCluster restore.TestFromArchive",
 		},
+		{gives, "open the spare of upgrade.key", "program.TestOnlyTheRecoveryKeyOpensASpare rootctl.TestLostUpgradeKey"},
 		{remedy, "as for these, and rootctl backup set --new-key", "e2e.TestNewRecoveryKey"},
 	},
 	"a join token": {
@@ -146,6 +150,10 @@ var claims = map[string][]claim{
 		{
 			cannot, "become root: rootd refuses to run a stored program as root if the data directory belongs to another user",
 			"upgrade.TestRootRunsNoProgramOfAnotherUser",
+		},
+		{
+			cannot, "make root read or change another file, by a link in the data directory",
+			"rootctl.TestRootFollowsNoLink rootctl.TestNoCommandFollowsALink safefs.TestLinksThatComeAndGo",
 		},
 	},
 	"upgrade.key, and one of the first two": {
