@@ -27,7 +27,12 @@ func newPerson(e *env) *cobra.Command {
 		Example: "  rootctl person readmit ben@example.net",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := e.rootd().BarPerson(cmd.Context(), &admin.PersonChange{Name: args[0]})
-			return e.print(p, err, func() { e.printf("%s may sign in; a device that was shut out can after you forget it\n", p.Name) })
+			return e.print(p, err, func() {
+				e.printf("%s may sign in; devices that were shut out stay out, until you authorize, give or forget them\n", p.Name)
+				if p.Subject == "" && p.Devices == 0 {
+					e.note("warning: rootd knows no account or device of this name; rootctl person list shows who is still shut out")
+				}
+			})
 		},
 	}
 	return group("person", "List and shut out the people who sign in",

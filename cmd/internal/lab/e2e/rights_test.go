@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/controllerapi"
@@ -177,8 +178,13 @@ func TestRevokedCredentials(t *testing.T) {
 	v.gets(http.StatusOK, "is in the network", "POST "+at+"/redeem", deviceForm(invited[0]))
 	s.says("invitation "+invitation.ID, "network", "device", "show", "home", invited[0].id.Address.String())
 
+	byHand := `{"network": "` + s.home.String() + `", "devices": [{"address": "aa00000001", "set": ["authorized"], "authorized": true}]}`
+	v.gets(http.StatusOK, "", "PATCH /v1/networks/devices", byHand, bearer...)
+
 	listed := s.ctl("api-token", "revoke", "ci")
-	for _, child := range []string{"invitation +" + invitation.ID, "join-token +" + join.ID, "webhook +spy", "devices +" + invitation.ID} {
+	for _, child := range []string{
+		"invitation +" + invitation.ID, "join-token +" + join.ID, "webhook +spy", "devices +" + invitation.ID, "authorizations +" + s.home.String(),
+	} {
 		if !regexp.MustCompile(child + ".* still works").MatchString(listed) {
 			t.Errorf("%s is not listed:\n%s", child, listed)
 		}
@@ -223,6 +229,20 @@ func TestRevokedCredentials(t *testing.T) {
 			(&visitor{v.Client, t, v.at}).gets(http.StatusServiceUnavailable, "cannot confirm", request, "{}", again...)
 		})
 	}
+}
+
+func TestFloodErasesNoChange(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	ann := s.operator(0, 0, "ann", false)
+	for i := range fsm.MaxAudit + 5 {
+		stranger := fmt.Sprintf("nobody%d@example.net", i) // equal requests would count as one
+		if _, err := ann.BarPerson(t.Context(), &admin.PersonChange{Name: stranger}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.says("create network: home", "changes", "--what", "create network")
+	s.says("nobody0@example.net", "changes", "--by", "ann", "--since", "yesterday", "--what", "nobody0@")
 }
 
 // TestLogins: each member knows the logins, and a browser can have several sign-ins open.
