@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -79,6 +80,9 @@ func (e *env) rootd() *admin.Client {
 	return e.calls
 }
 
+// setting returns an environment variable as rootd reads it. In a container, both programs get the same ones.
+func (e *env) setting(variable string) string { return config.Unquote(e.getenv(variable)) }
+
 // userError is an error with a hint.
 type userError struct {
 	what, hint string
@@ -120,7 +124,7 @@ func run(ctx context.Context, e *env, args []string) int {
 		return int(code)
 	}
 	text, more, _ := strings.Cut(strings.TrimSpace(err.Error()), "\n\n") // cobra adds its suggestions below
-	text = longHex.ReplaceAllString(text, "[key]")
+	text = keyInText.ReplaceAllString(text, "[key]")
 	text = joinToken.ReplaceAllString(text, "[token]")
 	fmt.Fprintln(e.stderr, "rootctl:", text)
 	hint := hintOf(err)
@@ -168,8 +172,8 @@ func protectValues(root *cobra.Command, args []string) ([]string, *cobra.Command
 	return args, cmd, nil
 }
 
-// longHex matches keys. Error messages hide them, because a user may have passed a secret by mistake.
-var longHex = regexp.MustCompile("[0-9a-fA-F]{64,}")
+// keyInText matches keys. Error messages hide them, because a user may have passed a secret by mistake.
+var keyInText = regexp.MustCompile("[0-9a-fA-F]{64,}|AGE-SECRET-KEY-[0-9A-Z-]{20,}")
 
 // joinToken matches tokens for rootctl join. Error messages hide them, too.
 var joinToken = regexp.MustCompile(`rootd-join-(cluster-)?[0-9]+\.[A-Za-z0-9_-]+`)
@@ -230,13 +234,13 @@ func newRoot(e *env) *cobra.Command {
 	root.SetErr(e.stderr)
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &userError{err: err, usage: true} })
 
-	socket := cmp.Or(e.getenv("ROOTD_SOCKET"), e.getenv("ROOTD_ADMIN_SOCKET")) // the second one is the setting of rootd
+	socket := cmp.Or(e.setting("ROOTD_SOCKET"), e.setting("ROOTD_ADMIN_SOCKET")) // the second one is the setting of rootd
 	f := root.PersistentFlags()
-	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.getenv("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
+	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.setting("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
 	f.StringVar((*string)(&e.instance), "instance", "", "use a further rootd on this machine: the service rootd@NAME, with /var/lib/rootd-NAME")
 	f.StringVar(&e.socket, "socket", socket, "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
-	f.StringVar(&e.address, "address", e.getenv("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
-	f.StringVar(&e.pass, "cert", e.getenv("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
+	f.StringVar(&e.address, "address", e.setting("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
+	f.StringVar(&e.pass, "cert", e.setting("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
 	f.StringVarP(&e.output, "output", "o", "table", "table or json")
 	f.DurationVar(&e.timeout, "timeout", 30*time.Second, "longest wait for an answer from rootd")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))

@@ -40,7 +40,7 @@ func (e *env) operate(ctx context.Context, o *rollOptions, c *clusterOptions) er
 		return err
 	case o.Resume || o.abandon:
 		return e.takeUpOperation(ctx, o)
-	case len(c.files) > 0 && e.address == "" && e.getenv("ROOTD_UPGRADE_ACCEPT") == "false": // as the image sets it
+	case len(c.files) > 0 && e.address == "" && e.setting("ROOTD_UPGRADE_ACCEPT") == "false": // as the image sets it
 		return &userError{what: "this member keeps the program of its image", hint: "upgrade it with a new image: rootctl help containers"}
 	case o.Only != "" && o.Only != status.Cluster.Name:
 		return usageError("--only %s: this member belongs to cluster %s", o.Only, status.Cluster.Name)

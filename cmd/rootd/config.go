@@ -413,6 +413,16 @@ func (c *Config) rules(complain func(key, what string)) {
 		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that is built into clients: use another one, or none for a random one", c.Planet.WorldID))
 	}
 	complain(c.Backup.check())
+	for _, file := range []struct{ key, path string }{
+		{"join.token_file", c.Join.TokenFile},
+		{"join.return_file", c.Join.ReturnFile},
+		{"restore.key_file", c.Restore.KeyFile},
+		{"restore.passphrase_file", c.Restore.PassphraseFile},
+	} {
+		if enroll.HasSecret(file.path) { // the error for the missing file would put it into the log
+			complain(file.key, "must be the path of a file, but is the secret itself: save it in a file")
+		}
+	}
 	if c.Join.Token != "" && c.Join.TokenFile != "" {
 		complain("join.token", "must not be set together with join.token_file")
 	}

@@ -30,8 +30,8 @@ func enrollIfEmpty(ctx context.Context, process *handover.Process, inv *Invocati
 	}
 	d, err := datadir.Read(cfg.DataDir)
 	if err == nil {
-		if cfg.Restore.From != "" {
-			log.Warn("restore.from is ignored, because the data directory holds a member: remove the setting")
+		for _, notice := range cfg.Restore.Notices() {
+			log.Warn("configuration", "reason", notice)
 		}
 		return cfg.Join.CheckOwnRoot(d)
 	}
@@ -80,8 +80,8 @@ func (c *Config) enrollment() (*enroll.Member, error) {
 	return m, nil
 }
 
-// aboutACluster matches the names of variables that were probably meant for a join or a restore.
-var aboutACluster = regexp.MustCompile(`(?i)JOIN|TOKEN|RESTOR|RECOVERY`)
+// aboutACluster matches the names of variables that were probably meant for a join or a restore, also with a wrong prefix or none.
+var aboutACluster = regexp.MustCompile(`(?i)^ROOTD.*(JOIN|TOKEN|RESTOR|RECOVERY)|^ROOT_(JOIN|RESTORE)_|^(RESTORE_FROM|JOIN_TOKEN_FILE)$`)
 
 // clusterSigns returns the settings and the misspelled variables that name a cluster.
 func (inv *Invocation) clusterSigns() (all []string) {
@@ -90,7 +90,8 @@ func (inv *Invocation) clusterSigns() (all []string) {
 	}
 	for _, v := range inv.unknown {
 		_, notNumber := strconv.ParseFloat(v.Value, 64)
-		if strings.Contains(v.Value, "rootd-join-") || aboutACluster.MatchString(v.Name) && notNumber != nil {
+		isMisspelled := aboutACluster.MatchString(v.Name) && notNumber != nil
+		if isMisspelled || enroll.HasToken(v.Value) {
 			all = append(all, v.Name+", which is not a setting,")
 		}
 	}

@@ -41,6 +41,15 @@ func TestEnvironment(t *testing.T) {
 		{variable: "ROOTD_PORT=tcp://10.0.0.1:443", name: "file"},
 		{variable: "ROOTD_ADDRESS=192.0.2.1:9995", name: "file"},
 		{variable: "ROOTD_ENDPOINT=192.0.2.1:9993", name: "file", complaint: "did you mean ROOTD_ENDPOINTS?"},
+		{variable: "rootd_name=env", name: "file", complaint: "did you mean ROOTD_NAME?"},
+		{variable: "ROOT_ENDPOINTS=192.0.2.1:9993", name: "file", complaint: "did you mean ROOTD_ENDPOINTS?"},
+		{variable: "ROOT_NAMES=other", name: "file"},
+		{variable: "NAME=other", name: "file"},
+		{variable: "ROOTD_RESTORE_KEY=AGE-SECRET-KEY-1ABC", name: "file", complaint: "did you mean ROOTD_RESTORE_KEY_FILE?"},
+		{variable: "ROOTD_CONSOLE_KEY_FILE=/run/secrets/key", name: "file", complaint: "did you mean ROOTD_CONSOLE_KEY?"},
+		{variable: "ROOTD_RESTORE_KEY_FILE=AGE-SECRET-KEY-1ABC", name: "file", complaint: "is the secret itself"},
+		{variable: "ROOTD_JOIN_TOKEN_FILE=rootd-join-1.ABCABCABCABCABCABCABC", name: "file", complaint: "is the secret itself"},
+		{variable: "ROOTD_JOIN_TOKEN_FILE=/run/secrets/rootd-join-1.txt", name: "file"},
 		{variable: "ROOTD_LOG_LEVEL=loud", name: "file", complaint: `ROOTD_LOG_LEVEL: log.level: "loud" is not a level`},
 		{variable: "ROOTD_JOIN_RETURN_FILE=/var/lib/rootd/x", name: "file", complaint: "would be lost with it"},
 	} {
@@ -48,6 +57,9 @@ func TestEnvironment(t *testing.T) {
 		said := strings.Join(inv.environmentWarnings(), "\n")
 		if err != nil {
 			said += err.Error()
+		}
+		if strings.Contains(said, "ABC") {
+			t.Errorf("%q has the secret", said)
 		}
 		if inv.Config.Name != c.name || !strings.Contains(said, c.complaint) || (said == "") != (c.complaint == "") {
 			t.Errorf("%+v: name %q, and %q", c, inv.Config.Name, said)
@@ -93,6 +105,7 @@ func TestNoRootIsFoundedBesideACluster(t *testing.T) {
 		"JOIN_TOKEN_FILE=DIR/empty":           "not a join token",
 		"JOIN_RETURN_FILE=DIR/empty":          "was a member",
 		"JOINTOKEN=SECRET":                    "ROOTD_JOINTOKEN",
+		"RESTORE_HISTORY=5c1f09aa":            "a restore setting",
 		"RESTORE=s3://backups/alice":          "ROOTD_RESTORE,",
 		"JOIN_TOKEN=SECRET RESTORE_FROM=DIR/": "both",
 	} {
@@ -107,6 +120,25 @@ func TestNoRootIsFoundedBesideACluster(t *testing.T) {
 		}
 		if !strings.Contains(said, refusal) || (said == "") != (refusal == "") || strings.Contains(said, token.Text()) {
 			t.Errorf("%s: %q, want %q", variables, said, refusal)
+		}
+	}
+}
+
+func TestVariablesWithAWrongPrefix(t *testing.T) {
+	const token = "rootd-join-1.ABCABCABCABCABCABCABC"
+	for variable, namesCluster := range map[string]bool{
+		"JOIN_TOKEN=" + token:                true,
+		"TOKEN=sudo rootctl join " + token:   true,
+		"rootd_join_token_file=/run/secrets": true,
+		"ROOT_RESTORE_FROM=s3://backups":     true,
+		"RESTORE_FROM=s3://backups":          true,
+		"JOIN_TOKEN=of-another-program":      false,
+		"ROOT_TOKEN=of-another-program":      false,
+		"HOSTNAME=rootd-join-1":              false,
+	} {
+		inv, err := parseWith([]string{variable}, nil, io.Discard)
+		if signs := inv.clusterSigns(); err != nil || (len(signs) > 0) != namesCluster {
+			t.Errorf("%s: %q, %v", variable, signs, err)
 		}
 	}
 }

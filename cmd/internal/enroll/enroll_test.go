@@ -94,6 +94,19 @@ func TestWhoMayReturn(t *testing.T) {
 	}
 }
 
+func TestAdviceNamesVariables(t *testing.T) {
+	for stderr, want := range map[string]string{
+		"rootctl: 2 histories\nhint: choose one: --history a or --history b\n": "choose one: --history a or --history b; " +
+			"for --history, set ROOTD_RESTORE_HISTORY",
+		"rootctl: --at \"x\": write 14:02\nhint: rootctl init --help\n": "for --at, set ROOTD_RESTORE_AT",
+		"rootctl: refused\nhint: use --attempts\n":                      "use --attempts",
+	} {
+		if got := parseFailure(1, stderr).advice(); got != want {
+			t.Errorf("%q: got %q, want %q", stderr, got, want)
+		}
+	}
+}
+
 func FuzzTokensAndFailures(f *testing.F) {
 	f.Add("sudo rootctl join " + newToken(f).Text())
 	f.Add("! a warning\nrootctl: refused\nhint: wait\n")

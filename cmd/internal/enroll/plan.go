@@ -5,29 +5,10 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
-	"strings"
 
 	"github.com/rootd/rootd/fsm/cluster"
-	"github.com/rootd/rootd/transport/input"
-	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/safefs"
 )
-
-// JoinConfig is the section [join] of the configuration.
-type JoinConfig struct {
-	Token      string `key:"token" help:"Token of rootctl token create. rootd joins that cluster, and tries until it succeeds."`
-	TokenFile  string `key:"token_file" help:"File with that token, in place of join.token."`
-	ReturnFile string `key:"return_file" help:"File that rootd writes, on another volume. With it, a member survives a lost data directory."`
-}
-
-// RestoreConfig is the section [restore].
-type RestoreConfig struct {
-	From           string `key:"from" help:"An archive, a store, or HOST:PORT of the other cluster. A bucket uses the backup.s3 settings."`
-	KeyFile        string `key:"key_file" help:"File with the recovery key."`
-	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of an archive, in place of the key."`
-	At             string `key:"at" help:"The moment to restore. Empty: the latest."`
-	Cluster        string `key:"cluster" help:"Name of the cluster, if the store has several."`
-}
 
 // Member describes the member that a data directory is for. rootctl chooses what is empty.
 type Member struct {
@@ -99,7 +80,7 @@ func (m *Member) signs() (all []string) {
 			all = append(all, "the key in "+file)
 		}
 	}
-	if m.Restore.At != "" || m.Restore.Cluster != "" {
+	if m.Restore.At != "" || m.Restore.Cluster != "" || m.Restore.History != "" {
 		all = append(all, "a restore setting")
 	}
 	return append(all, m.Signs...)
@@ -112,53 +93,6 @@ func exists(file string) bool {
 	}
 	_, err := safefs.Lstat(file)
 	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// ReadToken returns the text of the join token, or "" if none is set.
-func (c *JoinConfig) ReadToken() (string, error) {
-	const hint = "copy the whole token from the output of rootctl token create"
-	if c.TokenFile != "" {
-		text, err := readToken(c.TokenFile)
-		if err != nil {
-			return "", &cluster.Hinted{Err: fmt.Errorf("join.token_file: %w", err), Text: hint}
-		}
-		return text, nil
-	}
-	if c.Token == "" {
-		return "", nil
-	}
-	text, err := tokenIn(c.Token)
-	if err != nil {
-		return "", &cluster.Hinted{Err: fmt.Errorf("join.token: %w", err), Text: hint}
-	}
-	return text, nil
-}
-
-func readToken(file string) (string, error) {
-	b, err := safefs.ReadFile(file)
-	if err != nil {
-		return "", err
-	}
-	text, err := input.Text(b)
-	if err == nil {
-		text, err = tokenIn(text)
-	}
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", file, err)
-	}
-	return text, nil
-}
-
-// tokenIn returns the token in a text. People also copy the command in front of it.
-func tokenIn(text string) (string, error) {
-	if _, after, found := strings.Cut(text, "rootctl join "); found {
-		text = after
-	}
-	token, err := join.ParseToken(text)
-	if err != nil {
-		return "", err
-	}
-	return token.Text(), nil
 }
 
 func (m *Member) commonArgs() []string {
@@ -184,6 +118,7 @@ func (m *Member) restoreArgs() []string {
 	}
 	args = appendFlag(args, "at", m.Restore.At)
 	args = appendFlag(args, "cluster", m.Restore.Cluster)
+	args = appendFlag(args, "history", m.Restore.History)
 	args = appendFlag(args, "s3-endpoint", m.S3Endpoint)
 	args = appendFlag(args, "s3-region", m.S3Region)
 	return appendFlag(args, "s3-credentials", m.S3Credentials)

@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,9 +47,9 @@ func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why str
 			case !ran:
 				return err
 			case failed.code == exitUsage:
-				return &cluster.Hinted{Err: fmt.Errorf("%s: %w", s.source, err), Text: failed.hint}
+				return &cluster.Hinted{Err: fmt.Errorf("%s: %w", s.source, err), Text: failed.advice()}
 			}
-			hint := strings.Trim(failed.hint+"; "+s.hint, "; ")
+			hint := strings.Trim(failed.advice()+"; "+s.hint, "; ")
 			log.Warn("not a member yet; retrying", "by", s.source, "error", failed.why, "hint", hint, "retry_in", pause)
 			waiting(s.source + ": " + failed.why)
 		}
@@ -83,23 +82,6 @@ func logResult(log *slog.Logger, source, output string) {
 		}
 	}
 	log.Info("the data directory is ready", "by", source, "outcome", strings.Join(lines, "; "))
-}
-
-// failure is the error that rootctl has printed.
-type failure struct {
-	code      int
-	why, hint string
-}
-
-func (f *failure) Error() string { return f.why }
-
-func parseFailure(code int, stderr string) *failure {
-	if _, after, found := strings.Cut(stderr, "rootctl: "); found {
-		stderr = after
-	}
-	why, hint, _ := strings.Cut(stderr, "\nhint: ")
-	why = cmp.Or(strings.TrimSpace(why), fmt.Sprintf("rootctl has ended with code %d", code))
-	return &failure{code: code, why: why, hint: strings.TrimSpace(hint)}
 }
 
 // rootctl runs the program that an operator would run, so that both ways have the same checks.

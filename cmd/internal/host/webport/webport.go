@@ -10,11 +10,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 const (
@@ -35,7 +35,7 @@ type Note struct {
 // Read returns the note of a data directory, or nil. A damaged note still shows that the port is taken, so it comes with a usable value.
 func Read(dataDir string) (*Note, error) {
 	path := filepath.Join(dataDir, File)
-	b, err := os.ReadFile(path)
+	b, err := safefs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil //nolint:nilnil // most machines have no web server
 	}
