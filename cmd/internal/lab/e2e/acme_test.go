@@ -162,7 +162,7 @@ func TestCertificateForAnAddress(t *testing.T) {
 		t.Errorf("notes: %s", notes)
 	}
 	for _, line := range []string{before.Shell, after.Shell} {
-		download := regexp.MustCompile(`curl (.*--pinnedpubkey.*) \|\|`).FindStringSubmatch(line)
+		download := regexp.MustCompile(`\$\(curl ([^|]*--pinnedpubkey[^|]*) \|\|`).FindStringSubmatch(line)
 		if download == nil {
 			t.Fatalf("no pin in %s", line)
 		}

@@ -195,3 +195,26 @@ func TestAdoptFromCentral(t *testing.T) {
 		t.Errorf("after the table of ZeroTier's manual: %+v, %v", n, err)
 	}
 }
+
+func TestMoveDryRunChangesNothing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	s.ctl("network", "device", "authorize", "home", "8a1b2c3d4e")
+	state := func() string {
+		devices := s.deviceList(s.home)
+		return s.ctl("network", "invitation", "list", "home") + s.ctl("network", "service", "list", "home") + devices[0x8a1b2c3d4e].Move
+	}
+	before, move := state(), []string{"network", "move", "home", "--from", centraltest.Network.String()}
+	s.refuses("does not come from Central", "network", "move", "home", "--dry-run")
+	s.refuses("is in this cluster", "network", "move", "home", "--from", s.home.String(), "--dry-run")
+	s.says("Nothing was changed", append(move, "--dry-run")...)
+	var line admin.NewInvitation
+	s.decode(&line, append(move, "--dry-run")...)
+	if after := state(); after != before || line.Shell+line.PowerShell+line.Link != "" {
+		t.Errorf("after a dry run: %s\nbefore it: %s\nline: %+v", after, before, line)
+	}
+	s.ctl(move...)
+	if !strings.HasSuffix(state(), admin.MoveWaits) {
+		t.Errorf("after a real run: %s", state())
+	}
+}

@@ -54,6 +54,7 @@ var engineFiles = map[string]string{
 	// The manual has the commands of Docker. Version 1 of docker-compose needs Docker for exec, and without systemd, podman starts no
 	// health checks by itself.
 	"docker": `#!/bin/sh
+		[ "$1" = compose ] || exec podman "$@"
 		shift
 		case $* in
 		exec*) shift 2; exec podman exec "$(podman ps --quiet)" "$@" ;;
@@ -117,6 +118,34 @@ func (h *composeHost) set(key, value string) {
 func (h *composeHost) up() {
 	h.t.Helper()
 	h.sh("docker compose up -d --wait")
+}
+
+// commandsOf returns the first commands below a heading of the manual.
+func commandsOf(t *testing.T, heading string) string {
+	t.Helper()
+	return blocksOf(t, "docs/containers.md", heading, "sh")[0]
+}
+
+// loadImage takes the image from a file, as without a registry.
+func (h *composeHost) loadImage(dir, version string) {
+	h.t.Helper()
+	h.says("rootd:"+version, "docker load -i "+dir+"/rootd-"+version+"-image-"+runtime.GOARCH+".tar")
+	h.set("image", "rootd:"+version)
+}
+
+// lose kills the container, and deletes its volume.
+func (h *composeHost) lose() {
+	h.t.Helper()
+	h.sh("docker compose kill; docker compose down -v")
+}
+
+// join starts the container with a new token of a member.
+func (h *composeHost) join(member *composeHost) {
+	h.t.Helper()
+	var token admin.NewToken
+	member.decode(&token, "token create")
+	h.set("ROOTD_JOIN_TOKEN", token.Text)
+	h.up()
 }
 
 func (h *composeHost) decode(answer any, command string) {
@@ -197,20 +226,18 @@ func TestCompose(t *testing.T) {
 		hasRealClient(), strings.Count(commands, "\n"), first.edited)
 	first.says(`pages +served`, inContainer+"rootctl status")
 	first.says(`(?m)^\d{3}$`, "podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac 'BEGIN CERTIFICATE'")
-	first.sh("podman cp $(podman ps -q):/var/lib/rootd/recovery.key .") // docker-compose 1 has no cp
+	first.sh(strings.ReplaceAll(commandsOf(t, "## Keep the recovery key"), "sudo ", ""))
 	root := first.status().Address
 
+	members[2].loadImage(dir, version)
 	for _, m := range members[1:] {
-		var token admin.NewToken
-		first.decode(&token, "token create")
-		m.set("ROOTD_JOIN_TOKEN", token.Text)
-		m.up()
+		m.join(first)
 	}
 	first.awaitThreeVoters()
 
 	for _, m := range []*composeHost{members[1], first} { // the token of the one is used up, and the other never had one
 		began := time.Now()
-		m.sh("docker compose kill; docker compose down -v")
+		m.lose()
 		m.up()
 		if s := m.status(); s.Address != root || s.Name != m.name {
 			t.Fatalf("%s is back as member %s of root %s, not of %s", m.name, s.Name, s.Address, root)
@@ -221,7 +248,7 @@ func TestCompose(t *testing.T) {
 	laptop.reaches(desktop)
 
 	upgradeUnderPings(t, members, laptop, desktop)
-	restoreFromBucket(t, members)
+	loseAllTwice(t, members)
 	if s := first.status(); s.Address != root {
 		t.Fatalf("the restored root is %s, not %s", s.Address, root)
 	}
@@ -268,8 +295,8 @@ func upgradeUnderPings(t *testing.T, members []*composeHost, from, to *host) {
 	t.Logf("figure: three new images: %s of %s relayed pings answered, at most %d lost in a row", sent[2], sent[1], longest)
 }
 
-// restoreFromBucket loses all members, and restores the first one.
-func restoreFromBucket(t *testing.T, members []*composeHost) {
+// addBucket gives the cluster a store with TLS, and returns its endpoint.
+func addBucket(t *testing.T, members []*composeHost) string {
 	t.Helper()
 	store := newBucket(t)
 	certificate, key := selfSigned(t, hub)
@@ -284,7 +311,7 @@ func restoreFromBucket(t *testing.T, members []*composeHost) {
 	}
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
 	server.StartTLS()
-	defer server.Close()
+	t.Cleanup(server.Close)
 	for _, m := range members {
 		m.write("secrets/ca.pem", certificate)
 		m.write("secrets/s3", store.access+"\r\n"+store.secret+"\r\n")
@@ -292,22 +319,57 @@ func restoreFromBucket(t *testing.T, members []*composeHost) {
 		m.up()
 		m.awaitThreeVoters()
 	}
-	first := members[0]
-	where := "s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint " + server.URL
-	first.sh(inContainer + "rootctl backup set --store " + where)
-	first.await("", inContainer+"rootctl snapshot list "+where+" | grep '[.]rootd'")
-	for _, m := range members {
-		m.sh("docker compose kill; docker compose down -v")
-	}
+	members[0].sh(inContainer + "rootctl backup set --store s3://backups/alice --s3-credentials /run/secrets/s3 --s3-endpoint " + server.URL)
+	return server.URL
+}
 
+// changeAndBackUp creates a network, and waits until the store has it and no warning is left.
+func (h *composeHost) changeAndBackUp(network string) {
+	h.t.Helper()
+	h.sh(inContainer + "rootctl network create " + network)
+	h.await(`s3://backups/alice +\w+ +yes .* up to date`, inContainer+"rootctl backup status")
+}
+
+// restore follows the manual, up to the removal of the key.
+func (h *composeHost) restore() {
+	h.t.Helper()
+	began := time.Now()
+	h.sh("mv recovery.key secrets/")
+	h.set("ROOTD_RESTORE_FROM", "s3://backups/alice")
+	h.up()
+	h.t.Logf("figure: restored from S3 with TLS after %.0f s", time.Since(began).Seconds())
+	h.says(`restore.from is still set(?s:.*)/run/secrets/recovery.key opens`, inContainer+"rootctl status")
+	h.sh("mv secrets/recovery.key .")
+	h.set("ROOTD_RESTORE_FROM", `""`)
+	h.up()
+	if notices := strings.Join(h.status().Notices, "\n"); strings.Contains(notices, "restore") {
+		h.t.Errorf("after the restore: %s", notices)
+	}
+}
+
+// loseAllTwice restores the first member from a bucket. The second loss shows that the restored cluster has gone on backing up.
+func loseAllTwice(t *testing.T, members []*composeHost) {
+	t.Helper()
+	first, second := members[0], members[1]
+	endpoint := addBucket(t, members)
+	first.changeAndBackUp("before")
+	for _, m := range members {
+		m.lose()
+	}
 	first.sh("docker compose up -d")
 	first.await("set restore.from", "podman logs --latest")
-	began := time.Now()
-	first.sh("mv recovery.key secrets/")
-	first.set("ROOTD_RESTORE_FROM", "s3://backups/alice")
-	first.set("ROOTD_BACKUP_S3_ENDPOINT", server.URL)
+	first.set("ROOTD_BACKUP_S3_ENDPOINT", endpoint)
 	first.set("ROOTD_BACKUP_S3_CREDENTIALS", "/run/secrets/s3")
-	first.up()
-	first.says("home", inContainer+"rootctl network list")
-	t.Logf("figure: restored from S3 with TLS after %.0f s", time.Since(began).Seconds())
+	first.restore()
+	first.says("before", inContainer+"rootctl network list")
+
+	second.join(first) // it still has the return token of the lost cluster
+	first.await(second.name+` +\d+ +up +voter`, inContainer+"rootctl member list")
+	second.lose()
+	first.sh(strings.Replace(commandsOf(t, "## A lost volume"), "recover", "recover --yes", 1))
+
+	first.changeAndBackUp("after")
+	first.lose()
+	first.restore()
+	first.says("after", inContainer+"rootctl network list")
 }

@@ -126,3 +126,22 @@ func TestBesideNginx(t *testing.T) {
 	h.stop(h.nginx)
 	h.says(`NOT SERVED(?s:.*)connection refused`, "rootctl status")
 }
+
+// A web server on one address or one family gets the whole port, because it may add the others later.
+func TestWebServerHasAPartOfThePort(t *testing.T) {
+	t.Parallel()
+	dir, inside := isolated(t, []string{"nginx"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	if !inside {
+		return
+	}
+	for i, listen := range []string{"0.0.0.0:443", "[::]:443", "127.0.0.1:443", "0.0.0.0:443 reuseport"} {
+		h := newWebHost(t, binaries{dir}, fmt.Sprint("web", i), 1+i)
+		h.write("nginx.conf", "daemon off; pid nginx.pid; events {} http { access_log off; server { listen "+listen+"; return 200 site; } }")
+		h.sh("mkdir -p /var/lib/nginx")
+		h.nginx = h.start("nginx -e stderr -p . -c nginx.conf")
+		h.await("site", "curl -s 127.0.0.1:443 || curl -s [::1]:443")
+		h.startRootd()
+		h.says(`tcp +0.0.0.0:8443, \[::\]:8443; port 443 is left to nginx`, "rootctl status")
+		h.stop(h.rootd, h.nginx)
+	}
+}
