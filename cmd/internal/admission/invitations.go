@@ -133,12 +133,12 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 	made := &admin.NewInvitation{Invitation: describe(v, a.now())}
 	if q.DryRun {
 		made.ID = ""
-		if getsNames(n) {
+		if getsNames(n, q) {
 			made.Notes = []string{"the network gets the service dns, so that devices have names"}
 		}
 		return made, nil
 	}
-	made.Shell, made.PowerShell, made.Link, made.Notes = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL, a.addNames(ctx, n)
+	made.Shell, made.PowerShell, made.Link, made.Notes = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL, a.addNames(ctx, n, q)
 	if links[0].Pin != "" {
 		made.LinkIPv6 = links[0].IPv6URL()
 		made.Notes = append(made.Notes, a.o.Pages.AddressNotes()...)
@@ -151,12 +151,14 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 }
 
 // getsNames reports whether a network gets a DNS service with an invitation. After its first device, the lack of one may be a choice.
-func getsNames(n *network.Entry) bool {
-	return n.Authorized+len(n.Services)+len(n.DNSServers) == 0 && n.DNSDomain == ""
+// A move adds none: it would take an address that a device of the old network may have.
+func getsNames(n *network.Entry, q *admin.InvitationRequest) bool {
+	isUnused := n.Authorized+len(n.Services)+len(n.DNSServers) == 0 && n.DNSDomain == ""
+	return isUnused && q.MovesFrom == 0
 }
 
-func (a *Service) addNames(ctx context.Context, n *network.Entry) (notes []string) {
-	if !getsNames(n) {
+func (a *Service) addNames(ctx context.Context, n *network.Entry, q *admin.InvitationRequest) (notes []string) {
+	if !getsNames(n, q) {
 		return nil
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}

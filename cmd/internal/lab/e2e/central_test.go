@@ -218,3 +218,13 @@ func TestMoveDryRunChangesNothing(t *testing.T) {
 		t.Errorf("after a real run: %s", state())
 	}
 }
+
+// A table may bring the devices later, with any address.
+func TestMoveTakesNoAddress(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	s.ctl("network", "move", "home", "--from", centraltest.Network.String())
+	if n, err := s.Admin(0).ShowNetwork(t.Context(), s.home); err != nil || len(n.Services) > 0 {
+		t.Errorf("%+v, %v", n, err)
+	}
+}
