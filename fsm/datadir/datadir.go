@@ -21,6 +21,7 @@
 //	web-server.json   0644  another program has TCP port 443, so rootd uses the port in this file
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
 //	restore.json      0644  the same for a restore from an archive
+//	restore-refused   0644  rootd has found the cluster of restore.from running, and does not try that restore again
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it
 //	superseded.json   0644  the cluster was restored without this member, which must not serve again
 //	has-log           0644  this member has had a log, so a start without one is not its first
@@ -94,6 +95,8 @@ const (
 	FileUpgradeKeys   = "upgrade.pub"
 	FileUpgradeSecret = "upgrade.key"
 	DirPrograms       = "programs"
+
+	FileRestoreRefused = "restore-refused"
 
 	fileLog = "raft.db" // in DirRaft; package replica makes it
 )
@@ -248,7 +251,7 @@ func Open(path string) (*Dir, error) {
 	}
 	d.lock = l
 	removeTemp(path)
-	for _, mark := range []string{FileJoin, FileRestore} { // the join or restore has finished; the files are harmless if they stay
+	for _, mark := range []string{FileJoin, FileRestore, FileRestoreRefused} { // all that is over; the files are harmless if they stay
 		_ = safefs.Remove(filepath.Join(path, mark))
 	}
 	return d, nil
@@ -343,7 +346,8 @@ func inspect(path string) (state, error) {
 			log = true
 		case slices.Contains(createdFiles[:], name):
 			found = statePartial
-		case name == FileLock, name == FileToken, name == FileDocuments, strings.HasPrefix(name, tempPrefix), name == "lost+found":
+		case name == FileLock, name == FileToken, name == FileDocuments, name == FileRestoreRefused:
+		case strings.HasPrefix(name, tempPrefix), name == "lost+found":
 		default:
 			foreign = append(foreign, name)
 		}

@@ -33,15 +33,19 @@ var variables = []struct{ flag, name string }{
 
 var flagInText = regexp.MustCompile(`--[a-z0-9-]+`)
 
+// names reports whether the error or its hint has a flag.
+func (f *failure) names(flag string) bool {
+	return slices.Contains(flagInText.FindAllString(f.why+" "+f.hint, -1), flag)
+}
+
 // advice returns the hint, and the variable for each flag that the failure names.
 func (f *failure) advice() string {
 	var parts []string
 	if f.hint != "" && !strings.HasSuffix(f.hint, " --help") {
 		parts = append(parts, f.hint)
 	}
-	named := flagInText.FindAllString(f.why+" "+f.hint, -1)
 	for _, v := range variables {
-		if slices.Contains(named, v.flag) {
+		if f.names(v.flag) {
 			parts = append(parts, fmt.Sprintf("for %s, set %s", v.flag, v.name))
 		}
 	}

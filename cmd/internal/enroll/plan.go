@@ -63,8 +63,14 @@ func (m *Member) plan() ([]step, error) {
 	if token != "" {
 		steps = append(steps, step{source: "join.token", args: m.joinArgs(), token: token})
 	}
-	if m.Restore.From != "" {
+	switch refusal := m.earlierRefusal(); {
+	case m.Restore.From == "":
+	case refusal == nil:
 		steps = append(steps, step{source: "restore.from", args: m.restoreArgs()})
+	case len(steps) == 0:
+		return nil, refusal
+	default:
+		steps[0].hint = refusal.Error() + ": " + refusal.Text
 	}
 	if signs := m.signs(); len(steps) == 0 && len(signs) > 0 {
 		err := fmt.Errorf("%s holds no member, and rootd founds no new root: %s names an existing cluster", m.DataDir, signs[0])

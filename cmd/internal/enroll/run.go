@@ -48,6 +48,10 @@ func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why str
 				return err
 			case failed.code == exitUsage:
 				return &cluster.Hinted{Err: fmt.Errorf("%s: %w", s.source, err), Text: failed.advice()}
+			case s.token == "" && failed.names("--force"): // only an operator may replace a cluster that runs
+				if err := m.noteRefusal(); err != nil {
+					return errors.Join(failed, err)
+				}
 			}
 			hint := strings.Trim(failed.advice()+"; "+s.hint, "; ")
 			log.Warn("not a member yet; retrying", "by", s.source, "error", failed.why, "hint", hint, "retry_in", pause)

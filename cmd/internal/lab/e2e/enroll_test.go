@@ -7,23 +7,26 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 )
+
+// logsAtStart runs a member until it has logged a text.
+func logsAtStart(t *testing.T, m *procs.Member, text string) {
+	t.Helper()
+	if err := m.Start(); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.Process().WaitOutput(deadline(t), text); err != nil {
+		t.Fatal(err)
+	}
+	m.Kill()
+}
 
 // TestJoinsAndReturnsByItself covers what TestCompose does not: a return without a return file, and what a used token must not do.
 func TestJoinsAndReturnsByItself(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 2)
-	logs := func(m *procs.Member, text string) {
-		t.Helper()
-		if err := m.Start(); err != nil {
-			t.Fatal(err)
-		}
-		if err := m.Process().WaitOutput(deadline(t), text); err != nil {
-			t.Fatal(err)
-		}
-		m.Kill()
-	}
 	wipe := func(m *procs.Member) {
 		t.Helper()
 		m.Kill()
@@ -55,14 +58,40 @@ func TestJoinsAndReturnsByItself(t *testing.T) {
 	for name, refusal := range map[string]string{"m3": "another member has this name", "m4": "used by another machine"} {
 		other := s.Machine(name)
 		other.Env = m.Env
-		logs(other, refusal)
+		logsAtStart(t, other, refusal)
 	}
 	s.ctl("token", "revoke", token.ID)
-	logs(m, "revoked")
+	logsAtStart(t, m, "revoked")
 
 	founder := s.Machine("m5")
 	s.Start(founder)
 	founder.Kill()
 	founder.Env = m.Env
-	logs(founder, "the join token is for another cluster")
+	logsAtStart(t, founder, "the join token is for another cluster")
+}
+
+// A container with a restore is started again and again. It must not take over while the real cluster restarts.
+func TestRestoreDoesNotWaitForAnOutage(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 1)
+	first, store := s.Members[0], t.TempDir()
+	root := status(t, first).Address
+	s.ctl("backup", "set", "--store", store)
+	eventually(t, "the store has an archive", func() bool {
+		archives, _ := filepath.Glob(store + "/*.rootd")
+		return len(archives) > 0
+	})
+	spare := s.Machine("m2")
+	spare.Env = []string{"ROOTD_RESTORE_FROM=" + store, "ROOTD_RESTORE_KEY_FILE=" + filepath.Join(first.DataDir, datadir.FileRecoveryKey)}
+	logsAtStart(t, spare, "was running at an earlier try")
+	first.Kill()
+	logsAtStart(t, spare, "was running at an earlier try")
+
+	if err := os.Remove(filepath.Join(spare.DataDir, datadir.FileRestoreRefused)); err != nil {
+		t.Fatal(err)
+	}
+	s.Start(spare)
+	if got := status(t, spare); got.Address != root || !strings.Contains(strings.Join(got.Notices, "\n"), "restore.from is still set") {
+		t.Errorf("root %s, want %s; notices: %q", got.Address, root, got.Notices)
+	}
 }
