@@ -240,7 +240,7 @@ type Invocation struct {
 	Reload  bool   // only ask the running rootd for a turn
 
 	namesDataDir bool             // by a flag
-	unknown      []config.Unknown // environment variables
+	unknown      []config.Unknown // all other environment variables
 }
 
 // usualFile is the configuration of the member that is installed on a machine.

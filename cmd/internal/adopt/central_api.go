@@ -10,12 +10,12 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/rootd/rootd/cmd/internal/retryafter"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -188,8 +188,7 @@ func (api *CentralAPI) request(ctx context.Context, address string) ([]byte, err
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
-		seconds, _ := strconv.ParseUint(response.Header.Get("Retry-After"), 10, 16) // it may be missing
-		return nil, &statusError{address, response.StatusCode, time.Duration(seconds) * time.Second}
+		return nil, &statusError{address, response.StatusCode, retryafter.Pause(response.Header, time.Now(), longestPause)}
 	}
 	return io.ReadAll(io.LimitReader(response.Body, maxAnswer))
 }

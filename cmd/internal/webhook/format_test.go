@@ -3,7 +3,6 @@ package webhook
 import (
 	"encoding/json"
 	"html"
-	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
@@ -95,18 +94,6 @@ func TestReasonHasNoSecret(t *testing.T) {
 	} {
 		if got := reasonIn([]byte(body), to); got != want {
 			t.Errorf("%q: got %q, want %q", body, got, want)
-		}
-	}
-}
-
-func TestRetryAfter(t *testing.T) {
-	for value, want := range map[string]time.Duration{
-		"120": 2 * time.Minute, "0.5": time.Second / 2, "-1": 0, "soon": 0, "NaN": 0, "1e30": giveUpAfter,
-		"Mon, 02 Mar 2026 09:05:00 GMT": 5 * time.Minute, "Mon, 02 Mar 2026 08:00:00 GMT": 0,
-	} {
-		h := http.Header{"Retry-After": {value}, "Date": {"Mon, 02 Mar 2026 09:00:00 GMT"}}
-		if got := retryAfter(h, time.Now()); got != want {
-			t.Errorf("%q: got %s, want %s", value, got, want)
 		}
 	}
 }

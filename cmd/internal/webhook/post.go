@@ -17,6 +17,7 @@ import (
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/retryafter"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -61,7 +62,8 @@ func (s *Service) post(ctx context.Context, h *records.Webhook, e *records.Event
 	}
 	s.Failed.Add(1)
 	body, _ := io.ReadAll(io.LimitReader(response.Body, 4096)) // a part is enough
-	return &refusal{h.Host, response.StatusCode, reasonIn(body, request.URL), retryAfter(response.Header, s.now())}
+	pause := retryafter.Pause(response.Header, s.now(), giveUpAfter)
+	return &refusal{h.Host, response.StatusCode, reasonIn(body, request.URL), pause}
 }
 
 func withoutURL(err error) error {
@@ -69,22 +71,6 @@ func withoutURL(err error) error {
 		return e.Err
 	}
 	return err
-}
-
-// retryAfter returns the pause that a server asks for, or 0.
-func retryAfter(h http.Header, now time.Time) time.Duration {
-	value := h.Get("Retry-After")
-	if seconds, err := strconv.ParseFloat(value, 64); err == nil && seconds > 0 { // Discord sends fractions
-		return time.Duration(min(seconds, giveUpAfter.Seconds()) * float64(time.Second))
-	}
-	at, err := http.ParseTime(value)
-	if err != nil {
-		return 0
-	}
-	if date, err := http.ParseTime(h.Get("Date")); err == nil { // the clocks may differ
-		now = date
-	}
-	return min(max(at.Sub(now), 0), giveUpAfter)
 }
 
 // reasonIn returns the cause in the body of a refusal, fit for a terminal and for the log. Servers may repeat the URL in it.

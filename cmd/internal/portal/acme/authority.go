@@ -5,12 +5,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net/http"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	protocol "github.com/mholt/acmez/v3/acme"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/rootd/rootd/cmd/internal/retryafter"
 )
 
 const (
@@ -118,23 +119,7 @@ func (r *refusals) Write(_ zapcore.Entry, fields []zapcore.Field) error {
 		}
 	}
 	if status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
-		r.pause.Store(int64(retryAfter(header, time.Now())))
+		r.pause.Store(int64(retryafter.Pause(header, time.Now(), retryAfterUpTo)))
 	}
 	return nil
-}
-
-// retryAfter returns the pause that a response asks for, or 0. A date counts from the server's own clock.
-func retryAfter(header http.Header, now time.Time) time.Duration {
-	value := header.Get("Retry-After")
-	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, retryAfterUpTo)
-	}
-	until, err := http.ParseTime(value)
-	if err != nil {
-		return 0
-	}
-	if date, err := http.ParseTime(header.Get("Date")); err == nil {
-		now = date
-	}
-	return min(max(until.Sub(now), 0), retryAfterUpTo)
 }

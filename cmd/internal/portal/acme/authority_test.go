@@ -67,19 +67,3 @@ func TestNewLeaderKeepsThePause(t *testing.T) {
 		}
 	})
 }
-
-func FuzzRetryAfter(f *testing.F) {
-	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	known := map[string]time.Duration{
-		"": 0, "120": 2 * time.Minute, "4000000000": retryAfterUpTo, "Tue, 01 Jan 2030 03:00:00 GMT": 3 * time.Hour,
-	}
-	for value := range known {
-		f.Add(value)
-	}
-	f.Fuzz(func(t *testing.T, value string) {
-		got := retryAfter(http.Header{"Retry-After": {value}}, now)
-		if want, ok := known[value]; ok && got != want || got < 0 || got > retryAfterUpTo {
-			t.Errorf("%q: %v", value, got)
-		}
-	})
-}
