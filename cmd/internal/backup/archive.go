@@ -39,16 +39,8 @@ func openArchive(ctx context.Context, s agent.Store, name string) (*snapshot.Arc
 	return a, r, nil
 }
 
-// stateAtStart returns the state of an archive without its peers, and leaves the rest unread. Nothing is verified then.
-func stateAtStart(a *snapshot.Archive) (*fsm.State, error) {
-	r, err := fsm.NewReader(a.State())
-	if err != nil {
-		return nil, a.StateError(err)
-	}
-	return r.State(), nil
-}
-
-// verifiedState reads an archive to its end, and returns its state without the peers.
+// verifiedState reads an archive to its end, and returns its state without the peers. Reading less is not enough: networks and records
+// are complete only at the end.
 func verifiedState(a *snapshot.Archive) (state *fsm.State, err error) {
 	keep := func(s *fsm.State) error {
 		state = s
@@ -68,7 +60,7 @@ func readLine(ctx context.Context, s agent.Store, name string) (line, error) {
 	if m := a.Meta(); !m.Signable() { // such a state has no records, and so no branch
 		return line{cluster: m.Cluster.ID[:8], epoch: m.Cluster.Epoch}, nil
 	}
-	state, err := stateAtStart(a)
+	state, err := verifiedState(a)
 	if err != nil {
 		return line{}, err
 	}

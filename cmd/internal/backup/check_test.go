@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
@@ -66,6 +68,50 @@ func TestHarmIsFixedByItself(t *testing.T) {
 			})
 		}
 	}
+}
+
+// grow makes the archives larger than the part that a routine check reads again.
+func (r *rig) grow() {
+	r.Helper()
+	const size = 32 << 10
+	for i := range routine.archive/size + 1 {
+		ballast := record.Record{Collection: "ballast", Key: fmt.Sprint(i), Value: strings.Repeat("x", size)}
+		r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{ballast}}})
+	}
+}
+
+func TestLargeArchiveContinuesItsHistory(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.grow()
+		history := HistoryOf(r.state())
+		for range 2 { // a member that starts knows no archive
+			r.startAndWait()
+			r.work(10, r.every/2)
+			r.pass(time.Minute)
+			if warnings := r.reported(); len(warnings) > 0 || HistoryOf(r.state()) != history {
+				r.Fatalf("history %s became %s, and the member reports %q", history, HistoryOf(r.state()), warnings)
+			}
+			r.wantNoWarning()
+			r.expect(time.Time{})
+			r.stop()
+		}
+	})
+}
+
+func TestArchiveSavedByHandHasItsHistory(t *testing.T) {
+	inRig(t, func(r *rig) {
+		branch := func(tx *records.Tx) error {
+			branchOff(tx, HistoryOf(tx.State), r.index, time.Now())
+			return nil
+		}
+		if err := r.edit(r.Context(), "", branch); err != nil {
+			r.Fatal(err)
+		}
+		r.addOldArchive()
+		if m, err := r.load(time.Time{}); err != nil || m.History != HistoryOf(r.state()) {
+			r.Errorf("%+v, %v; want history %s", m, err, HistoryOf(r.state()))
+		}
+	})
 }
 
 func TestStatusLooksAfresh(t *testing.T) {

@@ -132,7 +132,7 @@ func (c *checker) findBase(ctx context.Context, s *inspection, d depth) error {
 	return nil
 }
 
-// readArchive reads an archive into c.base. The agent has verified a large one after it wrote it, so its beginning is enough here.
+// readArchive reads an archive into c.base. It reads a large one to its end only once, and afterwards only its metadata.
 func (c *checker) readArchive(ctx context.Context, own *history, b agent.Backup, d depth) error {
 	known := c.base.File == b.File
 	if known && d == (depth{}) {
@@ -144,21 +144,15 @@ func (c *checker) readArchive(ctx context.Context, own *history, b agent.Backup,
 		return err
 	}
 	defer closer.Close()
-	present := c.state()
-	whole := b.Size <= max(d.archive, routine.archive) || b.Index > present.Index // only a genuine archive proves a second writer
-	if known && !whole {
+	if known && b.Size > d.archive {
 		return nil
 	}
 	c.base = readArchive{}
-	read := stateAtStart
-	if whole {
-		read = verifiedState
-	}
-	state, err := read(a)
-	if err == nil && whole {
-		_, err = own.checkOrigin(&Trust{Root: &present.Cluster.Root}, b.Name, a, state)
-	}
+	state, err := verifiedState(a)
 	if err != nil {
+		return err
+	}
+	if _, err := own.checkOrigin(&Trust{Root: &c.state().Cluster.Root}, b.Name, a, state); err != nil {
 		return err
 	}
 	c.base = readArchive{b.File, link{position: position{state.Index, state.Mark()}, time: state.Time}}
