@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -73,9 +74,10 @@ func TestHarmIsFixedByItself(t *testing.T) {
 // grow makes the archives larger than the part that a routine check reads again.
 func (r *rig) grow() {
 	r.Helper()
-	const size = 32 << 10
-	for i := range routine.archive/size + 1 {
-		ballast := record.Record{Collection: "ballast", Key: fmt.Sprint(i), Value: strings.Repeat("x", size)}
+	noise, random := make([]byte, 16<<10), rand.NewChaCha8([32]byte{}) // archives are compressed
+	for i := range int(routine.archive)/len(noise) + 1 {
+		_, _ = random.Read(noise) // never fails
+		ballast := record.Record{Collection: "ballast", Key: fmt.Sprint(i), Value: fmt.Sprintf("%x", noise)}
 		r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{ballast}}})
 	}
 }

@@ -92,7 +92,7 @@ func newStory(r *rig, seed uint64) *story {
 	every := []time.Duration{7 * time.Minute, 6 * time.Hour}[s.random.IntN(2)]
 	sealed := s.random.IntN(2) == 0
 	r.setPolicy(func(p *Policy) { p.Seal, p.History = &sealed, 20*time.Minute })
-	if seed%4 == 0 {
+	if seed%8 == 0 {
 		r.grow()
 	}
 	other := &rig{T: r.T, root: r.root, disk: r.disk, kind: r.kind, name: "m2", stop: func() {}}
