@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
 // initFrom are the flags of init that need --from.
@@ -132,7 +133,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 			if policy.On && policy.Store != nil {
 				out.Backups += " and " + policy.Store.Where
 			}
-			return append(commands, backup.NoteParent(s)...)
+			return append(commands, backup.NoteParent(s, !o.from.force)...)
 		},
 		Check: func(archive *snapshot.Archive, s *fsm.State) error {
 			state = s
@@ -153,6 +154,9 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 		if o.from.unseal.needsNoSecrets(archive.Meta()) {
 			a.Key = nil
 		}
+	}
+	if !o.from.force {
+		a.Serves = probe.New(nil).Runs
 	}
 	if isTerminal(e.stderr) {
 		a.Progress = readProgress(line)
@@ -274,9 +278,9 @@ func (e *env) printFounding(f *restored) {
 	)
 	switch s := f.Source; {
 	case s == nil:
-		e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", stamp(m.Time))
+		e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", exactStamp(m.Time))
 	case s.Moment == "":
-		e.printf("! the backup ends at %s: if a device was shut out after that, it gets in again\n", stamp(m.Time))
+		e.printf("! the backup ends at %s: if a device was shut out after that, it gets in again\n", exactStamp(m.Time))
 	case len(s.Openings) == 0:
 		e.printf("! changes after %s are lost; nobody gets in who is out at the end of the backup\n", s.Moment)
 	default:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"regexp"
 	"strconv"
@@ -30,10 +31,16 @@ func readMoment(text string, now time.Time) (time.Time, bool) {
 	if text == "NOW" {
 		return now, true
 	}
-	if at, err := time.Parse("20060102T150405Z", text); err == nil { // in the names of files
-		return at, true
+	if seconds, unix := strings.CutPrefix(text, "@"); unix {
+		n, err := strconv.ParseUint(seconds, 10, 32)
+		return time.Unix(int64(n), 0), err == nil
 	}
-	text, zone, ok := cutZone(text, now)
+	for _, layout := range []string{"20060102T150405Z", "20060102-150405"} { // in the names of files, in UTC
+		if at, err := time.Parse(layout, text); err == nil {
+			return at, true
+		}
+	}
+	text, zone, ok := cutZone(withNumericDate(text, now), now)
 	if !ok {
 		return time.Time{}, false
 	}
@@ -43,6 +50,29 @@ func readMoment(text string, now time.Time) (time.Time, bool) {
 		}
 	}
 	return readWallTime(strings.Replace(text, "T", " ", 1), zone, now)
+}
+
+// namedMonth matches the times of date, journalctl and mail: [MON] DEC 21 14:02:30 [CET 2026], or [MON,] 21 DEC 2026 14:02:30 [+0100].
+var namedMonth = regexp.MustCompile(`^(?:[A-Z]{3},? )?([A-Z]{3} \d\d?|\d\d? [A-Z]{3})(?:,? (\d{4}))? (\d\d?:.*?)(?: (\d{4}))?$`)
+
+// withNumericDate rewrites a time that has the name of a month. Without a year, it is the last such day.
+func withNumericDate(text string, now time.Time) string {
+	m := namedMonth.FindStringSubmatch(text)
+	if m == nil {
+		return text
+	}
+	for _, layout := range []string{"Jan 2", "2 Jan"} {
+		day, err := time.Parse(layout, m[1])
+		if err != nil {
+			continue
+		}
+		year, monthAndDay := now.Year(), day.Format("01-02")
+		if monthAndDay > now.Format("01-02") {
+			year--
+		}
+		return cmp.Or(m[2], m[4], strconv.Itoa(year)) + "-" + monthAndDay + " " + m[3]
+	}
+	return text
 }
 
 func readWallTime(text string, zone *time.Location, now time.Time) (time.Time, bool) {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/restore"
 )
@@ -57,7 +58,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 		return err
 	}
 	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now, Salvage: o.salvage, BackedUp: backup.Reached(ctx, d)}
-	m.Adjust = backup.NoteParent
+	m.Adjust = func(s *fsm.State) []fsm.Command { return backup.NoteParent(s, false) }
 	if o.from != "" {
 		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source, new(keyOptions))
 		if err != nil {
@@ -122,14 +123,14 @@ func (e *env) printRecovery(r *restore.Recovery) {
 		"root", r.Root,
 		"survivor", fmt.Sprintf("%s, ID %d, %s", r.Name, r.Member, r.DataDir),
 		"peers", count(r.Peers),
-		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), stamp(r.Time)),
+		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), exactStamp(r.Time)),
 		"contents", r.Contents,
 	)
 	if r.Damage == "" {
-		e.printf("! entries that other members committed after index %s (%s) are lost\n", count(r.Last), stamp(r.Time))
+		e.printf("! entries that other members committed after index %s (%s) are lost\n", count(r.Last), exactStamp(r.Time))
 	} else {
 		e.printf("! %s\n", r.Damage)
-		e.printf("! changes after %s are lost: if a device was shut out after that, it gets in again\n", stamp(r.Time))
+		e.printf("! changes after %s are lost: if a device was shut out after that, it gets in again\n", exactStamp(r.Time))
 	}
 	if n := r.Last - r.Committed; n > 0 {
 		e.printf("! %s at the end of the log may never have been committed; the cluster keeps them\n", plural(int(n), "entry", "entries"))

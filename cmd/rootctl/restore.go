@@ -24,12 +24,13 @@ import (
 // restorer is rootctl restore. It has the flags of three commands, and runs the one that fits this machine.
 type restorer struct {
 	*env
-	cmd                     *cobra.Command
-	anew, running, survivor *cobra.Command
+	cmd                        *cobra.Command
+	founder, running, survivor *cobra.Command
+	from                       string // BACKUP, as init and recover take it
 }
 
 func newRestore(e *env) *cobra.Command {
-	r := &restorer{env: e, anew: newInit(e), running: newSnapshotRestore(e), survivor: newRecover(e)}
+	r := &restorer{env: e, founder: newInit(e), running: newSnapshotRestore(e), survivor: newRecover(e)}
 	r.cmd = &cobra.Command{
 		Use:   "restore [BACKUP]",
 		Short: "Restore a cluster, or parts of it, from a backup",
@@ -44,6 +45,8 @@ func newRestore(e *env) *cobra.Command {
 			"  rootctl restore s3://backups/alice --archive-key recovery.key --history 5c1f09aa --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args) },
 	}
+	r.cmd.Flags().StringVar(&r.from, "from", "", "")
+	_ = r.cmd.Flags().MarkHidden("from") // it exists
 	r.borrowFlags()
 	return r.cmd
 }
@@ -60,9 +63,9 @@ var restoreUsages = map[string]string{
 
 func (r *restorer) borrowFlags() {
 	own := r.cmd.Flags()
-	for _, c := range []*cobra.Command{r.anew, r.running, r.survivor} {
+	for _, c := range []*cobra.Command{r.founder, r.running, r.survivor} {
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if own.Lookup(f.Name) != nil || slices.Contains([]string{"from", "planet", "world-id"}, f.Name) {
+			if own.Lookup(f.Name) != nil || slices.Contains([]string{"planet", "world-id"}, f.Name) {
 				return
 			}
 			f.Usage = cmp.Or(restoreUsages[f.Name], strings.TrimPrefix(f.Usage, "with --from: "))
@@ -72,6 +75,12 @@ func (r *restorer) borrowFlags() {
 }
 
 func (r *restorer) run(ctx context.Context, args []string) error {
+	if r.from != "" {
+		args = append(args, r.from)
+	}
+	if len(args) > 1 {
+		return usageError("name one BACKUP, not %s", strings.Join(args, " and "))
+	}
 	if r.pass != "" && r.cmd.Flags().Changed("address") { // with a certificate, it is that of a remote member
 		f := r.cmd.Flags().Lookup("address")
 		r.address, f.Changed = f.Value.String(), false
@@ -89,7 +98,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 		}
 	}
 	r.note("%s is empty: restoring the cluster on this machine, as rootctl init --from does", r.dataDir)
-	return r.delegate(r.anew, "an empty machine", nil, args[0])
+	return r.delegate(r.founder, "an empty machine", nil, args[0])
 }
 
 // rootdListens reports whether a rootd runs here. One without a quorum takes seconds for an answer, so it is not asked.
@@ -158,7 +167,8 @@ func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
 	case errors.Is(err, restore.ErrAlone):
 		return &userError{
 			what: "this member is the whole cluster and its log is intact, but rootd does not run",
-			hint: "start rootd; to go back to a backup, run this command again then",
+			hint: "start rootd; to go back to a backup, run this command again then. To replace this root with that of a backup, " +
+				"first move " + r.dataDir + " away",
 		}
 	case err != nil:
 		return err
@@ -188,7 +198,7 @@ func (r *restorer) delegate(to *cobra.Command, situation string, args []string, 
 	usesBackup := to == r.running || from != ""
 	r.cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		switch target := to.Flags().Lookup(f.Name); {
-		case !f.Changed || target == f || err != nil:
+		case !f.Changed || target == f || f.Name == "from" || err != nil:
 		case slices.Contains(harmless, f.Name) && (target == nil || !usesBackup):
 		case target == nil:
 			err = usageError("--%s does not apply to %s", f.Name, situation)

@@ -33,6 +33,10 @@ func newSnapshot(e *env) *cobra.Command {
 // archive opens the archive in a file, or on standard input. The keys are for one that is sealed whole.
 func (e *env) archive(name string, watch io.Writer, keys *keyOptions) (*snapshot.Archive, func(), error) {
 	r, closer := e.stdin, func() {}
+	if kindOf(name) == directoryStore || kindOf(name) == bucketStore {
+		const hint = "rootctl backup list shows its archives, and rootctl snapshot drill tests all of it"
+		return nil, nil, &userError{what: name + " is a store, not an archive on this machine", hint: hint}
+	}
 	if name != "-" {
 		f, err := safefs.Open(name)
 		if err != nil {

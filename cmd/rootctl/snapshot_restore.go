@@ -98,10 +98,8 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		return err
 	}
 	if now.Cluster.ID != v.Meta.Cluster.ID {
-		return &userError{
-			what: fmt.Sprintf("%s belongs to cluster %s (%s), the running rootd to %s (%s)", file, v.Meta.Cluster.Name, v.Meta.Cluster.ID, now.Cluster.Name, now.Cluster.ID),
-			hint: "to restore that cluster on another machine, use rootctl init --from",
-		}
+		return e.holdsAnotherCluster(fmt.Sprintf("%s belongs to cluster %s (%s), the running rootd to %s (%s)",
+			where, v.Meta.Cluster.Name, v.Meta.Cluster.ID, now.Cluster.Name, now.Cluster.ID))
 	}
 	plan := &restorePlan{File: where, Meta: v.Meta, Peers: now.Peers.Known, Before: now.Cluster.Contents}
 	if source.From != "" {
@@ -287,7 +285,7 @@ func (e *env) printRestorePlan(p *restorePlan) {
 		"settings", count(p.Meta.Counts.Settings),
 		"contents", "now "+p.Before,
 	)
-	e.printf("! changes to peers and settings after %s are lost\n", stamp(p.Meta.Time))
+	e.printf("! changes to peers and settings after %s are lost\n", exactStamp(p.Meta.Time))
 	e.printOpenings(p.Openings)
 	if p.Networks != nil {
 		e.printf("\n")

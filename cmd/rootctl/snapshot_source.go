@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -182,6 +184,9 @@ func (e *env) singleArchive(ctx context.Context, where string, o *sourceOptions,
 
 func (e *env) request(o *sourceOptions, keys *keyOptions, line *statusLine) (q backup.Request, err error) {
 	q = backup.Request{Cluster: o.cluster, History: o.history, Note: func(text string) { line.count("%s", text) }}
+	if d := e.member(); d != nil {
+		q.Own = d.Meta.Cluster
+	}
 	if o.at != "" {
 		if q.At, err = parseMoment(o.at, e.now()); err != nil {
 			return q, err
@@ -234,10 +239,25 @@ func (e *env) load(ctx context.Context, q backup.Request, line *statusLine) (*ba
 	} else if m != nil && len(m.Histories) > 0 {
 		printHistories(e.stderr, m.Histories)
 		if q.History == "" {
-			e.note("history %s is used, because it has replaced the others; --history chooses another", m.History)
+			e.note("%s", whyChosen(m.History, m.Histories))
 		}
 	}
 	return m, err
+}
+
+// whyChosen explains a choice that the operator has not made. A store cannot tell a trial from a real restore if the real cluster
+// was lost before its next check, so the text names the way back.
+func whyChosen(name string, all []admin.BackupHistory) string {
+	text := fmt.Sprintf("history %s is used, because it has replaced the others; --history chooses another", name)
+	named := func(name string) int {
+		return slices.IndexFunc(all, func(h admin.BackupHistory) bool { return h.Name == name })
+	}
+	chosen := all[named(name)]
+	if named(chosen.Parent) < 0 {
+		return text
+	}
+	return fmt.Sprintf("%s\nwarning: history %s was written by %s. If that was only a trial, use --history %s",
+		text, name, cmp.Or(chosen.Machine, "an unknown machine"), chosen.Parent)
 }
 
 // archiveForNewCluster returns an archive with its secrets.
@@ -349,11 +369,20 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 		return nil, err
 	}
 	m, err := e.load(ctx, q, line)
-	if err != nil {
+	if errors.Is(err, backup.ErrOtherCluster) {
+		return nil, e.holdsAnotherCluster(err.Error())
+	} else if err != nil {
 		return nil, err
 	}
 	s := &sourced{From: where}
 	return s, e.writeMoment(s, m, q.At, snapshot.Seal{}, o.scratch)
+}
+
+// holdsAnotherCluster is the error for a backup that is not of this member. Often rootd has made a new root on the replacement machine.
+func (e *env) holdsAnotherCluster(what string) error {
+	const hint = "%s holds a member of another root: to restore the backup on this machine, stop rootd, move that directory away, " +
+		"and run rootctl restore again; or name an empty --data-dir"
+	return &userError{what: what, hint: fmt.Sprintf(hint, e.dataDir)}
 }
 
 // writeMoment makes the archive of a source.

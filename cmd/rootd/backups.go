@@ -23,6 +23,7 @@ func (m *member) openBackups(changes *fsm.Feed) error {
 	m.backups = agent.NewServer(m.cluster, m.dir, file, m.log)
 	m.restores = restore.NewLive(m.cluster, m.log)
 	m.restores.SetRecordsPlanner(records.PlanRestore)
+	m.cluster.SparesFormer = backup.IsTrial
 	m.fleet = partner.New(partner.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Dial: m.platform.DialTCP, Logger: m.log,
 		Problems: func() []string { _, problems := m.ready(); return problems },

@@ -119,6 +119,9 @@ type Cluster struct {
 	Calls       *Calls    // nil: this root is alone
 	Presence    *Presence // nil: this root is alone
 
+	// SparesFormer, if set, reports whether the members of the previous epoch may go on running. Set it before the cluster runs.
+	SparesFormer func(*fsm.State) bool
+
 	self        self
 	o           Options
 	nameProblem string // why the configured name is not in use
@@ -467,7 +470,9 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 	run(c.Presence.saveLoop)
 	run(c.Incarnation.watch)
 	run(c.Calls.expulsion.run)
-	run(func(ctx context.Context) error { return c.Calls.expulsion.notifyFormer(ctx, n.Mux, c.self.view) })
+	run(func(ctx context.Context) error {
+		return c.Calls.expulsion.notifyFormer(ctx, n.Mux, c.self.view, c.SparesFormer)
+	})
 	run(c.servers.Run)
 	run(c.servers.RunSuccession)
 	run(c.supervisor.Run)

@@ -159,11 +159,13 @@ func (e *expulsion) checkRemoved(ctx context.Context, m *mux.Mux, s *fsm.State, 
 }
 
 // notifyFormer stops members of the previous epoch if they start again. Only the member that restored the cluster has their
-// addresses.
-func (e *expulsion) notifyFormer(ctx context.Context, m *mux.Mux, view *fsm.View) error {
+// addresses. spares may be nil.
+func (e *expulsion) notifyFormer(ctx context.Context, m *mux.Mux, view *fsm.View, spares func(*fsm.State) bool) error {
 	waiting := slices.Clone(e.dir.Meta.Former)
 	for len(waiting) > 0 {
-		waiting = slices.DeleteFunc(waiting, func(f datadir.Contact) bool { return e.notify(ctx, m, view.State(), f) })
+		if spares == nil || !spares(view.State()) {
+			waiting = slices.DeleteFunc(waiting, func(f datadir.Contact) bool { return e.notify(ctx, m, view.State(), f) })
+		}
 		if !wait.For(ctx, notifyEvery) {
 			break
 		}

@@ -18,9 +18,10 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/safefs"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check, Serves and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -39,6 +40,8 @@ type ArchiveOptions struct {
 	Adjust func(*fsm.State) []fsm.Command
 	// Check may refuse an archive that is whole, because of its origin.
 	Check func(*snapshot.Archive, *fsm.State) error
+	// Serves reports whether a root answers clients at an endpoint. It finds members whose cluster port is closed to this machine.
+	Serves func(context.Context, vl1.Identity, netip.AddrPort) bool
 }
 
 // Founding describes the first member of a restored cluster: planned by [FromArchive], or written by [Archive.Found].
@@ -105,7 +108,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 		DataDir: o.Dir, Archive: meta, Cluster: hex.EncodeToString(st.Cluster.ID[:]), ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(),
 		Name: o.Name, Member: a.self.id, Address: o.Address, Epoch: a.before.String(), Peers: st.Peers, PlanetKey: a.secrets.PlanetKey != nil,
 		Planet: planetOf(st, raw, next), Contents: st.Contents().String(), Duration: took.Seconds(),
-		Others: others(ctx, st, a.self.id, a.secrets.Authority.Fingerprint()),
+		Others: a.probeOthers(ctx, st),
 	}
 	if err := refuseRunning(a.plan.Others, false, a.before); err != nil && !o.Force {
 		return nil, err

@@ -31,8 +31,8 @@ type Other struct {
 	Name    string `json:"name"`
 	Address string `json:"address"`
 	Voter   bool   `json:"voter"`
-	Alive   bool   `json:"alive"`           // it answered, with a certificate of the cluster
-	Epoch   string `json:"epoch,omitempty"` // of the cluster that it is in, if it is alive
+	Alive   bool   `json:"alive"`           // it answered, with a certificate of the cluster or as the root
+	Epoch   string `json:"epoch,omitempty"` // of the cluster that it is in, if its cluster port answered
 }
 
 // others lists the members of a state except self, and connects to each to see whether it runs.
@@ -64,6 +64,47 @@ func others(ctx context.Context, st *fsm.State, self uint16, ca pki.Fingerprint)
 	}
 	wg.Wait()
 	return all
+}
+
+// probeOthers is [others], and also counts the members that answer only clients.
+func (a *Archive) probeOthers(ctx context.Context, st *fsm.State) []Other {
+	var serving sync.Map // by member ID
+	var wg sync.WaitGroup
+	if a.o.Serves != nil {
+		for at, id := range ownersOfEndpoints(st.Members) {
+			wg.Go(func() {
+				if a.o.Serves(ctx, st.Cluster.Root, at) {
+					serving.Store(uint16(id), true)
+				}
+			})
+		}
+	}
+	all := others(ctx, st, a.self.id, a.secrets.Authority.Fingerprint())
+	wg.Wait()
+	for i := range all {
+		if _, serves := serving.Load(all[i].ID); serves {
+			all[i].Alive = true
+		}
+	}
+	return all
+}
+
+// ownersOfEndpoints leaves out the endpoints that several members share: an answer there does not show which of them runs.
+func ownersOfEndpoints(members []fsm.Member) map[netip.AddrPort]table.MemberID {
+	owners := map[netip.AddrPort]table.MemberID{}
+	var shared []netip.AddrPort
+	for i := range members {
+		for _, at := range members[i].Endpoints {
+			if _, taken := owners[at]; taken {
+				shared = append(shared, at)
+			}
+			owners[at] = members[i].ID
+		}
+	}
+	for _, at := range shared {
+		delete(owners, at)
+	}
+	return owners
 }
 
 func isVoter(st *fsm.State, id table.MemberID) bool {
@@ -99,7 +140,8 @@ func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
 	if alive == 0 || have < voters/2+1 {
 		return nil
 	}
-	hint := "to restore peers and settings into it, use rootctl snapshot restore; --force replaces the cluster anyway"
+	hint := "to restore into it, run rootctl restore on a member; to try a restore, use rootctl snapshot drill; " +
+		"--force replaces the cluster anyway"
 	if self {
 		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
 	}

@@ -32,6 +32,9 @@ func abandonIn(tx *records.Tx, copies []admin.BackupCopy, name string, deleteFil
 	}
 	r := records.BackupHistory.Read(tx)
 	decision, known := records.Abandoned{History: name}, false
+	if r.TrialOf == name {
+		r.TrialOf, known = "", true
+	}
 	if earlier := r.Of(name); earlier != nil {
 		decision, known = *earlier, true
 	}

@@ -72,6 +72,7 @@ type recall struct {
 	redoAfter  time.Duration
 
 	begun     bool // the copy was listed once
+	watching  bool // the last check has passed, and this member has run without a pause since
 	head      head
 	written   []byte // the head in the copy
 	writtenAt time.Time
@@ -87,12 +88,16 @@ func (c *checker) watch(ctx context.Context) {
 			pause = leadsEvery
 		}
 		var asked []look
+		waited := time.Now().Round(0) // only the wall clock counts the time in which the machine was suspended
 		select {
 		case <-ctx.Done():
 			return
 		case l := <-c.looks:
 			asked = c.waiting(l)
 		case <-time.After(pause):
+		}
+		if time.Since(waited) > stallAfter {
+			c.watching = false
 		}
 		whole := false
 		if !c.leads() {
@@ -155,6 +160,7 @@ func (c *checker) checkAndNote(ctx context.Context, d depth) (whole bool) {
 		return false
 	}
 	whole = err == nil
+	c.watching = whole
 	if whole {
 		c.hurryArchiver(d)
 		c.retry, c.redoAfter = 0, 0

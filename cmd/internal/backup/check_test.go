@@ -88,8 +88,7 @@ func TestLargeArchiveContinuesItsHistory(t *testing.T) {
 		history := HistoryOf(r.state())
 		for range 2 { // a member that starts knows no archive
 			r.startAndWait()
-			r.work(10, r.every/2)
-			r.pass(time.Minute)
+			r.change(time.Minute)
 			if warnings := r.reported(); len(warnings) > 0 || HistoryOf(r.state()) != history {
 				r.Fatalf("history %s became %s, and the member reports %q", history, HistoryOf(r.state()), warnings)
 			}

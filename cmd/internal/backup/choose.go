@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,31 +40,54 @@ func (a *Ambiguous) Hint() string {
 	return "choose one: " + cmp.Or(strings.Join(flags, " or "), "--history NAME")
 }
 
+// ErrOtherCluster is wrapped if a copy has only backups of other clusters than the one in the request.
+var ErrOtherCluster = errors.New("the backups belong to another cluster")
+
 // catalog lists what the copy holds of the cluster.
 func (q *Request) catalog(ctx context.Context) (*catalog, error) {
 	all, unread, err := agent.Archives(ctx, q.Archives)
 	if err != nil {
 		return nil, err
 	}
-	if q.Cluster != "" {
-		all = q.ofCluster(ctx, all)
-	}
-	if len(all) == 0 {
-		why := strings.TrimSuffix("has no backup of the cluster "+q.Cluster, " of the cluster ")
-		if len(unread) > 0 {
-			why += fmt.Sprintf(" that can be read: %v", unread[0])
-		}
-		return nil, &datadir.Error{Path: q.Archives.String(), Why: why, Fix: "rootctl backup list shows the archives in a store"}
-	}
-	if i := slices.IndexFunc(all, func(a agent.Backup) bool { return a.Cluster != all[0].Cluster }); i >= 0 {
-		why := fmt.Sprintf("has backups of several clusters: %s, %s", all[0].Name, all[i].Name)
-		return nil, &datadir.Error{Path: q.Archives.String(), Why: why, Fix: "choose one, such as --cluster " + all[0].Cluster}
+	if all, err = q.oneCluster(ctx, all, unread); err != nil {
+		return nil, err
 	}
 	c, err := survey(ctx, q.Place, all[0].Cluster, all, newSorter(q.Archives))
 	if err == nil && len(c.unread) == len(all) {
 		return nil, fmt.Errorf("%s has no good archive: %s: %w", q.Archives, c.unread[0].Name, c.unread[0].err)
 	}
 	return c, err
+}
+
+// oneCluster returns the archives of the cluster that the request means. unread are the errors of files that may be archives, too.
+func (q *Request) oneCluster(ctx context.Context, all []agent.Backup, unread []error) ([]agent.Backup, error) {
+	refuse := func(kind error, why, fix string) ([]agent.Backup, error) {
+		return nil, &datadir.Error{Path: q.Archives.String(), Err: kind, Why: why, Fix: fix}
+	}
+	foreign := func(a agent.Backup) bool { return !strings.HasPrefix(q.Own, a.Cluster) }
+	chosen := slices.Clone(all)
+	if q.Cluster != "" {
+		chosen = q.ofCluster(ctx, chosen)
+	} else if own := slices.DeleteFunc(slices.Clone(all), foreign); len(own) > 0 {
+		chosen = own
+	}
+	const listHint = "rootctl backup list shows the archives in a store"
+	none := strings.TrimSuffix("has no backup of the cluster "+q.Cluster, " of the cluster ")
+	switch {
+	case len(chosen) > 0:
+	case len(unread) > 0:
+		return refuse(nil, fmt.Sprintf("%s that can be read: %v", none, unread[0]), listHint)
+	case len(all) > 0:
+		return refuse(ErrOtherCluster, fmt.Sprintf("%s, but of cluster %s", none, all[0].Cluster), listHint)
+	default:
+		return refuse(nil, none, listHint)
+	}
+	first := chosen[0]
+	if i := slices.IndexFunc(chosen, func(a agent.Backup) bool { return a.Cluster != first.Cluster }); i >= 0 {
+		why := fmt.Sprintf("has backups of several clusters: %s, %s", first.Name, chosen[i].Name)
+		return refuse(nil, why, "choose one, such as --cluster "+first.Cluster)
+	}
+	return chosen, nil
 }
 
 // ofCluster returns the archives of the cluster with the ID or the name in the request.

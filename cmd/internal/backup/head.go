@@ -27,8 +27,11 @@ type head struct {
 	LastChange time.Time `json:"last_change,omitzero"`
 
 	// Ended has the histories that this one replaces, and the index at which each has ended.
-	Ended   map[string]uint64 `json:"ended,omitempty"`
-	Limited time.Time         `json:"limited,omitzero"` // when the limit in bytes last removed changes
+	Ended map[string]uint64 `json:"ended,omitempty"`
+	// Witnessed has the histories that began while this one was running and checking the copy.
+	Witnessed []string `json:"witnessed,omitempty"`
+
+	Limited time.Time `json:"limited,omitzero"` // when the limit in bytes last removed changes
 }
 
 const maxHead = 1 << 20

@@ -59,12 +59,12 @@ func (l line) describe() *admin.BackupHistory {
 // HistoryOf returns the name of the history that a state belongs to.
 func HistoryOf(s *fsm.State) string { return lineOf(s).name() }
 
-// leave records that the cluster leaves its history. Without a branch, a new epoch follows.
-func leave(tx *records.Tx, branch string, index uint64, at time.Time) {
+// leaving returns the record of a cluster that leaves its history. Without a branch, a new epoch follows.
+func leaving(tx *records.Tx, branch string, index uint64, at time.Time) *records.History {
 	r := records.BackupHistory.Read(tx)
 	r.Branch, r.Epoch = branch, tx.State.Cluster.Epoch.String()
 	r.Parent, r.LeftIndex, r.LeftAt = HistoryOf(tx.State), index, at.UTC()
-	records.BackupHistory.Put(tx, r)
+	return r
 }
 
 // branchOff begins a new history, unless the cluster has left the history from already.
@@ -74,16 +74,19 @@ func branchOff(tx *records.Tx, from string, index uint64, at time.Time) {
 	}
 	var name [4]byte
 	_, _ = rand.Read(name[:]) // never fails
-	leave(tx, hex.EncodeToString(name[:]), index, at)
+	records.BackupHistory.Put(tx, leaving(tx, hex.EncodeToString(name[:]), index, at))
 }
 
-// NoteParent returns the commands with which a new epoch records the state that it continues.
-func NoteParent(s *fsm.State) []fsm.Command {
+// NoteParent returns the commands with which a new epoch records the state that it continues. assumesLoss is false if the epoch shall
+// replace the cluster even if that runs.
+func NoteParent(s *fsm.State, assumesLoss bool) []fsm.Command {
 	if s.Feature() < fsm.RecordsLevel || !records.Backups.Any(s) {
 		return nil
 	}
 	tx := records.Begin(s)
-	leave(tx, "", s.Index, time.UnixMilli(s.Time))
+	r := leaving(tx, "", s.Index, time.UnixMilli(s.Time))
+	r.AssumesLoss, r.TrialOf = assumesLoss, ""
+	records.BackupHistory.Put(tx, r)
 	commands, _ := tx.Commands() // without them, only the parent is unknown
 	return commands
 }

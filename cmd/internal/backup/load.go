@@ -21,7 +21,8 @@ import (
 // Request asks for a moment in a copy.
 type Request struct {
 	Place
-	Cluster string    // its name, or its ID; "": the place must have only one
+	Cluster string    // its name, or its ID; "": Own, or else the place must have only one
+	Own     string    // the ID of the cluster on this machine; "": there is none
 	History string    // its name; "": the one that has replaced all others
 	At      time.Time // zero: the latest
 	Trust   Trust

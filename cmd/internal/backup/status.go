@@ -70,7 +70,9 @@ func (s *Service) checkCopies(ctx context.Context) []admin.BackupCopy {
 }
 
 func (s *Service) complete(c admin.BackupCopy) admin.BackupCopy {
-	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !sameDisk(c.Where, s.o.Dir.Path)
+	// A mount point without its mount is a directory of the root file system.
+	local := sameDisk(c.Where, s.o.Dir.Path) || sameDisk(c.Where, "/")
+	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !local
 	return c
 }
 
@@ -266,13 +268,13 @@ func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duratio
 	if d := lastDrill(state); d != nil && d.Failure != "" {
 		all = append(all, fmt.Sprintf("the drill of %s has failed: %s", d.At.Format(time.DateOnly), d.Failure))
 	}
-	return all
+	return append(all, trialWarnings(state)...)
 }
 
 func secondWriter(where string, h *admin.BackupHistory) string {
 	writer := cmp.Or(h.Machine, "an unknown machine")
 	if !h.LastChange.IsZero() {
-		writer += ", last changed at " + h.LastChange.UTC().Format(time.RFC3339)
+		writer += ", last changed at " + ExactTime(h.LastChange.UnixMilli())
 	}
 	return fmt.Sprintf("%s has a second history of this cluster, %s (written by %s): a trial of a restore, a clone, an old server, "+
 		"or this one before a rollback. A restore will not choose between them. rootctl backup list BACKUP compares them. "+

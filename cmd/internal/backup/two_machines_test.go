@@ -268,7 +268,7 @@ func (s *story) restoreOn(m *machine) bool {
 	state := moment.State()
 	m.log, m.index, m.image = moment.FSM, state.Index, nil
 	id := state.NextMemberID()
-	first := NoteParent(state)
+	first := NoteParent(state, true)
 	m.do(&fsm.NewEpoch{
 		Epoch: state.Cluster.Epoch.Next(time.Now()), ID: id, Name: m.name, Address: "192.0.2.1:9995", KeyHash: fsm.KeyHash{byte(id)},
 		Feature: fsm.RecordsLevel,
@@ -309,7 +309,11 @@ func (s *story) heal() {
 
 func (s *story) abandonOthers(m *machine) {
 	found := []admin.BackupCopy{m.copier().checkNow(s.Context())}
-	for _, h := range found[0].OtherHistories() {
+	others := found[0].OtherHistories()
+	if running := records.BackupHistory.Read(records.In(m.state())).TrialOf; running != "" { // the warning names it, also without its files
+		others = append(slices.Clone(others), admin.BackupHistory{Name: running})
+	}
+	for _, h := range others {
 		deleteFiles := s.random.IntN(4) == 0
 		if deleteFiles {
 			s.disk.set(func() { s.deletable = append(s.deletable, h.Name) })

@@ -116,6 +116,10 @@ func (c *checker) judgeOthers(ctx context.Context, s *inspection, d depth) error
 			return err
 		}
 		seen[other.name] = other
+		c.noteBeginning(other)
+		if err := c.noteTrial(ctx, other); err != nil {
+			return err
+		}
 		decision := decisions.Of(other.name)
 		c.noteEnded(other, decision)
 		described := other.describe()

@@ -104,6 +104,10 @@ func (f *Fleet) exchange(ctx context.Context) bool {
 		return false
 	}
 	began := time.Now()
+	if backup.IsTrial(f.state()) { // its report would take the place of the real cluster there
+		f.noteFailure(errTrial, began)
+		return false
+	}
 	own, _ := json.Marshal(f.report(ctx, p.Root)) // plain data
 	f.mu.Lock()
 	last, all := f.last, slices.Collect(maps.Values(p.Members))
@@ -116,16 +120,22 @@ func (f *Fleet) exchange(ctx context.Context) bool {
 		theirs, err = f.askAny(ctx, exchangeWithin, own, all...)
 	}
 	if err != nil {
-		next := &failure{err, began}
-		if before := f.failure.Load(); before != nil {
-			next.since = before.since
-		}
-		f.failure.Store(next)
+		f.noteFailure(err, began)
 		return false
 	}
 	f.learn(ctx, p.Root, theirs)
 	f.failure.Store(nil)
 	return theirs.Health.Leader != ""
+}
+
+var errTrial = errors.New("this cluster is a trial of a restore, and does not contact it")
+
+func (f *Fleet) noteFailure(err error, began time.Time) {
+	next := &failure{err, began}
+	if before := f.failure.Load(); before != nil {
+		next.since = before.since
+	}
+	f.failure.Store(next)
 }
 
 // askAny returns the first answer of a member that has a leader, or else any.
@@ -201,7 +211,7 @@ func (f *Fleet) keepClients(p *records.Partner) {
 // Copies returns the places for backups at the members of the partner, once it runs.
 func (f *Fleet) Copies() map[string]backup.Place {
 	p := trustOf(f.state()).Partner
-	if p == nil || p.Epoch == "" || f.o.Cluster.Network == nil {
+	if p == nil || p.Epoch == "" || f.o.Cluster.Network == nil || backup.IsTrial(f.state()) {
 		return nil
 	}
 	all := map[string]backup.Place{}

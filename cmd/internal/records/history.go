@@ -21,6 +21,10 @@ type History struct {
 	LeftIndex uint64    `json:"left_index,omitempty"`
 	LeftAt    time.Time `json:"left_at,omitzero"`
 
+	// AssumesLoss is set by a restore that did not find its cluster running. TrialOf names the history that was running nevertheless.
+	AssumesLoss bool   `json:"assumes_loss,omitempty"`
+	TrialOf     string `json:"trial_of,omitempty"`
+
 	Abandoned []Abandoned `json:"abandoned,omitempty"` // the latest last
 }
 

@@ -16,7 +16,6 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
-	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -140,12 +139,7 @@ func TestCopyAtTheSecondCluster(t *testing.T) {
 
 	// A trial that reaches Bob but not Alice: its archive has an address that Alice has left.
 	s.alice.must("snapshot", "save", early, "-r", recipient)
-	s.alice.Kill()
-	var err error
-	if s.alice.Cluster, err = procs.FreePort(s.alice.Cluster.Addr()); err != nil {
-		t.Fatal(err)
-	}
-	s.alice.start()
+	s.alice.moveTo(s.alice.freePort(), s.alice.freePort())
 	trial := s.spare()
 	trial.awaitOutput("but its second cluster bob does", trial.at("restore", early, "--archive-key", s.key, "--dry-run")...)
 
@@ -156,6 +150,7 @@ func TestCopyAtTheSecondCluster(t *testing.T) {
 	s.alice = s.restore("next")
 	s.change()
 	s.statusIsTrue()
+	s.spare().says("If that was only a trial, use --history", s.dryRun()...)
 	if err := lost.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -305,6 +300,9 @@ func TestArchivesProveTheirOrigin(t *testing.T) {
 	spare.says("signed by your root", "snapshot", "verify", archives[0], "--archive-key", s.key)
 	spare.refuses("name its key", "snapshot", "inspect", archives[0])
 	s.drill("passed", archives[0])
+	forger.must("backup", "set", "--store", store)
+	forger.awaitCopies(2)
+	s.drill("the backup has every change of the running cluster", store) // it takes its own cluster from a shared store
 
 	name := filepath.Base(archives[0])
 	foreign := filepath.Join(t.TempDir(), name)
@@ -352,6 +350,10 @@ func TestRestoreSeesTheSituation(t *testing.T) {
 	m.hasAuthorized(firstDevice)
 
 	m.awaitCopies(1)
+	own := filepath.Join(m.DataDir, datadir.DirBackups)
+	m.says("Nothing was changed", "restore", "--from", own, "--dry-run")
+	m.refuses("is a store, not an archive", "snapshot", "verify", own)
+	firstMember(t, "fresh").refuses("move that directory away", "restore", own, "--archive-key", m.recoveryKey(), "--yes")
 	m.Kill()
 	m.refuses("start rootd", "restore", "--yes")
 	putFile(t, filepath.Join(m.DataDir, datadir.DirRaft), nil)
