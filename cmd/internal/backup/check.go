@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
@@ -16,7 +17,7 @@ import (
 
 // depth is how much a check reads again that an earlier one has read. Each file is read at least once.
 type depth struct {
-	archive int64 // bytes; of a larger archive it reads only the beginning
+	archive int64 // bytes; of a larger archive it reads only the metadata again
 	pieces  int64 // bytes, and at least one piece
 	fresh   bool  // it also sends the changes that wait, and reads the heads
 }
@@ -73,6 +74,7 @@ type recall struct {
 
 	begun     bool // the copy was listed once
 	watching  bool // the last check has passed, and this member has run without a pause since
+	signing   bool // it has asked for the first signed archive
 	head      head
 	written   []byte // the head in the copy
 	writtenAt time.Time
@@ -251,12 +253,22 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 	}
 	evidence := c.evidence(s)
 	c.update(func(f *findings) { f.evidence = evidence })
+	c.replaceUnsigned(s.base)
 	limit := c.policy().historyBytes()
 	// The second condition ends the archives for a store that refuses to delete.
 	if evidence.ChangesBytes > limit && sizeOf(piecesAfter(s.own.pieces, s.base.Index)) > limit/8 {
 		c.archiver.Need(c.state().Index)
 	}
 	return nil
+}
+
+// replaceUnsigned asks for a signed archive once the cluster can write one, so that an upgraded cluster does not wait for its schedule.
+func (c *checker) replaceUnsigned(base agent.Backup) {
+	state := c.state()
+	if !c.signing && HistoryInName(base.Name) == "" && state.Feature() >= fsm.RecordsLevel {
+		c.signing = true
+		c.archiver.Need(state.Index)
+	}
 }
 
 // redo asks for a new archive, with which the chain begins again, and returns the problem until then.

@@ -198,6 +198,35 @@ func (r *rig) addOldArchive() {
 	r.disk.set(func() { r.disk.files["archives/"+agent.Name(&written.Meta)] = file.Bytes() })
 }
 
+// An old store has no head, so its state decides whether a missing folder is an error.
+func TestOldStoreWithoutItsFolder(t *testing.T) {
+	for name, unused := range map[string]bool{"with a network": false, "unused": true} {
+		t.Run(name, func(t *testing.T) {
+			inRig(t, func(r *rig) {
+				r.setPolicy(func(p *Policy) { p.On = true })
+				if unused {
+					r.log, _ = fsm.New(fsm.Options{}) // it has just worked
+					r.do(&fsm.Bootstrap{ID: [16]byte{7}, Name: "alice", Root: r.root.Identity, Created: 1})
+					r.do(&fsm.MemberUp{ID: 1, Name: "m1"})
+					r.do(&fsm.Set{Key: "feature_level", Value: "4"})
+					r.setPolicy(func(p *Policy) { p.On = true })
+				}
+				r.addOldArchive()
+				m, err := r.load(time.Time{})
+				gap, refused := errors.AsType[*Gap](err)
+				switch {
+				case refused != unused:
+					r.Fatalf("got %v", err)
+				case refused:
+					r.expect(time.UnixMilli(gap.Moment.State().Time)) // the moment in the hint
+				case err != nil || !strings.Contains(strings.Join(m.Warnings, "\n"), "may lack the hidden folder"):
+					r.Fatalf("got %+v, %v", m, err)
+				}
+			})
+		})
+	}
+}
+
 func TestOnlyANewStoreIsSealed(t *testing.T) {
 	readable := func(r *rig) (names []string) {
 		r.disk.set(func() {
@@ -224,11 +253,11 @@ func TestOnlyANewStoreIsSealed(t *testing.T) {
 		inRig(t, func(r *rig) {
 			r.setPolicy(func(p *Policy) { p.Seal = nil })
 			r.addOldArchive()
-			r.startAndWait()
 			if m, err := r.load(time.Time{}); err != nil || m.Origin != Unsigned {
 				r.Fatalf("the old archive: %+v, %v", m, err)
 			}
-			r.change(r.every)
+			r.change(time.Second)
+			r.startAndWait() // long before the next archive is due
 			if m, err := r.load(time.Time{}); err != nil || m.Origin != Proven || len(readable(r)) != 2 {
 				r.Fatalf("before the operator's decision: %+v, %v; readable: %v", m, err, readable(r))
 			}

@@ -306,12 +306,14 @@ func (q *Request) checkHead(ctx context.Context, m *Moment, h *history) error {
 		}
 	}
 	noFolder := !h.headListed && len(h.pieces) == 0
+	// Feature level 4 makes the folder only with the first change after an archive, so its store may be whole without one.
+	mayLackFolder := noFolder && len(h.archives) > 0 && shipsChanges(m.State())
 	switch {
 	case h.head != nil && h.head.Index > m.State().Index && h.head.Mark != m.State().Mark():
 		const format = "the cluster wrote changes up to %s, but the files are missing, or the store does not list them"
 		return q.gap(m, fmt.Errorf(format, ExactTime(h.head.LastChange.UnixMilli())))
 	case h.head != nil:
-	case noFolder && h.signedFrom() != 0:
+	case noFolder && h.signedFrom() != 0, mayLackFolder && isUnused(m.State()):
 		err := q.gap(m, fmt.Errorf("the hidden folder %s is missing or empty, which has all later changes", changesFolder))
 		if gap, ok := errors.AsType[*Gap](err); ok {
 			gap.Fix = "copy the whole store, as with cp -a STORE/. TARGET (a * leaves hidden folders out)"
@@ -319,7 +321,7 @@ func (q *Request) checkHead(ctx context.Context, m *Moment, h *history) error {
 		return err
 	case h.signedFrom() != 0:
 		m.Warnings = append(m.Warnings, "the head of the history cannot be read, so it is unknown whether the last changes are missing")
-	case noFolder && len(h.archives) > 0 && shipsChanges(m.State()):
+	case mayLackFolder:
 		m.Warnings = append(m.Warnings, fmt.Sprintf("there are no changes after the archive: if this is a copy, it may lack the hidden folder %s",
 			changesFolder))
 	}
@@ -327,6 +329,9 @@ func (q *Request) checkHead(ctx context.Context, m *Moment, h *history) error {
 }
 
 func shipsChanges(s *fsm.State) bool { return PolicyOf(s).On || records.BackupsInFile.Any(s) }
+
+// isUnused reports whether a state is that of a new cluster, which nobody means to restore.
+func isUnused(s *fsm.State) bool { return s.Peers == 0 && s.Networks.Empty() }
 
 // stateOf returns the state of an archive without its peers.
 func (q *Request) stateOf(ctx context.Context, h *history, name string) (*fsm.State, error) {

@@ -31,3 +31,20 @@ func TestOtherClusterLeavesRoomForTheLog(t *testing.T) {
 		t.Errorf("%d bytes are left, want %d: %v", left, promised, err)
 	}
 }
+
+func TestStoreOnTheMemberDoesNotSurvive(t *testing.T) {
+	const otherDisk, thirdDisk = "/proc", "/sys"
+	for name, c := range map[string]struct {
+		store, dataDir string
+		want           bool
+	}{
+		"beside the data directory": {otherDisk, otherDisk, true},
+		"on the root file system":   {"/", otherDisk, true},
+		"on a disk of its own":      {thirdDisk, otherDisk, false},
+		"a bucket":                  {"s3://backups/alice", otherDisk, false},
+	} {
+		if got := isOnMember(c.store, c.dataDir); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}

@@ -70,11 +70,12 @@ func (s *Service) checkCopies(ctx context.Context) []admin.BackupCopy {
 }
 
 func (s *Service) complete(c admin.BackupCopy) admin.BackupCopy {
-	// A mount point without its mount is a directory of the root file system.
-	local := sameDisk(c.Where, s.o.Dir.Path) || sameDisk(c.Where, "/")
-	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !local
+	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !isOnMember(c.Where, s.o.Dir.Path)
 	return c
 }
+
+// isOnMember reports whether a store is lost with this machine. A mount point without its mount is a directory of the root file system.
+func isOnMember(store, dataDir string) bool { return sameDisk(store, dataDir) || sameDisk(store, "/") }
 
 // fileStatus returns the status of the archives for the store in rootd.toml.
 func (s *Service) fileStatus() agent.Status {

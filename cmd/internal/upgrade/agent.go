@@ -241,7 +241,7 @@ func (a *Agent) reports(ctx context.Context) []admin.MemberProgram {
 // Notices returns what the status of this member should say about upgrades.
 func (a *Agent) Notices() (all []string) {
 	operation, _ := latest(a.Cluster.View().State())
-	secret := program.SecretNotice(program.Reports(a.Cluster.View().State()))
+	secret := secretNotice(a.Cluster.View().State())
 	inHistory := rollout.Failure(operation, operation.ID) != ""
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -40,3 +40,15 @@ func (a *Agent) noteKeys(ctx context.Context) {
 		}
 	}
 }
+
+// secretNotice returns a sentence if the key that signs upgrades may be lost, or would be lost with its machine.
+func secretNotice(s *fsm.State) string {
+	reports := program.Reports(s)
+	if lost := program.SecretNotice(reports); lost != "" {
+		return lost
+	}
+	if hasRecoveryKey := records.Backups.Read(records.In(s)).On; hasRecoveryKey {
+		return program.SpareNotice(reports)
+	}
+	return ""
+}

@@ -116,6 +116,13 @@ var claims = map[string][]claim{
 		{gives, "join once, or --uses times, until it expires", "fsm.TestTokens join.TestRefusals e2e.TestOneTokenForSeveralMachines"},
 		{remedy, "rootctl token revoke", "e2e.TestRevokedJoinToken"},
 	},
+	"a member's return token": {
+		{
+			gives, "replace that member while it is down, from one of its endpoints",
+			"enroll.TestWhoMayReturn cluster.TestReturnReplacesOnlyALostMember",
+		},
+		{remedy, "rootctl member remove", "enroll.TestWhoMayReturn"},
+	},
 	"an invitation": {
 		{gives, "let devices into its network, as often and as long as it says", "e2e.TestInvitations e2e.TestInvitationUsedByTooMany"},
 		{remedy, "rootctl network invitation revoke --cascade", "e2e.TestInvitations e2e.TestRevokedCredentials"},

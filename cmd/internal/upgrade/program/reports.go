@@ -76,6 +76,16 @@ func SecretNotice(all []Report) string {
 	return fmt.Sprintf("the key that signs upgrades is on member %s, which is down; if it is lost: run %s", lost.Member, fix)
 }
 
+// SpareNotice returns a sentence if a member has the secret, and no recovery key would give it back. Otherwise it returns "".
+func SpareNotice(all []Report) string {
+	holder := slices.IndexFunc(all, func(r Report) bool { return r.HasSecret && !r.removed && !r.down })
+	if holder < 0 || slices.ContainsFunc(all, func(r Report) bool { return len(r.trust.Sealed) > 0 }) {
+		return ""
+	}
+	return fmt.Sprintf("no backup has the key that signs upgrades: on member %s, run rootctl upgrade trust --recovery-key recovery.key",
+		all[holder].Member)
+}
+
 // LoggedTrust returns the keys that the members of a cluster report, and the spares of all records.
 func LoggedTrust(s *fsm.State) (trust Trust) {
 	all := Reports(s)

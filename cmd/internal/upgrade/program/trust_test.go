@@ -116,6 +116,17 @@ func TestLostSecret(t *testing.T) {
 			t.Errorf("%+v: notice %q, obsolete %q", c, notice, obsolete)
 		}
 	}
+	for _, c := range []struct{ m1, m2, notice string }{
+		{"", "secret", "on member m2, run rootctl upgrade trust --recovery-key"},
+		{"spare", "secret", ""},
+		{"secret down", "", ""}, // the other notice tells of it
+		{"", "", ""},            // the key is off the servers
+	} {
+		notice := SpareNotice([]Report{report("m1", c.m1), report("m2", c.m2)})
+		if !strings.Contains(notice, c.notice) || (notice == "") != (c.notice == "") {
+			t.Errorf("%+v: notice %q", c, notice)
+		}
+	}
 }
 
 func FuzzParseTrust(f *testing.F) {
