@@ -7,10 +7,25 @@ old='@OLD_NETWORK@'
 addresses_in() { row_of "$1" | cut -d ' ' -f 4 | sed 's/^-$//'; }
 is_up() { is_configured "$network" && { [ -z "$old_addresses" ] || [ -n "$(addresses_in "$network")" ]; }; }
 
+# neighbours_at INTERFACE prints the IPv4 addresses with which this device has talked there lately.
+neighbours_at() {
+  [ -n "$1" ] || return 0
+  if [ -r /proc/net/arp ]; then grep " $1\$" /proc/net/arp; else arp -an -i "$1" 2>/dev/null; fi |
+    grep -Eo '([0-9]+\.){3}[0-9]+' | head -n 50
+}
+
+# After a restart, ZeroTier has other ports. Its peers send to the former ones for up to four minutes, unless they hear from it.
+greet_neighbours() (
+  command -v ping >/dev/null || exit 0
+  for neighbour in $neighbours; do await 10 ping -c 1 -W 1 "$neighbour" >/dev/null 2>&1 & done
+  wait
+)
+
 # save_old keeps what ZeroTier deletes when it leaves a network.
 save_old() {
   old_addresses=$(addresses_in "$old")
   interface=$(row_of "$old" | cut -d ' ' -f 3)
+  neighbours=$(neighbours_at "$interface")
   settings=''
   for setting in allowManaged allowGlobal allowDefault allowDNS; do
     case $(zt get "$old" $setting 2>/dev/null) in
@@ -59,6 +74,7 @@ give_up() {
   restore_planet
   result="This device is back in network $old."
   [ -z "$old_worked" ] || await 60 is_configured "$old" || result="Network $old has not come up again: see $shown_cli listnetworks"
+  [ -z "$replaced" ] || greet_neighbours
   echo "$1 $result" >&2
   ask back
   exit 1

@@ -113,7 +113,9 @@ func excerpts(t *testing.T, page string) (list []excerpt) {
 // varies lists the kinds of words that differ from run to run. Words of one kind match each other.
 var varies = []string{
 	`\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?Z?`, // a time
-	`\d{8}T\d{6}Z-i\d+`,                              // a time and an index in the name of an archive
+	`\d{8}T\d{6}Z-i\d+`,   // a time and an index in the name of an archive
+	`sealed-h[0-9a-f]{8}`, // the history in that name
+	`PLANET +\d+`,         // the latency of a root
 	`\b(?:\d+(?:\.\d+)?(?:ns|µs|ms|s|m|h|d))+\b`,     // a duration
 	`\b\d+(?:\.\d+)? (?:B|KiB|MiB|GiB)\b`,            // a size
 	`\b(?:age1|AGE-SECRET-KEY-1|rootd-join-)[\w.-]+`, // a key, a token

@@ -176,6 +176,7 @@ var scenarios = map[string]scenario{
 		{at: "sudo rootctl upgrade status", not: otherStory},
 		{at: "sudo rootctl upgrade --rollback", not: otherStory},
 		{at: "sudo rootctl upgrade finalize", not: otherStory},
+		{at: "sudo rootctl upgrade trust", not: otherStory},
 		{at: "sudo systemctl reload", not: otherStory},
 		{at: "sudo rootctl restart", not: otherStory},
 		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
@@ -190,6 +191,7 @@ var scenarios = map[string]scenario{
 		{at: "sudo rootctl upgrade status", do: (*reader).losePower},
 		{at: "sudo rootctl upgrade --rollback", replace: []string{"--rollback", "--rollback --yes"}},
 		{at: "sudo rootctl upgrade finalize", do: func(r *reader) { r.allRun("0.4.0") }},
+		{at: "sudo rootctl upgrade trust", before: "install -m 600 /var/lib/rootd/recovery.key ."},
 		{at: "sudo systemctl reload", do: (*reader).installAtOnce},
 		{at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete"},
 		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: otherStory},
@@ -209,7 +211,10 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl snapshot diff", before: "rootctl snapshot save /backup/monday.rootd --no-secrets"},
 			{at: "[backup]", not: "TestUnit uses it"},
 		}},
-		{"docs/snapshot-format.md", nil},
+		{"docs/snapshot-format.md", []step{ // the archive from the store is sealed whole
+			{at: "tar xf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
+			{at: "tar xOf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
+		}},
 		{"docs/fleet.md", []step{
 			{at: "sudo rootctl token create", before: "systemctl start rootd-drill; rootctl backup status | grep passed", keep: `TOKEN=rootd-join-[\w.-]+`},
 			{at: "sudo rootctl join", on: "ams1"},

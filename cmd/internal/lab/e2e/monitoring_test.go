@@ -63,11 +63,12 @@ func TestPrometheus(t *testing.T) {
 			p.await(t, variables.Replace(target.Expr))
 		}
 	}
+	p.await(t, `ALERTS{alertname="RootdNoBackups"}`)
+	addStore(t, members[0]) // some series need a copy
 	for _, selector := range regexp.MustCompile(`rootd_\w+(\{[^}]*\})?`).FindAllString(read(t, monitoring+"alerts.yml"), -1) {
 		p.await(t, selector)
 	}
 
-	p.await(t, `ALERTS{alertname="RootdNoBackups"}`)
 	operator := admin.NewClient(members[0].Socket())
 	err := eventually(t.Context(), "drain m2, demote m3", func(ctx context.Context) error {
 		_, drain := operator.SetDrain(ctx, "m2", true, admin.DrainOptions{})
@@ -81,6 +82,15 @@ func TestPrometheus(t *testing.T) {
 	members[2].Kill()
 	p.await(t, `ALERTS{alertname="RootdUnreachable",name="m3"}`)
 	p.await(t, `ALERTS{alertname="RootdMemberDown"}`)
+}
+
+func addStore(t *testing.T, m *procs.Member) {
+	t.Helper()
+	rootctl, key := filepath.Join(procs.Build(t, "../../../rootctl"), "rootctl"), filepath.Join(t.TempDir(), "recovery.key")
+	set := exec.CommandContext(t.Context(), rootctl, "backup", "set", "--data-dir", m.DataDir, "--new-key", key, "--store", t.TempDir())
+	if out, err := set.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 }
 
 func read(t *testing.T, path string) string {

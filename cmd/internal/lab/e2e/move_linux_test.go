@@ -229,6 +229,7 @@ func TestMoveRealClients(t *testing.T) {
 		}
 		failing.isOnlyIn(old)
 		failing.must("cmp %s %s/planet; [ $(%s get %s allowDNS) = 1 ]", planet, failing.home, failing.cli(), old)
+		failing.must("grep '^10.147.17.1 .* 0x2 ' /proc/net/arp") // it has reached the laptop, which may still send to a former port
 		laptop.until(ping, 4)
 		listed(failing, "went back")
 		b.ctl(t, m, "network", "device", "set", "office", failing.address.String(), "--address", "10.147.17.4")
