@@ -102,6 +102,8 @@ var _ interface {
 	admin.Fleet
 	admin.SignIn
 	admin.ChangeFinder
+	admin.DeviceSearcher
+	admin.RelayWatcher
 } = answers{}
 
 // answers assembles the admin API from the parts of the member.

@@ -27,10 +27,16 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// BenchmarkConsole measures every page of a member that knows a million peers, and has 100,000 devices in a network:
+// BenchmarkConsole measures the pages of a member with many devices in one network, and ten times as many peers:
 // go test ./cmd/rootd -run - -bench Console.
 func BenchmarkConsole(b *testing.B) {
-	const peers, devices = 1_000_000, 100_000
+	for _, devices := range []int{10_000, 100_000} {
+		b.Run(fmt.Sprint(devices), func(b *testing.B) { benchmarkPages(b, 10*devices, devices) })
+	}
+}
+
+func benchmarkPages(b *testing.B, peers, devices int) {
+	b.Helper()
 	dir, err := os.MkdirTemp("/dev/shm", "rootd-console-") //nolint:usetesting // a disk would only delay the preparation
 	if err != nil {
 		dir = b.TempDir()
@@ -87,8 +93,9 @@ func BenchmarkConsole(b *testing.B) {
 	for first := 0; first < devices; first += network.MaxDeviceChanges {
 		cs := make(network.DeviceChanges, network.MaxDeviceChanges)
 		for i := range cs {
-			cs[i] = network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceName, To: network.Device{
+			cs[i] = network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceName | network.DeviceOwner, To: network.Device{
 				Network: lan, Address: address(first + i), Authorized: true, Name: fmt.Sprintf("Laptop %d of the Office", first+i),
+				Owner: fmt.Sprintf("person%d@example.net", (first+i)/4),
 			}}
 		}
 		propose(fsm.Devices{DeviceChanges: cs})
@@ -116,11 +123,13 @@ func BenchmarkConsole(b *testing.B) {
 	for _, c := range get(login.RequestURI()).Result().Cookies() {
 		cookie = c.Name + "=" + c.Value
 	}
-	one, in := address(77_777).String(), "/networks/"+lan.String()
+	one, in := address(7777).String(), "/networks/"+lan.String()
 	for _, path := range []string{
-		"/", "/map", "/planet", "/changes", "/networks", in, in + "?search=office", in + "?search=99999", in + "?search=nobody", in + "?search=" + one, in + "?after=" + one,
-		in + "/settings", in + "/rules", in + "/devices/" + one,
-		"/devices", "/devices?search=" + one, "/devices?search=" + one[:4], "/devices?search=" + one[:9], "/devices?search=nobody", "/devices?old=1", "/devices/" + one,
+		"/", "/map", "/planet", "/changes", "/networks", in, in + "?search=office", in + "?search=nobody", in + "?search=" + one,
+		in + "/settings", in + "/rules", in + "/devices/" + one, "/people", "/people/person77@example.net", "/invitations",
+		"/devices", "/devices?search=office", "/devices?search=laptop+9999", "/devices?search=person77@", "/devices?search=10.1.",
+		"/devices?search=" + one, "/devices?search=" + one[:4], "/devices?search=" + one[:9], "/devices?search=nobody",
+		"/peers", "/peers?old=1", "/devices/" + one,
 	} {
 		b.Run(path, func(b *testing.B) {
 			get(path) // the first request waits for counts that later ones reuse

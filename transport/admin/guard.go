@@ -164,6 +164,10 @@ func networksOf(q any) (named []vl2.NetworkID, ok bool) {
 	case *Proposal: // its source refuses more than one part
 		change, devices := cmp.Or(q.Create, q.Change, &Change{}), cmp.Or(q.Devices, &DeviceChanges{})
 		named = append(named, cmp.Or(change.ID, q.Delete, devices.Network))
+	case *DeviceSearch:
+		if q.Network != 0 { // else its source leaves out the other networks
+			named = append(named, q.Network)
+		}
 	case *NetworkFile: // only its source can read it
 	default:
 		return nil, false

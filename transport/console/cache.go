@@ -21,6 +21,7 @@ type cached[T any] struct {
 const (
 	freshFor = 3 * time.Second
 	firstFor = 2 * time.Second // how long a page waits for the first answer
+	oldAfter = 20 * time.Second
 )
 
 // get returns a result that is some seconds old, or the zero value if there is none yet. Slower calls are cached longer.
@@ -42,6 +43,17 @@ func (c *cached[T]) get(ctx context.Context) T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.value
+}
+
+// recent is like get, but never returns a result from before the last pause in its use.
+func (c *cached[T]) recent(ctx context.Context) T {
+	c.mu.Lock()
+	if c.pending == nil && time.Since(c.at) > oldAfter+20*c.took {
+		var none T
+		c.value, c.at = none, time.Time{}
+	}
+	c.mu.Unlock()
+	return c.get(ctx)
 }
 
 func (c *cached[T]) renew(done chan struct{}) {

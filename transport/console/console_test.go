@@ -26,8 +26,10 @@ var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "
 // member is a source with one network, whose names are all the same text.
 type member struct {
 	Source
+	optionalParts
 	name    string
 	changes []*admin.Change
+	called  []string // the other changes
 }
 
 func (m *member) Record(context.Context, string, string) {}
@@ -205,7 +207,7 @@ func ask(t *testing.T, c *http.Client, method, url string, form url.Values, head
 
 // example returns a URL of a page.
 func example(p *page) string {
-	return strings.NewReplacer("{$}", "", "{id}", home.String(), "{address}", "1000000001").Replace(p.path)
+	return strings.NewReplacer("{$}", "", "{id}", home.String(), "{address}", "1000000001", "{name}", "ann").Replace(p.path)
 }
 
 // TestStrangers: without a login, no request reaches the source, which would panic here.

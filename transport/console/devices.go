@@ -5,50 +5,34 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// peersData is one page of the peer list, or the result of a search.
+// peersData is one page of the peer list.
 type peersData struct {
 	Search string
 	Old    bool // only those without the current planet
 	Page   string
 	Peers  *admin.PeerPage
-	Named  []admin.FoundDevice // devices whose name matches the search
 	Known  int
 }
 
-// peerList is the page to find a device, whether it is in a network or not.
+// peerList is the page with all devices that use the root, whether they are in a network or not.
 func peerList() *page {
 	return &page{
-		path: "/devices", template: "peers.html", title: "Devices", tab: "/devices",
+		path: "/peers", template: "peers.html", title: "All that use the root", tab: "/devices",
 		show: func(q *request) (any, error) {
 			d := &peersData{Search: strings.TrimSpace(q.FormValue("search")), Page: q.FormValue("page"), Old: q.FormValue("old") != ""}
 			s, err := q.Status(q.Context())
 			if err != nil {
 				return nil, err
 			}
-			d.Known = s.Peers.Known
-			var byName errgroup.Group // runs in parallel with the search by address, because both are slow
-			if d.Search != "" && d.Page == "" && !d.Old {
-				byName.Go(func() error {
-					found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Search: d.Search, Limit: perPage})
-					if err == nil {
-						d.Named = found.Devices
-					}
-					return err
-				})
-			}
-			if len(d.Search) <= 2*vl1.AddressLen && strings.Trim(strings.ToLower(d.Search), "0123456789abcdef") == "" {
+			d.Known, d.Peers = s.Peers.Known, new(admin.PeerPage)
+			if isAddressPrefix(d.Search) {
 				d.Peers, err = q.PeerPage(q.Context(), &admin.PeerQuery{Prefix: d.Search, Old: d.Old, Page: d.Page, Limit: perPage})
 			}
-			if err := errors.Join(byName.Wait(), err); err != nil {
-				return nil, err
-			}
-			return d, nil
+			return d, err
 		},
 	}
 }

@@ -3,20 +3,45 @@ package console
 import (
 	"errors"
 	"fmt"
-	"net/http"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
-// invitationData is the page of a network's invitations.
+// invitationData is the invitations of one network, or of all.
 type invitationData struct {
-	networkData
-	All    []admin.Invitation
-	New    *admin.NewInvitation // nil: none was just made
-	QR     string               // of its link: the path of an SVG picture
-	QRSize int
+	networkData // empty on the page for all networks
+	Networks    []admin.Network
+	All         []invitationRow
+	Older       int                  // invitations that are not open, and not listed
+	New         *admin.NewInvitation // nil: none was just made
+	QR          string               // of its link: the path of an SVG picture
+	QRSize      int
+}
+
+type invitationRow struct {
+	admin.Invitation
+	NetworkName string
+}
+
+// Title returns the name of the network, if the page is about one.
+func (d *invitationData) Title() string {
+	if d.Network == nil {
+		return "Invitations"
+	}
+	return d.networkData.Title()
+}
+
+// Lasts returns for how long the new invitation lets a device in.
+func (d *invitationData) Lasts() string { return span(time.Duration(d.New.ForSeconds) * time.Second) }
+
+// HasTags reports whether an invitation can give tags.
+func (d *invitationData) HasTags() bool {
+	return slices.ContainsFunc(d.Networks, func(n admin.Network) bool { return len(n.Tags) > 0 })
 }
 
 // networkInvitations is the page behind "Add a device".
@@ -28,24 +53,66 @@ func networkInvitations() *page {
 	}
 }
 
-func (q *request) invitations() (admin.Invitations, error) {
-	if source, ok := q.Source.(admin.Invitations); ok {
-		return source, nil
+// invitationList is the same page for all networks.
+func invitationList() *page {
+	return &page{
+		path: "/invitations", template: "invitations.html", tab: "/invitations", narrows: true,
+		show: func(q *request) (any, error) { return showInvitations(q) },
+		do:   map[string]action{"invite": {networks, inChosenNetwork(invite)}, "revoke": {networks, inChosenNetwork(revokeInvitation)}},
 	}
-	return nil, &admin.Error{Status: http.StatusNotFound, Why: "this member has no invitations"}
+}
+
+// inChosenNetwork gives an action the network in the form, if the session has the rights for it.
+func inChosenNetwork(run func(*request, *admin.Network) (string, error)) func(*request) (string, error) {
+	return func(q *request) (string, error) {
+		id, err := vl2.ParseNetworkID(q.PostForm.Get("network"))
+		if err != nil {
+			return "", badInput(errors.New("choose a network"))
+		}
+		if err := q.session.rights.PermitNetwork(id); err != nil {
+			return "", err
+		}
+		n, err := q.ShowNetwork(q.Context(), id)
+		if err != nil {
+			return "", err
+		}
+		return run(q, n)
+	}
 }
 
 func showInvitations(q *request) (*invitationData, error) {
-	n, err := q.network()
+	source, err := optional[admin.Invitations](q)
 	if err != nil {
 		return nil, err
 	}
-	source, err := q.invitations()
+	d := new(invitationData)
+	if q.PathValue("id") == "" {
+		d.Networks, err = q.visibleNetworks()
+	} else if d.Network, err = q.network(); err == nil {
+		d.Part, d.Networks = "invitations", []admin.Network{*d.Network}
+	}
 	if err != nil {
 		return nil, err
 	}
-	all, err := source.Invitations(q.Context(), n.ID)
-	return &invitationData{networkData: networkData{Network: n, Part: "invitations"}, All: all}, err
+	var open, closed []invitationRow
+	for i := range d.Networks {
+		n := &d.Networks[i]
+		all, err := source.Invitations(q.Context(), n.ID)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range all {
+			if v.State == admin.InvitationOpen {
+				open = append(open, invitationRow{v, n.Name})
+			} else {
+				closed = append(closed, invitationRow{v, n.Name})
+			}
+		}
+	}
+	slices.SortStableFunc(closed, func(a, b invitationRow) int { return b.Expires.Compare(a.Expires) })
+	listed := min(len(closed), perPage)
+	d.All, d.Older = slices.Concat(open, closed[:listed]), len(closed)-listed
+	return d, nil
 }
 
 func invite(q *request, n *admin.Network) (string, error) {
@@ -62,7 +129,7 @@ func invite(q *request, n *admin.Network) (string, error) {
 	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr); err != nil {
 		return "", badInput(err)
 	}
-	source, err := q.invitations()
+	source, err := optional[admin.Invitations](q)
 	if err != nil {
 		return "", err
 	}
@@ -80,7 +147,7 @@ func invite(q *request, n *admin.Network) (string, error) {
 }
 
 func revokeInvitation(q *request, n *admin.Network) (string, error) {
-	source, err := q.invitations()
+	source, err := optional[admin.Invitations](q)
 	if err != nil {
 		return "", err
 	}

@@ -93,7 +93,7 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	case len(s.user) > 64 || strings.ContainsFunc(s.user, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return nil, admin.Refuse(what, "the name is longer than 64 bytes, or has characters that cannot be printed", "")
 	case s.user == "":
-		s.user = "somebody"
+		s.user = "operator"
 	}
 	s.rights = &admin.Rights{Role: q.Role}
 	key := rand.Text()

@@ -43,7 +43,7 @@ const (
 // worldMap is the page with the members and where their clients are.
 func worldMap() *page {
 	return &page{
-		path: "/map", template: "map.html", title: "Map", tab: "/map", every: time.Second,
+		path: "/map", template: "map.html", title: "Map", tab: clusterTab, every: time.Second,
 		show: func(q *request) (any, error) {
 			m, err := q.Members(q.Context())
 			if err != nil {

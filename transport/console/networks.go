@@ -24,12 +24,15 @@ const perPage = 50
 func networkList() *page {
 	return &page{
 		path: "/networks", template: "networks.html", title: "Networks", tab: "/networks", every: 2 * time.Second,
-		show: func(q *request) (any, error) {
-			all, err := q.Source.Networks(q.Context())
-			return slices.DeleteFunc(all, func(n admin.Network) bool { return !q.session.rights.Covers(n.ID) }), err
-		},
-		do: map[string]action{"create": {networks, createNetwork}},
+		show: func(q *request) (any, error) { return q.visibleNetworks() },
+		do:   map[string]action{"create": {networks, createNetwork}},
 	}
+}
+
+// visibleNetworks returns the networks that the rights of the session cover.
+func (q *request) visibleNetworks() ([]admin.Network, error) {
+	all, err := q.Source.Networks(q.Context())
+	return slices.DeleteFunc(all, func(n admin.Network) bool { return !q.session.rights.Covers(n.ID) }), err
 }
 
 func createNetwork(q *request) (string, error) {
@@ -66,15 +69,10 @@ func badInput(err error) error {
 // networkData is what all pages of a network show.
 type networkData struct {
 	*admin.Network
-	Part    string // last part of the URL: "", "settings", "services", "rules", "invitations"
-	Search  string
-	Waiting []admin.FoundDevice
-	Found   *admin.FoundDevices
-	Next    vl1.Address // the last device of this page, if more follow
-	First   bool        // this is the first page
-	Rules   rulesData
-	Device  *admin.Device
-	Flaws   []admin.Effect
+	Part  string // last part of the URL: "", "routes", "settings", "services", "rules", "invitations"
+	Rows  *deviceRows
+	Rules rulesData
+	Flaws []admin.Effect
 }
 
 // Title returns the name of the network.
@@ -117,22 +115,19 @@ func networkDevices() *page {
 			if err != nil {
 				return nil, err
 			}
-			d := &networkData{Network: n, Search: q.FormValue("search")}
-			after, err := vl1.ParseAddress(q.FormValue("after"))
-			if d.First = err != nil; d.First && n.Waiting > 0 {
-				found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: d.Search, Waiting: true, Limit: perPage})
-				if err != nil {
-					return nil, err
-				}
-				d.Waiting = found.Devices
-			}
-			if d.Found, err = q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: d.Search, After: after, Limit: perPage}); err != nil {
+			d := &networkData{Network: n}
+			if d.Rows, err = q.searchDevices(admin.DeviceSearch{Network: n.ID}); err != nil {
 				return nil, err
 			}
-			if d.Found.More {
-				d.Next = d.Found.Devices[len(d.Found.Devices)-1].Address
+			if d.Rows.Page != "" || n.Waiting == 0 {
+				return d, nil
 			}
-			d.Found.Devices = slices.DeleteFunc(d.Found.Devices, func(v admin.FoundDevice) bool { return v.Waiting })
+			waiting, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: d.Rows.Search, Waiting: true, Limit: perPage})
+			if err != nil {
+				return nil, err
+			}
+			others := slices.DeleteFunc(d.Rows.Devices, func(v admin.FoundDevice) bool { return v.Waiting })
+			d.Rows.Devices = append(waiting.Devices, others...)
 			return d, nil
 		},
 		do: map[string]action{
@@ -217,7 +212,7 @@ func saveNetwork(q *request) (string, error) {
 	}
 	f := q.PostForm
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
-	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign, &c.Routes, &c.DNS)
+	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign, &c.DNS)
 	c.Name, c.Public, c.Broadcast = strings.TrimSpace(f.Get("name")), f.Has("public"), f.Has("broadcast")
 	c.Assign = admin.Assign{IPv4: f.Has("ipv4"), IPv6: f.Has("ipv6"), RFC4193: f.Has("rfc4193"), SixPlane: f.Has("6plane")}
 	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
@@ -226,13 +221,12 @@ func saveNetwork(q *request) (string, error) {
 		return "", badInput(errors.New("the largest frame and the multicast limit must be numbers"))
 	}
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
-	c.Routes, err1 = admin.ReadAll(admin.SplitList(f.Get("routes")), admin.ParseRoute)
 	c.Pools, err2 = admin.ReadAll(admin.SplitList(f.Get("pools")), admin.ParsePool)
-	if !slices.Equal(c.Pools, n.Pools) { // else they follow the routes
+	if !slices.Equal(c.Pools, n.Pools) {
 		c.Mark(&c.Pools)
 	}
 	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
-	if err := errors.Join(err1, err2, err, readAdvanced(f, n, c)); err != nil {
+	if err := errors.Join(err2, err, readAdvanced(f, n, c)); err != nil {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
@@ -303,10 +297,7 @@ func showRules(q *request) (any, error) {
 	}
 	d := &networkData{Network: n, Part: "rules"}
 	r := &d.Rules
-	r.Text = n.RulesSource
-	if r.Text == "" {
-		r.Text = admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities}.String()
-	}
+	r.Text = n.RulesText()
 	if q.PostForm.Has("rules") { // the submitted rules were refused
 		r.show(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
 		return d, nil
@@ -353,28 +344,6 @@ func (r *rulesData) show(text string) {
 	all := strings.Split(text, "\n")
 	for i := max(0, r.Line-3); i < min(len(all), r.Line+2); i++ {
 		r.Around = append(r.Around, line{i + 1, all[i], i+1 == r.Line})
-	}
-}
-
-// networkDevice is the page of a device in a network.
-func networkDevice() *page {
-	return &page{
-		path: "/networks/{id}/devices/{address}", template: "device.html", tab: "/networks",
-		show: func(q *request) (any, error) {
-			n, err := q.network()
-			if err != nil {
-				return nil, err
-			}
-			found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: q.PathValue("address")})
-			if err != nil {
-				return nil, err
-			}
-			if len(found.Devices) != 1 {
-				return nil, &admin.Error{Status: http.StatusNotFound, Why: fmt.Sprintf("there is no device %s in network %s", q.PathValue("address"), n.Name)}
-			}
-			return &networkData{Network: n, Part: "device", Device: &found.Devices[0].Device}, nil
-		},
-		do: map[string]action{"save": {networks, inNetwork(saveDevice)}},
 	}
 }
 

@@ -62,8 +62,7 @@ type overviewData struct {
 	Members     *admin.Members
 	Problems    []problem
 	Waiting     []admin.FoundDevice
-	More        int // waiting devices that are not listed
-	Backup      *admin.Backup
+	More        int             // waiting devices that are not listed
 	Adoption    *admin.Adoption // nil: no planet is published
 	Up          int
 	Packets     uint64
@@ -100,7 +99,6 @@ func showOverview(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d.Backup = backups.Last
 	d.Adoption = q.server.adoption.get(ctx)
 	for i := range d.Members.Members {
 		if d.Members.Members[i].Status == admin.StatusUp {

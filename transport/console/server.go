@@ -97,6 +97,7 @@ type Server struct {
 	active   cached[map[string]int]
 	places   cached[*admin.PeerPlaces]
 	geo      cached[*admin.GeoStatus]
+	relayed  cached[*admin.RelayedDevices]
 }
 
 //go:embed pages static
@@ -112,13 +113,16 @@ type page struct {
 	show      func(*request) (any, error)
 	do        map[string]action // by the form's value "do"
 	maxUpload int64             // size limit, in bytes, of a form with a file; 0: the page takes none
+	narrows   bool              // it shows and changes only the networks of the session, so sessions for some networks may open it
 	parsed    *template.Template
 }
 
 func pages() []*page {
 	return []*page{
-		overview(), networkList(), networkDevices(), networkSettings(), networkServices(), networkRules(), networkDevice(), deviceImport(), deviceExport(),
-		networkInvitations(), peerList(), peerDetails(), planet(), planetFile(), worldMap(), changeList(),
+		overview(), deviceList(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
+		networkList(), networkDevices(), networkDevice(), networkRoutes(), networkSettings(), networkServices(), networkRules(),
+		deviceImport(), deviceExport(), networkInvitations(),
+		memberList(), backupList(), upgradeProgress(), worldMap(), planet(), planetFile(), tokenList(), tokenDetails(), webhookList(),
 	}
 }
 
@@ -139,8 +143,13 @@ func Pages() (all []Page) {
 // item is an entry of the menu.
 type item struct{ Path, Title string }
 
-func menu() []item {
-	return []item{{"/", "Overview"}, {"/networks", "Networks"}, {"/devices", "Devices"}, {"/map", "Map"}, {"/planet", "Planet"}, {"/changes", "Changes"}}
+// menu returns the main menu. A session that is limited to some networks has fewer pages.
+func menu(limited bool) []item {
+	devices, networks, invitations := item{"/devices", "Devices"}, item{"/networks", "Networks"}, item{"/invitations", "Invitations"}
+	if limited {
+		return []item{devices, networks, invitations}
+	}
+	return []item{{"/", "Overview"}, devices, networks, {"/people", "People"}, invitations, {clusterTab, "Cluster"}, {"/changes", "Changes"}}
 }
 
 // file is returned by a page that is a download.
@@ -166,6 +175,15 @@ type request struct {
 	attempt admin.Attempt // of a change: see [request.recordedAs]
 	held    *heldChange   // nil: no change waits for its confirmation
 	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
+}
+
+// optional returns the source as an interface that [Source] does not include.
+func optional[T any](q *request) (T, error) {
+	source, ok := q.Source.(T)
+	if !ok {
+		return source, &admin.Error{Status: http.StatusNotFound, Why: "this member does not have the feature that this page shows"}
+	}
+	return source, nil
 }
 
 // sync waits until the source is current, or else notes the age of its state for the page.
@@ -230,6 +248,14 @@ func (v *view) Checked(field string, otherwise bool) bool {
 	return otherwise
 }
 
+// CheckedBeside is Checked for a page with several forms. The refused form counts only if it has the field beside.
+func (v *view) CheckedBeside(beside, field string, otherwise bool) bool {
+	if v.Form.Has(beside) {
+		return v.Form.Has(field)
+	}
+	return otherwise
+}
+
 // NewServer returns a server that has not started. Its background requests end with ctx.
 func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Logger) *Server {
 	s := &Server{source: source, logins: logins, log: log, mux: http.NewServeMux(), cross: http.NewCrossOriginProtection()}
@@ -238,13 +264,16 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 	s.active.ask, s.active.background = source.Active, s.background
 	s.places.ask, s.places.background = source.PeerPlaces, s.background
 	s.geo.ask, s.geo.background = source.GeoStatus, s.background
+	if watcher, ok := source.(admin.RelayWatcher); ok {
+		s.relayed.ask, s.relayed.background = watcher.Relayed, s.background
+	}
 	for _, p := range pages() {
 		if p.template != "" {
 			p.parsed = template.Must(template.Must(layout.Clone()).ParseFS(files, "pages/"+p.template))
 		}
-		s.mux.HandleFunc("GET "+p.path, s.guarded(func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) }))
+		s.mux.HandleFunc("GET "+p.path, s.guarded(p, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) }))
 		if p.do != nil {
-			s.mux.HandleFunc("POST "+p.path, s.guarded(func(w http.ResponseWriter, r *http.Request) { s.change(w, r, p) }))
+			s.mux.HandleFunc("POST "+p.path, s.guarded(p, func(w http.ResponseWriter, r *http.Request) { s.change(w, r, p) }))
 		}
 	}
 	s.mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
@@ -441,7 +470,7 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 }
 
 // layout is the frame that all pages share. It is only cloned, never executed.
-var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html"))
+var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html", "pages/parts.html"))
 
 var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).Parse(`{{define "content"}}<p><a href="/">Back to the overview</a></p>{{end}}{{define "live"}}{{end}}`))}
 

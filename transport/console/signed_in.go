@@ -44,10 +44,10 @@ func (l *Logins) noticeOf(name string) *notice {
 // permit returns why a session may not use a button that needs a role, or nil.
 func (s *session) permit(needs role) error { return s.rights.PermitRole(needs.String(), "this change") }
 
-// permitPage returns why a session may not open a page, or nil. One that is limited to some networks has only their pages, and the list of
-// them.
-func (s *session) permitPage(r *http.Request) error {
-	if r.Pattern == "GET /networks" {
+// permitPage returns why a session may not open a page, or nil. One that is limited to some networks has only their pages, and those that
+// leave out the other networks.
+func (s *session) permitPage(r *http.Request, p *page) error {
+	if r.Pattern == "GET /networks" || p.narrows {
 		return nil
 	}
 	var id vl2.NetworkID
@@ -58,10 +58,10 @@ func (s *session) permitPage(r *http.Request) error {
 }
 
 // guarded keeps sessions from the pages that they do not reach.
-func (s *Server) guarded(serve http.HandlerFunc) http.HandlerFunc {
+func (s *Server) guarded(p *page, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q := s.request(r)
-		switch err := q.session.permitPage(r); {
+		switch err := q.session.permitPage(r, p); {
 		case err == nil:
 			serve(w, r)
 		case r.URL.Path == "/" && r.Method == http.MethodGet:

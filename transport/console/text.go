@@ -3,6 +3,7 @@ package console
 import (
 	"fmt"
 	"html/template"
+	"net/url"
 	"reflect"
 	"strconv"
 	"strings"
@@ -18,6 +19,12 @@ var functions = template.FuncMap{
 	"stamp":     func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") },
 	"made":      func(planet uint64) string { return time.UnixMilli(int64(planet)).UTC().Format("2006-01-02 15:04 UTC") },
 	"join":      join,
+	"moment":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05Z") }, // a value for rootctl restore --at
+	"left":      left,
+	"seconds":   func(n int64) string { return span(time.Duration(n) * time.Second) },
+	"sentence":  admin.Sentence,
+	"segment":   url.PathEscape,
+	"cluster":   clusterMenu,
 	"clones":    admin.CloneText,
 	"cloneHint": func() string { return admin.CloneHint },
 	"words":     func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
@@ -60,6 +67,14 @@ func ago(t time.Time) string {
 	default:
 		return span(d) + " ago"
 	}
+}
+
+// left returns how far away an end is.
+func left(end time.Time) string {
+	if d := time.Until(end); d > 0 {
+		return "in " + span(d.Round(time.Second))
+	}
+	return ago(end)
 }
 
 // span returns a duration with its largest unit.

@@ -59,6 +59,7 @@ func TestNothingOfOtherNetworks(t *testing.T) {
 	s.ctl("network", "device", "authorize", "home", shared)
 	s.ctl("network", "device", "authorize", "hidden-name", shared, foreign)
 	s.ctl("network", "device", "name", "hidden-name", shared, "hidden-device")
+	s.ctl("network", "device", "give", "hidden-name", shared, "hidden-owner@example.net")
 	s.ctl("network", "invite", "hidden-name", "--note", "hidden-note")
 	s.ctl("sign-in", "network", "hidden-name", "--email", "hidden-person@example.net")
 	s.ctl("sign-in", "console", "hidden-group", "--role", "networks", "--network", "hidden-name")
@@ -97,14 +98,21 @@ func TestNothingOfOtherNetworks(t *testing.T) {
 		{"POST /v1/networks/apply", `name = "hidden-name"`},
 		{"POST /v1/networks/apply?dry_run=1", `id = "` + home + `"` + "\nname = \"hidden-name\""},
 		{"GET /v1/devices?search=" + shared, ""},
+		{"GET /v1/devices-page", ""},
+		{"GET /v1/devices-page?owner=hidden-owner@example.net", ""},
 	} {
 		method, path, _ := strings.Cut(c[0], " ")
 		try(method, path, c[1], bearer...)
 	}
+	v.gets(http.StatusOK, `"matches":1`, "GET /v1/devices-page", "", bearer...)
+	v.gets(http.StatusOK, "1 device<", "GET /devices", "")
+	v.gets(http.StatusForbidden, "only for some networks", "POST /invitations", form("do", "invite", "network", other.String(), "uses", "1"))
 	try(http.MethodPost, "/networks/"+home+"/settings", form("do", "save", "revision", "1", "name", "hidden-name", "mtu", "2800", "limit", "32"))
 	for _, id := range []vl2.NetworkID{other, s.home} {
 		for _, page := range console.Pages() {
-			try(http.MethodGet, pathFor(page.Path, id)+"?search="+shared, "")
+			for _, search := range []string{shared, "", "hidden", "bb"} {
+				try(http.MethodGet, pathFor(page.Path, id)+"?search="+search, "")
+			}
 			for _, action := range page.Actions {
 				try(http.MethodPost, pathFor(page.Path, id), form("do", action, "device", shared, "network", id.String(), "uses", "1"))
 			}

@@ -1,0 +1,322 @@
+//go:build !quick
+
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/console"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+const axePackage = "axe-core@4.14.1"
+
+// installFromNPM returns a new directory that has a package.
+func installFromNPM(t *testing.T, name string) string {
+	t.Helper()
+	npm, dir := testenv.Program(t, "npm"), t.TempDir()
+	install := exec.CommandContext(deadline(t), npm, "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", name)
+	if output, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("install %s: %v\n%s", name, err, output)
+	}
+	return dir
+}
+
+// tab is a browser that is logged in to the console. It counts what its user does.
+type tab struct {
+	*testing.T
+	ctx    context.Context
+	base   string // URL of the console
+	axe    string // the script
+	clicks int    // with the keys that load a page
+}
+
+func openTab(t *testing.T, link string) *tab {
+	t.Helper()
+	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
+	axe, err := os.ReadFile(filepath.Join(installFromNPM(t, axePackage), "node_modules/axe-core/axe.min.js"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(browser), chromedp.WSURLReadTimeout(2*time.Minute),
+		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
+	if os.Geteuid() == 0 {
+		o = append(o, chromedp.NoSandbox)
+	}
+	all, stop := chromedp.NewExecAllocator(t.Context(), o...)
+	t.Cleanup(stop)
+	ctx, closeTab := chromedp.NewContext(all)
+	t.Cleanup(closeTab)
+	if err := chromedp.Do(ctx); err != nil { // the browser lives as long as the context that starts it
+		t.Fatal(err)
+	}
+	b := &tab{T: t, ctx: ctx, axe: string(axe)}
+	b.base, _, _ = strings.Cut(link, "/login")
+	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
+	return b
+}
+
+func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
+	b.Helper()
+	patience, cancel := context.WithTimeout(b.ctx, time.Minute)
+	defer cancel()
+	if err := chromedp.Do(patience, steps...); err != nil {
+		b.Fatalf("%v, on this page:\n%s", err, b.evaluate("document.body.innerText"))
+	}
+}
+
+func (b *tab) evaluate(script string) string {
+	b.Helper()
+	patience, cancel := context.WithTimeout(b.ctx, time.Minute)
+	defer cancel()
+	text, err := chromedp.Run(patience, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
+	if err != nil {
+		b.Fatalf("%.100s: %v", script, err)
+	}
+	return text
+}
+
+// load does something that loads another page, and waits for that page. It agrees to a question.
+func (b *tab) load(steps ...chromedp.Action[chromedp.Void]) {
+	b.Helper()
+	b.evaluate(`window.confirm = () => true; document.body.dataset.old = "yes"`)
+	b.do(append(steps, chromedp.WaitReady("body:not([data-old]) main"))...)
+	b.clicks++
+}
+
+func (b *tab) click(selector string) {
+	b.Helper()
+	b.load(chromedp.Click(selector))
+}
+
+// enter types into a field, and presses Enter.
+func (b *tab) enter(field, text string) {
+	b.Helper()
+	b.load(chromedp.SendKeys("input[name="+field+"]", text+kb.Enter))
+}
+
+// shows waits until the page has texts.
+func (b *tab) shows(texts ...string) {
+	b.Helper()
+	for _, text := range texts {
+		b.do(chromedp.WaitReady(fmt.Sprintf(`//main[contains(normalize-space(), %q)]`, text)))
+	}
+}
+
+// job does something from the overview on, and logs the clicks.
+func (b *tab) job(name string, steps func()) {
+	b.Helper()
+	b.do(chromedp.Navigate(b.base))
+	b.clicks = 0
+	steps()
+	b.Logf("%s: %d clicks", name, b.clicks)
+}
+
+const findFaults = `axe.run({resultTypes: ["violations"]}).then(r => r.violations.filter(v => ["serious", "critical"].includes(v.impact))
+	.map(v => v.id + ": " + v.nodes.map(n => n.html).join(" "))
+	.concat([...document.querySelectorAll("html, nav, .table")].filter(e => e.scrollWidth > e.clientWidth + 1)
+		.map(e => "scrolls sideways: " + e.tagName)).join("\n"))`
+
+// inspect checks the open page on a light desktop and a dark phone. If PICTURES names a directory, that gets a picture of each.
+func (b *tab) inspect(name string) {
+	b.Helper()
+	b.evaluate(b.axe + `;""`)
+	for _, screen := range []struct {
+		width  int64
+		scheme string
+	}{{360, "dark"}, {1200, "light"}} {
+		media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: screen.scheme}}}
+		if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
+			b.Fatal(err)
+		}
+		b.do(chromedp.EmulateViewport(screen.width, 700))
+		if faults := b.evaluate(findFaults); faults != "" {
+			b.Errorf("%s, %d pixels wide:\n%s", name, screen.width, faults)
+		}
+		if dir := os.Getenv("PICTURES"); dir != "" {
+			picture, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.png", name, screen.width)), picture, 0o600)
+			}
+			if err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+}
+
+// inspectPages takes the pages from the table of the console, so a new one is checked without a change here. fill replaces the variables of
+// a path. A page that keeps one is left out.
+func (b *tab) inspectPages(prefix string, fill ...string) {
+	b.Helper()
+	for _, page := range console.Pages() {
+		path := strings.NewReplacer(append(fill, "{$}", "")...).Replace(page.Path)
+		isDownload := strings.HasSuffix(path, "/file") || strings.HasSuffix(path, ".csv")
+		if isDownload || strings.Contains(path, "{") {
+			continue
+		}
+		b.do(chromedp.Navigate(b.base + path))
+		if title := b.evaluate("document.title"); !strings.HasSuffix(title, "rootd") || strings.HasPrefix(title, "Not shown") {
+			b.Errorf("%s is not shown: %s", path, b.evaluate("document.body.innerText"))
+		}
+		b.inspect(prefix + strings.NewReplacer("/", "-", "{", "", "}", "", "$", "overview").Replace(page.Path))
+	}
+}
+
+// TestWeekInBrowser does the jobs of a normal week in a real browser, and checks every page with axe-core.
+func TestWeekInBrowser(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts two members and a browser")
+	}
+	t.Parallel()
+	s := &site{bin: binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}}
+	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
+		m.TCP = freePort(t).String()
+		m.Env = []string{"ROOTD_PAGES_CHECK=false"}
+		m.Args = append(m.Args, "-console-listen", "127.0.0.1:0")
+	})
+	b := openTab(t, s.consoleLink(0, "ann", admin.ConsoleEverything))
+	b.inspectPages("empty")
+
+	s.Grow()
+	s.home = s.createNetwork("home")
+	all := s.office()
+	laptop := "/networks/" + s.home.String() + "/devices/" + all[0].id.Address.String()
+
+	b.job("invite a guest for a day", func() {
+		b.click(`header a[href="/invitations"]`)
+		b.do(chromedp.SendKeys("input[name=note]", "Visitor on Monday"))
+		b.enter("for", "1d")
+		b.shows("Their access ends after 24 h")
+	})
+	b.inspect("invited")
+	link := b.evaluate(`document.querySelector(".qr + pre").textContent`)
+	guest := all[4]
+	s.visitor(0).gets(http.StatusOK, "is in the network", "POST /i/"+filepath.Base(link)+"/redeem", deviceForm(guest, "name", "guest"))
+	b.job("see why a device is in", func() {
+		b.click(`header a[href="/devices"]`)
+		b.click(`th a[href$="` + guest.id.Address.String() + `"]`)
+		b.shows("Why it is in", "invitation ", "Access endsin 2", " h, at ")
+	})
+	b.job("find a device by its owner, with the keyboard alone", func() {
+		b.load(chromedp.KeyEvent(strings.Repeat(kb.Tab, 4) + kb.Enter))
+		b.do(chromedp.KeyEvent(kb.Tab + kb.Enter)) // the link that skips the menu
+		b.load(chromedp.KeyEvent(strings.Repeat(kb.Tab, 3) + "ann@" + kb.Enter))
+		b.shows("laptop", "1 device")
+	})
+	b.job("shut a person out", func() {
+		b.click(`header a[href="/people"]`)
+		b.click(`a[href="/people/ben@example.net"]`)
+		b.click("button[value=shut-out]")
+		b.shows("ben@example.net is shut out, with 1 device")
+	})
+	if code, _ := all[1].join(t, s.home); code != vl1.ErrorAccessDenied {
+		t.Errorf("the device of a person who is shut out gets %v", code)
+	}
+	b.job("add a route", func() {
+		b.click(`header a[href="/networks"]`)
+		b.click("th a")
+		b.click(`a[href$="/routes"]`)
+		b.do(chromedp.SendKeys("input[name=target]", "192.168.1.0/24"))
+		b.enter("via", "router")
+		b.shows("Route 192.168.1.0/24 via ")
+	})
+	s.says("192.168.1.0/24 via ", "network", "show", "home")
+	b.click(`a[href$="/rules"]`)
+	if rules := b.evaluate(`document.querySelector("textarea").value`); !strings.Contains(rules, "not ethertype ipv4") {
+		t.Errorf("the rules of a new network are shown as\n%s", rules)
+	}
+	b.click("button[value=save]")
+	b.shows("rules saved")
+
+	var events atomic.Int32
+	chat := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { events.Add(1) }))
+	defer chat.Close()
+	b.job("add a webhook, and test it", func() {
+		b.click(`header a[href="/members"]`)
+		b.click(`a[href="/webhooks"]`)
+		b.do(chromedp.SendKeys("input[name=name]", "chat"))
+		b.enter("url", chat.URL)
+		b.shows("whsec_")
+		b.click("button[value=test]")
+		b.shows("has taken a test event")
+	})
+	if events.Load() == 0 {
+		t.Error("the webhook has got no event")
+	}
+	s.says("add webhook: chat", "changes", "--by", "ann")
+
+	s.backUpToBucket()
+	b.job("see that backups are good", func() {
+		b.click(`a[href="/backups"]`)
+		b.shows("Restorable up to ", "from s3://backups/alice, also if all members are lost")
+	})
+
+	bearer := s.bearer("ci", "--role", "networks")
+	s.visitor(0).gets(http.StatusOK, "", "POST /v1/invitations", `{"network": "`+s.home.String()+`", "note": "runners"}`, bearer...)
+	s.ctl("token", "create", "--note", "third machine")
+	eventually(t, "the cluster relays for the printer", func() bool {
+		all[0].send(vl1.NewPacket(make([]byte, 0, 1500), 1, all[2].id.Address, all[0].id.Address, vl1.VerbEcho), vl1.SuiteSalsa)
+		relayed, err := s.Admin(1).Relayed(t.Context())
+		return err == nil && len(relayed.Devices) == 1
+	})
+	b.do(chromedp.Navigate(b.base+"/devices?search=printer"), chromedp.WaitReady(`//td[@data-label="Relayed" and .="yes"]`))
+	b.inspectPages("page", "/networks/{id}/devices/{address}", laptop, "{id}", s.home.String(), "{address}", all[0].id.Address.String(),
+		"/people/{name}", "/people/ann@example.net", "{name}", "ci")
+
+	b.job("revoke a token, and what it has made", func() {
+		b.click(`header a[href="/members"]`)
+		b.click(`a[href="/tokens"]`)
+		b.click(`a[href="/tokens/ci"]`)
+		b.click("button[value=revoke]")
+		b.click("button[value=revoke-made]")
+		b.shows("are revoked")
+	})
+	s.visitor(0).gets(http.StatusUnauthorized, "", "GET /v1/networks", "", bearer...)
+	s.says("revoked", "network", "invitation", "list", "home")
+}
+
+// backUpToBucket returns when a copy would survive the cluster.
+func (s *site) backUpToBucket() {
+	s.Helper()
+	b := newBucket(s.T)
+	store := &admin.BackupStore{Where: "s3://backups/alice", Endpoint: b.url, Region: "x", AccessKey: b.access, SecretKey: b.secret}
+	if _, err := s.Admin(0).ChangeBackups(s.Context(), &admin.BackupChange{Recipients: []string{recipient}, Store: store}); err != nil {
+		s.Fatal(err)
+	}
+	eventually(s.T, "the copy in the bucket is checked", func() bool {
+		status, err := s.Admin(0).BackupStatus(s.Context())
+		return err == nil && status.Restorable != nil
+	})
+}
+
+// office returns four devices with names in the network home, and two that wait.
+func (s *site) office() []*device {
+	s.Helper()
+	all := s.asking(s.home, 6)
+	for i, name := range []string{"laptop", "phone", "printer", "router"} {
+		s.ctl("network", "device", "authorize", "home", all[i].id.Address.String())
+		s.ctl("network", "device", "name", "home", all[i].id.Address.String(), name)
+		all[i].join(s.T, s.home)
+	}
+	s.ctl("network", "device", "give", "home", "laptop", "ann@example.net")
+	s.ctl("network", "device", "give", "home", "phone", "ben@example.net")
+	return all
+}
