@@ -168,6 +168,7 @@ func networksOf(q any) (named []vl2.NetworkID, ok bool) {
 		if q.Network != 0 { // else its source leaves out the other networks
 			named = append(named, q.Network)
 		}
+	case *descriptionRequest: // it names no network, and shows none
 	case *NetworkFile: // only its source can read it
 	default:
 		return nil, false

@@ -35,6 +35,7 @@ type route struct {
 	source       reflect.Type // S of [declare]
 	request      reflect.Type // Q
 	answer       string       // Markdown
+	answerType   reflect.Type // A; nil: the route is a [stream]
 	list         string       // the answer is an object with this one field, so that others can be added
 	maxBody      int64        // size limit in bytes
 	long         bool         // the body is an archive, which may take any time
@@ -117,7 +118,7 @@ func (r *route) handler(s *Server) http.HandlerFunc {
 
 // answerWith makes the route send what answer returns, in JSON.
 func (r *route) answerWith(answerType reflect.Type, answer func(ctx context.Context, source, q any) (any, error)) {
-	r.answer = "`" + typeName(answerType) + "`"
+	r.answer, r.answerType = "`"+typeName(answerType)+"`", answerType
 	body := func(ctx context.Context, s *Server, q any) (any, error) {
 		v, err := answer(ctx, s.source, q)
 		if err != nil {

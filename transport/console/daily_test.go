@@ -121,7 +121,7 @@ func (m *member) Operation(context.Context) (*admin.Operation, error) {
 
 func (m *member) UpgradeStatus(context.Context) (*admin.UpgradeStatus, error) {
 	return &admin.UpgradeStatus{Members: []admin.MemberProgram{
-		{Name: "m1", Turn: &admin.MemberTurn{Operation: "b", Outcome: admin.TurnKept, Reason: m.name}},
+		{Name: "m1", Turn: &admin.MemberTurn{Operation: "b", Outcome: admin.TurnTrial, Reason: m.name}},
 		{Name: "m2", Turn: &admin.MemberTurn{Operation: "a", Outcome: admin.TurnKept}},
 	}}, nil
 }
@@ -220,7 +220,7 @@ func TestClusterPages(t *testing.T) {
 	c := browser(t, web, l, admin.ConsoleLook)
 	for path, texts := range map[string][]string{ // with a leading !, the page must not have it
 		"/backups": {"Restorable up to 2026-01-02 03:04:05Z", "rootctl restore"},
-		"/upgrade": {"1 of 2 members are done", "done x", "!driver", "!an earlier step", "!finalize"},
+		"/upgrade": {"their turn: 1 of 2", "done x", "!driver", "!an earlier step", "!finalize"},
 		"/members": {"sudo rootctl token create", "!Revoke"},
 	} {
 		_, body := ask(t, c, http.MethodGet, web.URL+path, nil)

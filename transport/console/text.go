@@ -20,6 +20,7 @@ var functions = template.FuncMap{
 	"made":      func(planet uint64) string { return time.UnixMilli(int64(planet)).UTC().Format("2006-01-02 15:04 UTC") },
 	"join":      join,
 	"moment":    func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05Z") }, // a value for rootctl restore --at
+	"tenths":    func(f float64) string { return fmt.Sprintf("%.1f", f) },                   // unlike printf, it takes a pointer too
 	"left":      left,
 	"seconds":   func(n int64) string { return span(time.Duration(n) * time.Second) },
 	"sentence":  admin.Sentence,

@@ -15,7 +15,7 @@ type upgradeData struct {
 	Operation  *admin.Operation
 	Steps      []admin.OperationLine // of that operation
 	Members    []upgradeRow
-	Done       int      // members that have passed their turn in it
+	Begun      int      // members that have begun their turn in it; they all stay on trial until its end
 	Roots      []string // what the other roots of the planet run
 	Level      int      // the feature level in use
 	Understood int      // the highest one that all members support
@@ -73,8 +73,8 @@ func newUpgradeData(members []admin.Member, operation *admin.Operation, programs
 		if at := slices.IndexFunc(programs.Members, func(p admin.MemberProgram) bool { return p.Name == row.Name }); at >= 0 {
 			row.Program = programs.Members[at]
 		}
-		if turn := row.Program.Turn; turn != nil && turn.Operation == operation.ID && turn.Outcome == admin.TurnKept {
-			d.Done++
+		if turn := row.Program.Turn; turn != nil && turn.Operation == operation.ID {
+			d.Begun++
 		}
 		if i == 0 || int(row.Feature) < d.Understood {
 			d.Understood = int(row.Feature)

@@ -131,6 +131,7 @@ func (b *tab) job(name string, steps func()) {
 
 const findFaults = `axe.run({resultTypes: ["violations"]}).then(r => r.violations.filter(v => ["serious", "critical"].includes(v.impact))
 	.map(v => v.id + ": " + v.nodes.map(n => n.html).join(" "))
+	.concat(document.body.innerText.match(/%!.*|<nil>|ZgotmplZ/g) ?? [])
 	.concat([...document.querySelectorAll("html, nav, .table")].filter(e => e.scrollWidth > e.clientWidth + 1)
 		.map(e => "scrolls sideways: " + e.tagName)).join("\n"))`
 
@@ -204,7 +205,7 @@ func TestWeekInBrowser(t *testing.T) {
 		b.click(`header a[href="/invitations"]`)
 		b.do(chromedp.SendKeys("input[name=note]", "Visitor on Monday"))
 		b.enter("for", "1d")
-		b.shows("Their access ends after 24 h")
+		b.shows("Access ends after 24 h")
 	})
 	b.inspect("invited")
 	link := b.evaluate(`document.querySelector(".qr + pre").textContent`)
@@ -291,6 +292,19 @@ func TestWeekInBrowser(t *testing.T) {
 	})
 	s.visitor(0).gets(http.StatusUnauthorized, "", "GET /v1/networks", "", bearer...)
 	s.says("revoked", "network", "invitation", "list", "home")
+
+	s.WaitMembers("m1 up voter", "m2 up voter")
+	b.job("watch the members take turns", func() {
+		b.click(`header a[href="/members"]`)
+		b.click(`a[href="/upgrade"]`)
+		const beyondTheTest = 10 * time.Minute
+		q := &admin.UpgradeRequest{ID: "0123456789abcdef", Kind: "restart", By: "ann", First: "m2", Settle: beyondTheTest}
+		if plan, err := s.Admin(0).BeginUpgrade(deadline(t), q); err != nil || !plan.Begun {
+			t.Fatalf("restart: %+v, %v", plan, err)
+		}
+		b.shows("The restart by ann is under way", "their turn: 1 of 2", "on trial")
+	})
+	b.inspect("restart")
 }
 
 // backUpToBucket returns when a copy would survive the cluster.
