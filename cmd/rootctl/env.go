@@ -203,7 +203,8 @@ func newRoot(e *env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rootctl",
 		Short: "Create and operate ZeroTier roots",
-		Long: "rootctl creates the files of a root (data directory, identity, planet) and controls a running rootd.\n\n" +
+		Long: "rootctl creates and operates a cluster of rootd. To begin: rootctl init, then rootctl network create, then rootctl network invite. " +
+			"rootctl console opens the web console.\n\n" +
 			"Exit codes: 0 success, 1 failed or refused, 2 wrong usage. rootctl help topics lists the pages of the manual.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -245,47 +246,9 @@ func newRoot(e *env) *cobra.Command {
 	f.DurationVar(&e.timeout, "timeout", 30*time.Second, "longest wait for an answer from rootd")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 
-	const running, files = "running", "files"
-	root.AddGroup(&cobra.Group{ID: running, Title: "Control a running rootd:"}, &cobra.Group{ID: files, Title: "Work on files:"})
-	add := func(group string, cmds ...*cobra.Command) {
-		for _, c := range cmds {
-			c.GroupID = group
-			root.AddCommand(c)
-		}
-	}
-	add(running,
-		newStatus(e),
-		newDoctor(e),
-		newConsole(e),
-		newNetwork(e),
-		newUpstream(e),
-		newPages(e),
-		newSignIn(e),
-		newPerson(e),
-		newAPIToken(e),
-		newAccess(e),
-		newChanges(e),
-		newWebhook(e),
-		newMember(e),
-		newToken(e),
-		newOperator(e),
-		newCA(e),
-		newLeader(e),
-		newConfig(e),
-		newUpgrade(e),
-		newRestart(e),
-		newBackup(e),
-		newFleet(e),
-		newPeer(e),
-		newExplain(e),
-		newGeo(e),
-		newRTT(e),
-		newSteering(e),
-	)
-	add(files, newSnapshot(e), newInit(e), newJoin(e), newRestore(e), newRecover(e), newIdentity(e), newPlanet(e))
+	addCommands(root, e)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(newHelp(e))
-	root.AddCommand(newVersion(e), newCompletion(e), newMan(e))
 	takeArgs(root)
 	if runtime.GOOS == "windows" {
 		refuseCommands(root, notOnWindows, "Windows")

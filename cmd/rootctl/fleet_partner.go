@@ -89,7 +89,13 @@ func newFleetRemove(e *env) *cobra.Command {
 				}
 			}
 			s, err := e.rootd().RemovePartner(cmd.Context())
-			return e.print(s, err, func() { e.printf("this cluster has no second one\n") })
+			return e.print(s, err, func() {
+				if p := status.Partner; p != nil {
+					e.printf("second cluster %s is removed\n", p.Name)
+				} else {
+					e.printf("nothing to do: no second cluster is connected\n")
+				}
+			})
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")

@@ -51,6 +51,8 @@ func (o *initFrom) given() bool {
 
 // restored is the plan or the result of init --from.
 type restored struct {
+	planShown bool // before the question, so the result does not repeat it
+
 	*restore.Founding
 	beyondState
 	Source  *sourced `json:"source,omitempty"` // nil: an archive
@@ -89,6 +91,7 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", out.ClusterName); err != nil {
 			return err
 		}
+		out.planShown = true
 	}
 	if _, err := archive.Found(); err != nil {
 		return err
@@ -225,7 +228,9 @@ func readProgress(line *statusLine) func(read, total int64) {
 
 func (e *env) showFounding(f *restored) error {
 	return e.print(f, nil, func() {
-		e.printFounding(f)
+		if !f.planShown {
+			e.printFounding(f)
+		}
 		if !f.Done {
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return

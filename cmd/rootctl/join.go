@@ -32,6 +32,8 @@ const defaultClusterPort = 9995
 const tokenVariable = "ROOTD_JOIN_TOKEN"
 
 type joinOptions struct {
+	planShown bool // on the terminal, so the result does not repeat it
+
 	name      string
 	address   string
 	endpoints []string
@@ -217,6 +219,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 		if err := e.confirm(fmt.Sprintf("Join as %s?", r.Name)); err != nil {
 			return nil, err
 		}
+		o.planShown = true
 	}
 	d, err := e.joinAndStore(ctx, r, o, line)
 	if err != nil {
@@ -321,8 +324,10 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		endpoints = rootEndpoints(d.Planet, d.Identity.Identity)
 	}
 	table := e.output != "json"
-	keys, _ := program.ReadKeys(d.Path) // a damaged file counts as none
-	if table {
+	keys, _ := program.ReadKeys(d.Path)   // a damaged file counts as none
+	if table && o.planShown && !founded { // a second cluster has a new root, which the plan does not show
+		e.printf("\nDone: this machine is member %s, ID %d.\n", d.Meta.Name, d.Meta.Member)
+	} else if table {
 		e.fields(
 			"member", fmt.Sprintf("%s, ID %d", d.Meta.Name, d.Meta.Member),
 			"cluster", d.Meta.ClusterLabel()+" "+d.Meta.Cluster,

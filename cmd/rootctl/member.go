@@ -415,8 +415,8 @@ func newMemberDrain(e *env) *cobra.Command {
 			"It waits until all active clients have moved. Clients that are offline move when they come back. " +
 			"The member stays drained, also after a restart, until rootctl member undrain. " +
 			"drain is refused during an upgrade, and while no other root of the planet could serve the clients; --allow-outage overrides the latter.\n\n" +
-			"--plan changes nothing. It shows how many clients would move where, and how their latency would change.",
-		Example:           "  rootctl member drain ams1 --plan\n  rootctl member drain ams1 --wait 10m && systemctl restart rootd",
+			"--dry-run changes nothing. It shows how many clients would move where, and how their latency would change.",
+		Example:           "  rootctl member drain ams1 --dry-run\n  rootctl member drain ams1 --wait 10m && systemctl restart rootd",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if plan {
@@ -425,7 +425,7 @@ func newMemberDrain(e *env) *cobra.Command {
 			return e.drain(cmd.Context(), args[0], timeout, noWait, alone)
 		},
 	}
-	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing")
+	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing") // see renamedFlags
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return at once; the drain continues")
 	c.Flags().DurationVar(&timeout, "wait", 30*time.Minute, "longest wait; after it the command fails and the drain continues")
 	outageFlag(c, &alone)

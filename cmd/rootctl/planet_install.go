@@ -101,7 +101,7 @@ func planetInstall(ctx context.Context, e *env, system, name string) error {
 }
 
 func newPlanetLink(e *env) *cobra.Command {
-	var life time.Duration
+	ttl := secondsFlag(24 * 60 * 60)
 	c := &cobra.Command{
 		Use:   "link",
 		Short: "Make a link from which devices download the planet",
@@ -109,10 +109,11 @@ func newPlanetLink(e *env) *cobra.Command {
 			"until the link expires. It cannot be revoked.\n\n" +
 			"Members serve links only if console.links is set in their configuration, such as links = \"0.0.0.0:9997\" under [console]. All these members answer the " +
 			"same link. With console.certificate and console.names, the link is an ordinary HTTPS link; otherwise curl pins the public key of the member.",
-		Example: "  rootctl planet link\n  rootctl planet link --expires 1h -o json",
+		Example: "  rootctl planet link\n  rootctl planet link --ttl 1h -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			life := seconds(int64(ttl))
 			if life < admin.MinLinkLife || life > admin.MaxLinkLife {
-				return usageError("--expires %s: between %s and %s", life, admin.MinLinkLife, admin.MaxLinkLife)
+				return usageError("--ttl %s: between %s and %s", life, admin.MinLinkLife, admin.MaxLinkLife)
 			}
 			l, err := e.rootd().PlanetLink(cmd.Context(), admin.PlanetLinkRequest{Life: int64(life / time.Second)})
 			return e.print(l, err, func() {
@@ -126,6 +127,6 @@ func newPlanetLink(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().DurationVar(&life, "expires", 24*time.Hour, "how long the link is valid")
+	c.Flags().Var(&ttl, "expires", "how long the link is valid, such as 30m or 7d") // see renamedFlags
 	return c
 }

@@ -167,9 +167,9 @@ func (r *rolling) refusalHint(seen []*rollout.Observation) string {
 	forced := *r.driver
 	forced.Force = true
 	if plan, err := forced.Plan(seen); err == nil && len(plan.Turns) > 0 && len(forced.Blockers(seen, plan.Turns[0])) == 0 {
-		return "fix this first; --plan shows all steps. If this " + forced.Kind + " is the fix, --force begins with the broken members"
+		return "fix this first; --dry-run shows all steps. If this " + forced.Kind + " is the fix, --force begins with the broken members"
 	}
-	return "fix this first; --plan shows all steps"
+	return "fix this first; --dry-run shows all steps"
 }
 
 func (r *rolling) confirmPlan(p *rollout.Plan) error {

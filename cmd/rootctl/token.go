@@ -21,7 +21,7 @@ func newToken(e *env) *cobra.Command {
 }
 
 func newTokenCreate(e *env) *cobra.Command {
-	var life time.Duration
+	ttl := secondsFlag(24 * 60 * 60)
 	var q admin.TokenRequest
 	c := &cobra.Command{
 		Use:   "create",
@@ -29,12 +29,13 @@ func newTokenCreate(e *env) *cobra.Command {
 		Long: "create prints the one line that makes a machine a member. Anybody who has it can become one, and receives the root's identity. " +
 			"Send it over a channel that you trust, and revoke it if it leaks.\n\n" +
 			"With --second-cluster, the machine founds an independent cluster on the same planet. It gets the planet's signing key, but no other secret.",
-		Example: "  rootctl token create\n  rootctl token create --uses 5 --expires 1h --note ansible\n  rootctl token create --second-cluster\n" +
+		Example: "  rootctl token create\n  rootctl token create --uses 5 --ttl 1h --note ansible\n  rootctl token create --second-cluster\n" +
 			"  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			life := seconds(int64(ttl))
 			switch {
 			case life < time.Minute || life > 30*24*time.Hour:
-				return usageError("--expires %s: between 1m and 720h", life)
+				return usageError("--ttl %s: between 1m and 720h", life)
 			case len(q.Note) > 64:
 				return usageError("--note: at most 64 bytes")
 			case q.Uses < 1 || q.Uses > fsm.MaxTokenUses:
@@ -46,7 +47,7 @@ func newTokenCreate(e *env) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.DurationVar(&life, "expires", 24*time.Hour, "how long the token is valid")
+	f.Var(&ttl, "expires", "how long the token is valid, such as 30m or 7d") // see renamedFlags
 	f.StringVar(&q.Note, "note", "", "a note for rootctl token list; up to 64 bytes")
 	f.IntVar(&q.Uses, "uses", 1, "how many machines may join with it")
 	f.BoolVar(&q.SecondCluster, "second-cluster", false, "for the first member of a second, independent cluster")

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
+	"iter"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -48,7 +49,7 @@ func searchPage(ctx context.Context, nets *network.Set, q *admin.DeviceSearch) (
 		if q.Network != 0 && n.ID != q.Network || !rights.Covers(n.ID) {
 			continue
 		}
-		for d := range nets.Devices(n.ID) {
+		for d := range filter.candidates(nets, n) {
 			if !filter.selects(n, d) {
 				continue
 			}
@@ -132,6 +133,27 @@ func newDeviceFilter(q *admin.DeviceSearch) *deviceFilter {
 		f.words = append(f.words, w)
 	}
 	return f
+}
+
+// candidates returns the devices to look at. A whole ZeroTier or IPv4 address stands for one device, which an index finds.
+func (f *deviceFilter) candidates(nets *network.Set, n *network.Entry) iter.Seq[*network.Device] {
+	only := func(a vl1.Address) iter.Seq[*network.Device] {
+		return func(yield func(*network.Device) bool) {
+			if d, ok := nets.Device(n.ID, a); ok {
+				yield(d)
+			}
+		}
+	}
+	for i := range f.words {
+		switch w := &f.words[i]; {
+		case w.isAddress && w.first == w.last:
+			return only(w.first)
+		case w.ip.Is4():
+			holder, _ := nets.Holder(n.ID, w.ip) // no device has the address 0
+			return only(holder)
+		}
+	}
+	return nets.Devices(n.ID)
 }
 
 func (f *deviceFilter) selects(n *network.Entry, d *network.Device) bool {

@@ -67,6 +67,8 @@ func TestSearchDevices(t *testing.T) {
 		{Search: "10.0.0.1"}:       "1/1",
 		{Search: "10.0.0."}:        "1/2 1/1",
 		{Search: computed}:         "1/2",
+		{Search: "10.0.0.1 phone"}: "",
+		{Search: "10.0.0.2"}:       "",
 		{Search: "printer"}:        "",
 	} {
 		hits, page, err := searchPage(t.Context(), nets, &q)
