@@ -203,8 +203,8 @@ func newRoot(e *env) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rootctl",
 		Short: "Create and operate ZeroTier roots",
-		Long: "rootctl creates and operates a cluster of rootd. To begin: rootctl init, then rootctl network create, then rootctl network invite. " +
-			"rootctl console opens the web console.\n\n" +
+		Long: "rootctl creates and operates a cluster of rootd. To begin: rootctl init, then rootctl network create, " +
+			"then rootctl network invite. rootctl console opens the web console.\n\n" +
 			"Exit codes: 0 success, 1 failed or refused, 2 wrong usage. rootctl help topics lists the pages of the manual.",
 		SilenceErrors: true,
 		SilenceUsage:  true,

@@ -33,7 +33,8 @@ func TestPlanIsPrintedOnce(t *testing.T) {
 	if err := os.WriteFile(phrase, []byte("correct horse battery\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	save := exec.CommandContext(c.Ctx, c.rootctl, "snapshot", "save", archive, "--passphrase-file", phrase, "--data-dir", c.Members[0].DataDir)
+	save := exec.CommandContext(c.Ctx, c.rootctl, "snapshot", "save", archive, "--passphrase-file", phrase,
+		"--data-dir", c.Members[0].DataDir)
 	if output, err := save.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
@@ -46,6 +47,7 @@ func TestPlanIsPrintedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := c.Machine("m3")
-	printsOnce(exec.CommandContext(c.Ctx, c.rootctl, "init", "--from", archive, "--passphrase-file", phrase, "--force",
-		"--data-dir", m.DataDir, "--name", "m3", "--address", m.Cluster.String(), "--endpoint", m.UDP.String()), status.Cluster.Name, "contents")
+	restore := exec.CommandContext(c.Ctx, c.rootctl, "init", "--from", archive, "--passphrase-file", phrase, "--force",
+		"--data-dir", m.DataDir, "--name", "m3", "--address", m.Cluster.String(), "--endpoint", m.UDP.String())
+	printsOnce(restore, status.Cluster.Name, "contents")
 }

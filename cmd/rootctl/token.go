@@ -29,7 +29,8 @@ func newTokenCreate(e *env) *cobra.Command {
 		Long: "create prints the one line that makes a machine a member. Anybody who has it can become one, and receives the root's identity. " +
 			"Send it over a channel that you trust, and revoke it if it leaks.\n\n" +
 			"With --second-cluster, the machine founds an independent cluster on the same planet. It gets the planet's signing key, but no other secret.",
-		Example: "  rootctl token create\n  rootctl token create --uses 5 --ttl 1h --note ansible\n  rootctl token create --second-cluster\n" +
+		Example: "  rootctl token create\n  rootctl token create --uses 5 --ttl 1h --note ansible\n" +
+			"  rootctl token create --second-cluster\n" +
 			"  rootctl token create -o json | jq -r .token | ssh ams1 rootctl join -",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			life := seconds(int64(ttl))

@@ -48,7 +48,8 @@ type RelayedDevices struct {
 var (
 	searchDevices = declare("GET /v1/devices-page", "search devices",
 		"A page of devices in the order of their names; search matches names, owners and addresses", DeviceSearcher.SearchDevices)
-	relayed = plain("GET /v1/relayed", "list relayed devices", "Devices to which the cluster relayed in the last minute", RelayWatcher.Relayed)
+	relayed = plain("GET /v1/relayed", "list relayed devices", "Devices to which the cluster relayed in the last minute",
+		RelayWatcher.Relayed)
 
 	_ DeviceSearcher = (*Client)(nil)
 	_ RelayWatcher   = (*Client)(nil)

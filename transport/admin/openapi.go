@@ -85,11 +85,11 @@ func (r *route) operation(types schemas) object {
 // operationID returns a name such as getNetworksByIdDevices. It changes only with the route, so generated code keeps its names.
 func (r *route) operationID() string {
 	path := variable.ReplaceAllString(strings.TrimPrefix(r.path, "/v1/"), "by/$1")
-	id := strings.ToLower(r.method)
-	for _, word := range strings.FieldsFunc(path, func(c rune) bool { return strings.ContainsRune("/-._", c) }) {
-		id += strings.ToUpper(word[:1]) + word[1:]
+	words := strings.FieldsFunc(path, func(c rune) bool { return strings.ContainsRune("/-._", c) })
+	for i, word := range words {
+		words[i] = strings.ToUpper(word[:1]) + word[1:]
 	}
-	return id
+	return strings.ToLower(r.method) + strings.Join(words, "")
 }
 
 // requestFields returns the fields of a request that is not the body as a whole.

@@ -109,7 +109,8 @@ func (m *member) PeerPage(context.Context, *admin.PeerQuery) (*admin.PeerPage, e
 }
 
 func (m *member) Explain(context.Context, string, string) (*admin.Explanations, error) {
-	return &admin.Explanations{Families: []admin.Explanation{{Member: m.name, Reason: m.name, Costs: []admin.Cost{{Member: m.name, Out: m.name, Measured: new(1.5)}}}}}, nil
+	costs := []admin.Cost{{Member: m.name, Out: m.name, Measured: new(1.5)}}
+	return &admin.Explanations{Families: []admin.Explanation{{Member: m.name, Reason: m.name, Costs: costs}}}, nil
 }
 
 func (m *member) PeerPlaces(context.Context) (*admin.PeerPlaces, error) {

@@ -122,7 +122,8 @@ func networkDevices() *page {
 			if d.Rows.Page != "" || n.Waiting == 0 {
 				return d, nil
 			}
-			waiting, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: d.Rows.Search, Waiting: true, Limit: perPage})
+			query := &admin.DeviceQuery{Network: n.ID, Search: d.Rows.Search, Waiting: true, Limit: perPage}
+			waiting, err := q.FindDevices(q.Context(), query)
 			if err != nil {
 				return nil, err
 			}
