@@ -26,8 +26,10 @@ var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "
 // member is a source with one network, whose names are all the same text.
 type member struct {
 	Source
+	optionalParts
 	name    string
 	changes []*admin.Change
+	called  []string // the other changes
 }
 
 func (m *member) Record(context.Context, string, string) {}
@@ -107,7 +109,8 @@ func (m *member) PeerPage(context.Context, *admin.PeerQuery) (*admin.PeerPage, e
 }
 
 func (m *member) Explain(context.Context, string, string) (*admin.Explanations, error) {
-	return &admin.Explanations{Families: []admin.Explanation{{Member: m.name, Reason: m.name, Costs: []admin.Cost{{Member: m.name, Out: m.name}}}}}, nil
+	costs := []admin.Cost{{Member: m.name, Out: m.name, Measured: new(1.5)}}
+	return &admin.Explanations{Families: []admin.Explanation{{Member: m.name, Reason: m.name, Costs: costs}}}, nil
 }
 
 func (m *member) PeerPlaces(context.Context) (*admin.PeerPlaces, error) {
@@ -205,7 +208,7 @@ func ask(t *testing.T, c *http.Client, method, url string, form url.Values, head
 
 // example returns a URL of a page.
 func example(p *page) string {
-	return strings.NewReplacer("{$}", "", "{id}", home.String(), "{address}", "1000000001").Replace(p.path)
+	return strings.NewReplacer("{$}", "", "{id}", home.String(), "{address}", "1000000001", "{name}", "ann").Replace(p.path)
 }
 
 // TestStrangers: without a login, no request reaches the source, which would panic here.
