@@ -30,7 +30,8 @@ func newUpgrade(e *env) *cobra.Command {
 			"after that you cannot go back to the older version.",
 		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e), newUpgradeTrust(e), newUpgradeSign(e))
 	c.Example = "  rootctl upgrade rootd-0.5.0-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
-		"  rootctl upgrade --fleet fleet.toml --plan\n  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume"
+		"  rootctl upgrade --fleet fleet.toml --dry-run\n" +
+		"  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume"
 	c.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
@@ -75,7 +76,7 @@ func newRestart(e *env) *cobra.Command {
 		Short: "Restart all members, to apply a new configuration",
 		Long: "restart works like upgrade, but with the program that each member has. Each one first tests its configuration, and then hands its " +
 			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --fleet, it runs the restart command of the fleet file.",
-		Example: "  rootctl restart\n  rootctl restart --fleet fleet.toml --plan\n  rootctl restart --fleet fleet.toml --only alice",
+		Example: "  rootctl restart\n  rootctl restart --fleet fleet.toml --dry-run\n  rootctl restart --fleet fleet.toml --only alice",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
 	rollFlags(c, &o, &own)

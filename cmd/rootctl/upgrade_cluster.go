@@ -111,7 +111,8 @@ func (e *env) confirmOperation(plan *admin.UpgradePlan, o *rollOptions) (bool, e
 		return false, e.notBegun(plan)
 	}
 	if !o.yes && !e.terminal() {
-		return false, &userError{what: "cannot prompt: stdin is not a terminal", hint: "use --yes to skip the prompt, or --plan to see the plan"}
+		const hint = "use --yes to skip the prompt, or --dry-run to see the plan"
+		return false, &userError{what: "cannot prompt: stdin is not a terminal", hint: hint}
 	}
 	if e.output != "json" {
 		e.printOperationPlan(plan)

@@ -179,7 +179,7 @@ var scenarios = map[string]scenario{
 		{at: "sudo rootctl upgrade trust", not: otherStory},
 		{at: "sudo systemctl reload", not: otherStory},
 		{at: "sudo rootctl restart", not: otherStory},
-		{at: "rootctl upgrade --fleet fleet.toml --plan", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
+		{at: "rootctl upgrade --fleet fleet.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
 		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
 		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
 	}}}},
