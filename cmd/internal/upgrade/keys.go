@@ -26,7 +26,7 @@ func (a *Agent) noteKeys(ctx context.Context) {
 		}
 		own := records.MemberKeys{Member: a.Cluster.Name(), File: trust.Text(), HasSecret: program.HasSecretKey(a.Cluster.DataDir())}
 		own.Key = fmt.Sprint(a.Cluster.ID())
-		err = a.records.Edit(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
+		err = a.records.EditIfNeeded(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
 			if own.File != "" || records.UpgradeKeys.Any(tx.State) {
 				records.UpgradeKeys.Put(tx, &own)
 			}
