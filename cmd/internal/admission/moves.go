@@ -152,7 +152,7 @@ func (a *Service) noteArrivals(ctx context.Context, id vl2.NetworkID, devices De
 	if err != nil {
 		return err
 	}
-	return a.records.Edit(ctx, "note devices that have moved", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(ctx, "note devices that have moved", func(tx *records.Tx) error {
 		for key, seen := range settled {
 			if present := records.UnmovedDevices.Get(tx, key); present != nil && present.At.Equal(seen.At) { // or its line has reported
 				records.UnmovedDevices.Delete(tx, key)

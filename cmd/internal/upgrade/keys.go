@@ -26,19 +26,23 @@ func (a *Agent) noteKeys(ctx context.Context) {
 		}
 		own := records.MemberKeys{Member: a.Cluster.Name(), File: trust.Text(), HasSecret: program.HasSecretKey(a.Cluster.DataDir())}
 		own.Key = fmt.Sprint(a.Cluster.ID())
-		err = a.records.EditIfNeeded(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
-			if own.File != "" || records.UpgradeKeys.Any(tx.State) {
-				records.UpgradeKeys.Put(tx, &own)
-			}
-			for _, key := range program.Obsolete(program.Reports(tx.State)) {
-				records.UpgradeKeys.Delete(tx, key)
-			}
-			return nil
-		})
-		if err != nil {
+		if err := noteOwnKeys(ctx, a.records, &own); err != nil {
 			a.Logger.Debug("keys for upgrades not in the log yet", "error", err)
 		}
 	}
+}
+
+// noteOwnKeys writes to the log only if a record changes: it runs twice a second.
+func noteOwnKeys(ctx context.Context, editor *records.Editor, own *records.MemberKeys) error {
+	return editor.EditIfNeeded(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
+		if own.File != "" || records.UpgradeKeys.Any(tx.State) {
+			records.UpgradeKeys.Put(tx, own)
+		}
+		for _, key := range program.Obsolete(program.Reports(tx.State)) {
+			records.UpgradeKeys.Delete(tx, key)
+		}
+		return nil
+	})
 }
 
 // secretNotice returns a sentence if the key that signs upgrades may be lost, or would be lost with its machine.
