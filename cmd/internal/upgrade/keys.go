@@ -11,12 +11,19 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// noteKeysEvery is short, so that a backup has a change of the keys about as soon as any other change.
-const noteKeysEvery = 500 * time.Millisecond
+// noteKeysPause is short, so that a backup has a change of the keys about as soon as any other change. It is shorter still after the
+// start, because a script may save an archive as soon as a new cluster is ready.
+func noteKeysPause(started time.Time) time.Duration {
+	if time.Since(started) < 5*time.Second {
+		return 20 * time.Millisecond
+	}
+	return 500 * time.Millisecond
+}
 
 // noteKeys keeps this member's record of its keys current, until ctx ends. The records show where the secret key is, and go into backups.
 func (a *Agent) noteKeys(ctx context.Context) {
-	for ok := true; ok; ok = wait.For(ctx, noteKeysEvery) {
+	started := time.Now()
+	for ok := true; ok; ok = wait.For(ctx, noteKeysPause(started)) {
 		if a.Cluster.View().State().Feature() < fsm.RecordsLevel || a.Cluster.Behind() {
 			continue
 		}

@@ -151,7 +151,7 @@ var scenarios = map[string]scenario{
 		{"docs/console.md", []step{{at: "ssh -L", not: "a tunnel for a browser"}}},
 		{"docs/metrics.md", nil},
 		{"docs/versions.md", nil},
-		{"docs/admin-api.md", nil},
+		{"docs/admin-api.md", []step{{at: "npx", not: "TestGeneratedClient runs it"}}},
 		{"docs/consistency.md", nil},
 		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
 		{"docs/access.md", nil},

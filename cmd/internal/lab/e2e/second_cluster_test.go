@@ -95,6 +95,7 @@ func TestArchiveOlderThanTheSecondCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	alice.awaitOutput(`"sealed"`, "upgrade", "status", "-o", "json") // the log has the keys for upgrades
 	alice.must("snapshot", "save", archive, "-r", recipient)
 	bob := newSecondCluster(t, alice)
 	alice.Kill()
