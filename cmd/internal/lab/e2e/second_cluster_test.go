@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 func newSecondCluster(t *testing.T, alice *machine) *machine {
@@ -95,7 +97,15 @@ func TestArchiveOlderThanTheSecondCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	alice.awaitOutput(`"sealed"`, "upgrade", "status", "-o", "json") // the log has the keys for upgrades
+	rootd := admin.NewClient(alice.Socket())
+	defer rootd.Close()
+	alice.await(func(ctx context.Context) error {
+		status, err := rootd.UpgradeStatus(ctx)
+		if err == nil && len(status.Sealed) == 0 {
+			return errors.New("the log does not have the keys for upgrades")
+		}
+		return err
+	})
 	alice.must("snapshot", "save", archive, "-r", recipient)
 	bob := newSecondCluster(t, alice)
 	alice.Kill()
