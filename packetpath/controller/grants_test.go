@@ -15,7 +15,8 @@ import (
 
 func (l *leading) finalize() {
 	l.Helper()
-	if _, err := l.memory.Change(l.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GrantsLevel)}); err != nil {
+	raise := &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GrantsLevel)}
+	if _, err := l.memory.Change(l.Context(), "finalize", raise); err != nil {
 		l.Fatal(err)
 	}
 }

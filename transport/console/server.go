@@ -149,7 +149,8 @@ func menu(limited bool) []item {
 	if limited {
 		return []item{devices, networks, invitations}
 	}
-	return []item{{"/", "Overview"}, devices, networks, {"/people", "People"}, invitations, {clusterTab, "Cluster"}, {"/changes", "Changes"}}
+	people, cluster := item{"/people", "People"}, item{clusterTab, "Cluster"}
+	return []item{{"/", "Overview"}, devices, networks, people, invitations, cluster, {"/changes", "Changes"}}
 }
 
 // file is returned by a page that is a download.

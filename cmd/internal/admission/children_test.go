@@ -85,7 +85,10 @@ func TestDevicesOfATokenAreListedAfterWeeks(t *testing.T) {
 	for _, c := range must(r.Children(t.Context(), &admin.CredentialName{Kind: admin.CredentialAPIToken, Name: "ci"})) {
 		commands = append(commands, strings.ReplaceAll(c.Command, home.String(), "home"))
 	}
-	want := []string{"rootctl network invitation revoke home " + made.ID + " --cascade", "rootctl network device deauthorize home 0000000002"}
+	want := []string{
+		"rootctl network invitation revoke home " + made.ID + " --cascade",
+		"rootctl network device deauthorize home 0000000002",
+	}
 	if diff := cmp.Diff(want, commands); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

@@ -56,6 +56,8 @@ func trialWarnings(s *fsm.State) []string {
 	if running == "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("this cluster is a trial: history %s was running when it was restored. It does not stop the members of that "+
-		"cluster, and does not contact the second cluster. Switch it off; or to replace that cluster: rootctl backup abandon %[1]s", running)}
+	const warning = "this cluster is a trial: history %s was running when it was restored. " +
+		"It does not stop the members of that cluster, and does not contact the second cluster. " +
+		"Switch it off; or to replace that cluster: rootctl backup abandon %[1]s"
+	return []string{fmt.Sprintf(warning, running)}
 }

@@ -106,7 +106,8 @@ func TestNothingOfOtherNetworks(t *testing.T) {
 	}
 	v.gets(http.StatusOK, `"matches":1`, "GET /v1/devices-page", "", bearer...)
 	v.gets(http.StatusOK, "1 device<", "GET /devices", "")
-	v.gets(http.StatusForbidden, "only for some networks", "POST /invitations", form("do", "invite", "network", other.String(), "uses", "1"))
+	inviteToOther := form("do", "invite", "network", other.String(), "uses", "1")
+	v.gets(http.StatusForbidden, "only for some networks", "POST /invitations", inviteToOther)
 	try(http.MethodPost, "/networks/"+home+"/settings", form("do", "save", "revision", "1", "name", "hidden-name", "mtu", "2800", "limit", "32"))
 	for _, id := range []vl2.NetworkID{other, s.home} {
 		for _, page := range console.Pages() {
@@ -191,7 +192,8 @@ func TestRevokedCredentials(t *testing.T) {
 
 	listed := s.ctl("api-token", "revoke", "ci")
 	for _, child := range []string{
-		"invitation +" + invitation.ID, "join-token +" + join.ID, "webhook +spy", "devices +" + invitation.ID, "authorizations +" + s.home.String(),
+		"invitation +" + invitation.ID, "join-token +" + join.ID, "webhook +spy",
+		"devices +" + invitation.ID, "authorizations +" + s.home.String(),
 	} {
 		if !regexp.MustCompile(child + ".* still works").MatchString(listed) {
 			t.Errorf("%s is not listed:\n%s", child, listed)
