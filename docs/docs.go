@@ -5,7 +5,7 @@ package docs
 
 import "embed"
 
-// Pages are the Markdown files of the manual.
+// Pages are the Markdown files of the manual. Those for operators are at the top, those for developers in internals.
 //
-//go:embed *.md
+//go:embed *.md internals/*.md
 var Pages embed.FS

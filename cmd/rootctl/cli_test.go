@@ -155,6 +155,12 @@ func TestManual(t *testing.T) {
 			t.Errorf("help %s.md: exit code %d\n%.300s%s", p.name, code, out, errs)
 		}
 	}
+	for former, name := range mergedPages {
+		_, want, _ := call(t, "help", name+".md")
+		if code, got, errs := call(t, "help", former+".md"); code != exitOK || got != want {
+			t.Errorf("help %s.md does not print the page %s: exit code %d, %s", former, name, code, errs)
+		}
+	}
 	if _, out, _ := call(t, "help", "member", "drain"); !strings.Contains(out, "rootctl member drain MEMBER") {
 		t.Errorf("help member drain:\n%s", out)
 	}

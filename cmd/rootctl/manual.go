@@ -1,8 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"io/fs"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -21,23 +24,53 @@ type page struct {
 	name  string // "members"; rootctl help also takes "members.md", since some pages are named like a command
 	title string
 	text  string
+
+	internal bool // for developers
 }
 
+// mergedPages maps the names of former pages to the pages that have their text. Messages of older members still name them.
+var mergedPages = map[string]string{
+	"access":        "security",
+	"fleet":         "second-cluster",
+	"fleet-by-hand": "second-cluster",
+	"handoff":       "steering",
+	"link":          "transport",
+	"ports":         "security",
+	"versions":      "upgrades",
+	"web-server":    "portal",
+}
+
+// pages returns the pages for operators, and then those on internals.
 func pages() ([]page, error) {
-	entries, err := docs.Pages.ReadDir(".")
-	if err != nil {
-		return nil, err
-	}
-	all := make([]page, 0, len(entries))
-	for _, f := range entries {
-		b, err := docs.Pages.ReadFile(f.Name())
+	var all []page
+	for _, pattern := range []string{"*.md", "internals/*.md"} {
+		files, err := fs.Glob(docs.Pages, pattern)
 		if err != nil {
 			return nil, err
 		}
-		title, _, _ := strings.Cut(string(b), "\n")
-		all = append(all, page{name: strings.TrimSuffix(f.Name(), ".md"), title: strings.TrimLeft(title, "# "), text: string(b)})
+		for _, file := range files {
+			b, err := docs.Pages.ReadFile(file)
+			if err != nil {
+				return nil, err
+			}
+			heading, _, _ := strings.Cut(string(b), "\n")
+			p := page{name: strings.TrimSuffix(path.Base(file), ".md"), title: strings.TrimLeft(heading, "# "), text: string(b)}
+			p.internal = path.Dir(file) != "."
+			all = append(all, p)
+		}
 	}
 	return all, nil
+}
+
+// listTopics prints the names and titles of the pages.
+func listTopics(e *env, all []page) {
+	for p, row := range rows(e, all, "PAGE", "FOR", "TITLE") {
+		if p.internal {
+			row(p.name, "developers", p.title)
+		} else {
+			row(p.name, "operators", p.title)
+		}
+	}
 }
 
 func newHelp(e *env) *cobra.Command {
@@ -57,13 +90,13 @@ func newHelp(e *env) *cobra.Command {
 				return err
 			}
 			if args[0] == "topics" {
-				for p, row := range rows(e, all, "PAGE", "TITLE") {
-					row(p.name, p.title)
-				}
+				listTopics(e, all)
 				return nil
 			}
+			name := strings.TrimSuffix(path.Base(args[0]), ".md")
+			name = cmp.Or(mergedPages[name], name)
 			for _, p := range all {
-				if len(args) == 1 && p.name == strings.TrimSuffix(args[0], ".md") {
+				if len(args) == 1 && p.name == name {
 					return plainText(e.stdout, p.text)
 				}
 			}

@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 )
 
-// piece is a file with all changes after one index of the log, up to another. docs/snapshot-format.md has its format.
+// piece is a file with all changes after one index of the log, up to another. docs/internals/snapshot-format.md has its format.
 type piece struct {
 	cluster  string // the first 8 digits of its ID
 	epoch    string

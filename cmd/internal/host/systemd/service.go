@@ -123,7 +123,7 @@ func (i Instance) Install(ctx context.Context, rootd func() (string, error)) err
 // Template returns rootd@.service. The file of that name among the scripts is a copy, for the packages.
 func Template() string {
 	return strings.NewReplacer(
-		"# systemd unit of rootd. docs/install.md has the steps.", "# systemd unit of a further rootd on a machine: see --instance in docs/fleet.md. Generated from rootd.service.",
+		"# systemd unit of rootd. docs/install.md has the steps.", "# systemd unit of a further rootd on a machine: see --instance in docs/second-cluster.md. Generated from rootd.service.",
 		"(rootd)", "(rootd %i)",
 		"/etc/rootd/rootd.toml", "/etc/rootd/%i.toml",
 		"StateDirectory=rootd ", "StateDirectory=rootd-%i ",

@@ -28,7 +28,7 @@ type scenario struct {
 }
 
 type chapter struct {
-	page  string
+	page  string // its path; with "#anchor", only that section, which chapters with the plain path then leave out
 	steps []step
 }
 
@@ -39,6 +39,7 @@ type step struct {
 	on      string        // the machine, for this command and those after it
 	before  string        // shell commands to run first
 	do      func(*reader) // function to call first
+	after   func(*reader) // function to call when the command has run
 	replace []string      // pairs: text on the page, and its replacement
 	keep    string        // "WORD=REGEXP": the match in the output replaces WORD from now on
 	until   string        // repeat the command until it succeeds and the output matches this
@@ -59,6 +60,7 @@ type reader struct {
 // excerpt is a command of a page with the output that the page shows, or a file.
 type excerpt struct {
 	line       int
+	section    string // anchor of the second-level heading above it
 	text       string
 	isFile     bool
 	shown      string
@@ -70,7 +72,7 @@ type excerpt struct {
 func excerpts(t *testing.T, page string) (list []excerpt) {
 	t.Helper()
 	title, _, _ := strings.Cut(page, "\n")
-	language, offset := "", 0
+	language, section, offset := "", "", 0
 	for i, line := range strings.SplitAfter(page, "\n") {
 		var last *excerpt
 		if len(list) > 0 {
@@ -86,8 +88,10 @@ func excerpts(t *testing.T, page string) (list []excerpt) {
 		case isFence:
 			language = fence
 			if fence != "sh" && fence != "console" {
-				list = append(list, excerpt{line: i + 1, isFile: true})
+				list = append(list, excerpt{line: i + 1, section: section, isFile: true})
 			}
+		case language == "" && strings.HasPrefix(line, "## "):
+			section = strings.ToLower(strings.Join(strings.Fields(line)[1:], "-"))
 		case language == "":
 			if strings.HasPrefix(line, "    ") {
 				t.Errorf("%q, line %d: put code between fences, with its language", title, i+1)
@@ -96,10 +100,10 @@ func excerpts(t *testing.T, page string) (list []excerpt) {
 			last.text += line
 		case language == "sh":
 			if fence != "" && !strings.HasPrefix(fence, "#") {
-				list = append(list, excerpt{line: i + 1, text: line})
+				list = append(list, excerpt{line: i + 1, section: section, text: line})
 			}
 		case language == "console" && strings.HasPrefix(line, "$ "):
-			list = append(list, excerpt{line: i + 1, text: line[2:], start: offset, end: offset})
+			list = append(list, excerpt{line: i + 1, section: section, text: line[2:], start: offset, end: offset})
 		case last.isFile:
 			last.text += line
 		default:
@@ -192,10 +196,24 @@ func (r *reader) inWordsOfPage(output string) string {
 	return output
 }
 
+// covers reports whether a section of the chapter's page belongs to the chapter.
+func (c chapter) covers(section string) bool {
+	if _, anchor, ok := strings.Cut(c.page, "#"); ok {
+		return anchor == section
+	}
+	for _, story := range scenarios {
+		if slices.ContainsFunc(story.chapters, func(other chapter) bool { return other.page == c.page+"#"+section }) {
+			return false
+		}
+	}
+	return true
+}
+
 // followPage runs the commands of a page and checks their output.
 func (r *reader) followPage(c chapter) {
 	r.Helper()
-	path := filepath.Join("../../../..", c.page)
+	file, _, _ := strings.Cut(c.page, "#")
+	path := filepath.Join("../../../..", file)
 	b, err := os.ReadFile(path)
 	if err != nil {
 		r.Fatal(err)
@@ -203,7 +221,11 @@ func (r *reader) followPage(c chapter) {
 	page, steps := string(b), c.steps
 	r.words = nil
 	var updates []excerpt
-	for _, e := range excerpts(r.T, page) {
+	covered := slices.DeleteFunc(excerpts(r.T, page), func(e excerpt) bool { return !c.covers(e.section) })
+	if len(covered) == 0 {
+		r.Errorf("%s has no commands and no files", c.page)
+	}
+	for _, e := range covered {
 		var s step
 		if len(steps) > 0 && strings.HasPrefix(e.text, steps[0].at) {
 			s, steps = steps[0], steps[1:]
@@ -237,6 +259,9 @@ func (r *reader) followPage(c chapter) {
 		r.Logf("%s:%d %s, %.1f s: %s%s", c.page, e.line, r.on, time.Since(began).Seconds(), text, got)
 		if (err != nil) != s.fails {
 			r.Errorf("%s:%d: %s%v\n%s", c.page, e.line, text, err, got)
+		}
+		if s.after != nil {
+			s.after(r)
 		}
 		if word, pattern, ok := strings.Cut(s.keep, "="); ok {
 			found := regexp.MustCompile(pattern).FindString(got)
@@ -282,12 +307,17 @@ func TestManual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range pages {
+	internals, err := filepath.Glob("../../../../docs/internals/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range append(pages, internals...) {
 		b, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if all := excerpts(t, string(b)); !read["docs/"+filepath.Base(path)] && slices.ContainsFunc(all, func(e excerpt) bool { return !e.isFile }) {
+		hasCommands := slices.ContainsFunc(excerpts(t, string(b)), func(e excerpt) bool { return !e.isFile })
+		if hasCommands && !read[strings.TrimPrefix(path, "../../../../")] {
 			t.Errorf("%s has commands, but is in no scenario", path)
 		}
 	}

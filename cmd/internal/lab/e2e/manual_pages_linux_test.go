@@ -17,7 +17,6 @@ const (
 	minutes    = "takes minutes; CI runs it"
 	editor     = "opens an editor"
 	engine     = "needs a container engine"
-	otherStory = "another scenario types it"
 	planets    = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
@@ -64,10 +63,11 @@ var scenarios = map[string]scenario{
 			{at: "docker compose exec", not: engine},
 			{at: "cosign verify", not: "needs a release"},
 		}},
-		{"docs/web-server.md", nil},
-		{"docs/sign-in.md", []step{
+		{"docs/portal.md", []step{
 			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
 			{at: "sudo rootctl pages status", before: "echo 203.0.113.1 zt.example.net >>/etc/hosts", until: "served +yes"},
+		}},
+		{"docs/sign-in.md", []step{
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
 			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
@@ -81,7 +81,7 @@ var scenarios = map[string]scenario{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},
 		}},
-		{"docs/testing.md", []step{
+		{"docs/internals/testing.md", []step{
 			{at: "bin/rootd", before: "systemctl stop rootd"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
 		}},
@@ -150,13 +150,12 @@ var scenarios = map[string]scenario{
 		{"docs/frontends.md", nil},
 		{"docs/console.md", []step{{at: "ssh -L", not: "a tunnel for a browser"}}},
 		{"docs/metrics.md", nil},
-		{"docs/versions.md", nil},
+		{"docs/upgrades.md#feature-levels", nil},
 		{"docs/admin-api.md", []step{{at: "npx", not: "TestGeneratedClient runs it"}}},
 		{"docs/consistency.md", nil},
-		{"docs/transport.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
-		{"docs/access.md", nil},
+		{"docs/security.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
 	}},
-	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/fleet-by-hand.md", []step{
+	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/second-cluster.md#set-up-by-hand", []step{
 		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
 		{at: "rootctl token create", before: "until rootctl status --data-dir /srv/alice && rootctl status --data-dir /srv/bob; do sleep 0.2; done", keep: `ALICE-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 		{at: "rootctl token create", keep: `BOB-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
@@ -171,14 +170,7 @@ var scenarios = map[string]scenario{
 		{at: "rootctl fleet planet prepare", not: planets},
 		{at: "rootctl planet sign", not: planets},
 		{at: "rootctl fleet planet publish", not: planets},
-	}}, {"docs/upgrades.md", []step{
-		{at: "sudo rootctl upgrade rootd", not: otherStory},
-		{at: "sudo rootctl upgrade status", not: otherStory},
-		{at: "sudo rootctl upgrade --rollback", not: otherStory},
-		{at: "sudo rootctl upgrade finalize", not: otherStory},
-		{at: "sudo rootctl upgrade trust", not: otherStory},
-		{at: "sudo systemctl reload", not: otherStory},
-		{at: "sudo rootctl restart", not: otherStory},
+	}}, {"docs/upgrades.md#with-an-inventory-file", []step{
 		{at: "rootctl upgrade --fleet fleet.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
 		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
 		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
@@ -193,10 +185,10 @@ var scenarios = map[string]scenario{
 		{at: "sudo rootctl upgrade finalize", do: func(r *reader) { r.allRun("0.4.0") }},
 		{at: "sudo rootctl upgrade trust", before: "install -m 600 /var/lib/rootd/recovery.key ."},
 		{at: "sudo systemctl reload", do: (*reader).installAtOnce},
-		{at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete"},
-		{at: "rootctl upgrade --fleet", do: func(r *reader) { r.allRun("0.5.0") }, not: otherStory},
-		{at: "rootctl upgrade --fleet", not: otherStory},
-		{at: "rootctl upgrade --fleet", not: otherStory},
+		{
+			at: "sudo rootctl restart", replace: []string{"restart", "restart --yes --settle 1s"}, until: "restart is complete",
+			after: func(r *reader) { r.allRun("0.5.0") },
+		},
 	}}}},
 	"disaster": {machines: []string{"fra1", "ams1", "tok1"}, chapters: []chapter{
 		{"docs/backups.md", []step{
@@ -211,11 +203,11 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl snapshot diff", before: "rootctl snapshot save /backup/monday.rootd --no-secrets"},
 			{at: "[backup]", not: "TestUnit uses it"},
 		}},
-		{"docs/snapshot-format.md", []step{ // the archive from the store is sealed whole
+		{"docs/internals/snapshot-format.md", []step{ // the archive from the store is sealed whole
 			{at: "tar xf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
 			{at: "tar xOf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
 		}},
-		{"docs/fleet.md", []step{
+		{"docs/second-cluster.md", []step{
 			{at: "sudo rootctl token create", before: "systemctl start rootd-drill; rootctl backup status | grep passed", keep: `TOKEN=rootd-join-[\w.-]+`},
 			{at: "sudo rootctl join", on: "ams1"},
 			{at: "sudo rootctl fleet status", on: "fra1", until: "bob"},
@@ -240,10 +232,10 @@ var scenarios = map[string]scenario{
 	}},
 }
 
-// thirdMachine repeats the setup on the third machine, which docs/fleet-by-hand.md leaves to the reader. It also writes the script that restarts
+// thirdMachine repeats the setup on the third machine, which docs/second-cluster.md leaves to the reader. It also writes the script that restarts
 // a member.
 func (r *reader) thirdMachine() {
-	b, err := os.ReadFile("../../../../docs/fleet-by-hand.md")
+	b, err := os.ReadFile("../../../../docs/second-cluster.md")
 	if err != nil {
 		r.Fatal(err)
 	}

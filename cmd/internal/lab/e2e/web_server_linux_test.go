@@ -117,7 +117,7 @@ func TestBesideNginx(t *testing.T) {
 	h.says("exit 1", "rootctl pages status || echo exit $?")
 	h.says(h.address+":8443/i/", "rootctl network invite home")
 
-	h.configure(blocksOf(t, "docs/web-server.md", "## Serve the pages through it", "nginx")[0])
+	h.configure(blocksOf(t, "docs/portal.md", "## Behind a reverse proxy", "nginx")[0])
 	h.stop(h.nginx)
 	h.startNginx()
 	h.sh("rootctl pages status")

@@ -1,3 +1,3 @@
 // Faultlab deals seeded faults to clusters of rootd in a small internet, and judges by the pings and names that devices get.
-// docs/testing.md describes it, and faultlab -help lists the faults.
+// docs/internals/testing.md describes it, and faultlab -help lists the faults.
 package main

@@ -211,7 +211,8 @@ func TestSecurityClaims(t *testing.T) {
 			}
 		}
 	}
-	written, listed := statementsOf(r.documents[document]), map[string]bool{}
+	model, _, _ := strings.Cut(r.documents[document], "\n## Ports and firewall\n") // the rest of the page is instructions
+	written, listed := statementsOf(model), map[string]bool{}
 	for row, all := range claims {
 		for _, c := range all {
 			s := statement(row, c.column, c.text)

@@ -97,13 +97,37 @@ func TestLogKeys(t *testing.T) {
 	}
 }
 
+// anchorsOf returns the anchors that GitHub gives to the headings of a document.
+func anchorsOf(document string) map[string]bool {
+	anchors := map[string]bool{}
+	dropped := regexp.MustCompile(`[^\pL\pN_ -]`)
+	prose := regexp.MustCompile("(?s)```.*?```").ReplaceAllString(document, "")
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(prose, -1) {
+		words := dropped.ReplaceAllString(strings.ToLower(m[1]), "")
+		anchors[strings.ReplaceAll(words, " ", "-")] = true
+	}
+	return anchors
+}
+
 func TestLinks(t *testing.T) {
 	r := load()
-	link := regexp.MustCompile(`\]\(([^)#\s]+)(?:#[^)\s]*)?\)`)
+	anchors := map[string]map[string]bool{}
+	for name, text := range r.documents {
+		anchors[name] = anchorsOf(text)
+	}
+	link := regexp.MustCompile(`\]\(([^)#\s]*)(?:#([^)\s]*))?\)`)
 	for name, text := range r.documents {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
-			if target := path.Join(path.Dir(name), m[1]); !strings.Contains(m[1], "://") && !r.paths[target] {
+			target, anchor := name, m[2]
+			if m[1] != "" {
+				target = path.Join(path.Dir(name), m[1])
+			}
+			switch {
+			case strings.Contains(m[1], "://"):
+			case !r.paths[target]:
 				t.Errorf("%s: link to %s, which does not exist", name, target)
+			case anchor != "" && !anchors[target][anchor]:
+				t.Errorf("%s: link to %s#%s, but that page has no such heading", name, target, anchor)
 			}
 		}
 	}
