@@ -36,6 +36,7 @@ type Grant struct {
 	Tags         []vl2.Tag
 	Capabilities []uint32
 	Bridge       bool
+	Groups       []string // of the person who has signed in, as far as any setting names them
 }
 
 // Ended reports whether the grant has ended at a time, in ms.
@@ -58,6 +59,16 @@ func (d *Device) Reasons() []Grant {
 		all = append(all, access)
 	}
 	return all
+}
+
+// Groups returns the groups of the person who has signed the device in. They end with that sign-in.
+func (d *Device) Groups() []string {
+	for i := range d.Grants {
+		if d.Grants[i].Kind == FromSignIn {
+			return d.Grants[i].Groups
+		}
+	}
+	return nil
 }
 
 // Unrecorded reports whether the log does not know who has let the device in, as below [GrantsLevel].
@@ -232,8 +243,17 @@ func (w *wire) grants(d *Device) {
 	}
 }
 
+// withGroups is set in the kind of a grant if groups follow it.
+const withGroups GrantKind = 0x80
+
 func (w *wire) grant(g *Grant) {
-	octet(w, &g.Kind)
+	kind := g.Kind
+	if len(g.Groups) > 0 {
+		kind |= withGroups
+	}
+	if octet(w, &kind); !w.put {
+		g.Kind = kind &^ withGroups
+	}
 	w.string(&g.From)
 	uvarint(w, &g.Since)
 	uvarint(w, &g.Until)
@@ -241,4 +261,9 @@ func (w *wire) grant(g *Grant) {
 	counted(w, &g.Tags, (*wire).heldTag)
 	counted(w, &g.Capabilities, uvarint[uint32])
 	w.flag(&g.Bridge)
+	if kind&withGroups != 0 {
+		if counted(w, &g.Groups, (*wire).string); len(g.Groups) == 0 {
+			w.fail("grant without its groups")
+		}
+	}
 }

@@ -1,0 +1,68 @@
+package reach
+
+import (
+	"runtime"
+	"sync"
+	"weak"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl2/policy"
+	"github.com/rootd/rootd/transport/vl2/rules"
+)
+
+// Means reports whether a word stands for a device: its name or address, the value of a tag, group=NAME, or everybody. It reads no other
+// device. A word with a mistake stands for none: see [Word].
+func Means(n *network.Network, word string, d *network.Device) bool {
+	w, err := Word(n, word)
+	return err == nil && w.Means(Device(d))
+}
+
+// Word returns the meaning of a word in a network, or why it has none.
+func Word(n *network.Network, word string) (policy.Word, error) { return derive(n).words.Word(word) }
+
+// Device returns what words can say about a device.
+func Device(d *network.Device) *policy.Device {
+	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups()}
+}
+
+// derived is what follows from the settings of a network.
+type derived struct {
+	words *policy.Network
+}
+
+// known has a *derived for each weak.Pointer to a network, for as long as the network is in memory. Networks are immutable.
+var known sync.Map
+
+func derive(n *network.Network) *derived {
+	key := weak.Make(n)
+	found, ok := known.Load(key)
+	if !ok {
+		if found, ok = known.LoadOrStore(key, newDerived(n)); !ok {
+			runtime.AddCleanup(n, func(key weak.Pointer[network.Network]) { known.Delete(key) }, key)
+		}
+	}
+	return found.(*derived) //nolint:forcetypeassert // the map has nothing else
+}
+
+func newDerived(n *network.Network) *derived {
+	return &derived{words: wordsOf(n)}
+}
+
+func wordsOf(n *network.Network) *policy.Network {
+	words := new(policy.Network)
+	for _, t := range n.Tags {
+		tag := rules.Tag{ID: t.ID, Name: t.Name, HasDefault: t.HasDefault, Default: t.Default}
+		for _, v := range t.Values {
+			tag.Values = append(tag.Values, rules.Value{Name: v.Name, Value: v.Value, Flag: v.Flag})
+		}
+		words.Tags = append(words.Tags, tag)
+	}
+	for i := range n.Services {
+		words.Services = append(words.Services, policy.Service{Name: n.Services[i].Name, Addresses: n.Services[i].Addresses})
+	}
+	for _, r := range n.Routes {
+		words.AddRoute(r.Target, r.Via)
+	}
+	words.AddComputed(n.ID, n.RFC4193, n.SixPlane)
+	return words
+}
