@@ -172,7 +172,7 @@ func TestSecretsBelongToTheirArchive(t *testing.T) {
 	if err := a.Verify(); err != nil {
 		t.Fatalf("the forgery is not as good as it should be: %v", err)
 	}
-	if _, err := a.OpenSecrets(key); !errors.Is(err, snapshot.ErrDamaged) || !strings.Contains(err.Error(), "another archive") {
+	if _, err := a.OpenSecrets(key); !errors.Is(err, snapshot.ErrDamaged) || !strings.Contains(err.Error(), "another backup") {
 		t.Errorf("open secrets: %v", err)
 	}
 }

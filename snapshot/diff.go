@@ -119,7 +119,7 @@ func newPuller(a *Archive) *puller {
 		p.err = a.Peers(func(s *fsm.State) error { p.state = s; return nil }, func(r *table.Record) error {
 			h := table.Hash(r.Address)
 			if h < p.last {
-				return errors.New("compare archives: peers are not in the order of their hashes")
+				return errors.New("compare backups: devices are not in the order of their hashes")
 			}
 			p.last = h
 			if !yield(r) {

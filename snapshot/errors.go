@@ -8,12 +8,12 @@ import (
 
 // An [Error] wraps one of these.
 var (
-	ErrForeign  = errors.New("not a snapshot archive") // empty, or made by something else
-	ErrDamaged  = errors.New("archive is damaged")     // truncated, or changed in any way
-	ErrTooNew   = errors.New("archive is too new")     // written by a later version
+	ErrForeign  = errors.New("not a backup of rootd") // empty, or made by something else
+	ErrDamaged  = errors.New("backup is damaged")     // truncated, or changed in any way
+	ErrTooNew   = errors.New("backup is too new")     // written by a later version
 	ErrSealed   = errors.New("secrets do not open")    // wrong key or passphrase
 	ErrSeal     = errors.New("cannot seal secrets")    // unusable recipients or passphrase
-	ErrNoSecret = errors.New("archive has no secrets") // saved without them
+	ErrNoSecret = errors.New("backup has no secrets") // saved without them
 )
 
 // Error describes what is wrong with an archive, with a hint.
@@ -28,7 +28,7 @@ func (e *Error) Hint() string  { return e.Fix }
 func (e *Error) Unwrap() error { return e.Err }
 
 func damaged(format string, a ...any) error {
-	return &Error{Err: ErrDamaged, Why: fmt.Sprintf(format, a...), Fix: "nothing was changed. Use another copy or another backup; rootctl snapshot verify checks one"}
+	return &Error{Err: ErrDamaged, Why: fmt.Sprintf(format, a...), Fix: "nothing was changed. Use another copy or another backup; rootctl backup verify checks one"}
 }
 
 // truncated reports an archive that ends too early. Other errors of the reader do not mean that the archive is damaged.
@@ -36,14 +36,14 @@ func truncated(what string, err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return damaged("it is truncated in %s", what)
 	}
-	return fmt.Errorf("read archive: %s: %w", what, err)
+	return fmt.Errorf("read backup: %s: %w", what, err)
 }
 
 // source reads an archive. Both a broken connection and a truncated file end in io.ErrUnexpectedEOF. source replaces the error of the
 // connection, so that it does not look like a damaged archive.
 type source struct{ io.Reader }
 
-var errInterrupted = errors.New("the connection broke before the end of the archive")
+var errInterrupted = errors.New("the connection broke before the end of the backup")
 
 func (s source) Read(b []byte) (int, error) {
 	n, err := s.Reader.Read(b)

@@ -22,7 +22,7 @@ const (
 )
 
 // ErrBusy is returned by [Create] while another process writes the same archive.
-var ErrBusy = errors.New("another process is writing this archive")
+var ErrBusy = errors.New("another process is writing this backup")
 
 // File is an archive that is being written to a disk. It has the name .NAME.partial until it is complete, verified and synced: at any moment,
 // NAME is either the old file or the whole new archive. The next Create of the same archive overwrites what a crash leaves. A File belongs
@@ -39,7 +39,7 @@ func Create(path string) (*File, error) {
 	f := &File{path: path, partial: filepath.Join(dir, partialPrefix+name+partialSuffix)}
 	var err error
 	if f.f, err = safefs.OpenFile(f.partial, os.O_CREATE|os.O_RDWR|safefs.NoFollow, 0o600); err != nil {
-		return nil, fmt.Errorf("create archive: %w", err)
+		return nil, fmt.Errorf("create backup: %w", err)
 	}
 	err = lockPartial(f.f, f.partial)
 	if err == nil {
@@ -47,7 +47,7 @@ func Create(path string) (*File, error) {
 	}
 	if err != nil {
 		_ = f.f.Close()
-		return nil, fmt.Errorf("create archive %s: %w", path, err)
+		return nil, fmt.Errorf("create backup %s: %w", path, err)
 	}
 	f.w = bufio.NewWriterSize(f.f, 1<<20)
 	return f, nil
@@ -104,7 +104,7 @@ func (f *File) Sync() error {
 		return err
 	}
 	if err := f.f.Sync(); err != nil {
-		return fmt.Errorf("sync archive: %w", err)
+		return fmt.Errorf("sync backup: %w", err)
 	}
 	return nil
 }

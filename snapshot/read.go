@@ -245,12 +245,12 @@ func (a *Archive) StateError(err error) error {
 // [ErrSealed] or [ErrDamaged].
 func (a *Archive) OpenSecrets(k Key) (*Secrets, error) {
 	if !a.tar.ended {
-		return nil, errors.New("open secrets: the archive was not read to its end")
+		return nil, errors.New("open secrets: the backup was not read to its end")
 	}
 	if a.secrets == nil {
 		return nil, &Error{
 			Err: ErrNoSecret, Why: "it was made without a recipient or passphrase",
-			Fix: "take identity.secret, ca.key and planet.key from where they are kept, or an archive that has them: rootctl snapshot inspect lists the secrets of an archive",
+			Fix: "take identity.secret, ca.key and planet.key from where they are kept, or a backup that has them: rootctl backup inspect lists the secrets of a backup",
 		}
 	}
 	plain, err := k.open(a.secrets, a.meta.Secrets.Seal)

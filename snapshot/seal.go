@@ -179,7 +179,7 @@ func wide(s string) string {
 
 func (k Key) open(b []byte, how string) ([]byte, error) {
 	refuse := func(why string) error {
-		hint := "name the file with the secret key of one of its recipients: --archive-key FILE"
+		hint := "name the file with the secret key of one of its recipients: --recovery-key FILE"
 		if how == SealPassphrase {
 			hint = "give the passphrase that it was saved with: --passphrase-file FILE"
 		}
@@ -251,7 +251,7 @@ func decodeSecrets(b []byte, m *Meta, mark string) (*Secrets, error) {
 		return nil, damaged("%s: its content is not understood", entrySecrets)
 	}
 	if f.Archive != mark {
-		return nil, damaged("%s was sealed for another archive: the file combines parts of two archives", entrySecrets)
+		return nil, damaged("%s was sealed for another backup: the file combines parts of two backups", entrySecrets)
 	}
 	var s Secrets
 	var errs [3]error

@@ -92,11 +92,11 @@ func (t *tarReader) next() (name string, size int64, err error) {
 
 func foreign(start []byte) error {
 	if IsSealed(start) {
-		return &Error{Err: ErrSealed, Why: "the whole archive is sealed", Fix: "name its key: --archive-key recovery.key"}
+		return &Error{Err: ErrSealed, Why: "the whole backup is sealed", Fix: "name its key: --recovery-key recovery.key"}
 	}
 	return &Error{
 		Err: ErrForeign, Why: "it does not begin with " + entryMeta,
-		Fix: "name a file that rootctl snapshot save or a scheduled backup made; Raft's snapshots in a data directory are not archives",
+		Fix: "name a file that rootctl backup save or a scheduled backup made; Raft's snapshots in a data directory are not backups",
 	}
 }
 
@@ -133,7 +133,7 @@ func (t *tarReader) end() error {
 	if n, err := io.ReadFull(t.r, t.block[:1]); n != 0 {
 		return damaged("bytes follow its end")
 	} else if err != io.EOF { //nolint:errorlint // io.ReadFull returns it as it is
-		return fmt.Errorf("read archive: %w", err)
+		return fmt.Errorf("read backup: %w", err)
 	}
 	t.ended = true
 	return nil

@@ -41,7 +41,7 @@ func WriteAs(w io.Writer, name string, m Meta, state func(io.Writer) error, s Se
 	m.Created = m.Created.UTC().Truncate(time.Second)
 	m.Secrets = seal.describe(&s)
 	if err := m.check(); err != nil {
-		return nil, fmt.Errorf("write archive: %w", err)
+		return nil, fmt.Errorf("write backup: %w", err)
 	}
 	out.created = m.Created
 	head, err := m.encode()
@@ -68,7 +68,7 @@ func WriteAs(w io.Writer, name string, m Meta, state func(io.Writer) error, s Se
 		err = out.tar.Close()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("write archive: %w", err)
+		return nil, fmt.Errorf("write backup: %w", err)
 	}
 	return &Written{Meta: m, Bytes: out.counter.n, StateBytes: stateBytes}, nil
 }
@@ -154,7 +154,7 @@ type chunker struct {
 	total int64
 }
 
-var errStopped = errors.New("the archive cannot be written")
+var errStopped = errors.New("the backup cannot be written")
 
 // Write implements [io.Writer]. It waits for the compression, which waits for the archive's writer.
 func (c *chunker) Write(b []byte) (int, error) {

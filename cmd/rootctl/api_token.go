@@ -19,7 +19,7 @@ func newAPIToken(e *env) *cobra.Command {
 			all, err := e.rootd().APITokens(cmd.Context())
 			return e.print(all, err, func() {
 				for t, row := range rows(e, all, "NAME", "ROLE", "NETWORKS", "UNTIL") {
-					row(t.Name, t.Role, scopeText(&t.Rights, networks), stamp(t.Expires))
+					row(t.Name, admin.RoleName(t.Role), scopeText(&t.Rights, networks), stamp(t.Expires))
 				}
 			})
 		},
@@ -60,7 +60,7 @@ func newAPITokenCreate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Make a token",
-		Long: "create prints a token, which the cluster cannot show again. While there is one, the public pages have the admin API below /v1. " +
+		Long: "create prints a token, which the cluster cannot show again. While there is one, the portal serves the admin API below /v1. " +
 			"The role everything includes join tokens, and with them the root's secrets.",
 		Example: "  rootctl api-token create monitor\n  rootctl api-token create ci --role networks --network builds --ttl 365d",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -80,12 +80,12 @@ func newAPITokenCreate(e *env) *cobra.Command {
 				if len(t.Networks) > 0 {
 					path += "/" + t.Networks[0].String()
 				}
-				e.fields("token", t.Token, "role", t.Role, "until", stamp(t.Expires))
+				e.fields("token", t.Token, "role", admin.RoleName(t.Role), "until", stamp(t.Expires))
 				e.printf("\nTry it:\n\n  curl %s-H 'Authorization: Bearer %s' %s%s\n", pin, t.Token, t.URL, path)
 			})
 		},
 	}
-	flags.add(c, "look, networks or everything")
+	flags.add(c, "viewer, networks or everything")
 	c.Flags().Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it works (default: 90d)")
 	return c
 }

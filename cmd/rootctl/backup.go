@@ -19,10 +19,13 @@ import (
 )
 
 func newBackup(e *env) *cobra.Command {
-	return group("backup", "Show and change the backups of the cluster",
-		"A cluster makes archives on a schedule, and sends every change after them within seconds: to the disks of its members, to a store, and to the "+
-			"second cluster. rootctl restore brings any moment back.",
-		newBackupStatus(e), newBackupList(e), newBackupSet(e), newBackupAbandon(e))
+	return group("backup", "Show, change, save and test the backups of the cluster",
+		"A cluster makes full backups on a schedule, and sends every change after them within seconds: to the disks of its members, to a store, and to the "+
+			"second cluster. rootctl restore does a point-in-time recovery from them.\n\n"+
+			"A full backup is one file with the whole state and the sealed secrets of the cluster. "+
+			"As FILE, \"-\" means standard input, or standard output for save.",
+		newBackupStatus(e), newBackupList(e), newBackupSet(e), newBackupAbandon(e),
+		newSnapshotSave(e), newSnapshotFetch(e), newSnapshotInspect(e), newSnapshotVerify(e), newSnapshotDiff(e), newSnapshotDrill(e))
 }
 
 func newBackupStatus(e *env) *cobra.Command {
@@ -45,7 +48,7 @@ func newBackupStatus(e *env) *cobra.Command {
 func (e *env) printSchedule(s *admin.BackupStatus) {
 	schedule, store, drill := "off", "none", ""
 	if s.On {
-		schedule = fmt.Sprintf("an archive every %s; any moment of the last %s can be restored", span(seconds(s.Every)), span(seconds(s.History)))
+		schedule = fmt.Sprintf("a full backup every %s; any moment of the last %s can be restored", span(seconds(s.Every)), span(seconds(s.History)))
 		if s.HistoryBytes > 0 {
 			schedule += ", within " + bytesText(s.HistoryBytes) + " of changes"
 		}
@@ -55,7 +58,7 @@ func (e *env) printSchedule(s *admin.BackupStatus) {
 		history = strings.TrimSuffix(h.Name+", "+beginningOf(h), ", ")
 	}
 	if k := s.Keep; s.Store != nil {
-		store = fmt.Sprintf("%s; keeps the last %d archives, and %d hourly, %d daily, %d weekly, %d monthly", s.Store.Where, k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly)
+		store = fmt.Sprintf("%s; keeps the last %d full backups, and %d hourly, %d daily, %d weekly, %d monthly", s.Store.Where, k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly)
 	}
 	if s.Drill != nil {
 		drill = cmp.Or(s.Drill.Failure, "passed") + ", " + ago(e.now(), s.Drill.At)
@@ -73,7 +76,7 @@ func describeRestorable(r *admin.BackupRestorable) string {
 func (e *env) printBackups(s *admin.BackupStatus) {
 	if e.printSchedule(s); len(s.Copies) > 0 {
 		e.printf("\n")
-		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "ARCHIVE", "CHANGES", "RESTORABLE UP TO", "CHECKED AT") {
+		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "FULL BACKUP", "CHANGES", "RESTORABLE UP TO", "CHECKED AT") {
 			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changesText(c), orDash(exactStamp(c.RestorableTo)),
 				orDash(stamp(c.Checked)))
 		}
@@ -131,7 +134,7 @@ func newBackupSet(e *env) *cobra.Command {
 		Long: "set changes what you name, and turns backups on. It first writes, reads and deletes a file in a new store. The credentials go into the log, " +
 			"sealed for the members, so every leader has them, and a restored cluster, too. Without any, each member uses those of its machine.\n\n" +
 			"A directory must be the same storage on all members, such as an NFS mount: the leader of the moment writes there.\n\n" +
-			"New keys count for new archives. Keep the old key as long as there are archives of it.",
+			"New keys count for new full backups. Keep the old key as long as there are full backups of it.",
 		Example: "  rootctl backup set --store s3://backups/alice --s3-endpoint https://s3.example.net --s3-credentials s3.keys\n" +
 			"  rootctl backup set --every 1h --history 720h\n  rootctl backup set --new-key recovery.key\n  rootctl backup set --store none",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -155,17 +158,19 @@ func newBackupSet(e *env) *cobra.Command {
 	}
 	f, usual := c.Flags(), backup.NewPolicy(nil)
 	f.BoolVar(&o.off, "off", false, "make no backups; those that exist stay")
-	f.DurationVar(&o.every, "every", usual.Every, "time between two archives")
+	f.DurationVar(&o.every, "every", usual.Every, "time between two full backups")
 	f.DurationVar(&o.history, "history", usual.History, "how far back any moment can be restored")
 	f.Var(&o.historySize, "history-size", "limit of the changes in each copy; the oldest go first")
-	f.BoolVar(&o.seal, "seal", false, "encrypt new archives in the store as a whole (default: yes in a new store); --seal=false ends that")
+	f.BoolVar(&o.seal, "seal", false, "encrypt new full backups in the store as a whole (default: yes in a new store); --seal=false ends that")
 	f.StringVar(&o.store, "store", "", "a directory, s3://BUCKET/PREFIX, or none")
 	f.StringVar(&o.newKey, "new-key", "", "seal backups to the key in this file, and make it if there is none")
 	f.StringArrayVarP(&o.recipients, "recipient", "r", nil, "seal backups to this public key of age (age1...); may be repeated")
 	for name, n := range keepFields(&o.keep) {
-		f.IntVar(n, "keep-"+name, *keepFields(&usual.Keep)[name], "how many "+name+" archives the store keeps")
+		f.IntVar(n, "keep-"+name, *keepFields(&usual.Keep)[name], "how many "+name+" full backups the store keeps")
 	}
 	o.s3.flags(c)
+	f.Lookup("s3-credentials").Usage = "file with two lines: access key and secret key " + // the service cannot read ~/.aws
+		"(default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the role of each member's machine)"
 	return c
 }
 

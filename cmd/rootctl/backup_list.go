@@ -34,11 +34,11 @@ func newBackupList(e *env) *cobra.Command {
 	var o listOptions
 	c := &cobra.Command{
 		Use:   "list [BACKUP]",
-		Short: "List the histories and archives in a backup",
-		Long: "list shows each history in a backup with its machine, its last change and what differs, and then the archives. " +
+		Short: "List the histories and full backups in a store",
+		Long: "list shows each history in a backup with its machine, its last change and what differs, and then the full backups. " +
 			"Each time that it prints is a value for --at.\n\n" + sourceHelp + " Without BACKUP, list takes the copy on this member.\n\n" +
-			"On a member it needs no key. Elsewhere it lists only the archives, unless you name the key.",
-		Example: "  rootctl backup list /mnt/backup/alice\n  rootctl backup list 203.0.113.4:9995 --archive-key recovery.key",
+			"On a member it needs no key. Elsewhere it lists only the full backups, unless you name the key.",
+		Example: "  rootctl backup list /mnt/backup/alice\n  rootctl backup list 203.0.113.4:9995 --recovery-key recovery.key",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return backupList(cmd.Context(), e, e.backupOrOwn(args), &o)
 		},
@@ -84,7 +84,7 @@ func backupList(ctx context.Context, e *env, where string, o *listOptions) error
 	for _, cluster := range clusters {
 		all, err := e.historiesOf(ctx, *place, cluster, &o.keys)
 		if errors.Is(err, errNeedsKey) {
-			e.note("the histories of cluster %s show only with its key: --archive-key recovery.key", cluster)
+			e.note("the histories of cluster %s show only with its key: --recovery-key recovery.key", cluster)
 		} else if err != nil {
 			failed = cmp.Or(failed, fmt.Errorf("read the histories of cluster %s: %w", cluster, err))
 		}
@@ -148,7 +148,7 @@ func (e *env) listArchives(ctx context.Context, where string, o *listOptions) ([
 
 func (e *env) listFile(file string, keys *keyOptions) ([]listed, error) {
 	if _, err := safefs.Stat(file); err != nil {
-		return nil, &userError{err: err, hint: "name an archive, a directory, s3://BUCKET/PREFIX, or HOST:PORT of the other cluster"}
+		return nil, &userError{err: err, hint: "name a full backup, a directory, s3://BUCKET/PREFIX, or HOST:PORT of the second cluster"}
 	}
 	a, closer, err := e.archive(file, io.Discard, keys)
 	if err != nil {
@@ -173,7 +173,7 @@ func (e *env) printArchives(where string, all []listed) {
 		e.note("no backups in %s", where)
 		return
 	}
-	for b, row := range rows(e, all, "TAKEN", "CLUSTER", "INDEX", "SIZE", "ARCHIVE") {
+	for b, row := range rows(e, all, "TAKEN", "CLUSTER", "INDEX", "SIZE", "FULL BACKUP") {
 		row(stamp(b.Taken), b.Cluster, count(b.Index), bytesText(b.Bytes), b.URL)
 	}
 }
@@ -231,7 +231,7 @@ func newBackupAbandon(e *env) *cobra.Command {
 				return &userError{what: "this member knows no histories", hint: "upgrade it: rootctl upgrade"}
 			}
 			if deleteFiles && !yes {
-				if err := e.confirmTyped("This deletes all archives and changes of that history in all copies.", args[0]); err != nil {
+				if err := e.confirmTyped("This deletes all full backups and changes of that history in all copies.", args[0]); err != nil {
 					return err
 				}
 			}

@@ -84,7 +84,7 @@ func newCARotate(e *env) *cobra.Command {
 		Use:   "rotate",
 		Short: "Replace the CA, step by step",
 		Long: "rotate replaces the CA in three steps: all members trust both CAs, all get a certificate of the new one, all stop trusting the old one. Each step waits until all members have " +
-			"completed the one before. Connections stay open, and clients are not affected. All members must run: one that misses a step has to join again.\n\n" +
+			"completed the one before. Connections stay open, and devices are not affected. All members must run: one that misses a step has to join again.\n\n" +
 			"You can interrupt rotate and run it again on the same member. Afterwards make new join tokens and operators' certificates, because the old ones are invalid, and save a new " +
 			"backup: old ones contain the key of the old CA.",
 		Example: "  rootctl ca rotate\n  rootctl ca status",
@@ -126,6 +126,6 @@ func caRotate(ctx context.Context, e *env, force, yes bool) error {
 	}
 	return e.print(st, nil, func() {
 		e.printCA(st)
-		e.note("next: new join tokens (rootctl token create), new operators' certificates, and a new backup (rootctl snapshot save)")
+		e.note("next: new join tokens (rootctl token create), new operators' certificates, and a new backup (rootctl backup save)")
 	})
 }

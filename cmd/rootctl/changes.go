@@ -58,5 +58,5 @@ func secondsSince(text string, now time.Time) (int, error) {
 			return int(min(math.Ceil(now.Sub(at).Seconds()), math.MaxInt32)), nil
 		}
 	}
-	return 0, usageError("--since %q is no time in the past: write 8h, 7d, yesterday or \"2026-12-21 14:02\"", text)
+	return 0, usageError("--since %q is not a time in the past: write 8h, 7d, yesterday or \"2026-12-21 14:02\"", text)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -15,7 +14,7 @@ func newConsole(e *env) *cobra.Command {
 		Use:   "console",
 		Short: "Print a link that logs in to the web console",
 		Long: "console prints a link to the web console of this member. The link works once, within ten minutes. Keep it secret: anybody who opens it first is logged in.\n\n" +
-			"ROLE is look (read only), networks (change networks and their devices) or everything.",
+			"ROLE is viewer (read only), networks (change networks and their devices) or everything.",
 		Example: "  rootctl console\n  rootctl console --name ann --role networks",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q.Name = cmp.Or(q.Name, e.getenv("SUDO_USER"), e.getenv("USER"))
@@ -32,7 +31,9 @@ func newConsole(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&q.Name, "name", "", "name that is recorded with each change (default: yours on this machine)")
-	c.Flags().StringVar(&q.Role, "role", admin.ConsoleEverything, fmt.Sprintf("%s, %s or %s", admin.ConsoleLook, admin.ConsoleNetworks, admin.ConsoleEverything))
-	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{admin.ConsoleLook, admin.ConsoleNetworks, admin.ConsoleEverything}, cobra.ShellCompDirectiveNoFileComp))
+	q.Role = admin.ConsoleEverything
+	c.Flags().Var((*roleFlag)(&q.Role), "role", "viewer, networks or everything")
+	roles := []string{admin.RoleName(admin.ConsoleLook), admin.ConsoleNetworks, admin.ConsoleEverything}
+	_ = c.RegisterFlagCompletionFunc("role", cobra.FixedCompletions(roles, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }

@@ -23,7 +23,7 @@ func newDoctor(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor [PLANET|current|-]",
 		Short: "Find out why a root cannot be reached from here, and how to fix it",
-		Long: "doctor sends a HELLO to every endpoint in a planet, as a client on this machine would. It finds blocked UDP, ports that another program uses, " +
+		Long: "doctor sends a HELLO to every endpoint in a planet, as a device on this machine would. It finds blocked UDP, ports that another program uses, " +
 			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows what " +
 			"is wrong with the cluster and its machines.\n\n" +
 			"Without PLANET it uses the planet of the rootd or ZeroTier client on this machine. It changes nothing.\n\n" +

@@ -47,20 +47,20 @@ func newSnapshotDrill(e *env) *cobra.Command {
 		Short: "Test a backup: restore it into a temporary cluster",
 		Long: "drill restores a backup into a cluster of real members in a temporary directory, compares their state with it, and deletes them. " +
 			"It prints the age of the backup (RPO: what you would lose) and the time that the restore took (RTO).\n\n" + sourceHelp +
-			" Without BACKUP, drill takes the copy on this member. On a member it needs no key, and fails if a store or the other cluster lacks " +
+			" Without BACKUP, drill takes the copy on this member. On a member it needs no key, and fails if a store or the second cluster lacks " +
 			"a change of the running cluster.\n\n" +
-			"The members run in an empty network namespace, so they reach neither the real cluster nor its clients. This needs Linux, and root or unprivileged user namespaces. " +
+			"The members run in an empty network namespace, so they reach neither the real cluster nor its devices. This needs Linux, and root or unprivileged user namespaces. " +
 			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.\n\n" +
 			"With --schedule, a timer of systemd repeats the drill once it has passed. rootctl status then warns if the last one has failed.",
-		Example: "  rootctl snapshot drill alice.rootd --archive-key backup.key\n  rootctl snapshot drill alice.rootd --passphrase-file passphrase --members 1 -o json\n" +
-			"  rootctl snapshot drill 203.0.113.4:9995 --schedule weekly",
+		Example: "  rootctl backup drill alice.rootd --recovery-key backup.key\n  rootctl backup drill alice.rootd --passphrase-file passphrase --members 1 -o json\n" +
+			"  rootctl backup drill 203.0.113.4:9995 --schedule weekly",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			where := e.backupOrOwn(args)
 			switch {
 			case o.members < 1 || o.members > 9:
 				return usageError("--members %d: want 1 to 9", o.members)
 			case where == "-":
-				return usageError("drill reads the archive twice: name a file")
+				return usageError("drill reads the backup twice: name a file")
 			case o.inside:
 				return e.drillInside(cmd.Context(), where, &o)
 			case o.schedule != "":
@@ -73,8 +73,8 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	o.source.flags(c, "")
 	f := c.Flags()
 	f.StringVar(&o.source.cluster, "cluster", "", "name or ID of the cluster, if the store has several")
-	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the archive does not hold it")
-	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the archive does not hold it")
+	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the backup does not hold it")
+	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the backup does not hold it")
 	f.StringVar(&o.rootd, "rootd", "", "the rootd to run (default: the one beside rootctl, or the one in PATH)")
 	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each member")
 	f.IntVar(&o.members, "members", o.members, "members of the temporary cluster")
@@ -206,7 +206,7 @@ func (e *env) unsealForDrill(m *snapshot.Meta, o *drillOptions) (err error) {
 		}
 	}
 	if m.Secrets.Identity == "" && o.identity == "" || m.Secrets.Authority == "" && o.ca == "" {
-		return &userError{what: "a restore needs the root's identity and the cluster's authority, and the archive does not hold both", hint: "name them, as for rootctl init --from: --identity identity.secret --ca ca.key"}
+		return &userError{what: "a restore needs the root's identity and the cluster's authority, and the backup does not hold both", hint: "name them, as for rootctl init --from: --identity identity.secret --ca ca.key"}
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (e *env) unsealForDrill(m *snapshot.Meta, o *drillOptions) (err error) {
 // scheduleDrill runs the drill once, and has a timer repeat it.
 func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) error {
 	if !systemd.Available() {
-		return &userError{what: "--schedule needs systemd and root", hint: "have cron run: rootctl snapshot drill --record"}
+		return &userError{what: "--schedule needs systemd and root", hint: "have cron run: rootctl backup drill --record"}
 	}
 	timer := systemd.Timer{Name: strings.TrimSuffix("rootd-drill-"+string(e.instance), "-"), Description: "Test of the backups of rootd"}
 	if o.schedule == "off" {
@@ -297,8 +297,8 @@ func (d *drilled) print(e *env, withChanges bool) {
 		rpo = "its last change is " + span(s(d.RPO)) + " old"
 	}
 	e.fields(
-		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the archive has",
-		"Archive", fmt.Sprintf("%s of %s, index %d, %s", d.File, stamp(d.Meta.Created), d.Meta.Index, plural(d.Meta.Counts.Peers, "peer", "peers")),
+		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the backup has",
+		"Backup", fmt.Sprintf("%s of %s, index %d, %s", d.File, stamp(d.Meta.Created), d.Meta.Index, plural(d.Meta.Counts.Peers, "device", "devices")),
 		"Contents", d.Contents,
 		"Cluster", d.Living,
 		"RPO", rpo,

@@ -205,7 +205,7 @@ func newRoot(e *env) *cobra.Command {
 		Short: "Create and operate ZeroTier roots",
 		Long: "rootctl creates and operates a cluster of rootd. To begin: rootctl init, then rootctl network create, " +
 			"then rootctl network invite. rootctl console opens the web console.\n\n" +
-			"Exit codes: 0 success, 1 failed or refused, 2 wrong usage. rootctl help topics lists the pages of the manual.",
+			"Exit codes: 0 success, 1 failed or refused, 2 wrong usage. rootctl help topics lists what the manual covers.",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -359,7 +359,7 @@ func readPass(file string) (*pki.Pass, error) {
 }
 
 // notOnWindows are the commands that need a member on this machine, or a shell.
-var notOnWindows = []string{"init", "join", "recover", "upgrade", "restart", "snapshot drill"}
+var notOnWindows = []string{"init", "join", "recover", "upgrade", "restart", "backup drill", "snapshot drill"}
 
 // refuseCommands hides commands, and makes them fail with the reason. Commands below them still work.
 func refuseCommands(root *cobra.Command, names []string, system string) {

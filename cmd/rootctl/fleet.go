@@ -14,11 +14,11 @@ import (
 
 func openFleet(e *env, path string) (*rollout.Clients, error) {
 	if path == "" {
-		return nil, usageError("--fleet is missing")
+		return nil, usageError("--inventory is missing")
 	}
 	f, err := rollout.Read(path)
 	if err != nil {
-		return nil, &userError{err: err, hint: "rootctl help fleet-by-hand.md shows the format"}
+		return nil, &userError{err: err, hint: "rootctl help second-cluster.md shows the format"}
 	}
 	c := &rollout.Clients{Fleet: f, Of: map[string][]*admin.Client{}, Prober: rollout.Prober{Client: probe.New(nil)}, Timeout: e.timeout}
 	for _, o := range f.Clusters {
@@ -36,8 +36,8 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 }
 
 func newFleet(e *env) *cobra.Command {
-	return group("fleet", "Show the state of two or more clusters of one planet",
-		"A fleet is the set of clusters under one planet, usually two: Alice and Bob. See rootctl help fleet.",
+	return group("second-cluster", "Show, connect and remove the second cluster",
+		"A second, independent cluster in the same planet takes over if this one fails, and holds its backups. See rootctl help second-cluster.md.",
 		newFleetStatus(e), newFleetConnect(e), newFleetRemove(e), newFleetPlanet(e))
 }
 
@@ -67,9 +67,9 @@ func newFleetStatus(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show all clusters on one screen, problems first",
-		Long: "status shows each cluster and sends a HELLO to every endpoint, as a client would. " +
+		Long: "status shows each cluster and sends a HELLO to every endpoint, as a device would. " +
 			"The exit code is 1 if a cluster has a problem: do not stop any member then.",
-		Example: "  rootctl fleet status\n  rootctl fleet status --fleet fleet.toml -o json",
+		Example: "  rootctl second-cluster status\n  rootctl second-cluster status --inventory clusters.toml -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if path == "" {
 				return e.showPartners(cmd.Context())
@@ -107,12 +107,12 @@ func newFleetStatus(e *env) *cobra.Command {
 				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unhealthy, len(all)), hint: "run rootctl status on the members named above"}
 			}
 			if p := rollout.DifferentPlanets(observations); p != "" {
-				return &userError{what: p, hint: "wait two minutes, then compare with rootctl fleet planet show"}
+				return &userError{what: p, hint: "wait two minutes, then compare with rootctl second-cluster planet show"}
 			}
 			return nil
 		},
 	}
-	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet (default: this cluster and its partner)")
+	c.Flags().StringVar(&path, "inventory", "", "file that lists the clusters (default: this cluster and the second one)")
 	return c
 }
 
@@ -136,7 +136,7 @@ func (e *env) printFleet(all []clusterStatus) {
 	}
 	for _, s := range all {
 		if s.Leader != "" {
-			e.printf("%s: %s peers, leader %s, feature level %d\n", s.Cluster, count(s.Peers), s.Leader, s.Level)
+			e.printf("%s: %s devices, leader %s, feature level %d\n", s.Cluster, count(s.Peers), s.Leader, s.Level)
 		}
 		e.printFailovers(s.Rescues)
 	}

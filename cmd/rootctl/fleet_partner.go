@@ -22,7 +22,7 @@ func (e *env) showPartners(ctx context.Context) error {
 	}
 	switch {
 	case len(all) == 1:
-		return &userError{what: "there is no second cluster", hint: "rootctl token create --second-cluster adds one; for one that runs, see rootctl fleet connect"}
+		return &userError{what: "there is no second cluster", hint: "rootctl token create --second-cluster adds one; for one that runs, see rootctl second-cluster connect"}
 	case unwell > 0:
 		return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unwell, len(all)), hint: "run rootctl status on the members named above"}
 	case len(s.Differs) > 0:
@@ -54,11 +54,11 @@ func newFleetConnect(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "connect HOST:PORT",
 		Short: "Trust the second cluster of the planet, or say where it is now",
-		Long: "connect makes the cluster with a member at this address the partner of this one: they show each other's health and hold each other's backups. " +
-			"It must be a root of the planet, or have been the partner before.\n\n" +
+		Long: "connect makes the cluster with a member at this address the second cluster of this one: they show each other's health and hold each other's backups. " +
+			"It must be a root of the planet, or have been connected before.\n\n" +
 			"rootctl join does this by itself. You need connect on both sides for clusters that were made by hand, and on one side after a restore " +
-			"from an archive that is older than the other cluster, if no old address is left.",
-		Example: "  rootctl fleet connect 203.0.113.4:9995",
+			"from a backup that is older than the second cluster, if no old address is left.",
+		Example: "  rootctl second-cluster connect 203.0.113.4:9995",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := e.rootd().ConnectPartner(cmd.Context(), admin.PartnerAddress{Address: clusterAddress(args[0])})
 			if err != nil {
@@ -76,15 +76,15 @@ func newFleetRemove(e *env) *cobra.Command {
 		Use:   "remove",
 		Short: "End the trust in the second cluster",
 		Long: "remove takes the second cluster out of the planet, and stops the backups to it and from it. Its backups stay in partner-backups in the data " +
-			"directories. The other cluster keeps the planet's signing key, so switch it off and delete its data.",
-		Example: "  rootctl fleet remove",
+			"directories. The second cluster keeps the planet's signing key, so switch it off and delete its data.",
+		Example: "  rootctl second-cluster remove",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			status, err := e.rootd().Status(cmd.Context())
 			if err != nil {
 				return err
 			}
 			if p := status.Partner; p != nil && !yes {
-				if err := e.confirmTyped(fmt.Sprintf("Clients leave root %v, and the backups there end.", p.Root), p.Name); err != nil {
+				if err := e.confirmTyped(fmt.Sprintf("Devices leave root %v, and the backups there end.", p.Root), p.Name); err != nil {
 					return err
 				}
 			}
@@ -110,7 +110,7 @@ func describePartner(p *admin.ClusterHealth) string {
 	case !p.Answers:
 		return fmt.Sprintf("%s, root %v, DOES NOT ANSWER", p.Name, p.Root)
 	case len(p.Wrong) > 0:
-		return fmt.Sprintf("%s, root %v, %s, NOT WELL", p.Name, p.Root, plural(len(p.Members), "member", "members"))
+		return fmt.Sprintf("%s, root %v, %s, UNHEALTHY", p.Name, p.Root, plural(len(p.Members), "member", "members"))
 	}
-	return fmt.Sprintf("%s, root %v, %s, well", p.Name, p.Root, plural(len(p.Members), "member", "members"))
+	return fmt.Sprintf("%s, root %v, %s, healthy", p.Name, p.Root, plural(len(p.Members), "member", "members"))
 }

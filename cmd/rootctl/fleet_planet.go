@@ -15,17 +15,17 @@ import (
 
 func newFleetPlanet(e *env) *cobra.Command {
 	return group("planet", "Compare, prepare and publish the planet of all clusters",
-		"All clusters of a fleet are roots of one planet. If they hold its signing key, they update the planet automatically (setting planet_auto). "+
-			"If the key is offline, use prepare, planet sign and fleet planet publish.",
+		"Both clusters are roots of one planet. If they hold its signing key, they update the planet automatically (setting planet_auto). "+
+			"If the key is offline, use prepare, planet sign and second-cluster planet publish.",
 		newFleetPlanetShow(e), newFleetPlanetPrepare(e), newFleetPlanetPublish(e))
 }
 
-// wrongPlanets returns what is wrong with the planets of the fleet: differences between clusters, and missing or outdated endpoints.
+// wrongPlanets returns what is wrong with the planets of the clusters: differences between clusters, and missing or outdated endpoints.
 func wrongPlanets(all []heldPlanet, now time.Time) (wrong []string) {
 	for i := range all {
 		h := &all[i]
 		if first := &all[0]; h.world.ID != first.world.ID || h.world.UpdateKey != first.world.UpdateKey {
-			wrong = append(wrong, fmt.Sprintf("%s is in planet %s, %s in planet %s: clients know only one of them", first.cluster, worldID(first.world.ID), h.cluster, worldID(h.world.ID)))
+			wrong = append(wrong, fmt.Sprintf("%s is in planet %s, %s in planet %s: devices know only one of them", first.cluster, worldID(first.world.ID), h.cluster, worldID(h.world.ID)))
 			continue
 		} else if h.planet.Fingerprint != first.planet.Fingerprint {
 			wrong = append(wrong, fmt.Sprintf("%s hands out version %d, %s version %d: the newer one reaches the other within two minutes", first.cluster, first.world.Timestamp, h.cluster, h.world.Timestamp))
@@ -60,7 +60,7 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 		Use:     "show",
 		Short:   "Compare the planets that the clusters hand out",
 		Long:    "show compares the planets of the clusters with each other and with the endpoints of their members. The exit code is 1 if anything differs.",
-		Example: "  rootctl fleet planet show --fleet fleet.toml",
+		Example: "  rootctl second-cluster planet show --inventory clusters.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.withPlanets(cmd.Context(), path, func(_ *rollout.Clients, all []heldPlanet) error {
 				wrong := wrongPlanets(all, e.now())
@@ -76,13 +76,13 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 					return err
 				}
 				if len(wrong) > 0 {
-					return &userError{what: "the planets of the fleet differ or are out of date", hint: "wait two minutes if members have just changed; otherwise use rootctl fleet planet prepare, planet sign, fleet planet publish"}
+					return &userError{what: "the planets of the clusters differ or are out of date", hint: "wait two minutes if members have just changed; otherwise use rootctl second-cluster planet prepare, planet sign, second-cluster planet publish"}
 				}
 				return nil
 			})
 		},
 	}
-	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet")
+	c.Flags().StringVar(&path, "inventory", "", "file that lists the clusters")
 	return c
 }
 
@@ -120,8 +120,8 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 		Use:   "prepare",
 		Short: "Write the next planet, unsigned, from the endpoints of all members",
 		Long: "prepare writes a planet with the current endpoints of all members, and adds clusters that are missing. A planet holds at most 4 roots with 32 endpoints each. " +
-			"Sign it with planet sign where the key is, then publish it with fleet planet publish.",
-		Example: "  rootctl fleet planet prepare --fleet fleet.toml --out planet.new\n  rootctl planet sign planet.new --key planet.key\n  rootctl fleet planet publish planet.new --fleet fleet.toml",
+			"Sign it with planet sign where the key is, then publish it with second-cluster planet publish.",
+		Example: "  rootctl second-cluster planet prepare --inventory clusters.toml --out planet.new\n  rootctl planet sign planet.new --key planet.key\n  rootctl second-cluster planet publish planet.new --inventory clusters.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.withPlanets(cmd.Context(), path, func(_ *rollout.Clients, all []heldPlanet) error {
 				held, next, err := nextFleetPlanet(all, e.now())
@@ -138,12 +138,12 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 				j, err := writeNext(out, next)
 				return e.print(j, err, func() {
 					e.printf("wrote %s, not signed yet\n", out)
-					e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key; then rootctl fleet planet publish %s --fleet %s", out, out, path)
+					e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key; then rootctl second-cluster planet publish %s --inventory %s", out, out, path)
 				})
 			})
 		},
 	}
-	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet")
+	c.Flags().StringVar(&path, "inventory", "", "file that lists the clusters")
 	c.Flags().StringVar(&out, "out", "planet.new", "file to write")
 	return c
 }
@@ -194,7 +194,7 @@ func newFleetPlanetPublish(e *env) *cobra.Command {
 		Use:     "publish FILE|-",
 		Short:   "Publish a signed planet in all clusters",
 		Long:    "publish first checks that every cluster is a root of the planet and will accept it. You can run it again: clusters that have the planet are skipped.",
-		Example: "  rootctl fleet planet publish planet.new --fleet fleet.toml",
+		Example: "  rootctl second-cluster planet publish planet.new --inventory clusters.toml",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, raw, err := e.world(cmd.Context(), args[0])
 			if err != nil {
@@ -205,7 +205,7 @@ func newFleetPlanetPublish(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&path, "fleet", "", "file that describes the fleet")
+	c.Flags().StringVar(&path, "inventory", "", "file that lists the clusters")
 	return c
 }
 
@@ -216,10 +216,10 @@ func (e *env) publishToFleet(ctx context.Context, c *rollout.Clients, all []held
 	fingerprint := describe(w, raw).Fingerprint
 	for _, h := range all {
 		if !hasRoot(w, h.root) {
-			return &userError{what: fmt.Sprintf("%s does not name the root %s of cluster %s: its clients would leave it; nothing was published", name, h.root.Address, h.cluster), hint: "rootctl fleet planet prepare makes a planet with all clusters"}
+			return &userError{what: fmt.Sprintf("%s does not name the root %s of cluster %s: its devices would leave it; nothing was published", name, h.root.Address, h.cluster), hint: "rootctl second-cluster planet prepare makes a planet with all clusters"}
 		}
 		if err := h.world.ReplacedBy(w); err != nil && h.planet.Fingerprint != fingerprint {
-			return &userError{what: fmt.Sprintf("cluster %s would not accept %s; nothing was published", h.cluster, name), err: err, hint: "compare rootctl fleet planet show with rootctl planet inspect " + name}
+			return &userError{what: fmt.Sprintf("cluster %s would not accept %s; nothing was published", h.cluster, name), err: err, hint: "compare rootctl second-cluster planet show with rootctl planet inspect " + name}
 		}
 	}
 	for _, h := range all {
@@ -240,6 +240,6 @@ func (e *env) publishToFleet(ctx context.Context, c *rollout.Clients, all []held
 		e.note("%s: published version %d, %s with %s, fingerprint %s", h.cluster, p.Timestamp, plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"), p.Fingerprint)
 	}
 	return e.print(describe(w, raw), nil, func() {
-		e.printf("every cluster of the fleet has version %d, fingerprint %s\n", w.Timestamp, fingerprint)
+		e.printf("every cluster has version %d, fingerprint %s\n", w.Timestamp, fingerprint)
 	})
 }

@@ -64,7 +64,7 @@ func (w *documentedFleet) on(machine int, commands ...string) (out string) {
 		w.Fatal(err)
 	}
 	here := strings.NewReplacer("203.0.113.$N", w.net+n, "203.0.113.", w.net, "127.0.0.1:", w.net+n+":", "/srv/", at+"/", "$N", n,
-		"ALICE-TOKEN", w.token["alice"], "BOB-TOKEN", w.token["bob"], "fleet.toml", w.dir+"/fleet.toml")
+		"ALICE-TOKEN", w.token["alice"], "BOB-TOKEN", w.token["bob"], "clusters.toml", w.dir+"/fleet.toml")
 	for _, c := range commands {
 		args := strings.Fields(here.Replace(c))
 		if args[0] == "rootd" { // "rootd ... &"
@@ -191,7 +191,7 @@ func (w *documentedFleet) guarded(fleet string) {
 	w.eventually(drain...) // two of Bob's three members are enough
 	w.eventually(append([]string{"member", "undrain", "a2"}, alice...)...)
 	w.rootd["2/bob"].Kill()
-	const why = "no other root of the planet could serve the clients: root "
+	const why = "no other root of the planet could serve the devices: root "
 	w.refused(why, drain...)
 	w.refused("answers at 1 of 3 endpoints, not at "+w.net+"2:9983, "+w.net+"3:9983", drain...)
 	w.refused("--allow-outage overrides this", drain...)

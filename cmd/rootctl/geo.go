@@ -24,7 +24,7 @@ func newGeoLookup(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "lookup IP",
 		Short: "Show an address's location and its source",
-		Long:  "lookup shows the location that a member finds for an address. Steering uses the location that was stored when the peer attached: see rootctl explain.",
+		Long:  "lookup shows the location that a member finds for an address. Steering uses the location that was stored when the device attached: see rootctl explain.",
 		Example: "  rootctl geo lookup 203.0.113.7\n  rootctl geo lookup 2001:db8::1 --member ams\n" +
 			"  rootctl config set geo/203.0.113.0/24 \"52.37,4.89,25 Amsterdam, NL\"",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -65,7 +65,7 @@ func newGeoStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Compare the members' locations and databases",
-		Long: "status prints the location and the database of each member. All members should have the same database, because a peer is located by the member " +
+		Long: "status prints the location and the database of each member. All members should have the same database, because a device is located by the member " +
 			"that it attaches to. The exit code is 1 if they differ, or if this member cannot read its database.",
 		Example: "  rootctl geo status\n  rootctl geo status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -92,7 +92,7 @@ func geoTable(e *env, s *admin.GeoStatus) {
 		database += " (rootctl geo set)"
 	}
 	e.fields("database here", database, "places", fmt.Sprintf("%s in this member's configuration, %s in the cluster's settings", count(s.Overrides), count(s.Settings)),
-		"peers located", fmt.Sprintf("%s of %s", count(s.Located), count(s.Peers)))
+		"devices located", fmt.Sprintf("%s of %s", count(s.Located), count(s.Peers)))
 	e.printf("\n")
 	for m, row := range rows(e, s.Members, "MEMBER", "POSITION", "DATABASE", "BUILT", "AGE", "TYPE", "") {
 		built, age, note := "-", "-", ""

@@ -44,8 +44,8 @@ func newInit(e *env) *cobra.Command {
 		Long: "init makes the data directory of a root: its identity, a planet that names it, the key that signs the planet, and the certificate " +
 			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it serves.\n\n" +
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
-			"To replace a zerotier-one that is the root of your clients, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
-			"the planet, the moons, the addresses of the clients and the networks of the controller. It changes nothing there. rootd contacts these clients when it starts, so they " +
+			"To replace a zerotier-one that is the root of your devices, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
+			"the planet, the moons, the addresses of the devices and the networks of the controller. It changes nothing there. rootd contacts these devices when it starts, so they " +
 			"reach the root again within seconds. init also finds the planet and its signing key " +
 			"where docker-zerotier-planet and ZTNET keep them. " +
 			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
@@ -55,8 +55,8 @@ func newInit(e *env) *cobra.Command {
 			"  rootctl init --data-dir /srv/root --name ams --endpoint 203.0.113.1:9993\n" +
 			"  rootctl init --identity /var/lib/zerotier-one --key current.c25519\n" +
 			"  rootctl init --identity identity.secret --planet planet --key planet.key\n" +
-			"  rootctl init --from 203.0.113.4:9995 --archive-key recovery.key\n" +
-			"  rootctl init --from s3://backups/alice --archive-key recovery.key --at 14:02 --dry-run",
+			"  rootctl init --from 203.0.113.4:9995 --recovery-key recovery.key\n" +
+			"  rootctl init --from s3://backups/alice --recovery-key recovery.key --at 14:02 --dry-run",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.upgradeKey.parse(); err != nil {
 				return err
@@ -65,7 +65,7 @@ func newInit(e *env) *cobra.Command {
 				return initializeFrom(cmd.Context(), e, o)
 			}
 			if o.from.given() {
-				return usageError("--address, --at, --history, --ca, --archive-key, --passphrase-file, --dry-run, --force and --yes need --from")
+				return usageError("--address, --at, --history, --ca, --recovery-key, --passphrase-file, --dry-run, --force and --yes need --from")
 			}
 			return initialize(cmd.Context(), e, &o)
 		},
@@ -212,7 +212,7 @@ func addKey(d *datadir.Dir, key *vl1.SigningKey) (added bool, err error) {
 	case key.Public() != d.Planet.UpdateKey:
 		return false, &userError{
 			what: "the given key does not sign the planet in " + d.Path,
-			hint: "leave out --key; if it signs your clients' planet, run init with an empty --data-dir and --planet FILE",
+			hint: "leave out --key; if it signs your devices' planet, run init with an empty --data-dir and --planet FILE",
 		}
 	case d.SigningKey != nil:
 		return false, nil
@@ -260,7 +260,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 	var warnings []string
 	if opts.Planet != nil {
 		if id := from.planet.ID; id == vl1.WorldIDEarth || id == vl1.WorldIDMars {
-			warnings = append(warnings, "the planet has an ID that is built into clients: a client that loses its planet file falls back to ZeroTier's roots")
+			warnings = append(warnings, "the planet has an ID that is built into clients: a device that loses its planet file falls back to ZeroTier's roots")
 		}
 		if len(o.endpoints) > 0 { // only to compare them with those of the planet
 			opts.Endpoints, _, err = chooseEndpoints(o.endpoints, port)
@@ -297,7 +297,7 @@ func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, w
 	}
 	listen := []netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), port), netip.AddrPortFrom(netip.IPv6Unspecified(), port)}
 	if endpoints, warnings = datadir.GuessEndpoints(listen, machine.Lasting); len(endpoints) == 0 {
-		return nil, nil, &userError{what: "no address found where clients could reach this machine", hint: "name one: --endpoint ADDRESS:9993"}
+		return nil, nil, &userError{what: "no address found where devices could reach this machine", hint: "name one: --endpoint ADDRESS:9993"}
 	}
 	return endpoints, warnings, nil
 }
@@ -344,20 +344,20 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 	}
 	switch {
 	case given && from.isHome && from.planetInUse:
-		e.printf("  2. clients:        change nothing, they have this planet. rootd contacts %s when it starts\n",
-			plural(from.peers.Count, "client", "clients"))
+		e.printf("  2. devices:        change nothing, they have this planet. rootd contacts %s when it starts\n",
+			plural(from.peers.Count, "device", "devices"))
 	case given:
-		e.printf("  2. clients:        change nothing on those that have this planet; others need the file %s\n", filepath.Join(d.Path, datadir.FilePlanet))
+		e.printf("  2. devices:        change nothing on those that have this planet; others need the file %s\n", filepath.Join(d.Path, datadir.FilePlanet))
 	case len(from.moonEndpoints()) > 0:
-		e.printf("  2. clients:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
-			plural(from.peers.Count, "client", "clients"))
+		e.printf("  2. devices:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
+			plural(from.peers.Count, "device", "devices"))
 	case from.foreignPlanet() != "":
 		e.printf("  2. its devices:    they use other roots. To leave them as they are: rootctl upstream set %s\n", from.foreignPlanet())
 		e.printf("                     Or give each the planet of this root: rootctl planet install\n")
 	case running:
 		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port %d, too\n", e.webPort())
 	default:
-		e.printf("  2. on each client: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
+		e.printf("  2. on each device: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
 	}
 	if from != nil && len(from.networks) > 0 {
 		e.printf("     its networks:   rootd takes over %s with the same IDs and addresses\n", plural(len(from.networks), "network", "networks"))
@@ -367,7 +367,7 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 			"                     rootctl status says what they still need\n", recoveryKey)
 	} else if d.SigningKey != nil && d.Created {
 		e.printf("  3. keep safe:      copies of identity.secret, planet.key and ca.key, offline. Without them, every\n" +
-			"                     client must be changed by hand after a disaster\n")
+			"                     device must be changed by hand after a disaster\n")
 	}
 }
 

@@ -32,9 +32,9 @@ type initFrom struct {
 
 func (o *initFrom) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.path, "from", "", "start with the state in this backup: an archive, a store, or HOST:PORT of the other cluster")
+	f.StringVar(&o.path, "from", "", "start with the state in this backup: a full backup, a store, or HOST:PORT of the second cluster")
 	f.StringVar(&o.address, "address", "", "with --from: host:port where other members reach this one (default: the first endpoint's address, port 9995)")
-	f.StringVar(&o.ca, "ca", "", "with --from: the cluster's ca.key, if the archive does not hold it")
+	f.StringVar(&o.ca, "ca", "", "with --from: the cluster's ca.key, if the backup does not hold it")
 	o.unseal.flags(c, "with --from: ")
 	o.source.flags(c, "with --from: ")
 	f.BoolVar(&o.dryRun, "dry-run", false, "with --from: read and check everything, show the plan, change nothing")
@@ -63,7 +63,7 @@ type restored struct {
 
 func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if o.cluster != "" && kindOf(o.from.path) == archiveFile {
-		return usageError("--cluster cannot be used with --from FILE: the archive has the name")
+		return usageError("--cluster cannot be used with --from FILE: the backup has the name")
 	}
 	if err := datadir.CheckRestore(e.dataDir); err != nil {
 		return err
@@ -191,7 +191,7 @@ func refuseSeenAlive(ctx context.Context, s *fsm.State, keyFile string) error {
 	if name, alive := partner.SeesAlive(ctx, s, key.Identities()); alive {
 		return &userError{
 			what: fmt.Sprintf("the cluster is running: this machine does not reach it, but its second cluster %s does", name),
-			hint: "to try a restore without harm, use rootctl snapshot drill; --force replaces the cluster anyway",
+			hint: "to try a restore without harm, use rootctl backup drill; --force replaces the cluster anyway",
 		}
 	}
 	return nil
@@ -221,7 +221,7 @@ func readProgress(line *statusLine) func(read, total int64) {
 	return func(read, total int64) {
 		if percent := read * 100 / max(total, 1); percent != last {
 			last = percent
-			line.set(fmt.Sprintf("reading the archive: %d %% of %s", percent, bytesText(total)))
+			line.set(fmt.Sprintf("reading the backup: %d %% of %s", percent, bytesText(total)))
 		}
 	}
 }
@@ -266,7 +266,7 @@ func (e *env) printFounding(f *restored) {
 	if m.Stale {
 		stale = ", not from the leader: the last changes may be missing"
 	}
-	label, from := "archive", fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale)
+	label, from := "backup", fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale)
 	if f.Source != nil {
 		label, from = "backup", f.Source.describe()
 	}
@@ -274,7 +274,7 @@ func (e *env) printFounding(f *restored) {
 		label, from,
 		"cluster", f.ClusterName+" "+f.Cluster+", epoch "+f.Epoch,
 		"root", f.Root,
-		"peers", count(f.Peers),
+		"devices", count(f.Peers),
 		"contents", f.Contents,
 		"verified", fmt.Sprintf("in %.1f s", f.Duration),
 		"member", fmt.Sprintf("%s, ID %d, %s", f.Name, f.Member, f.Address),

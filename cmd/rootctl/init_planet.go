@@ -35,7 +35,7 @@ func (r *oldRoot) choosePlanet(o *initOptions, opts *datadir.Options, dataDir st
 	}
 	r.planetInUse = len(found) == 0 || slices.ContainsFunc(found, r.planet.SameSeries)
 	if !r.planetInUse {
-		r.warn("%s is another planet of this root: clients that have it get no updates", found[0].Path)
+		r.warn("%s is another planet of this root: devices that have it get no updates", found[0].Path)
 	}
 	if existing != nil {
 		if err := r.compareWith(existing); err != nil {
@@ -68,12 +68,12 @@ func (r *oldRoot) pickPlanet(found []adopt.WorldFile, opts *datadir.Options, exi
 		}
 		return none, &userError{
 			what: "this root has several planets: " + strings.Join(names, ", "),
-			hint: "name the one that the clients have: --planet FILE",
+			hint: "name the one that the devices have: --planet FILE",
 		}
 	case len(r.worlds.BadPlanets) > 0 && opts.WorldID == 0 && existing == nil:
 		return none, &userError{
-			what: "cannot read what may be the planet of the clients", err: errors.Join(r.worlds.BadPlanets...),
-			hint: "copy the planet from a client, and name it with --planet FILE; for a new planet, choose its ID with --world-id",
+			what: "cannot read what may be the planet of the devices", err: errors.Join(r.worlds.BadPlanets...),
+			hint: "copy the planet from a device, and name it with --planet FILE; for a new planet, choose its ID with --world-id",
 		}
 	}
 	return none, nil
@@ -84,10 +84,10 @@ func (r *oldRoot) warnOfNewPlanet(found []adopt.WorldFile, dataDir string, first
 	const fix = "remove %s before rootd starts, and run init again with --planet %s"
 	switch {
 	case len(found) > 0:
-		r.warn("this root has a new planet, not %s: clients with that one get no updates. To keep it, "+fix,
+		r.warn("this root has a new planet, not %s: devices with that one get no updates. To keep it, "+fix,
 			found[0].Path, dataDir, found[0].Path)
 	case firstRun:
-		r.warn("found no planet of this root, and made a new planet. If clients have one already, "+fix, dataDir, "FILE")
+		r.warn("found no planet of this root, and made a new planet. If devices have one already, "+fix, dataDir, "FILE")
 	}
 }
 
@@ -97,7 +97,7 @@ func (r *oldRoot) compareWith(d *datadir.Dir) error {
 		return &userError{
 			what: fmt.Sprintf("%s already holds another planet (world %s) than %s (world %s)",
 				d.Path, worldID(d.Planet.ID), r.planet.Path, worldID(r.planet.ID)),
-			hint: fmt.Sprintf("if the clients have %s, run init with an empty --data-dir; otherwise use --planet %s",
+			hint: fmt.Sprintf("if the devices have %s, run init with an empty --data-dir; otherwise use --planet %s",
 				r.planet.Path, filepath.Join(d.Path, datadir.FilePlanet)),
 		}
 	}

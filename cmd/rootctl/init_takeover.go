@@ -57,7 +57,7 @@ func readOldRoot(path string) (r *oldRoot, err error) {
 		}
 	}
 	if r.peers, err = r.home.Peers(); r.peers.Damaged > 0 {
-		r.warn("%s in %s cannot be read: these clients may need four minutes to find this root again",
+		r.warn("%s in %s cannot be read: these devices may need four minutes to find this root again",
 			plural(r.peers.Damaged, "file", "files"), r.peers.Dir)
 	}
 	return r, err

@@ -87,7 +87,7 @@ func newJoin(e *env) *cobra.Command {
 	f := c.Flags()
 	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
 	f.StringVar(&o.address, "address", "", "host:port where other members reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
-	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for clients; may be repeated (default: from the network interfaces, or as the members see it)")
+	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for devices; may be repeated (default: from the network interfaces, or as the members see it)")
 	o.second.flag(f)
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")

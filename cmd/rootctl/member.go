@@ -27,8 +27,8 @@ func newMemberList(e *env) *cobra.Command {
 		Use:   "list",
 		Short: "List the members with status, role and version",
 		Long: "list prints the members as the answering member sees them.\n\n" +
-			"STATUS is joining (admitted but never started), up, suspect (no report for a moment) or down (its clients have moved). " +
-			"\"up unreachable\" means that clients cannot reach one of its endpoints. " +
+			"STATUS is joining (admitted but never started), up, suspect (no report for a moment) or down (its devices have moved). " +
+			"\"up unreachable\" means that devices cannot reach one of its endpoints. " +
 			"\"down without its log\" means that it runs and waits for rootctl member readmit. ROLE is leader, voter or nonvoter (catching up or standby). LAG is the number of log entries that it has not applied.",
 		Example: "  rootctl member list\n  rootctl member list -o json | jq -r '.members[] | select(.status != \"up\").name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -74,7 +74,7 @@ func (e *env) printFailovers(all []admin.Rescue) {
 		if r.Restored {
 			what = "restored"
 		}
-		e.printf("rescue: %s %s with %s: %s here, %s elsewhere, %s wait, %s given up\n", what, ago(e.now(), r.At), plural(r.Peers, "peer", "peers"),
+		e.printf("rescue: %s %s with %s: %s here, %s elsewhere, %s wait, %s given up\n", what, ago(e.now(), r.At), plural(r.Peers, "device", "devices"),
 			count(r.Arrived), count(r.Elsewhere), count(r.Waiting), count(r.GivenUp))
 	}
 }
@@ -173,7 +173,7 @@ func newMemberRemove(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove MEMBER",
 		Short: "Remove a member from the cluster permanently",
-		Long: "remove moves the member's clients to other members, takes its vote and revokes its certificate. Its ID is never reused. " +
+		Long: "remove moves the member's devices to other members, takes its vote and revokes its certificate. Its ID is never reused. " +
 			"To come back, the machine joins with a new token and an empty data directory.\n\n" +
 			"A member that is up is removed only with --force, and its rootd then stops by itself. " +
 			"Do not stop one of only two voters: the other one cannot remove it alone. " +
@@ -192,7 +192,7 @@ func newMemberRemove(e *env) *cobra.Command {
 
 // outageFlag adds the flag to commands that reduce the capacity of a cluster.
 func outageFlag(c *cobra.Command, alone *bool) {
-	const help = "proceed even if no other root can serve the clients"
+	const help = "proceed even if no other root can serve the devices"
 	c.Flags().BoolVar(alone, "allow-outage", false, help)
 	c.Flags().BoolVar(alone, "alone", false, help) // its former name
 	_ = c.Flags().MarkHidden("alone")
@@ -230,7 +230,7 @@ func (e *env) printRemoval(r *admin.Removal) {
 		verb = "is removed"
 	}
 	e.printf("member %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
-		plural(r.Peers, "peer was", "peers were"), count(r.VotersLeft), count(r.VotersNeeded))
+		plural(r.Peers, "device was", "devices were"), count(r.VotersLeft), count(r.VotersNeeded))
 	if r.Done {
 		return // --force has overridden the problems
 	}
@@ -390,7 +390,7 @@ func newLeaderTransfer(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer [MEMBER]",
 		Short: "Transfer the leadership to another voter",
-		Long: "transfer makes another voter the leader. Without MEMBER it chooses the most up-to-date one. Clients are not affected. " +
+		Long: "transfer makes another voter the leader. Without MEMBER it chooses the most up-to-date one. Devices are not affected. " +
 			"A leader does this automatically when it is stopped.",
 		Example:           "  rootctl leader transfer\n  rootctl leader transfer ams1",
 		ValidArgsFunction: complete(e.memberNames),
@@ -410,12 +410,12 @@ func newMemberDrain(e *env) *cobra.Command {
 	var timeout time.Duration
 	c := &cobra.Command{
 		Use:   "drain MEMBER",
-		Short: "Move all clients of a member to other members",
-		Long: "drain moves each client to the member that is best for it, at the rate of the setting steering_moves_per_second, and sends no new clients here. " +
-			"It waits until all active clients have moved. Clients that are offline move when they come back. " +
+		Short: "Move all devices of a member to other members",
+		Long: "drain moves each device to the member that is best for it, at the rate of the setting steering_moves_per_second, and sends no new devices here. " +
+			"It waits until all active devices have moved. Devices that are offline move when they come back. " +
 			"The member stays drained, also after a restart, until rootctl member undrain. " +
-			"drain is refused during an upgrade, and while no other root of the planet could serve the clients; --allow-outage overrides the latter.\n\n" +
-			"--dry-run changes nothing. It shows how many clients would move where, and how their latency would change.",
+			"drain is refused during an upgrade, and while no other root of the planet could serve the devices; --allow-outage overrides the latter.\n\n" +
+			"--dry-run changes nothing. It shows how many devices would move where, and how their latency would change.",
 		Example:           "  rootctl member drain ams1 --dry-run\n  rootctl member drain ams1 --wait 10m && systemctl restart rootd",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -435,14 +435,14 @@ func newMemberDrain(e *env) *cobra.Command {
 func newMemberUndrain(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "undrain MEMBER",
-		Short:             "Let a drained member serve clients again",
-		Long:              "undrain ends a drain. Clients return as steering finds this member better for them.",
+		Short:             "Let a drained member serve devices again",
+		Long:              "undrain ends a drain. Devices return as steering finds this member better for them.",
 		Example:           "  rootctl member undrain ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := e.rootd().SetDrain(cmd.Context(), args[0], false, admin.DrainOptions{})
 			return e.print(d, err, func() {
-				e.printf("member %s takes peers again; %s attached to it\n", d.Member, plural(d.Attached, "peer is", "peers are"))
+				e.printf("member %s takes devices again; %s attached to it\n", d.Member, plural(d.Attached, "device is", "devices are"))
 			})
 		},
 	}
@@ -451,8 +451,8 @@ func newMemberUndrain(e *env) *cobra.Command {
 func (e *env) drainPlan(ctx context.Context, name string) error {
 	d, err := e.rootd().Drain(ctx, name, true)
 	return e.print(d, err, func() {
-		e.printf("member %s has %s, %s\n\n", d.Member, plural(d.Attached, "peer", "peers"), activeText(d))
-		for p, row := range rows(e, d.Plan, "TO", "PEERS", "ROUND TRIP NOW", "THEN", "LONGEST") {
+		e.printf("member %s has %s, %s\n\n", d.Member, plural(d.Attached, "device", "devices"), activeText(d))
+		for p, row := range rows(e, d.Plan, "TO", "DEVICES", "ROUND TRIP NOW", "THEN", "LONGEST") {
 			before, after, longest := "-", "-", "-"
 			if p.Known > 0 {
 				before, after, longest = ms(p.BeforeMS), ms(p.AfterMS), ms(p.LongestMS)
@@ -460,15 +460,15 @@ func (e *env) drainPlan(ctx context.Context, name string) error {
 			row(cmp.Or(p.Target, "(none: they stay)"), count(p.Peers), before, after, longest)
 		}
 		if len(d.Open) == 0 {
-			e.note("! no other member can take the peers: one must be up, in the planet, and not draining")
+			e.note("! no other member can take the devices: one must be up, in the planet, and not draining")
 		}
-		e.note("peers with IPv4 and IPv6 count twice; round trips are medians")
+		e.note("devices with IPv4 and IPv6 count twice; round trips are medians")
 	})
 }
 
 func activeText(d *admin.Drain) string {
 	if d.Active < 0 {
-		return "the number of active peers is unknown"
+		return "the number of active devices is unknown"
 	}
 	return fmt.Sprintf("%s active", count(d.Active))
 }
@@ -503,9 +503,9 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 	}
 	line.done()
 	return e.print(d, nil, func() {
-		e.printf("member %s is drained after %s: no active peer is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
+		e.printf("member %s is drained after %s: no active device is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
 		if d.Attached > 0 {
-			e.printf("; %s offline peers will attach elsewhere when they return", count(d.Attached))
+			e.printf("; %s offline devices will attach elsewhere when they return", count(d.Attached))
 		}
 		e.printf("\n")
 	})

@@ -13,10 +13,10 @@ import (
 func newMemberWeight(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "weight MEMBER PERCENT",
-		Short: "Make steering send more or fewer clients to a member",
+		Short: "Set a member's steering weight",
 		Long: fmt.Sprintf("weight sets how much steering likes a member, from %d to %d; 100 is usual. "+
-			"With 200 the member counts as half as far from every client, with 50 as twice as far. "+
-			"Clients move over the next minutes. rootctl explain shows the effect on one of them.", admin.MinWeight, admin.MaxWeight),
+			"With 200 the member counts as half as far from every device, with 50 as twice as far. "+
+			"Devices move over the next minutes. rootctl explain shows the effect on one of them.", admin.MinWeight, admin.MaxWeight),
 		Example:           "  rootctl member weight ams1 200\n  rootctl member weight ams1 100",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {

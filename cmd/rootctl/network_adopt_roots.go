@@ -39,7 +39,7 @@ func chooseUpstream(
 			return change, err
 		}
 		if err == nil && !o.dryRun && e.terminal() {
-			e.note("The devices use %s of another planet. Those are somebody else's service.", plural(len(u.Roots), "root", "roots"))
+			e.note("The devices use %s of another planet. Those are a third party's service.", plural(len(u.Roots), "root", "roots"))
 			if e.confirm("Make this cluster a guest there, so that no device has to be changed?") == nil {
 				return change, nil
 			}

@@ -119,7 +119,7 @@ type operatorJSON struct {
 
 func mayText(readOnly bool) string {
 	if readOnly {
-		return "may look"
+		return "may read"
 	}
 	return "may do everything"
 }

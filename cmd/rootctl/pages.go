@@ -16,8 +16,8 @@ import (
 func newPages(e *env) *cobra.Command {
 	status := &cobra.Command{
 		Use:     "status",
-		Short:   "Fetch the pages as a device would, and show their name and certificate",
-		Example: "  rootctl pages status",
+		Short:   "Test the portal as a device would, and show its name and certificate",
+		Example: "  rootctl portal status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Pages(cmd.Context())
 			if err := e.printPages(s, err); err != nil || s.Unreached == "" {
@@ -26,8 +26,8 @@ func newPages(e *env) *cobra.Command {
 			return exitCode(exitFailed)
 		},
 	}
-	return group("pages", "Give the public pages a name and a certificate",
-		"Every member serves the pages for invitations and sign-in at TCP port 443, once there is a use for them.", status, newPagesSet(e))
+	return group("portal", "Give the portal a name and a certificate",
+		"The portal is the public web site for invitations and sign-in. Every member serves it at TCP port 443, once it is needed.", status, newPagesSet(e))
 }
 
 func (e *env) printPages(s *admin.PagesStatus, err error) error {
@@ -91,11 +91,11 @@ func newPagesSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NAME|ADDRESS|none",
 		Short: "Set the domain name or the IP address, and get a certificate for it",
-		Long: "set names the pages. The name must lead to TCP port 443 of one or more members. The cluster gets a certificate from Let's Encrypt, " +
+		Long: "set names the portal. The name must lead to TCP port 443 of one or more members. The cluster gets a certificate from Let's Encrypt, " +
 			"whose terms you accept by this, and renews it. Without a domain, give the public IP address of a member.\n\n" +
 			"Behind nginx or Caddy, give --no-acme, and let the web server pass requests to the address in the setting pages.proxy.",
-		Example: "  rootctl pages set zt.example.net\n  rootctl pages set 203.0.113.1\n" +
-			"  rootctl pages set zt.example.net --no-acme\n  rootctl pages set none",
+		Example: "  rootctl portal set zt.example.net\n  rootctl portal set 203.0.113.1\n" +
+			"  rootctl portal set zt.example.net --no-acme\n  rootctl portal set none",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			next := &admin.Pages{URL: args[0], ACME: &acme}
 			if args[0] == "none" {
@@ -149,7 +149,7 @@ func (e *env) awaitCertificate(ctx context.Context, limit time.Duration) (s *adm
 		s, err = e.rootd().Pages(ctx)
 		return err == nil && (!s.Expires.IsZero() || s.Problem != "")
 	}) {
-		return nil, &userError{what: "the name is set, but there is no certificate yet", err: err, hint: "the cluster goes on trying: see rootctl pages status"}
+		return nil, &userError{what: "the name is set, but there is no certificate yet", err: err, hint: "the cluster goes on trying: see rootctl portal status"}
 	}
 	return s, nil
 }

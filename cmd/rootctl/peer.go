@@ -16,27 +16,29 @@ import (
 )
 
 func newPeer(e *env) *cobra.Command {
-	return group("peer", "List and show the peers (ZeroTier clients) of the root", "", newPeerList(e), newPeerShow(e), newPeerImport(e))
+	return group("device", "List and show the devices that use the root",
+		"These are all devices that the root knows, in a network or not. For those of one network, use rootctl network device.",
+		 newPeerList(e), newPeerShow(e), newPeerImport(e))
 }
 
 func newPeerList(e *env) *cobra.Command {
 	var f admin.PeerFilter
 	c := &cobra.Command{
 		Use:   "list",
-		Short: "List peers",
-		Long: "list prints all peers in the log, in no particular order.\n\n" +
-			"PLANET is current, old or unknown, by the peer's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
+		Short: "List devices",
+		Long: "list prints all devices in the log, in no particular order.\n\n" +
+			"PLANET is current, old or unknown, by the device's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
 			"elsewhere (another member serves it), unconfirmed (it has not answered yet), silent (it has stopped answering), " +
 			"unknown (its member does not answer) or log (it has not been heard lately). " +
 			"It adds cloned if two machines use the identity. " +
-			"The addresses are the present ones, from the member that serves the peer. With -o json, the output is one array.",
-		Example: "  rootctl peer list\n  rootctl peer list --prefix 8a --limit 20\n  rootctl peer list --member ams -o json | jq length",
+			"The addresses are the present ones, from the member that serves the device. With -o json, the output is one array.",
+		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n  rootctl device list --member ams -o json | jq length",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")
-	c.Flags().StringVar(&f.Member, "member", "", "only peers attached to this member")
-	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many peers; 0: all")
-	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only peers that no member serves on a confirmed path")
+	c.Flags().StringVar(&f.Member, "member", "", "only devices attached to this member")
+	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many devices; 0: all")
+	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only devices that no member serves on a confirmed path")
 	return c
 }
 
@@ -73,7 +75,7 @@ func peerList(ctx context.Context, e *env, f admin.PeerFilter) error {
 	if n > 0 {
 		t.flush()
 	} else if err == nil {
-		e.note("no peers")
+		e.note("no devices")
 	}
 	return err
 }
@@ -81,8 +83,8 @@ func peerList(ctx context.Context, e *env, f admin.PeerFilter) error {
 func newPeerShow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "show ADDRESS",
-		Short:             "Show one peer: identity, paths, planet",
-		Example:           "  rootctl peer show 8056c2e21c\n  rootctl peer show 8056c2e21c -o json",
+		Short:             "Show one device: identity, paths, planet",
+		Example:           "  rootctl device show 8056c2e21c\n  rootctl device show 8056c2e21c -o json",
 		RunE:              func(cmd *cobra.Command, args []string) error { return peerShow(cmd.Context(), e, args[0]) },
 		ValidArgsFunction: complete(e.peerAddresses),
 	}

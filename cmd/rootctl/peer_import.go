@@ -22,13 +22,13 @@ func newPeerImport(e *env) *cobra.Command {
 	var o importOptions
 	c := &cobra.Command{
 		Use:   "import FILE",
-		Short: "Add identities before their peers send a HELLO",
+		Short: "Add identities before their devices send a HELLO",
 		Long: "import adds identities to the log. FILE has one per line, in the format of identity.public or identity.secret (\"-\" reads standard input); only the public part is sent. " +
-			"The root then skips the expensive identity check at each peer's first HELLO. This helps when many clients arrive at once, for example from another root.\n\n" +
+			"The root then skips the expensive identity check at each device's first HELLO. This helps when many devices arrive at once, for example from another root.\n\n" +
 			"import checks every identity first, which takes about 12 ms each per core. If one is invalid, nothing is imported. --unchecked skips this. Use it only for load tests: " +
 			"an invalid identity would take the address of the genuine one.\n\n" +
-			"You can run import twice: known peers are left unchanged. If another identity already holds an address, it is listed and the exit code is 1.",
-		Example: "  rootctl peer import identities.txt --yes\n  rootswarm -synthetic -clients 50000 -list | rootctl peer import - --unchecked --yes",
+			"You can run import twice: known devices are left unchanged. If another identity already holds an address, it is listed and the exit code is 1.",
+		Example: "  rootctl device import identities.txt --yes\n  rootswarm -synthetic -clients 50000 -list | rootctl device import - --unchecked --yes",
 		RunE:    func(cmd *cobra.Command, args []string) error { return peerImport(cmd.Context(), e, args[0], o) },
 	}
 	c.Flags().BoolVar(&o.yes, "yes", false, "import them; without this flag nothing is changed")
@@ -66,12 +66,12 @@ func peerImport(ctx context.Context, e *env, file string, o importOptions) error
 	}
 	line.done()
 	err = e.print(total, nil, func() {
-		e.printf("%s imported, %s already known\n", plural(total.Created, "peer", "peers"), count(total.Known))
+		e.printf("%s imported, %s already known\n", plural(total.Created, "device", "devices"), count(total.Known))
 	})
 	if n := len(total.Collisions); n > 0 {
 		return &userError{
 			what: fmt.Sprintf("%s refused, because other identities hold the addresses: %v", plural(n, "identity", "identities"), total.Collisions[:min(n, 10)]),
-			hint: "rootctl peer show ADDRESS shows the holder, which keeps the address until it expires",
+			hint: "rootctl device show ADDRESS shows the holder, which keeps the address until it expires",
 		}
 	}
 	return err

@@ -20,7 +20,7 @@ import (
 
 func newPlanet(e *env) *cobra.Command {
 	return group("planet", "Make, sign, inspect, verify and publish planets and moons",
-		"A planet is the signed list of roots that clients carry; a moon is an additional list of the same kind. Clients accept a newer version "+
+		"A planet is the signed list of roots that devices carry; a moon is an additional list of the same kind. Devices accept a newer version "+
 			"automatically if it has the same ID and is signed with the same key.\n\n"+
 			"As FILE, \"current\" means the planet of the running rootd (or of the data directory), \"-\" standard input.",
 		newPlanetMake(e), newPlanetSign(e), newPlanetInspect(e), newPlanetVerify(e), newPlanetExport(e), newPlanetInstall(e), newPlanetLink(e), newPlanetPublish(e), newPlanetPrepare(e), newPlanetStatus(e), newPlanetKey(e))
@@ -112,7 +112,7 @@ func parseEndpoint(s string) (netip.AddrPort, error) {
 	case ap.Port() == 0:
 		return ap, usageError("endpoint %s has port 0", s)
 	case a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():
-		return ap, usageError("endpoint %s cannot be reached by clients: use a public address", s)
+		return ap, usageError("endpoint %s cannot be reached by devices: use a public address", s)
 	}
 	return ap, nil
 }
@@ -171,14 +171,14 @@ func worldWarnings(w *vl1.World) []string {
 		out = append(out, "the ID belongs to a planet that is built into clients")
 	}
 	if len(w.Roots) == 0 {
-		out = append(out, "it names no root: clients that accept it lose all roots")
+		out = append(out, "it names no root: devices that accept it lose all roots")
 	}
 	for _, r := range w.Roots {
 		if len(r.Endpoints) == 0 {
-			out = append(out, fmt.Sprintf("root %s has no endpoint: clients cannot find it", r.Identity.Address))
+			out = append(out, fmt.Sprintf("root %s has no endpoint: devices cannot find it", r.Identity.Address))
 		}
 		if !slices.Equal(r.Endpoints, vl1.Interleave(r.Endpoints)) {
-			out = append(out, fmt.Sprintf("root %s: IPv4 and IPv6 endpoints are not interleaved, so the first of each family gets most clients", r.Identity.Address))
+			out = append(out, fmt.Sprintf("root %s: IPv4 and IPv6 endpoints are not interleaved, so the first of each family gets most devices", r.Identity.Address))
 		}
 		out = append(out, datadir.EndpointWarnings(r.Endpoints)...)
 	}

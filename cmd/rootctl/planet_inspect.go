@@ -49,7 +49,7 @@ func newPlanetExport(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "export FILE|current|-",
 		Short: "Convert a planet or moon",
-		Long: "export writes to standard output, or to --out. Formats: file (the binary that clients read), base64, hex, definition " +
+		Long: "export writes to standard output, or to --out. Formats: file (the binary that devices read), base64, hex, definition " +
 			"(the JSON of zerotier-idtool, without any secret), qr (a QR code with the base64 form; with --out a PNG picture), " +
 			"link (for the ZeroTier app on a phone), and link-qr (that link as a QR code).",
 		Example: "  rootctl planet export current --out planet\n  rootctl planet export current --format base64\n  rootctl planet export current --format qr --out planet.png",
@@ -208,15 +208,15 @@ func newPlanetVerify(e *env) *cobra.Command {
 	var replaces string
 	c := &cobra.Command{
 		Use:   "verify FILE|current|-",
-		Short: "Check a planet or moon: format, identities, signature, and whether clients accept it",
-		Long: "verify checks the limits, validates each root's identity (about 50 ms each) and the signature. With --replaces it checks whether a client " +
+		Short: "Check a planet or moon: format, identities, signature, and whether devices accept it",
+		Long: "verify checks the limits, validates each root's identity (about 50 ms each) and the signature. With --replaces it checks whether a device " +
 			"that has the other file accepts this one as an update. Exit code 1 if anything is wrong.",
 		Example: "  rootctl planet verify planet\n  rootctl planet verify planet.new --replaces current",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return planetVerify(cmd.Context(), e, args[0], replaces)
 		},
 	}
-	c.Flags().StringVar(&replaces, "replaces", "", "the planet or moon that clients hold: FILE, or \"current\"")
+	c.Flags().StringVar(&replaces, "replaces", "", "the planet or moon that devices hold: FILE, or \"current\"")
 	return c
 }
 
@@ -290,7 +290,7 @@ func checkWorld(w, old *vl1.World) []verdict {
 		add("signed by the key it names", err)
 		return out
 	}
-	add("clients accept it as an update: ID, newer, signature", old.ReplacedBy(w))
+	add("devices accept it as an update: ID, newer, signature", old.ReplacedBy(w))
 	return out
 }
 

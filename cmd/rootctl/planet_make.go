@@ -38,10 +38,10 @@ func newPlanetMake(e *env) *cobra.Command {
 		Long: "make writes a signed planet or moon file. Nothing is published: see planet publish.\n\n" +
 			"A new one takes a --root for each root: its identity (a file or the text; only the public half is used) and its endpoints. " +
 			"The signing key is read from --key; if that file does not exist, make creates it. An existing key is always reused, never replaced: " +
-			"if it is lost, every client needs a new planet file.\n\n" +
+			"if it is lost, every device needs a new planet file.\n\n" +
 			"With --from, make writes the next version of a planet or moon: same ID, same key, newer timestamp. --add and --remove change endpoints, " +
 			"--root replaces or adds a root. With --unsigned the key may stay offline: use planet sign on the machine that has the key.\n\n" +
-			"Endpoints are interleaved by family (IPv4, IPv6, IPv4, ...), which spreads clients evenly. At most 4 roots with 32 endpoints each.",
+			"Endpoints are interleaved by family (IPv4, IPv6, IPv4, ...), which spreads devices evenly. At most 4 roots with 32 endpoints each.",
 		Example: "  rootctl planet make --root identity.public=203.0.113.1:9993,[2001:db8::1]:9993\n" +
 			"  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n" +
 			"  rootctl planet make --from current --add 8056c2e21c=198.51.100.7:9993 --unsigned --out planet.new\n" +
@@ -90,7 +90,7 @@ func planetMake(ctx context.Context, e *env, o makeOptions) error {
 		w.Timestamp = max(w.Timestamp, old.Timestamp+1)
 	}
 	if err := w.Check(); err != nil {
-		return &userError{err: err, hint: "clients hold at most 4 roots of 32 endpoints each: keep the best"}
+		return &userError{err: err, hint: "devices hold at most 4 roots of 32 endpoints each: keep the best"}
 	}
 
 	out := o.out
@@ -120,7 +120,7 @@ func planetMake(ctx context.Context, e *env, o makeOptions) error {
 	case o.unsigned:
 		e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key", out)
 	case w.Type == vl1.WorldMoon:
-		e.note("\nnext: put %s into moons.d of each client, or zerotier-cli orbit %s %s", out, strings.TrimLeft(j.ID, "0"), w.Roots[0].Identity.Address)
+		e.note("\nnext: put %s into moons.d of each device, or zerotier-cli orbit %s %s", out, strings.TrimLeft(j.ID, "0"), w.Roots[0].Identity.Address)
 	case old != nil:
 		e.note("\nnext: rootctl planet publish %s", out)
 	}
@@ -136,7 +136,7 @@ func (o *makeOptions) check() error {
 	case o.from == "" && o.unsigned:
 		return usageError("--unsigned needs --from: a new planet is signed by its own key")
 	case o.from != "" && (o.moon || o.id != ""):
-		return usageError("--moon and --id cannot be used with --from: clients would refuse the update")
+		return usageError("--moon and --id cannot be used with --from: devices would refuse the update")
 	case o.unsigned && o.key != "":
 		return usageError("--unsigned and --key exclude each other")
 	}
@@ -272,7 +272,7 @@ func (e *env) sign(w, old *vl1.World, o makeOptions) error {
 func wrongKey(path string, w *vl1.World) error {
 	return &userError{
 		what: fmt.Sprintf("%s is not the key that must sign updates of this %s", path, w.Type),
-		hint: "clients would refuse the signature: find the key whose public half begins with " + w.UpdateKey.String()[:16],
+		hint: "devices would refuse the signature: find the key whose public half begins with " + w.UpdateKey.String()[:16],
 	}
 }
 
@@ -310,7 +310,7 @@ func newPlanetSign(e *env) *cobra.Command {
 		Use:   "sign FILE",
 		Short: "Sign a planet or moon on the machine that has the key",
 		Long: "sign signs a file made with planet make --unsigned, on the machine that keeps the signing key. It accepts only the key that the " +
-			"file names, because clients would refuse any other signature.",
+			"file names, because devices would refuse any other signature.",
 		Example: "  rootctl planet sign planet.new --key /media/usb/planet.key",
 		RunE:    func(_ *cobra.Command, args []string) error { return planetSign(e, args[0], key, out) },
 	}

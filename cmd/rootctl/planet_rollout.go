@@ -128,7 +128,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		return
 	}
 	if before != nil && before.Timestamp < p.world.Timestamp {
-		e.printf("\nplanet: version %d was published meanwhile; clients get it with the answer to their next HELLO\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d was published meanwhile; devices get it with the answer to their next HELLO\n", p.world.Timestamp)
 		e.printDelta(deltaOf(before, p.world, p.root))
 	}
 	switch {
@@ -138,7 +138,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		e.printf("\nplanet: the next one is signed and published by the cluster within seconds\n")
 		e.printDelta(next)
 	case next.Changed():
-		e.printf("\nplanet: the next one differs from what clients have\n")
+		e.printf("\nplanet: the next one differs from what devices have\n")
 		e.printDelta(next)
 		e.note("next: rootctl planet prepare; planet sign; planet publish")
 	case before.Timestamp == p.world.Timestamp:
@@ -158,9 +158,9 @@ func deltaOf(before, after *vl1.World, root vl1.Identity) *admin.NextPlanet {
 func newPlanetStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show how many peers carry which planet",
-		Long: "status counts the peers in the log by the version of their planet. Members send a new version to their clients, " +
-			"so nearly all have it within minutes. Offline peers get it when they return.\n\n" +
+		Short: "Show how many devices carry which planet",
+		Long: "status counts the devices in the log by the version of their planet. Members send a new version to their devices, " +
+			"so nearly all have it within minutes. Offline devices get it when they return.\n\n" +
 			"Remove old endpoints only when enough carry the new planet.",
 		Example: "  rootctl planet status\n  rootctl planet status -o json | jq '.adopted / .peers'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -175,11 +175,11 @@ func (e *env) printAdoption(a *admin.Adoption) {
 		"planet", fmt.Sprintf("world %s, version %d (%s), %s, fingerprint %s", a.Planet.WorldID, a.Planet.Timestamp, stamp(a.Planet.Time),
 			plural(a.Planet.Endpoints, "endpoint", "endpoints"), a.Planet.Fingerprint),
 		"published", map[bool]string{true: "by the cluster itself (planet_auto)", false: "by hand"}[a.Auto],
-		"adopted", fmt.Sprintf("%s of %s (%s)", count(a.Adopted), plural(a.Peers, "peer", "peers"), share(a.Adopted, a.Peers)),
+		"adopted", fmt.Sprintf("%s of %s (%s)", count(a.Adopted), plural(a.Peers, "device", "devices"), share(a.Adopted, a.Peers)),
 	)
 	if len(a.Versions)+a.Unknown > 0 {
 		e.printf("\n")
-		t := newTable(e.stdout, "PLANET", "OF", "PEERS", "SHARE")
+		t := newTable(e.stdout, "PLANET", "OF", "DEVICES", "SHARE")
 		for _, v := range a.Versions {
 			name := fmt.Sprint(v.Timestamp)
 			if v.Timestamp == a.Planet.Timestamp {
@@ -222,9 +222,9 @@ func curve(points []admin.AdoptionPoint) string {
 func newPlanetPublish(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "publish FILE|-",
-		Short: "Publish a signed planet to all clients",
-		Long: "publish puts a newer version of the planet into the log. Clients get it within minutes " +
-			"and store it automatically. Old endpoints must answer until clients have it: rootctl status shows how many do.",
+		Short: "Publish a signed planet to all devices",
+		Long: "publish puts a newer version of the planet into the log. Devices get it within minutes " +
+			"and store it automatically. Old endpoints must answer until devices have it: rootctl status shows how many do.",
 		Example: "  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n  rootctl planet verify planet.new --replaces current\n  rootctl planet publish planet.new",
 		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0]) },
 	}
@@ -239,7 +239,7 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 		return err
 	}
 	if w.Type != vl1.WorldPlanet {
-		return &userError{what: name + " is a moon", hint: "moons are not published: put the file into moons.d of each client"}
+		return &userError{what: name + " is a moon", hint: "moons are not published: put the file into moons.d of each device"}
 	}
 	if err := requireValid(name, w); err != nil {
 		return err
@@ -259,7 +259,7 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 
 func newPlanetKey(e *env) *cobra.Command {
 	return group("key", "Manage the key that signs the planet",
-		"If the key that signs the planet is lost, every client needs a new planet file. Keep it on the members or offline, and in a backup.",
+		"If the key that signs the planet is lost, every device needs a new planet file. Keep it on the members or offline, and in a backup.",
 		newPlanetKeyStatus(e))
 }
 
@@ -306,8 +306,8 @@ func planetKeyStatus(ctx context.Context, e *env) error {
 		e.note("warning: that backup holds the key of another planet, not of the current one")
 		fallthrough
 	default:
-		e.note("warning: no recorded backup holds the key that signs the planet: if it is lost, every client needs a new planet file")
-		e.note("hint: rootctl snapshot save FILE -r age1...%s", map[bool]string{false: " --key KEY, on the machine that has the key"}[st.Here])
+		e.note("warning: no recorded backup holds the key that signs the planet: if it is lost, every device needs a new planet file")
+		e.note("hint: rootctl backup save FILE -r age1...%s", map[bool]string{false: " --key KEY, on the machine that has the key"}[st.Here])
 	}
 	return err
 }

@@ -122,7 +122,7 @@ func (e *env) printRecovery(r *restore.Recovery) {
 		"cluster", r.ClusterName+" "+r.Cluster+", epoch "+r.Epoch,
 		"root", r.Root,
 		"survivor", fmt.Sprintf("%s, ID %d, %s", r.Name, r.Member, r.DataDir),
-		"peers", count(r.Peers),
+		"devices", count(r.Peers),
 		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), exactStamp(r.Time)),
 		"contents", r.Contents,
 	)
@@ -152,9 +152,9 @@ func (e *env) printOthers(all []restore.Other) {
 func (e *env) printPlanetStep(n int, p *restore.Planet) {
 	switch {
 	case !p.Changes:
-		e.printf("  %d. nothing to do for clients: the planet does not change\n", n)
+		e.printf("  %d. nothing to do for devices: the planet does not change\n", n)
 	case p.Signed:
-		e.printf("  %d. clients get the new planet (%s) from any of its roots that they still reach; the file is in the data directory\n", n, planetChange(p))
+		e.printf("  %d. devices get the new planet (%s) from any of its roots that they still reach; the file is in the data directory\n", n, planetChange(p))
 	default:
 		e.printf("  %d. publish a planet (%s) with rootctl planet prepare, sign, publish: the signing key is not on this machine\n", n, planetChange(p))
 	}

@@ -36,13 +36,14 @@ func newRestore(e *env) *cobra.Command {
 		Short: "Restore a cluster, or parts of it, from a backup",
 		Long: "restore looks at this machine, shows its plan, asks, and does one of three things.\n\n" +
 			"On an empty machine, it makes the first member of a lost cluster, as rootctl init --from does. It needs BACKUP and its key.\n\n" +
-			"In a running cluster, it restores networks, settings and peers, as rootctl snapshot restore does. " +
+			"In a running cluster, it restores networks, settings and known devices; with --network, only that network. " +
+			"Devices that were shut out since then stay out, unless you add --readmit. " +
 			"Without BACKUP it takes the copy on this member.\n\n" +
 			"On a member that is left without a quorum, it makes that member the whole cluster, as rootctl recover does. " +
 			"It takes the state from the member's log, and from a backup only if the log is damaged.\n\n" + sourceHelp +
-			" To try a restore without any risk, use rootctl snapshot drill.",
-		Example: "  rootctl restore 203.0.113.4:9995 --archive-key recovery.key\n  rootctl restore --network home --at \"5 minutes ago\"\n" +
-			"  rootctl restore s3://backups/alice --archive-key recovery.key --history 5c1f09aa --dry-run",
+			" To try a restore without any risk, use rootctl backup drill.",
+		Example: "  rootctl restore 203.0.113.4:9995 --recovery-key recovery.key\n  rootctl restore --network home --at \"5 minutes ago\"\n" +
+			"  rootctl restore s3://backups/alice --recovery-key recovery.key --history 5c1f09aa --dry-run",
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args) },
 	}
 	r.cmd.Flags().StringVar(&r.from, "from", "", "")
@@ -56,9 +57,9 @@ var restoreUsages = map[string]string{
 	"dry-run": "read and check everything, show the plan, change nothing",
 	"force":   "go on although the old cluster answers, a voter is down or an upgrade is under way",
 	"cluster": "name or ID of the cluster, if the store has several",
-	"key":     "the key that signs the planet, if the archive does not hold it",
+	"key":     "the key that signs the planet, if the backup does not hold it",
 
-	"identity": "the root's identity.secret, if the archive does not hold it",
+	"identity": "the root's identity.secret, if the backup does not hold it",
 }
 
 func (r *restorer) borrowFlags() {
@@ -94,7 +95,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		return &userError{
 			what: fmt.Sprintf("BACKUP is missing: %s holds no member", r.dataDir), usage: true,
-			hint: "name an archive, a store, or HOST:PORT of the other cluster",
+			hint: "name a full backup, a store, or HOST:PORT of the second cluster",
 		}
 	}
 	r.note("%s is empty: restoring the cluster on this machine, as rootctl init --from does", r.dataDir)
@@ -121,7 +122,7 @@ func (r *restorer) withRootd(ctx context.Context, args []string) error {
 	case err != nil:
 		return err
 	case hasLeader:
-		r.note("the cluster is running: restoring into it, as rootctl snapshot restore does")
+		r.note("the cluster is running: restoring into it")
 		return r.delegate(r.running, "a running cluster", args, "")
 	case r.address != "" || !r.isServiceDir() || !systemd.Available() || r.isSet("dry-run"):
 		return &userError{
@@ -191,7 +192,7 @@ func (r *restorer) isSet(flag string) bool {
 }
 
 // harmless are the flags that a situation may ignore: it needs no key, or no store.
-var harmless = []string{"archive-key", "passphrase-file", "trust-root", "cluster", "s3-endpoint", "s3-region", "s3-credentials"}
+var harmless = []string{"recovery-key", "passphrase-file", "trust-root", "cluster", "s3-endpoint", "s3-region", "s3-credentials"}
 
 // delegate gives the flags to one of the three commands, and runs it. from is the value of its flag --from, if it has one.
 func (r *restorer) delegate(to *cobra.Command, situation string, args []string, from string) (err error) {

@@ -138,7 +138,7 @@ func (r *rolling) unreachable(ctx context.Context, why error) ([]rollout.Turn, e
 	}
 	turns, err := r.driver.Unreachable(ctx)
 	if err == nil && len(turns) == 0 {
-		err = &userError{err: why, hint: "list its members in the fleet file, or install the former version by hand"}
+		err = &userError{err: why, hint: "list its members in the inventory file, or install the former version by hand"}
 	}
 	return turns, err
 }
@@ -255,9 +255,9 @@ func (r *rolling) saveAll(ctx context.Context) error {
 		if _, err := rollout.InCluster(ctx, r.clients, c.Name, func(a *admin.Client) (*saved, error) {
 			return out, r.saveFrom(ctx, a, file, false, nil, snapshot.Secrets{}, snapshot.Seal{}, out)
 		}); err != nil {
-			return &userError{what: "not begun: save " + c.Name, err: err, hint: "--save \"\" skips the archive; --abandon ends the operation"}
+			return &userError{what: "not begun: save " + c.Name, err: err, hint: "--save \"\" skips the backup; --abandon ends the operation"}
 		}
-		if err := d.Record(ctx, c.Name, "saved %s, index %d, %d peers", file, out.Meta.Index, out.Meta.Counts.Peers); err != nil {
+		if err := d.Record(ctx, c.Name, "saved %s, index %d, %d devices", file, out.Meta.Index, out.Meta.Counts.Peers); err != nil {
 			return err
 		}
 	}

@@ -29,7 +29,7 @@ type secondPort struct {
 }
 
 func (s *secondPort) flag(f *pflag.FlagSet) {
-	f.StringVar(&s.text, "second-port", "", "an additional UDP port for clients whose network blocks the first one, or \"none\" (default: 443 if it is free and the command runs on a terminal)")
+	f.StringVar(&s.text, "second-port", "", "an additional UDP port for devices whose network blocks the first one, or \"none\" (default: 443 if it is free and the command runs on a terminal)")
 }
 
 // extend adds the port to endpoints. interactive is set if the output goes to a terminal.

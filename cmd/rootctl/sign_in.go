@@ -22,7 +22,7 @@ func newSignIn(e *env) *cobra.Command {
 			return e.printSignIn(cmd.Context(), s, err)
 		},
 	}
-	return group("sign-in", "Let people sign in with OpenID Connect",
+	return group("sign-in", "Set up single sign-on with an OIDC provider",
 		"People sign their devices in to networks, and operators sign in to the console. See rootctl help sign-in.md.",
 		status, newSignInProvider(e), newSignInNetwork(e), newSignInConsole(e), newSignInTest(e))
 }
@@ -58,7 +58,7 @@ func (e *env) printSignIn(ctx context.Context, s *admin.SignInStatus, err error)
 		if len(s.Roles) > 0 {
 			e.printf("\n")
 			for r, row := range rows(e, s.Roles, "GROUP", "ROLE IN THE CONSOLE", "NETWORKS") {
-				row(r.Group, r.Role, scopeText(&r.Rights, networks))
+				row(r.Group, admin.RoleName(r.Role), scopeText(&r.Rights, networks))
 			}
 		}
 		if len(s.Refusals) > 0 {
@@ -199,7 +199,8 @@ type rightsFlags struct {
 }
 
 func (r *rightsFlags) add(c *cobra.Command, roles string) {
-	c.Flags().StringVar(&r.role, "role", admin.ConsoleLook, roles)
+	r.role = admin.ConsoleLook
+	c.Flags().Var((*roleFlag)(&r.role), "role", roles)
 	c.Flags().StringArrayVar(&r.networks, "network", nil, "limit the role to this network; may be repeated")
 }
 
@@ -220,7 +221,7 @@ func newSignInConsole(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "console GROUP",
 		Short:   "Let a group sign in to the console",
-		Long:    "console gives a group a role. While any group has one, the console is at the name of the pages, for those who sign in.",
+		Long:    "console gives a group a role. While any group has one, the console is at the name of the portal, for those who sign in.",
 		Example: "  rootctl sign-in console admins --role everything\n  rootctl sign-in console helpdesk --role networks --network office",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rights, err := flags.resolve(cmd.Context(), e)
@@ -234,6 +235,6 @@ func newSignInConsole(e *env) *cobra.Command {
 			return e.printSignIn(cmd.Context(), s, err)
 		},
 	}
-	flags.add(c, "look, networks, everything, or none")
+	flags.add(c, "viewer, networks, everything, or none")
 	return c
 }

@@ -22,11 +22,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// newSnapshot has the former names of commands. It is hidden.
 func newSnapshot(e *env) *cobra.Command {
-	return group("snapshot", "Save, fetch, inspect, verify, compare and restore archives of a cluster",
-		"An archive is one file with the whole state of a cluster: peers, members, settings, planet. It also contains the secrets that a new cluster needs, sealed with age: the "+
-			"root's identity, the key of the certificate authority, the planet's signing key. Only save and restore need a running rootd.\n\n"+
-			"As FILE, \"-\" means standard input, or standard output for save.",
+	return group("snapshot", "The former name of rootctl backup and rootctl restore", "",
 		newSnapshotSave(e), newSnapshotList(e), newSnapshotFetch(e), newSnapshotInspect(e), newSnapshotVerify(e), newSnapshotDiff(e), newSnapshotDrill(e), newSnapshotRestore(e))
 }
 
@@ -34,8 +32,8 @@ func newSnapshot(e *env) *cobra.Command {
 func (e *env) archive(name string, watch io.Writer, keys *keyOptions) (*snapshot.Archive, func(), error) {
 	r, closer := e.stdin, func() {}
 	if kindOf(name) == directoryStore || kindOf(name) == bucketStore {
-		const hint = "rootctl backup list shows its archives, and rootctl snapshot drill tests all of it"
-		return nil, nil, &userError{what: name + " is a store, not an archive on this machine", hint: hint}
+		const hint = "rootctl backup list shows its full backups, and rootctl backup drill tests all of it"
+		return nil, nil, &userError{what: name + " is a store, not a file on this machine", hint: hint}
 	}
 	if name != "-" {
 		f, err := safefs.Open(name)
@@ -91,15 +89,15 @@ type keyOptions struct {
 // keyFlag adds the flags for a command that leaves the secrets sealed.
 func (o *keyOptions) keyFlag(c *cobra.Command, prefix string) {
 	f := c.Flags()
-	f.StringVar(&o.keyFile, "archive-key", "", prefix+"file with the age secret key (AGE-SECRET-KEY-1...) that opens the archive, such as recovery.key")
-	f.StringVar(&o.trustRoot, "trust-root", "", prefix+"accept only archives of the root with this `ADDRESS` (default: those that the key was given to)")
+	f.StringVar(&o.keyFile, "recovery-key", "", prefix+"file with the age secret key (AGE-SECRET-KEY-1...) that opens the backup, such as recovery.key")
+	f.StringVar(&o.trustRoot, "trust-root", "", prefix+"accept only backups of the root with this `ADDRESS` (default: those that the key was given to)")
 }
 
 func (o *keyOptions) flags(c *cobra.Command, prefix string) {
 	o.keyFlag(c, prefix)
 	f := c.Flags()
-	f.StringVar(&o.passphraseFile, "passphrase-file", "", prefix+"file with the passphrase of the archive on its first line (default: "+passphraseVariable+", or a prompt)")
-	c.MarkFlagsMutuallyExclusive("archive-key", "passphrase-file")
+	f.StringVar(&o.passphraseFile, "passphrase-file", "", prefix+"file with the passphrase of the backup on its first line (default: "+passphraseVariable+", or a prompt)")
+	c.MarkFlagsMutuallyExclusive("recovery-key", "passphrase-file")
 }
 
 func (o *keyOptions) given() bool { return o.keyFile != "" || o.passphraseFile != "" }
@@ -125,18 +123,18 @@ func (e *env) unseal(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
 		return snapshot.Passphrase(text)
 	}
 	if o.given() {
-		return snapshot.Key{}, &userError{what: "the archive holds no secrets: there is nothing to open", hint: "leave out --archive-key and --passphrase-file"}
+		return snapshot.Key{}, &userError{what: "the backup holds no secrets: there is nothing to open", hint: "leave out --recovery-key and --passphrase-file"}
 	}
 	return snapshot.Key{}, nil
 }
 
 func unsealKey(m *snapshot.Meta, o *keyOptions) (snapshot.Key, error) {
 	if o.useFallback(); o.keyFile == "" {
-		what := "the secrets of the archive are sealed to " + strings.Join(m.Secrets.Recipients, ", ")
+		what := "the secrets of the backup are sealed to " + strings.Join(m.Secrets.Recipients, ", ")
 		if o.passphraseFile != "" {
 			what += ", not with a passphrase"
 		}
-		return snapshot.Key{}, &userError{what: what, hint: "name the file with the secret key of one of them: --archive-key FILE"}
+		return snapshot.Key{}, &userError{what: what, hint: "name the file with the secret key of one of them: --recovery-key FILE"}
 	}
 	return readArchiveKey(o.keyFile)
 }
@@ -154,14 +152,14 @@ func readArchiveKey(path string) (snapshot.Key, error) {
 }
 
 func badKeyFile(path string, err error) error {
-	return &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the archive needs the key of one of its recipients"}
+	return &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the backup needs the key of one of its recipients"}
 }
 
 // passphrase returns the passphrase of an archive: from a file, from the environment, or from a prompt.
 func (e *env) passphrase(o *keyOptions) (string, error) {
 	switch text := e.getenv(passphraseVariable); {
 	case o.keyFile != "":
-		return "", &userError{what: "the secrets of the archive are sealed with a passphrase, not to a key", hint: "give it with --passphrase-file or " + passphraseVariable}
+		return "", &userError{what: "the secrets of the backup are sealed with a passphrase, not to a key", hint: "give it with --passphrase-file or " + passphraseVariable}
 	case o.phrase != "":
 		return o.phrase, nil
 	case o.passphraseFile != "":
@@ -169,12 +167,12 @@ func (e *env) passphrase(o *keyOptions) (string, error) {
 	case text != "":
 		return text, nil
 	case e.terminal():
-		text, err := e.readHidden("passphrase of the archive: ")
+		text, err := e.readHidden("passphrase of the backup: ")
 		if err != nil || text != "" {
 			return text, err
 		}
 	}
-	return "", &userError{what: "the secrets of the archive are sealed with a passphrase", hint: "give it with --passphrase-file or " + passphraseVariable}
+	return "", &userError{what: "the secrets of the backup are sealed with a passphrase", hint: "give it with --passphrase-file or " + passphraseVariable}
 }
 
 // readPassphrase returns the content of a file that only its owner may read. Package snapshot finds the passphrase in it.
@@ -204,10 +202,10 @@ func newSnapshotInspect(e *env) *cobra.Command {
 	o := keyOptions{leaveSecrets: true}
 	c := &cobra.Command{
 		Use:   "inspect FILE|-",
-		Short: "Show what is in an archive",
-		Long: "inspect reads an archive to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, the kinds of secrets, and who can open them. It shows no " +
-			"secrets, and needs no rootd. It needs a key only for an archive that is sealed whole, and not on a member.",
-		Example: "  rootctl snapshot inspect alice.rootd\n  rootctl snapshot inspect alice.rootd -o json",
+		Short: "Show what is in a backup",
+		Long: "inspect reads a backup to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, the kinds of secrets, and who can open them. It shows no " +
+			"secrets, and needs no rootd. It needs a key only for a backup that is sealed whole, and not on a member.",
+		Example: "  rootctl backup inspect alice.rootd\n  rootctl backup inspect alice.rootd -o json",
 		RunE: func(_ *cobra.Command, args []string) error {
 			v, err := e.verify(args[0], &o)
 			return e.print(v, err, func() { v.print(e) })
@@ -221,10 +219,10 @@ func newSnapshotVerify(e *env) *cobra.Command {
 	var o keyOptions
 	c := &cobra.Command{
 		Use:   "verify FILE|-",
-		Short: "Check every byte of an archive",
-		Long: "verify reads an archive to its end and checks all of it: checksums, every record, the state hash, the root's signature, and that it was not renamed. With --archive-key, --passphrase-file or " + passphraseVariable +
+		Short: "Check every byte of a backup",
+		Long: "verify reads a backup to its end and checks all of it: checksums, every record, the state hash, the root's signature, and that it was not renamed. With --recovery-key, --passphrase-file or " + passphraseVariable +
 			" it also opens the secrets, and checks that they belong to this root and this planet. It changes nothing, shows no secrets, and needs no rootd.",
-		Example: "  rootctl snapshot verify alice.rootd\n  rootctl snapshot verify alice.rootd --archive-key key.txt",
+		Example: "  rootctl backup verify alice.rootd\n  rootctl backup verify alice.rootd --recovery-key key.txt",
 		RunE: func(_ *cobra.Command, args []string) error {
 			v, err := e.verify(args[0], &o)
 			return e.print(v, err, func() {
@@ -235,7 +233,7 @@ func newSnapshotVerify(e *env) *cobra.Command {
 				case v.Meta.Secrets.Any():
 					secrets = "sealed, not opened"
 				}
-				e.fields("Verified", fmt.Sprintf("%s  %s", v.File, bytesText(v.Bytes)), "State hash", v.Meta.StateHash, "Peers", count(v.Meta.Counts.Peers), "Secrets", secrets,
+				e.fields("Verified", fmt.Sprintf("%s  %s", v.File, bytesText(v.Bytes)), "State hash", v.Meta.StateHash, "Devices", count(v.Meta.Counts.Peers), "Secrets", secrets,
 					"Origin", originText(v.Origin, v.Meta), "Took", fmt.Sprintf("%s, %s", v.took.Round(time.Millisecond), throughput(v.Bytes, v.took)))
 			})
 		},
@@ -339,13 +337,13 @@ func (v *verified) print(e *env) {
 		root = id.Address.String()
 	}
 	e.fields(
-		"Archive", fmt.Sprintf("%s  %s, format %d, whole", v.File, bytesText(v.Bytes), m.Format),
+		"Backup", fmt.Sprintf("%s  %s, format %d, whole", v.File, bytesText(v.Bytes), m.Format),
 		"Made", fmt.Sprintf("%s by rootd %s, from %s", stamp(m.Created), orDash(m.Software), fromText(m)),
 		"Cluster", fmt.Sprintf("%s  %s, epoch %s", m.Cluster.Name, m.Cluster.ID, m.Cluster.Epoch),
 		"Root", root,
 		"Index", fmt.Sprintf("%d, term %d, at %s", m.Index, m.Term, stamp(m.Time)),
 		"State hash", m.StateHash,
-		"Peers", count(m.Counts.Peers),
+		"Devices", count(m.Counts.Peers),
 		"Networks", v.networksText(),
 		"Members", fmt.Sprintf("%d, %d of them vote; %d former", m.Counts.Members, m.Counts.Voters, m.Counts.Removed),
 		"Settings", fmt.Sprintf("%d set", m.Counts.Settings),

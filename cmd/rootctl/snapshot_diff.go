@@ -19,15 +19,15 @@ func newSnapshotDiff(e *env) *cobra.Command {
 	var keys keyOptions
 	c := &cobra.Command{
 		Use:   "diff OLD NEW",
-		Short: "Show the differences between two archives",
-		Long: "diff verifies two archives and lists differences in peers, members, settings, planet, secrets, networks and their devices, " +
-			"invitations, sign-in, tokens and webhooks. Peers that differ only in the time when they were last seen are " +
+		Short: "Show the differences between two backups",
+		Long: "diff verifies two backups and lists differences in known devices, members, settings, planet, secrets, networks and their devices, " +
+			"invitations, sign-in, tokens and webhooks. Devices that differ only in the time when they were last seen are " +
 			"counted, not listed. Devices that wait for authorization are not compared. " +
-			"It needs no rootd. It needs a key only for an archive that is sealed whole, and not on a member.",
-		Example: "  rootctl snapshot diff monday.rootd tuesday.rootd\n  rootctl snapshot diff monday.rootd tuesday.rootd --limit 0 -o json",
+			"It needs no rootd. It needs a key only for a backup that is sealed whole, and not on a member.",
+		Example: "  rootctl backup diff monday.rootd tuesday.rootd\n  rootctl backup diff monday.rootd tuesday.rootd --limit 0 -o json",
 		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit, &keys) },
 	}
-	c.Flags().IntVar(&limit, "limit", limit, "number of peers, networks, devices and records to list; 0 lists all")
+	c.Flags().IntVar(&limit, "limit", limit, "number of devices, networks and records to list; 0 lists all")
 	keys.keyFlag(c, "")
 	return c
 }
@@ -173,14 +173,14 @@ func memberOf(m *fsm.Member) string {
 func (d *difference) print(e *env) {
 	c := &d.Peers
 	e.fields(
-		"Old", fmt.Sprintf("index %d, at %s, %s", d.Old.Index, stamp(d.Old.Time), plural(d.Old.Counts.Peers, "peer", "peers")),
-		"New", fmt.Sprintf("index %d, at %s, %s", d.New.Index, stamp(d.New.Time), plural(d.New.Counts.Peers, "peer", "peers")),
+		"Old", fmt.Sprintf("index %d, at %s, %s", d.Old.Index, stamp(d.Old.Time), plural(d.Old.Counts.Peers, "device", "devices")),
+		"New", fmt.Sprintf("index %d, at %s, %s", d.New.Index, stamp(d.New.Time), plural(d.New.Counts.Peers, "device", "devices")),
 	)
 	if d.Same {
 		e.printf("\nThe states are the same, to the byte.\n")
 	}
 	e.printf("\n")
-	t := newTable(e.stdout, "PEERS", "")
+	t := newTable(e.stdout, "KNOWN DEVICES", "")
 	t.row("added", count(c.Added))
 	t.row("removed", count(c.Removed))
 	t.row("changed", count(c.Changed))
@@ -203,7 +203,7 @@ func (d *difference) print(e *env) {
 	e.printRecordsDiff(d.Records, len(d.Records.Listed), "--limit 0 lists all")
 	if len(d.Listed) > 0 {
 		e.printf("\n")
-		for p, row := range rows(e, d.Listed, "PEER", "") {
+		for p, row := range rows(e, d.Listed, "DEVICE", "") {
 			row(p.Address, p.What)
 		}
 		if all := c.Added + c.Removed + c.Changed - c.SeenOnly; all > len(d.Listed) {

@@ -26,10 +26,10 @@ func newSnapshotList(e *env) *cobra.Command {
 	var o listOptions
 	c := &cobra.Command{
 		Use:   "list STORE",
-		Short: "List the archives in a store",
-		Long: "list lists the archives in a store, the newest first: the automatic backups of rootd, and archives that were saved manually " +
-			"under any name. A store is a directory, s3://BUCKET/PREFIX of an S3-compatible server, or HOST:PORT of the other cluster. " +
-			"list needs no rootd. It does not verify the archives: see fetch and verify. rootctl backup list also shows the histories.",
+		Short: "List the full backups in a store",
+		Long: "list lists the full backups in a store, the newest first: the automatic backups of rootd, and full backups that were saved manually " +
+			"under any name. A store is a directory, s3://BUCKET/PREFIX of an S3-compatible server, or HOST:PORT of the second cluster. " +
+			"list needs no rootd. It does not verify the full backups: see fetch and verify. rootctl backup list also shows the histories.",
 		Example: "  rootctl snapshot list /mnt/backup/alice\n  rootctl snapshot list s3://backups/alice --s3-endpoint https://s3.example.net",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, _, err := e.listArchives(cmd.Context(), args[0], &o)
@@ -43,14 +43,14 @@ func newSnapshotList(e *env) *cobra.Command {
 func newSnapshotFetch(e *env) *cobra.Command {
 	var o listOptions
 	c := &cobra.Command{
-		Use:   "fetch ARCHIVE|STORE FILE",
-		Short: "Copy an archive out of a store, and verify it",
-		Long: "fetch copies an archive from a store (see list) to a file, as it is: without the changes after it. If you name a store instead of an archive, fetch takes the " +
-			"newest archive; it refuses a store with archives of several clusters.\n\n" +
-			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is an archive of the same cluster. " +
-			"An archive that is sealed whole stays so; to verify it, fetch needs its key, or must run on a member.",
-		Example: "  rootctl snapshot fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
-			"  rootctl snapshot fetch s3://backups/alice/alice-0b1f8a2c-20261122T170501Z-i4711.rootd alice.rootd",
+		Use:   "fetch BACKUP FILE",
+		Short: "Copy a full backup out of a store, and verify it",
+		Long: "fetch copies a full backup from a store (see rootctl backup list) to a file, as it is: without the changes after it. If you name a store instead of a full backup, fetch takes the " +
+			"newest full backup; it refuses a store with full backups of several clusters.\n\n" +
+			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is a full backup of the same cluster. " +
+			"A full backup that is sealed whole stays so; to verify it, fetch needs its key, or must run on a member.",
+		Example: "  rootctl backup fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
+			"  rootctl backup fetch s3://backups/alice/alice-0b1f8a2c-20261122T170501Z-i4711.rootd alice.rootd",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return snapshotFetch(cmd.Context(), e, args[0], args[1], &o)
 		},
@@ -75,8 +75,8 @@ func snapshotFetch(ctx context.Context, e *env, where, file string, o *listOptio
 	}
 	began := time.Now()
 	if kindOf(where) == otherCluster {
-		hint := "rootctl restore and rootctl snapshot drill take " + where + " as it is"
-		return &userError{what: "fetch cannot read from the other cluster", hint: hint, usage: true}
+		hint := "rootctl restore and rootctl backup drill take " + where + " as it is"
+		return &userError{what: "fetch cannot read from the second cluster", hint: hint, usage: true}
 	}
 	store, b, err := e.locate(ctx, where, &o.source.store)
 	if err != nil {
@@ -98,7 +98,7 @@ func snapshotFetch(ctx context.Context, e *env, where, file string, o *listOptio
 			"From", out.From,
 			"Made", fmt.Sprintf("%s by rootd %s, from %s", stamp(m.Created), orDash(m.Software), fromText(m)),
 			"Cluster", fmt.Sprintf("%s  %s", m.Cluster.Name, m.Cluster.ID),
-			"Peers", count(m.Counts.Peers),
+			"Devices", count(m.Counts.Peers),
 			"Secrets", secretsText(m),
 			"Took", fmt.Sprintf("%s, %s", out.took.Round(time.Millisecond), throughput(out.Bytes, out.took)),
 		)
@@ -128,11 +128,11 @@ func (e *env) locate(ctx context.Context, where string, o *storeOptions) (agent.
 		return nil, agent.File{}, err
 	}
 	if len(all) == 0 {
-		return nil, agent.File{}, &userError{what: fmt.Sprintf("there is no backup in %s", store), hint: "rootctl snapshot list shows the archives in a store"}
+		return nil, agent.File{}, &userError{what: fmt.Sprintf("there is no backup in %s", store), hint: "rootctl backup list shows the full backups in a store"}
 	}
 	for _, b := range all {
 		if b.Cluster != all[0].Cluster {
-			return nil, b.File, &userError{what: fmt.Sprintf("%s has backups of several clusters: %s, %s", store, all[0].Name, b.Name), hint: "name the archive: rootctl snapshot list shows them"}
+			return nil, b.File, &userError{what: fmt.Sprintf("%s has backups of several clusters: %s, %s", store, all[0].Name, b.Name), hint: "name the full backup: rootctl backup list shows them"}
 		}
 	}
 	b, err := agent.Newest(ctx, store, all)
@@ -143,7 +143,7 @@ func (e *env) locate(ctx context.Context, where string, o *storeOptions) (agent.
 	if slices.ContainsFunc(all, func(a agent.Backup) bool {
 		return !slices.Contains([]string{"", history}, backup.HistoryInName(a.Name))
 	}) {
-		e.note("warning: %s has several histories, and this is the newest archive of any; rootctl backup list compares them", store)
+		e.note("warning: %s has several histories, and this is the newest full backup of any; rootctl backup list compares them", store)
 	}
 	return store, b.File, err
 }
@@ -176,7 +176,7 @@ func (e *env) fetch(ctx context.Context, store agent.Store, from agent.File, fil
 	case err == nil:
 		cluster = meta.Cluster.ID
 	case errors.Is(err, errNeedsKey) && (size == 0 || size == n):
-		e.note("warning: %s is sealed, so only its size was checked; to check all of it, add --archive-key", name)
+		e.note("warning: %s is sealed, so only its size was checked; to check all of it, add --recovery-key", name)
 		cluster = named.Cluster
 	default:
 		return nil, n, fmt.Errorf("%s in %s: %w", name, store, err)

@@ -34,8 +34,8 @@ func (e *env) sealKeys(o *keyOptions) backup.Keys {
 		if root == nil {
 			d := e.member()
 			if d == nil {
-				const hint = "name its key with --archive-key recovery.key, or run this on a member of its cluster"
-				return nil, &userError{what: "the archive is sealed", err: errNeedsKey, hint: hint}
+				const hint = "name its key with --recovery-key recovery.key, or run this on a member of its cluster"
+				return nil, &userError{what: "the backup is sealed", err: errNeedsKey, hint: hint}
 			}
 			root = d.Identity
 		}
@@ -92,6 +92,6 @@ func originText(origin backup.Origin, m *snapshot.Meta) string {
 // warnOfOrigin warns before an archive is used that does not prove its origin.
 func (e *env) warnOfOrigin(origin backup.Origin, m *snapshot.Meta) {
 	if origin != backup.Proven {
-		e.note("warning: the archive: %s", originText(origin, m))
+		e.note("warning: the backup: %s", originText(origin, m))
 	}
 }

@@ -31,18 +31,18 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	var o restoreOptions
 	c := &cobra.Command{
 		Use:   "restore [BACKUP]",
-		Short: "Restore peers, settings and networks into the running cluster",
-		Long: "Use restore when the cluster runs but its peers, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
-			"archive. Members, tokens, planet and keys are not changed. Clients keep their sessions; a peer that is missing in the archive is known again at its next packet.\n\n" +
-			"Networks get their settings and devices back. Networks that the archive does not have stay as they are. Devices that were authorized after the archive was saved lose their access. Devices that were " +
-			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored: no peers and no settings.\n\n" +
+		Short: "Restore known devices, settings and networks into the running cluster",
+		Long: "Use restore when the cluster runs but its known devices, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
+			"backup. Members, tokens, planet and keys are not changed. Devices keep their sessions; a device that is missing in the backup is known again at its next packet.\n\n" +
+			"Networks get their settings and devices back. Networks that the backup does not have stay as they are. Devices that were authorized after the backup was saved lose their access. Devices that were " +
+			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored, and no settings of the cluster.\n\n" +
 			"Sign-in rules, webhooks and the upstream go back. Invitations and console roles that were given later are taken away, and none comes back. " +
 			"People who are shut out stay out. The plan names each of these, and what stays although it differs.\n\n" +
 			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
-			"The archive is verified first. Nothing changes until all of it has reached the members, and the cluster serves clients all the time. The command returns when all voters " +
+			"The backup is verified first. Nothing changes until all of it has reached the members, and the cluster serves devices all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
 			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
-		Example: "  rootctl snapshot restore alice.rootd --dry-run\n  rootctl snapshot restore alice.rootd\n  rootctl snapshot restore --network home --at 14:02",
+		Example: "  rootctl restore alice.rootd --dry-run\n  rootctl restore alice.rootd\n  rootctl restore --network home --at 14:02",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && o.source.at == "" {
 				return usageError("BACKUP or --at is missing")
@@ -52,11 +52,11 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	}
 	o.source.flags(c, "")
 	o.keys.keyFlag(c, "")
-	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the archive, show what would be replaced, change nothing")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the backup, show what would be replaced, change nothing")
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
 	outageFlag(c, &o.alone)
-	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the archive, by name or ID; may be repeated")
-	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the archive was saved")
+	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the backup, by name or ID; may be repeated")
+	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the backup was saved")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
@@ -81,7 +81,7 @@ type restorePlan struct {
 
 func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions) error {
 	if where == "-" {
-		return usageError("restore reads the archive twice: name a file")
+		return usageError("restore reads the backup twice: name a file")
 	}
 	source, err := e.archiveForRunningCluster(ctx, where, &o.source, &o.keys)
 	if err != nil {
@@ -130,7 +130,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	}
 	if !o.yes {
 		e.printRestorePlan(plan)
-		if err := e.confirmTyped("This replaces all peers and settings of the running cluster, and the networks that the archive has.", now.Cluster.Name); err != nil {
+		if err := e.confirmTyped("This replaces all known devices and settings of the running cluster, and the networks that the backup has.", now.Cluster.Name); err != nil {
 			return err
 		}
 	}
@@ -144,7 +144,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	return e.print(plan, nil, func() {
 		r := plan.Restoration
 		e.fields(
-			"restored", fmt.Sprintf("%s peers (%s before), %d settings, from log index %s on", count(r.Peers), count(r.Before), r.Settings, count(r.Index)),
+			"restored", fmt.Sprintf("%s known devices (%s before), %d settings, from log index %s on", count(r.Peers), count(r.Before), r.Settings, count(r.Index)),
 			"contents", r.Contents,
 			"voters", strings.Join(r.Voters, ", "),
 			"took", fmt.Sprintf("%.1f s", r.Seconds),
@@ -251,7 +251,7 @@ func archivedNetwork(v *verified, where, name string) (string, error) {
 	}
 	switch len(ids) {
 	case 0:
-		return "", &userError{what: fmt.Sprintf("%s has no network %s", where, name), hint: "rootctl snapshot diff OLD NEW shows how networks changed"}
+		return "", &userError{what: fmt.Sprintf("%s has no network %s", where, name), hint: "rootctl backup diff OLD NEW shows how networks changed"}
 	case 1:
 		return ids[0], nil
 	}
@@ -279,13 +279,13 @@ func send[T any](e *env, file string, to func(io.Reader) (T, error)) (v T, err e
 
 func (e *env) printRestorePlan(p *restorePlan) {
 	e.fields(
-		"archive", fmt.Sprintf("of %s, by %s, index %s", stamp(p.Meta.Created), p.Meta.Member, count(p.Meta.Index)),
+		"backup", fmt.Sprintf("of %s, by %s, index %s", stamp(p.Meta.Created), p.Meta.Member, count(p.Meta.Index)),
 		"cluster", p.Meta.Cluster.Name+" "+p.Meta.Cluster.ID,
-		"peers", fmt.Sprintf("%s, now %s", count(p.Meta.Counts.Peers), count(p.Peers)),
+		"devices", fmt.Sprintf("%s, now %s", count(p.Meta.Counts.Peers), count(p.Peers)),
 		"settings", count(p.Meta.Counts.Settings),
 		"contents", "now "+p.Before,
 	)
-	e.printf("! changes to peers and settings after %s are lost\n", exactStamp(p.Meta.Time))
+	e.printf("! changes to known devices and settings after %s are lost\n", exactStamp(p.Meta.Time))
 	e.printOpenings(p.Openings)
 	if p.Networks != nil {
 		e.printf("\n")
@@ -299,9 +299,9 @@ func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
 	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
 	e.printOpenings(r.Openings)
 	if n := r.Devices.ShutOut; n > 0 {
-		e.printf("! shut out: %s, authorized since the archive\n", plural(n, "device", "devices"))
+		e.printf("! shut out: %s, authorized since the backup\n", plural(n, "device", "devices"))
 	}
 	if r.StayOut > 0 {
-		e.printf("! still out: %s, shut out or forgotten since the archive; --readmit lets them in\n", plural(r.StayOut, "device", "devices"))
+		e.printf("! still out: %s, shut out or forgotten since the backup; --readmit lets them in\n", plural(r.StayOut, "device", "devices"))
 	}
 }

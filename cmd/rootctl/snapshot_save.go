@@ -33,16 +33,16 @@ func newSnapshotSave(e *env) *cobra.Command {
 	var o saveOptions
 	c := &cobra.Command{
 		Use:   "save FILE|-",
-		Short: "Save the cluster to an archive",
+		Short: "Save a full backup to a file",
 		Long: "save takes the state from the leader while the cluster continues to serve, and the secrets from the data directory on this machine. It " +
 			"seals the secrets and writes one file. The file is read back from the disk and verified before it gets its name. An existing file is " +
-			"replaced only then, and only if it is an archive of the same cluster. You may interrupt save at any moment and run it again.\n\n" +
+			"replaced only then, and only if it is a backup of the same cluster. You may interrupt save at any moment and run it again.\n\n" +
 			"The secrets are sealed to recipients (public keys of age: make a pair with age-keygen, and keep the secret key on another machine), or with a passphrase of at " +
-			fmt.Sprintf("least %d bytes. --no-secrets leaves them out: a new cluster cannot be made from such an archive alone.\n\n", snapshot.MinPassphrase) +
+			fmt.Sprintf("least %d bytes. --no-secrets leaves them out: a new cluster cannot be made from such a backup alone.\n\n", snapshot.MinPassphrase) +
 			"Without a leader, --stale takes the state of this member, in which the last changes may be missing.",
-		Example: "  rootctl snapshot save /backup/alice.rootd -r age1qe...\n" +
-			"  rootctl snapshot save alice.rootd --passphrase-file /root/passphrase\n" +
-			"  rootctl snapshot save - -r age1qe... | ssh backup 'cat > alice.rootd && rootctl snapshot verify alice.rootd'",
+		Example: "  rootctl backup save /backup/alice.rootd -r age1qe...\n" +
+			"  rootctl backup save alice.rootd --passphrase-file /root/passphrase\n" +
+			"  rootctl backup save - -r age1qe... | ssh backup 'cat > alice.rootd && rootctl backup verify alice.rootd'",
 		RunE: func(cmd *cobra.Command, args []string) error { return snapshotSave(cmd.Context(), e, args[0], o) },
 	}
 	f := c.Flags()
@@ -84,7 +84,7 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 		}
 		out.Warnings = missingSecrets(&secrets)
 	} else {
-		out.Warnings = []string{"the archive contains no secrets: to restore it on new machines you also need identity.secret, ca.key and planet.key"}
+		out.Warnings = []string{"the backup contains no secrets: to restore it on new machines you also need identity.secret, ca.key and planet.key"}
 	}
 	if own := e.member(); o.noSecrets && own != nil {
 		secrets.Identity = own.Identity // it signs the archive, and stays out of it
@@ -127,7 +127,7 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	case file != "-":
 		written, err = e.writeArchive(file, meta.Cluster.ID, p, write)
 	case isTerminal(e.stdout):
-		err = usageError("cannot write an archive to a terminal: redirect the output, or name a file")
+		err = usageError("cannot write a backup to a terminal: redirect the output, or name a file")
 	default:
 		written, err = write(e.stdout)
 	}
@@ -194,10 +194,10 @@ func (o *saveOptions) secrets(d *datadir.Dir) (snapshot.Secrets, error) {
 
 func missingSecrets(s *snapshot.Secrets) (warnings []string) {
 	if s.PlanetKey == nil {
-		warnings = append(warnings, "the archive does not contain the planet's signing key, because it is not in this data directory: name it with --key, or keep a copy yourself. Without it, the planet can never be changed")
+		warnings = append(warnings, "the backup does not contain the planet's signing key, because it is not in this data directory: name it with --key, or keep a copy yourself. Without it, the planet can never be changed")
 	}
 	if s.Authority == nil {
-		warnings = append(warnings, "the archive does not contain the key of the certificate authority, because ca.key is not in this data directory")
+		warnings = append(warnings, "the backup does not contain the key of the certificate authority, because ca.key is not in this data directory")
 	}
 	return warnings
 }
@@ -220,14 +220,14 @@ func (e *env) writeArchive(path, cluster string, p *progress, write func(io.Writ
 	check := e.newProgress("verifying", written.Bytes)
 	defer check.done()
 	if err := f.Sync(); err != nil {
-		return nil, fmt.Errorf("write archive: %w", err)
+		return nil, fmt.Errorf("write backup: %w", err)
 	}
 	_, err = f.Verify(check)
 	if errors.Is(err, snapshot.ErrTooNew) { // from a member that ignores the client's limit
-		return nil, &userError{what: "this rootctl is too old to verify the archive", err: err}
+		return nil, &userError{what: "this rootctl is too old to verify the backup", err: err}
 	}
 	if err != nil {
-		return nil, &userError{what: "the written archive is damaged", err: err, hint: "the disk may be failing; nothing was replaced"}
+		return nil, &userError{what: "the written backup is damaged", err: err, hint: "the disk may be failing; nothing was replaced"}
 	}
 	return written, f.Commit()
 }
@@ -248,11 +248,11 @@ func mayReplaceArchive(path, cluster string) error {
 	}
 	a, closer, err := snapshot.Read(path)
 	if err != nil {
-		return refuse("exists and is not an archive that may be replaced")
+		return refuse("exists and is not a backup that may be replaced")
 	}
 	defer closer.Close()
 	if id := a.Meta().Cluster.ID; !strings.HasPrefix(id, cluster) {
-		return refuse("is an archive of another cluster, " + id)
+		return refuse("is a backup of another cluster, " + id)
 	}
 	return nil
 }
@@ -261,10 +261,10 @@ func mayReplaceArchive(path, cluster string) error {
 func (s *saved) note(ctx context.Context, c *admin.Client) {
 	switch {
 	case !s.Verified:
-		s.Warnings = append(s.Warnings, "an archive on standard output is not verified, and does not count as a backup: run rootctl snapshot verify where you store it")
+		s.Warnings = append(s.Warnings, "output to a pipe is not verified, and does not count as a backup: run rootctl backup verify where you store it")
 		return
 	case s.Meta.Stale:
-		s.Warnings = append(s.Warnings, "the last changes may be missing, so the archive does not count as a backup")
+		s.Warnings = append(s.Warnings, "the last changes may be missing, so the file does not count as a backup")
 		return
 	}
 	m := &s.Meta
@@ -273,7 +273,7 @@ func (s *saved) note(ctx context.Context, c *admin.Client) {
 		Identity: m.Secrets.Identity != "", Authority: m.Secrets.Authority != "", PlanetKey: m.Secrets.PlanetKey,
 	})
 	if s.Noted = err == nil; err != nil {
-		s.Warnings = append(s.Warnings, "the archive is good, but could not be recorded in the log: "+err.Error())
+		s.Warnings = append(s.Warnings, "the backup is good, but could not be recorded in the log: "+err.Error())
 	}
 }
 
@@ -291,7 +291,7 @@ func (s *saved) print(e *env) error {
 		e.note("warning: %s", w)
 	}
 	if s.File == "-" {
-		e.note("saved index %d, %s, %s", s.Meta.Index, plural(s.Meta.Counts.Peers, "peer", "peers"), bytesText(s.Bytes))
+		e.note("saved index %d, %s, %s", s.Meta.Index, plural(s.Meta.Counts.Peers, "device", "devices"), bytesText(s.Bytes))
 		return nil
 	}
 	return e.print(s, nil, func() {
@@ -300,7 +300,7 @@ func (s *saved) print(e *env) error {
 			"Saved", fmt.Sprintf("%s  %s, verified", s.File, bytesText(s.Bytes)),
 			"Cluster", fmt.Sprintf("%s  %s", s.Meta.Cluster.Name, s.Meta.Cluster.ID),
 			"Index", fmt.Sprintf("%d, term %d, from %s", s.Meta.Index, s.Meta.Term, fromText(&s.Meta)),
-			"Peers", count(s.Meta.Counts.Peers),
+			"Devices", count(s.Meta.Counts.Peers),
 			"State hash", s.Meta.StateHash,
 			"Secrets", secretsText(&s.Meta),
 			"Took", fmt.Sprintf("%s, %s of state", took.Round(time.Millisecond), throughput(s.State, took)),

@@ -26,8 +26,8 @@ import (
 	"github.com/rootd/rootd/transport/safefs"
 )
 
-const sourceHelp = "BACKUP is an archive, a store (a directory or s3://BUCKET/PREFIX), or HOST:PORT of a member of the other cluster. " +
-	"A store and the other cluster have every change, so --at can name any moment."
+const sourceHelp = "BACKUP is a full backup, a store (a directory or s3://BUCKET/PREFIX), or HOST:PORT of a member of the second cluster. " +
+	"A store and the second cluster have every change, so --at can name any moment."
 
 // sourceOptions choose a state in a backup. Every command that restores has them.
 type sourceOptions struct {
@@ -150,8 +150,8 @@ func (e *env) singleArchive(ctx context.Context, where string, o *sourceOptions,
 	case kind != archiveFile && !(kind == bucketStore && strings.HasSuffix(where, ".rootd")):
 		return nil, nil //nolint:nilnil // see above
 	case o.at != "" || o.history != "":
-		what := "--at and --history need a store or the other cluster, and " + where + " is neither"
-		return nil, &userError{what: what, hint: "an archive has only one moment", usage: true}
+		what := "--at and --history need a store or the second cluster, and " + where + " is neither"
+		return nil, &userError{what: what, hint: "a full backup has only one moment", usage: true}
 	case kind == archiveFile && !isSealedFile(where):
 		return &sourced{File: where}, nil
 	}
@@ -215,7 +215,7 @@ func (e *env) openOtherCluster(ctx context.Context, address string, keys *keyOpt
 	if keys.useFallback(); keys.keyFile == "" {
 		d := e.member()
 		if d == nil {
-			return p, seenAs, usageError("the other cluster gives backups only to their key: --archive-key recovery.key")
+			return p, seenAs, usageError("the second cluster gives backups only to their key: --recovery-key recovery.key")
 		}
 		return partner.OpenBackupsAsRoot(address, d.Identity, d.Keys.Credential.Self().Epoch.String()), seenAs, nil
 	}
@@ -333,7 +333,7 @@ func (e *env) compareWithLatest(ctx context.Context, q backup.Request, m *backup
 	latest, err := backup.Load(ctx, q)
 	if gap, ok := errors.AsType[*backup.Gap](err); ok {
 		latest, err = gap.Moment, nil
-		s.Openings = []string{fmt.Sprintf("what was changed after %s is unknown: whoever was shut out since then gets in", backup.ExactTime(latest.State().Time))}
+		s.Openings = []string{fmt.Sprintf("what was changed after %s is unknown: devices that were shut out since then regain access", backup.ExactTime(latest.State().Time))}
 	}
 	if err != nil {
 		return err
@@ -355,7 +355,7 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 	}
 	d, err := datadir.Read(e.dataDir)
 	if err != nil {
-		return nil, &userError{what: "only a member can read the changes in a backup", err: err, hint: "run this on a member, or name an archive"}
+		return nil, &userError{what: "only a member can read the changes in a backup", err: err, hint: "run this on a member, or name a full backup"}
 	}
 	line, own := e.newStatusLine(), &keyOptions{root: d.Identity}
 	defer line.done()
@@ -388,7 +388,7 @@ func (e *env) holdsAnotherCluster(what string) error {
 // writeMoment makes the archive of a source.
 func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snapshot.Seal, scratch string) error {
 	for _, err := range m.Skipped {
-		e.note("warning: an older archive is used, because of %v", err)
+		e.note("warning: an older full backup is used, because of %v", err)
 	}
 	for _, warning := range m.Warnings {
 		e.note("warning: %s", warning)

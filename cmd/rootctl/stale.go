@@ -20,12 +20,13 @@ const (
 )
 
 func staleRuleOf(cmd *cobra.Command) staleRule {
-	waiting := []string{"init", "join", "recover", "upgrade", "restart", "snapshot drill", cobra.ShellCompRequestCmd}
+	waiting := []string{"init", "join", "recover", "upgrade", "restart", "backup drill", "snapshot drill", cobra.ShellCompRequestCmd}
 	readingVerbs := []string{
 		"list", "show", "status", "get", "history", "explain", "preview", "lookup", "inspect", "verify", "validate", "diff", "export",
 	}
 	reading := []string{
-		"access", "changes", "doctor", "rtt", "steering shadow", "snapshot save", "planet install", "planet make", "planet prepare", "planet sign",
+		"access", "changes", "doctor", "rtt", "steering shadow", "backup save", "snapshot save",
+		"planet install", "planet make", "planet prepare", "planet sign",
 	}
 	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
 	onlyPlans, _ := cmd.Flags().GetBool("plan") // false without such a flag

@@ -16,9 +16,9 @@ func newRTT(e *env) *cobra.Command {
 	var f admin.RTTFilter
 	c := &cobra.Command{
 		Use:   "rtt [PREFIX|IP]",
-		Short: "List measured round trips to the networks of peers",
-		Long: "rtt prints the round trips between members and networks of peers: IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
-			"Members measure them with the ECHO packets that keep the peers' paths open.",
+		Short: "List measured round trips to the networks of devices",
+		Long: "rtt prints the round trips between members and networks of devices: IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
+			"Members measure them with the ECHO packets that keep the devices' paths open.",
 		Example: "  rootctl rtt\n  rootctl rtt 203.0.113.7\n  rootctl rtt 203.0.113.0/24 --member ams -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.Limit < 0 {
@@ -71,7 +71,7 @@ func newSteeringShadow(e *env) *cobra.Command {
 		Use:   "shadow",
 		Short: "Count where other rules would decide differently",
 		Long: "shadow counts the decisions of the members since their start, and what the rules in the setting steering_shadow would have decided instead. " +
-			"Use it to test rules before you apply them.\n\nMORE: the other rules would have moved a peer that stayed. FEWER: they would have kept a peer that was moved. " +
+			"Use it to test rules before you apply them.\n\nMORE: the other rules would have moved a device that stayed. FEWER: they would have kept a device that was moved. " +
 			"ELSEWHERE: they would have chosen another member.",
 		Example: "  rootctl config set steering_shadow \"margin=20ms margin_percent=20\"\n  rootctl steering shadow\n  rootctl config set steering_shadow default",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -95,12 +95,12 @@ func newSteeringShadow(e *env) *cobra.Command {
 func newExplain(e *env) *cobra.Command {
 	var member string
 	c := &cobra.Command{
-		Use:   "explain PEER|IP",
-		Short: "Show which member is best for a peer, and why",
-		Long: "explain prints the calculation that steers a peer: the cost of each member, the best one, the gain that a move needs, and the pause after the last move. " +
-			"Every member computes the same result from the same log. With an IP address, explain shows it for a new client at that address.\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
+		Use:   "explain DEVICE|IP",
+		Short: "Show which member is best for a device, and why",
+		Long: "explain prints the calculation that steers a device: the cost of each member, the best one, the gain that a move needs, and the pause after the last move. " +
+			"Every member computes the same result from the same log. With an IP address, explain shows it for a new device at that address.\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
 		Example: "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --member nyc -o json",
-		Args:    wantArgs("PEER|IP"),
+		Args:    wantArgs("DEVICE|IP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			x, err := e.rootd().Explain(cmd.Context(), args[0], member)
 			return e.print(x, err, func() {
@@ -114,12 +114,12 @@ func newExplain(e *env) *cobra.Command {
 		},
 		ValidArgsFunction: complete(e.peerAddresses),
 	}
-	c.Flags().StringVar(&member, "member", "", "calculate as if the peer were attached to this member")
+	c.Flags().StringVar(&member, "member", "", "calculate as if the device were attached to this member")
 	return c
 }
 
 func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
-	position := "unknown, and nothing is measured: the costs below only spread such peers over the members"
+	position := "unknown, and nothing is measured: the costs below only spread such devices over the members"
 	if f.Position != "" {
 		position = fmt.Sprintf("%s, within %d km", f.Position, f.RadiusKm)
 	} else if slices.ContainsFunc(f.Costs, func(c admin.Cost) bool { return c.Measured != nil }) {
@@ -144,7 +144,7 @@ func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
 		shadow = "would stay: " + s.Reason
 	}
 	e.fields(
-		"peer", x.Who,
+		"device", x.Who,
 		"address", fmt.Sprintf("%s (%s)", f.Address, f.Family),
 		"position", position,
 		"client", f.Software,
@@ -200,7 +200,7 @@ func gainText(f *admin.Explanation) string {
 	if n.Back > 0 {
 		terms = append(terms, "return to the last member "+ms(n.Back))
 	}
-	return fmt.Sprintf("%s of %s needed: the greatest of %s, and %s to spread peers", ms(f.Gain), ms(n.Total), strings.Join(terms, ", "), ms(n.Spread))
+	return fmt.Sprintf("%s of %s needed: the greatest of %s, and %s to spread devices", ms(f.Gain), ms(n.Total), strings.Join(terms, ", "), ms(n.Spread))
 }
 
 func handoffText(e *env, h *admin.HandoffHistory) string {

@@ -20,18 +20,18 @@ import (
 func newUpgrade(e *env) *cobra.Command {
 	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Upgrade}}, clusterOptions{}
 	back := false
-	c := group("upgrade [FILE...]", "Upgrade all members, and then the other cluster",
+	c := group("upgrade [FILE...]", "Upgrade all members, and then the second cluster",
 		"upgrade gives the cluster a new rootd: the program itself, or the .tar.gz of a release, one for each platform. It shows the plan and asks. "+
 			"The cluster does the rest, also if you close the terminal. One member after the other hands its sockets to the new program, which is then "+
 			"checked. If it fails, all members go back. Another cluster of the planet follows by itself.\n\n"+
 			"Members run only signed files: see rootctl upgrade trust. upgrade takes the signature from FILE.minisig, or signs with the key of this machine.\n\n"+
-			"With --fleet, the commands of a fleet file install and restart instead. That is for containers, and for members that cannot replace themselves.\n\n"+
+			"With --inventory, the commands of an inventory file install and restart instead. That is for containers, and for members that cannot replace themselves.\n\n"+
 			"While members run two versions, the cluster uses the feature level of the older one. finalize raises the level; "+
 			"after that you cannot go back to the older version.",
 		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e), newUpgradeTrust(e), newUpgradeSign(e))
 	c.Example = "  rootctl upgrade rootd-0.5.0-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
-		"  rootctl upgrade --fleet fleet.toml --dry-run\n" +
-		"  rootctl upgrade --fleet fleet.toml --canary ams-1\n  rootctl upgrade --fleet fleet.toml --resume"
+		"  rootctl upgrade --inventory clusters.toml --dry-run\n" +
+		"  rootctl upgrade --inventory clusters.toml --canary ams-1\n  rootctl upgrade --inventory clusters.toml --resume"
 	c.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return nil
@@ -50,21 +50,21 @@ func newUpgrade(e *env) *cobra.Command {
 		}
 		switch needsFile := o.fleet == "" && !back && !o.Resume && !o.abandon; {
 		case needsFile && len(args) == 0:
-			return usageError("FILE or --fleet is missing")
+			return usageError("FILE or --inventory is missing")
 		case !needsFile && len(args) > 0:
-			return usageError("FILE cannot be used with --fleet, --rollback, --resume or --abandon")
+			return usageError("FILE cannot be used with --inventory, --rollback, --resume or --abandon")
 		}
 		return e.rollOrOperate(cmd, &o, &own)
 	}
 	rollFlags(c, &o, &own)
 	f := c.Flags()
 	f.BoolVar(&back, "rollback", false, "undo an upgrade, broken members first")
-	f.StringVar(&o.save, "save", ".", "directory for an archive of each cluster, saved before the first member is upgraded, without secrets; "+
-		"\"\": none. Without --fleet, only if it is given")
-	f.StringVar(&o.To, "to", "", "with --fleet: version that each member must report afterwards")
+	f.StringVar(&o.save, "save", ".", "directory for a backup of each cluster, saved before the first member is upgraded, without secrets; "+
+		"\"\": none. Without --inventory, only if it is given")
+	f.StringVar(&o.To, "to", "", "with --inventory: version that each member must report afterwards")
 	f.StringVar(&own.key, "key", "", "sign FILE with the secret key in this file")
 	f.DurationVar(&own.watch, "watch", 2*time.Minute, "how long the first member is checked")
-	f.DurationVar(&own.bake, "bake", 10*time.Minute, "how long this cluster must be well before another one follows")
+	f.DurationVar(&own.bake, "bake", 10*time.Minute, "how long this cluster must be healthy before another one follows")
 	c.MarkFlagsMutuallyExclusive("resume", "rollback", "abandon")
 	return c
 }
@@ -75,8 +75,8 @@ func newRestart(e *env) *cobra.Command {
 		Use:   "restart",
 		Short: "Restart all members, to apply a new configuration",
 		Long: "restart works like upgrade, but with the program that each member has. Each one first tests its configuration, and then hands its " +
-			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --fleet, it runs the restart command of the fleet file.",
-		Example: "  rootctl restart\n  rootctl restart --fleet fleet.toml --dry-run\n  rootctl restart --fleet fleet.toml --only alice",
+			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --inventory, it runs the restart command of the inventory file.",
+		Example: "  rootctl restart\n  rootctl restart --inventory clusters.toml --dry-run\n  rootctl restart --inventory clusters.toml --only alice",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
 	rollFlags(c, &o, &own)
@@ -87,13 +87,13 @@ func newRestart(e *env) *cobra.Command {
 
 func rollFlags(c *cobra.Command, o *rollOptions, own *clusterOptions) {
 	f := c.Flags()
-	f.StringVar(&o.fleet, "fleet", "", "use the commands of this fleet file")
+	f.StringVar(&o.fleet, "inventory", "", "use the commands of this inventory file")
 	f.StringVar(&o.Only, "only", "", "only this cluster")
-	f.StringVar(&o.Canary, "canary", "", "begin with this member; with --fleet, [CLUSTER/]MEMBER, and stop until --resume")
+	f.StringVar(&o.Canary, "canary", "", "begin with this member; with --inventory, [CLUSTER/]MEMBER, and stop until --resume")
 	f.DurationVar(&own.settle, "settle", 20*time.Second, "how long each further member is checked")
 	f.BoolVar(&o.plan, "plan", false, "print the steps and every reason for a refusal")
 	f.BoolVar(&o.Force, "force", false, "go on although members or another root have problems")
-	f.BoolVar(&o.Resume, "resume", false, "watch the operation under way; with --fleet, continue one that was interrupted or stopped")
+	f.BoolVar(&o.Resume, "resume", false, "watch the operation under way; with --inventory, continue one that was interrupted or stopped")
 	f.BoolVar(&o.abandon, "abandon", false, "end the operation, and leave all members at their version")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 }
@@ -103,11 +103,11 @@ func (e *env) rollOrOperate(cmd *cobra.Command, o *rollOptions, own *clusterOpti
 	given := cmd.Flags().Changed
 	switch {
 	case o.fleet != "" && slices.ContainsFunc([]string{"key", "watch", "settle", "bake"}, given):
-		return usageError("--key, --watch, --settle and --bake cannot be used with --fleet: its file has the times")
+		return usageError("--key, --watch, --settle and --bake cannot be used with --inventory: its file has the times")
 	case o.fleet != "":
 		return e.roll(cmd.Context(), *o)
 	case given("to"):
-		return usageError("--to needs --fleet")
+		return usageError("--to needs --inventory")
 	case own.settle <= 0 || given("watch") && own.watch <= 0 || given("bake") && own.bake <= 0:
 		return usageError("--watch, --settle and --bake must be longer than 0s")
 	case !given("save"):
@@ -125,7 +125,7 @@ func newUpgradeHistory(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o, err := e.rootd().Operation(cmd.Context())
 			return e.print(o, err, func() {
-				for l, row := range rows(e, o.History, "TIME", "OPERATION", "STEP") {
+				for l, row := range rows(e, slices.DeleteFunc(slices.Clone(o.History), admin.OperationLine.IsBookkeeping), "TIME", "OPERATION", "STEP") {
 					row(l.At.Local().Format(time.DateTime), l.ID, l.Text)
 				}
 				if o.Running && !o.ByLeader {

@@ -93,7 +93,7 @@ func needsFleet(err error) error {
 	if errors.Is(err, admin.ErrNotFound) {
 		return &userError{
 			what: "this member cannot replace itself: its version is too old, or it does not run on Linux",
-			hint: "use --fleet; see rootctl help upgrades",
+			hint: "use --inventory; see rootctl help upgrades",
 		}
 	}
 	return err
@@ -198,7 +198,7 @@ func (e *env) takeUpOperation(ctx context.Context, o *rollOptions) error {
 	case !now.Running:
 		return &userError{what: "no operation is known to be under way", hint: "see rootctl upgrade history"}
 	case !now.ByLeader:
-		return usageError("--fleet is missing: the %s by %s began with a fleet file", now.Kind, now.By)
+		return usageError("--inventory is missing: the %s by %s began with an inventory file", now.Kind, now.By)
 	case o.Resume:
 		return e.watchOperation(ctx, now.ID, now.Kind)
 	}

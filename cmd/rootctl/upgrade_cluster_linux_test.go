@@ -305,12 +305,12 @@ func TestBadProgramsGoBack(t *testing.T) {
 	alice, bob := foundTwo(t, 2, 1)
 	stop := alice.relay(alice.planetOfFirstMember())
 	for _, c := range []struct{ fault, why string }{
-		{"slow relays", "frames arrived|of the packets of its clients"}, // first, while no other fault is in the traffic of the last minute
+		{"slow relays", "frames arrived|of the packets of its devices"}, // first, while no other fault is in the traffic of the last minute
 		{"refuses", "rootd 2.0.0 refuses the configuration: exit status 2: rootd: there is no setting listen"},
 		{"does not start", "it did not start (exit status 1): rootd: an early bug"},
 		{"crashes with the log", "it did not start (exit status 2): panic: a late bug in packetpath.(*Root).Import"},
 		{turnCrash.String(), "it ended with exit status 2: panic: a bug in packetpath."},
-		{"drops relays", "frames arrived|of the packets of its clients"},
+		{"drops relays", "frames arrived|of the packets of its devices"},
 		{"no names", `check "name": no answer`},
 	} {
 		alice.settled("devel")

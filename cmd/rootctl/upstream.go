@@ -17,9 +17,9 @@ import (
 )
 
 func newUpstream(e *env) *cobra.Command {
-	return group("upstream", "Let untouched clients join, through the roots that they came with",
+	return group("upstream", "Let devices with the default planet join, through ZeroTier's roots",
 		"With an upstream, the cluster is a guest on a foreign planet, such as ZeroTier's own. Its devices join the networks of the cluster "+
-			"with zerotier-cli join alone. Those roots are somebody else's service, under their terms.",
+			"with zerotier-cli join alone. Those roots are a third party's service, under their terms.",
 		newUpstreamSet(e), newUpstreamStatus(e), newUpstreamDevices(e), newUpstreamForward(e), newUpstreamMoon(e), newUpstreamOff(e))
 }
 
@@ -31,8 +31,8 @@ func newUpstreamSet(e *env) *cobra.Command {
 	forward, limit := false, upstreamWait
 	c := &cobra.Command{
 		Use:   "set FILE|DIR|-",
-		Short: "Become a guest on the planet of a client",
-		Long: "set takes the file planet of an untouched client, or its home directory, and waits until a root of that planet answers. " +
+		Short: "Become a guest on the planet of a device",
+		Long: "set takes the file planet of an unmodified client, or its home directory, and waits until a root of that planet answers. " +
 			"The file is taken on trust: compare its roots with those that zerotier-cli peers lists as PLANET. Later versions come from the roots, " +
 			"and are checked against it.",
 		Example: "  rootctl upstream set /var/lib/zerotier-one --dry-run\n  ssh laptop cat /var/lib/zerotier-one/planet | rootctl upstream set -",
@@ -52,12 +52,12 @@ func newUpstreamSet(e *env) *cobra.Command {
 				if e.printUpstream(u); q.DryRun {
 					e.note("nothing was changed")
 				} else {
-					e.note("next, on an untouched device: zerotier-cli join NETWORK")
+					e.note("next, on a device with that planet: zerotier-cli join NETWORK")
 				}
 			})
 		},
 	}
-	c.Flags().BoolVar(&forward, "forward", false, "also pass the packets of clients for unknown destinations to these roots")
+	c.Flags().BoolVar(&forward, "forward", false, "also pass the packets of devices for unknown destinations to these roots")
 	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "only check the file, and show its roots")
 	c.Flags().DurationVar(&limit, "wait", limit, "longest wait for an answer of a root; 0: do not wait")
 	return c
@@ -196,9 +196,9 @@ func newUpstreamDevices(e *env) *cobra.Command {
 func newUpstreamForward(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "forward on|off",
-		Short: "Let clients of this root reach the foreign planet",
+		Short: "Let devices of this root reach the foreign planet",
 		Long: "With forwarding, the root asks the foreign roots for addresses that it does not know, and passes packets for them on. " +
-			"Clients that also have the file of rootctl upstream moon then keep their networks on the foreign planet. " +
+			"Devices that also have the file of rootctl upstream moon then keep their networks on the foreign planet. " +
 			"Access rules and limits apply as to other relayed packets.",
 		Example:   "  rootctl upstream forward on",
 		ValidArgs: []string{"on", "off"},
@@ -215,8 +215,8 @@ func newUpstreamForward(e *env) *cobra.Command {
 func newUpstreamMoon(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "moon DIR",
-		Short: "Write the moon that makes a client of this root known on the foreign planet",
-		Long: "An untouched device finds only devices that its own roots know. moon writes a file that lists these roots. Put it into moons.d in the " +
+		Short: "Write the moon that makes a device of this root known on the foreign planet",
+		Long: "A device with the default planet finds only devices that its own roots know. moon writes a file that lists these roots. Put it into moons.d in the " +
 			"home directory of each device that has the planet of this cluster, and restart ZeroTier there. Later versions arrive by themselves.",
 		Example: "  rootctl upstream moon .\n  rootctl upstream moon /var/lib/zerotier-one/moons.d",
 		RunE: func(cmd *cobra.Command, args []string) error {

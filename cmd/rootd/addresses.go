@@ -125,7 +125,7 @@ func (o *ownAddresses) follow(ctx context.Context, machine datadir.Interfaces) {
 		if o.m.dir.Meta.Joined {
 			o.record.Endpoints = next
 		}
-		o.m.log.Warn("this machine has a new address: clients that cannot reach the old one need the new planet", "address", addresses(next))
+		o.m.log.Warn("this machine has a new address: devices that cannot reach the old one need the new planet", "address", addresses(next))
 	}
 	if err != nil {
 		o.m.log.Debug("new endpoints not announced yet", "error", err) // the status reports the lost address, and a missing quorum

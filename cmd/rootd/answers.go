@@ -119,7 +119,7 @@ func (m *member) answers() answers {
 }
 
 // ready reports whether this member serves clients and has its place in the cluster, and what is wrong. If it is not ready, there is at
-// least one problem.
+// least one problem. An upgrade compares these texts before and after a turn, so a reworded one would count as a new problem.
 func (m *member) ready() (ready bool, problems []string) {
 	c := m.cluster
 	state := c.View().State()
@@ -208,7 +208,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	if m.hasMoons && (st.Upstream == nil || !st.Upstream.Forward) {
-		st.Warnings = append(st.Warnings, "a client whose nearest root is the moon of this cluster reaches no peer that only its planet knows: "+
+		st.Warnings = append(st.Warnings, "a device whose nearest root is the moon of this cluster reaches no other device that only its planet knows: "+
 			"give that planet to rootctl upstream set --forward")
 	}
 	var express []string
@@ -248,7 +248,7 @@ func (a answers) Peer(ctx context.Context, who vl1.Address) (*admin.Peer, error)
 	if !state.Peer(who, &rec) {
 		info, ok := a.m.root.Peer(who)
 		if !ok {
-			return nil, fmt.Errorf("peer %v: %w: it never sent a HELLO here, or has expired", who, admin.ErrNotFound)
+			return nil, fmt.Errorf("device %v: %w: it never sent a HELLO here, or has expired", who, admin.ErrNotFound)
 		}
 		rec = table.Record{Address: who, Key: info.Identity.Key}
 	}
@@ -314,7 +314,7 @@ func parseSoftwareVersion(text string) packetpath.Version {
 
 // PeerPage implements [admin.PeerPager]. It does the expensive description only for the peers on the page.
 func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerPage, error) {
-	const what = "list peers"
+	const what = "list devices"
 	limit := q.Limit
 	if limit <= 0 {
 		limit = 50

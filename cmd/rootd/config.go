@@ -35,24 +35,24 @@ import (
 type Config struct {
 	DataDir   string           `key:"data_dir" default:"/var/lib/rootd" help:"Directory for the identity, the planet, its signing key and the log; created if missing."`
 	Name      string           `key:"name" help:"Name of this member: letters, digits, dots and dashes. Empty: the host name."`
-	Listen    []netip.AddrPort `key:"listen" default:"0.0.0.0:9993,[::]:9993" help:"UDP addresses for clients. 0.0.0.0 serves IPv4, [::] serves IPv6. By default also the other ports in endpoints."`
+	Listen    []netip.AddrPort `key:"listen" default:"0.0.0.0:9993,[::]:9993" help:"UDP addresses for devices. 0.0.0.0 serves IPv4, [::] serves IPv6. By default also the other ports in endpoints."`
 	Endpoints []netip.AddrPort `key:"endpoints" help:"Public addresses of this member for the planet, in order. Empty: guessed from the network interfaces."`
 	Position  string           `key:"position" help:"Latitude and longitude of this member, such as 52.37,4.89. Empty: located by its endpoints."`
 
-	Geo       GeoConfig       `section:"geo" help:"Locations of peers, for steering."`
+	Geo       GeoConfig       `section:"geo" help:"Locations of devices, for steering."`
 	Cluster   ClusterConfig   `section:"cluster" help:"Connections between members, with TLS and certificates of the cluster's own CA."`
 	Admin     AdminConfig     `section:"admin" help:"The socket for rootctl. Its owner may do everything."`
 	Frontends FrontendsConfig `section:"frontends" help:"The HTTP API of ZeroTier's own controller, for front ends such as ztncui and ZTNET."`
 	Console   ConsoleConfig   `section:"console" help:"The web console. rootctl console makes a link that logs in."`
-	Pages     PagesConfig     `section:"pages" help:"The public pages for invitations and sign-in. They are served at tcp.listen."`
+	Pages     PagesConfig     `section:"pages" help:"The portal for invitations and sign-in. It is served at tcp.listen."`
 	HTTP      HTTPConfig      `section:"http" help:"Metrics for Prometheus, and health checks."`
 	Log       LogConfig       `section:"log" help:"The log on standard error."`
-	UDP       UDPConfig       `section:"udp" help:"Sockets for clients."`
-	TCP       TCPConfig       `section:"tcp" help:"For clients whose UDP is blocked. Limits are per IP address."`
+	UDP       UDPConfig       `section:"udp" help:"Sockets for devices."`
+	TCP       TCPConfig       `section:"tcp" help:"For devices whose UDP is blocked. Limits are per IP address."`
 	Crypto    CryptoConfig    `section:"crypto" help:"Cipher suites."`
-	Peers     PeersConfig     `section:"peers" help:"Sessions of peers at this member."`
-	Limits    LimitsConfig    `section:"limits" help:"Limits for each client. Metrics count what exceeds them."`
-	Relay     RelayConfig     `section:"relay" help:"Packets between peers without a direct path."`
+	Peers     PeersConfig     `section:"peers" help:"Sessions of devices at this member."`
+	Limits    LimitsConfig    `section:"limits" help:"Limits for each device. Metrics count what exceeds them."`
+	Relay     RelayConfig     `section:"relay" help:"Packets between devices without a direct path."`
 	Multicast MulticastConfig `section:"multicast" help:"Multicast groups, in memory only."`
 	Backup    BackupConfig    `section:"backup" help:"A store in place of that of rootctl backup set. Use the same values on all members."`
 	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
@@ -87,8 +87,8 @@ type FrontendsConfig struct {
 
 // PagesConfig is the section [pages].
 type PagesConfig struct {
-	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the pages. Its X-Forwarded-For is believed. Empty: none."`
-	Check bool           `key:"check" default:"true" help:"Fetch the pages as a device would, for rootctl status and invitations."`
+	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the portal. Its X-Forwarded-For is believed. Empty: none."`
+	Check bool           `key:"check" default:"true" help:"Test the portal as a device would, for rootctl status and invitations."`
 }
 
 // ConsoleConfig configures the web console.
@@ -125,9 +125,9 @@ type UDPConfig struct {
 type TCPConfig struct {
 	Listen          []netip.AddrPort `key:"listen" default:"0.0.0.0:443,[::]:443" help:"TCP addresses, or \"off\". Default beside a web server: port 8443."`
 	Connections     int              `key:"connections" default:"1000" limits:"1..1000000" help:"Connections of devices."`
-	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the public pages: invitations, sign-in, console and API."`
+	PageConnections int              `key:"page_connections" default:"500" limits:"1..1000000" help:"Connections to the portal: invitations, sign-in, console and API."`
 	PacketRate      float64          `key:"packet_rate" default:"20000" limits:"10..1000000" help:"Packets per second."`
-	Queue           config.Bytes     `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow clients."`
+	Queue           config.Bytes     `key:"queue" default:"1MiB" limits:"64KiB..64MiB" help:"Bytes that wait for slow devices."`
 }
 
 // CryptoConfig selects cipher suites.
@@ -137,17 +137,17 @@ type CryptoConfig struct {
 
 // PeersConfig configures the sessions of peers at this member.
 type PeersConfig struct {
-	KeepWarm    time.Duration `key:"keep_warm" default:"25s" limits:"5s..10m or 0s" help:"Send an ECHO after this silence, so that the peer's NAT stays open. 0s: never."`
-	DrainAtStop time.Duration `key:"drain_at_stop" default:"10s" limits:"1s..10m or 0s" help:"Longest time to hand off peers before rootd stops. 0s: stop at once."`
-	MaxSessions int           `key:"max_sessions" default:"1000000" limits:"1..1073741824" help:"Peers with a session at this member. Others are refused."`
-	HugePages   bool          `key:"huge_pages" default:"true" help:"Use huge pages for the table of peers."`
+	KeepWarm    time.Duration `key:"keep_warm" default:"25s" limits:"5s..10m or 0s" help:"Send an ECHO after this silence, so that the device's NAT stays open. 0s: never."`
+	DrainAtStop time.Duration `key:"drain_at_stop" default:"10s" limits:"1s..10m or 0s" help:"Longest time to hand off devices before rootd stops. 0s: stop at once."`
+	MaxSessions int           `key:"max_sessions" default:"1000000" limits:"1..1073741824" help:"Devices with a session at this member. Others are refused."`
+	HugePages   bool          `key:"huge_pages" default:"true" help:"Use huge pages for the table of devices."`
 }
 
 // LimitsConfig limits the work that one client can cause. A burst is how many may arrive at once.
 type LimitsConfig struct {
 	NewIdentityRate   float64       `key:"new_identity_rate" default:"10" limits:"0.01..1000000" help:"HELLOs of unknown identities, per second and IPv4 /24 or IPv6 /48."`
 	NewIdentityBurst  int           `key:"new_identity_burst" default:"100" limits:"1..1000000" help:"Burst."`
-	RekeyRate         float64       `key:"rekey_rate" default:"500" limits:"0.1..1000000" help:"Key agreements with known peers, per second and IPv4 /24 or IPv6 /48."`
+	RekeyRate         float64       `key:"rekey_rate" default:"500" limits:"0.1..1000000" help:"Key agreements with known devices, per second and IPv4 /24 or IPv6 /48."`
 	RekeyBurst        int           `key:"rekey_burst" default:"5000" limits:"1..1000000" help:"Burst."`
 	ValidationWorkers int           `key:"validation_workers" default:"0" limits:"0..1024" help:"Goroutines that validate new identities. 0: half the CPUs."`
 	ValidationQueue   int           `key:"validation_queue" default:"1024" limits:"1..1048576" help:"Identities that wait for validation. Others are dropped."`
@@ -157,14 +157,14 @@ type LimitsConfig struct {
 	WhoisBurst        int           `key:"whois_burst" default:"50" limits:"1..1000000" help:"Burst."`
 	EchoRate          float64       `key:"echo_rate" default:"6" limits:"0.1..1000000" help:"ECHOs per second."`
 	EchoBurst         int           `key:"echo_burst" default:"12" limits:"1..1000000" help:"Burst."`
-	PlanetInterval    time.Duration `key:"planet_interval" default:"10s" limits:"1s..1h" help:"Shortest time between two planets for one client."`
+	PlanetInterval    time.Duration `key:"planet_interval" default:"10s" limits:"1s..1h" help:"Shortest time between two planets for one device."`
 }
 
 // RelayConfig limits relayed traffic, in bytes of UDP payload.
 type RelayConfig struct {
-	SourceRate           config.Bytes  `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one peer. 0: no limit."`
-	DestinationRate      config.Bytes  `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one peer. 0: no limit."`
-	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same peers. 0s: never send one."`
+	SourceRate           config.Bytes  `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one device. 0: no limit."`
+	DestinationRate      config.Bytes  `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one device. 0: no limit."`
+	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same devices. 0s: never send one."`
 	IntroductionRate     float64       `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
 	IntroductionBurst    int           `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
 	Express              string        `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
@@ -172,9 +172,9 @@ type RelayConfig struct {
 
 // MulticastConfig limits the state of multicast groups.
 type MulticastConfig struct {
-	GroupsPerPeer int     `key:"groups_per_peer" default:"1024" limits:"1..1048576" help:"Groups that one peer may subscribe to."`
+	GroupsPerPeer int     `key:"groups_per_peer" default:"1024" limits:"1..1048576" help:"Groups that one device may subscribe to."`
 	GatherMax     int     `key:"gather_max" default:"64" limits:"1..255" help:"Addresses in one answer to a GATHER."`
-	GatherRate    float64 `key:"gather_rate" default:"10" limits:"0.1..1000000" help:"GATHERs per second and client."`
+	GatherRate    float64 `key:"gather_rate" default:"10" limits:"0.1..1000000" help:"GATHERs per second and device."`
 	GatherBurst   int     `key:"gather_burst" default:"50" limits:"1..1000000" help:"Burst."`
 }
 
@@ -472,9 +472,9 @@ func checkEndpoints(list []netip.AddrPort) string {
 		case slices.Contains(list[:i], ap):
 			return fmt.Sprintf("%s is listed twice", ap)
 		case ap.Port() == 0:
-			return fmt.Sprintf("%s has port 0: name the port that clients send to", ap)
+			return fmt.Sprintf("%s has port 0: name the port that devices send to", ap)
 		case a.IsUnspecified(), a.IsMulticast(), a.IsLinkLocalUnicast():
-			return fmt.Sprintf("%s cannot be reached by clients: name a public address", ap)
+			return fmt.Sprintf("%s cannot be reached by devices: name a public address", ap)
 		}
 	}
 	return ""

@@ -95,7 +95,7 @@ func (m *member) listening() []netip.AddrPort {
 func (m *member) droppedNotices() (all []string) {
 	staying := m.steering.AtDropped()
 	for _, e := range slices.SortedFunc(maps.Keys(staying), netip.AddrPort.Compare) {
-		all = append(all, fmt.Sprintf("the dropped endpoint %s still has clients (%d): keep it open until they have moved; "+
+		all = append(all, fmt.Sprintf("the dropped endpoint %s still has devices (%d): keep it open until they have moved; "+
 			"they need another endpoint of that address family in the planet", e, staying[e]))
 	}
 	return all

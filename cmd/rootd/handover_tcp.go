@@ -35,7 +35,7 @@ func (m *member) passTCPClients(ctx context.Context, s *handover.Successor) erro
 		)
 	})
 	if err != nil {
-		return fmt.Errorf("hand over TCP clients: %w", err)
+		return fmt.Errorf("hand over TCP devices: %w", err)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func (m *member) passUnsent(ctx context.Context, s *handover.Successor) error {
 	}
 	unsent, err := m.tcp.StopWriting(ctx)
 	if err != nil {
-		return fmt.Errorf("stop writing to TCP clients: %w", err)
+		return fmt.Errorf("stop writing to TCP devices: %w", err)
 	}
 	return s.SendJSON(sectionUnsent, unsent)
 }
@@ -66,7 +66,7 @@ func (m *member) receiveTCPClients(before *handover.Channel) (open []tcprelay.Co
 		return nil, err
 	}
 	if len(sockets) != 2*len(clients) {
-		return nil, fmt.Errorf("got %d sockets for %d TCP clients", len(sockets), len(clients))
+		return nil, fmt.Errorf("got %d sockets for %d TCP devices", len(sockets), len(clients))
 	}
 	for i, c := range clients {
 		c.Stream = sockets[2*i]
@@ -78,7 +78,7 @@ func (m *member) receiveTCPClients(before *handover.Channel) (open []tcprelay.Co
 		}
 	}
 	if lost := len(clients) - len(open); lost > 0 {
-		m.log.Warn("some TCP connections were not handed over; their clients connect again", "peers", lost)
+		m.log.Warn("some TCP connections were not handed over; their devices connect again", "peers", lost)
 	}
 	return open, before.Send(sectionAdopted, nil)
 }

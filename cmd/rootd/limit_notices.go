@@ -43,12 +43,12 @@ func describeLimit(limit packetpath.Limit) limitText {
 		packetpath.LimitRelayFrom:       {"too much relayed traffic from", "raise relay.source_rate", true},
 		packetpath.LimitRelayTo:         {"too much relayed traffic to", "raise relay.destination_rate, or guest_relay_rate for a device without a network", true},
 		packetpath.LimitTCPClients:      {"too many TCP connections of devices from", "raise tcp.connections", false},
-		packetpath.LimitTCPBrowsers:     {"too many connections to the public pages from", "raise tcp.page_connections", false},
+		packetpath.LimitTCPBrowsers:     {"too many connections to the portal from", "raise tcp.page_connections", false},
 		packetpath.LimitTCPTotal:        {"no room at this member for TCP connections from", "raise LimitNOFILE of the service, or add a member", false},
 		packetpath.LimitTCPPackets:      {"too many packets over TCP from", "raise tcp.packet_rate", true},
-		packetpath.LimitTCPQueue:        {"too much data waits for slow TCP clients at", "raise tcp.queue", true},
-		packetpath.LimitPageConnections: {"no room at this member for connections to the public pages from", fixed, false},
-		packetpath.LimitPageRequests:    {"too many requests or wrong secrets at the public pages from", fixed, false},
+		packetpath.LimitTCPQueue:        {"too much data waits for slow TCP devices at", "raise tcp.queue", true},
+		packetpath.LimitPageConnections: {"no room at this member for connections to the portal from", fixed, false},
+		packetpath.LimitPageRequests:    {"too many requests or wrong secrets at the portal from", fixed, false},
 	}[limit]
 }
 

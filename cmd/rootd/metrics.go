@@ -145,7 +145,7 @@ func memberMetrics() metrics {
 	prop := of(&all, func(m *member) *replica.ProposerMetrics { s := m.cluster.Proposer.Metrics(); return &s })
 	backup := of(&all, func(m *member) *agent.Status { s := m.copies.Counters(); return &s })
 
-	add("ready", gauge, "1 if /readyz reports that clients are served.", nil, func(m *member) []sample {
+	add("ready", gauge, "1 if /readyz reports that devices are served.", nil, func(m *member) []sample {
 		ready, _ := m.ready()
 		return one(yes(ready))
 	})
@@ -153,10 +153,10 @@ func memberMetrics() metrics {
 		return one(float64(m.started.UnixMilli()) / 1000)
 	})
 
-	path("sessions", gauge, "Peers with a session at this member.", func(s *packetpath.Stats) float64 { return float64(s.Sessions) })
-	path("refused_peers", gauge, "Peers here that may not use this root.", func(s *packetpath.Stats) float64 { return float64(s.Refused) })
+	path("sessions", gauge, "Devices with a session at this member.", func(s *packetpath.Stats) float64 { return float64(s.Sessions) })
+	path("refused_peers", gauge, "Devices here that may not use this root.", func(s *packetpath.Stats) float64 { return float64(s.Refused) })
 	path("newcomer_queue_packets", gauge, "HELLOs of unknown identities waiting for validation.", func(s *packetpath.Stats) float64 { return float64(s.UnknownWaiting) })
-	path("rekey_queue_packets", gauge, "Packets of known peers waiting for a key agreement.", func(s *packetpath.Stats) float64 { return float64(s.KnownWaiting) })
+	path("rekey_queue_packets", gauge, "Packets of known devices waiting for a key agreement.", func(s *packetpath.Stats) float64 { return float64(s.KnownWaiting) })
 	path("multicast_groups", gauge, "Multicast groups with at least one subscriber.", func(s *packetpath.Stats) float64 { return float64(s.Groups.Groups) })
 	path("multicast_subscriptions", gauge, "Multicast subscriptions.", func(s *packetpath.Stats) float64 { return float64(s.Groups.Pairs) })
 	for _, c := range []struct {
@@ -178,7 +178,7 @@ func memberMetrics() metrics {
 		add(c.name, c.kind, c.help, []string{"listen"}, func(m *member) []sample { return perListen(m, c.f) })
 	}
 
-	state("peers", gauge, "Peers in the log.", func(s *fsm.State) float64 { return float64(s.Peers) })
+	state("peers", gauge, "Devices in the log.", func(s *fsm.State) float64 { return float64(s.Peers) })
 	state("planet_timestamp_seconds", gauge, "Timestamp of the published planet in seconds since 1970.", func(s *fsm.State) float64 {
 		if s.Planet == nil {
 			return 0
@@ -186,10 +186,10 @@ func memberMetrics() metrics {
 		return float64(s.Planet.World.Timestamp) / 1000
 	})
 	state("log_halted", gauge, "1 if this member stopped applying the log; rootctl status shows why.", func(s *fsm.State) float64 { return yes(s.Halted != "") })
-	state("peer_changes_total", counter, "Changes of peers applied since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Changes) })
-	state("peers_created_total", counter, "Peers added since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Created) })
-	state("peers_expired_total", counter, "Peers removed after long silence since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Expired) })
-	state("peers_refused_total", counter, "New peers refused by the max_peers setting, since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Full) })
+	state("peer_changes_total", counter, "Changes of devices applied since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Changes) })
+	state("peers_created_total", counter, "Devices added since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Created) })
+	state("peers_expired_total", counter, "Devices removed after long silence since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Expired) })
+	state("peers_refused_total", counter, "New devices refused by the max_peers setting, since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Full) })
 	state("peer_collisions_total", counter, "Changes ignored because another identity holds the address, since the cluster began.", func(s *fsm.State) float64 { return float64(s.Counters.Collisions) })
 	state("backup_timestamp_seconds", gauge, "Time of the newest verified backup in seconds since 1970; 0: none.", func(s *fsm.State) float64 { return float64(s.Backups.Last.Taken) / 1000 })
 	add("backup_overdue", gauge, "1 if the newest backup is older than three intervals, or than backup.max_age.", nil, func(m *member) []sample { return one(yes(m.copies.Overdue(time.Now()) != "")) })
@@ -198,7 +198,7 @@ func memberMetrics() metrics {
 	backup("backups_removed_total", counter, "Old backups removed by this member.", func(s *agent.Status) float64 { return float64(s.Removed) })
 	backup("backup_bytes", gauge, "Size of this member's last backup.", func(s *agent.Status) float64 { return float64(s.Bytes) })
 	backup("backup_duration_seconds", gauge, "Duration of this member's last backup, including verification.", func(s *agent.Status) float64 { return s.Took.Seconds() })
-	add("table_bytes", gauge, "Memory of the peer table.", nil, func(m *member) []sample {
+	add("table_bytes", gauge, "Memory of the device table.", nil, func(m *member) []sample {
 		return one(float64(m.cluster.View().State().Table().Stats().Bytes))
 	})
 
@@ -214,10 +214,10 @@ func memberMetrics() metrics {
 
 	prop("proposer_entries_total", counter, "Log entries proposed.", func(s *replica.ProposerMetrics) float64 { return float64(s.Entries) })
 	prop("proposer_failed_entries_total", counter, "Log entries that failed and were retried.", func(s *replica.ProposerMetrics) float64 { return float64(s.Failed) })
-	prop("proposer_changes_total", counter, "Changes of peers proposed.", func(s *replica.ProposerMetrics) float64 { return float64(s.Changes) })
+	prop("proposer_changes_total", counter, "Changes of devices proposed.", func(s *replica.ProposerMetrics) float64 { return float64(s.Changes) })
 	log("proposer_bytes_total", counter, "Bytes of log entries proposed.", func(s *replica.Stats) float64 { return float64(s.ProposedBytes) })
-	prop("proposer_pending_peers", gauge, "Peers with changes that are not proposed yet.", func(s *replica.ProposerMetrics) float64 { return float64(s.Pending) })
-	prop("proposer_dropped_total", counter, "Changes dropped because too many were waiting; the peers are observed again later.", func(s *replica.ProposerMetrics) float64 { return float64(s.Dropped) })
+	prop("proposer_pending_peers", gauge, "Devices with changes that are not proposed yet.", func(s *replica.ProposerMetrics) float64 { return float64(s.Pending) })
+	prop("proposer_dropped_total", counter, "Changes dropped because too many were waiting; the devices are observed again later.", func(s *replica.ProposerMetrics) float64 { return float64(s.Dropped) })
 	prop("proposer_deferred_total", counter, "Endpoint changes delayed because they followed too soon after the last one.", func(s *replica.ProposerMetrics) float64 { return float64(s.Deferred) })
 	operationMetrics(&all)
 	pagesMetrics(&all)
@@ -255,13 +255,13 @@ func clusterMetrics(all *metrics) {
 	}
 
 	add("members", gauge, "Members by status.", []string{"status"}, func(m *member) []sample { return membersByStatus(m.cluster.View().State()) })
-	add("endpoint_unreached", gauge, "1 for each endpoint of a running member that clients cannot reach.",
+	add("endpoint_unreached", gauge, "1 for each endpoint of a running member that devices cannot reach.",
 		[]string{"member", "address"}, (*member).unreachedSamples)
-	add("fenced", gauge, "1 if this member does not answer clients, because the cluster considers it dead or because it is still catching up.", nil, func(m *member) []sample {
+	add("fenced", gauge, "1 if this member does not answer devices, because the cluster considers it dead or because it is still catching up.", nil, func(m *member) []sample {
 		return one(yes(m.cluster.Fenced()))
 	})
 
-	port("rescue_waiting_peers", gauge, "Peers of dead members awaiting failover to this member.", nil, func(m *member) []sample {
+	port("rescue_waiting_peers", gauge, "Devices of dead members awaiting failover to this member.", nil, func(m *member) []sample {
 		return one(float64(m.steering.Awaited()))
 	})
 	port("state_hash_mismatch", gauge, "1 if this member's state differs from that of the other voters at the same index.", nil, func(m *member) []sample {
@@ -284,11 +284,11 @@ func clusterMetrics(all *metrics) {
 		s := m.cluster.Network.Link.Stats()
 		return list(value("sent", s.Sent), value("unsent", s.Unsent), value("received", s.Received))
 	})
-	port("link_packets_total", counter, "Packets for peers of other members: sent (out) and received (in). Sent packets also count as split if they were sent in pieces, and as tcp if they used TCP.", []string{"what"}, func(m *member) []sample {
+	port("link_packets_total", counter, "Packets for devices of other members: sent (out) and received (in). Sent packets also count as split if they were sent in pieces, and as tcp if they used TCP.", []string{"what"}, func(m *member) []sample {
 		s := m.cluster.Network.Link.Stats()
 		return list(value("out", s.Relayed), value("in", s.Inbound), value("split", s.Split), value("tcp", s.ByTCP))
 	})
-	port("link_unsent_packets_total", counter, "Packets for peers of other members that were not sent, by reason.", []string{"reason"}, func(m *member) []sample {
+	port("link_unsent_packets_total", counter, "Packets for devices of other members that were not sent, by reason.", []string{"reason"}, func(m *member) []sample {
 		s := m.cluster.Network.Link.Stats()
 		return list(value("unknown_member", s.UnknownMember), value("no_key", s.NoKey), value("no_route", s.NoRoute), value("too_long", s.TooLong), value("tcp_full", s.TCPDropped))
 	})
@@ -461,15 +461,15 @@ func tcpMetrics(all *metrics) {
 			return read(&s)
 		})
 	}
-	add("tcp_connections", gauge, "TCP connections of clients whose UDP is blocked.", nil, func(s *tcprelay.Stats) []sample {
+	add("tcp_connections", gauge, "TCP connections of devices whose UDP is blocked.", nil, func(s *tcprelay.Stats) []sample {
 		return one(float64(s.Connections))
 	})
 	add("tcp_connections_total", counter, "TCP connections: accepted, refused because there were too many (refused), or ended because no ZeroTier client uses them (invalid).",
 		[]string{"result"}, func(s *tcprelay.Stats) []sample {
 			return list(value("accepted", s.Accepted), value("refused", s.Refused), value("invalid", s.Invalid))
 		})
-	add("tcp_packets_total", counter, "Packets on TCP connections: received from clients, and of these passed to other roots of the planet (forwarded), dropped because they are for other addresses (foreign) "+
-		"or because of tcp.packet_rate (limited); sent to clients, or dropped because of tcp.queue (full) or because the connection had ended (closed).",
+	add("tcp_packets_total", counter, "Packets on TCP connections: received from devices, and of these passed to other roots of the planet (forwarded), dropped because they are for other addresses (foreign) "+
+		"or because of tcp.packet_rate (limited); sent to devices, or dropped because of tcp.queue (full) or because the connection had ended (closed).",
 		[]string{"what"}, func(s *tcprelay.Stats) []sample {
 			return list(value("received", s.Received), value("forwarded", s.Forwarded), value("foreign", s.Foreign), value("limited", s.Limited),
 				value("sent", s.Sent), value("full", s.Full), value("closed", s.Closed))

@@ -26,7 +26,7 @@ func copyMetrics(all *metrics) {
 		func(c *admin.BackupCopy) float64 { return timestamp(c.RestorableTo) })
 	add("backup_checked_timestamp_seconds", "Time of the last check that found a whole chain in a copy, in seconds since 1970; 0: none.",
 		func(c *admin.BackupCopy) float64 { return timestamp(c.Checked) })
-	add("backup_survives", "1 if a copy is outside the members, has an archive, and its holder answers.",
+	add("backup_survives", "1 if a copy is outside the members, has a full backup, and its holder answers.",
 		func(c *admin.BackupCopy) float64 { return yes(c.Survives && !c.Archive.IsZero()) })
 	add("backup_changes_bytes", "Size of the changes in a copy.",
 		func(c *admin.BackupCopy) float64 { return float64(c.ChangesBytes) })

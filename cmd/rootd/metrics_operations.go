@@ -19,7 +19,7 @@ func operationMetrics(all *metrics) {
 	add("feature_level_understood", gauge, "Highest feature level that this program understands.", nil, func(*member) []sample {
 		return one(build.FeatureLevel)
 	})
-	add("draining", gauge, "1 while this member hands off its clients and takes no new ones.", nil, func(m *member) []sample {
+	add("draining", gauge, "1 while this member hands off its devices and takes no new ones.", nil, func(m *member) []sample {
 		self, known := m.cluster.View().State().Member(m.cluster.ID())
 		return one(yes(known && self.Draining()))
 	})
@@ -56,7 +56,7 @@ func operationMetrics(all *metrics) {
 	add("pages_admitted_total", counter, "Devices that this member has let in by an invitation or a sign-in.", nil, func(m *member) []sample {
 		return one(float64(m.portal.Load().Admission.Admitted.Load()))
 	})
-	add("pages_guesses_total", counter, "Requests to the public pages with a wrong code, link or token.", nil, func(m *member) []sample {
+	add("pages_guesses_total", counter, "Requests to the portal with a wrong code, link or token.", nil, func(m *member) []sample {
 		return one(float64(m.portal.Load().Guesses.Load()))
 	})
 	webhookMetrics(all)

@@ -11,7 +11,7 @@ func pagesMetrics(all *metrics) {
 	})
 	all.add("certificates_expiring", gauge, "Certificates in the last sixth of their life and their last 30 days, or expired.", nil,
 		func(m *member) []sample { return one(float64(len(m.portal.Load().ExpiringCertificates()))) })
-	all.add("pages_unreached", gauge, "1 if this member cannot fetch the pages as a device would.", nil, func(m *member) []sample {
+	all.add("pages_unreached", gauge, "1 if this member cannot reach its portal as a device would.", nil, func(m *member) []sample {
 		return one(yes(m.portal.Load().LastStatus().Unreached != ""))
 	})
 }

@@ -33,7 +33,7 @@ func upstreamMetrics(all *metrics) {
 		return one(float64(m.upstream.Counters().SentBytes))
 	})
 	all.add("upstream_packets_total", counter, "Packets to foreign roots (sent), and among them questions for identities (whois) and packets "+
-		"of the root's clients (forwarded); packets of their devices (direct, relayed); packets dropped because they are not authentic (invalid), "+
+		"of the root's devices (forwarded); packets of their devices (direct, relayed); packets dropped because they are not authentic (invalid), "+
 		"answer no question (unasked), exceed a rate (limited), or find a full queue (dropped).", []string{"what"}, func(m *member) []sample {
 		c := m.upstream.Counters()
 		return []sample{

@@ -56,13 +56,13 @@ func (m *member) endpointNotices(state *fsm.State) (all []string) {
 		}
 		for _, endpoint := range o.Endpoints {
 			if o.Status == fsm.StatusUp && state.EndpointNote(o.ID, endpoint).Verdict == fsm.EndpointNoProbe {
-				all = append(all, fmt.Sprintf("member %s answers its clients at %s, but not the other members: "+
-					"new clients may be shut out, too; open UDP port %d to everybody", o.Name, endpoint, endpoint.Port()))
+				all = append(all, fmt.Sprintf("member %s answers its devices at %s, but not the other members: "+
+					"new devices may be shut out, too; open UDP port %d to everybody", o.Name, endpoint, endpoint.Port()))
 			}
 		}
 	}
 	for _, endpoint := range m.steering.Deserted() {
-		all = append(all, fmt.Sprintf("all clients at %s fell silent at once: if they are online, open UDP port %d in the firewall", endpoint, endpoint.Port()))
+		all = append(all, fmt.Sprintf("all devices at %s fell silent at once: if they are online, open UDP port %d in the firewall", endpoint, endpoint.Port()))
 	}
 	return slices.Concat(all, m.droppedNotices(), m.steering.TakeoverNotices())
 }

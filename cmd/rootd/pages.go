@@ -15,7 +15,7 @@ func (m *member) listenForProxy(ctx context.Context) {
 	if at := m.cfg.Pages.Proxy; at.IsValid() {
 		var err error
 		if m.proxy, err = m.platform.ListenTCP(ctx, at.String()); err != nil {
-			m.log.Warn("no pages for a web server: correct pages.proxy", "error", err)
+			m.log.Warn("no portal for a web server: correct pages.proxy", "error", err)
 		}
 	}
 }
@@ -78,6 +78,6 @@ func (m *member) servesPagesIPv6() netip.AddrPort {
 // servePages serves the public pages until ctx ends. A failure does not stop rootd.
 func (m *member) servePages(ctx context.Context, operators portal.Operators) {
 	if err := m.portal.Load().Run(ctx, operators, m.proxy); err != nil {
-		m.log.Warn("no public pages", "error", err)
+		m.log.Warn("no portal", "error", err)
 	}
 }

@@ -261,7 +261,7 @@ func (m *member) listenFurther() {
 	for _, addr := range further {
 		s, err := m.listenUDP([]netip.AddrPort{addr})
 		if err != nil {
-			m.log.Warn("cannot open an additional UDP port for clients: stop what uses it, or remove it from endpoints", "error", err)
+			m.log.Warn("cannot open an additional UDP port for devices: stop what uses it, or remove it from endpoints", "error", err)
 			continue
 		}
 		m.sockets.Add(s)

@@ -213,7 +213,7 @@ func (m *member) condition() string {
 	if _, problems := m.ready(); len(problems) > 0 {
 		return problems[0]
 	}
-	return fmt.Sprintf("root %v serves clients", m.dir.Identity.Address)
+	return fmt.Sprintf("root %v serves devices", m.dir.Identity.Address)
 }
 
 // windDown hands clients and leadership to other members.

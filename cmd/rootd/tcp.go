@@ -31,7 +31,7 @@ func (m *member) listenTCP(ctx context.Context) {
 	c := &m.cfg.TCP
 	listeners, err := m.openTCPPorts(ctx)
 	if m.tcpFailure = err; err != nil {
-		m.log.Warn("a TCP port for clients without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
+		m.log.Warn("a TCP port for devices without UDP is missing: set tcp.listen to a free one, or \"off\"", "error", err)
 	}
 	if len(listeners) == 0 {
 		return

@@ -536,19 +536,19 @@ func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.I
 		}
 	}
 	if free := st.Settings.MaxPeers - st.Peers; len(cs) > free {
-		return nil, fmt.Errorf("%w: %d peers more than the setting max_peers allows (rootctl config set max_peers)", admin.ErrRefused, len(cs)-free)
+		return nil, fmt.Errorf("%w: %d devices more than the setting max_peers allows (rootctl config set max_peers)", admin.ErrRefused, len(cs)-free)
 	}
 	r.Created = len(cs)
 	admin.Expect(ctx, &r)
 	for chunk := range slices.Chunk(cs, fsm.MaxChanges) { // the API takes no more than fits into one entry
-		if _, err := c.Change(ctx, "import peers", chunk); err != nil {
+		if _, err := c.Change(ctx, "import devices", chunk); err != nil {
 			return nil, err
 		}
 	}
 	for i := range cs { // other peers may have taken an address, or the last room, meanwhile
 		switch known := c.View().Peer(cs[i].Address, &rec); {
 		case !known:
-			return nil, fmt.Errorf("peer %s and maybe others were not imported: the setting max_peers is reached", cs[i].Address)
+			return nil, fmt.Errorf("device %s and maybe others were not imported: the setting max_peers is reached", cs[i].Address)
 		case rec.Key != cs[i].Key:
 			r.Created, r.Collisions = r.Created-1, append(r.Collisions, cs[i].Address)
 		}

@@ -31,7 +31,7 @@ func (j *JoinHandler) mayAddCluster(s *fsm.State, root *vl1.Identity) *join.Refu
 	case key == nil || s.Planet == nil || !s.Settings.PlanetAuto:
 		return &join.Refusal{
 			Code: join.CodeRequest, Why: "a second cluster needs a new planet, and this cluster does not sign planets by itself",
-			Fix: "with the signing key on the members: rootctl config set planet_auto on; otherwise see rootctl help fleet-by-hand.md",
+			Fix: "with the signing key on the members: rootctl config set planet_auto on; otherwise see rootctl help second-cluster.md",
 		}
 	}
 	return j.partners.CheckPartner(s, root)

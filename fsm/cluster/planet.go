@@ -200,7 +200,7 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 		return nil, admin.Refuse(what, fmt.Sprintf("it is a %v", w.Type), "moons go into moons.d in the data directory")
 	}
 	if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == p.dir.Identity.Identity }) {
-		return nil, admin.Refuse(what, fmt.Sprintf("it does not name this root, %v: clients would leave it permanently", p.dir.Identity.Address), "add it with rootctl planet make --from")
+		return nil, admin.Refuse(what, fmt.Sprintf("it does not name this root, %v: devices would leave it permanently", p.dir.Identity.Address), "add it with rootctl planet make --from")
 	}
 	s := p.view.State()
 	if s.Planet != nil {
@@ -208,7 +208,7 @@ func (p *Publisher) PublishPlanet(ctx context.Context, world []byte) (*admin.Pla
 			return p.Planet(ctx) // published before: a second try is harmless
 		}
 		if err := s.Planet.World.ReplacedBy(w); err != nil {
-			return nil, admin.Refuse(what, fmt.Sprintf("clients would reject it: %v", err), "sign a newer version of the current planet with its key: rootctl planet make --from")
+			return nil, admin.Refuse(what, fmt.Sprintf("devices would reject it: %v", err), "sign a newer version of the current planet with its key: rootctl planet make --from")
 		}
 	}
 	if err := p.wouldReplace(s, w); err != nil {

@@ -125,10 +125,10 @@ func judgeRemoval(state *fsm.State, id table.MemberID, others voterCount, older 
 			"and run rootctl member remove %[1]s on another member", state.MemberName(id))
 		return nil, admin.Refuse(whatRemove, why, hint)
 	case others.needsMember() && votes(state, id):
-		problem := fmt.Sprintf("it is %v and serves clients; do not stop it, because the quorum needs it until it is removed", status)
+		problem := fmt.Sprintf("it is %v and serves devices; do not stop it, because the quorum needs it until it is removed", status)
 		return []string{problem}, nil
 	}
-	return []string{fmt.Sprintf("it is %v and serves clients: stop it first", status)}, nil
+	return []string{fmt.Sprintf("it is %v and serves devices: stop it first", status)}, nil
 }
 
 // olderMembers returns the names of those members that lack [callRemoval].

@@ -145,7 +145,7 @@ func canServe(what string, all []otherRoot) error {
 	if len(problems) == 0 {
 		return nil
 	}
-	return admin.Refuse(what, "no other root of the planet could serve the clients: "+strings.Join(problems, "; "), "wait until one can; --allow-outage overrides this")
+	return admin.Refuse(what, "no other root of the planet could serve the devices: "+strings.Join(problems, "; "), "wait until one can; --allow-outage overrides this")
 }
 
 // problem returns why the root could not serve the clients: at most half of its endpoints answer. It returns "" if the root could, or if that
@@ -243,7 +243,7 @@ func (r *OtherRoots) takePlanet(ctx context.Context, where func(*vl1.Root) []net
 func (r *OtherRoots) Take(ctx context.Context, from vl1.Address, raw []byte) bool {
 	raw, err := newer(r.view.State().Planet.World, raw)
 	if err == nil && !namesRoot(raw, r.identity) {
-		err = errors.New("it lacks this root, which clients would leave")
+		err = errors.New("it lacks this root, which devices would leave")
 	}
 	if err == nil {
 		_, err = r.log.Propose(ctx, &fsm.PublishPlanet{World: raw})

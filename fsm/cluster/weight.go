@@ -18,7 +18,7 @@ func (m *Membership) SetWeight(ctx context.Context, name string, percent int) (*
 	const what = "set the weight of a member"
 	if percent < admin.MinWeight || percent > admin.MaxWeight {
 		why := fmt.Sprintf("%d%% is not between %d%% and %d%%", percent, admin.MinWeight, admin.MaxWeight)
-		return nil, admin.Refuse(what, why, "100 is the usual weight; to give a member no clients, use rootctl member drain")
+		return nil, admin.Refuse(what, why, "100 is the usual weight; to give a member no devices, use rootctl member drain")
 	}
 	_, o, err := m.Find(what, name)
 	if err != nil {

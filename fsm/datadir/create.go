@@ -118,7 +118,7 @@ func (o *Options) check() error {
 		}
 		return err
 	case len(o.Endpoints) == 0:
-		return errors.New("create data directory: no endpoint at which clients reach this member: set one")
+		return errors.New("create data directory: no endpoint at which devices reach this member: set one")
 	case len(o.Endpoints) > vl1.MaxEndpoints:
 		return fmt.Errorf("create data directory: %d endpoints, a planet holds at most %d per root", len(o.Endpoints), vl1.MaxEndpoints)
 	case slices.Contains(BuiltinWorlds[:], o.WorldID):

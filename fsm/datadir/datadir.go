@@ -407,7 +407,7 @@ func Read(path string) (*Dir, error) {
 	planetPath := filepath.Join(path, FilePlanet)
 	file, err := safefs.ReadFile(planetPath)
 	if err != nil {
-		return nil, missingFile(planetPath, err, "restore it from a client or a backup; clients would not accept a new one")
+		return nil, missingFile(planetPath, err, "restore it from a device or a backup; devices would not accept a new one")
 	}
 	d.PlanetRaw = input.Bytes(file)
 	if d.Planet, err = checkPlanet(planetPath, d.PlanetRaw, d.Identity.Identity); err != nil {
@@ -474,7 +474,7 @@ func readIdentity(dir string) (*vl1.SecretIdentity, error) {
 func ReadIdentity(path string) (*vl1.SecretIdentity, error) {
 	b, err := ReadSecret(path)
 	if err != nil {
-		return nil, missingFile(path, err, "restore it from a backup: clients accept this root with this identity only")
+		return nil, missingFile(path, err, "restore it from a backup: devices accept this root with this identity only")
 	}
 	var id *vl1.SecretIdentity
 	text, err := input.Word(b)
@@ -485,7 +485,7 @@ func ReadIdentity(path string) (*vl1.SecretIdentity, error) {
 		return nil, broken(path, err, "check that this is an identity.secret; if it is damaged, restore it from a backup")
 	}
 	if err := vl1.NewHasher().Validate(&id.Identity); err != nil {
-		return nil, broken(path, err, "clients refuse this identity: restore it from a backup, or make one with rootctl identity new")
+		return nil, broken(path, err, "devices refuse this identity: restore it from a backup, or make one with rootctl identity new")
 	}
 	return id, nil
 }
@@ -502,7 +502,7 @@ func ReadKey(path string) (*vl1.SigningKey, error) {
 	}
 	k, err := ParseKey(b)
 	if err != nil {
-		return nil, broken(path, err, "check that this is the signing key; if it is damaged, restore it from a backup: with a new key, every client needs a new planet file")
+		return nil, broken(path, err, "check that this is the signing key; if it is damaged, restore it from a backup: with a new key, every device needs a new planet file")
 	}
 	return k, nil
 }
@@ -570,7 +570,7 @@ func checkPlanet(path string, raw []byte, self vl1.Identity) (*vl1.World, error)
 		err = errors.New("damaged, or not signed by its own key")
 	}
 	if err != nil {
-		return nil, broken(path, err, "restore it from a client or a backup; rootctl planet inspect shows what it holds")
+		return nil, broken(path, err, "restore it from a device or a backup; rootctl planet inspect shows what it holds")
 	}
 	if !slices.ContainsFunc(w.Roots, func(r vl1.Root) bool { return r.Identity == self }) {
 		return nil, &Error{Path: path, Err: ErrForeign, Why: "names other roots, not " + self.Address.String(), Fix: "it belongs to another identity: restore planet and identity.secret from the same backup"}

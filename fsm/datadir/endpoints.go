@@ -52,7 +52,7 @@ func GuessEndpoints(listen []netip.AddrPort, addrs []netip.Addr) (endpoints []ne
 		endpoints = endpoints[:vl1.MaxEndpoints]
 	}
 	if len(endpoints) == 0 {
-		return nil, append(warnings, "no address found at which clients can reach this member: set one with -endpoints")
+		return nil, append(warnings, "no address found at which devices can reach this member: set one with -endpoints")
 	}
 	warnings = append(warnings, EndpointWarnings(endpoints)...)
 	return endpoints, warnings
@@ -67,9 +67,9 @@ func EndpointWarnings(endpoints []netip.AddrPort) []string {
 			out = append(out, fmt.Sprintf("endpoint %s is a loopback address: real clients refuse it", ap))
 		case sharedSpace.Contains(a):
 			out = append(out, fmt.Sprintf("endpoint %s is a private address behind a provider's NAT (CGNAT): it changes, and "+
-				"clients in the internet do not reach it; set a public address", ap))
+				"devices in the internet do not reach it; set a public address", ap))
 		case !IsPublic(a):
-			out = append(out, fmt.Sprintf("endpoint %s is a private address: only clients in the same network reach it; behind a NAT, set the public address", ap))
+			out = append(out, fmt.Sprintf("endpoint %s is a private address: only devices in the same network reach it; behind a NAT, set the public address", ap))
 		}
 	}
 	return out

@@ -31,7 +31,7 @@ func CheckRestore(path string) error {
 	}
 	return &Error{
 		Path: path, Err: ErrForeign, Why: "holds a root already, or a part of one",
-		Fix: "use an empty or a new directory: --data-dir; to restore into a running cluster: rootctl snapshot restore",
+		Fix: "use an empty or a new directory: --data-dir; to restore into a running cluster: rootctl restore",
 	}
 }
 
@@ -189,7 +189,7 @@ func finishRecovery(path string) error {
 	err = json.Unmarshal(b, &r)
 	isOldLog, _ := filepath.Match(DirRaft+".old-*", r.Old) // one name, so it cannot lead out of the directory
 	if err != nil || !isOldLog || len(r.Chain) == 0 {
-		return &Error{Path: file, Err: ErrBroken, Why: "damaged", Fix: "copy the directory, then restore the cluster from an archive: rootctl init --from"}
+		return &Error{Path: file, Err: ErrBroken, Why: "damaged", Fix: "copy the directory, then restore the cluster from a backup: rootctl init --from"}
 	}
 	raft, next, old := filepath.Join(path, DirRaft), filepath.Join(path, dirRaftNew), filepath.Join(path, r.Old)
 	if exists(next) {

@@ -62,7 +62,7 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, s
 		if free := o.Health.DiskFree; free > 0 && free < max(littleDisk, logsOnDisk*uint64(status.Raft.LogBytes)) {
 			found = append(found, Finding{
 				Kind: "disk", Severity: Warning, Text: fmt.Sprintf("%s has only %d MiB of disk left for its log.", o.Name, free>>20),
-				Fix: "free some space: when the disk is full, the member serves clients but takes no changes",
+				Fix: "free some space: when the disk is full, the member serves devices but takes no changes",
 			})
 		}
 	}

@@ -75,12 +75,12 @@ func (p *paths) judgeForwarded(silent, answered []*path) (found []Finding) {
 	_, moved := p.newAddress(unknown[0], answered)
 	switch {
 	case peers.Confirmed > 0:
-		text += fmt.Sprintf(", and many routers do not forward from inside (hairpin). Clients that are served now: %d.", peers.Confirmed)
+		text += fmt.Sprintf(", and many routers do not forward from inside (hairpin). Devices that are served now: %d.", peers.Confirmed)
 		return append(found, Finding{"hairpin", Warning, text, outside})
 	case peers.Known > 0 || moved:
-		return append(found, Finding{"endpoint", Problem, text + ", and no client is served.", p.forwardingFix(unknown, answered)})
+		return append(found, Finding{"endpoint", Problem, text + ", and no device is served.", p.forwardingFix(unknown, answered)})
 	}
-	text += ", and many routers do not forward from inside (hairpin). No client has arrived yet."
+	text += ", and many routers do not forward from inside (hairpin). No device has arrived yet."
 	return append(found, Finding{"hairpin", Warning, text, outside + ". If that fails, " + p.forwardingFix(unknown, answered)})
 }
 
@@ -136,7 +136,7 @@ func (p *paths) isProxied(t *path) bool {
 }
 
 const (
-	proxyEffect = " A proxy, or a firewall that masquerades, hides the addresses of clients. " +
+	proxyEffect = " A proxy, or a firewall that masquerades, hides the addresses of devices. " +
 		"They get no direct paths, and share one rate limit."
 	proxyFix = "forward the port without changing the source address: DNAT without masquerading. For Docker, use --network host"
 )
@@ -179,7 +179,7 @@ func examineSources(ctx context.Context, m Member, status *admin.Status) []Findi
 	for source, n := range clients {
 		isPublic := func(e netip.AddrPort) bool { return e.Addr().Is4() == source.Is4() && datadir.IsPublic(e.Addr()) }
 		if n > 1 && !datadir.IsPublic(source) && isOnlySource(clients, source) && slices.ContainsFunc(status.Endpoints, isPublic) {
-			text := fmt.Sprintf("All clients of %s come from the private address %s.", status.Name, source)
+			text := fmt.Sprintf("All devices of %s come from the private address %s.", status.Name, source)
 			return []Finding{{"proxy", Warning, text + proxyEffect, proxyFix}}
 		}
 	}

@@ -35,7 +35,7 @@ func TestOwnEndpointIsSilent(t *testing.T) {
 	}{
 		{name: "clients are served", peers: admin.PeersStatus{Known: 2, Confirmed: 2}, want: "warning hairpin served now: 2"},
 		{name: "the router refuses", refused: true, peers: admin.PeersStatus{Known: 2, Confirmed: 2}, want: "warning hairpin served now"},
-		{name: "a new root", want: "warning hairpin No client has arrived"},
+		{name: "a new root", want: "warning hairpin No device has arrived"},
 		{name: "the clients are gone", peers: admin.PeersStatus{Known: 2}, want: "problem endpoint forward UDP port 9993"},
 		{name: "other members reach it", reach: admin.Reach{Asked: true, OK: true}},
 		{name: "other members do not", reach: admin.Reach{Asked: true}, want: "problem endpoint nor from other members"},

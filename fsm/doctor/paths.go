@@ -280,7 +280,7 @@ func deadFamily(v4 bool, lost []*path) Finding {
 		}
 	}
 	return Finding{
-		kind, Warning, fmt.Sprintf("%s is configured here, but does not work: nothing answers at %s. Clients lose time with it.", name, list(lost)),
+		kind, Warning, fmt.Sprintf("%s is configured here, but does not work: nothing answers at %s. Devices lose time with it.", name, list(lost)),
 		fmt.Sprintf("repair %s in this network, or switch it off. If other networks do not reach these addresses either, repair it at the root", name),
 	}
 }
@@ -316,7 +316,7 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 			f.Text, f.Fix = "Nothing listens at "+list(same)+": rootd does not run there, or has another port.", "start rootd there, or correct its settings listen and endpoints"
 		case other != 0:
 			f.Kind, f.Text = "port", fmt.Sprintf("UDP does not pass to %s, but to port %d there it does.", list(same), other)
-			f.Fix = fmt.Sprintf("open UDP port %d in the firewall of this network, or of the root if no other network reaches it. Until then clients use the other port", t.at.Port())
+			f.Fix = fmt.Sprintf("open UDP port %d in the firewall of this network, or of the root if no other network reaches it. Until then devices use the other port", t.at.Port())
 		case t.alive:
 			f.Text = fmt.Sprintf("Root %s does not answer at %s, but the machine does.", t.root.Address, list(same))
 			f.Fix = "open UDP " + ports(same) + " in the firewall of that machine"
@@ -363,8 +363,8 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 		}
 		if r.PlanetID != p.planet.ID {
 			return []Finding{{
-				"planet", Problem, fmt.Sprintf("The root at %s has another planet (%016x) than this one (%016x), so clients with this one never get an update.", t.at, r.PlanetID, p.planet.ID),
-				"copy the planet of the root to the clients again: rootctl help clients.md",
+				"planet", Problem, fmt.Sprintf("The root at %s has another planet (%016x) than this one (%016x), so devices with this one never get an update.", t.at, r.PlanetID, p.planet.ID),
+				"copy the planet of the root to the devices again: rootctl help clients.md",
 			}}
 		}
 		newest = max(newest, r.PlanetTimestamp)
@@ -379,7 +379,7 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 	case oldest == newest:
 		return []Finding{{
 			"planet", Warning, fmt.Sprintf("This planet is from %s, the roots have one from %s.", date(p.planet.Timestamp), date(newest)),
-			"clients take the new one from the root within minutes. For new clients, copy it again",
+			"devices take the new one from the root within minutes. For new devices, copy it again",
 		}}
 	}
 	return []Finding{{

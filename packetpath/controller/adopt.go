@@ -135,7 +135,7 @@ func tryAdoption(state *fsm.State, commands []fsm.Command, all []admin.Adopted) 
 		}
 	}
 	if excess := state.Peers + len(unknown) - state.Settings.MaxPeers; excess > 0 {
-		return fmt.Errorf("%d peers more than the setting max_peers allows (rootctl config set max_peers)", excess)
+		return fmt.Errorf("%d devices more than the setting max_peers allows (rootctl config set max_peers)", excess)
 	}
 	return nil
 }

@@ -132,7 +132,7 @@ func (c *Controller) CloneNotices() (all []string) {
 		}
 	}
 	if more > 0 {
-		all = append(all, fmt.Sprintf("more identities that two machines use: %d; rootctl peer list marks them", more))
+		all = append(all, fmt.Sprintf("more identities that two machines use: %d; rootctl device list marks them", more))
 	}
 	return all
 }

@@ -163,7 +163,7 @@ func (c *Controller) mayHost(state *fsm.State, id vl1.Identity) error {
 	}
 	var rec table.Record
 	if state.Peer(id.Address, &rec) && rec.Key != id.Key {
-		return admin.Refuse(what, fmt.Sprintf("the address %s belongs to a peer with another identity", id.Address), "")
+		return admin.Refuse(what, fmt.Sprintf("the address %s belongs to a device with another identity", id.Address), "")
 	}
 	return nil
 }

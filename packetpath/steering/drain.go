@@ -69,7 +69,7 @@ func (s *Steering) active(ctx context.Context, o *fsm.Member) int {
 
 // Active implements a part of [admin.Operations].
 func (s *Steering) Active(ctx context.Context) (map[string]int, error) {
-	const what = "count active peers"
+	const what = "count active devices"
 	if err := s.cluster.CaughtUp(what); err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admi
 	}
 	if on {
 		if len(openTo(state, o.ID)) == 0 {
-			return nil, admin.Refuse(what, "no other member that is up, published in the planet, reachable and not draining could take its peers",
+			return nil, admin.Refuse(what, "no other member that is up, published in the planet, reachable and not draining could take its devices",
 				"see rootctl member list and rootctl planet status")
 		}
 		if err := s.mayDrain(ctx, what, o, opts); err != nil {
@@ -202,7 +202,7 @@ func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 		case <-ctx.Done():
 		}
 		// All members may stop at the same time. The sooner they do, the sooner they are back.
-		s.log.Warn("stopping before all peers were handed off", "peers", left, "duration", time.Since(began))
+		s.log.Warn("stopping before all devices were handed off", "peers", left, "duration", time.Since(began))
 		return
 	}
 }

@@ -210,9 +210,9 @@ func (c *endpointChecker) logVerdict(endpoint netip.AddrPort, before fsm.Verdict
 	switch f := c.findings[endpoint]; {
 	case f.verdict == before:
 	case f.closed():
-		c.log.Warn("clients cannot reach an endpoint; check the firewall", "address", endpoint.String())
+		c.log.Warn("devices cannot reach an endpoint; check the firewall", "address", endpoint.String())
 	case f.verdict == fsm.EndpointNoProbe:
-		c.log.Warn("clients reach an endpoint, but other members do not", "address", endpoint.String())
+		c.log.Warn("devices reach an endpoint, but other members do not", "address", endpoint.String())
 	default:
 		c.log.Info("an endpoint is reached again", "address", endpoint.String())
 	}

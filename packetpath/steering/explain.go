@@ -43,12 +43,12 @@ func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explan
 	text, _, _ := strings.Cut(who, ":") // an identity starts with the address
 	var err error
 	if q.Peer, err = vl1.ParseAddress(text); err != nil {
-		return nil, admin.Refuse(what, "it is neither an address of a peer nor an IP address", "give the 10 hexadecimal digits that rootctl peer list shows, or an IP address")
+		return nil, admin.Refuse(what, "it is neither an address of a device nor an IP address", "give the 10 hexadecimal digits that rootctl device list shows, or an IP address")
 	}
 	state := s.cluster.View().State()
 	var rec table.Record
 	if !state.Peer(q.Peer, &rec) {
-		return nil, fmt.Errorf("%w: unknown peer %s", admin.ErrNotFound, q.Peer)
+		return nil, fmt.Errorf("%w: unknown device %s", admin.ErrNotFound, q.Peer)
 	}
 	for _, v6 := range []bool{false, true} {
 		if q.V6 = v6; !v6 && rec.V4.IsValid() || v6 && rec.V6.IsValid() {

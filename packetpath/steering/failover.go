@@ -91,7 +91,7 @@ func (s *Steering) reconnect(ctx context.Context) {
 	file := filepath.Join(s.dir.Path, datadir.FilePeers)
 	known, err := readKnownPeers(file)
 	if err != nil {
-		s.log.Error("cannot read the clients of the root that was taken over; they return when they send their next HELLO", "error", err)
+		s.log.Error("cannot read the devices of the root that was taken over; they return when they send their next HELLO", "error", err)
 	}
 	// Other members may serve these peers by now. The local log is up to date once it has this member's new epoch.
 	if !wait.Until(ctx, epochPoll, func() bool { return s.cluster.Epoch() != 0 }) {
@@ -102,7 +102,7 @@ func (s *Steering) reconnect(ctx context.Context) {
 		return // rootd stops; the next start tries again
 	}
 	if answered > 0 {
-		s.log.Info("peers of the last run have answered", "peers", answered)
+		s.log.Info("devices of the last run have answered", "peers", answered)
 	}
 	if err := safefs.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("file not removed", "error", err)

@@ -13,16 +13,16 @@ import (
 func (s *Steering) TakeoverNotices() []string {
 	all := otherRootNotices(s.root.OtherRoots(), s.root.TakesOver())
 	if s.root.StepsBack() {
-		all = append(all, "this member cannot relay to all devices, so its clients prefer any other member or root: "+
+		all = append(all, "this member cannot relay to all devices, so its own prefer any other member or root: "+
 			"check its network and its firewall, and see rootctl member list")
 	}
 	return all
 }
 
 func otherRootNotices(verdicts []packetpath.OtherRoot, takesOver bool) (all []string) {
-	consequence := "so this cluster calls its clients here"
+	consequence := "so this cluster calls its devices here"
 	if !takesOver {
-		consequence = "and its clients stay there for minutes, because rescue_rate is 0 here"
+		consequence = "and its devices stay there for minutes, because rescue_rate is 0 here"
 	}
 	var roots []vl1.Address
 	for _, v := range verdicts {

@@ -187,7 +187,7 @@ func (c *conn) forward(rec record) {
 	if c.others == nil {
 		socket, err := net.ListenUDP("udp4", nil)
 		if err != nil {
-			r.o.Logger.Debug("no socket to other roots for a TCP client", "error", err)
+			r.o.Logger.Debug("no socket to other roots for a TCP device", "error", err)
 			return
 		}
 		c.others = socket

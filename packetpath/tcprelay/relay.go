@@ -157,7 +157,7 @@ func (r *Relay) accept(l net.Listener) {
 		}
 		if err != nil {
 			if !failing {
-				r.o.Logger.Warn("cannot accept TCP clients", "listen", l.Addr().String(), "error", err)
+				r.o.Logger.Warn("cannot accept TCP devices", "listen", l.Addr().String(), "error", err)
 			}
 			failing = true
 			select {

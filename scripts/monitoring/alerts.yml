@@ -15,7 +15,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} runs, but does not serve clients"
+          summary: "{{ $labels.instance }} runs, but does not serve devices"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnotready
 
       - alert: RootdNoLeader
@@ -39,7 +39,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Clients cannot reach member {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
+          summary: "Devices cannot reach member {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdendpointunreached
 
       - alert: RootdLogHalted
@@ -244,5 +244,5 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Devices cannot fetch the pages of {{ $labels.instance }}"
+          summary: "Devices cannot reach the portal of {{ $labels.instance }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpagesunreached

@@ -78,7 +78,7 @@ if ! mistakes=$(runuser -u rootd -- rootd -check -config /etc/rootd/rootd.toml 2
   echo "hint: correct /etc/rootd/rootd.toml, then sudo $again" >&2
   exit $failure
 fi
-echo "rootd: restarting, until it serves clients"
+echo "rootd: restarting, until it serves devices"
 if timeout 600 systemctl restart rootd; then
   tries=60
   while status=$(systemctl show rootd --property StatusText | cut -d= -f2-); do

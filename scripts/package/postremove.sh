@@ -17,6 +17,6 @@ if [ "$1" = purge ]; then
 fi
 # -L comes first: root does not follow a link in the directory of the service.
 if [ -L /var/lib/rootd/identity.secret ] || [ -e /var/lib/rootd/identity.secret ]; then
-  echo "rootd: /var/lib/rootd stays, with the keys of this root. Without a copy of them, clients must be changed by hand."
+  echo "rootd: /var/lib/rootd stays, with the keys of this root. Without a copy of them, devices must be changed by hand."
   echo "  To delete it for good: sudo rm -r /var/lib/rootd"
 fi

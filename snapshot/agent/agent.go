@@ -337,7 +337,7 @@ func (a *Agent) check(ctx context.Context, name string, want *snapshot.Meta) err
 		return err
 	}
 	if m := ar.Meta(); want != nil && (m.StateHash != want.StateHash || m.Index != want.Index || m.Secrets.Seal != want.Secrets.Seal) {
-		return errors.New("the store has another archive under this name")
+		return errors.New("the store has another backup under this name")
 	}
 	return nil
 }

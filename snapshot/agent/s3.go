@@ -252,7 +252,7 @@ func (s *S3) explain(err error) error {
 	}
 	hint := map[string]string{
 		"NoSuchBucket":          "create the bucket",
-		"NoSuchKey":             "rootctl snapshot list shows the archives in a store",
+		"NoSuchKey":             "rootctl backup list shows the backups in a store",
 		"AccessDenied":          "the credentials need s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject",
 		"InvalidAccessKeyId":    "check the credentials",
 		"SignatureDoesNotMatch": "check the secret key, the region and this machine's clock",

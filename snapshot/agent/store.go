@@ -155,7 +155,7 @@ const maxOther = 200
 func Archives(ctx context.Context, s Store) (all []Backup, unread []error, err error) {
 	files, err := s.List(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("list archives: %w", err)
+		return nil, nil, fmt.Errorf("list full backups: %w", err)
 	}
 	other := 0
 	for _, f := range files {
@@ -182,7 +182,7 @@ func Archives(ctx context.Context, s Store) (all []Backup, unread []error, err e
 		all = append(all, b)
 	}
 	if other > maxOther {
-		unread = append(unread, fmt.Errorf("%d files with other names were not read: there may be archives among them", other-maxOther))
+		unread = append(unread, fmt.Errorf("%d files with other names were not read: there may be full backups among them", other-maxOther))
 	}
 	sortBackups(all)
 	return all, unread, nil
@@ -217,7 +217,7 @@ func Newest(ctx context.Context, s Store, all []Backup) (Backup, error) {
 			epochs[i], err = pki.ParseEpoch(m.Cluster.Epoch)
 		}
 		if err != nil {
-			return Backup{}, fmt.Errorf("find the newest archive: %s: %w", b.Name, err)
+			return Backup{}, fmt.Errorf("find the newest full backup: %s: %w", b.Name, err)
 		}
 	}
 	if epochs[0].Compare(epochs[1]) > 0 {

@@ -129,7 +129,7 @@ func (a *Archive) read(ctx context.Context) (*snapshot.Meta, time.Duration, erro
 		return nil, 0, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, 0, &datadir.Error{Path: a.o.Path, Err: fs.ErrInvalid, Why: "is not a regular file", Fix: "name a file made by rootctl snapshot save"}
+		return nil, 0, &datadir.Error{Path: a.o.Path, Err: fs.ErrInvalid, Why: "is not a regular file", Fix: "name a file made by rootctl backup save"}
 	}
 	in, err := snapshot.Open(&progressReader{ctx: ctx, r: file, total: info.Size(), note: a.o.Progress})
 	if err != nil {
@@ -238,7 +238,7 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	case st.Planet != nil:
 		planet = st.Planet.Raw
 	default:
-		return nil, &datadir.Error{Path: a.o.Path, Err: datadir.ErrBroken, Why: "does not contain a planet", Fix: "it was made before the cluster published one: use a later archive"}
+		return nil, &datadir.Error{Path: a.o.Path, Err: datadir.ErrBroken, Why: "does not contain a planet", Fix: "it was made before the cluster published one: use a later backup"}
 	}
 	if err := replica.Seed(replica.SeedOptions{
 		Dir: j.RaftDir(), ID: fmt.Sprint(a.self.id), Address: a.self.address, FSM: a.fsm, Term: a.plan.Archive.Term + 1, Last: a.plan.Archive.Index,

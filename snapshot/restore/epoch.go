@@ -140,7 +140,7 @@ func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
 	if alive == 0 || have < voters/2+1 {
 		return nil
 	}
-	hint := "to restore into it, run rootctl restore on a member; to try a restore, use rootctl snapshot drill; " +
+	hint := "to restore into it, run rootctl restore on a member; to try a restore, use rootctl backup drill; " +
 		"--force replaces the cluster anyway"
 	if self {
 		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"

@@ -109,7 +109,7 @@ func (l *Live) Restore(ctx context.Context, archive io.Reader, o admin.RestoreOp
 		Index: index, Peers: st.Peers, Before: before, Settings: len(st.Settings.Explicit()), Contents: st.Contents().String(),
 		Networks: r.networks, Records: r.records,
 	}
-	l.log.Warn("archive restored", "index", index, "peers", st.Peers)
+	l.log.Warn("backup restored", "index", index, "peers", st.Peers)
 	done.Voters, done.Missing = l.waitVoters(ctx, index)
 	done.Seconds = time.Since(began).Seconds()
 	return done, nil
@@ -164,10 +164,10 @@ func chosen(all *network.Set, list string) (*network.Set, error) {
 		}
 		id, err := vl2.ParseNetworkID(text)
 		if _, ok := all.Network(id); err == nil && !ok {
-			err = fmt.Errorf("the archive has no network %s", id)
+			err = fmt.Errorf("the backup has no network %s", id)
 		}
 		if err != nil {
-			return nil, admin.Refuse(whatRestore, err.Error(), "rootctl snapshot inspect shows its networks")
+			return nil, admin.Refuse(whatRestore, err.Error(), "rootctl backup inspect shows its networks")
 		}
 		wanted[id] = true
 	}
@@ -415,7 +415,7 @@ func keepDenied(archived, now []fsm.AccessRule) []fsm.AccessRule {
 func (u *upload) checkCluster(st *fsm.State) error {
 	own := u.cluster.View().State()
 	if st.Cluster.ID != own.Cluster.ID || st.Cluster.Root != own.Cluster.Root {
-		return admin.Refuse(whatRestore, fmt.Sprintf("the archive belongs to cluster %s (%s), root %v; this is cluster %s, root %v",
+		return admin.Refuse(whatRestore, fmt.Sprintf("the backup belongs to cluster %s (%s), root %v; this is cluster %s, root %v",
 			hex.EncodeToString(st.Cluster.ID[:]), st.Cluster.Name, st.Cluster.Root.Address, hex.EncodeToString(own.Cluster.ID[:]), own.Cluster.Root.Address),
 			"to restore that cluster on another machine, use rootctl init --from")
 	}

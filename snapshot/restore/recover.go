@@ -114,10 +114,10 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	case st.Halted != "":
 		return refuse("has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
 	case !st.Cluster.Bootstrapped():
-		return refuse("has an empty log", "recover from another member, or from an archive: rootctl init --from; "+
+		return refuse("has an empty log", "recover from another member, or from a backup: rootctl init --from; "+
 			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
 	case !ok:
-		return refuse("is not a member according to its log: it was removed, or has never caught up", "recover from another member, or from an archive: rootctl init --from")
+		return refuse("is not a member according to its log: it was removed, or has never caught up", "recover from another member, or from a backup: rootctl init --from")
 	case w.damage == nil && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
 		return nil, &datadir.Error{
 			Path: d.Path, Err: ErrAlone, Why: "is already the only member of its cluster", Fix: "start rootd: there is nothing to recover",

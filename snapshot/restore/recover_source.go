@@ -25,7 +25,7 @@ func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, er
 	case err != nil:
 		return nil, err
 	case w.damage == nil && replaces:
-		return refuse("has an intact log", "start rootd; to go back to a backup: rootctl snapshot restore")
+		return refuse("has an intact log", "start rootd; to go back to a backup: rootctl restore")
 	case w.damage == nil:
 		return w, nil
 	case o.Archive != "":

@@ -147,4 +147,4 @@ func (s *OperationStep) Detail() string {
 
 func (q *ConsoleRequest) Detail() string { return cmp.Or(q.Name, "no name") }
 
-func (q *restoreNetworksRequest) Detail() string { return cmp.Or(q.Networks, "all of the archive") }
+func (q *restoreNetworksRequest) Detail() string { return cmp.Or(q.Networks, "all of the backup") }

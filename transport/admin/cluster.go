@@ -105,7 +105,7 @@ var (
 		})
 	revokeToken = value("DELETE /v1/tokens/{id}", "revoke token {id}", "Revoke a join token", Tokens.RevokeToken)
 
-	adoption = plain("GET /v1/planet/adoption", "planet adoption", "How many peers have which planet", Rollout.Adoption)
+	adoption = plain("GET /v1/planet/adoption", "planet adoption", "How many devices have which planet", Rollout.Adoption)
 )
 
 var _ Cluster = (*Client)(nil)

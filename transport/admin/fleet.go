@@ -59,9 +59,9 @@ type MemberHealth struct {
 }
 
 var (
-	showFleet      = plain("GET /v1/fleet", "show fleet", "This cluster and its partner", Fleet.Fleet)
-	connectPartner = value("PUT /v1/fleet/partner", "connect the other cluster", "Take another root of the planet as the partner", Fleet.ConnectPartner)
-	removePartner  = plain("DELETE /v1/fleet/partner", "remove the other cluster", "End the trust in the partner", Fleet.RemovePartner)
+	showFleet      = plain("GET /v1/fleet", "show second cluster", "This cluster and the second one", Fleet.Fleet)
+	connectPartner = value("PUT /v1/fleet/partner", "connect the second cluster", "Take another root of the planet as the second cluster", Fleet.ConnectPartner)
+	removePartner  = plain("DELETE /v1/fleet/partner", "remove the second cluster", "End the trust in the second cluster", Fleet.RemovePartner)
 
 	_ Fleet = (*Client)(nil)
 )

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"strings"
 	"time"
 )
 
@@ -33,6 +34,17 @@ type OperationLine struct {
 	Text string    `json:"text"`
 }
 
+// Prefixes of the lines that the driver of an operation writes for its successor, and not for people.
+const (
+	OperationDriver  = "driver "
+	OperationOptions = "options "
+)
+
+// IsBookkeeping reports whether a line is left out when the steps are shown to people.
+func (l OperationLine) IsBookkeeping() bool {
+	return strings.HasPrefix(l.Text, OperationDriver) || strings.HasPrefix(l.Text, OperationOptions)
+}
+
 // OperationStep is one step to record.
 type OperationStep struct {
 	ID    string `json:"id"`
@@ -52,7 +64,7 @@ const (
 var (
 	operation = plain("GET /v1/operation", "operation", "The last operation on the whole cluster, and the history", Operations.Operation)
 	operate   = value("POST /v1/operation", "take a step of an operation", "Record a step of an operation", Operations.Operate)
-	active    = plain("GET /v1/active", "count active peers", "Active peers of each member that is up, by its name", Operations.Active)
+	active    = plain("GET /v1/active", "count active devices", "Active devices of each member that is up, by its name", Operations.Active)
 )
 
 func (c *Client) Operation(ctx context.Context) (*Operation, error) {

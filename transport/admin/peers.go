@@ -27,7 +27,7 @@ type PeerPage struct {
 	Next  string `json:"next,omitempty"` // "" = this is the last page
 }
 
-var peerPage = declare("GET /v1/peers-page", "list peers", "A page of peers", PeerPager.PeerPage)
+var peerPage = declare("GET /v1/peers-page", "list devices", "A page of devices", PeerPager.PeerPage)
 
 func (c *Client) PeerPage(ctx context.Context, q *PeerQuery) (*PeerPage, error) {
 	return peerPage.do(ctx, c, q)
@@ -55,7 +55,7 @@ type PeerPlace struct {
 // PlaceSize is the side of a square on the map, in degrees.
 const PlaceSize = 3
 
-var peerPlaces = plain("GET /v1/peers-places", "locate peers", "Number of peers by location and member", PeerMapper.PeerPlaces)
+var peerPlaces = plain("GET /v1/peers-places", "locate devices", "Number of devices by location and member", PeerMapper.PeerPlaces)
 
 func (c *Client) PeerPlaces(ctx context.Context) (*PeerPlaces, error) {
 	return peerPlaces.do(ctx, c, &none{})
@@ -84,7 +84,7 @@ type identities struct {
 	Binary []byte `body:"identities in binary form, one after the other"`
 }
 
-var importPeers = declare("POST /v1/peers", "import peers", "Add identities to the log before their peers send a HELLO",
+var importPeers = declare("POST /v1/peers", "import devices", "Add identities to the log before their devices send a HELLO",
 	func(s Importer, ctx context.Context, q *identities) (*Imported, error) {
 		ids, err := decodeIdentities(q.Binary)
 		if err != nil {

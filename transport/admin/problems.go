@@ -29,7 +29,7 @@ const (
 // Problems returns what is wrong with a cluster and with the member that answered, the worst first.
 func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	if m.Leader != "" && !m.Quorum {
-		all = append(all, Problem{ID: "quorum", Bad: true, Text: "The leader does not hear from most members. Clients are served, but nothing can be changed. Start the members that are down."})
+		all = append(all, Problem{ID: "quorum", Bad: true, Text: "The leader does not hear from most members. Devices are served, but nothing can be changed. Start the members that are down."})
 	}
 	for i := range m.Members {
 		if p := m.Members[i].problem(); p.ID != "" {
@@ -54,7 +54,7 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	switch {
 	case b.Last == nil && len(s.Backups) > 0: // they say so
 	case b.Last == nil:
-		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all members are lost, every device must be changed by hand.", Command: "rootctl snapshot save /backup/rootd.archive --passphrase-file FILE"})
+		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all members are lost, every device must be changed by hand.", Command: "rootctl backup save /backup/alice.rootd --passphrase-file FILE"})
 	case !b.KeySafe && b.PlanetKey != "":
 		all = append(all, Problem{ID: "planet-key", Text: "No backup holds the key that signs the planet.", Command: "rootctl planet key status"})
 	}
@@ -78,7 +78,7 @@ func (p *PagesStatus) problems(member string) (all []Problem) {
 	for _, text := range []string{p.Unreached, p.Problem, p.Expiring} {
 		if text != "" {
 			bad := text == p.Unreached
-			all = append(all, Problem{ID: "pages", Bad: bad, Text: Sentence(text), Command: "rootctl pages status", Member: member})
+			all = append(all, Problem{ID: "pages", Bad: bad, Text: Sentence(text), Command: "rootctl portal status", Member: member})
 		}
 	}
 	return all
@@ -92,7 +92,7 @@ func (m *Member) problem() Problem {
 		p.ID, p.Bad, p.Text, p.Command = ProblemLogGone, true, m.Name+" has lost its log, and waits to start with an empty one.", "rootctl member readmit "+m.Name
 	case m.Status == StatusDown:
 		p.ID, p.Bad, p.Command = ProblemDown, true, "systemctl start rootd"
-		p.Text = m.Name + " is down. Its clients move to other members. Start it again; remove it only if it will not come back."
+		p.Text = m.Name + " is down. Its devices move to other members. Start it again; remove it only if it will not come back."
 	case m.Status == StatusSuspect:
 		p.ID, p.Bad, p.Text = "silent", true, m.Name+" is silent."
 	case m.Status == StatusJoining:
@@ -100,7 +100,7 @@ func (m *Member) problem() Problem {
 	case len(m.Unreached) > 0:
 		p.ID, p.Bad, p.Text = "unreached", true, Sentence(UnreachedText(m.Name, m.Unreached))
 	case m.Drain == DrainDraining:
-		p.ID, p.Text, p.Command = ProblemDrained, m.Name+" takes no clients, because it was drained.", "rootctl member undrain "+m.Name
+		p.ID, p.Text, p.Command = ProblemDrained, m.Name+" takes no devices, because it was drained.", "rootctl member undrain "+m.Name
 	}
 	return p
 }
@@ -114,7 +114,7 @@ func UnreachedText(member string, endpoints []netip.AddrPort) string {
 			ports = append(ports, port)
 		}
 	}
-	return fmt.Sprintf("clients cannot reach member %s at %s: open UDP port %s in its firewall, in both directions",
+	return fmt.Sprintf("devices cannot reach member %s at %s: open UDP port %s in its firewall, in both directions",
 		member, strings.Join(where, " and "), strings.Join(ports, " and "))
 }
 

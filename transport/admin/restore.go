@@ -67,22 +67,22 @@ type NetworksRestoration struct {
 
 type restoreRequest struct {
 	RestoreOptions
-	Archive io.Reader `body:"an archive"`
+	Archive io.Reader `body:"a backup"`
 }
 
-var restore = declare("PUT /v1/restore", "restore", "Restore the peers and settings of an archive",
+var restore = declare("PUT /v1/restore", "restore", "Restore the devices and settings of a backup",
 	func(s Restores, ctx context.Context, q *restoreRequest) (*Restoration, error) {
 		return s.Restore(ctx, q.Archive, q.RestoreOptions)
 	})
 
 type restoreNetworksRequest struct {
 	NetworksRestoreOptions
-	Archive io.Reader `body:"an archive"`
+	Archive io.Reader `body:"a backup"`
 }
 
 // This is a separate route, because an older rootd would ignore the options of the restore route and restore everything.
 var restoreNetworks = declare("PUT /v1/restore/networks", "restore networks",
-	"Restore only the virtual networks of an archive; with dry_run, return what would change",
+	"Restore only the virtual networks of a backup; with dry_run, return what would change",
 	func(s Restores, ctx context.Context, q *restoreNetworksRequest) (*NetworksRestoration, error) {
 		return s.RestoreNetworks(ctx, q.Archive, q.NetworksRestoreOptions)
 	})

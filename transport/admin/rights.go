@@ -21,6 +21,14 @@ type Rights struct {
 // Roles returns all roles. Each includes the one before.
 func Roles() []string { return []string{ConsoleLook, ConsoleNetworks, ConsoleEverything} }
 
+// RoleName returns the name under which rootctl and the console show a role. In the API, a viewer has the role [ConsoleLook].
+func RoleName(role string) string {
+	if role == ConsoleLook {
+		return "viewer"
+	}
+	return role
+}
+
 // Check returns why rights cannot be given, or nil.
 func (r *Rights) Check() error {
 	switch {
@@ -50,7 +58,7 @@ func (r *Rights) PermitRole(role, action string) error {
 	if r.Includes(role) {
 		return nil
 	}
-	why := fmt.Sprintf("%s needs the role %s, and the token or login has the role %s", action, role, r.Role)
+	why := fmt.Sprintf("%s needs the role %s, and the token or login has the role %s", action, role, RoleName(r.Role))
 	return &Error{Status: http.StatusForbidden, Why: why, Hint: rightsHint}
 }
 
@@ -60,7 +68,7 @@ func (r *Rights) PermitNetwork(id vl2.NetworkID) error {
 	if r.Covers(id) {
 		return nil
 	}
-	why := fmt.Sprintf("the token or login has the role %s only for some networks: %v", r.Role, r.Networks)
+	why := fmt.Sprintf("the token or login has the role %s only for some networks: %v", RoleName(r.Role), r.Networks)
 	return &Error{Status: http.StatusForbidden, Why: why, Hint: rightsHint}
 }
 

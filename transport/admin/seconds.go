@@ -25,5 +25,5 @@ func ParseSeconds(text string) (uint32, error) {
 	if total := d + time.Duration(days)*day; err == nil && d <= most*day && total >= time.Second && total <= most*day {
 		return uint32(total.Seconds()), nil
 	}
-	return 0, fmt.Errorf("%q is no time between a second and ten years: write 30m, 8h or 7d", text)
+	return 0, fmt.Errorf("%q is not a duration between a second and ten years: write 30m, 8h or 7d", text)
 }

@@ -137,10 +137,10 @@ type worldFile struct {
 
 var (
 	status        = plain("GET /v1/status", "status", "The state of the member", Source.Status)
-	peers         = stream("GET /v1/peers", "list peers", "Peers in the log", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
-	peer          = value("GET /v1/peers/{address}", "peer {address}", "One peer, and its paths", Source.Peer)
+	peers         = stream("GET /v1/peers", "list devices", "Devices in the log", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
+	peer          = value("GET /v1/peers/{address}", "device {address}", "One device, and its paths", Source.Peer)
 	planet        = plain("GET /v1/planet", "planet", "The current planet", Source.Planet)
-	publishPlanet = declare("PUT /v1/planet", "publish planet", "Publish a signed planet to all clients",
+	publishPlanet = declare("PUT /v1/planet", "publish planet", "Publish a signed planet to all devices",
 		func(s Source, ctx context.Context, q *worldFile) (*Planet, error) {
 			return s.PublishPlanet(ctx, q.World)
 		}).limit(maxWorld)
@@ -166,7 +166,7 @@ func servePeers(_ *Server, from Source, f *PeerFilter, w http.ResponseWriter, r 
 	if len(f.Prefix) > 2*vl1.AddressLen || strings.Trim(f.Prefix, "0123456789abcdef") != "" {
 		return &Error{Status: http.StatusBadRequest, Why: fmt.Sprintf("prefix %q is not the beginning of an address (up to ten hexadecimal digits)", f.Prefix)}
 	}
-	writeLines(w, "list peers", f.Limit, func(yield func(line) error) error {
+	writeLines(w, "list devices", f.Limit, func(yield func(line) error) error {
 		return from.Peers(r.Context(), *f, func(p *Peer) error { return yield(line{Peer: p}) })
 	})
 	return nil

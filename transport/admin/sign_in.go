@@ -124,8 +124,8 @@ type PersonChange struct {
 const maxSignIn = 256 << 10
 
 var (
-	pages        = plain("GET /v1/pages", "show pages", "Name and certificate of the public pages", SignIn.Pages)
-	setPages     = declare("PUT /v1/pages", "set pages", "Set these; only on the unix socket", SignIn.SetPages).limit(maxSignIn)
+	pages        = plain("GET /v1/pages", "show portal", "Name and certificate of the portal", SignIn.Pages)
+	setPages     = declare("PUT /v1/pages", "set portal", "Set these; only on the unix socket", SignIn.SetPages).limit(maxSignIn)
 	signInStatus = plain("GET /v1/sign-in", "show sign-in", "The provider, and who may sign in where", SignIn.SignInStatus)
 	setProvider  = declare("PUT /v1/sign-in/provider", "set provider", "Set the provider; only on the unix socket", SignIn.SetProvider).
 			limit(maxSignIn)

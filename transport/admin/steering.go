@@ -148,7 +148,7 @@ type explainRequest struct {
 }
 
 var (
-	explain = declare("GET /v1/explain/{peer}", "explain {peer}", "Why a peer, or a client at an IP address, is at its member",
+	explain = declare("GET /v1/explain/{peer}", "explain {peer}", "Why a device, or a new one at an IP address, is at its member",
 		func(s Steering, ctx context.Context, q *explainRequest) (*Explanations, error) {
 			return s.Explain(ctx, q.Peer, q.Member)
 		})

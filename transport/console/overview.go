@@ -48,9 +48,9 @@ func done(format string, err error, what func() any) (string, error) {
 func drain(on bool) func(*request) (string, error) {
 	return func(q *request) (string, error) {
 		member := q.PostForm.Get("member")
-		done := member + " takes clients again"
+		done := member + " takes devices again"
 		if on {
-			done = member + " hands its clients to other members"
+			done = member + " hands its devices to other members"
 		}
 		_, err := q.SetDrain(q.recordedAs(done), member, on, admin.DrainOptions{})
 		return done, err
@@ -170,7 +170,7 @@ func problems(d *overviewData, backups *admin.Backups) (all []problem) {
 				with.Do, with.Button = "remove", "Remove "+p.Member
 			}
 		case admin.ProblemDrained:
-			with.Do, with.Button = "undrain", "Take clients again"
+			with.Do, with.Button = "undrain", "Take devices again"
 		}
 		all = append(all, with)
 	}

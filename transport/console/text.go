@@ -24,6 +24,7 @@ var functions = template.FuncMap{
 	"left":      left,
 	"seconds":   func(n int64) string { return span(time.Duration(n) * time.Second) },
 	"sentence":  admin.Sentence,
+	"role":      admin.RoleName,
 	"segment":   url.PathEscape,
 	"cluster":   clusterMenu,
 	"clones":    admin.CloneText,

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -63,8 +62,7 @@ func showUpgrade(q *request) (any, error) {
 func newUpgradeData(members []admin.Member, operation *admin.Operation, programs *admin.UpgradeStatus) *upgradeData {
 	d := &upgradeData{Operation: operation, Roots: programs.Roots}
 	for _, l := range operation.History {
-		isBookkeeping := strings.HasPrefix(l.Text, "driver ") || strings.HasPrefix(l.Text, "options ")
-		if l.ID == operation.ID && !isBookkeeping {
+		if l.ID == operation.ID && !l.IsBookkeeping() {
 			d.Steps = append(d.Steps, l)
 		}
 	}

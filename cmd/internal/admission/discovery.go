@@ -90,7 +90,7 @@ func examine(ctx context.Context, p *admin.Provider, callback string) error {
 		return admin.Refuse("", fmt.Sprintf("the certificate of %s is from an authority that this member does not trust", p.Issuer),
 			"if it is your own, give its certificate with --ca-file")
 	case found.err != nil:
-		return admin.Refuse("", fmt.Sprintf("%s is no provider of OpenID Connect: %.300v", p.Issuer, found.err),
+		return admin.Refuse("", fmt.Sprintf("%s is not an OIDC provider: %.300v", p.Issuer, found.err),
 			"the issuer is the address before /.well-known/openid-configuration, exactly as that document has it")
 	}
 	var document struct {

@@ -84,7 +84,7 @@ func checkProvider(from records.Source, next *admin.Provider) error {
 	}
 	switch pages := records.PublicPages.Read(from); {
 	case pages.URL == "":
-		return admin.Refuse("", "sign-in needs a name to which the provider sends people back", "rootctl pages set NAME")
+		return admin.Refuse("", "sign-in needs a name to which the provider sends people back", "rootctl portal set NAME")
 	case !strings.HasPrefix(next.Issuer, "https://") && !host.IsLoopback():
 		return admin.Refuse("", "the issuer must begin with https://", "")
 	case next.ClientID == "":

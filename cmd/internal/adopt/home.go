@@ -94,8 +94,8 @@ func (h Home) StopWarning() string {
 		err = p.Signal(syscall.Signal(0))
 	}
 	if err == nil || errors.Is(err, fs.ErrPermission) {
-		return "zerotier-one is still running, and writes the addresses of its clients when it stops: stop it, then run this command again"
+		return "zerotier-one is still running, and writes the addresses of its devices when it stops: stop it, then run this command again"
 	}
-	return "zerotier-one did not write the addresses of its clients when it ended: " +
-		"some clients may need four minutes to find this root again"
+	return "zerotier-one did not write the addresses of its devices when it ended: " +
+		"some devices may need four minutes to find this root again"
 }

@@ -71,7 +71,7 @@ func readLine(ctx context.Context, s agent.Store, name string) (line, error) {
 func (h *history) checkOrigin(t *Trust, name string, a *snapshot.Archive, s *fsm.State) (Origin, error) {
 	origin, err := t.Check(name, a, s)
 	if from := h.signedFrom(); err == nil && origin == Unsigned && from != 0 && s.Index > from {
-		return "", notGenuine("it has no signature, although earlier archives of its history have one")
+		return "", notGenuine("it has no signature, although earlier backups of its history have one")
 	}
 	return origin, err
 }

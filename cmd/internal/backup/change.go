@@ -33,7 +33,7 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	case change.Abandon != "":
 		return s.abandon(ctx, change.Abandon, change.Delete)
 	case change.Seal != nil && s.records.State().Feature() < fsm.RecordsLevel:
-		return nil, admin.Refuse(what, "members of the previous version cannot read sealed archives", "rootctl upgrade finalize")
+		return nil, admin.Refuse(what, "members of the previous version cannot read sealed backups", "rootctl upgrade finalize")
 	case change.Seal != nil && s.o.File != nil && !PolicyOf(s.records.State()).On && len(change.Recipients) == 0:
 		change.Off = true // the store in rootd.toml needs no schedule in the log
 	}

@@ -151,7 +151,7 @@ func (c *checker) due() bool {
 }
 
 // errNoArchiveYet is the result of a check before the first archive of a history. It is not a problem.
-var errNoArchiveYet = errors.New("the first archive has not arrived")
+var errNoArchiveYet = errors.New("the first full backup has not arrived")
 
 func (c *checker) checkAndNote(ctx context.Context, d depth) (whole bool) {
 	c.checked = time.Now()
@@ -283,7 +283,7 @@ func (c *checker) redo(s *inspection) error {
 	if len(s.own.archives) == 0 && c.head.Index == 0 && c.archiver.Status().Backups == 0 {
 		return errNoArchiveYet
 	}
-	return fmt.Errorf("%w; a new archive follows", s.flaw)
+	return fmt.Errorf("%w; a new full backup follows", s.flaw)
 }
 
 func (c *checker) noteEnd(chain *chain) {

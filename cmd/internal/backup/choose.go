@@ -54,7 +54,7 @@ func (q *Request) catalog(ctx context.Context) (*catalog, error) {
 	}
 	c, err := survey(ctx, q.Place, all[0].Cluster, all, newSorter(q.Archives))
 	if err == nil && len(c.unread) == len(all) {
-		return nil, fmt.Errorf("%s has no good archive: %s: %w", q.Archives, c.unread[0].Name, c.unread[0].err)
+		return nil, fmt.Errorf("%s has no good full backup: %s: %w", q.Archives, c.unread[0].Name, c.unread[0].err)
 	}
 	return c, err
 }
@@ -71,7 +71,7 @@ func (q *Request) oneCluster(ctx context.Context, all []agent.Backup, unread []e
 	} else if own := slices.DeleteFunc(slices.Clone(all), foreign); len(own) > 0 {
 		chosen = own
 	}
-	const listHint = "rootctl backup list shows the archives in a store"
+	const listHint = "rootctl backup list shows the full backups in a store"
 	none := strings.TrimSuffix("has no backup of the cluster "+q.Cluster, " of the cluster ")
 	switch {
 	case len(chosen) > 0:

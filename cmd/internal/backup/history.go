@@ -143,7 +143,7 @@ func checkSignedName(name string, a *snapshot.Archive) error {
 	case signed && storeName && written != name:
 		return notGenuine("it was renamed: it was written as %q", written)
 	case !signed && HistoryInName(name) != "":
-		return notGenuine("its name is that of a signed archive, but it has no signature")
+		return notGenuine("its name is that of a signed backup, but it has no signature")
 	case HistoryInName(name) != "":
 		return checkName(name, a.Meta())
 	}
@@ -153,6 +153,6 @@ func checkSignedName(name string, a *snapshot.Archive) error {
 func notGenuine(format string, a ...any) error {
 	return &snapshot.Error{
 		Err: errNotGenuine, Why: fmt.Sprintf(format, a...),
-		Fix: "use another archive or another copy, and find out who can write to this one",
+		Fix: "use another backup or another copy, and find out who can write to this one",
 	}
 }

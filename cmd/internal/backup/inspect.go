@@ -60,7 +60,7 @@ func (c *checker) inspect(ctx context.Context, d depth) (*inspection, error) {
 		return nil, err
 	}
 	if s.chain == nil {
-		s.flaw = cmp.Or(s.flaw, errors.New("it has no archive of this cluster's history"))
+		s.flaw = cmp.Or(s.flaw, errors.New("it has no full backup of this cluster's history"))
 		return s, nil
 	}
 	broken, err := c.follow(ctx, s)

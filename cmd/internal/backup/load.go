@@ -105,7 +105,7 @@ func (q *Request) load(ctx context.Context) (*Moment, error) {
 	return m, err
 }
 
-var errTooLate = errors.New("the archive is later than the moment")
+var errTooLate = errors.New("the full backup is later than the moment")
 
 // fromLineage loads the moment from a history, or from the one that it continues.
 func (q *Request) fromLineage(ctx context.Context, c *catalog, h *history) (*Moment, error) {
@@ -154,9 +154,9 @@ func (q *Request) fromHistory(ctx context.Context, c *catalog, h *history) (*Mom
 	}
 	switch {
 	case len(skipped) > 0:
-		return nil, fmt.Errorf("%s has no good archive for this moment: %w", q.Archives, errors.Join(skipped...))
+		return nil, fmt.Errorf("%s has no good full backup for this moment: %w", q.Archives, errors.Join(skipped...))
 	case len(archives) == 0 && q.At.IsZero():
-		why := fmt.Sprintf("has no archive of history %s", h.name)
+		why := fmt.Sprintf("has no full backup of history %s", h.name)
 		return nil, &datadir.Error{Path: q.Archives.String(), Why: why, Fix: "use another copy, or another history: rootctl backup list"}
 	}
 	return nil, errTooLate
@@ -221,7 +221,7 @@ func (q *Request) follow(ctx context.Context, m *Moment, h *history, later []age
 			return q.checkEnd(ctx, m, h, later)
 		}
 		return &datadir.Error{
-			Path: q.Archives.String(), Err: snapshot.ErrNoSecret, Why: "has changes after its archive, which only the root's identity opens",
+			Path: q.Archives.String(), Err: snapshot.ErrNoSecret, Why: "has changes after its full backup, which only the root's identity opens",
 			Fix: "name the file that contains it: --identity identity.secret",
 		}
 	}
@@ -291,7 +291,7 @@ func (q *Request) checkEnd(ctx context.Context, m *Moment, h *history, later []a
 		case err != nil:
 			return err
 		case next.Mark() != m.State().Mark():
-			return q.gap(m, fmt.Errorf("the changes from then until the archive of %s are missing", a.Taken.Format(time.RFC3339)))
+			return q.gap(m, fmt.Errorf("the changes from then until the full backup of %s are missing", a.Taken.Format(time.RFC3339)))
 		case !q.At.IsZero() && a.Taken.After(q.At):
 			return nil
 		}
@@ -322,7 +322,7 @@ func (q *Request) checkHead(ctx context.Context, m *Moment, h *history) error {
 	case h.signedFrom() != 0:
 		m.Warnings = append(m.Warnings, "the head of the history cannot be read, so it is unknown whether the last changes are missing")
 	case mayLackFolder:
-		m.Warnings = append(m.Warnings, fmt.Sprintf("there are no changes after the archive: if this is a copy, it may lack the hidden folder %s",
+		m.Warnings = append(m.Warnings, fmt.Sprintf("there are no changes after the full backup: if this is a copy, it may lack the hidden folder %s",
 			changesFolder))
 	}
 	return nil

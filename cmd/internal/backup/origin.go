@@ -20,7 +20,7 @@ import (
 )
 
 // errNotGenuine is wrapped if an archive is whole, but not what it claims to be.
-var errNotGenuine = errors.New("archive is not genuine")
+var errNotGenuine = errors.New("backup is not genuine")
 
 // Origin is what an archive proves about its author.
 type Origin string
@@ -168,7 +168,7 @@ func readOrCreateKey(path, comment string) (age.Identity, error) {
 		if err != nil {
 			return nil, err
 		}
-		const format = "# Opens the backups of a rootd cluster: rootctl restore BACKUP --archive-key FILE\n%s# public key: %s\n%s\n"
+		const format = "# Opens the backups of a rootd cluster: rootctl restore BACKUP --recovery-key FILE\n%s# public key: %s\n%s\n"
 		return id, datadir.CreateFile(path, fmt.Appendf(nil, format, comment, id.Recipient(), id), 0o600)
 	} else if err != nil {
 		return nil, err

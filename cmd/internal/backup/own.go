@@ -49,7 +49,7 @@ func WithRestoreHint(err error, dataDir string) error {
 	}
 	hinted := *broken
 	hinted.Fix += fmt.Sprintf("; or restore the whole member from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
-		"--archive-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), key)
+		"--recovery-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), key)
 	return &hinted
 }
 

@@ -99,7 +99,7 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 	case p.On && len(p.Recipients) == 0:
 		return p, errors.New("backups need a key that opens them: add --new-key FILE, or --recipient with a public key of age")
 	case p.Every < time.Second || p.Every > 7*day:
-		return p, fmt.Errorf("%v between two archives: choose 1s to 168h", p.Every)
+		return p, fmt.Errorf("%v between two full backups: choose 1s to 168h", p.Every)
 	case p.History < time.Hour || p.History > 366*day:
 		return p, fmt.Errorf("a history of %v: choose 1h to 8784h", p.History)
 	case c.HistoryBytes != nil && p.HistoryBytes < minHistoryBytes:
@@ -107,7 +107,7 @@ func (p Policy) with(c *admin.BackupChange, root *vl1.SecretIdentity) (Policy, e
 	case c.KeyProof != nil && len(c.KeyProof) != sha256.Size:
 		return p, fmt.Errorf("the proof of the key has %d bytes, not %d", len(c.KeyProof), sha256.Size)
 	case k.Last < 1 || min(k.Hourly, k.Daily, k.Weekly, k.Monthly) < 0:
-		return p, errors.New("keep at least the last archive, and no negative number")
+		return p, errors.New("keep at least the last full backup, and no negative number")
 	case p.Store != nil && !isBucket(p.Store) && !filepath.IsAbs(p.Store.Where):
 		return p, fmt.Errorf("%q is neither an absolute path nor s3://BUCKET/PREFIX", input.Clip(p.Store.Where))
 	}

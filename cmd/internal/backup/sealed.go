@@ -104,7 +104,7 @@ func Unseal(file io.Reader, with Keys) (archive io.Reader, wasSealed bool, err e
 	u.plain, err = age.Decrypt(in, keys...)
 	if _, mismatch := errors.AsType[*age.NoIdentityMatchError](err); mismatch {
 		return nil, true, &snapshot.Error{
-			Err: snapshot.ErrSealed, Why: "it was sealed to other keys", Fix: "name the recovery.key of its cluster: --archive-key FILE",
+			Err: snapshot.ErrSealed, Why: "it was sealed to other keys", Fix: "name the recovery.key of its cluster: --recovery-key FILE",
 		}
 	} else if err != nil {
 		return nil, true, u.explain(err)
@@ -142,9 +142,9 @@ func (u *unsealing) Read(b []byte) (int, error) {
 
 func (u *unsealing) explain(err error) error {
 	if errors.Is(u.source.err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("read archive: %v", u.source.err) //nolint:errorlint // an unexpected EOF would count as damage
+		return fmt.Errorf("read backup: %v", u.source.err) //nolint:errorlint // an unexpected EOF would count as damage
 	} else if u.source.err != nil {
-		return fmt.Errorf("read archive: %w", u.source.err)
+		return fmt.Errorf("read backup: %w", u.source.err)
 	}
 	return fmt.Errorf("%w: %v", snapshot.ErrDamaged, err) //nolint:errorlint // the same
 }

@@ -208,7 +208,7 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 		all = append(all, whyOff(state, &policy, now)...)
 	case survives || !leaderKnown:
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives }):
-		all = append(all, "no backup would survive this cluster yet: the first archive has not arrived; see rootctl backup status")
+		all = append(all, "no backup would survive this cluster yet: the first full backup has not arrived; see rootctl backup status")
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk && c.Problem != "" }):
 		all = append(all, "no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status")
 	default:
@@ -288,7 +288,7 @@ func verdict(state *fsm.State, copies []admin.BackupCopy) []string {
 	all := failures(state, copies, 0)
 	for _, c := range copies {
 		if c.Archive.IsZero() && c.Problem == "" {
-			all = append(all, fmt.Sprintf("%s has no archive from %s yet", c.Where, c.Member))
+			all = append(all, fmt.Sprintf("%s has no full backup from %s yet", c.Where, c.Member))
 		}
 	}
 	return all
@@ -354,7 +354,7 @@ func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKn
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the leader has not begun to write to %s", p.Store.Where))
 	}
 	if stored >= 0 && !copies[stored].Checked.IsZero() && !copies[stored].Sealed && p.Seal == nil && state.Feature() >= fsm.RecordsLevel {
-		out.Notes = append(out.Notes, fmt.Sprintf("anybody who reads %s sees all devices and people; to seal new archives whole: "+
+		out.Notes = append(out.Notes, fmt.Sprintf("anybody who reads %s sees all devices and people; to seal new full backups whole: "+
 			"rootctl backup set --seal", copies[stored].Where))
 	}
 	return out

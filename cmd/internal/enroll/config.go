@@ -20,9 +20,9 @@ type JoinConfig struct {
 
 // RestoreConfig is the section [restore].
 type RestoreConfig struct {
-	From           string `key:"from" help:"An archive, a store, or HOST:PORT of the other cluster. A bucket uses the backup.s3 settings."`
+	From           string `key:"from" help:"A full backup, a store, or HOST:PORT of the second cluster. A bucket uses the backup.s3 settings."`
 	KeyFile        string `key:"key_file" help:"File with the recovery key."`
-	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of an archive, in place of the key."`
+	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of a backup, in place of the key."`
 	At             string `key:"at" help:"The moment to restore. Empty: the latest."`
 	Cluster        string `key:"cluster" help:"Name of the cluster, if the store has several."`
 	History        string `key:"history" help:"Name of the history, if the backup has several and none has replaced the others."`

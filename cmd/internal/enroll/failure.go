@@ -19,13 +19,13 @@ func (f *failure) Error() string { return f.why }
 // variables are those that stand for the flags of rootctl. The operator of a container cannot give a flag.
 var variables = []struct{ flag, name string }{
 	{"--address", "ROOTD_CLUSTER_ADDRESS"},
-	{"--archive-key", "ROOTD_RESTORE_KEY_FILE"},
 	{"--at", "ROOTD_RESTORE_AT"},
 	{"--cluster", "ROOTD_RESTORE_CLUSTER"},
 	{"--endpoint", "ROOTD_ENDPOINTS"},
 	{"--history", "ROOTD_RESTORE_HISTORY"},
 	{"--name", "ROOTD_NAME"},
 	{"--passphrase-file", "ROOTD_RESTORE_PASSPHRASE_FILE"},
+	{"--recovery-key", "ROOTD_RESTORE_KEY_FILE"},
 	{"--s3-credentials", "ROOTD_BACKUP_S3_CREDENTIALS"},
 	{"--s3-endpoint", "ROOTD_BACKUP_S3_ENDPOINT"},
 	{"--s3-region", "ROOTD_BACKUP_S3_REGION"},

@@ -136,7 +136,7 @@ func connectAsRoot(ctx context.Context, dial Dialer, address string, own introdu
 	case err != nil:
 		return nil, err
 	case !expected(theirs):
-		err = fmt.Errorf("%s is not a present member of the other cluster", address)
+		err = fmt.Errorf("%s is not a present member of the second cluster", address)
 	case theirs.Refusal != "":
 		err = fmt.Errorf("%s: %s", address, theirs.Refusal)
 	default:
@@ -192,7 +192,7 @@ func (f *Fleet) refusal(who *caller) string {
 	switch t := trustOf(f.state()); {
 	case t.Partner == nil && !who.restores && vouchedFor(f.o.Identity.Identity, t, who.hello):
 	case t.Partner == nil || !who.restores && t.Partner.Root != who.Root:
-		return "it does not have this cluster as its partner: run rootctl fleet connect there"
+		return "it is not connected to this cluster: run rootctl second-cluster connect there"
 	case !who.restores && t.Partner.Outdates(who.Epoch):
 		return "this cluster was restored elsewhere, and its former members must stop"
 	}

@@ -154,7 +154,7 @@ func (f *Fleet) learn(ctx context.Context, root vl1.Identity, r *report) {
 		err = f.takePlanet(ctx, root, r.Planet)
 	}
 	if err != nil {
-		f.o.Logger.Debug("report of the other cluster not in the log yet", "error", err)
+		f.o.Logger.Debug("report of the second cluster not in the log yet", "error", err)
 	}
 }
 
@@ -165,7 +165,7 @@ func (f *Fleet) notePartner(ctx context.Context, root vl1.Identity, r *report) e
 	next.Others = neededAddresses(s, r)
 	note := func(t *records.Trust) error {
 		if p := t.Partner; p != nil && (p.Root != root || p.Outdates(r.Epoch)) || p == nil && t.HasRemoved(root) {
-			return fmt.Errorf("root %v is not the partner", root.Address)
+			return fmt.Errorf("root %v is not the second cluster", root.Address)
 		}
 		t.Partner = next
 		return nil
@@ -175,7 +175,7 @@ func (f *Fleet) notePartner(ctx context.Context, root vl1.Identity, r *report) e
 	if err := note(t); err != nil || textOf(t) == logged {
 		return err
 	}
-	return records.SecondCluster.Update(ctx, f.records, "note the other cluster", note)
+	return records.SecondCluster.Update(ctx, f.records, "note the second cluster", note)
 }
 
 // takePlanet publishes a newer planet of the partner that has both roots. If this cluster's planet lacks the partner, as after a restore

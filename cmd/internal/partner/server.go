@@ -53,7 +53,7 @@ func (f *Fleet) guard(who *caller, next http.Handler) http.Handler {
 		case who.restores && r.Method != http.MethodGet:
 			why = "a key of the backups only reads them"
 		case r.URL.Path != "/report" && trustOf(f.state()).Partner == nil:
-			why = "it has not taken this cluster back as its partner yet"
+			why = "it has not connected to this cluster again yet"
 		default:
 			next.ServeHTTP(w, r)
 			return

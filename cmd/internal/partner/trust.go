@@ -57,10 +57,10 @@ func (f *Fleet) CheckPartner(s *fsm.State, root *vl1.Identity) *join.Refusal {
 	case p != nil:
 		return &join.Refusal{
 			Code: join.CodeRequest, Why: fmt.Sprintf("there is a second cluster already: %s, root %v", p.Name, p.Root.Address),
-			Fix: "for a further member of it, create a token there; if it is lost, restore it, or run rootctl fleet remove",
+			Fix: "for a further member of it, create a token there; if it is lost, restore it, or run rootctl second-cluster remove",
 		}
 	case len(s.Planet.World.Roots) >= vl1.MaxRoots:
-		return &join.Refusal{Code: join.CodeRequest, Why: fmt.Sprintf("the planet has %d roots, and clients take no more", vl1.MaxRoots)}
+		return &join.Refusal{Code: join.CodeRequest, Why: fmt.Sprintf("the planet has %d roots, and devices take no more", vl1.MaxRoots)}
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func names(w *vl1.World, root vl1.Identity) bool {
 
 // ConnectPartner implements [admin.Fleet].
 func (f *Fleet) ConnectPartner(ctx context.Context, q admin.PartnerAddress) (*admin.FleetStatus, error) {
-	const what = "connect the other cluster"
+	const what = "connect the second cluster"
 	if err := join.CheckAddress(q.Address); err != nil {
 		return nil, admin.Refuse(what, err.Error(), "name the cluster port of one of its members, such as 203.0.113.2:9995")
 	}
@@ -181,9 +181,9 @@ func whyNotConnect(s *fsm.State, t *records.Trust, theirs *hello, address string
 	case root.Address == s.Cluster.Root.Address:
 		return address + " is a member of this cluster", "name a member of the other one"
 	case t.Partner != nil && t.Partner.Root != root:
-		return "there is a second cluster already: " + t.Partner.Name, "rootctl fleet remove ends the trust in it"
+		return "there is a second cluster already: " + t.Partner.Name, "rootctl second-cluster remove ends the trust in it"
 	case t.Partner == nil && !inPlanet && !vouchedFor(s.Cluster.Root, t, theirs):
-		why := fmt.Sprintf("root %v at %s is not in the planet, and was never the partner of this cluster", root.Address, address)
+		why := fmt.Sprintf("root %v at %s is not in the planet, and was never connected to this cluster", root.Address, address)
 		return why, "a new second cluster begins with rootctl token create --second-cluster"
 	}
 	return "", ""
@@ -202,7 +202,7 @@ func (f *Fleet) RemovePartner(ctx context.Context) (*admin.FleetStatus, error) {
 		return nil
 	}
 	if trustOf(f.state()).Partner != nil {
-		if err := records.SecondCluster.Update(ctx, f.records, "remove the other cluster", remove); err != nil {
+		if err := records.SecondCluster.Update(ctx, f.records, "remove the second cluster", remove); err != nil {
 			return nil, err
 		}
 	}

@@ -17,7 +17,7 @@ func TestWhoCanBeConnected(t *testing.T) {
 		return signature[:]
 	}
 	withBob := records.Trust{Partner: &records.Partner{Root: bob.Identity, Name: "bob"}}
-	const unknown = "was never the partner"
+	const unknown = "was never connected"
 	for _, c := range []struct {
 		name     string
 		trust    records.Trust

@@ -13,7 +13,7 @@ import (
 const (
 	sourceACME      = "acme"
 	sourceFile      = "file"       // console.certificate
-	sourceWebServer = "web_server" // in front of the pages
+	sourceWebServer = "web_server" // in front of the portal
 )
 
 // operatorsCertificate returns that of console.certificate, or nil.
@@ -54,9 +54,9 @@ func (p *Portal) ExpiringCertificates() []string { return expiryNotices(p.Certif
 
 func expiryNotices(certificates map[string]*x509.Certificate, now time.Time) (all []string) {
 	words := map[string]struct{ which, fix string }{
-		sourceACME:      {"of the pages", "see rootctl pages status"},
+		sourceACME:      {"of the portal", "see rootctl portal status"},
 		sourceFile:      {"in console.certificate", "replace the file"},
-		sourceWebServer: {"of the web server in front of the pages", "renew it there"},
+		sourceWebServer: {"of the web server in front of the portal", "renew it there"},
 	}
 	for _, source := range slices.Sorted(maps.Keys(certificates)) {
 		c, verb := certificates[source], "expires"

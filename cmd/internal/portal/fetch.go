@@ -135,7 +135,7 @@ func (f *fetcher) ask(conn net.Conn, request *http.Request) error {
 	case answered != "":
 		return errors.New("another cluster answers there")
 	}
-	return fmt.Errorf("a web server answers with status %d, and not with the pages", reply.StatusCode)
+	return fmt.Errorf("a web server answers with status %d, and not with the portal", reply.StatusCode)
 }
 
 // dialPages resolves the name itself, so that the caller learns which address has failed.

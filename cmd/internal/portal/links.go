@@ -33,7 +33,7 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 	}
 	if len(all) == 0 {
 		return nil, admin.Refuse("", "devices cannot reach this member by HTTPS: it has no TCP port for them",
-			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl pages set --help")
+			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl portal set --help")
 	}
 	return all, nil
 }
@@ -57,7 +57,7 @@ func (p *Portal) AddressNotes() []string {
 	switch {
 	case !named || p.lastReach().nameFails():
 		return append(notes, "browsers warn of the link until the cluster has a domain name or a certificate for its address: "+
-			"rootctl pages set NAME|ADDRESS")
+			"rootctl portal set NAME|ADDRESS")
 	case isAddress(name.URL) && p.pages().ACME != nil:
 		return notes
 	}

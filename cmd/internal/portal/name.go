@@ -70,9 +70,9 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 	case acme.Directory != "" && !strings.HasPrefix(acme.Directory, "https://"):
 		return nil, admin.Refuse("", "the directory of ACME must begin with https://", "")
 	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):
-		return nil, admin.Refuse("", "the root of the ACME directory is no certificate in PEM form", "")
+		return nil, admin.Refuse("", "the root of the ACME directory is not a certificate in PEM form", "")
 	}
-	err = p.records.Edit(ctx, "set pages", func(tx *records.Tx) error {
+	err = p.records.Edit(ctx, "set portal", func(tx *records.Tx) error {
 		if next.URL == "" && records.SignInProvider.Read(tx).Provider != nil {
 			return admin.Refuse("", "sign-in needs the name", "turn it off first: rootctl sign-in provider none")
 		}
@@ -96,7 +96,7 @@ func cleanURL(text string) (string, error) {
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "" {
-		return "", admin.Refuse("", "the pages need a name of their own, without a path", "write zt.example.net, or zt.example.net:8443")
+		return "", admin.Refuse("", "the portal needs a name of its own, without a path", "write zt.example.net, or zt.example.net:8443")
 	}
 	host := strings.TrimSuffix(u.Hostname(), ".")
 	ip, notIP := netip.ParseAddr(host)
@@ -110,7 +110,7 @@ func cleanURL(text string) (string, error) {
 	case err != nil || host == "" || strings.HasSuffix(host, ".") || ip.Zone() != "":
 		return "", admin.Refuse("", "that is not a domain name", "write one such as zt.example.net")
 	case u.Scheme != "https" && (u.Scheme != "http" || host != "localhost" && !ip.IsLoopback()):
-		return "", admin.Refuse("", "the pages need https://, because devices run what they send", "")
+		return "", admin.Refuse("", "the portal needs https://, because devices run what it sends", "")
 	case u.Port() != "" && u.Scheme+u.Port() != "https443":
 		host = net.JoinHostPort(host, u.Port())
 	case ip.Is6():

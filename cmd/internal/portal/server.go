@@ -48,7 +48,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	if proxy != nil {
 		listeners = append(listeners, netutil.LimitListener(proxy, maxConns))
 	}
-	return admin.Serve(ctx, "the public pages", &http.Server{
+	return admin.Serve(ctx, "the portal", &http.Server{
 		Handler: http.HandlerFunc(p.serve), BaseContext: func(net.Listener) context.Context { return ctx }, MaxHeaderBytes: maxHeader,
 		ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 20 * time.Second,
 		ErrorLog: slog.NewLogLogger(p.o.Logger.Handler(), slog.LevelDebug),

@@ -11,7 +11,7 @@ import (
 
 // PublicPages has the name of the public pages. It stays, because the DNS and the provider of sign-in know the present one.
 var PublicPages = declareSingle(Stays, Collection[Pages]{
-	Name: "pages", Noun: "name of the pages", Level: asDocuments,
+	Name: "pages", Noun: "name of the portal", Level: asDocuments,
 	Describe: func(p *Pages) string { return parts(cmp.Or(p.URL, "none"), when(p.ACME != nil, "by ACME")) },
 })
 

@@ -77,7 +77,7 @@ func (a *Agent) askMember(ctx context.Context, root vl1.Root, member string) ans
 	published := publishedOf(root, s.Endpoints)
 	silent := a.Cluster.Roots.Silent(ctx, root.Identity, published)
 	if s.Trouble == "" && len(silent) > 0 && len(silent) == len(published) {
-		s.Trouble = "member " + s.Member + " does not answer its clients"
+		s.Trouble = "member " + s.Member + " does not answer its devices"
 	}
 	return answer{standing: s, connected: true, open: func(ctx context.Context, digest string, _ int64) (io.ReadCloser, error) {
 		return a.Partner.Get(ctx, member, programsPath+digest)

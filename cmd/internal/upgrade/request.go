@@ -108,7 +108,7 @@ func (a *Agent) begin(ctx context.Context, q *admin.UpgradeRequest, p *plan) (*a
 	switch operation, running := latest(state); {
 	case state.Feature() < fsm.KindOperatePlan.Level():
 		return nil, admin.Refuse(q.Kind, fmt.Sprintf("the cluster uses feature level %d, and cannot replace its members itself yet", state.Feature()),
-			"use a fleet file until all members have this version, then run rootctl upgrade finalize")
+			"use an inventory file until all members have this version, then run rootctl upgrade finalize")
 	case len(rollout.Lines(operation, q.ID)) > 0:
 		out.Begun = true
 		return out, nil
@@ -230,7 +230,7 @@ func (a *Agent) prepareAll(ctx context.Context, p *plan) map[string]prepared {
 		wg.Go(func() {
 			v, err := ask(ctx, a, m.ID, callPrepare, *p, func() prepared { return a.prepare(ctx, p) })
 			if rpc.CodeOf(err) == rpc.CodeUnknownCall {
-				err = errors.New("it cannot replace itself: use a fleet file")
+				err = errors.New("it cannot replace itself: use an inventory file")
 			}
 			if err != nil {
 				v.Refusal = err.Error()

@@ -73,7 +73,7 @@ func (r *otherRoot) String() string {
 	case r.Trouble != "":
 		return fmt.Sprintf("root %v runs %s; %s", r.Identity.Address, r.Version, r.Trouble)
 	}
-	return fmt.Sprintf("root %v runs %s and is well", r.Identity.Address, r.Version)
+	return fmt.Sprintf("root %v runs %s and is healthy", r.Identity.Address, r.Version)
 }
 
 // forecast says whether the root will follow an upgrade.
@@ -87,7 +87,7 @@ func (r *otherRoot) forecast(p *plan) string {
 	case !slices.Contains(r.Keys, signer):
 		return fmt.Sprintf("root %v does not follow: its member %s does not trust key %s", r.Identity.Address, r.Member, signer)
 	}
-	return fmt.Sprintf("root %v runs %s, and follows by itself once this cluster has been well for %v", r.Identity.Address, r.Version, p.Bake)
+	return fmt.Sprintf("root %v runs %s, and follows by itself once this cluster has been healthy for %v", r.Identity.Address, r.Version, p.Bake)
 }
 
 // planetRoots returns the other roots of the planet.

@@ -18,9 +18,9 @@ func TestWhatAnswersSayAboutARoot(t *testing.T) {
 		thorough bool
 		want     string
 	}{
-		"all members":           {[]answer{member("a", ""), member("b", "")}, true, "runs 1.0 and is well"},
+		"all members":           {[]answer{member("a", ""), member("b", "")}, true, "runs 1.0 and is healthy"},
 		"one at two endpoints":  {[]answer{member("a", ""), member("a", ""), {}}, true, "only 1 of its 2 members answer"},
-		"a sample":              {[]answer{member("a", "")}, false, "and is well"},
+		"a sample":              {[]answer{member("a", "")}, false, "and is healthy"},
 		"the first has trouble": {[]answer{member("a", "it is slow"), member("b", "")}, true, "it is slow"},
 		"the last has trouble":  {[]answer{member("a", ""), member("b", "it is slow")}, true, "it is slow"},
 		"a zerotier-one":        {[]answer{{connected: true}, {}}, true, "does not report its version"},

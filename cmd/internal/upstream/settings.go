@@ -64,7 +64,7 @@ func applyChange(s *settings, q *admin.UpstreamChange, state *fsm.State, now tim
 	if q.Planet != nil {
 		next, err := checkPlanet(state, q.Planet)
 		if err != nil {
-			const hint = "copy the file planet from the home folder of an untouched client, such as /var/lib/zerotier-one"
+			const hint = "copy the file planet from the home folder of an unmodified client, such as /var/lib/zerotier-one"
 			return admin.Refuse(setUpstream, err.Error(), hint)
 		}
 		// The file of a client may be older than the update that the cluster has got from the roots.
@@ -75,7 +75,7 @@ func applyChange(s *settings, q *admin.UpstreamChange, state *fsm.State, now tim
 		}
 	}
 	if s.Planet == nil {
-		const hint = "rootctl upstream set FILE takes the file planet of an untouched client"
+		const hint = "rootctl upstream set FILE takes the file planet of an unmodified client"
 		return admin.Refuse(setUpstream, "there is no foreign planet yet", hint)
 	}
 	if q.Forward != nil {

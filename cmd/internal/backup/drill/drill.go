@@ -178,7 +178,7 @@ func (d *drill) awaitState(ctx context.Context, n int) error {
 		case st.Cluster.Contents == d.Contents && st.Cluster.Members == d.Members:
 			return nil
 		case !wait.For(ctx, 50*time.Millisecond):
-			return fmt.Errorf("member %d has contents %s, the archive %s: %w", n, st.Cluster.Contents, d.Contents, ctx.Err())
+			return fmt.Errorf("member %d has contents %s, the backup %s: %w", n, st.Cluster.Contents, d.Contents, ctx.Err())
 		}
 	}
 }

@@ -68,5 +68,5 @@ func (n *Note) Holder() string { return cmp.Or(n.Program, "another program") }
 // Advice returns what an operator must know.
 func (n *Note) Advice() string {
 	return fmt.Sprintf("TCP port %d is left to %s, also after a reboot. Invitations use TCP port %d, unless tcp.listen names another: "+
-		"open it in the firewall. To serve them through the web server instead, see rootctl help web-server", HTTPS, n.Holder(), n.Port)
+		"open it in the firewall. To serve them through the web server instead, see rootctl help portal.md", HTTPS, n.Holder(), n.Port)
 }

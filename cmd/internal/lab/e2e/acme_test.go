@@ -126,7 +126,7 @@ func TestCertificateByACME(t *testing.T) {
 		t.Errorf("without the authority, members serve certificate %q, and not %s", now, second)
 	}
 	eventually(t, "the metric shows the end", func() bool { return gauge(t, follower, "rootd_certificates_expiring") == 1 })
-	s.says("the certificate of the pages", "status")
+	s.says("the certificate of the portal", "status")
 	eventually(t, "lines use an address", func() bool { line, _ := s.invite(); return !strings.Contains(line.Shell, siteName) })
 }
 

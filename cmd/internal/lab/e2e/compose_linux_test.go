@@ -224,7 +224,7 @@ func TestCompose(t *testing.T) {
 	laptop.reaches(desktop)
 	t.Logf("figure: to two devices (real clients: %v): %d commands, %d edited lines",
 		hasRealClient(), strings.Count(commands, "\n"), first.edited)
-	first.says(`pages +served`, inContainer+"rootctl status")
+	first.says(`portal +served`, inContainer+"rootctl status")
 	first.says(`(?m)^\d{3}$`, "podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac 'BEGIN CERTIFICATE'")
 	first.sh(strings.ReplaceAll(commandsOf(t, "## Keep the recovery key"), "sudo ", ""))
 	root := first.status().Address

@@ -352,7 +352,7 @@ func TestRestoreSeesTheSituation(t *testing.T) {
 	m.awaitCopies(1)
 	own := filepath.Join(m.DataDir, datadir.DirBackups)
 	m.says("Nothing was changed", "restore", "--from", own, "--dry-run")
-	m.refuses("is a store, not an archive", "snapshot", "verify", own)
+	m.refuses("is a store, not a file", "snapshot", "verify", own)
 	firstMember(t, "fresh").refuses("move that directory away", "restore", own, "--archive-key", m.recoveryKey(), "--yes")
 	m.Kill()
 	m.refuses("start rootd", "restore", "--yes")

@@ -24,7 +24,7 @@ func (b binaries) imported(t *testing.T) {
 	if err := os.WriteFile(file, list, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"200 peers imported, 0 already known", "0 peers imported, 200 already known"} {
+	for _, want := range []string{"200 devices imported, 0 already known", "0 devices imported, 200 already known"} {
 		if out := b.ctl(t, m, "peer", "import", file, "--unchecked", "--yes"); !strings.Contains(out, want) {
 			t.Errorf("rootctl peer import printed %q, want %q", out, want)
 		}

@@ -101,7 +101,7 @@ func TestInvitations(t *testing.T) {
 	if guesses == 500 {
 		t.Error("guessing is not slowed")
 	}
-	s.says("wrong secrets at the public pages from 127.0.0.1", "status")
+	s.says("wrong secrets at the portal from 127.0.0.1", "status")
 }
 
 // linesFail runs the line of an invitation that has expired. It must not get as far as the device.

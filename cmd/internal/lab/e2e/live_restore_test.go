@@ -56,7 +56,7 @@ func (b binaries) runningCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong := f.contents(0, 1, 2)
-	refused("archive is damaged", cut, "--yes")
+	refused("backup is damaged", cut, "--yes")
 	if _, err := f.Admin(1).Restore(deadline(t), strings.NewReader(string(whole[:len(whole)-600])), admin.RestoreOptions{}); err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Errorf("truncated archive sent directly to the API: %v", err)
 	}
@@ -71,7 +71,7 @@ func (b binaries) runningCluster(t *testing.T) {
 	f.WaitMembers("m1 up voter", "m2 up voter", "m3 up voter")
 	out := b.ctl(t, f.Members[2], "snapshot", "restore", archive, "--yes") // works through any member
 	t.Logf("rootctl snapshot restore:\n%s", out)
-	if !strings.Contains(out, "3 peers (4 before)") || !strings.Contains(out, "m1, m2, m3") {
+	if !strings.Contains(out, "3 known devices (4 before)") || !strings.Contains(out, "m1, m2, m3") {
 		t.Errorf("output:\n%s", out)
 	}
 	if got := f.contents(0, 1, 2); got != saved {

@@ -64,8 +64,8 @@ var scenarios = map[string]scenario{
 			{at: "cosign verify", not: "needs a release"},
 		}},
 		{"docs/portal.md", []step{
-			{at: "sudo rootctl pages set", replace: []string{".net", ".net --no-acme"}},
-			{at: "sudo rootctl pages status", before: "echo 203.0.113.1 zt.example.net >>/etc/hosts", until: "served +yes"},
+			{at: "sudo rootctl portal set", replace: []string{".net", ".net --no-acme"}},
+			{at: "sudo rootctl portal status", before: "echo 203.0.113.1 zt.example.net >>/etc/hosts", until: "served +yes"},
 		}},
 		{"docs/sign-in.md", []step{
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
@@ -154,26 +154,29 @@ var scenarios = map[string]scenario{
 		{"docs/admin-api.md", []step{{at: "npx", not: "TestGeneratedClient runs it"}}},
 		{"docs/consistency.md", nil},
 		{"docs/security.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
+		{"docs/install.md#uninstall", []step{
+			{at: "sudo apt purge", not: "TestUnit does it", before: "systemctl disable --now rootd"},
+		}},
 	}},
 	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/second-cluster.md#set-up-by-hand", []step{
 		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
 		{at: "rootctl token create", before: "until rootctl status --data-dir /srv/alice && rootctl status --data-dir /srv/bob; do sleep 0.2; done", keep: `ALICE-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 		{at: "rootctl token create", keep: `BOB-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 		{at: "rootctl join", on: "two", do: func(r *reader) { r.words = append(r.words, "$N", "2") }},
-		{at: "[rollout]", on: "one", do: (*reader).thirdMachine, save: "/release/fleet.toml", replace: []string{
+		{at: "[rollout]", on: "one", do: (*reader).thirdMachine, save: "/release/clusters.toml", replace: []string{
 			"20s", "1s", "10m", "1s", "install-rootd 0.4.0 && systemctl restart rootd@alice", "/release/again alice",
 			`host = "203.0.113.1"`, "host = '203.0.113.1'\n[[cluster.member]]\nname = 'a2'\nhost = '203.0.113.2'\n[[cluster.member]]\nname = 'a3'\nhost = '203.0.113.3'",
 			"...", "admin = ['203.0.113.1:9985', '203.0.113.2:9985']\ncert = 'bob.pem'",
 		}, before: "for c in alice bob; do rootctl operator create ann --data-dir /srv/$c --out $c.pem; done"},
-		{at: "rootctl fleet status", until: "alice"},
-		{at: "rootctl fleet planet show", until: "alice"},
-		{at: "rootctl fleet planet prepare", not: planets},
+		{at: "rootctl second-cluster status", until: "alice"},
+		{at: "rootctl second-cluster planet show", until: "alice"},
+		{at: "rootctl second-cluster planet prepare", not: planets},
 		{at: "rootctl planet sign", not: planets},
-		{at: "rootctl fleet planet publish", not: planets},
+		{at: "rootctl second-cluster planet publish", not: planets},
 	}}, {"docs/upgrades.md#with-an-inventory-file", []step{
-		{at: "rootctl upgrade --fleet fleet.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' fleet.toml`}, // one cluster is enough
-		{at: "rootctl upgrade --fleet fleet.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
-		{at: "rootctl upgrade --fleet fleet.toml --resume", answers: "upgrade"},
+		{at: "rootctl upgrade --inventory clusters.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' clusters.toml`}, // one cluster is enough
+		{at: "rootctl upgrade --inventory clusters.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
+		{at: "rootctl upgrade --inventory clusters.toml --resume", answers: "upgrade"},
 	}}}},
 	"upgrades": {machines: []string{"fra1", "ams1", "nyc1"}, chapters: []chapter{{"docs/upgrades.md", []step{
 		{
@@ -200,7 +203,7 @@ var scenarios = map[string]scenario{
 			},
 			{at: "sudo rootctl backup status", until: "store"},
 			{at: "age-keygen", keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`},
-			{at: "sudo rootctl snapshot diff", before: "rootctl snapshot save /backup/monday.rootd --no-secrets"},
+			{at: "sudo rootctl backup diff", before: "rootctl backup save /backup/monday.rootd --no-secrets"},
 			{at: "[backup]", not: "TestUnit uses it"},
 		}},
 		{"docs/internals/snapshot-format.md", []step{ // the archive from the store is sealed whole
@@ -210,14 +213,14 @@ var scenarios = map[string]scenario{
 		{"docs/second-cluster.md", []step{
 			{at: "sudo rootctl token create", before: "systemctl start rootd-drill; rootctl backup status | grep passed", keep: `TOKEN=rootd-join-[\w.-]+`},
 			{at: "sudo rootctl join", on: "ams1"},
-			{at: "sudo rootctl fleet status", on: "fra1", until: "bob"},
+			{at: "sudo rootctl second-cluster status", on: "fra1", until: "bob"},
 			{at: "sudo rootctl token create", on: "ams1", keep: `TOKEN=rootd-join-[\w.-]+`},
 			{at: "sudo rootctl join", on: "fra1"},
-			{at: "sudo rootctl fleet remove", not: "the next page needs Bob"},
+			{at: "sudo rootctl second-cluster remove", not: "the next page needs Bob"},
 		}},
 		{"docs/disaster-recovery.md", []step{
-			{at: "sudo rootctl snapshot restore", replace: []string{"14:02", "'0s ago'"}, answers: "y"},
-			{at: "sudo rootctl snapshot restore", answers: "alice"},
+			{at: "sudo rootctl restore", replace: []string{"14:02", "'0s ago'"}, answers: "y"},
+			{at: "sudo rootctl restore", answers: "alice"},
 			{
 				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("tok1", "203.0.113.3:9993") },
 				before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done; ssh root@203.0.113.3 systemctl stop rootd",
@@ -225,7 +228,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl recover --dry-run"},
 			{at: "sudo rootctl recover", answers: "alice"},
 			{
-				at: "sudo rootctl init --from", on: "tok1", replace: []string{".key", ".key --yes"},
+				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes"},
 				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
 			},
 		}},

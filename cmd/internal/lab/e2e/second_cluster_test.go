@@ -37,7 +37,7 @@ func TestRestoreFromTheSecondCluster(t *testing.T) {
 
 	stranger := firstMember(t, "carol")
 	stranger.refuses("is not in the planet", "fleet", "connect", bob.Cluster.String())
-	stranger.refuses("does not have this cluster as its partner", "snapshot", "restore", bob.Cluster.String(), "--dry-run")
+	stranger.refuses("is not connected to this cluster", "snapshot", "restore", bob.Cluster.String(), "--dry-run")
 
 	alice.must("access", "deny", "1000000009")
 	bob.awaitOutput("cluster alice has other access rules", "status")
@@ -65,7 +65,7 @@ func TestRestoreFromTheSecondCluster(t *testing.T) {
 	next.awaitCopies(2)
 
 	next.must("fleet", "remove", "--yes")
-	bob.awaitOutput("does not have this cluster as its partner", "status")
+	bob.awaitOutput("is not connected to this cluster", "status")
 	next.awaitCopies(1)
 }
 

@@ -32,7 +32,7 @@ func (s *site) addProvider() *mockoidc.MockOIDC {
 	set := []string{"sign-in", "provider", provider.Issuer(), "--client-id", provider.ClientID, "--client-secret-file", secret, "--scope", "groups"}
 	s.refuses("needs a name", set...)
 	s.ctl("pages", "set", strings.ToUpper(siteName), "--no-acme")
-	s.refuses("no provider of OpenID Connect", "sign-in", "provider", provider.Issuer()+"/x", "--client-id", "x")
+	s.refuses("is not an OIDC provider", "sign-in", "provider", provider.Issuer()+"/x", "--client-id", "x")
 	s.says("https://"+siteName+"/signin/callback", set...)
 	return provider
 }

@@ -30,7 +30,7 @@ func (b binaries) takesOver(t *testing.T) {
 	writeTo(t, filepath.Join(records, "member", d.id.Address.String()+".json"), fmt.Appendf(nil, `{"authorized":true,"identity":%q,"ipAssignments":["10.1.0.7"]}`, d.id.Identity.String()))
 
 	out := b.ctl(t, m, "init", "--identity", filepath.Join(home, "identity.secret"))
-	for _, want := range []string{secret.Address.String(), "they have this planet", "1 client", "1 network ", "kept elsewhere", "rootd -data-dir " + m.DataDir} {
+	for _, want := range []string{secret.Address.String(), "they have this planet", "1 device", "1 network ", "kept elsewhere", "rootd -data-dir " + m.DataDir} {
 		if !strings.Contains(out, want) {
 			t.Errorf("rootctl init does not print %q:\n%s", want, out)
 		}

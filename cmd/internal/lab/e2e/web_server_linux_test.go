@@ -77,7 +77,7 @@ func TestBesideNginx(t *testing.T) {
 		d.says("the site", "curl -sk https://"+h.address)
 		h.says(link, "rootctl network invite home >invitation; cat invitation")
 		d.accept(h.sh("cat invitation"))
-		h.says(`pages +served`, "rootctl status")
+		h.says(`portal +served`, "rootctl status")
 		t.Logf("figure: %s: the site and an invitation work (real client: %v)", when, hasRealClient())
 	}
 	reboots := func(h *webHost, first string) {

@@ -138,7 +138,7 @@ var claims = map[string][]claim{
 	},
 	"a backup": {
 		{gives, "withhold it", "backup.TestGapIsNamed backup.TestRestoreNoticesAMissingEnd"},
-		{gives, "read all peers, networks and devices in archives that are not sealed whole", "snapshot.TestSeals backup.TestOnlyANewStoreIsSealed"},
+		{gives, "read all devices and networks in full backups that are not sealed whole", "snapshot.TestSeals backup.TestOnlyANewStoreIsSealed"},
 		{gives, "with its key or passphrase, everything, and the first three secrets", "snapshot.TestSeals e2e.TestArchivesProveTheirOrigin"},
 	},
 
@@ -148,7 +148,7 @@ var claims = map[string][]claim{
 		{can, "go back to the former program", "rootctl.TestTurnsLoseNothing"},
 		{cannot, "install an unsigned or an older one", "rootctl.TestProgramsAreRefused program.TestOnlyTrustedFilesAreStored"},
 	},
-	"the other cluster": {
+	"control of the second cluster": {
 		{can, "offer a newer signed program, which this cluster then installs", "rootctl.TestTurnsLoseNothing"},
 		{cannot, "make it install one that no trusted key has signed", "rootctl.TestRemovedKeyIsNotFollowed"},
 	},

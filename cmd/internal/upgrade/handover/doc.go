@@ -15,7 +15,7 @@ package handover
 import "errors"
 
 // ErrUnsupported is returned on other systems than Linux.
-var ErrUnsupported = errors.New("only on Linux can rootd replace itself: use a fleet file")
+var ErrUnsupported = errors.New("only on Linux can rootd replace itself: use an inventory file")
 
 // ErrNeedsRestart is wrapped when a new address overlaps with one that the predecessor holds.
 var ErrNeedsRestart = errors.New("only a restart can apply this address")

@@ -80,7 +80,7 @@ func (c Commands) drain(ctx context.Context, d *Driver, t Turn) error {
 		if state.Active <= 0 || len(state.Open) == 0 { // no peers are left, the member is down, or no other member can take them
 			return nil
 		}
-		d.Out.Activity(fmt.Sprintf("%s: draining, %d peers left", t.Name(), state.Active))
+		d.Out.Activity(fmt.Sprintf("%s: draining, %d devices left", t.Name(), state.Active))
 		if !wait.For(ctx, time.Second) {
 			return ctx.Err()
 		}

@@ -146,7 +146,7 @@ func (d *Driver) takeUp(seen []*Observation, o *admin.Operation) error {
 	h := holderOf(o, d.ID)
 	switch {
 	case o.ByLeader && !d.InPlace:
-		return &Error{underWay + ", and the cluster performs it itself", "run this command without --fleet", ErrUnderWay}
+		return &Error{underWay + ", and the cluster performs it itself", "run this command without --inventory", ErrUnderWay}
 	case !d.Resume && d.Kind != Rollback:
 		return &Error{underWay + ", or was interrupted", "--resume continues it, upgrade --rollback undoes it, --abandon ends it", ErrUnderWay}
 	case !d.Resume && o.Kind == Restart:
@@ -180,7 +180,7 @@ func (d *Driver) Plan(seen []*Observation) (*Plan, error) {
 	}
 	p, err := Make(o, views, d.Fleet.Rollout.Bake)
 	if err != nil {
-		return nil, &Error{err.Error(), "compare the fleet file with rootctl fleet status", err}
+		return nil, &Error{err.Error(), "compare the inventory file with rootctl second-cluster status", err}
 	}
 	if d.Kind == Rollback {
 		p.Bake = 0
@@ -338,7 +338,7 @@ func (d *Driver) Finish(ctx context.Context) error {
 	if err := d.End(ctx, last); err != nil || !inVain {
 		return err
 	}
-	return &Error{What: "nothing was installed: each member has the version that it had before", Fix: "check the upgrade command of the fleet file"}
+	return &Error{What: "nothing was installed: each member has the version that it had before", Fix: "check the upgrade command of the inventory file"}
 }
 
 // End ends the operation with a last line.

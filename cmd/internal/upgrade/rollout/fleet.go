@@ -55,7 +55,7 @@ type Cluster struct {
 type Vars map[string]string
 
 // ErrFleet is wrapped by every error about a fleet file.
-var ErrFleet = errors.New("fleet file")
+var ErrFleet = errors.New("inventory file")
 
 // Read reads a fleet file.
 func Read(path string) (*Fleet, error) {

@@ -22,7 +22,7 @@ const (
 	leaseFor   = 2 * time.Minute
 	renewEvery = leaseFor / 2
 
-	lineDriver = "driver "
+	lineDriver = admin.OperationDriver
 	nobody     = "nobody"
 
 	// How a claim relates to the holder.

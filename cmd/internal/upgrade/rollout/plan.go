@@ -97,7 +97,7 @@ type Metrics struct {
 // Gate compares the metrics before and after a turn and returns the reasons to stop.
 func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 	if lost := before.Peers - after.Peers; before.Peers > 0 && !after.Uncounted && float64(lost) > p.MaxLostPeers*float64(before.Peers)+2 {
-		why = append(why, fmt.Sprintf("%d of %d peers are gone (more than %.0f %%)", lost, before.Peers, 100*p.MaxLostPeers))
+		why = append(why, fmt.Sprintf("%d of %d devices are gone (more than %.0f %%)", lost, before.Peers, 100*p.MaxLostPeers))
 	}
 	allowed := uint64(p.MaxElections)
 	if !leader {

@@ -25,7 +25,7 @@ const (
 	lineWasDrained = "was drained " // CLUSTER/MEMBER, before its turn
 	lineRuns       = "command of "  // CLUSTER/MEMBER: process ID on HOST
 	lineOf         = "takes back "  // ID of the finished upgrade that this rollback undoes
-	lineOptions    = "options "     // as in the query of a URL
+	lineOptions    = admin.OperationOptions     // as in the query of a URL
 	lineLevel      = ", feature level "
 
 	// LineStop is followed by CLUSTER/MEMBER: REASON.

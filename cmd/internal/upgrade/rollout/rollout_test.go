@@ -71,7 +71,7 @@ func TestFleetFileMistakes(t *testing.T) {
 		"[rollout]\nsettle='-1s'\n[[cluster]]\nname='a'\nadmin=['x']": "negative",
 		"[rollout]\nmax_lost_peers=2\n":                               "not between 0 and 1",
 		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a member has no name",
-		"[[cluster]": "fleet file",
+		"[[cluster]": "inventory file",
 	} {
 		if _, err := rollout.Parse(text); !errors.Is(err, rollout.ErrFleet) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
@@ -185,7 +185,7 @@ func TestGate(t *testing.T) {
 	}{
 		"as before":               {before, false, ""},
 		"a few peers slept":       {rollout.Metrics{Peers: 951, Term: 5, Voters: 3, Answering: 6}, false, ""},
-		"peers are gone":          {rollout.Metrics{Peers: 900, Term: 5, Voters: 3, Answering: 6}, false, "100 of 1000 peers"},
+		"peers are gone":          {rollout.Metrics{Peers: 900, Term: 5, Voters: 3, Answering: 6}, false, "100 of 1000 devices"},
 		"leadership moved":        {rollout.Metrics{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, true, ""},
 		"an election for a voter": {rollout.Metrics{Peers: 1000, Term: 6, Voters: 3, Answering: 6}, false, "1 elections"},
 		"two elections":           {rollout.Metrics{Peers: 1000, Term: 7, Voters: 3, Answering: 6}, true, "2 elections"},

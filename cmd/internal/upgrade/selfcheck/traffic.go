@@ -47,5 +47,5 @@ func (m *Meter) Add(total Traffic) error {
 	if m.bad < badSamples {
 		return nil
 	}
-	return fmt.Errorf("it answers or relays %.0f %% of the packets of its clients, %.0f %% before", 100*now, 100*before)
+	return fmt.Errorf("it answers or relays %.0f %% of the packets of its devices, %.0f %% before", 100*now, 100*before)
 }
