@@ -76,7 +76,8 @@ func describeRestorable(r *admin.BackupRestorable) string {
 func (e *env) printBackups(s *admin.BackupStatus) {
 	if e.printSchedule(s); len(s.Copies) > 0 {
 		e.printf("\n")
-		for c, row := range rows(e, s.Copies, "COPY", "WRITTEN BY", "SURVIVES", "FULL BACKUP", "CHANGES", "RESTORABLE UP TO", "CHECKED AT") {
+		columns := []string{"COPY", "WRITTEN BY", "SURVIVES", "FULL BACKUP", "CHANGES", "RESTORABLE UP TO", "CHECKED AT"}
+		for c, row := range rows(e, s.Copies, columns...) {
 			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changesText(c), orDash(exactStamp(c.RestorableTo)),
 				orDash(stamp(c.Checked)))
 		}
@@ -161,7 +162,8 @@ func newBackupSet(e *env) *cobra.Command {
 	f.DurationVar(&o.every, "every", usual.Every, "time between two full backups")
 	f.DurationVar(&o.history, "history", usual.History, "how far back any moment can be restored")
 	f.Var(&o.historySize, "history-size", "limit of the changes in each copy; the oldest go first")
-	f.BoolVar(&o.seal, "seal", false, "encrypt new full backups in the store as a whole (default: yes in a new store); --seal=false ends that")
+	f.BoolVar(&o.seal, "seal", false, "encrypt new full backups in the store as a whole (default: yes in a new store); "+
+		"--seal=false ends that")
 	f.StringVar(&o.store, "store", "", "a directory, s3://BUCKET/PREFIX, or none")
 	f.StringVar(&o.newKey, "new-key", "", "seal backups to the key in this file, and make it if there is none")
 	f.StringArrayVarP(&o.recipients, "recipient", "r", nil, "seal backups to this public key of age (age1...); may be repeated")

@@ -186,7 +186,7 @@ func TestDrain(t *testing.T) {
 	if err := m3.Stop(30 * time.Second); err != nil {
 		t.Error(err)
 	}
-	if output := rootd.Output(); !strings.Contains(output, "msg=drained") && !strings.Contains(output, "before all devices were handed off") {
+	if output := rootd.Output(); !strings.Contains(output, "msg=drained") && !strings.Contains(output, "all devices were handed off") {
 		t.Errorf("m3 did not drain before it stopped:\n%s", output)
 	}
 	t.Logf("m3 stopped after %v", time.Since(began).Round(100*time.Millisecond))

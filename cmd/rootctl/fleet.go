@@ -37,7 +37,8 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 
 func newFleet(e *env) *cobra.Command {
 	return group("second-cluster", "Show, connect and remove the second cluster",
-		"A second, independent cluster in the same planet takes over if this one fails, and holds its backups. See rootctl help second-cluster.md.",
+		"A second, independent cluster in the same planet takes over if this one fails, and holds its backups. "+
+			"See rootctl help second-cluster.md.",
 		newFleetStatus(e), newFleetConnect(e), newFleetRemove(e), newFleetPlanet(e))
 }
 

@@ -29,7 +29,8 @@ func addCommands(root *cobra.Command, e *env) {
 	root.AddCommand(newVersion(e), newCompletion(e), newMan(e))
 
 	// Former names keep working, but no help shows them.
-	for name, c := range map[string]*cobra.Command{"snapshot": newSnapshot(e), "peer": newPeer(e), "fleet": newFleet(e), "pages": newPages(e)} {
+	former := map[string]*cobra.Command{"snapshot": newSnapshot(e), "peer": newPeer(e), "fleet": newFleet(e), "pages": newPages(e)}
+	for name, c := range former {
 		c.Use, c.Hidden = name, true
 		root.AddCommand(c)
 	}

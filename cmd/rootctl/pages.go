@@ -27,7 +27,8 @@ func newPages(e *env) *cobra.Command {
 		},
 	}
 	return group("portal", "Give the portal a name and a certificate",
-		"The portal is the public web site for invitations and sign-in. Every member serves it at TCP port 443, once it is needed.", status, newPagesSet(e))
+		"The portal is the public web site for invitations and sign-in. Every member serves it at TCP port 443, once it is needed.",
+		status, newPagesSet(e))
 }
 
 func (e *env) printPages(s *admin.PagesStatus, err error) error {

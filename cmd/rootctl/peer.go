@@ -32,7 +32,8 @@ func newPeerList(e *env) *cobra.Command {
 			"unknown (its member does not answer) or log (it has not been heard lately). " +
 			"It adds cloned if two machines use the identity. " +
 			"The addresses are the present ones, from the member that serves the device. With -o json, the output is one array.",
-		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n  rootctl device list --member ams -o json | jq length",
+		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n" +
+			"  rootctl device list --member ams -o json | jq length",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")

@@ -26,7 +26,8 @@ import (
 	"github.com/rootd/rootd/transport/safefs"
 )
 
-const sourceHelp = "BACKUP is a full backup, a store (a directory or s3://BUCKET/PREFIX), or HOST:PORT of a member of the second cluster. " +
+const sourceHelp = "BACKUP is a full backup, a store (a directory or s3://BUCKET/PREFIX), " +
+	"or HOST:PORT of a member of the second cluster. " +
 	"A store and the second cluster have every change, so --at can name any moment."
 
 // sourceOptions choose a state in a backup. Every command that restores has them.

@@ -17,7 +17,8 @@ func newRTT(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rtt [PREFIX|IP]",
 		Short: "List measured round trips to the networks of devices",
-		Long: "rtt prints the round trips between members and networks of devices: IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
+		Long: "rtt prints the round trips between members and networks of devices: " +
+			"IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
 			"Members measure them with the ECHO packets that keep the devices' paths open.",
 		Example: "  rootctl rtt\n  rootctl rtt 203.0.113.7\n  rootctl rtt 203.0.113.0/24 --member ams -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {

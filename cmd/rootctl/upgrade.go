@@ -76,7 +76,8 @@ func newRestart(e *env) *cobra.Command {
 		Short: "Restart all members, to apply a new configuration",
 		Long: "restart works like upgrade, but with the program that each member has. Each one first tests its configuration, and then hands its " +
 			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --inventory, it runs the restart command of the inventory file.",
-		Example: "  rootctl restart\n  rootctl restart --inventory clusters.toml --dry-run\n  rootctl restart --inventory clusters.toml --only alice",
+		Example: "  rootctl restart\n  rootctl restart --inventory clusters.toml --dry-run\n" +
+			"  rootctl restart --inventory clusters.toml --only alice",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
 	rollFlags(c, &o, &own)
@@ -125,7 +126,8 @@ func newUpgradeHistory(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o, err := e.rootd().Operation(cmd.Context())
 			return e.print(o, err, func() {
-				for l, row := range rows(e, slices.DeleteFunc(slices.Clone(o.History), admin.OperationLine.IsBookkeeping), "TIME", "OPERATION", "STEP") {
+				steps := slices.DeleteFunc(slices.Clone(o.History), admin.OperationLine.IsBookkeeping)
+				for l, row := range rows(e, steps, "TIME", "OPERATION", "STEP") {
 					row(l.At.Local().Format(time.DateTime), l.ID, l.Text)
 				}
 				if o.Running && !o.ByLeader {

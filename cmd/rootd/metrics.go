@@ -154,7 +154,8 @@ func memberMetrics() metrics {
 	})
 
 	path("sessions", gauge, "Devices with a session at this member.", func(s *packetpath.Stats) float64 { return float64(s.Sessions) })
-	path("refused_peers", gauge, "Devices here that may not use this root.", func(s *packetpath.Stats) float64 { return float64(s.Refused) })
+	path("refused_peers", gauge, "Devices here that may not use this root.",
+		func(s *packetpath.Stats) float64 { return float64(s.Refused) })
 	path("newcomer_queue_packets", gauge, "HELLOs of unknown identities waiting for validation.", func(s *packetpath.Stats) float64 { return float64(s.UnknownWaiting) })
 	path("rekey_queue_packets", gauge, "Packets of known devices waiting for a key agreement.", func(s *packetpath.Stats) float64 { return float64(s.KnownWaiting) })
 	path("multicast_groups", gauge, "Multicast groups with at least one subscriber.", func(s *packetpath.Stats) float64 { return float64(s.Groups.Groups) })

@@ -61,7 +61,7 @@ type MemberHealth struct {
 var (
 	showFleet      = plain("GET /v1/fleet", "show second cluster", "This cluster and the second one", Fleet.Fleet)
 	connectPartner = value("PUT /v1/fleet/partner", "connect the second cluster", "Take another root of the planet as the second cluster", Fleet.ConnectPartner)
-	removePartner  = plain("DELETE /v1/fleet/partner", "remove the second cluster", "End the trust in the second cluster", Fleet.RemovePartner)
+	removePartner  = plain("DELETE /v1/fleet/partner", "remove the second cluster", "Disconnect the second cluster", Fleet.RemovePartner)
 
 	_ Fleet = (*Client)(nil)
 )

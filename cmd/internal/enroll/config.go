@@ -20,7 +20,7 @@ type JoinConfig struct {
 
 // RestoreConfig is the section [restore].
 type RestoreConfig struct {
-	From           string `key:"from" help:"A full backup, a store, or HOST:PORT of the second cluster. A bucket uses the backup.s3 settings."`
+	From           string `key:"from" help:"A full backup, a store, or HOST:PORT of the second cluster. A bucket uses backup.s3_*."`
 	KeyFile        string `key:"key_file" help:"File with the recovery key."`
 	PassphraseFile string `key:"passphrase_file" help:"File with the passphrase of a backup, in place of the key."`
 	At             string `key:"at" help:"The moment to restore. Empty: the latest."`

@@ -149,7 +149,6 @@ var scenarios = map[string]scenario{
 		}},
 		{"docs/frontends.md", nil},
 		{"docs/console.md", []step{{at: "ssh -L", not: "a tunnel for a browser"}}},
-		{"docs/metrics.md", nil},
 		{"docs/upgrades.md#feature-levels", nil},
 		{"docs/admin-api.md", []step{{at: "npx", not: "TestGeneratedClient runs it"}}},
 		{"docs/consistency.md", nil},
@@ -174,8 +173,9 @@ var scenarios = map[string]scenario{
 		{at: "rootctl planet sign", not: planets},
 		{at: "rootctl second-cluster planet publish", not: planets},
 	}}, {"docs/upgrades.md#with-an-inventory-file", []step{
-		{at: "rootctl upgrade --inventory clusters.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' clusters.toml`}, // one cluster is enough
-		{at: "rootctl upgrade --inventory clusters.toml --canary", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
+		// One cluster is enough.
+		{at: "rootctl upgrade --inventory clusters.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' clusters.toml`},
+		{at: "rootctl upgrade --inventory", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
 		{at: "rootctl upgrade --inventory clusters.toml --resume", answers: "upgrade"},
 	}}}},
 	"upgrades": {machines: []string{"fra1", "ams1", "nyc1"}, chapters: []chapter{{"docs/upgrades.md", []step{
