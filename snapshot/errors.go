@@ -11,8 +11,8 @@ var (
 	ErrForeign  = errors.New("not a backup of rootd") // empty, or made by something else
 	ErrDamaged  = errors.New("backup is damaged")     // truncated, or changed in any way
 	ErrTooNew   = errors.New("backup is too new")     // written by a later version
-	ErrSealed   = errors.New("secrets do not open")    // wrong key or passphrase
-	ErrSeal     = errors.New("cannot seal secrets")    // unusable recipients or passphrase
+	ErrSealed   = errors.New("secrets do not open")   // wrong key or passphrase
+	ErrSeal     = errors.New("cannot seal secrets")   // unusable recipients or passphrase
 	ErrNoSecret = errors.New("backup has no secrets") // saved without them
 )
 

@@ -18,7 +18,7 @@ import (
 func newPeer(e *env) *cobra.Command {
 	return group("device", "List and show the devices that use the root",
 		"These are all devices that the root knows, in a network or not. For those of one network, use rootctl network device.",
-		 newPeerList(e), newPeerShow(e), newPeerImport(e))
+		newPeerList(e), newPeerShow(e), newPeerImport(e))
 }
 
 func newPeerList(e *env) *cobra.Command {
@@ -34,7 +34,7 @@ func newPeerList(e *env) *cobra.Command {
 			"The addresses are the present ones, from the member that serves the device. With -o json, the output is one array.",
 		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n" +
 			"  rootctl device list --member ams -o json | jq length",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")
 	c.Flags().StringVar(&f.Member, "member", "", "only devices attached to this member")

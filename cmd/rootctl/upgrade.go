@@ -78,7 +78,7 @@ func newRestart(e *env) *cobra.Command {
 			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --inventory, it runs the restart command of the inventory file.",
 		Example: "  rootctl restart\n  rootctl restart --inventory clusters.toml --dry-run\n" +
 			"  rootctl restart --inventory clusters.toml --only alice",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
 	rollFlags(c, &o, &own)
 	c.Flags().Bool("rolling", true, "restart one member after the other (always on)")

@@ -14,10 +14,10 @@ import (
 
 // Reasons to skip a command.
 const (
-	minutes    = "takes minutes; CI runs it"
-	editor     = "opens an editor"
-	engine     = "needs a container engine"
-	planets    = "needs clusters with different planets: TestDocumentedFleet types it"
+	minutes = "takes minutes; CI runs it"
+	editor  = "opens an editor"
+	engine  = "needs a container engine"
+	planets = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
 // wipe makes a machine ready for another rootctl init or join.
@@ -150,7 +150,10 @@ var scenarios = map[string]scenario{
 		{"docs/frontends.md", nil},
 		{"docs/console.md", []step{{at: "ssh -L", not: "a tunnel for a browser"}}},
 		{"docs/upgrades.md#feature-levels", nil},
-		{"docs/admin-api.md", []step{{at: "npx", not: "TestGeneratedClient runs it"}}},
+		{"docs/admin-api.md", []step{
+			{at: "sudo rootctl api-token create", before: "rootctl network create home"},
+			{at: "npx", not: "TestGeneratedClient runs it"},
+		}},
 		{"docs/consistency.md", nil},
 		{"docs/security.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
 		{"docs/install.md#uninstall", []step{

@@ -19,13 +19,13 @@ const (
 
 // Prefixes of lines in the history. Later runs and other versions parse them, so they must not change.
 const (
-	lineBegin      = "begin "       // CLUSTER/MEMBER VERSION
-	lineDone       = "done "        // the same
-	lineBack       = "taken back "  // the same
-	lineWasDrained = "was drained " // CLUSTER/MEMBER, before its turn
-	lineRuns       = "command of "  // CLUSTER/MEMBER: process ID on HOST
-	lineOf         = "takes back "  // ID of the finished upgrade that this rollback undoes
-	lineOptions    = admin.OperationOptions     // as in the query of a URL
+	lineBegin      = "begin "               // CLUSTER/MEMBER VERSION
+	lineDone       = "done "                // the same
+	lineBack       = "taken back "          // the same
+	lineWasDrained = "was drained "         // CLUSTER/MEMBER, before its turn
+	lineRuns       = "command of "          // CLUSTER/MEMBER: process ID on HOST
+	lineOf         = "takes back "          // ID of the finished upgrade that this rollback undoes
+	lineOptions    = admin.OperationOptions // as in the query of a URL
 	lineLevel      = ", feature level "
 
 	// LineStop is followed by CLUSTER/MEMBER: REASON.
