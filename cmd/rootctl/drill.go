@@ -218,7 +218,11 @@ func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) 
 	}
 	timer := systemd.Timer{Name: strings.TrimSuffix("rootd-drill-"+string(e.instance), "-"), Description: "Test of the backups of rootd"}
 	if o.schedule == "off" {
-		return timer.Remove(ctx)
+		if err := timer.Remove(ctx); err != nil {
+			return err
+		}
+		e.note("scheduled drills are off")
+		return nil
 	}
 	program, err := os.Executable()
 	if err != nil {
