@@ -43,7 +43,7 @@ func (w *worker) rerouted(s *session, before *path) {
 func (w *worker) express(p vl1.Packet, s *session, from origin, mark uint32) {
 	r := w.root
 	at := s.route(w.now)
-	if at == nil || at.tcp || from.tcp || s.leaves(at, w.now) {
+	if at == nil || at.tcp || from.tcp || s.leaves(at, w.now) || w.isWatched(s.id.Address) {
 		return
 	}
 	c := express.Conversation{

@@ -247,6 +247,9 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 	if c.root.Load() || s != nil && p.Hops() == 0 && s.confirmedAt(from) {
 		w.budget = unlimited
 	}
+	if w.takenByWatcher(c.device.Address, p) {
+		return
+	}
 	switch p.Verb() {
 	case vl1.VerbHello:
 		var h vl1.Hello

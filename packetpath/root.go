@@ -88,6 +88,7 @@ type Root struct {
 	services    NetworkServices          // nil: none
 	hosting     atomic.Pointer[hosting]  // nil: no identity beside the root's own
 	upstream    atomic.Pointer[Upstream] // nil: off
+	watches     atomic.Pointer[[]*watch] // nil: none
 
 	handoffs HandoffSink
 	steer    Steer

@@ -50,9 +50,10 @@ type worker struct {
 	rec          table.Record // scratch space for the record of a peer
 	manager      bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
-	now    int64         // ms, at the start of this batch
-	around *surroundings // at the start of this batch
-	guard  *fsm.State    // decides who may use the root; nil: no rules apply, or the batch has ended
+	now     int64         // ms, at the start of this batch
+	around  *surroundings // at the start of this batch
+	watches *[]*watch     // at the start of this batch; nil: none
+	guard   *fsm.State    // decides who may use the root; nil: no rules apply, or the batch has ended
 	// guestRate is how many bytes per second are relayed to a guest, see [fsm.State.Guest]; 0: as many as to others.
 	guestRate   float64
 	known       *verdicts // nil: the root was always open to everybody
@@ -147,6 +148,7 @@ func (w *worker) read(conn udp.Conn, port int) error {
 func (w *worker) begin() {
 	w.now = w.root.clock()
 	w.around = w.root.around.Load()
+	w.watches = w.root.watches.Load()
 	if w.root.lane != nil {
 		w.version = w.root.lane.Version()
 	}
@@ -469,6 +471,9 @@ func (w *worker) heard(s *session, from origin, id uint64) *path {
 
 // verb handles an authentic packet by its verb. at is its path, nil if another root relayed it.
 func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
+	if w.takenByWatcher(s.id.Address, p) {
+		return
+	}
 	switch p.Verb() {
 	case vl1.VerbHello:
 		w.authenticHello(s, at, p, from)

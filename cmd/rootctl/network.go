@@ -23,6 +23,7 @@ func newNetwork(e *env) *cobra.Command {
 		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
 		newNetworkAdopt(e), newNetworkController(e),
 		newNetworkExport(e), newNetworkApply(e), newNetworkDevice(e), newNetworkInvite(e), newNetworkInvitation(e), newNetworkMove(e),
+		newNetworkWhy(e),
 		e.changingBelow(newNetworkRules(e), "set"),
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
 		e.changingBelow(newNetworkRecord(e), "add", "remove"),

@@ -34,6 +34,7 @@ type device struct {
 	met    map[vl1.Address]netip.AddrPort // endpoints learned from RENDEZVOUS
 	gap    time.Duration                  // longest time between two answers of the root
 	joined *laptop                        // its membership in a virtual network; nil: none
+	system func(vl1.Packet) bool          // is offered each packet first; nil: none
 	last   time.Time                      // time of the root's last answer
 }
 
@@ -138,10 +139,13 @@ func (d *device) hear(b []byte) {
 	}
 	if p.Source() != rootOf {
 		d.w.arrived(p.ID())
+		if d.system != nil {
+			d.system(p)
+		}
 		return
 	}
 	id := p.ID()
-	if vl1.Dearmor(p, &d.key) != nil {
+	if vl1.Dearmor(p, &d.key) != nil || d.system != nil && d.system(p) {
 		return
 	}
 	now := time.Now()

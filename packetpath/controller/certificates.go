@@ -120,6 +120,7 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 		held, last = 0, c.steady()-seen.asked.Load() < askEvery // too early for it to have asked another member
 	}
 	to.time = c.issue(seen, to.record, held)
+	to.checks = c.probes.flowsOf(n.ID, to.id.Address)
 	if old := seen.usable(n, to); old != nil && last {
 		s := &cachedSigner{made: old.signatures}
 		to.membership = old.membership

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -15,8 +16,9 @@ import (
 type recipient struct {
 	id     vl1.Identity
 	record *network.Device
-	state  *fsm.State // that has the record
-	plain  bool       // its software has no rules engine
+	state  *fsm.State  // that has the record
+	plain  bool        // its software has no rules engine
+	checks []*why.Flow // that test it at the moment
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
@@ -48,6 +50,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
 	} else {
+		c.Rules, _ = withChecks(c.Rules, d.Address, to.checks)
 		tags, capabilities := credentials(n.Network, d, &issue, signer)
 		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}

@@ -27,6 +27,7 @@
 //	settings.go      the settings of a network, in the admin API and in the log
 //	services.go      the admin API for services
 //	find.go          searches for devices
+//	why.go           why a device does not reach another; why_observe.go asks the members, why_probe.go the devices
 //	frontend.go      the source of the HTTP API for front ends
 //	stats.go         counters, and the problems that status shows
 //
@@ -106,6 +107,7 @@ type Controller struct {
 
 	devices  deviceTable
 	clones   cloneTable
+	probes   probeTable
 	spreader *spreader
 	counters counters
 }
@@ -127,6 +129,7 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 	c := newController(self, cl.View(), cl.Log, out)
 	c.cluster = cl
 	callSeen.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, id string) ([]byte, error) { return c.seenHere(id) })
+	c.handleChecks(cl.Calls)
 	callClones.Handle(cl.Calls, c.handleCloneNews)
 	callRuns.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 	return c

@@ -22,11 +22,12 @@ type push struct {
 	device      vl1.Address
 	refuse      vl1.ErrorCode // not 0: the device is no longer in the network
 	deleted     bool          // the network is gone, and the device was in it
-	key         vl1.PublicKey // of the device, if deleted
+	key         vl1.PublicKey // of the device, if deleted or for a test
 	revocations []byte        // not nil: a payload of NETWORK_CREDENTIALS; then network only selects the controller
 	since       int64         // time of the log entry that caused the push, ms; 0: unknown
 
 	request *packetpath.NetworkRequest // revocations also take its path; nil: none
+	test    *testPacket                // not nil: only this is sent
 }
 
 const (
@@ -188,13 +189,17 @@ func (w *worker) deliver(ctx context.Context, p *push) {
 
 // configures reports whether the push sends a configuration.
 func (p *push) configures() bool {
-	return p.deleted || !p.ask && !p.rollCall && p.revocations == nil && p.refuse == 0
+	return p.deleted || !p.ask && !p.rollCall && p.test == nil && p.revocations == nil && p.refuse == 0
 }
 
 // push sends one push. It uses the current configuration, which may be newer than the push.
 func (w *worker) push(p *push) {
 	if p.ask {
 		w.out.Ask(p.device)
+		return
+	}
+	if p.test != nil {
+		w.out.ToDevice(&vl1.Identity{Address: p.device, Key: p.key}, packetpath.ReturnPath{}, p.test.verb, p.test.payload)
 		return
 	}
 	signer := w.signer(p.network)

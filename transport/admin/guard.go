@@ -147,6 +147,8 @@ func networksOf(q any) (named []vl2.NetworkID, ok bool) {
 		named = append(named, q.ID)
 	case *DeviceQuery:
 		named = append(named, q.Network)
+	case *WhyQuery:
+		named = append(named, q.Network)
 	case *DeviceChanges:
 		named = append(named, q.Network)
 	case *DeviceImport:

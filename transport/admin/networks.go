@@ -162,6 +162,8 @@ type Device struct {
 	Move string `json:"move,omitempty"`
 	// Grants are the reasons for its rights: see [Network.Reasons]. Only answers about one address have them.
 	Grants []Grant `json:"grants,omitempty"`
+	// Routed makes a gateway stand for a host behind it, when rules are explained. IPs then has only the address of that host.
+	Routed bool `json:"-"`
 	// CloneSources are the IP addresses of two machines that both use the identity of the device, such as a VM and its copy.
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.

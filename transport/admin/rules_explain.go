@@ -122,6 +122,9 @@ func (p *rulePlaces) verdict(f *vl2.Frame, from, to *Device) (v RuleVerdict) {
 	if f.Traits&vl2.TraitMulticast != 0 && p.n.MulticastLimit == 0 && p.n.Revision != 0 { // a network that is not stored has no limit yet
 		return RuleVerdict{Why: "sender: the multicast limit of the network is 0"}
 	}
+	if from.Routed { // a gateway has no certificate for the addresses behind it
+		f.Traits &^= vl2.TraitSenderIPOwned
+	}
 	usual := exchange{p, vl2.Filter{Before114: before114(from)}, vl2.Filter{Inbound: true, Before114: before114(to)}, from, f.ToTags}
 	first, otherGuess := usual, usual
 	first.knownTags, otherGuess.sender.OtherGuess, otherGuess.receiver.OtherGuess = nil, true, true

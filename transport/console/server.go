@@ -121,7 +121,7 @@ func pages() []*page {
 	return []*page{
 		overview(), deviceList(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
 		networkList(), networkDevices(), networkDevice(), networkRoutes(), networkSettings(), networkServices(), networkRules(),
-		deviceImport(), deviceExport(), networkInvitations(),
+		deviceImport(), deviceExport(), networkInvitations(), networkWhy(),
 		memberList(), backupList(), upgradeProgress(), worldMap(), planet(), planetFile(), tokenList(), tokenDetails(), webhookList(),
 	}
 }

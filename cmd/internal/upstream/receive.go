@@ -124,6 +124,9 @@ func (n *Node) handle(w packetpath.Wire, d *device, a arrival) (known, mine bool
 		return true, true
 	}
 	at := n.hear(w, d, c, a)
+	if w.TakenByWatcher(d.id.Address, p) {
+		return true, true
+	}
 	switch p.Verb() {
 	case vl1.VerbOK:
 		n.confirm(w, d, at, p)

@@ -1,0 +1,311 @@
+//go:build !quick
+
+package e2e_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// whyLab is a cluster of three, and real clients behind NATs, on an internet of namespaces.
+type whyLab struct {
+	*testing.T
+	bin      binaries
+	dir      string
+	internet *internet.Internet
+	members  []*internet.Site
+	outside  *internet.Site // a server that is in no network
+	clients  []*whyClient
+	network  string // the ID
+	asked    int    // questions so far; each goes to the next member
+	slowest  time.Duration
+}
+
+type whyClient struct {
+	*internet.Home
+	program, dir  string
+	name, address string
+	ip            string
+	process       *procs.Process
+}
+
+func (l *whyLab) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+// newWhyLab starts the cluster. The clients take the given programs, and have not started.
+func newWhyLab(t *testing.T, bin binaries, programs ...string) *whyLab {
+	t.Helper()
+	l := &whyLab{T: t, bin: bin, dir: t.TempDir(), internet: &internet.Internet{Pass: func(*internet.Packet) bool { return true }}}
+	site := func(name string, x float64) *internet.Site {
+		place := internet.Place{X: x, Line: 1}
+		s, err := l.internet.AddSite(t.Context(), name, place, place)
+		l.must(err)
+		return s
+	}
+	for i := range 3 {
+		l.members = append(l.members, site(fmt.Sprint("m", i+1), 15*float64(i)))
+	}
+	l.outside = site("outside", 10)
+	for i, program := range programs {
+		name := fmt.Sprint("client", i)
+		home, err := internet.AddHome(t.Context(), site(name, 30*float64(i%2)), internet.Ordinary, true, false)
+		l.must(err)
+		l.clients = append(l.clients, &whyClient{Home: home, program: program, dir: filepath.Join(l.dir, name)})
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = l.internet.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	for i := range l.members {
+		l.startMember(i)
+	}
+	l.await("both followers vote", func() bool { return strings.Count(l.ctl("member", "list"), " voter") == len(l.members)-1 })
+	return l
+}
+
+func (l *whyLab) start(m *internet.Machine, program string, args ...string) *procs.Process {
+	l.Helper()
+	p, err := m.Start(io.Discard, program, args...)
+	l.must(err)
+	l.Cleanup(func() { p.Kill() })
+	return p
+}
+
+func (l *whyLab) startMember(i int) {
+	l.Helper()
+	m := l.members[i]
+	endpoint := netip.AddrPortFrom(m.IPv4(), 9993).String()
+	args := []string{"init"}
+	if i > 0 {
+		var created struct{ Token string }
+		l.must(json.Unmarshal([]byte(l.ctl("token", "create", "-o", "json")), &created))
+		args = []string{"join", created.Token, "--yes", "--wait", "0"}
+	}
+	l.await("enrol "+m.Name, func() bool {
+		_, err := l.ctlAt(i, append(args, "--name", m.Name, "--endpoint", endpoint)...)
+		return err == nil
+	})
+	dir := filepath.Join(l.dir, m.Name)
+	config := fmt.Sprintf("data_dir = %q\nendpoints = [%q]\n[cluster]\naddress = \"%v:9995\"\n[udp]\nworkers = 1\n", dir, endpoint, m.IPv4())
+	l.must(os.WriteFile(dir+".toml", []byte(config), 0o600))
+	l.start(m.Machine, l.bin.rootd(), "-config", dir+".toml")
+}
+
+// await is [eventually] for conditions that start programs.
+func (l *whyLab) await(what string, met func() bool) {
+	l.Helper()
+	tick := time.NewTicker(300 * time.Millisecond)
+	defer tick.Stop()
+	for ctx := deadline(l.T); !met(); {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			l.Fatalf("timed out waiting for: %s", what)
+		}
+	}
+}
+
+// ctlAt returns the standard output also if the command fails.
+func (l *whyLab) ctlAt(member int, args ...string) (output string, err error) {
+	m := l.members[member]
+	var stderr strings.Builder
+	cmd := exec.CommandContext(l.Context(), l.bin.rootctl(), append([]string{"--data-dir", filepath.Join(l.dir, m.Name)}, args...)...)
+	cmd.Stderr = &stderr
+	err = m.Do(func() error {
+		b, err := cmd.Output()
+		output = string(b)
+		return err
+	})
+	if err != nil {
+		err = fmt.Errorf("rootctl %q: %w\n%s", args, err, &stderr)
+	}
+	return output, err
+}
+
+// ctl repeats a command while the cluster is not ready for it.
+func (l *whyLab) ctl(args ...string) (output string) {
+	l.Helper()
+	var err error
+	l.await("rootctl "+strings.Join(args, " "), func() bool {
+		output, err = l.ctlAt(0, args...)
+		exit, failed := errors.AsType[*exec.ExitError](err)
+		return !failed || exit.ExitCode() != 1
+	})
+	l.must(err)
+	return output
+}
+
+func (l *whyLab) setDevice(c *whyClient, flags ...string) {
+	l.Helper()
+	l.ctl(append([]string{"network", "device", "set", "home", c.address}, flags...)...)
+}
+
+func (l *whyLab) setRules(text string) {
+	l.Helper()
+	file := filepath.Join(l.dir, "rules")
+	l.must(os.WriteFile(file, []byte(text), 0o600))
+	l.ctl("network", "rules", "set", "home", file)
+}
+
+func (l *whyLab) sh(m *internet.Machine, script string) string {
+	l.Helper()
+	output, err := m.Run(l.Context(), "", "sh", "-ec", script)
+	l.must(err)
+	return string(output)
+}
+
+// filter adds a firewall rule to a hook of a machine, until undo is called.
+func (l *whyLab) filter(m *internet.Machine, hook, rule string) (undo func()) {
+	l.Helper()
+	table := fmt.Sprintf("table inet staged { chain %[1]s { type filter hook %[1]s priority -5; %s; }; }", hook, rule)
+	_, err := m.Run(l.Context(), table, "nft", "-f", "-")
+	l.must(err)
+	return func() { l.sh(m, "nft delete table inet staged") }
+}
+
+// startClient starts a client with a planet, and has it join the network.
+func (l *whyLab) startClient(c *whyClient, planetDir string) {
+	l.Helper()
+	const settings = `{"settings": {"allowTcpFallbackRelay": false, "portMappingEnabled": false}}`
+	l.sh(c.Machine, fmt.Sprintf("mkdir -p %[1]s; cp %[2]s/planet %[1]s; echo '%[3]s' > %[1]s/local.conf", c.dir, planetDir, settings))
+	c.process = l.start(c.Machine, c.program, "-U", c.dir)
+	l.await("the client starts", func() bool {
+		info, err := c.Run(l.Context(), "", c.program, "-q", "-D"+c.dir, "info")
+		if words := strings.Fields(string(info)); err == nil && len(words) > 3 {
+			c.address, c.name = words[2], cmp.Or(c.name, "v"+words[3])
+		}
+		return c.address != ""
+	})
+	l.cli(c, "join "+l.network)
+}
+
+func (l *whyLab) cli(c *whyClient, command string) string {
+	l.Helper()
+	return l.sh(c.Machine, fmt.Sprintf("%s -q -D%s %s", c.program, c.dir, command))
+}
+
+// listen accepts TCP connections until stop is called, or the test ends.
+func (l *whyLab) listen(m *internet.Machine, port int) (stop func()) {
+	l.Helper()
+	var listener net.Listener
+	l.must(m.Do(func() (err error) {
+		listener, err = new(net.ListenConfig).Listen(l.Context(), "tcp4", fmt.Sprint(":", port))
+		return err
+	}))
+	var accepting sync.WaitGroup
+	accepting.Go(func() {
+		for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+			_ = c.Close()
+		}
+	})
+	stop = func() {
+		_ = listener.Close()
+		accepting.Wait()
+	}
+	l.Cleanup(stop)
+	return stop
+}
+
+// connection is a question to why, and the same for the real system.
+type connection struct {
+	from     *whyClient
+	to, ip   string
+	protocol string // icmp or tcp/PORT
+}
+
+// works pings or connects.
+func (l *whyLab) works(c connection) bool {
+	port, isTCP := strings.CutPrefix(c.protocol, "tcp/")
+	if !isTCP {
+		_, err := c.from.Run(l.Context(), "", "ping", "-c", "1", "-W", "1", c.ip)
+		return err == nil
+	}
+	ctx, cancel := context.WithTimeout(l.Context(), 1500*time.Millisecond)
+	defer cancel()
+	return c.from.Do(func() error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(c.ip, port))
+		if err == nil {
+			_ = conn.Close()
+		}
+		return err
+	}) == nil
+}
+
+// whyAt runs the command, and checks its exit code and its time.
+func (l *whyLab) whyAt(member int, c connection) *admin.Diagnosis {
+	l.Helper()
+	began := time.Now()
+	output, failure := l.ctlAt(member, "network", "why", "home", c.from.address, c.to, c.protocol, "-o", "json")
+	took := time.Since(began)
+	var d admin.Diagnosis
+	if err := json.Unmarshal([]byte(output), &d); err != nil {
+		l.Fatalf("%v: %v\n%s", err, failure, output)
+	}
+	if d.OK != (failure == nil) {
+		l.Errorf("%s: the command ends with %v", d.Finding, failure)
+	}
+	if l.slowest = max(l.slowest, took); took > 5*time.Second {
+		l.Errorf("%s: took %v", d.Finding, took)
+	}
+	l.Logf("%.1f s at m%d: %s", took.Seconds(), member+1, d.Finding)
+	return &d
+}
+
+func (l *whyLab) why(c connection) *admin.Diagnosis {
+	l.Helper()
+	l.asked++
+	return l.whyAt(l.asked%len(l.members), c)
+}
+
+// well waits until a connection works, and then expects why to say so.
+func (l *whyLab) well(c connection) *admin.Diagnosis {
+	l.Helper()
+	l.await(fmt.Sprint(c.from.name, " reaches ", c.to, " on ", c.protocol), func() bool { return l.works(c) })
+	d := l.why(c)
+	if !d.OK {
+		l.Errorf("%s reaches %s on %s, but: %+v", c.from.name, c.to, c.protocol, d)
+	}
+	return d
+}
+
+// broken waits until a connection fails, and then expects why to name a cause. The connection must still fail after that.
+func (l *whyLab) broken(c connection, cause, text string) {
+	l.Helper()
+	l.await(fmt.Sprint(c.from.name, " does not reach ", c.to, ": ", text), func() bool { return !l.works(c) })
+	d := l.why(c)
+	if d.OK || d.Cause != cause || !strings.Contains(d.Finding+"\n"+d.Command, text) {
+		l.Errorf("want %s with %q, got %+v", cause, text, d)
+	}
+	if l.works(c) {
+		l.Errorf("%s, but the connection works", d.Finding)
+	}
+}
+
+func buildForWhy(t *testing.T) (bin binaries, inside bool) {
+	t.Helper()
+	if !hasRealClient() {
+		t.Skip("needs a real client in ROOTD_ZEROTIER_ONE; ROOTD_ZEROTIER_OTHER may name another version")
+	}
+	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	return binaries{dir}, inside
+}

@@ -1,0 +1,259 @@
+//go:build !quick
+
+package e2e_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// TestWhy stages one cause after the other between two real clients behind NATs, once in each direction. Each answer of rootctl network why
+// is compared with a real ping or connection.
+func TestWhy(t *testing.T) {
+	t.Parallel()
+	bin, inside := buildForWhy(t)
+	if !inside {
+		return
+	}
+	one := os.Getenv("ROOTD_ZEROTIER_ONE")
+	other := cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), one)
+	l := newWhyLab(t, bin, one, other, one, other)
+	var created admin.Network
+	l.must(json.Unmarshal([]byte(l.ctl("network", "create", "home", "--subnet", "10.99.0.0/24", "-o", "json")), &created))
+	l.network = created.ID.String()
+	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
+	for i, c := range l.clients[:2] {
+		l.startClient(c, filepath.Join(l.dir, "m1"))
+		c.name, c.ip = fmt.Sprint(c.name, "-", i), fmt.Sprint("10.99.0.", 10+i)
+		l.ctl("network", "device", "authorize", "home", c.address)
+		l.ctl("network", "device", "name", "home", c.address, c.name)
+		l.setDevice(c, "--address", c.ip)
+		l.listen(c.Machine, 9100)
+	}
+	stages := 0
+	for i := range 2 {
+		from, to := l.clients[i], l.clients[1-i]
+		s := &whyStage{whyLab: l, from: from, to: to, stranger: l.clients[2+i]}
+		s.ping, s.print = connection{from, to.name, to.ip, "icmp"}, connection{from, to.name, to.ip, "tcp/9100"}
+		for _, stage := range whyStages {
+			if only := os.Getenv("WHY_STAGES"); strings.Contains(only, stage.name) || only == "" {
+				l.Logf("%s to %s: %s", from.name, to.name, stage.name)
+				l.well(s.ping)
+				stage.run(s)
+				stages++
+			}
+		}
+	}
+	t.Logf("figure: %d stages, %d questions, the slowest answer after %.1f s", stages, l.asked, l.slowest.Seconds())
+}
+
+// whyStage is the lab with the roles of its clients.
+type whyStage struct {
+	*whyLab
+	from, to    *whyClient
+	stranger    *whyClient // has not started
+	ping, print connection
+}
+
+// Each stage removes its fault at the end.
+var whyStages = []struct {
+	name string
+	run  func(*whyStage)
+}{
+	{"all is well", (*whyStage).allIsWell},
+	{"shut out", func(s *whyStage) {
+		s.ctl("network", "device", "deauthorize", "home", s.to.address)
+		s.broken(s.ping, admin.CauseNotAuthorized, s.to.name+" is not authorized")
+		s.ctl("network", "device", "authorize", "home", s.to.address)
+	}},
+	{"access ended", func(s *whyStage) {
+		s.ctl("network", "device", "authorize", "home", s.from.address, "--for", "2s")
+		s.broken(s.ping, admin.CauseAccessEnded, s.from.name)
+		s.ctl("network", "device", "authorize", "home", s.from.address, "--for", "never")
+	}},
+	{"no address", func(s *whyStage) {
+		s.setDevice(s.to, "--auto-assign=false", "--remove-address", s.to.ip)
+		s.broken(s.ping, admin.CauseNoAddress, s.to.name+" has no IP address")
+		s.setDevice(s.to, "--auto-assign", "--address", s.to.ip)
+	}},
+	{"address not allowed", func(s *whyStage) {
+		s.cli(s.to, "set "+s.network+" allowManaged=0")
+		s.broken(s.ping, admin.CauseNoAddress, "allowManaged=1")
+		s.cli(s.to, "set "+s.network+" allowManaged=1")
+	}},
+	{"no route", func(s *whyStage) { s.broken(s.lanHost("icmp"), admin.CauseNoRoute, "gets no route to") }},
+	{"old configuration", func(s *whyStage) {
+		undo := s.filter(s.to.Router.Machine, "forward", `iifname "wan" udp length > 600 drop`)
+		s.setDevice(s.to, "--address", "10.99.0.99")
+		s.broken(connection{s.from, s.to.name, "10.99.0.99", "icmp"}, admin.CauseOldConfig, s.to.name)
+		undo()
+		s.setDevice(s.to, "--address", s.to.ip)
+	}},
+	{"another planet", func(s *whyStage) {
+		planet := s.stranger.dir + "-planet"
+		s.sh(s.outside.Machine, fmt.Sprintf("%s init --data-dir %s --endpoint %v:9993", s.bin.rootctl(), planet, s.outside.IPv4()))
+		s.startClient(s.stranger, planet)
+		s.ctl("network", "device", "authorize", "home", s.stranger.address)
+		s.broken(connection{s.stranger, s.to.name, s.to.ip, "icmp"}, admin.CausePlanet, "another planet")
+	}},
+	{"left the network", func(s *whyStage) {
+		s.cli(s.to, "leave "+s.network)
+		s.broken(s.ping, admin.CauseNotJoined, s.to.name)
+		s.cli(s.to, "join "+s.network)
+	}},
+	{"unplugged", func(s *whyStage) {
+		undo := s.filter(s.to.Router.Machine, "forward", "drop")
+		s.broken(s.ping, admin.CauseSilent, s.to.name+" does not answer now")
+		undo()
+	}},
+	{"rules", (*whyStage).rules},
+	{"firewall", (*whyStage).firewall},
+	{"gateway", (*whyStage).gateway},
+	{"service", (*whyStage).service},
+	{"dead path", (*whyStage).deadPath},
+}
+
+func (s *whyStage) allIsWell() {
+	s.await("a direct path", func() bool { return s.works(s.ping) && s.isDirect() })
+	if d := s.well(s.print); d.Path == nil || d.Path.Relayed {
+		s.Errorf("the client has a direct path, but: %+v", d.Path)
+	}
+	ip := strings.TrimSpace(s.sh(s.to.Machine, `ip -6 -o address show scope global | sed -n 's|.* inet6 \(fd[^/]*\)/.*|\1|p'`))
+	s.well(connection{s.from, ip, ip, "icmp"})
+	s.broken(connection{s.from, ip, ip, "tcp/9100"}, admin.CauseClosed, "refuses tcp/9100") // the program listens only on IPv4
+	table, _ := s.ctlAt(0, "network", "why", "home", s.from.name, s.to.name, "tcp/9100")
+	s.Log("\n" + table)
+	s.await("the devices have their plain rules again", func() bool { return !s.hasCheckRules(s.from) && !s.hasCheckRules(s.to) })
+}
+
+// hasCheckRules reports whether the stored rules of a client are longer than those of a new network.
+func (s *whyStage) hasCheckRules(c *whyClient) bool {
+	stored, err := os.ReadFile(filepath.Join(c.dir, "networks.d", s.network+".conf"))
+	_, rules, _ := strings.Cut(string(stored), "\nR=")
+	rules, _, _ = strings.Cut(rules, "\n")
+	return err != nil || len(rules) == 0 || len(rules) > 40
+}
+
+// isDirect asks the client of the sender.
+func (s *whyStage) isDirect() bool {
+	for line := range strings.Lines(s.cli(s.from, "peers")) {
+		if strings.HasPrefix(line, s.to.address) {
+			return strings.Contains(line, "DIRECT")
+		}
+	}
+	return false
+}
+
+func (s *whyStage) rules() {
+	s.setRules("drop dport 9100;\naccept;")
+	s.broken(s.print, admin.CauseRule, "drop in line 1")
+	s.well(s.ping)
+	s.setRules("accept ethertype arp;\naccept dport 9100;\ndrop;")
+	s.broken(s.print, admin.CauseRule, "the answer from "+s.to.name)
+
+	// Rules that have no room for the root do not hide the firewall.
+	const between = "accept ztsrc %[1]s and ztdest %[2]s and dport 9100;\naccept ztsrc %[2]s and ztdest %[1]s and sport 9100;\n"
+	s.setRules("tee -1 1122334455;\naccept ethertype arp;\n" + fmt.Sprintf(between, s.from.address, s.to.address) + "drop;")
+	s.well(s.print)
+	undo := s.filter(s.to.Machine, "input", "tcp dport 9100 drop")
+	s.broken(s.print, admin.CauseFirewall, "drops tcp/9100")
+	undo()
+	s.setRules("drop not ethertype ipv4 and not ethertype arp and not ethertype ipv6;\naccept;")
+}
+
+func (s *whyStage) firewall() {
+	undo := s.filter(s.to.Machine, "input", "ip saddr "+s.from.ip+" icmp type echo-request drop")
+	s.broken(s.ping, admin.CauseFirewall, "a firewall on "+s.to.name+" drops icmp")
+	s.well(s.print)
+	undo()
+	undo = s.filter(s.to.Machine, "input", "tcp dport 9100 reject with icmpx admin-prohibited")
+	s.broken(s.print, admin.CauseFirewall, "rejects tcp/9100")
+	undo()
+	s.broken(connection{s.from, s.to.name, s.to.ip, "tcp/631"}, admin.CauseClosed, "refuses tcp/631")
+
+	undo = s.filter(s.from.Machine, "output", "tcp dport 9100 drop")
+	s.broken(s.print, admin.CauseUnknown, "its firewall drops a test packet of tcp/9100")
+	undo()
+	undo = s.filter(s.from.Machine, "output", "ip daddr "+s.to.ip+" drop")
+	s.broken(s.ping, admin.CauseUnknown, s.from.name+" ignores test packets")
+	undo()
+}
+
+// lanHost is the router in the home of the second client.
+func (s *whyStage) lanHost(protocol string) connection {
+	ip := strings.Fields(s.sh(s.to.Machine, "ip -4 route show default"))[2]
+	return connection{s.from, ip, ip, protocol}
+}
+
+func (s *whyStage) gateway() {
+	host := s.lanHost("icmp")
+	lan := strings.TrimSuffix(host.ip, "1") + "0/24"
+	s.must(s.to.Sysctl("ipv4/ip_forward", 0))
+	s.ctl("network", "set", "home", "--add-route", lan+" via "+s.to.ip)
+	s.await("the route", func() bool { return strings.Contains(s.sh(s.from.Machine, "ip route"), lan) })
+	s.broken(host, admin.CauseGateway, "does not forward")
+	s.must(s.to.Sysctl("ipv4/ip_forward", 1))
+	s.broken(host, admin.CauseHost, "routes packets, but")
+	s.sh(s.to.Machine, `nft 'table ip gateway { chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }; }'`)
+	s.well(host)
+	absent := host.ip + "77"
+	s.broken(connection{s.from, absent, absent, "icmp"}, admin.CauseHost, absent)
+
+	undo := s.filter(s.to.Router.Machine, "forward", "drop")
+	s.broken(host, admin.CauseGateway, "the gateway to "+lan+" is down: "+s.to.name+" does not answer now")
+	undo()
+	s.well(host)
+
+	// A client takes no default route until its user allows that. The server answers only the address of the gateway.
+	server := s.outside.IPv4().String()
+	undo = s.filter(s.outside.Machine, "input", fmt.Sprintf("ip saddr != %v drop", s.to.Router.IPv4()))
+	s.ctl("network", "set", "home", "--add-route", "0.0.0.0/0 via "+s.to.ip, "--remove-route", lan)
+	s.broken(connection{s.from, server, server, "icmp"}, admin.CauseNoRoute, "allowDefault=1")
+	undo()
+	s.ctl("network", "set", "home", "--remove-route", "0.0.0.0/0")
+	s.sh(s.to.Machine, "nft delete table ip gateway")
+}
+
+func (s *whyStage) service() {
+	const ip = "10.99.0.200"
+	stop := s.listen(s.outside.Machine, 8080)
+	s.ctl("network", "service", "add", "home", "web", "--address", ip, "--to", fmt.Sprintf("80=%v:8080/tcp", s.outside.IPv4()))
+	web := connection{s.from, "web", ip, "tcp/80"}
+	s.well(web)
+	s.well(connection{s.from, ip, ip, "icmp"})
+	s.well(s.print)
+	s.broken(connection{s.from, "web", ip, "tcp/81"}, admin.CauseClosed, "no forward for tcp/81")
+	stop()
+	s.broken(web, admin.CauseHost, "connection refused")
+	s.ctl("network", "service", "remove", "home", "web", "--yes")
+}
+
+// deadPath blocks the direct path. Both devices still answer the root, and have all they need. Later they fall back to the relay.
+func (s *whyStage) deadPath() {
+	s.await("a direct path", func() bool { return s.works(s.ping) && s.isDirect() })
+	peer := s.from.Router.IPv4()
+	undo := s.filter(s.to.Router.Machine, "forward", fmt.Sprintf("ip saddr %[1]v drop; ip daddr %[1]v drop", peer))
+	s.broken(s.ping, admin.CausePath, "do not arrive")
+	for _, c := range []*whyClient{s.from, s.to} {
+		s.restart(c)
+	}
+	if d := s.well(s.ping); d.Path == nil || !d.Path.Relayed || len(d.Path.Members) == 0 || s.isDirect() {
+		s.Errorf("the clients are relayed, but: %+v", d.Path)
+	} else {
+		s.Logf("%+v", d.Path)
+	}
+	undo()
+}
+
+func (s *whyStage) restart(c *whyClient) {
+	c.process.Kill()
+	c.address = ""
+	s.startClient(c, filepath.Join(s.dir, "m1"))
+}

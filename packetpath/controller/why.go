@@ -1,0 +1,160 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/why"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+var _ admin.Diagnoser = (*Controller)(nil)
+
+// inquiry is one run of [Controller.Why], at the member that was asked. It implements [why.World].
+type inquiry struct {
+	*Controller
+	ctx       context.Context
+	state     *fsm.State
+	entry     *network.Entry
+	described admin.Network
+	service   string // the name of the destination, if that is a service
+}
+
+// Why implements [admin.Diagnoser].
+func (c *Controller) Why(ctx context.Context, query *admin.WhyQuery) (*admin.Diagnosis, error) {
+	state := c.view.State()
+	n, ok := state.Networks.Network(query.Network)
+	if !ok {
+		return nil, notFound(query.Network)
+	}
+	in := &inquiry{Controller: c, ctx: ctx, state: state, entry: n, described: c.describe(state, n)}
+	q, err := in.question(query)
+	if err != nil {
+		return nil, err
+	}
+	if q.Service != nil {
+		in.service = q.Service.Name
+	}
+	diagnosis := why.Diagnose(q, in)
+	return diagnosis, ctx.Err() // devices seem silent to a check that was cut short
+}
+
+func badQuestion(text, hint string) error {
+	return &admin.Error{Status: http.StatusBadRequest, Why: text, Hint: hint}
+}
+
+func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
+	traffic, err := why.ParseTraffic(query.Protocol)
+	if err != nil {
+		return nil, badQuestion(err.Error(), "")
+	}
+	from, err := in.resolve(query.From)
+	if err != nil {
+		return nil, err
+	}
+	if from.device == nil {
+		return nil, badQuestion(fmt.Sprintf("%s is not a device of the network", query.From), "name the device first, and then what it should reach")
+	}
+	to, err := in.resolve(query.To)
+	if err != nil {
+		return nil, err
+	}
+	if to.device != nil && to.device.Address == from.device.Address {
+		return nil, badQuestion(fmt.Sprintf("%s and %s are the same device", query.From, query.To), "name two devices")
+	}
+	if i := slices.IndexFunc(from.device.IPs, func(p netip.Prefix) bool { return p.Addr() == from.ip }); i >= 0 {
+		from.device.IPs = from.device.IPs[i : i+1]
+	}
+	return &why.Question{
+		Traffic: traffic, Network: &in.described, Root: in.self.Address, Sender: from.device, Device: to.device, Service: to.service, IP: to.ip,
+		Routes: in.described.Routes, OtherRoots: in.state.Planet != nil && len(in.state.Planet.World.Roots) > 1,
+	}, nil
+}
+
+// end is one end of a connection. With a device or a service, ip is set only if the question has named it.
+type end struct {
+	device  *why.Party
+	service *admin.NetworkService
+	ip      netip.Addr
+}
+
+// resolve reads the name of a service or a device, the address of a device, or an IP address.
+func (in *inquiry) resolve(text string) (end, error) {
+	trimmed := strings.TrimSpace(text)
+	ip, notIP := netip.ParseAddr(strings.Trim(trimmed, "[]"))
+	ip = ip.Unmap().WithZone("")
+	for i := range in.described.Services {
+		if s := &in.described.Services[i]; strings.EqualFold(s.Name, trimmed) || slices.Contains(s.Addresses, ip) {
+			return end{service: s, ip: ip}, nil
+		}
+	}
+	if notIP != nil {
+		a, err := in.match(text)
+		if err != nil {
+			return end{}, err
+		}
+		return end{device: in.party(a)}, nil
+	}
+	if !ip.IsGlobalUnicast() {
+		return end{}, badQuestion(fmt.Sprintf("%s is not the address of one host", ip), "")
+	}
+	return end{device: in.Holder(ip), ip: ip}, nil
+}
+
+// match is [admin.MatchDevice], and also takes a DNS name.
+func (in *inquiry) match(text string) (vl1.Address, error) {
+	trimmed := strings.TrimSpace(text)
+	first, last, notDigits := vl1.ParseAddressRange(trimmed)
+	dnsName := strings.TrimSuffix(trimmed, ".")
+	mayBeDNSName := in.names != nil && strings.Contains(dnsName, ".")
+	var candidates []admin.Device
+	for d := range in.state.Networks.Devices(in.entry.ID) {
+		if mayBeDNSName && strings.EqualFold(strings.TrimSuffix(in.names.Name(d.Network, d.Address), "."), dnsName) {
+			return d.Address, nil
+		}
+		if strings.EqualFold(strings.TrimSpace(d.Name), trimmed) || notDigits == nil && d.Address >= first && d.Address <= last {
+			candidates = append(candidates, admin.Device{Address: d.Address, DeviceSettings: admin.DeviceSettings{Name: d.Name}})
+		}
+	}
+	return admin.MatchDevice(candidates, text)
+}
+
+// Holder implements [why.World].
+func (in *inquiry) Holder(ip netip.Addr) *why.Party {
+	id, nets := in.entry.ID, in.state.Networks
+	a, ok := nets.Holder(id, ip)
+	if !ok {
+		a, ok = id.AddressOf(ip)
+	}
+	if _, listed := nets.Device(id, a); !ok || !listed {
+		return nil
+	}
+	return in.party(a)
+}
+
+func (in *inquiry) party(a vl1.Address) *why.Party {
+	p := &why.Party{Device: admin.Device{Address: a}, Unlisted: true}
+	if d, ok := in.state.Networks.Device(in.entry.ID, a); ok {
+		p = &why.Party{Device: in.describeDevice(in.entry, d.At(in.date()), nil)}
+		p.Lapsed = d.Lapsed || d.Authorized && !d.HasAccess(in.date())
+	} else if admin.RightsOf(in.ctx).Limited() {
+		return p // the rest would tell about a device of another network
+	}
+	var peer table.Record
+	p.Stranger = !in.state.PeerKeyless(a, &peer) && (in.upstream == nil || in.upstream(a) == nil)
+	p.Refused = in.state.Refuses(a) && (p.Authorized || !in.state.MayAskController(a))
+	for _, id := range []table.MemberID{peer.V4Member, peer.V6Member} {
+		if m, ok := in.state.Member(id); ok && m.Status == fsm.StatusDown {
+			p.DownMember = m.Name
+		}
+	}
+	return p
+}

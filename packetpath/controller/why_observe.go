@@ -1,0 +1,223 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/why"
+	"github.com/rootd/rootd/transport/rpc"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// The member that was asked polls all members about both devices. Those with a path to one send the packets: see why_probe.go.
+const (
+	pollEvery     = 100 * time.Millisecond
+	answerWithin  = 1900 * time.Millisecond // for a device to confirm its configuration; an older member needs [runsWithin]
+	directWithin  = 2 * time.Second         // for two devices to find a direct path
+	observeWithin = 3400 * time.Millisecond // for everything; a gateway reports a missing host after 3 s
+)
+
+// polling is the state of [inquiry.Observe].
+type polling struct {
+	*inquiry
+	id      uint64
+	flow    *why.Flow
+	test    bool
+	sending atomic.Bool // both devices have the rules of the check
+
+	mu      sync.Mutex // guards the following
+	reports map[vl1.Address]map[table.MemberID]why.Report
+	targets []why.Target
+	trying  int // members that have not yet answered about the target of a service
+}
+
+// Observe implements [why.World].
+func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
+	flow.Mark = why.FirstMark + rand.N[uint16](why.Marks)
+	p := &polling{inquiry: in, id: rand.Uint64(), flow: flow, test: test, reports: map[vl1.Address]map[table.MemberID]why.Report{}}
+	ctx, cancel := context.WithTimeout(in.ctx, observeWithin)
+	var polls sync.WaitGroup
+	defer polls.Wait()
+	defer cancel()
+	p.start(ctx, &polls)
+	for began := time.Now(); ; {
+		running := wait.For(ctx, pollEvery/4)
+		if o, busy := p.observation(); !running || p.finished(&o, busy, time.Since(began)) {
+			return o
+		}
+	}
+}
+
+func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
+	devices := []vl1.Address{p.flow.Sender}
+	if p.service == "" {
+		devices = append(devices, p.flow.Receiver)
+	}
+	members := p.members()
+	for _, a := range devices {
+		p.reports[a] = map[table.MemberID]why.Report{}
+		for _, m := range members {
+			if p.mayServe(m, a) { // stays if the member never answers
+				p.reports[a][m.ID] = why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)}
+			}
+		}
+	}
+	service, _ := p.described.Service(p.service)
+	if p.test && p.service != "" && why.IsForwarded(service, p.flow.Traffic) {
+		p.trying = len(members)
+		for _, m := range members {
+			polls.Go(func() { p.tryTarget(ctx, m) })
+		}
+	}
+	for _, a := range devices {
+		for _, m := range members {
+			polls.Go(func() { p.poll(ctx, m, a) })
+		}
+	}
+}
+
+// members returns this member, and all others that are not down.
+func (p *polling) members() []*fsm.Member {
+	if p.cluster == nil {
+		return []*fsm.Member{{}}
+	}
+	all := []*fsm.Member{{ID: p.cluster.ID(), Name: p.cluster.Name()}}
+	for i := range p.state.Members {
+		if m := &p.state.Members[i]; m.ID != p.cluster.ID() && m.Status != fsm.StatusDown {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+func (p *polling) isSelf(m *fsm.Member) bool { return p.cluster == nil || m.ID == p.cluster.ID() }
+
+// mayServe reports whether a device may be at a member, as far as this member can tell.
+func (p *polling) mayServe(m *fsm.Member, device vl1.Address) bool {
+	if p.upstream != nil {
+		if foreign := p.upstream(device); foreign != nil {
+			return foreign.Member == m.Name
+		}
+	}
+	var peer table.Record
+	if !p.state.PeerKeyless(device, &peer) {
+		return false
+	}
+	v4, has4 := p.state.Attached(&peer, false)
+	v6, has6 := p.state.Attached(&peer, true)
+	return has4 && v4 == m.ID || has6 && v6 == m.ID || !has4 && !has6
+}
+
+// observation returns what is known so far. busy is true while the target of a service is being tried.
+func (p *polling) observation() (o why.Observation, busy bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	merged := func(device vl1.Address) why.Report {
+		var all []why.Report
+		for _, m := range p.members() {
+			if r, ok := p.reports[device][m.ID]; ok {
+				all = append(all, r)
+			}
+		}
+		return why.Merge(all)
+	}
+	o = why.Observation{Sender: merged(p.flow.Sender), Receiver: merged(p.flow.Receiver), Targets: slices.Clone(p.targets)}
+	answered := slices.ContainsFunc(p.targets, func(t why.Target) bool { return t.To != "" && t.Failure == "" })
+	return o, p.trying > 0 && !answered
+}
+
+// finished reports whether waiting can change nothing. It starts the test packets when both devices are ready.
+func (p *polling) finished(o *why.Observation, busy bool, elapsed time.Duration) bool {
+	ready := o.Sender.Seen.Has(why.Configured) && (p.service != "" || o.Receiver.Seen.Has(why.Configured))
+	switch {
+	case !ready:
+		return elapsed > answerWithin
+	case !p.test || o.Sender.Untestable != "" || o.Receiver.Untestable != "":
+		return true
+	}
+	p.sending.Store(true)
+	return !busy && o.Complete(p.flow, elapsed < directWithin)
+}
+
+func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r.Member = m.Name
+	p.reports[device][m.ID] = r
+}
+
+// poll asks one member about one device until ctx ends, or until the member has no path to the device.
+func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
+	q := probeRequest{ID: p.id, Flow: *p.flow, Device: device, Test: p.test, NetworkRevision: p.entry.Revision}
+	if d, ok := p.state.Networks.Device(p.entry.ID, device); ok {
+		q.DeviceRevision = d.Revision
+	}
+	for {
+		q.Send = p.sending.Load()
+		r, err := p.askMember(ctx, m, &q)
+		switch {
+		case rpc.CodeOf(err) == rpc.CodeUnknownCall:
+			p.askOlderMember(ctx, m, device)
+			return
+		case err == nil:
+			p.record(m, device, r)
+			if !r.Reaches {
+				return
+			}
+		}
+		if !wait.For(ctx, pollEvery) {
+			break
+		}
+	}
+	q.End = true
+	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pollEvery)
+	defer cancel()
+	_, _ = p.askMember(ending, m, &q) // the member also ends the probe by itself
+}
+
+func (p *polling) askMember(ctx context.Context, m *fsm.Member, q *probeRequest) (why.Report, error) {
+	if p.isSelf(m) {
+		return p.probeHere(ctx, q), nil
+	}
+	return callProbe.Ask(ctx, p.cluster.Calls, m.ID, *q)
+}
+
+// askOlderMember finds out the one thing that a member without [callProbe] can tell: whether the device answers.
+func (p *polling) askOlderMember(ctx context.Context, m *fsm.Member, device vl1.Address) {
+	failure := fmt.Sprintf("its member, %s, runs an older version that cannot send test packets", m.Name)
+	switch at, err := callRuns.Ask(ctx, p.cluster.Calls, m.ID, device); {
+	case err == nil && at != "":
+		p.record(m, device, why.Report{Reaches: true, Seen: why.Alive, Failure: failure})
+	case err == nil && (p.upstream == nil || p.upstream(device) == nil): // the call does not cover devices of a foreign planet
+		p.record(m, device, why.Report{Reaches: p.mayServe(m, device)})
+	case p.mayServe(m, device):
+		p.record(m, device, why.Report{Failure: failure})
+	}
+}
+
+func (p *polling) tryTarget(ctx context.Context, m *fsm.Member) {
+	port := forward.Port{Network: p.flow.Network, Service: p.service, Protocol: p.flow.Protocol, Port: p.flow.Port}
+	var target why.Target
+	var err error
+	if p.isSelf(m) {
+		target = p.tryTargetHere(ctx, port)
+	} else {
+		target, err = callTarget.Ask(ctx, p.cluster.Calls, m.ID, port)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.trying--
+	if err == nil {
+		target.Member = m.Name
+		p.targets = append(p.targets, target)
+	}
+}

@@ -1,0 +1,327 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/why"
+	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+const (
+	// callProbe starts, continues or ends the probe of a device, and returns what it has seen so far.
+	callProbe cluster.Call[probeRequest, why.Report] = "why/1"
+	// callTarget makes a member try the target of a service.
+	callTarget cluster.Call[forward.Port, why.Target] = "why-target/1"
+)
+
+type probeRequest struct {
+	ID     uint64      `json:"id"`
+	Flow   why.Flow    `json:"flow"`
+	Device vl1.Address `json:"device"`
+	Test   bool        `json:"test,omitempty"` // the device gets the rules of the check
+	Send   bool        `json:"send,omitempty"` // and now the test packets
+	End    bool        `json:"end,omitempty"`
+	// What the asking member has judged.
+	NetworkRevision uint64 `json:"network_revision"`
+	DeviceRevision  uint64 `json:"device_revision"`
+}
+
+const (
+	maxProbes    = 64 // at one member
+	probeFor     = observeWithin + time.Second
+	resendEvery  = 180 // ms; a client answers one ECHO in 166 ms
+	repushEvery  = 500 // ms
+	targetWithin = 1500 * time.Millisecond
+)
+
+// probe watches one device for one check. It implements [packetpath.Watcher].
+type probe struct {
+	id     vl1.Identity
+	flow   why.Flow
+	tests  bool // the configuration of the device has the rules of the check
+	stop   func()
+	expiry *time.Timer
+
+	seen             atomic.Uint32
+	arrived, relayed atomic.Int64 // [wait.Millis]; 0: never
+	sent, pushed     atomic.Int64 // the same
+}
+
+func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
+	seen, taken := p.flow.Read(p.id.Address, verb, payload)
+	if seen.Has(why.HearsPeer) {
+		p.arrived.Store(wait.Millis())
+	}
+	if p.pushed.Load() == 0 {
+		seen &^= why.Configured // it confirms an earlier one
+	}
+	p.seen.Or(uint32(seen))
+	return taken
+}
+
+func (p *probe) Relayed(source vl1.Address) {
+	if source == p.flow.Peer(p.id.Address) {
+		p.relayed.Store(wait.Millis())
+	}
+}
+
+type probeKey struct {
+	check  uint64
+	device vl1.Address
+}
+
+// probeTable holds the probes of this member. Any goroutine may use it.
+type probeTable struct {
+	count atomic.Int32 // lets configurations skip the lock
+	mu    sync.Mutex   // guards all
+	all   map[probeKey]*probe
+}
+
+func (t *probeTable) get(k probeKey) *probe {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.all[k]
+}
+
+// add calls start and stores the probe, unless the table is full or has the key.
+func (t *probeTable) add(k probeKey, p *probe, start func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.all) >= maxProbes || t.all[k] != nil {
+		return false
+	}
+	if t.all == nil {
+		t.all = map[probeKey]*probe{}
+	}
+	start()
+	t.all[k] = p
+	t.count.Add(1)
+	return true
+}
+
+// remove returns nil if the probe has ended before.
+func (t *probeTable) remove(k probeKey) *probe {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.all[k]
+	if p != nil {
+		delete(t.all, k)
+		t.count.Add(-1)
+	}
+	return p
+}
+
+// flowsOf returns the checks whose rules a device needs.
+func (t *probeTable) flowsOf(id vl2.NetworkID, device vl1.Address) (flows []*why.Flow) {
+	if t.count.Load() == 0 {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for k, p := range t.all {
+		if k.device == device && p.flow.Network == id && p.tests {
+			flows = append(flows, &p.flow)
+		}
+	}
+	return flows
+}
+
+// withChecks returns the rules of a device with those of checks. If they do not all fit, it returns the plain rules and false.
+func withChecks(encoded []byte, device vl1.Address, flows []*why.Flow) ([]byte, bool) {
+	if len(flows) == 0 {
+		return encoded, true
+	}
+	rules, _ := vl2.DecodeRules(encoded) // the log accepts only valid rules
+	for _, f := range flows {
+		var fits bool
+		if rules, fits = f.Extend(device, rules); !fits {
+			return encoded, false
+		}
+	}
+	return vl2.AppendRules(nil, rules), true
+}
+
+func (c *Controller) handleChecks(calls *cluster.Calls) {
+	callProbe.Handle(calls, func(ctx context.Context, _ pki.Peer, q probeRequest) (why.Report, error) {
+		return c.probeHere(ctx, &q), nil
+	})
+	callTarget.Handle(calls, func(ctx context.Context, _ pki.Peer, p forward.Port) (why.Target, error) {
+		return c.tryTargetHere(ctx, p), nil
+	})
+}
+
+func (c *Controller) tryTargetHere(ctx context.Context, port forward.Port) (t why.Target) {
+	if c.forwards == nil {
+		return t
+	}
+	ctx, cancel := context.WithTimeout(ctx, targetWithin)
+	defer cancel()
+	var err error
+	if t.To, err = c.forwards.Try(ctx, port); err != nil {
+		t.Failure = err.Error()
+	}
+	return t
+}
+
+// probeHere answers [callProbe]. It waits for no device.
+func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Report) {
+	key, root, nets := probeKey{q.ID, q.Device}, c.root.Load(), c.view.State().Networks
+	if q.End {
+		c.endProbe(ctx, key)
+		return r
+	}
+	if r.Reaches = root != nil && root.Reaches(q.Device); !r.Reaches || !q.Flow.Valid() {
+		return r
+	}
+	n, _ := nets.Network(q.Flow.Network)
+	d, ok := nets.Device(q.Flow.Network, q.Device)
+	switch {
+	case root.Fenced() || c.clock.doubtful():
+		r.Failure = "its member does not serve devices at the moment"
+		return r
+	case !ok || !d.HasKey:
+		r.Failure = "its member does not have it in this network"
+		return r
+	}
+	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
+	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
+	p := c.probeOf(root, key, n, d, q)
+	if p == nil {
+		r.Failure = fmt.Sprintf("its member runs %d checks already", maxProbes)
+		return r
+	}
+	client := c.devices.get(deviceKey{n.ID, d.Address})
+	r.LinkOnly = client.android.Load() // the app would take the MAC of the root for that of the other device
+	switch {
+	case client.plain.Load():
+		r.Untestable = "its client is too old for rules"
+	case q.Test && !p.tests:
+		r.Untestable = fmt.Sprintf("a client holds %d rules, and those of the network leave no room for the check", vl2.MaxRules)
+	}
+	if now := wait.Millis(); now-p.sent.Load() >= resendEvery {
+		p.sent.Store(now)
+		c.advanceProbe(ctx, p, n.Network, q.Send, &r)
+	}
+	p.report(root, &r)
+	return r
+}
+
+// probeOf returns the probe for a request, and begins it if needed. It returns nil if there is no room.
+func (c *Controller) probeOf(root *packetpath.Root, key probeKey, n *network.Entry, d *network.Device, q *probeRequest) *probe {
+	if p := c.probes.get(key); p != nil {
+		return p
+	}
+	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
+	_, fits := withChecks(n.Rules, d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
+	p.tests = q.Test && fits
+	start := func() {
+		p.stop = root.Watch(d.Address, p)
+		p.expiry = time.AfterFunc(probeFor, func() { // the asking member has died
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			c.endProbe(ctx, key)
+		})
+	}
+	if !c.probes.add(key, p, start) {
+		return nil
+	}
+	return p
+}
+
+// advanceProbe sends what has had no answer so far.
+func (c *Controller) advanceProbe(ctx context.Context, p *probe, n *network.Network, send bool, r *why.Report) {
+	seen, now := why.Seen(p.seen.Load()), wait.Millis()
+	if !seen.Has(why.Alive) {
+		c.sendProbe(ctx, p, vl1.VerbEcho, nil)
+	}
+	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
+	needsRules := !seen.Has(why.Configured) || send && !seen.Has(why.HasAddress)
+	if needsRules && now-p.pushed.Load() >= repushEvery {
+		if !seen.Has(why.Joined) && seen.Has(why.Alive) {
+			c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Knock())
+		}
+		if !r.Behind {
+			p.pushed.Store(now)
+			c.queuePush(ctx, &push{network: n.ID, device: p.id.Address})
+		}
+	}
+	if send && p.tests && seen.Has(why.Configured) {
+		c.sendFrames(ctx, p, n, p.flow.Frames(p.id.Address, seen, r.LinkOnly)...)
+	}
+}
+
+func (c *Controller) sendFrames(ctx context.Context, p *probe, n *network.Network, frames ...why.Frame) {
+	credentials, _ := c.Credentials(n, nil)
+	if credentials == nil {
+		return
+	}
+	for _, f := range frames {
+		c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Wrap(p.id.Address, credentials.Membership, f))
+	}
+}
+
+func (c *Controller) sendProbe(ctx context.Context, p *probe, verb vl1.Verb, payload []byte) {
+	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: &testPacket{verb, payload}})
+}
+
+// testPacket is a packet from the root itself, not from a controller.
+type testPacket struct {
+	verb    vl1.Verb
+	payload []byte
+}
+
+func (c *Controller) queuePush(ctx context.Context, p *push) {
+	select {
+	case c.pushes <- *p:
+	case <-ctx.Done():
+	}
+}
+
+// endProbe takes the rules of the check away. If that push is lost, the next request of the device does it within a minute.
+func (c *Controller) endProbe(ctx context.Context, key probeKey) {
+	p := c.probes.remove(key)
+	if p == nil {
+		return
+	}
+	p.expiry.Stop()
+	p.stop()
+	n, exists := c.view.State().Networks.Network(p.flow.Network)
+	if !p.tests || !exists {
+		return
+	}
+	if why.Seen(p.seen.Load()).Has(why.Open) && p.flow.Protocol == why.TCP {
+		c.sendFrames(ctx, p, n.Network, p.flow.Reset())
+	}
+	c.queuePush(ctx, &push{network: n.ID, device: p.id.Address})
+}
+
+func (p *probe) report(root *packetpath.Root, r *why.Report) {
+	since := func(t *atomic.Int64) time.Duration {
+		if t.Load() == 0 {
+			return 0
+		}
+		return time.Duration(1+wait.Millis()-t.Load()) * time.Millisecond
+	}
+	r.Seen = why.Seen(p.seen.Load())
+	r.Arrived, r.Relayed = since(&p.arrived), since(&p.relayed)
+	peer, _ := root.Peer(p.id.Address)
+	for _, at := range peer.Paths {
+		if at.Preferred {
+			r.TCP, r.RoundTrip = at.TCP, at.RTT
+		}
+		if at.Confirmed && !at.TCP {
+			r.Endpoints = append(r.Endpoints, at.Endpoint.Addr())
+		}
+	}
+}

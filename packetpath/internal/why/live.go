@@ -1,0 +1,312 @@
+package why
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+func (d *diagnosis) reportOf(p *Party) *Report {
+	if p == d.Sender {
+		return &d.seen.Sender
+	}
+	return &d.seen.Receiver
+}
+
+// devices asks both devices. Test packets go out only if the rules pass the connection: the root must not open what they close.
+func (d *diagnosis) devices() bool {
+	d.dropped, d.passed = d.judge()
+	d.seen = d.world.Observe(&d.flow, d.dropped == "")
+	for _, p := range d.parties() {
+		r := d.reportOf(p)
+		if c := d.unwell(p, r); c != nil {
+			return d.fail("device", d.aboutGateway(c))
+		}
+		switch {
+		case r.Failure != "" && r.Seen.Has(Alive):
+			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), "ask again when all members are up and upgraded")
+		case r.Failure != "":
+			d.skip("device", fmt.Sprintf("%s was not asked: %s", p, r.Failure), "ask again when all members are up and upgraded")
+		case r.Ahead:
+			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask again, or ask that member")
+		default:
+			d.pass("device", "%s answers member %s, and has the current configuration", p, r.Member)
+		}
+	}
+	return true
+}
+
+// unwell returns why a device cannot take part, or nil.
+func (d *diagnosis) unwell(p *Party, r *Report) *cause {
+	c := &cause{at: p}
+	switch {
+	case r.Failure != "", r.Seen.Has(Configured):
+		return nil
+	case !r.Seen.Has(Alive):
+		c.kind, c.finding = admin.CauseSilent, fmt.Sprintf("%s does not answer now", p)
+		if !r.Reaches {
+			c.finding += ": no member has heard from it in the last minutes"
+		}
+		if p.DownMember != "" {
+			c.finding += fmt.Sprintf("; its last member, %s, is down", p.DownMember)
+		}
+		c.hint = "check that it is on and online, that ZeroTier runs there, and that it still has the planet of this root"
+		c.command = "zerotier-cli peers"
+	case r.Behind:
+		c.kind, c.finding = admin.CauseOldConfig, fmt.Sprintf("%s has an old configuration: its member, %s, lacks the last changes", p, r.Member)
+		c.hint, c.command = "that member is cut off from the leader, or cannot write to its disk", "rootctl status"
+	case !r.Seen.Has(Joined):
+		c.kind, c.finding = admin.CauseNotJoined, fmt.Sprintf("%s answers, but it has left this network", p)
+		c.hint, c.command = "join the network on the device", "zerotier-cli join "+d.Network.ID.String()
+	default:
+		c.kind = admin.CauseOldConfig
+		c.finding = fmt.Sprintf("%s answers small packets, but does not confirm the current configuration, so it keeps an old one", p)
+		c.hint = fmt.Sprintf("look for something that drops large UDP packets between member %s and the device, such as a tunnel", r.Member)
+	}
+	return c
+}
+
+// packets follows the test packets.
+func (d *diagnosis) packets() bool {
+	for _, p := range d.parties() {
+		switch r := d.reportOf(p); {
+		case !r.Seen.Has(Configured):
+			d.note("packets", admin.CheckNotMade, "test packets need both devices")
+			return true
+		case r.Untestable != "":
+			return d.skip("packets", fmt.Sprintf("%s got no test packets: %s", p, r.Untestable), d.tryIt())
+		}
+	}
+	if !d.interfaces() || !d.path() || !d.senderRoute() || !d.answer() {
+		return false
+	}
+	return d.senderFirewall()
+}
+
+func (d *diagnosis) tryIt() string {
+	return fmt.Sprintf("try the connection to %s on %s", d.flow.Dest, d.Sender)
+}
+
+// setting returns the command for the setting that a client needs before it takes an address or a route.
+func (d *diagnosis) setting(target netip.Prefix) string {
+	name := "allowManaged"
+	switch ip := target.Addr(); {
+	case target.Bits() == 0:
+		name = "allowDefault"
+	case !ip.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(ip):
+		name = "allowGlobal"
+	}
+	return fmt.Sprintf("zerotier-cli set %s %s=1", d.Network.ID, name)
+}
+
+func (d *diagnosis) interfaces() bool {
+	for i, p := range d.parties() {
+		if ip := [2]netip.Addr{d.flow.Source, d.flow.Hop}[i]; !d.reportOf(p).Seen.Has(HasAddress) {
+			return d.fail("interface", d.aboutGateway(&cause{
+				kind: admin.CauseNoAddress, at: p, finding: fmt.Sprintf("%s has its configuration, but its system does not answer for %s", p, ip),
+				hint:    "on the device, allow ZeroTier to set the address, and check that its interface is up",
+				command: d.setting(netip.PrefixFrom(ip, ip.BitLen())),
+			}))
+		}
+	}
+	return true
+}
+
+func (d *diagnosis) path() bool {
+	if d.receiver == nil {
+		return d.pass("path", "member %s offers the service to %s", d.seen.Sender.Member, d.Sender)
+	}
+	for _, way := range [2][2]*Party{{d.Sender, d.receiver}, {d.receiver, d.Sender}} {
+		from, to := way[0], way[1]
+		switch {
+		case d.reportOf(to).Seen.Has(HearsPeer):
+		case d.reportOf(from).Seen.Has(SendsToPeer):
+			return d.fail("path", d.lost(from, to))
+		default:
+			why := fmt.Sprintf("%s sent no test frame to %s", from, to)
+			return d.skip("path", why, "check that the rules pass ARP and neighbour discovery")
+		}
+	}
+	d.out.Path = &admin.WhyPath{Relayed: d.seen.Sender.relayed() || d.seen.Receiver.relayed()}
+	switch {
+	case d.out.Path.Relayed:
+		d.out.Path.Members = slices.Compact([]string{d.seen.Sender.Member, d.seen.Receiver.Member})
+		d.out.Path.Why = d.whyRelayed()
+		return d.pass("path", "relayed through %s: %s", strings.Join(d.out.Path.Members, " and "), d.out.Path.Why)
+	case d.OtherRoots || d.Sender.Upstream != nil || d.receiver.Upstream != nil:
+		return d.pass("path", "frames arrive both ways: directly, or through a root outside this cluster")
+	}
+	return d.pass("path", "direct: frames arrive both ways, and no member relays them")
+}
+
+// lost explains frames that leave one device and are not accepted by the other.
+func (d *diagnosis) lost(from, to *Party) *cause {
+	c := &cause{kind: admin.CausePath, at: from, finding: fmt.Sprintf("frames leave %s, but do not arrive at %s", from, to)}
+	switch {
+	case (from.Upstream == nil) != (to.Upstream == nil):
+		c.kind, c.at = admin.CausePlanet, from
+		if to.Upstream != nil {
+			c.at = to
+		}
+		c.finding = fmt.Sprintf("%s has another planet, and %s", c.at, c.finding)
+		c.hint = "give both the planet of this root, or turn on forwarding and give the other device the moon: see docs/upstream.md"
+	case d.reportOf(to).Relayed != 0:
+		c.at = to
+		c.finding = fmt.Sprintf("member %s relays packets from %s, but %s does not accept its frames", d.reportOf(to).Member, from, to)
+		c.hint = "it may have an old certificate or old tags of the other; ask again, and restart ZeroTier on it if this stays"
+	default:
+		c.finding += ", and no member is asked to relay them"
+		c.hint = fmt.Sprintf("%s uses a direct path that has stopped working, or another root; wait a few minutes, or restart ZeroTier on it", from)
+	}
+	return c
+}
+
+func (d *diagnosis) whyRelayed() string {
+	for _, p := range d.parties() {
+		if d.reportOf(p).TCP {
+			return fmt.Sprintf("%s reaches the root by TCP, because its UDP is blocked", p)
+		}
+	}
+	var shareVersion, shareAddress bool
+	for _, a := range d.seen.Sender.Endpoints {
+		for _, b := range d.seen.Receiver.Endpoints {
+			shareVersion, shareAddress = shareVersion || a.Is4() == b.Is4(), shareAddress || a == b
+		}
+	}
+	switch {
+	case shareAddress:
+		return "both are behind one public address, and have found no direct path inside or through its router"
+	case !shareVersion && len(d.seen.Sender.Endpoints) > 0 && len(d.seen.Receiver.Endpoints) > 0:
+		return "one has only IPv4, and the other only IPv6"
+	}
+	return "no direct path came about; usually a NAT or a firewall prevents it, and opening UDP port 9993 to one of them helps"
+}
+
+// senderRoute checks that the system of the sender uses the route that the network has for it.
+func (d *diagnosis) senderRoute() bool {
+	seen := d.seen.Sender.Seen
+	c := &cause{kind: admin.CauseNoRoute, at: d.Sender}
+	switch {
+	case seen.Has(RoutesElsewhere):
+		c.finding = fmt.Sprintf("the system of %s sends packets for %s to another device than the network says", d.Sender, d.flow.Dest)
+		c.hint = "it has an old route, or one that was set by hand; remove that, or restart ZeroTier on it"
+	case seen.Has(PingsHop) && !seen.HasAny(PingsDest|ResetsDest):
+		c.finding = fmt.Sprintf("%s answers its gateway, but its system sends nothing for %s into this network", d.Sender, d.flow.Dest)
+		c.hint = "on the device, allow ZeroTier to set the route; if it is allowed, another route or a firewall there comes first"
+		c.command = d.setting(d.route)
+	default:
+		return true
+	}
+	return d.fail("sender", c)
+}
+
+func (d *diagnosis) answer() bool {
+	if d.receiver == nil {
+		return d.service()
+	}
+	seen := d.seen.Receiver.Seen
+	switch {
+	case d.seen.Receiver.LinkOnly:
+		return d.skip("answer", fmt.Sprintf("%s runs Android, whose app cannot take test packets", d.receiver), d.tryIt())
+	case seen.Has(Open) && d.seen.Sender.Seen.Has(GetsAnswer):
+		return d.pass("answer", "%s answers %s from %s, and the answer arrives", d.out.To, d.Traffic, d.flow.Source)
+	case seen.Has(Open):
+		return d.fail("answer", &cause{
+			kind: admin.CausePath, at: d.Sender, finding: fmt.Sprintf("%s answers, but %s does not accept the answer", d.out.To, d.Sender),
+			hint: "it may have old tags of the other device, or the path loses packets; ask again",
+		})
+	case seen.Has(Closed):
+		return d.fail("answer", &cause{
+			kind: admin.CauseClosed, at: d.Device, finding: fmt.Sprintf("%s refuses %s", d.out.To, d.Traffic),
+			hint: fmt.Sprintf("nothing listens on that port at %s, or a firewall rejects it; start the program, or check its address", d.flow.Dest),
+		})
+	case !seen.HasAny(Answers) && d.Protocol == UDP && (!d.route.IsValid() || seen.Has(Forwards)):
+		return d.skip("answer", fmt.Sprintf("%s does not answer a test datagram, which an open UDP port need not do", d.out.To), d.tryIt())
+	case d.route.IsValid():
+		return d.fail("answer", d.behindGateway(seen))
+	}
+	verb := "drops"
+	if seen.Has(Rejected) {
+		verb = "rejects"
+	}
+	return d.fail("answer", &cause{
+		kind: admin.CauseFirewall, at: d.receiver,
+		finding: fmt.Sprintf("a firewall on %s %s %s from %s", d.receiver, verb, d.Traffic, d.flow.Source),
+		hint:    "allow it on the ZeroTier interface; if it is allowed, look for a route on the device that leads the answer elsewhere",
+	})
+}
+
+// behindGateway explains why a host in a routed network does not answer.
+func (d *diagnosis) behindGateway(seen Seen) *cause {
+	c := &cause{kind: admin.CauseHost, at: d.receiver}
+	switch {
+	case seen.Has(Rejected):
+		c.kind, c.hint = admin.CauseFirewall, "allow it on the gateway and on the host"
+		c.finding = fmt.Sprintf("a firewall on the gateway %s or behind it rejects %s to %s", d.receiver, d.Traffic, d.flow.Dest)
+	case seen.Has(NoHost):
+		c.finding = fmt.Sprintf("the gateway %s reports that it does not reach %s", d.receiver, d.flow.Dest)
+		c.hint = "check that the host is on, and that the gateway is connected to its network"
+	case seen.Has(Forwards):
+		c.finding = fmt.Sprintf("the gateway %s routes packets, but %s does not answer %s", d.receiver, d.flow.Dest, d.Traffic)
+		c.hint = "the host is off, a firewall on it or on the gateway drops the packet, or the gateway does not masquerade"
+	default:
+		c.kind, c.finding = admin.CauseGateway, fmt.Sprintf("the gateway %s answers, but does not forward packets to %s", d.receiver, d.flow.Dest)
+		c.hint, c.command = "turn on forwarding on the gateway, and check its firewall", "sysctl -w net.ipv4.ip_forward=1"
+		if d.flow.Dest.Is6() {
+			c.command = "sysctl -w net.ipv6.conf.all.forwarding=1"
+		}
+	}
+	return c
+}
+
+// IsForwarded reports whether a service passes traffic on to a target.
+func IsForwarded(s *admin.NetworkService, t Traffic) bool {
+	return slices.ContainsFunc(s.Forwards, func(f admin.ServiceForward) bool { return fmt.Sprint(f.Protocol, "/", f.Port) == t.String() })
+}
+
+func (d *diagnosis) service() bool {
+	const dnsPort = 53
+	switch forwarded := IsForwarded(d.Service, d.Traffic); {
+	case !forwarded && (d.Protocol == ICMP || d.Service.DNS && d.Port == dnsPort):
+		return d.pass("answer", "members answer %s for %s themselves", d.Traffic, d.Service.Name)
+	case !forwarded:
+		return d.fail("answer", &cause{
+			kind: admin.CauseClosed, finding: fmt.Sprintf("the service %s has no forward for %s", d.Service.Name, d.Traffic),
+			hint: "add one, or use a port that it has", command: d.command("service list NETWORK"),
+		})
+	}
+	tried := slices.DeleteFunc(slices.Clone(d.seen.Targets), func(t Target) bool { return t.To == "" })
+	good := slices.IndexFunc(tried, func(t Target) bool { return t.Failure == "" })
+	switch {
+	case len(tried) == 0:
+		return d.skip("answer", "no member that has a target for the port has tried it", "ask again when all members are up and upgraded")
+	case good < 0:
+		t := tried[0]
+		return d.fail("answer", &cause{
+			kind: admin.CauseHost, hint: "start the program, or correct the forward",
+			finding: fmt.Sprintf("the target %s of the service %s does not answer member %s: %s", t.To, d.Service.Name, t.Member, t.Failure),
+		})
+	case d.Protocol == UDP:
+		return d.skip("answer", fmt.Sprintf("the target %s does not refuse a datagram, which is all that UDP shows", tried[good].To), d.tryIt())
+	}
+	return d.pass("answer", "the target %s answers member %s", tried[good].To, tried[good].Member)
+}
+
+// senderFirewall is last, because its failure proves nothing: a firewall that ignores strangers still lets its own connections out.
+func (d *diagnosis) senderFirewall() bool {
+	hint := fmt.Sprintf("if the connection fails, the cause is on %s: its firewall, or another route to %s", d.Sender, d.flow.Dest)
+	switch seen := d.seen.Sender.Seen; {
+	case d.seen.Sender.LinkOnly:
+		return d.skip("sender", fmt.Sprintf("%s runs Android, whose app cannot take test packets", d.Sender), hint)
+	case !seen.HasAny(PingsDest | ResetsDest):
+		return d.skip("sender", fmt.Sprintf("%s ignores test packets, so its firewall and its routes are unknown", d.Sender), hint)
+	case d.Protocol == TCP && !seen.Has(ResetsDest):
+		return d.skip("sender", fmt.Sprintf("%s answers a ping, but its firewall drops a test packet of %s", d.Sender, d.Traffic), hint)
+	}
+	d.pass("sender", "%s routes %s into this network", d.Sender, d.flow.Dest)
+	d.note("other", admin.CheckNotMade, fmt.Sprintf("large packets; a firewall on %s that stops only what it starts itself", d.Sender))
+	return true
+}
