@@ -85,8 +85,10 @@ var whyStages = []struct {
 	}},
 	{"address not allowed", func(s *whyStage) {
 		s.cli(s.to, "set "+s.network+" allowManaged=0")
+		s.restart(s.to) // 1.14 keeps its address until then
 		s.broken(s.ping, admin.CauseNoAddress, "allowManaged=1")
 		s.cli(s.to, "set "+s.network+" allowManaged=1")
+		s.restart(s.to)
 	}},
 	{"no route", func(s *whyStage) { s.broken(s.lanHost("icmp"), admin.CauseNoRoute, "gets no route to") }},
 	{"old configuration", func(s *whyStage) {
@@ -96,13 +98,7 @@ var whyStages = []struct {
 		undo()
 		s.setDevice(s.to, "--address", s.to.ip)
 	}},
-	{"another planet", func(s *whyStage) {
-		planet := s.stranger.dir + "-planet"
-		s.sh(s.outside.Machine, fmt.Sprintf("%s init --data-dir %s --endpoint %v:9993", s.bin.rootctl(), planet, s.outside.IPv4()))
-		s.startClient(s.stranger, planet)
-		s.ctl("network", "device", "authorize", "home", s.stranger.address)
-		s.broken(connection{s.stranger, s.to.name, s.to.ip, "icmp"}, admin.CausePlanet, "another planet")
-	}},
+	{"another planet", (*whyStage).anotherPlanet},
 	{"left the network", func(s *whyStage) {
 		s.cli(s.to, "leave "+s.network)
 		s.broken(s.ping, admin.CauseNotJoined, s.to.name)
@@ -118,6 +114,7 @@ var whyStages = []struct {
 	{"gateway", (*whyStage).gateway},
 	{"service", (*whyStage).service},
 	{"dead path", (*whyStage).deadPath},
+	{"cut-off member", (*whyStage).cutOffMember},
 }
 
 func (s *whyStage) allIsWell() {
@@ -149,6 +146,44 @@ func (s *whyStage) isDirect() bool {
 		}
 	}
 	return false
+}
+
+// anotherPlanet starts a client of a foreign root. First that is unknown, and then it is the upstream.
+func (s *whyStage) anotherPlanet() {
+	foreign := filepath.Join(s.dir, "foreign")
+	if _, err := os.Stat(foreign); err != nil {
+		s.sh(s.outside.Machine, fmt.Sprintf("%s init --data-dir %s --endpoint %v:9993", s.bin.rootctl(), foreign, s.outside.IPv4()))
+		s.start(s.outside.Machine, s.bin.rootd(), "-data-dir", foreign)
+	}
+	s.startClient(s.stranger, foreign)
+	s.ctl("network", "device", "authorize", "home", s.stranger.address)
+	ping := connection{s.stranger, s.to.name, s.to.ip, "icmp"}
+	s.broken(ping, admin.CausePlanet, "has never contacted this root")
+
+	s.ctl("upstream", "set", filepath.Join(foreign, "planet"))
+	s.ctl("network", "service", "add", "home", "dns", "--address", "10.99.0.53")
+	s.well(connection{s.stranger, "dns", "10.99.0.53", "icmp"})
+	s.broken(ping, admin.CausePlanet, s.stranger.address+" has another planet, and frames")
+	s.stranger.process.Kill()
+	s.ctl("network", "service", "remove", "home", "dns", "--yes")
+	s.ctl("upstream", "off")
+}
+
+// cutOffMember asks a member that reaches no other. It may lack the devices, but must not blame them.
+func (s *whyStage) cutOffMember() {
+	for i, m := range s.members {
+		undo := s.filter(m.Machine, "input", "th dport 9995 drop; th sport 9995 drop")
+		s.await(m.Name+" has no leader", func() bool {
+			status, _ := s.ctlAt(i, "status")
+			return strings.Contains(status, "no leader")
+		})
+		if d := s.whyAt(i, s.ping); d.OK && !s.works(s.ping) || !d.OK && d.Cause != admin.CauseUnknown && s.works(s.ping) {
+			s.Errorf("the ping contradicts %+v", d)
+		}
+		undo()
+		s.await("the member is back", func() bool { return strings.Count(s.ctl("member", "list"), " up ") == len(s.members) })
+		s.await("all is well again", func() bool { return s.whyAt(i, s.ping).OK })
+	}
 }
 
 func (s *whyStage) rules() {
