@@ -61,7 +61,7 @@ func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
 		return nil, err
 	}
 	if from.device == nil {
-		return nil, badQuestion(fmt.Sprintf("%s is not a device of the network", query.From), "name the device first, and then what it should reach")
+		return nil, badQuestion(query.From+" is not a device of the network", "name the device first, and then what it should reach")
 	}
 	to, err := in.resolve(query.To)
 	if err != nil {
@@ -74,7 +74,8 @@ func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
 		from.device.IPs = from.device.IPs[i : i+1]
 	}
 	return &why.Question{
-		Traffic: traffic, Network: &in.described, Root: in.self.Address, Sender: from.device, Device: to.device, Service: to.service, IP: to.ip,
+		Traffic: traffic, Network: &in.described, Root: in.self.Address,
+		Sender: from.device, Device: to.device, Service: to.service, IP: to.ip,
 		Routes: in.described.Routes, OtherRoots: in.state.Planet != nil && len(in.state.Planet.World.Roots) > 1,
 	}, nil
 }

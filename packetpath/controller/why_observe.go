@@ -35,15 +35,20 @@ type polling struct {
 	sending atomic.Bool // both devices have the rules of the check
 
 	mu      sync.Mutex // guards the following
-	reports map[vl1.Address]map[table.MemberID]why.Report
+	reports map[vl1.Address]map[table.MemberID]datedReport
 	targets []why.Target
 	trying  int // members that have not yet answered about the target of a service
+}
+
+type datedReport struct {
+	why.Report
+	at time.Time
 }
 
 // Observe implements [why.World].
 func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 	flow.Mark = why.FirstMark + rand.N[uint16](why.Marks)
-	p := &polling{inquiry: in, id: rand.Uint64(), flow: flow, test: test, reports: map[vl1.Address]map[table.MemberID]why.Report{}}
+	p := &polling{inquiry: in, id: rand.Uint64(), flow: flow, test: test, reports: map[vl1.Address]map[table.MemberID]datedReport{}}
 	ctx, cancel := context.WithTimeout(in.ctx, observeWithin)
 	var polls sync.WaitGroup
 	defer polls.Wait()
@@ -64,10 +69,10 @@ func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
 	}
 	members := p.members()
 	for _, a := range devices {
-		p.reports[a] = map[table.MemberID]why.Report{}
+		p.reports[a] = map[table.MemberID]datedReport{}
 		for _, m := range members {
 			if p.mayServe(m, a) { // stays if the member never answers
-				p.reports[a][m.ID] = why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)}
+				p.record(m, a, why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)})
 			}
 		}
 	}
@@ -125,7 +130,8 @@ func (p *polling) observation() (o why.Observation, busy bool) {
 		var all []why.Report
 		for _, m := range p.members() {
 			if r, ok := p.reports[device][m.ID]; ok {
-				all = append(all, r)
+				r.Quiet += time.Since(r.at)
+				all = append(all, r.Report)
 			}
 		}
 		return why.Merge(all)
@@ -152,7 +158,7 @@ func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r.Member = m.Name
-	p.reports[device][m.ID] = r
+	p.reports[device][m.ID] = datedReport{r, time.Now()}
 }
 
 // poll asks one member about one device until ctx ends, or until the member has no path to the device.

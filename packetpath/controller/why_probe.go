@@ -56,12 +56,16 @@ type probe struct {
 	seen             atomic.Uint32
 	arrived, relayed atomic.Int64 // [wait.Millis]; 0: never
 	sent, pushed     atomic.Int64 // the same
+	heard            atomic.Int64 // the same
 }
 
 func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
 	seen, taken := p.flow.Read(p.id.Address, verb, payload)
 	if seen.Has(why.HearsPeer) {
 		p.arrived.Store(wait.Millis())
+	}
+	if seen != 0 {
+		p.heard.Store(wait.Millis())
 	}
 	if p.pushed.Load() == 0 {
 		seen &^= why.Configured // it confirms an earlier one
@@ -176,9 +180,9 @@ func (c *Controller) tryTargetHere(ctx context.Context, port forward.Port) (t wh
 
 // probeHere answers [callProbe]. It waits for no device.
 func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Report) {
-	key, root, nets := probeKey{q.ID, q.Device}, c.root.Load(), c.view.State().Networks
+	root, nets := c.root.Load(), c.view.State().Networks
 	if q.End {
-		c.endProbe(ctx, key)
+		c.endProbe(ctx, probeKey{q.ID, q.Device})
 		return r
 	}
 	if r.Reaches = root != nil && root.Reaches(q.Device); !r.Reaches || !q.Flow.Valid() {
@@ -196,7 +200,7 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	}
 	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
 	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
-	p := c.probeOf(root, key, n, d, q)
+	p := c.probeOf(ctx, n, d, q)
 	if p == nil {
 		r.Failure = fmt.Sprintf("its member runs %d checks already", maxProbes)
 		return r
@@ -218,7 +222,8 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 }
 
 // probeOf returns the probe for a request, and begins it if needed. It returns nil if there is no room.
-func (c *Controller) probeOf(root *packetpath.Root, key probeKey, n *network.Entry, d *network.Device, q *probeRequest) *probe {
+func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.Device, q *probeRequest) *probe {
+	key := probeKey{q.ID, q.Device}
 	if p := c.probes.get(key); p != nil {
 		return p
 	}
@@ -226,9 +231,9 @@ func (c *Controller) probeOf(root *packetpath.Root, key probeKey, n *network.Ent
 	_, fits := withChecks(n.Rules, d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
 	p.tests = q.Test && fits
 	start := func() {
-		p.stop = root.Watch(d.Address, p)
+		p.stop = c.root.Load().Watch(d.Address, p)
 		p.expiry = time.AfterFunc(probeFor, func() { // the asking member has died
-			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			defer cancel()
 			c.endProbe(ctx, key)
 		})
@@ -242,9 +247,7 @@ func (c *Controller) probeOf(root *packetpath.Root, key probeKey, n *network.Ent
 // advanceProbe sends what has had no answer so far.
 func (c *Controller) advanceProbe(ctx context.Context, p *probe, n *network.Network, send bool, r *why.Report) {
 	seen, now := why.Seen(p.seen.Load()), wait.Millis()
-	if !seen.Has(why.Alive) {
-		c.sendProbe(ctx, p, vl1.VerbEcho, nil)
-	}
+	c.sendProbe(ctx, p, vl1.VerbEcho, nil)
 	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
 	needsRules := !seen.Has(why.Configured) || send && !seen.Has(why.HasAddress)
 	if needsRules && now-p.pushed.Load() >= repushEvery {
@@ -314,7 +317,7 @@ func (p *probe) report(root *packetpath.Root, r *why.Report) {
 		return time.Duration(1+wait.Millis()-t.Load()) * time.Millisecond
 	}
 	r.Seen = why.Seen(p.seen.Load())
-	r.Arrived, r.Relayed = since(&p.arrived), since(&p.relayed)
+	r.Arrived, r.Relayed, r.Quiet = since(&p.arrived), since(&p.relayed), since(&p.heard)
 	peer, _ := root.Peer(p.id.Address)
 	for _, at := range peer.Paths {
 		if at.Preferred {

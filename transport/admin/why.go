@@ -86,4 +86,6 @@ const (
 
 var diagnose = declare("GET /v1/networks/{id}/why", "why", "Why a device does not reach another, a service or an IP address", Diagnoser.Why)
 
-func (c *Client) Why(ctx context.Context, q *WhyQuery) (*Diagnosis, error) { return diagnose.do(ctx, c, q) }
+func (c *Client) Why(ctx context.Context, q *WhyQuery) (*Diagnosis, error) {
+	return diagnose.do(ctx, c, q)
+}

@@ -143,7 +143,8 @@ func (d *diagnosis) keptOut(p *Party) *cause {
 		c.kind, c.finding = admin.CauseAccessEnded, fmt.Sprintf("the access of %s has ended", p)
 		c.hint = "its owner can sign in or use an invitation again, or you authorize it"
 	case neverAsked && p.Stranger:
-		c.kind, c.finding = admin.CausePlanet, fmt.Sprintf("%s has never contacted this root: it has another planet, or has never been online", p)
+		c.kind = admin.CausePlanet
+		c.finding = fmt.Sprintf("%s has never contacted this root: it has another planet, or has never been online", p)
 		c.hint, c.command = "run the line of an invitation on it, which installs the planet", d.command("invite NETWORK")
 	case p.Refused:
 		c.finding = fmt.Sprintf("the access rules of the root refuse %s", p)
@@ -264,21 +265,23 @@ func (d *diagnosis) routes() bool {
 	}
 	switch {
 	case r.Via == d.flow.Source:
-		return d.endUnchecked("route", fmt.Sprintf("%s is the gateway of %s itself, so this does not cross the network", d.Sender, r.Target))
+		return d.ownRange(r.Target)
 	case d.receiver != nil:
 		d.flow.Receiver = d.receiver.Address
 	case d.Service == nil:
 		return d.fail("route", &cause{
-			kind: admin.CauseNoAddress, finding: fmt.Sprintf("%s is in the subnet %s, but no device or service has it", d.flow.Dest, r.Target),
-			hint: "check the address; if a device has it by hand, enter it there; hosts behind a bridge cannot be checked",
+			kind:    admin.CauseNoAddress,
+			finding: fmt.Sprintf("%s is in the subnet %s, but no device or service has it", d.flow.Dest, r.Target),
+			hint:    "check the address; if a device has it by hand, enter it there; hosts behind a bridge cannot be checked",
 		})
 	}
 	return d.pass("route", "%s, without a gateway", r.Target)
 }
 
-// endUnchecked ends the diagnosis without a result.
-func (d *diagnosis) endUnchecked(what, why string) bool {
-	d.note(what, admin.CheckNotMade, why)
+// ownRange ends the diagnosis without a result.
+func (d *diagnosis) ownRange(target netip.Prefix) bool {
+	why := fmt.Sprintf("%s is the gateway of %s itself, so this does not cross the network", d.Sender, target)
+	d.note("route", admin.CheckNotMade, why)
 	d.out.Cause, d.out.Finding = admin.CauseUnknown, why
 	return false
 }
@@ -348,7 +351,8 @@ func only(device *admin.Device, ip netip.Addr) *admin.Device {
 
 func (d *diagnosis) rules() bool {
 	if d.dropped != "" {
-		return d.fail("rules", &cause{kind: admin.CauseRule, finding: d.dropped, hint: "change the rules or the policy, or the tags of a device"})
+		const hint = "change the rules or the policy, or the tags of a device"
+		return d.fail("rules", &cause{kind: admin.CauseRule, finding: d.dropped, hint: hint})
 	}
 	return d.pass("rules", "%s and its answer pass (%s)", d.Traffic, d.passed)
 }

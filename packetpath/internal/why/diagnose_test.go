@@ -67,6 +67,11 @@ func (s *scene) route(target, via, host string) {
 
 func (s *scene) lan() { s.route("192.168.7.0/24", "10.0.0.2", "192.168.7.20") }
 
+func (s *scene) refusedRoute(target string) {
+	s.route(target, "10.0.0.2", "45.1.0.1")
+	s.Observation.Sender.Seen = wellAny | PingsHop
+}
+
 func (s *scene) service(targets ...Target) {
 	web := admin.NetworkService{Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.9")}}
 	web.Forwards = []admin.ServiceForward{{Protocol: "tcp", Port: 9100, To: "nas:80"}}
@@ -98,9 +103,10 @@ func TestDiagnose(t *testing.T) {
 		{well, "10.0.0.0/24, without a gateway", func(s *scene) { s.route("0.0.0.0/0", "10.0.0.7", "10.0.0.2"); s.Device = s.printer }},
 		{well, "nas:80 answers member m2", func(s *scene) { s.service(dead, alive) }},
 
-		{admin.CauseNotAuthorized, "device authorize home aa00000002", func(s *scene) { s.printer.Authorized, s.printer.Waiting = false, true }},
-		{admin.CauseNotAuthorized, "authorize bb00000000000001 ", func(s *scene) { s.printer.Authorized, s.Network.Name = false, "a; rm b" }},
-		{admin.CauseNotAuthorized, "laptop is not authorized: it was shut", func(s *scene) { s.laptop.Authorized, s.printer.IPs = false, nil }},
+		{admin.CauseNotAuthorized, "device authorize home aa00000002", func(s *scene) { s.printer.Authorized = false }},
+		{admin.CauseNotAuthorized, "and waits", func(s *scene) { s.printer.Authorized, s.printer.Waiting = false, true }},
+		{admin.CauseNotAuthorized, "bb00000000000001 ", func(s *scene) { s.printer.Authorized, s.Network.Name = false, "a; rm b" }},
+		{admin.CauseNotAuthorized, "laptop is not authorized", func(s *scene) { s.laptop.Authorized, s.printer.IPs = false, nil }},
 		{admin.CauseNotAuthorized, "access rules of the root", func(s *scene) { s.laptop.Refused = true }},
 		{admin.CauseAccessEnded, "access of printer", func(s *scene) { s.printer.Lapsed = true }},
 		{admin.CausePlanet, "never contacted", func(s *scene) { s.printer.Identity, s.printer.Stranger, s.printer.IPs = "", true, nil }},
@@ -112,8 +118,10 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseNoAddress, "allowManaged=1", func(s *scene) { s.Receiver.Seen = Alive | Joined | Configured }},
 		{admin.CauseNoRoute, "covers ::1", func(s *scene) { s.printer.IPs, s.printer.Addresses = nil, []netip.Addr{netip.IPv6Loopback()} }},
 		{admin.CauseNoRoute, "gets no route to 192.168.8.1", func(s *scene) { s.route("192.168.7.0/24", "10.0.0.2", "192.168.8.1") }},
-		{admin.CauseNoRoute, "allowDefault=1", func(s *scene) { s.route("0.0.0.0/0", "10.0.0.2", "45.1.0.1"); sender(s).Seen = wellAny | PingsHop }},
-		{admin.CauseNoRoute, "allowGlobal=1", func(s *scene) { s.route("45.0.0.0/8", "10.0.0.2", "45.1.0.1"); sender(s).Seen = wellAny | PingsHop }},
+		{admin.CauseNoRoute, "allowDefault=1", func(s *scene) { s.refusedRoute("0.0.0.0/0") }},
+		{admin.CauseNoRoute, "allowGlobal=1", func(s *scene) { s.refusedRoute("45.0.0.0/8") }},
+		{admin.CausePlanet, "does not know printer", func(s *scene) { s.Receiver, s.printer.Stranger = Report{}, true }},
+		{admin.CauseUnknown, "during the check", func(s *scene) { s.Receiver.Seen, s.Receiver.Quiet = wellAny, 2*time.Second }},
 		{admin.CauseNoRoute, "to another device", func(s *scene) { s.lan(); sender(s).Seen |= RoutesElsewhere }},
 		{admin.CauseSilent, "printer does not answer now", func(s *scene) { s.Receiver.Seen = 0; s.setRules(t, "drop;") }},
 		{admin.CauseSilent, "its last member, m9, is down", func(s *scene) { s.Receiver, s.printer.DownMember = Report{}, "m9" }},
@@ -131,7 +139,10 @@ func TestDiagnose(t *testing.T) {
 		{admin.CausePath, "no member is asked", func(s *scene) { s.Receiver.Seen &^= HearsPeer }},
 		{admin.CausePath, "m1 relays packets from printer", func(s *scene) { sender(s).Seen &^= HearsPeer; sender(s).Relayed = 1 }},
 		{admin.CausePath, "does not accept the answer", func(s *scene) { sender(s).Seen &^= GetsAnswer }},
-		{admin.CausePlanet, "printer has another planet", func(s *scene) { s.Receiver.Seen &^= HearsPeer; s.printer.Upstream = &admin.UpstreamDevice{} }},
+		{admin.CausePlanet, "printer has another planet", func(s *scene) {
+			s.Receiver.Seen &^= HearsPeer
+			s.printer.Upstream = &admin.UpstreamDevice{}
+		}},
 		{admin.CauseGateway, "is down: printer does not answer", func(s *scene) { s.lan(); s.Receiver.Seen = 0 }},
 		{admin.CauseGateway, "is down: printer is not authorized", func(s *scene) { s.lan(); s.printer.Authorized = false }},
 		{admin.CauseGateway, "no device has that", func(s *scene) { s.route("192.168.7.0/24", "10.0.0.3", "192.168.7.20") }},

@@ -23,6 +23,7 @@ const (
 	HearsPeer                    // it has accepted a frame of the other device
 
 	// About the sender.
+
 	PingsDest       // it has answered a ping of the destination, towards the receiver
 	ResetsDest      // the same for a TCP segment from the port of the destination
 	RoutesElsewhere // it has sent such an answer towards a third device
@@ -30,6 +31,7 @@ const (
 	GetsAnswer      // it has accepted the answer of the destination
 
 	// About the receiver.
+
 	Open     // the destination has answered
 	Closed   // it has answered that nothing listens
 	Rejected // a firewall has answered
@@ -61,6 +63,8 @@ type Report struct {
 	Arrived time.Duration `json:"arrived,omitempty"`
 	Relayed time.Duration `json:"relayed,omitempty"`
 
+	Quiet time.Duration `json:"quiet,omitempty"` // since its last answer
+
 	Endpoints []netip.Addr  `json:"endpoints,omitempty"` // of its UDP paths to the member
 	TCP       bool          `json:"tcp,omitempty"`       // it reaches the member by TCP
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
@@ -84,6 +88,7 @@ func Merge(reports []Report) (all Report) {
 		all.Seen |= r.Seen
 		all.Ahead = all.Ahead || r.Ahead
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
+		all.Quiet = min(all.Quiet, r.Quiet)
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
 	}
 	return all

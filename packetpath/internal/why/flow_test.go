@@ -33,10 +33,13 @@ func FuzzParseTraffic(f *testing.F) {
 }
 
 func testFlows() (all []Flow) {
-	for _, ips := range [][3]string{{"10.0.0.1", "10.0.0.2", "10.0.0.2"}, {"10.0.0.1", "10.0.0.2", "192.168.7.20"}, {"fd00::1", "fd00::2", "fd07::20"}} {
+	for _, ips := range [][3]string{
+		{"10.0.0.1", "10.0.0.2", "10.0.0.2"}, {"10.0.0.1", "10.0.0.2", "192.168.7.20"}, {"fd00::1", "fd00::2", "fd07::20"},
+	} {
 		for _, traffic := range []Traffic{{ICMP, 0}, {TCP, 9100}, {UDP, 53}} {
 			all = append(all, Flow{
-				Traffic: traffic, Network: 0xbb00000000000001, Root: 0xbb00000000, Sender: 0xaa00000001, Receiver: 0xaa00000002, Mark: FirstMark,
+				Traffic: traffic, Network: 0xbb00000000000001, Root: 0xbb00000000, Sender: 0xaa00000001, Receiver: 0xaa00000002,
+				Mark:   FirstMark,
 				Source: netip.MustParseAddr(ips[0]), Hop: netip.MustParseAddr(ips[1]), Dest: netip.MustParseAddr(ips[2]),
 			})
 		}
@@ -60,7 +63,8 @@ func TestReadErrors(t *testing.T) {
 		other := f
 		other.Mark += 2
 		prohibited := map[bool]uint8{true: 13, false: 1}[f.Source.Is4()]
-		own, foreign := f.copyOf(f.icmpError(f.icmp().unreachable, prohibited, f.request())), f.copyOf(f.icmpError(f.icmp().unreachable, prohibited, other.request()))
+		own := f.copyOf(f.icmpError(f.icmp().unreachable, prohibited, f.request()))
+		foreign := f.copyOf(f.icmpError(f.icmp().unreachable, prohibited, other.request()))
 		if seen, taken := f.Read(f.Receiver, vl1.VerbExtFrame, own); seen != Rejected || !taken {
 			t.Errorf("%+v: %b", f, seen)
 		}
@@ -97,8 +101,13 @@ func TestExtendChangesNothingElse(t *testing.T) {
 		f := &flows[random.IntN(len(flows))]
 		devices, ips := []vl1.Address{f.Sender, f.Receiver, 0xaa00000003}, []netip.Addr{f.Source, f.Hop, f.Dest}
 		parts := []vl2.Rule{
-			{Type: vl2.ActionAccept}, {Type: vl2.ActionDrop}, {Type: vl2.ActionBreak}, {Type: vl2.ActionTee, Address: 0xaa00000004},
-			{Type: vl2.MatchSource, Address: f.Sender}, {Type: vl2.MatchProtocol, Value: TCP, Or: true}, {Type: vl2.MatchTagSender, ID: 1, Value: 1},
+			{Type: vl2.ActionAccept},
+			{Type: vl2.ActionDrop},
+			{Type: vl2.ActionBreak},
+			{Type: vl2.ActionTee, Address: 0xaa00000004},
+			{Type: vl2.MatchSource, Address: f.Sender},
+			{Type: vl2.MatchProtocol, Value: TCP, Or: true},
+			{Type: vl2.MatchTagSender, ID: 1, Value: 1},
 			{Type: vl2.MatchDestPort, From: 1, To: 50_000, Not: true},
 		}
 		var rules []vl2.Rule

@@ -38,8 +38,8 @@ type Frame struct {
 	Content   []byte
 }
 
-// Wrap returns the EXT_FRAME that brings a frame to a device. It has the root's certificate of membership inside. Separate credentials would
-// be dropped within a second after others, and could delay a revocation.
+// Wrap returns the EXT_FRAME that brings a frame to a device. It has the root's certificate of membership inside. Separate credentials
+// would be dropped within a second after others, and could delay a revocation.
 func (f *Flow) Wrap(device vl1.Address, membership []byte, frame Frame) []byte {
 	b := append(binary.BigEndian.AppendUint64(nil, uint64(f.Network)), flagMembership)
 	b = append(append(append(b, membership...), f.Network.MAC(device)...), f.Network.MAC(f.Root)...)
@@ -180,7 +180,8 @@ func packet(from, to netip.Addr, protocol, hops uint8, body []byte) Frame {
 	return Frame{etherIPv4, append(h, body...)}
 }
 
-// Read returns what a packet of a device to the root shows. taken is true if the packet is of no use to anything else. It does not allocate.
+// Read returns what a packet of a device to the root shows. taken is true if the packet is of no use to anything else. It does not
+// allocate.
 func (f *Flow) Read(device vl1.Address, verb vl1.Verb, b []byte) (seen Seen, taken bool) {
 	const inRe = 1 + 8 // verb and packet ID
 	switch verb {

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -31,7 +32,7 @@ func (d *diagnosis) devices() bool {
 		case r.Failure != "":
 			d.skip("device", fmt.Sprintf("%s was not asked: %s", p, r.Failure), "ask again when all members are up and upgraded")
 		case r.Ahead:
-			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask again, or ask that member")
+			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask that member")
 		default:
 			d.pass("device", "%s answers member %s, and has the current configuration", p, r.Member)
 		}
@@ -45,6 +46,9 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 	switch {
 	case r.Failure != "", r.Seen.Has(Configured):
 		return nil
+	case !r.Seen.Has(Alive) && p.Stranger:
+		c.kind, c.finding = admin.CausePlanet, fmt.Sprintf("the root does not know %s: it has another planet, or has long been offline", p)
+		c.hint, c.command = "run the line of an invitation on it, which installs the planet", d.command("invite NETWORK")
 	case !r.Seen.Has(Alive):
 		c.kind, c.finding = admin.CauseSilent, fmt.Sprintf("%s does not answer now", p)
 		if !r.Reaches {
@@ -56,7 +60,8 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 		c.hint = "check that it is on and online, that ZeroTier runs there, and that it still has the planet of this root"
 		c.command = "zerotier-cli peers"
 	case r.Behind:
-		c.kind, c.finding = admin.CauseOldConfig, fmt.Sprintf("%s has an old configuration: its member, %s, lacks the last changes", p, r.Member)
+		c.kind = admin.CauseOldConfig
+		c.finding = fmt.Sprintf("%s has an old configuration: its member, %s, lacks the last changes", p, r.Member)
 		c.hint, c.command = "that member is cut off from the leader, or cannot write to its disk", "rootctl status"
 	case !r.Seen.Has(Joined):
 		c.kind, c.finding = admin.CauseNotJoined, fmt.Sprintf("%s answers, but it has left this network", p)
@@ -76,6 +81,8 @@ func (d *diagnosis) packets() bool {
 		case !r.Seen.Has(Configured):
 			d.note("packets", admin.CheckNotMade, "test packets need both devices")
 			return true
+		case r.Quiet > time.Second+r.RoundTrip: // its silence would look like a firewall
+			return d.skip("packets", fmt.Sprintf("%s or its member stopped answering during the check", p), "ask again")
 		case r.Untestable != "":
 			return d.skip("packets", fmt.Sprintf("%s got no test packets: %s", p, r.Untestable), d.tryIt())
 		}
@@ -106,7 +113,8 @@ func (d *diagnosis) interfaces() bool {
 	for i, p := range d.parties() {
 		if ip := [2]netip.Addr{d.flow.Source, d.flow.Hop}[i]; !d.reportOf(p).Seen.Has(HasAddress) {
 			return d.fail("interface", d.aboutGateway(&cause{
-				kind: admin.CauseNoAddress, at: p, finding: fmt.Sprintf("%s has its configuration, but its system does not answer for %s", p, ip),
+				kind: admin.CauseNoAddress, at: p,
+				finding: fmt.Sprintf("%s has its configuration, but its system does not answer for %s", p, ip),
 				hint:    "on the device, allow ZeroTier to set the address, and check that its interface is up",
 				command: d.setting(netip.PrefixFrom(ip, ip.BitLen())),
 			}))
@@ -159,7 +167,7 @@ func (d *diagnosis) lost(from, to *Party) *cause {
 		c.hint = "it may have an old certificate or old tags of the other; ask again, and restart ZeroTier on it if this stays"
 	default:
 		c.finding += ", and no member is asked to relay them"
-		c.hint = fmt.Sprintf("%s uses a direct path that has stopped working, or another root; wait a few minutes, or restart ZeroTier on it", from)
+		c.hint = fmt.Sprintf("%s uses a dead direct path, or another root; wait a few minutes, or restart ZeroTier on it", from)
 	}
 	return c
 }
@@ -221,7 +229,7 @@ func (d *diagnosis) answer() bool {
 	case seen.Has(Closed):
 		return d.fail("answer", &cause{
 			kind: admin.CauseClosed, at: d.Device, finding: fmt.Sprintf("%s refuses %s", d.out.To, d.Traffic),
-			hint: fmt.Sprintf("nothing listens on that port at %s, or a firewall rejects it; start the program, or check its address", d.flow.Dest),
+			hint: fmt.Sprintf("start the program, and let it listen at %s; if it does, a firewall rejects the port", d.flow.Dest),
 		})
 	case !seen.HasAny(Answers) && d.Protocol == UDP && (!d.route.IsValid() || seen.Has(Forwards)):
 		return d.skip("answer", fmt.Sprintf("%s does not answer a test datagram, which an open UDP port need not do", d.out.To), d.tryIt())
@@ -253,7 +261,8 @@ func (d *diagnosis) behindGateway(seen Seen) *cause {
 		c.finding = fmt.Sprintf("the gateway %s routes packets, but %s does not answer %s", d.receiver, d.flow.Dest, d.Traffic)
 		c.hint = "the host is off, a firewall on it or on the gateway drops the packet, or the gateway does not masquerade"
 	default:
-		c.kind, c.finding = admin.CauseGateway, fmt.Sprintf("the gateway %s answers, but does not forward packets to %s", d.receiver, d.flow.Dest)
+		c.kind = admin.CauseGateway
+		c.finding = fmt.Sprintf("the gateway %s answers, but does not forward packets to %s", d.receiver, d.flow.Dest)
 		c.hint, c.command = "turn on forwarding on the gateway, and check its firewall", "sysctl -w net.ipv4.ip_forward=1"
 		if d.flow.Dest.Is6() {
 			c.command = "sysctl -w net.ipv6.conf.all.forwarding=1"
@@ -287,10 +296,11 @@ func (d *diagnosis) service() bool {
 		t := tried[0]
 		return d.fail("answer", &cause{
 			kind: admin.CauseHost, hint: "start the program, or correct the forward",
-			finding: fmt.Sprintf("the target %s of the service %s does not answer member %s: %s", t.To, d.Service.Name, t.Member, t.Failure),
+			finding: fmt.Sprintf("the target %s of %s does not answer member %s: %s", t.To, d.Service.Name, t.Member, t.Failure),
 		})
 	case d.Protocol == UDP:
-		return d.skip("answer", fmt.Sprintf("the target %s does not refuse a datagram, which is all that UDP shows", tried[good].To), d.tryIt())
+		why := fmt.Sprintf("the target %s does not refuse a datagram, which is all that UDP shows", tried[good].To)
+		return d.skip("answer", why, d.tryIt())
 	}
 	return d.pass("answer", "the target %s answers member %s", tried[good].To, tried[good].Member)
 }

@@ -106,7 +106,8 @@ func (l *whyLab) startMember(i int) {
 		return err == nil
 	})
 	dir := filepath.Join(l.dir, m.Name)
-	config := fmt.Sprintf("data_dir = %q\nendpoints = [%q]\n[cluster]\naddress = \"%v:9995\"\n[udp]\nworkers = 1\n", dir, endpoint, m.IPv4())
+	const template = "data_dir = %q\nendpoints = [%q]\n[cluster]\naddress = \"%v:9995\"\n[udp]\nworkers = 1\n"
+	config := fmt.Sprintf(template, dir, endpoint, m.IPv4())
 	l.must(os.WriteFile(dir+".toml", []byte(config), 0o600))
 	l.start(m.Machine, l.bin.rootd(), "-config", dir+".toml")
 }
