@@ -75,11 +75,12 @@ func listTopics(e *env, all []page) {
 
 func newHelp(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "help [COMMAND|PAGE|topics]",
-		Short:   "Show the help of a command, or a page of the manual",
-		Long:    "help prints the help of a command, or a page of the manual that belongs to this version. \"topics\" lists the pages. If a command has the same name as a page, add .md to see the page.",
+		Use:   "help [COMMAND|PAGE|topics|WORD...]",
+		Short: "Show the help of a command or a page of the manual, or search the manual",
+		Long: "help prints the help of a command, or a page of the manual that belongs to this version. \"topics\" lists the pages. " +
+			"If a command has the same name as a page, add .md to see the page. With other words, help lists the sections that have them.",
 		Args:    cobra.ArbitraryArgs,
-		Example: "  rootctl help member drain\n  rootctl help topics\n  rootctl help members | less",
+		Example: "  rootctl help member drain\n  rootctl help topics\n  rootctl help members | less\n  rootctl help keycloak",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c, rest, err := cmd.Root().Find(args); err == nil && len(rest) == 0 {
 				c.InitDefaultHelpFlag()
@@ -100,16 +101,36 @@ func newHelp(e *env) *cobra.Command {
 					return plainText(e.stdout, p.text)
 				}
 			}
-			return &userError{what: fmt.Sprintf("no command and no page %q", strings.Join(args, " ")), hint: "rootctl help topics lists the pages, rootctl --help the commands", usage: true}
+			found := searchPages(all, args)
+			if len(found) == 0 {
+				what := fmt.Sprintf("no command and no page has %q", strings.Join(args, " "))
+				return &userError{what: what, hint: "rootctl help topics lists the pages, rootctl --help the commands", usage: true}
+			}
+			for s, row := range rows(e, found, "PAGE", "SECTION") {
+				row(s.page, s.heading)
+			}
+			e.note("\nto read one: rootctl help %s.md", found[0].page)
+			return nil
 		},
 	}
 }
 
 var (
 	markdownLink = regexp.MustCompile(`\[([^\]]+)\]\([^)]*\)`)
+	pageLink     = regexp.MustCompile(`\[([^\]]+)\]\((?:\.\./|internals/)?([a-z-]+)\.md(?:#[^)]*)?\)`)
 	markdownMark = regexp.MustCompile("\\*\\*|`")
 	tableLine    = regexp.MustCompile(`^\|[-:| ]+\|$`)
 )
+
+// nameLinkedPage replaces a link to a page of the manual. A terminal cannot follow it, so the reader needs the name of the page.
+func nameLinkedPage(link string) string {
+	parts := pageLink.FindStringSubmatch(link)
+	text, name := parts[1], parts[2]
+	if strings.EqualFold(strings.ReplaceAll(text, " ", "-"), name) {
+		return text
+	}
+	return text + " (see " + name + ")"
+}
 
 // plainText prints Markdown for a terminal: it aligns tables and drops links, markup and diagrams.
 func plainText(w io.Writer, text string) error {
@@ -127,6 +148,7 @@ func plainText(w io.Writer, text string) error {
 		case code:
 			line = "    " + line
 		case !strings.HasPrefix(line, "    "):
+			line = pageLink.ReplaceAllStringFunc(line, nameLinkedPage)
 			line = markdownMark.ReplaceAllString(markdownLink.ReplaceAllString(line, "$1"), "")
 		}
 		if row, ok := strings.CutPrefix(line, "| "); ok && !code {
