@@ -75,6 +75,9 @@ func (e *env) operate(ctx context.Context, o *rollOptions, c *clusterOptions) er
 	if !plan.Begun {
 		return e.notBegun(plan)
 	}
+	if o.Kind == rollout.Upgrade {
+		e.note("the first member is checked for %s, each further one for %s", span(c.watch), span(c.settle))
+	}
 	return e.watchOperation(ctx, plan.ID, o.Kind)
 }
 
