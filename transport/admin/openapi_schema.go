@@ -126,6 +126,9 @@ func (all schemas) addFields(s *schema, t reflect.Type, use usage) {
 			continue
 		}
 		s.Properties[name] = all.of(f.Type, use)
+		if t.PkgPath() == reflect.TypeFor[schema]().PkgPath() {
+			s.Properties[name] = described(s.Properties[name], commentOf(t.Name(), f.Name))
+		}
 		if strings.Contains(options, "omit") {
 			continue
 		}

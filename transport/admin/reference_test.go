@@ -12,7 +12,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 )
 
-// TestReference compares the table of docs/admin-api.md with the routes; UPDATE_DOCS=1 rewrites it.
+// TestReference compares the table of docs/admin-api.md with the routes, and openapi_fields.txt with the types.
+// UPDATE_DOCS=1 rewrites both.
 func TestReference(t *testing.T) {
 	const path, marker = "../../docs/admin-api.md", "<!-- generated from transport/admin -->\n"
 	page, err := os.ReadFile(path)
@@ -20,13 +21,18 @@ func TestReference(t *testing.T) {
 		t.Fatal(err)
 	}
 	head, _, _ := strings.Cut(string(page), marker)
-	want := head + marker + reference()
+	compareGenerated(t, path, string(page), head+marker+reference())
+	compareGenerated(t, "openapi_fields.txt", fieldComments, fieldCommentsOfSource(t))
+}
+
+func compareGenerated(t *testing.T, path, has, want string) {
+	t.Helper()
 	if os.Getenv("UPDATE_DOCS") != "" {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
-	} else if diff := gocmp.Diff(string(page), want); diff != "" {
-		t.Errorf("%s differs from the routes: run UPDATE_DOCS=1 go test ./transport/admin (-file +routes)\n%s", path, diff)
+	} else if diff := gocmp.Diff(has, want); diff != "" {
+		t.Errorf("%s differs from the code: run UPDATE_DOCS=1 go test ./transport/admin (-file +code)\n%s", path, diff)
 	}
 }
 
