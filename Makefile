@@ -128,6 +128,11 @@ damage: ## Damage random files of a lone member, and as many in a cluster, in vi
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
 	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
+.PHONY: gateways
+gateways: ## Unplug gateways, and lose packets, as root with real clients in ROOTD_ZEROTIER_ONE and ROOTD_ZEROTIER_OTHER [TRIALS=20] [LOSS=1h]
+	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),20) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) \
+		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run 'TestGateway|TestExitNode' -v
+
 .PHONY: lab
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
 	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)

@@ -264,6 +264,8 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 		w.reply(c, from, vl1.AppendOKEcho(w.packetFrom(c.hosted.Address, c.device.Address, vl1.VerbOK), p.ID(), payload[:min(len(payload), maxEcho)]))
 	case vl1.VerbNetworkConfigRequest:
 		w.ask(p, &NetworkRequest{Device: c.device, Controller: c.hosted.Address, to: c, session: s, from: from})
+	case vl1.VerbOK:
+		w.noteConfirmation(c.device.Address, p)
 	case vl1.VerbNetworkCredentials:
 		w.presented(c.device.Address, p)
 	case vl1.VerbMulticastLike:

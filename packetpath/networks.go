@@ -23,6 +23,7 @@ type NetworkController interface {
 func (r *Root) SetController(c NetworkController) {
 	r.controller = c
 	r.credentials, _ = c.(CredentialsReceiver)
+	r.reports, _ = c.(ReportReceiver)
 }
 
 // CredentialsReceiver is implemented by a [NetworkController] that reads the credentials that devices send to it.

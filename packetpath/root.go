@@ -85,6 +85,7 @@ type Root struct {
 	roundTrips  func([]fsm.RoundTrip)
 	controller  NetworkController        // nil: none
 	credentials CredentialsReceiver      // the controller, or nil
+	reports     ReportReceiver           // the same
 	services    NetworkServices          // nil: none
 	hosting     atomic.Pointer[hosting]  // nil: no identity beside the root's own
 	upstream    atomic.Pointer[Upstream] // nil: off

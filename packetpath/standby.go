@@ -155,6 +155,7 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 			return false
 		}
 		if id == 0 || !at.echoID.CompareAndSwap(id, 0) {
+			s.heard.Store(w.now)       // probes of a gateway may follow each other faster than their answers come
 			return s.find(from) == nil // late or repeated, unless it answers an ECHO on a real path
 		}
 		at.missed.Store(0)

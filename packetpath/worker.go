@@ -492,6 +492,9 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	case vl1.VerbUserMessage:
 		w.question(s, at, p, from)
 	case vl1.VerbNop:
+	case vl1.VerbPushDirectPaths:
+		w.noteAddresses(s.id.Address, p)
+		w.inc(Ignored) // the root uses only paths that the peer has sent on
 	case vl1.VerbNetworkCredentials:
 		w.presented(s.id.Address, p)
 		w.toServices(s, at, p, from)
@@ -531,6 +534,9 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 	if inRe == vl1.VerbEcho && len(body) > 0 && w.isRoot(s.id) {
 		w.noteRoot(rootAnswered, body, from)
 		return
+	}
+	if len(body) == confirmationLen {
+		w.noteConfirmation(s.id.Address, p)
 	}
 	if inRe != vl1.VerbEcho && inRe != vl1.VerbWhois && inRe != vl1.VerbHello || at == nil {
 		w.inc(Ignored)

@@ -160,6 +160,7 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.text("multicast limit", fmt.Sprint(a.EffectiveMulticastLimit()), fmt.Sprint(b.EffectiveMulticastLimit()))
 	c.text("assign", assignText(a), assignText(b))
 	c.text("routes", join(a.Routes, routeText), join(b.Routes, routeText))
+	c.text("routes through gateways", join(a.GatewayRoutes, gatewayRouteText), join(b.GatewayRoutes, gatewayRouteText))
 	c.text("pools", join(a.Pools, network.Pool.String), join(b.Pools, network.Pool.String))
 	c.text("DNS", dnsText(a), dnsText(b))
 	c.text("certificate window", a.EffectiveWindow().String(), b.EffectiveWindow().String())
@@ -242,6 +243,16 @@ func assignText(n *network.Network) string {
 		}
 	}
 	return strings.Join(list, ", ")
+}
+
+func gatewayRouteText(r network.GatewayRoute) string {
+	addresses := func(all []vl1.Address) (texts []string) {
+		for _, a := range all {
+			texts = append(texts, a.String())
+		}
+		return texts
+	}
+	return (&admin.GatewayRoute{Target: r.Target, Through: addresses(r.Through), Else: addresses(r.Else), For: r.For}).String()
 }
 
 func routeText(r vl2.Route) string { return admin.NetworkRoute{Target: r.Target, Via: r.Via}.String() }

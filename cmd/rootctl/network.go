@@ -250,7 +250,20 @@ func (e *env) showNetwork(n *admin.Network) {
 	for _, f := range networkFields(n) {
 		pairs = append(pairs, f[0], f[1])
 	}
+	for i := range n.Gateways {
+		pairs = append(pairs, "gateway "+n.Gateways[i].Name, gatewayState(&n.Gateways[i]))
+	}
 	e.fields(pairs...)
+}
+
+func gatewayState(g *admin.Gateway) string {
+	switch {
+	case !g.Returns.IsZero():
+		return fmt.Sprintf("%s since %s; its devices return at %s", g.State, stamp(g.Since), stamp(g.Returns))
+	case !g.Since.IsZero():
+		return g.State + " since " + stamp(g.Since)
+	}
+	return g.State
 }
 
 // networkFields returns the settings of a network as pairs of label and value.
@@ -278,7 +291,7 @@ func networkFields(n *admin.Network) [][2]string {
 	return [][2]string{
 		{"name", n.Name},
 		{"access", accessText(n)},
-		{"routes", joined(n.Routes, ", ")},
+		{"routes", strings.Join(n.RouteTexts(), ", ")},
 		{"addresses", strings.Join(assign, ", ")},
 		{"pools", joined(n.Pools, ", ")},
 		{"DNS", strings.TrimSpace(n.DNS.Domain + " " + joined(n.DNS.Servers, " "))},

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"rsc.io/qr"
@@ -37,7 +39,7 @@ func checkTTL(cmd *cobra.Command, seconds uint32) error {
 
 func newNetworkInvite(e *env) *cobra.Command {
 	var q admin.InvitationRequest
-	var tags, capabilities []string
+	var tags, capabilities, ranges []string
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
 		Short: "Print one line that lets a device into a network",
@@ -45,6 +47,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
 			"Devices must reach TCP port 443 of this member. Anybody who has the line can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +
+			"  rootctl network invite home --gateway 192.168.7.0/24\n" +
 			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) (err error) {
@@ -54,6 +57,9 @@ func newNetworkInvite(e *env) *cobra.Command {
 			if q.Capabilities, err = admin.ReadAll(admin.SplitWords(capabilities...), n.ParseCapability); err != nil {
 				return usageError("--capability: %v", err)
 			}
+			if q.GatewayTo, err = readItems("gateway", ranges, admin.SplitWords, admin.ParseRange); err != nil {
+				return err
+			}
 			if q.Network = n.ID; q.Uses < 1 {
 				return usageError("--uses must be 1 or more")
 			}
@@ -61,6 +67,10 @@ func newNetworkInvite(e *env) *cobra.Command {
 				return err
 			}
 			made, err := e.rootd().Invite(cmd.Context(), &q)
+			if err == nil && len(made.GatewayTo) < len(q.GatewayTo) {
+				why := fmt.Errorf("this rootd is too old for gateways, and has made the ordinary invitation %s", made.ID)
+				return &userError{err: why, hint: "revoke that, and upgrade rootd"}
+			}
 			return e.print(made, err, func() { e.printInvitation(n, made) })
 		}),
 	}
@@ -71,6 +81,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
 	f.StringArrayVar(&capabilities, "capability", nil, "capability of the rules that the device gets; may be repeated")
 	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
+	f.StringArrayVar(&ranges, "gateway", nil, "make the Linux device a gateway to a range, or with \"internet\" an exit node; may be repeated")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
@@ -85,11 +96,21 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 		}
 	}()
 	terms := fmt.Sprintf("%s into %s, until %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
+	if len(v.GatewayTo) > 0 {
+		terms += ", as a gateway to " + joined(v.GatewayTo, " and ")
+	}
 	if v.ID == "" {
 		e.printf("It would let %s.\nNothing was changed (--dry-run).\n", terms)
 		return
 	}
 	e.printf("Invitation %s lets %s.\n", v.ID, terms)
+	if len(v.GatewayTo) > 0 {
+		e.printf("\nOn Linux:\n\n  %s\n\n", v.Shell)
+		if slices.ContainsFunc(v.GatewayTo, func(p netip.Prefix) bool { return p.Bits() == 0 }) {
+			e.printf("A device uses the exit node after: zerotier-cli set %s allowDefault=1\n", n.ID)
+		}
+		return
+	}
 	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)
 	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
 	e.printf("\nOn a phone:\n\n  %s\n\n", v.Link)

@@ -47,13 +47,26 @@ func readBoth[T any](o *addOrRemove, add, remove *[]T, split func(...string) []s
 	return err
 }
 
+// readRoutes reads the routes of a flag, which may be of both kinds.
+func readRoutes(flag string, values []string, into *admin.NetworkItems) error {
+	texts, err := readItems(flag, values, admin.SplitRoutes, func(text string) (string, error) {
+		_, _, err := admin.ParseRoutes(text)
+		return text, err
+	})
+	if err == nil {
+		into.Routes, into.GatewayRoutes, err = admin.ParseRoutes(texts...)
+	}
+	return err
+}
+
 type networkItemOptions struct {
 	routes, pools, servers, assign addOrRemove
 	domain                         string
 }
 
 func (o *networkItemOptions) flags(f *pflag.FlagSet) {
-	o.routes.flags(f, "route", "add a range of the network, or \"RANGE via ADDRESS\"", "remove the route to a range")
+	o.routes.flags(f, "route", "add a range of the network, or a route: \"RANGE through DEVICE\", \"RANGE via ADDRESS\"",
+		"remove the routes to a range, or one gateway: \"RANGE through DEVICE\"")
 	o.pools.flags(f, "pool", "add the pool FIRST-LAST", "remove the pool FIRST-LAST")
 	o.servers.flags(f, "dns", "add the address of a DNS server", "remove the address of a DNS server")
 	o.assign.flags(f, "assign", "turn on one kind of --assign", "turn off one kind of --assign")
@@ -66,18 +79,19 @@ func (o *networkItemOptions) apply(given func(string) bool, c *admin.Change) err
 	var on, off []*bool
 	kind := func(name string) (*bool, error) { return assignKind(&c.Assign, name) }
 	if err := cmp.Or(
-		readBoth(&o.routes, &add.Routes, &remove.Routes, admin.SplitList, admin.ParseRoute),
+		readRoutes("add-route", o.routes.add, &add),
+		readRoutes("remove-route", o.routes.remove, &remove),
 		readBoth(&o.pools, &add.Pools, &remove.Pools, admin.SplitList, admin.ParsePool),
 		readBoth(&o.servers, &add.DNSServers, &remove.DNSServers, admin.SplitWords, admin.ParseIP),
 		readBoth(&o.assign, &on, &off, admin.SplitWords, kind),
 	); err != nil {
 		return err
 	}
-	if len(add.Routes)+len(add.Pools)+len(add.DNSServers) > 0 {
+	if len(add.Routes)+len(add.GatewayRoutes)+len(add.Pools)+len(add.DNSServers) > 0 {
 		c.Add = &add
 		c.Mark(&c.Add)
 	}
-	if len(remove.Routes)+len(remove.Pools)+len(remove.DNSServers) > 0 {
+	if len(remove.Routes)+len(remove.GatewayRoutes)+len(remove.Pools)+len(remove.DNSServers) > 0 {
 		c.Remove = &remove
 		c.Mark(&c.Remove)
 	}
@@ -109,7 +123,7 @@ func assignKind(a *admin.Assign, word string) (*bool, error) {
 // replacementHint names the flags that keep what a change of network n drops. It returns "" if the change drops nothing.
 func replacementHint(n *admin.Network, c *admin.Change) string {
 	switch sets := func(name string) bool { return slices.Contains(c.Set, name) }; {
-	case sets("routes") && dropsAny(n.Routes, c.Routes):
+	case sets("routes") && dropsAny(n.RouteTexts(), c.RouteTexts()):
 		return "--route replaces all routes; --add-route and --remove-route change one"
 	case sets("dns") && (dropsAny(n.DNS.Servers, c.DNS.Servers) || n.DNS.Domain != "" && c.DNS.Domain == ""):
 		return "--dns replaces the domain and all servers; --dns-domain, --add-dns and --remove-dns change one of them"

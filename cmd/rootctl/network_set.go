@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -34,7 +35,8 @@ func newNetworkSet(e *env) *cobra.Command {
 			"an empty value clears it. If no route covers the pool any more, the first new subnet becomes the pool.\n\n" +
 			"If the change cuts devices off or cannot work, set asks on a terminal, and warns in a script.",
 		Example: "  rootctl network set home --name office\n" +
-			"  rootctl network set home --add-route \"192.168.1.0/24 via 10.20.0.5\"\n" +
+			"  rootctl network set home --add-route \"192.168.1.0/24 through pi1 or pi2\"\n" +
+			"  rootctl network set home --add-route \"internet through vps for staff\"\n" +
 			"  rootctl network set home --route 10.20.0.0/16 --dry-run\n" +
 			"  rootctl network set home --dns-domain home.lan --add-dns 10.20.0.53",
 		ValidArgsFunction: e.completeNetworks(),
@@ -47,7 +49,7 @@ func newNetworkSet(e *env) *cobra.Command {
 	f.Uint16Var(&o.mtu, "mtu", 2800, "largest frame in bytes, 1280 to 10000")
 	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches; 0: none, which stops ARP")
 	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get automatically: ipv4 and ipv6 from the pools, rfc4193, 6plane")
-	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or \"RANGE via ADDRESS\" behind one of its devices; can be repeated")
+	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or a route as for --add-route; can be repeated")
 	f.StringArrayVar(&o.pools, "pool", nil, "FIRST-LAST: addresses for devices; can be repeated")
 	f.StringArrayVar(&o.dns, "dns", nil, "domain or address of a DNS server; can be repeated")
 	o.items.flags(f)
@@ -68,8 +70,14 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if err != nil {
 		return err
 	}
+	if cmd.Flags().Changed("route") && len(before.GatewayRoutes)+len(c.GatewayRoutes) > 0 { // an older rootd does not know the setting
+		c.Mark(&c.GatewayRoutes)
+	}
 	c.ID, e.change.hint = before.ID, replacementHint(before, c)
 	after, err := e.sendNetworkChange(cmd.Context(), c)
+	if err == nil && c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
+		return &userError{err: errors.New("this rootd is too old for routes through devices, and has ignored them"), hint: "upgrade it first"}
+	}
 	return e.print(after, err, func() {
 		if !e.printNetworkDiff(before, after) {
 			e.printf("nothing changed\n")
@@ -116,7 +124,7 @@ func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, erro
 		*setting = true
 	}
 	var err error
-	if c.Routes, err = admin.ReadAll(admin.SplitList(o.routes...), admin.ParseRoute); err != nil {
+	if c.Routes, c.GatewayRoutes, err = admin.ParseRoutes(admin.SplitRoutes(o.routes...)...); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	if c.Pools, err = admin.ReadAll(admin.SplitList(o.pools...), admin.ParsePool); err != nil {

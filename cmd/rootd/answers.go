@@ -201,7 +201,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}
-	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices())
+	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices(), m.networks.GatewayNotices())
 	st.Pages, st.TCP = m.pagesStatus(), m.describeTCP()
 	st.Partner, _ = m.fleet.Partner()
 	st.Backups, st.Restorable = m.copies.Summary(ctx)

@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/packetpath/tcprelay"
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/link"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/rpc"
@@ -393,6 +394,14 @@ func networkMetrics(all *metrics) {
 	add("networks", gauge, "Virtual networks.", nil, func(m *member) []sample {
 		n, _ := m.cluster.View().State().Networks.Len()
 		return one(float64(n))
+	})
+	add("network_gateways", gauge, "Gateways of all networks, by state.", []string{"state"}, func(m *member) []sample {
+		states, all := map[string]int{}, m.networks.Gateways()
+		for _, g := range all {
+			states[g.State]++
+		}
+		up, back, down := states[admin.GatewayUp], states[admin.GatewayBack], states[admin.GatewayDown]
+		return list(value("up", up), value("back", back), value("down", down), value("unused", len(all)-up-back-down))
 	})
 	add("network_devices", gauge, "Devices of all networks, by state.", []string{"state"}, func(m *member) []sample {
 		var devices, authorized, waiting int

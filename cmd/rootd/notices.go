@@ -19,7 +19,7 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	if err == nil {
 		networks := a.m.networks
 		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices(), a.m.fleet.Notices(),
-			a.m.portal.Load().Notices(), a.m.limitNotices())
+			a.m.portal.Load().Notices(), a.m.limitNotices(), networks.GatewayNotices())
 	}
 	return all, err
 }

@@ -213,6 +213,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.webhooks = webhook.New(webhook.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
 		Expiring: func() []string { return m.portal.Load().ExpiringCertificates() },
+		Gateways: func() []controller.GatewayOf { return m.networks.Gateways() },
 	})
 	m.returns = enroll.NewReturns(m.cluster, cfg.Join, m.log)
 	m.listenConsole(ctx)

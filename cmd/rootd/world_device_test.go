@@ -25,8 +25,9 @@ type device struct {
 	addr netip.AddrPort
 	conn udp.Conn
 
-	minor uint8          // of the version that it reports
-	parts *vl1.Assembler // guarded by mu
+	minor      uint8          // of the version that it reports
+	parts      *vl1.Assembler // guarded by mu
+	hasStandby bool           // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
 
 	mu     sync.Mutex // guards the following
 	out    udp.Sender
@@ -109,7 +110,7 @@ func (d *device) listen(conn udp.Conn) {
 			return
 		}
 		for i := range batch[:n] {
-			d.hear(batch[i].Buf[:batch[i].N])
+			d.hear(batch[i].Buf[:batch[i].N], batch[i].Addr)
 		}
 	}
 }
@@ -129,7 +130,7 @@ func (d *device) assemble(b []byte) vl1.Packet {
 	return p
 }
 
-func (d *device) hear(b []byte) {
+func (d *device) hear(b []byte, from netip.AddrPort) {
 	rootOf := d.w.root().Address
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -157,14 +158,21 @@ func (d *device) hear(b []byte) {
 			d.send(vl1.AppendOKHello(d.packet(vl1.VerbOK), id, &ok), vl1.SuiteSalsa)
 		}
 	case vl1.VerbEcho:
-		d.send(vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, p.Payload()), vl1.SuiteSalsa)
+		if !d.hasStandby {
+			from = d.root
+		}
+		d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, p.Payload()))
 	case vl1.VerbRendezvous:
 		if r, err := vl1.DecodeRendezvous(p); err == nil {
 			d.met[r.Peer] = r.Endpoint
+			if d.hasStandby && r.Peer == rootOf {
+				d.sendTo(r.Endpoint, d.packet(vl1.VerbEcho))
+			}
 		}
 	case vl1.VerbNetworkConfig:
 		if d.joined != nil {
 			d.joined.heard(p.Payload())
+			d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, confirmationOf(p.Payload())))
 		}
 	case vl1.VerbError:
 		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
@@ -179,7 +187,7 @@ func (d *device) hear(b []byte) {
 		if err == nil {
 			delete(d.open, to)
 		}
-		if err == nil && inRe == vl1.VerbNetworkConfigRequest {
+		if err == nil && inRe == vl1.VerbNetworkConfigRequest && d.joined != nil {
 			d.joined.heard(body)
 		}
 		if !d.last.IsZero() {
@@ -196,6 +204,11 @@ func (d *device) packet(v vl1.Verb) vl1.Packet {
 func (d *device) send(p vl1.Packet, s vl1.Suite) {
 	vl1.Armor(p, &d.key, s)
 	d.raw(p)
+}
+
+func (d *device) sendTo(to netip.AddrPort, p vl1.Packet) {
+	vl1.Armor(p, &d.key, vl1.SuiteSalsa)
+	_, _ = d.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}})
 }
 
 func (d *device) raw(b []byte) {

@@ -32,6 +32,8 @@ type laptop struct {
 	configured       int64         // time of the configuration, ms
 	backward         int           // configurations that were not later than the one before, or had an older certificate
 	lowBandwidth     bool          // it asks only every 64 minutes
+	revision         uint64        // of the configuration
+	routes           kernelRoutes
 }
 
 // heardError processes an ERROR from the controller.
@@ -47,6 +49,8 @@ func (l *laptop) heardError(code vl1.ErrorCode) {
 func (l *laptop) heard(chunk []byte) {
 	config := vl2.Dictionary(chunk[10 : 10+binary.BigEndian.Uint16(chunk[8:])])
 	l.membership.Configure(slices.Clone(config))
+	l.revision = config.Uint("r")
+	l.routes.configure(config)
 	c := l.membership.Certificate()
 	c = c[24*(int(c[2])-7):] // with two times, the second one counts
 	issued := int64(binary.BigEndian.Uint64(c[11:]))
@@ -63,13 +67,19 @@ func (l *laptop) heard(chunk []byte) {
 	l.renewed++
 }
 
+// confirmationOf returns the body with which a client confirms a pushed configuration: the IDs of the network and of the update.
+func confirmationOf(chunk []byte) []byte {
+	trailer := chunk[10+binary.BigEndian.Uint16(chunk[8:]):]
+	return slices.Concat(chunk[:8], trailer[1:9])
+}
+
 // renew asks for the configuration.
 func (l *laptop) renew() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	metadata := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("revr", 1)
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
-	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, 1), uint64(l.configured))
+	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, l.revision), uint64(l.configured))
 	l.send(vl1.AppendNetworkConfigRequest(l.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}), vl1.SuiteSalsa)
 }
 

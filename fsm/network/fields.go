@@ -55,6 +55,7 @@ const (
 	NetworkRelays
 	NetworkServiceTags
 	NetworkTests
+	NetworkGatewayRoutes
 )
 
 // Fields of a device that operators set.
@@ -138,6 +139,7 @@ var networkFields = []field[Network]{
 	{NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) }},
 	{NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) }},
 	{NetworkTests, 4, func(w *wire, n *Network) { list(w, &n.Tests, (*wire).string) }},
+	{NetworkGatewayRoutes, GatewaysLevel, func(w *wire, n *Network) { list(w, &n.GatewayRoutes, (*wire).gatewayRoute) }},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{
@@ -308,12 +310,16 @@ func (w *wire) trace(n *Network) {
 	}
 }
 
-func (w *wire) route(r *vl2.Route) {
-	target, bits := r.Target.Addr(), byte(r.Target.Bits())
-	w.ip(&target)
+func (w *wire) prefix(p *netip.Prefix) {
+	first, bits := p.Addr(), byte(p.Bits())
+	w.ip(&first)
 	if octet(w, &bits); !w.put {
-		r.Target = netip.PrefixFrom(target, int(bits))
+		*p = netip.PrefixFrom(first, int(bits))
 	}
+}
+
+func (w *wire) route(r *vl2.Route) {
+	w.prefix(&r.Target)
 	w.ip(&r.Via)
 	uvarint(w, &r.Flags)
 	uvarint(w, &r.Metric)

@@ -53,6 +53,7 @@ type Network struct {
 	// AssignV4 and AssignV6 assign addresses from the pools. RFC4193 and SixPlane compute them from the device's ZeroTier address.
 	AssignV4, AssignV6, RFC4193, SixPlane bool
 	Routes                                []vl2.Route
+	GatewayRoutes                         []GatewayRoute
 	Pools                                 []Pool
 	Rules                                 []byte       // as [vl2.AppendRules] writes them; without any, no frame passes
 	Capabilities                          []Capability // ascending by ID
@@ -190,7 +191,7 @@ func (n *Network) check() error {
 			return refuse("tag", "%d is a duplicate, or out of order", n.Tags[i].ID)
 		}
 	}
-	if err := cmp.Or(n.checkRelays(), n.checkServices()); err != nil {
+	if err := cmp.Or(n.checkRelays(), n.checkServices(), n.checkGatewayRoutes()); err != nil {
 		return err
 	}
 	if err := n.checkTests(); err != nil {

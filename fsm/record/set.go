@@ -17,6 +17,9 @@ const (
 	MaxValue = 256 << 10
 )
 
+// Gateways is the collection with the health of the gateways of networks.
+const Gateways = "gateways"
+
 // Record is one row of the table. It is immutable once it is in a [Set].
 type Record struct {
 	Collection string

@@ -125,5 +125,6 @@ func (c *Controller) describe(state *fsm.State, n *network.Entry) admin.Network 
 		NetworkSettings: describeSettings(n.Network),
 	}
 	a.Services = c.describeServices(state, n.Network)
+	a.GatewayRoutes, a.Gateways = namedGatewayRoutes(state.Networks, n.Network), c.describeGateways(state, n.Network)
 	return a
 }

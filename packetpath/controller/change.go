@@ -163,6 +163,9 @@ func (c *Controller) creation(change *admin.Change, id vl2.NetworkID) (*fsm.Netw
 	if err != nil {
 		return nil, err
 	}
+	if len(q.To.GatewayRoutes) == 0 {
+		q.Set &^= network.NetworkGatewayRoutes // it needs feature level 5
+	}
 	q.Op, q.To.ID = network.NetworkCreate, id
 	err = c.complete(&network.Network{ID: id}, q, change.Services)
 	return &fsm.Network{Change: *q}, err
@@ -183,12 +186,13 @@ func (c *Controller) changeNetwork(ctx context.Context, change *admin.Change, fr
 func (c *Controller) change(ctx context.Context, decide decider, change *admin.Change, from origin) (*outcome, error) {
 	var planned *network.Change
 	var plannedFor *network.Network
+	resolved := change // it names gateways by address
 	// outdated reports whether the change was refused for what this member has derived, and not for what the caller asked.
 	outdated := func(r fsm.Response) bool {
 		if errors.Is(r.Err, network.ErrChanged) {
 			return true // the next plan refuses a revision that the caller gave
 		}
-		again, err := c.update(plannedFor, change, from) // a device may have taken the address that was chosen for a service
+		again, err := c.update(plannedFor, resolved, from) // a device may have taken the address that was chosen for a service
 		return err == nil && !slices.EqualFunc(again.To.Services, planned.To.Services, sameAddresses)
 	}
 	r, err := decide(ctx, "change network", func(state *fsm.State) ([]fsm.Command, error) {
@@ -201,7 +205,11 @@ func (c *Controller) change(ctx context.Context, decide decider, change *admin.C
 		case len(change.Set) == 0:
 			return nil, nil
 		}
-		q, err := c.update(n.Network, change, from)
+		var err error
+		if resolved, err = withGatewayAddresses(change, n.Network, state.Networks.Devices(n.ID)); err != nil {
+			return nil, err
+		}
+		q, err := c.update(n.Network, resolved, from)
 		if err != nil {
 			return nil, err
 		}
@@ -216,7 +224,7 @@ func (c *Controller) change(ctx context.Context, decide decider, change *admin.C
 	}
 	review := func(effects []admin.Effect) []admin.Effect {
 		if old, ok := r.Before.Networks.Network(change.ID); ok {
-			return reviewRemovals(effects, old.Network, change)
+			return reviewRemovals(effects, old.Network, resolved)
 		}
 		return effects
 	}
@@ -261,6 +269,9 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	}
 	if len(n.Relays)+len(q.To.Relays) == 0 {
 		q.Set &^= network.NetworkRelays // it needs feature level 4
+	}
+	if len(n.GatewayRoutes)+len(q.To.GatewayRoutes) == 0 {
+		q.Set &^= network.NetworkGatewayRoutes // it needs feature level 5
 	}
 	if len(n.Tests)+len(q.To.Tests) == 0 {
 		q.Set &^= network.NetworkTests // it needs feature level 4

@@ -74,6 +74,13 @@ func withWholeLists(n *network.Network, change *admin.Change) (*admin.Change, ne
 		c.Routes = edited(c.Routes, masked, remove.Routes, sameRoute)
 		c.Mark(&c.Routes)
 	}
+	if len(add.GatewayRoutes)+len(remove.GatewayRoutes) > 0 || len(remove.Routes) > 0 && len(n.GatewayRoutes) > 0 {
+		if !slices.Contains(c.Set, setGatewayRoutes) {
+			c.GatewayRoutes, read = gatewayRoutesFromLog(n), read|network.NetworkGatewayRoutes
+		}
+		c.GatewayRoutes = editedGatewayRoutes(c.GatewayRoutes, add, remove)
+		c.Mark(&c.GatewayRoutes)
+	}
 	if len(add.Pools)+len(remove.Pools) > 0 {
 		if !slices.Contains(c.Set, "pools") {
 			c.Pools, read = poolsFromLog(n), read|network.NetworkPools
@@ -110,7 +117,12 @@ func reviewRemovals(effects []admin.Effect, old *network.Network, change *admin.
 			e.Kind == effectServerLost && slices.ContainsFunc(remove.DNSServers, namesServer)
 	})
 	for _, r := range absent(routesFromLog(old), remove.Routes, sameRoute) {
-		effects = append(effects, notThere("the network", "route", r))
+		if r.Via.IsValid() || !old.HasGatewayRoute(r.Target.Masked()) {
+			effects = append(effects, notThere("the network", "route", r))
+		}
+	}
+	for _, r := range absent(gatewayRoutesFromLog(old), remove.GatewayRoutes, hasGatewayRoute) {
+		effects = append(effects, notThere("the network", "route", &r))
 	}
 	for _, p := range absent(poolsFromLog(old), remove.Pools, equal) {
 		effects = append(effects, notThere("the network", "pool", p))

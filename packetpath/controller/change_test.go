@@ -44,6 +44,7 @@ func createHome(t *testing.T, c *Controller, public bool) *admin.Network {
 // TestEverySettingRoundTrips fails for a field of [admin.NetworkSettings] that has no row in networkSettings, or no value here.
 func TestEverySettingRoundTrips(t *testing.T) {
 	c, _ := newAdminAPI(t)
+	raiseLevel(t, c)
 	change := &admin.Change{NetworkSettings: admin.NetworkSettings{
 		Name: "home", Public: true, Broadcast: true, MTU: 1400, MulticastLimit: 7,
 		Assign: admin.Assign{IPv4: true, IPv6: true, RFC4193: true, SixPlane: true},
@@ -56,6 +57,9 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		Services: []admin.NetworkService{
 			{Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.53")}, Forwards: []admin.ServiceForward{}},
 		},
+		GatewayRoutes: []admin.GatewayRoute{{
+			Target: admin.Internet, Through: []string{"aa00000001"}, Else: []string{"aa00000002"}, For: []string{"lab"},
+		}},
 		ServiceTags: []admin.DeviceTag{{ID: 1, Value: 3}},
 		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
 		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},

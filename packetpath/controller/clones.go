@@ -245,13 +245,7 @@ func (c *Controller) handleCloneNews(_ context.Context, _ pki.Peer, news cloneNe
 
 // lastAnswered returns the last request of a device at this member, or nil.
 func (t *deviceTable) lastAnswered(id vl2.NetworkID, a vl1.Address) *answered {
-	n := t.of(id)
-	if n == nil {
-		return nil
-	}
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	if d := n.m[a]; d != nil {
+	if d := t.find(deviceKey{id, a}); d != nil {
 		return d.answered.Load()
 	}
 	return nil

@@ -19,6 +19,7 @@ type recipient struct {
 	state  *fsm.State  // that has the record
 	plain  bool        // its software has no rules engine
 	checks []*why.Flow // that test it at the moment
+	routes *delivery   // nil: those of the network
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
@@ -34,11 +35,14 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		Network: n.ID, Device: to.id, Issued: to.membership.issued, Renewed: to.membership.renewed, MaxDelta: window + to.membership.widened,
 	}
 	c := vl2.Config{
-		Network: n.ID, Device: to.id.Address, Time: to.time, MaxDelta: window, Revision: n.Revision,
+		Network: n.ID, Device: to.id.Address, Time: to.time, MaxDelta: window, Revision: to.routes.revision(n.Network),
 		TraceTarget: n.TraceTarget, TraceLevel: uint64(n.TraceLevel), MulticastLimit: uint64(n.EffectiveMulticastLimit()),
 		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses, Rules: n.Rules,
 		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers,
 		Membership: vl2.AppendMembership(nil, &membership, signer),
+	}
+	if to.routes != nil {
+		c.Routes = to.routes.routes
 	}
 	if !n.NoBroadcast {
 		c.Flags |= vl2.FlagBroadcast

@@ -11,6 +11,8 @@
 //	follow.go        pushes changes to single devices
 //	shutout.go       lists the devices whose certificates must be revoked
 //	revoke.go        sends and repeats revocations
+//	reroute.go       makes a running device take another gateway for a route
+//	gateways.go      chooses the gateways of a device. The files gateway_*.go probe them, log their health, and have their admin API
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       which devices are online, here and at other members
@@ -38,7 +40,6 @@ package controller
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -105,6 +106,13 @@ type Controller struct {
 	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this [wait.Millis]; 0: they were not
 	oldClients   oldClients
 
+	rerouter      rerouter
+	confirmations chan confirmation
+	repeats       chan push // from timers, which must not block
+	health        atomic.Pointer[healthTable]
+	signs         signs
+	lans          lanTable
+
 	devices  deviceTable
 	clones   cloneTable
 	probes   probeTable
@@ -130,6 +138,7 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 	c.cluster = cl
 	callSeen.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, id string) ([]byte, error) { return c.seenHere(id) })
 	c.handleChecks(cl.Calls)
+	callGateways.Handle(cl.Calls, c.testify)
 	callClones.Handle(cl.Calls, c.handleCloneNews)
 	callRuns.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 	return c
@@ -142,6 +151,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 		pushes: make(chan push, 64), bulk: make(chan push, 64), spreader: newSpreader(), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
+		confirmations: make(chan confirmation, knownQueue), repeats: make(chan push, otherQueue),
 	}
 }
 
@@ -190,6 +200,7 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 		wg.Go(func() { c.inherit(ctx) })
 		wg.Go(func() { c.compareWithMembers(ctx) })
 		wg.Go(func() { c.watchEnds(ctx) })
+		wg.Go(func() { c.probeGateways(ctx, root) })
 	}
 	wg.Wait()
 }
@@ -209,10 +220,16 @@ func (w *worker) run(ctx context.Context) {
 		case p := <-w.pushes:
 			w.deliver(ctx, &p)
 			continue
+		case c := <-w.confirmations:
+			w.readConfirmation(c)
+			continue
 		default:
 		}
 		select { // the length of a queue would not tell whether this worker blocks: another one may empty it
 		case p := <-w.bulk:
+			w.deliver(ctx, &p)
+			continue
+		case p := <-w.repeats:
 			w.deliver(ctx, &p)
 			continue
 		case q := <-w.others:
@@ -230,6 +247,10 @@ func (w *worker) run(ctx context.Context) {
 			w.deliver(ctx, &p)
 		case p := <-w.bulk:
 			w.deliver(ctx, &p)
+		case p := <-w.repeats:
+			w.deliver(ctx, &p)
+		case c := <-w.confirmations:
+			w.readConfirmation(c)
 		case q := <-w.others:
 			w.request(q)
 		}
@@ -268,9 +289,22 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	default:
 		w.remind(q, seen)
 		to := &recipient{id: q.Device, record: d.At(now), state: state, plain: !q.RulesEngine}
-		chunks(n.ID, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
-		w.noteAnswer(q, seen, to.time)
+		w.answer(q, n, to, seen, signer)
 		atomic.AddUint64(&w.counters.Answered, 1)
+	}
+}
+
+// answer sends a configuration to the device that has asked for it.
+func (w *worker) answer(q *packetpath.NetworkRequest, n *network.Entry, to *recipient, seen *device, signer *vl1.SecretIdentity) {
+	wanted, isOnsite := w.routesOf(to.state, n, to.record)
+	to.routes = w.rerouter.forAnswer(seen, &q.Request, n.Network, wanted)
+	chunks(to, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
+	w.noteAnswer(q, seen, to.time)
+	if to.routes != nil && to.routes.interim { // devices confirm only pushes
+		w.pushUnlessConfirmed(deviceKey{n.ID, q.Device.Address}, seen, to.routes, 0)
+	}
+	if isOnsite {
+		w.askForAddresses(to.state, n, q.Device.Address)
 	}
 }
 
@@ -308,9 +342,9 @@ func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
 // maxHeld is how far in the future, in ms, a configuration from another member may be dated.
 const maxHeld = 5000
 
-// chunks signs and sends a configuration.
-func chunks(id vl2.NetworkID, config vl2.Dictionary, signer *vl1.SecretIdentity, send func(chunk []byte)) {
-	vl2.Chunks(id, rand.Uint64()|1, config, signer, send)
+// chunks signs and sends the configuration of a recipient.
+func chunks(to *recipient, config vl2.Dictionary, signer *vl1.SecretIdentity, send func(chunk []byte)) {
+	vl2.Chunks(to.record.Network, to.routes.updateID(), config, signer, send)
 }
 
 // report proposes the queued facts about devices, in batches.

@@ -150,7 +150,7 @@ func BenchmarkRefresh(b *testing.B) {
 				if name == "new" {
 					held = 0
 				}
-				chunks(id, c.configure(&e, to, seen, held, self), self, func([]byte) {})
+				chunks(to, c.configure(&e, to, seen, held, self), self, func([]byte) {})
 			}
 		})
 	}

@@ -37,6 +37,7 @@ type device struct {
 	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
 	answered     atomic.Pointer[answered]     // its last request that named a configuration; nil: none
+	routes       atomic.Pointer[delivery]
 }
 
 // issue returns t, or a later time if t is not after the last issue time.
@@ -118,6 +119,17 @@ func (t *deviceTable) get(k deviceKey) *device {
 		}
 	}
 	return d
+}
+
+// find returns a device, or nil if it is not in the table.
+func (t *deviceTable) find(k deviceKey) *device {
+	n := t.of(k.network)
+	if n == nil {
+		return nil
+	}
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return n.m[k.device]
 }
 
 // asked records a request.

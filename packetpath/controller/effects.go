@@ -54,11 +54,13 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 	}
 	if existed {
 		list.addLostRoutes(old.Network, n.Network)
+		list.addLostGatewayRoutes(before, old.Network, n.Network)
 		list.addLostServers(old.Network, n.Network)
 		list.addMovedServices(old.Network, n.Network)
 		list.addOpening(after, old, n)
 		list.addRules(before, after, old.Network, n.Network)
 	}
+	list.addUnknownAudience(after, old.Network, n.Network)
 	list.addServices(before, after, old, n)
 	list.addTests(before, after, id)
 	list.addNames(before, after, id, changed)
@@ -191,10 +193,7 @@ func (l *effectList) addBadAddress(d *network.Device, ip netip.Addr, why string)
 // addLostRoutes names the ranges behind gateways that no route covers any more.
 func (l *effectList) addLostRoutes(old, n *network.Network) {
 	for _, r := range old.Routes {
-		kept := slices.ContainsFunc(n.Routes, func(to vl2.Route) bool {
-			wider := to.Via.IsValid() && to.Target.Bits() > 0 && to.Target.Bits() < r.Target.Bits() && to.Target.Overlaps(r.Target)
-			return to.Target == r.Target || wider
-		})
+		kept := hasWayTo(n, r.Target, nil) || slices.ContainsFunc(n.Routes, func(to vl2.Route) bool { return to.Target == r.Target })
 		if r.Via.IsValid() && !kept {
 			l.addf(effectRouteLost, r.Target, "devices lose the route to %s via %s", r.Target, r.Via)
 		}

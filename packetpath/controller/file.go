@@ -35,7 +35,9 @@ func (c *Controller) ExportNetwork(_ context.Context, id vl2.NetworkID) (*admin.
 			}
 		}
 	}
-	file := netfile.Format(new(c.describe(state, n)), lasting, c.self.Address, c.formatTables(state, id))
+	described := c.describe(state, n)
+	described.GatewayRoutes = portableGatewayRoutes(state.Networks, n.Network)
+	file := netfile.Format(&described, lasting, c.self.Address, c.formatTables(state, id))
 	return &admin.ExportedNetwork{ID: id, File: file}, nil
 }
 

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"iter"
 	"reflect"
 	"slices"
 	"time"
@@ -171,6 +172,13 @@ func (p *filePlan) settingsStep(base *fsm.State, n *network.Entry, early, addres
 	if p.file.Names(netfile.KeyPools) && !slices.Equal(was.Routes, wanted.Routes) {
 		change.Mark(&change.Pools) // or they would follow the routes
 	}
+	if len(wanted.GatewayRoutes) > 0 {
+		change.Mark(&change.GatewayRoutes) // the file may give the name of a gateway to another device
+	}
+	change, err := withGatewayAddresses(change, n.Network, p.devicesAfterwards(base))
+	if err != nil {
+		return nil, err
+	}
 	if err := p.placeServices(n.Network, change, early, addressed); err != nil {
 		return nil, err
 	}
@@ -181,6 +189,23 @@ func (p *filePlan) settingsStep(base *fsm.State, n *network.Entry, early, addres
 	p.keepNamed(n.Network, q, change)
 	q.Set &^= network.NetworkBasis // the revision covers it
 	return &fsm.Network{Change: *q}, nil
+}
+
+// devicesAfterwards yields the devices that the network has once the file is applied, with their names and addresses.
+func (p *filePlan) devicesAfterwards(base *fsm.State) iter.Seq[*network.Device] {
+	return func(yield func(*network.Device) bool) {
+		for i := range p.merged.Devices {
+			if d := &p.merged.Devices[i]; !yield(&network.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses}) {
+				return
+			}
+		}
+		touched := p.touched()
+		for d := range base.Networks.Devices(p.id) {
+			if _, isTouched := slices.BinarySearch(touched, d.Address); !isTouched && !yield(d) {
+				return
+			}
+		}
+	}
 }
 
 // placeServices chooses addresses for new services. [Controller.complete] would not know the devices of the file.

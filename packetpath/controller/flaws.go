@@ -38,7 +38,7 @@ func (f flaw) effect() admin.Effect {
 
 // flawsOf returns the flaws in the settings of a network. Its cost does not depend on the number of devices.
 func flawsOf(set *network.Set, n *network.Entry) []flaw {
-	all := slices.Concat(poolFlaws(n.Network), routeFlaws(set, n), dnsFlaws(set, n))
+	all := slices.Concat(poolFlaws(n.Network), routeFlaws(set, n), gatewayRouteFlaws(set, n), dnsFlaws(set, n))
 	if n.EffectiveMulticastLimit() == 0 {
 		all = append(all, newFlaw(doubtful, "no-multicast", "", "a multicast limit of 0 blocks ARP, so devices cannot use IPv4"))
 	}
@@ -135,7 +135,7 @@ func neverUsed(ip netip.Addr) string {
 func routeFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 	for i, r := range n.Routes {
 		route := admin.NetworkRoute{Target: r.Target, Via: r.Via}
-		if f, ok := targetFlaw(route); ok {
+		if f, ok := targetFlaw(r.Target, route.String(), r.Via.IsValid()); ok {
 			all = append(all, f)
 		}
 		if f, ok := overlapFlaw(n.Network, route, n.Routes[:i]); ok {
@@ -149,22 +149,22 @@ func routeFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 }
 
 // targetFlaw follows the client, which judges a range by its first address.
-func targetFlaw(r admin.NetworkRoute) (flaw, bool) {
-	first, hasGateway := r.Target.Addr(), r.Via.IsValid()
+func targetFlaw(target netip.Prefix, r string, hasGateway bool) (flaw, bool) {
+	first := target.Addr()
 	const allowGlobal = "only after zerotier-cli set NETWORK-ID allowGlobal=1"
 	switch {
-	case r.Target.Bits() == 0 && !hasGateway:
-		return newFlaw(broken, "gateway", r, "the default route %s has no gateway: write %[1]s via ADDRESS", r), true
-	case r.Target.Bits() == 0:
+	case target.Bits() == 0 && !hasGateway:
+		return newFlaw(broken, "gateway", r, "the default route %s has no gateway: write %[1]s through DEVICE", r), true
+	case target.Bits() == 0:
 		return newFlaw(minor, "route-default", r, "a device uses route %s only after zerotier-cli set NETWORK-ID allowDefault=1", r), true
 	case neverUsed(first) != "":
 		return newFlaw(broken, "route-refused", r, "devices refuse route %s, because %s is a %s address", r, first, neverUsed(first)), true
 	case vl1.ScopeOf(first) != vl1.ScopeGlobal:
 		return flaw{}, false
 	case hasGateway:
-		return newFlaw(minor, "route-public", r, "%s is a public range: a device uses the route %s", r.Target, allowGlobal), true
+		return newFlaw(minor, "route-public", r, "%s is a public range: a device uses the route %s", target, allowGlobal), true
 	}
-	f := newFlaw(broken, "subnet-public", r, "%s is a public range: a device takes an address in it %s", r.Target, allowGlobal)
+	f := newFlaw(broken, "subnet-public", r, "%s is a public range: a device takes an address in it %s", target, allowGlobal)
 	if first.Is6() { // public IPv6 subnets are common; in IPv4 they are mostly slips, such as 172.32.0.0/16
 		f.weight = doubtful
 	}
@@ -176,16 +176,24 @@ func overlapFlaw(n *network.Network, r admin.NetworkRoute, earlier []vl2.Route) 
 	if !r.Via.IsValid() {
 		return flaw{}, false
 	}
-	for _, subnet := range familyOf(r.Via).subnets(n.Routes) {
-		if subnet.Overlaps(r.Target) && subnet.Bits() <= r.Target.Bits() {
-			return newFlaw(broken, "route-overlap", r,
-				"route %s overlaps the subnet %s, which cuts off the devices in that range: use separate ranges", r, subnet), true
-		}
+	if f, ok := subnetFlaw(n, r.Target, r.String()); ok {
+		return f, true
 	}
 	for _, e := range earlier {
 		if e.Target == r.Target && e.Via.IsValid() && e.Via != r.Via {
 			return newFlaw(broken, "route-twice", r,
 				"devices ignore route %s: they use only the first route to that range, via %s", r, e.Via), true
+		}
+	}
+	return flaw{}, false
+}
+
+// subnetFlaw finds a subnet of the network that has the target of a route with a gateway.
+func subnetFlaw(n *network.Network, target netip.Prefix, route string) (flaw, bool) {
+	for _, subnet := range familyOf(target.Addr()).subnets(n.Routes) {
+		if subnet.Overlaps(target) && subnet.Bits() <= target.Bits() {
+			return newFlaw(broken, "route-overlap", route,
+				"route %s overlaps the subnet %s, which cuts off the devices in that range: use separate ranges", route, subnet), true
 		}
 	}
 	return flaw{}, false
@@ -285,7 +293,8 @@ func serverFlaw(set *network.Set, n *network.Entry, ip netip.Addr) (string, weig
 }
 
 func hasRoute(n *network.Network, ip netip.Addr) bool {
-	return n.Reaches(ip) || slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Target.Contains(ip) })
+	return n.Reaches(ip) || slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Target.Contains(ip) }) ||
+		slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool { return r.Target.Contains(ip) })
 }
 
 // addressFlaw returns why a device cannot use an address that is stored for it, or "".

@@ -18,6 +18,7 @@ import (
 type push struct {
 	ask         bool // only probe whether the device answers
 	rollCall    bool // only ask for its certificate
+	onlyRoutes  bool // not to a device that has confirmed the routes that it should have
 	network     vl2.NetworkID
 	device      vl1.Address
 	refuse      vl1.ErrorCode // not 0: the device is no longer in the network
@@ -47,6 +48,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	defer tick.Stop()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
 	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
+	f.gateways, f.switches = c.healthTable(state), map[vl2.NetworkID]*gatewaySwitch{}
 	f.shutOut.load(state)
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
@@ -84,6 +86,8 @@ type follower struct {
 	lastReturn int64        // when a member last came up in that state, ms
 	shutOut    shutOut
 	outboxes   map[recipientOf]*outbox
+	gateways   *healthTable // that devices were last notified of
+	switches   map[vl2.NetworkID]*gatewaySwitch
 
 	certificateOffset int64 // of that state
 	clockLead         int64 // of the clock over [wait.Millis], in the last round
@@ -117,6 +121,7 @@ func (f *follower) notify(state *fsm.State) {
 	if state.Networks != f.old {
 		f.changes(state)
 	}
+	f.followGateways(state, time.Now())
 	f.followTime(state)
 	if up := lastReturn(state); up != f.lastReturn {
 		f.lastReturn = up
@@ -159,6 +164,9 @@ func (f *follower) changes(state *fsm.State) {
 	f.revoke(wait.Millis()) // before the pushes, which take seconds after a large change
 	for d := range next.ChangedDevices(old.Changed()) {
 		was, _ := old.Device(d.Network, d.Address)
+		if changesGateway(next, was, d) {
+			f.spreader.add(d.Network, f.changedAt(), nil)
+		}
 		switch {
 		case d.Authorized:
 			f.send(push{network: d.Network, device: d.Address})
@@ -167,6 +175,9 @@ func (f *follower) changes(state *fsm.State) {
 		}
 	}
 	for _, d := range forgotten {
+		if n, ok := next.Network(d.network); ok && n.HasGateway(d.device) {
+			f.spreader.add(n.ID, f.changedAt(), nil)
+		}
 		f.send(push{network: d.network, device: d.device, refuse: vl1.ErrorAccessDenied})
 	}
 	for n := range old.Networks() {
@@ -237,10 +248,20 @@ func (w *worker) push(p *push) {
 		}
 	}
 	seen := w.devices.get(deviceKey{p.network, p.device})
-	w.callBeforePush(seen, p)
 	to := &recipient{id: id, record: d.At(now), state: state, plain: seen.plain.Load()}
+	wanted, _ := w.routesOf(state, n, to.record)
+	if p.onlyRoutes && seen.routes.Load().holds(wanted) {
+		return
+	}
+	w.callBeforePush(seen, p)
+	to.routes = w.rerouter.forPush(seen, wanted, w.steady()-max(seen.asked.Load(), seen.configured.Load()) < onlineFor)
 	sent := true
-	chunks(n.ID, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) { sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent })
+	chunks(to, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
+		sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent
+	})
+	if sent {
+		w.awaitConfirmation(deviceKey{p.network, p.device}, seen, to.routes)
+	}
 	w.sent(sent, &w.counters.Pushed, p)
 }
 
@@ -263,5 +284,7 @@ func (w *worker) empty(p *push, signer *vl1.SecretIdentity) {
 	seen := w.devices.get(deviceKey{p.network, p.device})
 	to := &recipient{id: vl1.Identity{Address: p.device, Key: p.key}, record: record, time: w.issue(seen, record, 0)}
 	to.membership.issued = 1 // void, so that it is of no use if the network is created again
-	chunks(p.network, configuration(n, to, to.time, signer), signer, func(chunk []byte) { w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) })
+	chunks(to, configuration(n, to, to.time, signer), signer, func(chunk []byte) {
+		w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk)
+	})
 }

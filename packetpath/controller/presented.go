@@ -90,6 +90,7 @@ func (c *Controller) acceptCertificate(from vl1.Address, certificate []byte) {
 	if !known || signer == nil {
 		return
 	}
+	c.signs.note(deviceKey{m.Network, from})
 	seen := c.devices.get(deviceKey{m.Network, from})
 	beyondHorizon, fromFuture := m.Issued > network.Horizon(state.CertificateTime()), m.Latest > c.clock.peek()+maxPresented
 	if (beyondHorizon || fromFuture) && m.SignedBy(&signer.Key) {

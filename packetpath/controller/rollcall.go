@@ -124,7 +124,11 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	}
 	key := deviceKey{n.ID, record.Address}
 	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
-	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
+	oldest := c.clock.peek() - maxAge(n, record.Address)
+	if seen.routes.Load() == nil && hasGatewayRoutes(n.Network) {
+		oldest -= quietAfter // a push would have to interrupt its routes; a request tells which it has
+	}
+	if seen.needsRenewal(held, oldest) {
 		select {
 		case c.bulk <- push{network: n.ID, device: record.Address}:
 		default: // the next call is in a minute

@@ -66,6 +66,8 @@ var networkSettings = []setting{
 		func(n inLog) json.RawMessage { return n.Extra }),
 	converted(network.NetworkExtraPatch, func(a inAPI) *json.RawMessage { return &a.ExtraPatch }, extraToLog, nil),
 	converted(network.NetworkRoutes, func(a inAPI) *[]admin.NetworkRoute { return &a.Routes }, routesToLog, routesFromLog),
+	converted(network.NetworkGatewayRoutes, func(a inAPI) *[]admin.GatewayRoute { return &a.GatewayRoutes },
+		gatewayRoutesToLog, gatewayRoutesFromLog),
 	converted(network.NetworkPools, func(a inAPI) *[]admin.AddressPool { return &a.Pools }, poolsToLog, poolsFromLog),
 	converted(network.NetworkTags, func(a inAPI) *[]admin.NetworkTag { return &a.Tags }, tagsToLog, tagsFromLog),
 	converted(network.NetworkCapabilities, func(a inAPI) *[]admin.NetworkCapability { return &a.Capabilities },

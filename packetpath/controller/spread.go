@@ -24,11 +24,12 @@ func newSpreader() *spreader {
 
 // walk tracks which devices of a network were notified. After another change, it continues to the end and wraps around to where it was.
 type walk struct {
-	deleted *network.Set // the last Set with the network, if that is gone
-	since   int64        // time of the change, ms
-	next    vl1.Address
-	end     vl1.Address // where the walk stops after it has wrapped around
-	turned  bool
+	deleted    *network.Set // the last Set with the network, if that is gone
+	since      int64        // time of the change, ms
+	next       vl1.Address
+	end        vl1.Address // where the walk stops after it has wrapped around
+	turned     bool
+	onlyRoutes bool // see [push]
 }
 
 // turn is how many devices of one network are notified before the next network is served.
@@ -36,12 +37,20 @@ const turn = 64
 
 // add begins a walk. deleted is the last Set with the network if that is gone.
 func (s *spreader) add(id vl2.NetworkID, since int64, deleted *network.Set) {
+	s.begin(id, &walk{deleted: deleted, since: since})
+}
+
+// addRoutes begins a walk to the devices that have not confirmed their routes.
+func (s *spreader) addRoutes(id vl2.NetworkID) { s.begin(id, &walk{onlyRoutes: true}) }
+
+func (s *spreader) begin(id vl2.NetworkID, next *walk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w := s.walks[id]; w != nil && deleted == nil && w.deleted == nil {
-		w.end, w.turned = w.next, false
-	} else {
-		s.walks[id] = &walk{deleted: deleted, since: since}
+	switch w := s.walks[id]; {
+	case w != nil && next.deleted == nil && w.deleted == nil:
+		w.end, w.turned, w.onlyRoutes = w.next, false, w.onlyRoutes && next.onlyRoutes
+	case w == nil || !next.onlyRoutes:
+		s.walks[id] = next
 	}
 	select {
 	case s.woken <- struct{}{}:
@@ -80,7 +89,7 @@ func (w *walk) take(id vl2.NetworkID, set *network.Set, list *[]push) (done bool
 		case w.deleted != nil:
 			*list = append(*list, push{network: id, device: d.Address, since: w.since, refuse: vl1.ErrorNotFound, deleted: d.Authorized && d.HasKey, key: d.Key})
 		case d.Authorized:
-			*list = append(*list, push{network: id, device: d.Address, since: w.since})
+			*list = append(*list, push{network: id, device: d.Address, since: w.since, onlyRoutes: w.onlyRoutes})
 		}
 	}
 	if w.turned || w.end == 0 {

@@ -105,12 +105,18 @@ const shortestLAN = 7
 
 // inLAN reports whether addresses are in a LAN that is routed or bridged to the network. Its own DNS server has their names.
 func inLAN(set *network.Set, n *network.Network, p netip.Prefix) bool {
+	covers := func(target netip.Prefix) bool {
+		return target.Bits() >= shortestLAN && target.Bits() <= p.Bits() && target.Contains(p.Addr())
+	}
 	var route *vl2.Route
 	for i := range n.Routes {
-		r := &n.Routes[i]
-		covers := r.Target.Bits() >= shortestLAN && r.Target.Bits() <= p.Bits() && r.Target.Contains(p.Addr())
-		if covers && (route == nil || r.Target.Bits() > route.Target.Bits()) {
+		if r := &n.Routes[i]; covers(r.Target) && (route == nil || r.Target.Bits() > route.Target.Bits()) {
 			route = r
+		}
+	}
+	for i := range n.GatewayRoutes {
+		if target := n.GatewayRoutes[i].Target; covers(target) && (route == nil || target.Bits() > route.Target.Bits()) {
+			return true
 		}
 	}
 	if route == nil {

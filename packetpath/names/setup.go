@@ -21,6 +21,11 @@ func Setup(n *admin.Network) *install.Names {
 			setup.Domains = append(setup.Domains, ReverseZones(r.Target)...)
 		}
 	}
+	for i := range n.GatewayRoutes {
+		if len(n.Resolvers) > 0 {
+			setup.Domains = append(setup.Domains, ReverseZones(n.GatewayRoutes[i].Target)...)
+		}
+	}
 	return setup
 }
 

@@ -45,7 +45,10 @@ func (n *node) sender(set *network.Set, d *network.Device, behind mac, ip netip.
 	}
 	// Targets trust the address in a PROXY header, so a device cannot pose as a machine outside the network.
 	isSubnet := func(r vl2.Route) bool { return !r.Via.IsValid() && r.Target.Bits() > 0 && r.Target.Contains(ip) }
-	foreign := behind == (mac{}) && !slices.ContainsFunc(c.Routes, isSubnet)
+	isItsLAN := func(r network.GatewayRoute) bool {
+		return r.Target.Bits() > 0 && r.Target.Contains(ip) && r.HasGateway(d.Address)
+	}
+	foreign := behind == (mac{}) && !slices.ContainsFunc(c.Routes, isSubnet) && !slices.ContainsFunc(c.GatewayRoutes, isItsLAN)
 	noMachine := ip.IsUnspecified() || behind[0]&1 != 0
 	if foreign || noMachine || c.owns(ip) {
 		return false, false

@@ -239,6 +239,14 @@ groups:
           summary: "A certificate of {{ $labels.instance }} is about to expire"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdcertificateexpires
 
+      - alert: RootdGatewayDown
+        expr: max by (root) (rootd_network_gateways{state="down"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Gateways of root {{ $labels.root }} are down: {{ $value }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdgatewaydown
+
       - alert: RootdPagesUnreached
         expr: rootd_pages_unreached > 0
         for: 15m

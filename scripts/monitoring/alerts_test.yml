@@ -32,6 +32,16 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdCertificateExpires"}', value: 1}]
 
+  - name: RootdGatewayDown
+    interval: 1m
+    input_series:
+      - series: 'rootd_network_gateways{state="down",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdGatewayDown"}', value: 1}]
+
   - name: RootdPagesUnreached
     interval: 1m
     input_series:

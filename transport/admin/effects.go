@@ -57,6 +57,8 @@ type NetworkItems struct {
 	Routes     []NetworkRoute `json:"routes,omitempty"` // to remove a route, its target is enough
 	Pools      []AddressPool  `json:"pools,omitempty"`
 	DNSServers []netip.Addr   `json:"dns_servers,omitempty"`
+	// GatewayRoutes add their gateways to the route with the same target and audience, or remove them from it.
+	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty"`
 }
 
 // DeviceItems are single elements of the lists of a device.

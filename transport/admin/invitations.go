@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/rootd/rootd/transport/vl2"
@@ -24,6 +25,8 @@ type InvitationTerms struct {
 
 	Capabilities []uint32 `json:"capabilities,omitempty"` // these need feature level 5
 	Bridge       bool     `json:"bridge,omitempty"`
+	// GatewayTo are ranges whose gateway the device becomes. It must run Linux: its line turns on forwarding and masquerading.
+	GatewayTo []netip.Prefix `json:"gateway_to,omitempty"`
 
 	// MovesFrom is a network of another controller. The invitation then lets no device in: its line moves those that are authorized here
 	// from that network to this one, however many they are. It takes no other terms.

@@ -34,6 +34,8 @@ type Network struct {
 	Devices    int `json:"devices"` // all that are known
 	Authorized int `json:"authorized"`
 	Waiting    int `json:"waiting"` // devices that wait for authorization
+	// Gateways are the devices that GatewayRoutes name, with their health.
+	Gateways []Gateway `json:"gateways,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -65,6 +67,9 @@ type NetworkSettings struct {
 	// CertificateWindowSeconds is how far apart the certificates of two devices may be issued: 300 to 7,200. 0 in a change: the default.
 	CertificateWindowSeconds uint32        `json:"certificate_window_seconds,omitempty"`
 	Relays                   []vl1.Address `json:"relays,omitempty"` // nodes that clients from 1.16 on stay in contact with
+
+	// GatewayRoutes are the routes that name devices. Front ends neither see nor change them.
+	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty"`
 }
 
 // Assign selects the IP addresses that devices get automatically.

@@ -64,11 +64,14 @@ func (r NetworkRoute) String() string {
 // ParseRoute is the reverse of [NetworkRoute.String].
 func ParseRoute(text string) (r NetworkRoute, err error) {
 	target, via, hasVia := strings.Cut(text, " via ")
+	if strings.EqualFold(strings.TrimSpace(target), "internet") {
+		target = Internet.String()
+	}
 	if r.Target, err = netip.ParsePrefix(strings.TrimSpace(target)); err == nil && hasVia {
 		r.Via, err = netip.ParseAddr(strings.TrimSpace(via))
 	}
 	if err != nil {
-		return r, fmt.Errorf("route %q: write 10.20.0.0/16, or 192.168.1.0/24 via 10.20.0.5", text)
+		return r, fmt.Errorf("route %q: write 10.20.0.0/16, or 192.168.1.0/24 via 10.20.0.5, or 192.168.1.0/24 through DEVICE", text)
 	}
 	return r, nil
 }

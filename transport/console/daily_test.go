@@ -179,6 +179,8 @@ type routed struct{ member }
 func (r *routed) ShowNetwork(context.Context, vl2.NetworkID) (*admin.Network, error) {
 	n, target := r.network(), netip.MustParsePrefix("192.168.1.0/24")
 	n.Routes = []admin.NetworkRoute{{Target: target}, {Target: target, Via: netip.MustParseAddr("10.20.0.5")}}
+	_, n.GatewayRoutes, _ = admin.ParseRoutes("10.7.0.0/24 through pi1 else pi2")
+	n.Gateways = []admin.Gateway{{Address: 7, Name: "pi1", State: admin.GatewayDown}, {Address: 8, Name: "pi2", State: admin.GatewayUp}}
 	return &n, nil
 }
 
@@ -190,14 +192,17 @@ func TestRoutes(t *testing.T) {
 		t.Errorf("the gateway is not named:\n%s", body)
 	}
 	for form, want := range map[string]string{ // with a leading !, the page has it, and nothing is changed
-		"do=add&target=10.5.0.7/24":               "[add] [10.5.0.0/24]",
-		"do=add&target=10.5.0.0/24&via=10.20.0.9": "[add] [10.5.0.0/24 via 10.20.0.9]",
-		"do=add&target=10.5.0.0/24&via=Router":    "[add] [10.5.0.0/24 via 10.20.0.5]",
-		"do=add&target=fd00::/64&via=router":      "!has no address in the IP version",
-		"do=add&target=10.5.0.0/24&via=rout":      "!no device has the name",
-		"do=add&target=10.5.0.0":                  "!as a subnet",
-		"do=remove&route=192.168.1.0/24":          "[routes] [192.168.1.0/24 via 10.20.0.5]",
-		"do=remove&route=10.5.0.0/24":             "!there is no route",
+		"do=add&target=10.5.0.7/24":                 "[add] [10.5.0.0/24]",
+		"do=add&target=10.5.0.0/24&via=10.20.0.9":   "[add] [10.5.0.0/24 via 10.20.0.9]",
+		"do=add&target=10.5.0.0/24&via=Router":      "[add] [10.5.0.0/24 through Router]",
+		"do=add&target=internet&via=a, b&for=staff": "[add] [0.0.0.0/0 through a or b for staff]",
+		"do=add&target=10.5.0.0/24&for=staff":       "!only a route with a gateway",
+		"do=add&target=10.5.0.0/24&via=10.20.0.533": "!10.20.0.533",
+		"do=remove&route=10.7.0.0/24 through pi1":   "[gateway_routes] [10.7.0.0/24 through pi2]",
+		"do=remove&route=10.7.0.0/24 through pi3":   "!there is no route",
+		"do=add&target=10.5.0.0":                    "!as a subnet",
+		"do=remove&route=192.168.1.0/24":            "[routes] [192.168.1.0/24 via 10.20.0.5]",
+		"do=remove&route=10.5.0.0/24":               "!there is no route",
 	} {
 		values, _ := url.ParseQuery(form)
 		m.changes = nil
@@ -205,9 +210,9 @@ func TestRoutes(t *testing.T) {
 		want, refused := strings.CutPrefix(want, "!")
 		for _, change := range m.changes {
 			if change.Add != nil {
-				change.Routes = change.Add.Routes
+				change.Routes, change.GatewayRoutes = change.Add.Routes, change.Add.GatewayRoutes
 			}
-			got = fmt.Sprint(change.Set, change.Routes)
+			got = fmt.Sprint(change.Set, change.RouteTexts())
 		}
 		if !strings.Contains(got, want) || refused != (m.changes == nil) {
 			t.Errorf("%s: want %q in\n%s", form, want, got)

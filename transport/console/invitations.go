@@ -119,14 +119,15 @@ func invite(q *request, n *admin.Network) (string, error) {
 	f := q.PostForm
 	r := &admin.InvitationRequest{Network: n.ID, Note: strings.TrimSpace(f.Get("note"))}
 	r.Name, r.Ephemeral = strings.TrimSpace(f.Get("name")), f.Has("ephemeral")
-	var usesErr, ttlErr, forErr, tagsErr error
+	var usesErr, ttlErr, forErr, tagsErr, gatewayErr error
 	if r.Uses, usesErr = strconv.Atoi(strings.TrimSpace(f.Get("uses"))); usesErr != nil || r.Uses < 1 {
 		usesErr = errors.New("the number of devices must be 1 or more")
 	}
 	r.TTLSeconds, ttlErr = admin.ParseSeconds(f.Get("ttl"))
 	r.ForSeconds, forErr = admin.ParseSeconds(f.Get("for"))
 	r.Tags, tagsErr = admin.ReadAll(admin.SplitTags(f.Get("tags")), n.ParseTag)
-	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr); err != nil {
+	r.GatewayTo, gatewayErr = admin.ReadAll(admin.SplitWords(f.Get("gateway")), admin.ParseRange)
+	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr, gatewayErr); err != nil {
 		return "", badInput(err)
 	}
 	source, err := optional[admin.Invitations](q)

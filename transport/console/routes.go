@@ -13,12 +13,22 @@ import (
 // routesData is the routes of a network.
 type routesData struct {
 	networkData
-	Rows []routeRow
+	Rows    []routeRow
+	Through []gatewayRow
 }
 
 type routeRow struct {
 	admin.NetworkRoute
 	Gateway *admin.Device // nil: the route has none, or no device has its address
+}
+
+// gatewayRow is one gateway of a route through devices.
+type gatewayRow struct {
+	*admin.Gateway
+	Target  netip.Prefix
+	For     string
+	IsSpare bool
+	Route   string // with this gateway alone
 }
 
 // networkRoutes is the page with the subnets of a network, and those behind its devices.
@@ -34,7 +44,7 @@ func showRoutes(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &routesData{networkData: networkData{Network: n, Part: "routes"}}
+	d := &routesData{networkData: networkData{Network: n, Part: "routes"}, Through: gatewayRows(n)}
 	gateways := map[netip.Addr]*admin.Device{{}: nil}
 	for _, r := range n.Routes {
 		if _, known := gateways[r.Via]; !known {
@@ -48,6 +58,18 @@ func showRoutes(q *request) (any, error) {
 	}
 	d.Flaws, err = q.flaws(n)
 	return d, err
+}
+
+func gatewayRows(n *admin.Network) (rows []gatewayRow) {
+	for _, r := range n.GatewayRoutes {
+		for i, name := range slices.Concat(r.Through, r.Else) {
+			alone := admin.GatewayRoute{Target: r.Target, Through: []string{name}, For: r.For}
+			if g := n.Gateway(name); g != nil {
+				rows = append(rows, gatewayRow{g, r.Target, strings.Join(r.For, ", "), i >= len(r.Through), alone.String()})
+			}
+		}
+	}
+	return rows
 }
 
 func (q *request) devicesMatching(n *admin.Network, text string) (devices []admin.Device, err error) {
@@ -76,57 +98,61 @@ func holderOf(devices []admin.Device, ip netip.Addr) *admin.Device {
 	return nil
 }
 
-func addRoute(q *request, n *admin.Network) (string, error) {
-	target, err := netip.ParsePrefix(strings.TrimSpace(q.PostForm.Get("target")))
+// routeOfForm returns the route that the fields of the form describe, as [admin.ParseRoutes] reads it.
+func routeOfForm(q *request) (string, error) {
+	target, err := admin.ParseRange(q.PostForm.Get("target"))
 	if err != nil {
-		return "", badInput(errors.New("write the destination as a subnet, such as 192.168.1.0/24"))
+		return "", errors.New("write the destination as a subnet, such as 192.168.1.0/24, or write internet")
 	}
-	r := admin.NetworkRoute{Target: target.Masked()}
-	if via := strings.TrimSpace(q.PostForm.Get("via")); via != "" {
-		if r.Via, err = q.gatewayAddress(n, via, target); err != nil {
-			return "", err
-		}
+	via, audience := strings.TrimSpace(q.PostForm.Get("via")), strings.TrimSpace(q.PostForm.Get("for"))
+	switch {
+	case via == "" && audience != "":
+		return "", errors.New("only a route with a gateway can be for some devices")
+	case via == "":
+		return target.String(), nil
+	case audience != "":
+		return fmt.Sprintf("%s through %s for %s", target, via, audience), nil
 	}
-	c := &admin.Change{ID: n.ID, Add: &admin.NetworkItems{Routes: []admin.NetworkRoute{r}}}
-	c.Mark(&c.Add)
-	return q.saveChange(c, fmt.Sprintf("Route %s added to %s", r, n.Name))
+	return fmt.Sprintf("%s via %s", target, via), nil
 }
 
-// gatewayAddress reads an IP address, or returns that of a device in the family of a target.
-func (q *request) gatewayAddress(n *admin.Network, text string, target netip.Prefix) (netip.Addr, error) {
-	if ip, err := netip.ParseAddr(text); err == nil {
-		return ip, nil
+func addRoute(q *request, n *admin.Network) (string, error) {
+	c := &admin.Change{ID: n.ID, Add: &admin.NetworkItems{}}
+	c.Mark(&c.Add)
+	text, err := routeOfForm(q)
+	if err == nil {
+		c.Add.Routes, c.Add.GatewayRoutes, err = admin.ParseRoutes(text)
 	}
-	found, err := q.devicesMatching(n, text)
 	if err != nil {
-		return netip.Addr{}, err
+		return "", badInput(err)
 	}
-	meant, err := admin.MatchDevice(found, text)
-	if err != nil {
-		return netip.Addr{}, err
+	if len(c.Add.GatewayRoutes) > 0 {
+		text = c.Add.GatewayRoutes[0].String()
 	}
-	for i := range found {
-		for _, p := range found[i].IPs {
-			if found[i].Address == meant && p.Addr().Is4() == target.Addr().Is4() {
-				return p.Addr(), nil
-			}
-		}
-	}
-	why := fmt.Sprintf("%s has no address in the IP version of %s", text, target)
-	return netip.Addr{}, admin.Refuse("", why, "authorize the device, and give it one")
+	return q.saveChange(c, fmt.Sprintf("Route %s added to %s", text, n.Name))
 }
 
 func removeRoute(q *request, n *admin.Network) (string, error) {
-	r, err := admin.ParseRoute(q.PostForm.Get("route"))
+	text := q.PostForm.Get("route")
+	routes, through, err := admin.ParseRoutes(text)
 	if err != nil {
 		return "", badInput(err)
 	}
 	// The whole list is set: a removal by target would take other gateways along, and would not warn of the devices that lose the route.
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
-	c.Mark(&c.Routes)
-	c.Routes = slices.DeleteFunc(slices.Clone(n.Routes), func(have admin.NetworkRoute) bool { return have == r })
-	if len(c.Routes) == len(n.Routes) {
-		return "", admin.Refuse("", "there is no route "+r.String(), "another user may have removed it")
+	exists := slices.ContainsFunc(gatewayRows(n), func(row gatewayRow) bool { return row.Route == text })
+	if len(through) > 0 {
+		c.Mark(&c.GatewayRoutes)
+		c.GatewayRoutes = admin.WithoutGateways(n.GatewayRoutes, func(r *admin.GatewayRoute, name string) bool {
+			return r.Target == through[0].Target && slices.Equal(r.For, through[0].For) && name == through[0].Through[0]
+		})
+	} else {
+		c.Mark(&c.Routes)
+		c.Routes = slices.DeleteFunc(slices.Clone(n.Routes), func(have admin.NetworkRoute) bool { return have == routes[0] })
+		exists = len(c.Routes) < len(n.Routes)
 	}
-	return q.saveChange(c, fmt.Sprintf("Route %s removed from %s", r, n.Name))
+	if !exists {
+		return "", admin.Refuse("", "there is no route "+text, "another user may have removed it")
+	}
+	return q.saveChange(c, fmt.Sprintf("Route %s removed from %s", text, n.Name))
 }

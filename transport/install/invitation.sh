@@ -2,9 +2,11 @@
 # Lets this device into a ZeroTier network by an invitation, and prints how to undo it.
 
 @JOIN@
+@GATEWAY@
 # give_up takes back what this run has done.
 give_up() {
   trap : INT TERM
+  resign_gateway
   [ -z "$joined" ] || zt leave "$network" >/dev/null
   restore_planet || fail "$1 The old planet is not in use again: restart ZeroTier."
   fail "$1 This device is as it was."
@@ -22,6 +24,8 @@ turn_on_names() {
 
 main() {
   identify
+  is_gateway=''
+  may_be_gateway
   ask check || fail "$answer Nothing was changed."
   confirm_loss "$1"
   if [ -n "$stale" ] && [ -z "$restart" ]; then
@@ -32,13 +36,15 @@ and run the line again. The invitation is not used yet."
   trap 'give_up Interrupted.' INT TERM
   reach_root
   join_network
+  become_gateway # first, because devices use it as soon as it is let in
   ask redeem || give_up "$answer"
   trap - INT TERM
   await 30 is_configured "$network" || echo "The device is let in, but ZeroTier has not set up the network: see $shown_cli listnetworks" >&2
   undo_names=''
   ! @HAS_NAMES@ || turn_on_names
   printf '%s\n' "$answer"
-  undo_after "$undo_names$shown_cli leave $network"
+  [ -z "$is_gateway" ] || echo "It forwards to $gateway_ranges."
+  undo_after "${is_gateway:+${sudo}sh $gateway_file remove; }$undo_names$shown_cli leave $network"
   is_configured "$network"
 }
 

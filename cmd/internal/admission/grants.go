@@ -64,7 +64,7 @@ func withoutTags(tags, gone []vl2.Tag) []vl2.Tag {
 func checkFurtherGrant(s *fsm.State, v *records.Invitation, d *network.Device) error {
 	grants := d.Reasons()
 	switch {
-	case v.Used >= v.Uses, hasUsed(d, v), hasForGood(grants, d, &v.InvitationTerms):
+	case v.Used >= v.Uses, hasUsed(d, v), hasForGood(grants, d, &v.InvitationTerms) && !gainsRoute(s, v, d.Address):
 		return ErrIsIn
 	case !isFinalized(s):
 		return &Rejection{http.StatusConflict, "This device is in the network already, on other terms. " +
@@ -130,5 +130,6 @@ func endGrants(tx *records.Tx, v *records.Invitation) int {
 		next := d.WithGrants(slices.DeleteFunc(d.Reasons(), func(g network.Grant) bool { return isFrom(g, v) }))
 		addDeviceChange(tx, network.DeviceChange{Set: network.DeviceGrants | network.DeviceRevision, To: *next})
 	}
+	removeGateways(tx, v, devices)
 	return len(devices)
 }

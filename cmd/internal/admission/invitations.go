@@ -75,6 +75,9 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 	if q.MovesFrom != 0 {
 		return checkMove(s, q)
 	}
+	if len(q.GatewayTo) > 0 {
+		return checkGateway(s, q, n)
+	}
 	return nil
 }
 
@@ -153,6 +156,9 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 	if links[0].Pin != "" {
 		made.LinkIPv6 = links[0].IPv6URL()
 		made.Notes = append(made.Notes, a.o.Pages.AddressNotes()...)
+	}
+	if len(v.GatewayTo) > 0 {
+		made.PowerShell, made.Link, made.LinkIPv6 = "", "", ""
 	}
 	admin.Expect(ctx, made)
 	if attempt := admin.AttemptOf(ctx); attempt != nil {

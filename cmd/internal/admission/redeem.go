@@ -118,5 +118,6 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
 		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge,
 	})
+	addGateway(tx, v, who.Address)
 	return nil
 }

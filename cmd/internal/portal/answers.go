@@ -63,5 +63,9 @@ func (p *Portal) welcome(ctx context.Context, id vl2.NetworkID, a vl1.Address) (
 		}
 		return nil
 	})
+	if p.o.Networks.OffersExitNode(id, a) {
+		text += fmt.Sprintf(". To reach the internet through the network's exit node: zerotier-cli set %s allowDefault=1 "+
+			"(in the apps: route all traffic through ZeroTier)", id)
+	}
 	return text + "."
 }

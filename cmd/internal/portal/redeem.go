@@ -109,6 +109,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	}
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
+	script.GatewayTo = v.GatewayTo
 	if at := p.o.Listens(); at.Addr().Is4() {
 		script.TCP = at
 	}
@@ -131,6 +132,9 @@ func (p *Portal) showSteps(w http.ResponseWriter, r *http.Request, failure error
 	if err == nil && v.Used >= v.Uses {
 		err = admission.ErrUsed
 	}
+	if err == nil && len(v.GatewayTo) > 0 {
+		err = errOnlyLinux
+	}
 	var links []install.Link
 	if err == nil {
 		links, err = p.Links("/i/" + codeOf(r))
@@ -144,7 +148,13 @@ func (p *Portal) showSteps(w http.ResponseWriter, r *http.Request, failure error
 	p.showPhone(w, steps, failure)
 }
 
+var errOnlyLinux = &admission.Rejection{Status: http.StatusConflict, Text: install.OnlyLinux}
+
 func (p *Portal) redeemByForm(w http.ResponseWriter, r *http.Request) {
+	if v, err := p.Admission.Invitation(codeOf(r)); err == nil && len(v.GatewayTo) > 0 {
+		p.showFailure(w, errOnlyLinux)
+		return
+	}
 	text, err := p.redeem(r, r.PostFormValue("name"), typedWithin)
 	switch {
 	case errors.Is(err, admission.ErrUnknownCode):

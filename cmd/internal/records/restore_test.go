@@ -118,6 +118,9 @@ func (h *history) fill(v reflect.Value, key string) {
 	case vl1.Identity:
 		v.Set(reflect.ValueOf(h.state().Cluster.Root))
 		return
+	case netip.Prefix:
+		v.Set(reflect.ValueOf(admin.Internet))
+		return
 	case json.RawMessage:
 		return
 	}

@@ -56,5 +56,6 @@ type Told struct {
 	RefusedSince  int64    `json:"refused_since,omitempty"` // the same for refused sign-ins
 	EndingAfter   string   `json:"ending_after,omitempty"`  // the last device whose end was announced
 	Down          []string `json:"down,omitempty"`          // members
+	GatewaysDown  []string `json:"gateways_down,omitempty"` // networks, each followed by a device
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
 }

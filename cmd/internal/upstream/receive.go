@@ -130,6 +130,7 @@ func (n *Node) handle(w packetpath.Wire, d *device, a arrival) (known, mine bool
 	switch p.Verb() {
 	case vl1.VerbOK:
 		n.confirm(w, d, at, p)
+		w.NoteConfirmation(p)
 	case vl1.VerbEcho:
 		n.echo(w, d, c, at, a)
 	case vl1.VerbMulticastGather:

@@ -91,12 +91,15 @@ func (w *watcher) watch(ctx context.Context) error {
 	waiting := w.waitingDevices(state, &next)
 	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
 	events = append(events, w.peopleChanges(state, &next)...)
+	if w.o.Gateways != nil {
+		events = append(events, gatewayChanges(state, w.now(), w.o.Gateways(), &next)...)
+	}
 	var expiring []records.Event
 	if w.o.Expiring != nil {
 		expiring = certificateChanges(state, w.now(), w.o.Expiring(), w.expiringAt)
 	}
 	events = append(events, expiring...)
-	if len(events) == 0 {
+	if len(events) == 0 && len(next.GatewaysDown) == len(told.GatewaysDown) { // or one has left its routes
 		return nil
 	}
 	err := w.update(ctx, "queue events for webhooks", func(_ *records.Tx, b *book) error {

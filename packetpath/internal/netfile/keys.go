@@ -82,7 +82,7 @@ type device struct {
 var networkKeys = []key[admin.Network]{
 	text(keyName, func(n inNetwork) *string { return &n.Name }).always().kept(),
 	flag("public", func(n inNetwork) *bool { return &n.Public }).always(),
-	list("routes", func(n inNetwork) *[]admin.NetworkRoute { return &n.Routes }, admin.SplitList, admin.ParseRoute).always(),
+	words("routes", admin.SplitRoutes, inNetwork.RouteTexts, setRoutes).always(),
 	list(KeyPools, func(n inNetwork) *[]admin.AddressPool { return &n.Pools }, admin.SplitList, admin.ParsePool).always(),
 	words(keyAssign, admin.SplitWords, assignWords, setAssign).always(),
 	flag("broadcast", func(n inNetwork) *bool { return &n.Broadcast }).always(),
@@ -141,6 +141,16 @@ func usesDNS(n *admin.Network) bool {
 
 func hasDNSService(n *admin.Network) bool {
 	return slices.ContainsFunc(n.Services, func(s admin.NetworkService) bool { return s.DNS })
+}
+
+func setRoutes(n *admin.Network, all []string) (err error) {
+	for _, text := range all {
+		if _, _, err := admin.ParseRoutes(text); err != nil {
+			return &itemError{text, err}
+		}
+	}
+	n.Routes, n.GatewayRoutes, err = admin.ParseRoutes(all...)
+	return err
 }
 
 // assignNames are the words of rootctl network set --assign, in the order of assignFlags.

@@ -63,6 +63,9 @@ func wordsOf(n *network.Network) *policy.Network {
 	for _, r := range n.Routes {
 		words.AddRoute(r.Target, r.Via)
 	}
+	for i := range n.GatewayRoutes {
+		words.Routes = append(words.Routes, policy.Route{Target: n.GatewayRoutes[i].Target, Through: n.GatewayRoutes[i].Gateways()})
+	}
 	words.AddComputed(n.ID, n.RFC4193, n.SixPlane)
 	return words
 }

@@ -72,6 +72,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
 		{"docs/why.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
+		{"docs/gateways.md", nil},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},

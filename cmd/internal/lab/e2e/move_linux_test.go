@@ -35,7 +35,7 @@ func newContainer(t *testing.T, n int, zerotier, home string) *container {
 			t.Fatal(err)
 		}
 	}
-	first := exec.CommandContext(t.Context(), "sleep", "1800")
+	first := exec.CommandContext(t.Context(), "sleep", "7200")
 	namespaces := uintptr(syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS)
 	first.SysProcAttr = &syscall.SysProcAttr{Cloneflags: namespaces, Pdeathsig: syscall.SIGKILL}
 	if err := first.Start(); err != nil {

@@ -1,0 +1,318 @@
+package e2e_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// office is three members and some sites behind NAT, with real clients. The public addresses are 81.0.0.0/24.
+//
+//	192.168.7.0/24   pi1 and pi2 (the gateways), desk, and a printer without ZeroTier
+//	192.168.1.0/24   laptop
+//	192.168.2.0/24   tablet, with the other version of the client
+type office struct {
+	*testing.T
+	programs binaries
+	clients  [2]string
+	machines int
+
+	members         []*container
+	router          *container // of the office
+	pi1, pi2        *container
+	laptop, tablet  *container
+	planet, network string
+}
+
+const (
+	officeLAN = "192.168.7.0/24"
+	printerIP = "192.168.7.50"
+)
+
+func inOffice(t *testing.T, f func(*office)) {
+	t.Helper()
+	zerotier := os.Getenv("ROOTD_ZEROTIER_ONE")
+	if zerotier == "" || os.Geteuid() != 0 {
+		t.Skip("needs root, and a real client in ROOTD_ZEROTIER_ONE")
+	}
+	dir := os.Getenv(insideEnv)
+	if dir == "" {
+		inNamespace(t, []string{"ip", "nsenter", "curl", "ping", "nft", "pkill"}, "../../../rootd", "../../../rootctl")
+		return
+	}
+	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
+		run(t, "ip "+command)
+	}
+	o := &office{T: t, programs: binaries{dir}, clients: [2]string{zerotier, cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), zerotier)}}
+	o.startCluster()
+	o.router = o.addRouter(7)
+	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)
+	o.addMachine(o.router, printerIP, 0)
+	o.laptop, o.tablet = o.addDevice("laptop", o.addRouter(1), "192.168.1.10", 0), o.addDevice("tablet", o.addRouter(2), "192.168.2.10", 1)
+
+	o.network = regexp.MustCompile(`[0-9a-f]{16}`).FindString(o.ctl("network create home"))
+	o.invite(o.laptop, "")
+	o.invite(o.tablet, "")
+	o.invite(o.pi1, "--gateway "+officeLAN)
+	o.pi2.must(`while program=$(command -v iptables) && [ -x "$program" ]; do mount --bind /dev/null "$program"; hash -r; done`)
+	o.invite(o.pi2, "--gateway "+officeLAN)
+	o.reachPrinter()
+	f(o)
+}
+
+// addServer adds a machine with a public address.
+func (o *office) addServer(version int) (c *container, ip string) {
+	o.machines++
+	c, ip = newContainer(o.T, o.machines, o.clients[version], usualHome), fmt.Sprint("81.0.0.", o.machines)
+	c.must("ip addr flush dev eth0; ip addr add %s/24 dev eth0; ip route add default dev eth0", ip)
+	// Scripts write below /etc, and must not change that of the real machine.
+	c.must("mkdir /run/etc /run/work; mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work none /etc")
+	return c, ip
+}
+
+func (o *office) addRouter(lan int) *container {
+	c, _ := o.addServer(0)
+	c.must(`ip link add lan up type bridge; ip addr add 192.168.%d.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
+		nft 'table ip home {
+			chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }
+			chain own { type filter hook input priority 0; iifname "eth0" ct state new drop; }
+			chain lan { type filter hook forward priority 0; iifname "eth0" ct state new drop; }
+		}'`, lan)
+	return c
+}
+
+// addMachine adds a machine to the LAN of a router.
+func (o *office) addMachine(router *container, ip string, version int) *container {
+	c, _ := o.addServer(version)
+	run(o.T, fmt.Sprintf("ip link set v%d netns %d name to%d", o.machines, router.pid, c.pid))
+	router.must("ip link set to%d master lan up", c.pid)
+	c.must("ip addr flush dev eth0; ip addr add %s/24 dev eth0; ip route replace default via %s.1", ip, ip[:strings.LastIndex(ip, ".")])
+	return c
+}
+
+func (o *office) addDevice(name string, router *container, ip string, version int) *container {
+	c := o.addMachine(router, ip, version)
+	c.must(`echo '{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false}}' >%s/local.conf; echo %s >/run/name`, c.home, name)
+	c.start(o.planet)
+	return c
+}
+
+const memberDir = "/var/lib/rootd"
+
+func (o *office) rootctl() string { return o.programs.rootctl() + " --data-dir " + memberDir }
+
+func (o *office) startMember(m *container) {
+	m.must("setsid %s -data-dir %s >>/run/rootd.log 2>&1 &", o.programs.rootd(), memberDir)
+	m.until("%s status", o.rootctl())
+}
+
+func (o *office) startCluster() {
+	for i := range 3 {
+		m, ip := o.addServer(0)
+		settings := fmt.Sprintf("--name m%d --endpoint %s:9993", i+1, ip)
+		if o.members = append(o.members, m); i == 0 {
+			m.must("%s init %s", o.rootctl(), settings)
+		} else {
+			token := regexp.MustCompile(`rootctl join (\S+)`).FindStringSubmatch(o.ctl("token create"))[1]
+			m.must("%s join %s %s", o.rootctl(), token, settings)
+		}
+		o.startMember(m)
+	}
+	o.awaitVoters()
+	o.planet = o.TempDir() + "/planet"
+	o.members[0].must("cp %s/planet %s", memberDir, o.planet)
+	o.Cleanup(func() {
+		for _, m := range o.members {
+			if log, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/run/rootd.log", m.pid)); err == nil && o.Failed() {
+				o.Logf("%s", log)
+			}
+		}
+	})
+}
+
+func (o *office) awaitVoters() {
+	o.members[0].until("[ $(%s member list | grep -E ' (leader|voter) ' | grep -c ' up ') = 3 ]", o.rootctl())
+}
+
+func (o *office) ctl(command string) string {
+	o.Helper()
+	return o.members[0].must("%s %s", o.rootctl(), command)
+}
+
+// invite runs the line of a new invitation, and returns what it prints.
+func (o *office) invite(c *container, flags string) string {
+	o.Helper()
+	line := regexp.MustCompile(`sh -c .*`).FindString(o.ctl("network invite home --name " + c.must("cat /run/name") + " " + flags))
+	return c.must("%s", line)
+}
+
+func (o *office) reachPrinter() {
+	o.Helper()
+	o.laptop.until("ping -c 1 -W 1 " + printerIP)
+	o.tablet.until("ping -c 1 -W 1 " + printerIP)
+}
+
+func (o *office) awaitState(name string, states ...string) {
+	o.Helper()
+	eventually(o.T, fmt.Sprint("gateway ", name, " is ", states), func() bool {
+		var n admin.Network
+		output, _ := o.members[0].try("sleep 0.3; %s network show home -o json 2>/dev/null", o.rootctl())
+		return json.Unmarshal([]byte(output), &n) == nil && n.Gateway(name) != nil && slices.Contains(states, n.Gateway(name).State)
+	})
+}
+
+func (o *office) addressOf(c *container) string {
+	return c.must("%s get %s ip4", c.cli(), o.network)
+}
+
+// usedBy returns the gateway of the office to which the kernel of a device sends.
+func (o *office) usedBy(c *container) (gateway *container, name string) {
+	if strings.Contains(c.must("ip route get "+printerIP), "via "+o.addressOf(o.pi1)+" ") {
+		return o.pi1, "pi1"
+	}
+	return o.pi2, "pi2"
+}
+
+// plug connects a machine of the office to its switch, or cuts it off without a sign.
+func (o *office) plug(c *container, isIn bool) {
+	o.router.must("ip link set to%d %s", c.pid, map[bool]string{true: "master lan", false: "nomaster"}[isIn])
+}
+
+// silenceAfter returns for how long laptop and tablet get no answer from the printer after a fault.
+func (o *office) silenceAfter(fault func()) (all []time.Duration) {
+	fault()
+	began := time.Now()
+	var waiting sync.WaitGroup
+	all = make([]time.Duration, 2)
+	for i, c := range []*container{o.laptop, o.tablet} {
+		ping := procs.StartTest(o.T, c.command("exec ping -i 0.1 "+printerIP))
+		waiting.Go(func() {
+			if err := ping.WaitOutput(deadline(o.T), "bytes from"); err != nil {
+				o.Errorf("the printer does not answer again: %v", err)
+			}
+			all[i] = time.Since(began).Round(100 * time.Millisecond)
+			c.try("pkill -x ping")
+		})
+	}
+	waiting.Wait()
+	return all
+}
+
+func (o *office) leader() *container {
+	name := regexp.MustCompile(`m(\d)\*? .* leader `).FindStringSubmatch(o.ctl("member list"))
+	return o.members[name[1][0]-'1']
+}
+
+// TestGatewayFailsOver unplugs the gateway in use, each second time together with the leader. ROOTD_GATEWAY_TRIALS sets how often.
+func TestGatewayFailsOver(t *testing.T) {
+	inOffice(t, func(o *office) {
+		trials, _ := strconv.Atoi(cmp.Or(os.Getenv("ROOTD_GATEWAY_TRIALS"), "4"))
+		var alone, withLeader []time.Duration
+		for trial := range trials {
+			gateway, name := o.usedBy(o.laptop)
+			if trial%2 == 0 {
+				alone = append(alone, o.silenceAfter(func() { o.plug(gateway, false) })...)
+			} else {
+				leader := o.leader()
+				withLeader = append(withLeader, o.silenceAfter(func() { leader.must("pkill -9 -x rootd"); o.plug(gateway, false) })...)
+				o.startMember(leader)
+				o.awaitVoters()
+			}
+			t.Logf("%s: %s is out", time.Now().UTC().Format(time.TimeOnly), name)
+			o.awaitState(name, admin.GatewayDown)
+			o.plug(gateway, true)
+			o.awaitState(name, admin.GatewayBack)
+			o.reachPrinter()
+		}
+		t.Log(o.ctl("changes"))
+		for what, all := range map[string][]time.Duration{"alone": alone, "with the leader": withLeader, "all": slices.Concat(alone, withLeader)} {
+			if slices.Sort(all); len(all) > 0 {
+				t.Logf("figure: %s: median %s of %s", what, all[len(all)/2], all)
+			}
+		}
+	})
+}
+
+// TestGatewayKeptInLoss: no device switches while 2 % of the packets are lost. ROOTD_GATEWAY_LOSS sets for how long.
+func TestGatewayKeptInLoss(t *testing.T) {
+	inOffice(t, func(o *office) {
+		lasts, err := time.ParseDuration(cmp.Or(os.Getenv("ROOTD_GATEWAY_LOSS"), "30s"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		o.awaitState("pi1", admin.GatewayUp)
+		o.awaitState("pi2", admin.GatewayUp)
+		o.router.must("nft add rule ip home lan numgen random mod 100 lt 2 counter drop")
+		monitor := procs.StartTest(t, o.laptop.command("exec ip -4 monitor route"))
+		ping := procs.StartTest(t, o.laptop.command(fmt.Sprintf("exec ping -q -w %.0f %s", lasts.Seconds(), printerIP)))
+		if _, err := ping.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if changes := o.ctl("changes"); strings.Contains(changes, "is down") || strings.Contains(monitor.Output(), "192.168.7.") {
+			t.Errorf("devices were switched:\n%s\n%s", changes, monitor.Output())
+		}
+		t.Logf("figure: no switch in %s; %s; the router dropped %s", lasts, regexp.MustCompile(`.*packet loss`).FindString(ping.Output()),
+			regexp.MustCompile(`packets \d+`).FindString(o.router.must("nft list chain ip home lan")))
+	})
+}
+
+// TestExitNodeAndLAN: what devices get beside the plain case, and what the line of a gateway undoes.
+func TestExitNodeAndLAN(t *testing.T) {
+	inOffice(t, func(o *office) {
+		const outside = "82.0.0.80" // only the routers of the exit nodes know the way
+		web, webIP := o.addServer(0)
+		web.must("ip addr add %s/32 dev lo", outside)
+		var exits []*container
+		for i := range 2 {
+			router := o.addRouter(20 + i)
+			router.must("ip route add %s via %s", outside, webIP)
+			exits = append(exits, o.addDevice(fmt.Sprint("exit", i), router, fmt.Sprintf("192.168.%d.10", 20+i), i))
+			o.invite(exits[i], "--gateway internet")
+		}
+		web.must("echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore")
+		desk := o.addDevice("desk", o.router, "192.168.7.20", 1)
+		setting := regexp.MustCompile(`set \S+ allowDefault=1`).FindString(o.invite(desk, ""))
+		if setting == "" {
+			t.Fatal("the owner of a new device is not told of the exit node")
+		}
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.must("! ping -c 1 -W 1 %s; %s %s", outside, c.cli(), setting)
+			c.until("ping -c 1 -W 1 " + outside)
+		}
+		exits[0].must("pkill -9 -x zerotier-one")
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.until("ip route get %s | grep 'via %s '", outside, o.addressOf(exits[1]))
+			c.until("ping -c 1 -W 1 " + outside)
+		}
+		o.reachPrinter()
+
+		const hasRoute = "ip route | grep '^" + officeLAN + " via'"
+		desk.until("! " + hasRoute)
+		o.pi1.must("! " + hasRoute)
+		o.pi2.must("! " + hasRoute)
+		o.ctl(`network set home --yes --remove-route ` + officeLAN + ` --add-route "` + officeLAN + ` through pi1 or pi2 for laptop"`)
+		o.tablet.until("! " + hasRoute)
+		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+
+		// As after a reboot. Then the line undoes itself, and the gateway runs on without the network.
+		script := "sh /etc/zerotier-gateway/" + o.network
+		o.pi1.must("%s stop; echo 0 >/proc/sys/net/ipv4/ip_forward; ! %[1]s check; %[1]s start; %[1]s start; %[1]s check", script)
+		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+		undo := regexp.MustCompile(`(?m)^  .* leave .*`).FindString(o.invite(o.pi1, "--gateway 192.168.7.128/25"))
+		o.pi1.must("sudo() { \"$@\"; }; %s", undo)
+		o.pi1.must("[ ! -e /etc/zerotier-gateway ]; ! nft list ruleset | grep zt_; grep 0 /proc/sys/net/ipv4/ip_forward")
+		o.awaitState("pi1", admin.GatewayDown)
+		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+	})
+}

@@ -1,0 +1,137 @@
+package controller
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+func routesOfText(t *testing.T, text string) []vl2.Route {
+	t.Helper()
+	return each(readList(t, text, admin.ParseRoute), func(r admin.NetworkRoute) vl2.Route { return vl2.Route{Target: r.Target, Via: r.Via} })
+}
+
+func TestNextRoutes(t *testing.T) {
+	const a, b = " via 10.1.0.1", " via 10.1.0.2"
+	for _, c := range []struct {
+		name, held, wanted, next string
+		takes                    time.Duration
+	}{
+		{"the same", "192.168.7.0/24" + a, "192.168.7.0/24" + a, "192.168.7.0/24" + a, 0},
+		{"a further route", "192.168.7.0/24" + a, "192.168.7.0/24" + a + ", 0.0.0.0/0" + b, "192.168.7.0/24" + a + ", 0.0.0.0/0" + b, 0},
+		{"another gateway", "192.168.7.0/24" + a, "192.168.7.0/24" + b, "", time.Second},
+		{"a gateway at last", "192.168.7.0/24, 0.0.0.0/0" + a, "192.168.7.0/24" + b, "", 3 * time.Second},
+		{"only what differs", "0.0.0.0/0" + a + ", 10.8.0.0/15" + a, "0.0.0.0/0" + a + ", 10.8.0.0/15" + b, "0.0.0.0/0" + a, time.Second},
+	} {
+		got := holding(routesOfText(t, c.held)).next(routesOfText(t, c.wanted))
+		if want := routesOfText(t, c.next); !slices.Equal(got.routes, want) || got.interim != (c.next != c.wanted) || got.takes != c.takes {
+			t.Errorf("%s: got %+v, want %v", c.name, got, want)
+		}
+	}
+}
+
+// routingClient keeps routes as clients do: a target that it has already keeps its gateway.
+type routingClient struct {
+	kernel   map[netip.Prefix]netip.Addr
+	revision uint64
+}
+
+func (c *routingClient) configure(n *network.Network, d *delivery) {
+	routes := n.Routes
+	if d != nil {
+		routes = d.routes
+	}
+	next := map[netip.Prefix]netip.Addr{}
+	for _, r := range routes {
+		next[r.Target] = r.Via
+		if via, has := c.kernel[r.Target]; has {
+			next[r.Target] = via
+		}
+	}
+	c.kernel, c.revision = next, d.revision(n)
+}
+
+// TestLostConfigurations changes routes while messages are lost, members restart, and the device moves between members. Once two requests
+// were answered, its kernel has the routes of the network.
+func TestLostConfigurations(t *testing.T) {
+	type member struct {
+		rerouter
+		seen device
+	}
+	for seed := range uint64(2000) {
+		rnd := rand.New(rand.NewPCG(seed, 56))
+		n, client, members := &network.Network{ID: 1}, &routingClient{}, []*member{{}, {}}
+		home, isCurrent := 0, false
+		var history []string
+		arrives := func() bool { return rnd.IntN(3) > 0 }
+		var push func()
+		push = func() {
+			m := members[home]
+			d := m.forPush(&m.seen, n.Routes, isCurrent)
+			if isCurrent = true; !arrives() {
+				return
+			}
+			client.configure(n, d)
+			if update := d.updateID(); update&awaitedBit != 0 && arrives() && m.confirm(&m.seen, n.ID, update) {
+				push()
+			}
+		}
+		ask := func(answered bool) {
+			m := members[home]
+			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, n.Routes)
+			if isCurrent = true; answered {
+				client.configure(n, d)
+			}
+		}
+		for step := range 60 {
+			switch event := rnd.IntN(8); {
+			case event < 3 || step == 0:
+				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: routesOfText(t, "10.1.0.0/16")}
+				for _, target := range []string{"192.168.7.0/24", "192.168.7.0/25", "0.0.0.0/0"} {
+					if gateway := rnd.IntN(4); gateway > 0 {
+						n.Routes = append(n.Routes, routesOfText(t, fmt.Sprintf("%s via 10.1.0.%d", target, gateway))...)
+					}
+				}
+				history = append(history, fmt.Sprint(n.Routes))
+				push()
+			case event == 3:
+				home, isCurrent = 1-home, false
+				history = append(history, "moves")
+			case event == 4:
+				members[home] = &member{}
+				history = append(history, "restart")
+			case event == 5:
+				history = append(history, "asks or is pushed to")
+				if ask(arrives()); arrives() {
+					push()
+				}
+			default:
+				ask(true)
+				ask(true)
+				want := map[netip.Prefix]netip.Addr{}
+				for _, r := range n.Routes {
+					want[r.Target] = r.Via
+				}
+				if !maps.Equal(client.kernel, want) {
+					t.Fatalf("seed %d: the kernel has %v, want %v, after %q", seed, client.kernel, want, history)
+				}
+				history = append(history, "settled")
+			}
+		}
+	}
+}
+
+func TestUpgradeLeavesRoutesAlone(t *testing.T) {
+	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, "0.0.0.0/0 via 10.1.0.1")}
+	if d := new(rerouter).forAnswer(new(device), &vl2.Request{Revision: 7}, n, n.Routes); d.interim || d.isPending() {
+		t.Errorf("a device with the configuration of an older version gets %+v", d)
+	}
+}

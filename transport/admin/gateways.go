@@ -1,0 +1,207 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// GatewayRoute is a route that names devices instead of an address. Each device gets one of them that works. It needs feature level 5.
+type GatewayRoute struct {
+	Target netip.Prefix `json:"target"`
+	// Through are the gateways, by name or ZeroTier address. A device gets the nearest one, or the first of those that are equally near.
+	Through []string `json:"through"`
+	Else    []string `json:"else,omitempty"` // gateways for the time in which all of Through are down
+	For     []string `json:"for,omitempty"`  // names, tags and groups of the devices that get the route; none: all
+}
+
+// Gateway is a device that a [GatewayRoute] names.
+type Gateway struct {
+	Address vl1.Address `json:"address"`
+	Name    string      `json:"name"`  // as the routes call it
+	State   string      `json:"state"` // such as [GatewayUp]
+	Since   time.Time   `json:"since,omitzero"`
+	Returns time.Time   `json:"returns,omitzero"` // when its devices return, if it is back and stays well
+}
+
+// States of a [Gateway].
+const (
+	GatewayUp      = "up"
+	GatewayDown    = "down"
+	GatewayBack    = "back"           // it answers again, and is used only if no other one is up
+	GatewayUnknown = "not heard yet"  // since it became a gateway
+	GatewayOut     = "not authorized" // or forgotten
+)
+
+// Internet is the target of the route to an exit node.
+var Internet = netip.MustParsePrefix("0.0.0.0/0")
+
+// Gateway returns the gateway that a route of the network calls by a name, or nil.
+func (n *Network) Gateway(name string) *Gateway {
+	if i := slices.IndexFunc(n.Gateways, func(g Gateway) bool { return g.Name == name }); i >= 0 {
+		return &n.Gateways[i]
+	}
+	return nil
+}
+
+// RouteTexts returns all routes of a network as [ParseRoutes] reads them.
+func (n *NetworkSettings) RouteTexts() (all []string) {
+	for _, r := range n.Routes {
+		all = append(all, r.String())
+	}
+	for i := range n.GatewayRoutes {
+		all = append(all, n.GatewayRoutes[i].String())
+	}
+	return all
+}
+
+// String returns "192.168.7.0/24 through pi1 or pi2 else nas for staff and guests".
+func (r *GatewayRoute) String() string {
+	text := r.Target.String() + " through " + strings.Join(r.Through, " or ")
+	if len(r.Else) > 0 {
+		text += " else " + strings.Join(r.Else, " or ")
+	}
+	if len(r.For) > 0 {
+		text += " for " + strings.Join(r.For, " and ")
+	}
+	return text
+}
+
+// WithoutGateways returns routes without some of their gateways. A route that loses its last one is dropped.
+func WithoutGateways(routes []GatewayRoute, isGone func(r *GatewayRoute, gateway string) bool) (next []GatewayRoute) {
+	for _, r := range routes {
+		isGoneHere := func(gateway string) bool { return isGone(&r, gateway) }
+		r.Through, r.Else = slices.DeleteFunc(slices.Clone(r.Through), isGoneHere), slices.DeleteFunc(slices.Clone(r.Else), isGoneHere)
+		if len(r.Through) == 0 {
+			r.Through, r.Else = r.Else, nil
+		}
+		if len(r.Through) > 0 {
+			next = append(next, r)
+		}
+	}
+	return next
+}
+
+// routeWords divide the names in a route.
+var routeWords = []string{"through", "via", "else", "for", "or", "and", ","}
+
+// quotes may stand around a name.
+const quotes = "\"'`“”‘’"
+
+// FitsRoute reports whether a name can stand in a route as it is.
+func FitsRoute(name string) bool {
+	words := strings.Fields(name)
+	isRouteWord := func(word string) bool { return slices.Contains(routeWords, strings.ToLower(word)) }
+	return name != "" && strings.Join(words, " ") == name && !strings.ContainsAny(name, ",;\ufeff") &&
+		strings.Trim(name, quotes) == name &&
+		!slices.ContainsFunc(words, isRouteWord) && !beginsRoute(name)
+}
+
+// ParseRange reads a range such as 192.168.7.0/24. "internet" is the default route of IPv4.
+func ParseRange(text string) (netip.Prefix, error) {
+	text = strings.TrimSpace(text)
+	if strings.EqualFold(text, "internet") {
+		return Internet, nil
+	}
+	p, err := netip.ParsePrefix(text)
+	if err != nil {
+		return p, fmt.Errorf("%q is neither a range such as 192.168.7.0/24, nor the word internet", text)
+	}
+	return p.Masked(), nil
+}
+
+// looksLikeIP reports whether a text is an IP address or a range, or a mistyped one.
+func looksLikeIP(text string) bool {
+	return strings.Count(text, ":") >= 2 || strings.Count(text, ".") >= 2 && text[0] >= '0' && text[0] <= '9'
+}
+
+func beginsRoute(item string) bool {
+	first, _, _ := strings.Cut(item, " ")
+	_, err := ParseRange(first)
+	return err == nil || looksLikeIP(first)
+}
+
+// namesDevices reports whether a text is meant as a [GatewayRoute]. People write "via" for that, too.
+func namesDevices(text string) bool {
+	words := strings.Fields(strings.ToLower(text))
+	return len(words) > 1 && words[1] == "through" || len(words) > 2 && words[1] == "via" && !looksLikeIP(words[2])
+}
+
+// SplitRoutes is [SplitList] for routes. A comma between the names in a route does not end it.
+func SplitRoutes(texts ...string) (routes []string) {
+	for _, item := range SplitList(texts...) {
+		if last := len(routes) - 1; last >= 0 && namesDevices(routes[last]) && !beginsRoute(item) {
+			routes[last] += ", " + item
+		} else {
+			routes = append(routes, item)
+		}
+	}
+	return routes
+}
+
+// ParseRoutes reads routes of both kinds. The error joins those of all texts.
+func ParseRoutes(texts ...string) (routes []NetworkRoute, through []GatewayRoute, err error) {
+	for _, text := range texts {
+		var wrong error
+		if namesDevices(text) {
+			var r GatewayRoute
+			r, wrong = ParseGatewayRoute(text)
+			through = append(through, r)
+		} else {
+			var r NetworkRoute
+			r, wrong = ParseRoute(text)
+			routes = append(routes, r)
+		}
+		err = errors.Join(err, wrong)
+	}
+	return routes, through, err
+}
+
+// ParseGatewayRoute is the reverse of [GatewayRoute.String].
+func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
+	refuse := func(why string) error {
+		return fmt.Errorf("route %q: %s: write 192.168.7.0/24 through pi1 or pi2, and perhaps add: else nas for staff", text, why)
+	}
+	if !namesDevices(text) {
+		return r, refuse("it names no device")
+	}
+	words := strings.Fields(strings.ReplaceAll(text, ",", " , "))
+	if r.Target, err = ParseRange(words[0]); err != nil {
+		return r, fmt.Errorf("route %q: %w", text, err)
+	}
+	list, name := &r.Through, []string(nil)
+	endName := func() {
+		if unquoted := strings.Trim(strings.Join(name, " "), quotes); unquoted != "" {
+			*list = append(*list, unquoted)
+		}
+		name = nil
+	}
+	for _, word := range words[2:] {
+		lower := strings.ToLower(word)
+		if !slices.Contains(routeWords, lower) {
+			name = append(name, word)
+			continue
+		}
+		endName()
+		switch {
+		case lower == "or", lower == "and", lower == ",":
+		case len(*list) == 0:
+			return r, refuse(fmt.Sprintf("a name is missing before %q", word))
+		case lower == "else" && list == &r.Through:
+			list = &r.Else
+		case lower == "for" && list != &r.For:
+			list = &r.For
+		default:
+			return r, refuse(fmt.Sprintf("%q cannot stand there", word))
+		}
+	}
+	if endName(); len(*list) == 0 {
+		return r, refuse("a name is missing at the end")
+	}
+	return r, nil
+}
