@@ -133,6 +133,11 @@ gateways: ## Unplug gateways, and lose packets, as root with real clients in ROO
 	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),20) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) \
 		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run 'TestGateway|TestExitNode' -v
 
+.PHONY: policylab
+policylab: ## Compare random policies with real clients behind NAT, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [POLICIES=200]
+	@ROOTD_ZEROTIER_ONE=$(abspath $(firstword $(ZEROTIER))) ROOTD_ZEROTIER_OTHER=$(abspath $(lastword $(ZEROTIER))) \
+		ROOTD_POLICIES=$(or $(POLICIES),200) $(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestPolicyOnRealClients$$' -count 1 -v -timeout 1h
+
 .PHONY: lab
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
 	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
@@ -152,6 +157,10 @@ scale-networks: ## Apply, save and restore 10,000 virtual networks with many dev
 .PHONY: scale-import
 scale-import: ## Import a table of devices, and a tenth of it, through a follower of three members [DEVICES=100000]
 	@ROOTD_IMPORT_DEVICES=$(or $(DEVICES),100000) $(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestDeviceImport$$' -count 1 -v -timeout 1h
+
+.PHONY: scale-policy
+scale-policy: ## Push a new policy to simulated devices, and to a tenth of them [DEVICES=10000]
+	@ROOTD_POLICY_DEVICES=$(or $(DEVICES),10000) $(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestPolicyPush$$' -count 1 -v -timeout 1h
 
 .PHONY: lookups
 lookups: ## Compare lookups and decisions with random reads in C [PEERS=1000000]

@@ -165,6 +165,7 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.text("DNS", dnsText(a), dnsText(b))
 	c.text("certificate window", a.EffectiveWindow().String(), b.EffectiveWindow().String())
 	c.text("relays", join(a.Relays, vl1.Address.String), join(b.Relays, vl1.Address.String))
+	c.text("policy", policyText(a.Policy), policyText(b.Policy))
 	c.text("tests", strings.Join(a.Tests, "; "), strings.Join(b.Tests, "; "))
 	c.add(!bytes.Equal(a.Rules, b.Rules), "rules", rulesText(a.Rules), rulesText(b.Rules))
 	c.add(fmt.Sprint(a.Capabilities) != fmt.Sprint(b.Capabilities), "capabilities", join(a.Capabilities, capabilityText), join(b.Capabilities, capabilityText))
@@ -178,6 +179,8 @@ func networkChanges(a, b *network.Network) (c changes) {
 	c.add(!bytes.Equal(a.Extra, b.Extra), "fields of other programs", string(a.Extra), string(b.Extra))
 	return c
 }
+
+func policyText(text string) string { return strings.ReplaceAll(strings.TrimSpace(text), "\n", "; ") }
 
 func sameDevice(a, b *network.Device) bool {
 	return a.Authorized == b.Authorized && a.Name == b.Name && slices.Equal(a.Addresses, b.Addresses) && a.Bridge == b.Bridge && a.NoAutoAssign == b.NoAutoAssign &&

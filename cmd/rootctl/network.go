@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -303,7 +304,7 @@ func networkFields(n *admin.Network) [][2]string {
 		{"multicast limit", fmt.Sprint(n.MulticastLimit)},
 		{"certificate window", n.CertificateWindow()},
 		{"relays", joined(n.Relays, " ")},
-		{"rules", plural(len(n.Rules), "rule", "rules")},
+		{"rules", cmp.Or(n.PolicySummary(), plural(len(n.Rules), "rule", "rules"))},
 		{"tests", tests},
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -130,7 +131,7 @@ func (e *env) printNetworkDiff(before, after *admin.Network) (differs bool) {
 			differs = true
 		}
 	}
-	if !reflect.DeepEqual(rulesOf(before), rulesOf(after)) {
+	if after.Policy == "" && !reflect.DeepEqual(rulesOf(before), rulesOf(after)) {
 		e.printf("the rules, tags or capabilities differ\n")
 		differs = true
 	}
@@ -148,6 +149,11 @@ func networkDetails(n *admin.Network) (lines []string) {
 	}
 	for _, record := range n.Records {
 		lines = append(lines, "record "+record)
+	}
+	for line := range strings.Lines(n.Policy) {
+		if line = strings.TrimSpace(line); line != "" {
+			lines = append(lines, line)
+		}
 	}
 	return lines
 }

@@ -56,6 +56,7 @@ const (
 	NetworkServiceTags
 	NetworkTests
 	NetworkGatewayRoutes
+	NetworkPolicy
 )
 
 // Fields of a device that operators set.
@@ -140,6 +141,7 @@ var networkFields = []field[Network]{
 	{NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) }},
 	{NetworkTests, 4, func(w *wire, n *Network) { list(w, &n.Tests, (*wire).string) }},
 	{NetworkGatewayRoutes, GatewaysLevel, func(w *wire, n *Network) { list(w, &n.GatewayRoutes, (*wire).gatewayRoute) }},
+	{NetworkPolicy, PolicyLevel, func(w *wire, n *Network) { w.text(&n.Policy) }},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{

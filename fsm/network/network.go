@@ -62,6 +62,7 @@ type Network struct {
 	DNSServers                            []netip.Addr
 	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
+	Policy                                string        // sentences that take the place of Rules; package controller compiles them
 	Tests                                 []string      // who must reach whom, and who must not; package controller runs them
 	Services                              []Service
 	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
@@ -194,7 +195,7 @@ func (n *Network) check() error {
 	if err := cmp.Or(n.checkRelays(), n.checkServices(), n.checkGatewayRoutes()); err != nil {
 		return err
 	}
-	if err := n.checkTests(); err != nil {
+	if err := cmp.Or(n.checkTests(), n.checkPolicy()); err != nil {
 		return err
 	}
 	return n.checkRules()

@@ -77,7 +77,7 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 	if d.Authorized {
 		a.IPs = n.Addresses(d)
 	}
-	a.CloneSources = c.CloneSources(d.Address)
+	a.Groups, a.CloneSources = d.Groups(), c.CloneSources(d.Address)
 	if c.upstream != nil {
 		a.Upstream = c.upstream(d.Address)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -18,6 +19,7 @@ import (
 // Admission lets a device in without an operator.
 type Admission struct {
 	Name      string // unless the device has one; it gets a number if it is in use
+	Vouched   bool   // an operator has chosen the name, so it may be one that the policy gives rights
 	Tags      []admin.DeviceTag
 	Untag     []uint32      // IDs of tags that it loses, unless they are in Tags
 	For       time.Duration // 0: without an end
@@ -30,6 +32,7 @@ type Admission struct {
 	Account      string // of the Owner
 	Capabilities []uint32
 	Bridge       bool
+	Groups       []string // of the Owner
 	// Granted are the tags of the device that came with an access for which it has no grant, because that began below the level.
 	Granted []vl2.Tag
 }
@@ -43,6 +46,7 @@ func (c *Controller) Admit(state *fsm.State, d *network.Device, a *Admission) fs
 func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.Command {
 	grant := network.Grant{Kind: a.Kind, From: a.From, Since: now, Ephemeral: a.Ephemeral, Capabilities: a.Capabilities, Bridge: a.Bridge}
 	grant.Tags = each(a.Tags, func(t admin.DeviceTag) vl2.Tag { return vl2.Tag(t) })
+	grant.Groups = a.Groups
 	if a.For != 0 {
 		grant.Until = now + a.For.Milliseconds()
 	}
@@ -52,7 +56,7 @@ func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.
 		change.To.Owner, change.To.Account = a.Owner, a.Account
 	}
 	if n, ok := state.Networks.Network(d.Network); ok && d.Name == "" {
-		change.To.Name, _ = names.Free(state.Networks, n.Network, a.Name)
+		change.To.Name, _ = a.FreeName(state.Networks, n.Network)
 	}
 	if a.Kind != network.SetByHand && state.Feature() >= network.GrantsLevel {
 		change.Set |= network.DeviceGrants | network.DeviceAccount
@@ -61,6 +65,14 @@ func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.
 		change.To.Until, change.To.Ephemeral = grant.Until, grant.Ephemeral
 	}
 	return fsm.Devices{DeviceChanges: network.DeviceChanges{change}}
+}
+
+// FreeName is [names.Free] for the name of the admission. A device that names itself does not get a name that the policy has.
+func (a *Admission) FreeName(set *network.Set, n *network.Network) (name, key string) {
+	p, _ := reach.Policy(n) // one with a mistake gives no rights
+	return names.FreeExcept(set, n, a.Name, func(name string) bool {
+		return p != nil && p.Names(name) && (!a.Vouched || name != a.Name)
+	})
 }
 
 // keptGrants returns the grants of a device that stay beside the new one.

@@ -167,8 +167,14 @@ func (c *Controller) creation(change *admin.Change, id vl2.NetworkID) (*fsm.Netw
 		q.Set &^= network.NetworkGatewayRoutes // it needs feature level 5
 	}
 	q.Op, q.To.ID = network.NetworkCreate, id
-	err = c.complete(&network.Network{ID: id}, q, change.Services)
-	return &fsm.Network{Change: *q}, err
+	n := &network.Network{ID: id}
+	if err := settlePolicy(n, q); err != nil {
+		return nil, err
+	}
+	if err := c.complete(n, q, change.Services); err != nil {
+		return nil, err
+	}
+	return &fsm.Network{Change: *q}, checkPolicy(n, q)
 }
 
 func (c *Controller) ChangeNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {
@@ -244,6 +250,12 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	if err != nil {
 		return nil, err
 	}
+	if err := settlePolicy(n, q); err != nil {
+		return nil, err
+	}
+	if q.Set&network.NetworkPolicy != 0 {
+		basis |= network.NetworkTags // it has kept their numbers
+	}
 	// The defaults have two forms. Sending one back must not count as a change.
 	if n.MTU == 0 && q.To.MTU == vl2.DefaultMTU {
 		q.To.MTU = 0
@@ -279,10 +291,16 @@ func (c *Controller) update(n *network.Network, change *admin.Change, from origi
 	if q.Set&tested != 0 {
 		basis |= tested &^ q.Set
 	}
+	if n.Policy == "" {
+		basis &^= network.NetworkPolicy // members of level 4 do not know it, and a first policy changes the rules
+	}
 	if basis != 0 {
 		q.Set, q.Basis = q.Set|network.NetworkBasis, n.BasisOf(basis)
 	}
-	return q, c.complete(n, q, change.Services)
+	if err := c.complete(n, q, change.Services); err != nil {
+		return nil, err
+	}
+	return q, checkPolicy(n, q)
 }
 
 // poolsFollow replaces the pools of a family with its first subnet if the new routes cover none of them. Otherwise devices would get no

@@ -16,6 +16,9 @@ func ruleWarnings(before *network.Set, n *admin.Network, change *admin.Change) (
 	if !ok || !slices.Contains(change.Set, "rules") {
 		return nil
 	}
+	if n.Policy != "" {
+		return grantWarnings(before, old.Network, n)
+	}
 	if !acceptsAny(n.Rules) && !slices.ContainsFunc(n.Capabilities, func(c admin.NetworkCapability) bool { return c.Default }) {
 		warnings = append(warnings, "no rule of the network accepts a frame, so devices without a capability reach nothing")
 	}

@@ -66,6 +66,9 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 	}}
 	for field, value := range reflect.ValueOf(&change.NetworkSettings).Elem().Fields() {
+		if field.Name == "Policy" {
+			continue // it excludes rules: see TestPolicyInFile
+		}
 		if change.Mark(value.Addr().Interface()); value.IsZero() {
 			t.Errorf("the test has no value for %s", field.Name)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -37,8 +38,8 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	c := vl2.Config{
 		Network: n.ID, Device: to.id.Address, Time: to.time, MaxDelta: window, Revision: to.routes.revision(n.Network),
 		TraceTarget: n.TraceTarget, TraceLevel: uint64(n.TraceLevel), MulticastLimit: uint64(n.EffectiveMulticastLimit()),
-		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses, Rules: n.Rules,
-		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers,
+		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses,
+		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network),
 		Membership: vl2.AppendMembership(nil, &membership, signer),
 	}
 	if to.routes != nil {
@@ -82,8 +83,18 @@ func specialists(n *network.Entry) (all []vl2.Specialist) {
 	return all
 }
 
-// credentials returns the signed tags and capabilities of a device: its own, and the defaults of the network.
+// credentials returns the signed tags and capabilities of a device: its own and the defaults of the network, or those that the policy
+// derives. d is nil for the root.
 func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer vl2.Signer) (tags, capabilities [][]byte) {
+	subject := reach.Root(n)
+	if d != nil {
+		subject = reach.Device(d)
+	} else {
+		d = &network.Device{Tags: n.ServiceTags}
+	}
+	if p, _ := reach.Policy(n); p != nil { // one with a mistake drops every frame
+		return signTags(p.TagsOf(subject), issue, signer), nil
+	}
 	own := slices.Clone(d.Tags)
 	for i := range n.Tags {
 		t := &n.Tags[i]
@@ -92,9 +103,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 		}
 	}
 	slices.SortFunc(own, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
-	for _, t := range own[:min(len(own), vl2.MaxTags)] {
-		tags = append(tags, vl2.AppendTag(nil, issue, t, signer))
-	}
+	tags = signTags(own[:min(len(own), vl2.MaxTags)], issue, signer)
 	for i := range n.Capabilities { // ascending by ID: see [network.Network]
 		c := &n.Capabilities[i]
 		if !c.Default && !slices.Contains(d.Capabilities, c.ID) {
@@ -107,6 +116,13 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 		capabilities = append(capabilities, vl2.AppendCapability(nil, issue, &vl2.Capability{ID: c.ID, Rules: c.Rules, Count: len(rules)}, signer))
 	}
 	return tags, capabilities
+}
+
+func signTags(tags []vl2.Tag, issue *vl2.Issue, signer vl2.Signer) (signed [][]byte) {
+	for _, t := range tags {
+		signed = append(signed, vl2.AppendTag(nil, issue, t, signer))
+	}
+	return signed
 }
 
 func owned(ps []netip.Prefix) []netip.Addr {
@@ -128,7 +144,7 @@ func (c *Controller) Credentials(n *network.Network, ips []netip.Addr) (creds *v
 	issue := vl2.Issue{Network: n.ID, Time: c.clock.now(), Device: c.self.Address}
 	m := vl2.Membership{Network: n.ID, Issued: issue.Time, MaxDelta: n.EffectiveWindow().Milliseconds(), Device: c.self.Identity}
 	creds = &vl2.Credentials{Membership: vl2.AppendMembership(nil, &m, signer)}
-	creds.Tags, creds.Capabilities = credentials(n, &network.Device{Tags: n.ServiceTags}, &issue, signer)
+	creds.Tags, creds.Capabilities = credentials(n, nil, &issue, signer)
 	for part := range slices.Chunk(ips, vl2.MaxThings) {
 		creds.Ownerships = append(creds.Ownerships, vl2.AppendOwnership(nil, &issue, uint32(len(creds.Ownerships)+1), part, signer))
 	}

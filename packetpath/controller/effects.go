@@ -61,6 +61,7 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 		list.addRules(before, after, old.Network, n.Network)
 	}
 	list.addUnknownAudience(after, old.Network, n.Network)
+	list.addPolicy(before, after, old, n, changed)
 	list.addServices(before, after, old, n)
 	list.addTests(before, after, id)
 	list.addNames(before, after, id, changed)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -22,7 +23,7 @@ func (l *effectList) addServices(before, after *network.Set, old, n *network.Ent
 		l.add(admin.Effect{Kind: "service-tags", Text: "services share their tags, so this changes those of all: " + all, Minor: true})
 	}
 	const filtering = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities |
-		network.NetworkServices | network.NetworkServiceTags
+		network.NetworkServices | network.NetworkServiceTags | network.NetworkPolicy
 	if old.BasisOf(filtering) != n.BasisOf(filtering) {
 		l.addFilteredNames(after, old.Network, n.Network)
 	}
@@ -62,11 +63,15 @@ const (
 // addFilteredNames names a device that the rules now keep from a DNS service. It judges one device of each combination of tags.
 func (l *effectList) addFilteredNames(set *network.Set, old, n *network.Network) {
 	judged, scanned := map[string]bool{}, 0
+	p, _ := reach.Policy(n) // it is a flaw
 	for d := range set.Devices(n.ID) {
 		if scanned++; scanned > maxScannedDevices || len(judged) == maxJudgedDevices {
 			return
 		}
 		grants := fmt.Sprint(d.Tags, d.Capabilities)
+		if p != nil {
+			grants = fmt.Sprint(p.Roles(reach.Device(d)))
+		}
 		if !d.Authorized || judged[grants] {
 			continue
 		}
@@ -75,6 +80,11 @@ func (l *effectList) addFilteredNames(set *network.Set, old, n *network.Network)
 			name := n.Services[i].Name
 			if !filtersNames(n, name, d) || filtersNames(old, name, d) {
 				continue
+			}
+			if p != nil {
+				const text = `the policy keeps devices such as %s from the DNS service %s: add "everybody reaches %[2]s"`
+				l.addf("names-filtered", name, text, deviceText(d), name)
+				return
 			}
 			hint := "rootctl network rules explain shows why"
 			if len(n.Tags) > 0 {
@@ -100,7 +110,7 @@ func filtersNames(n *network.Network, service string, d *network.Device) bool {
 	if len(from.IPs) == 0 {
 		return false // rules may match its static address, which is unknown
 	}
-	from.Authorized, from.Capabilities = true, d.Capabilities
+	from.Authorized, from.Capabilities, from.Name, from.Groups = true, d.Capabilities, d.Name, d.Groups()
 	from.Tags = each(d.Tags, func(t vl2.Tag) admin.DeviceTag { return admin.DeviceTag(t) })
 	verdicts, err := described.ExplainRules(from, to, []string{"udp/53"})
 	return err == nil && !verdicts[0].Passes

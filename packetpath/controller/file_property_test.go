@@ -98,6 +98,11 @@ func drawSample(t *rapid.T) *sample {
 	tags := []admin.DeviceTag{{ID: 1, Value: 2}, {ID: 2, Value: 3}, {ID: 99, Value: 5}}
 	n.ServiceTags = someOf(t, "service tags", tags[:2]...)
 	n.Tests = someOf(t, "tests", "role=person reaches role=printer on tcp/9100", "everybody  reaches everybody on icmp")
+	if rapid.IntRange(0, 3).Draw(t, "policy") == 0 {
+		n.Policy = "tag team is dev or ops\n# " + awkwardText(t, "remark") + "\ndevs reach dns, 192.168.1.0/24 on tcp/22\n"
+		n.Rules, n.RulesSource, n.Tags, n.Capabilities = []vl2.Rule{{Type: vl2.ActionDrop}}, "", nil, nil
+		n.ServiceTags, n.Tests = nil, nil
+	}
 	forwards := slices.Concat(mustRead(t, someOf(t, "forwards", "80=example.org:8080/tcp", "[2001:db8::2]:53/udp"), admin.ParseForward)...)
 	n.Services = someOf(t, "services",
 		admin.NetworkService{Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.53")}},

@@ -88,6 +88,7 @@ type follower struct {
 	outboxes   map[recipientOf]*outbox
 	gateways   *healthTable // that devices were last notified of
 	switches   map[vl2.NetworkID]*gatewaySwitch
+	repeats    []repeat // ascending by time
 
 	certificateOffset int64 // of that state
 	clockLead         int64 // of the clock over [wait.Millis], in the last round
@@ -123,6 +124,7 @@ func (f *follower) notify(state *fsm.State) {
 	}
 	f.followGateways(state, time.Now())
 	f.followTime(state)
+	f.pushAgain(wait.Millis())
 	if up := lastReturn(state); up != f.lastReturn {
 		f.lastReturn = up
 		if state.Feature() < network.HorizonLevel { // the member may have signed later certificates while it was away
@@ -156,6 +158,7 @@ func (f *follower) changes(state *fsm.State) {
 		was, existed := old.Network(n.ID)
 		if existed && was != n && (was.Network != n.Network || !slices.Equal(was.Bridges, n.Bridges)) {
 			f.spreader.add(n.ID, f.changedAt(), nil)
+			f.repeatNetwork(was, n)
 		}
 		if !existed || was.Public && !n.Public { // its devices did not get the revocations, or did not need them
 			f.shutOut.repeat(n.ID, state.CertificateTime())
@@ -170,6 +173,7 @@ func (f *follower) changes(state *fsm.State) {
 		switch {
 		case d.Authorized:
 			f.send(push{network: d.Network, device: d.Address})
+			f.repeatDevice(next, was, d)
 		case was != nil && was.Authorized:
 			f.send(push{network: d.Network, device: d.Address, refuse: vl1.ErrorAccessDenied})
 		}

@@ -38,6 +38,7 @@ var networkSettings = []setting{
 	same(network.NetworkRFC4193, func(a inAPI, n inLog) (*bool, *bool) { return &a.Assign.RFC4193, &n.RFC4193 }),
 	same(network.NetworkSixPlane, func(a inAPI, n inLog) (*bool, *bool) { return &a.Assign.SixPlane, &n.SixPlane }),
 	same(network.NetworkRulesSource, func(a inAPI, n inLog) (*string, *string) { return &a.RulesSource, &n.RulesSource }),
+	same(network.NetworkPolicy, func(a inAPI, n inLog) (*string, *string) { return &a.Policy, &n.Policy }),
 	same(network.NetworkTests, func(a inAPI, n inLog) (*[]string, *[]string) { return &a.Tests, &n.Tests }),
 	same(network.NetworkRelays, func(a inAPI, n inLog) (*[]vl1.Address, *[]vl1.Address) { return &a.Relays, &n.Relays }),
 	converted(network.NetworkWindow, func(a inAPI) *uint32 { return &a.CertificateWindowSeconds }, windowToLog,

@@ -16,7 +16,8 @@ import (
 
 // tested are the settings whose changes are refused if they break a test. Other changes only get a warning, because a test must never keep
 // an operator from shutting a device out.
-const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkServiceTags | network.NetworkTests
+const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkServiceTags | network.NetworkTests |
+	network.NetworkPolicy
 
 // checkTests refuses a change of the network n that breaks a test, or adds one that fails. A test that fails already does not hold up other
 // changes.
@@ -63,11 +64,7 @@ func failingTests(nets *network.Set, id vl2.NetworkID) []reach.Failure {
 	if !ok || len(n.Tests) == 0 {
 		return nil
 	}
-	described := &admin.Network{ID: id, NetworkSettings: describeSettings(n.Network)}
-	for _, s := range n.Services {
-		described.Services = append(described.Services, admin.NetworkService{Name: s.Name, Addresses: s.Addresses})
-	}
-	return reach.Run(described, loggedDevices(nets, n), id.Controller())
+	return reach.Run(describeLogged(n.Network), loggedDevices(nets, n), id.Controller())
 }
 
 // loggedDevices yields the devices of a network without what members have observed, so that all members come to the same result.

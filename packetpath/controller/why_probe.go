@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
@@ -228,7 +229,7 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 		return p
 	}
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
-	_, fits := withChecks(n.Rules, d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
+	_, fits := withChecks(reach.Rules(n.Network), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
 	p.tests = q.Test && fits
 	start := func() {
 		p.stop = c.root.Load().Watch(d.Address, p)

@@ -16,6 +16,11 @@ var trustedNames = []string{"localhost", "wpad", "isatap", "autoconfig", "autodi
 // Free returns a name for a new device of a network: the wanted one, with a number if it is in use. A name is in use if a device, a service
 // or a record has it in any spelling, if it is an address, or if systems trust it. key is the same for all spellings of the result.
 func Free(set *network.Set, n *network.Network, wanted string) (name, key string) {
+	return FreeExcept(set, n, wanted, func(string) bool { return false })
+}
+
+// FreeExcept is [Free] with further names that count as in use.
+func FreeExcept(set *network.Set, n *network.Network, wanted string, inUse func(name string) bool) (name, key string) {
 	if wanted == "" {
 		return "", ""
 	}
@@ -42,7 +47,7 @@ func Free(set *network.Set, n *network.Network, wanted string) (name, key string
 		stem = string(letters[:len(letters)-1])
 	}
 	name = wanted
-	for number := 2; !isFree(name); number++ {
+	for number := 2; !isFree(name) || inUse(name); number++ {
 		name = fmt.Sprintf("%s-%d", stem, number)
 	}
 	return name, spellingOf(name, domain)

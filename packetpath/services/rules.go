@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -17,6 +18,7 @@ type rules struct {
 	capabilities []capability
 	tags         map[uint32]uint32 // default values
 	rootTags     map[uint32]uint32
+	derived      *policyTags // nil: the network has no policy
 	// simple holds the verdict for each EtherType if the rules match on nothing else. That is true for most networks.
 	simple map[uint16]bool
 }
@@ -28,6 +30,9 @@ type capability struct {
 }
 
 func newRules(n *network.Network) rules {
+	if p, _ := reach.Policy(n); p != nil { // one with a mistake drops every frame
+		return policyRules(n, p)
+	}
 	r := rules{tags: map[uint32]uint32{}}
 	for i := range n.Tags {
 		if t := &n.Tags[i]; t.HasDefault {
@@ -69,7 +74,7 @@ func (c *conf) pass(self vl1.Address, selfMAC mac, f flow, etherType uint16, con
 		return c.rules.simple[etherType]
 	}
 	v := vl2.Frame{
-		From: f.device.Address, To: self, FromTags: c.rules.tagsOf(f.device.Tags), ToTags: c.rules.rootTags,
+		From: f.device.Address, To: self, FromTags: c.rules.deviceTags(f.device), ToTags: c.rules.rootTags,
 		MACFrom: [6]byte(c.ID.MAC(f.device.Address)), MACTo: selfMAC, EtherType: etherType, Size: len(content),
 	}
 	own := f.device.Capabilities
@@ -98,6 +103,13 @@ func (c *conf) pass(self vl1.Address, selfMAC mac, f flow, etherType uint16, con
 		})
 	}
 	return false // a redirect sends it to another device
+}
+
+func (r *rules) deviceTags(d *network.Device) map[uint32]uint32 {
+	if r.derived != nil {
+		return r.derived.of(d)
+	}
+	return r.tagsOf(d.Tags)
 }
 
 func (r *rules) tagsOf(own []vl2.Tag) map[uint32]uint32 {

@@ -53,6 +53,7 @@ type NetworkSettings struct {
 	DNS            DNS                 `json:"dns"`
 	Rules          []vl2.Rule          `json:"rules"`
 	RulesSource    string              `json:"rules_source,omitempty"` // the text that they were made from
+	Policy         string              `json:"policy,omitempty"`       // sentences that take the place of Rules; needs feature level 5
 	Tests          []string            `json:"tests,omitempty"`        // such as "laptop reaches nas on tcp/445"
 	Tags           []NetworkTag        `json:"tags"`
 	Capabilities   []NetworkCapability `json:"capabilities"`
@@ -163,6 +164,8 @@ type Device struct {
 	Lapsed    bool      `json:"lapsed,omitempty"`
 	Ephemeral bool      `json:"ephemeral,omitempty"` // it is forgotten when it has been silent for some minutes
 	Owner     string    `json:"owner,omitempty"`     // the person who has signed it in, or was given it
+	// Groups are those of the person who has signed it in, as far as any setting names them.
+	Groups []string `json:"groups,omitempty"`
 	// Move is [MoveWaits], [MoveRuns] or [MoveFailed] for an authorized device that is still in the network which this one replaces.
 	Move string `json:"move,omitempty"`
 	// Grants are the reasons for its rights: see [Network.Reasons]. Only answers about one address have them.

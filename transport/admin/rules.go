@@ -49,18 +49,7 @@ func ParseRules(b []byte) (*Change, error) {
 	if len(p.Rules) == 0 && len(p.Capabilities) == 0 {
 		return nil, errors.New(`there are no rules, so no frame would pass: write "drop;" if you mean that`)
 	}
-	c.Rules, c.RulesSource = p.Rules, text
-	for i := range p.Tags {
-		t := &p.Tags[i]
-		tag := NetworkTag{ID: t.ID, Name: t.Name}
-		if t.HasDefault {
-			tag.Default = &t.Default
-		}
-		for _, v := range t.Values {
-			tag.Values = append(tag.Values, TagValue(v))
-		}
-		c.Tags = append(c.Tags, tag)
-	}
+	c.Rules, c.RulesSource, c.Tags = p.Rules, text, describeTags(p.Tags)
 	for i := range p.Capabilities {
 		k := &p.Capabilities[i]
 		c.Capabilities = append(c.Capabilities, NetworkCapability{ID: k.ID, Name: k.Name, Default: k.Default, Rules: k.Rules})

@@ -5,12 +5,17 @@ import "github.com/rootd/rootd/transport/vl2"
 // ExplainAnswer is [Network.ExplainRules] for the frame that comes back: the ARP reply, the echo reply, the SYN-ACK, or a UDP datagram to
 // the port of the sender. Rules have no state, so they may drop the answer to a frame that they pass.
 func (n *Network) ExplainAnswer(from, to *Device, frame string) (RuleVerdict, error) {
+	return n.Explainer().Answer(from, to, frame)
+}
+
+// Answer is [Network.ExplainAnswer].
+func (x *Explainer) Answer(from, to *Device, frame string) (RuleVerdict, error) {
 	const tcpACK, echoReply4, echoReply6 = 1 << 4, 0, 129
-	f, err := frameOf(n, to, from, frame)
+	f, err := frameOf(x.n, to, from, frame)
 	if err != nil {
 		return RuleVerdict{}, err
 	}
-	copy(f.MACTo[:], n.ID.MAC(from.Address))
+	copy(f.MACTo[:], x.n.ID.MAC(from.Address))
 	f.Traits &^= vl2.TraitBroadcast | vl2.TraitMulticast
 	f.SourcePort, f.DestPort = f.DestPort, f.SourcePort
 	switch f.Protocol {
@@ -21,7 +26,10 @@ func (n *Network) ExplainAnswer(from, to *Device, frame string) (RuleVerdict, er
 	case 58:
 		f.ICMPType = echoReply6
 	}
-	v := newRulePlaces(n).verdict(f, to, from)
-	v.Frame = frame
-	return v, nil
+	if x.policy != nil { // if it is dropped, the sentence that is missing is that for the question
+		if asked, _ := x.Explain(from, to, []string{frame}); !asked[0].Passes && !x.verdict(new(*f), to, from, frame).Passes {
+			return asked[0], nil
+		}
+	}
+	return x.verdict(f, to, from, frame), nil
 }

@@ -25,21 +25,54 @@ type RuleVerdict struct {
 // ExplainRules applies the rules of the network to frames from one device to another: arp, icmp, tcp/PORT or udp/PORT. If frames is empty, it
 // uses common ones.
 func (n *Network) ExplainRules(from, to *Device, frames []string) ([]RuleVerdict, error) {
+	return n.Explainer().Explain(from, to, frames)
+}
+
+// Explainer judges many frames in one network, and compiles its rules or its policy only once.
+type Explainer struct {
+	n      *Network
+	places *rulePlaces     // nil: the network has a policy
+	policy *compiledPolicy // nil: it has rules
+}
+
+// Explainer returns an [Explainer] for the network as it is now.
+func (n *Network) Explainer() *Explainer {
+	if n.Policy != "" {
+		return &Explainer{n: n, policy: compilePolicy(n)}
+	}
+	return &Explainer{n: n, places: newRulePlaces(n)}
+}
+
+// Explain is [Network.ExplainRules].
+func (x *Explainer) Explain(from, to *Device, frames []string) ([]RuleVerdict, error) {
 	if len(frames) == 0 {
 		frames = []string{"arp", "icmp", "tcp/22", "tcp/80", "tcp/443", "udp/53"}
+		if x.policy != nil {
+			frames = x.policy.withNamedPorts(frames, from, to)
+		}
 	}
-	places := newRulePlaces(n)
 	var list []RuleVerdict
 	for _, text := range frames {
-		f, err := frameOf(n, from, to, text)
+		f, err := frameOf(x.n, from, to, text)
 		if err != nil {
 			return nil, err
 		}
-		v := places.verdict(f, from, to)
-		v.Frame = text
-		list = append(list, v)
+		list = append(list, x.verdict(f, from, to, text))
 	}
 	return list, nil
+}
+
+func (x *Explainer) verdict(f *vl2.Frame, from, to *Device, text string) (v RuleVerdict) {
+	switch {
+	case f.Traits&vl2.TraitMulticast != 0 && x.n.MulticastLimit == 0 && x.n.Revision != 0: // a network that is not stored has no limit yet
+		v.Why = "sender: the multicast limit of the network is 0"
+	case x.policy != nil:
+		v = x.policy.verdict(f, from, to, text)
+	default:
+		v = x.places.verdict(f, from, to)
+	}
+	v.Frame = text
+	return v
 }
 
 func tagsOf(n *Network, d *Device) map[uint32]uint32 {
@@ -119,9 +152,6 @@ func newRulePlaces(n *Network) *rulePlaces {
 
 // verdict judges a frame between devices that know each other, and adds what could change the result.
 func (p *rulePlaces) verdict(f *vl2.Frame, from, to *Device) (v RuleVerdict) {
-	if f.Traits&vl2.TraitMulticast != 0 && p.n.MulticastLimit == 0 && p.n.Revision != 0 { // a network that is not stored has no limit yet
-		return RuleVerdict{Why: "sender: the multicast limit of the network is 0"}
-	}
 	if from.Routed { // a gateway has no certificate for the addresses behind it
 		f.Traits &^= vl2.TraitSenderIPOwned
 	}

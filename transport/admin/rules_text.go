@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -10,10 +11,10 @@ import (
 )
 
 // RulesText returns the rules as a person edits them: the text that they were made from, or else one in the language of rules. They are in
-// JSON if that language cannot express them exactly. [ParseRules] reads all three.
+// JSON if that language cannot express them exactly. [ParseRules] reads all three. For a network with a policy, it is that policy.
 func (n *NetworkSettings) RulesText() string {
-	if n.RulesSource != "" {
-		return n.RulesSource
+	if text := cmp.Or(n.Policy, n.RulesSource); text != "" {
+		return text
 	}
 	text := n.program().Format()
 	if again, err := ParseRules([]byte(text)); err == nil && n.hasRulesOf(&again.NetworkSettings) {

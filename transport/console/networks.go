@@ -281,11 +281,13 @@ func networkRules() *page {
 	return &page{
 		path: "/networks/{id}/rules", template: "rules.html", tab: "/networks", show: showRules,
 		do: map[string]action{"save": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
-			c, err := admin.ParseRules([]byte(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n")))
+			c, err := n.ParseRulesOrPolicy([]byte(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n")))
 			if err != nil {
 				return "", badInput(err)
 			}
-			c.ID = n.ID
+			if c.Policy != "" {
+				return q.saveChange(c, "Policy saved. Devices that are online use it within a second")
+			}
 			return q.saveChange(c, plural(len(c.Rules), "rule", "rules")+" saved. Devices that are online use them within a second")
 		})}},
 	}
@@ -300,7 +302,7 @@ func showRules(q *request) (any, error) {
 	r := &d.Rules
 	r.Text = n.RulesText()
 	if q.PostForm.Has("rules") { // the submitted rules were refused
-		r.show(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
+		r.show(n, strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
 		return d, nil
 	}
 	if r.From, r.To = q.FormValue("from"), q.FormValue("to"); r.From == "" || r.To == "" {
@@ -308,6 +310,10 @@ func showRules(q *request) (any, error) {
 	}
 	var pair [2]*admin.Device
 	for i, text := range []string{r.From, r.To} {
+		if machine, ok := n.RoutedDevice(text); ok && n.Policy != "" {
+			pair[i] = machine
+			continue
+		}
 		if _, ok := n.Service(text); ok {
 			s, err := q.Status(q.Context())
 			if err != nil {
@@ -334,9 +340,9 @@ func showRules(q *request) (any, error) {
 }
 
 // show finds the error in a text, and the lines around it.
-func (r *rulesData) show(text string) {
+func (r *rulesData) show(n *admin.Network, text string) {
 	r.Text = text
-	_, err := admin.ParseRules([]byte(text))
+	_, err := n.ParseRulesOrPolicy([]byte(text))
 	mistake, ok := errors.AsType[*rules.Error](err)
 	if !ok {
 		return

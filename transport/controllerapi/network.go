@@ -74,6 +74,9 @@ func networkRecord(n *admin.Network) object {
 		capabilities[i] = object{"id": c.ID, "default": c.Default, "rules": c.Rules}
 	}
 	m["rules"], m["tags"], m["capabilities"], m["rulesSource"] = n.Rules, tags, capabilities, n.RulesSource
+	if n.Policy != "" {
+		m["rulesSource"] = "# This network has a policy, which front ends cannot change: rootctl network rules show prints it.\n"
+	}
 	if m["remoteTraceTarget"], m["remoteTraceLevel"] = nil, n.TraceLevel; n.TraceTarget != 0 {
 		m["remoteTraceTarget"] = n.TraceTarget
 	}

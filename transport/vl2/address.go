@@ -72,11 +72,15 @@ func (n NetworkID) Primary(ip netip.Addr) netip.Addr {
 
 // MAC returns the hardware address of a device in the network.
 func (n NetworkID) MAC(device vl1.Address) net.HardwareAddr {
+	mac := n.mac(device)
+	return mac[:] // this function is inlined, so the caller can keep it on its stack
+}
+
+func (n NetworkID) mac(device vl1.Address) (mac [6]byte) {
 	first := byte(n)&0xfe | 0x02 // locally administered, not multicast
 	if first == 0x52 {           // used by KVM, libvirt and others
 		first = 0x32
 	}
-	mac := make(net.HardwareAddr, 6)
 	mac[0] = first
 	device.Put(mac[1:])
 	for i := 1; i < 6; i++ {

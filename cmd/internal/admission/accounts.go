@@ -204,6 +204,9 @@ func follow(tx *records.Tx, was, is *Person) (narrowed int) {
 				narrowed++
 			}
 		}
+		if grants, differ := withGroups(&change.To, is.Groups); differ {
+			change.Set, change.To.Grants = change.Set|network.DeviceGrants, grants
+		}
 		addDeviceChange(tx, change)
 	}
 	return narrowed
@@ -236,6 +239,25 @@ func narrow(d *network.Device, policy *records.Policy, was, is *Person) []networ
 		return slices.Delete(grants, i, i+1)
 	}
 	return grants
+}
+
+// withGroups returns the grants of a device whose sign-in has other groups now.
+func withGroups(d *network.Device, groups []string) (grants []network.Grant, differ bool) {
+	i := slices.IndexFunc(d.Grants, isSignIn)
+	if i < 0 || slices.Equal(d.Grants[i].Groups, groups) {
+		return nil, false
+	}
+	grants = d.Reasons()
+	grants[i].Groups = groups
+	return grants, true
+}
+
+// groupsOf returns the groups of a person for the policies of networks. If the provider could not say, they are those that it said last.
+func groupsOf(from records.Source, who *Person) []string {
+	if account := records.Accounts.Get(from, accountKey(&who.Profile)); who.groupsUnknown && account != nil {
+		return account.Groups
+	}
+	return who.Groups
 }
 
 func isSignIn(g network.Grant) bool { return g.Kind == network.FromSignIn }

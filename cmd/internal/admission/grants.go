@@ -10,7 +10,6 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/controller"
-	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -20,13 +19,13 @@ func (a *Service) admit(tx *records.Tx, d *network.Device, terms *controller.Adm
 	terms.Granted = grantedTags(tx, d)
 	tx.Add(a.o.Networks.Admit(tx.State, d, terms))
 	if n, ok := tx.State.Networks.Network(d.Network); ok && d.Name == "" && terms.Name != "" && isFinalized(tx.State) {
-		claimName(tx, n, terms.Name)
+		claimName(tx, n, terms)
 	}
 }
 
 // claimName makes the transaction fail if another one has given out the same name since its state.
-func claimName(tx *records.Tx, n *network.Entry, wanted string) {
-	_, spelling := names.Free(tx.State.Networks, n.Network, wanted)
+func claimName(tx *records.Tx, n *network.Entry, terms *controller.Admission) {
+	_, spelling := terms.FreeName(tx.State.Networks, n.Network)
 	row := records.Row{Key: n.ID.String() + hashOf(spelling)[:1], Network: n.ID}
 	claim := records.NameClaims.Get(tx, row.Key)
 	if claim == nil {

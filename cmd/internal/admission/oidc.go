@@ -92,7 +92,7 @@ func (a *Service) Identify(ctx context.Context, f *Flow, code string) (*Person, 
 	}
 	// Some providers refuse UserInfo to everybody. Their people still get what the ID token is enough for.
 	userInfoErr := rp.addUserInfo(ctx, token, id.Subject, all)
-	who, err := personOf(rp.stored, groupsInUse(a.records.Now()), id.Subject, all, a.now())
+	who, err := personOf(rp.stored, groupsInUse(a.state()), id.Subject, all, a.now())
 	if err == nil && userInfoErr != nil {
 		who.notes = append(who.notes, fmt.Sprintf("the UserInfo endpoint has failed: %.200v", userInfoErr))
 		who.groupsUnknown = who.groupsUnknown || len(who.sentGroups) == 0

@@ -116,7 +116,7 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 	records.Invitations.Put(tx, v)
 	a.admit(tx, d, &controller.Admission{
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
-		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge,
+		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge, Vouched: v.Name != "",
 	})
 	addGateway(tx, v, who.Address)
 	return nil

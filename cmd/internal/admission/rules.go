@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -105,8 +107,13 @@ func hasAnyRight(from records.Source, who *Person) bool {
 }
 
 // groupsInUse returns the groups that make any difference.
-func groupsInUse(from records.Source) map[string]bool {
-	groups := map[string]bool{}
+func groupsInUse(s *fsm.State) map[string]bool {
+	from, groups := records.In(s), map[string]bool{}
+	for n := range s.Networks.Networks() {
+		for _, group := range controller.GroupsIn(n.Network) {
+			groups[group] = true
+		}
+	}
 	for r := range records.ConsoleRoles.All(from) {
 		groups[r.Group] = true
 	}

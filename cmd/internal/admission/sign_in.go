@@ -99,7 +99,7 @@ func (a *Service) signIn(tx *records.Tx, who *Person, id vl2.NetworkID, device A
 	terms.Tags, terms.Untag = tagsOf(policy, who)
 	if isFinalized(tx.State) {
 		terms.Owner, terms.Account = titleOf(&who.Profile), accountKey(&who.Profile)
-		terms.From = terms.Account
+		terms.From, terms.Groups = terms.Account, groupsOf(tx, who)
 	}
 	a.admit(tx, d, terms)
 	return nil

@@ -27,6 +27,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // key is one key of a table in the file. T is what the table describes.
@@ -37,13 +38,16 @@ type key[T any] struct {
 	set func(*T, any) error
 	// written reports whether a file has the key even with its default value; nil: never.
 	written func(*T) bool
+	// replaced reports whether another key takes its place; nil: never.
+	replaced func(*T) bool
 	// neverPruned is true for a value that the cluster has chosen or learned, or that must not be lost by leaving it out.
 	neverPruned bool
 }
 
-func (k key[T]) always() key[T]                    { return k.when(func(*T) bool { return true }) }
-func (k key[T]) when(written func(*T) bool) key[T] { k.written = written; return k }
-func (k key[T]) kept() key[T]                      { k.neverPruned = true; return k }
+func (k key[T]) always() key[T]                       { return k.when(func(*T) bool { return true }) }
+func (k key[T]) when(written func(*T) bool) key[T]    { k.written = written; return k }
+func (k key[T]) unless(replaced func(*T) bool) key[T] { k.replaced = replaced; return k }
+func (k key[T]) kept() key[T]                         { k.neverPruned = true; return k }
 
 // Keys that the code refers to.
 const (
@@ -51,6 +55,7 @@ const (
 	keyName         = "name"
 	keyAssign       = "assign"
 	keyRules        = "rules"
+	keyPolicy       = "policy"
 	keyRecords      = "records"
 	keyPrepared     = "prepared"
 	keyServices     = "services"
@@ -97,7 +102,8 @@ var networkKeys = []key[admin.Network]{
 	parsed("trace_target", traceTargetText, setTraceTarget),
 	number("trace_level", func(n inNetwork) *uint32 { return &n.TraceLevel }, 0, 1<<32-1),
 	object("extra", func(n inNetwork) *json.RawMessage { return &n.Extra }),
-	parsed(keyRules, func(n inNetwork) string { return n.RulesSource }, setRules).always(),
+	parsed(keyRules, func(n inNetwork) string { return n.RulesSource }, setRules).always().unless(hasPolicy),
+	parsed(keyPolicy, func(n inNetwork) string { return n.Policy }, setPolicy),
 	words("service_tags", admin.SplitTags,
 		func(n inNetwork) []string { return tagWords(n, n.ServiceTags) },
 		func(n inNetwork, all []string) (err error) { n.ServiceTags, err = readTags(n, all); return err }),
@@ -227,12 +233,25 @@ func setRules(n *admin.Network, text string) error {
 		return nil
 	}
 	c, err := admin.ParseRules([]byte(text))
+	if err != nil && policy.Resembles(text) {
+		return errors.New("these are the sentences of a policy: call the key policy")
+	}
 	if err != nil {
 		return err
 	}
 	n.Rules, n.Tags, n.Capabilities, n.RulesSource = c.Rules, c.Tags, c.Capabilities, c.RulesSource
+	n.Policy = ""
 	*n = *AsWritten(n)
 	return nil
+}
+
+func hasPolicy(n *admin.Network) bool { return n.Policy != "" }
+
+func setPolicy(n *admin.Network, text string) error {
+	if text == n.Policy {
+		return nil
+	}
+	return n.SetPolicy(text)
 }
 
 func setTests(n *admin.Network, lines []string) error {

@@ -48,17 +48,23 @@ type merger struct {
 // it is removed, or gets the value that it would have in a new network.
 func (f *File) Merge(n *admin.Network, devices iter.Seq[*admin.Device], prune bool) (*Merged, error) {
 	m := &merger{File: f, prune: prune, mistakes: mistakes{file: f}, was: AsWritten(n)}
+	switch names := f.Names(keyRules) || f.Names(keyPolicy); {
+	case f.Names(keyRules) && f.Names(keyPolicy):
+		m.mistakes.add(errors.New("a network has a policy or rules: remove one of the two keys"), keyPolicy)
+	case prune && !names && hasPolicy(n):
+		return nil, errors.New(`the file has no policy, so pruning would open the network: write rules = "accept;" if you mean that`)
+	}
 	m.mergeSettings()
 	if err := m.mistakes.err(); err != nil {
 		return nil, err // without the rules, all tags of devices would be mistakes too
 	}
-	if prune && !f.Names(keyRules) && !sameRules(m.was, m.next) {
+	if prune && !f.Names(keyRules) && !f.Names(keyPolicy) && !sameRules(m.was, m.next) {
 		return nil, errors.New(`the file has no rules, so pruning would open the network: write rules = "accept;" if you mean that`)
 	}
 	m.mergeRecords()
 	m.mergeServices()
 	m.mergeDevices(devices)
-	if m.Network = new(*m.next); m.next.RulesSource == m.was.RulesSource {
+	if m.Network = new(*m.next); m.next.RulesSource == m.was.RulesSource && m.next.Policy == m.was.Policy {
 		m.Network.Rules, m.Network.Tags, m.Network.Capabilities, m.Network.RulesSource = n.Rules, n.Tags, n.Capabilities, n.RulesSource
 	}
 	return &m.Merged, m.mistakes.err()
@@ -86,7 +92,12 @@ func mergeKeys[T any](m *merger, keys []key[T], t, plain *T, values table, path 
 
 func (m *merger) mergeSettings() {
 	m.next = new(*m.was)
-	kept := mergeKeys(m, networkKeys, m.next, defaults(), m.top)
+	unused := keyPolicy
+	if m.Names(keyPolicy) || hasPolicy(m.was) && !m.Names(keyRules) {
+		unused = keyRules
+	}
+	keys := slices.DeleteFunc(slices.Clone(networkKeys), func(k key[admin.Network]) bool { return k.name == unused })
+	kept := mergeKeys(m, keys, m.next, defaults(), m.top)
 	for i, r := range m.next.Routes {
 		if r.Target != r.Target.Masked() { // the list is a copy: stored routes have no host bits
 			m.next.Routes[i].Target = r.Target.Masked()

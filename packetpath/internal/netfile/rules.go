@@ -19,6 +19,9 @@ import (
 // from the rules. It is JSON if the language cannot express them.
 func AsWritten(n *admin.Network) *admin.Network {
 	written := *n
+	if hasPolicy(n) {
+		return &written
+	}
 	if len(written.Rules) == 0 { // the same effect, and an empty text would be refused as a mistake
 		written.Rules = []vl2.Rule{{Type: vl2.ActionBreak}}
 	}

@@ -40,6 +40,9 @@ func Format(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address,
 
 func writeKeys[T any](b *strings.Builder, keys []key[T], t, plain *T) {
 	for _, k := range keys {
+		if k.replaced != nil && k.replaced(t) {
+			continue
+		}
 		if v := k.get(t); k.written != nil && k.written(t) || !equal(v, k.get(plain)) {
 			fmt.Fprintf(b, "%s = %s\n", k.name, literal(v))
 		}

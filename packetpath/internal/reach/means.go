@@ -6,6 +6,7 @@ import (
 	"weak"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/policy"
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
@@ -25,9 +26,33 @@ func Device(d *network.Device) *policy.Device {
 	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups()}
 }
 
+// Root returns the root, which has the services of a network, as a device.
+func Root(n *network.Network) *policy.Device { return &policy.Device{Root: true, Tags: n.ServiceTags} }
+
+// Policy returns the compiled policy of a network, or nil if it has rules. One that cannot be compiled, such as that of a later version,
+// comes with the error, and drops every frame.
+func Policy(n *network.Network) (*policy.Compiled, error) {
+	if n.Policy == "" {
+		return nil, nil //nolint:nilnil // most networks have none
+	}
+	d := derive(n)
+	return d.policy, d.mistake
+}
+
+// Rules returns the rules that the devices of a network get.
+func Rules(n *network.Network) []byte {
+	if n.Policy == "" {
+		return n.Rules
+	}
+	return derive(n).rules
+}
+
 // derived is what follows from the settings of a network.
 type derived struct {
-	words *policy.Network
+	words   *policy.Network
+	policy  *policy.Compiled // nil: the network has rules
+	mistake error            // of the policy
+	rules   []byte
 }
 
 // known has a *derived for each weak.Pointer to a network, for as long as the network is in memory. Networks are immutable.
@@ -45,7 +70,15 @@ func derive(n *network.Network) *derived {
 }
 
 func newDerived(n *network.Network) *derived {
-	return &derived{words: wordsOf(n)}
+	d := &derived{words: wordsOf(n)}
+	if n.Policy == "" {
+		return d
+	}
+	if d.policy, d.mistake = policy.Compile(n.Policy, d.words); d.mistake != nil {
+		d.policy = policy.Closed(d.words)
+	}
+	d.rules = vl2.AppendRules(nil, d.policy.Rules)
+	return d
 }
 
 func wordsOf(n *network.Network) *policy.Network {

@@ -36,10 +36,10 @@ func Join(all []Failure) error {
 
 // run judges the tests of one state of a network.
 type run struct {
-	n      *admin.Network
-	bare   *admin.Network // without the text of the rules, which each explanation would compile
-	known  *subjects
-	frames int // judged so far
+	n         *admin.Network
+	explainer *admin.Explainer
+	known     *subjects
+	frames    int // judged so far
 }
 
 // Run returns the tests of a network that fail. root is the address that its services have.
@@ -51,8 +51,7 @@ func Run(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address) (f
 	for i, test := range n.Tests {
 		claims[i], unread[i] = Parse(test)
 	}
-	r := &run{n: n, bare: new(*n), known: findSubjects(n, slices.Concat(claims...), devices, root)}
-	r.bare.RulesSource = ""
+	r := &run{n: n, explainer: n.Explainer(), known: findSubjects(n, slices.Concat(claims...), devices, root)}
 	for i, test := range n.Tests {
 		err := unread[i]
 		for j := 0; err == nil && j < len(claims[i]); j++ {
@@ -89,8 +88,11 @@ func (r *run) judge(c *Claim) error {
 			if r.frames += len(c.Frames); r.frames > maxFrames {
 				return fmt.Errorf("the tests need more than %d frames: test smaller groups, or fewer ports", maxFrames)
 			}
-			if from.Address != to.Address && r.contradiction(r.bare, c, from, to) != nil {
-				return r.contradiction(r.n, c, from, to)
+			if from.Address == to.Address {
+				continue
+			}
+			if err := r.contradiction(c, from, to); err != nil {
+				return err
 			}
 		}
 	}
@@ -98,10 +100,10 @@ func (r *run) judge(c *Claim) error {
 }
 
 // contradiction returns why a claim is false for two devices, or nil.
-func (r *run) contradiction(n *admin.Network, c *Claim, from, to *admin.Device) error {
+func (r *run) contradiction(c *Claim, from, to *admin.Device) error {
 	for _, d := range []*admin.Device{from, to} {
 		switch {
-		case d.Authorized || n.Public:
+		case d.Authorized || r.n.Public:
 		case c.Reaches:
 			return fmt.Errorf("%s is not authorized", label(d))
 		default:
@@ -112,7 +114,7 @@ func (r *run) contradiction(n *admin.Network, c *Claim, from, to *admin.Device) 
 	if c.Reaches && usesIPv4(from, to) { // a claim that nothing passes must hold without ARP too: a sender can do without it
 		frames = append(slices.Clip(frames), "arp")
 	}
-	verdicts, err := n.ExplainRules(from, to, frames)
+	verdicts, err := r.explainer.Explain(from, to, frames)
 	if err != nil {
 		return err
 	}
@@ -124,7 +126,7 @@ func (r *run) contradiction(n *admin.Network, c *Claim, from, to *admin.Device) 
 		if !c.Reaches || strings.HasPrefix(v.Frame, "udp/") { // many datagrams get no answer
 			continue
 		}
-		if answer, err := n.ExplainAnswer(from, to, v.Frame); err != nil || !answer.Passes {
+		if answer, err := r.explainer.Answer(from, to, v.Frame); err != nil || !answer.Passes {
 			return cmp.Or(err, fmt.Errorf("the answer to %s from %s to %s is dropped (%s)", v.Frame, label(from), label(to), answer.Why))
 		}
 	}

@@ -8,35 +8,33 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/text/unicode/norm"
-
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // subjects finds the devices that the words of tests stand for.
 type subjects struct {
 	n     *admin.Network
+	words *policy.Network
 	root  vl1.Address
 	named map[string][]*admin.Device // by the folded names and addresses that the tests have
 	// samples are two authorized devices of each kind that the rules can tell apart. So 100,000 devices cost no more than a few.
 	samples []*admin.Device
 }
 
-// fold returns a name as tests compare it.
-func fold(name string) string {
-	return strings.ToLower(norm.NFC.String(strings.Join(strings.Fields(name), " ")))
-}
-
 func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Device], root vl1.Address) *subjects {
-	s := &subjects{n: n, root: root, named: map[string][]*admin.Device{}}
+	s := &subjects{n: n, words: n.Words(), root: root, named: map[string][]*admin.Device{}}
 	for _, c := range claims {
-		s.named[fold(c.From)], s.named[fold(c.To)] = nil, nil
+		for _, word := range slices.Concat([]string{c.From, c.To}, policy.List(c.From), policy.List(c.To)) {
+			s.named[policy.Fold(word)] = nil
+		}
 	}
 	selective, kinds := selectiveRules(n), map[string]int{}
+	compiled, _ := policy.Compile(n.Policy, s.words) // nil if it has rules
 	for d := range devices {
-		for _, word := range slices.Compact([]string{fold(d.Name), d.Address.String()}) {
+		for _, word := range slices.Compact([]string{policy.Fold(d.Name), d.Address.String()}) {
 			if found, wanted := s.named[word]; wanted {
 				s.named[word] = append(found, d)
 			}
@@ -44,7 +42,11 @@ func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Devi
 		if !d.Authorized {
 			continue
 		}
-		if kind := kindOf(n, d, selective); kinds[kind] < 2 {
+		kind := kindOf(n, d, selective)
+		if compiled != nil {
+			kind += fmt.Sprint(compiled.Roles(n.Subject(d)))
+		}
+		if kinds[kind] < 2 {
 			kinds[kind]++
 			s.samples = append(s.samples, d)
 		}
@@ -65,7 +67,7 @@ func selectiveRules(n *admin.Network) []vl2.Rule {
 
 // kindOf returns the same text for devices that the rules treat alike.
 func kindOf(n *admin.Network, d *admin.Device, selective []vl2.Rule) string {
-	kind, mac := fmt.Append(nil, d.Tags, d.Capabilities, d.Bridge), n.ID.MAC(d.Address)
+	kind, mac := fmt.Append(nil, d.Tags, d.Capabilities, d.Bridge, d.Groups), n.ID.MAC(d.Address)
 	for _, ip := range d.IPs {
 		kind = fmt.Append(kind, " IP", ip.Addr().BitLen())
 		for i := range selective {
@@ -88,10 +90,61 @@ type subject struct {
 	next    *admin.Device   // a device that may join a group later; nil: it is not a group
 }
 
-// find returns the meaning of a word: a device, a service, a tag with its value, the name of a value, or everybody.
+// find returns the meaning of a word, or else that of a list of words.
+func (s *subjects) find(text string) (subject, error) {
+	whole, err := s.findWord(text)
+	words := policy.List(text)
+	if err == nil || len(words) == 1 || slices.Contains(words, "") {
+		return whole, err
+	}
+	for _, word := range words {
+		part, err := s.findWord(word)
+		if err != nil {
+			return subject{}, err
+		}
+		whole.devices = append(whole.devices, part.devices...)
+	}
+	return whole, nil
+}
+
+// findWord returns the meaning of a word. In a network with a policy, that is the one that it has there.
+func (s *subjects) findWord(text string) (subject, error) {
+	w, _ := s.words.Word(text) // findName has the errors
+	hasPolicy := s.n.Policy != ""
+	switch {
+	case w.Kind == policy.Grouped:
+		return s.groupOf(&w), nil
+	case w.Kind == policy.Everybody && (hasPolicy || len(s.named[policy.Fold(text)]) == 0):
+		return s.group(nil), nil
+	case w.Kind == policy.Tagged && hasPolicy:
+		return s.findName(policy.Fold(w.Name))
+	case w.Routed() && hasPolicy:
+		d, ok := s.n.RoutedDevice(text)
+		if !ok {
+			return subject{}, fmt.Errorf("no route leads to %s through a gateway", text)
+		}
+		return subject{devices: []*admin.Device{d}}, nil
+	}
+	return s.findName(policy.Fold(text))
+}
+
+// groupOf returns the samples in a group of the sign-in, or a device that may join it later.
+func (s *subjects) groupOf(w *policy.Word) subject {
+	members := slices.DeleteFunc(slices.Clone(s.samples), func(d *admin.Device) bool { return !w.Means(s.n.Subject(d)) })
+	newcomer := func(number vl1.Address) *admin.Device {
+		d := s.newcomer(nil, number)
+		d.Name, d.Groups = "a new device of group "+w.Name, []string{w.Name}
+		return d
+	}
+	if len(members) == 0 {
+		members = append(members, newcomer(0))
+	}
+	return subject{members, newcomer(1)}
+}
+
+// findName returns the meaning of a folded word: a device, a service, a tag with its value, the name of a value, or everybody.
 // A word with several meanings is an error, because any guess could make a test pass for the wrong device.
-func (s *subjects) find(word string) (subject, error) {
-	word = fold(word)
+func (s *subjects) findName(word string) (subject, error) {
 	var meanings []string
 	found := subject{devices: s.named[word]}
 	for _, d := range found.devices {
@@ -131,7 +184,7 @@ func (s *subjects) tagsCalled(word string) (tags []admin.DeviceTag, err error) {
 	}
 	for _, t := range s.n.Tags {
 		for _, v := range t.Values {
-			if name := fold(v.Name); name == word || name+"s" == word {
+			if name := policy.Fold(v.Name); name == word || name+"s" == word {
 				tags = append(tags, admin.DeviceTag{ID: t.ID, Value: v.Value})
 			}
 		}
@@ -176,6 +229,12 @@ func (s *subjects) newcomer(tag *admin.DeviceTag, number vl1.Address) *admin.Dev
 	if len(s.n.Pools) > 0 {
 		ip := s.n.Pools[0].Last
 		d.IPs = []netip.Prefix{netip.PrefixFrom(ip, ip.BitLen())}
+	}
+	if s.n.Assign.RFC4193 {
+		d.IPs = append(d.IPs, s.n.ID.RFC4193(d.Address))
+	}
+	if s.n.Assign.SixPlane {
+		d.IPs = append(d.IPs, s.n.ID.SixPlane(d.Address))
 	}
 	return d
 }

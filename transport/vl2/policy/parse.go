@@ -113,6 +113,9 @@ func (p *Policy) addSentence(number int, line string) error {
 		if slices.Contains(s.From, "") || slices.Contains(s.To, "") {
 			return errors.New("a name is missing beside a comma")
 		}
+		if strings.HasSuffix(Fold(c.To), " on") {
+			return errors.New(`ports are missing after "on"`)
+		}
 		if c.On != "" {
 			if s.Ports, err = ParsePorts(c.On); err != nil {
 				return err
@@ -132,6 +135,9 @@ func (p *Policy) addDeclaration(number int, line string) error {
 		}
 	}
 	for i, value := range d.values {
+		if w, _ := new(Network).Word(value); w.Kind != Named { // it is one word, so it has no mistake
+			return fmt.Errorf("%s has a meaning of its own: choose another name for the value", value)
+		}
 		if slices.Contains(d.values[:i], value) {
 			return fmt.Errorf("tag %s has the value %s twice", d.name, value)
 		}

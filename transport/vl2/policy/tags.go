@@ -76,7 +76,10 @@ type marked struct {
 // TagsOf returns the tags that the rules need of a device, ascending by ID.
 func (c *Compiled) TagsOf(d *Device) []vl2.Tag {
 	tags, name := make([]vl2.Tag, 0, 4), Fold(d.Name)
-	set := func(t vl2.Tag) {
+	set := func(t vl2.Tag, holds bool) {
+		if !holds {
+			t.Value = 0
+		}
 		if i := slices.IndexFunc(tags, func(has vl2.Tag) bool { return has.ID == t.ID }); i < 0 {
 			tags = append(tags, t)
 		} else if t.Value != 0 {
@@ -84,16 +87,10 @@ func (c *Compiled) TagsOf(d *Device) []vl2.Tag {
 		}
 	}
 	for i := range c.marked {
-		switch w := &c.marked[i]; {
-		case w.Routed(): // only gateways have these: the rules also match the range, so no assumption lets another frame out
-			if w.Carries(d) {
-				set(w.mark.Tag)
-				set(gatewayMark.Tag)
-			}
-		case w.means(d, name), w.Kind == Served && d.Root:
-			set(w.mark.Tag)
-		default:
-			set(vl2.Tag{ID: w.mark.ID})
+		w := &c.marked[i]
+		holds := w.means(d, name) || w.Kind == Served && d.Root || w.Carries(d)
+		if set(w.mark.Tag, holds); w.Routed() {
+			set(gatewayMark.Tag, holds)
 		}
 	}
 	slices.SortFunc(tags, func(a, b vl2.Tag) int { return cmp.Compare(a.ID, b.ID) })
@@ -118,7 +115,7 @@ func (c *Compiled) addMark(w *Word) error {
 	return nil
 }
 
-// tagCount returns how many tags a device can have.
+// tagCount returns how many tags each device has.
 func (c *Compiled) tagCount() int {
 	ids := map[uint32]bool{}
 	for i := range c.marked {

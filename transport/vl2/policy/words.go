@@ -313,29 +313,33 @@ func (n *Network) Has(w *Word, ip netip.Addr) bool {
 	return slices.Contains(w.ips, ip) || w.Routed() && slices.ContainsFunc(n.areas(w), inArea)
 }
 
-// Gateway returns a device that leads to an IP address outside of the subnets. It has only what makes it that gateway.
-func (n *Network) Gateway(ip netip.Addr) (d *Device, ok bool) {
-	routes := n.rangeWord(netip.PrefixFrom(ip, ip.BitLen())).routes
-	if len(routes) == 0 {
-		return nil, false
+// Behind returns a gateway of the machine with an IP address. It has only what makes it that gateway, which is nothing without a route.
+func (n *Network) Behind(ip netip.Addr) *Device {
+	switch routes := n.routesTo(ip); {
+	case len(routes) == 0:
+		return new(Device)
+	case len(routes[0].Through) > 0:
+		return &Device{Address: routes[0].Through[0]}
+	default:
+		return &Device{Addresses: []netip.Addr{routes[0].Via}}
 	}
-	if len(routes[0].Through) > 0 {
-		return &Device{Address: routes[0].Through[0]}, true
-	}
-	return &Device{Addresses: []netip.Addr{routes[0].Via}}, true
+}
+
+func (n *Network) routesTo(ip netip.Addr) []Route {
+	return n.rangeWord(netip.PrefixFrom(ip, ip.BitLen())).routes
 }
 
 // Example returns the address of one machine that a routed word stands for.
 func (n *Network) Example(w *Word) (ip netip.Addr, ok bool) {
 	candidates := []netip.Addr{w.Range.Addr().Next(), w.Range.Addr()}
 	if w.Range.Bits() <= 1 { // also for the internet
-		candidates = []netip.Addr{netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("2001:db8::1")}
+		candidates = []netip.Addr{netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("203.0.113.1"), netip.MustParseAddr("2001:db8::1")}
 	}
 	for _, r := range w.routes {
 		candidates = append(candidates, r.Target.Addr().Next(), r.Target.Addr())
 	}
 	for _, ip := range candidates {
-		if _, routed := n.Gateway(ip); routed && n.Has(w, ip) {
+		if len(n.routesTo(ip)) > 0 && n.Has(w, ip) {
 			return ip, true
 		}
 	}

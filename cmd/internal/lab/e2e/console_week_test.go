@@ -268,6 +268,29 @@ func TestWeekInBrowser(t *testing.T) {
 	}
 	b.click("button[value=save]")
 	b.shows("rules saved")
+	b.job("let a group reach a printer", func() {
+		b.click(`header a[href="/networks"]`)
+		b.click("th a")
+		b.click(`a[href$="/rules"]`)
+		b.evaluate(`document.querySelector("textarea").value = ""`)
+		b.do(chromedp.SendKeys("textarea", "tag role is staff or guest"+kb.Enter+"staff reaches printer on tcp/9100"))
+		b.click("button[value=save]")
+		b.shows("lose each other", "no device has the tag role=staff yet")
+		b.inspect("who-loses-whom")
+		b.click("#held button")
+		b.shows("Policy saved")
+	})
+	s.says("no sentence lets laptop reach printer", "network", "rules", "explain", "home", "laptop", "printer", "tcp/9100")
+	b.job("put a device into that group", func() {
+		b.click(`header a[href="/devices"]`)
+		b.click(`th a[href$="` + all[0].id.Address.String() + `"]`)
+		b.enter("tags", "role=staff")
+		b.shows("saved")
+	})
+	b.do(chromedp.Navigate(b.base + "/networks/" + s.home.String() + "/rules?from=laptop&to=printer"))
+	b.shows("tcp/9100yesline 2: ", "tcp/22nono sentence lets laptop reach printer")
+	b.do(chromedp.Click("main details.panel:has(.sentences) summary"))
+	b.inspect("policy")
 
 	var events atomic.Int32
 	chat := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { events.Add(1) }))

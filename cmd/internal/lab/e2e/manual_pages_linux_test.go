@@ -74,6 +74,11 @@ var scenarios = map[string]scenario{
 		{"docs/why.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
 		{"docs/gateways.md", nil},
 		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
+		{"docs/policy.md", []step{{
+			at: "# home.policy", save: "/release/home.policy",
+			before: `rootctl network delete home --yes; rootctl network create home; rootctl network device authorize home 8a1b2c3d4e 77aa00bb11
+				rootctl network device name home 8a1b2c3d4e laptop; rootctl network device name home 77aa00bb11 printer`,
+		}}},
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
 			{at: "ping laptop", not: "needs a system resolver on the device"},

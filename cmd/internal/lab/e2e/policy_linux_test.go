@@ -1,0 +1,318 @@
+package e2e_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+	model "github.com/rootd/rootd/transport/vl2/policy/policytest"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// policyLab is a root, and six real clients behind routers. Two of these have a strict NAT, so the root relays for them.
+type policyLab struct {
+	*testing.T
+	api     *admin.Client
+	id      vl2.NetworkID
+	clients []*policyClient
+
+	frames, passed, connections, opened int
+}
+
+type policyClient struct {
+	*internet.Home
+	address vl1.Address
+	dir     string
+	tap     *frameTap
+}
+
+// TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
+// compares what arrives with the model of the sentences.
+func TestPolicyOnRealClients(t *testing.T) {
+	if !hasRealClient() {
+		t.Skip("needs ROOTD_ZEROTIER_ONE")
+	}
+	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	if !inside {
+		return
+	}
+	policies, err := strconv.ParseUint(cmp.Or(os.Getenv("ROOTD_POLICIES"), "10"), 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := newPolicyLab(t, binaries{dir})
+	var addresses []string
+	for _, c := range l.clients {
+		addresses = append(addresses, c.address.String())
+	}
+	for seed := range policies {
+		r := rand.New(rand.NewPCG(seed, 0))
+		c := model.Random(r, addresses, false)
+		l.apply(seed, c)
+		l.compareFrames(r, c)
+		l.compareConnections(r, c)
+		if t.Failed() {
+			t.Fatalf("seed %d:\n%s%+v", seed, c.Text(), c)
+		}
+		wait.For(t.Context(), 1100*time.Millisecond) // clients read the tags of another one once a second
+	}
+	t.Logf("figure: %d policies: %d of %d frames have passed, and %d of %d connections were opened, all as the sentences say",
+		policies, l.passed, l.frames, l.opened, l.connections)
+}
+
+func (l *policyLab) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+func newPolicyLab(t *testing.T, bin binaries) *policyLab {
+	t.Helper()
+	l, ctx, dir := &policyLab{T: t}, t.Context(), t.TempDir()
+	world := &internet.Internet{Pass: func(*internet.Packet) bool { return true }}
+	server, err := world.AddSite(ctx, "root", internet.Place{}, internet.Place{})
+	l.must(err)
+	for i, nat := range []internet.NAT{internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Strict, internet.Strict} {
+		router, err := world.AddSite(ctx, fmt.Sprint("home", i), internet.Place{}, internet.Place{})
+		l.must(err)
+		home, err := internet.AddHome(ctx, router, nat, true, false)
+		l.must(err)
+		l.clients = append(l.clients, &policyClient{Home: home, dir: filepath.Join(dir, router.Name)})
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = world.Run(ctx) }) // without it, nothing arrives
+	t.Cleanup(running.Wait)
+
+	data := filepath.Join(dir, "root")
+	_, err = server.Run(ctx, "", bin.rootctl(), "init", "--data-dir", data, "--name", "root", "--endpoint", server.IPv4().String()+":9993")
+	l.must(err)
+	l.startOn(server.Machine, bin.rootd(), "-data-dir", data)
+	l.api = admin.NewClient((&procs.Member{DataDir: data}).Socket())
+	t.Cleanup(func() { l.api.Close() })
+	eventually(t, "the network exists", func() bool {
+		applied, err := l.api.ApplyNetwork(ctx, &admin.NetworkFile{File: []byte(`name = "lab"`)})
+		if err == nil {
+			l.id = applied.ID
+		}
+		return err == nil
+	})
+	l.startClients(filepath.Join(data, "planet"))
+	return l
+}
+
+func (l *policyLab) startOn(m *internet.Machine, program string, args ...string) {
+	p, err := m.Start(io.Discard, program, args...)
+	l.must(err)
+	l.Cleanup(func() { p.Kill() })
+}
+
+func (l *policyLab) startClients(planetFile string) {
+	planet, err := os.ReadFile(planetFile)
+	l.must(err)
+	identities, err := os.ReadFile("../demo/identities.txt")
+	l.must(err)
+	programs := []string{os.Getenv("ROOTD_ZEROTIER_ONE"), cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), os.Getenv("ROOTD_ZEROTIER_ONE"))}
+	for i, c := range l.clients {
+		secret := strings.Fields(string(identities))[i]
+		c.address, err = vl1.ParseAddress(secret[:10])
+		l.must(errors.Join(err, os.MkdirAll(filepath.Join(c.dir, "networks.d"), 0o700)))
+		for name, text := range map[string]string{
+			"identity.secret": secret, "planet": string(planet), "networks.d/" + l.id.String() + ".conf": "", "authtoken.secret": "lab",
+			"local.conf": `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "softwareUpdate": "disable"}}`,
+		} {
+			l.must(os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
+		}
+		l.startOn(c.Machine, programs[i%2], "-U", c.dir)
+		l.listen(c)
+	}
+	for _, program := range programs {
+		version, err := exec.CommandContext(l.Context(), program, "-v").Output()
+		l.must(err)
+		l.Logf("figure: three clients of version %s", strings.TrimSpace(string(version)))
+	}
+}
+
+// listenedPorts are those at which each client accepts connections.
+var listenedPorts = []uint16{22, 8100, 9100}
+
+func (l *policyLab) listen(c *policyClient) {
+	for _, port := range listenedPorts {
+		l.must(c.Do(func() error {
+			listener, err := new(net.ListenConfig).Listen(l.Context(), "tcp", fmt.Sprint(":", port))
+			if err != nil {
+				return err
+			}
+			l.Cleanup(func() { _ = listener.Close() })
+			go func() {
+				for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+					_ = conn.Close()
+				}
+			}()
+			return nil
+		}))
+	}
+}
+
+// apply sets the policy and the devices of a case in one change, and returns when all clients have it.
+func (l *policyLab) apply(seed uint64, c *model.Case) {
+	file := fmt.Sprintf("name = 'lab'\nroutes = ['%s', '%s', '%s via %s', '%s via %s', '%s via %s']\npolicy = '''\n# %d\n%s'''\n",
+		model.Subnet4, model.Subnet6, model.LAN4, model.IPv4(c.Gateway), model.LAN6, model.IPv6(c.Gateway), model.Default, model.IPv4(c.Exit),
+		seed, c.Text())
+	for name, ip := range model.Services {
+		file += fmt.Sprintf("[services.%s]\naddresses = ['%s']\ndns = true\n", name, ip)
+	}
+	for i, d := range c.Devices {
+		var tags []string
+		if d.Role != "" {
+			tags = append(tags, "'role="+d.Role+"'")
+		}
+		if len(d.May) > 0 {
+			tags = append(tags, "'may="+strings.Join(d.May, ",")+"'")
+		}
+		file += fmt.Sprintf("[devices.%s]\nname = %q\nauthorized = true\naddresses = ['%s', '%s']\ntags = [%s]\n",
+			d.Address, d.Name, model.IPv4(i), model.IPv6(i), strings.Join(tags, ", "))
+	}
+	_, err := l.api.ApplyNetwork(l.Context(), &admin.NetworkFile{File: []byte(file)})
+	l.must(err)
+	n, err := l.api.ShowNetwork(l.Context(), l.id)
+	l.must(err)
+	for _, client := range l.clients {
+		var has clientNetwork
+		eventually(l.T, client.Name+" has the policy", func() bool {
+			return client.network(l.Context(), l.id, &has) == nil && has.NetconfRevision == n.Revision
+		})
+		if client.tap == nil {
+			client.tap = openFrameTap(l.T, client.Machine, has.PortDeviceName, l.id.MAC(client.address))
+		}
+	}
+}
+
+// clientNetwork is what a client says about its network.
+type clientNetwork struct {
+	NetconfRevision uint64
+	PortDeviceName  string
+}
+
+func (c *policyClient) dial(ctx context.Context, protocol, address string) (conn net.Conn, err error) {
+	err = c.Do(func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, protocol, address)
+		return err
+	})
+	return conn, err
+}
+
+func (c *policyClient) network(ctx context.Context, id vl2.NetworkID, answer *clientNetwork) error {
+	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://127.0.0.1:9993/network/"+id.String(), http.NoBody)
+	if err != nil {
+		return err
+	}
+	q.Header.Set("X-ZT1-Auth", "lab")
+	r, err := (&http.Transport{DialContext: c.dial, DisableKeepAlives: true}).RoundTrip(q)
+	if err != nil {
+		return err
+	}
+	defer r.Body.Close()
+	return json.NewDecoder(r.Body).Decode(answer)
+}
+
+// pairs calls f at once for all ordered pairs of clients.
+func (l *policyLab) pairs(prepare func(from, to int) func()) {
+	var all sync.WaitGroup
+	for from := range l.clients {
+		for to := range l.clients {
+			if from != to {
+				all.Go(prepare(from, to))
+			}
+		}
+	}
+	all.Wait()
+}
+
+func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
+	l.pairs(func(from, to int) func() {
+		sender, receiver := l.clients[from].tap, l.clients[to].tap
+		packets := c.Packets(r, from, to, 40)
+		var frames, due [][]byte
+		for i := range packets {
+			if frames = append(frames, sender.frame(receiver, &packets[i])); c.Passes(&packets[i]) {
+				due = append(due, frames[i])
+			}
+		}
+		l.frames, l.passed = l.frames+len(frames), l.passed+len(due)
+		marker := &model.Packet{Source: netip.AddrPortFrom(model.IPv4(from), 0), Destination: netip.AddrPortFrom(model.IPv4(to), 0)}
+		marker.Kind = model.TooBig // every policy lets it pass
+		return func() {
+			// All are sent twice, or more often if a frame is lost. Clients keep the order, so those before a marker have arrived.
+			ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
+			defer cancel()
+			for rounds := 0; ctx.Err() == nil && (rounds < 2 || slices.ContainsFunc(due, receiver.lacks)); {
+				last := sender.frame(receiver, marker)
+				sender.send(append(slices.Clip(frames), last))
+				if receiver.await(ctx, last) {
+					rounds++
+				}
+			}
+			for i := range packets {
+				if arrived := !receiver.lacks(frames[i]); arrived != c.Passes(&packets[i]) {
+					l.Errorf("%+v has arrived: %t", packets[i], arrived)
+				}
+			}
+		}
+	})
+}
+
+// compareConnections lets the kernels do all that a connection needs: ARP or neighbour discovery, and the answers.
+func (l *policyLab) compareConnections(r *rand.Rand, c *model.Case) {
+	connect := func(from, to int, source netip.Addr, target netip.AddrPort) func() {
+		want := c.Passes(&model.Packet{From: from, To: to, Source: netip.AddrPortFrom(source, 50_000), Destination: target, Kind: model.SYN})
+		patience := 300 * time.Millisecond
+		if l.connections++; want {
+			l.opened, patience = l.opened+1, 30*time.Second
+		}
+		return func() {
+			ctx, cancel := context.WithTimeout(l.Context(), patience)
+			defer cancel()
+			conn, err := l.clients[from].dial(ctx, "tcp", target.String())
+			for want && errors.Is(err, syscall.EHOSTUNREACH) { // a client takes some seconds to join the multicast groups of its addresses
+				conn, err = l.clients[from].dial(ctx, "tcp", target.String())
+			}
+			if err == nil {
+				_ = conn.Close()
+			}
+			if (err == nil) != want {
+				l.Errorf("connection from device %d to %s: %v, want one: %t", from, target, err, want)
+			}
+		}
+	}
+	l.pairs(func(from, to int) func() {
+		if to == (from+1)%len(l.clients) {
+			service := model.Services[[]string{"dns", "web"}[r.IntN(2)]]
+			return connect(from, model.Root, model.IPv4(from), netip.AddrPortFrom(service, 53))
+		}
+		ip, port := []func(int) netip.Addr{model.IPv4, model.IPv6}[r.IntN(2)], listenedPorts[r.IntN(len(listenedPorts))]
+		return connect(from, to, ip(from), netip.AddrPortFrom(ip(to), port))
+	})
+}

@@ -1,0 +1,99 @@
+package e2e_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// TestPolicyPush gives a network of simulated devices a policy of 20 sentences, and logs when the last one has been sent it.
+func TestPolicyPush(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts processes")
+	}
+	devices, err := strconv.Atoi(cmp.Or(os.Getenv("ROOTD_POLICY_DEVICES"), "200"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := binaries{procs.Build(t, "../../../rootd", "../../../rootswarm")}
+	for _, count := range []int{devices / 10, devices} {
+		t.Run(fmt.Sprint(count, " devices"), func(t *testing.T) { b.pushPolicy(t, count) })
+	}
+}
+
+func (b binaries) pushPolicy(t *testing.T, count int) {
+	m := start(t, b.rootd())
+	a := admin.NewClient(m.Socket())
+	defer a.Close()
+	n := b.networkOfSwarm(t, m, a, count)
+
+	text := "tag role is staff or guest\ngroup=admins reach everybody\neverybody reaches pc0 on udp/53\n"
+	for i := range 18 {
+		text += fmt.Sprintf("staff reaches pc%d on tcp/443\n", i+1)
+	}
+	change, err := n.ParseRulesOrPolicy([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The histogram counts the first push of a change, and not its repetition.
+	const pushes = "rootd_network_push_seconds_count"
+	before, began := gauge(t, m, pushes), time.Now()
+	if _, err := a.ChangeNetwork(deadline(t), change); err != nil {
+		t.Fatal(err)
+	}
+	answered := time.Since(began)
+	eventually(t, "all devices are sent the policy", func() bool { return gauge(t, m, pushes) >= before+float64(count) })
+	t.Logf("answered with who loses whom after %v, sent to all after %v", answered.Round(time.Millisecond),
+		time.Since(began).Round(time.Millisecond))
+}
+
+// networkOfSwarm returns a network when all its simulated devices have their configurations.
+func (b binaries) networkOfSwarm(t *testing.T, m *procs.Member, a *admin.Client, count int) *admin.Network {
+	t.Helper()
+	ctx, swarm := deadline(t), []string{"-synthetic", "-clients", strconv.Itoa(count), "-seed", "6"}
+	list, err := exec.CommandContext(ctx, b.rootswarm(), append(swarm, "-list")...).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	settings, _ := admin.NewNetwork("home", "10.0.0.0/8", false, nil) // these are valid
+	n, err := a.CreateNetwork(ctx, settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ids, err := admin.ReadAll(strings.Fields(string(list)), vl1.ParseIdentity)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for part := range slices.Chunk(ids, admin.MaxImport) {
+		if _, err := a.ImportPeers(ctx, part); err != nil {
+			t.Fatal(err)
+		}
+	}
+	changes := &admin.DeviceChanges{Network: n.ID}
+	for i := range ids {
+		d := admin.DeviceChange{Address: ids[i].Address, Set: []string{"authorized", "name", "identity"}, Identity: ids[i].String()}
+		d.Authorized, d.Name = true, fmt.Sprint("pc", i)
+		changes.Devices = append(changes.Devices, d)
+	}
+	if _, err := a.ChangeDevices(ctx, changes); err != nil {
+		t.Fatal(err)
+	}
+	procs.StartTest(t, procs.Command{Path: b.rootswarm(), Args: append(swarm,
+		"-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-configs", "-network", n.ID.String(), "-frame-every", "20s",
+		"-ramp", "5s", "-warmup", "0s", "-quiet")})
+	eventually(t, "all devices have asked", func() bool {
+		return gauge(t, m, `rootd_network_requests_total{result="answered"}`) >= float64(count)
+	})
+	return n
+}

@@ -1,0 +1,56 @@
+package controller
+
+import (
+	"slices"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// A device shows its tags to another one once after each configuration. The other one ignores them if it has got some in the last second,
+// as after two quick changes. A new right would then wait for the next configuration, up to a minute. So one with new tags is sent twice.
+const tagsAgainAfter = 1500 // ms
+
+// repeat is a configuration to push again.
+type repeat struct {
+	due     int64 // see [wait.Millis]
+	network vl2.NetworkID
+	device  vl1.Address // 0: all
+}
+
+func (f *follower) repeatNetwork(was, n *network.Entry) {
+	if was.Network != n.Network && n.Policy != "" && was.BasisOf(policyMeaning) != n.BasisOf(policyMeaning) {
+		f.repeats = slices.DeleteFunc(f.repeats, func(r repeat) bool { return r.network == n.ID })
+		f.repeats = append(f.repeats, repeat{due: wait.Millis() + tagsAgainAfter, network: n.ID})
+	}
+}
+
+// repeatDevice takes nil for a device that is new.
+func (f *follower) repeatDevice(set *network.Set, was, d *network.Device) {
+	if n, ok := set.Network(d.Network); ok && changesPolicyTags(n.Network, was, d) {
+		f.repeats = append(f.repeats, repeat{wait.Millis() + tagsAgainAfter, d.Network, d.Address})
+	}
+}
+
+func (f *follower) pushAgain(now int64) {
+	for len(f.repeats) > 0 && f.repeats[0].due <= now {
+		r := f.repeats[0]
+		if f.repeats = f.repeats[1:]; r.device == 0 {
+			f.spreader.add(r.network, 0, nil)
+		} else if f.root.Reaches(r.device) {
+			f.enqueue(push{network: r.network, device: r.device})
+		}
+	}
+}
+
+// changesPolicyTags reports whether the policy of a network says something else about a device that stays in it. was may be nil.
+func changesPolicyTags(n *network.Network, was, d *network.Device) bool {
+	p, _ := reach.Policy(n) // one with a mistake has no tags
+	if p == nil || was == nil || !was.Authorized || !d.Authorized {
+		return false
+	}
+	return !slices.Equal(p.TagsOf(reach.Device(was)), p.TagsOf(reach.Device(d)))
+}
