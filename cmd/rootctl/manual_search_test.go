@@ -14,6 +14,8 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 		"high availability": "members",
 		"uninstall":         "install",
 		"reverse proxy":     "portal",
+		"exit node":         "gateways",
+		"ACL":               "policy",
 		"firewall":          "security",
 	} {
 		code, out, errs := call(t, append([]string{"help"}, strings.Fields(words)...)...)
