@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,9 +32,11 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// policyLab is a root, and six real clients behind routers. Two of these have a strict NAT, so the root relays for them.
+// policyLab is a root, and six real clients behind routers. Two of these have a strict NAT.
 type policyLab struct {
 	*testing.T
+	rootctl string
+	data    string // directory of the root
 	api     *admin.Client
 	id      vl2.NetworkID
 	clients []*policyClient
@@ -80,6 +83,31 @@ func TestPolicyOnRealClients(t *testing.T) {
 	}
 	t.Logf("figure: %d policies: %d of %d frames have passed, and %d of %d connections were opened, all as the sentences say",
 		policies, l.passed, l.frames, l.opened, l.connections)
+	l.askWhy(addresses)
+}
+
+// askWhy checks that the probes of rootctl network why work under a policy, and that its answer names the sentence.
+func (l *policyLab) askWhy(addresses []string) {
+	sentence := model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}, On: []model.Ports{{Protocol: "tcp", First: 22, Last: 22}}}
+	c := &model.Case{Sentences: []model.Sentence{sentence}}
+	for i, address := range addresses {
+		c.Devices = append(c.Devices, model.Device{Address: address, Name: fmt.Sprint("pc", i)})
+	}
+	l.apply(0, c)
+	for _, tc := range []struct{ from, to, want string }{
+		{"pc0", "pc1", `(?s)pc0 reach pc1 on tcp/22.*all is well`}, {"pc1", "pc0", "no sentence lets pc1 reach pc0 on tcp/22"},
+	} {
+		var output []byte
+		ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
+		if !wait.Until(ctx, time.Second, func() bool {
+			args := []string{"network", "why", "lab", tc.from, tc.to, "tcp/22", "--data-dir", l.data}
+			output, _ = exec.CommandContext(l.Context(), l.rootctl, args...).CombinedOutput() // it fails if it finds a cause
+			return regexp.MustCompile(tc.want).Match(output)
+		}) {
+			l.Errorf("why from %s to %s does not print %q:\n%s", tc.from, tc.to, tc.want, output)
+		}
+		cancel()
+	}
 }
 
 func (l *policyLab) must(err error) {
@@ -107,6 +135,7 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 	t.Cleanup(running.Wait)
 
 	data := filepath.Join(dir, "root")
+	l.rootctl, l.data = bin.rootctl(), data
 	_, err = server.Run(ctx, "", bin.rootctl(), "init", "--data-dir", data, "--name", "root", "--endpoint", server.IPv4().String()+":9993")
 	l.must(err)
 	l.startOn(server.Machine, bin.rootd(), "-data-dir", data)
@@ -178,9 +207,9 @@ func (l *policyLab) listen(c *policyClient) {
 
 // apply sets the policy and the devices of a case in one change, and returns when all clients have it.
 func (l *policyLab) apply(seed uint64, c *model.Case) {
-	file := fmt.Sprintf("name = 'lab'\nroutes = ['%s', '%s', '%s via %s', '%s via %s', '%s via %s']\npolicy = '''\n# %d\n%s'''\n",
-		model.Subnet4, model.Subnet6, model.LAN4, model.IPv4(c.Gateway), model.LAN6, model.IPv6(c.Gateway), model.Default, model.IPv4(c.Exit),
-		seed, c.Text())
+	file := fmt.Sprintf("name = 'lab'\nroutes = ['%s', '%s', '%s via %s', '%s via %s', '%s through %s']\npolicy = '''\n# %d\n%s'''\n",
+		model.Subnet4, model.Subnet6, model.LAN4, model.IPv4(c.Gateway), model.LAN6, model.IPv6(c.Gateway), model.Default,
+		c.Devices[c.Exit].Address, seed, c.Text())
 	for name, ip := range model.Services {
 		file += fmt.Sprintf("[services.%s]\naddresses = ['%s']\ndns = true\n", name, ip)
 	}
@@ -202,7 +231,7 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 	for _, client := range l.clients {
 		var has clientNetwork
 		eventually(l.T, client.Name+" has the policy", func() bool {
-			return client.network(l.Context(), l.id, &has) == nil && has.NetconfRevision == n.Revision
+			return client.network(l.Context(), l.id, &has) == nil && uint64(uint32(has.NetconfRevision)) == n.Revision
 		})
 		if client.tap == nil {
 			client.tap = openFrameTap(l.T, client.Machine, has.PortDeviceName, l.id.MAC(client.address))
@@ -212,7 +241,7 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 
 // clientNetwork is what a client says about its network.
 type clientNetwork struct {
-	NetconfRevision uint64
+	NetconfRevision uint64 // the upper half is a digest of the routes
 	PortDeviceName  string
 }
 
