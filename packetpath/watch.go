@@ -76,6 +76,16 @@ func (w *worker) isWatched(device vl1.Address) bool {
 	return w.watches != nil && slices.ContainsFunc(*w.watches, func(x *watch) bool { return x.device == device })
 }
 
+// Doubt has the path to a device tested. A client that has restarted is then reached on its new path.
+func (m *Messenger) Doubt(device vl1.Address) {
+	m.w.begin()
+	if s := m.w.root.sessions.get(device); s != nil {
+		if at := s.route(m.w.now); at != nil {
+			m.w.requestDoubt(s, at)
+		}
+	}
+}
+
 // TakenByWatcher shows an authentic packet of a device to its watchers, and reports whether one has taken it. See [Root.Watch].
 func (x Wire) TakenByWatcher(device vl1.Address, p vl1.Packet) bool {
 	return x.w.takenByWatcher(device, p)

@@ -242,7 +242,7 @@ func TestWhyAtAnyMember(t *testing.T) {
 		l.why(third, "laptop printer", admin.CauseFirewall, "a firewall on printer drops icmp")
 		l.why(third, "printer laptop", admin.CauseUnknown, "printer ignores test packets")
 		time.AfterFunc(time.Second, func() { printer.set(func() { printer.unplugged = true }) })
-		l.why(third, "laptop printer", admin.CauseUnknown, "printer or its member stopped answering")
+		l.why(third, "laptop printer", admin.CauseUnknown, "printer fell silent during the check")
 		printer.set(func() { printer.unplugged, printer.deaf = false, true })
 		l.why(third, "laptop printer", admin.CauseOldConfig, "printer answers small packets")
 		printer.set(func() { printer.unplugged = true })
@@ -281,12 +281,12 @@ func TestWhyWithMembersInTrouble(t *testing.T) {
 			l.cut(l.hosts[0], other, true)
 			l.cut(other, l.hosts[0], true)
 		}
-		l.why(asked, "laptop printer", admin.CauseUnknown, "laptop was not asked: member m1 does not answer")
+		l.why(asked, "laptop printer", admin.CauseUnknown, "laptop was not reached: member m1 does not answer")
 		time.Sleep(time.Minute)
 		l.why(l.hosts[0], "laptop scanner", "", "all is well")
-		l.why(l.hosts[0], "laptop printer", admin.CauseUnknown, "printer was not asked: member m2 does not answer")
+		l.why(l.hosts[0], "laptop printer", admin.CauseUnknown, "printer was not reached: member m2 does not answer")
 		l.why(asked, "printer laptop", admin.CauseSilent, "its last member, m1, is down")
 		scanner.set(func() { scanner.unplugged = true })
-		l.why(l.hosts[0], "laptop scanner", admin.CauseSilent, "scanner")
+		l.why(l.hosts[0], "laptop scanner", admin.CauseUnknown, "scanner was not reached") // it may have gone to another member
 	})
 }

@@ -214,7 +214,7 @@ func (w *worker) push(p *push) {
 		return
 	}
 	if p.test != nil {
-		w.out.ToDevice(&vl1.Identity{Address: p.device, Key: p.key}, packetpath.ReturnPath{}, p.test.verb, p.test.payload)
+		w.sendTest(p)
 		return
 	}
 	signer := w.signer(p.network)

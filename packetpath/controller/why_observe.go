@@ -71,9 +71,8 @@ func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
 	for _, a := range devices {
 		p.reports[a] = map[table.MemberID]datedReport{}
 		for _, m := range members {
-			if p.mayServe(m, a) { // stays if the member never answers
-				p.record(m, a, why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)})
-			}
+			// This stays if the member never answers. The log may be too old to rule out that the device is there.
+			p.record(m, a, why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)})
 		}
 	}
 	service, _ := p.described.Service(p.service)
@@ -129,8 +128,11 @@ func (p *polling) observation() (o why.Observation, busy bool) {
 	merged := func(device vl1.Address) why.Report {
 		var all []why.Report
 		for _, m := range p.members() {
-			if r, ok := p.reports[device][m.ID]; ok {
-				r.Quiet += time.Since(r.at)
+			r := p.reports[device][m.ID]
+			r.Quiet += time.Since(r.at)
+			if p.mayServe(m, device) { // its failure is the one to show
+				all = slices.Insert(all, 0, r.Report)
+			} else {
 				all = append(all, r.Report)
 			}
 		}
@@ -161,12 +163,13 @@ func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
 	p.reports[device][m.ID] = datedReport{r, time.Now()}
 }
 
-// poll asks one member about one device until ctx ends, or until the member has no path to the device.
+// poll asks one member about one device until ctx ends, or until the device is found elsewhere.
 func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 	q := probeRequest{ID: p.id, Flow: *p.flow, Device: device, Test: p.test, NetworkRevision: p.entry.Revision}
 	if d, ok := p.state.Networks.Device(p.entry.ID, device); ok {
 		q.DeviceRevision = d.Revision
 	}
+	needsEnd := p.mayServe(m, device)
 	for {
 		q.Send = p.sending.Load()
 		r, err := p.askMember(ctx, m, &q)
@@ -176,13 +179,17 @@ func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 			return
 		case err == nil:
 			p.record(m, device, r)
-			if !r.Reaches {
+			if !r.Reaches && q.Send {
 				return
 			}
+			needsEnd = needsEnd || r.Reaches
 		}
 		if !wait.For(ctx, pollEvery) {
 			break
 		}
+	}
+	if !needsEnd {
+		return
 	}
 	q.End = true
 	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pollEvery)
@@ -200,13 +207,16 @@ func (p *polling) askMember(ctx context.Context, m *fsm.Member, q *probeRequest)
 // askOlderMember finds out the one thing that a member without [callProbe] can tell: whether the device answers.
 func (p *polling) askOlderMember(ctx context.Context, m *fsm.Member, device vl1.Address) {
 	failure := fmt.Sprintf("its member, %s, runs an older version that cannot send test packets", m.Name)
+	if p.mayServe(m, device) {
+		p.record(m, device, why.Report{Failure: failure})
+	}
 	switch at, err := callRuns.Ask(ctx, p.cluster.Calls, m.ID, device); {
 	case err == nil && at != "":
 		p.record(m, device, why.Report{Reaches: true, Seen: why.Alive, Failure: failure})
 	case err == nil && (p.upstream == nil || p.upstream(device) == nil): // the call does not cover devices of a foreign planet
 		p.record(m, device, why.Report{Reaches: p.mayServe(m, device)})
-	case p.mayServe(m, device):
-		p.record(m, device, why.Report{Failure: failure})
+	case !p.mayServe(m, device):
+		p.record(m, device, why.Report{})
 	}
 }
 

@@ -65,7 +65,7 @@ func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
 	if seen.Has(why.HearsPeer) {
 		p.arrived.Store(wait.Millis())
 	}
-	if seen != 0 {
+	if seen != 0 && verb != vl1.VerbOK && verb != vl1.VerbError { // those two return on the path of the question
 		p.heard.Store(wait.Millis())
 	}
 	if p.pushed.Load() == 0 {
@@ -231,6 +231,7 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
 	_, fits := withChecks(reach.Rules(n.Network), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
 	p.tests = q.Test && fits
+	p.heard.Store(wait.Millis())
 	start := func() {
 		p.stop = c.root.Load().Watch(d.Address, p)
 		p.expiry = time.AfterFunc(probeFor, func() { // the asking member has died
@@ -248,7 +249,8 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 // advanceProbe sends what has had no answer so far.
 func (c *Controller) advanceProbe(ctx context.Context, p *probe, n *network.Network, send bool, r *why.Report) {
 	seen, now := why.Seen(p.seen.Load()), wait.Millis()
-	c.sendProbe(ctx, p, vl1.VerbEcho, nil)
+	echo := &testPacket{verb: vl1.VerbEcho, payload: p.flow.Echo(), doubt: !seen.Has(why.Alive) && p.pushed.Load() != 0}
+	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: echo})
 	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
 	needsRules := !seen.Has(why.Configured) || send && !seen.Has(why.HasAddress)
 	if needsRules && now-p.pushed.Load() >= repushEvery {
@@ -261,6 +263,7 @@ func (c *Controller) advanceProbe(ctx context.Context, p *probe, n *network.Netw
 		}
 	}
 	if send && p.tests && seen.Has(why.Configured) {
+		c.sendProbe(ctx, p, vl1.VerbError, p.flow.Challenge())
 		c.sendFrames(ctx, p, n, p.flow.Frames(p.id.Address, seen, r.LinkOnly)...)
 	}
 }
@@ -276,13 +279,21 @@ func (c *Controller) sendFrames(ctx context.Context, p *probe, n *network.Networ
 }
 
 func (c *Controller) sendProbe(ctx context.Context, p *probe, verb vl1.Verb, payload []byte) {
-	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: &testPacket{verb, payload}})
+	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: &testPacket{verb: verb, payload: payload}})
 }
 
 // testPacket is a packet from the root itself, not from a controller.
 type testPacket struct {
 	verb    vl1.Verb
 	payload []byte
+	doubt   bool // the last one got no answer
+}
+
+func (w *worker) sendTest(p *push) {
+	if p.test.doubt {
+		w.out.Doubt(p.device)
+	}
+	w.out.ToDevice(&vl1.Identity{Address: p.device, Key: p.key}, packetpath.ReturnPath{}, p.test.verb, p.test.payload)
 }
 
 func (c *Controller) queuePush(ctx context.Context, p *push) {

@@ -63,7 +63,7 @@ type Report struct {
 	Arrived time.Duration `json:"arrived,omitempty"`
 	Relayed time.Duration `json:"relayed,omitempty"`
 
-	Quiet time.Duration `json:"quiet,omitempty"` // since its last answer
+	Quiet time.Duration `json:"quiet,omitempty"` // since its last packet on the way that copies take
 
 	Endpoints []netip.Addr  `json:"endpoints,omitempty"` // of its UDP paths to the member
 	TCP       bool          `json:"tcp,omitempty"`       // it reaches the member by TCP
@@ -72,15 +72,16 @@ type Report struct {
 
 // Merge combines the reports of all members about one device. A device may use one member for each IP version.
 func Merge(reports []Report) (all Report) {
-	serving := slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return !r.Seen.Has(Alive) })
-	if len(serving) == 0 {
+	if !slices.ContainsFunc(reports, func(r Report) bool { return r.Seen.Has(Alive) }) {
 		for i := range reports {
 			all.Reaches = all.Reaches || reports[i].Reaches
 			all.Failure = cmp.Or(all.Failure, reports[i].Failure)
 		}
 		return all
 	}
-	slices.SortFunc(serving, func(a, b Report) int { return cmp.Or(cmp.Compare(b.Seen, a.Seen), cmp.Compare(a.Member, b.Member)) })
+	const served = Alive | Configured
+	serving := slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return r.Seen == 0 })
+	slices.SortStableFunc(serving, func(a, b Report) int { return cmp.Compare(b.Seen&served, a.Seen&served) })
 	all = serving[0]
 	all.Endpoints = slices.Clone(all.Endpoints)
 	for i := range serving[1:] {

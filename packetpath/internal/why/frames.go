@@ -9,6 +9,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const (
@@ -44,6 +45,15 @@ func (f *Flow) Wrap(device vl1.Address, membership []byte, frame Frame) []byte {
 	b := append(binary.BigEndian.AppendUint64(nil, uint64(f.Network)), flagMembership)
 	b = append(append(append(b, membership...), f.Network.MAC(device)...), f.Network.MAC(f.Root)...)
 	return append(binary.BigEndian.AppendUint16(b, frame.EtherType), frame.Content...)
+}
+
+// Echo returns the payload of the ECHO that shows whether a device answers.
+func (f *Flow) Echo() []byte { return binary.BigEndian.AppendUint16(nil, f.Mark) }
+
+// Challenge returns the ERROR that makes a client send its credentials. They take the same way as the copies, unlike the answer to an ECHO.
+func (f *Flow) Challenge() []byte {
+	b := binary.BigEndian.AppendUint64([]byte{byte(vl1.VerbFrame)}, 0)
+	return binary.BigEndian.AppendUint64(append(b, byte(vl1.ErrorNeedMembership)), uint64(f.Network))
 }
 
 // Knock returns an empty EXT_FRAME. A client answers it only if it has joined the network, even without a configuration.
@@ -187,17 +197,21 @@ func (f *Flow) Read(device vl1.Address, verb vl1.Verb, b []byte) (seen Seen, tak
 	switch verb {
 	case vl1.VerbOK:
 		switch {
-		case len(b) < inRe || !f.names(b[inRe:]):
-			return Alive, false
+		case len(b) == inRe+2 && binary.BigEndian.Uint16(b[inRe:]) == f.Mark:
+			return Alive, true
+		case len(b) < inRe || !f.names(b[inRe:]): // a member that does not serve the device may get other answers
 		case vl1.Verb(b[0]) == vl1.VerbExtFrame:
 			return Alive | Joined, false
 		case vl1.Verb(b[0]) == vl1.VerbEcho, vl1.Verb(b[0]) == vl1.VerbNetworkConfig: // clients confirm a configuration as an ECHO
 			return Alive | Joined | Configured, false
 		}
-		return Alive, false
 	case vl1.VerbError:
 		if len(b) > inRe && vl1.ErrorCode(b[inRe]) == vl1.ErrorNeedMembership && f.names(b[inRe+1:]) {
 			return Alive | Joined, false
+		}
+	case vl1.VerbNetworkCredentials:
+		if m, ok := vl2.DecodeMembership(b); ok && m.Network == f.Network {
+			return Joined, false
 		}
 	case vl1.VerbFrame:
 		if len(b) >= 10 && f.names(b) && f.Valid() {

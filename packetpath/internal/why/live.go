@@ -30,7 +30,7 @@ func (d *diagnosis) devices() bool {
 		case r.Failure != "" && r.Seen.Has(Alive):
 			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), "ask again when all members are up and upgraded")
 		case r.Failure != "":
-			d.skip("device", fmt.Sprintf("%s was not asked: %s", p, r.Failure), "ask again when all members are up and upgraded")
+			d.skip("device", fmt.Sprintf("%s was not reached: %s", p, r.Failure), "ask again when all members are up and upgraded")
 		case r.Ahead:
 			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask that member")
 		default:
@@ -74,6 +74,9 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 	return c
 }
 
+// mostQuiet is a little more than the second after which a client answers the next [Flow.Challenge].
+const mostQuiet = 1600 * time.Millisecond
+
 // packets follows the test packets.
 func (d *diagnosis) packets() bool {
 	for _, p := range d.parties() {
@@ -81,8 +84,8 @@ func (d *diagnosis) packets() bool {
 		case !r.Seen.Has(Configured):
 			d.note("packets", admin.CheckNotMade, "test packets need both devices")
 			return true
-		case r.Quiet > time.Second+r.RoundTrip: // its silence would look like a firewall
-			return d.skip("packets", fmt.Sprintf("%s or its member stopped answering during the check", p), "ask again")
+		case r.Untestable == "" && r.Quiet > mostQuiet+r.RoundTrip: // its silence would look like a firewall
+			return d.skip("packets", fmt.Sprintf("%s fell silent during the check, or went to another member", p), "ask again")
 		case r.Untestable != "":
 			return d.skip("packets", fmt.Sprintf("%s got no test packets: %s", p, r.Untestable), d.tryIt())
 		}

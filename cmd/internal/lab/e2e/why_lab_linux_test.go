@@ -28,6 +28,7 @@ import (
 type whyLab struct {
 	*testing.T
 	bin      binaries
+	first    binaries // of the first member
 	dir      string
 	internet *internet.Internet
 	members  []*internet.Site
@@ -54,9 +55,10 @@ func (l *whyLab) must(err error) {
 }
 
 // newWhyLab starts the cluster. The clients take the given programs, and have not started.
-func newWhyLab(t *testing.T, bin binaries, programs ...string) *whyLab {
+func newWhyLab(t *testing.T, bin, first binaries, programs ...string) *whyLab {
 	t.Helper()
-	l := &whyLab{T: t, bin: bin, dir: t.TempDir(), internet: &internet.Internet{Pass: func(*internet.Packet) bool { return true }}}
+	l := &whyLab{T: t, bin: bin, first: first, dir: t.TempDir()}
+	l.internet = &internet.Internet{Pass: func(*internet.Packet) bool { return true }}
 	site := func(name string, x float64) *internet.Site {
 		place := internet.Place{X: x, Line: 1}
 		s, err := l.internet.AddSite(t.Context(), name, place, place)
@@ -81,6 +83,13 @@ func newWhyLab(t *testing.T, bin binaries, programs ...string) *whyLab {
 	}
 	l.await("both followers vote", func() bool { return strings.Count(l.ctl("member", "list"), " voter") == len(l.members)-1 })
 	return l
+}
+
+func (l *whyLab) programsOf(member int) binaries {
+	if member == 0 {
+		return l.first
+	}
+	return l.bin
 }
 
 func (l *whyLab) start(m *internet.Machine, program string, args ...string) *procs.Process {
@@ -109,7 +118,7 @@ func (l *whyLab) startMember(i int) {
 	const template = "data_dir = %q\nendpoints = [%q]\n[cluster]\naddress = \"%v:9995\"\n[udp]\nworkers = 1\n"
 	config := fmt.Sprintf(template, dir, endpoint, m.IPv4())
 	l.must(os.WriteFile(dir+".toml", []byte(config), 0o600))
-	l.start(m.Machine, l.bin.rootd(), "-config", dir+".toml")
+	l.start(m.Machine, l.programsOf(i).rootd(), "-config", dir+".toml")
 }
 
 // await is [eventually] for conditions that start programs.
@@ -129,8 +138,9 @@ func (l *whyLab) await(what string, met func() bool) {
 // ctlAt returns the standard output also if the command fails.
 func (l *whyLab) ctlAt(member int, args ...string) (output string, err error) {
 	m := l.members[member]
+	args = append([]string{"--data-dir", filepath.Join(l.dir, m.Name)}, args...)
 	var stderr strings.Builder
-	cmd := exec.CommandContext(l.Context(), l.bin.rootctl(), append([]string{"--data-dir", filepath.Join(l.dir, m.Name)}, args...)...)
+	cmd := exec.CommandContext(l.Context(), l.programsOf(member).rootctl(), args...)
 	cmd.Stderr = &stderr
 	err = m.Do(func() error {
 		b, err := cmd.Output()
@@ -198,6 +208,26 @@ func (l *whyLab) startClient(c *whyClient, planetDir string) {
 		return c.address != ""
 	})
 	l.cli(c, "join "+l.network)
+}
+
+func (l *whyLab) createNetwork() {
+	l.Helper()
+	var created admin.Network
+	l.must(json.Unmarshal([]byte(l.ctl("network", "create", "home", "--subnet", "10.99.0.0/24", "-o", "json")), &created))
+	l.network = created.ID.String()
+	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
+}
+
+// admit starts a client, and lets it in. It listens on TCP port 9100.
+func (l *whyLab) admit(i int) {
+	l.Helper()
+	c := l.clients[i]
+	l.startClient(c, filepath.Join(l.dir, "m1"))
+	c.name, c.ip = fmt.Sprint(c.name, "-", i), fmt.Sprint("10.99.0.", 10+i)
+	l.ctl("network", "device", "authorize", "home", c.address)
+	l.ctl("network", "device", "name", "home", c.address, c.name)
+	l.setDevice(c, "--address", c.ip)
+	l.listen(c.Machine, 9100)
 }
 
 func (l *whyLab) cli(c *whyClient, command string) string {

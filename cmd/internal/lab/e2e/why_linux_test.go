@@ -4,7 +4,6 @@ package e2e_test
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -24,19 +23,10 @@ func TestWhy(t *testing.T) {
 	}
 	one := os.Getenv("ROOTD_ZEROTIER_ONE")
 	other := cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), one)
-	l := newWhyLab(t, bin, one, other, one, other)
-	var created admin.Network
-	l.must(json.Unmarshal([]byte(l.ctl("network", "create", "home", "--subnet", "10.99.0.0/24", "-o", "json")), &created))
-	l.network = created.ID.String()
-	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
-	for i, c := range l.clients[:2] {
-		l.startClient(c, filepath.Join(l.dir, "m1"))
-		c.name, c.ip = fmt.Sprint(c.name, "-", i), fmt.Sprint("10.99.0.", 10+i)
-		l.ctl("network", "device", "authorize", "home", c.address)
-		l.ctl("network", "device", "name", "home", c.address, c.name)
-		l.setDevice(c, "--address", c.ip)
-		l.listen(c.Machine, 9100)
-	}
+	l := newWhyLab(t, bin, bin, one, other, one, other)
+	l.createNetwork()
+	l.admit(0)
+	l.admit(1)
 	stages := 0
 	for i := range 2 {
 		from, to := l.clients[i], l.clients[1-i]
@@ -52,6 +42,42 @@ func TestWhy(t *testing.T) {
 		}
 	}
 	t.Logf("figure: %d stages, %d questions, the slowest answer after %.1f s", stages, l.asked, l.slowest.Seconds())
+}
+
+// TestWhyBesideRelease: the first member runs the last release, so the cluster has its feature level. Each client reaches only one member.
+func TestWhyBesideRelease(t *testing.T) {
+	t.Parallel()
+	release := os.Getenv("ROOTD_RELEASE")
+	if release == "" {
+		t.Skip("needs the directory with the programs of release 0.4 in ROOTD_RELEASE")
+	}
+	bin, inside := buildForWhy(t)
+	if !inside {
+		return
+	}
+	program := os.Getenv("ROOTD_ZEROTIER_ONE")
+	l := newWhyLab(t, bin, binaries{release}, program, program, program)
+	l.createNetwork()
+	for i, c := range l.clients {
+		others := fmt.Sprintf("%v, %v", l.members[(i+1)%3].IPv4(), l.members[(i+2)%3].IPv4())
+		l.filter(c.Machine, "output", "ip daddr { "+others+" } drop")
+		l.admit(i)
+	}
+	atOld, from, atNew := l.clients[0], l.clients[1], l.clients[2]
+	want := func(to *whyClient, works bool, cause, text string) {
+		t.Helper()
+		c := connection{from, to.name, to.ip, "icmp"}
+		l.await(fmt.Sprint("the ping works: ", works), func() bool { return l.works(c) == works })
+		if d := l.whyAt(2, c); d.Cause != cause || !strings.Contains(d.Finding, text) {
+			t.Errorf("want %q with %q, got %+v", cause, text, d)
+		}
+	}
+	want(atNew, true, "", "all is well")
+	want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its member, m1, runs an older version")
+	l.setRules("drop icmp 8 -1;\naccept;")
+	want(atOld, false, admin.CauseRule, "drop in line 1")
+	l.filter(atOld.Router.Machine, "forward", "drop")
+	want(atOld, false, admin.CauseSilent, atOld.name)
 }
 
 // whyStage is the lab with the roles of its clients.
@@ -103,6 +129,12 @@ var whyStages = []struct {
 		s.cli(s.to, "leave "+s.network)
 		s.broken(s.ping, admin.CauseNotJoined, s.to.name)
 		s.cli(s.to, "join "+s.network)
+	}},
+	{"restart", func(s *whyStage) {
+		for range 5 {
+			s.restart(s.to)
+			s.well(s.ping)
+		}
 	}},
 	{"unplugged", func(s *whyStage) {
 		undo := s.filter(s.to.Router.Machine, "forward", "drop")
@@ -166,7 +198,7 @@ func (s *whyStage) anotherPlanet() {
 	s.broken(ping, admin.CausePlanet, s.stranger.address+" has another planet, and frames")
 	s.stranger.process.Kill()
 	s.ctl("network", "service", "remove", "home", "dns", "--yes")
-	s.ctl("upstream", "off")
+	s.ctl("upstream", "off", "--yes")
 }
 
 // cutOffMember asks a member that reaches no other. It may lack the devices, but must not blame them.
