@@ -76,7 +76,7 @@ func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
 	return &why.Question{
 		Traffic: traffic, Network: &in.described, Root: in.self.Address,
 		Sender: from.device, Device: to.device, Service: to.service, IP: to.ip,
-		Routes: in.described.Routes, OtherRoots: in.state.Planet != nil && len(in.state.Planet.World.Roots) > 1,
+		Routes: in.routes(from.device.Address), OtherRoots: in.state.Planet != nil && len(in.state.Planet.World.Roots) > 1,
 	}, nil
 }
 

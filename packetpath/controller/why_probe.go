@@ -181,16 +181,17 @@ func (c *Controller) tryTargetHere(ctx context.Context, port forward.Port) (t wh
 
 // probeHere answers [callProbe]. It waits for no device.
 func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Report) {
-	root, nets := c.root.Load(), c.view.State().Networks
 	if q.End {
 		c.endProbe(ctx, probeKey{q.ID, q.Device})
 		return r
 	}
-	if r.Reaches = root != nil && root.Reaches(q.Device); !r.Reaches || !q.Flow.Valid() {
+	root, state := c.root.Load(), c.view.State()
+	r.Reaches = root != nil && root.Reaches(q.Device)
+	if !r.Reaches || !q.Flow.Valid() {
 		return r
 	}
-	n, _ := nets.Network(q.Flow.Network)
-	d, ok := nets.Device(q.Flow.Network, q.Device)
+	n, _ := state.Networks.Network(q.Flow.Network)
+	d, ok := state.Networks.Device(q.Flow.Network, q.Device)
 	switch {
 	case root.Fenced() || c.clock.doubtful():
 		r.Failure = "its member does not serve devices at the moment"
@@ -199,13 +200,14 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 		r.Failure = "its member does not have it in this network"
 		return r
 	}
-	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
-	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
 	p := c.probeOf(ctx, n, d, q)
 	if p == nil {
 		r.Failure = fmt.Sprintf("its member runs %d checks already", maxProbes)
 		return r
 	}
+	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
+	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
+	r.InLAN = c.isInLAN(state, n, d, q.Flow.Dest)
 	client := c.devices.get(deviceKey{n.ID, d.Address})
 	r.LinkOnly = client.android.Load() // the app would take the MAC of the root for that of the other device
 	switch {
@@ -214,11 +216,22 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	case q.Test && !p.tests:
 		r.Untestable = fmt.Sprintf("a client holds %d rules, and those of the network leave no room for the check", vl2.MaxRules)
 	}
+	interrupts := c.pushInterrupts(state, n, d)
 	if now := wait.Millis(); now-p.sent.Load() >= resendEvery {
+		c.contact(ctx, p, q.Send, !r.Behind && !interrupts)
+		if q.Send {
+			c.sendTests(ctx, p, n.Network, r.LinkOnly)
+		}
 		p.sent.Store(now)
-		c.advanceProbe(ctx, p, n.Network, q.Send, &r)
 	}
 	p.report(root, &r)
+	switch routes := client.routes.Load(); {
+	case interrupts && r.Seen.Has(why.Joined):
+		r.Failure = "it has just come to its member, where a check would interrupt its routes"
+	case routes != nil && routes.interim && r.Seen.Has(why.Configured):
+		r.Failure = "its routes are changing at this moment"
+		r.Seen &^= why.Configured
+	}
 	return r
 }
 
@@ -246,25 +259,27 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 	return p
 }
 
-// advanceProbe sends what has had no answer so far.
-func (c *Controller) advanceProbe(ctx context.Context, p *probe, n *network.Network, send bool, r *why.Report) {
+// contact asks whether the device answers and has joined, and gives it the configuration until it confirms that.
+func (c *Controller) contact(ctx context.Context, p *probe, isTesting, mayPush bool) {
 	seen, now := why.Seen(p.seen.Load()), wait.Millis()
-	echo := &testPacket{verb: vl1.VerbEcho, payload: p.flow.Echo(), doubt: !seen.Has(why.Alive) && p.pushed.Load() != 0}
+	echo := &testPacket{verb: vl1.VerbEcho, payload: p.flow.Echo(), doubt: !seen.Has(why.Alive) && p.sent.Load() != 0}
 	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: echo})
-	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
-	needsRules := !seen.Has(why.Configured) || send && !seen.Has(why.HasAddress)
-	if needsRules && now-p.pushed.Load() >= repushEvery {
-		if !seen.Has(why.Joined) && seen.Has(why.Alive) {
-			c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Knock())
-		}
-		if !r.Behind {
-			p.pushed.Store(now)
-			c.queuePush(ctx, &push{network: n.ID, device: p.id.Address})
-		}
+	if seen.Has(why.Alive) && !seen.Has(why.Joined) {
+		c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Knock())
 	}
-	if send && p.tests && seen.Has(why.Configured) {
+	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
+	needsRules := !seen.Has(why.Configured) || isTesting && !seen.Has(why.HasAddress)
+	if mayPush && needsRules && now-p.pushed.Load() >= repushEvery {
+		p.pushed.Store(now)
+		c.queuePush(ctx, &push{network: p.flow.Network, device: p.id.Address})
+	}
+}
+
+// sendTests sends one round of test packets.
+func (c *Controller) sendTests(ctx context.Context, p *probe, n *network.Network, linkOnly bool) {
+	if seen := why.Seen(p.seen.Load()); p.tests && seen.Has(why.Configured) {
 		c.sendProbe(ctx, p, vl1.VerbError, p.flow.Challenge())
-		c.sendFrames(ctx, p, n, p.flow.Frames(p.id.Address, seen, r.LinkOnly)...)
+		c.sendFrames(ctx, p, n, p.flow.Frames(p.id.Address, seen, linkOnly)...)
 	}
 }
 
@@ -311,8 +326,10 @@ func (c *Controller) endProbe(ctx context.Context, key probeKey) {
 	}
 	p.expiry.Stop()
 	p.stop()
-	n, exists := c.view.State().Networks.Network(p.flow.Network)
-	if !p.tests || !exists {
+	state := c.view.State()
+	n, _ := state.Networks.Network(p.flow.Network)
+	d, exists := state.Networks.Device(p.flow.Network, p.id.Address)
+	if !p.tests || !exists || c.pushInterrupts(state, n, d) {
 		return
 	}
 	if why.Seen(p.seen.Load()).Has(why.Open) && p.flow.Protocol == why.TCP {

@@ -22,8 +22,8 @@ type Question struct {
 	Service *admin.NetworkService
 	IP      netip.Addr
 
-	Routes     []admin.NetworkRoute // of the sender
-	OtherRoots bool                 // the planet has roots beside this cluster
+	Routes     []Route // of the sender
+	OtherRoots bool    // the planet has roots beside this cluster
 }
 
 // diagnosis is the state of [Diagnose]. Each check returns false if it has found the cause.
@@ -32,8 +32,8 @@ type diagnosis struct {
 	world    World
 	out      *admin.Diagnosis
 	flow     Flow
-	receiver *Party       // the other device, or the gateway; nil: a service
-	route    netip.Prefix // through the gateway; invalid: there is none
+	receiver *Party // the other device, or the gateway; nil: a service
+	route    *Route // through the gateway; nil: there is none
 	seen     Observation
 	dropped  string   // why the rules drop the connection; empty: they pass it
 	passed   string   // the rule that accepts it
@@ -237,78 +237,6 @@ func pair(sources []netip.Prefix, dests []netip.Addr) (source, dest netip.Addr) 
 	return source, dest
 }
 
-// routeTo returns the most specific route of the sender for an address. Its own subnets win a tie.
-func (d *diagnosis) routeTo(ip netip.Addr) (best admin.NetworkRoute, found bool) {
-	var all []admin.NetworkRoute
-	for _, own := range d.Sender.IPs {
-		all = append(all, admin.NetworkRoute{Target: own.Masked()})
-	}
-	for _, r := range append(all, d.Routes...) {
-		if r.Target.Contains(ip) && (!found || r.Target.Bits() > best.Target.Bits()) {
-			best, found = r, true
-		}
-	}
-	return best, found
-}
-
-func (d *diagnosis) routes() bool {
-	r, ok := d.routeTo(d.flow.Dest)
-	if !ok {
-		return d.fail("route", &cause{
-			kind: admin.CauseNoRoute, finding: fmt.Sprintf("%s gets no route to %s from this network", d.Sender, d.flow.Dest),
-			hint: "add a route through a device that reaches this address",
-		})
-	}
-	d.flow.Hop = d.flow.Dest
-	if r.Via.IsValid() && r.Via != d.flow.Dest && r.Via != d.flow.Source {
-		return d.gateway(r)
-	}
-	switch {
-	case r.Via == d.flow.Source:
-		return d.ownRange(r.Target)
-	case d.receiver != nil:
-		d.flow.Receiver = d.receiver.Address
-	case d.Service == nil:
-		return d.fail("route", &cause{
-			kind:    admin.CauseNoAddress,
-			finding: fmt.Sprintf("%s is in the subnet %s, but no device or service has it", d.flow.Dest, r.Target),
-			hint:    "check the address; if a device has it by hand, enter it there; hosts behind a bridge cannot be checked",
-		})
-	}
-	return d.pass("route", "%s, without a gateway", r.Target)
-}
-
-// ownRange ends the diagnosis without a result.
-func (d *diagnosis) ownRange(target netip.Prefix) bool {
-	why := fmt.Sprintf("%s is the gateway of %s itself, so this does not cross the network", d.Sender, target)
-	d.note("route", admin.CheckNotMade, why)
-	d.out.Cause, d.out.Finding = admin.CauseUnknown, why
-	return false
-}
-
-func (d *diagnosis) gateway(r admin.NetworkRoute) bool {
-	gateway := d.world.Holder(r.Via)
-	if gateway == nil {
-		return d.fail("route", &cause{
-			kind: admin.CauseGateway, finding: fmt.Sprintf("the route to %s leads to %s, but no device has that address", r.Target, r.Via),
-			hint: "correct the route, or give its gateway this address",
-		})
-	}
-	d.receiver, d.route, d.flow.Hop, d.flow.Receiver = gateway, r.Target, r.Via, gateway.Address
-	if c := d.keptOut(gateway); c != nil {
-		return d.fail("route", d.aboutGateway(c))
-	}
-	return d.pass("route", "%s through %s", r.Target, gateway)
-}
-
-// aboutGateway makes a cause at the gateway say so.
-func (d *diagnosis) aboutGateway(c *cause) *cause {
-	if d.route.IsValid() && c.at == d.receiver {
-		c.kind, c.finding = admin.CauseGateway, fmt.Sprintf("the gateway to %s is down: %s", d.route, c.finding)
-	}
-	return c
-}
-
 // judge applies the rules to all that the connection needs, and returns why they drop it. passed is the rule that accepts it.
 func (d *diagnosis) judge() (dropped, passed string) {
 	receiver := d.receiver
@@ -323,7 +251,7 @@ func (d *diagnosis) judge() (dropped, passed string) {
 	from := only(&d.Sender.Device, d.flow.Source)
 	for _, frame := range frames {
 		to, name := only(&receiver.Device, d.flow.Dest), d.out.To
-		to.Routed = d.route.IsValid()
+		to.Routed = d.route != nil
 		if frame == "arp" {
 			to, name = only(&receiver.Device, d.flow.Hop), receiver.String()
 		}

@@ -61,11 +61,24 @@ func (s *scene) Observe(_ *Flow, test bool) Observation {
 // route makes the destination a host behind the printer.
 func (s *scene) route(target, via, host string) {
 	s.Device, s.IP = nil, netip.MustParseAddr(host)
-	s.Routes = append(s.Routes, admin.NetworkRoute{Target: netip.MustParsePrefix(target), Via: netip.MustParseAddr(via)})
+	s.Routes = append(s.Routes, Route{Target: netip.MustParsePrefix(target), Via: netip.MustParseAddr(via)})
 	s.Observation.Sender.Seen |= PingsHop
 }
 
 func (s *scene) lan() { s.route("192.168.7.0/24", "10.0.0.2", "192.168.7.20") }
+
+// withSpare gives the route to the LAN a second gateway.
+func (s *scene) withSpare(state string) {
+	s.lan()
+	s.Routes[0].Gateways = []admin.Gateway{{Address: s.printer.Address, Name: "printer"}, {Name: "pi2", State: state}}
+}
+
+func (s *scene) leaveOut(reason LeftOut) {
+	s.withSpare(admin.GatewayOut)
+	s.Routes[0].Via, s.Routes[0].LeftOut, s.Routes[0].For = netip.Addr{}, reason, []string{"staff"}
+}
+
+func (s *scene) exitNode() { s.route("0.0.0.0/0", "10.0.0.2", "192.168.7.20") }
 
 func (s *scene) refusedRoute(target string) {
 	s.route(target, "10.0.0.2", "45.1.0.1")
@@ -147,6 +160,15 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseGateway, "is down: printer is not authorized", func(s *scene) { s.lan(); s.printer.Authorized = false }},
 		{admin.CauseGateway, "no device has that", func(s *scene) { s.route("192.168.7.0/24", "10.0.0.3", "192.168.7.20") }},
 		{admin.CauseGateway, "does not forward", func(s *scene) { s.lan(); s.Receiver.Seen = wellAny }},
+		{admin.CauseGateway, "does not answer now (pi2 is down)", func(s *scene) { s.withSpare(admin.GatewayDown); s.Receiver.Seen = 0 }},
+		{admin.CauseGateway, "moves laptop to pi2", func(s *scene) { s.withSpare(admin.GatewayUp); s.Receiver.Seen = 0 }},
+		{admin.CauseGateway, "no gateway of the route", func(s *scene) { s.leaveOut(NoGateway) }},
+		{admin.CauseNoRoute, "is only for staff", func(s *scene) { s.leaveOut(ForOthers) }},
+		{well, "0.0.0.0/0 through printer", func(s *scene) { s.leaveOut(ForOthers); s.exitNode() }},
+		{well, "through printer (pi2 is down)", func(s *scene) { s.withSpare(admin.GatewayDown) }},
+		{admin.CauseUnknown, "gateway of 192.168.7.0/24 itself", func(s *scene) { s.leaveOut(IsGateway); s.exitNode() }},
+		{admin.CauseUnknown, "is in 192.168.7.0/24 itself", func(s *scene) { s.leaveOut(IsInLAN) }},
+		{admin.CauseUnknown, "is in 192.168.7.0/24 itself", func(s *scene) { s.lan(); sender(s).InLAN = true }},
 		{admin.CauseHost, "routes packets, but", func(s *scene) { s.lan(); s.Receiver.Seen = wellAny | Forwards }},
 		{admin.CauseHost, "does not reach 192.168.7.20", func(s *scene) { s.lan(); s.Receiver.Seen = wellAny | NoHost }},
 		{admin.CauseHost, "does not answer member m1", func(s *scene) { s.service(dead) }},

@@ -54,6 +54,7 @@ type Report struct {
 	Seen    Seen   `json:"seen,omitempty"`
 	Behind  bool   `json:"behind,omitempty"` // it lacks a change of the network or the device
 	Ahead   bool   `json:"ahead,omitempty"`  // it has a change that the asking member lacks
+	InLAN   bool   `json:"in_lan,omitempty"` // it gets no route, because it is in the LAN of the destination
 	// Failure is why the member could not ask the device. Untestable is why the device cannot get test packets.
 	Failure    string `json:"failure,omitempty"`
 	Untestable string `json:"untestable,omitempty"`

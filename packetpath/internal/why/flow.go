@@ -8,6 +8,7 @@
 //	frames.go    builds the test packets, and reads the copies
 //	evidence.go  what the log and the members have about a device
 //	diagnose.go  the checks that need only the log
+//	routes.go    the check of routes and gateways
 //	live.go      the checks that need the devices
 //
 // The package sends nothing itself: see [World].

@@ -10,6 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
+const askAgain = "ask again in a minute; rootctl status shows whether all members are up and upgraded"
+
 func (d *diagnosis) reportOf(p *Party) *Report {
 	if p == d.Sender {
 		return &d.seen.Sender
@@ -21,6 +23,9 @@ func (d *diagnosis) reportOf(p *Party) *Report {
 func (d *diagnosis) devices() bool {
 	d.dropped, d.passed = d.judge()
 	d.seen = d.world.Observe(&d.flow, d.dropped == "")
+	if d.route != nil && d.seen.Sender.InLAN {
+		return d.outside(&Route{Target: d.route.Target, LeftOut: IsInLAN})
+	}
 	for _, p := range d.parties() {
 		r := d.reportOf(p)
 		if c := d.unwell(p, r); c != nil {
@@ -28,9 +33,9 @@ func (d *diagnosis) devices() bool {
 		}
 		switch {
 		case r.Failure != "" && r.Seen.Has(Alive):
-			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), "ask again when all members are up and upgraded")
+			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), askAgain)
 		case r.Failure != "":
-			d.skip("device", fmt.Sprintf("%s was not reached: %s", p, r.Failure), "ask again when all members are up and upgraded")
+			d.skip("device", fmt.Sprintf("%s was not reached: %s", p, r.Failure), askAgain)
 		case r.Ahead:
 			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask that member")
 		default:
@@ -204,10 +209,10 @@ func (d *diagnosis) senderRoute() bool {
 	case seen.Has(RoutesElsewhere):
 		c.finding = fmt.Sprintf("the system of %s sends packets for %s to another device than the network says", d.Sender, d.flow.Dest)
 		c.hint = "it has an old route, or one that was set by hand; remove that, or restart ZeroTier on it"
-	case seen.Has(PingsHop) && !seen.HasAny(PingsDest|ResetsDest):
+	case d.route != nil && seen.Has(PingsHop) && !seen.HasAny(PingsDest|ResetsDest):
 		c.finding = fmt.Sprintf("%s answers its gateway, but its system sends nothing for %s into this network", d.Sender, d.flow.Dest)
 		c.hint = "on the device, allow ZeroTier to set the route; if it is allowed, another route or a firewall there comes first"
-		c.command = d.setting(d.route)
+		c.command = d.setting(d.route.Target)
 	default:
 		return true
 	}
@@ -234,9 +239,9 @@ func (d *diagnosis) answer() bool {
 			kind: admin.CauseClosed, at: d.Device, finding: fmt.Sprintf("%s refuses %s", d.out.To, d.Traffic),
 			hint: fmt.Sprintf("start the program, and let it listen at %s; if it does, a firewall rejects the port", d.flow.Dest),
 		})
-	case !seen.HasAny(Answers) && d.Protocol == UDP && (!d.route.IsValid() || seen.Has(Forwards)):
+	case !seen.HasAny(Answers) && d.Protocol == UDP && (d.route == nil || seen.Has(Forwards)):
 		return d.skip("answer", fmt.Sprintf("%s does not answer a test datagram, which an open UDP port need not do", d.out.To), d.tryIt())
-	case d.route.IsValid():
+	case d.route != nil:
 		return d.fail("answer", d.behindGateway(seen))
 	}
 	verb := "drops"
@@ -294,7 +299,7 @@ func (d *diagnosis) service() bool {
 	good := slices.IndexFunc(tried, func(t Target) bool { return t.Failure == "" })
 	switch {
 	case len(tried) == 0:
-		return d.skip("answer", "no member that has a target for the port has tried it", "ask again when all members are up and upgraded")
+		return d.skip("answer", "no member that has a target for the port has tried it", askAgain)
 	case good < 0:
 		t := tried[0]
 		return d.fail("answer", &cause{

@@ -144,6 +144,7 @@ var whyStages = []struct {
 	{"rules", (*whyStage).rules},
 	{"firewall", (*whyStage).firewall},
 	{"gateway", (*whyStage).gateway},
+	{"route through devices", (*whyStage).routeThroughDevices},
 	{"service", (*whyStage).service},
 	{"dead path", (*whyStage).deadPath},
 	{"cut-off member", (*whyStage).cutOffMember},
@@ -259,6 +260,8 @@ func (s *whyStage) lanHost(protocol string) connection {
 	return connection{s.from, ip, ip, protocol}
 }
 
+const masquerade = `nft 'table ip gateway { chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }; }'`
+
 func (s *whyStage) gateway() {
 	host := s.lanHost("icmp")
 	lan := strings.TrimSuffix(host.ip, "1") + "0/24"
@@ -268,7 +271,7 @@ func (s *whyStage) gateway() {
 	s.broken(host, admin.CauseGateway, "does not forward")
 	s.must(s.to.Sysctl("ipv4/ip_forward", 1))
 	s.broken(host, admin.CauseHost, "routes packets, but")
-	s.sh(s.to.Machine, `nft 'table ip gateway { chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }; }'`)
+	s.sh(s.to.Machine, masquerade)
 	s.well(host)
 	absent := host.ip + "77"
 	s.broken(connection{s.from, absent, absent, "icmp"}, admin.CauseHost, absent)
@@ -285,6 +288,38 @@ func (s *whyStage) gateway() {
 	s.broken(connection{s.from, server, server, "icmp"}, admin.CauseNoRoute, "allowDefault=1")
 	undo()
 	s.ctl("network", "set", "home", "--remove-route", "0.0.0.0/0")
+	s.sh(s.to.Machine, "nft delete table ip gateway")
+}
+
+// routeThroughDevices has a route that names its gateway, which members probe.
+func (s *whyStage) routeThroughDevices() {
+	host := s.lanHost("icmp")
+	lan := strings.TrimSuffix(host.ip, "1") + "0/24"
+	s.must(s.to.Sysctl("ipv4/ip_forward", 1))
+	s.sh(s.to.Machine, masquerade)
+	s.ctl("network", "set", "home", "--add-route", lan+" through "+s.to.address+" for "+s.to.name)
+	s.broken(host, admin.CauseNoRoute, "is only for "+s.to.name)
+	s.ctl("network", "set", "home", "--remove-route", lan)
+	s.ctl("network", "set", "home", "--add-route", lan+" through "+s.to.address)
+	s.well(host)
+
+	// A check must not take the route away, not even for a moment.
+	monitor := s.start(s.from.Machine, "ip", "monitor", "route")
+	s.well(host)
+	s.well(s.ping)
+	monitor.Kill()
+	if changes := monitor.Output(); strings.Contains(changes, lan) {
+		s.Errorf("the routes of the sender have changed:\n%s", changes)
+	}
+
+	undo := s.filter(s.to.Router.Machine, "forward", "drop")
+	s.broken(host, admin.CauseGateway, "the gateway to "+lan+" is down")
+	undo()
+	s.well(host)
+	s.ctl("network", "device", "deauthorize", "home", s.to.address)
+	s.broken(host, admin.CauseGateway, s.to.name+" is not authorized")
+	s.ctl("network", "device", "authorize", "home", s.to.address)
+	s.ctl("network", "set", "home", "--remove-route", lan)
 	s.sh(s.to.Machine, "nft delete table ip gateway")
 }
 
