@@ -159,11 +159,14 @@ func (p *polling) finished(o *why.Observation, busy bool, elapsed time.Duration)
 func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if !r.Reaches && p.reports[device][m.ID].Seen != 0 {
+		return // the device has left, and what it has shown stays true
+	}
 	r.Member = m.Name
 	p.reports[device][m.ID] = datedReport{r, time.Now()}
 }
 
-// poll asks one member about one device until ctx ends, or until the device is found elsewhere.
+// poll asks one member about one device until ctx ends. A device may come to the member at any time.
 func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 	q := probeRequest{ID: p.id, Flow: *p.flow, Device: device, Test: p.test, NetworkRevision: p.entry.Revision}
 	if d, ok := p.state.Networks.Device(p.entry.ID, device); ok {
@@ -179,9 +182,6 @@ func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 			return
 		case err == nil:
 			p.record(m, device, r)
-			if !r.Reaches && q.Send {
-				return
-			}
 			needsEnd = needsEnd || r.Reaches
 		}
 		if !wait.For(ctx, pollEvery) {

@@ -84,15 +84,18 @@ const mostQuiet = 1600 * time.Millisecond
 
 // packets follows the test packets.
 func (d *diagnosis) packets() bool {
+	if slices.ContainsFunc(d.parties(), func(p *Party) bool { return !d.reportOf(p).Seen.Has(Configured) }) {
+		d.note("packets", admin.CheckNotMade, "test packets need both devices")
+		return true
+	}
 	for _, p := range d.parties() {
-		switch r := d.reportOf(p); {
-		case !r.Seen.Has(Configured):
-			d.note("packets", admin.CheckNotMade, "test packets need both devices")
-			return true
-		case r.Untestable == "" && r.Quiet > mostQuiet+r.RoundTrip: // its silence would look like a firewall
+		if why := d.reportOf(p).Untestable; why != "" {
+			return d.skip("packets", fmt.Sprintf("%s got no test packets: %s", p, why), d.tryIt())
+		}
+	}
+	for _, p := range d.parties() {
+		if r := d.reportOf(p); r.Quiet > mostQuiet+r.RoundTrip { // its silence would look like a firewall
 			return d.skip("packets", fmt.Sprintf("%s fell silent during the check, or went to another member", p), "ask again")
-		case r.Untestable != "":
-			return d.skip("packets", fmt.Sprintf("%s got no test packets: %s", p, r.Untestable), d.tryIt())
 		}
 	}
 	if !d.interfaces() || !d.path() || !d.senderRoute() || !d.answer() {

@@ -175,7 +175,7 @@ func (l *whyLab) setRules(text string) {
 	l.Helper()
 	file := filepath.Join(l.dir, "rules")
 	l.must(os.WriteFile(file, []byte(text), 0o600))
-	l.ctl("network", "rules", "set", "home", file)
+	l.ctl("network", "rules", "set", "home", file, "--yes")
 }
 
 func (l *whyLab) sh(m *internet.Machine, script string) string {

@@ -142,6 +142,7 @@ var whyStages = []struct {
 		undo()
 	}},
 	{"rules", (*whyStage).rules},
+	{"policy", (*whyStage).policy},
 	{"firewall", (*whyStage).firewall},
 	{"gateway", (*whyStage).gateway},
 	{"route through devices", (*whyStage).routeThroughDevices},
@@ -196,6 +197,7 @@ func (s *whyStage) anotherPlanet() {
 	s.ctl("upstream", "set", filepath.Join(foreign, "planet"))
 	s.ctl("network", "service", "add", "home", "dns", "--address", "10.99.0.53")
 	s.well(connection{s.stranger, "dns", "10.99.0.53", "icmp"})
+	s.await("the device has settled at a member", func() bool { return s.why(ping).Cause != admin.CauseUnknown })
 	s.broken(ping, admin.CausePlanet, s.stranger.address+" has another planet, and frames")
 	s.stranger.process.Kill()
 	s.ctl("network", "service", "remove", "home", "dns", "--yes")
@@ -233,7 +235,35 @@ func (s *whyStage) rules() {
 	undo := s.filter(s.to.Machine, "input", "tcp dport 9100 drop")
 	s.broken(s.print, admin.CauseFirewall, "drops tcp/9100")
 	undo()
-	s.setRules("drop not ethertype ipv4 and not ethertype arp and not ethertype ipv6;\naccept;")
+	s.setRules(openRules)
+}
+
+const openRules = "drop not ethertype ipv4 and not ethertype arp and not ethertype ipv6;\naccept;"
+
+func (s *whyStage) policy() {
+	host := s.lanHost("tcp/80")
+	lan := strings.TrimSuffix(host.ip, "1") + "0/24"
+	stop := s.listen(s.to.Router.Machine, 80)
+	s.must(s.to.Sysctl("ipv4/ip_forward", 1))
+	s.sh(s.to.Machine, masquerade)
+	s.ctl("network", "set", "home", "--add-route", lan+" through "+s.to.address)
+	sentence := fmt.Sprintf("%s reaches %s on tcp/9100", s.from.name, s.to.name)
+	s.setRules(fmt.Sprintf("%s\n%s reaches %s on tcp/80\n", sentence, s.from.name, lan))
+	s.broken(s.ping, admin.CauseRule, fmt.Sprintf("no sentence lets %s reach %s on icmp", s.from.name, s.to.name))
+	s.broken(connection{s.to, s.from.name, s.from.ip, "tcp/9100"}, admin.CauseRule, "no sentence lets "+s.to.name)
+	s.broken(s.lanHost("icmp"), admin.CauseRule, "no sentence lets "+s.from.name)
+	if d := s.well(s.print); !strings.Contains(fmt.Sprint(d.Checks), sentence) {
+		s.Errorf("no check names the sentence: %v", d.Checks)
+	}
+	s.well(host)
+	undo := s.filter(s.to.Machine, "input", "tcp dport 9100 drop")
+	s.broken(s.print, admin.CauseFirewall, "drops tcp/9100")
+	undo()
+	stop()
+	s.broken(host, admin.CauseClosed, "refuses tcp/80")
+	s.setRules(openRules)
+	s.ctl("network", "set", "home", "--remove-route", lan)
+	s.sh(s.to.Machine, "nft delete table ip gateway")
 }
 
 func (s *whyStage) firewall() {
