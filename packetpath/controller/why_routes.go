@@ -32,7 +32,8 @@ func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 	}
 	for _, c := range choices {
 		if c.gateway == nil {
-			all = append(all, why.Route{Target: c.route.Target, LeftOut: reasons[c.leftOut], For: c.route.For, Gateways: in.gatewaysOf(c.route)})
+			r := c.route
+			all = append(all, why.Route{Target: r.Target, LeftOut: reasons[c.leftOut], For: r.For, Gateways: in.gatewaysOf(r)})
 		}
 	}
 	return all

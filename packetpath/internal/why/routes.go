@@ -139,7 +139,8 @@ func (d *diagnosis) aboutGateway(c *cause) *cause {
 		return g.Address != d.flow.Receiver && (g.State == admin.GatewayUp || g.State == admin.GatewayBack)
 	})
 	if spare >= 0 && c.kind == admin.CauseSilent {
-		c.hint = fmt.Sprintf("with a quorum, the cluster moves %s to %s within seconds; then %s", d.Sender, d.route.Gateways[spare].Name, c.hint)
+		next := d.route.Gateways[spare].Name
+		c.hint = fmt.Sprintf("with a quorum, the cluster moves %s to %s within seconds; for the gateway, %s", d.Sender, next, c.hint)
 	}
 	c.kind = admin.CauseGateway
 	c.finding = fmt.Sprintf("the gateway to %s is down: %s%s", d.route.Target, c.finding, d.otherGateways(d.route))
