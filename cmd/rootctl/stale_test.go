@@ -75,7 +75,7 @@ func TestStaleRules(t *testing.T) {
 	for line, want := range map[string]staleRule{
 		"network device list": reportStale, "access": reportStale, "upgrade status": reportStale, "member drain --plan": reportStale,
 		"network create": refuseStale, "access allow": refuseStale, "upgrade finalize": refuseStale, "member drain": refuseStale,
-		"join": ignoreStale, "upgrade --plan": ignoreStale,
+		"join": ignoreStale, "upgrade --plan": ignoreStale, "network why": reportStale,
 	} {
 		cmd, flags, err := root.Find(strings.Fields(line))
 		if err != nil {
