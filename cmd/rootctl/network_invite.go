@@ -81,7 +81,8 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
 	f.StringArrayVar(&capabilities, "capability", nil, "capability of the rules that the device gets; may be repeated")
 	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
-	f.StringArrayVar(&ranges, "gateway", nil, "make the Linux device a gateway to a range, or with \"internet\" an exit node; may be repeated")
+	f.StringArrayVar(&ranges, "gateway", nil,
+		"make the Linux device a gateway to a range, or with \"internet\" an exit node; may be repeated")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")

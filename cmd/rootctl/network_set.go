@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -76,7 +75,7 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	c.ID, e.change.hint = before.ID, replacementHint(before, c)
 	after, err := e.sendNetworkChange(cmd.Context(), c)
 	if err == nil && c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
-		return &userError{err: errors.New("this rootd is too old for routes through devices, and has ignored them"), hint: "upgrade it first"}
+		return &userError{what: "this rootd is too old for routes through devices, and has ignored them", hint: "upgrade it first"}
 	}
 	return e.print(after, err, func() {
 		if !e.printNetworkDiff(before, after) {

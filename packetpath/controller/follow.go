@@ -263,7 +263,7 @@ func (w *worker) push(p *push) {
 	chunks(to, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
 		sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent
 	})
-	if sent {
+	if sent || w.steady()-seen.asked.Load() < askEvery { // a device that has just come may not be attached yet
 		w.awaitConfirmation(deviceKey{p.network, p.device}, seen, to.routes)
 	}
 	w.sent(sent, &w.counters.Pushed, p)

@@ -131,8 +131,8 @@ func CheckGatewayTarget(n *network.Network, target netip.Prefix, more int) error
 		return admin.Refuse("", fmt.Sprintf("a gateway to %s needs an %s address, and the network assigns none", target, f),
 			"see rootctl network set --help")
 	case hasRouteVia(n, target):
-		return admin.Refuse("", fmt.Sprintf("the network has a route to %s via an address", target),
-			fmt.Sprintf("first let it name its device: rootctl network set NETWORK --remove-route %s --add-route \"%[1]s through DEVICE\"", target))
+		const hint = `first let it name its device: rootctl network set NETWORK --remove-route %s --add-route "%[1]s through DEVICE"`
+		return admin.Refuse("", fmt.Sprintf("the network has a route to %s via an address", target), fmt.Sprintf(hint, target))
 	case more > network.MaxGateways, slices.ContainsFunc(n.GatewayRoutes, isFull):
 		return admin.Refuse("", fmt.Sprintf("a route has at most %d gateways", network.MaxGateways), "give fewer uses")
 	case !n.HasGatewayRoute(target) && len(n.Routes)+len(n.GatewayRoutes) >= vl2.MaxRoutes:

@@ -175,6 +175,9 @@ func describeMotions(state *fsm.State, motions []motion) string {
 		default:
 			continue
 		}
+		if m.to.Failures > 1 { // the log drops a line that it has had in the last minute
+			what += fmt.Sprintf(" (%d failures in a row)", m.to.Failures)
+		}
 		d := storedDevice(state.Networks, m.network, m.device)
 		texts = append(texts, fmt.Sprintf("%s, a gateway of network %s, %s", deviceText(d), m.network, what))
 	}

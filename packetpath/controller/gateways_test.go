@@ -60,8 +60,8 @@ func TestProbationGrows(t *testing.T) {
 		}
 		return time.Duration(now-began) * time.Millisecond
 	}
-	for _, minutes := range []time.Duration{1, 2, 4, 8, 16, 32, 32} {
-		if got := probation(time.Minute); got != minutes*time.Minute {
+	for _, minutes := range []int{1, 2, 4, 8, 16, 32, 32} {
+		if got := probation(time.Minute); got != time.Duration(minutes)*time.Minute {
 			t.Errorf("got a probation of %v, want %d minutes", got, minutes)
 		}
 	}
@@ -111,7 +111,8 @@ aa00000005 = {name = "old"}
 
 func raiseLevel(t *testing.T, c *Controller) {
 	t.Helper()
-	if _, err := c.log.Change(t.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GatewaysLevel)}); err != nil {
+	raise := &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.GatewaysLevel)}
+	if _, err := c.log.Change(t.Context(), "finalize", raise); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -45,7 +45,8 @@ func TestParseRoutes(t *testing.T) {
 func checkReadBack(t *testing.T, r *GatewayRoute) {
 	t.Helper()
 	_, again, err := ParseRoutes(SplitRoutes(r.String())...)
-	if diff := cmp.Diff([]GatewayRoute{*r}, again, cmpopts.EquateComparable(netip.Prefix{}), cmpopts.EquateEmpty()); err != nil || diff != "" {
+	diff := cmp.Diff([]GatewayRoute{*r}, again, cmpopts.EquateComparable(netip.Prefix{}), cmpopts.EquateEmpty())
+	if err != nil || diff != "" {
 		t.Errorf("%s is read back as another route: %v\n%s", r, err, diff)
 	}
 }

@@ -54,7 +54,8 @@ func gatewayChanges(state *fsm.State, now time.Time, gateways []controller.Gatew
 		if len(all) > 1 {
 			text += fmt.Sprintf(" So are %d more.", len(all)-1)
 		}
-		events = append(events, newEvent(state, now, kind, text, map[string]any{"count": len(all), "gateways": all[:min(len(all), maxListed)]}))
+		data := map[string]any{"count": len(all), "gateways": all[:min(len(all), maxListed)]}
+		events = append(events, newEvent(state, now, kind, text, data))
 	}
 	add("device.gateway_down", "down", down)
 	add("device.gateway_up", "up again", up)

@@ -81,8 +81,12 @@ func (o *office) addServer(version int) (c *container, ip string) {
 	return c, ip
 }
 
+// addRouter adds a NAT for 192.168.LAN.0/24. Those with an even number are in Paris, all other machines in Amsterdam.
 func (o *office) addRouter(lan int) *container {
 	c, _ := o.addServer(0)
+	if lan%2 == 0 {
+		c.must("ip addr flush dev eth0; ip addr add 81.0.0.%d/24 dev eth0; ip route replace default dev eth0", 128+lan)
+	}
 	c.must(`ip link add lan up type bridge; ip addr add 192.168.%d.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
 		nft 'table ip home {
 			chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }
@@ -103,7 +107,8 @@ func (o *office) addMachine(router *container, ip string, version int) *containe
 
 func (o *office) addDevice(name string, router *container, ip string, version int) *container {
 	c := o.addMachine(router, ip, version)
-	c.must(`echo '{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false}}' >%s/local.conf; echo %s >/run/name`, c.home, name)
+	c.must(`echo '{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false}}' >%s/local.conf`, c.home)
+	c.must("echo %s >/run/name", name)
 	c.start(o.planet)
 	return c
 }
@@ -130,6 +135,8 @@ func (o *office) startCluster() {
 		o.startMember(m)
 	}
 	o.awaitVoters()
+	o.ctl(`config set geo/81.0.0.0/24 "52.37,4.89,25 Amsterdam"`)
+	o.ctl(`config set geo/81.0.0.128/25 "48.86,2.35,25 Paris"`)
 	o.planet = o.TempDir() + "/planet"
 	o.members[0].must("cp %s/planet %s", memberDir, o.planet)
 	o.Cleanup(func() {
@@ -199,7 +206,8 @@ func (o *office) silenceAfter(fault func()) (all []time.Duration) {
 		ping := procs.StartTest(o.T, c.command("exec ping -i 0.1 "+printerIP))
 		waiting.Go(func() {
 			if err := ping.WaitOutput(deadline(o.T), "bytes from"); err != nil {
-				o.Errorf("the printer does not answer again: %v", err)
+				seen, _ := c.try("ip route; %s -j listnetworks; %[1]s peers", c.cli())
+				o.Errorf("the printer does not answer again:\n%s", seen)
 			}
 			all[i] = time.Since(began).Round(100 * time.Millisecond)
 			c.try("pkill -x ping")
@@ -236,7 +244,8 @@ func TestGatewayFailsOver(t *testing.T) {
 			o.reachPrinter()
 		}
 		t.Log(o.ctl("changes"))
-		for what, all := range map[string][]time.Duration{"alone": alone, "with the leader": withLeader, "all": slices.Concat(alone, withLeader)} {
+		figures := map[string][]time.Duration{"alone": alone, "with the leader": withLeader, "all": slices.Concat(alone, withLeader)}
+		for what, all := range figures {
 			if slices.Sort(all); len(all) > 0 {
 				t.Logf("figure: %s: median %s of %s", what, all[len(all)/2], all)
 			}
@@ -275,9 +284,9 @@ func TestExitNodeAndLAN(t *testing.T) {
 		web.must("ip addr add %s/32 dev lo", outside)
 		var exits []*container
 		for i := range 2 {
-			router := o.addRouter(20 + i)
+			router := o.addRouter(21 + i)
 			router.must("ip route add %s via %s", outside, webIP)
-			exits = append(exits, o.addDevice(fmt.Sprint("exit", i), router, fmt.Sprintf("192.168.%d.10", 20+i), i))
+			exits = append(exits, o.addDevice(fmt.Sprint("exit", i), router, fmt.Sprintf("192.168.%d.10", 21+i), i))
 			o.invite(exits[i], "--gateway internet")
 		}
 		web.must("echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore")
@@ -286,8 +295,9 @@ func TestExitNodeAndLAN(t *testing.T) {
 		if setting == "" {
 			t.Fatal("the owner of a new device is not told of the exit node")
 		}
-		for _, c := range []*container{o.laptop, o.tablet} {
-			c.must("! ping -c 1 -W 1 %s; %s %s", outside, c.cli(), setting)
+		for near, c := range []*container{o.laptop, o.tablet} {
+			c.must("ping -c 1 -W 1 %s && exit 1; %s %s", outside, c.cli(), setting)
+			c.until("ip route get %s | grep 'via %s '", outside, o.addressOf(exits[near]))
 			c.until("ping -c 1 -W 1 " + outside)
 		}
 		exits[0].must("pkill -9 -x zerotier-one")
@@ -307,11 +317,11 @@ func TestExitNodeAndLAN(t *testing.T) {
 
 		// As after a reboot. Then the line undoes itself, and the gateway runs on without the network.
 		script := "sh /etc/zerotier-gateway/" + o.network
-		o.pi1.must("%s stop; echo 0 >/proc/sys/net/ipv4/ip_forward; ! %[1]s check; %[1]s start; %[1]s start; %[1]s check", script)
+		o.pi1.must("%s stop; echo 0 >/proc/sys/net/ipv4/ip_forward; %[1]s check && exit 1; %[1]s start; %[1]s start; %[1]s check", script)
 		o.laptop.until("ping -c 1 -W 1 " + printerIP)
 		undo := regexp.MustCompile(`(?m)^  .* leave .*`).FindString(o.invite(o.pi1, "--gateway 192.168.7.128/25"))
 		o.pi1.must("sudo() { \"$@\"; }; %s", undo)
-		o.pi1.must("[ ! -e /etc/zerotier-gateway ]; ! nft list ruleset | grep zt_; grep 0 /proc/sys/net/ipv4/ip_forward")
+		o.pi1.must("[ ! -e /etc/zerotier-gateway ]; grep 0 /proc/sys/net/ipv4/ip_forward; ! nft list ruleset | grep zt_")
 		o.awaitState("pi1", admin.GatewayDown)
 		o.laptop.until("ping -c 1 -W 1 " + printerIP)
 	})
