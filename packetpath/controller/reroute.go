@@ -211,10 +211,10 @@ func (r *rerouter) heldBy(q *vl2.Request, n *network.Network, last *delivery, wa
 	default:
 		held = r.known[routeList{n.ID, digest}]
 	}
-	if held == nil || !last.isPending() {
+	if held == nil || last == nil {
 		return held
 	}
-	unsure := &delivery{routes: held.routes, digest: held.digest, sent: 1} // the last push may still be on its way
+	unsure := &delivery{routes: held.routes, digest: held.digest, sent: 1} // a push may have overtaken the request
 	return unsure.orElse(last)
 }
 

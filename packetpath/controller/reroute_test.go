@@ -59,6 +59,17 @@ func (c *routingClient) configure(n *network.Network, d *delivery) {
 	c.kernel, c.revision = next, d.revision(n)
 }
 
+func withRandomRoutes(t *testing.T, rnd *rand.Rand, n *network.Network) *network.Network {
+	t.Helper()
+	next := &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: routesOfText(t, "10.1.0.0/16")}
+	for _, target := range []string{"192.168.7.0/24", "192.168.7.0/25", "0.0.0.0/0"} {
+		if gateway := rnd.IntN(4); gateway > 0 {
+			next.Routes = append(next.Routes, routesOfText(t, fmt.Sprintf("%s via 10.1.0.%d", target, gateway))...)
+		}
+	}
+	return next
+}
+
 // TestLostConfigurations changes routes while messages are lost, members restart, and the device moves between members. Once two requests
 // were answered, its kernel has the routes of the network.
 func TestLostConfigurations(t *testing.T) {
@@ -92,14 +103,9 @@ func TestLostConfigurations(t *testing.T) {
 			}
 		}
 		for step := range 60 {
-			switch event := rnd.IntN(8); {
+			switch event := rnd.IntN(9); {
 			case event < 3 || step == 0:
-				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: routesOfText(t, "10.1.0.0/16")}
-				for _, target := range []string{"192.168.7.0/24", "192.168.7.0/25", "0.0.0.0/0"} {
-					if gateway := rnd.IntN(4); gateway > 0 {
-						n.Routes = append(n.Routes, routesOfText(t, fmt.Sprintf("%s via 10.1.0.%d", target, gateway))...)
-					}
-				}
+				n = withRandomRoutes(t, rnd, n)
 				history = append(history, fmt.Sprint(n.Routes))
 				push()
 			case event == 3:
@@ -108,6 +114,14 @@ func TestLostConfigurations(t *testing.T) {
 			case event == 4:
 				members[home] = &member{}
 				history = append(history, "restart")
+			case event == 6:
+				history = append(history, "a push overtakes a request")
+				m, late := members[home], &vl2.Request{Revision: client.revision}
+				before := n
+				n = withRandomRoutes(t, rnd, n)
+				push()
+				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: before.Routes}
+				client.configure(n, m.forAnswer(&m.seen, late, n, n.Routes))
 			case event == 5:
 				history = append(history, "asks or is pushed to")
 				if ask(arrives()); arrives() {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -324,5 +325,41 @@ func TestExitNodeAndLAN(t *testing.T) {
 		o.pi1.must("[ ! -e /etc/zerotier-gateway ]; grep 0 /proc/sys/net/ipv4/ip_forward; ! nft list ruleset | grep zt_")
 		o.awaitState("pi1", admin.GatewayDown)
 		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+	})
+}
+
+// TestGatewayChangeOnOtherPaths: devices of a foreign planet, and those of another controller identity, confirm on paths of their own.
+func TestGatewayChangeOnOtherPaths(t *testing.T) {
+	withRealClients(t, func(b binaries, m *procs.Member, zerotier, other string) {
+		foreignRoot := newContainer(t, 1, zerotier, usualHome)
+		planet := foreignPlanet(t, b, m, foreignRoot)
+		foreignRoot.start(planet)
+		b.ctl(t, m, "upstream", "set", planet)
+		guest, device := newContainer(t, 2, other, usualHome), newContainer(t, 3, other, usualHome)
+		hosted := newContainer(t, 4, other, usualHome)
+		guest.start(planet)
+		device.start(filepath.Join(filepath.Dir(m.Socket()), "planet"))
+		rootd := admin.NewClient(m.Socket())
+		defer rootd.Close()
+		secret := hosted.must("cat %s/identity.secret", usualHome)
+		if _, err := rootd.AddController(t.Context(), &admin.NewController{Identity: secret}); err != nil {
+			t.Fatal(err)
+		}
+		for c, flags := range map[*container][]string{guest: {"guests"}, device: {"hosted", "--controller", hosted.address.String()}} {
+			created := b.ctl(t, m, append([]string{"network", "create", "--subnet", "10.20.0.0/24"}, flags...)...)
+			id := regexp.MustCompile(`[0-9a-f]{16}`).FindString(created)
+			b.ctl(t, m, "network", "device", "authorize", id, c.address.String())
+			b.ctl(t, m, "network", "device", "set", id, c.address.String(), "--address", "10.20.0.2")
+			c.must("%s join %s", c.cli(), id)
+			for i, via := range []string{"10.20.0.11", "10.20.0.12", "10.20.0.13"} {
+				began := time.Now()
+				b.ctl(t, m, "network", "set", id, "--route", "10.20.0.0/24", "--route", officeLAN+" via "+via)
+				c.until("ip route get %s | grep 'via %s '", printerIP, via)
+				if took := time.Since(began); i > 0 && took > 50*time.Second {
+					t.Errorf("%s: the new gateway came only with the next request, after %s", flags[0], took)
+				}
+				t.Logf("figure: %s: via %s after %s", flags[0], via, time.Since(began).Round(100*time.Millisecond))
+			}
+		}
 	})
 }
