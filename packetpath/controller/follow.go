@@ -99,6 +99,8 @@ func (f *follower) send(p push) {
 	if f.root.Reaches(p.device) {
 		p.since = f.changedAt()
 		f.enqueue(p)
+	} else {
+		f.rerouter.forget(f.devices.find(deviceKey{p.network, p.device}))
 	}
 }
 

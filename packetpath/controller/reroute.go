@@ -94,7 +94,8 @@ func (d *delivery) next(wanted []vl2.Route) *delivery {
 	}
 	if slices.ContainsFunc(wanted, d.conflicts) {
 		routes := slices.DeleteFunc(slices.Clone(wanted), d.conflicts)
-		next = &delivery{routes: routes, digest: digestOf(routes), interim: true}
+		// Another member may get further with the device than this one, and give it the wanted routes.
+		next = &delivery{routes: routes, digest: digestOf(routes), interim: true, earlier: slices.Clone(wanted)}
 	}
 	if next.digest == 0 && (d == nil || d.digest == 0 && !d.isPending()) {
 		return nil
@@ -244,6 +245,16 @@ func (r *rerouter) forPush(seen *device, wanted []vl2.Route, isCurrent bool) *de
 	next := last.next(wanted)
 	seen.routes.Store(next)
 	return next
+}
+
+// forget is for a device that this member cannot tell of a change. Another member may do so.
+func (r *rerouter) forget(seen *device) {
+	if seen == nil || seen.routes.Load() == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	seen.routes.Store(nil)
 }
 
 // confirm notes that a device has applied an update, and reports whether other routes must follow.

@@ -80,14 +80,14 @@ func TestLostConfigurations(t *testing.T) {
 	for seed := range uint64(2000) {
 		rnd := rand.New(rand.NewPCG(seed, 56))
 		n, client, members := &network.Network{ID: 1}, &routingClient{}, []*member{{}, {}}
-		home, isCurrent := 0, false
+		home := 0
 		var history []string
 		arrives := func() bool { return rnd.IntN(3) > 0 }
 		var push func()
 		push = func() {
 			m := members[home]
-			d := m.forPush(&m.seen, n.Routes, isCurrent)
-			if isCurrent = true; !arrives() {
+			d := m.forPush(&m.seen, n.Routes, true)
+			if !arrives() {
 				return
 			}
 			client.configure(n, d)
@@ -95,10 +95,18 @@ func TestLostConfigurations(t *testing.T) {
 				push()
 			}
 		}
+		// The other member sees each change, too. Its push is lost, or it has no path.
+		missElsewhere := func() {
+			if m := members[1-home]; rnd.IntN(2) == 0 {
+				m.forPush(&m.seen, n.Routes, true)
+			} else {
+				m.forget(&m.seen)
+			}
+		}
 		ask := func(answered bool) {
 			m := members[home]
 			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, n.Routes)
-			if isCurrent = true; answered {
+			if answered {
 				client.configure(n, d)
 			}
 		}
@@ -107,9 +115,10 @@ func TestLostConfigurations(t *testing.T) {
 			case event < 3 || step == 0:
 				n = withRandomRoutes(t, rnd, n)
 				history = append(history, fmt.Sprint(n.Routes))
+				missElsewhere()
 				push()
 			case event == 3:
-				home, isCurrent = 1-home, false
+				home = 1 - home
 				history = append(history, "moves")
 			case event == 4:
 				members[home] = &member{}
@@ -119,8 +128,10 @@ func TestLostConfigurations(t *testing.T) {
 				m, late := members[home], &vl2.Request{Revision: client.revision}
 				before := n
 				n = withRandomRoutes(t, rnd, n)
+				missElsewhere()
 				push()
 				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: before.Routes}
+				missElsewhere()
 				client.configure(n, m.forAnswer(&m.seen, late, n, n.Routes))
 			case event == 5:
 				history = append(history, "asks or is pushed to")

@@ -112,6 +112,7 @@ func (c *Controller) spread(ctx context.Context, root *packetpath.Root) {
 		}
 		for _, p := range list {
 			if !root.Reaches(p.device) {
+				c.rerouter.forget(c.devices.find(deviceKey{p.network, p.device}))
 				continue
 			}
 			select {
