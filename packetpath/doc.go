@@ -24,6 +24,7 @@
 //	takeover.go   takes the clients of a failed root        detour.go     packets whose usual way is in doubt
 //	pulse.go      finds clients whose path has broken       reopen.go     opens a NAT through another root
 //	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard
+//	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
 //
 // # Goroutines
 //
@@ -33,6 +34,7 @@
 //   - workers for packets that are too expensive for a reader, with one queue for known peers and one for unknown peers;
 //   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, follows peers that roam,
 //     and watches the other roots;
+//   - one predictor of ports, with a reader for each port that it has open;
 //   - one handoff manager, if there are other members.
 //
 // Each of them owns a worker with its buffers, random source and counters. Workers share none of these.

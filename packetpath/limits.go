@@ -203,6 +203,16 @@ func (t *pairTable) Stale(a, b vl1.Address, now, interval int64) bool {
 	return due
 }
 
+// Forget makes a pair due.
+func (t *pairTable) Forget(a, b vl1.Address) {
+	set, tag := t.set(a, b)
+	for i := range set {
+		if word := set[i].Load(); uint32(word>>32) == tag {
+			set[i].CompareAndSwap(word, 0)
+		}
+	}
+}
+
 // set returns the set of the pair and its tag, which is never 0.
 func (t *pairTable) set(a, b vl1.Address) (*pairSet, uint32) {
 	h := maphash.Comparable(t.seed, [2]vl1.Address{min(a, b), max(a, b)})

@@ -27,8 +27,9 @@ type partners struct {
 	slots    [maxPartners]atomic.Uint64 // address and pendingPartner; 0: free
 	added    atomic.Uint32              // number of additions; the next one replaces the oldest
 	roamedMs atomic.Int64
-	resets   Bucket // of this peer, because its partners roam
-	retests  Bucket // the same, because they restart or lose a family
+	resets   Bucket                    // of this peer, because its partners roam
+	retests  Bucket                    // the same, because they restart or lose a family
+	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
 }
 
 // partnersOrNew returns the partners of a session. Most peers never have one, so the first call allocates them.

@@ -204,7 +204,11 @@ func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 		return nil
 	}
 	at := s.bestFor(from.addr.Addr()).Load()
-	if at == nil || at.addr != from.addr || !r.pairs.Due(source, dest, w.now, interval) {
+	if at == nil || at.addr.Addr() != from.addr.Addr() {
+		return nil
+	}
+	w.noticeRelay(s, dest)
+	if at.addr != from.addr || !r.pairs.Due(source, dest, w.now, interval) {
 		return nil
 	}
 	at.kept.Store(w.now)
@@ -269,6 +273,7 @@ type LinkSender interface {
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (doubt.go)
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
 //	retest     peer 5 | family: a partner of your peer, or another root, has lost a path; reset your peer
+//	predict    see [nat.Message]
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -290,6 +295,7 @@ const (
 	kindKnock        byte = 17
 	kindCheck        byte = 18
 	kindRetest       byte = 19
+	kindPredict      byte = 20
 )
 
 // Flags of kindIntroduce.
@@ -405,6 +411,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
+	case kindPredict:
+		w.predictionFromMember(body)
 	case kindUpstream:
 		if u := w.root.upstream.Load(); u != nil {
 			(*u).FromMember(member, body)

@@ -53,6 +53,8 @@ type Options struct {
 	Lane       *express.Table // relays packets in the kernel; nil: none
 	// Start is closed when the root may read from its sockets and send by itself. Until then another process does. nil: at once.
 	Start <-chan struct{}
+	// Prediction gets peers a direct path through NATs that count their ports.
+	Prediction Prediction
 }
 
 // Moon is a signed world that clients orbit beside their planet.
@@ -96,6 +98,8 @@ type Root struct {
 	hints    chan *session // to the handoff manager: peers that another member should serve; nil: there is no manager
 	arrivals chan *session // to the handoff manager: peers that arrive or have arrived
 	wake     chan struct{} // wakes the handoff manager; holds one
+
+	predictor *predictor // nil: off
 
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
@@ -156,6 +160,7 @@ func New(o Options) *Root {
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
 	r.around.Store(&surroundings{})
+	r.predictor = newPredictor(o.Prediction)
 	if o.Handoffs != nil && o.Link != nil {
 		r.hints, r.arrivals, r.wake = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
 	}
@@ -258,6 +263,10 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 	if r.hints != nil {
 		c := &handoffManager{w: r.newWorker(0), moves: map[peerFamily]*move{}}
 		wg.Go(func() { c.run(ctx) })
+	}
+	if r.predictor != nil {
+		w := r.newWorker(0)
+		wg.Go(func() { r.predictor.run(ctx, w) })
 	}
 	maintenance := r.newWorker(0)
 	wg.Go(func() { maintenance.maintain(ctx) })

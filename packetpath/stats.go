@@ -254,6 +254,18 @@ const (
 	Reopenings
 	Sweeps
 	Detours
+	NATProbes
+	NATProbesAnswered
+	NATPortsTaken
+	NATsOrdinary
+	NATsCounting
+	NATsRandom
+	NATsUnknown
+	PredictionAttempts
+	PredictedPorts
+	PredictionsDirect
+	PredictionsFailed
+	PredictionsLimited
 	numCounters
 )
 
@@ -364,6 +376,18 @@ var CounterDefs = [numCounters]CounterDef{
 	ProbesSent:           {"probe_sent_peers", "Devices that were asked to contact another member for a probe."},
 	AccessRefused:        {"access_refused_packets", "Packets dropped because their sender or receiver may not use this root: see rootctl access."},
 	ProbesDone:           {"probe_done_peers", "Devices of other members that this member probed."},
+	NATProbes:            {"nat_probe_packets", "RENDEZVOUS that asked a peer to send to one of relay.prediction_ports, which shows the port of its NAT."},
+	NATProbesAnswered:    {"nat_probe_answered_packets", "Answers to these probes. None arrive if a firewall closes the ports."},
+	NATPortsTaken:        {"nat_taken_ports", "Times that one of relay.prediction_ports could not be opened, and was skipped."},
+	NATsOrdinary:         {"nat_ordinary_peers", "Measurements of a peer's NAT that found one port for all destinations, or no NAT."},
+	NATsCounting:         {"nat_counting_peers", "Measurements that found the next port for each destination."},
+	NATsRandom:           {"nat_random_peers", "Measurements that found a random port for each destination."},
+	NATsUnknown:          {"nat_unknown_peers", "Measurements with too few answers."},
+	PredictionAttempts:   {"prediction_attempts", "Attempts to get a pair of peers a direct path by predicted ports."},
+	PredictedPorts:       {"prediction_packets", "RENDEZVOUS with a predicted port."},
+	PredictionsDirect:    {"prediction_direct_pairs", "Pairs that stopped relaying after an attempt, for at least a minute."},
+	PredictionsFailed:    {"prediction_failed_pairs", "Pairs that kept relaying after the last attempt."},
+	PredictionsLimited:   {"prediction_postponed_steps", "Probes and attempts postponed because a budget was spent, no port was free, or too many were waiting."},
 }
 
 // counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/fsm/table/prefetch"
+	"github.com/rootd/rootd/packetpath/internal/nat"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -38,8 +39,8 @@ type worker struct {
 	arena []byte // packets built since the last flush
 	used  int
 
-	plain        []byte                   // a decompressed payload
-	message      [vl1.AddressLen + 1]byte // about a peer, to another member
+	plain        []byte               // a decompressed payload
+	message      [nat.MessageLen]byte // about a peer, to another member
 	random       *mathrand.ChaCha8
 	link         LinkSender // nil: the root has no other members
 	observations []fsm.Observation

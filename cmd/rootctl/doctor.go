@@ -90,6 +90,9 @@ func (e *env) printDoctor(r *doctor.Report) {
 			e.printf("  fix: %s\n", f.Fix)
 		}
 	}
+	if r.Prediction != "" {
+		e.printf("relay.prediction_ports: %s\n", r.Prediction)
+	}
 	if r.Express != "" {
 		e.printf("relay.express: %s\n", r.Express)
 	}

@@ -121,7 +121,9 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			"last seen", ago(e.now(), p.LastSeen),
 			"planet", planet,
 			"state", withClones(stateWord(p), p.CloneSources),
+			"NAT", natText(p.NAT),
 		)
+		defer e.printPredictions(p.NAT)
 		var clones cloneNotes
 		clones.add(p.Address, p.CloneSources)
 		defer clones.print(e)
@@ -147,6 +149,23 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			row(path.Family, endpoint, orDash(path.Member), yesNo(path.Attached), yesNo(path.Confirmed), yesNo(path.Live), last, rtt)
 		}
 	})
+}
+
+func natText(n *admin.NAT) string {
+	if n == nil {
+		return ""
+	}
+	return n.Text()
+}
+
+func (e *env) printPredictions(n *admin.NAT) {
+	if n == nil || len(n.Predictions) == 0 {
+		return
+	}
+	e.printf("\n")
+	for p, row := range rows(e, n.Predictions, "PARTNER", "OUTCOME", "DETAIL") {
+		row(p.Partner.String(), p.Outcome, p.Text())
+	}
 }
 
 func members(p *admin.Peer) string {

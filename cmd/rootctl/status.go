@@ -93,6 +93,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"work", fmt.Sprintf("HELLO %s, WHOIS %s, relayed %s, introductions %s, log entries %s", rate(s.Rates.Hellos), rate(s.Rates.Whois),
 			rate(s.Rates.Relayed), rate(s.Rates.Introductions), rate(s.Rates.LogEntries)),
 		"express", s.Express,
+		"prediction", s.Prediction,
 		"memory", memory,
 		"metrics", s.Metrics,
 	)

@@ -211,6 +211,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 		st.Warnings = append(st.Warnings, "a device whose nearest root is the moon of this cluster reaches no other device that only its planet knows: "+
 			"give that planet to rootctl upstream set --forward")
 	}
+	st.Prediction = m.predictionState()
 	var express []string
 	st.Express, express = m.expressState()
 	st.Warnings = append(st.Warnings, express...)

@@ -167,6 +167,7 @@ type RelayConfig struct {
 	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same devices. 0s: never send one."`
 	IntroductionRate     float64       `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
 	IntroductionBurst    int           `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
+	PredictionPorts      string        `key:"prediction_ports" default:"9950-9981" help:"UDP ports that measure NATs, so that more devices get a direct path; \"off\" for none. Closed or taken ports do no harm."`
 	Express              string        `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
 }
 
@@ -411,6 +412,9 @@ func (c *Config) rules(complain func(key, what string)) {
 	}
 	if slices.Contains(datadir.BuiltinWorlds[:], c.Planet.WorldID) {
 		complain("planet.world_id", fmt.Sprintf("%016x is the ID of a planet that is built into clients: use another one, or none for a random one", c.Planet.WorldID))
+	}
+	if _, _, err := parsePredictionPorts(c.Relay.PredictionPorts); err != nil {
+		complain("relay.prediction_ports", err.Error())
 	}
 	complain(c.Backup.check())
 	for _, file := range []struct{ key, path string }{

@@ -111,6 +111,8 @@ type member struct {
 
 	unreadable records.Checker
 
+	listenBriefly udp.ListenFunc // opens sockets that a successor does not inherit
+
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
 
@@ -160,7 +162,10 @@ func (m *member) run(ctx context.Context, stderr io.Writer) (err error) {
 }
 
 func newMember(cfg *Config, p *cluster.Platform, log *slog.Logger) *member {
-	return &member{cfg: cfg, platform: p, log: log, started: time.Now(), prober: probe.New(p.DialUDP), serves: make(chan struct{})}
+	return &member{
+		cfg: cfg, platform: p, log: log, started: time.Now(), prober: probe.New(p.DialUDP), serves: make(chan struct{}),
+		listenBriefly: p.ListenUDP,
+	}
 }
 
 func (m *member) open(ctx context.Context, stderr io.Writer) error {
@@ -371,6 +376,7 @@ func (m *member) wire() error {
 		o.TCP = m.tcp
 	}
 	o.Lane = m.openExpress()
+	o.Prediction = m.prediction()
 	m.root = packetpath.New(o)
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)

@@ -32,6 +32,7 @@ type session struct {
 	Version  string        `json:"version"`
 	Planet   uint64        `json:"planet"`
 	Paths    []sessionPath `json:"paths"` // confirmed ones first, then the last heard first
+	NAT      *admin.NAT    `json:"nat,omitempty"`
 }
 
 type sessionPath struct {
@@ -67,7 +68,7 @@ func (m *member) session(peer vl1.Address) (session, bool) {
 	}
 	s := session{
 		HeardMs: info.LastHeard.UnixMilli(), Protocol: info.Protocol, Planet: info.PlanetTimestamp,
-		Version: versionText(info.Protocol, info.Major, info.Minor, info.Revision),
+		Version: versionText(info.Protocol, info.Major, info.Minor, info.Revision), NAT: m.root.NAT(peer),
 	}
 	for _, p := range info.Paths {
 		silent := m.cluster.View().Clock().Now().Sub(p.LastHeard) > silentAfter(m.cfg.Peers.KeepWarm)
@@ -94,6 +95,9 @@ func (m *member) handleSessions(_ context.Context, _ pki.Peer, peers []vl1.Addre
 			}
 		}
 		s.Paths = present
+		if s.NAT != nil && len(peers) > 1 {
+			s.NAT.Predictions = nil // they would not fit into the answer for a list
+		}
 		found[peer] = s
 	}
 	return found, nil
@@ -239,6 +243,9 @@ func (o *observations) state() string {
 func (d *peerDescriber) addSession(p *admin.Peer, r *table.Record, at table.MemberID, s *session) {
 	if heard := time.UnixMilli(s.HeardMs); heard.After(p.LastSeen) {
 		p.LastSeen, p.Protocol, p.Version, p.Planet = heard, s.Protocol, s.Version, cmp.Or(s.Planet, p.Planet)
+	}
+	if id, _ := d.state.Attached(r, false); s.NAT != nil && (p.NAT == nil || id == at) {
+		p.NAT = s.NAT
 	}
 	c := d.m.cluster
 	name, epoch := c.Name(), c.Epoch()

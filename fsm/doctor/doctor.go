@@ -68,6 +68,8 @@ type Report struct {
 	Findings  []Finding  `json:"findings"` // the worst first, causes before consequences
 	Endpoints []Endpoint `json:"endpoints"`
 	Express   string     `json:"express,omitempty"` // the state of relay.express on the member
+	// Prediction is the state of relay.prediction_ports on the member.
+	Prediction string `json:"prediction,omitempty"`
 
 	Upstream *admin.Upstream `json:"upstream,omitempty"` // as the member reports it: foreign roots get no probes
 }

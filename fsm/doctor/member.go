@@ -22,7 +22,7 @@ const (
 )
 
 // examineMember returns the findings that the member and its cluster report. status and members are nil if the member does not
-// answer. It also sets r.Express and r.Upstream.
+// answer. It also sets r.Express, r.Prediction and r.Upstream.
 func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, status *admin.Status, members *admin.Members) {
 	status, err := m.Status(ctx)
 	var backups *admin.Backups
@@ -41,6 +41,7 @@ func examineMember(ctx context.Context, m Member, r *Report) (found []Finding, s
 	}
 	refetchPages(ctx, m, status)
 	r.Express, r.Upstream = status.Express, status.Upstream
+	r.Prediction = status.Prediction
 	for _, p := range admin.Problems(status, members, backups) {
 		f := Finding{Kind: p.ID, Severity: Warning, Text: p.Text, Fix: p.Command}
 		if p.Bad {

@@ -56,6 +56,8 @@ type Status struct {
 	Pages *PagesStatus `json:"pages,omitempty"`
 	// TCP describes the port for the pages and for clients without UDP; "": it is off.
 	TCP string `json:"tcp,omitempty"`
+	// Prediction describes the ports that measure NATs, and how often they have helped; "": it is off.
+	Prediction string `json:"prediction,omitempty"`
 
 	Cluster   ClusterStatus    `json:"cluster"`
 	Raft      RaftStatus       `json:"raft"`
@@ -149,6 +151,8 @@ type Peer struct {
 	Paths     []Path      `json:"paths"`            // the first one of a family has the present address
 	// CloneSources are the IP addresses of two machines that both use the identity: see [Device.CloneSources].
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
+	// NAT is nil until the peer has sent to another one through the root.
+	NAT *NAT `json:"nat,omitempty"`
 }
 
 // States of a peer.

@@ -1,0 +1,482 @@
+package packetpath
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/packetpath/internal/nat"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// An introduction fails if a NAT takes a new port for each destination. If it takes the next one, the root can predict it:
+//
+//	device A                 its member              B's member                 device B
+//	  │                          ├── ask ───────────────►│                          │
+//	  │◄─ the root is at port p ─┤                       ├─ the root is at port q ─►│  a probe (predict_probe.go)
+//	  ├── ECHO ─────────────────►│                       │◄───────────────── ECHO ──┤  shows the NAT's next port
+//	  │                          │◄────── readings ─────►│                          │
+//	  │◄─ B is at these ports ───┤                       ├─ A is at these ports ───►│
+//
+// Each member acts only for its own device, and the steps are the same if both devices are at one member. Package nat decides.
+//
+// A device is sent only to the root, or to the IPv4 address at which its partner has answered a challenge. But that may be the NAT of
+// many, so devices and addresses have budgets.
+//
+// Relays do nothing for this. The predictor hears of a pair when its introduction is due, and makes it due to hear of it again.
+const (
+	predictQueue = 1024
+	noticeEvery  = 500 // ms between two notices about the packets from one peer to another
+
+	// Ports to which devices are sent.
+	devicePortBurst  = 2 * nat.MostPorts
+	devicePortRate   = devicePortBurst / 600.0 // per second
+	addressPortBurst = 8 * nat.MostPorts
+	addressPortRate  = addressPortBurst / 600.0
+)
+
+// Prediction configures the prediction of ports. The zero value turns it off.
+type Prediction struct {
+	// The UDP ports from First to Last take the probes of NATs. A port is open only while it is needed, and skipped if it is in use.
+	First, Last uint16
+	Listen      udp.ListenFunc
+}
+
+// predictor is the goroutine that predicts ports. Others use only its channels.
+type predictor struct {
+	Prediction
+	messages chan nat.Message
+	answers  chan probeAnswer
+	timers   chan func()
+
+	w       *worker
+	done    <-chan struct{}
+	sockets map[netip.AddrPort]*probeSocket
+	readers sync.WaitGroup
+	targets *endpointLimiter // by IP address, with port 0
+	surveys Bucket
+	changed []*natDevice // in this event
+}
+
+func newPredictor(o Prediction) *predictor {
+	if o.Listen == nil || o.First == 0 || o.Last < o.First {
+		return nil
+	}
+	return &predictor{
+		Prediction: o, sockets: map[netip.AddrPort]*probeSocket{},
+		messages: make(chan nat.Message, predictQueue), answers: make(chan probeAnswer, predictQueue), timers: make(chan func()),
+		targets: newEndpointLimiter(prefixSlots, addressPortRate, addressPortBurst),
+	}
+}
+
+// natDevice is a peer behind one IPv4 address. The predictor owns it; others read only shown.
+type natDevice struct {
+	s     *session
+	ip    netip.Addr
+	shown atomic.Pointer[shownNAT]
+
+	kind       nat.Kind
+	surveyedMs int64 // when the kind was measured; 0: never
+	counter    nat.Counter
+	probe      *natProbe // nil: none runs
+	cursor     portCursor
+	ports      Bucket
+	busyMs     int64 // until then it starts no attempt, which would move the NAT under the one that runs
+	pairs      []*natPair
+}
+
+type natPair struct {
+	nat.Pair
+	partner vl1.Address
+	attempt *natAttempt // nil: none runs
+}
+
+// natAttempt collects the readings of both NATs.
+type natAttempt struct {
+	own   *nat.Reading
+	other *nat.Message
+}
+
+// noticeRelay tells the predictor about a packet that came from the address of its sender.
+func (w *worker) noticeRelay(s *session, dest vl1.Address) {
+	const noticeKey = 1 << 40 // beside the address, so that the pair has another slot than for its introductions
+	r := w.root
+	if r.predictor == nil || !r.pairs.Due(s.id.Address, dest|noticeKey, w.now, noticeEvery) {
+		return
+	}
+	m := nat.Message{Topic: nat.TopicRelayed, To: dest, About: s.id.Address}
+	if at := live(&s.v4, w.now); at != nil {
+		m.IP = at.addr.Addr()
+	}
+	w.sendPrediction(m)
+	w.sendPrediction(nat.Message{Topic: nat.TopicRelayed, To: s.id.Address, About: dest})
+}
+
+// sendPrediction sends a message to the predictor of the member that has the IPv4 path of its device.
+func (w *worker) sendPrediction(m nat.Message) {
+	if member := w.memberOf(m.To, false); member != 0 && member != w.root.member && w.link != nil {
+		w.notify(member, kindPredict, m.Append(w.message[:0]))
+		return
+	}
+	w.queuePrediction(m)
+}
+
+func (w *worker) predictionFromMember(body []byte) {
+	if m, ok := nat.Decode(body); ok && w.root.predictor != nil {
+		w.queuePrediction(m)
+	}
+}
+
+func (w *worker) queuePrediction(m nat.Message) {
+	select {
+	case w.root.predictor.messages <- m:
+	default:
+		w.inc(PredictionsLimited)
+	}
+}
+
+func (p *predictor) run(ctx context.Context, w *worker) {
+	p.w, p.done = w, ctx.Done()
+	defer p.closeSockets()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case m := <-p.messages:
+			w.begin()
+			p.handle(&m)
+		case a := <-p.answers:
+			w.begin()
+			p.answered(&a)
+		case f := <-p.timers:
+			w.begin()
+			f()
+		}
+		for _, d := range p.changed {
+			d.show()
+		}
+		clear(p.changed)
+		p.changed = p.changed[:0]
+		w.end()
+	}
+}
+
+// after calls f in the predictor's goroutine.
+func (p *predictor) after(ms int64, f func()) {
+	time.AfterFunc(time.Duration(ms)*time.Millisecond, func() {
+		select {
+		case p.timers <- f:
+		case <-p.done:
+		}
+	})
+}
+
+// afterFor is the same for something that changes a device.
+func (p *predictor) afterFor(d *natDevice, ms int64, f func()) {
+	p.after(ms, func() {
+		p.changed = append(p.changed, d)
+		f()
+	})
+}
+
+// pathTo returns the confirmed IPv4 path on which this member may send RENDEZVOUS to a peer, or nil.
+func (p *predictor) pathTo(s *session) *path {
+	w := p.w
+	at := live(&s.v4, w.now)
+	if at == nil || at.tcp || !at.confirmed.Load() || w.root.fenced.Load() || s.leaves(at, w.now) || !w.isClient(s) || !s.answersEcho() {
+		return nil
+	}
+	return at
+}
+
+// pathOf is the same, as long as the device has its address.
+func (p *predictor) pathOf(d *natDevice) *path {
+	if at := p.pathTo(d.s); at != nil && at.addr.Addr() == d.ip {
+		return at
+	}
+	return nil
+}
+
+// device returns the state of a peer, or nil if this member cannot act for it. Behind another address it has another NAT, but its budgets.
+func (p *predictor) device(a vl1.Address) *natDevice {
+	s := p.w.root.sessions.get(a)
+	if s == nil {
+		return nil
+	}
+	at := p.pathTo(s)
+	if at == nil {
+		return nil
+	}
+	slot := &s.partnersOrNew().nat
+	d := slot.Load()
+	if d == nil || d.ip != at.addr.Addr() {
+		next := &natDevice{s: s, ip: at.addr.Addr(), cursor: portCursor{next: int(p.w.random.Uint64() % uint64(p.count()))}}
+		if d != nil {
+			next.ports.fullAt.Store(d.ports.fullAt.Load())
+		}
+		d = next
+		slot.Store(d)
+	}
+	p.changed = append(p.changed, d)
+	return d
+}
+
+func (d *natDevice) find(partner vl1.Address) *natPair {
+	if i := slices.IndexFunc(d.pairs, func(pair *natPair) bool { return pair.partner == partner }); i >= 0 {
+		return d.pairs[i]
+	}
+	return nil
+}
+
+// pair returns the pair that a message is about. It is new if the partner has another address now. Of too many, the most silent one goes.
+func (d *natDevice) pair(m *nat.Message) *natPair {
+	pair := d.find(m.About)
+	if pair != nil && m.IP.IsValid() && pair.PartnerIP.IsValid() && pair.PartnerIP != m.IP {
+		d.forget(pair)
+		pair = nil
+	}
+	if pair == nil {
+		if len(d.pairs) == maxPartners {
+			d.forget(slices.MinFunc(d.pairs, func(a, b *natPair) int { return int(a.HeardMs/1000 - b.HeardMs/1000) }))
+		}
+		pair = &natPair{partner: m.About}
+		d.pairs = append(d.pairs, pair)
+	}
+	if m.IP.IsValid() {
+		pair.PartnerIP = m.IP
+	}
+	return pair
+}
+
+func (d *natDevice) forget(pair *natPair) {
+	pair.attempt = nil
+	d.pairs = slices.DeleteFunc(d.pairs, func(other *natPair) bool { return other == pair })
+}
+
+func (p *predictor) handle(m *nat.Message) {
+	d := p.device(m.To)
+	if d == nil || m.To == m.About || p.w.refuses(m.About) {
+		return
+	}
+	switch m.Topic {
+	case nat.TopicRelayed:
+		p.relayed(d, m)
+	case nat.TopicAsk:
+		p.start(d, d.pair(m), false)
+	case nat.TopicReading:
+		if pair := d.find(m.About); pair != nil && pair.attempt != nil {
+			pair.attempt.other = m
+			p.predict(d, pair)
+		}
+	}
+}
+
+// relayed follows a pair. The member of a NAT that counts starts the attempts; that of an ordinary one only answers, and follows those.
+func (p *predictor) relayed(d *natDevice, m *nat.Message) {
+	now := p.w.now
+	if d.needsSurvey(now) {
+		p.read(d, nil)
+	}
+	if d.kind == nat.Ordinary && d.find(m.About) == nil {
+		return
+	}
+	pair := d.pair(m)
+	switch pair.Relayed(now) {
+	case nat.Begin:
+		pair.Anchor = 0
+		p.read(d, func(r nat.Reading) { pair.Anchor = r.Anchor })
+		p.listen(d, pair)
+	case nat.Listen:
+		p.listen(d, pair)
+	case nat.Try:
+		p.try(d, pair)
+	case nat.GiveUp:
+		p.countPair(d, pair, PredictionsFailed)
+	case nat.Wait:
+	}
+}
+
+// countPair counts for one of the two devices.
+func (p *predictor) countPair(d *natDevice, pair *natPair, c Counter) {
+	if d.s.id.Address < pair.partner {
+		p.w.inc(c)
+	}
+}
+
+// listen makes the next relayed packet of a pair known, once its pause is over. That packet also repeats the introduction.
+func (p *predictor) listen(d *natDevice, pair *natPair) {
+	from := pair.ListensMs
+	p.after(from-p.w.now, func() {
+		if pair.ListensMs != from || d.kind != nat.Counting && pair.PartnerKind != nat.Counting {
+			return
+		}
+		p.hearNext(d, pair)
+		p.afterFor(d, nat.QuietFor, func() {
+			if !pair.Quiet(from) {
+				return
+			}
+			p.after(nat.HeldFor, func() {
+				if pair.Hold(p.w.now) {
+					p.countPair(d, pair, PredictionsDirect)
+				}
+			})
+		})
+	})
+}
+
+func (p *predictor) hearNext(d *natDevice, pair *natPair) {
+	p.w.root.pairs.Forget(d.s.id.Address, pair.partner)
+	p.w.revoke(pair.partner) // the express lane would hide the packet
+	p.w.revoke(d.s.id.Address)
+}
+
+func (p *predictor) try(d *natDevice, pair *natPair) {
+	now := p.w.now
+	switch {
+	case d.kind == nat.Random && pair.Start(now):
+		pair.End(nat.Hopeless, now)
+	case d.kind != nat.Counting && pair.PartnerKind != nat.Counting:
+	case now < d.busyMs:
+		p.after(d.busyMs-now+noticeEvery, func() { p.hearNext(d, pair) })
+	default:
+		p.start(d, pair, true)
+	}
+}
+
+// start begins an attempt, and asks the partner's member to do the same unless that one has asked.
+func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
+	w := p.w
+	if !pair.Start(w.now) {
+		return
+	}
+	a := &natAttempt{}
+	pair.attempt = a
+	d.busyMs = w.now + noticeEvery
+	m := nat.Message{Topic: nat.TopicAsk, To: pair.partner, About: d.s.id.Address, IP: d.ip, Attempt: pair.Attempts}
+	if ask {
+		w.sendPrediction(m)
+	}
+	p.afterFor(d, nat.ReadWithin, func() {
+		if pair.attempt == a {
+			p.end(d, pair, nat.Unmeasured)
+		}
+	})
+	reads := p.read(d, func(r nat.Reading) {
+		at := p.pathOf(d)
+		if pair.attempt != a || at == nil {
+			return
+		}
+		if r.Anchor = pair.Anchor; r.Anchor == 0 {
+			r.Anchor = at.addr.Port() // a client finds its partners soon after its root
+		}
+		a.own = &r
+		m.Topic, m.Reading = nat.TopicReading, r
+		w.sendPrediction(m)
+		p.predict(d, pair)
+	})
+	if !reads {
+		p.end(d, pair, nat.Limited)
+	}
+}
+
+func (p *predictor) end(d *natDevice, pair *natPair, o nat.Outcome) {
+	pair.attempt = nil
+	pair.End(o, p.w.now)
+	if o == nat.Trying {
+		p.listen(d, pair)
+	}
+}
+
+// predict sends a device the ports of its partner, as soon as both NATs are read.
+func (p *predictor) predict(d *natDevice, pair *natPair) {
+	w, own, other := p.w, pair.attempt.own, pair.attempt.other
+	if own == nil || other == nil {
+		return
+	}
+	pair.PartnerKind = other.Reading.Kind
+	at := p.pathOf(d)
+	ports := nat.Targets(*own, other.Reading, max(pair.Attempts, other.Attempt), d.s.id.Address < pair.partner)
+	switch {
+	case own.Kind == nat.Random || other.Reading.Kind == nat.Random || other.IP == d.ip:
+		p.end(d, pair, nat.Hopeless)
+	case at == nil || len(ports) == 0:
+		p.end(d, pair, nat.Unmeasured)
+	case !p.spend(d, other.IP, len(ports)):
+		w.inc(PredictionsLimited)
+		p.end(d, pair, nat.Limited)
+	default:
+		for _, port := range ports {
+			w.rendezvous(d.s, at, pair.partner, netip.AddrPortFrom(other.IP, port))
+		}
+		d.counter.Spend(len(ports))
+		w.add(PredictedPorts, len(ports))
+		p.countPair(d, pair, PredictionAttempts)
+		p.end(d, pair, nat.Trying)
+	}
+}
+
+// spend takes ports from the budgets of a device and of the address to which it is sent, or from neither.
+func (p *predictor) spend(d *natDevice, target netip.Addr, ports int) bool {
+	now := p.w.now
+	if !d.ports.Take(now, ports, devicePortRate, devicePortBurst) {
+		return false
+	}
+	if !p.targets.Take(netip.AddrPortFrom(target, 0), now, ports) {
+		d.ports.giveBack(ports, devicePortRate)
+		return false
+	}
+	return true
+}
+
+// shownNAT is a copy of a device for other goroutines.
+type shownNAT struct {
+	kind     nat.Kind
+	step     int
+	surveyed bool
+	pairs    []natPair
+}
+
+func (d *natDevice) show() {
+	shown := &shownNAT{kind: d.kind, step: d.counter.Step, surveyed: d.surveyedMs != 0}
+	for _, pair := range d.pairs {
+		if pair.Outcome != nat.Untried {
+			shown.pairs = append(shown.pairs, natPair{Pair: pair.Pair, partner: pair.partner})
+		}
+	}
+	d.shown.Store(shown)
+}
+
+// NAT returns what this member has found out about the IPv4 NAT of a peer, or nil.
+func (r *Root) NAT(peer vl1.Address) *admin.NAT {
+	s := r.sessions.get(peer)
+	if s == nil || s.partners.Load() == nil {
+		return nil
+	}
+	now := r.clock()
+	d, at := s.partners.Load().nat.Load(), live(&s.v4, now)
+	if d == nil || at == nil || at.addr.Addr() != d.ip {
+		return nil
+	}
+	shown := d.shown.Load()
+	if shown == nil || !shown.surveyed {
+		return nil
+	}
+	found := &admin.NAT{Kind: shown.kind.String(), Step: shown.step}
+	for i := range shown.pairs {
+		pair := &shown.pairs[i]
+		if !pair.Current(now) {
+			continue
+		}
+		described := admin.Prediction{Partner: pair.partner, Outcome: pair.Outcome.String(), Attempts: pair.Attempts}
+		if pair.Outcome == nat.Hopeless {
+			described.Attempts = 0
+		}
+		found.Predictions = append(found.Predictions, described)
+	}
+	return found
+}
