@@ -81,6 +81,7 @@ func newBench(tb testing.TB) *bench {
 	r := New(Options{
 		Sockets:  sockets,
 		Identity: ids[0], View: view, Sink: deaf{}, Groups: NewGroupTable(GroupLimits{}), Limits: limits,
+		Prediction: Prediction{First: 9950, Last: 9981, Listen: hole{addr}.listen},
 	})
 	b := &bench{w: r.newWorker(0), plain: make([]byte, vl1.MaxPacket)}
 	b.w.now = 1e12

@@ -83,7 +83,7 @@ type natDevice struct {
 	kind       nat.Kind
 	surveyedMs int64 // when the kind was measured; 0: never
 	counter    nat.Counter
-	probe      *natProbe // nil: none runs
+	probes     []*natProbe
 	cursor     portCursor
 	ports      Bucket
 	busyMs     int64 // until then it starts no attempt, which would move the NAT under the one that runs
@@ -94,15 +94,16 @@ type natPair struct {
 	nat.Pair
 	partner vl1.Address
 	attempt *natAttempt // nil: none runs
+	// The last reading of the partner's NAT. It may overtake the message that asks for the attempt.
+	other   *nat.Message
+	otherMs int64
 }
 
-// natAttempt collects the readings of both NATs.
 type natAttempt struct {
-	own   *nat.Reading
-	other *nat.Message
+	own *nat.Reading // nil: the probe is on its way
 }
 
-// noticeRelay tells the predictor about a packet that came from the address of its sender.
+// noticeRelay tells the predictor that a peer is introduced to another one, or would be: a packet came from its address.
 func (w *worker) noticeRelay(s *session, dest vl1.Address) {
 	const noticeKey = 1 << 40 // beside the address, so that the pair has another slot than for its introductions
 	r := w.root
@@ -267,10 +268,10 @@ func (p *predictor) handle(m *nat.Message) {
 	case nat.TopicRelayed:
 		p.relayed(d, m)
 	case nat.TopicAsk:
-		p.start(d, d.pair(m), false)
+		p.asked(d, m)
 	case nat.TopicReading:
-		if pair := d.find(m.About); pair != nil && pair.attempt != nil {
-			pair.attempt.other = m
+		if pair := d.find(m.About); pair != nil {
+			pair.other, pair.otherMs = m, p.w.now
 			p.predict(d, pair)
 		}
 	}
@@ -280,7 +281,7 @@ func (p *predictor) handle(m *nat.Message) {
 func (p *predictor) relayed(d *natDevice, m *nat.Message) {
 	now := p.w.now
 	if d.needsSurvey(now) {
-		p.read(d, nil)
+		p.survey(d)
 	}
 	if d.kind == nat.Ordinary && d.find(m.About) == nil {
 		return
@@ -289,7 +290,7 @@ func (p *predictor) relayed(d *natDevice, m *nat.Message) {
 	switch pair.Relayed(now) {
 	case nat.Begin:
 		pair.Anchor = 0
-		p.read(d, func(r nat.Reading) { pair.Anchor = r.Anchor })
+		p.read(d, 0, func(r nat.Reading) { pair.Anchor = r.Anchor })
 		p.listen(d, pair)
 	case nat.Listen:
 		p.listen(d, pair)
@@ -338,14 +339,26 @@ func (p *predictor) hearNext(d *natDevice, pair *natPair) {
 func (p *predictor) try(d *natDevice, pair *natPair) {
 	now := p.w.now
 	switch {
-	case d.kind == nat.Random && pair.Start(now):
-		pair.End(nat.Hopeless, now)
+	case d.kind == nat.Random:
+		if pair.Start(now) {
+			pair.End(nat.Hopeless, now)
+		}
 	case d.kind != nat.Counting && pair.PartnerKind != nat.Counting:
 	case now < d.busyMs:
 		p.after(d.busyMs-now+noticeEvery, func() { p.hearNext(d, pair) })
 	default:
 		p.start(d, pair, true)
 	}
+}
+
+func (p *predictor) asked(d *natDevice, m *nat.Message) {
+	pair := d.pair(m)
+	if d.kind != nat.Random {
+		p.start(d, pair, false)
+		return
+	}
+	p.try(d, pair) // the pair may have ended here already, but the other member must learn why
+	p.w.sendPrediction(nat.Message{Topic: nat.TopicReading, To: m.About, About: m.To, IP: d.ip, Attempt: 1, Reading: nat.Reading{Kind: d.kind}})
 }
 
 // start begins an attempt, and asks the partner's member to do the same unless that one has asked.
@@ -356,6 +369,9 @@ func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
 	}
 	a := &natAttempt{}
 	pair.attempt = a
+	if w.now-pair.otherMs > noticeEvery {
+		pair.other = nil
+	}
 	d.busyMs = w.now + noticeEvery
 	m := nat.Message{Topic: nat.TopicAsk, To: pair.partner, About: d.s.id.Address, IP: d.ip, Attempt: pair.Attempts}
 	if ask {
@@ -366,7 +382,7 @@ func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
 			p.end(d, pair, nat.Unmeasured)
 		}
 	})
-	reads := p.read(d, func(r nat.Reading) {
+	reads := p.read(d, pair.partner, func(r nat.Reading) {
 		at := p.pathOf(d)
 		if pair.attempt != a || at == nil {
 			return
@@ -385,7 +401,7 @@ func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
 }
 
 func (p *predictor) end(d *natDevice, pair *natPair, o nat.Outcome) {
-	pair.attempt = nil
+	pair.attempt, pair.other = nil, nil
 	pair.End(o, p.w.now)
 	if o == nat.Trying {
 		p.listen(d, pair)
@@ -394,10 +410,10 @@ func (p *predictor) end(d *natDevice, pair *natPair, o nat.Outcome) {
 
 // predict sends a device the ports of its partner, as soon as both NATs are read.
 func (p *predictor) predict(d *natDevice, pair *natPair) {
-	w, own, other := p.w, pair.attempt.own, pair.attempt.other
-	if own == nil || other == nil {
+	if pair.attempt == nil || pair.attempt.own == nil || pair.other == nil {
 		return
 	}
+	w, own, other := p.w, pair.attempt.own, pair.other
 	pair.PartnerKind = other.Reading.Kind
 	at := p.pathOf(d)
 	ports := nat.Targets(*own, other.Reading, max(pair.Attempts, other.Attempt), d.s.id.Address < pair.partner)
@@ -413,7 +429,7 @@ func (p *predictor) predict(d *natDevice, pair *natPair) {
 		for _, port := range ports {
 			w.rendezvous(d.s, at, pair.partner, netip.AddrPortFrom(other.IP, port))
 		}
-		d.counter.Spend(len(ports))
+		d.counter.Spend(len(ports) * own.Sockets)
 		w.add(PredictedPorts, len(ports))
 		p.countPair(d, pair, PredictionAttempts)
 		p.end(d, pair, nat.Trying)

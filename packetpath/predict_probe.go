@@ -12,11 +12,14 @@ import (
 // A probe is a RENDEZVOUS which says that the root is at another port of this member. The client sends an ECHO there, from the socket at
 // which the RENDEZVOUS arrived. Its source port is the one that the NAT takes for a new destination. The ECHO gets no answer, so the
 // client learns no path.
+//
+// Before an attempt, another RENDEZVOUS comes first, and says that the partner is at the same port. The client sends to it what it will
+// send in the attempt, which shows from how many sockets. The root cannot check the MAC of these packets, so it only counts them.
 const (
 	probeWithin  = 1_000   // ms for the ECHOs
 	probeLinger  = 5_000   // ms after which an unused socket is closed
 	portFreshFor = 120_000 // ms after which a NAT has forgotten a destination that never answered
-	maxProbeLen  = 64      // bytes; an ECHO has 28
+	maxProbeLen  = 64      // bytes that are kept of an answer; an ECHO has 28
 
 	surveyEvery = 3_600_000 // ms between two measurements of the kind of a NAT
 	surveyRetry = 600_000   // the same if it is still unknown
@@ -25,10 +28,12 @@ const (
 
 // natProbe is the probes of one device that are on their way.
 type natProbe struct {
-	to      []uint16 // ports of this member
-	from    []uint16 // ports of the NAT; 0: no ECHO so far
+	to      []uint16    // ports of this member
+	from    []uint16    // ports of the NAT; 0: no ECHO so far
+	partner vl1.Address // 0: it names none
+	sockets []uint16    // ports of the NAT in the packets for the partner
 	sentMs  int64
-	waiting []func(nat.Reading)
+	then    []func()
 }
 
 // probeAnswer is a datagram that has arrived at a probed port.
@@ -72,55 +77,93 @@ func (d *natDevice) needsSurvey(now int64) bool {
 	return now-d.surveyedMs >= surveyEvery
 }
 
-// read calls then, which may be nil, with the state of a NAT: at once, or after a probe. It returns false if it cannot probe now.
-func (p *predictor) read(d *natDevice, then func(nat.Reading)) bool {
-	w, at := p.w, p.pathOf(d)
-	switch survey := d.needsSurvey(w.now); {
+// survey measures the kind of a NAT. It returns the probe that does so, or nil if it cannot probe now.
+func (p *predictor) survey(d *natDevice) *natProbe {
+	if i := slices.IndexFunc(d.probes, func(probe *natProbe) bool { return len(probe.to) == nat.Probes }); i >= 0 {
+		return d.probes[i]
+	}
+	if !p.surveys.Take(p.w.now, 1, surveyRate, surveyRate) {
+		p.w.inc(PredictionsLimited)
+		return nil
+	}
+	probe := p.sendProbes(d, 0, nat.Probes)
+	if probe != nil {
+		probe.then = append(probe.then, func() { p.classify(d, probe) })
+	}
+	return probe
+}
+
+// read calls then with the state of a NAT: at once, or after a probe. Without a partner, only the anchor is read. It returns false if it
+// cannot probe now.
+func (p *predictor) read(d *natDevice, partner vl1.Address, then func(nat.Reading)) bool {
+	var probe *natProbe
+	switch at := p.pathOf(d); {
 	case at == nil:
 		return false
-	case d.probe != nil:
-	case survey:
-		if !p.surveys.Take(w.now, 1, surveyRate, surveyRate) || !p.sendProbes(d, at, nat.Probes) {
-			w.inc(PredictionsLimited)
-			return false
-		}
+	case d.needsSurvey(p.w.now):
+		probe = p.survey(d)
 	case d.kind == nat.Counting:
-		if !p.sendProbes(d, at, 1) {
-			w.inc(PredictionsLimited)
-			return false
+		if i := slices.IndexFunc(d.probes, func(probe *natProbe) bool { return probe.partner == partner }); i >= 0 {
+			probe = d.probes[i] // a device that has roamed meets all its partners at once
+		} else {
+			probe = p.sendProbes(d, partner, 1)
 		}
-	case then != nil:
+	default:
 		then(nat.Reading{Kind: d.kind, Port: at.addr.Port()})
+		return true
 	}
-	if d.probe != nil && then != nil {
-		d.probe.waiting = append(d.probe.waiting, then)
+	if probe == nil {
+		return false
 	}
+	probe.then = append(probe.then, func() {
+		if probe.partner != partner {
+			p.read(d, partner, then) // that was the survey
+			return
+		}
+		then(d.reading(probe, p.w.now))
+	})
 	return true
 }
 
-func (p *predictor) sendProbes(d *natDevice, at *path, n int) bool {
-	w := p.w
+func (d *natDevice) reading(probe *natProbe, now int64) nat.Reading {
+	i := slices.IndexFunc(probe.from, func(port uint16) bool { return port != 0 })
+	if i < 0 || d.kind != nat.Counting {
+		return nat.Reading{}
+	}
+	r := nat.Reading{Kind: d.kind, Step: d.counter.Step, Anchor: probe.from[i], Sockets: max(1, len(probe.sockets))}
+	last := nat.Last(r.Anchor, slices.Concat(probe.from[i:], probe.sockets), r.Step)
+	r.Port = d.counter.Read(last, now-probe.sentMs, now)
+	return r
+}
+
+// sendProbes sends a device to n fresh ports. It returns nil if there are none.
+func (p *predictor) sendProbes(d *natDevice, partner vl1.Address, n int) *natProbe {
+	w, at := p.w, p.pathOf(d)
+	if at == nil {
+		return nil
+	}
 	public, ok := w.root.ownEndpoint(at, false)
 	if !ok {
-		return false
+		return nil
 	}
 	ports := p.freshPorts(d, w.root.sockets.listeners[at.port].addr.Addr(), n)
 	if ports == nil {
-		return false
+		w.inc(PredictionsLimited)
+		return nil
 	}
-	probe := &natProbe{to: ports, from: make([]uint16, n), sentMs: w.now}
-	d.probe = probe
+	probe := &natProbe{to: ports, from: make([]uint16, n), partner: partner, sentMs: w.now}
+	d.probes = append(d.probes, probe)
 	for _, port := range ports {
-		w.rendezvous(d.s, at, w.root.self.Address, netip.AddrPortFrom(public.Addr(), port))
+		to := netip.AddrPortFrom(public.Addr(), port)
+		if partner != 0 {
+			w.rendezvous(d.s, at, partner, to)
+		}
+		w.rendezvous(d.s, at, w.root.self.Address, to)
 	}
 	w.add(NATProbes, n)
 	d.counter.Spend(n)
-	p.afterFor(d, probeWithin, func() {
-		if d.probe == probe {
-			p.finishProbe(d)
-		}
-	})
-	return true
+	p.afterFor(d, probeWithin, func() { d.finish(probe) })
+	return probe
 }
 
 // freshPorts returns n open ports at a listen address to which the device has not sent lately, or nil.
@@ -180,13 +223,13 @@ func (p *predictor) closeSockets() {
 // receive reads from a socket until that is closed. Anybody can send there, so it passes on only what names a peer behind that address.
 func (p *predictor) receive(conn udp.Conn, port uint16) {
 	a := probeAnswer{port: port}
-	batch := []udp.Message{{Buf: a.packet[:]}}
+	batch := []udp.Message{{Buf: make([]byte, vl1.MTU)}}
 	for {
 		n, err := conn.Read(batch)
 		if err != nil {
 			return
 		}
-		a.from, a.length = batch[0].Addr, batch[0].N
+		a.from, a.length = batch[0].Addr, copy(a.packet[:], batch[0].Buf[:batch[0].N])
 		if n == 0 || a.length < vl1.HeaderLen || !p.w.root.isAt(vl1.Packet(a.packet[:]).Source(), a.from.Addr()) {
 			continue
 		}
@@ -197,45 +240,49 @@ func (p *predictor) receive(conn udp.Conn, port uint16) {
 	}
 }
 
-// answered handles the ECHO that a probe has caused.
+// answered handles a packet that a probe has caused.
 func (p *predictor) answered(a *probeAnswer) {
 	packet := vl1.Packet(a.packet[:a.length])
 	d := p.device(packet.Source())
-	if d == nil || d.probe == nil || a.from.Addr() != d.ip || packet.Dest() != p.w.root.self.Address {
+	if d == nil || a.from.Addr() != d.ip {
 		return
 	}
-	i := slices.Index(d.probe.to, a.port)
-	if i < 0 || d.probe.from[i] != 0 || vl1.Dearmor(packet, &d.s.key) != nil || packet.Verb() != vl1.VerbEcho {
+	found := slices.IndexFunc(d.probes, func(probe *natProbe) bool { return slices.Contains(probe.to, a.port) })
+	if found < 0 {
 		return
 	}
-	d.probe.from[i] = a.from.Port()
+	probe, port := d.probes[found], a.from.Port()
+	if packet.Dest() != p.w.root.self.Address {
+		if packet.Dest() == probe.partner && len(probe.sockets) < nat.MaxSockets && !slices.Contains(probe.sockets, port) {
+			probe.sockets = append(probe.sockets, port)
+		}
+		return
+	}
+	i := slices.Index(probe.to, a.port)
+	if probe.from[i] != 0 || vl1.Dearmor(packet, &d.s.key) != nil || packet.Verb() != vl1.VerbEcho {
+		return
+	}
+	probe.from[i] = port
 	p.w.inc(NATProbesAnswered)
-	if !slices.Contains(d.probe.from, 0) {
-		p.finishProbe(d)
+	if !slices.Contains(probe.from, 0) {
+		d.finish(probe)
 	}
 }
 
-func (p *predictor) finishProbe(d *natDevice) {
-	probe, now := d.probe, p.w.now
-	d.probe = nil
-	if len(probe.to) == nat.Probes {
-		p.classify(d, probe.from)
+// finish ends a probe, unless it has ended.
+func (d *natDevice) finish(probe *natProbe) {
+	i := slices.Index(d.probes, probe)
+	if i < 0 {
+		return
 	}
-	seen := slices.DeleteFunc(probe.from, func(port uint16) bool { return port == 0 })
-	var r nat.Reading
-	if len(seen) > 0 {
-		r = nat.Reading{Kind: d.kind, Step: d.counter.Step, Port: seen[len(seen)-1], Anchor: seen[0]}
-	}
-	if r.Kind == nat.Counting {
-		r.Port = d.counter.Read(r.Port, now-probe.sentMs, now)
-	}
-	for _, then := range probe.waiting {
-		then(r)
+	d.probes = slices.Delete(d.probes, i, i+1)
+	for _, then := range probe.then {
+		then()
 	}
 }
 
-func (p *predictor) classify(d *natDevice, ports []uint16) {
-	d.kind, d.counter.Step = nat.Classify(ports)
+func (p *predictor) classify(d *natDevice, probe *natProbe) {
+	d.kind, d.counter.Step = nat.Classify(probe.from)
 	d.surveyedMs = p.w.now
 	p.w.inc([...]Counter{nat.Unknown: NATsUnknown, nat.Ordinary: NATsOrdinary, nat.Counting: NATsCounting, nat.Random: NATsRandom}[d.kind])
 	if d.kind == nat.Ordinary { // most devices; they need no memory for pairs that nobody has asked about

@@ -186,6 +186,9 @@ func (h *host) tryStart(limit time.Duration) error {
 	cfg.HTTP.Listen, cfg.Console.Listen, cfg.Frontends.Listen, cfg.TCP.Listen = netip.AddrPort{}, netip.AddrPort{}, nil, nil
 	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = 1, 1
 	cfg.Peers.HugePages, cfg.Peers.MaxSessions = false, 20_000
+	if !w.predicts {
+		cfg.Relay.PredictionPorts = "off"
+	}
 	l := &incarnation{host: h, done: make(chan error, 1)}
 	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
 	h.starts++

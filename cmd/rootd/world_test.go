@@ -32,6 +32,7 @@ type world struct {
 	checker  checker             // collects what the members report, and compares it
 	ending   sync.WaitGroup      // goroutines that stopAll waits for
 	closers  []func()            // called in reverse order before the members stop
+	predicts bool                // members that start predict ports
 
 	talking sync.Mutex         // guards carried
 	carried map[uint64]*device // senders of relayed packets, by packet ID

@@ -69,6 +69,17 @@ func commonDivisor(a, b int) int {
 	return a
 }
 
+// Last returns the port that a NAT has taken last, of some that it took in a row from first on.
+func Last(first uint16, ports []uint16, step int) uint16 {
+	last := first
+	for _, port := range ports {
+		if (int(port)-int(last))*step > 0 && (int(port)-int(first))/step <= MaxSockets*maxGap {
+			last = port
+		}
+	}
+	return last
+}
+
 // Counter follows the port of a NAT that counts.
 type Counter struct {
 	Step int

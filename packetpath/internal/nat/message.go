@@ -18,7 +18,7 @@ const (
 
 // Message goes to the member of the device To, which may be the sending member.
 //
-//	topic 1 | to 5 | about 5 | IPv4 address of about 4 | attempt 1 | kind 1 | step 1 | port 2 | anchor 2
+//	topic 1 | to 5 | about 5 | IPv4 address of about 4 | attempt 1 | kind 1 | step 1 | port 2 | anchor 2 | sockets 1
 type Message struct {
 	Topic     Topic
 	To, About vl1.Address
@@ -28,7 +28,7 @@ type Message struct {
 }
 
 // MessageLen is the length of a message. A later version may add to its end.
-const MessageLen = 22
+const MessageLen = 23
 
 // Append appends the message to b.
 func (m *Message) Append(b []byte) []byte {
@@ -40,7 +40,8 @@ func (m *Message) Append(b []byte) []byte {
 	b = append(b, ip[:]...)
 	b = append(b, byte(m.Attempt), byte(m.Reading.Kind), byte(m.Reading.Step))
 	b = binary.BigEndian.AppendUint16(b, m.Reading.Port)
-	return binary.BigEndian.AppendUint16(b, m.Reading.Anchor)
+	b = binary.BigEndian.AppendUint16(b, m.Reading.Anchor)
+	return append(b, byte(m.Reading.Sockets))
 }
 
 // Decode reads a message. It returns false for one that this version cannot act on.
@@ -52,7 +53,10 @@ func Decode(b []byte) (m Message, ok bool) {
 	if ip := netip.AddrFrom4([4]byte(b[11:])); !ip.IsUnspecified() {
 		m.IP = ip
 	}
-	m.Reading = Reading{Kind: Kind(b[16]), Step: int(int8(b[17])), Port: binary.BigEndian.Uint16(b[18:]), Anchor: binary.BigEndian.Uint16(b[20:])}
+	m.Reading = Reading{
+		Kind: Kind(b[16]), Step: int(int8(b[17])),
+		Port: binary.BigEndian.Uint16(b[18:]), Anchor: binary.BigEndian.Uint16(b[20:]), Sockets: int(b[22]),
+	}
 	switch m.Topic {
 	case TopicRelayed, TopicAsk:
 		return m, true

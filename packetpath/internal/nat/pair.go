@@ -89,9 +89,9 @@ func (p *Pair) rests(now int64) bool {
 	return p.Attempts >= Attempts && !p.held && now-p.triedMs < restFor
 }
 
-// Start starts an attempt, unless one runs or the pair has had all of them.
+// Start starts an attempt, unless the pair has had all of them, or one has just begun: both members may ask for it.
 func (p *Pair) Start(now int64) bool {
-	if p.running || p.rests(now) {
+	if p.running || p.rests(now) || now-p.triedMs < attemptPause {
 		return false
 	}
 	if p.held || now-p.triedMs >= restFor {

@@ -11,6 +11,9 @@ var windows = [Attempts]int{16, 48, 96, 96}
 // MostPorts is their sum.
 const MostPorts = 16 + 48 + 96 + 96
 
+// MaxSockets is the largest [Reading.Sockets].
+const MaxSockets = 16
+
 const (
 	firstPort = 1024 // lower ports are services; no device is sent there by a guess
 	freshPort = 4    // ports of a window that are spent on a mapping that the attempt itself makes
@@ -24,6 +27,9 @@ type Reading struct {
 	Port uint16
 	// Anchor is where a NAT that counts stood when the two devices were introduced.
 	Anchor uint16
+	// Sockets is how many ports it takes for each RENDEZVOUS. A client that does not know the version of its partner sends from all its
+	// sockets.
+	Sockets int
 }
 
 // Targets returns the ports of the other device to which a device sends, in order. attempt starts at 1. Of two devices, one is first.
@@ -41,17 +47,20 @@ func Targets(own, other Reading, attempt int, first bool) []uint16 {
 
 // chase is for two NATs that count. Each packet takes a new port of its sender, so a path needs two packets that name each other's port.
 // Foreign flows have moved the NATs on by unknown numbers a and b. The first device tries each port, and the second every other one. Then
-// packet a+2b of the first meets packet a+b of the second, whatever a and b are.
+// packet a+2b of the first meets packet a+b of the second, whatever a and b are. With several sockets, the same holds for groups
+// of ports.
 //
-// The second device sends half as many. So neither names a port that is still to come in the next attempt: it has a mapping for that
-// destination, and would take no new port.
+// The second device then sends to the ports that it has left out. So each NAT is past all ports that the other device has named. That one
+// would take no new port for them in the next attempt.
 func chase(other Reading, window int, first bool) (ports []uint16) {
 	stride := 2
 	if first {
 		stride = 1
 	}
-	for offset := 0; offset < window; offset += stride {
-		ports = appendPort(ports, other.Port, offset*other.Step)
+	for start := range stride {
+		for offset := start; offset < window; offset += stride {
+			ports = appendPort(ports, other.Port, offset*other.Step*other.Sockets)
+		}
 	}
 	return ports
 }

@@ -46,6 +46,7 @@ type device struct {
 	state   *judge.Device
 	process *procs.Process
 	traffic traffic
+	nats    natTraffic
 
 	quietUntil time.Time // until then it sends no pings and no queries
 }
@@ -53,12 +54,16 @@ type device struct {
 func (d *device) String() string { return d.name + "/" + d.version }
 
 func (l *lab) addDevices(ctx context.Context) error {
-	ids, err := client.ReadIdentities(strings.NewReader(identities), len(devicePlans))
+	plans := devicePlans
+	if l.nats > 0 {
+		plans = natDevices(l.seed)
+	}
+	ids, err := client.ReadIdentities(strings.NewReader(identities), len(plans))
 	if err != nil {
 		return err
 	}
 	secrets := strings.Split(identities, "\n")[1:]
-	for i, plan := range devicePlans {
+	for i, plan := range plans {
 		if !l.wants(plan) {
 			continue
 		}

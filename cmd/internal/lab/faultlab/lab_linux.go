@@ -35,6 +35,7 @@ type lab struct {
 	unplugged map[string]bool
 	probes    []*probe
 	stalled   time.Duration // in this step
+	pinging   bool          // the pairs in the grid of NATs have begun
 }
 
 // build makes the machines, starts all programs, and waits until the devices reach each other.
@@ -51,10 +52,7 @@ func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
 	l.internet.Pass = l.pass
 	go func() { fail(l.internet.Run(ctx)) }()
 
-	if err := l.foundClusters(ctx); err != nil {
-		return err
-	}
-	if err := l.createNetworks(ctx); err != nil {
+	if err := l.startRoots(ctx); err != nil {
 		return err
 	}
 	for _, d := range l.devices {
@@ -64,6 +62,9 @@ func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
 		if err := l.startClient(d); err != nil {
 			return err
 		}
+	}
+	if l.nats > 0 {
+		return nil // the first ping is a part of the measurement
 	}
 	if err := l.openProbes(); err != nil {
 		return err
@@ -81,6 +82,16 @@ func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
 		l.usual[withoutNumbers(text)] = true
 	}
 	return nil
+}
+
+func (l *lab) startRoots(ctx context.Context) error {
+	if l.otherRoot != "" {
+		return l.startOtherRoot()
+	}
+	if err := l.foundClusters(ctx); err != nil {
+		return err
+	}
+	return l.createNetworks(ctx)
 }
 
 // has reports whether a cluster is a part of this lab.

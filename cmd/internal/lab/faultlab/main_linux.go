@@ -28,6 +28,7 @@ Examples:
   bin/faultlab -seeds 1-10 -count 50 1.14/zerotier-one 1.16/zerotier-one
   bin/faultlab -bin old/bin -faults alice-dies,port-closed -count 4 -wait 20s 1.16/zerotier-one
   bin/faultlab -calm 1h 1.14/zerotier-one 1.16/zerotier-one
+  bin/faultlab -nats 60s -root 1.14/zerotier-one 1.14/zerotier-one 1.16/zerotier-one
 
 Exit codes: 0 all rules held, 1 a rule was broken or the lab failed, 2 wrong usage, 77 this machine cannot run the lab.
 `
@@ -50,6 +51,10 @@ type options struct {
 	merge    []string
 	inside   bool
 	model    string
+
+	nats         time.Duration
+	otherRoot    string // a zerotier-one in place of the cluster
+	noPrediction bool
 }
 
 var (
@@ -106,6 +111,9 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	flags.DurationVar(&o.warmUp, "warm-up", 15*time.Second, "time before the first fault")
 	flags.DurationVar(&o.calm, "calm", 0, "deal no faults; for so long, count changes of the root, and packets to an idle client")
 	flags.IntVar(&o.restarts, "restarts", 0, "deal no faults; restart a client so often beside a device that was shut out")
+	flags.DurationVar(&o.nats, "nats", 0, "deal no faults; pairs behind all kinds of NATs ping for so long, and may find direct paths")
+	flags.StringVar(&o.otherRoot, "root", "", "with -nats: this `zerotier-one` is the root and the controller, in place of rootd")
+	flags.BoolVar(&o.noPrediction, "no-prediction", false, "with -nats: turn relay.prediction_ports off")
 	flags.StringVar(&o.out, "dir", "", "`directory` for results, logs and captures (default a temporary one, which stays only after a failure)")
 	format := flags.String("o", "table", "table or json")
 	merge := flags.Bool("merge", false, "read the results in the directories of earlier runs")
@@ -139,16 +147,46 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	case o.restarts > 0 && flags.NArg() == 0:
 		return o, errors.New("-restarts needs real clients")
 	}
+	if err := o.checkNATs(flags.NArg()); err != nil {
+		return o, err
+	}
 	if o.seeds, err = parseSeeds(*seeds); err != nil {
 		return o, err
 	}
 	if err := o.findPrograms(flags.Args()); err != nil {
 		return o, err
 	}
-	if o.calm == 0 && o.restarts == 0 {
+	if o.calm == 0 && o.restarts == 0 && o.nats == 0 {
 		o.deck, err = o.chooseFaults(o.only)
 	}
 	return o, err
+}
+
+// checkNATs checks the options of the grid of NATs, which has one cluster.
+func (o *options) checkNATs(clients int) (err error) {
+	switch {
+	case o.nats == 0 && (o.otherRoot != "" || o.noPrediction):
+		return errors.New("-root and -no-prediction need -nats")
+	case o.nats == 0:
+		return nil
+	case o.nats < 30*time.Second:
+		return errors.New("-nats must be at least 30s, the time of all attempts")
+	case o.calm > 0 || o.restarts > 0:
+		return errors.New("-nats, -calm and -restarts exclude each other")
+	case clients == 0:
+		return errors.New("-nats needs real clients")
+	}
+	o.clusters = 1
+	if o.otherRoot == "" {
+		return nil
+	}
+	if o.otherRoot, err = filepath.Abs(o.otherRoot); err != nil {
+		return err
+	}
+	if _, err := exec.LookPath(o.otherRoot); err != nil {
+		return fmt.Errorf("the root %s is not a program", o.otherRoot)
+	}
+	return nil
 }
 
 func printHelp(w io.Writer, flags *flag.FlagSet) {
@@ -241,6 +279,14 @@ func (o *options) args(seed uint64) []string {
 	args := []string{"-bin", o.bin, "-seeds", fmt.Sprint(seed), "-clusters", fmt.Sprint(o.clusters)}
 	args = append(args, "-wait", o.wait.String(), "-warm-up", o.warmUp.String())
 	switch {
+	case o.nats > 0:
+		args = append(args, "-nats", o.nats.String())
+		if o.otherRoot != "" {
+			args = append(args, "-root", o.otherRoot)
+		}
+		if o.noPrediction {
+			args = append(args, "-no-prediction")
+		}
 	case o.calm > 0:
 		args = append(args, "-calm", o.calm.String())
 	case o.restarts > 0:

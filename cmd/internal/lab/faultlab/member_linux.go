@@ -189,7 +189,11 @@ func (m *member) configure() error {
 }
 
 func (l *lab) startMember(m *member) (err error) {
-	m.process, err = m.machine.Start(m.log, filepath.Join(l.bin, "rootd"), "-config", m.dir+".toml")
+	args := []string{"-config", m.dir + ".toml"}
+	if l.noPrediction {
+		args = append(args, "-relay-prediction-ports", "off")
+	}
+	m.process, err = m.machine.Start(m.log, filepath.Join(l.bin, "rootd"), args...)
 	l.change(func() { m.state.Down = false })
 	return err
 }

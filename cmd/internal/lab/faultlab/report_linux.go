@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
@@ -21,6 +22,7 @@ type result struct {
 	Repeat string       `json:"repeat"` // the command
 	Steps  []judge.Step `json:"steps"`
 	Calm   []calmDevice `json:"calm,omitempty"`
+	NATs   []natPair    `json:"nats,omitempty"`
 	Error  string       `json:"error,omitempty"` // why the lab ended early
 }
 
@@ -34,6 +36,11 @@ func (r *result) failures() (all []string) {
 	for _, d := range r.Calm {
 		if d.Changes > 0 {
 			all = append(all, fmt.Sprintf("%s changed its root %d times without a fault", d.Device, d.Changes))
+		}
+	}
+	for _, p := range r.NATs {
+		if failure := p.failure(); failure != "" {
+			all = append(all, p.Devices+": "+failure)
 		}
 	}
 	if r.Error != "" {
@@ -80,7 +87,11 @@ func report(w io.Writer, dirs []string, asJSON bool) error {
 	if asJSON {
 		err = json.NewEncoder(w).Encode(map[string]any{"passed": passed, "table": rows, "seeds": results})
 	} else {
-		judge.WriteTable(w, rows)
+		if slices.ContainsFunc(results, func(r result) bool { return len(r.NATs) > 0 }) {
+			writeNATs(w, results)
+		} else {
+			judge.WriteTable(w, rows)
+		}
 		writeCalm(w, results)
 		writeVerdict(w, results)
 	}

@@ -142,6 +142,9 @@ func (l *lab) run(ctx context.Context) error {
 	if err := l.build(ctx, fail); err != nil {
 		return fmt.Errorf("set-up: %w", err)
 	}
+	if l.nats > 0 {
+		return l.tryNATs(ctx)
+	}
 	l.printf("all devices reach each other; relays:%s", l.routes())
 	switch {
 	case l.calm > 0:

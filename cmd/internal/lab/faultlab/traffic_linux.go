@@ -56,6 +56,9 @@ func (l *lab) observe(p *internet.Packet) {
 	if len(p.Payload) < shortestPacket {
 		return
 	}
+	if l.nats > 0 {
+		l.observeNATs(p)
+	}
 	if d := l.device(p.To.Name); d != nil && l.member(p.From.Name) != nil {
 		d.traffic.fromRoots++
 	}

@@ -136,7 +136,7 @@ func (nat NAT) rule() string {
 	case Ordinary:
 		return masquerade
 	case Counting:
-		ports := make([]string, 2000)
+		ports := make([]string, 20_000)
 		for i := range ports {
 			ports[i] = fmt.Sprintf("%d : %d", i, 20000+i)
 		}
