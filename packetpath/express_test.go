@@ -147,6 +147,9 @@ func TestExpressForgets(t *testing.T) {
 			c.Message(2, kindClaim, b.peers[2].familyOf(&b.peers[2].first).appendTo(nil))
 			c.End()
 		}},
+		{"the predictor listens for the pair", func(b *expressBench) {
+			(&predictor{w: b.w}).hearNext(&natDevice{s: b.peers[0]}, &natPair{partner: b.peers[2].id.Address})
+		}},
 		{"the log refuses a device", func(b *expressBench) {
 			b.w.accessState.guests = 1 // as if the settings had changed
 			b.w.keepLane()

@@ -338,6 +338,9 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 			"upgrades", describeTrust(keys),
 		)
 	}
+	if table {
+		e.printf("\n%s\n", predictionHint)
+	}
 	running := e.rootdAnswers(ctx)
 	if o.start.on {
 		if err := e.startService(ctx); err != nil {

@@ -347,6 +347,7 @@ func (p *probe) report(root *packetpath.Root, r *why.Report) {
 	}
 	r.Seen = why.Seen(p.seen.Load())
 	r.Arrived, r.Relayed, r.Quiet = since(&p.arrived), since(&p.relayed), since(&p.heard)
+	r.NAT = root.NAT(p.id.Address)
 	peer, _ := root.Peer(p.id.Address)
 	for _, at := range peer.Paths {
 		if at.Preferred {

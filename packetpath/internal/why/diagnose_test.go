@@ -104,6 +104,18 @@ func TestDiagnose(t *testing.T) {
 		{well, "direct: frames arrive", func(s *scene) { s.Receiver.Relayed = time.Second }},
 		{well, "relayed through m1 and m2: no direct path", func(s *scene) { s.Receiver.Relayed = 20 * time.Millisecond }},
 		{well, "printer reaches the root by TCP", func(s *scene) { s.Receiver.Relayed, s.Receiver.TCP = 1, true }},
+		{well, "is random; the NAT of printer is counting; no port can be predicted", func(s *scene) {
+			s.Receiver.Relayed, sender(s).NAT = 1, &admin.NAT{Kind: admin.NATRandom}
+			s.Receiver.NAT = &admin.NAT{Kind: admin.NATCounting, Predictions: []admin.Prediction{
+				{Partner: s.Question.Sender.Address, Outcome: admin.PredictionHopeless}, {Partner: 77, Outcome: admin.PredictionFailed},
+			}}
+		}},
+		{well, "printer is ordinary; so probably a firewall", func(s *scene) {
+			s.Receiver.Relayed, sender(s).NAT, s.Receiver.NAT = 1, &admin.NAT{Kind: admin.NATOrdinary}, &admin.NAT{Kind: admin.NATOrdinary}
+		}},
+		{well, "printer is unknown, because it does not reach the UDP ports", func(s *scene) {
+			s.Receiver.Relayed, s.Receiver.NAT = 1, &admin.NAT{Kind: admin.NATUnknown}
+		}},
 		{well, "one has only IPv4", func(s *scene) {
 			s.Receiver.Relayed = 1
 			sender(s).Endpoints, s.Receiver.Endpoints = []netip.Addr{netip.IPv6Loopback()}, []netip.Addr{netip.IPv4Unspecified()}

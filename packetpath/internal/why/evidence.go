@@ -69,6 +69,7 @@ type Report struct {
 	Endpoints []netip.Addr  `json:"endpoints,omitempty"` // of its UDP paths to the member
 	TCP       bool          `json:"tcp,omitempty"`       // it reaches the member by TCP
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
+	NAT       *admin.NAT    `json:"nat,omitempty"`
 }
 
 // Merge combines the reports of all members about one device. A device may use one member for each IP version.
@@ -92,6 +93,7 @@ func Merge(reports []Report) (all Report) {
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
 		all.Quiet = min(all.Quiet, r.Quiet)
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
+		all.NAT = cmp.Or(all.NAT, r.NAT)
 	}
 	return all
 }

@@ -201,6 +201,9 @@ func (d *diagnosis) whyRelayed() string {
 	case !shareVersion && len(d.seen.Sender.Endpoints) > 0 && len(d.seen.Receiver.Endpoints) > 0:
 		return "one has only IPv4, and the other only IPv6"
 	}
+	if nats := d.describeNATs(); nats != "" {
+		return nats + "; opening UDP port 9993 to one of them helps"
+	}
 	return "no direct path came about; usually a NAT or a firewall prevents it, and opening UDP port 9993 to one of them helps"
 }
 
