@@ -148,7 +148,7 @@ func TestExpressForgets(t *testing.T) {
 			c.End()
 		}},
 		{"the predictor listens for the pair", func(b *expressBench) {
-			(&predictor{w: b.w}).hearNext(&natDevice{s: b.peers[0]}, &natPair{partner: b.peers[2].id.Address})
+			(&predictor{w: b.w, noticed: newPairTable(8)}).hearNext(&natDevice{s: b.peers[0]}, &natPair{partner: b.peers[2].id.Address})
 		}},
 		{"the log refuses a device", func(b *expressBench) {
 			b.w.accessState.guests = 1 // as if the settings had changed

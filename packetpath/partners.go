@@ -124,7 +124,7 @@ func (w *worker) reintroduce(s *session, where netip.AddrPort, partner vl1.Addre
 	if w.refuses(s.id.Address) || w.refuses(partner) {
 		return false
 	}
-	w.noticeRelay(s, partner)
+	w.noticePair(s, partner)
 	var words table.Words
 	if r.link != nil && r.view.PeerHot(partner, &words) {
 		if member, ok := r.view.State().AttachedIn(&words, !where.Addr().Is4()); ok && member != r.member {

@@ -31,7 +31,10 @@ import (
 // Relays do nothing for this. The predictor hears of a pair when its introduction is due, and makes it due to hear of it again.
 const (
 	predictQueue = 1024
-	noticeEvery  = 500 // ms between two notices about the packets from one peer to another
+	noticeEvery  = 10_000 // ms between two notices about the packets from one peer to another, unless the predictor listens
+	noticeSlots  = 1 << 16
+	noticeDest   = 1 << 40 // a flag beside the address of the receiver, so that each direction has its own slot
+	sameAttempt  = 500     // ms in which both members have begun an attempt
 
 	// Ports to which devices are sent.
 	devicePortBurst  = 2 * nat.MostPorts
@@ -47,12 +50,13 @@ type Prediction struct {
 	Listen      udp.ListenFunc
 }
 
-// predictor is the goroutine that predicts ports. Others use only its channels.
+// predictor is the goroutine that predicts ports. Others use only the first group of fields.
 type predictor struct {
 	Prediction
 	messages chan nat.Message
 	answers  chan probeAnswer
 	timers   chan func()
+	noticed  *pairTable
 
 	w       *worker
 	done    <-chan struct{}
@@ -60,6 +64,7 @@ type predictor struct {
 	readers sync.WaitGroup
 	targets *endpointLimiter // by IP address, with port 0
 	surveys Bucket
+	reached bool         // a device has answered a probe
 	changed []*natDevice // in this event
 }
 
@@ -70,7 +75,7 @@ func newPredictor(o Prediction) *predictor {
 	return &predictor{
 		Prediction: o, sockets: map[netip.AddrPort]*probeSocket{},
 		messages: make(chan nat.Message, predictQueue), answers: make(chan probeAnswer, predictQueue), timers: make(chan func()),
-		targets: newEndpointLimiter(prefixSlots, addressPortRate, addressPortBurst),
+		targets: newEndpointLimiter(prefixSlots, addressPortRate, addressPortBurst), noticed: newPairTable(noticeSlots),
 	}
 }
 
@@ -82,6 +87,7 @@ type natDevice struct {
 
 	kind       nat.Kind
 	surveyedMs int64 // when the kind was measured; 0: never
+	retries    int   // surveys in a row that failed although other devices reach the ports
 	counter    nat.Counter
 	probes     []*natProbe
 	cursor     portCursor
@@ -103,11 +109,17 @@ type natAttempt struct {
 	own *nat.Reading // nil: the probe is on its way
 }
 
-// noticeRelay tells the predictor that a peer is introduced to another one, or would be: a packet came from its address.
+// noticeRelay tells the predictor about a packet that came from the address of its sender, and whose introduction is due. That stays due
+// if the packet came from another port than the one to which the root sends, so notices have their own limit.
 func (w *worker) noticeRelay(s *session, dest vl1.Address) {
-	const noticeKey = 1 << 40 // beside the address, so that the pair has another slot than for its introductions
-	r := w.root
-	if r.predictor == nil || !r.pairs.Due(s.id.Address, dest|noticeKey, w.now, noticeEvery) {
+	if p := w.root.predictor; p != nil && p.noticed.Due(s.id.Address, dest|noticeDest, w.now, noticeEvery) {
+		w.noticePair(s, dest)
+	}
+}
+
+// noticePair tells the predictors of two peers that these have no direct path.
+func (w *worker) noticePair(s *session, dest vl1.Address) {
+	if w.root.predictor == nil {
 		return
 	}
 	m := nat.Message{Topic: nat.TopicRelayed, To: dest, About: s.id.Address}
@@ -332,6 +344,8 @@ func (p *predictor) listen(d *natDevice, pair *natPair) {
 
 func (p *predictor) hearNext(d *natDevice, pair *natPair) {
 	p.w.root.pairs.Forget(d.s.id.Address, pair.partner)
+	p.noticed.Forget(d.s.id.Address, pair.partner|noticeDest)
+	p.noticed.Forget(pair.partner, d.s.id.Address|noticeDest)
 	p.w.revoke(pair.partner) // the express lane would hide the packet
 	p.w.revoke(d.s.id.Address)
 }
@@ -345,7 +359,7 @@ func (p *predictor) try(d *natDevice, pair *natPair) {
 		}
 	case d.kind != nat.Counting && pair.PartnerKind != nat.Counting:
 	case now < d.busyMs:
-		p.after(d.busyMs-now+noticeEvery, func() { p.hearNext(d, pair) })
+		p.after(d.busyMs-now+sameAttempt, func() { p.hearNext(d, pair) })
 	default:
 		p.start(d, pair, true)
 	}
@@ -369,10 +383,10 @@ func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
 	}
 	a := &natAttempt{}
 	pair.attempt = a
-	if w.now-pair.otherMs > noticeEvery {
+	if w.now-pair.otherMs > sameAttempt {
 		pair.other = nil
 	}
-	d.busyMs = w.now + noticeEvery
+	d.busyMs = w.now + sameAttempt
 	m := nat.Message{Topic: nat.TopicAsk, To: pair.partner, About: d.s.id.Address, IP: d.ip, Attempt: pair.Attempts}
 	if ask {
 		w.sendPrediction(m)
@@ -403,7 +417,7 @@ func (p *predictor) start(d *natDevice, pair *natPair, ask bool) {
 func (p *predictor) end(d *natDevice, pair *natPair, o nat.Outcome) {
 	pair.attempt, pair.other = nil, nil
 	pair.End(o, p.w.now)
-	if o == nat.Trying {
+	if o != nat.Hopeless {
 		p.listen(d, pair)
 	}
 }

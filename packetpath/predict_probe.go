@@ -16,14 +16,15 @@ import (
 // Before an attempt, another RENDEZVOUS comes first, and says that the partner is at the same port. The client sends to it what it will
 // send in the attempt, which shows from how many sockets. The root cannot check the MAC of these packets, so it only counts them.
 const (
-	probeWithin  = 1_000   // ms for the ECHOs
+	probeWithin  = 2_000   // ms for the ECHOs
 	probeLinger  = 5_000   // ms after which an unused socket is closed
 	portFreshFor = 120_000 // ms after which a NAT has forgotten a destination that never answered
 	maxProbeLen  = 64      // bytes that are kept of an answer; an ECHO has 28
 
-	surveyEvery = 3_600_000 // ms between two measurements of the kind of a NAT
-	surveyRetry = 600_000   // the same if it is still unknown
-	surveyRate  = 200       // per second, at this member
+	surveyEvery  = 3_600_000 // ms between two measurements of the kind of a NAT
+	surveyRetry  = 600_000   // the same if it is still unknown
+	quickRetries = 2         // without that pause, because packets may have been lost
+	surveyRate   = 200       // per second, at this member
 )
 
 // natProbe is the probes of one device that are on their way.
@@ -72,7 +73,7 @@ func (p *predictor) count() int { return int(p.Last-p.First) + 1 }
 // needsSurvey reports whether it is time to measure the kind of the NAT.
 func (d *natDevice) needsSurvey(now int64) bool {
 	if d.kind == nat.Unknown {
-		return now-d.surveyedMs >= surveyRetry
+		return now-d.surveyedMs >= surveyRetry || d.retries > 0 && d.retries <= quickRetries
 	}
 	return now-d.surveyedMs >= surveyEvery
 }
@@ -116,7 +117,7 @@ func (p *predictor) read(d *natDevice, partner vl1.Address, then func(nat.Readin
 		return false
 	}
 	probe.then = append(probe.then, func() {
-		if probe.partner != partner {
+		if probe.partner != partner && d.kind != nat.Unknown {
 			p.read(d, partner, then) // that was the survey
 			return
 		}
@@ -263,6 +264,7 @@ func (p *predictor) answered(a *probeAnswer) {
 		return
 	}
 	probe.from[i] = port
+	p.reached = true
 	p.w.inc(NATProbesAnswered)
 	if !slices.Contains(probe.from, 0) {
 		d.finish(probe)
@@ -284,6 +286,11 @@ func (d *natDevice) finish(probe *natProbe) {
 func (p *predictor) classify(d *natDevice, probe *natProbe) {
 	d.kind, d.counter.Step = nat.Classify(probe.from)
 	d.surveyedMs = p.w.now
+	if d.kind != nat.Unknown {
+		d.retries = 0
+	} else if p.reached {
+		d.retries++
+	}
 	p.w.inc([...]Counter{nat.Unknown: NATsUnknown, nat.Ordinary: NATsOrdinary, nat.Counting: NATsCounting, nat.Random: NATsRandom}[d.kind])
 	if d.kind == nat.Ordinary { // most devices; they need no memory for pairs that nobody has asked about
 		d.pairs = slices.DeleteFunc(d.pairs, func(pair *natPair) bool { return pair.Outcome == nat.Untried })

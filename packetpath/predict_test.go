@@ -197,14 +197,14 @@ func TestPredictionStops(t *testing.T) {
 			[2]int{1, 1},
 			"192.0.2.8:40000", func(_ *lab, b *stubborn) { b.source = netip.MustParseAddr("192.0.2.99") },
 			[2]string{"counting, unmeasured after 4", "unknown, unmeasured after 4"},
-			12, 0,
+			20, 0,
 		},
 		"answers are forged": {
 			1, 1,
 			[2]int{1, 1},
 			"192.0.2.8:40000", func(_ *lab, b *stubborn) { b.forges = true },
 			[2]string{"counting, unmeasured after 4", "unknown, unmeasured after 4"},
-			12, 0,
+			20, 0,
 		},
 		"the ports are closed": {
 			1, 1,

@@ -300,6 +300,8 @@ func (s *fakeMember) peer(i int) *admin.Peer {
 	id := s.ids[i].Identity
 	p := &admin.Peer{Address: id.Address, Identity: id.String(), LastSeen: time.Now().Add(-90 * time.Second), Protocol: 11, Version: "1.14.2", Planet: 1700000000000, OnPlanet: true, Session: true, Confirmed: true}
 	p.Paths = []admin.Path{{Family: "v4", Endpoint: netip.MustParseAddrPort("1.2.3.4:21000"), Member: "m1", MemberID: 1, Epoch: 1, Attached: true, Live: true, Confirmed: true, LastReceived: time.Now(), RTTMillis: 12.34}}
+	p.NAT = &admin.NAT{Kind: admin.NATCounting, Step: 1}
+	p.NAT.Predictions = []admin.Prediction{{Partner: 0x8a1b2c3d4e, Outcome: admin.PredictionDirect, Attempts: 2}}
 	switch i {
 	case 2:
 		p.Planet, p.OnPlanet, p.Confirmed, p.Version = 1600000000000, false, false, ""

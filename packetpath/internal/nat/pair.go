@@ -22,7 +22,7 @@ func (o Outcome) String() string {
 // A root sees no direct path, only that relays stop. It does not watch each packet: it listens for the next one after a pause. A pair
 // keeps relaying if it is heard twice, because a pair with a direct path relays a packet now and then.
 const (
-	ReadWithin = 3_000  // for the readings of both devices
+	ReadWithin = 4_000  // for the readings of both devices
 	QuietFor   = 5_000  // of listening in vain, after which a pair is shown as direct
 	HeldFor    = 60_000 // without relays, after which a conversation has ended
 
@@ -30,6 +30,7 @@ const (
 	attemptPause = 1_500 // for the devices to confirm a new path
 	secondPause  = 1_000
 	twiceWithin  = 45_000 // a little more than the usual time between two introductions
+	missedPause  = 5_000  // after an attempt that lacked a reading
 	limitedPause = 60_000
 	restFor      = 3_600_000 // after the last attempt
 )
@@ -110,6 +111,8 @@ func (p *Pair) End(o Outcome, now int64) {
 	switch o {
 	case Hopeless:
 		p.Attempts = Attempts
+	case Unmeasured:
+		p.ListensMs = now + missedPause
 	case Limited:
 		p.ListensMs = now + limitedPause
 	}

@@ -137,6 +137,7 @@ func (l *lab) tryNATs(ctx context.Context) error {
 	if err := sleep(ctx, l.nats); err != nil {
 		return err
 	}
+	l.change(func() { l.result.Stalled = l.stalled.Seconds() })
 	for i, plan := range natPlans {
 		l.result.NATs = append(l.result.NATs, l.judgePair(ctx, plan, l.devices[2*i], l.devices[2*i+1]))
 	}
@@ -208,7 +209,7 @@ func (l *lab) judgePair(ctx context.Context, plan natPlan, a, b *device) natPair
 	return pair
 }
 
-// shownNAT returns what rootctl peer show says about a device and its partner.
+// shownNAT returns what rootctl device show says about a device and its partner.
 func (l *lab) shownNAT(ctx context.Context, d, partner *device) (shown shownNAT) {
 	var peer *admin.Peer
 	err := retry(ctx, 10*time.Second, func() (err error) {

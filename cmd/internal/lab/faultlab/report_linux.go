@@ -17,13 +17,14 @@ const resultFile = "result.json"
 
 // result is what one seed found.
 type result struct {
-	Seed   uint64       `json:"seed"`
-	Dir    string       `json:"dir"`
-	Repeat string       `json:"repeat"` // the command
-	Steps  []judge.Step `json:"steps"`
-	Calm   []calmDevice `json:"calm,omitempty"`
-	NATs   []natPair    `json:"nats,omitempty"`
-	Error  string       `json:"error,omitempty"` // why the lab ended early
+	Seed    uint64       `json:"seed"`
+	Dir     string       `json:"dir"`
+	Repeat  string       `json:"repeat"` // the command
+	Steps   []judge.Step `json:"steps"`
+	Calm    []calmDevice `json:"calm,omitempty"`
+	NATs    []natPair    `json:"nats,omitempty"`
+	Stalled float64      `json:"stalled_seconds,omitempty"` // in the grid of NATs
+	Error   string       `json:"error,omitempty"`           // why the lab ended early
 }
 
 // failures returns what went wrong, one line each.
@@ -105,6 +106,8 @@ func writeVerdict(w io.Writer, results []result) {
 	var dealt, failed int
 	var stalled, longestStall float64
 	for _, r := range results {
+		stalled += r.Stalled
+		longestStall = max(longestStall, r.Stalled)
 		broken := map[int]bool{}
 		for _, s := range r.Steps {
 			broken[s.Number] = broken[s.Number] || len(s.Violations()) > 0
