@@ -161,8 +161,12 @@ func (l *lab) allConfigured() error {
 	return nil
 }
 
-// startForeignFlows sends to new destinations through the NAT of a device, at random times. No site of the lab has their address.
+// startForeignFlows sends to new destinations through the NAT of a device, at random times. They end in the router, behind the NAT.
 func (d *device) startForeignFlows(ctx context.Context, perSecond float64, random *rand.Rand) error {
+	const drop = `table ip foreign { chain out { type filter hook postrouting priority 200; ip daddr 45.255.0.1 drop; }; }`
+	if _, err := d.home.Router.Run(ctx, drop+"\n", "nft", "-f", "-"); err != nil {
+		return err
+	}
 	var conn *net.UDPConn
 	err := d.home.Do(func() (err error) {
 		conn, err = net.ListenUDP("udp4", nil)
@@ -175,7 +179,7 @@ func (d *device) startForeignFlows(ctx context.Context, perSecond float64, rando
 		defer conn.Close()
 		nowhere, next := netip.AddrFrom4([4]byte{45, 255, 0, 1}), time.Now()
 		for flow := 0; sleep(ctx, time.Until(next)) == nil; flow++ {
-			_, _ = conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(nowhere, uint16(1024+flow%60_000))) // only the mapping matters
+			_, _ = conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(nowhere, uint16(1024+flow%60_000))) // only the NAT's port matters
 			next = next.Add(time.Duration(random.ExpFloat64() / perSecond * float64(time.Second)))
 		}
 	}()

@@ -43,6 +43,9 @@ type flight struct {
 // routers is the number of routers that a packet passes. Clients open their NAT with packets whose TTL ends on the way.
 const routers = 4
 
+// packetsPerPoll keeps a burst of one site from costing a poll of all sites for each packet.
+const packetsPerPoll = 32
+
 // Run carries packets until the context ends.
 func (n *Internet) Run(ctx context.Context) error {
 	uplinks := make([]unix.PollFd, len(n.sites))
@@ -60,8 +63,11 @@ func (n *Internet) Run(ctx context.Context) error {
 			if uplinks[i].Revents == 0 {
 				continue
 			}
-			size, err := unix.Read(s.uplink, buffer)
-			if err == nil {
+			for range packetsPerPoll {
+				size, err := unix.Read(s.uplink, buffer)
+				if err != nil {
+					break
+				}
 				n.route(s, slices.Clone(buffer[:size]))
 			}
 		}
