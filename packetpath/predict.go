@@ -372,7 +372,8 @@ func (p *predictor) asked(d *natDevice, m *nat.Message) {
 		return
 	}
 	p.try(d, pair) // the pair may have ended here already, but the other member must learn why
-	p.w.sendPrediction(nat.Message{Topic: nat.TopicReading, To: m.About, About: m.To, IP: d.ip, Attempt: 1, Reading: nat.Reading{Kind: d.kind}})
+	random := nat.Reading{Kind: nat.Random}
+	p.w.sendPrediction(nat.Message{Topic: nat.TopicReading, To: m.About, About: m.To, IP: d.ip, Attempt: 1, Reading: random})
 }
 
 // start begins an attempt, and asks the partner's member to do the same unless that one has asked.

@@ -237,7 +237,8 @@ func TestMessageSurvivesTheLink(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		address := rapid.Uint64Range(1, 1<<40-1)
 		m := Message{
-			Topic: Topic(rapid.IntRange(1, 3).Draw(t, "topic")), To: vl1.Address(address.Draw(t, "to")), About: vl1.Address(address.Draw(t, "about")),
+			Topic: Topic(rapid.IntRange(1, 3).Draw(t, "topic")),
+			To:    vl1.Address(address.Draw(t, "to")), About: vl1.Address(address.Draw(t, "about")),
 			IP:      netip.AddrFrom4([4]byte{192, 0, 2, rapid.Byte().Draw(t, "host")}),
 			Attempt: rapid.IntRange(1, Attempts).Draw(t, "attempt"), Reading: drawReading(t),
 		}
