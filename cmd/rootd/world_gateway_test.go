@@ -131,7 +131,7 @@ func (o *office) wantSwitches(when string, want int) {
 	o.Helper()
 	if got := o.switches(); got != want {
 		o.Errorf("%s: devices have switched %d times, want %d", when, got, want)
-		for r := range o.leader().cluster.View().State().AuditRecords() {
+		for r := range o.users[0].at.running().cluster.View().State().AuditRecords() {
 			o.Log(time.UnixMilli(r.Time).UTC(), r.What)
 		}
 	}
@@ -244,6 +244,7 @@ func TestRoutesStayWithoutQuorum(t *testing.T) {
 	inOffice(t, 3, func(o *office) {
 		o.plug(o.pi1, false)
 		o.await(o.pi2, 5*time.Second)
+		time.Sleep(2 * time.Minute) // a device that comes to a member in the minute after a switch gets its route anew
 		for _, d := range o.laptops {
 			d.use(o.hosts[2])
 		}
