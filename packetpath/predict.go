@@ -282,10 +282,9 @@ func (p *predictor) handle(m *nat.Message) {
 	case nat.TopicAsk:
 		p.asked(d, m)
 	case nat.TopicReading:
-		if pair := d.find(m.About); pair != nil {
-			pair.other, pair.otherMs = m, p.w.now
-			p.predict(d, pair)
-		}
+		pair := d.pair(m)
+		pair.other, pair.otherMs = m, p.w.now
+		p.predict(d, pair)
 	}
 }
 
