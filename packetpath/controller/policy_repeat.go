@@ -12,7 +12,11 @@ import (
 
 // A device shows its tags to another one once after each configuration. The other one ignores them if it has got some in the last second,
 // as after two quick changes. A new right would then wait for the next configuration, up to a minute. So one with new tags is sent twice.
-const tagsAgainAfter = 1500 // ms
+const (
+	tagsAgainAfter = 1500 // ms
+	// tagsAfterRoutes is for a further one. A client stands still for seconds while it removes routes, and then reads all that has come.
+	tagsAfterRoutes = 12_000
+)
 
 // repeat is a configuration to push again.
 type repeat struct {
@@ -22,16 +26,28 @@ type repeat struct {
 }
 
 func (f *follower) repeatNetwork(was, n *network.Entry) {
-	if was.Network != n.Network && n.Policy != "" && was.BasisOf(policyMeaning) != n.BasisOf(policyMeaning) {
-		f.repeats = slices.DeleteFunc(f.repeats, func(r repeat) bool { return r.network == n.ID })
-		f.repeats = append(f.repeats, repeat{due: wait.Millis() + tagsAgainAfter, network: n.ID})
+	differs := func(set network.Fields) bool { return was.BasisOf(set) != n.BasisOf(set) }
+	if was.Network == n.Network || n.Policy == "" || !differs(policyMeaning) {
+		return
 	}
+	f.addRepeat(repeat{due: wait.Millis() + tagsAgainAfter, network: n.ID})
+	if differs(network.NetworkRoutes | network.NetworkGatewayRoutes) {
+		f.addRepeat(repeat{due: wait.Millis() + tagsAfterRoutes, network: n.ID})
+	}
+}
+
+func (f *follower) addRepeat(r repeat) {
+	at := len(f.repeats)
+	for at > 0 && f.repeats[at-1].due > r.due {
+		at--
+	}
+	f.repeats = slices.Insert(f.repeats, at, r)
 }
 
 // repeatDevice takes nil for a device that is new.
 func (f *follower) repeatDevice(set *network.Set, was, d *network.Device) {
 	if n, ok := set.Network(d.Network); ok && changesPolicyTags(n.Network, was, d) {
-		f.repeats = append(f.repeats, repeat{wait.Millis() + tagsAgainAfter, d.Network, d.Address})
+		f.addRepeat(repeat{wait.Millis() + tagsAgainAfter, d.Network, d.Address})
 	}
 }
 

@@ -2,6 +2,7 @@ package e2e_test
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,6 +16,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // TestPolicyPush gives a network of simulated devices a policy of 20 sentences, and logs when the last one has been sent it.
@@ -53,7 +55,18 @@ func (b binaries) pushPolicy(t *testing.T, count int) {
 		t.Fatal(err)
 	}
 	answered := time.Since(began)
-	eventually(t, "all devices are sent the policy", func() bool { return gauge(t, m, pushes) >= before+float64(count) })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	sent, last := 0, began
+	if !wait.Until(ctx, 100*time.Millisecond, func() bool {
+		if now := int(gauge(t, m, pushes) - before); now != sent {
+			sent, last = now, time.Now()
+		}
+		return sent >= count
+	}) {
+		t.Fatalf("%d of %d devices were sent the policy, the last after %v; %v pushes with the repetitions",
+			sent, count, last.Sub(began), gauge(t, m, `rootd_network_pushes_total{what="configuration"}`))
+	}
 	t.Logf("answered with who loses whom after %v, sent to all after %v", answered.Round(time.Millisecond),
 		time.Since(began).Round(time.Millisecond))
 }
@@ -93,7 +106,18 @@ func (b binaries) networkOfSwarm(t *testing.T, m *procs.Member, a *admin.Client,
 		"-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-configs", "-network", n.ID.String(), "-frame-every", "20s",
 		"-ramp", "5s", "-warmup", "0s", "-quiet")})
 	eventually(t, "all devices have asked", func() bool {
-		return gauge(t, m, `rootd_network_requests_total{result="answered"}`) >= float64(count)
+		if gauge(t, m, `rootd_network_requests_total{result="answered"}`) < float64(count) {
+			return false // this costs less than the list
+		}
+		online := 0
+		err := a.Devices(t.Context(), n.ID, "", func(d *admin.Device) error {
+			if d.Online {
+				online++
+			}
+			return nil
+		})
+		wait.For(t.Context(), time.Second)
+		return err == nil && online == count
 	})
 	return n
 }
