@@ -102,8 +102,9 @@ func (b binaries) networkOfSwarm(t *testing.T, m *procs.Member, a *admin.Client,
 	if _, err := a.ChangeDevices(ctx, changes); err != nil {
 		t.Fatal(err)
 	}
+	every := max(time.Second, time.Duration(count)*time.Minute/10_000) // the load of 10,000 clients, which ask once a minute
 	procs.StartTest(t, procs.Command{Path: b.rootswarm(), Args: append(swarm,
-		"-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-configs", "-network", n.ID.String(), "-frame-every", "20s",
+		"-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-configs", "-network", n.ID.String(), "-frame-every", every.String(),
 		"-ramp", "5s", "-warmup", "0s", "-quiet")})
 	eventually(t, "all devices have asked", func() bool {
 		if gauge(t, m, `rootd_network_requests_total{result="answered"}`) < float64(count) {
