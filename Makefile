@@ -209,7 +209,7 @@ build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; GO=$(GO) scripts/
 .PHONY: upgrade-from
 upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=2beb4984]
 	@$(call build-release,$(RELEASE)); \
-	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl -timeout 40m -run 'Release$$' -v
+	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl ./cmd/internal/lab/e2e -timeout 40m -run 'Release$$' -v
 
 .PHONY: release-data
 release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=2beb4984] FILE=x.tar.gz

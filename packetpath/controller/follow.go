@@ -260,7 +260,7 @@ func (w *worker) push(p *push) {
 		return
 	}
 	w.callBeforePush(seen, p)
-	to.routes = w.rerouter.forPush(seen, wanted, w.steady()-max(seen.asked.Load(), seen.configured.Load()) < onlineFor)
+	to.routes = w.rerouter.forPush(seen, wanted, w.isInTouch(seen))
 	sent := true
 	chunks(to, w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
 		sent = w.out.Push(signer.Address, p.device, vl1.VerbNetworkConfig, chunk) && sent

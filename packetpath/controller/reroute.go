@@ -231,6 +231,11 @@ func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, w
 	return next
 }
 
+// isInTouch reports whether a device has had its last configuration from this member, as far as that can tell.
+func (c *Controller) isInTouch(seen *device) bool {
+	return c.steady()-max(seen.asked.Load(), seen.configured.Load()) < onlineFor
+}
+
 // forPush returns the routes of a push. isCurrent is false if the device may have had configurations from another member meanwhile.
 func (r *rerouter) forPush(seen *device, wanted []vl2.Route, isCurrent bool) *delivery {
 	if seen.routes.Load() == nil && !slices.ContainsFunc(wanted, hasGateway) {

@@ -55,6 +55,5 @@ func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Devi
 func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *network.Device) bool {
 	wanted, _ := c.routesOf(state, n, d.At(c.date()))
 	seen := c.devices.get(deviceKey{n.ID, d.Address})
-	isCurrent := c.steady()-max(seen.asked.Load(), seen.configured.Load()) < onlineFor
-	return slices.ContainsFunc(wanted, hasGateway) && (!isCurrent || seen.routes.Load() == nil)
+	return slices.ContainsFunc(wanted, hasGateway) && (!c.isInTouch(seen) || seen.routes.Load() == nil)
 }
