@@ -19,7 +19,8 @@ import (
 const ruleSettings = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkRulesSource
 
 // policyMeaning are the settings from which the rules and tags of a policy are made.
-const policyMeaning = network.NetworkPolicy | network.NetworkServices | network.NetworkServiceTags | network.NetworkGatewayRoutes | addressing
+const policyMeaning = network.NetworkPolicy | network.NetworkServices | network.NetworkServiceTags |
+	network.NetworkGatewayRoutes | addressing
 
 // settlePolicy keeps a network from having both a policy and rules. It adds to a change of the policy the settings that follow from it.
 func settlePolicy(n *network.Network, q *network.Change) error {

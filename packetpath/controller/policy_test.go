@@ -224,7 +224,8 @@ func TestPolicyIsNotOverwrittenInSilence(t *testing.T) {
 	}
 	unaware, _ := admin.ParseRules([]byte("accept;"))
 	unaware.ID = id
-	both := &admin.Change{ID: id, Set: []string{"rules", "policy"}, NetworkSettings: admin.NetworkSettings{Rules: unaware.Rules, Policy: "a reach b"}}
+	both := &admin.Change{ID: id, Set: []string{"rules", "policy"}}
+	both.Rules, both.Policy = unaware.Rules, "a reach b"
 	for want, change := range map[string]*admin.Change{
 		"has a policy": unaware, "has both": both, "needs rules": {ID: id, Set: []string{"policy"}},
 	} {

@@ -328,6 +328,24 @@ func TestExitNodeAndLAN(t *testing.T) {
 	})
 }
 
+// TestGatewaysUnderAPolicy: a sentence about a range holds through each of its gateways, and for nobody else.
+func TestGatewaysUnderAPolicy(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.members[0].must("echo 'laptop reaches %s on icmp' >/run/policy", officeLAN)
+		o.ctl("network rules set home /run/policy --yes")
+		const ping = "ping -c 1 -W 1 " + printerIP
+		o.tablet.until("! " + ping)
+		o.laptop.until(ping)
+		o.plug(o.pi1, false)
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.until("ip route get %s | grep 'via %s '", printerIP, o.addressOf(o.pi2))
+		}
+		o.laptop.until(ping)
+		o.tablet.must("! ping -c 3 -W 1 " + printerIP)
+		o.laptop.must("! ping -c 3 -W 1 " + o.addressOf(o.pi2))
+	})
+}
+
 // TestGatewayChangeOnOtherPaths: devices of a foreign planet, and those of another controller identity, confirm on paths of their own.
 func TestGatewayChangeOnOtherPaths(t *testing.T) {
 	withRealClients(t, func(b binaries, m *procs.Member, zerotier, other string) {

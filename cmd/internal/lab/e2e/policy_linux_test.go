@@ -123,7 +123,8 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 	world := &internet.Internet{Pass: func(*internet.Packet) bool { return true }}
 	server, err := world.AddSite(ctx, "root", internet.Place{}, internet.Place{})
 	l.must(err)
-	for i, nat := range []internet.NAT{internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Strict, internet.Strict} {
+	nats := []internet.NAT{internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Ordinary, internet.Strict, internet.Strict}
+	for i, nat := range nats {
 		router, err := world.AddSite(ctx, fmt.Sprint("home", i), internet.Place{}, internet.Place{})
 		l.must(err)
 		home, err := internet.AddHome(ctx, router, nat, true, false)
