@@ -294,11 +294,14 @@ func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
 		l.frames, l.passed = l.frames+len(frames), l.passed+len(due)
 		marker := &model.Packet{Source: netip.AddrPortFrom(model.IPv4(from), 0), Destination: netip.AddrPortFrom(model.IPv4(to), 0)}
 		marker.Kind = model.TooBig // every policy lets it pass
+		answer := &model.Packet{Source: marker.Destination, Destination: marker.Source, Kind: marker.Kind}
 		return func() {
 			// All are sent twice, or more often if a frame is lost. Clients keep the order, so those before a marker have arrived.
 			ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
 			defer cancel()
 			for rounds := 0; ctx.Err() == nil && (rounds < 2 || slices.ContainsFunc(due, receiver.lacks)); {
+				// A client shows its tags only with a frame. These frames bypass ARP, whose answer would bring those of the receiver.
+				receiver.send([][]byte{receiver.frame(sender, answer)})
 				last := sender.frame(receiver, marker)
 				sender.send(append(slices.Clip(frames), last))
 				if receiver.await(ctx, last) {
