@@ -342,7 +342,7 @@ func TestGatewaysUnderAPolicy(t *testing.T) {
 		}
 		o.laptop.until(ping)
 		o.tablet.must("! ping -c 3 -W 1 " + printerIP)
-		o.laptop.must("! ping -c 3 -W 1 " + o.addressOf(o.pi2))
+		o.laptop.must("! ping -c 3 -W 1 %s", o.addressOf(o.pi2))
 	})
 }
 
