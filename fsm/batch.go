@@ -8,7 +8,8 @@ import (
 )
 
 // Batch applies several commands in order: all of them, or none. It can hold commands about networks, devices, controllers, access,
-// operators, records, the settings of members and the join of a cluster. A batch may be larger than an entry, because it travels in a [Request].
+// operators, records, answers, the settings of members and the join of a cluster. A batch may be larger than an entry, because it
+// travels in a [Request].
 type Batch struct{ Commands []Command }
 
 // maxBatch is the largest number of commands in a batch.
@@ -27,7 +28,7 @@ func (c *Batch) payload(w *wire) {
 // undoable reports whether a command changes only the immutable parts of the state. Others change the peer table in place.
 func undoable(c Command) bool {
 	switch c := c.(type) {
-	case *Network, Devices, Asked, *Controller, *MemberSet, *SetOperator, *SetRecords, *SetDocument, *ClusterJoin:
+	case *Network, Devices, Asked, *Controller, *MemberSet, *SetOperator, *SetRecords, *SetDocument, *ClusterJoin, *Answer:
 		return true
 	case *SetAccess:
 		return c.Restore == RestoreID{}

@@ -40,30 +40,30 @@ const (
 )
 
 // Mark returns the mark of the state.
-func (s *State) Mark() Mark {
-	w := wire{b: s.Networks.AppendVersion(nil), put: true}
-	s.appendDecisions(&w)
-	sum := sha256.Sum256(w.b)
+func (s *State) Mark() Mark { return s.markWith(s.decisions()) }
+
+func (s *State) markWith(decisions []byte) Mark {
+	sum := sha256.Sum256(append(s.Networks.AppendVersion(make([]byte, 0, 1024)), decisions...))
 	return Mark(sum[:])
 }
 
-// appendDecisions appends what identifies all parts of a delta but the networks.
-func (s *State) appendDecisions(w *wire) {
+// decisions returns what identifies all parts of a delta but the networks.
+func (s *State) decisions() []byte {
+	w := &wire{b: make([]byte, 0, 512), put: true}
 	w.b = s.Audit.sum.append(s.Access.sum.append(append(w.b, byte(s.Access.Mode))))
 	s.Settings.wire(w)
 	s.planet(w)
 	w.documents(&s.Documents, 0)
 	s.Offsets.wire(w)
-	w.b = s.appendRecordsVersion(w.b)
+	return s.appendRecordsVersion(w.b)
 }
 
-func (s *State) decisions() []byte {
-	w := wire{put: true}
-	if n, _ := s.Networks.Len(); n > 0 {
-		w.b = s.Networks.AppendContents(nil)
+// networkContents returns what identifies the networks, without the devices that wait.
+func (s *State) networkContents() []byte {
+	if n, _ := s.Networks.Len(); n == 0 {
+		return nil
 	}
-	s.appendDecisions(&w)
-	return w.b
+	return s.Networks.AppendContents(nil)
 }
 
 // DeltaTo returns the delta to the next state of a [Feed].
@@ -91,10 +91,12 @@ func (s *State) DeltaTo(next *State) Delta {
 			c.peers = append(c.peers, r)
 		}
 	}
-	w := wire{put: true}
+	w := wire{b: make([]byte, 0, len(c.networks)+384), put: true}
 	c.wire(&w, len(c.records) > 0)
+	before, after := s.decisions(), next.decisions()
 	return Delta{
-		Index: next.Index, Time: next.Time, Before: s.Mark(), After: next.Mark(), Routine: bytes.Equal(s.decisions(), next.decisions()),
+		Index: next.Index, Time: next.Time, Before: s.markWith(before), After: next.markWith(after),
+		Routine:    bytes.Equal(before, after) && bytes.Equal(s.networkContents(), next.networkContents()),
 		hasRecords: len(c.records) > 0, body: w.b,
 	}
 }

@@ -64,6 +64,9 @@ func (s *State) CheckCommand(c Command) error {
 		return s.checkKeys(c.Settings)
 	case *Batch:
 		for _, inner := range c.Commands {
+			if inner.Kind() == KindAnswer && s.Feature() < LateAnswersLevel {
+				return s.levelTooLow("an answer in a batch", LateAnswersLevel)
+			}
 			if err := s.CheckCommand(inner); err != nil {
 				return err
 			}

@@ -117,6 +117,9 @@ func (f *FSM) ApplyBatch(logs []*raft.Log) []any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i, l := range logs {
+		if !isHealthEntry(l) {
+			f.noteChange(l.Index)
+		}
 		out[i] = f.applyLog(l)
 		if i == checkpoint && f.st.Index == l.Index {
 			f.recent.add(l.Index, &f.st)
@@ -133,6 +136,7 @@ func (f *FSM) StoreConfiguration(index uint64, c raft.Configuration) {
 	if index > f.st.Index && f.st.Halted == "" {
 		f.hashes.record(&f.st, index)
 		f.configure(index, c)
+		f.noteChange(index)
 		f.publish()
 	}
 }
@@ -172,4 +176,8 @@ func (f *FSM) publish() {
 	st := f.st
 	f.view.clock.follow(st.Steady())
 	f.view.state.Store(&st)
+	f.view.published.Notify()
 }
+
+// noteChange raises [View.LastChange]. It must come before the state with that entry is published.
+func (f *FSM) noteChange(index uint64) { f.view.lastChange.Store(max(index, f.view.LastChange())) }

@@ -102,10 +102,16 @@ func hashBlocks(b []byte) (uint64, uint64) {
 
 // hashWire hashes the output of encode, padded with zeroes to whole blocks.
 func hashWire(encode func(*wire)) (uint64, uint64) {
-	w := wire{put: true}
-	encode(&w)
-	return hashBlocks(append(w.b, make([]byte, 15)...))
+	w := hashWires.Get().(*wire)
+	defer hashWires.Put(w)
+	*w = wire{b: w.b[:0], put: true}
+	encode(w)
+	w.b = append(w.b, make([]byte, 15)...)
+	return hashBlocks(w.b)
 }
+
+// hashWires spares each change of the state a dozen allocations.
+var hashWires = sync.Pool{New: func() any { return new(wire) }}
 
 func hashBlock(a, c, w0, w1 uint64) (uint64, uint64) {
 	return fold(a^w0, w1^hashB), fold(c^w1, w0^hashD)

@@ -10,7 +10,7 @@ import (
 // recentHashesKept covers more than a minute of [Health] entries.
 const recentHashesKept = 16
 
-// recentHashes are the state hashes after the last [Health] entries. The leader writes one every few seconds, also in an idle cluster. So
+// recentHashes are the state hashes after the last [Health] entries. The leader writes them regularly, also in an idle cluster. So
 // members that keep up have hashes at the same indexes, and none of them is old.
 type recentHashes struct {
 	mu     sync.Mutex
@@ -33,7 +33,7 @@ func (r *recentHashes) add(index uint64, s *State) {
 // lastHealthEntry returns the position of the last [Health] entry in a batch, or -1. One hash for each batch keeps a replay fast.
 func lastHealthEntry(batch []*raft.Log) int {
 	for i, l := range slices.Backward(batch) {
-		if l.Type == raft.LogCommand && len(l.Data) >= entryHeader && Kind(l.Data[1]) == KindHealth {
+		if isHealthEntry(l) {
 			return i
 		}
 	}

@@ -537,6 +537,7 @@ func (f *FSM) Restore(rc io.ReadCloser) error {
 	f.staged = nil // the snapshot is newer
 	f.restoredAt.Store(0)
 	f.feed.add(&f.st, true)
+	f.noteChange(f.st.Index)
 	f.publish()
 	return nil
 }

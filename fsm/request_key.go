@@ -6,6 +6,9 @@ package fsm
 // MaxAnswer is the largest size in bytes of the answers in a [Key] and an [Answer].
 const MaxAnswer = 48 << 10
 
+// LateAnswersLevel is the feature level from which on an answer may reach its caller before the log, where it arrives in a [Batch].
+const LateAnswersLevel = 5
+
 // KeyID is the hash of an idempotency key.
 type KeyID = [16]byte
 
@@ -34,6 +37,14 @@ type Answer struct {
 
 // KeyUse returns what the state remembers of an idempotency key.
 func (s *State) KeyUse(id KeyID) (KeyUse, bool) { return s.requests.keys.get(id) }
+
+// KeyUsedAt returns when an idempotency key was used up, in ms of steady time. It is 0 for an unused key.
+func (s *State) KeyUsedAt(id KeyID) int64 {
+	if item, ok := s.requests.keys.item(id); ok {
+		return item.at
+	}
+	return 0
+}
 
 // keyTaken reports whether an attempt must not change anything. One attempt may make several changes until it has answered.
 func (s *State) keyTaken(k *Key) bool {

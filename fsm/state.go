@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // State is the result of the log up to one index. A *State and everything it points to is immutable. The exception is the peer table
@@ -184,8 +185,10 @@ func (s *State) current(id table.MemberID, epoch uint16) bool {
 // The goroutine that applies the log replaces the state once per batch of entries. Load the state once per batch of packets, so that
 // all of them see the same members.
 type View struct {
-	state atomic.Pointer[State]
-	clock Clock
+	state      atomic.Pointer[State]
+	clock      Clock
+	published  wait.Signal
+	lastChange atomic.Uint64
 }
 
 // State returns the current state. It is never nil.

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo/steer"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Failover brings the peers of a failed member to the other members. Without it, clients since 1.10.3 need 7 to 15 minutes to try another
@@ -166,16 +167,11 @@ func (c *Failover) Reports() []FailoverReport {
 
 // Run brings peers here until ctx ends.
 func (c *Failover) Run(ctx context.Context) {
-	tick := time.NewTicker(failoverTick)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	var state *fsm.State
+	for c.pause(ctx, state) {
 		c.w.begin()
-		c.watch(ctx, c.w.root.view.State())
+		state = c.w.root.view.State()
+		c.watch(ctx, state)
 		c.inherit(ctx, c.w.root.view.State())
 		if c.w.root.fenced.Load() {
 			c.abandon()
@@ -189,6 +185,21 @@ func (c *Failover) Run(ctx context.Context) {
 		}
 		c.steps = c.steps[:0]
 	}
+}
+
+// pause waits for the next tick. While no peer is stranded and all members are heard, only the log can begin a failover.
+func (c *Failover) pause(ctx context.Context, seen *fsm.State) bool {
+	if c.idle() && len(c.w.around.silent) == 0 {
+		return c.w.root.view.Poll(ctx, seen, failoverTick)
+	}
+	return wait.Tick(ctx, failoverTick)
+}
+
+func (c *Failover) idle() bool {
+	isFilled := func(q fifo) bool { return len(q.all) > 0 }
+	queues := [...]fifo{c.pinning, c.blocked, c.late, c.settling, c.confirming}
+	return len(c.waiting)+len(c.ended)+len(c.offers) == 0 &&
+		!slices.ContainsFunc(queues[:], isFilled) && !slices.ContainsFunc(c.pushing[:], isFilled)
 }
 
 // abandon drops all stranded peers. The cluster declared this member down, so others take them.

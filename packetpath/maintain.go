@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -16,65 +17,113 @@ const (
 	disownedEvery  = 60_000
 )
 
-// maintain runs the maintenance loop. It visits some shards of the sessions per tick, so the load is even, and no peer needs a timer.
+// maintenance is the state of the maintenance loop. It visits some shards of the sessions per tick, so the load is even, and no peer needs
+// a timer. A member without devices rests: it runs the ticks of a second at once.
+type maintenance struct {
+	*worker
+	book    *rttBook
+	lookout lookout
+	sweep   sweep
+
+	shard                  int // to visit next
+	cleanedMs, announcedMs int64
+	sessions               int   // at the last tick
+	deviceSeenMs           int64 // when a session may last have been that of a device
+
+	tick    <-chan time.Time
+	changed <-chan struct{} // ends the rest; nil: the loop does not rest
+}
+
+// maintain runs the maintenance loop.
 func (w *worker) maintain(ctx context.Context) {
-	tick := time.NewTicker(maintainTick)
-	defer tick.Stop()
-	shard, cleaned, announced := 0, int64(0), int64(0)
-	book := newRTTBook()
-	lookout := &lookout{silentTicks: map[table.MemberID]int{}}
-	var sweep sweep
+	m := &maintenance{worker: w, book: newRTTBook(), lookout: lookout{silentTicks: map[table.MemberID]int{}}}
+	m.tick = wait.NextTick(maintainTick)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case r := <-w.root.roams:
-			w.begin()
-			w.beginRoam(book.roams, r)
-			w.end()
-			continue
+			m.wake()
+			w.beginRoam(m.book.roams, r)
 		case e := <-w.root.roamedPartners:
-			w.begin()
-			w.partnerRoamed(book.roams, e)
-			w.end()
-			continue
+			m.wake()
+			w.partnerRoamed(m.book.roams, e)
 		case q := <-w.root.requests:
-			w.begin()
-			w.handleRequest(book, q)
-			w.end()
-			continue
-		case <-tick.C:
-		}
-		w.begin()
-		if w.lookAround(lookout, w.now-book.clientSeenMs <= 2*visitEvery) {
-			sweep.wanted = true
-		}
-		w.advanceSweep(&sweep, book.roams)
-		w.runChecks(&book.checks, book.roams)
-		w.advanceRoams(book.roams)
-		w.watchMembers(book)
-		w.keepLane()
-		w.readmit()
-		w.collectRTTs(book)
-		for range shardsPerTick {
-			w.root.sessions.each(shard, func(s *session) { w.visit(s, book) })
-			shard = (shard + 1) % sessionShards
-			w.flush() // a delay until the end of the tick would add to the measured round trips
-			w.begin()
-		}
-		w.offerRTTs(book)
-		if w.now-cleaned > gatherCleaning {
-			cleaned = w.now
-			w.root.groups.Expire(w.now)
-			w.forgetExpected()
-			w.forgetContacts()
-		}
-		if w.now-announced > announceEvery {
-			announced = w.now
-			w.announceToRoots()
+			m.wake()
+			w.handleRequest(m.book, q)
+		case <-m.changed:
+			m.wake()
+		case <-m.tick:
+			m.runTick()
 		}
 		w.end()
 	}
+}
+
+// wake begins a batch between two ticks, and ends the rest.
+func (m *maintenance) wake() {
+	m.begin()
+	if m.changed != nil {
+		m.tick, m.changed = wait.NextTick(maintainTick), nil
+	}
+}
+
+func (m *maintenance) runTick() {
+	book, seen, shards := m.book, m.root.view.State(), shardsPerTick
+	if m.changed != nil {
+		shards *= int(wait.Rest / maintainTick)
+	}
+	m.tick, m.changed = wait.NextTick(maintainTick), nil
+	m.begin()
+	if m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery) {
+		m.sweep.wanted = true
+	}
+	m.advanceSweep(&m.sweep, book.roams)
+	m.runChecks(&book.checks, book.roams)
+	m.advanceRoams(book.roams)
+	m.watchMembers(book)
+	m.keepLane()
+	m.readmit()
+	m.collectRTTs(book)
+	m.visitShards(shards)
+	m.offerRTTs(book)
+	if m.now-m.cleanedMs > gatherCleaning {
+		m.cleanedMs = m.now
+		m.root.groups.Expire(m.now)
+		m.forgetExpected()
+		m.forgetContacts()
+	}
+	if m.now-m.announcedMs > announceEvery {
+		m.announcedMs = m.now
+		m.announceToRoots()
+	}
+	if m.mayRest() {
+		m.tick, m.changed = wait.NextTick(wait.Rest), m.root.view.Changed(seen)
+	}
+}
+
+func (m *maintenance) visitShards(n int) {
+	if sessions := m.root.sessions.len(); sessions != m.sessions {
+		m.sessions, m.deviceSeenMs = sessions, m.now
+	}
+	for range n {
+		m.root.sessions.each(m.shard, func(s *session) {
+			if !s.probe.Load() && !m.isRoot(s.id) {
+				m.deviceSeenMs = m.now
+			}
+			m.visit(s, m.book)
+		})
+		m.shard = (m.shard + 1) % sessionShards
+		m.flush() // a delay until the end of the tick would add to the measured round trips
+		m.begin()
+	}
+}
+
+// mayRest reports whether nothing depends on the single ticks. The express lane takes them as a sign of life.
+func (m *maintenance) mayRest() bool {
+	hasDevices := m.now-m.deviceSeenMs <= 2*visitEvery
+	isSweeping := m.sweep.wanted || m.sweep.shardsLeft > 0
+	return !hasDevices && !isSweeping && m.root.lane == nil && len(m.around.silent) == 0
 }
 
 // visit does what is due for one session.

@@ -68,7 +68,7 @@ func (o *ownAddresses) start() {
 func (o *ownAddresses) run(ctx context.Context) error {
 	for {
 		o.check(ctx)
-		if !wait.For(ctx, addressesEvery) {
+		if !wait.Tick(ctx, addressesEvery) {
 			return nil
 		}
 	}

@@ -89,7 +89,7 @@ func (m *member) limitNotices() (all []string) {
 // logLimits logs each limit when it begins to refuse, so that the cause can be found after the notice has gone.
 func (m *member) logLimits(ctx context.Context) {
 	var before []packetpath.LimitHit
-	for wait.For(ctx, limitLogEvery) {
+	for wait.Tick(ctx, limitLogEvery) {
 		hits := m.limitHits()
 		for _, hit := range hits {
 			if !slices.ContainsFunc(before, func(old packetpath.LimitHit) bool { return old.Limit == hit.Limit }) {

@@ -53,7 +53,7 @@ const addressesEvery = 2 * time.Second
 // watchAddresses logs when addresses of the configuration are missing, and when they are back.
 func watchAddresses(ctx context.Context, listen []netip.AddrPort, log *slog.Logger) error {
 	logged := missingAddresses(listen) // the start has logged them
-	for wait.For(ctx, addressesEvery) {
+	for wait.Tick(ctx, addressesEvery) {
 		now := missingAddresses(listen)
 		if slices.Equal(now, logged) {
 			continue

@@ -62,7 +62,7 @@ func (s *spare) put(there bool) {
 
 // run removes unused processors until ctx ends.
 func (s *spare) run(ctx context.Context) error {
-	for wait.For(ctx, spareFor/3) {
+	for wait.Tick(ctx, spareFor/3) {
 		if time.Since(s.started)-time.Duration(s.wanted.Load()) > spareFor {
 			s.put(false)
 		}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -131,6 +132,7 @@ type loss struct {
 	at      time.Time
 	clients []*simClient // clients that used the lost members
 	others  []*simClient
+	lost    []table.MemberID
 	back    map[*simClient]time.Duration
 	fell    map[*simClient]time.Duration // longest continuous use of a dead member after the client was back
 	since   map[*simClient]time.Time     // when the client began to use a dead member again
@@ -139,10 +141,13 @@ type loss struct {
 // lose records which clients use the hosts, and then calls happens for each host.
 func (f *twoRoots) lose(happens func(*host), hosts ...*host) *loss {
 	l := &loss{f: f, back: map[*simClient]time.Duration{}, fell: map[*simClient]time.Duration{}, since: map[*simClient]time.Time{}}
+	for _, h := range hosts {
+		l.lost = append(l.lost, h.running().cluster.ID())
+	}
 	for _, g := range f.clients {
 		if h, _ := g.uses(f.world); slices.Contains(hosts, h) {
 			l.clients = append(l.clients, g)
-		} else if at := g.attached(f.world); !slices.ContainsFunc(hosts, func(h *host) bool { return h.running().cluster.ID() == at }) {
+		} else if !l.wasTakenLast(g) {
 			l.others = append(l.others, g)
 		}
 	}
@@ -153,9 +158,14 @@ func (f *twoRoots) lose(happens func(*host), hosts ...*host) *loss {
 	return l
 }
 
+// wasTakenLast reports whether the log has a client at a lost member. An old client speaks to all members, so one may have taken it with
+// an entry that was still on its way at the loss.
+func (l *loss) wasTakenLast(g *simClient) bool { return slices.Contains(l.lost, g.attached(l.f.world)) }
+
 // watch polls the clients for d. If all is set, it returns as soon as all clients are back.
 func (l *loss) watch(d time.Duration, all bool) {
 	for end := time.Now().Add(d); time.Now().Before(end) && !(all && len(l.back) == len(l.clients)); time.Sleep(50 * time.Millisecond) {
+		l.others = slices.DeleteFunc(l.others, l.wasTakenLast)
 		for _, g := range l.clients {
 			_, was := l.back[g]
 			switch is := g.served(l.f.world, l.at); {

@@ -96,7 +96,7 @@ func (a *Auditor) store() {
 }
 
 func (a *Auditor) run(ctx context.Context) error {
-	for expired := time.Now(); wait.For(ctx, auditRetry); {
+	for expired := time.Now(); wait.Tick(ctx, auditRetry); {
 		a.flush(ctx)
 		if time.Since(expired) >= expireEvery && a.log.IsLeader() {
 			expired = time.Now()

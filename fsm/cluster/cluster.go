@@ -324,7 +324,7 @@ func (c *Cluster) makeParts() {
 	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints, backedUp: o.BackedUp}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
-	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString())}
+	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString()), late: &lateAnswers{self: s}}
 	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
 	c.Witnesses = &Witnesses{self: s, root: o.Dir.Identity.Identity, prober: p}
 	c.Roots.client.UseIdentity(o.Dir.Identity)
@@ -343,7 +343,7 @@ func (c *Cluster) makeParts() {
 	c.JoinHandler.members = c.Membership
 	c.OperatorAccess = &OperatorAccess{self: s, network: c.Network, authority: c.Authority}
 	c.Consistency = newConsistencyChecker(c)
-	c.age = openViewAge(c.Log, o.Dir.RaftDir())
+	c.age = openViewAge(c.Log, fmt.Sprint(s.id), o.Dir.RaftDir())
 	if c.Network == nil {
 		return
 	}
@@ -489,7 +489,14 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 // RunLog runs this member's replica of the log until ctx ends. It ends after everything that writes to the log.
 func (c *Cluster) RunLog(ctx context.Context) error {
 	defer c.rounds.stop()
-	err := c.Replica.Run(ctx)
+	defer c.late.stop()
+	logging, stopLogging := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopLogging()
+	defer context.AfterFunc(ctx, func() {
+		c.late.stop() // the last answers need the log
+		stopLogging()
+	})()
+	err := c.Replica.Run(logging)
 	if errors.Is(err, replica.ErrRemoved) {
 		return &Hinted{err, removedHint}
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 const (
 	callHeard Call[heardQuestion, heardAnswer] = "heard/1"
 
-	detectEvery = 250 * time.Millisecond
+	detectEvery = 250 * time.Millisecond // while a member is silent
 	// heardSlack is the tolerance for the silence that other members report. The link probes once a second.
 	heardSlack = time.Second
 	// missedAfter is how long a member may take to start after this one.
@@ -54,9 +55,10 @@ func (d *detector) handleCalls() {
 }
 
 func (d *detector) run(ctx context.Context) error {
-	for wait.For(ctx, detectEvery) {
+	for wait.For(ctx, d.pause()) {
 		state := d.view.State()
 		after := state.Settings.MemberLostAfter
+		maps.DeleteFunc(d.began, func(id table.MemberID, _ seen) bool { return state.IsRemoved(id) })
 		for i := range state.Members {
 			o := &state.Members[i]
 			if o.ID == d.id || o.Status != fsm.StatusUp {
@@ -72,6 +74,22 @@ func (d *detector) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// pause returns the time until the next look. While the others are heard, that is when the first of them could be lost.
+func (d *detector) pause() time.Duration {
+	pause, after := wait.UntilTick(wait.Rest), d.view.State().Settings.MemberLostAfter
+	for id := range d.began {
+		silence, ever := d.link.Silence(uint16(id))
+		switch {
+		case after == 0 || !ever:
+		case silence < after:
+			pause = min(pause, after-silence)
+		default:
+			pause = min(pause, detectEvery)
+		}
+	}
+	return pause
 }
 
 // silent reports whether a member has been silent for the given time. After a restart of all members, this process may never have heard it.

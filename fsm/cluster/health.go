@@ -70,7 +70,7 @@ func (h *health) run(ctx context.Context) error {
 		if r, ok := h.latest(); ok && !h.log.IsLeader() {
 			h.send(ctx, r)
 		}
-		if !wait.For(ctx, reportEvery) {
+		if !wait.Tick(ctx, reportEvery) {
 			return nil
 		}
 	}

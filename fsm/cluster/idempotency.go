@@ -16,10 +16,11 @@ import (
 )
 
 // Idempotency gives all requests with one idempotency key the same answer, at any member. The log stores the key with the change, and the
-// answer after it.
+// answer after it: see [lateAnswers].
 type Idempotency struct {
 	self
 	secret []byte // of the root's identity, which all members have and the log has not
+	late   *lateAnswers
 }
 
 var _ admin.Committer = (*Cluster)(nil)
@@ -62,6 +63,7 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 	ctx = context.WithValue(ctx, keyedAttemptKey{}, k)
 	attempt := admin.AttemptOf(ctx)
 	var reply *admin.Reply // of the last run
+	began, hasWaited := time.Now(), false
 	for {
 		use, used := o.view.State().KeyUse(k.ID)
 		switch {
@@ -75,6 +77,10 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 			first, err := k.vault.openReply(use.Answer)
 			first.Replayed = reply == nil || use.Attempt != k.Attempt
 			return first, err
+		case used && use.Attempt != k.Attempt && !hasWaited:
+			o.late.await(ctx, k.ID)
+			hasWaited = true
+			continue
 		case used && use.Attempt != k.Attempt && !attempt.Repeated:
 			expected, _ := k.vault.open(use.Expected) // without it, the answer is made from the state
 			*attempt = admin.Attempt{Repeated: true, Expected: expected}
@@ -83,7 +89,12 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 		}
 		reply = new(run(ctx))
 		reply.Replayed = attempt.Repeated
-		if err := o.store(ctx, k, attempt, *reply); err != nil && reply.Status >= http.StatusBadRequest {
+		answer := k.answer(attempt, *reply)
+		isPlainSuccess := attempt.Made && !attempt.Repeated && reply.Status < http.StatusBadRequest
+		if answer == nil || isPlainSuccess && o.late.add(answer, began) {
+			continue
+		}
+		if err := o.store(ctx, answer); err != nil && reply.Status >= http.StatusBadRequest {
 			return admin.Reply{}, admin.Unknown(what, err) // an earlier attempt may still arrive, and succeed
 		}
 	}
@@ -107,8 +118,8 @@ func (o *Idempotency) newAttempt(q *admin.KeyedRequest) (*keyedAttempt, error) {
 	return k, err
 }
 
-// store puts a final answer into the log. A status 5xx is not final: the next attempt may succeed.
-func (o *Idempotency) store(ctx context.Context, k *keyedAttempt, attempt *admin.Attempt, reply admin.Reply) error {
+// answer returns a final answer in the form of the log, or nil. A status 5xx is not final: the next attempt may succeed.
+func (k *keyedAttempt) answer(attempt *admin.Attempt, reply admin.Reply) *fsm.Answer {
 	if reply.Status >= http.StatusInternalServerError {
 		return nil
 	}
@@ -116,8 +127,12 @@ func (o *Idempotency) store(ctx context.Context, k *keyedAttempt, attempt *admin
 	if sealed == nil {
 		return nil
 	}
+	return &fsm.Answer{Key: k.Key, Made: attempt.Made || attempt.Repeated, Data: sealed}
+}
+
+func (o *Idempotency) store(ctx context.Context, answer *fsm.Answer) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeAnswerWithin)
 	defer cancel()
-	_, err := o.log.Propose(ctx, &fsm.Answer{Key: k.Key, Made: attempt.Made || attempt.Repeated, Data: sealed})
+	_, err := o.log.Propose(ctx, answer)
 	return err
 }

@@ -308,9 +308,10 @@ func (i *Incarnation) pass(observations []fsm.Observation) {
 
 // watch compares this incarnation with the log, until ctx ends.
 func (i *Incarnation) watch(ctx context.Context) error {
-	for wait.For(ctx, followEvery) {
-		s := i.view.State()
+	for s := i.view.State(); i.view.Poll(ctx, s, followEvery); {
+		s = i.view.State()
 		if i.entering.Load() > 0 {
+			s = nil  // look again soon
 			continue // the log may show the new epoch before this member has it
 		}
 		self, ok := s.Member(i.id)

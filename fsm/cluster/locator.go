@@ -18,6 +18,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/safefs"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Locator finds the places of IP addresses. It tries the member's configuration, then the cluster's settings, then a database. The place of
@@ -104,15 +105,13 @@ func (l *Locator) follow(ctx context.Context, i *Incarnation) error {
 		defer stop()
 		hangup = c
 	}
-	tick := time.NewTicker(settingsEvery)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-hangup:
 			l.ReloadDatabase()
-		case <-tick.C:
+		case <-wait.NextTick(settingsEvery):
 			if s := l.view.State().Settings; !s.GeoSame(&l.last) {
 				l.last = s
 				l.settings.Store(geo.NewOverrides(s.GeoOverrides(), fromSettings))

@@ -21,7 +21,6 @@ import (
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // Ports are the cluster port: TCP for Raft, calls and joining machines, UDP for packets between members.
@@ -276,7 +275,7 @@ func (n *Network) follow(ctx context.Context, s self, dir *datadir.Dir) error {
 			n.Mux.Recheck()
 		}
 		contacts.update(state)
-		if !wait.For(ctx, followEvery) {
+		if !s.view.Poll(ctx, state, followEvery) {
 			return nil
 		}
 	}

@@ -41,7 +41,7 @@ func (p *Publisher) run(ctx context.Context) error {
 	}
 	var wanted *admin.NextPlanet
 	var since time.Time
-	for wait.For(ctx, time.Second) {
+	for wait.Tick(ctx, time.Second) {
 		next := p.due()
 		switch {
 		case next == nil:
@@ -318,7 +318,7 @@ func (p *Publisher) writeFile(ctx context.Context) error {
 				p.logger.Info("planet changed", "timestamp", held.World.Timestamp, "fingerprint", datadir.Fingerprint(held.Raw))
 			}
 		}
-		if !wait.For(ctx, time.Second) {
+		if !wait.Tick(ctx, time.Second) {
 			return nil
 		}
 	}

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -253,7 +255,7 @@ func (p *Presence) reportLoop(ctx context.Context) error {
 		if time.Since(began) < 2*startWait { // report early how far this run has committed
 			pause = presenceEvery / 10
 		}
-		if !wait.For(ctx, pause) {
+		if !wait.Tick(ctx, pause) {
 			return nil
 		}
 	}
@@ -547,23 +549,23 @@ func (p *Presence) read() {
 
 // saveLoop keeps the file up to date until ctx ends. It has its own goroutine, because the disk may hang.
 func (p *Presence) saveLoop(ctx context.Context) error {
-	tick := time.NewTicker(saveEvery)
-	defer tick.Stop()
-	var written []byte
+	var written []byte // without the progress of an idle log
 	failed := false
 	for again := true; again; {
 		select {
-		case <-tick.C:
+		case <-wait.NextTick(saveEvery):
 		case <-p.write:
 		case <-ctx.Done():
 			again = false
 		}
-		p.mu.Lock()
-		b, err := datadir.MarshalChecked(membersFile{p.epoch(), p.known})
-		p.mu.Unlock()
-		if err == nil && string(b) != string(written) {
-			if err = datadir.WriteFile(p.path(), b, 0o644); err == nil {
-				written = b
+		matters := p.view.LastChange()
+		if !again {
+			matters = math.MaxUint64
+		}
+		essence, err := p.encodeUpTo(matters)
+		if err == nil && !bytes.Equal(essence, written) {
+			if err = p.save(); err == nil {
+				written = essence
 			}
 		}
 		if err != nil && !failed { // a full disk stays full for a while
@@ -572,4 +574,25 @@ func (p *Presence) saveLoop(ctx context.Context) error {
 		failed = err != nil
 	}
 	return nil
+}
+
+func (p *Presence) save() error {
+	b, err := p.encodeUpTo(math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	return datadir.WriteFile(p.path(), b, 0o644)
+}
+
+// encodeUpTo returns the file as it would be if no member had confirmed an entry after the given one.
+func (p *Presence) encodeUpTo(index uint64) ([]byte, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	file := membersFile{p.epoch(), map[table.MemberID]*memberRecord{}}
+	for id, k := range p.known {
+		record := *k
+		record.Confirmed = min(record.Confirmed, index)
+		file.Members[id] = &record
+	}
+	return datadir.MarshalChecked(file)
 }

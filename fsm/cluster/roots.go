@@ -68,7 +68,7 @@ func (r *OtherRoots) run(ctx context.Context) error {
 		if len(r.Answering()) == 0 {
 			pause = rootsRetry
 		}
-		if !wait.For(ctx, pause) {
+		if !wait.Tick(ctx, pause) {
 			return nil
 		}
 	}

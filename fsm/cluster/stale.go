@@ -14,6 +14,8 @@ import (
 const (
 	// ageSyncEvery is how often a member calls [Log.Sync]. The age of its view is too high by about this much at most.
 	ageSyncEvery = 10 * time.Second
+	// idleStoreEvery spares the disk while the log is idle. After a crash, the age is then too high by up to this much.
+	idleStoreEvery = 5 * time.Minute
 
 	// fileConfirmed, beside the log, has the last time at which the view was complete. The time is from this machine's clock, so it does not
 	// matter whether that clock is right.
@@ -23,14 +25,20 @@ const (
 // viewAge tracks how old the view may be.
 type viewAge struct {
 	log    *Log
+	server string    // this member in Raft's configuration
 	path   string    // of fileConfirmed
 	opened time.Time // start of this process
 	stored time.Time // from the file, at the start; zero: unknown
 	logged time.Time // of the last entry, at the start, by the clock of a leader; zero: the log was empty
+
+	// What this process has last written. These belong to the goroutine of run.
+	written       time.Time
+	writtenChange uint64 // see [fsm.View.LastChange]
 }
 
-func openViewAge(log *Log, raftDir string) *viewAge {
-	a := &viewAge{log: log, path: filepath.Join(raftDir, fileConfirmed), opened: time.Now(), logged: millis(log.view.State().Time)}
+func openViewAge(log *Log, server, raftDir string) *viewAge {
+	a := &viewAge{log: log, server: server, path: filepath.Join(raftDir, fileConfirmed), opened: time.Now()}
+	a.logged = millis(log.view.State().Time)
 	if text, err := safefs.ReadFile(a.path); err == nil && !a.logged.IsZero() {
 		a.stored, _ = time.Parse(time.RFC3339, strings.TrimSpace(string(text))) // a torn file counts as none
 	}
@@ -64,17 +72,27 @@ func (a *viewAge) at(now, confirmed time.Time) (age time.Duration, known bool) {
 
 // run confirms the view regularly, and stores the time for the next start. It returns nil when ctx ends.
 func (a *viewAge) run(ctx context.Context) error {
-	for pause := time.Second; wait.For(ctx, pause); {
-		if a.log.Sync(ctx) != nil {
-			pause = time.Second
-			continue
+	for period := time.Second; wait.Tick(ctx, period); {
+		period = time.Second
+		if a.log.Sync(ctx) == nil {
+			period = ageSyncEvery
+			if a.writtenChange == a.log.view.LastChange() && time.Since(a.written) < idleStoreEvery {
+				continue
+			}
 		}
-		pause = ageSyncEvery
-		if !a.log.replica.DecidesAlone() { // the only voter is current after any start
-			a.store(ctx, a.log.rounds.lastConfirmed())
-		}
+		a.storeIfNewer(ctx)
 	}
+	a.storeIfNewer(ctx)
 	return nil
+}
+
+func (a *viewAge) storeIfNewer(ctx context.Context) {
+	confirmed := a.log.rounds.lastConfirmed()
+	isSole := a.log.view.State().Voters.OnlyVoter(a.server) // the only voter is current after any start
+	if confirmed.After(a.written) && !isSole {
+		a.written, a.writtenChange = confirmed, a.log.view.LastChange()
+		a.store(ctx, confirmed)
+	}
 }
 
 // store writes the file. A disk that hangs does not delay the end of the process for long.

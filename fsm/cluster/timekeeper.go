@@ -92,7 +92,7 @@ func (k *timekeeper) followLeader(q clockQuestion) {
 
 // run watches the clocks until ctx ends.
 func (k *timekeeper) run(ctx context.Context, incarnation *Incarnation) error {
-	for wait.For(ctx, clockCheckEvery) {
+	for wait.Tick(ctx, clockCheckEvery) {
 		if k.log.IsLeader() {
 			k.check(ctx, clockRoundEvery)
 		} else if incarnation.Epoch() != 0 {

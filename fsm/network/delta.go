@@ -149,6 +149,9 @@ func Overlap[T comparable](old, next []T) (from, to int) {
 	if len(next) > 0 {
 		from = max(0, slices.Index(old, next[0]))
 	}
+	if len(old) > 0 && len(next) > 0 && &old[from] == &next[0] { // elements are never changed in place
+		return from, min(len(old), from+len(next))
+	}
 	for to = from; to < len(old) && to-from < len(next) && old[to] == next[to-from]; {
 		to++
 	}

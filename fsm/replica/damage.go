@@ -107,7 +107,7 @@ func (r *Replica) damagedEntry(index uint64, err error) error {
 
 // replaceDamaged takes a snapshot when damage was found in files whose content is also in memory. It returns when ctx ends.
 func (r *Replica) replaceDamaged(ctx context.Context) {
-	for wait.For(ctx, replaceDamagedEvery) {
+	for wait.Tick(ctx, replaceDamagedEvery) {
 		var why error
 		if damage := r.damage.applied.Swap(nil); damage != nil {
 			why = damage

@@ -52,6 +52,7 @@ type disk struct {
 	now     atomic.Pointer[diskState]
 	runs    atomic.Bool   // Raft runs; before that, a failed write returns its error
 	stopped chan struct{} // closed by stop
+	failed  wait.Signal   // an attempt to write has failed
 
 	mu     sync.Mutex // guards the following
 	writes []*write   // running, oldest first
@@ -113,6 +114,7 @@ func (d *disk) do(f func() error) error {
 		d.mu.Lock()
 		w.err = err
 		d.mu.Unlock()
+		d.failed.Notify()
 		select {
 		case <-d.stopped:
 			return fmt.Errorf("%w: %w", errStopped, err)
@@ -149,7 +151,7 @@ func (d *disk) trouble() error {
 // watch keeps the state current until ctx ends.
 func (d *disk) watch(ctx context.Context) {
 	var logged time.Time
-	for wait.For(ctx, diskInterval) {
+	for d.pause(ctx) {
 		old, err := d.state(), d.trouble()
 		if err != nil && time.Since(logged) >= diskReminder {
 			d.log.Error("cannot write the log; clients are still served", "error", err)
@@ -165,6 +167,15 @@ func (d *disk) watch(ctx context.Context) {
 			logged = time.Time{}
 		}
 	}
+}
+
+// pause waits for the next check of the running writes. One a second is enough while they succeed, and may take long.
+func (d *disk) pause(ctx context.Context) bool {
+	failed := d.failed.Next()
+	if d.state().err != nil || d.trouble() != nil || d.limit < 4*wait.Rest {
+		return wait.Tick(ctx, diskInterval)
+	}
+	return wait.TickAfter(ctx, failed, diskInterval)
 }
 
 func (d *disk) StoreLog(l *raft.Log) error { return d.StoreLogs([]*raft.Log{l}) }

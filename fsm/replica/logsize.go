@@ -99,13 +99,12 @@ func (r *Replica) maintainLog(ctx context.Context, node *raft.Raft) {
 }
 
 func (r *Replica) limitLog(ctx context.Context, node *raft.Raft) {
-	for pause := sizeInterval; wait.For(ctx, pause); {
-		pause = sizeInterval
+	for wait.Tick(ctx, sizeInterval) {
 		r.measureOldEntries(ctx)
 		err := r.compactBySize(ctx, node)
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("log not compacted; retrying later", "error", err)
-			pause = r.opts.SnapshotInterval
+			wait.For(ctx, r.opts.SnapshotInterval)
 		}
 	}
 }

@@ -63,7 +63,7 @@ func NewMembership(o MembershipOptions) *Membership {
 // Run works whenever this member leads, until ctx ends. It returns nil.
 func (m *Membership) Run(ctx context.Context) error {
 	defer m.pilot.stop()
-	for wait.For(ctx, checkInterval) {
+	for wait.Tick(ctx, checkInterval) {
 		if !m.opts.Replica.IsLeader() {
 			m.leads = time.Time{}
 			m.pilot.stop()

@@ -3,8 +3,11 @@ package replica
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // pipeline is the stream of messages from the leader to one follower that keeps up. It sends two kinds of messages earlier than Raft would:
@@ -12,7 +15,8 @@ import (
 //   - New entries. Raft sends them after the leader has written them, so a commit would wait for two disks in a row. The pipeline sends
 //     them when the write begins (section 10.2.1 of Ongaro's thesis). Raft gets the answer only after the write.
 //   - The commit index. Raft sends it with the next entries, or after the commit timeout: up to half a second later. The pipeline sends a
-//     notice, a message without entries, as soon as the index rises.
+//     notice, a message without entries, as soon as the index rises. In a burst it leaves that to the next entries, which saves half of
+//     the messages, unless the follower waits for it.
 //
 // Both are ordinary messages of Raft. Followers of every version check them against their log.
 type pipeline struct {
@@ -29,7 +33,13 @@ type pipeline struct {
 	next        raft.AppendEntriesRequest // continues the last message that was sent
 	earlyIndex  uint64                    // of the last entry that was sent early
 	earlyFuture raft.AppendFuture         // of its message
+
+	lastEntries   time.Time // when entries were last sent
+	nextEntriesBy time.Time // until then, a notice waits for further entries
 }
+
+// burstGap is the longest time between two appends of a burst.
+const burstGap = 10 * time.Millisecond
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	if err := t.mayLead(); err != nil {
@@ -64,6 +74,9 @@ func afterMessage(m *raft.AppendEntriesRequest) raft.AppendEntriesRequest {
 // AppendEntries sends a message of Raft, without the entries that were sent early. It holds the message back while the log cannot be
 // written: followers treat any message as a heartbeat, even one without entries.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if len(args.Entries) == 0 {
+		p.rest(args.PrevLogEntry)
+	}
 	if err := p.transport.mayLead(); err != nil {
 		return nil, err
 	}
@@ -82,12 +95,46 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	return p.send(&message, resp)
 }
 
+// rest holds back a message without entries while the log ends at the given index, for up to a second. Raft sends up to twenty a second,
+// only to tell the commit index, which notices do here. Heartbeats take another way.
+func (p *pipeline) rest(last uint64) {
+	now := p.replica.run.Load()
+	if now == nil || p.transport.transfers.isDraining(p.follower) {
+		return
+	}
+	for tick := wait.NextTick(wait.Rest); ; {
+		appending := p.replica.toSend.Next()
+		writing := p.replica.beingWritten() // before the bounds, which rise first
+		if _, end := p.replica.stores.disk.bounds(); len(writing) > 0 || end != last {
+			return
+		}
+		select {
+		case <-appending:
+		case <-tick:
+			return
+		case <-now.ending:
+			return
+		}
+	}
+}
+
 // send sends a message with the newest commit index. The caller holds sending.
 func (p *pipeline) send(message *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	message.LeaderCommitIndex = max(message.LeaderCommitIndex, p.replica.commitIndexIn(message.Term))
 	p.next = afterMessage(message)
 	message.LeaderCommitIndex = p.next.LeaderCommitIndex
+	if len(message.Entries) > 0 {
+		p.noteEntries(time.Now())
+	}
 	return p.inner.AppendEntries(message, resp)
+}
+
+// noteEntries expects further entries if these came right after the ones before. The caller holds sending.
+func (p *pipeline) noteEntries(now time.Time) {
+	if now.Sub(p.lastEntries) < burstGap {
+		p.nextEntriesBy = now.Add(burstGap)
+	}
+	p.lastEntries = now
 }
 
 // commitIndexIn returns the commit index, or 0 if the term is over. A later leader may have replaced entries of the term, and its commit
@@ -106,11 +153,32 @@ func (r *Replica) commitIndexIn(term uint64) uint64 {
 
 // keepSendingEarly runs until the pipeline is closed or broken. Raft finds a broken pipeline with its own next message.
 func (p *pipeline) keepSendingEarly() {
-	p.replica.toSend.Until(p.ctx, func() bool { return p.replica.Trouble() == nil && p.sendEarly() != nil })
+	held := time.NewTimer(0)
+	defer held.Stop()
+	for {
+		changed := p.replica.toSend.Next()
+		held.Stop()
+		if p.replica.Trouble() == nil {
+			noticeIn, err := p.sendEarly()
+			if err != nil {
+				return
+			}
+			if noticeIn > 0 {
+				held.Reset(noticeIn)
+			}
+		}
+		select {
+		case <-changed:
+		case <-held.C:
+		case <-p.ctx.Done():
+			return
+		}
+	}
 }
 
-// sendEarly sends the entries that the leader is writing, if they are the next ones. Otherwise it sends a notice, if one is due.
-func (p *pipeline) sendEarly() (err error) {
+// sendEarly sends the entries that the leader is writing, if they are the next ones. Otherwise it sends a notice if one is due, or returns
+// how long that is held back.
+func (p *pipeline) sendEarly() (noticeIn time.Duration, err error) {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	message := p.next
@@ -122,9 +190,12 @@ func (p *pipeline) sendEarly() (err error) {
 		p.earlyFuture, err = p.send(&message, new(raft.AppendEntriesResponse))
 		p.earlyIndex = p.next.PrevLogEntry
 	case min(p.replica.commitIndexIn(message.Term), message.PrevLogEntry) > message.LeaderCommitIndex:
+		if noticeIn = time.Until(p.nextEntriesBy); noticeIn > 0 && !p.replica.waiting.has(p.follower) {
+			return noticeIn, nil
+		}
 		_, err = p.send(&message, new(raft.AppendEntriesResponse))
 	}
-	return err
+	return 0, err
 }
 
 // passAnswers passes the follower's answers to Raft, except those that confirm a notice.

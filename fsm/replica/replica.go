@@ -364,15 +364,39 @@ func (r *Replica) Trouble() error { return r.stores.disk.state().err }
 // noteCommits stores the commit index while the log is idle, and measures the log.
 func (r *Replica) noteCommits(ctx context.Context, node *raft.Raft) {
 	r.stores.measure()
-	for last := uint64(0); wait.For(ctx, noteInterval); r.stores.measure() {
+	view := r.opts.FSM.View()
+	var seen *fsm.State // nil: look again soon
+	for last := uint64(0); view.Poll(ctx, seen, noteInterval); r.stores.measure() {
+		seen = view.State()
 		commit := node.CommitIndex()
-		if commit == last {
-			if err := r.stores.log.note(commit); err != nil {
-				r.log.Warn("commit index not stored", "index", commit, "error", err)
-			}
+		if commit != last {
+			last, seen = commit, nil
+		} else if err := r.noteCommit(commit); err != nil {
+			r.log.Warn("commit index not stored", "index", commit, "error", err)
 		}
-		last = commit
 	}
+}
+
+// noteCommit stores the commit index. Reports of health are not worth a sync: the next one replaces them.
+func (r *Replica) noteCommit(commit uint64) error {
+	view, log := r.opts.FSM.View(), r.stores.log
+	onlyHealth := view.State().Index >= commit && view.LastChange() <= log.persisted()
+	if !onlyHealth {
+		return log.note(commit)
+	}
+	if commit > log.persisted() {
+		r.stores.highWater.raise(func(m *mark) { m.Commit = max(m.Commit, commit) })
+		log.raise(commit)
+	}
+	return nil
+}
+
+// watchPeriod returns how often [Replica.watch] looks.
+func (r *Replica) watchPeriod(node *raft.Raft) time.Duration {
+	if node.State() == raft.Leader && len(r.opts.FSM.View().State().Voters.Servers) == 1 {
+		return wait.Rest
+	}
+	return noteInterval
 }
 
 // watch waits for the end of ctx or of Raft, and updates the timing.
@@ -380,7 +404,7 @@ func (r *Replica) watch(ctx context.Context, node *raft.Raft, running Timing) en
 	var lease leaseChange
 	began := time.Now()
 	led := false
-	for wait.For(ctx, noteInterval) {
+	for wait.Tick(ctx, r.watchPeriod(node)) {
 		if node.State() == raft.Shutdown || r.expelled(node, began) {
 			return removed
 		}

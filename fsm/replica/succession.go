@@ -14,6 +14,7 @@ import (
 
 const (
 	successionEvery = 100 * time.Millisecond // between looks at the last contact with the leader
+	successionCalm  = 250 * time.Millisecond // the same while its heartbeats come
 	askVotersWithin = time.Second
 )
 
@@ -26,7 +27,7 @@ const (
 func (m *Membership) RunSuccession(ctx context.Context) error {
 	r := m.opts.Replica
 	var last reign
-	for wait.For(ctx, successionEvery) {
+	for wait.Tick(ctx, r.successionPeriod()) {
 		node := r.node()
 		if node == nil || r.Trouble() != nil || node.State() == raft.Leader {
 			last = reign{}
@@ -45,6 +46,18 @@ func (m *Membership) RunSuccession(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// successionPeriod returns how often a member looks at its last contact with the leader. No lease is shorter than twice the calm period.
+func (r *Replica) successionPeriod() time.Duration {
+	switch node := r.node(); {
+	case node == nil:
+	case node.State() == raft.Leader:
+		return wait.Rest
+	case time.Since(node.LastContact()) < successionCalm:
+		return successionCalm
+	}
+	return successionEvery
 }
 
 // reign is the leader that this member has followed last.

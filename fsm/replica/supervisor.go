@@ -23,8 +23,16 @@ type SupervisorOptions struct {
 	Self func() (fsm.HealthReport, bool)
 }
 
-// healthInterval is the time between two health entries. Members should report at least twice as often.
-const healthInterval = 5 * time.Second
+const (
+	// healthInterval is the time between two health entries. Members should report at least twice as often.
+	healthInterval = 5 * time.Second
+	reportOverdue  = 3 * time.Second
+
+	// Each entry costs every member a write to its disk. So there are fewer while they would tell nothing new.
+	idleInterval  = 20 * time.Second
+	aloneInterval = time.Minute
+	idleAfter     = 30 * time.Second // without another entry
+)
 
 // Supervisor watches the members, at the leader. It puts their reports into the log, many in one entry. It declares members down that have
 // been silent for the setting member_down_after, by the time in the log.
@@ -63,16 +71,19 @@ func (s *Supervisor) Report(h fsm.HealthReport) {
 // Run supervises whenever this member leads, until ctx ends. It returns nil.
 func (s *Supervisor) Run(ctx context.Context) error {
 	var leads, last time.Time
-	for wait.For(ctx, healthInterval) {
+	var activity activity
+	for wait.Tick(ctx, time.Second) {
 		now := time.Now()
+		isIdle := activity.isIdle(s.opts.View, now)
 		switch {
 		case !s.opts.Log.IsLeader():
 			leads = time.Time{}
 			continue
 		case leads.IsZero():
-			leads = now
+			leads, last = now, time.Time{}
 		}
-		if len(s.opts.View.State().Members) < 2 && now.Sub(last) < time.Minute { // a single member needs few reports
+		const early = time.Second / 2 // ticks are not exact
+		if now.Sub(leads)+early < reportOverdue || now.Sub(last)+early < s.interval(isIdle) {
 			continue
 		}
 		last = now
@@ -87,6 +98,60 @@ func (s *Supervisor) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// activity notices when the log has an entry other than one of health.
+type activity struct {
+	lastChange uint64
+	changed    time.Time
+}
+
+func (a *activity) isIdle(view *fsm.View, now time.Time) bool {
+	if index := view.LastChange(); index != a.lastChange {
+		a.lastChange, a.changed = index, now
+	}
+	return now.Sub(a.changed) >= idleAfter
+}
+
+// interval returns the time between the last health entry and the next.
+func (s *Supervisor) interval(isIdle bool) time.Duration {
+	state := s.opts.View.State()
+	switch {
+	case len(state.Members) < 2:
+		return aloneInterval
+	case isIdle && !s.hasNews(state):
+		return idleInterval
+	}
+	return healthInterval
+}
+
+// hasNews reports whether the report of a member is overdue, or differs from the one in the log. The last report of a member that falls
+// silent is so logged within seconds, and its silence counts from then.
+func (s *Supervisor) hasNews(state *fsm.State) bool {
+	if h, ok := s.opts.Self(); ok {
+		s.Report(h)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range state.Members {
+		m := &state.Members[i]
+		r := s.reports[m.ID]
+		if m.Status == fsm.StatusUp && (time.Since(r.at) > reportOverdue || m.Health == nil || differs(m.Health, &r.report)) {
+			return true
+		}
+	}
+	return false
+}
+
+// differs reports whether two reports differ by more than noise in something that members act on.
+func differs(a, b *fsm.HealthReport) bool {
+	const loadNoise, rttNoise = 50, 2000 // ‰, µs
+	distance := func(x, y uint32) uint32 { return max(x, y) - min(x, y) }
+	sameProbe := func(p, q fsm.Probe) bool {
+		return p.Member == q.Member && p.Asked == q.Asked && p.Answered == q.Answered && distance(p.RTT, q.RTT) <= rttNoise+p.RTT/10
+	}
+	sameLoad := distance(uint32(a.Load), uint32(b.Load)) <= loadNoise && a.Sessions == b.Sessions
+	return a.Epoch != b.Epoch || a.Geo != b.Geo || !sameLoad || !slices.EqualFunc(a.Probes, b.Probes, sameProbe)
 }
 
 func (s *Supervisor) collect(ctx context.Context) error {

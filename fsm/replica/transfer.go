@@ -88,6 +88,14 @@ func (t *transfers) caughtUp(to raft.ServerID) {
 	}
 }
 
+// isDraining reports whether a transfer to a server waits for rounds of replication.
+func (t *transfers) isDraining(to raft.ServerID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	attempt := t.attempts[to]
+	return attempt != nil && attempt.roundsLeft > 0
+}
+
 // countRound notes that the goroutine that replicates to a server has ended a round, and looks at its queue again.
 func (t *transfers) countRound(to raft.ServerID) {
 	t.mu.Lock()

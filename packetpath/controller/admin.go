@@ -97,7 +97,7 @@ func (c *Controller) describeDevice(n *network.Entry, d *network.Device, seen ma
 		a.AuthorizedAt = time.UnixMilli(d.AuthorizedAt).UTC()
 	}
 	if s, ok := seen[d.Address]; ok {
-		a.Seen, a.Online, a.Member = time.UnixMilli(s.asked).UTC(), c.date()-s.asked < onlineFor, s.member
+		a.Seen, a.Online, a.Member = time.UnixMilli(s.asked).UTC(), c.isOnline(s), s.member
 		if s.version != 0 { // a device that has only answered a roll call may not have told it
 			a.Version = fmt.Sprintf("%d.%d.%d", s.version>>32, s.version>>16&0xffff, s.version&0xffff)
 		}

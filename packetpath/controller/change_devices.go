@@ -144,8 +144,13 @@ func (c *Controller) seenMeanwhile(ctx context.Context, q *admin.DeviceChanges, 
 		return func() map[vl1.Address]observation { return nil }
 	}
 	n, _ := nets.Network(q.Network)
+	if len(asking) == 1 {
+		if seen, isComplete := c.seenWithoutAsking(n.ID, asking[0]); isComplete {
+			return func() map[vl1.Address]observation { return seen }
+		}
+	}
 	answer := make(chan map[vl1.Address]observation, 1)
-	go func() { answer <- c.seen(ctx, n, slices.Min(asking), slices.Max(asking)) }()
+	go func() { answer <- c.seenOfSome(ctx, n, asking) }()
 	return func() map[vl1.Address]observation { return <-answer }
 }
 

@@ -93,7 +93,7 @@ func (c *clock) sawLater(t int64) {
 // keepUp raises the cluster's time for certificates whenever this member is ahead of it, until ctx ends.
 func (c *Controller) keepUp(ctx context.Context) {
 	const every, within = time.Second, 5 * time.Second
-	for wait.For(ctx, every) {
+	for wait.Tick(ctx, every) {
 		if !c.view.Clock().Confirmed() {
 			continue
 		}

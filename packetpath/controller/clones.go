@@ -179,7 +179,7 @@ type strayRequest struct {
 // compareWithMembers finds two machines that use different members, and spreads the proofs, until ctx ends. It sends nothing while there
 // is nothing to compare.
 func (c *Controller) compareWithMembers(ctx context.Context) {
-	for wait.For(ctx, compareEvery) {
+	for wait.Tick(ctx, compareEvery) {
 		state, proofs := c.view.State(), c.clones.endRound()
 		if len(state.Members) < 2 {
 			continue

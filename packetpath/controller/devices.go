@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -266,7 +267,16 @@ func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1
 }
 
 // seenByAll is [Controller.seen], and also reports whether every member has answered.
-func (c *Controller) seenByAll(ctx context.Context, n *network.Entry, first, last vl1.Address) (_ map[vl1.Address]observation, complete bool) {
+func (c *Controller) seenByAll(ctx context.Context, n *network.Entry, first, last vl1.Address) (map[vl1.Address]observation, bool) {
+	return c.seenBy(ctx, allMembers, n, first, last)
+}
+
+const allMembers table.MemberID = 0
+
+// seenBy asks this member and one other, or [allMembers].
+func (c *Controller) seenBy(
+	ctx context.Context, other table.MemberID, n *network.Entry, first, last vl1.Address,
+) (_ map[vl1.Address]observation, complete bool) {
 	all := map[vl1.Address]observation{}
 	var missing atomic.Bool
 	dateOffset := c.view.State().Offsets.Date
@@ -315,7 +325,7 @@ func (c *Controller) seenByAll(ctx context.Context, n *network.Entry, first, las
 		if m.Status == fsm.StatusDown {
 			missing.Store(true)
 		}
-		if m.ID == c.cluster.ID() || m.Status != fsm.StatusUp {
+		if m.ID == c.cluster.ID() || m.Status != fsm.StatusUp || other != allMembers && m.ID != other {
 			continue
 		}
 		wg.Go(func() {

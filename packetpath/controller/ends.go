@@ -63,7 +63,7 @@ func newEnds(c *Controller) *ends {
 // watchEnds revokes and forgets devices while this member leads, until ctx ends.
 func (c *Controller) watchEnds(ctx context.Context) {
 	var e *ends
-	for wait.For(ctx, endsEvery) {
+	for wait.Tick(ctx, e.period()) {
 		if !c.cluster.IsLeader() {
 			e = nil
 			continue
@@ -73,6 +73,14 @@ func (c *Controller) watchEnds(ctx context.Context) {
 		}
 		e.step(ctx)
 	}
+}
+
+// period returns how often a member looks. e is nil unless it leads.
+func (e *ends) period() time.Duration {
+	if e == nil || len(e.until) == 0 {
+		return wait.Rest
+	}
+	return endsEvery
 }
 
 func (e *ends) step(ctx context.Context) {

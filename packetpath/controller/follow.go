@@ -33,7 +33,6 @@ type push struct {
 
 const (
 	followEvery = 100 * time.Millisecond
-	restEvery   = time.Second // while there are no networks
 	cleanEvery  = time.Minute
 )
 
@@ -43,9 +42,7 @@ func (c *Controller) Started() bool { return c.started.Load() }
 // follow watches the networks for changes, and notifies the devices that are attached here. Changes that arrive meanwhile are handled
 // together in the next round.
 func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
-	state, every := c.view.State(), restEvery
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+	state := c.view.State()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
 	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
 	f.gateways, f.switches = c.healthTable(state), map[vl2.NetworkID]*gatewaySwitch{}
@@ -53,18 +50,21 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
 	c.started.Store(true)
+	tick, changed := wait.NextTick(followEvery), (<-chan struct{})(nil) // changed is set while the loop rests
 	for cleaned := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case r := <-c.reminders:
 			f.queueReminder(r)
-		case now := <-tick.C:
-			state := c.view.State()
-			if every == restEvery && !state.Networks.Empty() {
-				every = followEvery
-				tick.Reset(every)
+			if changed != nil {
+				tick, changed = wait.NextTick(followEvery), nil
 			}
+		case <-changed:
+			tick, changed = wait.NextTick(followEvery), nil
+		case now := <-tick:
+			tick, changed = wait.NextTick(followEvery), nil
+			state := c.view.State()
 			if root.Fenced() {
 				continue // it would send nothing
 			}
@@ -74,8 +74,21 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 				f.shutOut.expire(state)
 				c.counters.online.Store(int64(c.devices.expire(c.steady())))
 			}
+			if f.mayRest() {
+				tick, changed = wait.NextTick(wait.Rest), c.view.Changed(state)
+			}
 		}
 	}
+}
+
+// mayRest reports whether nothing is due within [wait.Rest], unless the log changes.
+func (f *follower) mayRest() bool {
+	for _, list := range f.shutOut {
+		if len(list.unsent) > 0 {
+			return false
+		}
+	}
+	return len(f.repeats)+len(f.switches)+len(f.outboxes) == 0
 }
 
 type follower struct {

@@ -127,7 +127,7 @@ func (c *Controller) probeGateways(ctx context.Context, root *packetpath.Root) {
 	motions := make(chan []motion)
 	judging.Go(func() { c.judgeGateways(ctx, motions) })
 	p := &prober{Controller: c, root: root, out: root.NewMessenger()}
-	for pause := restEvery; wait.For(ctx, pause); {
+	for pause := wait.Rest; wait.Tick(ctx, pause); {
 		if all := p.round(c.view.State(), time.Now()); len(all) > 0 {
 			select {
 			case motions <- all:
@@ -135,7 +135,7 @@ func (c *Controller) probeGateways(ctx context.Context, root *packetpath.Root) {
 			}
 		}
 		if pause = probeRound; len(p.gateways) == 0 {
-			pause = restEvery
+			pause = wait.Rest
 		}
 	}
 }

@@ -31,7 +31,7 @@ func (c *Controller) rollCall(ctx context.Context) {
 	var old *network.Set
 	var nextQuiet time.Time
 	until := map[vl2.NetworkID]time.Time{}
-	for pause := rollCallEvery; wait.For(ctx, pause); {
+	for pause := time.Duration(0); wait.For(ctx, pause) && wait.Tick(ctx, rollCallEvery); {
 		c.endExpecting()
 		nets, began := c.view.State().Networks, time.Now()
 		if nets != old {
@@ -46,7 +46,7 @@ func (c *Controller) rollCall(ctx context.Context) {
 		for id := range until {
 			c.callDevices(ctx, nets, id, (*device).dueFirst)
 		}
-		pause = max(rollCallEvery, 20*time.Since(began)) // at most 5 % of a processor, however many devices there are
+		pause = 20 * time.Since(began) // at most 5 % of a processor, however many devices there are
 		if began = time.Now(); !began.Before(nextQuiet) {
 			for n := range nets.Networks() {
 				c.callDevices(ctx, nets, n.ID, (*device).dueQuiet)

@@ -20,6 +20,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 var (
@@ -66,21 +67,17 @@ func New(member uint16, view *fsm.View, log *slog.Logger) *Forwarder {
 func (f *Forwarder) Run(ctx context.Context) error {
 	var checks sync.WaitGroup
 	defer checks.Wait()
-	tick := time.NewTicker(f.timing.follow)
-	defer tick.Stop()
 	var seen *network.Set
 	for {
 		if nets := f.nets(); nets != seen {
 			seen = nets
 			f.follow(ctx, nets, &checks)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, f.timing.follow) {
 			return nil
-		case <-tick.C:
-			f.connections.sweep()
-			f.flows.sweep()
 		}
+		f.connections.sweep()
+		f.flows.sweep()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // ZeroTier's Android app has its own ARP and neighbour cache. It drops a packet to an unknown address, and only then resolves the address. So
@@ -24,15 +25,8 @@ type announced struct {
 
 // announce sends these answers until ctx ends.
 func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
-	tick := time.NewTicker(announceTick)
-	defer tick.Stop()
 	sentAt := map[announced]time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for wait.Tick(ctx, announceTick) {
 		nodes := s.nodes.Load()
 		if nodes == nil {
 			continue

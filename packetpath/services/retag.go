@@ -34,7 +34,7 @@ type outdated struct {
 
 // retag sends new tags of the root to the devices of this member, until ctx ends.
 func (s *Services) retag(ctx context.Context) {
-	for wait.For(ctx, retagTick) {
+	for wait.Tick(ctx, retagTick) {
 		nodes := s.nodes.Load()
 		if nodes == nil {
 			continue

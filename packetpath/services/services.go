@@ -135,20 +135,14 @@ func (s *Services) worker(device vl1.Address) *worker {
 	return s.workers[uint64(device)*0x9e3779b97f4a7c15>>32%uint64(len(s.workers))]
 }
 
-const (
-	followEvery = 100 * time.Millisecond
-	restEvery   = time.Second // while there are no services
-)
+const followEvery = 100 * time.Millisecond
 
 func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	var (
 		wg     sync.WaitGroup
 		seen   *network.Set
-		every  = restEvery
-		tick   = time.NewTicker(every)
 		ending = make(chan struct{})
 	)
-	defer tick.Stop()
 	s.reaches = root.Reaches
 	start := func() {
 		for range max(1, runtime.GOMAXPROCS(0)/2) {
@@ -161,34 +155,28 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 		wg.Go(func() { s.announce(ctx, out) })
 		wg.Go(func() { s.retag(ctx) })
 	}
-	for {
-		if set := s.View.State().Networks; set != seen {
-			seen = set
-			if s.follow(ctx, set, start) && every == restEvery {
-				every = followEvery
-				tick.Reset(every)
-			}
+	for running := true; running; {
+		state := s.View.State()
+		if state.Networks != seen {
+			seen = state.Networks
+			s.follow(ctx, seen, start)
 		}
 		s.started.Store(true)
-		select {
-		case <-ctx.Done():
-			if nodes := s.nodes.Load(); nodes != nil {
-				var closing sync.WaitGroup
-				for _, n := range *nodes {
-					closing.Go(n.close)
-				}
-				closing.Wait()
-			}
-			close(ending) // the workers still deliver the TCP resets
-			wg.Wait()
-			return
-		case <-tick.C:
-		}
+		running = s.View.Poll(ctx, state, followEvery)
 	}
+	if nodes := s.nodes.Load(); nodes != nil {
+		var closing sync.WaitGroup
+		for _, n := range *nodes {
+			closing.Go(n.close)
+		}
+		closing.Wait()
+	}
+	close(ending) // the workers still deliver the TCP resets
+	wg.Wait()
 }
 
-// follow makes the nodes match the log. It calls start before it creates the first one, and reports whether there are any.
-func (s *Services) follow(ctx context.Context, set *network.Set, start func()) bool {
+// follow makes the nodes match the log. It calls start before it creates the first one.
+func (s *Services) follow(ctx context.Context, set *network.Set, start func()) {
 	var old map[vl2.NetworkID]*node
 	if p := s.nodes.Load(); p != nil {
 		old = *p
@@ -210,7 +198,7 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) b
 		next[n.ID] = have
 	}
 	if same && len(next) == len(old) {
-		return len(old) > 0
+		return
 	}
 	if s.nodes.Store(&next); len(next) == 0 {
 		s.nodes.Store(nil)
@@ -220,5 +208,4 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) b
 			n.close()
 		}
 	}
-	return len(next) > 0
 }

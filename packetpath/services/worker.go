@@ -113,8 +113,7 @@ func (c *worker) post(l outgoing) bool {
 func (c *worker) run(ending <-chan struct{}) {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
-	maintain := time.NewTicker(maintainEvery)
-	defer maintain.Stop()
+	maintain := wait.NextTick(maintainEvery)
 	for {
 		if len(c.in)+len(c.out)+len(c.heard) == 0 {
 			c.root.Flush()
@@ -129,7 +128,8 @@ func (c *worker) run(ending <-chan struct{}) {
 			c.flows.handleMessage(b)
 		case o := <-c.outdated:
 			c.retagDevice(o)
-		case <-maintain.C:
+		case <-maintain:
+			maintain = wait.NextTick(maintainEvery)
 			c.now = wait.Millis()
 			c.flows.maintain()
 		case <-tick.C:

@@ -71,16 +71,15 @@ func newEndpointChecker(root *packetpath.Root, c *cluster.Cluster, log *slog.Log
 
 func (c *endpointChecker) run(ctx context.Context) {
 	defer c.watch.stop()
-	tick := time.NewTicker(checkerTick)
-	defer tick.Stop()
-	for {
+	for tick := wait.NextTick(checkerTick); ; {
 		suspect := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.watch.missed:
 			suspect = true
-		case <-tick.C:
+		case <-tick:
+			tick = wait.NextTick(checkerTick)
 			counters := c.root.Stats().Counters
 			suspect = c.traffic.stopped(counters[packetpath.Received] - counters[packetpath.HelloReceived]) // probes are HELLOs
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // retiredFor is how long a member looks for clients at an endpoint after the last one has left it. By then all have sent a HELLO.
@@ -106,15 +107,8 @@ func (r *retirer) present(state *fsm.State, me *fsm.Member) []netip.AddrPort {
 }
 
 func (r *retirer) run(ctx context.Context) {
-	tick := time.NewTicker(checkerTick)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			r.step()
-		}
+	for wait.Tick(ctx, checkerTick) {
+		r.step()
 	}
 }
 

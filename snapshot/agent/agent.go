@@ -137,7 +137,7 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) schedule(ctx context.Context) {
 	var due time.Time // zero: unknown
 	retry := a.firstRetry()
-	for wait.For(ctx, checkEvery) {
+	for wait.Tick(ctx, checkEvery) {
 		if !a.o.Leads() {
 			due, retry, a.pending = time.Time{}, a.firstRetry(), nil // another member makes the backups
 			a.update(func(s *Status) { s.Problem, a.needed = "", 0 })
@@ -182,7 +182,7 @@ func (a *Agent) whileLeading(ctx context.Context) error {
 	leading, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	wg.Go(func() {
-		for wait.For(leading, checkEvery) {
+		for wait.Tick(leading, checkEvery) {
 			if !a.o.Leads() {
 				stop(errNotLeading)
 			}

@@ -73,8 +73,9 @@ func NewLive(c *cluster.Cluster, log *slog.Logger) *Live {
 
 // Run compacts the log after each restore, until ctx ends. A restore leaves the whole archive in the log.
 func (l *Live) Run(ctx context.Context) error {
-	for wait.For(ctx, 200*time.Millisecond) {
-		if !l.cluster.Replica.HoldsRestore() {
+	view := l.cluster.View()
+	for seen := view.State(); view.Poll(ctx, seen, 200*time.Millisecond); {
+		if seen = view.State(); !l.cluster.Replica.HoldsRestore() {
 			continue
 		}
 		if err := l.cluster.Replica.Compact(ctx); err != nil && ctx.Err() == nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // maintenance is the periodic work of a link: it agrees on keys, opens streams, probes paths and chooses between
@@ -23,15 +25,17 @@ func newMaintenance(l *Link) *maintenance {
 
 // run works until ctx ends, and waits for the exchanges and streams that it has started.
 func (u *maintenance) run(ctx context.Context) {
-	ticker := time.NewTicker(u.every)
-	defer ticker.Stop()
 	defer u.tasks.Wait()
 	for {
 		u.turn(ctx)
+		period := u.every
+		if len(u.link.members.Load().all) == 0 {
+			period = wait.Rest
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticker.C:
+		case <-wait.NextTick(period):
 		case <-u.link.wake:
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Target is the member to call.
@@ -367,13 +368,11 @@ func (k *callConn) take(f frame) error {
 
 // watch closes the connection if it is dead or unused.
 func (k *callConn) watch() {
-	tick := time.NewTicker(pingAfter)
-	defer tick.Stop()
 	for {
 		select {
 		case <-k.done:
 			return
-		case <-tick.C:
+		case <-wait.NextTick(pingAfter):
 		}
 		k.mu.Lock()
 		idle, since := len(k.pending) == 0, k.heard

@@ -122,7 +122,7 @@ type DeviceLister func(ctx context.Context, id vl2.NetworkID, prefix string, yie
 
 // WatchMoves notes the devices that have arrived without the line, while this member leads, until ctx ends.
 func (a *Service) WatchMoves(ctx context.Context, isLeader func() bool, devices DeviceLister) {
-	for wait.For(ctx, arrivalsEvery) {
+	for wait.Tick(ctx, arrivalsEvery) {
 		if !isLeader() {
 			continue
 		}

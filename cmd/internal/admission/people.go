@@ -278,7 +278,7 @@ func ownerOf(tx *records.Tx, typed string) (name, account string, err error) {
 // Run keeps out the people who are shut out, until ctx ends. A restore can bring their devices back, such as with a deleted network.
 func (a *Service) Run(ctx context.Context, isLeader func() bool) {
 	const unchecked = -1
-	for checked := int64(unchecked); wait.For(ctx, time.Second); {
+	for checked := int64(unchecked); wait.Tick(ctx, time.Second); {
 		switch restored := a.state().Cluster.Restored; {
 		case !isLeader():
 			checked = unchecked

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // depth is how much a check reads again that an earlier one has read. Each file is read at least once.
@@ -96,7 +97,7 @@ func (c *checker) watch(ctx context.Context) {
 			return
 		case l := <-c.looks:
 			asked = c.waiting(l)
-		case <-time.After(pause):
+		case <-wait.NextTick(pause):
 		}
 		if time.Since(waited) > stallAfter {
 			c.watching = false

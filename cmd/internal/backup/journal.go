@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // The journal keeps journalSize bytes. For a moment it keeps more, so that a large import reaches the copies, too.
@@ -16,6 +17,9 @@ const (
 	journalBurst = 96 << 20
 	burstFor     = 30 * time.Second
 )
+
+// gatherFor lets the answer to a change go first, and one wake-up serve several changes.
+const gatherFor = 20 * time.Millisecond
 
 // position is a state in the row of changes.
 type position struct {
@@ -61,6 +65,7 @@ func (j *journal) follow(ctx context.Context) {
 		case <-tick.C:
 			j.update(func() {})
 		case <-j.feed.Ready():
+			wait.For(ctx, gatherFor)
 			j.take()
 		}
 	}

@@ -20,7 +20,7 @@ const (
 // tidy merges small pieces, and removes old ones after each archive. It runs beside the shipping and the checks, which must not wait for it.
 func (c *copier) tidy(ctx context.Context) {
 	var archives uint64
-	for wait.For(ctx, shipEvery) {
+	for wait.Tick(ctx, shipEvery) {
 		if !c.writes() {
 			continue
 		}

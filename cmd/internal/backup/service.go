@@ -85,8 +85,10 @@ func (s *Service) Run(ctx context.Context) error {
 	if !s.wanted(c.View().State()) {
 		feed.Stop()
 		feed.Take()
-		if !wait.Until(ctx, planEvery, func() bool { return s.wanted(c.View().State()) }) {
-			return nil
+		for state := c.View().State(); !s.wanted(state); state = c.View().State() {
+			if !c.View().Poll(ctx, state, planEvery) {
+				return nil
+			}
 		}
 		feed = c.FSM.Follow()
 	}
@@ -100,7 +102,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 	running, makeup := map[plan]*copier{}, s.makeup(c.View().State())
 	defer func() { stopAll(slices.Collect(maps.Values(running))) }()
-	for ok := true; ok; ok = wait.For(ctx, planEvery) {
+	for ctx.Err() == nil {
 		state := c.View().State()
 		s.replan(ctx, state, running)
 		if now := s.makeup(state); now != makeup {
@@ -110,6 +112,7 @@ func (s *Service) Run(ctx context.Context) error {
 			}
 		}
 		s.noteFile(ctx, state)
+		c.View().Poll(ctx, state, planEvery)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ const (
 	retryUpTo    = 10 * time.Second
 	shipWithin   = 2 * time.Minute // for one piece
 	lastShipment = 2 * time.Second // while rootd stops
-	leadsEvery   = 200 * time.Millisecond
+	leadsEvery   = 250 * time.Millisecond
 )
 
 // shipper sends the changes in the journal to one place, while this member is the one to write there. A [checker] gives it its cursor.
@@ -48,7 +48,7 @@ func (s *shipper) run(ctx context.Context) {
 		}
 		if s.at() == 0 {
 			s.note(nil)
-			pause = leadsEvery
+			pause = wait.UntilTick(leadsEvery)
 			continue
 		}
 		if err := s.step(ctx); err == nil {
@@ -75,7 +75,7 @@ func (s *shipper) step(ctx context.Context) error {
 	}
 	select {
 	case <-more:
-	case <-time.After(shipEvery): // the leadership may end
+	case <-wait.NextTick(shipEvery): // the leadership may end
 	case <-ctx.Done():
 	}
 	return nil

@@ -118,7 +118,7 @@ func (k *Returns) Run(ctx context.Context) error {
 			k.note(k.keepFile(s, self))
 			k.keepRecord(ctx, s, self, given)
 		}
-		if !wait.For(ctx, keepEvery) {
+		if !wait.Tick(ctx, keepEvery) {
 			return nil
 		}
 	}

@@ -86,21 +86,22 @@ func (k *Keeper) Run(ctx context.Context) error {
 		k.held.CompareAndSwap(k.held.Load(), new(hex.EncodeToString(sum.Sum(nil))))
 	}
 	var notBefore time.Time // the next download
-	for pause := checkEvery; wait.For(ctx, pause); {
-		if pause = checkEvery; k.cluster.Epoch() == 0 || k.cluster.Behind() {
+	view := k.cluster.View()
+	for seen := view.State(); view.Poll(ctx, seen, checkEvery); {
+		if seen = view.State(); k.cluster.Epoch() == 0 || k.cluster.Behind() {
 			continue
 		}
 		err := k.follow(ctx)
 		c := chosenIn(k.cluster.View().State())
 		if due := err != nil || time.Since(c.Downloaded).Abs() > refreshEvery; due && c.URL != nil && k.cluster.IsLeader() {
 			if time.Now().Before(notBefore) {
-				pause = fetchRetry
+				wait.For(ctx, fetchRetry)
 				continue
 			}
 			notBefore, err = time.Now().Add(refreshRetry), k.refresh(ctx, c)
 		}
 		if k.note(err); err != nil {
-			pause = fetchRetry
+			wait.For(ctx, fetchRetry)
 		}
 	}
 	return nil

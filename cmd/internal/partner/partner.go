@@ -87,9 +87,9 @@ func (f *Fleet) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return f.serve(ctx, network.Mux) })
 	g.Go(func() error {
-		for pause := retryEvery / 10; wait.For(ctx, pause); {
-			if pause = retryEvery; f.o.Cluster.Epoch() != 0 && f.exchange(ctx) {
-				pause = exchangeEvery
+		for period := retryEvery / 10; wait.Tick(ctx, period); {
+			if period = retryEvery; f.o.Cluster.Epoch() != 0 && f.exchange(ctx) {
+				period = exchangeEvery
 			}
 		}
 		return nil

@@ -92,7 +92,7 @@ func (r *reach) judge(own []install.Link, behindNAT func(netip.Addr) bool) {
 
 // runChecks keeps the result current for metrics and scripts, until ctx ends.
 func (p *Portal) runChecks(ctx context.Context) {
-	for p.o.Check && wait.For(ctx, time.Second) {
+	for p.o.Check && wait.Tick(ctx, time.Second) {
 		if p.lastReach().problem != "" {
 			p.check(ctx, retryEvery)
 		} else {

@@ -47,9 +47,9 @@ func clusterProgram(s *fsm.State) *records.Program {
 
 // catchUp upgrades the members that lag behind whenever this member leads, until ctx ends.
 func (a *Agent) catchUp(ctx context.Context) {
-	for pause := catchUpEvery; wait.For(ctx, pause); {
+	for pause := time.Duration(0); wait.For(ctx, pause) && wait.Tick(ctx, catchUpEvery); {
 		notice := ""
-		pause = catchUpEvery
+		pause = 0
 		if a.Cluster.IsLeader() && !a.Cluster.View().State().Operation.Running() {
 			if err := a.catchUpOnce(ctx); err != nil {
 				notice, pause = err.Error(), catchUpRetry

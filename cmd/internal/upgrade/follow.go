@@ -39,7 +39,7 @@ type watched struct {
 // follow watches the other roots whenever this member leads, until ctx ends.
 func (a *Agent) follow(ctx context.Context) {
 	all := map[vl1.Address]*watched{}
-	for wait.For(ctx, watchEvery) {
+	for wait.Tick(ctx, watchEvery) {
 		var notices []string
 		roots := a.planetRoots()
 		if !a.Cluster.IsLeader() || !a.Accept {

@@ -17,13 +17,13 @@ func noteKeysPause(started time.Time) time.Duration {
 	if time.Since(started) < 5*time.Second {
 		return 20 * time.Millisecond
 	}
-	return 500 * time.Millisecond
+	return wait.Rest
 }
 
 // noteKeys keeps this member's record of its keys current, until ctx ends. The records show where the secret key is, and go into backups.
 func (a *Agent) noteKeys(ctx context.Context) {
 	started := time.Now()
-	for ok := true; ok; ok = wait.For(ctx, noteKeysPause(started)) {
+	for ok := true; ok; ok = wait.Tick(ctx, noteKeysPause(started)) {
 		if a.Cluster.View().State().Feature() < fsm.RecordsLevel || a.Cluster.Behind() {
 			continue
 		}
@@ -39,7 +39,7 @@ func (a *Agent) noteKeys(ctx context.Context) {
 	}
 }
 
-// noteOwnKeys writes to the log only if a record changes: it runs twice a second.
+// noteOwnKeys writes to the log only if a record changes: it runs every second.
 func noteOwnKeys(ctx context.Context, editor *records.Editor, own *records.MemberKeys) error {
 	return editor.EditIfNeeded(ctx, "note the keys for upgrades", func(tx *records.Tx) error {
 		if own.File != "" || records.UpgradeKeys.Any(tx.State) {

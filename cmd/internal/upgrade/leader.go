@@ -25,8 +25,9 @@ func (a *Agent) lead(ctx context.Context) {
 	var tidied fsm.Operation // the last one after which no network was left
 	var noted fsm.Operation  // the last one whose program is in the log
 	var examined string      // the last versions for which no late failure had to be taken back
-	for wait.For(ctx, leadEvery) {
-		state := a.Cluster.View().State()
+	view := a.Cluster.View()
+	for state := view.State(); view.Poll(ctx, state, leadEvery); {
+		state = view.State()
 		if !a.Cluster.IsLeader() {
 			continue
 		}

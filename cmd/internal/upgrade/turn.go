@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // order gives a member its turn.
@@ -77,7 +78,7 @@ func (a *Agent) tend(ctx context.Context) {
 			if replaced = a.perform(ctx, o, t); !replaced {
 				a.stopTurning()
 			}
-		case <-time.After(tendEvery):
+		case <-wait.NextTick(tendEvery):
 			a.dropUnusableFormer()
 			replaced = t.judge(ctx)
 		}

@@ -71,19 +71,16 @@ func (n *Node) Run(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() { n.record(ctx) })
 	wg.Go(func() { n.validate(ctx) })
-	tick := time.NewTicker(watchEvery * time.Millisecond)
-	defer tick.Stop()
+	view := n.cluster.View()
 	for out := (*packetpath.Messenger)(nil); ctx.Err() == nil; {
+		seen := view.State()
 		if n.settings().On() {
 			if out == nil {
 				out = n.root.NewMessenger()
 			}
 			newLoop(n, out).run(ctx)
 		}
-		select {
-		case <-ctx.Done():
-		case <-tick.C:
-		}
+		view.Poll(ctx, seen, watchEvery*time.Millisecond)
 	}
 	return nil
 }

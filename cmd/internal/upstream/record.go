@@ -48,7 +48,7 @@ type examination struct {
 // record runs a recorder until ctx ends.
 func (n *Node) record(ctx context.Context) {
 	r := &recorder{Node: n, examined: map[vl1.Address]examination{}}
-	for wait.For(ctx, recordEvery) {
+	for wait.Tick(ctx, recordEvery) {
 		if err := r.step(ctx); err != nil && ctx.Err() == nil {
 			n.log.Warn("a change of the upstream is not in the log", "error", err)
 		}

@@ -24,7 +24,7 @@ const (
 func (s *Service) Run(ctx context.Context) error {
 	var w *watcher
 	var retries map[string]*schedule
-	for wait.For(ctx, stepEvery) {
+	for wait.Tick(ctx, stepEvery) {
 		if len(s.book().Hooks) == 0 || !s.o.Cluster.IsLeader() {
 			w = nil
 			continue

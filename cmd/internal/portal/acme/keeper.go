@@ -256,7 +256,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	defer k.close()
 	var attempts schedule
 	var advised advice
-	for wait.For(ctx, checkEvery) {
+	for wait.Tick(ctx, checkEvery) {
 		order := k.o.Wanted()
 		if order.Name == "" || !k.o.Cluster.IsLeader() {
 			attempts = schedule{}
