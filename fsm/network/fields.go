@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/bits"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -260,10 +261,12 @@ func fields[T any](w *wire, table []field[T], v *T, set Fields, all bool) (found
 }
 
 func copyFields[T any](table []field[T], to, from *T, set Fields) {
+	out, in := &wire{put: true}, new(wire)
 	for i := range set.numbers {
-		w := &wire{put: true}
-		table[i].code(w, from)
-		table[i].code(&wire{b: w.b}, to)
+		begin := len(out.b) // a decoded value may keep its bytes, so they are not used again
+		table[i].code(out, from)
+		*in = wire{b: slices.Clip(out.b[begin:])}
+		table[i].code(in, to)
 	}
 }
 

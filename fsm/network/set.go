@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/netip"
 	"slices"
+	"sync"
 
 	"github.com/rootd/rootd/fsm/internal/ordered"
 	"github.com/rootd/rootd/transport/vl1"
@@ -140,8 +141,14 @@ func (s *Set) Len() (networks, devices int) { return s.get().networks.Len(), s.g
 
 // Network returns a network.
 func (s *Set) Network(id vl2.NetworkID) (*Entry, bool) {
-	return s.get().networks.Get(&Entry{Network: &Network{ID: id}})
+	key := searchKeys.Get().(*Entry)
+	defer searchKeys.Put(key)
+	key.ID = id
+	return s.get().networks.Get(key)
 }
+
+// searchKeys spares each request and each change of a device the allocation of a whole network.
+var searchKeys = sync.Pool{New: func() any { return &Entry{Network: new(Network)} }}
 
 // Networks yields all networks, ascending by ID.
 func (s *Set) Networks() iter.Seq[*Entry] {

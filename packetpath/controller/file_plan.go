@@ -92,7 +92,7 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 			To:  network.Device{Network: p.id, Address: d.Address, Revision: d.Revision, NoAutoAssign: true},
 		}
 	}
-	var first, second, last network.DeviceChanges
+	var first network.DeviceChanges
 	for _, a := range p.merged.Forget {
 		d, _ := p.before.Networks.Device(p.id, a)
 		if d.Passing() {
@@ -101,9 +101,14 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 		forget := network.DeviceChange{Forget: true, Set: network.DeviceRevoke, To: network.Device{Network: p.id, Address: a}}
 		first = append(first, release(d), forget)
 	}
-	settable := everyDeviceSetting()
-	for i := range p.merged.Devices {
-		d := &p.merged.Devices[i]
+	settable, addressedCount := everyDeviceSetting(), 0
+	for _, d := range p.merged.Devices {
+		if isAddressed(d) {
+			addressedCount++
+		}
+	}
+	second, last := make(network.DeviceChanges, 0, addressedCount), make(network.DeviceChanges, 0, len(p.merged.Devices)-addressedCount)
+	for _, d := range p.merged.Devices {
 		whole := &admin.DeviceChange{Address: d.Address, Set: settable, Identity: d.Identity, DeviceSettings: d.DeviceSettings}
 		change, err := logDevice(p.id, whole)
 		if err != nil {
@@ -126,7 +131,7 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 		case known && old.Authorized:
 			addRevocation(&change, fromOperator)
 		}
-		if d.Names(netfile.KeyAddresses) || len(d.Addresses) > 0 {
+		if isAddressed(d) {
 			second = append(second, change)
 		} else {
 			last = append(last, change)
@@ -135,6 +140,10 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 	// A device whose list is empty takes an address from the pools.
 	slices.SortStableFunc(second, func(a, b network.DeviceChange) int { return min(len(b.To.Addresses), 1) - min(len(a.To.Addresses), 1) })
 	return deviceCommands(first, nil), deviceCommands(second, nil), deviceCommands(last, nil), nil
+}
+
+func isAddressed(d *netfile.MergedDevice) bool {
+	return d.Names(netfile.KeyAddresses) || len(d.Addresses) > 0
 }
 
 // keepUnnamed leaves a device the tags and capabilities that the file does not name. So the log refuses rules that change their meaning.
@@ -194,8 +203,8 @@ func (p *filePlan) settingsStep(base *fsm.State, n *network.Entry, early, addres
 // devicesAfterwards yields the devices that the network has once the file is applied, with their names and addresses.
 func (p *filePlan) devicesAfterwards(base *fsm.State) iter.Seq[*network.Device] {
 	return func(yield func(*network.Device) bool) {
-		for i := range p.merged.Devices {
-			if d := &p.merged.Devices[i]; !yield(&network.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses}) {
+		for _, d := range p.merged.Devices {
+			if !yield(&network.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses}) {
 				return
 			}
 		}
@@ -267,7 +276,7 @@ func (p *filePlan) keepNamed(n *network.Network, q *network.Change, change *admi
 
 // touched returns the devices that the commands change, ascending.
 func (p *filePlan) touched() []vl1.Address {
-	all := append(each(p.merged.Devices, func(d netfile.MergedDevice) vl1.Address { return d.Address }), p.merged.Forget...)
+	all := append(each(p.merged.Devices, func(d *netfile.MergedDevice) vl1.Address { return d.Address }), p.merged.Forget...)
 	slices.Sort(all)
 	return all
 }
@@ -275,8 +284,7 @@ func (p *filePlan) touched() []vl1.Address {
 // undecidedEffects warns of devices that the file adds without letting them in.
 func (p *filePlan) undecidedEffects(after *fsm.State) []admin.Effect {
 	effect := admin.Effect{Kind: "not-authorized", Minor: true}
-	for i := range p.merged.Devices {
-		d := &p.merged.Devices[i]
+	for _, d := range p.merged.Devices {
 		if stored, _ := after.Networks.Device(p.id, d.Address); !d.Names(netfile.KeyAuthorized) && stored.Prepared() {
 			effect.Device, effect.Devices = d.Address, effect.Devices+1
 		}

@@ -3,6 +3,7 @@
 //	keys.go     the keys of a network, a service and a device: one row each
 //	values.go   the kinds of values that keys have
 //	write.go    writes a file
+//	decode.go   decodes a large file in pieces
 //	parse.go    reads a file, and finds the line of a mistake
 //	merge.go    what a network becomes when a file is applied to it
 //	compare.go  lists the differences

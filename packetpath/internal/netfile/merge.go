@@ -20,7 +20,7 @@ import (
 type Merged struct {
 	// Network has the settings. A new service may lack addresses. Rules that the file does not change are as they were stored.
 	Network *admin.Network
-	Devices []MergedDevice // those that change, ascending by address
+	Devices []*MergedDevice // those that change, ascending by address
 	Forget  []vl1.Address
 	Kept    admin.NotInFile
 }
@@ -42,6 +42,8 @@ type merger struct {
 	mistakes  mistakes
 	was, next *admin.Network      // as written
 	addresses map[netip.Addr]bool // that the file has; nil: not read yet
+
+	plainDevice *device // without any settings
 }
 
 // Merge applies the file to a network and its devices, which must be ascending by address. What the file does not name stays. With prune
@@ -199,6 +201,7 @@ func (m *merger) mergeServices() {
 
 func (m *merger) mergeDevices(devices iter.Seq[*admin.Device]) {
 	rest := m.devices
+	m.plainDevice = &device{in: m.next}
 	addUpTo := func(end vl1.Address) {
 		for ; len(rest) > 0 && rest[0].address < end; rest = rest[1:] {
 			m.mergeDevice(&rest[0], nil)
@@ -227,7 +230,7 @@ func (m *merger) mergeDevice(t *deviceTable, old *admin.Device) {
 	}
 	undecided := old == nil || old.Waiting || old.Prepared
 	d.Prepared = false
-	if kept := mergeKeys(m, deviceKeys, d, &device{in: m.next}, t.values, keyDevices, t.written); len(kept) > 0 {
+	if kept := mergeKeys(m, deviceKeys, d, m.plainDevice, t.values, keyDevices, t.written); len(kept) > 0 {
 		m.Kept.DeviceSettings++
 	}
 	if old != nil && t.values[KeyAddresses] != nil {
@@ -245,7 +248,7 @@ func (m *merger) mergeDevice(t *deviceTable, old *admin.Device) {
 			return
 		}
 	}
-	m.Devices = append(m.Devices, MergedDevice{d.Device, t.values})
+	m.Devices = append(m.Devices, &MergedDevice{d.Device, t.values})
 }
 
 // keepAssigned leaves a device its address from the pools if the file has none of that family. Otherwise each run would choose one again.

@@ -40,7 +40,7 @@ type File struct {
 	devices  []deviceTable // ascending by address
 
 	text     string
-	meta     toml.MetaData
+	meta     *toml.MetaData // nil until a mistake needs its line
 	document toml.Primitive
 }
 
@@ -60,14 +60,9 @@ func Parse(b []byte, root vl1.Address, tables ...Table) (*File, error) {
 		return nil, fmt.Errorf("more than %d brackets are open at once", maxNesting)
 	}
 	f := &File{text: text, services: map[string]table{}}
-	if f.meta, err = toml.Decode(text, &f.document); err != nil {
+	if f.top, err = decode(text); err != nil {
 		return nil, syntaxError(text, err)
 	}
-	var top any
-	if err := f.meta.PrimitiveDecode(f.document, &top); err != nil {
-		return nil, err
-	}
-	f.top, _ = top.(table)
 	m := &mistakes{file: f}
 	known := append(keyNames(networkKeys), keyID, keyServices, keyDevices)
 	for _, t := range tables {
@@ -184,6 +179,7 @@ func (f *File) readDevices(m *mistakes) {
 		m.add(fmt.Errorf("%d devices, at most %d in one file", len(all), admin.MaxDeviceChanges), keyDevices)
 	}
 	seen := make(map[vl1.Address]string, len(all))
+	f.devices = make([]deviceTable, 0, len(all))
 	for _, written := range slices.Sorted(maps.Keys(all)) {
 		a, err := parseAddress(written)
 		if other, twice := seen[a]; twice && err == nil {
@@ -292,6 +288,10 @@ func (position) UnmarshalTOML(any) error { return errors.New("position") }
 
 // offset returns where the value at path begins in the text. A table without a line of its own begins with one of its keys.
 func (f *File) offset(path []string) int {
+	if f.meta == nil {
+		meta, _ := toml.Decode(f.text, &f.document) // after an error, no value has a place
+		f.meta = &meta
+	}
 	at := f.document
 	var below map[string]toml.Primitive
 	for _, name := range path {

@@ -71,11 +71,12 @@ func object[T any](name string, field func(*T) *json.RawMessage) key[T] {
 
 // words is a key whose value is a list of strings. A single string counts as a list, and split finds several items in one string.
 func words[T any](name string, split func(...string) []string, format func(*T) []string, parse func(*T, []string) error) key[T] {
+	none := any([]string{})
 	get := func(t *T) any {
 		if all := format(t); all != nil {
 			return all
 		}
-		return []string{}
+		return none
 	}
 	return key[T]{name: name, get: get, set: func(t *T, v any) error {
 		texts, err := stringsOf(v)
