@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -44,18 +45,22 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	if err := s.open(); err != nil {
 		return s, err
 	}
-	now := time.Now().UnixMilli()
+	agreed, err := cfg.agreeWithPartners(ids)
+	if err != nil {
+		return s, err
+	}
 	sockets := [2]int{cfg.perNode, 0}
 	if cfg.v6() {
 		sockets = [2]int{0, cfg.perNode}
 	}
 	r := rand.New(rand.NewPCG(cfg.seed, 1))
-	run := uint64(now) // packet IDs of an earlier run would be replays to the root
+	members := make([]*member, 0, cfg.clients)
+	run := uint64(time.Now().UnixMilli()) // packet IDs of an earlier run would be replays to the root
 	for i := range cfg.clients {
 		o := client.Options{
 			Family: cfg.mix[i%len(cfg.mix)], Identity: ids[i], Planet: cfg.planet, Seed: cfg.seed ^ run, Sockets: sockets,
 			Networks: []uint64{cfg.network}, AllowLoopback: cfg.loopback, Jitter: 60,
-			Repeats: cfg.fresh > 1,
+			Repeats: cfg.fresh > 1, Agreed: agreed[i],
 		}
 		c, err := client.New(o)
 		if err != nil {
@@ -70,9 +75,32 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 		if i < cfg.bulk {
 			m.flow = flow{to: to, every: time.Duration(float64(time.Second) / cfg.bulkRate), size: bulkSize}
 		}
-		sh.add(m, now+r.Int64N(max(cfg.ramp.Milliseconds(), 1)))
+		members = append(members, m)
+	}
+	now := time.Now().UnixMilli() // making many clients takes seconds, which must not shorten the ramp
+	for i, m := range members {
+		s.shards[i%len(s.shards)].add(m, now+r.Int64N(max(cfg.ramp.Milliseconds(), 1)))
 	}
 	return s, nil
+}
+
+// agreeWithPartners returns for each client the keys of those with which it exchanges frames. Real devices have a processor each. In a
+// swarm, their key agreements would delay all packets, and that would look like the fault of the root.
+func (c *config) agreeWithPartners(ids []*vl1.SecretIdentity) ([][]client.AgreedKey, error) {
+	agreed := make([][]client.AgreedKey, c.clients)
+	if c.configs || c.frameEvery == 0 {
+		return agreed, nil
+	}
+	for from := range cmp.Or(c.active, c.clients) {
+		to := partner(from, c.clients)
+		key, err := ids[from].Agree(&ids[to].Key)
+		if err != nil {
+			return nil, err
+		}
+		agreed[from] = append(agreed[from], client.AgreedKey{Peer: ids[to].Address, Key: key})
+		agreed[to] = append(agreed[to], client.AgreedKey{Peer: ids[from].Address, Key: key})
+	}
+	return agreed, nil
 }
 
 // partner returns the client that client i of n sends to. The stride puts partners into different shards.

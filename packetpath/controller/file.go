@@ -41,6 +41,9 @@ func (c *Controller) ExportNetwork(_ context.Context, id vl2.NetworkID) (*admin.
 	return &admin.ExportedNetwork{ID: id, File: file}, nil
 }
 
+// maxExpected is the number of differences beyond which an answer is surely too large for the log.
+const maxExpected = 25_000
+
 // ApplyNetwork implements [admin.NetworkFiles].
 func (c *Controller) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*admin.AppliedNetwork, error) {
 	const what = "apply network file"
@@ -63,7 +66,9 @@ func (c *Controller) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*a
 		}
 		if p.answer.Applied = !q.DryRun && len(p.commands) > 0; !q.DryRun && attempt != nil {
 			attempt.What = fileRecord(what, p.answer)
-			admin.Expect(ctx, p.answer)
+			if len(p.answer.Differences) <= maxExpected {
+				admin.Expect(ctx, p.answer)
+			}
 		}
 		if q.DryRun {
 			return nil, nil
@@ -206,7 +211,14 @@ func planID(before *fsm.State, a *admin.AppliedNetwork) string {
 	if n, ok := before.Networks.Network(a.ID); ok {
 		fmt.Fprintln(sum, n.Created, n.Revision)
 	}
-	_ = json.NewEncoder(sum).Encode(a.Differences) // plain data
+	for i, separator := 0, "["; i < len(a.Differences); i, separator = i+1, "," { // one at a time, because all may have 100 MB
+		difference, _ := json.Marshal(&a.Differences[i]) // plain data
+		fmt.Fprintf(sum, "%s%s", separator, difference)
+	}
+	if len(a.Differences) == 0 {
+		fmt.Fprint(sum, "[")
+	}
+	fmt.Fprintln(sum, "]")
 	return fmt.Sprintf("%s-%x", a.ID, sum.Sum(nil)[:12])
 }
 

@@ -86,6 +86,14 @@ type Options struct {
 	Repeats bool
 	// Announces makes the client send its multicast groups to its partners once a minute, as real clients do. Load tests leave it out.
 	Announces bool
+	// Agreed are keys that were computed beforehand, so that a load test does not measure its own key agreements.
+	Agreed []AgreedKey
+}
+
+// AgreedKey is the key that a client shares with a peer.
+type AgreedKey struct {
+	Peer vl1.Address
+	Key  vl1.Key
 }
 
 // Client is the model of one client. The fields that every packet needs come first: with thousands of clients, each cache line that a
@@ -117,6 +125,7 @@ type Client struct {
 	nextAnnounce int64
 
 	id       *vl1.SecretIdentity
+	agreed   []AgreedKey
 	jitter   int64
 	planet   *vl1.World
 	paths    []*path
@@ -148,7 +157,7 @@ func New(o Options) (*Client, error) {
 		fam: o.Family, id: o.Identity, addr: o.Identity.Address,
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
-		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces,
+		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces, agreed: o.Agreed,
 	}
 	return c, c.adoptRoots()
 }
@@ -286,12 +295,21 @@ func (c *Client) peer(a vl1.Address) *peer {
 	return nil
 }
 
+func (c *Client) keyFor(id vl1.Identity) (vl1.Key, error) {
+	for _, a := range c.agreed {
+		if a.Peer == id.Address {
+			return a.Key, nil
+		}
+	}
+	return c.id.Agree(&id.Key)
+}
+
 // addPeer returns the peer with an identity, and adds it if needed. It returns nil for the client itself and for an invalid key.
 func (c *Client) addPeer(id vl1.Identity) *peer {
 	if r := c.peer(id.Address); r != nil || id.Address == c.addr {
 		return r
 	}
-	k, err := c.id.Agree(&id.Key)
+	k, err := c.keyFor(id)
 	if err != nil {
 		return nil
 	}

@@ -30,9 +30,9 @@ type etcd struct {
 // etcdSocket is the name of the socket in a member's directory. etcd demands the form host:port.
 const etcdSocket = "localhost:0"
 
-func (*etcd) String() string { return "etcd" }
-
 func (e *etcd) start(ctx context.Context, binary, dir string) error {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
 	var peers []string
 	for i := range members {
 		port, err := procs.FreePort(netip.AddrFrom4([4]byte{127, 0, 0, 1}))
@@ -75,13 +75,6 @@ func (e *etcd) stop() {
 	for _, p := range e.members {
 		p.Kill()
 	}
-}
-
-func (e *etcd) pids() (pids []int) {
-	for _, p := range e.members {
-		pids = append(pids, p.PID())
-	}
-	return pids
 }
 
 func (e *etcd) leader(ctx context.Context) (int, error) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -15,17 +15,29 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// rootd is a cluster of three voters with one network.
+// retimedAfter is when the members of a new cluster have restarted Raft, for the round trips that they have measured.
+const retimedAfter = 35 * time.Second
+
+// rootd is a cluster of voters with one public network.
 type rootd struct {
+	build
+	env     []string // of its members
 	members []*procs.Member
-	admin   *admin.Client  // of the first member
-	writers []*http.Client // by member
+	swarms  []*procs.Process
+	admin   *admin.Client // of the first member
 	network vl2.NetworkID
 }
 
-func (r *rootd) start(ctx context.Context, bin, dir string) error {
-	for i := range members {
-		if err := r.addMember(ctx, bin, dir, i); err != nil {
+// start starts the members below dir. Call stop, also after an error.
+func (r *rootd) start(ctx context.Context, dir string, members int) error {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	dir, err := os.MkdirTemp(dir, "")
+	if err != nil {
+		return err
+	}
+	for range members {
+		if err := r.addMember(ctx, dir); err != nil {
 			return err
 		}
 	}
@@ -36,41 +48,32 @@ func (r *rootd) start(ctx context.Context, bin, dir string) error {
 		})
 	}
 	if !wait.Until(ctx, 200*time.Millisecond, allVote) {
-		return fmt.Errorf("wait for three voters: %w", ctx.Err())
+		return fmt.Errorf("wait for %d voters: %w", members, ctx.Err())
 	}
-	network, err := r.admin.CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "bench"}})
+	settings := admin.NetworkSettings{Name: "bench", Public: true}
+	network, err := r.admin.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "public"}, NetworkSettings: settings})
 	if err != nil {
 		return err
 	}
 	r.network = network.ID
-	if _, err := r.admin.ChangeDevices(ctx, &admin.DeviceChanges{Network: r.network, Devices: joinedDevices()}); err != nil {
-		return err
-	}
-	// Members restart Raft once they have measured their round trips, and the leader hands over for that.
-	const retimedAfter = 35 * time.Second
-	wait.For(ctx, retimedAfter)
-	return ctx.Err()
+	return nil
 }
 
-func (r *rootd) addMember(ctx context.Context, bin, dir string, i int) error {
-	name := fmt.Sprintf("m%d", i+1)
-	m, err := procs.NewMember(filepath.Join(bin, "rootd"), filepath.Join(dir, name))
+func (r *rootd) addMember(ctx context.Context, dir string) error {
+	name := fmt.Sprintf("m%d", len(r.members)+1)
+	m, err := procs.NewMember(r.program("rootd"), filepath.Join(dir, name))
 	if err != nil {
 		return err
 	}
-	m.Args = []string{"-name", name}
-	r.members = append(r.members, m)
-	r.writers = append(r.writers, &http.Client{Transport: &http.Transport{
-		DialContext: dialUnix(m.Socket()), MaxIdleConnsPerHost: manyWriters, DisableCompression: true,
-	}})
-	if i == 0 {
+	m.Args, m.Env = []string{"-name", name}, r.env
+	if r.members = append(r.members, m); r.admin == nil {
 		r.admin = admin.NewClient(m.Socket())
 	} else {
 		token, err := r.admin.CreateToken(ctx, admin.TokenRequest{})
 		if err != nil {
 			return err
 		}
-		if err := m.Join(ctx, filepath.Join(bin, "rootctl"), name, token.Text); err != nil {
+		if err := m.Join(ctx, r.program("rootctl"), name, token.Text); err != nil {
 			return err
 		}
 	}
@@ -81,8 +84,14 @@ func (r *rootd) addMember(ctx context.Context, bin, dir string, i int) error {
 }
 
 func (r *rootd) stop() {
+	for _, swarm := range r.swarms {
+		swarm.Kill()
+	}
 	for _, m := range r.members {
 		m.Kill()
+	}
+	if r.admin != nil {
+		r.admin.Close()
 	}
 }
 
