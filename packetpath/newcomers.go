@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
@@ -19,11 +20,24 @@ type job struct {
 type queues struct {
 	known   chan job // the view has the identity: key agreement only
 	unknown chan job // the identity must be validated
+
+	overflowedMs atomic.Int64 // when unknown was last full
 }
+
+// niceness is how far a thread stands behind the readers, as in nice(1).
+type niceness int
+
+// When processors are short, peers with a session come first, then known peers without one, then unknown ones. Each step leaves a third
+// of the time. No thread is behind all others, because the garbage collector waits for each when it stops the world.
+const (
+	niceForKnown     niceness = 5
+	niceForStrangers niceness = 10
+)
 
 const (
 	knownQueue     = 65_536 // packets: all clients of a failed member may arrive at once, and some retry only after minutes
 	collisionEvery = 60_000 // ms between two collision errors for one address
+	floodedWait    = 1_000  // ms that an unknown identity waits at most while the queue overflows
 )
 
 // offload queues a packet from a peer without a session. A queue worker drops the packet instead, because it already failed to admit the
@@ -83,8 +97,21 @@ func (w *worker) queue(q chan<- job, p vl1.Packet, from origin, queued, dropped 
 	if q == w.root.queues.known {
 		w.limitedAt(LimitRekeyQueue, from)
 	} else {
+		w.root.queues.noteOverflow(w.now)
 		w.limitedAt(LimitValidationQueue, from)
 	}
+}
+
+func (q *queues) noteOverflow(now int64) {
+	if q.overflowedMs.Load() != now { // in a flood, readers would fight for the cache line
+		q.overflowedMs.Store(now)
+	}
+}
+
+// isStale reports whether an unknown identity has waited too long. In a flood the queue is always full, and every answer would take as
+// long as all validations before it. A burst that fits into the queue loses nothing.
+func (q *queues) isStale(j *job, now int64) bool {
+	return now-j.atMs > floodedWait && now-q.overflowedMs.Load() <= floodedWait
 }
 
 // serveQueue handles the packets of a queue until ctx ends.
@@ -97,7 +124,11 @@ func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
 		case j := <-q:
 			w.begin()
 			w.budget, w.arrivedMs = len(j.packet), j.atMs
-			w.newPeer(j.packet, j.from)
+			if q == w.root.queues.unknown && w.root.queues.isStale(&j, w.now) {
+				w.inc(NewcomersDropped)
+			} else {
+				w.newPeer(j.packet, j.from)
+			}
 			w.end()
 		}
 	}

@@ -6,10 +6,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lowPriority runs the goroutine on a thread of low priority, so that the validation of unknown identities does not slow down the packet path. It
-// is not the lowest priority, because the garbage collector waits for this thread when it stops the world. The thread ends with the
-// goroutine: a higher priority would need a privilege.
-func lowPriority() {
-	runtime.LockOSThread() // never unlocked, so the runtime ends the thread
-	_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), 10)
+// lowerPriority runs the goroutine on a thread that the kernel serves after the readers. The thread ends with the goroutine: a higher
+// priority would need a privilege.
+func lowerPriority(by niceness) {
+	runtime.LockOSThread()  // never unlocked, so the runtime ends the thread
+	const kernelOffset = 20 // getpriority(2) returns 20 minus the nice value
+	if now, err := unix.Getpriority(unix.PRIO_PROCESS, unix.Gettid()); err == nil {
+		_ = unix.Setpriority(unix.PRIO_PROCESS, unix.Gettid(), kernelOffset-now+int(by))
+	}
 }

@@ -2,4 +2,4 @@
 
 package packetpath
 
-func lowPriority() {}
+func lowerPriority(niceness) {}

@@ -126,7 +126,7 @@ func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, 
 	if len(known) > 0 {
 		w := r.newWorker(0)
 		validating.Go(func() {
-			lowPriority()
+			lowerPriority(niceForStrangers)
 			w.validateKnown(ctx, known)
 		})
 	}

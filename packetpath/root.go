@@ -250,12 +250,15 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 	for group := range r.sockets.groups() {
 		w := r.newWorker(group)
 		w.hasher = vl1.NewHasher() // for a HELLO that claims the address of a known peer
-		wg.Go(func() { w.serveQueue(ctx, r.queues.known) })
+		wg.Go(func() {
+			lowerPriority(niceForKnown)
+			w.serveQueue(ctx, r.queues.known)
+		})
 	}
 	for range max(1, r.limits.ValidationWorkers) {
 		w := r.newWorker(0)
 		wg.Go(func() {
-			lowPriority()
+			lowerPriority(niceForStrangers)
 			w.hasher = vl1.NewHasher()
 			w.serveQueue(ctx, r.queues.unknown)
 		})

@@ -24,6 +24,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 
@@ -321,10 +322,12 @@ func (c *Cluster) makeParts() {
 	o, s := &c.o, c.self
 	p := &prober{hello: o.Prober, own: o.Listen}
 	lost := &lostLogs{all: map[table.MemberID]lostLog{}}
-	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints, backedUp: o.BackedUp}
+	late := &lateAnswers{self: s, file: answerFile{path: filepath.Join(o.Dir.RaftDir(), fileAnswers)}}
+	late.readLeft()
+	c.Incarnation = &Incarnation{self: s, dir: o.Dir, endpoints: o.Endpoints, backedUp: o.BackedUp, answers: late}
 	c.Operations = &Operations{self: s, incarnation: c.Incarnation}
 	c.Auditor = openAuditor(s, o.Dir)
-	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString()), late: &lateAnswers{self: s}}
+	c.Idempotency = &Idempotency{self: s, secret: []byte(o.Dir.Identity.SecretString()), late: late}
 	c.Roots = &OtherRoots{self: s, identity: o.Dir.Identity.Identity, client: probe.New(o.Platform.DialUDP), prober: p}
 	c.Witnesses = &Witnesses{self: s, root: o.Dir.Identity.Identity, prober: p}
 	c.Roots.client.UseIdentity(o.Dir.Identity)

@@ -40,6 +40,7 @@ type Incarnation struct {
 	keyHash   func() fsm.KeyHash // of the member's certificate; nil: no cluster port
 	fencePath func(on bool)      // see [PacketPath]
 	next      *replica.Proposer  // takes the observations
+	answers   *lateAnswers
 
 	inherited uint16 // the epoch of the process that this one replaces; 0: none
 	backedUp  uint64 // see [Options]
@@ -132,6 +133,7 @@ func (i *Incarnation) Announce(ctx context.Context) error {
 		err := i.announce(ctx)
 		if err == nil {
 			i.noteLog()
+			i.answers.storeLeft(ctx)
 		}
 		if errors.Is(err, fsm.ErrMemberRemoved) && i.calls != nil {
 			// The expulsion stops the member: it adds the hint, and waits for a command that has removed this member.

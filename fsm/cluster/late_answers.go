@@ -15,9 +15,11 @@ import (
 // The times leave a slow commit more than a second before a repetition gives up, and makes an answer of its own.
 type lateAnswers struct {
 	self
+	left []*fsm.Answer // by a process that crashed
 
 	mu      sync.Mutex // guards the following
 	waiting []fsm.Command
+	file    answerFile    // has those that wait or are under way
 	sending chan struct{} // closed when the goroutine that stores them has ended; nil: none runs
 	stopped bool
 }
@@ -27,6 +29,7 @@ const (
 	gatherAnswers  = 50 * time.Millisecond
 	awaitAnswerFor = 3 * time.Second // after the change
 	maxLateAnswers = 1000            // so that a batch stays below [fsm.MaxRequest]
+	maxAnswerFile  = 1 << 20         // bytes; then it is written anew
 )
 
 // add takes the answer to a request that began at the given time. If it returns false, the caller must store the answer itself.
@@ -38,6 +41,9 @@ func (a *lateAnswers) add(answer *fsm.Answer, began time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stopped || len(a.waiting) == maxLateAnswers {
+		return false
+	}
+	if err := a.file.append(answer); err != nil {
 		return false
 	}
 	a.waiting = append(a.waiting, answer)
@@ -55,11 +61,38 @@ func (a *lateAnswers) send(ctx context.Context) {
 		if len(answers) == 0 {
 			return
 		}
-		storing, cancel := context.WithTimeout(ctx, storeAnswerWithin)
-		if _, err := a.log.Propose(storing, &fsm.Batch{Commands: answers}); err != nil {
-			a.logger.Warn("answers to changes are not in the log; a repetition shows the present state", "error", err)
+		a.store(ctx, answers)
+	}
+}
+
+func (a *lateAnswers) store(ctx context.Context, answers []fsm.Command) {
+	ctx, cancel := context.WithTimeout(ctx, storeAnswerWithin)
+	defer cancel()
+	if _, err := a.log.Propose(ctx, &fsm.Batch{Commands: answers}); err != nil {
+		a.logger.Warn("answers to changes are not in the log; a repetition shows the present state", "error", err)
+	}
+}
+
+// readLeft takes over the answers that a crashed process has left. Call it before the first request.
+func (a *lateAnswers) readLeft() {
+	var err error
+	if a.left, err = a.file.read(); err != nil {
+		a.logger.Warn("answers to the last changes before the start were not read; a repetition shows the present state", "error", err)
+	}
+	a.file.remove()
+}
+
+// storeLeft stores those of them that are still missing. The view must be current.
+func (a *lateAnswers) storeLeft(ctx context.Context) {
+	state := a.view.State()
+	var missing []fsm.Command
+	for _, answer := range a.left {
+		if use, isUsed := state.KeyUse(answer.Key.ID); isUsed && len(use.Answer) == 0 {
+			missing = append(missing, answer)
 		}
-		cancel()
+	}
+	if a.left = nil; len(missing) > 0 {
+		a.store(ctx, missing)
 	}
 }
 
@@ -67,9 +100,17 @@ func (a *lateAnswers) send(ctx context.Context) {
 func (a *lateAnswers) take() (answers []fsm.Command) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if answers, a.waiting = a.waiting, nil; len(answers) == 0 {
+	answers, a.waiting = a.waiting, nil
+	switch {
+	case len(answers) == 0:
+		a.file.remove()
 		close(a.sending)
 		a.sending = nil
+	case a.file.size > maxAnswerFile:
+		a.file.remove()
+		for _, answer := range answers {
+			_ = a.file.append(answer) // it goes to the log now
+		}
 	}
 	return answers
 }

@@ -85,8 +85,7 @@ func (l *Log) forward(ctx context.Context, entry []byte) (fsm.Response, error) {
 	return fsm.Response{Epoch: a.Epoch, Member: a.Member, Index: a.Index}, err
 }
 
-func (l *Log) handleApply(ctx context.Context, from pki.Peer, entry []byte) (applied, error) {
-	l.replica.FollowerWaits(from.ID.String())
+func (l *Log) handleApply(ctx context.Context, _ pki.Peer, entry []byte) (applied, error) {
 	if err := l.view.State().CheckLevel(entry); err != nil {
 		return applied{}, &rpc.Error{Code: rpc.CodeRefused, Text: err.Error()}
 	}

@@ -202,8 +202,7 @@ func (l *Log) syncWithLeader(ctx context.Context) error {
 	return err
 }
 
-func (l *Log) handleReadIndex(ctx context.Context, from pki.Peer, _ None) (uint64, error) {
-	l.replica.FollowerWaits(from.ID.String())
+func (l *Log) handleReadIndex(ctx context.Context, _ pki.Peer, _ None) (uint64, error) {
 	return l.replica.ReadIndex(ctx)
 }
 

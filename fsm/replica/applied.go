@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -19,26 +17,6 @@ func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
 		return fmt.Errorf("wait for entry %d: %w", index, ctx.Err())
 	}
 	return nil
-}
-
-// FollowerWaits tells the leader that a server is about to wait for a commit. For a second, it learns of each one at once.
-func (r *Replica) FollowerWaits(id string) {
-	if hadWaited := r.waiting.add(raft.ServerID(id)); !hadWaited {
-		r.toSend.Notify() // a notice may be held back
-	}
-}
-
-// waitingFollowers has the time until which each one counts as waiting. Any goroutine may use it.
-type waitingFollowers struct{ until sync.Map }
-
-func (w *waitingFollowers) add(id raft.ServerID) (hadWaited bool) {
-	before, ok := w.until.Swap(id, time.Now().Add(time.Second))
-	return ok && time.Now().Before(before.(time.Time))
-}
-
-func (w *waitingFollowers) has(id raft.ServerID) bool {
-	until, ok := w.until.Load(id)
-	return ok && time.Now().Before(until.(time.Time))
 }
 
 func (r *Replica) viewShows(index uint64) bool {

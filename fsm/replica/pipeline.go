@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -15,8 +14,7 @@ import (
 //   - New entries. Raft sends them after the leader has written them, so a commit would wait for two disks in a row. The pipeline sends
 //     them when the write begins (section 10.2.1 of Ongaro's thesis). Raft gets the answer only after the write.
 //   - The commit index. Raft sends it with the next entries, or after the commit timeout: up to half a second later. The pipeline sends a
-//     notice, a message without entries, as soon as the index rises. In a burst it leaves that to the next entries, which saves half of
-//     the messages, unless the follower waits for it.
+//     notice, a message without entries, as soon as the index rises.
 //
 // Both are ordinary messages of Raft. Followers of every version check them against their log.
 type pipeline struct {
@@ -33,13 +31,7 @@ type pipeline struct {
 	next        raft.AppendEntriesRequest // continues the last message that was sent
 	earlyIndex  uint64                    // of the last entry that was sent early
 	earlyFuture raft.AppendFuture         // of its message
-
-	lastEntries   time.Time // when entries were last sent
-	nextEntriesBy time.Time // until then, a notice waits for further entries
 }
-
-// burstGap is the longest time between two appends of a burst.
-const burstGap = 10 * time.Millisecond
 
 func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	if err := t.mayLead(); err != nil {
@@ -123,18 +115,7 @@ func (p *pipeline) send(message *raft.AppendEntriesRequest, resp *raft.AppendEnt
 	message.LeaderCommitIndex = max(message.LeaderCommitIndex, p.replica.commitIndexIn(message.Term))
 	p.next = afterMessage(message)
 	message.LeaderCommitIndex = p.next.LeaderCommitIndex
-	if len(message.Entries) > 0 {
-		p.noteEntries(time.Now())
-	}
 	return p.inner.AppendEntries(message, resp)
-}
-
-// noteEntries expects further entries if these came right after the ones before. The caller holds sending.
-func (p *pipeline) noteEntries(now time.Time) {
-	if now.Sub(p.lastEntries) < burstGap {
-		p.nextEntriesBy = now.Add(burstGap)
-	}
-	p.lastEntries = now
 }
 
 // commitIndexIn returns the commit index, or 0 if the term is over. A later leader may have replaced entries of the term, and its commit
@@ -153,32 +134,11 @@ func (r *Replica) commitIndexIn(term uint64) uint64 {
 
 // keepSendingEarly runs until the pipeline is closed or broken. Raft finds a broken pipeline with its own next message.
 func (p *pipeline) keepSendingEarly() {
-	held := time.NewTimer(0)
-	defer held.Stop()
-	for {
-		changed := p.replica.toSend.Next()
-		held.Stop()
-		if p.replica.Trouble() == nil {
-			noticeIn, err := p.sendEarly()
-			if err != nil {
-				return
-			}
-			if noticeIn > 0 {
-				held.Reset(noticeIn)
-			}
-		}
-		select {
-		case <-changed:
-		case <-held.C:
-		case <-p.ctx.Done():
-			return
-		}
-	}
+	p.replica.toSend.Until(p.ctx, func() bool { return p.replica.Trouble() == nil && p.sendEarly() != nil })
 }
 
-// sendEarly sends the entries that the leader is writing, if they are the next ones. Otherwise it sends a notice if one is due, or returns
-// how long that is held back.
-func (p *pipeline) sendEarly() (noticeIn time.Duration, err error) {
+// sendEarly sends the entries that the leader is writing, if they are the next ones. Otherwise it sends a notice, if one is due.
+func (p *pipeline) sendEarly() (err error) {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	message := p.next
@@ -190,12 +150,9 @@ func (p *pipeline) sendEarly() (noticeIn time.Duration, err error) {
 		p.earlyFuture, err = p.send(&message, new(raft.AppendEntriesResponse))
 		p.earlyIndex = p.next.PrevLogEntry
 	case min(p.replica.commitIndexIn(message.Term), message.PrevLogEntry) > message.LeaderCommitIndex:
-		if noticeIn = time.Until(p.nextEntriesBy); noticeIn > 0 && !p.replica.waiting.has(p.follower) {
-			return noticeIn, nil
-		}
 		_, err = p.send(&message, new(raft.AppendEntriesResponse))
 	}
-	return 0, err
+	return err
 }
 
 // passAnswers passes the follower's answers to Raft, except those that confirm a notice.

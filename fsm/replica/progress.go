@@ -21,8 +21,6 @@ type progress struct {
 	written wait.Signal                 // an append has ended
 	applied wait.Signal                 // the view shows more entries
 
-	waiting waitingFollowers
-
 	restoring atomic.Bool // the state machine is in the middle of a restore, and refuses snapshots
 }
 

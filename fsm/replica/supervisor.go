@@ -31,7 +31,7 @@ const (
 	// Each entry costs every member a write to its disk. So there are fewer while they would tell nothing new.
 	idleInterval  = 20 * time.Second
 	aloneInterval = time.Minute
-	idleAfter     = 30 * time.Second // without another entry
+	idleAfter     = time.Minute // without another entry
 )
 
 // Supervisor watches the members, at the leader. It puts their reports into the log, many in one entry. It declares members down that have

@@ -134,6 +134,78 @@ func TestReportsOutliveAFailedEntry(t *testing.T) {
 	})
 }
 
+func TestIdleClusterReportsSeldom(t *testing.T) {
+	supervised(t, func(c *memoryLog, s *replica.Supervisor) {
+		c.reporting(s, 2*time.Minute)
+		c.taken()
+		c.reporting(s, time.Hour)
+		if n := len(c.taken()); n < 179 || n > 181 {
+			t.Errorf("%d entries in an idle hour", n)
+		}
+		c.must(newPeer(1))
+		c.taken()
+		c.reporting(s, time.Minute)
+		if n := len(c.taken()); n < 11 {
+			t.Errorf("%d entries in the minute after a change", n)
+		}
+	})
+}
+
+// Fewer entries must neither delay the verdict on a member nor bring it forward, wherever between two of them it falls silent.
+func TestSilenceInAnIdleCluster(t *testing.T) {
+	for offset := time.Duration(0); offset < 20*time.Second; offset += 2 * time.Second {
+		supervised(t, func(c *memoryLog, s *replica.Supervisor) {
+			c.reporting(s, 2*time.Minute+offset)
+			s.Report(c.report(2))
+			began := time.Now()
+			for status, least := range map[fsm.Status]time.Duration{fsm.StatusSuspect: 10 * time.Second, fsm.StatusDown: 30 * time.Second} {
+				go func() {
+					for c.status(2) != status && time.Since(began) < time.Minute {
+						time.Sleep(100 * time.Millisecond)
+					}
+					if took := time.Since(began); took < least || took > least+5100*time.Millisecond {
+						t.Errorf("silent from %v on: %s after %v", offset, status, took)
+					}
+				}()
+			}
+			time.Sleep(2 * time.Minute)
+		})
+	}
+}
+
+func TestNewsEndTheIdleness(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*fsm.HealthReport)
+		isNews bool
+	}{
+		"an endpoint is silent": {func(h *fsm.HealthReport) { h.Probes[0].Answered = 0 }, true},
+		"a longer round trip":   {func(h *fsm.HealthReport) { h.Probes[0].RTT = 60_000 }, true},
+		"load":                  {func(h *fsm.HealthReport) { h.Load = 300 }, true},
+		"another session":       {func(h *fsm.HealthReport) { h.Sessions++ }, true},
+		"noise":                 {func(h *fsm.HealthReport) { h.Load, h.RSS, h.Probes[0].RTT = 20, 1<<20, 21_000 }, false},
+	} {
+		supervised(t, func(log *memoryLog, s *replica.Supervisor) {
+			report := func(d time.Duration, change func(*fsm.HealthReport)) {
+				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(2 * time.Second) {
+					h := log.report(2)
+					h.Probes = []fsm.Probe{{Member: 1, Asked: 1, Answered: 1, RTT: 20_000}}
+					change(&h)
+					s.Report(h)
+				}
+			}
+			unchanged := func(*fsm.HealthReport) {}
+			report(2*time.Minute, unchanged)
+			for log.taken(); len(log.taken()) == 0; {
+				report(2*time.Second, unchanged)
+			}
+			report(6*time.Second, c.change)
+			if isLogged := len(log.taken()) > 0; isLogged != c.isNews {
+				t.Errorf("%s: logged within 6 s: %v", name, isLogged)
+			}
+		})
+	}
+}
+
 func TestAMemberAloneReportsSeldom(t *testing.T) {
 	supervised(t, func(c *memoryLog, _ *replica.Supervisor) {
 		c.must(&fsm.MemberRemove{ID: 2, Force: true})

@@ -112,6 +112,7 @@ type Controller struct {
 	health        atomic.Pointer[healthTable]
 	signs         signs
 	lans          lanTable
+	addressLists  chan pushedAddresses
 
 	devices  deviceTable
 	clones   cloneTable
@@ -152,6 +153,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
 		confirmations: make(chan confirmation, knownQueue), repeats: make(chan push, otherQueue),
+		addressLists: make(chan pushedAddresses, addressListQueue),
 	}
 }
 
@@ -212,7 +214,10 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context) {
-	for {
+	for turn := 1; ; turn++ {
+		if turn%bulkShare == 0 && w.pushInBulk(ctx) {
+			continue
+		}
 		select { // known devices first
 		case q := <-w.known:
 			w.request(q)
@@ -255,6 +260,22 @@ func (w *worker) run(ctx context.Context) {
 			w.request(q)
 		}
 	}
+}
+
+// bulkShare gives changes of whole networks one turn in so many. Otherwise they would wait as long as requests keep coming.
+const bulkShare = 4
+
+// pushInBulk sends the next push of such a change, if one waits.
+func (w *worker) pushInBulk(ctx context.Context) bool {
+	select {
+	case p := <-w.bulk:
+		w.deliver(ctx, &p)
+	case p := <-w.repeats:
+		w.deliver(ctx, &p)
+	default:
+		return false
+	}
+	return true
 }
 
 func (w *worker) request(q *packetpath.NetworkRequest) {

@@ -18,15 +18,16 @@ import (
 // every two minutes, but only to nodes that it trusts. So a device at the site of a gateway gets the root's certificate with each answer.
 
 const (
-	maxOnsite    = 100_000
-	maxAddresses = 32
+	maxOnsite        = 100_000
+	maxAddresses     = 32
+	addressListQueue = 256
 	// addressesFor is how long a list counts. Clients in low-bandwidth mode send one only every 32 minutes, and keep their routes meanwhile.
 	addressesFor = 10 * time.Minute
 )
 
 // lanTable has the addresses of the devices at the sites of gateways. Any goroutine may use it.
 type lanTable struct {
-	isUsed  atomic.Bool // so the packet path takes no lock in other clusters
+	isUsed  atomic.Bool // so the packet path copies nothing in other clusters
 	mu      sync.Mutex  // guards the map and its values
 	devices map[vl1.Address]*onsite
 }
@@ -63,20 +64,37 @@ func (t *lanTable) expect(k deviceKey, where whereabouts) bool {
 	return true
 }
 
+// pushedAddresses is the start of a packet in which a device lists its addresses.
+type pushedAddresses struct {
+	device vl1.Address
+	size   int
+	start  [vl1.MTU]byte
+}
+
 // Addressed implements [packetpath.ReportReceiver].
 func (c *Controller) Addressed(device vl1.Address, p vl1.Packet) {
-	t := &c.lans
-	if !t.isUsed.Load() || !t.mu.TryLock() { // the packet path never waits; another list follows
+	if !c.lans.isUsed.Load() {
 		return
 	}
+	list := pushedAddresses{device: device}
+	list.size = copy(list.start[:], p)
+	select {
+	case c.addressLists <- list:
+	default: // another one follows
+	}
+}
+
+// take notes the addresses of a device, if it is at the site of a gateway.
+func (t *lanTable) take(list *pushedAddresses) {
+	t.mu.Lock()
 	defer t.mu.Unlock()
-	d := t.devices[device]
+	d := t.devices[list.device]
 	if d == nil {
 		return
 	}
 	var pathRoom [4 * maxAddresses]vl1.DirectPath
 	var addressRoom [maxAddresses]netip.Addr
-	paths, _ := vl1.DecodePushDirectPaths(p, pathRoom[:0]) // the paths before a fault are good
+	paths, _ := vl1.DecodePushDirectPaths(list.start[:list.size], pathRoom[:0]) // the paths before a fault or the cut are good
 	addresses := addressRoom[:0]
 	for _, path := range paths {
 		if ip := path.Endpoint.Addr(); len(addresses) < maxAddresses && !slices.Contains(addresses, ip) {

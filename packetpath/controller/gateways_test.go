@@ -247,7 +247,9 @@ func TestInLAN(t *testing.T) {
 	tell := func(ip string) vl1.Packet {
 		p := vl1.NewPacket(make([]byte, 0, 100), 1, 2, device, vl1.VerbPushDirectPaths)
 		p = vl1.AppendPushDirectPaths(p, vl1.DirectPath{Endpoint: netip.MustParseAddrPort(ip + ":9993")})
-		c.Addressed(device, p)
+		if c.Addressed(device, p); len(c.addressLists) > 0 {
+			c.lans.take(new(<-c.addressLists))
+		}
 		return p
 	}
 	if tell("192.168.7.20"); c.lans.isIn(device, office, lan) {

@@ -68,7 +68,7 @@ func (c *Controller) Presented(device vl1.Address, payload []byte) {
 	}
 }
 
-// readPresented checks the certificates that devices present, until ctx ends.
+// readPresented checks the certificates and takes the addresses that devices present, until ctx ends.
 func (c *Controller) readPresented(ctx context.Context) {
 	for {
 		select {
@@ -76,6 +76,8 @@ func (c *Controller) readPresented(ctx context.Context) {
 			return
 		case p := <-c.presented:
 			c.acceptCertificate(p.device, p.start[:p.size])
+		case list := <-c.addressLists:
+			c.lans.take(&list)
 		}
 	}
 }

@@ -66,6 +66,12 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		return nil, err
 	}
 	l.host = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	if c.zeroTier {
+		l.host = isolatedHost
+		if err := makeAddressesLocal(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if !c.wire {
 		err = l.listen()
 	} else if l.wires, err = newWires(c); err == nil {
@@ -115,8 +121,16 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		}
 		l.servers = append(l.servers, server{name: "the card alone", wire: l.wire, at: netip.AddrPortFrom(l.host, 9993)})
 	}
+	ids, err := l.clients()
+	if err != nil {
+		return nil, err
+	}
+	root, err := l.rootIdentity()
+	if err != nil {
+		return nil, err
+	}
 	if c.other != "" {
-		if err := l.startOther(); err != nil {
+		if err := l.startOther(root.Address, ids); err != nil {
 			return nil, err
 		}
 	}
@@ -129,12 +143,7 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err := l.grow(ctx, stderr); err != nil {
 		return nil, err
 	}
-	ids, err := l.identities(ctx, stderr)
-	if err != nil {
-		return nil, err
-	}
-	root, err := l.rootIdentity()
-	if err != nil {
+	if err := l.addClients(ctx, root.Address, ids, stderr); err != nil {
 		return nil, err
 	}
 	if l.load, err = newLoad(ids, root, l.conn, l.host.As4()[0]); err != nil {
@@ -274,15 +283,11 @@ func (l *lab) start(ctx context.Context, m *procs.Member) error {
 	return m.WaitReady(ctx)
 }
 
-// identities creates the clients and adds them to rootd's log, among other peers.
-func (l *lab) identities(ctx context.Context, stderr io.Writer) ([]*vl1.SecretIdentity, error) {
-	secret, err := l.clients()
-	if err != nil {
-		return nil, err
-	}
+// addClients adds the clients to rootd's log, among other peers.
+func (l *lab) addClients(ctx context.Context, root vl1.Address, clients []*vl1.SecretIdentity, stderr io.Writer) error {
 	fmt.Fprintf(stderr, "importing %d peers\n", l.c.peers)
-	known := make([]vl1.Identity, len(secret))
-	for i, id := range secret {
+	known := make([]vl1.Identity, len(clients))
+	for i, id := range clients {
 		known[i] = id.Identity
 	}
 	for _, m := range []*procs.Member{l.root, l.than} {
@@ -290,10 +295,15 @@ func (l *lab) identities(ctx context.Context, stderr io.Writer) ([]*vl1.SecretId
 			continue
 		}
 		if err := importPeers(ctx, m, known, l.c.peers-len(known)); err != nil {
-			return nil, err
+			return err
+		}
+		if !l.c.wire && l.c.only.MatchString(configScenario) {
+			if err := addNetwork(ctx, m, networkOf(root), clients); err != nil {
+				return err
+			}
 		}
 	}
-	return secret, nil
+	return nil
 }
 
 // importPeers adds the known identities and n more to the log. The others never send anything, so their keys can be random bytes.
@@ -360,10 +370,15 @@ func (l *lab) grow(ctx context.Context, stderr io.Writer) error {
 }
 
 // startOther starts the other root server with rootd's identity. The first HELLO shows whether it serves.
-func (l *lab) startOther() error {
+func (l *lab) startOther(root vl1.Address, clients []*vl1.SecretIdentity) error {
 	dir := filepath.Join(l.dir, "other")
 	if err := l.giveIdentity(dir); err != nil {
 		return err
+	}
+	if l.c.zeroTier {
+		if err := l.prepareZeroTier(dir, root, clients); err != nil {
+			return err
+		}
 	}
 	if err := l.plug(); err != nil {
 		return err

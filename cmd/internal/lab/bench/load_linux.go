@@ -173,6 +173,9 @@ func (l *load) take(m *udp.Message) {
 		}
 		p.known = p.known || l.lenient
 		return
+	case vl1.VerbHello:
+		l.answerHello(p, pkt, m.Addr)
+		return
 	case vl1.VerbEcho:
 	default: // RENDEZVOUS
 		return
@@ -184,6 +187,18 @@ func (l *load) take(m *udp.Message) {
 	ok := vl1.AppendOKEcho(vl1.NewPacket(make([]byte, 0, 128), l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbOK), pkt.ID(), pkt.Payload())
 	vl1.Armor(ok, &p.key, vl1.SuiteSalsa)
 	l.post(p, m.Addr, ok)
+}
+
+// answerHello confirms the path of a client to zerotier-one.
+func (l *load) answerHello(p *peer, hello vl1.Packet, root netip.AddrPort) {
+	var h vl1.Hello
+	if vl1.DecodeHello(hello, &p.key, &h) != nil {
+		return
+	}
+	ok := vl1.NewPacket(make([]byte, 0, 128), l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbOK)
+	ok = vl1.AppendOKHello(ok, hello.ID(), &vl1.OKHello{Clock: h.Clock, Protocol: 13, Major: 1, Minor: 14, SeenAt: root})
+	vl1.Armor(ok, &p.key, vl1.SuiteSalsa)
+	l.post(p, root, ok)
 }
 
 // at switches the load to another server.

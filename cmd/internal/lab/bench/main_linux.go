@@ -29,21 +29,22 @@ func main() {
 }
 
 type config struct {
-	bin     string
-	cc      string
-	args    []string // more flags for rootd
-	rounds  int
-	length  time.Duration
-	clients int
-	peers   int
-	members int    // size of rootd's cluster
-	file    string // file with client identities; "": synthetic ones
-	other   string // command of another root server, or ""
-	than    string // directory with another build of rootd, or ""
-	only    *regexp.Regexp
-	json    bool
-	cores   [2]int // of the servers and of the load; -1: any
-	wire    bool   // the load comes from another network namespace
+	bin      string
+	cc       string
+	args     []string // more flags for rootd
+	rounds   int
+	length   time.Duration
+	clients  int
+	peers    int
+	members  int    // size of rootd's cluster
+	file     string // file with client identities; "": synthetic ones
+	other    string // command of another root server, or ""
+	zeroTier bool   // other is a zerotier-one
+	than     string // directory with another build of rootd, or ""
+	only     *regexp.Regexp
+	json     bool
+	cores    [2]int // of the servers and of the load; -1: any
+	wire     bool   // the load comes from another network namespace
 }
 
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -64,6 +65,10 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\nNeeds rootctl beside rootd")
 	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
+	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root and -identities", func(path string) error {
+		c.other, c.zeroTier = "exec "+path+" -U -p{port} {dir}", true
+		return nil
+	})
 	flags.StringVar(&c.than, "than", "", "`directory` of another build of rootd to compare with")
 	flags.Func("only", "scenarios whose names match the `regexp`", func(s string) (err error) { c.only, err = regexp.Compile(s); return err })
 	flags.BoolVar(&c.json, "json", false, "print JSON")
@@ -73,7 +78,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if c.wire && os.Getenv(wiredEnv) == "" {
+	if (c.wire || c.zeroTier) && os.Getenv(wiredEnv) == "" {
 		return rerunInNamespace(ctx, args, stdout, stderr)
 	}
 	switch {
@@ -87,6 +92,8 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return fmt.Errorf("-members %d: 1 to 5", c.members)
 	case c.cores[0] == c.cores[1], c.wire && min(c.cores[0], c.cores[1]) < 0:
 		return errors.New("the servers and the load need a core each")
+	case c.zeroTier && (c.wire || c.file == ""):
+		return errors.New("-zerotier-one: omit -wire, and give -identities, because it refuses synthetic ones")
 	case c.other == "":
 	case c.than != "":
 		return errors.New("compare with another build or with another root: omit -than or -other")

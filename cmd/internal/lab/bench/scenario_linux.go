@@ -58,6 +58,7 @@ func loopbackScenarios() []scenario {
 		{"HELLO", 1.50, turnEvery, once((*load).hello)},
 		{"ECHO", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
 		{"WHOIS", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
+		{configScenario, 0, turnEvery, once((*load).configRequest)},
 	}
 }
 

@@ -6,27 +6,53 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 const (
-	floodClients = 50_000
-	rootCore     = "0"
-	loadCore     = "1"
+	rootCore = "0"
+	loadCore = "1"
+
+	floodIdentities = 8192 // that rootswarm flood can forge
 )
 
-// flood starts many devices that relay, beside forged HELLOs. The member has one core, and the load the other.
+// overload is a swarm that relays, beside 20,000 forged HELLOs a second.
+type overload struct {
+	name    string
+	clients int
+	swarm   string // flags of rootswarm
+	flood   string
+}
+
+var overloads = []overload{
+	{"flood beside 50,000 new devices", 50_000, "-frame-every 5s -ramp 10s -warmup 5s -duration 10s -fresh 1", "-as strangers"},
+	// The forged HELLOs name further devices of the log, so each costs a key agreement, as a device that arrives does.
+	{"flood beside 60,000 frames a second", 5_000, "-frame-every 83ms -ramp 1s -warmup 8s -duration 5s", "-as clients -seed 2 -clients 8192"},
+}
+
+// flood measures how devices fare while their member is short of time. It has one core, and the load the other.
 func (s *session) flood(ctx context.Context) error {
-	devices, err := swarmIdentities(floodClients)
+	forged, err := swarmIdentities(2, floodIdentities)
 	if err != nil {
 		return err
 	}
-	return inTurns(s.rounds, s.builds, func(b build) error { return s.floodOnce(ctx, b, devices) })
+	for _, o := range overloads {
+		devices, err := swarmIdentities(1, o.clients)
+		if err != nil {
+			return err
+		}
+		devices = append(devices, forged...)
+		if err := inTurns(s.rounds, s.builds, func(b build) error { return s.floodOnce(ctx, b, o, devices) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func (s *session) floodOnce(ctx context.Context, b build, devices []vl1.Identity) error {
+func (s *session) floodOnce(ctx context.Context, b build, o overload, devices []vl1.Identity) error {
 	r := &rootd{build: b, env: []string{"GOMAXPROCS=1"}}
 	defer r.stop()
 	if err := r.start(ctx, s.dir, 1); err != nil {
@@ -39,14 +65,15 @@ func (s *session) floodOnce(ctx context.Context, b build, devices []vl1.Identity
 		return fmt.Errorf("give rootd a core of its own: %w: %s", err, out)
 	}
 	rootswarm := []string{"-c", loadCore, s.tool("rootswarm")}
-	strangers, err := procs.Start(procs.Command{Path: "taskset", Args: slices.Concat(rootswarm, []string{"flood", "-planet", r.planet()})})
+	flood := slices.Concat(rootswarm, []string{"flood", "-planet", r.planet()}, strings.Fields(o.flood))
+	strangers, err := procs.Start(procs.Command{Path: "taskset", Args: flood})
 	if err != nil {
 		return err
 	}
 	defer strangers.Kill()
 
-	traffic := []string{"-relay", "-frame-every", "5s", "-ramp", "10s", "-warmup", "5s", "-duration", "10s", "-json"}
-	swarm := exec.CommandContext(ctx, "taskset", slices.Concat(rootswarm, r.swarmFlags(floodClients), traffic)...)
+	traffic := strings.Fields("-relay -json " + o.swarm)
+	swarm := exec.CommandContext(ctx, "taskset", slices.Concat(rootswarm, r.swarmFlags(o.clients), traffic)...)
 	swarm.Stderr = s.progress
 	out, err := swarm.Output()
 	if err != nil {
@@ -61,10 +88,10 @@ func (s *session) floodOnce(ctx context.Context, b build, devices []vl1.Identity
 	if err := json.Unmarshal(out, &report); err != nil {
 		return fmt.Errorf("read the report of the swarm: %w", err)
 	}
-	s.table.add(figure{name: "flood: devices online", higherIsBetter: true}, b.name, report.Online)
-	s.table.add(figure{name: "flood: frames lost, %", periodic: true}, b.name, 100*report.Lost)
-	s.table.add(figure{name: "flood: p50 of a frame, ms"}, b.name, report.P50/1000)
-	s.table.add(figure{name: "flood: p99 of a frame, ms"}, b.name, report.P99/1000)
+	s.table.add(figure{name: o.name + ": devices online", higherIsBetter: true}, b.name, report.Online)
+	s.table.add(figure{name: o.name + ": frames lost, %", periodic: true}, b.name, 100*report.Lost)
+	s.table.add(figure{name: o.name + ": p50 of a frame, ms"}, b.name, report.P50/1000)
+	s.table.add(figure{name: o.name + ": p99 of a frame, ms"}, b.name, report.P99/1000)
 	fmt.Fprintf(s.progress, "%s: %.3f %% lost, p99 %.1f ms\n", b.name, 100*report.Lost, report.P99/1000)
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	idleAfter   = retimedAfter + 35*time.Second // a log counts as idle after half a minute
+	idleAfter   = retimedAfter + 65*time.Second // a log counts as idle after a minute
 	idleWindow  = 20 * time.Second              // an idle cluster logs its health this often
 	idleDevices = 10
 )

@@ -14,9 +14,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// swarmIdentities returns the clients of rootswarm -synthetic with its default seed.
-func swarmIdentities(n int) ([]vl1.Identity, error) {
-	secrets, err := client.Synthetics(rand.NewPCG(1, 0), n)
+// swarmIdentities returns the clients of rootswarm -synthetic with a seed. Its default is 1.
+func swarmIdentities(seed uint64, n int) ([]vl1.Identity, error) {
+	secrets, err := client.Synthetics(rand.NewPCG(seed, 0), n)
 	public := make([]vl1.Identity, len(secrets))
 	for i, secret := range secrets {
 		public[i] = secret.Identity
@@ -42,7 +42,7 @@ func (r *rootd) swarmFlags(clients int) []string {
 
 // attachDevices keeps simulated devices online in the network, at all members, until the cluster stops.
 func (r *rootd) attachDevices(ctx context.Context, rootswarm string, n int) ([]vl1.Identity, error) {
-	devices, err := swarmIdentities(n)
+	devices, err := swarmIdentities(1, n)
 	if err != nil {
 		return nil, err
 	}
