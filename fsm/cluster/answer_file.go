@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/safefs"
 )
 
 // fileAnswers is in the directory of the log.
@@ -28,7 +29,7 @@ func (f *answerFile) append(answer fsm.Command) error {
 		return err
 	}
 	if f.open == nil {
-		if f.open, err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+		if f.open, err = safefs.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
 			return err
 		}
 	}
@@ -43,13 +44,13 @@ func (f *answerFile) remove() {
 	if f.open != nil {
 		_ = f.open.Close()
 	}
-	_ = os.Remove(f.path)
+	_ = safefs.Remove(f.path)
 	f.open, f.size = nil, 0
 }
 
 // read returns the answers that an earlier process has left.
 func (f *answerFile) read() ([]*fsm.Answer, error) {
-	records, err := os.ReadFile(f.path)
+	records, err := safefs.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -165,7 +165,7 @@ func (c *ConsistencyChecker) repairOf(id table.MemberID) *datadir.Repair {
 
 // run checks until ctx ends, or until this member is outvoted.
 func (c *ConsistencyChecker) run(ctx context.Context) error {
-	for wait.For(ctx, c.pause()) {
+	for c.awaitNextCheck(ctx) {
 		if len(c.view.State().Members) < 2 {
 			c.latest.Store(nil)
 			continue
@@ -186,13 +186,28 @@ func (c *ConsistencyChecker) run(ctx context.Context) error {
 	return nil
 }
 
-func (c *ConsistencyChecker) pause() time.Duration {
+// awaitNextCheck returns false if ctx ended. An idle log gets a new hash less often than checkEvery. Then the check follows that hash.
+func (c *ConsistencyChecker) awaitNextCheck(ctx context.Context) bool {
 	last := c.Latest()
 	isOpen := last == nil || last.Differs()
 	if isOpen && len(c.view.State().Members) > 1 {
-		return recheckEvery
+		return wait.Tick(ctx, recheckEvery)
 	}
-	return checkEvery
+	began, known := time.Now(), c.lastHashed()
+	for hasNewHash := false; wait.Tick(ctx, wait.Rest); hasNewHash = c.lastHashed() != known { // the others get a moment to have it, too
+		if waited := time.Since(began); waited >= checkEvery && hasNewHash || waited >= 2*checkEvery {
+			return true
+		}
+	}
+	return false
+}
+
+// lastHashed returns the index of this member's newest hash.
+func (c *ConsistencyChecker) lastHashed() uint64 {
+	if all := c.fsm.RecentHashes(); len(all) > 0 {
+		return all[len(all)-1].Index
+	}
+	return 0
 }
 
 func (c *ConsistencyChecker) check(ctx context.Context) verdict {

@@ -30,9 +30,13 @@ func TestSaveAfterFailure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	machine, err := fsm.New(fsm.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
 	missing := &datadir.Dir{Path: filepath.Join(t.TempDir(), "missing")}
 	synctest.Test(t, func(t *testing.T) {
-		p := newPresence(self{logger: slog.New(slog.DiscardHandler)}, &Options{Dir: missing}, &Network{keychain: keychain})
+		p := newPresence(self{view: machine.View(), logger: slog.New(slog.DiscardHandler)}, &Options{Dir: missing}, &Network{keychain: keychain})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go p.saveLoop(ctx)

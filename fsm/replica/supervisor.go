@@ -29,7 +29,7 @@ const (
 	reportOverdue  = 3 * time.Second
 
 	// Each entry costs every member a write to its disk. So there are fewer while they would tell nothing new.
-	idleInterval  = 20 * time.Second
+	idleInterval  = 15 * time.Second
 	aloneInterval = time.Minute
 	idleAfter     = time.Minute // without another entry
 )
@@ -83,7 +83,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			leads, last = now, time.Time{}
 		}
 		const early = time.Second / 2 // ticks are not exact
-		if now.Sub(leads)+early < reportOverdue || now.Sub(last)+early < s.interval(isIdle) {
+		if now.Sub(leads) < reportOverdue-early || now.Sub(last) < s.interval(isIdle)-early {
 			continue
 		}
 		last = now

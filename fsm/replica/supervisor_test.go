@@ -139,7 +139,7 @@ func TestIdleClusterReportsSeldom(t *testing.T) {
 		c.reporting(s, 2*time.Minute)
 		c.taken()
 		c.reporting(s, time.Hour)
-		if n := len(c.taken()); n < 179 || n > 181 {
+		if n := len(c.taken()); n < 239 || n > 241 {
 			t.Errorf("%d entries in an idle hour", n)
 		}
 		c.must(newPeer(1))
