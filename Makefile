@@ -174,9 +174,26 @@ restores: ## Compare a restore with reading the same snapshot in C [PEERS=100000
 bench-log: ## Measure what three voters commit, on disk and in memory turn about [ROUNDS=5] [PEERS=1000000]
 	@ROOTD_LOG_ROUNDS=$(or $(ROUNDS),5) $(GO) test ./fsm/replica -run TestLogThroughput -count 1 -v -timeout 1h -log.peers $(or $(PEERS),1000000)
 
+ALL_BENCHMARKS := packets,writes,idle,flood,apply
+
 .PHONY: bench-writes
 bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH [ROUNDS=15]
-	@bin/writebench -rounds $(or $(ROUNDS),15)
+	@bin/clusterbench -only writes -rounds $(or $(ROUNDS),15)
+
+.PHONY: bench-cluster
+bench-cluster: build ## Measure real members: packets, changes, idleness, floods, large files [ONLY=idle,flood,apply] [ROUNDS=3]
+	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
+
+.PHONY: bench-compare
+bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=2beb4984] [ONLY=packets,writes,idle] [ROUNDS=9]
+	@$(call build-release,$(or $(BASE),$(RELEASE))); \
+	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
+
+.PHONY: bench-zerotier
+bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
+	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))
+	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000
+	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) $(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v
 
 .PHONY: scale-restore
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]

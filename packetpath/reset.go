@@ -34,6 +34,7 @@ type pathReset struct {
 	step            resetStep
 	triesLeft       int
 	beganMs, sentMs int64
+	restsUntilMs    int64 // of an idle one
 
 	// Reasons for another reset, which came up after the last one began.
 	wantsReset, wantsRetest bool
@@ -49,6 +50,9 @@ const (
 )
 
 func (r *pathReset) wanted() bool { return r.wantsReset || r.wantsRetest }
+
+// rests reports whether a tick can pass the reset over. After a power failure thousands wait, and each look at a session misses the cache.
+func (r *pathReset) rests(now int64) bool { return r.step == resetIdle && now < r.restsUntilMs }
 
 // allowed takes a token for a reset that is wanted, and reports whether there was one.
 func (r *pathReset) allowed(now int64) bool {
@@ -164,7 +168,7 @@ func (w *worker) advanceReset(r *pathReset) (over bool) {
 		return false
 	}
 	wasKnock := r.on != nil // a sweep has many, and they need no pause
-	r.on = nil
+	r.on, r.restsUntilMs = nil, max(r.beganMs+resetPause, w.now+resetRetry)
 	return !r.wanted() && (wasKnock || w.now-r.beganMs >= resetPause)
 }
 

@@ -145,7 +145,7 @@ func (w *worker) advanceRoams(b *roamBook) {
 		}
 	}
 	for key, r := range b.resets {
-		if w.advanceReset(r) {
+		if !r.rests(w.now) && w.advanceReset(r) {
 			delete(b.resets, key)
 		}
 	}

@@ -161,8 +161,6 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		if err := l.load.introduce(ctx, s.at, s.lenient); err != nil {
 			return nil, fmt.Errorf("%s: %w%s", s.name, err, s.output())
 		}
-		// Trigger the introductions now, so that they are not part of the measurement.
-		l.load.closed(s.at, time.Minute, len(ids), 1, (*load).frame)
 		if err := waitIdle(ctx, s, stderr); err != nil {
 			return nil, err
 		}
@@ -171,6 +169,19 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 		}
 	}
 	return l, nil
+}
+
+// pair lets each client relay to its partner once, so that the introductions are not part of a measurement.
+func (l *lab) pair(ctx context.Context, stderr io.Writer) error {
+	for k := rootd; k < len(l.servers); k++ {
+		if s := &l.servers[k]; s.proc != nil {
+			l.load.closed(s.at, time.Minute, len(l.load.clients), 1, (*load).frame)
+			if err := waitIdle(ctx, s, stderr); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // plug gives the next server a wire of its own.

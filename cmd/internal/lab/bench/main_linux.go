@@ -142,7 +142,31 @@ func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 			results = append(results, &result{Name: s.name, Asked: s.asked, NS: lists(), Back: lists(), Lost: make([]int, n), P50: lists(), P99: lists(), scenario: s})
 		}
 	}
-	for round := range c.rounds {
+	for _, now := range []stage{unpaired, paired, restarting} {
+		if now == paired {
+			if err := l.pair(ctx, stderr); err != nil {
+				return err
+			}
+		}
+		due := slices.DeleteFunc(slices.Clone(results), func(r *result) bool { return r.scenario.stage != now })
+		if err := l.rounds(ctx, due, stderr); err != nil {
+			return err
+		}
+	}
+	if c.json {
+		e := json.NewEncoder(stdout)
+		e.SetIndent("", "  ")
+		return e.Encode(results)
+	}
+	return c.print(stdout, l, results)
+}
+
+// rounds runs scenarios in turns.
+func (l *lab) rounds(ctx context.Context, results []*result, stderr io.Writer) error {
+	if len(results) == 0 {
+		return nil
+	}
+	for round := range l.c.rounds {
 		for _, r := range results {
 			if err := ctx.Err(); err != nil {
 				return err
@@ -151,14 +175,9 @@ func (c *config) run(ctx context.Context, stdout, stderr io.Writer) error {
 				return fmt.Errorf("round %d, %s: %w", round+1, r.Name, err)
 			}
 		}
-		fmt.Fprintf(stderr, "round %d of %d done\n", round+1, c.rounds)
+		fmt.Fprintf(stderr, "%s: round %d of %d done\n", results[0].scenario.stage, round+1, l.c.rounds)
 	}
-	if c.json {
-		e := json.NewEncoder(stdout)
-		e.SetIndent("", "  ")
-		return e.Encode(results)
-	}
-	return c.print(stdout, l, results)
+	return nil
 }
 
 func (c *config) print(stdout io.Writer, l *lab, results []*result) error {

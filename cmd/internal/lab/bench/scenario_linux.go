@@ -13,11 +13,22 @@ import (
 // scenario is a kind of load.
 type scenario struct {
 	name  string
+	stage stage
 	asked float64 // the greatest acceptable ratio; 0: no limit
 	// rest is how long clients must be silent before the run, because a root answers each only at intervals.
 	rest time.Duration
 	run  func(l *lab, s *server) (outcome, error)
 }
+
+// stage is the state of the clients. A root takes an early HELLO for a restart, and has the partners of that client test their paths for
+// many seconds. So the HELLOs that stand for regular ones come before clients have partners, and the others last.
+type stage string
+
+const (
+	unpaired   stage = "requests"
+	paired     stage = "relays"
+	restarting stage = "restarts"
+)
 
 // outcome is the result of one run.
 type outcome struct {
@@ -50,25 +61,26 @@ func loopbackScenarios() []scenario {
 		}
 	}
 	return []scenario{
-		{"relay, unrelated packets", 1.20, 0, relay(1)},
-		{"relay, bursts of 32 of a flow", 0.50, 0, relay(burst)},
-		{"relay, 10,000/s", 1.20, 0, rate(10_000)},
-		{"relay, 60,000/s", 1.50, 0, rate(60_000)},
-		{"relay, first packet of a pair", 0, 0, once((*load).frameToRandom)},
-		{"HELLO", 1.50, turnEvery, once((*load).hello)},
-		{"ECHO", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
-		{"WHOIS", 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
-		{configScenario, 0, turnEvery, once((*load).configRequest)},
+		{"relay, unrelated packets", paired, 1.20, 0, relay(1)},
+		{"relay, bursts of 32 of a flow", paired, 0.50, 0, relay(burst)},
+		{"relay, 10,000/s", paired, 1.20, 0, rate(10_000)},
+		{"relay, 60,000/s", paired, 1.50, 0, rate(60_000)},
+		{"relay, first packet of a pair", paired, 0, 0, once((*load).frameToRandom)},
+		{"HELLO", unpaired, 1.50, turnEvery, once((*load).hello)},
+		{"ECHO", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
+		{"WHOIS", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
+		{configScenario, paired, 0, turnEvery, once((*load).configRequest)},
+		{"HELLO after a restart", restarting, 0, turnEvery, once((*load).hello)},
 	}
 }
 
 // wireScenarios returns the scenarios whose load comes from the generator.
 func wireScenarios() []scenario {
 	return []scenario{
-		{"relay, unrelated packets", 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 0) }},
-		{"relay, half of the maximum", 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }},
-		{"relay, bursts of 32 of a flow", 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, burst, 0) }},
-		{"relay, 10,000/s", 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 10_000) }},
+		{"relay, unrelated packets", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 0) }},
+		{"relay, half of the maximum", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }},
+		{"relay, bursts of 32 of a flow", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, burst, 0) }},
+		{"relay, 10,000/s", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 10_000) }},
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 const (
 	idleAfter   = retimedAfter + 65*time.Second // a log counts as idle after a minute
-	idleWindow  = 20 * time.Second              // an idle cluster logs its health this often
+	idleWindow  = 15 * time.Second              // an idle cluster logs its health this often
 	idleDevices = 10
 )
 
