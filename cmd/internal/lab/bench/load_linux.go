@@ -164,14 +164,14 @@ func (l *load) take(m *udp.Message) {
 		return
 	}
 	switch pkt.Verb() {
-	case vl1.VerbOK:
+	case vl1.VerbOK, vl1.VerbNetworkConfig: // zerotier-one answers a request for a configuration with a push
 		if !late {
 			l.answered++
 			if l.timed {
 				l.arrived(pkt.Dest())
 			}
+			p.known = p.known || l.lenient
 		}
-		p.known = p.known || l.lenient
 		return
 	case vl1.VerbHello:
 		l.answerHello(p, pkt, m.Addr)
@@ -180,8 +180,8 @@ func (l *load) take(m *udp.Message) {
 	default: // RENDEZVOUS
 		return
 	}
-	p.known = true
 	if !late {
+		p.known = true
 		l.asked++
 	}
 	ok := vl1.AppendOKEcho(vl1.NewPacket(make([]byte, 0, 128), l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbOK), pkt.ID(), pkt.Payload())

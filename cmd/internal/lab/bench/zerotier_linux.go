@@ -13,12 +13,12 @@ import (
 )
 
 // zerotier-one serves no loopback address, and calls ZeroTier's roots. So the comparison with it runs in a network namespace without a way
-// out, in which public addresses are local.
+// out, in which public addresses are local. They are on a card, because zerotier-one binds its socket to one.
 var isolatedHost = netip.AddrFrom4([4]byte{81, 0, 0, 1})
 
 func makeAddressesLocal(ctx context.Context) error {
 	for _, command := range []string{
-		"link set lo up", "link add br0 up type bridge", "addr add 81.0.0.1/32 dev br0", "route add local 81.0.0.0/8 dev lo",
+		"link set lo up", "link add br0 up type bridge", "addr add 81.0.0.1/32 dev br0", "route add local 81.0.0.0/8 dev br0",
 	} {
 		if out, err := exec.CommandContext(ctx, "ip", strings.Fields(command)...).CombinedOutput(); err != nil {
 			return fmt.Errorf("ip %s: %w: %s", command, err, out)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -50,8 +51,8 @@ func (r *rootd) start(ctx context.Context, dir string, members int) error {
 	if !wait.Until(ctx, 200*time.Millisecond, allVote) {
 		return fmt.Errorf("wait for %d voters: %w", members, ctx.Err())
 	}
-	settings := admin.NetworkSettings{Name: "bench", Public: true}
-	network, err := r.admin.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "public"}, NetworkSettings: settings})
+	settings := admin.NetworkSettings{Name: "bench", Public: true, Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.0.0.0/8")}}}
+	network, err := r.admin.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "public", "routes"}, NetworkSettings: settings})
 	if err != nil {
 		return err
 	}

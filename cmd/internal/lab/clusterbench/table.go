@@ -86,7 +86,7 @@ func (r *row) compare(other string) (ratio float64, verdict string) {
 		}
 		ratios = append(ratios, ours[round]/theirs[round])
 	}
-	if ratio = median(ratios); r.periodic {
+	if ratio = median(ratios); r.periodic && higher+lower > 0 {
 		ratio = r.value(this) / r.value(other)
 	}
 	isHigher := ratio > 1+leastDifference && chance(higher, lower) <= greatestChance
