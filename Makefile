@@ -192,7 +192,8 @@ bench-compare: build ## Measure this version and a commit in turns; fail if this
 .PHONY: bench-zerotier
 bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))
-	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000
+	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
+		-length 500ms -only 'unrelated|HELLO$$|ECHO|WHOIS|configuration'
 	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) $(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v
 
 .PHONY: scale-restore

@@ -69,7 +69,7 @@ func loopbackScenarios() []scenario {
 		{"HELLO", unpaired, 1.50, turnEvery, once((*load).hello)},
 		{"ECHO", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
 		{"WHOIS", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
-		{configScenario, paired, 0, turnEvery, once((*load).configRequest)},
+		{configScenario, unpaired, 0, turnEvery, once((*load).configRequest)},
 		{"HELLO after a restart", restarting, 0, turnEvery, once((*load).hello)},
 	}
 }
@@ -99,6 +99,8 @@ func (l *load) timedFrame(p *peer, _ []byte) []byte {
 	return l.frame(p, nil)
 }
 
+const firstAnswerWithin = 2 * time.Second
+
 // closed sends a packet for each one that returns, several in a row per client. It ends after the given time, or after the given
 // number of packets if that is not 0.
 func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build func(*load, *peer, []byte) []byte) outcome {
@@ -118,6 +120,9 @@ func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build f
 				lost = sent - (l.returned() - begun)
 			}
 		}
+	}
+	for asked := time.Now(); l.returned() == begun && time.Since(asked) < firstAnswerWithin; {
+		l.receive() // if all packets fit into the window, a server may read them all before it answers one
 	}
 	l.settle()
 	return outcome{sent: sent, back: l.returned() - begun}
