@@ -107,6 +107,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	replaced := func() bool { return errors.Is(context.Cause(running), errReplaced) }
 
 	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
+	frontendsToken := m.frontendsToken() // its file must exist when rootd is ready
 	if m.addresses != nil {
 		g.Go(m.onceServing(serving, m.addresses.run))
 	}
@@ -157,7 +158,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	answered := make(chan struct{})
 	optional.Go(func() {
 		defer close(answered)
-		m.serveFrontends(serving, frontends)
+		m.serveFrontends(serving, frontends, frontendsToken)
 	})
 	optional.Go(func() { m.serveConsole(answering, operators.Console) })
 	optional.Go(func() { m.servePages(serving, operators) })

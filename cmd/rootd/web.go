@@ -276,20 +276,29 @@ func (m *member) listenFrontends(ctx context.Context) {
 	}
 }
 
-// serveFrontends serves the API for front ends until ctx ends. A failure does not stop rootd.
-func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnds) {
+// frontendsToken returns the token of the API for front ends, or "" if there is no such API. A failure does not stop rootd.
+func (m *member) frontendsToken() string {
 	if len(m.frontends) == 0 {
-		return
+		return ""
 	}
 	token, err := m.dir.Token()
-	if err == nil {
-		synced := struct {
-			*controller.FrontEnds
-			admin.Syncer
-		}{source, m.cluster}
-		err = controllerapi.NewServer(synced, token, m.log).Run(ctx, m.frontends...)
-	}
 	if err != nil {
+		m.log.Warn("no API for front ends", "error", err)
+		return ""
+	}
+	return token
+}
+
+// serveFrontends serves the API for front ends until ctx ends. A failure does not stop rootd.
+func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnds, token string) {
+	if token == "" {
+		return
+	}
+	synced := struct {
+		*controller.FrontEnds
+		admin.Syncer
+	}{source, m.cluster}
+	if err := controllerapi.NewServer(synced, token, m.log).Run(ctx, m.frontends...); err != nil {
 		m.log.Warn("no API for front ends", "error", err)
 	}
 }

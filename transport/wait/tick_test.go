@@ -35,9 +35,11 @@ func TestTickAfter(t *testing.T) {
 			}
 		})
 	}
-	ended, cancel := context.WithCancel(t.Context())
-	cancel()
-	if TickAfter(ended, nil, Rest) && TickAfter(ended, nil, Rest) { // one call may meet its tick
-		t.Error("it goes on after the end of its context")
-	}
+	synctest.Test(t, func(t *testing.T) { // in real time, the call could meet its tick
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if TickAfter(ended, nil, Rest) {
+			t.Error("it goes on after the end of its context")
+		}
+	})
 }
