@@ -179,9 +179,10 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 	}
 	d.send(http.StatusOK, "GET /v1/devices?search={address}", "") // only this answer has grants
 	d.send(http.StatusConflict, "POST /v1/api-tokens", `{"name": "other", "role": "look"}`)
+	const query = "?max_format=1000&from={address}&to=aa00000001" // for the snapshot, and for why
 	for _, route := range admin.Routes() {
 		if route.Method == http.MethodGet {
-			d.send(http.StatusOK, "GET "+route.Path+"?max_format=1000", "") // only the snapshot reads that
+			d.send(http.StatusOK, "GET "+route.Path+query, "")
 		}
 	}
 	d.send(http.StatusOK, "DELETE /v1/credentials/{kind}/{name}/children", "")
