@@ -307,7 +307,7 @@ var CounterDefs = [numCounters]CounterDef{
 	Replayed:             {"replayed_packets", "Replayed packets, ignored."},
 	NewcomersQueued:      {"newcomer_queued_packets", "HELLOs of unknown identities queued for validation."},
 	NewcomersLimited:     {"newcomer_limited_packets", "HELLOs of unknown identities dropped by limits.new_identity_rate for their network prefix."},
-	NewcomersDropped:     {"newcomer_dropped_packets", "HELLOs of unknown identities dropped because the validation queue was full, or in a flood after a second."},
+	NewcomersDropped:     {"newcomer_dropped_packets", "HELLOs of unknown identities dropped because their queue was full or too slow."},
 	NewcomersInvalid:     {"newcomer_invalid_identities", "Invalid identities refused."},
 	NewcomersAccepted:    {"newcomer_accepted_identities", "New identities validated and accepted."},
 	KnownQueued:          {"rekey_queued_packets", "Packets of known devices without a session, queued for key agreement."},
