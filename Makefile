@@ -14,6 +14,7 @@ BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
 RELEASE  ?= 2beb4984
+BASE     ?= df3d16cd
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -185,8 +186,8 @@ bench-cluster: build ## Measure real members: packets, changes, idleness, floods
 	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
 
 .PHONY: bench-compare
-bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=2beb4984] [ONLY=packets,writes,idle] [ROUNDS=9]
-	@$(call build-release,$(or $(BASE),$(RELEASE))); \
+bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=df3d16cd] [ONLY=packets,writes,idle] [ROUNDS=9]
+	@$(call build-release,$(BASE)); \
 	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 .PHONY: bench-zerotier
