@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -128,4 +129,24 @@ func TestCompareManyDevices(t *testing.T) {
 		t.Errorf("%+v", n.Devices)
 	}
 	t.Logf("read and verified in %s, compared in %s", read, time.Since(began)-read)
+}
+
+func TestCompareShowsTheEndOfAnAccess(t *testing.T) {
+	c := newClusterAt(t, "4", 0)
+	c.create(home, "home")
+	until := time.Date(2100, 1, 2, 8, 0, 0, 0, time.UTC)
+	c.devices(home, 1, 1, network.DeviceAuthorized|network.DeviceUntil, network.Device{Authorized: true, Until: until.UnixMilli()})
+	old := c.archive(c.secrets, snapshot.Seal{})
+	c.devices(home, 1, 1, network.DeviceUntil, network.Device{})
+	next := c.archive(c.secrets, snapshot.Seal{})
+
+	d, err := snapshot.Compare(open(t, old), open(t, next), func(*snapshot.PeerDiff) error { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := snapshot.CompareNetworks(d.Old.Networks, d.New.Networks, 0).Devices.Listed
+	want := []admin.Difference{{What: "access until", Old: "2100-01-02 08:00:00 UTC"}}
+	if len(got) != 1 || !cmp.Equal(got[0].Changes, want) {
+		t.Errorf("got %+v, want one device with %+v", got, want)
+	}
 }

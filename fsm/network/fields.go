@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -16,13 +17,22 @@ import (
 //	.. size of the value, base-128
 //	.. value
 //
-// The number of a field is its place in its table, counted from 0, and never changes.
+// The number of a field is its place in its table, counted from 0, and never changes. The row of a field also gives its name and its
+// text for [DiffDevices] and [DiffNetworks].
 type field[T any] struct {
 	bit   Fields // 1 << its number, if a change can set it; 0: it appears only in snapshots
 	level uint16 // the feature level that added it; older members cannot read it, so it is not proposed before
 	// code encodes or decodes the value. The default value has no bytes.
 	code func(w *wire, v *T)
+	display[T]
 }
+
+// Displays of the fields that a [Difference] does not list.
+var (
+	hiddenNetworkField = display[Network]{} // bookkeeping of the log
+	hiddenDeviceField  = display[Device]{}  // bookkeeping of the log
+	partOfState        = display[Device]{}  // [FieldState] shows it
+)
 
 // Fields is a set of fields: bit n stands for the field with number n.
 type Fields uint64
@@ -116,83 +126,164 @@ const (
 )
 
 var networkFields = []field[Network]{
-	{NetworkName, 3, func(w *wire, n *Network) { w.text(&n.Name) }},
-	{NetworkPublic, 3, func(w *wire, n *Network) { w.on(&n.Public) }},
-	{NetworkNoBroadcast, 3, func(w *wire, n *Network) { w.on(&n.NoBroadcast) }},
-	{NetworkMTU, 3, func(w *wire, n *Network) { number(w, &n.MTU) }},
-	{NetworkMulticastLimit, 3, func(w *wire, n *Network) { number(w, &n.MulticastLimit) }},
-	{NetworkAssign, 3, (*wire).assign},
-	{NetworkRoutes, 3, func(w *wire, n *Network) { list(w, &n.Routes, (*wire).route) }},
-	{NetworkPools, 3, func(w *wire, n *Network) { list(w, &n.Pools, (*wire).pool) }},
-	{NetworkRules, 3, func(w *wire, n *Network) { w.raw(&n.Rules) }},
-	{NetworkCapabilities, 3, func(w *wire, n *Network) { list(w, &n.Capabilities, (*wire).capability) }},
-	{NetworkTags, 3, func(w *wire, n *Network) { list(w, &n.Tags, (*wire).tag) }},
-	{NetworkDNS, 3, (*wire).dns},
-	{NetworkWindow, 3, func(w *wire, n *Network) { number(w, &n.Window) }},
-	{NetworkRulesSource, 3, func(w *wire, n *Network) { w.text(&n.RulesSource) }},
-	{NetworkTrace, 3, (*wire).trace},
-	{NetworkExtra, 3, func(w *wire, n *Network) { w.object(&n.Extra) }},
-	{0, 3, func(w *wire, n *Network) { number(w, &n.Created) }},
-	{NetworkRevision, 3, func(w *wire, n *Network) { number(w, &n.Revision) }},
-	{0, 3, func(w *wire, n *Network) { number(w, &n.Changed) }},
-	{NetworkServices, 3, func(w *wire, n *Network) { list(w, &n.Services, (*wire).service) }},
-	{NetworkRecords, 3, func(w *wire, n *Network) { list(w, &n.Records, (*wire).string) }},
-	{NetworkResolvers, 3, func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) }},
-	{NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) }},
-	{NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) }},
-	{NetworkTests, 4, func(w *wire, n *Network) { list(w, &n.Tests, (*wire).string) }},
-	{NetworkGatewayRoutes, GatewaysLevel, func(w *wire, n *Network) { list(w, &n.GatewayRoutes, (*wire).gatewayRoute) }},
-	{NetworkPolicy, PolicyLevel, func(w *wire, n *Network) { w.text(&n.Policy) }},
+	{NetworkName, 3, func(w *wire, n *Network) { w.text(&n.Name) }, shownAs(FieldName, func(n *Network) string { return n.Name })},
+	{
+		NetworkPublic, 3, func(w *wire, n *Network) { w.on(&n.Public) },
+		shownAs("public", func(n *Network) string { return yesNo(n.Public) }),
+	},
+	{
+		NetworkNoBroadcast, 3, func(w *wire, n *Network) { w.on(&n.NoBroadcast) },
+		shownAs("broadcast", func(n *Network) string { return yesNo(!n.NoBroadcast) }),
+	},
+	{
+		NetworkMTU, 3, func(w *wire, n *Network) { number(w, &n.MTU) },
+		shownAs("MTU", func(n *Network) string { return fmt.Sprint(n.EffectiveMTU()) }).comparedByText(),
+	},
+	{
+		NetworkMulticastLimit, 3, func(w *wire, n *Network) { number(w, &n.MulticastLimit) },
+		shownAs("multicast limit", func(n *Network) string { return decimal(n.EffectiveMulticastLimit()) }).comparedByText(),
+	},
+	{NetworkAssign, 3, (*wire).assign, shownAs("assign", assignText)},
+	{NetworkRoutes, 3, func(w *wire, n *Network) { list(w, &n.Routes, (*wire).route) }, shownAs("routes", routesText)},
+	{
+		NetworkPools, 3, func(w *wire, n *Network) { list(w, &n.Pools, (*wire).pool) },
+		shownAs("pools", func(n *Network) string { return joinTexts(n.Pools, ", ", Pool.String) }),
+	},
+	{NetworkRules, 3, func(w *wire, n *Network) { w.raw(&n.Rules) }, shownAs(FieldRules, rulesText).withBrief(briefRules)},
+	{
+		NetworkCapabilities, 3, func(w *wire, n *Network) { list(w, &n.Capabilities, (*wire).capability) },
+		shownAs("capabilities", capabilitiesText).withBrief(briefCapabilities),
+	},
+	{NetworkTags, 3, func(w *wire, n *Network) { list(w, &n.Tags, (*wire).tag) }, shownAs("tags", tagsText).withBrief(briefTags)},
+	{NetworkDNS, 3, (*wire).dns, shownAs("DNS", dnsText)},
+	{
+		NetworkWindow, 3, func(w *wire, n *Network) { number(w, &n.Window) },
+		shownAs("certificate window", func(n *Network) string { return n.EffectiveWindow().String() }).comparedByText(),
+	},
+	{
+		NetworkRulesSource, 3, func(w *wire, n *Network) { w.text(&n.RulesSource) },
+		shownAs(FieldRulesText, func(n *Network) string { return n.RulesSource }).withBrief(briefRulesSource),
+	},
+	{NetworkTrace, 3, (*wire).trace, shownAs("trace", traceText)},
+	{
+		NetworkExtra, 3, func(w *wire, n *Network) { w.object(&n.Extra) },
+		shownAs("fields of other programs", func(n *Network) string { return string(n.Extra) }),
+	},
+	{0, 3, func(w *wire, n *Network) { number(w, &n.Created) }, hiddenNetworkField},
+	{NetworkRevision, 3, func(w *wire, n *Network) { number(w, &n.Revision) }, hiddenNetworkField},
+	{0, 3, func(w *wire, n *Network) { number(w, &n.Changed) }, hiddenNetworkField},
+	{
+		NetworkServices, 3, func(w *wire, n *Network) { list(w, &n.Services, (*wire).service) },
+		shownAs("services", servicesText).withBrief(briefServices),
+	},
+	{
+		NetworkRecords, 3, func(w *wire, n *Network) { list(w, &n.Records, (*wire).string) },
+		shownAs("DNS records", func(n *Network) string { return strings.Join(n.Records, "; ") }),
+	},
+	{
+		NetworkResolvers, 3, func(w *wire, n *Network) { list(w, &n.Resolvers, (*wire).string) },
+		shownAs("DNS servers for other names", func(n *Network) string { return strings.Join(n.Resolvers, " ") }),
+	},
+	{
+		NetworkRelays, 4, func(w *wire, n *Network) { list(w, &n.Relays, (*wire).address) },
+		shownAs("relays", func(n *Network) string { return joinTexts(n.Relays, ", ", vl1.Address.String) }),
+	},
+	{
+		NetworkServiceTags, 4, func(w *wire, n *Network) { list(w, &n.ServiceTags, (*wire).heldTag) },
+		shownAs("tags of services", func(n *Network) string { return n.heldTagsText(n.ServiceTags) }),
+	},
+	{
+		NetworkTests, 4, func(w *wire, n *Network) { list(w, &n.Tests, (*wire).string) },
+		shownAs("tests", func(n *Network) string { return strings.Join(n.Tests, "; ") }),
+	},
+	{
+		NetworkGatewayRoutes, GatewaysLevel, func(w *wire, n *Network) { list(w, &n.GatewayRoutes, (*wire).gatewayRoute) },
+		shownAs("routes through gateways", gatewayRoutesText),
+	},
+	{
+		NetworkPolicy, PolicyLevel, func(w *wire, n *Network) { w.text(&n.Policy) },
+		shownAs("policy", func(n *Network) string { return n.Policy }).withBrief(briefPolicy),
+	},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{
-	{NetworkAssignV4, 4, func(w *wire, c *Change) { w.flag(&c.To.AssignV4) }},
-	{NetworkAssignV6, 4, func(w *wire, c *Change) { w.flag(&c.To.AssignV6) }},
-	{NetworkRFC4193, 4, func(w *wire, c *Change) { w.flag(&c.To.RFC4193) }},
-	{NetworkSixPlane, 4, func(w *wire, c *Change) { w.flag(&c.To.SixPlane) }},
-	{NetworkTraceTarget, 4, func(w *wire, c *Change) { w.address(&c.To.TraceTarget) }},
-	{NetworkTraceLevel, 4, func(w *wire, c *Change) { number(w, &c.To.TraceLevel) }},
-	{NetworkExtraPatch, 4, func(w *wire, c *Change) { w.object(&c.To.Extra) }},
-	{NetworkUniqueName, 4, func(*wire, *Change) {}},
-	{NetworkBasis, 4, func(w *wire, c *Change) { uvarint(w, &c.Basis.fields); w.bytes(c.Basis.digest[:]) }},
-	{NetworkKeepMeaning, 4, func(*wire, *Change) {}},
+	{bit: NetworkAssignV4, level: 4, code: func(w *wire, c *Change) { w.flag(&c.To.AssignV4) }},
+	{bit: NetworkAssignV6, level: 4, code: func(w *wire, c *Change) { w.flag(&c.To.AssignV6) }},
+	{bit: NetworkRFC4193, level: 4, code: func(w *wire, c *Change) { w.flag(&c.To.RFC4193) }},
+	{bit: NetworkSixPlane, level: 4, code: func(w *wire, c *Change) { w.flag(&c.To.SixPlane) }},
+	{bit: NetworkTraceTarget, level: 4, code: func(w *wire, c *Change) { w.address(&c.To.TraceTarget) }},
+	{bit: NetworkTraceLevel, level: 4, code: func(w *wire, c *Change) { number(w, &c.To.TraceLevel) }},
+	{bit: NetworkExtraPatch, level: 4, code: func(w *wire, c *Change) { w.object(&c.To.Extra) }},
+	{bit: NetworkUniqueName, level: 4, code: func(*wire, *Change) {}},
+	{bit: NetworkBasis, level: 4, code: func(w *wire, c *Change) { uvarint(w, &c.Basis.fields); w.bytes(c.Basis.digest[:]) }},
+	{bit: NetworkKeepMeaning, level: 4, code: func(*wire, *Change) {}},
 })
 
 var deviceFields = []field[Device]{
-	{DeviceAuthorized, 3, func(w *wire, d *Device) { w.on(&d.Authorized) }},
-	{DeviceBridge, 3, func(w *wire, d *Device) { w.on(&d.Bridge) }},
-	{DeviceNoAutoAssign, 3, func(w *wire, d *Device) { w.on(&d.NoAutoAssign) }},
-	{DeviceName, 3, func(w *wire, d *Device) { w.text(&d.Name) }},
-	{DeviceAddresses, 3, func(w *wire, d *Device) { list(w, &d.Addresses, (*wire).ip) }},
-	{DeviceTags, 3, func(w *wire, d *Device) { list(w, &d.Tags, (*wire).heldTag) }},
-	{DeviceCapabilities, 3, func(w *wire, d *Device) { list(w, &d.Capabilities, uvarint[uint32]) }},
-	{DeviceExtra, 3, func(w *wire, d *Device) { w.object(&d.Extra) }},
-	{DeviceKey, 3, (*wire).key},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.Created) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.Revision) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.Changed) }},
-	{0, 3, func(w *wire, d *Device) { w.on(&d.Edited) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.AuthorizedAt) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.DeauthorizedAt) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.Seen) }},
-	{0, 3, func(w *wire, d *Device) { number(w, &d.VoidUntil) }},
-	{DeviceUntil, 4, func(w *wire, d *Device) { number(w, &d.Until) }},
-	{DeviceLapsed, 4, func(w *wire, d *Device) { w.on(&d.Lapsed) }},
-	{DeviceEphemeral, 4, func(w *wire, d *Device) { w.on(&d.Ephemeral) }},
-	{DeviceOwner, 4, func(w *wire, d *Device) { w.text(&d.Owner) }},
-	{DeviceAccount, GrantsLevel, func(w *wire, d *Device) { w.text(&d.Account) }},
-	{DeviceGrants, GrantsLevel, (*wire).grants},
-	{0, GrantsLevel, func(w *wire, d *Device) { w.text(&d.AuthorizedBy) }},
+	{DeviceAuthorized, 3, func(w *wire, d *Device) { w.on(&d.Authorized) }, shownAs(FieldState, stateText).comparedByText()},
+	{
+		DeviceBridge, 3, func(w *wire, d *Device) { w.on(&d.Bridge) },
+		shownAs("bridge", func(d *Device) string { return yesNo(d.Bridge) }),
+	},
+	{
+		DeviceNoAutoAssign, 3, func(w *wire, d *Device) { w.on(&d.NoAutoAssign) },
+		shownAs("automatic addresses", func(d *Device) string { return yesNo(!d.NoAutoAssign) }),
+	},
+	{DeviceName, 3, func(w *wire, d *Device) { w.text(&d.Name) }, shownAs(FieldName, func(d *Device) string { return d.Name })},
+	{
+		DeviceAddresses, 3, func(w *wire, d *Device) { list(w, &d.Addresses, (*wire).ip) },
+		shownAs("addresses", func(d *Device) string { return ipsText(d.Addresses) }),
+	},
+	{
+		DeviceTags, 3, func(w *wire, d *Device) { list(w, &d.Tags, (*wire).heldTag) },
+		display[Device]{name: "tags", text: deviceTagsText},
+	},
+	{
+		DeviceCapabilities, 3, func(w *wire, d *Device) { list(w, &d.Capabilities, uvarint[uint32]) },
+		display[Device]{name: "capabilities", text: deviceCapabilitiesText},
+	},
+	{
+		DeviceExtra, 3, func(w *wire, d *Device) { w.object(&d.Extra) },
+		shownAs("fields of other programs", func(d *Device) string { return string(d.Extra) }),
+	},
+	{DeviceKey, 3, (*wire).key, shownAs(FieldIdentity, identityText).withBrief(briefIdentity)},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.Created) }, hiddenDeviceField},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.Revision) }, hiddenDeviceField},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.Changed) }, hiddenDeviceField},
+	{0, 3, func(w *wire, d *Device) { w.on(&d.Edited) }, partOfState},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.AuthorizedAt) }, partOfState},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.DeauthorizedAt) }, partOfState},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.Seen) }, hiddenDeviceField},
+	{0, 3, func(w *wire, d *Device) { number(w, &d.VoidUntil) }, hiddenDeviceField},
+	{
+		DeviceUntil, 4, func(w *wire, d *Device) { number(w, &d.Until) },
+		shownAs("access until", func(d *Device) string { return timeText(d.Until) }),
+	},
+	{DeviceLapsed, 4, func(w *wire, d *Device) { w.on(&d.Lapsed) }, partOfState},
+	{
+		DeviceEphemeral, 4, func(w *wire, d *Device) { w.on(&d.Ephemeral) },
+		shownAs("ephemeral", func(d *Device) string { return yesNo(d.Ephemeral) }),
+	},
+	{DeviceOwner, 4, func(w *wire, d *Device) { w.text(&d.Owner) }, shownAs("owner", func(d *Device) string { return d.Owner })},
+	{
+		DeviceAccount, GrantsLevel, func(w *wire, d *Device) { w.text(&d.Account) },
+		shownAs("account", func(d *Device) string { return d.Account }),
+	},
+	{DeviceGrants, GrantsLevel, (*wire).grants, display[Device]{name: "grants", text: grantsText, brief: briefGrants}},
+	{
+		0, GrantsLevel, func(w *wire, d *Device) { w.text(&d.AuthorizedBy) },
+		shownAs("authorized by", func(d *Device) string { return d.AuthorizedBy }),
+	},
 }
 
 var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device { return &c.To }, []field[DeviceChange]{
-	{DeviceExtraPatch, 4, func(w *wire, c *DeviceChange) { w.object(&c.To.Extra) }},
-	{DeviceRevision, 4, func(w *wire, c *DeviceChange) { number(w, &c.To.Revision) }},
-	{DeviceRevoke, 4, func(*wire, *DeviceChange) {}},
-	{DevicePrivateOnly, 4, func(*wire, *DeviceChange) {}},
-	{DeviceKeepAccess, 4, func(*wire, *DeviceChange) {}},
-	{DeviceRefuse, 4, func(*wire, *DeviceChange) {}},
-	{DeviceKeepOut, 4, func(*wire, *DeviceChange) {}},
+	{bit: DeviceExtraPatch, level: 4, code: func(w *wire, c *DeviceChange) { w.object(&c.To.Extra) }},
+	{bit: DeviceRevision, level: 4, code: func(w *wire, c *DeviceChange) { number(w, &c.To.Revision) }},
+	{bit: DeviceRevoke, level: 4, code: func(*wire, *DeviceChange) {}},
+	{bit: DevicePrivateOnly, level: 4, code: func(*wire, *DeviceChange) {}},
+	{bit: DeviceKeepAccess, level: 4, code: func(*wire, *DeviceChange) {}},
+	{bit: DeviceRefuse, level: 4, code: func(*wire, *DeviceChange) {}},
+	{bit: DeviceKeepOut, level: 4, code: func(*wire, *DeviceChange) {}},
 })
 
 // The fields that a change can have.
@@ -205,7 +296,7 @@ var (
 func changeTable[C, R any](record []field[R], in func(*C) *R, instructions []field[C]) []field[C] {
 	table := make([]field[C], firstInstruction)
 	for i, f := range record {
-		table[i] = field[C]{f.bit, f.level, func(w *wire, c *C) { f.code(w, in(c)) }}
+		table[i] = field[C]{bit: f.bit, level: f.level, code: func(w *wire, c *C) { f.code(w, in(c)) }}
 	}
 	return append(table, instructions...)
 }
