@@ -21,6 +21,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -204,7 +205,8 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices(), m.networks.GatewayNotices())
 	st.Pages, st.TCP = m.pagesStatus(), m.describeTCP()
 	st.Partner, _ = m.fleet.Partner()
-	st.Backups, st.Restorable = m.copies.Summary(ctx)
+	backups, restorable := m.copies.Summary(ctx)
+	st.Backups, st.Restorable = problem.Texts(backups), restorable
 	st.Targets = m.forwards.Problems()
 	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
 	if m.hasMoons && (st.Upstream == nil || !st.Upstream.Forward) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func TestChangeOfPolicy(t *testing.T) {
@@ -46,7 +47,9 @@ func TestChangeOfPolicy(t *testing.T) {
 func TestWarningWithoutBackups(t *testing.T) {
 	inRig(t, func(r *rig) {
 		policy := NewPolicy(nil)
-		warning := func() string { return strings.Join(whyOff(r.log.View().State(), &policy, time.Now()), "") }
+		warning := func() string {
+			return strings.Join(problem.Texts(whyOff(r.log.View().State(), &policy, time.Now())), "")
+		}
 		if got := warning(); got != "backups are off, and there is none; to turn them on: rootctl backup set --new-key recovery.key" {
 			r.Errorf("without any: %q", got)
 		}

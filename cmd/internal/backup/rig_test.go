@@ -28,6 +28,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -171,7 +172,7 @@ func (r *rig) status() []string {
 
 // reported returns what the member says by itself, as to a webhook.
 func (r *rig) reported() []string {
-	return failures(r.state(), []admin.BackupCopy{r.copier().report()}, lateAfter)
+	return problem.Texts(failures(r.state(), []admin.BackupCopy{r.copier().report()}, lateAfter))
 }
 
 func (r *rig) pieces() []string {

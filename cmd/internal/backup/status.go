@@ -17,6 +17,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 const (
@@ -164,15 +165,20 @@ func (s *Service) checkedCopies(ctx context.Context, state *fsm.State) (copies [
 	return slices.Concat(answers...), at >= 0 && failures[at] == nil
 }
 
-// Summary returns what is wrong with the backups, one sentence each, and the best copy that would survive the cluster, if any.
-func (s *Service) Summary(ctx context.Context) (warnings []string, best *admin.BackupRestorable) {
+// Summary returns the problems of the backups, and the best copy that would survive the cluster, if any.
+func (s *Service) Summary(ctx context.Context) (all []problem.Problem, best *admin.BackupRestorable) {
+	all, copies := s.examine(ctx)
+	return all, bestOf(copies)
+}
+
+// examine returns the problems of the backups, and the copies as they were at their last check.
+func (s *Service) examine(ctx context.Context) ([]problem.Problem, []admin.BackupCopy) {
 	state := s.o.Cluster.View().State()
 	copies, leaderKnown := s.Copies(), true
 	if s.Scheduled() {
 		copies, leaderKnown = s.lastCopies(ctx, state)
 	}
-	warnings = slices.Concat(s.warnings(state, copies, leaderKnown), failures(state, copies, lateAfter), s.reminders(copies))
-	return warnings, bestOf(copies)
+	return slices.Concat(s.warnings(state, copies, leaderKnown), failures(state, copies, lateAfter), s.reminders(copies)), copies
 }
 
 func bestOf(copies []admin.BackupCopy) (best *admin.BackupRestorable) {
@@ -185,22 +191,24 @@ func bestOf(copies []admin.BackupCopy) (best *admin.BackupRestorable) {
 }
 
 // reminders returns what needs the operator, although the backups work.
-func (s *Service) reminders(copies []admin.BackupCopy) (all []string) {
+func (s *Service) reminders(copies []admin.BackupCopy) (all []problem.Problem) {
 	if keyIsOnServer(s.o.Dir.Path) {
-		all = append(all, fmt.Sprintf("%s is still on this server, where it is lost with the server and opens all backups to an intruder: "+
-			"copy it to a safe place, then delete it here", filepath.Join(s.o.Dir.Path, datadir.FileRecoveryKey)))
+		all = append(all, problem.RecoveryKeyOnServer.Newf("",
+			"%s is still on this server, where it is lost with the server and opens all backups to an intruder: "+
+				"copy it to a safe place, then delete it here", filepath.Join(s.o.Dir.Path, datadir.FileRecoveryKey)))
 	}
 	for _, c := range copies {
 		if c.Limited {
-			all = append(all, fmt.Sprintf("the limit in bytes has shortened the history in %s, which now begins at %s; to raise it: "+
-				"rootctl backup set --history-size", c.Where, c.RestorableFrom.UTC().Format(time.RFC3339)))
+			all = append(all, problem.BackupHistoryLimited.Newf(c.Where,
+				"the limit in bytes has shortened the history in %s, which now begins at %s; to raise it: rootctl backup set --history-size",
+				c.Where, c.RestorableFrom.UTC().Format(time.RFC3339)))
 		}
 	}
 	return all
 }
 
 // warnings returns what is not set up, or late.
-func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKnown bool) (all []string) {
+func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKnown bool) (all []problem.Problem) {
 	now := s.o.Cluster.View().Clock().Now()
 	survives := slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives && !c.Archive.IsZero() })
 	switch policy := PolicyOf(state); {
@@ -208,66 +216,70 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 		all = append(all, whyOff(state, &policy, now)...)
 	case survives || !leaderKnown:
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives }):
-		all = append(all, "no backup would survive this cluster yet: the first full backup has not arrived; see rootctl backup status")
+		all = append(all, problem.BackupNotSurviving.New("",
+			"no backup would survive this cluster yet: the first full backup has not arrived; see rootctl backup status"))
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk && c.Problem != "" }):
-		all = append(all, "no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status")
+		all = append(all, problem.BackupNotSurviving.New("",
+			"no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status"))
 	default:
-		all = append(all, "no backup would survive this cluster: all are on the disks of its members; "+
-			"add a second cluster (rootctl token create --second-cluster) or a store (rootctl backup set --store)")
+		all = append(all, problem.BackupNotSurviving.New("", "no backup would survive this cluster: all are on the disks of its members; "+
+			"add a second cluster (rootctl token create --second-cluster) or a store (rootctl backup set --store)"))
 	}
 	if why := s.Overdue(now); why != "" && s.o.File == nil { // with a file, it is among the problems of the member
-		all = append(all, why+"; see rootctl backup status")
+		all = append(all, problem.BackupOverdue.New("", why+"; see rootctl backup status"))
 	}
 	return all
 }
 
-// Health is how the backups outside the members are. With neither failures nor Working, they are off or have not begun.
+// Health is the state of the backups, for webhooks. With neither failures nor Working, they are off or have not begun.
 type Health struct {
-	Failures []string                // like [Service.Summary], but only what has gone wrong, and not what is not set up
-	Working  bool                    // nothing fails, a copy outside the members is known, and each copy has an archive
+	Failures []problem.Problem       // those of [Service.Summary] that are declared with the event backup.failed
+	Working  bool                    // nothing fails, the copies are known, and each has an archive
 	Best     *admin.BackupRestorable // of the copies that would survive the cluster; nil: there is none
 }
 
 // Health asks the leader for its copies.
 func (s *Service) Health(ctx context.Context) Health {
-	if !s.Scheduled() {
-		return Health{}
+	all, copies := s.examine(ctx)
+	if s.o.File != nil {
+		all = append(all, problem.ConfiguredStoreFailing.If("", s.Overdue(s.o.Cluster.View().Clock().Now()))...)
 	}
-	state := s.o.Cluster.View().State()
-	copies, _ := s.lastCopies(ctx, state)
-	return healthOf(state, copies, s.Overdue(s.o.Cluster.View().Clock().Now()))
+	return healthOf(all, copies, s.Scheduled())
 }
 
-func healthOf(state *fsm.State, copies []admin.BackupCopy, overdue string) (h Health) {
-	if overdue != "" {
-		h.Failures = append(h.Failures, overdue)
-	}
-	h.Failures = append(h.Failures, failures(state, copies, lateAfter)...)
+// healthOf judges the backups. scheduled is set if there should be a copy outside the members.
+func healthOf(all []problem.Problem, copies []admin.BackupCopy, scheduled bool) (h Health) {
+	h.Failures = problem.Select(all, func(k *problem.Kind) bool { return k.Event == problem.EventBackupFailed })
 	h.Best = bestOf(copies)
 	// Only a leader reports the copies outside the members, and one that is stepping down reports none.
-	outside := func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk }
-	unproven := func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Problem != "" }
-	h.Working = len(h.Failures) == 0 && slices.ContainsFunc(copies, outside) && !slices.ContainsFunc(copies, unproven)
+	known := slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk || !scheduled })
+	unproven := slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Archive.IsZero() || c.Problem != "" })
+	h.Working = len(h.Failures) == 0 && known && !unproven
 	return h
 }
 
 // failures returns what has gone wrong. A problem that is younger than patience is left out, because most are fixed within seconds.
-func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duration) (all []string) {
+func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duration) (all []problem.Problem) {
 	for _, c := range copies {
+		failing := problem.BackupFailing
+		if c.Kind == admin.CopyCluster {
+			failing = problem.BackupToSecondClusterFailing
+		}
 		switch behind := time.Duration(c.Behind * float64(time.Second)); {
 		case c.Problem != "" && (behind == 0 || behind > patience):
-			all = append(all, fmt.Sprintf("backups from %s to %s fail: %s", c.Member, c.Where, c.Problem))
+			all = append(all, failing.Newf(c.Where, "backups from %s to %s fail: %s", c.Member, c.Where, c.Problem))
 		case behind > lateAfter:
-			all = append(all, fmt.Sprintf("changes have been waiting for %v to reach the backup in %s", behind.Round(time.Second), c.Where))
+			all = append(all, problem.BackupBehind.Newf(c.Where,
+				"changes have been waiting for %v to reach the backup in %s", behind.Round(time.Second), c.Where))
 		}
 		for _, h := range c.OtherHistories() {
 			if !h.Ended {
-				all = append(all, secondWriter(c.Where, &h))
+				all = append(all, problem.BackupSecondHistory.New(h.Name, secondWriter(c.Where, &h)))
 			}
 		}
 	}
 	if d := lastDrill(state); d != nil && d.Failure != "" {
-		all = append(all, fmt.Sprintf("the drill of %s has failed: %s", d.At.Format(time.DateOnly), d.Failure))
+		all = append(all, problem.DrillFailed.Newf("", "the drill of %s has failed: %s", d.At.Format(time.DateOnly), d.Failure))
 	}
 	return append(all, trialWarnings(state)...)
 }
@@ -285,7 +297,7 @@ func secondWriter(where string, h *admin.BackupHistory) string {
 
 // verdict returns the warnings about copies that were checked just now. Without any, a restore from each gets the present state.
 func verdict(state *fsm.State, copies []admin.BackupCopy) []string {
-	all := failures(state, copies, 0)
+	all := problem.Texts(failures(state, copies, 0))
 	for _, c := range copies {
 		if c.Archive.IsZero() && c.Problem == "" {
 			all = append(all, fmt.Sprintf("%s has no full backup from %s yet", c.Where, c.Member))
@@ -295,7 +307,7 @@ func verdict(state *fsm.State, copies []admin.BackupCopy) []string {
 }
 
 // whyOff returns the warning for a cluster that makes no backups, unless somebody saves them by hand.
-func whyOff(state *fsm.State, policy *Policy, now time.Time) []string {
+func whyOff(state *fsm.State, policy *Policy, now time.Time) []problem.Problem {
 	taken := state.Backups.Last.Taken
 	age, newest := now.Sub(time.UnixMilli(taken)), "there is none"
 	if taken != 0 {
@@ -311,7 +323,7 @@ func whyOff(state *fsm.State, policy *Policy, now time.Time) []string {
 	if age < byHandWithin && taken > state.Cluster.Restored {
 		return nil
 	}
-	return []string{fmt.Sprintf("backups are off, and %s; to turn them on: %s", newest, fix)}
+	return []problem.Problem{problem.BackupsOff.Newf("", "backups are off, and %s; to turn them on: %s", newest, fix)}
 }
 
 func lastDrill(state *fsm.State) *admin.Drill { return records.LastDrill.Get(records.In(state), "") }
@@ -335,9 +347,9 @@ func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	out := &admin.BackupStatus{
 		On: p.On, Every: int64(p.Every.Seconds()), History: int64(p.History.Seconds()), Keep: p.Keep, Drill: lastDrill(state),
 		Recipients: append([]string{}, p.Recipients...), Copies: append([]admin.BackupCopy{}, copies...),
-		Warnings:     append([]string{}, slices.Concat(s.warnings(state, copies, leaderKnown), verdict(state, copies))...),
+		Warnings:     append([]string{}, slices.Concat(problem.Texts(s.warnings(state, copies, leaderKnown)), verdict(state, copies))...),
 		HistoryBytes: p.historyBytes(), Current: lineOf(state).describe(), Mark: hex.EncodeToString(mark[:]),
-		Restorable: bestOf(copies), Notes: s.reminders(copies),
+		Restorable: bestOf(copies), Notes: problem.Texts(s.reminders(copies)),
 	}
 	out.Current.Index = state.Index
 	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" && s.o.File != nil {

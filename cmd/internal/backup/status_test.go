@@ -1,11 +1,13 @@
 package backup
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func TestHealth(t *testing.T) {
@@ -22,6 +24,7 @@ func TestHealth(t *testing.T) {
 		name             string
 		copies           []admin.BackupCopy
 		overdue          string
+		unscheduled      bool
 		working, failing bool
 	}{
 		{name: "all copies have an archive", copies: []admin.BackupCopy{disk, store}, working: true},
@@ -30,8 +33,15 @@ func TestHealth(t *testing.T) {
 		{name: "the first archive is under way", copies: []admin.BackupCopy{disk, emptyStore}},
 		{name: "the store is full", copies: []admin.BackupCopy{disk, fullStore}, failing: true},
 		{name: "the newest archive is old", copies: []admin.BackupCopy{disk, store}, overdue: "too old", failing: true},
+		{name: "there is no store", copies: []admin.BackupCopy{disk}, unscheduled: true, working: true},
+		{name: "backups are off", unscheduled: true},
 	} {
-		got := healthOf(log.View().State(), c.copies, c.overdue)
+		all := slices.Concat(
+			failures(log.View().State(), c.copies, lateAfter),
+			problem.BackupOverdue.If("", c.overdue),
+			problem.RecoveryKeyOnServer.If("", "a reminder is not a failure"),
+		)
+		got := healthOf(all, c.copies, !c.unscheduled)
 		if failing := len(got.Failures) > 0; got.Working != c.working || failing != c.failing {
 			t.Errorf("%s: %+v; want working %t, failing %t", c.name, got, c.working, c.failing)
 		}

@@ -2,12 +2,12 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // A restore without --force assumes that its cluster is lost. If that cluster runs and reaches the store, it sees the new history begin,
@@ -50,8 +50,8 @@ func (c *checker) noteTrial(ctx context.Context, other *history) error {
 // IsTrial reports whether a cluster was restored while the real one was running, and its operator has not chosen it since.
 func IsTrial(s *fsm.State) bool { return records.BackupHistory.Read(records.In(s)).TrialOf != "" }
 
-// trialWarnings returns a sentence if the cluster is a trial.
-func trialWarnings(s *fsm.State) []string {
+// trialWarnings returns a problem if the cluster is a trial.
+func trialWarnings(s *fsm.State) []problem.Problem {
 	running := records.BackupHistory.Read(records.In(s)).TrialOf
 	if running == "" {
 		return nil
@@ -59,5 +59,5 @@ func trialWarnings(s *fsm.State) []string {
 	const warning = "this cluster is a trial: history %s was running when it was restored. " +
 		"It does not stop the members of that cluster, and does not contact the second cluster. " +
 		"Switch it off; or to replace that cluster: rootctl backup abandon %[1]s"
-	return []string{fmt.Sprintf(warning, running)}
+	return []problem.Problem{problem.RestoreTrial.Newf(running, warning, running)}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -147,8 +148,8 @@ func backupChanges(state *fsm.State, now time.Time, health backup.Health, next *
 	case len(health.Failures) > 0 && !next.BackupsFailed:
 		next.BackupsFailed = true
 		// The evidence comes first, because a long text is cut.
-		text := "Backups fail" + evidence(health) + ". " + admin.Sentence(strings.Join(health.Failures, "; "))
-		return []records.Event{newEvent(state, now, "backup.failed", text, health.Best)}
+		text := "Backups fail" + evidence(health) + ". " + admin.Sentence(strings.Join(problem.Texts(health.Failures), "; "))
+		return []records.Event{newEvent(state, now, problem.EventBackupFailed, text, health.Best)}
 	case health.Working && next.BackupsFailed:
 		next.BackupsFailed = false
 		return []records.Event{newEvent(state, now, "backup.recovered", "Backups work again"+evidence(health)+".", health.Best)}

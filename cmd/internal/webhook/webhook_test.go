@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // A queue that does not fit would stop all events, also the removal of old ones.
@@ -38,13 +39,14 @@ func TestFullBookFitsTheLog(t *testing.T) {
 func TestBackupsFailOnceUntilTheyRecover(t *testing.T) {
 	var told records.Told
 	working, off := backup.Health{Working: true}, backup.Health{}
+	full, drill := problem.BackupFailing.New("store", "the store is full"), problem.DrillFailed.New("", "the drill has failed")
 	for i, step := range []struct {
 		health backup.Health
 		want   string
 	}{
 		{working, ""},
-		{backup.Health{Failures: []string{"the store is full"}}, "backup.failed"},
-		{backup.Health{Failures: []string{"the store is full", "the drill has failed"}}, ""},
+		{backup.Health{Failures: []problem.Problem{full}}, "backup.failed"},
+		{backup.Health{Failures: []problem.Problem{full, drill}}, ""},
 		{off, ""},
 		{working, "backup.recovered"},
 		{working, ""},

@@ -1,0 +1,74 @@
+package problem
+
+// Problems between devices and the members.
+var (
+	EndpointUnreached = declare(Kind{
+		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a member",
+		Fix:  "Open the UDP port in the firewalls of the machine and of its provider.",
+		Page: "members.md#a-member-that-devices-cannot-reach", Group: "unreached",
+	})
+	EndpointFiltered = declare(Kind{
+		Code: "endpoint-filtered", Severity: Warning, Title: "An endpoint answers only known devices",
+		Fix:  "Open the UDP port to all addresses.",
+		Page: "members.md#a-member-that-devices-cannot-reach",
+	})
+	EndpointDeserted = declare(Kind{
+		Code: "endpoint-deserted", Severity: Warning, Title: "All devices at an endpoint fell silent",
+		Fix:  "If the devices are online, open the UDP port in the firewall.",
+		Page: "members.md#a-member-that-devices-cannot-reach", Local: true,
+	})
+	EndpointDropped = declare(Kind{
+		Code: "endpoint-dropped", Severity: Warning, Title: "A dropped endpoint still has devices",
+		Fix:  "Keep its port open until the devices have moved.",
+		Page: "planet.md#drop-an-endpoint", Local: true,
+	})
+	EndpointUnserved = declare(Kind{
+		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this member",
+		Fix:  "Correct listen or cluster.listen, and restart rootd.",
+		Page: "addresses.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
+	})
+	AddressLost = declare(Kind{
+		Code: "address-lost", Severity: Warning, Title: "This machine has lost the address of an endpoint",
+		Fix:  "Restore the address, or set endpoints and publish the planet.",
+		Page: "addresses.md#when-the-address-changes", Local: true, Fields: StatusProblems,
+	})
+	ListenAddressMissing = declare(Kind{
+		Code: "listen-address-missing", Severity: Warning, Title: "No interface has a listen address",
+		Fix:  "Add the address to an interface, or listen on 0.0.0.0.",
+		Page: "addresses.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
+	})
+	CannotRelay = declare(Kind{
+		Code: "cannot-relay", Severity: Warning, Title: "This member cannot relay to all devices",
+		Fix:  "Check its network and its firewall.",
+		Page: "steering.md#when-one-path-breaks", Local: true,
+	})
+	LimitReached = declare(Kind{
+		Code: "limit-reached", Severity: Warning, Title: "A limit refuses traffic",
+		Fix:  "If the sources are your own devices, raise the limit.",
+		Page: "security.md#many-devices-behind-one-address", Local: true, WithoutState: true, Fields: StatusNotices | MembersNotices,
+	})
+)
+
+// Problems of the planet.
+var (
+	PlanetMissing = declare(Kind{
+		Code: "planet-missing", Severity: Warning, Title: "No planet is published",
+		Fix:  "Prepare, sign and publish one with rootctl planet.",
+		Page: "planet.md#make-it", Fields: StatusProblems,
+	})
+	PlanetLacksMember = declare(Kind{
+		Code: "planet-lacks-member", Severity: Warning, Title: "The planet lacks this member",
+		Fix:  "Prepare, sign and publish a new planet with rootctl planet.",
+		Page: "planet.md#change-it", Local: true, Fields: StatusProblems,
+	})
+	PlanetKeyMissing = declare(Kind{
+		Code: "planet-key-missing", Severity: Warning, Title: "The key that signs the planet is missing",
+		Fix:  "Copy planet.key back from another member or from a backup.",
+		Page: "planet.md#keep-the-key", Local: true, WithoutState: true, Fields: StatusProblems,
+	})
+	PlanetKeyUnsaved = declare(Kind{
+		Code: "planet-key-unsaved", Severity: Warning, Title: "No backup has the key that signs the planet",
+		Fix:  "Make a backup with secrets on a member that has the key. rootctl planet key status shows the last one.",
+		Page: "planet.md#keep-the-key", Group: "planet-key",
+	})
+)

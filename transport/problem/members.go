@@ -1,0 +1,86 @@
+package problem
+
+// Problems of the members of a cluster. If one is about a single member, its subject is that member's name.
+var (
+	MemberDown = declare(Kind{
+		Code: "member-down", Severity: Critical, Title: "A member is down",
+		Fix:  "Run sudo systemctl start rootd on it. Remove it only if it will not come back.",
+		Page: "members.md#replace-a-dead-member", Event: EventMemberDown, Group: "down",
+		PartOf:     []*Kind{NoLeader},
+		PartOfSame: []*Kind{MemberRepairing, MemberLogLost, DataDirectoryOld},
+	})
+	MemberSilent = declare(Kind{
+		Code: "member-silent", Severity: Critical, Title: "A member is silent",
+		Fix:  "Check that it runs, and that the other members reach its cluster port.",
+		Page: "steering.md#failover", Group: "silent",
+		PartOf:     []*Kind{NoLeader},
+		PartOfSame: []*Kind{MemberRepairing, MemberLogLost, DataDirectoryOld},
+	})
+	MemberUnstarted = declare(Kind{
+		Code: "member-unstarted", Severity: Warning, Title: "A member was never started",
+		Fix:  "Run sudo systemctl start rootd on it, or remove it.",
+		Page: "members.md#add-a-member", Group: "unstarted",
+	})
+	MemberDrained = declare(Kind{
+		Code: "member-drained", Severity: Warning, Title: "A member is drained",
+		Fix:  "When its maintenance is over, run rootctl member undrain NAME.",
+		Page: "members.md#stop-or-drain-a-member", Group: "drained",
+	})
+	TwoVoters = declare(Kind{
+		Code: "two-voters", Severity: Warning, Title: "Only two members vote",
+		Fix:    "Add a third voter.",
+		Page:   "members.md#who-votes-and-who-leads",
+		PartOf: []*Kind{NoLeader},
+	})
+	NameTaken = declare(Kind{
+		Code: "name-taken", Severity: Warning, Title: "The configured name is not in use",
+		Fix:  "Choose a name that no other member has, and restart rootd.",
+		Page: "members.md#give-a-member-a-new-address-or-name", Local: true, Fields: StatusProblems,
+	})
+	ReturnFileUnwritable = declare(Kind{
+		Code: "return-file-unwritable", Severity: Warning, Title: "This member could not return after a loss",
+		Fix:  "Make the directory of join.return_file writable for rootd.",
+		Page: "containers.md#a-lost-volume", Local: true, WithoutState: true,
+	})
+)
+
+// Problems of the connections between members.
+var (
+	ClusterPortClosed = declare(Kind{
+		Code: "cluster-port-closed", Severity: Critical, Title: "Other members cannot connect to this one",
+		Fix:  "Open the cluster port for TCP and UDP, or correct cluster.address.",
+		Page: "security.md#ports-and-firewall", Local: true, WithoutState: true, Fields: StatusProblems,
+	})
+	MembersNotFound = declare(Kind{
+		Code: "members-not-found", Severity: Warning, Title: "Other members do not answer",
+		Fix:  "Start them. If they have new addresses, set cluster.peers.",
+		Page: "members.md#give-a-member-a-new-address-or-name", Local: true, WithoutState: true, Fields: StatusProblems,
+		PartOf: []*Kind{NoLeader, CatchingUp},
+	})
+	LinkBlocked = declare(Kind{
+		Code: "link-blocked", Severity: Warning, Title: "UDP between members is blocked",
+		Fix:  "Open the cluster port for UDP on both members.",
+		Page: "security.md#ports-and-firewall", Local: true, WithoutState: true, Fields: StatusProblems,
+		PartOfSame: []*Kind{MemberDown, MemberSilent},
+	})
+	CAInvalid = declare(Kind{
+		Code: "ca-invalid", Severity: Warning, Title: "The cluster's CA is not valid",
+		Fix:  "Check the clock, then run rootctl ca rotate.",
+		Page: "security.md#rotate-the-ca", Fields: StatusProblems,
+	})
+	MemberCertificate = declare(Kind{
+		Code: "member-certificate", Severity: Warning, Title: "This member's certificate is not renewed",
+		Fix:  "Start a member that has the key of the CA, or copy that key to this member.",
+		Page: "security.md#certificates-of-members", Local: true, WithoutState: true, Fields: StatusProblems,
+	})
+	ClockWrong = declare(Kind{
+		Code: "clock-wrong", Severity: Warning, Title: "The clock of a member is wrong",
+		Fix:  "Turn on time synchronization on that machine.",
+		Page: "clocks.md", Fields: StatusProblems,
+	})
+	ClusterTimeAhead = declare(Kind{
+		Code: "cluster-time-ahead", Severity: Warning, Title: "The cluster's time is ahead",
+		Fix:  "If the clocks of the members are right, run rootctl upgrade finalize.",
+		Page: "clocks.md#what-needs-a-command", Fields: StatusProblems,
+	})
+)

@@ -1,0 +1,45 @@
+package problem
+
+// Problems of virtual networks.
+var (
+	ControllerNotServed = declare(Kind{
+		Code: "controller-not-served", Severity: Warning, Title: "The networks of a controller are not served",
+		Fix:  "rootctl network controller list has the reason.",
+		Page: "networks.md#take-over-the-networks-of-a-zerotier-one", Fields: StatusProblems | MembersNotices,
+	})
+	TakeoverFailing = declare(Kind{
+		Code: "takeover-failing", Severity: Warning, Title: "The networks of the old root are not taken over",
+		Fix:  "Correct the old controller's files.",
+		Page: "networks.md#take-over-the-networks-of-a-zerotier-one", Local: true, Fields: StatusProblems | MembersNotices,
+	})
+	DevicesWithoutAddress = declare(Kind{
+		Code: "devices-without-address", Severity: Warning, Title: "Authorized devices get no IP address",
+		Fix:  "Add a pool inside a route, or forget devices that are gone.",
+		Page: "networks.md#addresses-routes-dns", Fields: StatusProblems | MembersNotices,
+	})
+	ServiceWithoutRoute = declare(Kind{
+		Code: "service-without-route", Severity: Warning, Title: "No route covers the address of a service",
+		Fix:  "Add the route, or give the service another address.",
+		Page: "services.md#addresses", Fields: StatusProblems | MembersNotices,
+	})
+	NetworkSettingBroken = declare(Kind{
+		Code: "network-setting-broken", Severity: Warning, Title: "A setting of a network cannot work",
+		Fix:  "rootctl network show NETWORK lists these settings.",
+		Page: "networks.md#addresses-routes-dns", Fields: StatusNotices | MembersNotices,
+	})
+	IdentityCloned = declare(Kind{
+		Code: "identity-cloned", Severity: Warning, Title: "Two machines use one identity",
+		Fix:  "Give the copy a new identity.",
+		Page: "troubleshooting.md#devices-do-not-reach-each-other", Fields: StatusNotices | MembersNotices,
+	})
+	GatewayDown = declare(Kind{
+		Code: "gateway-down", Severity: Warning, Title: "A gateway is down",
+		Fix:  "Start it, or remove it from the routes.",
+		Page: "gateways.md#failover", Event: EventGatewayDown, Fields: StatusNotices | MembersNotices,
+	})
+	ServiceTargetDown = declare(Kind{
+		Code: "service-target-down", Severity: Warning, Title: "The target of a service does not answer",
+		Fix:  "Start the server, and let this member reach it.",
+		Page: "services.md#forward-to-a-server", Local: true, Fields: StatusTargets, Group: "target",
+	})
+)

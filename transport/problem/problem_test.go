@@ -1,0 +1,62 @@
+package problem_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/rootd/rootd/transport/problem"
+)
+
+func TestDeclarationsAreComplete(t *testing.T) {
+	code := regexp.MustCompile(`^[a-z]+(-[a-z]+)*$`)
+	severities := []problem.Severity{problem.Critical, problem.Warning, problem.Info}
+	for _, k := range problem.Kinds() {
+		if !code.MatchString(k.Code) || !slices.Contains(severities, k.Severity) {
+			t.Errorf("%q, %q: a code is lower-case words with hyphens, and needs one of the severities", k.Code, k.Severity)
+		}
+		if k.Title == "" || len(k.Title) > 60 || strings.HasSuffix(k.Title, ".") {
+			t.Errorf("%s: the title %q must have 1 to 60 bytes and no period", k.Code, k.Title)
+		}
+		if !strings.HasSuffix(k.Fix, ".") || !strings.Contains(k.Page, ".md") {
+			t.Errorf("%s: it needs a fix in whole sentences, and a page of the manual", k.Code)
+		}
+		for _, whole := range slices.Concat(k.PartOf, k.PartOfSame) {
+			if k.Severity.Compare(whole.Severity) < 0 {
+				t.Errorf("%s would be hidden in %s, which is less severe", k.Code, whole.Code)
+			}
+		}
+	}
+}
+
+func TestFold(t *testing.T) {
+	var (
+		noLeader = problem.NoLeader.New("", "no leader")
+		bDown    = problem.MemberDown.New("b", "b is down")
+		bBlocked = problem.LinkBlocked.New("b", "b is blocked")
+		cBlocked = problem.LinkBlocked.New("c", "c is blocked")
+		running  = problem.UpgradeRunning.New("", "an upgrade runs")
+		unknown  = problem.Problem{Code: "of-a-later-version", Severity: problem.Warning, Text: "unknown"}
+	)
+	for _, c := range []struct {
+		name string
+		all  []problem.Problem
+		want []string
+	}{
+		{"none", nil, nil},
+		{"the worst first", []problem.Problem{running, unknown, bDown}, []string{"b is down", "unknown", "an upgrade runs"}},
+		{"only the same subject", []problem.Problem{bBlocked, cBlocked, bDown}, []string{"b is down + b is blocked", "c is blocked"}},
+		{"a chain", []problem.Problem{bBlocked, bDown, noLeader}, []string{"no leader + b is blocked + b is down"}},
+	} {
+		var got []string
+		for _, p := range problem.Fold(c.all) {
+			got = append(got, strings.Join(append([]string{p.Text}, p.Details...), " + "))
+		}
+		if diff := cmp.Diff(c.want, got); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", c.name, diff)
+		}
+	}
+}
