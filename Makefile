@@ -101,7 +101,7 @@ fuzz: ## Fuzz every target in turn [PKGS=./...] [FUZZTIME=30s]
 	@GO=$(GO) scripts/fuzz.sh $(FUZZTIME) $(PKGS)
 
 .PHONY: lint
-lint: ## Check format, vet, linters, import arrows
+lint: ## Check format, vet, linters, import arrows, the heads of if in new code
 	@GO=$(GO) scripts/lint.sh
 
 .PHONY: vulnerabilities
