@@ -82,10 +82,11 @@ linters:
             - {pkg: github.com/rootd/rootd/scripts/testenv, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/lab/rig, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/records/recordstest, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/packetpath/internal/logtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only the state machine, replication and snapshot code may import Raft
-          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go"]
+          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go", "!**/logtest/*.go"]
           deny:
             - pkg: github.com/hashicorp/raft
               desc: only fsm, snapshot (and cmd/rootd, which wires them)

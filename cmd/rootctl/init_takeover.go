@@ -11,7 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/adopt"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
@@ -128,10 +128,10 @@ func (r *oldRoot) installNetworks(d *datadir.Dir) error {
 	}
 	b, err := json.Marshal(r.networks)
 	if err == nil {
-		err = datadir.WriteFile(filepath.Join(d.Path, controller.FileNetworks), b, 0o600)
+		err = datadir.WriteFile(filepath.Join(d.Path, netadmin.FileNetworks), b, 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", controller.FileNetworks, err)
+		return fmt.Errorf("write %s: %w", netadmin.FileNetworks, err)
 	}
 	for i := range r.networks {
 		for _, w := range r.networks[i].Warnings {

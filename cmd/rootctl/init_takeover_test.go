@@ -13,7 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -104,7 +104,7 @@ func TestInitTakesOverAZerotierOne(t *testing.T) {
 		if err != nil || len(peers) != 2 || peers[0].Protocol != 12 || peers[0].Minor != 14 || len(peers[0].Endpoints) != 2 {
 			t.Errorf("peers %+v, %v", peers, err)
 		}
-		if b, err = os.ReadFile(filepath.Join(dir, controller.FileNetworks)); err != nil || !strings.Contains(string(b), "office") || strings.Contains(string(b), "another") {
+		if b, err = os.ReadFile(filepath.Join(dir, netadmin.FileNetworks)); err != nil || !strings.Contains(string(b), "office") || strings.Contains(string(b), "another") {
 			t.Errorf("networks %s, %v", b, err)
 		}
 	}

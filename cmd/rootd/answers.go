@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/packetpath/steering"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
@@ -31,7 +31,8 @@ type answers struct {
 	*steering.Steering
 	*agent.Server
 	*restore.Live
-	*controller.Controller
+	*netadmin.Service
+	admin.Diagnoser
 	admin.BackupEditor
 	admin.GeoDatabases
 	admin.Upstreams
@@ -110,7 +111,7 @@ var _ interface {
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
 	a := answers{
-		m.cluster, m.steering, m.backups, m.restores, m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
+		m.cluster, m.steering, m.backups, m.restores, m.networks.Admin(), m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
 		m.portal.Load(), m.portal.Load().Admission, m, append(m.cfg.risks(), m.cfg.portClashes()...),
 	}
 	if m.spare != nil { // nil in tests, where members share a machine
@@ -197,12 +198,12 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	}
 	st.Ready, st.Problems = m.ready()
 	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(m.repairNotices(), st.Notices, m.endpointNotices(state), m.upgradeNotices(state), m.networks.Flaws(), m.networks.CloneNotices(),
+	st.Notices = slices.Concat(m.repairNotices(), st.Notices, m.endpointNotices(state), m.upgradeNotices(state), m.networks.Admin().Flaws(), m.networks.CloneNotices(),
 		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices(), m.unreadable.Notices(state), m.limitNotices())
 	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
 		st.Notices = append(st.Notices, st.Upstream.Problems...)
 	}
-	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices(), m.networks.GatewayNotices())
+	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices(), m.networks.Admin().GatewayNotices())
 	st.Pages, st.TCP = m.pagesStatus(), m.describeTCP()
 	st.Partner, _ = m.fleet.Partner()
 	backups, restorable := m.copies.Summary(ctx)

@@ -396,7 +396,7 @@ func networkMetrics(all *metrics) {
 		return one(float64(n))
 	})
 	add("network_gateways", gauge, "Gateways of all networks, by state.", []string{"state"}, func(m *member) []sample {
-		states, all := map[string]int{}, m.networks.Gateways()
+		states, all := map[string]int{}, m.networks.Admin().Gateways()
 		for _, g := range all {
 			states[g.State]++
 		}

@@ -18,8 +18,8 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
 		networks := a.m.networks
-		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Flaws(), networks.CloneNotices(), a.m.fleet.Notices(),
-			a.m.portal.Load().Notices(), a.m.limitNotices(), networks.GatewayNotices())
+		all.Notices = slices.Concat(a.m.upgradeNotices(a.View().State()), networks.Problems(), networks.Admin().Flaws(), networks.CloneNotices(), a.m.fleet.Notices(),
+			a.m.portal.Load().Notices(), a.m.limitNotices(), networks.Admin().GatewayNotices())
 	}
 	return all, err
 }

@@ -39,6 +39,7 @@ import (
 	"github.com/rootd/rootd/packetpath/express"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/packetpath/steering"
 	"github.com/rootd/rootd/packetpath/tcprelay"
@@ -218,7 +219,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.webhooks = webhook.New(webhook.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
 		Expiring: func() []string { return m.portal.Load().ExpiringCertificates() },
-		Gateways: func() []controller.GatewayOf { return m.networks.Gateways() },
+		Gateways: func() []netadmin.GatewayOf { return m.networks.Admin().Gateways() },
 	})
 	m.returns = enroll.NewReturns(m.cluster, cfg.Join, m.log)
 	m.listenConsole(ctx)
@@ -380,7 +381,7 @@ func (m *member) wire() error {
 	m.root = packetpath.New(o)
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
-	m.networks.SetFileTables(records.FileTables())
+	m.networks.Admin().SetFileTables(records.FileTables())
 	m.root.SetController(m.networks)
 	m.upstream = upstream.New(c, m.root, m.prober, m.log)
 	m.networks.SetForeignDevices(m.upstream.Device)

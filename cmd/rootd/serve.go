@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/cluster"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 )
@@ -106,7 +106,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	defer func() { stopProposing(); stopLogging(); stopAnswering() }()
 	replaced := func() bool { return errors.Is(context.Cause(running), errReplaced) }
 
-	frontends := controller.NewFrontEnds(answers.Controller, m.sockets.Addrs())
+	frontends := netadmin.NewFrontEnds(answers.Service, m.sockets.Addrs())
 	frontendsToken := m.frontendsToken() // its file must exist when rootd is ready
 	if m.addresses != nil {
 		g.Go(m.onceServing(serving, m.addresses.run))

@@ -27,7 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/controllerapi"
@@ -290,12 +290,12 @@ func (m *member) frontendsToken() string {
 }
 
 // serveFrontends serves the API for front ends until ctx ends. A failure does not stop rootd.
-func (m *member) serveFrontends(ctx context.Context, source *controller.FrontEnds, token string) {
+func (m *member) serveFrontends(ctx context.Context, source *netadmin.FrontEnds, token string) {
 	if token == "" {
 		return
 	}
 	synced := struct {
-		*controller.FrontEnds
+		*netadmin.FrontEnds
 		admin.Syncer
 	}{source, m.cluster}
 	if err := controllerapi.NewServer(synced, token, m.log).Run(ctx, m.frontends...); err != nil {

@@ -161,6 +161,22 @@ func (s *Set) Device(id vl2.NetworkID, a vl1.Address) (*Device, bool) {
 	return item.Device, ok
 }
 
+// DeviceOrEmpty returns a device, or an empty one with revision 0 if the network does not have it.
+func (s *Set) DeviceOrEmpty(id vl2.NetworkID, a vl1.Address) *Device {
+	if d, ok := s.Device(id, a); ok {
+		return d
+	}
+	return &Device{Network: id, Address: a}
+}
+
+// Label returns the device as messages name it: "device 8a1b2c3d4e (laptop)".
+func (d *Device) Label() string {
+	if d.Name == "" {
+		return "device " + d.Address.String()
+	}
+	return "device " + d.Address.String() + " (" + d.Name + ")"
+}
+
 // Admissions is a comparable token. Sets with equal tokens authorize the same devices and have the same controllers.
 type Admissions struct{ *byte }
 

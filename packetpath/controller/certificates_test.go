@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -26,7 +27,7 @@ type asker struct {
 }
 
 func newAsker(t *testing.T) *asker {
-	a := &asker{T: t, self: identity(t), at: 10, pause: time.Minute}
+	a := &asker{T: t, self: logtest.Identity(t), at: 10, pause: time.Minute}
 	set, id, _ := lan(t, a.self, 1)
 	a.w, a.id = network.NewWriter(set), id
 	return a

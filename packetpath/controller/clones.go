@@ -105,10 +105,12 @@ func (t *cloneTable) endRound() (unsent []cloneProof) {
 
 // CloneSources returns the IP addresses of two machines that use the identity of a device, or nil. The addresses are equal if the machines
 // are behind one NAT.
-func (c *Controller) CloneSources(device vl1.Address) []netip.Addr {
-	c.clones.mu.RLock()
-	defer c.clones.mu.RUnlock()
-	if s := c.clones.byDevice[device]; s != nil && s.certain && !s.expired() {
+func (c *Controller) CloneSources(device vl1.Address) []netip.Addr { return c.clones.sources(device) }
+
+func (t *cloneTable) sources(device vl1.Address) []netip.Addr {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if s := t.byDevice[device]; s != nil && s.certain && !s.expired() {
 		return slices.SortedFunc(slices.Values(s.Sources[:]), netip.Addr.Compare)
 	}
 	return nil

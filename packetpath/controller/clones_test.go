@@ -41,10 +41,10 @@ func pause(d time.Duration) { <-time.After(d) }
 func TestTwoMachinesAreNamed(t *testing.T) {
 	for _, members := range []int{1, 2} {
 		for offset := time.Millisecond; offset < time.Minute; offset += 7 * time.Second {
-			here, _ := newAdminAPI(t)
+			here := withLog(t)
 			there := here
 			if members == 2 {
-				there, _ = newAdminAPI(t)
+				there = withLog(t)
 			}
 			synctest.Test(t, func(t *testing.T) {
 				original, copied := machine{"192.0.2.1", 1}, machine{"192.0.2.2", 1}
@@ -83,7 +83,7 @@ func TestTwoMachinesAreNamed(t *testing.T) {
 
 // TestOneMachineIsNotNamed: for a day, a machine changes its address, loses answers, gets pushes, sleeps, and is restored from a snapshot.
 func TestOneMachineIsNotNamed(t *testing.T) {
-	c, _ := newAdminAPI(t)
+	c := withLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		random, m, snapshot := rand.New(rand.NewPCG(1, 2)), machine{}, int64(0)
 		for range 24 * 60 {
@@ -111,7 +111,7 @@ func TestOneMachineIsNotNamed(t *testing.T) {
 }
 
 func TestReplayedRequestIsNotAClone(t *testing.T) {
-	c, _ := newAdminAPI(t)
+	c := withLog(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := machine{source: "192.0.2.1", held: 1}
 		replayed := m

@@ -3,7 +3,7 @@
 // Every member answers from its own view of the log. Only new facts are written to the log: the first request of a device, or an assigned
 // address.
 //
-//	controller.go    queues and answers requests
+//	controller.go    queues and answers requests; refusal.go answers devices that are not in a network
 //	config.go        builds the configuration of one device
 //	certificates.go  caches signed certificates
 //	membership.go    dates certificates of membership, so that every revocation covers them
@@ -12,26 +12,17 @@
 //	shutout.go       lists the devices whose certificates must be revoked
 //	revoke.go        sends and repeats revocations
 //	reroute.go       makes a running device take another gateway for a route
-//	gateways.go      chooses the gateways of a device. The files gateway_*.go probe them, log their health, and have their admin API
+//	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
-//	devices.go       which devices are online, here and at other members
-//	admission.go     lets devices in by an invitation or a sign-in, and asks them to sign in
-//	ends.go          revokes access that has ended, and forgets ephemeral devices
+//	devices.go       the devices that ask this member; presence.go collects those of all members
 //	clones.go        finds two machines with one identity
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
-//	identities.go    controller identities other than the root's
-//	inherit.go       imports the networks of a zerotier-one that the root replaced
-//	admin.go         the admin API: lists of networks and devices
-//	change.go        the admin API: changes of networks; change_devices.go has those of devices, adopt.go whole networks
-//	file.go          the admin API: networks as files; file_plan.go makes the commands for one, tests.go runs the tests of networks
-//	import.go        the admin API: tables of devices; import_plan.go compares their rows with the network
-//	settings.go      the settings of a network, in the admin API and in the log
-//	services.go      the admin API for services
-//	find.go          searches for devices
+//	identities.go    opens controller identities other than the root's
 //	why.go           why a device does not reach another; why_observe.go asks the members, why_probe.go the devices
-//	frontend.go      the source of the HTTP API for front ends
-//	stats.go         counters, and the problems that status shows
+//	stats.go         counters
+//
+// The requests of operators are in package netadmin, and the health of gateways is in package gateway. [New] connects the three.
 //
 // [New] starts nothing. The packet path calls [Controller.Serve], which runs everything until its context ends, and
 // [Controller.Asked].
@@ -50,9 +41,10 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -76,18 +68,15 @@ type Controller struct {
 	hosted atomic.Pointer[identities]
 	root   atomic.Pointer[packetpath.Root] // nil before Serve
 
-	takeoverProblem atomic.Pointer[string]      // nil: none
-	flaws           atomic.Pointer[flawNotices] // see [Controller.Flaws]
+	admin    *netadmin.Service
+	presence *presence
+	monitor  *gateway.Monitor // nil without a cluster
+	movedMethods
 
 	cluster  *cluster.Cluster   // nil: tests
 	names    *names.Names       // nil: none
 	forwards *forward.Forwarder // of this member; nil: none
 	signIn   SignInPage         // nil: none
-	moves    MoveState          // may be nil
-
-	fileTables []FileTable
-	member     uint16                                  // the ID of this member
-	upstream   func(vl1.Address) *admin.UpstreamDevice // nil: none
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // from authorized devices
@@ -109,8 +98,7 @@ type Controller struct {
 	rerouter      rerouter
 	confirmations chan confirmation
 	repeats       chan push // from timers, which must not block
-	health        atomic.Pointer[healthTable]
-	signs         signs
+	health        gateway.HealthCache
 	lans          lanTable
 	addressLists  chan pushedAddresses
 
@@ -135,19 +123,17 @@ const (
 
 // New returns a controller for the networks of the root identity, and of those in the log. Call it before [cluster.Cluster.Run].
 func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Controller {
-	c := newController(self, cl.View(), cl.Log, out)
-	c.cluster = cl
-	callSeen.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, id string) ([]byte, error) { return c.seenHere(id) })
+	c := newController(self, cl.View(), cl.Log, cl, out)
+	c.monitor = gateway.NewMonitor(cl, out)
+	c.presence.handleCalls(cl.Calls)
 	c.handleChecks(cl.Calls)
-	callGateways.Handle(cl.Calls, c.testify)
 	callClones.Handle(cl.Calls, c.handleCloneNews)
-	callRuns.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return c.runsHere(ctx, a), nil })
 	return c
 }
 
-func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.Logger) *Controller {
-	return &Controller{
-		self: self, view: view, log: log, out: out, clock: clock{view: view, opened: time.Now()},
+func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluster.Cluster, out *slog.Logger) *Controller {
+	c := &Controller{
+		self: self, view: view, log: log, cluster: cl, out: out, clock: clock{view: view, opened: time.Now()},
 		known: make(chan *packetpath.NetworkRequest, knownQueue), others: make(chan *packetpath.NetworkRequest, otherQueue),
 		pushes: make(chan push, 64), bulk: make(chan push, 64), spreader: newSpreader(), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
@@ -155,19 +141,30 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, out *slog.
 		confirmations: make(chan confirmation, knownQueue), repeats: make(chan push, otherQueue),
 		addressLists: make(chan pushedAddresses, addressListQueue),
 	}
+	c.presence = &presence{view: view, cluster: cl, devices: &c.devices, clones: &c.clones, root: &c.root, pushes: c.pushes}
+	c.admin = netadmin.New(netadmin.Options{Root: self, View: view, Log: log, Cluster: cl, Presence: c.presence, Logger: out})
+	c.movedMethods = c.admin
+	return c
 }
 
+// Admin returns the service that answers the requests of operators about these networks.
+func (c *Controller) Admin() *netadmin.Service { return c.admin }
+
 // SetNames makes the controller show the DNS names of devices. Call it before [packetpath.Root.Run].
-func (c *Controller) SetNames(n *names.Names) { c.names = n }
+func (c *Controller) SetNames(n *names.Names) {
+	c.names = n
+	c.admin.SetNames(n)
+}
 
 // SetForeignDevices makes the controller show how devices of a foreign planet are reached. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForeignDevices(describe func(vl1.Address) *admin.UpstreamDevice) {
-	c.upstream = describe
+	c.presence.upstream = describe
 }
 
 // SetForwards makes the controller report service targets that do not answer this member. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForwards(f *forward.Forwarder, member uint16) {
-	c.forwards, c.member = f, member
+	c.forwards = f
+	c.admin.SetForwards(f, member)
 }
 
 func (c *Controller) Asked(q *packetpath.NetworkRequest) {
@@ -199,10 +196,9 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	wg.Go(func() { c.readPresented(ctx) })
 	wg.Go(func() { c.keepUp(ctx) })
 	if c.cluster != nil {
-		wg.Go(func() { c.inherit(ctx) })
+		wg.Go(func() { c.admin.Run(ctx) })
 		wg.Go(func() { c.compareWithMembers(ctx) })
-		wg.Go(func() { c.watchEnds(ctx) })
-		wg.Go(func() { c.probeGateways(ctx, root) })
+		wg.Go(func() { c.monitor.Run(ctx, monitoredDevices{root, root.NewMessenger(), c}) })
 	}
 	wg.Wait()
 }

@@ -1,28 +1,22 @@
 package controller
 
 import (
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
-
-func identity(t testing.TB) *vl1.SecretIdentity {
-	t.Helper()
-	const text = "5ac2acf3d2:0:cceb364a0862f4a35f509887efd91b48ff451df71c7207ec2fd729b90a23765604c2811f6c5ab385bb4bc8a54756c97f56d1b95c97248cc63177171310e5e126:6fc040faa25371a960ea735b4946e84c882562adb318e9d79fccc33a3f66c637fce194658664dd74cbcc0e4375349405c75823ecea42fae291d1c041172fc58e"
-	id, err := vl1.ParseSecretIdentity(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return id
-}
 
 // lan returns a network with everything that a configuration can have, and a device in it.
 func lan(t testing.TB, self *vl1.SecretIdentity, devices int) (*network.Set, vl2.NetworkID, *recipient) {
@@ -60,7 +54,7 @@ func lan(t testing.TB, self *vl1.SecretIdentity, devices int) (*network.Set, vl2
 
 // TestDefaultsReachDevices: a configuration has the device's addresses, and both its own and the default tags and capabilities.
 func TestDefaultsReachDevices(t *testing.T) {
-	self := identity(t)
+	self := logtest.Identity(t)
 	set, id, to := lan(t, self, 1)
 	n, _ := set.Network(id)
 	c := configuration(n, to, to.time, self)
@@ -94,7 +88,7 @@ func lone(t testing.TB, ahead *time.Duration) *Controller {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newController(nil, machine.View(), nil, slog.New(slog.DiscardHandler))
+	return newController(nil, machine.View(), nil, nil, slog.New(slog.DiscardHandler))
 }
 
 // TestIssueTimes: a device never gets an older certificate than before, and cannot choose a later one.
@@ -121,7 +115,7 @@ func TestIssueTimes(t *testing.T) {
 }
 
 func BenchmarkConfiguration(b *testing.B) {
-	self := identity(b)
+	self := logtest.Identity(b)
 	set, id, to := lan(b, self, 100_000)
 	n, _ := set.Network(id)
 	for b.Loop() {
@@ -132,7 +126,7 @@ func BenchmarkConfiguration(b *testing.B) {
 // BenchmarkRefresh measures the request that each device repeats once a minute. The case "new" signs new certificates, which happens about
 // every seven minutes.
 func BenchmarkRefresh(b *testing.B) {
-	self := identity(b)
+	self := logtest.Identity(b)
 	set, id, to := lan(b, self, 1)
 	n, _ := set.Network(id)
 	plain := *n.Network
@@ -165,34 +159,71 @@ func TestManyDevicesAreSeen(t *testing.T) {
 		c.devices.get(deviceKey{id, (i + 1) * 0x9e3779b9 % 0xff00000000}).asked.Store(1)
 	}
 	n := &network.Entry{Network: &network.Network{ID: id}, Devices: devices}
-	if seen := c.seen(t.Context(), n, 0, 1<<40-1); len(seen) != devices {
+	if seen, _ := c.presence.Seen(t.Context(), n, 0, 1<<40-1); len(seen) != devices {
 		t.Errorf("%d of %d devices are seen", len(seen), devices)
 	}
-	if seen := c.seen(t.Context(), n, 0x9e3779b9, 0x9e3779b9); len(seen) != 1 {
+	if seen, _ := c.presence.Seen(t.Context(), n, 0x9e3779b9, 0x9e3779b9); len(seen) != 1 {
 		t.Errorf("%d devices have one address", len(seen))
 	}
 }
 
+// withLog returns the controller of a lone member, without a packet path.
+func withLog(t testing.TB) *Controller {
+	t.Helper()
+	machine, l := logtest.New(t)
+	return newController(logtest.Identity(t), machine.View(), l, nil, slog.New(slog.DiscardHandler))
+}
+
 // TestNoMulticast: a limit of 0 turns multicast off. A network without a limit has the default.
 func TestNoMulticast(t *testing.T) {
-	self := identity(t)
-	_, id, to := lan(t, self, 1)
+	c := withLog(t)
+	_, _, to := lan(t, c.self, 1)
 	for _, set := range [][]string{nil, {"multicast_limit"}} {
-		q, err := logChange(&admin.Change{ID: id, Set: set})
+		shown, err := c.admin.CreateNetwork(t.Context(), &admin.Change{Set: set})
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := network.NewWriter(nil)
-		if err := w.Network(1, 1000, &network.Change{Op: network.NetworkCreate, Set: q.Set, To: q.To}); err != nil {
-			t.Fatal(err)
-		}
-		e, _ := w.Set().Network(id)
+		n, _ := c.view.State().Networks.Network(shown.ID)
 		want := uint32(network.DefaultMulticastLimit)
 		if set != nil {
 			want = 0
 		}
-		if told, shown := configuration(e, to, to.time, self).Uint("ml"), new(Controller).describe(&fsm.State{}, e).MulticastLimit; told != uint64(want) || shown != want {
-			t.Errorf("settings %q: devices are told %d, operators %d, want %d", set, told, shown, want)
+		if told := configuration(n, to, to.time, c.self).Uint("ml"); told != uint64(want) || shown.MulticastLimit != want {
+			t.Errorf("settings %q: devices are told %d, operators %d, want %d", set, told, shown.MulticastLimit, want)
 		}
+	}
+}
+
+// BenchmarkPolicy measures one core from a new policy of 20 sentences to the signed configurations of all devices.
+func BenchmarkPolicy(b *testing.B) {
+	text := "tag role is staff or guest\neverybody reaches dns\ngroup=admins reach everybody\n"
+	for i := range 18 {
+		text += fmt.Sprintf("staff reaches server%d on tcp/443\n", i)
+	}
+	c := withLog(b)
+	if _, err := c.log.Propose(b.Context(), &fsm.Set{Key: "feature_level", Value: strconv.Itoa(build.FeatureLevel)}); err != nil {
+		b.Fatal(err)
+	}
+	created, err := c.admin.CreateNetwork(b.Context(), &admin.Change{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	for _, devices := range []int{0, 1000, 10_000} {
+		set, id, first := lan(b, c.self, max(devices, 1))
+		b.Run(fmt.Sprint(devices, " devices"), func(b *testing.B) {
+			for version := 0; b.Loop(); version++ {
+				change := &admin.Change{ID: created.ID, Set: []string{"policy"}}
+				change.Policy = fmt.Sprintln(text+"# version", version)
+				if _, err := c.admin.ChangeNetwork(b.Context(), change); err != nil {
+					b.Fatal(err)
+				}
+				n, _ := c.view.State().Networks.Network(created.ID)
+				for a := range vl1.Address(devices) {
+					to := *first
+					to.record, _ = set.Device(id, a+1)
+					vl2.Chunks(id, 1, configuration(n, &to, to.time, c.self), c.self, func([]byte) {})
+				}
+			}
+		})
 	}
 }

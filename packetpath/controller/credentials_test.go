@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
 // TestCredentialsOfRoot: the root's credentials have the default tags and capabilities, and prove that it owns the addresses of services.
 func TestCredentialsOfRoot(t *testing.T) {
-	self := identity(t)
+	self := logtest.Identity(t)
 	set, id, _ := lan(t, self, 1)
 	n, _ := set.Network(id)
 	c := lone(t, new(time.Duration))

@@ -1,23 +1,14 @@
 package controller
 
 import (
-	"context"
-	"encoding/binary"
-	"errors"
-	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/cluster"
-	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -70,6 +61,9 @@ type networkDevices struct {
 	mu sync.RWMutex // guards the map
 	m  map[vl1.Address]*device
 }
+
+// onlineFor is how long, in ms, a device counts as online after a request.
+const onlineFor = netadmin.OnlineFor
 
 // forgetAfter is how long, in ms, a silent device is remembered. After that, the clock is past its last issue time anyway.
 const forgetAfter = 600_000
@@ -183,157 +177,4 @@ func (t *deviceTable) expire(now int64) (online int) {
 	}
 	t.signatures.Store(int64(signatures)) // correct the count: it included devices that did not fit into the table
 	return online
-}
-
-// observation is the last request of a device, as operators see it.
-type observation struct {
-	asked   int64 // ms since 1970
-	version uint64
-	member  string
-
-	roundTrip time.Duration // 0: unknown, or the question was about one network
-}
-
-// callSeen returns the devices that send requests to a member. The question is "NETWORK FIRST LAST": a network (0: all) and a range of
-// addresses. The answer has for each device: address (5), time of the last request in ms of steady time (8),
-// version (8), round trip in ms (2).
-const callSeen cluster.Call[string, []byte] = "devices/1"
-
-const (
-	seenSize = vl1.AddressLen + 18
-	// maxSeen is how many devices fit into an answer of 1 MiB. Callers split the address range into parts of about wantSeen devices.
-	maxSeen  = 1 << 20 / seenSize
-	wantSeen = 32_000
-	// seenWithin is how long to wait for another member's answer.
-	seenWithin = time.Second
-)
-
-func (c *Controller) seenHere(question string) (b []byte, err error) {
-	var id, from, to string
-	if _, err := fmt.Sscan(question, &id, &from, &to); err != nil {
-		return nil, fmt.Errorf("%q does not name a network and two addresses: %w", question, err)
-	}
-	network, err1 := vl2.ParseNetworkID(id)
-	first, err2 := vl1.ParseAddress(from)
-	last, err3 := vl1.ParseAddress(to)
-	if err := errors.Join(err1, err2, err3); err != nil {
-		return nil, err
-	}
-	among := []*networkDevices{c.devices.of(network)}
-	if network == 0 {
-		among = c.devices.all()
-	}
-	all := map[vl1.Address]observation{}
-	add := func(a vl1.Address, d *device) {
-		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].asked && len(all) < maxSeen {
-			all[a] = observation{asked: asked, version: d.version.Load()}
-		}
-	}
-	for _, n := range among {
-		if n == nil {
-			continue // none has asked
-		}
-		n.mu.RLock()
-		if d := n.m[first]; first == last && d != nil {
-			add(first, d)
-		} else if first < last {
-			for a, d := range n.m {
-				add(a, d)
-			}
-		}
-		n.mu.RUnlock()
-	}
-	root := c.root.Load()
-	for a, s := range all {
-		if network == 0 && root != nil {
-			info, _ := root.Peer(a)
-			for _, p := range info.Paths {
-				if p.Preferred {
-					s.roundTrip = p.RTT
-				}
-			}
-		}
-		b = binary.BigEndian.AppendUint64(a.Append(b), uint64(s.asked))
-		b = binary.BigEndian.AppendUint64(b, s.version)
-		b = binary.BigEndian.AppendUint16(b, uint16(min(s.roundTrip.Milliseconds(), math.MaxUint16)))
-	}
-	return b, nil
-}
-
-// seen returns the last request of each device with an address from first to last. It asks all members that are up.
-func (c *Controller) seen(ctx context.Context, n *network.Entry, first, last vl1.Address) map[vl1.Address]observation {
-	all, _ := c.seenByAll(ctx, n, first, last)
-	return all
-}
-
-// seenByAll is [Controller.seen], and also reports whether every member has answered.
-func (c *Controller) seenByAll(ctx context.Context, n *network.Entry, first, last vl1.Address) (map[vl1.Address]observation, bool) {
-	return c.seenBy(ctx, allMembers, n, first, last)
-}
-
-const allMembers table.MemberID = 0
-
-// seenBy asks this member and one other, or [allMembers].
-func (c *Controller) seenBy(
-	ctx context.Context, other table.MemberID, n *network.Entry, first, last vl1.Address,
-) (_ map[vl1.Address]observation, complete bool) {
-	all := map[vl1.Address]observation{}
-	var missing atomic.Bool
-	dateOffset := c.view.State().Offsets.Date
-	var mu sync.Mutex // guards all
-	add := func(member string, b []byte) {
-		mu.Lock()
-		defer mu.Unlock()
-		for ; len(b) >= seenSize; b = b[seenSize:] {
-			asked, version, ms := binary.BigEndian.Uint64(b[5:]), binary.BigEndian.Uint64(b[13:]), binary.BigEndian.Uint16(b[21:])
-			s := observation{int64(asked) + dateOffset, version, member, time.Duration(ms) * time.Millisecond}
-			if a := vl1.AddressFrom(b); s.asked > all[a].asked {
-				all[a] = s
-			}
-		}
-	}
-	parts := vl1.Address(1)
-	if first != last {
-		parts += vl1.Address(n.Devices / wantSeen) // addresses are spread evenly
-	}
-	var questions []string
-	for part := (last-first)/parts + 1; first <= last; first += part {
-		questions = append(questions, fmt.Sprint(n.ID, " ", first, " ", min(last, first+part-1)))
-	}
-	ask := func(member string, f func(ctx context.Context, question string) ([]byte, error)) {
-		for _, q := range questions {
-			ctx, cancel := context.WithTimeout(ctx, seenWithin)
-			b, err := f(ctx, q)
-			cancel()
-			if err != nil {
-				missing.Store(true)
-				return // a partial result is better than none
-			}
-			add(member, b)
-		}
-	}
-	here := func(_ context.Context, q string) ([]byte, error) { return c.seenHere(q) }
-	if c.cluster == nil {
-		ask("", here)
-		return all, true
-	}
-	ask(c.cluster.Name(), here)
-	var wg sync.WaitGroup
-	state := c.view.State()
-	for i := range state.Members {
-		m := &state.Members[i]
-		if m.Status == fsm.StatusDown {
-			missing.Store(true)
-		}
-		if m.ID == c.cluster.ID() || m.Status != fsm.StatusUp || other != allMembers && m.ID != other {
-			continue
-		}
-		wg.Go(func() {
-			ask(m.Name, func(ctx context.Context, q string) ([]byte, error) {
-				return callSeen.Ask(ctx, c.cluster.Calls, m.ID, q)
-			})
-		})
-	}
-	wg.Wait()
-	return all, !missing.Load()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -45,7 +46,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	state := c.view.State()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
 	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
-	f.gateways, f.switches = c.healthTable(state), map[vl2.NetworkID]*gatewaySwitch{}
+	f.gateways, f.switches = c.health.Of(state), map[vl2.NetworkID]*gatewaySwitch{}
 	f.shutOut.load(state)
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
@@ -99,9 +100,11 @@ type follower struct {
 	lastReturn int64        // when a member last came up in that state, ms
 	shutOut    shutOut
 	outboxes   map[recipientOf]*outbox
-	gateways   *healthTable // that devices were last notified of
+	gateways   *gateway.HealthTable // that devices were last notified of
 	switches   map[vl2.NetworkID]*gatewaySwitch
 	repeats    []repeat // ascending by time
+
+	lansChecked time.Time
 
 	certificateOffset int64 // of that state
 	clockLead         int64 // of the clock over [wait.Millis], in the last round
@@ -138,6 +141,7 @@ func (f *follower) notify(state *fsm.State) {
 		f.changes(state)
 	}
 	f.followGateways(state, time.Now())
+	f.checkLANs(state, time.Now())
 	f.followTime(state)
 	f.pushAgain(wait.Millis())
 	if up := lastReturn(state); up != f.lastReturn {
@@ -182,7 +186,7 @@ func (f *follower) changes(state *fsm.State) {
 	f.revoke(wait.Millis()) // before the pushes, which take seconds after a large change
 	for d := range next.ChangedDevices(old.Changed()) {
 		was, _ := old.Device(d.Network, d.Address)
-		if changesGateway(next, was, d) {
+		if gateway.ChangesRoutes(next, was, d) {
 			f.spreader.add(d.Network, f.changedAt(), nil)
 		}
 		switch {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -27,7 +28,7 @@ type repeat struct {
 
 func (f *follower) repeatNetwork(was, n *network.Entry) {
 	differs := func(set network.Fields) bool { return was.BasisOf(set) != n.BasisOf(set) }
-	if was.Network == n.Network || n.Policy == "" || !differs(policyMeaning) {
+	if was.Network == n.Network || n.Policy == "" || !differs(netadmin.PolicyMeaning) {
 		return
 	}
 	f.addRepeat(repeat{due: wait.Millis() + tagsAgainAfter, network: n.ID})
@@ -46,7 +47,7 @@ func (f *follower) addRepeat(r repeat) {
 
 // repeatDevice takes nil for a device that is new.
 func (f *follower) repeatDevice(set *network.Set, was, d *network.Device) {
-	if n, ok := set.Network(d.Network); ok && changesPolicyTags(n.Network, was, d) {
+	if n, ok := set.Network(d.Network); ok && reach.ChangesTags(n.Network, was, d) {
 		f.addRepeat(repeat{wait.Millis() + tagsAgainAfter, d.Network, d.Address})
 	}
 }
@@ -60,13 +61,4 @@ func (f *follower) pushAgain(now int64) {
 			f.enqueue(push{network: r.network, device: r.device})
 		}
 	}
-}
-
-// changesPolicyTags reports whether the policy of a network says something else about a device that stays in it. was may be nil.
-func changesPolicyTags(n *network.Network, was, d *network.Device) bool {
-	p, _ := reach.Policy(n) // one with a mistake has no tags
-	if p == nil || was == nil || !was.Authorized || !d.Authorized {
-		return false
-	}
-	return !slices.Equal(p.TagsOf(reach.Device(was)), p.TagsOf(reach.Device(d)))
 }

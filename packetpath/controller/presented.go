@@ -7,6 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -92,7 +93,9 @@ func (c *Controller) acceptCertificate(from vl1.Address, certificate []byte) {
 	if !known || signer == nil {
 		return
 	}
-	c.signs.note(deviceKey{m.Network, from})
+	if c.monitor != nil {
+		c.monitor.Presented(gateway.Key{Network: m.Network, Device: from})
+	}
 	seen := c.devices.get(deviceKey{m.Network, from})
 	beyondHorizon, fromFuture := m.Issued > network.Horizon(state.CertificateTime()), m.Latest > c.clock.peek()+maxPresented
 	if (beyondHorizon || fromFuture) && m.SignedBy(&signer.Key) {

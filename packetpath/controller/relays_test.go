@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -15,7 +16,7 @@ func changeSettings(w *network.Writer, nowMS int64, set network.Fields, to netwo
 
 // TestRelaysInConfiguration: relays follow the bridges in the list of specialists, and a node with both roles has one entry.
 func TestRelaysInConfiguration(t *testing.T) {
-	self := identity(t)
+	self := logtest.Identity(t)
 	set, id, to := lan(t, self, 3)
 	w := network.NewWriter(set)
 	changeFirst(t, w, id, 2, 9000, network.DeviceChange{Set: network.DeviceBridge, To: network.Device{Bridge: true}})
@@ -36,7 +37,7 @@ func TestRelaysInConfiguration(t *testing.T) {
 
 // TestLargerWindowRevokesAgain: a larger window makes old certificates valid again, so their revocations must return.
 func TestLargerWindowRevokesAgain(t *testing.T) {
-	set, id, _ := lan(t, identity(t), 3)
+	set, id, _ := lan(t, logtest.Identity(t), 3)
 	w, list := network.NewWriter(set), shutOut{}
 	at := func(nowMS int64) *fsm.State {
 		return &fsm.State{Time: nowMS, Networks: w.Set(), Members: []fsm.Member{{Up: 1, LastReport: nowMS}}}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -48,8 +49,6 @@ type delivery struct {
 	unknown bool          // it may hold any instead
 }
 
-func hasGateway(r vl2.Route) bool { return r.Via.IsValid() }
-
 func digestOf(routes []vl2.Route) uint32 {
 	b := make([]byte, 0, 512)
 	for _, r := range routes {
@@ -61,7 +60,7 @@ func digestOf(routes []vl2.Route) uint32 {
 
 // holding returns the state of a device that holds these routes.
 func holding(routes []vl2.Route) *delivery {
-	if !slices.ContainsFunc(routes, hasGateway) {
+	if !slices.ContainsFunc(routes, gateway.HasGateway) {
 		return &delivery{routes: routes}
 	}
 	return &delivery{routes: routes, digest: digestOf(routes)}
@@ -72,7 +71,7 @@ func (d *delivery) isPending() bool { return d != nil && d.sent > 0 }
 // holds reports whether the device needs no configuration to have these routes.
 func (d *delivery) holds(routes []vl2.Route) bool {
 	if d == nil {
-		return !slices.ContainsFunc(routes, hasGateway)
+		return !slices.ContainsFunc(routes, gateway.HasGateway)
 	}
 	return !d.isPending() && d.digest == holding(routes).digest
 }
@@ -80,7 +79,7 @@ func (d *delivery) holds(routes []vl2.Route) bool {
 // conflicts reports whether the device would ignore a route, because it may have another way to the target.
 func (d *delivery) conflicts(r vl2.Route) bool {
 	if d == nil || d.unknown {
-		return hasGateway(r)
+		return gateway.HasGateway(r)
 	}
 	differs := func(held vl2.Route) bool { return held.Target == r.Target && held.Via != r.Via }
 	return slices.ContainsFunc(d.routes, differs) || slices.ContainsFunc(d.earlier, differs)
@@ -126,7 +125,7 @@ func (d *delivery) orElse(other *delivery) *delivery {
 func (d *delivery) timeToRemove(wanted, next []vl2.Route) (takes time.Duration) {
 	held := wanted
 	if d != nil && !d.unknown {
-		held = firstOfEachTarget(slices.Concat(d.routes, d.earlier))
+		held = gateway.FirstOfEachTarget(slices.Concat(d.routes, d.earlier))
 	}
 	for _, r := range held {
 		switch {
@@ -138,17 +137,6 @@ func (d *delivery) timeToRemove(wanted, next []vl2.Route) (takes time.Duration) 
 		}
 	}
 	return takes
-}
-
-// firstOfEachTarget drops the routes that clients ignore. They would conflict with the first one for ever.
-func firstOfEachTarget(routes []vl2.Route) []vl2.Route {
-	kept := make([]vl2.Route, 0, len(routes))
-	for _, r := range routes {
-		if !slices.ContainsFunc(kept, func(first vl2.Route) bool { return first.Target == r.Target }) {
-			kept = append(kept, r)
-		}
-	}
-	return kept
 }
 
 // revision returns the revision of a configuration with these routes.
@@ -221,7 +209,7 @@ func (r *rerouter) heldBy(q *vl2.Request, n *network.Network, last *delivery, wa
 
 // forAnswer returns the routes that answer a request.
 func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, wanted []vl2.Route) *delivery {
-	if q.Revision>>32 == 0 && seen.routes.Load() == nil && !slices.ContainsFunc(wanted, hasGateway) {
+	if q.Revision>>32 == 0 && seen.routes.Load() == nil && !slices.ContainsFunc(wanted, gateway.HasGateway) {
 		return nil
 	}
 	r.mu.Lock()
@@ -238,7 +226,7 @@ func (c *Controller) isInTouch(seen *device) bool {
 
 // forPush returns the routes of a push. isCurrent is false if the device may have had configurations from another member meanwhile.
 func (r *rerouter) forPush(seen *device, wanted []vl2.Route, isCurrent bool) *delivery {
-	if seen.routes.Load() == nil && !slices.ContainsFunc(wanted, hasGateway) {
+	if seen.routes.Load() == nil && !slices.ContainsFunc(wanted, gateway.HasGateway) {
 		return nil
 	}
 	r.mu.Lock()
@@ -315,8 +303,8 @@ func (c *Controller) pushUnlessConfirmed(k deviceKey, seen *device, d *delivery,
 
 // awaitConfirmation plans the repetition of a push that changes routes.
 func (c *Controller) awaitConfirmation(k deviceKey, seen *device, d *delivery) {
-	if d.isPending() && d.sent == 1 {
-		c.signs.excuse(k.device, d.takes)
+	if d.isPending() && d.sent == 1 && c.monitor != nil {
+		c.monitor.AllowSilence(k.device, d.takes)
 	}
 	if d.isPending() && d.sent <= maxRepeats {
 		c.pushUnlessConfirmed(k, seen, d, max(d.takes, repeatAfter<<(d.sent-1)))

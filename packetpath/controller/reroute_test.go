@@ -16,7 +16,15 @@ import (
 
 func routesOfText(t *testing.T, text string) []vl2.Route {
 	t.Helper()
-	return each(readList(t, text, admin.ParseRoute), func(r admin.NetworkRoute) vl2.Route { return vl2.Route{Target: r.Target, Via: r.Via} })
+	var routes []vl2.Route
+	for _, item := range admin.SplitRoutes(text) {
+		r, err := admin.ParseRoute(item)
+		if err != nil {
+			t.Fatal(err)
+		}
+		routes = append(routes, vl2.Route{Target: r.Target, Via: r.Via})
+	}
+	return routes
 }
 
 func TestNextRoutes(t *testing.T) {

@@ -7,13 +7,14 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // TestRevocationsInRounds: if more devices are shut out than fit into a packet, the others are revoked a moment later.
 func TestRevocationsInRounds(t *testing.T) {
 	const devices = 2*maxRevocations + 5
-	set, id, _ := lan(t, identity(t), devices)
+	set, id, _ := lan(t, logtest.Identity(t), devices)
 	w, out := network.NewWriter(set), network.DeviceChanges{}
 	for i := range devices {
 		out = append(out, network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: id, Address: vl1.Address(i + 1)}})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -125,7 +126,7 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	key := deviceKey{n.ID, record.Address}
 	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
 	oldest := c.clock.peek() - maxAge(n, record.Address)
-	if seen.routes.Load() == nil && hasGatewayRoutes(n.Network) {
+	if seen.routes.Load() == nil && gateway.HasRoutes(n.Network) {
 		oldest -= quietAfter // a push would have to interrupt its routes; a request tells which it has
 	}
 	if seen.needsRenewal(held, oldest) {

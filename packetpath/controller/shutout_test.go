@@ -5,6 +5,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -39,7 +40,7 @@ func TestShutOutWithoutRevocations(t *testing.T) {
 		{"shut out long ago", 2, 5 * hourMS, false},
 		{"forgotten long ago", 2, 5 * hourMS, true},
 	} {
-		old, id, _ := lan(t, identity(t), c.devices+1)
+		old, id, _ := lan(t, logtest.Identity(t), c.devices+1)
 		w, change := network.NewWriter(old), network.DeviceChange{Forget: c.forget}
 		if !c.forget {
 			change.Set = network.DeviceAuthorized
@@ -62,7 +63,7 @@ func TestShutOutWithoutRevocations(t *testing.T) {
 
 // TestRemindersEnd: devices get a revocation again for as long as a member is silent, and then until the certificates are too old.
 func TestRemindersEnd(t *testing.T) {
-	old, id, _ := lan(t, identity(t), 30)
+	old, id, _ := lan(t, logtest.Identity(t), 30)
 	w := network.NewWriter(old)
 	changeFirst(t, w, id, 20, 9000, network.DeviceChange{Set: network.DeviceAuthorized})
 	at := func(nowMS, heardMS int64) *fsm.State {

@@ -3,6 +3,7 @@ package controller
 import (
 	"testing"
 
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -10,7 +11,7 @@ import (
 // needed.
 func TestSpread(t *testing.T) {
 	const devices = 1000
-	set, id, _ := lan(t, identity(t), devices)
+	set, id, _ := lan(t, logtest.Identity(t), devices)
 	s := newSpreader()
 	s.add(id, 1, nil)
 	told := map[vl1.Address]int{}

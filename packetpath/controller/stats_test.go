@@ -33,12 +33,12 @@ func TestStats(t *testing.T) {
 
 // maxSeen devices must fit into an answer to another member.
 func TestMostSeenFitIntoAnAnswer(t *testing.T) {
-	var c Controller
+	c := lone(t, new(time.Duration))
 	for i := range 50_000 {
 		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, 1)
 	}
-	b, err := c.seenHere("0000000000000001 0000000000 ffffffffff")
+	b, err := c.presence.seenHere("0000000000000001 0000000000 ffffffffff")
 	if err != nil || len(b) > 1<<20 || len(b) < wantSeen*seenSize {
 		t.Errorf("%d bytes, error %v", len(b), err)
 	}

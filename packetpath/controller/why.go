@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/why"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -33,9 +34,9 @@ func (c *Controller) Why(ctx context.Context, query *admin.WhyQuery) (*admin.Dia
 	state := c.view.State()
 	n, ok := state.Networks.Network(query.Network)
 	if !ok {
-		return nil, notFound(query.Network)
+		return nil, netadmin.NotFound(query.Network)
 	}
-	in := &inquiry{Controller: c, ctx: ctx, state: state, entry: n, described: c.describe(state, n)}
+	in := &inquiry{Controller: c, ctx: ctx, state: state, entry: n, described: c.admin.DescribeNetwork(state, n)}
 	q, err := in.question(query)
 	if err != nil {
 		return nil, err
@@ -144,13 +145,13 @@ func (in *inquiry) Holder(ip netip.Addr) *why.Party {
 func (in *inquiry) party(a vl1.Address) *why.Party {
 	p := &why.Party{Device: admin.Device{Address: a}, Unlisted: true}
 	if d, ok := in.state.Networks.Device(in.entry.ID, a); ok {
-		p = &why.Party{Device: in.describeDevice(in.entry, d.At(in.date()), nil)}
+		p = &why.Party{Device: in.admin.DescribeDevice(in.entry, d.At(in.date()), nil)}
 		p.Lapsed = d.Lapsed || d.Authorized && !d.HasAccess(in.date())
 	} else if admin.RightsOf(in.ctx).Limited() {
 		return p // the rest would tell about a device of another network
 	}
 	var peer table.Record
-	p.Stranger = !in.state.PeerKeyless(a, &peer) && (in.upstream == nil || in.upstream(a) == nil)
+	p.Stranger = !in.state.PeerKeyless(a, &peer) && in.presence.Foreign(a) == nil
 	p.Refused = in.state.Refuses(a) && (p.Authorized || !in.state.MayAskController(a))
 	for _, id := range []table.MemberID{peer.V4Member, peer.V6Member} {
 		if m, ok := in.state.Member(id); ok && m.Status == fsm.StatusDown {

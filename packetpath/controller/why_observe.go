@@ -107,10 +107,8 @@ func (p *polling) isSelf(m *fsm.Member) bool { return p.cluster == nil || m.ID =
 
 // mayServe reports whether a device may be at a member, as far as this member can tell.
 func (p *polling) mayServe(m *fsm.Member, device vl1.Address) bool {
-	if p.upstream != nil {
-		if foreign := p.upstream(device); foreign != nil {
-			return foreign.Member == m.Name
-		}
+	if foreign := p.presence.Foreign(device); foreign != nil {
+		return foreign.Member == m.Name
 	}
 	var peer table.Record
 	if !p.state.PeerKeyless(device, &peer) {
@@ -213,7 +211,7 @@ func (p *polling) askOlderMember(ctx context.Context, m *fsm.Member, device vl1.
 	switch at, err := callRuns.Ask(ctx, p.cluster.Calls, m.ID, device); {
 	case err == nil && at != "":
 		p.record(m, device, why.Report{Reaches: true, Seen: why.Alive, Failure: failure})
-	case err == nil && (p.upstream == nil || p.upstream(device) == nil): // the call does not cover devices of a foreign planet
+	case err == nil && p.presence.Foreign(device) == nil: // the call does not cover devices of a foreign planet
 		p.record(m, device, why.Report{Reaches: p.mayServe(m, device)})
 	case !p.mayServe(m, device):
 		p.record(m, device, why.Report{})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -14,26 +15,26 @@ import (
 
 // routes returns the routes that a device gets, and then those that are left out for it.
 func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
-	d := storedDevice(in.state.Networks, in.entry.ID, device).At(in.date())
+	d := in.state.Networks.DeviceOrEmpty(in.entry.ID, device).At(in.date())
 	given, _ := in.routesOf(in.state, in.entry, d)
-	choices := in.chooseGateways(in.state, in.entry, d)
+	choices := in.chooser(in.state).Choose(in.entry, d)
 	for _, r := range given {
 		route := why.Route{Target: r.Target, Via: r.Via}
-		isSource := func(c routeChoice) bool {
-			return c.gateway != nil && vl2.Route{Target: c.route.Target, Via: c.gateway.via} == r
+		isSource := func(c gateway.Choice) bool {
+			return vl2.Route{Target: c.Route.Target, Via: c.Via} == r
 		}
 		if i := slices.IndexFunc(choices, isSource); i >= 0 {
-			route.Gateways = in.gatewaysOf(choices[i].route)
+			route.Gateways = in.gatewaysOf(choices[i].Route)
 		}
 		all = append(all, route)
 	}
-	reasons := map[leftOut]why.LeftOut{
-		leftOutAsGateway: why.IsGateway, leftOutByAudience: why.ForOthers, leftOutInLAN: why.IsInLAN, leftOutWithoutGateway: why.NoGateway,
+	reasons := map[gateway.LeftOut]why.LeftOut{
+		gateway.LeftOutAsGateway: why.IsGateway, gateway.LeftOutByAudience: why.ForOthers, gateway.LeftOutInLAN: why.IsInLAN, gateway.LeftOutWithoutGateway: why.NoGateway,
 	}
 	for _, c := range choices {
-		if c.gateway == nil {
-			r := c.route
-			all = append(all, why.Route{Target: r.Target, LeftOut: reasons[c.leftOut], For: r.For, Gateways: in.gatewaysOf(r)})
+		if !c.Via.IsValid() {
+			r := c.Route
+			all = append(all, why.Route{Target: r.Target, LeftOut: reasons[c.LeftOut], For: r.For, Gateways: in.gatewaysOf(r)})
 		}
 	}
 	return all
@@ -45,8 +46,8 @@ func (in *inquiry) gatewaysOf(r *network.GatewayRoute) []admin.Gateway {
 
 // isInLAN reports whether a device gets no route to an address because it is in that LAN. Only its own member can tell.
 func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Device, ip netip.Addr) bool {
-	return slices.ContainsFunc(c.chooseGateways(state, n, d), func(choice routeChoice) bool {
-		return choice.leftOut == leftOutInLAN && choice.route.Target.Contains(ip)
+	return slices.ContainsFunc(c.chooser(state).Choose(n, d), func(choice gateway.Choice) bool {
+		return choice.LeftOut == gateway.LeftOutInLAN && choice.Route.Target.Contains(ip)
 	})
 }
 
@@ -55,5 +56,5 @@ func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Devi
 func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *network.Device) bool {
 	wanted, _ := c.routesOf(state, n, d.At(c.date()))
 	seen := c.devices.get(deviceKey{n.ID, d.Address})
-	return slices.ContainsFunc(wanted, hasGateway) && (!c.isInTouch(seen) || seen.routes.Load() == nil)
+	return slices.ContainsFunc(wanted, gateway.HasGateway) && (!c.isInTouch(seen) || seen.routes.Load() == nil)
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
@@ -42,7 +42,7 @@ type Log interface {
 
 // Networks is what admission needs of the controller.
 type Networks interface {
-	Admit(*fsm.State, *network.Device, *controller.Admission) fsm.Command
+	Admit(*fsm.State, *network.Device, *netadmin.Admission) fsm.Command
 	Asking(context.Context, vl2.NetworkID, vl1.Address) (*admin.Device, error)
 	ChangeNetwork(context.Context, *admin.Change) (*admin.Network, error)
 }

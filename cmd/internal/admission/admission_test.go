@@ -17,7 +17,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
@@ -29,7 +29,7 @@ const home, office = recordstest.Home, recordstest.Office
 // surroundings are a controller for which every device asks, and pages with a name.
 type surroundings struct{}
 
-func (surroundings) Admit(s *fsm.State, d *network.Device, a *controller.Admission) fsm.Command {
+func (surroundings) Admit(s *fsm.State, d *network.Device, a *netadmin.Admission) fsm.Command {
 	return a.Command(s, d, time.Now().UnixMilli())
 }
 

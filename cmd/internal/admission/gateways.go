@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -29,7 +29,7 @@ func checkGateway(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) er
 		if !target.IsValid() || target != target.Masked() || slices.Contains(q.GatewayTo[:i], target) {
 			return admin.Refuse("", fmt.Sprintf("%s is not a range such as 192.168.7.0/24, or is given twice", target), "")
 		}
-		if err := controller.CheckGatewayTarget(n.Network, target, max(q.Uses, 1)); err != nil {
+		if err := netadmin.CheckGatewayTarget(n.Network, target, max(q.Uses, 1)); err != nil {
 			return err
 		}
 	}
@@ -47,7 +47,7 @@ func gainsRoute(s *fsm.State, v *records.Invitation, device vl1.Address) bool {
 // addGateway makes the device of an invitation a gateway, if that is among its terms.
 func addGateway(tx *records.Tx, v *records.Invitation, device vl1.Address) {
 	if n, ok := tx.State.Networks.Network(v.Network); ok && gainsRoute(tx.State, v, device) {
-		tx.Add(controller.WithGateway(n.Network, device, v.GatewayTo))
+		tx.Add(netadmin.WithGateway(n.Network, device, v.GatewayTo))
 	}
 }
 
@@ -61,5 +61,5 @@ func removeGateways(tx *records.Tx, v *records.Invitation, devices []*network.De
 	for _, d := range devices {
 		addresses = append(addresses, d.Address)
 	}
-	tx.Add(controller.WithoutGateways(n.Network, addresses, v.GatewayTo))
+	tx.Add(netadmin.WithoutGateways(n.Network, addresses, v.GatewayTo))
 }

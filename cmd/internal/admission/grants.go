@@ -9,13 +9,13 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
 // admit gives a device a grant.
-func (a *Service) admit(tx *records.Tx, d *network.Device, terms *controller.Admission) {
+func (a *Service) admit(tx *records.Tx, d *network.Device, terms *netadmin.Admission) {
 	terms.Granted = grantedTags(tx, d)
 	tx.Add(a.o.Networks.Admit(tx.State, d, terms))
 	if n, ok := tx.State.Networks.Network(d.Network); ok && d.Name == "" && terms.Name != "" && isFinalized(tx.State) {
@@ -24,7 +24,7 @@ func (a *Service) admit(tx *records.Tx, d *network.Device, terms *controller.Adm
 }
 
 // claimName makes the transaction fail if another one has given out the same name since its state.
-func claimName(tx *records.Tx, n *network.Entry, terms *controller.Admission) {
+func claimName(tx *records.Tx, n *network.Entry, terms *netadmin.Admission) {
 	_, spelling := terms.FreeName(tx.State.Networks, n.Network)
 	row := records.Row{Key: n.ID.String() + hashOf(spelling)[:1], Network: n.ID}
 	claim := records.NameClaims.Get(tx, row.Key)

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -114,7 +114,7 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 		v.Granted++
 	}
 	records.Invitations.Put(tx, v)
-	a.admit(tx, d, &controller.Admission{
+	a.admit(tx, d, &netadmin.Admission{
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
 		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge, Vouched: v.Name != "",
 	})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -110,7 +110,7 @@ func hasAnyRight(from records.Source, who *Person) bool {
 func groupsInUse(s *fsm.State) map[string]bool {
 	from, groups := records.In(s), map[string]bool{}
 	for n := range s.Networks.Networks() {
-		for _, group := range controller.GroupsIn(n.Network) {
+		for _, group := range netadmin.GroupsIn(n.Network) {
 			groups[group] = true
 		}
 	}

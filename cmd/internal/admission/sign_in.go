@@ -8,7 +8,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -95,7 +95,7 @@ func (a *Service) signIn(tx *records.Tx, who *Person, id vl2.NetworkID, device A
 	case isIn && d.Until == 0 && !isFinalized(tx.State): // an operator has exempted it, and without grants it would get an end
 		return nil
 	}
-	terms := &controller.Admission{Kind: network.FromSignIn, Name: CleanName(device.Name), For: seconds(policy.ForSeconds), Owner: who.Name}
+	terms := &netadmin.Admission{Kind: network.FromSignIn, Name: CleanName(device.Name), For: seconds(policy.ForSeconds), Owner: who.Name}
 	terms.Tags, terms.Untag = tagsOf(policy, who)
 	if isFinalized(tx.State) {
 		terms.Owner, terms.Account = titleOf(&who.Profile), accountKey(&who.Profile)

@@ -46,11 +46,11 @@ const askingWithin = 12 * time.Second
 
 // welcome returns the sentence for a device that is in.
 func (p *Portal) welcome(ctx context.Context, id vl2.NetworkID, a vl1.Address) (text string) {
-	n, err := p.o.Networks.ShowNetwork(ctx, id)
+	n, err := p.o.Networks.Admin().ShowNetwork(ctx, id)
 	if err != nil {
 		return "The network was deleted."
 	}
-	_ = p.o.Networks.Devices(ctx, id, a.String(), func(d *admin.Device) error { // the address is valid
+	_ = p.o.Networks.Admin().Devices(ctx, id, a.String(), func(d *admin.Device) error { // the address is valid
 		text = fmt.Sprintf("This device is in the network %s as %s", cmp.Or(n.Name, id.String()), cmp.Or(d.DNSName, d.Name, a.String()))
 		for _, ip := range d.IPs {
 			text += ", " + ip.Addr().String()

@@ -79,7 +79,7 @@ func New(o Options) *Portal {
 		o: o, records: records.NewEditor(c), key: records.NewKey(o.Identity),
 		limiter: packetpath.NewPrefixLimiter(1<<12, requestRate, requestBurst), direct: newHandedConns(),
 	}
-	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks, Pages: p, Audit: c, Logger: o.Logger})
+	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks.Admin(), Pages: p, Audit: c, Logger: o.Logger})
 	c.SetTokenParents(p.Admission)
 	p.pinned = sync.OnceValues(func() (*pinnedKey, error) {
 		links, err := install.NewLinks(o.Identity.SecretString(), nil, o.Logger)
@@ -94,7 +94,7 @@ func New(o Options) *Portal {
 	})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)
-	o.Networks.SetMoves(admission.MoveOf)
+	o.Networks.Admin().SetMoves(admission.MoveOf)
 	return p
 }
 

@@ -103,7 +103,7 @@ func (p *Portal) sendScript(w http.ResponseWriter, r *http.Request) {
 
 func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invitation, error) {
 	s := p.state()
-	n, err := p.o.Networks.ShowNetwork(r.Context(), v.Network)
+	n, err := p.o.Networks.Admin().ShowNetwork(r.Context(), v.Network)
 	if err != nil || s.Planet == nil {
 		return nil, errUnavailable
 	}

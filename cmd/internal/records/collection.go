@@ -7,7 +7,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/record"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -68,7 +68,7 @@ type declared interface {
 	describe(*record.Record) string
 	merge(now, then *record.Record) *record.Record
 	opens(now, next *record.Record) string
-	fileTable() *controller.FileTable
+	fileTable() *netadmin.FileTable
 }
 
 // collections has all declarations, by name. It does not change after the program has started.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -33,7 +33,7 @@ func (c *Collection[T]) Store(tx *Tx, n *network.Entry, value *T) error {
 }
 
 // FileTables returns the tables that network files have for records.
-func FileTables() (all []controller.FileTable) {
+func FileTables() (all []netadmin.FileTable) {
 	for _, name := range slices.Sorted(maps.Keys(collections)) {
 		if t := collections[name].fileTable(); t != nil {
 			all = append(all, *t)
@@ -42,11 +42,11 @@ func FileTables() (all []controller.FileTable) {
 	return all
 }
 
-func (c *Collection[T]) fileTable() *controller.FileTable {
+func (c *Collection[T]) fileTable() *netadmin.FileTable {
 	if c.File == nil {
 		return nil
 	}
-	return &controller.FileTable{
+	return &netadmin.FileTable{
 		Name: c.File.Name, Collection: c.Name, Keys: jsonFields(reflect.TypeFor[T]()),
 		Set: func(s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error) {
 			value, tx := new(T), Begin(s)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
@@ -27,7 +27,7 @@ type gatewayData struct {
 
 // gatewayChanges returns an event for the gateways that have gone down, and one for those that are up again. One that keeps failing stays
 // down until it has stayed well.
-func gatewayChanges(state *fsm.State, now time.Time, gateways []controller.GatewayOf, next *records.Told) (events []records.Event) {
+func gatewayChanges(state *fsm.State, now time.Time, gateways []netadmin.GatewayOf, next *records.Told) (events []records.Event) {
 	var down, up []gatewayData
 	var told []string
 	for _, g := range gateways {

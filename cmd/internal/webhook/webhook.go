@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/cluster"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -32,8 +32,8 @@ type Options struct {
 	Transport http.RoundTripper // nil: the usual one
 	Logger    *slog.Logger
 
-	Expiring func() []string               // a sentence for each certificate that is about to end; may be nil
-	Gateways func() []controller.GatewayOf // may be nil
+	Expiring func() []string             // a sentence for each certificate that is about to end; may be nil
+	Gateways func() []netadmin.GatewayOf // may be nil
 }
 
 // Service is a member's part of the webhooks.

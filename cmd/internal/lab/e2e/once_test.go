@@ -15,7 +15,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/rig"
-	"github.com/rootd/rootd/packetpath/controller"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -189,7 +189,7 @@ func (f *fleet) failingTakeoverIsNamed(t *testing.T) {
 	networks := fmt.Sprintf(`[{"id": "%[1]s0000b1", "devices": [%[2]s, %[3]s]}, {"id": "%[1]s0000b2", "devices": [%[2]s]}]`,
 		root, fmt.Sprintf(device, "1122334455"), fmt.Sprintf(device, "6677889900"))
 	m.Kill()
-	if err := os.WriteFile(filepath.Join(m.DataDir, controller.FileNetworks), []byte(networks), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(m.DataDir, netadmin.FileNetworks), []byte(networks), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	startAndWait(t, m)

@@ -101,7 +101,7 @@ var claims = map[string][]claim{
 		{remedy, "rootctl upgrade trust --remove on each member", "rootctl.TestRemovedKeyIsNotFollowed"},
 	},
 	"authtoken.secret": {
-		{gives, "change all networks, where frontends.listen is reachable", "e2e.TestFrontEnds controller.TestAccess"},
+		{gives, "change all networks, where frontends.listen is reachable", "e2e.TestFrontEnds netadmin.TestAccess"},
 		{remedy, "set a new one", "e2e.TestNewFrontEndToken"},
 	},
 	"recovery.key": {

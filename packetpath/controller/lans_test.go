@@ -1,0 +1,41 @@
+package controller
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/packetpath/vl1"
+)
+
+func TestInLAN(t *testing.T) {
+	c := lone(t, new(time.Duration))
+	const device = 1
+	office, lan := gateway.Site{IPv4: netip.MustParseAddr("192.0.2.1")}, netip.MustParsePrefix("192.168.7.0/24")
+	tell := func(ip string) vl1.Packet {
+		p := vl1.NewPacket(make([]byte, 0, 100), 1, 2, device, vl1.VerbPushDirectPaths)
+		p = vl1.AppendPushDirectPaths(p, vl1.DirectPath{Endpoint: netip.MustParseAddrPort(ip + ":9993")})
+		if c.Addressed(device, p); len(c.addressLists) > 0 {
+			c.lans.take(new(<-c.addressLists))
+		}
+		return p
+	}
+	if tell("192.168.7.20"); c.lans.isIn(device, office, lan) {
+		t.Error("the addresses of a device that is not at the site count")
+	}
+	c.lans.expect(deviceKey{1, device}, office)
+	if tell("192.168.8.20"); c.lans.isIn(device, office, lan) {
+		t.Error("a device in the guest network counts as in the LAN")
+	}
+	p := tell("192.168.7.20")
+	if !c.lans.isIn(device, office, lan) || c.lans.isIn(device, gateway.Site{IPv4: netip.MustParseAddr("192.0.2.2")}, lan) {
+		t.Error("the device must be in the LAN, but only while it is at the site")
+	}
+	if allocations := testing.AllocsPerRun(10, func() { c.Addressed(device, p) }); allocations > 0 {
+		t.Errorf("the packet path allocates %v times", allocations)
+	}
+	if gone := c.lans.changed(c.view.State(), time.Now()); len(gone) != 1 || c.lans.isIn(device, office, lan) {
+		t.Errorf("the log does not have the device at the site, and it gets these configurations: %v", gone)
+	}
+}

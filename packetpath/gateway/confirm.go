@@ -1,0 +1,193 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// A gateway is down when a member suspects it, most members answer, none knows better, and the log has taken that. So a member that has
+// lost its clients is overruled, and one that has lost the other members decides nothing.
+
+const (
+	maxTransitions = 1000 // in one log entry
+	askWithin      = 700 * time.Millisecond
+	logWithin      = 2 * time.Second // a transition that the log has not taken by then is decided again
+
+	heardWithin     = probeAfter + missedProbes*probeRound/2
+	presentedWithin = missedCalls * callEvery
+)
+
+// transition is a change of the health of a gateway that a member proposes.
+type transition struct {
+	Key
+	from, to  Health
+	suspicion suspicion
+}
+
+// callGateways asks a member what it has seen of some gateways. The answers have the order of the question.
+const callGateways cluster.Call[[]Key, []report] = "gateways/1"
+
+// report is what a member has seen of a gateway lately.
+type report struct {
+	Heard     bool `json:"heard,omitempty"`
+	Presented bool `json:"presented,omitempty"` // its certificate
+}
+
+// refutes reports whether a report shows that a suspicion is wrong.
+func (r report) refutes(s suspicion) bool {
+	switch s {
+	case silent:
+		return r.Heard
+	case left:
+		return r.Presented
+	default:
+		return r.Heard || r.Presented
+	}
+}
+
+// report answers [callGateways].
+func (mon *Monitor) report(gateways []Key) []report {
+	mon.mu.Lock()
+	devices := mon.devices
+	reports := make([]report, len(gateways))
+	for i, k := range gateways {
+		reports[i] = report{Heard: time.Now().Before(mon.graceEnds[k.Device]), Presented: time.Since(mon.presented[k]) < presentedWithin}
+	}
+	mon.mu.Unlock()
+	if devices == nil {
+		return reports
+	}
+	for i, k := range gateways {
+		if silence, known := devices.Silence(k.Device); known && silence < heardWithin {
+			reports[i].Heard = true
+		}
+	}
+	return reports
+}
+
+// confirmAndLog logs the transitions that no member refutes, until ctx ends.
+func (mon *Monitor) confirmAndLog(ctx context.Context, proposed <-chan []transition) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case transitions := <-proposed:
+			transitions = transitions[:min(len(transitions), maxTransitions)]
+			refuted := mon.refuted(ctx, suspects(transitions))
+			mon.logHealth(ctx, slices.DeleteFunc(transitions, func(m transition) bool { return refuted[m.Key] }))
+		}
+	}
+}
+
+// refuted asks all members that are up, and returns the gateways that one of them has heard. Without an answer from most, it returns all.
+func (mon *Monitor) refuted(ctx context.Context, transitions []transition) map[Key]bool {
+	if len(transitions) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	question := make([]Key, len(transitions))
+	for i := range transitions {
+		question[i] = transitions[i].Key
+	}
+	members := mon.cluster.View().State().Members
+	answers := make([][]report, len(members)+1)
+	var calls sync.WaitGroup
+	asked, answered := 1, 0
+	for i := range members {
+		if m := &members[i]; m.ID != mon.cluster.ID() && m.Status == fsm.StatusUp {
+			asked++
+			// A member that does not answer does not count: it may have failed together with the gateway.
+			calls.Go(func() { answers[i], _ = callGateways.Ask(ctx, mon.cluster.Calls, m.ID, question) })
+		}
+	}
+	calls.Wait()
+	answers[len(members)] = mon.report(question) // last, because an answer may have come meanwhile
+	refuted := map[Key]bool{}
+	for _, answer := range answers {
+		if len(answer) > 0 {
+			answered++
+		}
+		for i, r := range answer[:min(len(answer), len(transitions))] {
+			if r.refutes(transitions[i].suspicion) {
+				refuted[transitions[i].Key] = true
+			}
+		}
+	}
+	for _, m := range transitions {
+		refuted[m.Key] = refuted[m.Key] || 2*answered <= asked
+	}
+	return refuted
+}
+
+// logHealth proposes the transitions that still fit the log.
+func (mon *Monitor) logHealth(ctx context.Context, transitions []transition) {
+	state := mon.cluster.View().State()
+	health := mon.health.Of(state)
+	transitions = slices.DeleteFunc(transitions, func(m transition) bool { return health.Get(m.Key) != m.from })
+	if len(transitions) == 0 {
+		return
+	}
+	var edit record.Edit
+	for _, m := range transitions {
+		r := m.to.record(m.Key)
+		version := state.Records.Get(r.Collection, r.Key).Version()
+		edit.Conditions = append(edit.Conditions, record.Condition{Collection: r.Collection, Key: r.Key, Version: version})
+		edit.Changes = append(edit.Changes, r)
+	}
+	commands, err := state.ChangeRecords(&edit)
+	if err != nil {
+		return // the next round sees the new state
+	}
+	ctx, cancel := context.WithTimeout(ctx, logWithin)
+	defer cancel()
+	attempt := &admin.Attempt{By: "the cluster", What: describeTransitions(state, transitions)}
+	r, err := mon.cluster.Log.Change(admin.WithAttempt(ctx, attempt), "note the health of gateways", &fsm.Batch{Commands: commands})
+	switch {
+	case err == nil && attempt.What != "":
+		mon.out.Info("the health of a gateway has changed", "reason", attempt.What)
+	case err != nil && !errors.Is(r.Err, record.ErrChanged):
+		mon.out.Debug("the health of gateways is not in the log; retrying", "error", err)
+	}
+}
+
+// describeTransitions returns the line for rootctl changes, or "" if no gateway has failed or returned.
+func describeTransitions(state *fsm.State, transitions []transition) string {
+	var texts []string
+	for _, m := range transitions {
+		var what string
+		switch {
+		case m.suspicion == left:
+			what = "is down: it has left the network"
+		case m.to.State == Down:
+			what = "is down: no member hears it"
+		case m.to.State == Back:
+			what = "answers again"
+		case m.from.State == Back && m.to.State == Up:
+			what = "has stayed well, and its devices return"
+		default:
+			continue
+		}
+		if m.to.Failures > 1 { // the log drops a line that it has had in the last minute
+			what += fmt.Sprintf(" (%d failures in a row)", m.to.Failures)
+		}
+		d := state.Networks.DeviceOrEmpty(m.Network, m.Device)
+		texts = append(texts, fmt.Sprintf("%s, a gateway of network %s, %s", d.Label(), m.Network, what))
+	}
+	switch len(texts) {
+	case 0:
+		return ""
+	case 1:
+		return texts[0]
+	}
+	return fmt.Sprintf("%s; and %d more", texts[0], len(texts)-1)
+}

@@ -1,0 +1,240 @@
+package netadmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// deviceSettings maps the names in [admin.DeviceChange.Set] to fields of the log.
+var deviceSettings = func() map[string]network.Fields {
+	var d admin.DeviceChange
+	byName := map[string]network.Fields{}
+	for setting, field := range map[any]network.Fields{
+		&d.Name: network.DeviceName, &d.Authorized: network.DeviceAuthorized, &d.Bridge: network.DeviceBridge,
+		&d.NoAutoAssign: network.DeviceNoAutoAssign, &d.Addresses: network.DeviceAddresses, &d.Identity: network.DeviceKey,
+		&d.Tags: network.DeviceTags, &d.Capabilities: network.DeviceCapabilities,
+		&d.Extra: network.DeviceExtra, &d.ExtraPatch: network.DeviceExtraPatch, &d.ForSeconds: network.DeviceUntil,
+	} {
+		d.Mark(setting)
+		byName[d.Set[len(d.Set)-1]] = field
+	}
+	return byName
+}()
+
+func (svc *Service) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
+	return svc.changeDevices(ctx, q, fromOperator)
+}
+
+func (svc *Service) changeDevices(ctx context.Context, q *admin.DeviceChanges, from origin) ([]admin.Device, error) {
+	seen := svc.seenMeanwhile(ctx, q, from)
+	o, err := svc.applyToDevices(ctx, svc.decide, q, from)
+	if err != nil {
+		return nil, err
+	}
+	if _, ok := o.after.Networks.Network(q.Network); !ok {
+		return nil, NotFound(q.Network)
+	}
+	list := svc.describeChanged(o, q, seen())
+	if from == fromOperator && len(list) > 0 {
+		for _, e := range o.effects() {
+			i := slices.IndexFunc(list, func(d admin.Device) bool { return d.Address == e.Device })
+			i = max(i, 0) // the first device carries the effects on the network
+			list[i].Warnings = append(list[i].Warnings, e.Text)
+		}
+	}
+	return list, nil
+}
+
+// describeChanged returns the devices of a change that still exist after it.
+func (svc *Service) describeChanged(o *outcome, q *admin.DeviceChanges, seen Observations) []admin.Device {
+	list := []admin.Device{}
+	n, _ := o.after.Networks.Network(q.Network)
+	for i := range q.Devices {
+		if d, ok := o.after.Networks.Device(q.Network, q.Devices[i].Address); ok && !q.Devices[i].Waiting {
+			list = append(list, svc.DescribeDevice(n, d, seen))
+		}
+	}
+	return list
+}
+
+func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin.DeviceChanges, from origin) (*outcome, error) {
+	const what = "change devices"
+	var read map[vl1.Address]uint64 // the revisions of the devices whose lists the plan has read
+	outdated := func(r fsm.Response) bool {
+		now := svc.view.State().Networks
+		for a, revision := range read {
+			if now.DeviceOrEmpty(q.Network, a).Revision != revision {
+				return errors.Is(r.Err, network.ErrChanged)
+			}
+		}
+		return false
+	}
+	r, err := decide(ctx, what, func(state *fsm.State) ([]fsm.Command, error) {
+		var whole []admin.DeviceChange
+		whole, read = devicesWithWholeLists(state.Networks, q)
+		changes, waiting, err := logDevices(q.Network, whole)
+		if err != nil {
+			return nil, err
+		}
+		n, ok := state.Networks.Network(q.Network)
+		if !ok {
+			return nil, NotFound(q.Network)
+		}
+		if err := svc.addEnds(n.Network, changes, whole); err != nil {
+			return nil, err
+		}
+		for i := range changes {
+			change := &changes[i]
+			addRevocation(change, from)
+			if !change.Forget && change.Set&network.DeviceAuthorized == 0 {
+				change.Set |= network.DeviceKeepAccess
+			}
+			if revision, ok := read[change.To.Address]; ok && !change.Forget && change.Set&network.DeviceRevision == 0 {
+				change.Set, change.To.Revision = change.Set|network.DeviceRevision, revision
+			}
+		}
+		return deviceCommands(changes, waiting), nil
+	}, outdated)
+	if errors.Is(r.Err, network.ErrPublic) {
+		hint := fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network)
+		return nil, admin.Refuse(what, r.Err.Error(), hint)
+	}
+	if err != nil {
+		return nil, orNotFound(q.Network, r, err)
+	}
+	review := func(effects []admin.Effect) []admin.Effect {
+		return append(effects, reviewDeviceLists(r.Before.Networks, r.After.Networks, q)...)
+	}
+	return &outcome{id: q.Network, before: r.Before, after: r.After, review: review}, nil
+}
+
+// addRevocation makes a change that shuts a device out revoke it even if the log has it as out: a member that was cut off may have
+// given it a certificate.
+func addRevocation(c *network.DeviceChange, from origin) {
+	deauthorizes := c.Set&network.DeviceAuthorized != 0 && !c.To.Authorized
+	if deauthorizes || c.Forget {
+		c.Set |= network.DeviceRevoke
+	}
+	if deauthorizes && from == fromOperator {
+		c.Set |= network.DevicePrivateOnly
+	}
+	if from == fromFrontEnd { // front ends send "authorized": false with the name of a device that waits
+		c.Set &^= network.DeviceRefuse
+	}
+}
+
+// seenMeanwhile asks the members about the devices while the log makes the change. The function that it returns waits for the answers.
+func (svc *Service) seenMeanwhile(ctx context.Context, q *admin.DeviceChanges, from origin) func() Observations {
+	nets := svc.view.State().Networks
+	var asking []vl1.Address // a device without a key has never sent a request
+	for i := range q.Devices {
+		if d, ok := nets.Device(q.Network, q.Devices[i].Address); ok && d.HasKey && !q.Devices[i].Forget {
+			asking = append(asking, d.Address)
+		}
+	}
+	if len(asking) == 0 || from == fromFrontEnd { // records of front ends do not show it
+		return func() Observations { return nil }
+	}
+	n, _ := nets.Network(q.Network)
+	return svc.presence.SeenLater(ctx, n, asking)
+}
+
+// logDevices converts changes of devices to the form that the log stores.
+func logDevices(id vl2.NetworkID, all []admin.DeviceChange) (changes network.DeviceChanges, waiting network.AskedDevices, err error) {
+	if len(all) > admin.MaxDeviceChanges {
+		return nil, nil, fmt.Errorf("%d devices in one change, at most %d", len(all), admin.MaxDeviceChanges)
+	}
+	changes = make(network.DeviceChanges, 0, len(all))
+	for i := range all {
+		d := &all[i]
+		change, err := logDevice(id, d)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case !d.Waiting:
+			changes = append(changes, change)
+		case !change.To.HasKey:
+			return nil, nil, fmt.Errorf("device %s waits, but its identity is missing", d.Address)
+		default:
+			waiting = append(waiting, network.Asked{Network: id, Device: vl1.Identity{Address: d.Address, Key: change.To.Key}})
+		}
+	}
+	if len(waiting) > network.MaxWaiting {
+		return nil, nil, fmt.Errorf("%d devices wait, at most %d can in one network", len(waiting), network.MaxWaiting)
+	}
+	return changes, waiting, nil
+}
+
+func logDevice(id vl2.NetworkID, d *admin.DeviceChange) (c network.DeviceChange, err error) {
+	c = network.DeviceChange{Forget: d.Forget, To: network.Device{
+		Network: id, Address: d.Address, Revision: d.Revision, Name: d.Name, Authorized: d.Authorized, Bridge: d.Bridge,
+		NoAutoAssign: d.NoAutoAssign, Addresses: d.Addresses, Capabilities: d.Capabilities,
+	}}
+	for _, name := range d.Set {
+		field, ok := deviceSettings[name]
+		if !ok {
+			return c, fmt.Errorf("there is no setting %q", name)
+		}
+		c.Set |= field
+	}
+	if c.Set&network.DeviceAuthorized != 0 && !d.Authorized {
+		c.Set |= network.DeviceRefuse
+	}
+	if d.Revision != 0 && !d.Forget {
+		c.Set |= network.DeviceRevision
+	}
+	switch c.Set & (network.DeviceExtra | network.DeviceExtraPatch) {
+	case 0:
+	case network.DeviceExtra:
+		c.To.Extra, err = network.CanonicalExtra(d.Extra)
+	case network.DeviceExtraPatch:
+		c.To.Extra, err = network.CanonicalExtra(d.ExtraPatch)
+	default:
+		err = errExtraTwice
+	}
+	if err != nil {
+		return c, fmt.Errorf("device %s: %w", d.Address, err)
+	}
+	for _, t := range d.Tags {
+		if slices.ContainsFunc(c.To.Tags, func(o vl2.Tag) bool { return o.ID == t.ID }) {
+			return c, fmt.Errorf("device %s: tag %d is given twice, but it has one value; commas join flags", d.Address, t.ID)
+		}
+		c.To.Tags = append(c.To.Tags, vl2.Tag(t))
+	}
+	if d.Identity != "" {
+		identity, err := vl1.ParseIdentity(d.Identity)
+		if err != nil || identity.Address != d.Address {
+			return c, fmt.Errorf("%q is not the identity of device %s", d.Identity, d.Address)
+		}
+		c.To.Key, c.To.HasKey = identity.Key, true
+	}
+	return c, nil
+}
+
+// deviceCommands splits changes into commands. Each fits into an entry, because clusters below feature level 4 take them one by one.
+func deviceCommands(changes network.DeviceChanges, waiting network.AskedDevices) (commands []fsm.Command) {
+	const room = fsm.MaxEntry - 1024
+	var encoded []byte
+	for len(changes) > 0 {
+		n, size := 0, 0
+		for ; n < min(len(changes), network.MaxDeviceChanges); n++ {
+			encoded, _ = network.Append(encoded[:0], new(changes[n:n+1])) // the log refuses what cannot be encoded
+			if size += len(encoded); size > room && n > 0 {
+				break
+			}
+		}
+		commands, changes = append(commands, fsm.Devices{DeviceChanges: changes[:n]}), changes[n:]
+	}
+	for part := range slices.Chunk(waiting, network.MaxDeviceChanges) {
+		commands = append(commands, fsm.Asked{AskedDevices: part})
+	}
+	return commands
+}

@@ -1,0 +1,70 @@
+package netadmin
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/netfile"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// FileTable is a table of network files that a record holds: a JSON object, with the ID of its network as the key.
+type FileTable struct {
+	Name       string
+	Collection string
+	Keys       []string
+	// Set returns the commands that give a network a record with the values of a file, or none if they ask for that.
+	Set func(s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error)
+}
+
+// SetFileTables adds tables to network files. Call it before the admin API runs.
+func (svc *Service) SetFileTables(all []FileTable) { svc.fileTables = all }
+
+func (t *FileTable) syntax() netfile.Table { return netfile.Table{Name: t.Name, Keys: t.Keys} }
+
+// fieldsIn returns the fields of a network's record, or nil.
+func (t *FileTable) fieldsIn(s *fsm.State, id vl2.NetworkID) map[string]any {
+	if r := s.Records.Get(t.Collection, id.String()); r != nil {
+		return netfile.Fields(r.Value)
+	}
+	return nil
+}
+
+// formatTables returns the tables of a network. It has none while members of the previous release may have to read the file.
+func (svc *Service) formatTables(s *fsm.State, id vl2.NetworkID) (text string) {
+	for _, t := range svc.fileTables {
+		if s.Feature() >= fsm.RecordsLevel {
+			text += t.syntax().Format(t.fieldsIn(s, id))
+		}
+	}
+	return text
+}
+
+// tableSteps returns the commands for the tables in the file. after is the state after all other steps.
+func (p *filePlan) tableSteps(after *fsm.State) (all []fsm.Command, err error) {
+	n, _ := after.Networks.Network(p.id)
+	for _, t := range p.svc.fileTables {
+		fields, err := p.file.Table(t.Name)
+		switch {
+		case err != nil:
+			return nil, badFile(p.file.TableError(t.Name, err))
+		case fields == nil || reflect.DeepEqual(netfile.Fields(string(fields)), t.fieldsIn(after, p.id)):
+			continue
+		case after.Feature() < fsm.RecordsLevel:
+			return nil, admin.Refuse("", fmt.Sprintf("[%s] needs feature level %d", t.Name, fsm.RecordsLevel), "rootctl upgrade finalize")
+		}
+		commands, err := t.Set(after, n, fields)
+		if refused, ok := errors.AsType[*admin.Error](err); ok {
+			return nil, admin.Refuse("", p.file.TableError(t.Name, errors.New(refused.Why)).Error(), refused.Hint)
+		} else if err != nil {
+			return nil, badFile(p.file.TableError(t.Name, err))
+		}
+		all = append(all, commands...)
+	}
+	return all, nil
+}

@@ -1,0 +1,118 @@
+package netadmin
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"weak"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// NetworkFlaws implements [admin.Previews].
+func (svc *Service) NetworkFlaws(_ context.Context, id vl2.NetworkID) ([]admin.Effect, error) {
+	set := svc.view.State().Networks
+	n, ok := set.Network(id)
+	if !ok {
+		return nil, NotFound(id)
+	}
+	return orEmpty(brokenIn(set, n)), nil
+}
+
+// brokenIn returns what cannot work in a network as it is now. It reads all devices.
+func brokenIn(set *network.Set, n *network.Entry) []admin.Effect {
+	var list effectList
+	for _, f := range flawsOf(set, n) {
+		if f.weight == broken {
+			list.add(f.effect())
+		}
+	}
+	withoutPool := slices.DeleteFunc(slices.Clone(families[:]), func(f family) bool { return len(f.pools(n.Pools)) > 0 })
+	for d := range set.Devices(n.ID) {
+		if !d.Authorized {
+			continue
+		}
+		for _, f := range withoutPool { // [Service.Problems] reports pools that give no addresses
+			if lacks(n.Network, d, f) && len(addressesIn(n.Network, d, f)) == 0 {
+				list.addDevice("no-address", d.Address, func() string {
+					return fmt.Sprintf("%s has no %s address: %s", d.Label(), f, f.whyNoAddress(n.Network))
+				})
+			}
+		}
+		for _, ip := range d.Addresses {
+			if why := addressFlaw(n.Network, ip); why != "" && !leftOver(n.Network, d, ip) {
+				list.addBadAddress(d, ip, why)
+			}
+		}
+	}
+	return list.finish()
+}
+
+// leftOver reports whether an address may be from an earlier subnet. The device keeps it in case the route returns, and uses another one.
+func leftOver(n *network.Network, d *network.Device, ip netip.Addr) bool {
+	if _, routed := n.Subnet(ip); routed || neverUsed(ip) != "" {
+		return false
+	}
+	getsAnother := !d.NoAutoAssign && familyOf(ip).assignedIn(n) && familyOf(ip).hasUsablePool(n)
+	return getsAnother || len(n.Addresses(d)) > 0
+}
+
+// flawNotices are the sentences of [Service.Flaws] for one state.
+type flawNotices struct {
+	of    weak.Pointer[network.Set] // it must not keep an old state in memory
+	texts []string
+}
+
+// Flaws returns the first few settings of networks that cannot work, one sentence each. Front ends cannot show warnings, so this is where
+// their users learn of them. Unlike [Service.Problems], flaws do not stop an upgrade.
+func (svc *Service) Flaws() []string {
+	const most = 5
+	set := svc.view.State().Networks
+	if last := svc.flaws.Load(); last != nil && last.of == weak.Make(set) {
+		return slices.Clone(last.texts)
+	}
+	var texts []string
+	for n := range set.Networks() {
+		for _, e := range brokenIn(set, n) {
+			texts = append(texts, fmt.Sprintf("network %s (%s): %s", n.ID, n.Name, e.Text))
+		}
+		if len(texts) > most {
+			texts = append(texts[:most], "more settings of networks cannot work: rootctl network show NETWORK lists them")
+			break
+		}
+	}
+	svc.flaws.Store(&flawNotices{weak.Make(set), texts})
+	return slices.Clone(texts)
+}
+
+// Problems returns the problems of networks that the operator must fix, one sentence each.
+func (svc *Service) Problems() (all []string) {
+	if problem := svc.takeoverProblem.Load(); problem != nil {
+		all = append(all, *problem)
+	}
+	const most = 3
+	nets, more := svc.view.State().Networks, 0
+	for n := range nets.Networks() {
+		for i := range n.Services {
+			s := &n.Services[i]
+			if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 && len(all) <= most {
+				all = append(all, fmt.Sprintf("network %s (%s): no route covers %s of service %s: see rootctl network set --help", n.ID, n.Name, s.Addresses[lost], s.Name))
+			}
+		}
+		devices, why := nets.Unassigned(n)
+		switch {
+		case devices == 0:
+		case more > 0 || len(all) > most:
+			more++
+		default:
+			all = append(all, fmt.Sprintf("network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help", n.ID, n.Name, devices, why))
+		}
+	}
+	if more > 0 {
+		all = append(all, fmt.Sprintf("more networks with authorized devices without an address: %d", more))
+	}
+	return all
+}

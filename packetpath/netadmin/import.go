@@ -1,0 +1,186 @@
+package netadmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/devicetable"
+)
+
+var _ admin.DeviceImporter = (*Service)(nil)
+
+// ImportDevices implements [admin.DeviceImporter]. The caller must have confirmed that the view is current: rows that it already has do
+// not go to the log.
+func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*admin.ImportedDevices, error) {
+	const what = "import devices"
+	table, err := devicetable.Read(q.File)
+	if err != nil {
+		return nil, &admin.Error{Status: http.StatusBadRequest, What: what, Why: err.Error()}
+	}
+	var planned *tableImport
+	plan := func(state *fsm.State) ([]fsm.Command, error) {
+		n, ok := state.Networks.Network(q.Network)
+		if !ok {
+			return nil, NotFound(q.Network)
+		}
+		planned = planImport(state.Networks, n.Network, table, q.Readmit)
+		if len(planned.mistakes) > 0 {
+			return nil, badRows(what, planned.mistakes)
+		}
+		announceImport(ctx, q, planned.counts())
+		return deviceCommands(planned.changes(), nil), nil
+	}
+	var r fsm.Response
+	if q.DryRun {
+		r, err = svc.try(ctx, what, plan)
+	} else {
+		r, err = svc.decide(ctx, what, plan, func(r fsm.Response) bool { return errors.Is(r.Err, network.ErrChanged) })
+	}
+	if err != nil {
+		return nil, orNotFound(q.Network, r, err)
+	}
+	answer := planned.counts()
+	answer.Devices = planned.describe(r.After.Networks)
+	answer.Effects = append(planned.effects(), effectsOf(r.Before.Networks, r.After.Networks, q.Network)...)
+	return answer, nil
+}
+
+func badRows(what string, mistakes devicetable.Mistakes) error {
+	why := fmt.Sprintf("nothing was changed, because %d rows are wrong:\n", len(mistakes))
+	if len(mistakes) == 1 {
+		why = "nothing was changed, because a row is wrong:\n"
+	}
+	return &admin.Error{Status: http.StatusBadRequest, What: what, Why: why + mistakes.Text()}
+}
+
+// announceImport sets the record of an import, and the answer for a retry. One that changes nothing has no record.
+func announceImport(ctx context.Context, q *admin.DeviceImport, counts *admin.ImportedDevices) {
+	attempt := admin.AttemptOf(ctx)
+	if attempt == nil || q.DryRun {
+		return
+	}
+	attempt.What = ""
+	if counts.Added+counts.Changed > 0 {
+		attempt.What = fmt.Sprintf("import devices into network %s: %s", q.Network, counts.Summary())
+	}
+	admin.Expect(ctx, counts)
+}
+
+// counts returns the answer without its lists.
+func (p *tableImport) counts() *admin.ImportedDevices {
+	a := &admin.ImportedDevices{Unchanged: len(p.table.Rows) - len(p.edits), Devices: []admin.ImportedDevice{}}
+	for i := range p.edits {
+		e := &p.edits[i]
+		if e.old == nil {
+			a.Added++
+		} else {
+			a.Changed++
+		}
+		switch {
+		case e.authorizes():
+			a.Authorized++
+		case e.Set&network.DeviceAuthorized != 0:
+			a.ShutOut++
+		}
+	}
+	return a
+}
+
+// describe lists what the first edits have done. Known devices come first, because an operator needs to check those.
+func (p *tableImport) describe(after *network.Set) []admin.ImportedDevice {
+	list := []admin.ImportedDevice{}
+	for _, known := range []bool{true, false} {
+		for i := 0; i < len(p.edits) && len(list) < admin.MaxImportedListed; i++ {
+			e := &p.edits[i]
+			if known != (e.old != nil) {
+				continue
+			}
+			if d, ok := after.Device(p.network.ID, e.row.Address); ok {
+				changes := p.differences(e.old, d)
+				list = append(list, admin.ImportedDevice{Row: e.row.Number, Address: d.Address, Name: d.Name, Changes: changes})
+			}
+		}
+	}
+	return list
+}
+
+// differences describes the change of a device. old is nil for a new one.
+func (p *tableImport) differences(old, d *network.Device) (all []string) {
+	known := old != nil
+	if !known {
+		all, old = append(all, "added"), &network.Device{Name: d.Name}
+	}
+	switch {
+	case d.Authorized && !old.Authorized:
+		all = append(all, "authorized")
+	case d.ShutOut() && !old.ShutOut():
+		all = append(all, "shut out")
+	case !known:
+		all = append(all, "not authorized")
+	}
+	for _, setting := range [...]struct {
+		name string
+		text func(*network.Device) string
+	}{
+		{"name", func(d *network.Device) string { return d.Name }},
+		{"ip", func(d *network.Device) string { return strings.Trim(fmt.Sprint(d.Addresses), "[]") }},
+		{"tags", p.tagsText},
+		{"capabilities", p.capabilitiesText},
+		{"bridge", func(d *network.Device) string { return yesOrEmpty(d.Bridge) }},
+		{"no_auto_assign", func(d *network.Device) string { return yesOrEmpty(d.NoAutoAssign) }},
+	} {
+		switch was, is := setting.text(old), setting.text(d); {
+		case was == is:
+		case was == "":
+			all = append(all, setting.name+" "+is)
+		case is == "":
+			all = append(all, fmt.Sprintf("%s removed (was %s)", setting.name, was))
+		default:
+			all = append(all, fmt.Sprintf("%s %s (was %s)", setting.name, is, was))
+		}
+	}
+	return all
+}
+
+func yesOrEmpty(b bool) string {
+	if b {
+		return "yes"
+	}
+	return ""
+}
+
+// effects returns what the operator may not expect of this table. [effectsOf] adds what any change can do.
+func (p *tableImport) effects() (all []admin.Effect) {
+	for _, text := range p.table.Warnings {
+		all = append(all, admin.Effect{Kind: "table", Text: text, Minor: true})
+	}
+	add := func(kind string, minor bool, rows []*devicetable.Row, format string) {
+		if len(rows) > 0 {
+			all = append(all, admin.Effect{Kind: kind, Devices: len(rows), Minor: minor, Text: fmt.Sprintf(format, someRows(rows))})
+		}
+	}
+	add("stays-out", true, p.keptOut, "shut out earlier, and still out: %s; --readmit authorizes such devices")
+	add("readmitted", false, p.readmitted, "shut out earlier, and authorized again: %s")
+	add("table-shuts-out", false, p.dismissed, "the table takes the access of %s")
+	add("rights-kept", true, p.keptRights, "an empty cell does not remove the tags or capabilities of %s: write none to remove them")
+	return all
+}
+
+// someRows names the first devices of a list.
+func someRows(rows []*devicetable.Row) string {
+	const most = 20
+	var texts []string
+	for _, row := range rows[:min(len(rows), most)] {
+		texts = append(texts, fmt.Sprintf("%s (row %d)", row.Address, row.Number))
+	}
+	if len(rows) > most {
+		texts = append(texts, fmt.Sprintf("and %d more", len(rows)-most))
+	}
+	return strings.Join(texts, ", ")
+}

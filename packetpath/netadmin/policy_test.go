@@ -1,0 +1,277 @@
+package netadmin
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/controllerapi"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+const officePolicy = `tag role is staff or guest
+staff reaches printer on tcp/9100
+everybody reaches dns
+laptop reaches 192.168.7.0/24
+`
+
+const policyFile = `name = "office"
+routes = ["10.1.0.0/24", "192.168.7.0/24 via 10.1.0.4"]
+policy = '''
+` + officePolicy + `'''
+tests = ["staff reach printer on tcp/9100; guests do not", "phone and printer do not reach 192.168.7.0/24 on tcp/1-1023, icmp"]
+[services.dns]
+dns = true
+[devices.0000000001]
+name = "laptop"
+authorized = true
+tags = ["role=staff"]
+[devices.0000000002]
+name = "phone"
+authorized = true
+tags = ["role=staff"]
+[devices.0000000003]
+name = "printer"
+authorized = true
+[devices.0000000004]
+name = "pi"
+authorized = true
+addresses = ["10.1.0.4"]
+`
+
+func newPolicyAPI(t *testing.T) *Service {
+	t.Helper()
+	c := newFileAPI(t)
+	raiseLevel(t, c)
+	return c
+}
+
+func officeWith(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(policyFile) }
+
+// rulesChange reads a text as rootctl network rules set does.
+func rulesChange(t *testing.T, c *Service, id vl2.NetworkID, text string) *admin.Change {
+	t.Helper()
+	n, err := c.ShowNetwork(t.Context(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	change, err := n.ParseRulesOrPolicy([]byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return change
+}
+
+func TestPolicyInFile(t *testing.T) {
+	c := newPolicyAPI(t)
+	a := applied(t, c, policyFile, false)
+	if len(a.Effects) > 0 {
+		t.Errorf("a good file has effects: %v", a.Effects)
+	}
+	file := exported(t, c, a.ID)
+	wantParts(t, file, "policy = '''\n"+officePolicy+"'''", `tags = ["role=staff"]`, "!rules")
+	for _, same := range []string{policyFile, file} {
+		if again := applied(t, c, same, true); again.Applied {
+			t.Errorf("the same file changes %+v", again.Differences)
+		}
+	}
+	if other := newPolicyAPI(t); exported(t, other, applied(t, other, file, false).ID) != file {
+		t.Error("the export gives another network in another cluster")
+	}
+	if kept := applied(t, c, `name = "office"`, false); kept.Applied || !strings.Contains(fmt.Sprint(kept.NotInFile), "policy") {
+		t.Errorf("a file without the policy: %+v", kept)
+	}
+	for file, want := range map[string]string{
+		`name = "office"`: "pruning would open the network",
+		officeWith("tests =", "rules = 'accept;'\ntests ="): "a policy or rules",
+		officeWith("policy =", "rules ="):                   "call the key policy",
+		officeWith("reaches dns", "reaches dns on 53"):      `line 6: policy: "53" is not understood`,
+		officeWith("staff reaches", "everybody reaches"):    `to printer passes (line 2: "everybody reaches printer on tcp/9100")`,
+		officeWith("laptop reaches", "staff reaches"):       "from phone to 192.168.7.0/24 passes",
+		officeWith("on tcp/9100\n", "on tcp/631\n"):         "no sentence lets laptop reach printer on tcp/9100",
+	} {
+		if _, err := c.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(file), Prune: true}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v, want %q for\n%s", err, want, file)
+		}
+	}
+	applied(t, c, "name = 'office'\nrules = 'accept;'\ntests = []", false)
+	wantParts(t, exported(t, c, a.ID), "accept;", "!policy")
+}
+
+// TestPolicyWithGateways: tests and explanations know the routes that name devices, and an exit node opens neither the LAN nor a device.
+func TestPolicyWithGateways(t *testing.T) {
+	c := newPolicyAPI(t)
+	const tests = `"laptop reaches 192.168.7.9 on tcp/22", "phone reaches internet on tcp/443", "phone does not reach pi on tcp/443", `
+	file := officeWith(`via 10.1.0.4"`, `through pi or printer", "internet through pi for group=ops"`, "tests = [", "tests = ["+tests,
+		"everybody reaches dns", "everybody reaches dns and internet")
+	id := applied(t, c, file, false).ID
+	n, _ := c.view.State().Networks.Network(id)
+	if groups := GroupsIn(n.Network); fmt.Sprint(groups) != "[ops]" {
+		t.Errorf("groups in use: %v", groups)
+	}
+	described, _ := c.ShowNetwork(t.Context(), id)
+	host, _ := described.RoutedDevice("192.168.7.9")
+	for device, want := range map[vl1.Address]string{1: "line 4", 2: "no sentence lets phone reach 192.168.7.9 on tcp/22"} {
+		verdicts, _ := described.ExplainRules(c.deviceIn(c.view.State(), id, device), host, []string{"tcp/22"})
+		wantParts(t, fmt.Sprint(verdicts), want)
+	}
+}
+
+func TestEffectsOfPolicy(t *testing.T) {
+	c := newPolicyAPI(t)
+	id := applied(t, c, officeWith("tests =", "# "), false).ID
+	with := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(officePolicy) }
+	for _, tc := range []struct {
+		text string
+		want []string
+	}{
+		{officePolicy + "pi reaches everybody", nil},
+		{with("9100", "9000-9200"), nil},
+		{with("9100", "631"), []string{"laptop and phone lose printer on tcp/9100"}},
+		{with("staff reaches", "laptop reaches"), []string{"phone loses printer on tcp/9100"}},
+		{with("7.0/24", "7.0/24 on tcp/22, icmp"), []string{"laptop loses 192.168.7.0/24, except on tcp/22 and icmp"}},
+		{with("everybody", "staff"), []string{
+			"printer and pi lose dns",
+			`the policy keeps devices such as device 0000000003 (printer) from the DNS service dns: add "everybody reaches dns"`,
+		}},
+		{with("printer", "pritner"), []string{
+			"line 2 of the policy: no device, service or value of a tag is called pritner; did you mean printer?",
+			"laptop and phone lose printer on tcp/9100",
+		}},
+		{with("guest", "pi") + "pi reaches laptop", []string{
+			"line 5 of the policy: pi does not mean the device with this name, because it has another meaning: write 0000000004 for that device",
+		}},
+		{officePolicy + "staff reaches internet", []string{
+			"line 5 of the policy: no route leads to internet through a gateway; devices of the network go by their names",
+		}},
+		{officePolicy + "guests reach pi", []string{"line 5 of the policy: no device has the tag role=guest yet"}},
+	} {
+		got := admin.Warnings(preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, tc.text)}).Effects)
+		if fmt.Sprintf("%q", got) != fmt.Sprintf("%q", tc.want) {
+			t.Errorf("%s\nhas the effects %q, want %q", tc.text, got, tc.want)
+		}
+	}
+	byRules := preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, "accept ethertype arp or dport 53 or sport 53;")})
+	wantParts(t, fmt.Sprint(byRules.Effects), "the rules replace the policy", "laptop and phone lose printer on tcp/9100",
+		"laptop, phone, printer and pi lose dns, except on tcp/53 and udp/53")
+	for name, want := range map[string]string{
+		"lp":      "no device, service or value of a tag is called laptop|laptop loses 192.168.7.0/24",
+		"Printer": "printer means 2 devices",
+	} {
+		rename := admin.DeviceChange{Address: 1, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: name}}
+		p := preview(t, c, &admin.Proposal{Devices: &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}})
+		wantParts(t, fmt.Sprint(p.Effects), strings.Split(want, "|")...)
+	}
+}
+
+// TestFirstPolicy: devices keep the tags that they had under the rules.
+func TestFirstPolicy(t *testing.T) {
+	c := newPolicyAPI(t)
+	id := applied(t, c, homeFile, false).ID
+	const text = "tag role is printer or guest\nlaptop reaches printers on tcp/9100\neverybody reaches dns"
+	n, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, text))
+	if err != nil || len(n.Warnings) != 2 {
+		t.Fatalf("%+v, %v", n, err)
+	}
+	wantParts(t, fmt.Sprint(n.Warnings), "laptop loses printer, except on tcp/9100", "printer loses laptop")
+	wantParts(t, exported(t, c, id), `tags = ["role=printer"]`)
+}
+
+func TestLossesOfAnOpenNetwork(t *testing.T) {
+	c := newPolicyAPI(t)
+	file := "name = 'open'\nroutes = ['10.1.0.0/24', '192.168.7.0/24 via 10.1.0.1']\n"
+	for i := range 9 {
+		file += fmt.Sprintf("[devices.000000000%d]\nname = 'pc%[1]d'\nauthorized = true\n", i+1)
+	}
+	id := applied(t, c, file, false).ID
+	for text, want := range map[string]string{
+		"everybody reaches everybody and 192.168.7.0/24": "",
+		"everybody reaches everybody on icmp; pc1 does":  "all 9 devices lose each other, except on icmp|all 9 devices lose 192.168.7.0/24",
+		"everybody reaches pc1":                          "all 9 devices lose pc2, pc3, pc4, 5 more devices and 192.168.7.0/24",
+		"pc1 reaches everybody and 192.168.7.0/24":       "pc2, pc3, pc4 and 5 more devices lose each other, pc1 and 192.168.7.0/24",
+	} {
+		got := admin.Warnings(preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, text)}).Effects)
+		if strings.Join(got, "|") != want {
+			t.Errorf("%s: %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestPolicyIsNotOverwrittenInSilence(t *testing.T) {
+	c := newPolicyAPI(t)
+	s := controllerapi.NewServer(&FrontEnds{Service: c}, frontEndToken, slog.New(slog.DiscardHandler))
+	request(t, s, http.MethodPost, frontEndNetwork, `{}`)
+	all, _ := c.Networks(t.Context())
+	id := all[0].ID
+	if _, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, "tag role is staff\nstaff reach staff")); err != nil {
+		t.Fatal(err)
+	}
+	_, record := request(t, s, http.MethodGet, frontEndNetwork, "")
+	wantParts(t, record, "This network has a policy")
+	if status, why := request(t, s, http.MethodPost, frontEndNetwork, record); status != http.StatusOK {
+		t.Errorf("a front end sends the network back: %d %s", status, why)
+	}
+	for _, body := range []string{`{"rules": [{"type": "ACTION_ACCEPT"}]}`, `{"tags": []}`, `{"capabilities": [{"id": 1, "rules": []}]}`} {
+		if status, why := request(t, s, http.MethodPost, frontEndNetwork, body); status < 400 || !strings.Contains(why, "has a policy") {
+			t.Errorf("%s: %d %s", body, status, why)
+		}
+	}
+	unaware, _ := admin.ParseRules([]byte("accept;"))
+	unaware.ID = id
+	both := &admin.Change{ID: id, Set: []string{"rules", "policy"}}
+	both.Rules, both.Policy = unaware.Rules, "a reach b"
+	for want, change := range map[string]*admin.Change{
+		"has a policy": unaware, "has both": both, "needs rules": {ID: id, Set: []string{"policy"}},
+	} {
+		if _, err := c.ChangeNetwork(t.Context(), change); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%v: %v, want %q", change.Set, err, want)
+		}
+	}
+	if n, _ := c.ShowNetwork(t.Context(), id); n.Policy == "" {
+		t.Error("the policy is gone")
+	}
+}
+
+// TestRouteThatOverflowsPolicy: the rules for a range come with its route.
+func TestRouteThatOverflowsPolicy(t *testing.T) {
+	c := newPolicyAPI(t)
+	id := applied(t, c, policyFile, false).ID
+	text := officePolicy + strings.Repeat("staff reaches internet\n", 30)
+	if _, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, text)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := c.ChangeNetwork(t.Context(), networkChange(t, id, "add-routes=0.0.0.0/0 via 10.1.0.4"))
+	wantParts(t, fmt.Sprint(err), "policy: line 5", "costs most")
+}
+
+// TestPolicyOfLaterVersion: a member that does not understand a policy opens nothing.
+func TestPolicyOfLaterVersion(t *testing.T) {
+	n := &network.Entry{Network: &network.Network{Policy: "staff whisper to printer"}}
+	if rules := rules(reach.Rules(n.Network)); len(rules) != 1 || rules[0].Type != vl2.ActionDrop {
+		t.Errorf("rules %v", rules)
+	}
+	wantParts(t, fmt.Sprint(policyFlaws(n)), "no frame passes: line 1")
+}
+
+func TestPolicyNeedsLevel5(t *testing.T) {
+	_, err := newFileAPI(t).ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(policyFile)})
+	wantParts(t, fmt.Sprint(err), "finalize")
+	n := &network.Network{ID: 1}
+	for text, want := range map[string]uint16{"accept;": 4, "a reaches b": network.PolicyLevel} {
+		change, _ := new(admin.Network).ParseRulesOrPolicy([]byte(text))
+		change.Mark(&change.Policy)
+		q, err := new(Service).update(n, change, fromOperator)
+		if err != nil || q.Level() != want {
+			t.Fatalf("%q: %+v, %v, want level %d", text, q, err, want)
+		}
+		if want == 4 && q.Basis != n.BasisOf(network.NetworkServiceTags|network.NetworkTests) {
+			t.Error("the change depends on a field that members of level 4 do not know")
+		}
+	}
+}

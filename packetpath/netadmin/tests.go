@@ -1,0 +1,79 @@
+package netadmin
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// The member that takes a change runs the tests, not the state machine: all versions must apply the log alike, and the evaluator changes
+// with ZeroTier's clients.
+
+// tested are the settings whose changes are refused if they break a test. Other changes only get a warning, because a test must never keep
+// an operator from shutting a device out.
+const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkServiceTags | network.NetworkTests |
+	network.NetworkPolicy
+
+// checkTests refuses a change of the network n that breaks a test, or adds one that fails. A test that fails already does not hold up other
+// changes.
+func (svc *Service) checkTests(state *fsm.State, n *network.Network, q *network.Change) error {
+	if q.Set&tested == 0 || len(n.With(q).Tests) == 0 {
+		return nil
+	}
+	after, err := svc.tryCommands(state, &fsm.Network{Change: *q})
+	if err != nil {
+		return err
+	}
+	if broken := brokenTests(state.Networks, after.Networks, n.ID); len(broken) > 0 {
+		const hint = "fix the rules, or change rules and tests together with rootctl network export and apply"
+		return admin.Refuse("", reach.Join(broken).Error(), hint)
+	}
+	return nil
+}
+
+// addTests names the tests that a change breaks.
+func (l *effectList) addTests(before, after *network.Set, id vl2.NetworkID) {
+	broken := brokenTests(before, after, id)
+	for _, f := range broken[:min(len(broken), namedDevices)] {
+		l.addf("test-fails", f.Test, "%v", f)
+	}
+	if more := len(broken) - namedDevices; more > 0 {
+		l.addf("test-fails", "", "further tests fail: %d", more)
+	}
+}
+
+// brokenTests returns the tests that fail after a change, and did not before.
+func brokenTests(before, after *network.Set, id vl2.NetworkID) []reach.Failure {
+	failures := failingTests(after, id)
+	if len(failures) == 0 {
+		return nil
+	}
+	known := failingTests(before, id)
+	return slices.DeleteFunc(failures, func(f reach.Failure) bool {
+		return slices.ContainsFunc(known, func(old reach.Failure) bool { return old.Test == f.Test })
+	})
+}
+
+func failingTests(nets *network.Set, id vl2.NetworkID) []reach.Failure {
+	n, ok := nets.Network(id)
+	if !ok || len(n.Tests) == 0 {
+		return nil
+	}
+	return reach.Run(describeLogged(n.Network), loggedDevices(nets, n), id.Controller())
+}
+
+// loggedDevices yields the devices of a network without what members have observed, so that all members come to the same result.
+func loggedDevices(nets *network.Set, n *network.Entry) iter.Seq[*admin.Device] {
+	return func(yield func(*admin.Device) bool) {
+		for d := range nets.Devices(n.ID) {
+			if !yield(new(describeLoggedDevice(n, d))) {
+				return
+			}
+		}
+	}
+}
