@@ -69,12 +69,13 @@ func mainExit(ctx context.Context, process *handover.Process, args []string, std
 		fmt.Fprintln(stdout, "rootd", build.Current())
 		return exitOK
 	case inv.Check:
-		d, _ := datadir.Read(inv.Config.DataDir) // without a data directory, some checks are skipped
+		d, readErr := datadir.Read(inv.Config.DataDir) // without a data directory, some checks are skipped
+		isMember := !errors.Is(readErr, datadir.ErrMissing)
 		warnings := slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems())
 		for _, w := range slices.Concat(inv.environmentWarnings(), warnings) {
 			fmt.Fprintln(stdout, "warning:", w)
 		}
-		if err := checkGeoDatabase(inv.Config.Geo.Database, stdout); err != nil {
+		if err := errors.Join(checkGeoDatabase(inv.Config.Geo.Database, stdout), inv.Config.checkSecrets(isMember, stdout)); err != nil {
 			complain(stderr, err)
 			return exitUsage
 		}
