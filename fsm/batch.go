@@ -72,6 +72,7 @@ func (s *State) Try(c *Batch, now time.Time) (*State, error) {
 	}
 	scratch := &FSM{st: *s, at: s.Index + 1, nets: network.NewWriter(s.Networks)}
 	scratch.st.Time = max(s.Time, now.UnixMilli())
+	scratch.nets.SetLevel(s.Feature())
 	scratch.nets.SetCertificateLead(s.CertificateTime() - s.Time)
 	if err := p.Command.apply(scratch); err != nil {
 		return nil, err

@@ -108,37 +108,40 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	if err != nil {
 		return nil, err
 	}
-	var byName, anyCase, byPrefix []*admin.Network
+	return chooseNetwork(all, text)
+}
+
+// chooseNetwork refuses a text that fits several networks. Others can choose the name of a network, so an exact name does not go first.
+func chooseNetwork(all []admin.Network, text string) (*admin.Network, error) {
+	var fitting, byPrefix []*admin.Network
 	for i := 0; i < len(all) && text != ""; i++ {
 		n := &all[i]
-		switch id := n.ID.String(); {
-		case id == strings.ToLower(text):
+		id := n.ID.String()
+		if id == strings.ToLower(text) {
 			return n, nil
-		case n.Name == text:
-			byName = append(byName, n)
-		case strings.EqualFold(n.Name, text):
-			anyCase = append(anyCase, n)
-		case strings.HasPrefix(id, strings.ToLower(text)):
+		}
+		if strings.EqualFold(n.Name, text) {
+			fitting = append(fitting, n)
+		}
+		if strings.HasPrefix(id, strings.ToLower(text)) {
 			byPrefix = append(byPrefix, n)
 		}
 	}
-	if len(byName) == 0 {
-		byName = anyCase
+	if len(byPrefix) == 1 && !slices.Contains(fitting, byPrefix[0]) { // the prefix of several IDs names none of them
+		fitting = append(fitting, byPrefix[0])
 	}
 	switch {
-	case len(byName) == 1:
-		return byName[0], nil
-	case len(byName) > 1:
-		ids := make([]vl2.NetworkID, len(byName))
-		for i, n := range byName {
-			ids[i] = n.ID
+	case len(fitting) == 1:
+		return fitting[0], nil
+	case len(fitting) > 1:
+		titles := make([]string, len(fitting))
+		for i, n := range fitting {
+			titles[i] = fmt.Sprintf("%s (%s)", n.ID, orDash(n.Name))
 		}
 		return nil, &userError{
-			what: fmt.Sprintf("%d networks are called %s: %s", len(ids), text, joined(ids, ", ")),
-			hint: "write the ID; to rename one: rootctl network set ID --name NAME",
+			what: fmt.Sprintf("%s fits %d networks: %s", text, len(titles), strings.Join(titles, ", ")),
+			hint: "write the whole ID; to rename one: rootctl network set ID --name NAME",
 		}
-	case len(byPrefix) == 1:
-		return byPrefix[0], nil
 	case len(byPrefix) == 0:
 		return nil, &userError{what: "there is no network " + text, hint: "rootctl network list shows them"}
 	}

@@ -119,7 +119,7 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	nameBefore := next.Name
 	next = next.With(c)
 	if c.Set&NetworkUniqueName != 0 && next.Name != nameBefore {
-		if err := w.s.checkNameFree(next.Name); err != nil {
+		if err := w.checkNameFree(next); err != nil {
 			return err
 		}
 	}
@@ -140,16 +140,6 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	next.Revision++
 	next.Changed = index
 	w.putNetwork(next)
-	return nil
-}
-
-// checkNameFree refuses a name that a network has. Any number of networks may be without a name.
-func (s *Set) checkNameFree(name string) error {
-	for n := range s.Networks() {
-		if name != "" && n.Name == name {
-			return fmt.Errorf("%w name: network %s is already called %s; choose another name", ErrInvalid, n.ID, name)
-		}
-	}
 	return nil
 }
 

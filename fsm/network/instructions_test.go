@@ -127,3 +127,27 @@ func TestUndoneChangeLeavesPoolsFree(t *testing.T) {
 		t.Errorf("addresses %v, want one", d.Addresses)
 	}
 }
+
+func TestNamesThatCouldMeanAnotherNetwork(t *testing.T) {
+	const own = home + 0x100
+	for name, isRefused := range map[string]bool{
+		"LAN": true, home.String(): true, home.String()[:15]: true, "8056C2E21CF": true,
+		own.String(): false, "facade": false, "lan2": false, root.String(): false,
+	} {
+		for _, level := range []uint16{5, 6} {
+			w := withLAN(t, "10.1.0.9")
+			w.SetLevel(level)
+			create := &network.Change{Op: network.NetworkCreate, Set: network.NetworkName | network.NetworkUniqueName}
+			create.To = network.Network{ID: own, Name: name}
+			if err := w.Network(2, 2000, create); (err != nil) != (isRefused && level == 6) {
+				t.Errorf("name %s at level %d: %v", name, level, err)
+			}
+		}
+	}
+	w := withLAN(t, "10.1.0.9")
+	w.SetLevel(6)
+	rename := &network.Change{Set: network.NetworkName | network.NetworkUniqueName, To: network.Network{ID: home, Name: "LAN"}}
+	if err := w.Network(2, 2000, rename); err != nil {
+		t.Errorf("a network cannot change the case of its own name: %v", err)
+	}
+}
