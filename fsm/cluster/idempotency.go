@@ -28,6 +28,10 @@ var _ admin.Committer = (*Cluster)(nil)
 // storeAnswerWithin is how long an answer waits until the log has it. A change that was made must be reported, even if the quorum is gone.
 const storeAnswerWithin = 3 * time.Second
 
+// keysPerCredentialLevel is the feature level from which a key belongs to one credential, and not to its name. All members must derive
+// the same ID, because a retry may reach any of them.
+const keysPerCredentialLevel = 6
+
 // keyedAttempt is the key of the request that a context belongs to.
 type keyedAttempt struct {
 	fsm.Key
@@ -104,7 +108,11 @@ func (o *Idempotency) Once(ctx context.Context, what string, q *admin.KeyedReque
 // however weak the key.
 func (o *Idempotency) newAttempt(q *admin.KeyedRequest) (*keyedAttempt, error) {
 	k := new(keyedAttempt)
-	derived, err := hkdf.Key(sha256.New, o.secret, nil, fmt.Sprintf("rootd idempotency key %q %q", q.Caller, q.Key), len(k.ID)+32)
+	info := fmt.Sprintf("rootd idempotency key %q %q", q.Caller, q.Key)
+	if q.Credential != "" && o.view.State().Feature() >= keysPerCredentialLevel {
+		info += " " + q.Credential
+	}
+	derived, err := hkdf.Key(sha256.New, o.secret, nil, info, len(k.ID)+32)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ type RunFunc func(context.Context) Reply
 // KeyedRequest identifies a request with an idempotency key.
 type KeyedRequest struct {
 	Caller      string // keys of different callers are independent
+	Credential  string // the ID of the caller's [Credential], because a new one can have the name of a revoked one; "": it has none
 	Key         string
 	Fingerprint []byte // a hash of everything else in the request
 }

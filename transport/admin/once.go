@@ -61,7 +61,9 @@ func (o Once) Run(ctx context.Context, what string, run RunFunc) (Reply, error) 
 		why := fmt.Sprintf("the %s has %d bytes, at most %d", IdempotencyHeader, len(o.key), maxKey)
 		return Reply{}, &Error{Status: http.StatusBadRequest, What: what, Why: why}
 	}
-	return o.committer.Once(ctx, what, &KeyedRequest{o.caller, o.key, o.body.sum.Sum(nil)}, run)
+	sender, _ := CallerOf(ctx)
+	keyed := &KeyedRequest{Caller: o.caller, Credential: sender.Credential.ID, Key: o.key, Fingerprint: o.body.sum.Sum(nil)}
+	return o.committer.Once(ctx, what, keyed, run)
 }
 
 // change answers a request that is not a GET. answer returns the body of a success.
