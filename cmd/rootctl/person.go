@@ -52,8 +52,9 @@ func newPersonShutOut(e *env) *cobra.Command {
 		Use:   "shut-out PERSON",
 		Short: "Shut out all devices of a person, and refuse their sign-ins",
 		Long: "shut-out revokes the devices of a person in all networks, and ends their logins. Their account stays out, whatever its address " +
-			"becomes. PERSON is an e-mail address, or a name from person list. " + cascadeHelp,
-		Example: "  rootctl person shut-out ben@example.net\n  rootctl person shut-out eve@example.net --in-advance",
+			"becomes. PERSON is an e-mail address, or a name from person list. An address that has not signed in yet is refused from now on. " +
+			cascadeHelp,
+		Example: "  rootctl person shut-out ben@example.net\n  rootctl person shut-out eve@example.net --cascade",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q.Name = args[0]
 			p, err := e.rootd().BarPerson(cmd.Context(), &q)
@@ -69,7 +70,7 @@ func newPersonShutOut(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&q.InAdvance, "in-advance", false, "refuse an address that nobody has signed in with yet")
+	c.Flags().BoolVar(&q.InAdvance, "in-advance", false, "succeed for an unknown address even if some accounts have no verified address")
 	addCascade(c, &cascade)
 	return c
 }

@@ -117,7 +117,7 @@ type Person struct {
 type PersonChange struct {
 	Name   string `json:"name"`
 	Barred bool   `json:"barred"`
-	// InAdvance bars an address that nobody has yet. Without it, that is an error with status 404.
+	// InAdvance accepts an unknown address even if an account without a verified address might be that person.
 	InAdvance bool `json:"in_advance,omitempty"`
 }
 

@@ -300,3 +300,29 @@ func BenchmarkOneChange(b *testing.B) {
 		}
 	}
 }
+
+func TestLinkShowsOnlyTheDeviceThatItHasLetIn(t *testing.T) {
+	const other, first, second = 1, 2, 3
+	r := newRig(t, fsm.RecordsLevel)
+	r.must(r.redeemNew(admin.InvitationTerms{}, Applicant{Address: other}))
+	code, _ := r.invite(home, 9)
+	mayShow := func(code string, device vl1.Address) bool {
+		err := r.Redeem(t.Context(), code, Applicant{Address: device})
+		if !errors.Is(err, ErrIsIn) {
+			r.must(err)
+		}
+		return err == nil && r.IsInOnlyBy(must(r.Invitation(code)), device)
+	}
+	for i, step := range []struct {
+		device vl1.Address
+		shown  bool
+	}{{other, false}, {first, true}, {first, true}, {second, true}, {first, false}} {
+		if got := mayShow(code, step.device); got != step.shown {
+			t.Errorf("request %d: device %s is shown: %v, want %v", i, step.device, got, step.shown)
+		}
+	}
+	withTag := &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Tags: []admin.DeviceTag{{ID: 1}}}}
+	if mayShow(path.Base(must(r.Invite(t.Context(), withTag)).Link), other) {
+		t.Error("an invitation shows a device to which it has only added a tag")
+	}
+}

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -76,8 +75,7 @@ func checkFurtherGrant(s *fsm.State, v *records.Invitation, d *network.Device) e
 		for _, held := range g.Tags {
 			replaced := slices.ContainsFunc(v.Tags, func(t admin.DeviceTag) bool { return t.ID == held.ID && t.Value != held.Value })
 			if replaced && g.Kind != network.FromInvitation && slices.Contains(d.Tags, held) {
-				const text = "This device is in the network already, with another value of tag %d. Only an operator can change that."
-				return &Rejection{http.StatusConflict, fmt.Sprintf(text, held.ID)}
+				return &Rejection{http.StatusConflict, "This device is in the network already, on terms that only an operator can change."}
 			}
 		}
 	}

@@ -99,6 +99,7 @@ type modelPerson struct {
 	seenAs     string   // the address of the last sign-in that counted; "": there was none
 	seenGroups []string // its groups
 	barred     bool
+	refused    []string  // addresses that were shut out before the first sign-in
 	logins     []*Person // that must work
 	ended      []*Person
 }
@@ -253,7 +254,7 @@ func (w *modelWorld) redeem() {
 	case spent:
 		v.left--
 		d.known, d.grants = true, append(d.grants, modelGrant{v.id, after(v.terms.ForSeconds), tagMap(v.terms.Tags)})
-	case err == nil && open && !isRepeated: // it may only say "in" if the device has these terms anyway
+	case (err == nil || errors.Is(err, ErrIsIn)) && open && !isRepeated: // it may only say "in" if the device has these terms anyway
 		lasting := slices.ContainsFunc(d.grants, func(g modelGrant) bool { return g.until.IsZero() })
 		if !lasting || slices.ContainsFunc(v.terms.Tags, func(t admin.DeviceTag) bool { return d.tags()[t.ID] != t.Value }) {
 			w.fail("the terms of the invitation do not count")
@@ -269,6 +270,9 @@ func (w *modelWorld) signIn() {
 	err := w.SignIn(w.Context(), who, w.id, Applicant{Address: a})
 	w.note("%s as %s in %v signs device %d in: %v", p.subject, p.address, p.groups, a, err)
 	isStaff, isAdmin := slices.Contains(p.groups, "staff"), slices.Contains(p.groups, "admins")
+	if slices.Contains(p.refused, p.address) { // the sign-in binds the account to the shut-out
+		p.barred, p.seenAs = true, p.address
+	}
 	if !p.barred && (p.seenAs != "" || isStaff || isAdmin) {
 		p.seenAs, p.seenGroups, p.logins = p.address, p.groups, append(p.logins, who)
 		for _, own := range w.devices {
@@ -363,10 +367,11 @@ func (w *modelWorld) bar() {
 	p := pick(w, w.people...)
 	_, err := w.BarPerson(w.Context(), &admin.PersonChange{Name: cmp.Or(p.seenAs, p.address), Barred: true})
 	w.note("shut out %s: %v", p.subject, err)
-	if errors.Is(err, admin.ErrNotFound) != (p.seenAs == "") {
+	if err != nil {
 		w.fail("the person was seen as %q", p.seenAs)
 	}
-	if err != nil {
+	if p.seenAs == "" {
+		p.refused = append(p.refused, p.address)
 		return
 	}
 	p.barred, p.ended, p.logins = true, append(p.ended, p.logins...), nil

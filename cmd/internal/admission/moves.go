@@ -48,6 +48,9 @@ func checkMove(s *fsm.State, q *admin.InvitationRequest) error {
 // mayMove returns [ErrIsIn] for a device that may move, or why it may not.
 func mayMove(s *fsm.State, v *records.Invitation, address vl1.Address, now time.Time) error {
 	d, err := admissible(s, v.Network, address, now)
+	if errors.Is(err, errBarred) { // the link goes to everybody, so it must not show who is shut out
+		return errNotListed
+	}
 	if err != nil {
 		return err
 	}

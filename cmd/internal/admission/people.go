@@ -86,10 +86,7 @@ type named struct {
 // lookUp finds the accounts with a name as an operator has typed it, or copied it from a list.
 func lookUp(s *fsm.State, typed string) (*named, error) {
 	typed = strings.TrimSpace(typed)
-	n := &named{name: typed}
-	if !strings.HasPrefix(typed, subjectPrefix) {
-		n.name = strings.ToLower(typed)
-	}
+	n := &named{name: normalName(typed)}
 	for account := range records.Accounts.All(records.In(s)) {
 		switch {
 		case slices.Contains([]string{account.Name, titleOf(&account.Profile), subjectPrefix + account.Subject}, n.name),
@@ -101,11 +98,39 @@ func lookUp(s *fsm.State, typed string) (*named, error) {
 			n.renamed = account
 		}
 	}
-	isName := strings.Contains(n.name, "@") || strings.HasPrefix(n.name, subjectPrefix)
-	if len(n.accounts) == 0 && (!isName || !isPrintable(n.name, maxPerson)) {
-		return nil, admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
+	if err := checkName(n.name); err != nil && len(n.accounts) == 0 {
+		return nil, err
 	}
 	return n, nil
+}
+
+// normalName returns the name of a person as it is stored. The case matters only in a subject.
+func normalName(typed string) string {
+	name := strings.TrimSpace(typed)
+	if strings.HasPrefix(name, subjectPrefix) {
+		return name
+	}
+	return strings.ToLower(name)
+}
+
+func checkName(name string) error {
+	isName := strings.Contains(name, "@") || strings.HasPrefix(name, subjectPrefix)
+	if !isName || !isPrintable(name, maxPerson) {
+		return admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
+	}
+	return nil
+}
+
+// ownsDeviceWithin reports whether the person has signed in, and owns a device that the rights cover.
+func (n *named) ownsDeviceWithin(s *fsm.State, rights *admin.Rights) bool {
+	for _, id := range rights.Networks {
+		for d := range s.Networks.Devices(id) {
+			if d.Account != "" && n.owns(d) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (n *named) owns(d *network.Device) bool {
@@ -127,22 +152,49 @@ func (n *named) describe(s *fsm.State) *admin.Person {
 	return who
 }
 
-// checkKnown refuses a name that nothing in a state has. It is more likely a mistake than a precaution.
-func (n *named) checkKnown(s *fsm.State) error {
-	if who := n.describe(s); len(n.accounts) > 0 || who.Barred || who.Devices > 0 {
-		return nil
+// isKnown reports whether an account, a device or a sign-in rule has the name.
+func (n *named) isKnown(s *fsm.State) bool {
+	if len(n.accounts) > 0 || n.describe(s).Devices > 0 {
+		return true
 	}
 	for policy := range records.SignInPolicies.All(records.In(s)) {
 		if slices.Contains(policy.Emails, n.name) {
-			return nil
+			return true
 		}
 	}
-	why, hint := "nobody has signed in as "+n.name, "rootctl person list shows the names; to refuse this one from now on, add --in-advance"
-	if n.renamed != nil {
-		why = fmt.Sprintf("%s is now called %s", n.name, n.renamed.Name)
-		hint = "run the command again with that name"
+	return false
+}
+
+// peopleWithoutAddress returns the names of the people who may sign in and have no verified address.
+func peopleWithoutAddress(s *fsm.State) (names []string) {
+	from := records.In(s)
+	for account := range records.Accounts.All(from) {
+		if account.Email == "" && account.BarredAs == "" {
+			names = append(names, titleOf(&account.Profile))
+		}
 	}
-	return &admin.Error{Status: http.StatusNotFound, Why: why + "; nobody was shut out", Hint: hint}
+	for d := range ownedDevices(s) { // people who signed in below feature level 5 have no account
+		if d.Account == "" && strings.HasPrefix(d.Owner, subjectPrefix) && !records.BarredPeople.Has(from, d.Owner) {
+			names = append(names, d.Owner)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// checkNoAccountRemains returns an error if the person behind an unknown address may have an account that is still allowed to sign in.
+func (n *named) checkNoAccountRemains(s *fsm.State) error {
+	const mostListed = 3
+	candidates := peopleWithoutAddress(s)
+	if len(candidates) == 0 || strings.HasPrefix(n.name, subjectPrefix) {
+		return nil
+	}
+	listed := strings.Join(candidates[:min(len(candidates), mostListed)], ", ")
+	if more := len(candidates) - mostListed; more > 0 {
+		listed += fmt.Sprintf(" and %d more", more)
+	}
+	why := fmt.Sprintf("%s is refused from now on, but this person may have an account without a verified address: %s", n.name, listed)
+	return admin.Refuse("", why, "find that account with rootctl person list, and shut it out; if there is none, add --in-advance")
 }
 
 // BarPerson implements [admin.SignIn].
@@ -154,8 +206,10 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	if q.Barred && len(who.accounts) == 0 {
 		who.accounts = who.byLogin
 	}
-	if err := who.checkKnown(a.state()); err != nil && q.Barred && !q.InAdvance {
-		return nil, err
+	mayMissAccount := q.Barred && !q.InAdvance && !who.isKnown(a.state())
+	if mayMissAccount && who.renamed != nil && !who.describe(a.state()).Barred {
+		why := fmt.Sprintf("%s is now called %s; nobody was shut out", who.name, who.renamed.Name)
+		return nil, &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "run the command again with that name"}
 	}
 	change := func(tx *records.Tx) error {
 		if again, err := lookUp(tx.State, q.Name); err == nil { // an account that is renamed meanwhile stays meant, too
@@ -172,6 +226,9 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	err = a.records.Edit(admin.WithAttempt(ctx, nil), "change person", change)
 	if err == nil {
 		err = a.records.Edit(ctx, "change person", change)
+	}
+	if err == nil && mayMissAccount {
+		err = who.checkNoAccountRemains(a.state())
 	}
 	return who.describe(a.state()), err
 }
@@ -231,7 +288,7 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 		}
 		const fields = network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess
 		change := network.DeviceChange{Set: fields, To: *d}
-		if change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner); err != nil {
+		if change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner, admin.RightsOf(ctx)); err != nil {
 			return err
 		}
 		if given.Owner = change.To.Owner; given.Owner == d.Owner && change.To.Account == d.Account {
@@ -252,11 +309,18 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 }
 
 // ownerOf returns the name and the account of a person who is to get a device. One who has never signed in has no account.
-func ownerOf(tx *records.Tx, typed string) (name, account string, err error) {
+//
+// Limited rights must learn nothing about the people of other networks. For those the name is stored as it was typed, and the next sign-in
+// of the person binds the device. A person who is shut out cannot sign in, and so gains nothing.
+func ownerOf(tx *records.Tx, typed string, rights *admin.Rights) (name, account string, err error) {
 	if typed == "" {
 		return "", "", nil
 	}
 	who, err := lookUp(tx.State, typed)
+	if rights.Limited() && (err != nil || !who.ownsDeviceWithin(tx.State, rights)) {
+		name = normalName(typed)
+		return name, "", checkName(name)
+	}
 	if err != nil {
 		return "", "", err
 	}

@@ -86,16 +86,70 @@ func TestNewProviderKeepsDevicesAndBars(t *testing.T) {
 	}
 }
 
-func TestShuttingOutNobodyFails(t *testing.T) {
+func TestShuttingOutAFormerAddressFails(t *testing.T) {
 	r := newRig(t, fsm.RecordsLevel)
 	r.allow(admin.SignInPolicy{Network: home, Anybody: true})
 	r.must(r.signIn(person("1", "old@example.net"), 1))
 	r.must(r.signIn(person("1", "new@example.net"), 1))
-	for name, want := range map[string]string{"typo@example.net": "nobody has signed in", "old@example.net": "is now called new@example.net"} {
-		_, err := r.BarPerson(t.Context(), &admin.PersonChange{Name: name, Barred: true})
-		if !errors.Is(err, admin.ErrNotFound) || !strings.Contains(err.Error(), want) || len(must(r.People(t.Context()))) != 1 {
-			t.Errorf("shut out %s: %v, want %q and no change", name, err, want)
+	_, err := r.BarPerson(t.Context(), &admin.PersonChange{Name: "old@example.net", Barred: true})
+	if !errors.Is(err, admin.ErrNotFound) || !strings.Contains(err.Error(), "is now called new@example.net") {
+		t.Errorf("got %v, want an error with the new address", err)
+	}
+	if people := must(r.People(t.Context())); len(people) != 1 || people[0].Barred {
+		t.Errorf("the refused request has changed the people: %+v", people)
+	}
+}
+
+func TestShuttingOutBeforeTheFirstSignIn(t *testing.T) {
+	atBothLevels(t, func(r *rig) {
+		shutOut := func(name string, inAdvance bool) error {
+			_, err := r.BarPerson(t.Context(), &admin.PersonChange{Name: name, Barred: true, InAdvance: inAdvance})
+			return err
 		}
+		r.allow(admin.SignInPolicy{Network: home, Anybody: true})
+		r.must(r.signIn(person("1", "ann@example.net"), 1))
+		r.must(shutOut("ben@example.net", false))
+
+		withoutAddress := person("2", "id:2")
+		withoutAddress.Email = ""
+		r.must(r.signIn(withoutAddress, 2))
+		for range 2 { // a script that runs again gets the same result
+			if err := shutOut("eve@example.net", false); err == nil || !strings.Contains(err.Error(), "id:2") {
+				r.tb.Errorf("got %v, want an error that names the account without an address", err)
+			}
+		}
+		for _, address := range []string{"ben@example.net", "eve@example.net"} {
+			if err := r.signIn(person(address, address), 3); err == nil {
+				r.tb.Errorf("%s signs in after the shut-out", address)
+			}
+		}
+		r.must(shutOut("eve@example.net", true))
+		r.must(shutOut("id:2", false))
+		r.must(shutOut("eve@example.net", false))
+	})
+}
+
+func TestLimitedRightsLearnNothingAboutPeople(t *testing.T) {
+	r := newRig(t, fsm.RecordsLevel)
+	r.allow(admin.SignInPolicy{Network: home, Anybody: true})
+	r.allow(admin.SignInPolicy{Network: office, Anybody: true})
+	r.must(r.signIn(person("1", "ann@example.net"), 1))
+	r.must(r.Arrive(t.Context(), person("2", "eve@example.net")))
+	r.must(r.Arrive(t.Context(), person("3", "ben@example.net")))
+	r.bar("eve@example.net")
+
+	limited := admin.WithRights(t.Context(), &admin.Rights{Role: admin.ConsoleNetworks, Networks: []vl2.NetworkID{home}})
+	for _, name := range []string{"eve@example.net", "nobody@example.net", "id:2", "id:3", "ben@example.net"} {
+		for _, dryRun := range []bool{true, false} {
+			given, err := r.GiveDevice(limited, &admin.DeviceOwner{Network: home, Device: 1, Owner: name, DryRun: dryRun})
+			if err != nil || given.Owner != name {
+				t.Errorf("giving a device to %s: got owner %q and %v, want the name as it was typed", name, given.Owner, err)
+			}
+		}
+	}
+	r.must(r.signIn(person("3", "ben@example.net"), 1))
+	if _, err := r.GiveDevice(t.Context(), &admin.DeviceOwner{Network: home, Device: 1, Owner: "eve@example.net"}); err == nil {
+		t.Error("an operator gives a device to a person who is shut out")
 	}
 }
 
@@ -189,7 +243,7 @@ func TestFurtherInvitation(t *testing.T) {
 	} {
 		r := newRig(t, c.level)
 		r.must(r.redeemNew(c.first, Applicant{Address: 1}))
-		if err := r.redeemNew(c.next, Applicant{Address: 1}); (err != nil) != c.refused || !c.holds(r.device(1)) {
+		if err := r.redeemNew(c.next, Applicant{Address: 1}); (err != nil && !errors.Is(err, ErrIsIn)) != c.refused || !c.holds(r.device(1)) {
 			t.Errorf("%s: %v, and the device is %+v", name, err, r.device(1))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -68,8 +69,8 @@ func (a *Service) Check(code string, address vl1.Address) (*records.Invitation, 
 	return v, err
 }
 
-// Redeem lets a device in. One that gains nothing uses nothing up, so a request whose answer was lost can be repeated. The error is
-// [ErrIsIn] only if the invitation was spent on other devices: its holder must learn no more about this one.
+// Redeem lets a device in. If the device would gain nothing, no use is spent and the error is [ErrIsIn]. For the device of the last use
+// the result is nil instead, so that a request whose answer was lost can be repeated.
 func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error {
 	v, err := a.Check(code, who.Address)
 	if errors.Is(err, ErrIsIn) { // by this member's view; the others may have shut it out
@@ -79,7 +80,7 @@ func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error 
 		v, err = a.Check(code, who.Address)
 	}
 	switch {
-	case errors.Is(err, ErrIsIn) && (v.Used < v.Uses || v.Last == who.Address):
+	case errors.Is(err, ErrIsIn) && v.Last == who.Address:
 		return nil
 	case err != nil:
 		return err
@@ -96,6 +97,20 @@ func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error 
 		return err
 	}
 	return nil
+}
+
+// IsInOnlyBy reports whether an invitation is the only reason why a device is in its network. The holder of a link can name any device,
+// so only then may an answer show the name and the addresses of the device.
+func (a *Service) IsInOnlyBy(v *records.Invitation, address vl1.Address) bool {
+	d, known := a.state().Networks.Device(v.Network, address)
+	if !known {
+		return false
+	}
+	if d.Unrecorded() { // without grants, an invitation is never spent on a device that is in
+		return !isFinalized(a.state())
+	}
+	isOtherAccess := func(g network.Grant) bool { return g.Kind != network.SetByHand && !isFrom(g, v) }
+	return !slices.ContainsFunc(d.Reasons(), isOtherAccess)
 }
 
 // use counts a use of an invitation, and admits its device.

@@ -52,6 +52,8 @@ func (p *Portal) redeem(r *http.Request, name string, patience time.Duration) (s
 		return "This device is in the network already.", nil
 	case err != nil:
 		return "", err
+	case !p.Admission.IsInOnlyBy(v, a):
+		return "This device was in the network already. It now also has what this invitation gives.", nil
 	}
 	return p.welcome(r.Context(), v.Network, a), nil
 }

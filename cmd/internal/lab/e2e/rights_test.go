@@ -223,10 +223,17 @@ func TestRevokedCredentials(t *testing.T) {
 	s.ctl("operator", "revoke", "ann")
 	v.gets(http.StatusUnauthorized, "", "GET "+overview, "")
 
-	// Without a quorum, the token may have been revoked elsewhere.
+	// A stored answer has a secret, so a new token with the same name must not get it.
+	bearer = s.bearer("ci", "--role", "everything")
+	_, stored := v.try(http.MethodPost, "/v1/tokens", "{}", append([]string{admin.IdempotencyHeader, "1"}, bearer...)...)
+	s.ctl("api-token", "revoke", "ci")
 	bearer = s.bearer("ci", "--role", "everything")
 	again := append([]string{admin.IdempotencyHeader, "1"}, bearer...)
-	v.gets(http.StatusOK, "", "POST /v1/tokens", "{}", again...)
+	if status, answer := v.try(http.MethodPost, "/v1/tokens", "{}", again...); status != http.StatusOK || answer == stored {
+		t.Errorf("the new token gets status %d, and the answer for the revoked one: %v", status, answer == stored)
+	}
+
+	// Without a quorum, the token may have been revoked elsewhere.
 	s.WaitMembers("m1 up voter", "m2 up voter")
 	s.Members[1].Kill()
 	eventually(t, "the member knows that it is alone", func() bool {
@@ -298,7 +305,7 @@ func TestLogins(t *testing.T) {
 		status, _ := thief.try(http.MethodGet, "/networks", "")
 		return status == http.StatusUnauthorized
 	})
-	s.refuses("nobody has signed in as typo@example.net", "person", "shut-out", "typo@example.net")
+	s.says("newcomer@example.net is shut out", "person", "shut-out", "newcomer@example.net")
 
 	provider.QueueUser(account("eve", "/company/admins"))
 	output, code := s.testsSignIn(func(link string) { v.gets(http.StatusOK, "Nobody was let in", "GET "+link, "") })
