@@ -86,8 +86,8 @@ func (s Seal) Any() bool { return len(s.to) > 0 }
 // Recipients returns those who can open the seal.
 func (s Seal) Recipients() []age.Recipient { return slices.Clone(s.to) }
 
-// describe returns the metadata of the sealed secrets.
-func (s Seal) describe(x *Secrets) Sealed {
+// Describe returns what the metadata of an archive list if it has these secrets under this seal.
+func (s Seal) Describe(x *Secrets) Sealed {
 	if !s.Any() || x.Empty() {
 		return Sealed{Seal: SealNone}
 	}
@@ -127,19 +127,6 @@ type Key struct{ ids []age.Identity }
 
 // Identities returns the key in the form of package age.
 func (k Key) Identities() []age.Identity { return slices.Clone(k.ids) }
-
-// ParseKey reads the text of a file of age identities (AGE-SECRET-KEY-1...), as age-keygen writes it.
-func ParseKey(file string) (Key, error) {
-	text, err := input.Text([]byte(file))
-	if err != nil {
-		return Key{}, fmt.Errorf("key file: %w", err)
-	}
-	ids, err := age.ParseIdentities(strings.NewReader(text))
-	if err != nil {
-		return Key{}, errors.New("key file: no identities of age (AGE-SECRET-KEY-1...) in it") // err might quote it
-	}
-	return Key{ids}, nil
-}
 
 // Passphrase returns the key for a passphrase, as it was typed or as its file holds it. Earlier versions kept the
 // characters that an editor adds, so the key tries these forms, too. That is why a wrong passphrase takes some seconds to refuse.

@@ -39,7 +39,7 @@ func WriteAs(w io.Writer, name string, m Meta, state func(io.Writer) error, s Se
 		m.Created = time.Now()
 	}
 	m.Created = m.Created.UTC().Truncate(time.Second)
-	m.Secrets = seal.describe(&s)
+	m.Secrets = seal.Describe(&s)
 	if err := m.check(); err != nil {
 		return nil, fmt.Errorf("write backup: %w", err)
 	}
