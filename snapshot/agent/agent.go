@@ -275,16 +275,24 @@ func (a *Agent) write(ctx context.Context) (*pending, error) {
 	if a.o.Name != nil {
 		p.name = a.o.Name(&m)
 	}
-	secrets := a.o.Secrets
-	if a.o.Authority != nil {
-		secrets.Authority = cmp.Or(a.o.Authority(), secrets.Authority)
-	}
+	secrets := a.secrets()
 	err = a.o.Store.Put(ctx, p.name, func(to io.Writer) (err error) {
 		p.Written, err = snapshot.WriteAs(&ctxWriter{ctx, to}, p.name, m, st.Write, secrets, a.o.Seal)
 		return err
 	})
 	return p, err
 }
+
+func (a *Agent) secrets() snapshot.Secrets {
+	secrets := a.o.Secrets
+	if a.o.Authority != nil {
+		secrets.Authority = cmp.Or(a.o.Authority(), secrets.Authority)
+	}
+	return secrets
+}
+
+// Sealed returns the secrets and the recipients that an archive would have if it were written now. Any goroutine may call it.
+func (a *Agent) Sealed() snapshot.Sealed { return a.o.Seal.Describe(new(a.secrets())) }
 
 // ctxWriter writes until ctx ends.
 type ctxWriter struct {

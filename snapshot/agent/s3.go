@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -18,22 +17,20 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
-	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/safefs"
 )
 
 // S3Options name a bucket of an S3-compatible store.
 type S3Options struct {
-	Endpoint string // http:// or https://, host and port
+	Endpoint string // http:// or https://, host, port and path
 	Region   string // "": the store is asked
 	Bucket   string // must exist
 	Prefix   string // of all names, without a slash at either end; "": none
 	// AccessKey and SecretKey are the credentials. Without them those of the environment and the machine are used.
 	AccessKey, SecretKey string
+	SessionToken         string        // of temporary credentials
 	Scratch              string        // directory where archives are written and verified before they are sent
 	Silence              time.Duration // timeout of a connection without traffic; 0: a minute
 }
@@ -45,15 +42,16 @@ type S3 struct {
 	client *minio.Client
 	wire   *signedWatch
 	folder bool // see [Folder]
+	below  bool // see [belowPath]
 }
 
 var _ Store = (*S3)(nil)
 
 // NewS3 returns a store in a bucket. It does not connect.
 func NewS3(o S3Options) (*S3, error) {
-	u, err := url.Parse(o.Endpoint)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.User != nil {
-		return nil, fmt.Errorf("s3 endpoint %q: want https://HOST or https://HOST:PORT", o.Endpoint)
+	u, err := parseEndpoint(o.Endpoint, o.Bucket)
+	if err != nil {
+		return nil, err
 	}
 	secure := u.Scheme == "https"
 	transport, err := newTransport(secure, cmp.Or(o.Silence, time.Minute))
@@ -61,17 +59,16 @@ func NewS3(o S3Options) (*S3, error) {
 		return nil, fmt.Errorf("s3 endpoint %s: %w", o.Endpoint, err)
 	}
 	wire := &signedWatch{next: transport}
-	mo := &minio.Options{Secure: secure, Region: o.Region, Transport: wire, MaxRetries: 3}
-	if o.AccessKey != "" {
-		mo.Creds = credentials.NewStaticV4(o.AccessKey, o.SecretKey, "")
-	} else {
-		mo.Creds = credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.EnvMinio{}, &credentials.FileAWSCredentials{}, &credentials.IAM{}})
+	mo := &minio.Options{Secure: secure, Region: o.Region, Transport: wire, MaxRetries: 3, Creds: o.credentials()}
+	if u.Path != "" {
+		wire.next = &belowPath{next: transport, path: u.Path, credentials: mo.Creds}
+		mo.BucketLookup = minio.BucketLookupPath
 	}
 	client, err := minio.New(u.Host, mo)
 	if err != nil {
 		return nil, fmt.Errorf("s3 endpoint %s: %w", o.Endpoint, err)
 	}
-	return &S3{o: o, client: client, wire: wire}, nil
+	return &S3{o: o, client: client, wire: wire, below: u.Path != ""}, nil
 }
 
 // signedWatch notes whether requests are signed. If the client finds no credentials, it goes on without them and does not report that.
@@ -141,9 +138,17 @@ func (s *S3) Put(ctx context.Context, name string, write func(io.Writer) error) 
 		return err
 	}
 	s.removePartial(ctx, name)
-	// A bucket with Object Lock refuses an upload without a checksum. MD5 is the one that all stores know.
-	_, err = s.client.FPutObject(ctx, s.o.Bucket, s.key(name), local, minio.PutObjectOptions{ContentType: "application/x-tar", SendContentMd5: true})
+	upload := s.uploadOptions()
+	upload.ContentType = "application/x-tar"
+	_, err = s.client.FPutObject(ctx, s.o.Bucket, s.key(name), local, upload)
 	return s.explain(err)
+}
+
+func (s *S3) uploadOptions() minio.PutObjectOptions {
+	return minio.PutObjectOptions{
+		SendContentMd5:       true,    // a bucket with Object Lock refuses an upload without a checksum, and MD5 is the one that all stores know
+		DisableContentSha256: s.below, // signatures within the body would depend on the one that belowPath replaces
+	}
 }
 
 // removePartial removes unfinished uploads that a crash has left, for the same cluster as the archive name. They cost money, and object
@@ -200,22 +205,6 @@ func (s *S3) List(ctx context.Context) (files []File, err error) {
 	return files, ctx.Err()
 }
 
-// Remove deletes the version of an object, because a bucket with versions would otherwise only hide it. If the credentials may not do that,
-// it hides the object, and leaves the rest to the bucket's lifecycle rules.
-func (s *S3) Remove(ctx context.Context, name string) error {
-	if o, err := s.client.StatObject(ctx, s.o.Bucket, s.key(name), minio.StatObjectOptions{}); err == nil && o.VersionID != "" {
-		until, _ := time.Parse(time.RFC3339, o.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date")) // zero without a lock
-		if time.Now().Before(until) || o.Metadata.Get("X-Amz-Object-Lock-Legal-Hold") == "ON" {
-			return fmt.Errorf("%s: %w", s, ErrLocked)
-		}
-		err := s.client.RemoveObject(ctx, s.o.Bucket, s.key(name), minio.RemoveObjectOptions{VersionID: o.VersionID})
-		if status := minio.ToErrorResponse(err).StatusCode; status/100 != 4 && status != http.StatusNotImplemented {
-			return s.explain(err)
-		}
-	}
-	return s.explain(s.client.RemoveObject(ctx, s.o.Bucket, s.key(name), minio.RemoveObjectOptions{}))
-}
-
 func (s *S3) String() string { return s3Scheme + path.Join(s.o.Bucket, s.o.Prefix) }
 
 // refusal is an answer of the store. The client's own error has only the message, which may be empty or vague.
@@ -254,6 +243,7 @@ func (s *S3) explain(err error) error {
 		"NoSuchBucket":          "create the bucket",
 		"NoSuchKey":             "rootctl backup list shows the backups in a store",
 		"AccessDenied":          "the credentials need s3:ListBucket, s3:GetObject, s3:PutObject and s3:DeleteObject",
+		"ExpiredToken":          "the session token has expired: use new credentials, preferably permanent ones",
 		"InvalidAccessKeyId":    "check the credentials",
 		"SignatureDoesNotMatch": "check the secret key, the region and this machine's clock",
 		"InvalidObjectState":    "the file is in cold storage: restore it there first, and exclude this prefix from the lifecycle rule",
@@ -263,32 +253,4 @@ func (s *S3) explain(err error) error {
 		return fmt.Errorf("%s: %w", s, err)
 	}
 	return fmt.Errorf("%s: %w (%s)", s, err, hint)
-}
-
-// ReadCredentials takes the keys from a file. Without a name it does nothing.
-func (o *S3Options) ReadCredentials(file string) error {
-	if file == "" {
-		return nil
-	}
-	b, err := datadir.ReadSecret(file)
-	if err != nil {
-		return err
-	}
-	if o.AccessKey, o.SecretKey, err = ParseCredentials(b); err != nil {
-		return fmt.Errorf("%s: %w", file, err)
-	}
-	return nil
-}
-
-// ParseCredentials reads a file of two lines: access key, secret key. Its errors do not quote the file.
-func ParseCredentials(b []byte) (access, secret string, err error) {
-	text, err := input.Text(b)
-	if err != nil {
-		return "", "", fmt.Errorf("%w: %s", err, input.Hint)
-	}
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	if len(lines) != 2 || strings.TrimSpace(lines[0]) == "" {
-		return "", "", errors.New("want two lines: the access key and the secret key")
-	}
-	return strings.TrimSpace(lines[0]), strings.TrimSpace(lines[1]), nil
 }

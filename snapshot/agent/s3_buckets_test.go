@@ -3,9 +3,13 @@ package agent_test
 import (
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -114,4 +118,123 @@ func TestS3RefusalsNameTheirCause(t *testing.T) {
 		}
 		server.Close()
 	}
+}
+
+func TestS3RemoveOldVersions(t *testing.T) {
+	server, access, secret := startS3(t)
+	direct, err := minio.New(strings.TrimPrefix(server, "http://"), &minio.Options{Creds: credentials.NewStaticV4(access, secret, "")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := direct.EnableVersioning(t.Context(), "backups"); err != nil {
+		t.Skipf("this server has no versions: %v", err)
+	}
+	bucket, err := agent.NewS3(agent.S3Options{Endpoint: server, Region: "us-east-1", Bucket: "backups", AccessKey: access, SecretKey: secret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	folder := agent.Folder(bucket, "changes").(*agent.S3)
+	for _, name := range []string{"head", "head2", "head", "head2", "head"} {
+		if err := folder.Put(t.Context(), name, func(w io.Writer) error { _, err := io.WriteString(w, name); return err }); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err, versions := folder.RemoveOldVersions(t.Context(), "head"), map[string]int{}
+	for v := range direct.ListObjects(t.Context(), "backups", minio.ListObjectsOptions{WithVersions: true, Recursive: true}) {
+		err = errors.Join(err, v.Err)
+		versions[path.Base(v.Key)]++
+	}
+	if want := map[string]int{"head": 1, "head2": 2}; err != nil || !maps.Equal(versions, want) {
+		t.Fatalf("versions %v, %v; want %v", versions, err, want)
+	}
+}
+
+// The credentials may not list versions, and the bucket shows the previous version of a file when the latest is deleted.
+func TestS3RemovedFileDoesNotComeBack(t *testing.T) {
+	var latest atomic.Int32
+	latest.Store(3)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch version := fmt.Sprint(latest.Load()); {
+		case r.Method == http.MethodHead && version == "0":
+			w.WriteHeader(http.StatusNotFound)
+		case r.Method == http.MethodHead:
+			w.Header().Set("X-Amz-Version-Id", version)
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		case r.Method == http.MethodDelete && r.URL.Query().Get("versionId") == version:
+			latest.Add(-1)
+			w.WriteHeader(http.StatusNoContent)
+		default:
+			refuse(w, http.StatusForbidden, "AccessDenied")
+		}
+	}))
+	defer server.Close()
+	bucket, err := agent.NewS3(agent.S3Options{Endpoint: server.URL, Region: "x", Bucket: "backups", AccessKey: "a", SecretKey: "s"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(bucket.RemoveOldVersions(t.Context(), "head"), bucket.Remove(t.Context(), "head")); err != nil || latest.Load() != 0 {
+		t.Errorf("%d versions are left: %v", latest.Load(), err)
+	}
+}
+
+// The server checks the path and the token. TestLoseAlice has one that checks the signature, too.
+func TestS3EndpointWithPath(t *testing.T) {
+	server, access, secret := startS3(t)
+	for _, c := range []struct{ typed, served string }{
+		{"/storage/v1/s3", "/storage/v1/s3"},
+		{"/storage/v1/s3/", "/storage/v1/s3"},
+		{"/backups", ""},
+		{"/s3/backups/", "/s3"},
+	} {
+		way, endpoint := startFront(t, server)
+		way.breaks(func(_ http.ResponseWriter, r *http.Request) bool {
+			rest, below := strings.CutPrefix(r.URL.Path, c.served+"/backups/")
+			if token := r.Header.Get("X-Amz-Security-Token"); !below || strings.HasPrefix(rest, "backups") || token != "token" {
+				t.Errorf("endpoint with %s: %s %s with the token %q", c.typed, r.Method, r.URL, token)
+			}
+			r.URL.Path = "/backups/" + rest
+			return false
+		})
+		store, err := agent.Open("s3://backups/alice", agent.S3Options{
+			Endpoint: endpoint + c.typed, AccessKey: access, SecretKey: secret, SessionToken: "token", Scratch: t.TempDir(),
+		})
+		if err == nil {
+			err = errors.Join(agent.Try(t.Context(), store, "changes"), agent.New(newSource(t, 5).options(store)).Once(t.Context()))
+		}
+		if err != nil {
+			t.Errorf("endpoint with %s: %v", c.typed, err)
+		}
+	}
+}
+
+func TestSetCredentials(t *testing.T) {
+	const profile = "aws_access_key_id = AK\naws_secret_access_key = S=K\n"
+	for text, want := range map[string]string{
+		"AK\nS=K\n":                      "AK S=K ",
+		" AK \r\n\r\nS=K\r\nTOKEN==\r\n": "AK S=K TOKEN==",
+		"# backups\n[default]\nregion = x\n" + profile + "aws_session_token=TOKEN==\n":                    "AK S=K TOKEN==",
+		"export AWS_ACCESS_KEY_ID=\"AK\"\nexport AWS_SECRET_ACCESS_KEY='S=K'\nexport AWS_SESSION_TOKEN=T": "AK S=K T",
+		"[a]\n" + profile + "[b]\n" + profile:                                                             "several profiles",
+		"[default]\naws_access_key_id = AK\n":                                                             "want two lines",
+		"AK\nS=K\nTOKEN\nmore\n":                                                                          "want two lines",
+		"AK\n":                                                                                            "want two lines",
+	} {
+		var o agent.S3Options
+		err := o.SetCredentials([]byte(text))
+		if got := o.AccessKey + " " + o.SecretKey + " " + o.SessionToken; got != want && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+func FuzzSetCredentials(f *testing.F) {
+	f.Add([]byte("AK\nSK\nTOKEN\n"))
+	f.Add([]byte("[default]\naws_access_key_id = AK\nexport AWS_SECRET_ACCESS_KEY=\"SK\"\n"))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		var o agent.S3Options
+		err := o.SetCredentials(file)
+		if complete := o.AccessKey != "" && o.SecretKey != ""; complete != (err == nil) {
+			t.Errorf("%q: %+v, %v", file, o, err)
+		}
+	})
 }

@@ -282,7 +282,7 @@ func TestS3Pages(t *testing.T) {
 }
 
 func TestS3Options(t *testing.T) {
-	for _, endpoint := range []string{"", "127.0.0.1:9000", "ftp://x", "http://", "https://u:p@host", "https://host/path"} {
+	for _, endpoint := range []string{"", "127.0.0.1:9000", "ftp://x", "http://", "https://u:p@host"} {
 		if _, err := agent.NewS3(agent.S3Options{Endpoint: endpoint, Bucket: "b"}); err == nil {
 			t.Errorf("endpoint %q is taken", endpoint)
 		}
