@@ -24,7 +24,7 @@ func newBackup(e *env) *cobra.Command {
 			"second cluster. rootctl restore does a point-in-time recovery from them.\n\n"+
 			"A full backup is one file with the whole state and the sealed secrets of the cluster. "+
 			"As FILE, \"-\" means standard input, or standard output for save.",
-		newBackupStatus(e), newBackupList(e), newBackupSet(e), newBackupAbandon(e),
+		newBackupStatus(e), newBackupList(e), newBackupSet(e), newBackupConfirmKey(e), newBackupAbandon(e),
 		newSnapshotSave(e), newSnapshotFetch(e), newSnapshotInspect(e), newSnapshotVerify(e), newSnapshotDiff(e), newSnapshotDrill(e))
 }
 
@@ -33,7 +33,7 @@ func newBackupStatus(e *env) *cobra.Command {
 		Use:   "status",
 		Short: "Check each copy, and show up to when it can be restored",
 		Long: "status has the members read each copy back, and send again what is missing. It prints the schedule and the results. " +
-			"The exit code is 0 only if a restore from each copy would give the present state, and one copy would survive the cluster.",
+			"The exit code is 0 only if the recovery key would restore the present state from each copy, and one copy would survive the cluster.",
 		Example: "  rootctl backup status\n  rootctl backup status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().BackupStatus(cmd.Context())
@@ -63,7 +63,16 @@ func (e *env) printSchedule(s *admin.BackupStatus) {
 	if s.Drill != nil {
 		drill = cmp.Or(s.Drill.Failure, "passed") + ", " + ago(e.now(), s.Drill.At)
 	}
-	e.fields("schedule", schedule, "store", store, "sealed to", strings.Join(s.Recipients, ", "), "history", history, "last drill", drill)
+	e.fields("schedule", schedule, "store", store, "sealed to", strings.Join(s.Recipients, ", "), "key confirmed", e.describeConfirmed(s),
+		"history", history, "last drill", drill)
+}
+
+func (e *env) describeConfirmed(s *admin.BackupStatus) string {
+	var all []string
+	for _, key := range s.ConfirmedKeys {
+		all = append(all, fmt.Sprintf("%.16s... %s", key.Recipient, ago(e.now(), key.Confirmed)))
+	}
+	return strings.Join(all, ", ")
 }
 
 func describeRestorable(r *admin.BackupRestorable) string {
@@ -87,12 +96,29 @@ func (e *env) printBackups(s *admin.BackupStatus) {
 	}
 	for _, c := range s.Copies {
 		for _, h := range c.OtherHistories() {
-			if h.Ended && c.Kind != admin.CopyDisk {
-				e.printf("note: %s also holds the ended history %s (%s); to remove it: rootctl backup abandon %[2]s --delete\n",
-					c.Where, h.Name, bytesText(h.Bytes))
+			if note := endedHistoryNote(&c, &h); note != "" {
+				e.printf("note: %s\n", note)
 			}
 		}
 	}
+	e.printBackupNotes(s)
+}
+
+// endedHistoryNote returns what a copy still holds of another history, or "". It offers to delete only one that the cluster has whole.
+func endedHistoryNote(c *admin.BackupCopy, h *admin.BackupHistory) string {
+	holds := fmt.Sprintf("%s also holds the ended history %s (%s)", c.Where, h.Name, bytesText(h.Bytes))
+	switch {
+	case !h.Ended:
+		return "" // a warning names it
+	case !h.Contained:
+		return holds + ", which may have changes that this cluster lacks; rootctl backup list shows them"
+	case c.Kind == admin.CopyDisk:
+		return "" // it expires
+	}
+	return fmt.Sprintf("%s, of which this cluster has every change; to remove it: rootctl backup abandon %s --delete", holds, h.Name)
+}
+
+func (e *env) printBackupNotes(s *admin.BackupStatus) {
 	for _, note := range s.Notes {
 		e.printf("note: %s\n", note)
 	}
@@ -132,8 +158,8 @@ func newBackupSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set",
 		Short: "Turn backups on, or change their schedule, store or key",
-		Long: "set changes what you name, and turns backups on. It first writes, reads and deletes a file in a new store. The credentials go into the log, " +
-			"sealed for the members, so every leader has them, and a restored cluster, too. Without any, each member uses those of its machine.\n\n" +
+		Long: "set changes what you name, and turns backups on. It first writes, reads and deletes a file in a new store, and so does the leader. " +
+			"The credentials go into the log, sealed for the members, so every leader has them, and a restored cluster, too. Without any, each member uses those of its machine.\n\n" +
 			"A directory must be the same storage on all members, such as an NFS mount: the leader of the moment writes there.\n\n" +
 			"New keys count for new full backups. Keep the old key as long as there are full backups of it.",
 		Example: "  rootctl backup set --store s3://backups/alice --s3-endpoint https://s3.example.net --s3-credentials s3.keys\n" +
@@ -153,6 +179,7 @@ func newBackupSet(e *env) *cobra.Command {
 			return e.print(s, err, func() {
 				if e.printSchedule(s); o.newKey != "" {
 					e.printf("\nMove %s to a safe place away from the members: nothing else opens the backups.\n", o.newKey)
+					e.printf("Then show that copy to the cluster: rootctl backup confirm-key\n")
 				}
 			})
 		},
@@ -171,7 +198,7 @@ func newBackupSet(e *env) *cobra.Command {
 		f.IntVar(n, "keep-"+name, *keepFields(&usual.Keep)[name], "how many "+name+" full backups the store keeps")
 	}
 	o.s3.flags(c)
-	f.Lookup("s3-credentials").Usage = "file with two lines: access key and secret key " + // the service cannot read ~/.aws
+	f.Lookup("s3-credentials").Usage = credentialsUsage + // the service cannot read ~/.aws
 		"(default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the role of each member's machine)"
 	return c
 }
@@ -256,6 +283,13 @@ func (o *backupSetOptions) storeSetting(e *env) (*admin.BackupStore, error) {
 	if e.getenv("AWS_SESSION_TOKEN") == "" { // with one, they expire
 		s3.AccessKey, s3.SecretKey = e.getenv("AWS_ACCESS_KEY_ID"), e.getenv("AWS_SECRET_ACCESS_KEY")
 	}
-	err := s3.ReadCredentials(o.s3.credentials)
-	return &admin.BackupStore{Where: o.store, Endpoint: s3.Endpoint, Region: s3.Region, AccessKey: s3.AccessKey, SecretKey: s3.SecretKey}, err
+	if err := s3.ReadCredentials(o.s3.credentials); err != nil {
+		return nil, err
+	}
+	if s3.SessionToken != "" {
+		e.note("warning: these credentials have a session token, so they expire; backups then fail until you run this command with new ones")
+	}
+	return &admin.BackupStore{
+		Where: o.store, Endpoint: s3.Endpoint, Region: s3.Region, AccessKey: s3.AccessKey, SecretKey: s3.SecretKey, SessionToken: s3.SessionToken,
+	}, nil
 }

@@ -231,7 +231,7 @@ func newBackupAbandon(e *env) *cobra.Command {
 				return &userError{what: "this member knows no histories", hint: "upgrade it: rootctl upgrade"}
 			}
 			if deleteFiles && !yes {
-				if err := e.confirmTyped("This deletes all full backups and changes of that history in all copies.", args[0]); err != nil {
+				if err := e.confirmTyped(deletionWarning(before, args[0]), args[0]); err != nil {
 					return err
 				}
 			}
@@ -242,4 +242,16 @@ func newBackupAbandon(e *env) *cobra.Command {
 	c.Flags().BoolVar(&deleteFiles, "delete", false, "also remove its files from all copies")
 	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return c
+}
+
+func deletionWarning(s *admin.BackupStatus, history string) string {
+	const deletes = "This deletes all full backups and changes of that history in all copies."
+	for _, c := range s.Copies {
+		for _, h := range c.OtherHistories() {
+			if h.Name == history && !h.Contained {
+				return deletes + " It may be the only record of changes that this cluster lacks: see rootctl backup list " + c.Where + "."
+			}
+		}
+	}
+	return deletes
 }

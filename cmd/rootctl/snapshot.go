@@ -152,7 +152,7 @@ func readArchiveKey(path string) (snapshot.Key, error) {
 }
 
 func badKeyFile(path string, err error) error {
-	return &userError{what: path, err: err, hint: "age-keygen -o key.txt makes one; the backup needs the key of one of its recipients"}
+	return &userError{what: path, err: err, hint: "use the recovery.key of the cluster, or its line that begins with AGE-SECRET-KEY"}
 }
 
 // passphrase returns the passphrase of an archive: from a file, from the environment, or from a prompt.

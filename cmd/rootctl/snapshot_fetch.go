@@ -224,11 +224,14 @@ type storeOptions struct {
 	credentials string
 }
 
+const credentialsUsage = "file with the access key, the secret key and any session token, one on each line "
+
 func (o *storeOptions) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.endpoint, "s3-endpoint", "", "https://HOST of the store (default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3)")
+	f.StringVar(&o.endpoint, "s3-endpoint", "", "https://HOST[/PATH] of the store (default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or Amazon S3)")
 	f.StringVar(&o.region, "s3-region", "", "region of the bucket (default: AWS_REGION, AWS_DEFAULT_REGION, or the region that the store reports)")
-	f.StringVar(&o.credentials, "s3-credentials", "", "file with two lines: access key and secret key (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role)")
+	f.StringVar(&o.credentials, "s3-credentials", "", credentialsUsage+
+		"(default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, ~/.aws/credentials, or the machine's role)")
 }
 
 // options returns the server of a bucket, without credentials.

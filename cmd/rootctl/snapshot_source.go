@@ -240,21 +240,27 @@ func (e *env) load(ctx context.Context, q backup.Request, line *statusLine) (*ba
 	} else if m != nil && len(m.Histories) > 0 {
 		printHistories(e.stderr, m.Histories)
 		if q.History == "" {
-			e.note("%s", whyChosen(m.History, m.Histories))
+			e.note("%s", whyChosen(m.History, m.Histories, e.mayBeTrial(m)))
 		}
 	}
 	return m, err
 }
 
+// mayBeTrial reports whether the history of a moment may be that of a trial. On a member of its epoch, it is the operator's own.
+func (e *env) mayBeTrial(m *backup.Moment) bool {
+	d := e.member()
+	return d == nil || d.Meta.Cluster != m.Meta.Cluster.ID || d.Keys.Credential.Self().Epoch.String() != m.Meta.Cluster.Epoch
+}
+
 // whyChosen explains a choice that the operator has not made. A store cannot tell a trial from a real restore if the real cluster
 // was lost before its next check, so the text names the way back.
-func whyChosen(name string, all []admin.BackupHistory) string {
+func whyChosen(name string, all []admin.BackupHistory, mayBeTrial bool) string {
 	text := fmt.Sprintf("history %s is used, because it has replaced the others; --history chooses another", name)
 	named := func(name string) int {
 		return slices.IndexFunc(all, func(h admin.BackupHistory) bool { return h.Name == name })
 	}
 	chosen := all[named(name)]
-	if named(chosen.Parent) < 0 {
+	if !mayBeTrial || named(chosen.Parent) < 0 {
 		return text
 	}
 	return fmt.Sprintf("%s\nwarning: history %s was written by %s. If that was only a trial, use --history %s",

@@ -33,7 +33,7 @@ type answers struct {
 	*restore.Live
 	*netadmin.Service
 	admin.Diagnoser
-	admin.BackupEditor
+	backups
 	admin.GeoDatabases
 	admin.Upstreams
 	hooks
@@ -52,6 +52,12 @@ type (
 		admin.WebhookRotator
 	}
 )
+
+// backups is what the admin API gets of package backup.
+type backups interface {
+	admin.BackupEditor
+	admin.RecoveryKeys
+}
 
 // pages is what the admin API gets of package portal.
 type pages interface {

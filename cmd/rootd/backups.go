@@ -60,7 +60,10 @@ func (m *member) filePolicy() (*backup.Policy, error) {
 	if err := keys.ReadCredentials(c.S3Credentials); err != nil {
 		return nil, err
 	}
-	store := &admin.BackupStore{Where: c.Store, Endpoint: c.S3Endpoint, Region: c.S3Region, AccessKey: keys.AccessKey, SecretKey: keys.SecretKey}
+	store := &admin.BackupStore{Where: c.Store, Endpoint: c.S3Endpoint, Region: c.S3Region}
+	if keys.SessionToken == "" { // temporary credentials would have expired before a restored cluster needs them
+		store.AccessKey, store.SecretKey = keys.AccessKey, keys.SecretKey
+	}
 	return &backup.Policy{
 		On: true, Recipients: splitList(c.Recipients), Every: c.Every, Keep: admin.BackupKeep(c.keep()), Store: backup.NewStore(store, m.dir.Identity),
 	}, nil

@@ -192,7 +192,7 @@ type BackupConfig struct {
 	KeepMonthly   int           `key:"keep_monthly" default:"12" limits:"0..10000" help:"Number of monthly backups to keep."`
 	S3Endpoint    string        `key:"s3_endpoint" help:"URL of the S3 server, such as https://minio.example.net:9000."`
 	S3Region      string        `key:"s3_region" help:"Region. Empty: ask the server."`
-	S3Credentials string        `key:"s3_credentials" help:"File with the access key and the secret key on two lines, readable by its owner only. Empty: from the environment."`
+	S3Credentials string        `key:"s3_credentials" help:"File with the access key, the secret key and any session token, one on each line, readable by its owner only. Empty: from the environment."`
 }
 
 // UpgradeConfig decides whether this member runs programs from the network.

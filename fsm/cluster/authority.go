@@ -92,6 +92,14 @@ func (a *Authority) signer() *pki.Authority { return a.signs.Load() }
 // Signer returns the CA that signs certificates now. It is nil without its key, and without a cluster port.
 func (a *Authority) Signer() *pki.Authority { return a.signer() }
 
+// Issuer returns the fingerprint of the CA that has signed this member's certificate. Unlike [Authority.Signer], it needs no key.
+func (a *Authority) Issuer() pki.Fingerprint {
+	if a.keychain == nil { // without a cluster port, the keys never change
+		return a.dir.Keys.Credential.Self().CA
+	}
+	return a.keychain.Load().Credential.Self().CA
+}
+
 func (a *Authority) handleCalls() {
 	callRenew.Handle(a.calls, a.handleRenew)
 	a.calls.server.HandleExpired(string(callRenew), func(ctx context.Context, from pki.Peer, request []byte) ([]byte, error) {

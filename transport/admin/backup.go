@@ -9,10 +9,22 @@ import (
 type BackupEditor interface {
 	// BackupStatus checks each copy before it answers.
 	BackupStatus(ctx context.Context) (*BackupStatus, error)
-	// ChangeBackups refuses a store that this member cannot write, read and delete in.
+	// ChangeBackups refuses a store in which this member or the leader cannot write, read and delete.
 	ChangeBackups(ctx context.Context, change *BackupChange) (*BackupStatus, error)
 	// NoteDrill records the result of a drill.
 	NoteDrill(ctx context.Context, drill Drill) (*BackupStatus, error)
+}
+
+// RecoveryKeys is implemented by a [Source] whose cluster remembers which recovery keys exist outside of it.
+type RecoveryKeys interface {
+	// ConfirmRecoveryKey records that an operator holds a key. It refuses one that does not open the backups.
+	ConfirmRecoveryKey(ctx context.Context, key RecoveryKey) (*BackupStatus, error)
+}
+
+// RecoveryKey is the public half of a key that opens backups.
+type RecoveryKey struct {
+	Recipient string    `json:"recipient"`          // a public key of age
+	Confirmed time.Time `json:"confirmed,omitzero"` // when an operator last showed the secret key; set by the cluster
 }
 
 // BackupChange changes the fields that are not nil, and turns backups on unless Off is set.
@@ -48,6 +60,8 @@ type BackupStore struct {
 	Region    string `json:"s3_region,omitempty"`
 	AccessKey string `json:"s3_access_key,omitempty"` // never in an answer
 	SecretKey string `json:"s3_secret_key,omitempty"` // never in an answer
+
+	SessionToken string `json:"s3_session_token,omitempty"` // never in an answer
 }
 
 // BackupStatus is the schedule of backups, and how each copy is.
@@ -67,6 +81,8 @@ type BackupStatus struct {
 	Mark         string            `json:"mark,omitempty"` // identifies the networks, records and settings of the cluster at the check
 	Restorable   *BackupRestorable `json:"restorable,omitempty"`
 	Notes        []string          `json:"notes,omitzero"` // what the operator should know, although the backups work
+
+	ConfirmedKeys []RecoveryKey `json:"confirmed_keys,omitzero"` // the present keys that an operator has shown
 }
 
 // BackupCopy is a place that gets backups.
@@ -85,8 +101,9 @@ type BackupCopy struct {
 	RestorableFrom time.Time `json:"restorable_from,omitzero"` // any moment from here on
 	RestorableTo   time.Time `json:"restorable_to,omitzero"`
 	ChangesBytes   int64     `json:"changes_bytes,omitzero"`
-	Limited        bool      `json:"limited,omitzero"` // the limit in bytes has shortened the history
-	Sealed         bool      `json:"sealed,omitzero"`  // the newest archive is encrypted as a whole
+	Limited        bool      `json:"limited,omitzero"`          // the limit in bytes has shortened the history
+	Sealed         bool      `json:"sealed,omitzero"`           // the newest archive is encrypted as a whole
+	LacksPlanetKey bool      `json:"lacks_planet_key,omitzero"` // the newest archive does not have the key that signs the planet
 
 	// Others is a pointer, so that programs can still compare copies with ==. See [BackupCopy.OtherHistories].
 	Others *[]BackupHistory `json:"other_histories,omitempty"`
@@ -117,9 +134,12 @@ var (
 	backupStatus  = plain("GET /v1/backups/status", "show backups", "The schedule of backups, and each copy", BackupEditor.BackupStatus)
 	changeBackups = declare("PATCH /v1/backups/settings", "change backups", "Change the schedule, the store or the keys",
 		BackupEditor.ChangeBackups).limit(64 << 10)
-	noteDrill = value("POST /v1/backups/drills", "note drill", "Record the result of a drill", BackupEditor.NoteDrill)
+	noteDrill          = value("POST /v1/backups/drills", "note drill", "Record the result of a drill", BackupEditor.NoteDrill)
+	confirmRecoveryKey = value("POST /v1/backups/keys", "confirm recovery key", "Record that a recovery key exists outside the cluster",
+		RecoveryKeys.ConfirmRecoveryKey)
 
 	_ BackupEditor = (*Client)(nil)
+	_ RecoveryKeys = (*Client)(nil)
 )
 
 // BackupStatus implements [BackupEditor].
@@ -135,6 +155,11 @@ func (c *Client) ChangeBackups(ctx context.Context, change *BackupChange) (*Back
 // NoteDrill implements [BackupEditor].
 func (c *Client) NoteDrill(ctx context.Context, drill Drill) (*BackupStatus, error) {
 	return noteDrill.do(ctx, c, &drill)
+}
+
+// ConfirmRecoveryKey implements [RecoveryKeys].
+func (c *Client) ConfirmRecoveryKey(ctx context.Context, key RecoveryKey) (*BackupStatus, error) {
+	return confirmRecoveryKey.do(ctx, c, &key)
 }
 
 // Detail describes the change for the record of changes, without secrets.

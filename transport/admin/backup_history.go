@@ -19,6 +19,8 @@ type BackupHistory struct {
 
 	// Ended is true if another history has replaced this one, and it has not been written since.
 	Ended bool `json:"ended"`
+	// Contained is true if the running cluster has every change of this history. Only the status of the backups fills it in.
+	Contained bool `json:"contained,omitzero"`
 	// Differs lists what only this history has. Problem says why it cannot be restored to its end. Only a restore fills them in.
 	Differs []string `json:"differs,omitzero"`
 	Problem string   `json:"problem,omitempty"`

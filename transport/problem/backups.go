@@ -23,6 +23,12 @@ var (
 		Fix:  "Copy it to a safe place, then delete it here.",
 		Page: "backups.md", Local: true, WithoutState: true, Fields: StatusBackups,
 	})
+	RecoveryKeyUnconfirmed = declare(Kind{
+		Code: "recovery-key-unconfirmed", Severity: Warning, Title: "No copy of the recovery key is known",
+		Fix:  "Show your copy to rootctl backup confirm-key. If the key is lost, make a new one with rootctl backup set --new-key.",
+		Page: "backups.md#keep-the-recovery-key", Fields: StatusBackups,
+		PartOf: []*Kind{RecoveryKeyOnServer},
+	})
 	BackupHistoryLimited = declare(Kind{
 		Code: "backup-history-limited", Severity: Warning, Title: "The history of changes is shorter than configured",
 		Fix:  "Raise the limit with rootctl backup set --history-size.",

@@ -49,8 +49,12 @@ func abandonIn(tx *records.Tx, copies []admin.BackupCopy, name string, deleteFil
 		return admin.Refuse(whatAbandon, fmt.Sprintf("no copy has a history %q", input.Clip(name)), "rootctl backup status lists them")
 	}
 	decision.Delete = deleteFiles
-	r.Abandoned = append(slices.DeleteFunc(r.Abandoned, func(a records.Abandoned) bool { return a.History == name }), decision)
-	r.Abandoned = r.Abandoned[max(0, len(r.Abandoned)-maxAbandoned):]
+	noteAbandoned(r, decision)
 	records.BackupHistory.Put(tx, r)
 	return nil
+}
+
+func noteAbandoned(r *records.History, decision records.Abandoned) {
+	others := slices.DeleteFunc(r.Abandoned, func(a records.Abandoned) bool { return a.History == decision.History })
+	r.Abandoned = append(others[max(0, len(others)+1-maxAbandoned):], decision)
 }

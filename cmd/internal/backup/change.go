@@ -2,10 +2,9 @@ package backup
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
+	"net/url"
 	"path/filepath"
 	"strings"
 	"time"
@@ -13,9 +12,11 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pki"
 )
 
 var _ admin.BackupEditor = (*Service)(nil)
@@ -34,6 +35,9 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 		return s.abandon(ctx, change.Abandon, change.Delete)
 	case change.Seal != nil && s.records.State().Feature() < fsm.RecordsLevel:
 		return nil, admin.Refuse(what, "members of the previous version cannot read sealed backups", "rootctl upgrade finalize")
+	case needsLevel6(change.Store) && s.records.State().Feature() < level6:
+		const why = "members of the previous version support neither a session token nor an endpoint with a path"
+		return nil, admin.Refuse(what, why, "rootctl upgrade finalize")
 	case change.Seal != nil && s.o.File != nil && !PolicyOf(s.records.State()).On && len(change.Recipients) == 0:
 		change.Off = true // the store in rootd.toml needs no schedule in the log
 	}
@@ -45,8 +49,8 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 		if s.o.File != nil {
 			return nil, admin.Refuse(what, "backup.store in rootd.toml takes the place of this store", "remove it there on all members, and reload them")
 		}
-		if err := s.tryStore(ctx, next.Store); err != nil {
-			return nil, admin.Refuse(what, fmt.Sprintf("member %s cannot use the store: %s", s.o.Cluster.Name(), datadir.Describe(err)), "")
+		if err := s.tryHereAndAtLeader(ctx, next.Store); err != nil {
+			return nil, admin.Refuse(what, err.Error(), "")
 		}
 	}
 	err = s.records.Edit(ctx, what, func(tx *records.Tx) error {
@@ -63,30 +67,60 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	return s.lastStatus(ctx), nil
 }
 
-// tryStore does everything once that backups do with a store.
-func (s *Service) tryStore(ctx context.Context, setting *records.BackupStore) error {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+func needsLevel6(store *admin.BackupStore) bool {
+	if store == nil {
+		return false
+	}
+	endpoint, err := url.Parse(store.Endpoint)
+	return store.SessionToken != "" || err == nil && strings.Trim(endpoint.Path, "/") != ""
+}
+
+// callTryStore asks a member to try a store. The answer is why it cannot use the store, or "".
+const callTryStore cluster.Call[*records.BackupStore, string] = "backups-try/1"
+
+const tryWithin = 20 * time.Second
+
+// tryHereAndAtLeader returns an error unless both members can use a store. It is the leader that writes there.
+func (s *Service) tryHereAndAtLeader(ctx context.Context, store *records.BackupStore) error {
+	ctx, cancel := context.WithTimeout(ctx, tryWithin)
 	defer cancel()
+	c := s.o.Cluster
+	if why := s.tryStore(ctx, store); why != "" {
+		return fmt.Errorf("member %s cannot use the store: %s", c.Name(), why)
+	}
+	state := s.records.State()
+	if c.Calls == nil || c.IsLeader() || state.Feature() < level6 {
+		return nil
+	}
+	leader := state.ServerName(c.Replica.Stats().LeaderID)
+	switch why, err := callTryStore.AskLeader(ctx, c.Calls, store); {
+	case err != nil:
+		return fmt.Errorf("the leader could not be asked to try the store; run the command again: %w", err)
+	case why != "":
+		return fmt.Errorf("the leader %s, which writes the backups, cannot use the store: %s", leader, why)
+	}
+	return nil
+}
+
+func (s *Service) handleTryStore(ctx context.Context, _ pki.Peer, store *records.BackupStore) (string, error) {
+	if store == nil {
+		return "", errors.New("the request names no store")
+	}
+	ctx, cancel := context.WithTimeout(ctx, tryWithin)
+	defer cancel()
+	return s.tryStore(ctx, store), nil
+}
+
+// tryStore returns why this member cannot use a store, or "".
+func (s *Service) tryStore(ctx context.Context, setting *records.BackupStore) (why string) {
 	store, err := openStore(setting, s.key, filepath.Join(s.o.Dir.Path, Scratch))
-	if err != nil {
-		return err
-	}
-	folder, name := InStore(store).Changes, "test-"+rand.Text()
-	if _, err := store.List(ctx); err != nil {
-		return err
-	}
-	if err := folder.Put(ctx, name, func(w io.Writer) error { _, err := io.WriteString(w, name); return err }); err != nil {
-		return err
-	}
-	r, err := folder.Open(ctx, name)
 	if err == nil {
-		_, err = io.Copy(io.Discard, r)
-		_ = r.Close()
+		err = agent.Try(ctx, store, changesFolder)
 	}
-	if removal := folder.Remove(ctx, name); err == nil && !errors.Is(removal, agent.ErrLocked) {
-		err = removal
+	if err != nil {
+		return datadir.Describe(err)
 	}
-	return err
+	return ""
 }
 
 // NoteDrill implements [admin.BackupEditor].

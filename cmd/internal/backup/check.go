@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
@@ -73,9 +72,10 @@ type recall struct {
 	redone     time.Time
 	redoAfter  time.Duration
 
-	begun     bool // the copy was listed once
-	watching  bool // the last check has passed, and this member has run without a pause since
-	signing   bool // it has asked for the first signed archive
+	begun     bool     // the copy was listed once
+	watching  bool     // the last check has passed, and this member has run without a pause since
+	judged    standard // by which the last check has judged the newest archive
+	request   request
 	head      head
 	written   []byte // the head in the copy
 	writtenAt time.Time
@@ -142,7 +142,7 @@ func (c *checker) due() bool {
 	switch {
 	case c.retry != 0:
 		return since >= c.retry
-	case cursor == 0 || since >= c.pace.idle:
+	case cursor == 0 || since >= c.pace.idle || c.standard() != c.judged:
 		return true
 	case unchecked.IsZero() || time.Since(unchecked) < checkAfter || time.Since(c.followedUp) < c.pace.busy:
 		return false
@@ -252,24 +252,15 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 	if err != nil {
 		return err
 	}
+	c.judgeArchive()
 	evidence := c.evidence(s)
 	c.update(func(f *findings) { f.evidence = evidence })
-	c.replaceUnsigned(s.base)
 	limit := c.policy().historyBytes()
 	// The second condition ends the archives for a store that refuses to delete.
 	if evidence.ChangesBytes > limit && sizeOf(piecesAfter(s.own.pieces, s.base.Index)) > limit/8 {
 		c.archiver.Need(c.state().Index)
 	}
 	return nil
-}
-
-// replaceUnsigned asks for a signed archive once the cluster can write one, so that an upgraded cluster does not wait for its schedule.
-func (c *checker) replaceUnsigned(base agent.Backup) {
-	state := c.state()
-	if !c.signing && HistoryInName(base.Name) == "" && state.Feature() >= fsm.RecordsLevel {
-		c.signing = true
-		c.archiver.Need(state.Index)
-	}
 }
 
 // redo asks for a new archive, with which the chain begins again, and returns the problem until then.
@@ -299,10 +290,15 @@ func (c *checker) noteEnd(chain *chain) {
 	c.head.Index, c.head.Mark = end.index, end.mark
 }
 
+// describeOwn puts into the head what the log and the member know about the history.
+func (c *checker) describeOwn() {
+	h := &c.head
+	h.Epoch, h.Machine, h.Authority = c.line.epoch, c.machine(), c.authority()
+	h.Parent, h.LeftIndex, h.LeftAt = c.line.parent, c.line.leftIndex, c.line.leftAt
+}
+
 func (c *checker) writeHead(ctx context.Context, own *history) error {
 	h := &c.head
-	h.Epoch, h.Machine = c.line.epoch, c.machine()
-	h.Parent, h.LeftIndex, h.LeftAt = c.line.parent, c.line.leftIndex, c.line.leftAt
 	c.update(func(f *findings) {
 		f.limited = later(f.limited, h.Limited)
 		h.Limited = f.limited
@@ -343,7 +339,7 @@ func (c *checker) evidence(s *inspection) admin.BackupCopy {
 	return admin.BackupCopy{
 		Archive: s.base.Taken, Checked: now.UTC(), RestorableFrom: firstMoment(s.own.archives, s.own.pieces, s.base),
 		RestorableTo: time.UnixMilli(max(upTo, end.time)).UTC(), ChangesBytes: sizeOf(s.own.pieces),
-		Sealed: c.kind == admin.CopyCluster || isSealedName(s.base.Name),
+		Sealed: c.kind == admin.CopyCluster || isSealedName(s.base.Name), LacksPlanetKey: c.base.lacksPlanetKey,
 	}
 }
 

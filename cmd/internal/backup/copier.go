@@ -14,6 +14,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // member is what a copier needs of its cluster.
@@ -25,6 +26,10 @@ type member interface {
 	sync(context.Context) error
 	edit(ctx context.Context, what string, decide func(*records.Tx) error) error
 	machine() string
+	// authority returns the fingerprint of the cluster's CA, whether this member has its key or not.
+	authority() string
+	// wrongStateUntil returns when a member last found that its state differed from the majority's, or the zero time.
+	wrongStateUntil() time.Time
 }
 
 // pace is how often a copy is checked: at least every idle, and after changes at most every busy.
@@ -74,6 +79,8 @@ type findings struct {
 	doomed    []*history
 	limited   time.Time // see [head]
 	readable  bool      // the store had readable archives when this copier began
+	fitness   fitness   // of the newest archive
+	unfit     time.Time // since when it has a defect
 	problem   error     // of the last check
 	failing   time.Time // since when
 	listing   time.Time // since when a check waits for the lists; zero: it does not
@@ -179,6 +186,10 @@ func (c *copier) report() admin.BackupCopy {
 	if f.problem != nil {
 		behind, problem = max(behind, time.Since(f.failing)), cmp.Or(problem, datadir.Describe(f.problem))
 	}
+	if defect := f.fitness.defect; defect != "" {
+		behind, problem = max(behind, time.Since(f.unfit)), cmp.Or(problem, defect)
+		out.Checked, out.RestorableFrom, out.RestorableTo = time.Time{}, time.Time{}, time.Time{}
+	}
 	if silent := time.Since(f.listing); !f.listing.IsZero() && silent > slowList {
 		behind, problem, f.unreached = max(behind, silent), c.silence(silent), true
 	}
@@ -200,6 +211,9 @@ func (c *copier) checkNow(ctx context.Context) admin.BackupCopy {
 	defer cancel()
 	began := time.Now()
 	whole := c.look(ctx, thorough)
+	if whole {
+		c.awaitFitArchive(ctx)
+	}
 	out := c.report()
 	switch {
 	case whole:
@@ -209,4 +223,12 @@ func (c *copier) checkNow(ctx context.Context) admin.BackupCopy {
 		out.Problem = "this member has stopped writing there; ask again"
 	}
 	return out
+}
+
+// awaitFitArchive gives an archive that is due a moment to arrive, so that a status right after a new key or CA does not fail.
+func (c *copier) awaitFitArchive(ctx context.Context) {
+	wait.Until(ctx, leadsEvery, func() bool {
+		f := c.findingsNow().fitness
+		return f.defect == "" || !f.due || c.archiver.Status().Problem != ""
+	})
 }

@@ -12,7 +12,8 @@
 //   - A piece is sealed with a key that comes from the root's secret. Whoever holds a copy can withhold changes, but not read or forge them.
 //   - Each change names the state before and after it, so Load never returns a state that did not exist.
 //   - Nothing is written to a copy before a check has shown that its history continues this cluster's log. The files of another history
-//     are removed only on the operator's word, or from a member's own disk.
+//     are removed only on the operator's word, or from a member's own disk if the cluster has all their changes.
 //   - A check and Load follow the same chain and the same rule for histories, so a copy without a warning restores to the present state.
+//   - An archive is due whenever the newest one differs from the present in what changes do not carry: members, secrets and keys.
 //   - A piece is removed only when a verified piece or an archive has its changes.
 package backup

@@ -17,6 +17,7 @@ import (
 type head struct {
 	Epoch     string    `json:"epoch"`
 	Machine   string    `json:"machine"`
+	Authority string    `json:"authority,omitempty"` // fingerprint of the cluster's CA
 	Parent    string    `json:"parent,omitempty"`
 	LeftIndex uint64    `json:"left_index,omitempty"`
 	LeftAt    time.Time `json:"left_at,omitzero"`

@@ -78,14 +78,18 @@ func branchOff(tx *records.Tx, from string, index uint64, at time.Time) {
 }
 
 // NoteParent returns the commands with which a new epoch records the state that it continues. assumesLoss is false if the epoch shall
-// replace the cluster even if that runs.
-func NoteParent(s *fsm.State, assumesLoss bool) []fsm.Command {
-	if s.Feature() < fsm.RecordsLevel || !records.Backups.Any(s) {
+// replace the cluster even if that runs. givenUp are the histories whose later changes the plan of the restore has named as lost: any
+// other history with changes that the state lacks causes a warning.
+func NoteParent(s *fsm.State, assumesLoss bool, givenUp ...records.Abandoned) []fsm.Command {
+	if s.Feature() < fsm.RecordsLevel || !records.Backups.Any(s) && !records.BackupsInFile.Any(s) {
 		return nil
 	}
 	tx := records.Begin(s)
 	r := leaving(tx, "", s.Index, time.UnixMilli(s.Time))
 	r.AssumesLoss, r.TrialOf = assumesLoss, ""
+	for _, decision := range givenUp {
+		noteAbandoned(r, decision)
+	}
 	records.BackupHistory.Put(tx, r)
 	commands, _ := tx.Commands() // without them, only the parent is unknown
 	return commands

@@ -26,6 +26,9 @@ type inspection struct {
 type readArchive struct {
 	agent.File
 	link
+	makeup         makeup
+	created        time.Time
+	lacksPlanetKey bool
 }
 
 // readPiece is a piece that a check has read.
@@ -155,7 +158,12 @@ func (c *checker) readArchive(ctx context.Context, own *history, b agent.Backup,
 	if _, err := own.checkOrigin(&Trust{Root: &c.state().Cluster.Root}, b.Name, a, state); err != nil {
 		return err
 	}
-	c.base = readArchive{b.File, link{position: position{state.Index, state.Mark()}, time: state.Time}}
+	meta := a.Meta()
+	c.base = readArchive{
+		File: b.File, link: link{position: position{state.Index, state.Mark()}, time: state.Time},
+		makeup: makeupOf(state, meta.Secrets, HistoryInName(b.Name) != "", isSealedName(b.Name)), created: meta.Created,
+		lacksPlanetKey: meta.Secrets.Any() && meta.Planet != nil && !meta.HoldsPlanetKey(),
+	}
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Request asks for a moment in a copy.
@@ -29,6 +30,12 @@ type Request struct {
 	// Secrets returns the secrets for an archive that was read. The changes after it need the root's identity.
 	Secrets func(*snapshot.Archive) (snapshot.Secrets, error)
 	Note    func(progress string)
+}
+
+// RequestAsRoot returns a request for a reader that has the root's identity, and so needs no key. The caller adds the place.
+func RequestAsRoot(root *vl1.SecretIdentity, cluster string) Request {
+	secrets := func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: root}, nil }
+	return Request{Cluster: cluster, Trust: Trust{Root: &root.Identity}, Secrets: secrets, Note: func(string) {}}
 }
 
 // Moment is the state of a cluster at some time. Its peers are those of the archive.
@@ -46,10 +53,17 @@ type Moment struct {
 	History string
 	// Histories are all that the copy holds of the cluster, if there is more than one.
 	Histories []admin.BackupHistory
+
+	end uint64 // the highest index in the files of its history
 }
 
 // State returns the state of the moment.
 func (m *Moment) State() *fsm.State { return m.FSM.View().State() }
+
+// End returns the decision to give up the history of the moment, as far as the copy has it. It is for the latest moment of a copy.
+func (m *Moment) End() records.Abandoned {
+	return records.Abandoned{History: HistoryOf(m.State()), Index: max(m.end, m.State().Index)}
+}
 
 // Gap is the error for a moment before which changes are missing.
 type Gap struct {
@@ -143,10 +157,11 @@ func (q *Request) fromHistory(ctx context.Context, c *catalog, h *history) (*Mom
 		case err != nil:
 			return nil, err
 		default:
-			m.Skipped = skipped
+			m.Skipped, m.end = skipped, h.end()
 			if err := q.checkUnread(c, m); err != nil {
 				return nil, err
 			}
+			q.addMissingCA(ctx, h, m)
 			later := slices.Concat(archives[:i], slices.DeleteFunc(slices.Clone(h.saved), func(b agent.Backup) bool { return b.Index <= h.end() }))
 			sortByIndex(later)
 			return m, q.follow(ctx, m, h, later)
@@ -160,6 +175,33 @@ func (q *Request) fromHistory(ctx context.Context, c *catalog, h *history) (*Mom
 		return nil, &datadir.Error{Path: q.Archives.String(), Why: why, Fix: "use another copy, or another history: rootctl backup list"}
 	}
 	return nil, errTooLate
+}
+
+// addMissingCA takes the CA's key from another archive of the history, if a member without it has written the one in use. The head names
+// the CA, so one that was replaced does not come back. After a failure, the restore asks for the key.
+func (q *Request) addMissingCA(ctx context.Context, h *history, m *Moment) {
+	if !m.Meta.Secrets.Any() || m.Meta.Secrets.Authority != "" || !m.hasIdentity() {
+		return
+	}
+	if err := h.readHead(ctx, q.Changes, records.NewKey(m.Secrets.Identity)); err != nil || h.head == nil || h.head.Authority == "" {
+		return
+	}
+	name, _ := newestWithCA(ctx, q.Archives, h.archives, h.head.Authority)
+	if name == "" {
+		return
+	}
+	a, closer, err := openArchive(ctx, q.Archives, name)
+	if err != nil {
+		return
+	}
+	defer closer.Close()
+	if a.Verify() != nil {
+		return
+	}
+	if secrets, err := q.Secrets(a); err == nil && secrets.Authority != nil {
+		m.Secrets.Authority = secrets.Authority
+		m.Warnings = append(m.Warnings, fmt.Sprintf("%s lacks the key of the CA, which is taken from %s", m.Archive, name))
+	}
 }
 
 // checkUnread reports the archives that may be newer than the one in use, but could not be read.

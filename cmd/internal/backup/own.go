@@ -8,7 +8,6 @@ import (
 
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
-	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Reached returns the index of the last change in the backups on a member's own disk, or 0. They are written after the log, so the log has
@@ -51,9 +50,4 @@ func WithRestoreHint(err error, dataDir string) error {
 	hinted.Fix += fmt.Sprintf("; or restore the whole member from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
 		"--recovery-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), key)
 	return &hinted
-}
-
-func keyIsOnServer(dataDir string) bool {
-	_, err := safefs.Stat(filepath.Join(dataDir, datadir.FileRecoveryKey))
-	return err == nil
 }

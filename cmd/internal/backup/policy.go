@@ -125,28 +125,25 @@ func NewStore(s *admin.BackupStore, root *vl1.SecretIdentity) *records.BackupSto
 	}
 	out := &records.BackupStore{Where: s.Where, Endpoint: s.Endpoint, Region: s.Region}
 	if s.AccessKey != "" {
-		out.Credentials = records.Backups.Seal(records.NewKey(root), "", []byte(s.AccessKey+"\n"+s.SecretKey))
+		lines := s.AccessKey + "\n" + s.SecretKey + "\n" + s.SessionToken
+		out.Credentials = records.Backups.Seal(records.NewKey(root), "", []byte(strings.TrimSpace(lines)))
 	}
 	return out
 }
 
 func isBucket(s *records.BackupStore) bool { return strings.HasPrefix(s.Where, "s3://") }
 
-func credentialsOf(s *records.BackupStore, key records.Key) (access, secret string, err error) {
+func openStore(s *records.BackupStore, key records.Key, scratch string) (agent.Store, error) {
+	o := agent.S3Options{Endpoint: cmp.Or(s.Endpoint, "https://s3.amazonaws.com"), Region: s.Region, Scratch: scratch}
 	if s.Credentials == nil {
-		return "", "", nil
+		return agent.Open(s.Where, o)
 	}
 	text, err := records.Backups.Open(key, "", s.Credentials)
-	if err != nil {
-		return "", "", fmt.Errorf("credentials of %s: %w", s.Where, err)
+	if err == nil {
+		err = o.SetCredentials(text)
 	}
-	return agent.ParseCredentials(text)
-}
-
-func openStore(s *records.BackupStore, key records.Key, scratch string) (_ agent.Store, err error) {
-	o := agent.S3Options{Endpoint: cmp.Or(s.Endpoint, "https://s3.amazonaws.com"), Region: s.Region, Scratch: scratch}
-	if o.AccessKey, o.SecretKey, err = credentialsOf(s, key); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, fmt.Errorf("credentials of %s: %w", s.Where, err)
 	}
 	return agent.Open(s.Where, o)
 }

@@ -39,8 +39,8 @@ func TestChangeOfPolicy(t *testing.T) {
 	if err != nil || strings.Contains(policy.Text(), "hush") {
 		t.Fatalf("%s: %v", policy.Text(), err)
 	}
-	if access, secret, err := credentialsOf(policy.Store, records.NewKey(root)); access != "id" || secret != "hush" {
-		t.Errorf("credentials %q, %q: %v", access, secret, err)
+	if text, err := records.Backups.Open(records.NewKey(root), "", policy.Store.Credentials); string(text) != "id\nhush" {
+		t.Errorf("credentials %q: %v; members of feature level 5 need exactly two lines", text, err)
 	}
 }
 

@@ -26,7 +26,7 @@ func (c *copier) tidy(ctx context.Context) {
 		}
 		err := errors.Join(c.merge(ctx), c.deleteDoomed(ctx))
 		if made := c.archiver.Status(); made.Backups != archives && c.isWhole(made.Newest) {
-			archives, err = made.Backups, errors.Join(err, c.prune(ctx))
+			archives, err = made.Backups, errors.Join(err, c.prune(ctx), c.removeOldHeads(ctx, c.line.name()))
 		}
 		if err != nil && ctx.Err() == nil {
 			c.log.Warn("old changes not removed from a backup", "store", c.Archives.String(), "error", datadir.Describe(err))
@@ -82,6 +82,15 @@ func (c *copier) prune(ctx context.Context) error {
 	}))
 }
 
+// removeOldHeads is for a bucket with versions, which keeps each head that a check has overwritten.
+func (c *copier) removeOldHeads(ctx context.Context, history string) error {
+	bucket, isBucket := c.Changes.(*agent.S3)
+	if !isBucket {
+		return nil
+	}
+	return bucket.RemoveOldVersions(ctx, headName(c.line.cluster, history))
+}
+
 func (c *copier) ownPieces(ctx context.Context) ([]piece, error) {
 	all, err := listPieces(ctx, c.Changes, c.line.cluster)
 	return slices.DeleteFunc(all, func(p piece) bool { return p.epoch != c.line.epoch || p.branch != c.line.branch }), err
@@ -115,6 +124,9 @@ func (c *copier) deleteDoomed(ctx context.Context) error {
 			if err := removeFile(ctx, c.Archives, a.Name); err != nil {
 				return err
 			}
+		}
+		if err := c.removeOldHeads(ctx, h.name); err != nil {
+			return err
 		}
 		if err := removeFile(ctx, c.Changes, headName(h.cluster, h.name)); err != nil {
 			return err
@@ -162,7 +174,8 @@ func laterBases(archives []agent.Backup, base agent.Backup, history time.Duratio
 }
 
 // spare returns the archives without which some moments of the history would be lost: its base, the later ones, and the first after each of
-// the last gaps. It checks the copy first, and spares all unless that shows a whole chain and no second writer in this history.
+// the last gaps. It also spares the last one with the CA's key. It checks the copy first, and spares all unless that shows a whole chain
+// and no second writer in this history.
 func (c *copier) spare(ctx context.Context, archives []agent.Backup) (names []string, err error) {
 	if !c.look(ctx, routine) {
 		for _, a := range archives {
@@ -170,8 +183,13 @@ func (c *copier) spare(ctx context.Context, archives []agent.Backup) (names []st
 		}
 		return names, nil
 	}
+	withCA, err := c.lastWithCA(ctx, archives)
+	if err != nil {
+		return nil, err
+	}
+	names = append(names, withCA)
 	if c.onlyKeep || len(archives) == 0 {
-		return nil, nil
+		return names, nil
 	}
 	pieces, err := c.ownPieces(ctx)
 	if err != nil {
@@ -190,5 +208,5 @@ func (c *copier) spare(ctx context.Context, archives []agent.Backup) (names []st
 		has = max(has, p.to)
 	}
 	afterGaps = afterGaps[max(0, len(afterGaps)-maxSpared):]
-	return slices.Concat([]string{base.Name}, laterBases(archives, base, c.policy().History), afterGaps), nil
+	return slices.Concat(names, []string{base.Name}, laterBases(archives, base, c.policy().History), afterGaps), nil
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -51,8 +52,10 @@ type rig struct {
 	name    string
 	kind    string
 	seal    snapshot.Seal
-	forgets bool // history stays empty
-	notes   bool // archives are recorded in the log
+	ca      *pki.Authority // of the cluster
+	lacksCA bool           // the member does not have its key
+	forgets bool           // history stays empty
+	notes   bool           // archives are recorded in the log
 	disk    *memory
 	place   Place
 
@@ -137,7 +140,16 @@ func (r *rig) state() *fsm.State        { return r.log.View().State() }
 func (*rig) now() time.Time             { return time.Now() }
 func (r *rig) isLeader() bool           { return r.leads.Load() }
 func (*rig) sync(context.Context) error { return nil }
-func (r *rig) machine() string          { return r.name }
+func (*rig) wrongStateUntil() time.Time { return time.Time{} }
+
+func (r *rig) authority() string {
+	if r.ca == nil {
+		return ""
+	}
+	return r.ca.Fingerprint().String()
+}
+
+func (r *rig) machine() string { return r.name }
 
 func (r *rig) edit(_ context.Context, _ string, decide func(*records.Tx) error) error {
 	tx := records.Begin(r.state())
@@ -218,13 +230,17 @@ func (r *rig) start() {
 	feed := r.log.Follow()
 	journal, log := newJournal(feed), slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(r.Context())
+	secrets := snapshot.Secrets{Identity: r.root}
+	if !r.lacksCA {
+		secrets.Authority = r.ca
+	}
 	begin := func() {
 		c := newCopier(copyOptions{
 			kind: r.kind, label: "the store", place: r.place, seal: r.seal, pace: metered, line: lineOf(r.state()), member: r, journal: journal,
 			key: records.NewKey(r.root), log: log,
 			agent: agent.Options{
 				Cluster: clusterID, Every: r.every, Keep: agent.Keep{Last: 2}, State: r.freeze, Note: r.note, Now: time.Now, Logger: log,
-				Secrets: snapshot.Secrets{Identity: r.root},
+				Secrets: secrets, Seal: r.seal,
 			},
 		})
 		r.running.Store(c)
@@ -285,8 +301,9 @@ func (r *rig) loadFrom(p Place, at time.Time) (*Moment, error) {
 }
 
 func (r *rig) request(p Place) Request {
-	secrets := func(*snapshot.Archive) (snapshot.Secrets, error) { return snapshot.Secrets{Identity: r.root}, nil }
-	return Request{Place: p, Secrets: secrets, Trust: Trust{Root: &r.root.Identity}, Note: func(string) {}}
+	q := RequestAsRoot(r.root, "")
+	q.Place = p
+	return q
 }
 
 // decisionsAt returns what the log had at a time.

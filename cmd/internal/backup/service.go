@@ -56,6 +56,9 @@ type plan struct{ kind, label, where, policy, history string }
 // Scratch is the folder in the data directory for archives on their way to a bucket.
 const Scratch = "backup.tmp"
 
+// level6 is the feature level that has confirmed keys, the leader's trial of a store, session tokens and endpoints with a path.
+const level6 = 6
+
 const (
 	planEvery = 500 * time.Millisecond
 	stopAfter = 5 * time.Second // for a store that does not answer
@@ -72,6 +75,7 @@ func New(o Options) *Service {
 	}
 	callCopies.Handle(o.Cluster.Calls, s.handleCopies)
 	callCheck.Handle(o.Cluster.Calls, s.handleCheck)
+	callTryStore.Handle(o.Cluster.Calls, s.handleTryStore)
 	return s
 }
 
@@ -100,17 +104,11 @@ func (s *Service) Run(ctx context.Context) error {
 	s.journal = newJournal(feed)
 	wg.Go(func() { s.journal.follow(following) })
 
-	running, makeup := map[plan]*copier{}, s.makeup(c.View().State())
+	running := map[plan]*copier{}
 	defer func() { stopAll(slices.Collect(maps.Values(running))) }()
 	for ctx.Err() == nil {
 		state := c.View().State()
 		s.replan(ctx, state, running)
-		if now := s.makeup(state); now != makeup {
-			makeup = now
-			for _, copier := range running {
-				copier.archiver.Need(state.Index)
-			}
-		}
 		s.noteFile(ctx, state)
 		c.View().Poll(ctx, state, planEvery)
 	}
@@ -119,27 +117,6 @@ func (s *Service) Run(ctx context.Context) error {
 
 func (s *Service) wanted(state *fsm.State) bool {
 	return s.o.File != nil || records.Backups.Any(state) || records.BackupsInFile.Any(state)
-}
-
-// makeup describes what a restore needs and changes do not carry: the members, which it must shut out, the CA, and the
-// keys and the seal of archives. It also changes when a member had a wrong state, which it may have written to a copy as the leader.
-func (s *Service) makeup(state *fsm.State) (text string) {
-	for i := range state.Members {
-		text += fmt.Sprintln(state.Members[i].ID, state.Members[i].Address)
-	}
-	for _, r := range s.o.Cluster.Repairs() {
-		if r.Cause == datadir.StateDiffers {
-			text += fmt.Sprintln(r.Member, r.Began)
-		}
-	}
-	if ca := s.o.Cluster.Signer(); ca != nil {
-		text += ca.Fingerprint().String()
-	}
-	policy := PolicyOf(state)
-	if policy.Seal != nil {
-		text += fmt.Sprint(*policy.Seal)
-	}
-	return text + fmt.Sprint(policy.Recipients)
 }
 
 // replan starts and stops copiers.
@@ -244,6 +221,18 @@ func (m serviceMember) state() *fsm.State              { return m.o.Cluster.View
 func (m serviceMember) now() time.Time                 { return m.o.Cluster.View().Clock().Now() }
 func (m serviceMember) isLeader() bool                 { return m.o.Cluster.IsLeader() }
 func (m serviceMember) sync(ctx context.Context) error { return m.o.Cluster.Sync(ctx) }
+
+func (m serviceMember) authority() string { return m.o.Cluster.Issuer().String() }
+
+func (m serviceMember) wrongStateUntil() (last time.Time) {
+	for _, r := range m.o.Cluster.Repairs() {
+		// A date in the future comes from a wrong clock. No archive could be later.
+		if r.Cause == datadir.StateDiffers && r.Began.Before(time.Now()) {
+			last = later(last, r.Began)
+		}
+	}
+	return last
+}
 
 func (m serviceMember) machine() string {
 	if all := m.o.Cluster.Endpoints(); len(all) > 0 {

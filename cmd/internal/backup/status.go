@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -191,12 +190,8 @@ func bestOf(copies []admin.BackupCopy) (best *admin.BackupRestorable) {
 }
 
 // reminders returns what needs the operator, although the backups work.
-func (s *Service) reminders(copies []admin.BackupCopy) (all []problem.Problem) {
-	if keyIsOnServer(s.o.Dir.Path) {
-		all = append(all, problem.RecoveryKeyOnServer.Newf("",
-			"%s is still on this server, where it is lost with the server and opens all backups to an intruder: "+
-				"copy it to a safe place, then delete it here", filepath.Join(s.o.Dir.Path, datadir.FileRecoveryKey)))
-	}
+func (s *Service) reminders(copies []admin.BackupCopy) []problem.Problem {
+	all := keyReminders(s.o.Cluster.View().State(), s.o.Dir.Path)
 	for _, c := range copies {
 		if c.Limited {
 			all = append(all, problem.BackupHistoryLimited.Newf(c.Where,
@@ -274,7 +269,7 @@ func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duratio
 		}
 		for _, h := range c.OtherHistories() {
 			if !h.Ended {
-				all = append(all, problem.BackupSecondHistory.New(h.Name, secondWriter(c.Where, &h)))
+				all = append(all, problem.BackupSecondHistory.New(h.Name, secondHistory(c.Where, &h, lineOf(state))))
 			}
 		}
 	}
@@ -284,10 +279,16 @@ func failures(state *fsm.State, copies []admin.BackupCopy, patience time.Duratio
 	return append(all, trialWarnings(state)...)
 }
 
-func secondWriter(where string, h *admin.BackupHistory) string {
+func secondHistory(where string, h *admin.BackupHistory, own line) string {
 	writer := cmp.Or(h.Machine, "an unknown machine")
 	if !h.LastChange.IsZero() {
 		writer += ", last changed at " + ExactTime(h.LastChange.UnixMilli())
+	}
+	if h.Name == own.parent && !h.Contained {
+		return fmt.Sprintf("%s has a second history of this cluster, %s (written by %s), with changes that this cluster lacks: "+
+			"the cluster was restored or rolled back to an earlier point of it, or is a clone. rootctl backup list BACKUP shows the changes, "+
+			"and rootctl restore BACKUP --history %[2]s brings them back. "+
+			"To go on without them, switch the other machine off, then: rootctl backup abandon %[2]s", where, h.Name, writer)
 	}
 	return fmt.Sprintf("%s has a second history of this cluster, %s (written by %s): a trial of a restore, a clone, an old server, "+
 		"or this one before a rollback. A restore will not choose between them. rootctl backup list BACKUP compares them. "+
@@ -297,13 +298,29 @@ func secondWriter(where string, h *admin.BackupHistory) string {
 
 // verdict returns the warnings about copies that were checked just now. Without any, a restore from each gets the present state.
 func verdict(state *fsm.State, copies []admin.BackupCopy) []string {
-	all := problem.Texts(failures(state, copies, 0))
+	all, holder := problem.Texts(failures(state, copies, 0)), planetKeyHolder(state, copies)
 	for _, c := range copies {
 		if c.Archive.IsZero() && c.Problem == "" {
 			all = append(all, fmt.Sprintf("%s has no full backup from %s yet", c.Where, c.Member))
 		}
+		if c.LacksPlanetKey && c.Kind != admin.CopyDisk && holder != "" {
+			all = append(all, fmt.Sprintf("the newest full backup in %s lacks the key that signs the planet, so a restored cluster could not "+
+				"change its addresses: copy %s from %s into the data directory of %s, and restart rootd there",
+				c.Where, datadir.FileKey, holder, c.Member))
+		}
 	}
 	return all
+}
+
+// planetKeyHolder returns a member whose own backups have the key that signs the planet. Without one, the operator keeps that key offline.
+func planetKeyHolder(state *fsm.State, copies []admin.BackupCopy) string {
+	for _, c := range copies {
+		reports := state.Feature() >= level6 && c.Kind == admin.CopyDisk && !c.Checked.IsZero()
+		if reports && !c.LacksPlanetKey {
+			return c.Member
+		}
+	}
+	return ""
 }
 
 // whyOff returns the warning for a cluster that makes no backups, unless somebody saves them by hand.
@@ -349,11 +366,15 @@ func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKn
 		Recipients: append([]string{}, p.Recipients...), Copies: append([]admin.BackupCopy{}, copies...),
 		Warnings:     append([]string{}, slices.Concat(problem.Texts(s.warnings(state, copies, leaderKnown)), verdict(state, copies))...),
 		HistoryBytes: p.historyBytes(), Current: lineOf(state).describe(), Mark: hex.EncodeToString(mark[:]),
-		Restorable: bestOf(copies), Notes: problem.Texts(s.reminders(copies)),
+		Restorable: bestOf(copies), Notes: problem.Texts(s.reminders(copies)), ConfirmedKeys: confirmedKeys(records.In(state)),
 	}
 	out.Current.Index = state.Index
 	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" && s.o.File != nil {
 		out.Warnings = append(out.Warnings, why)
+	}
+	if file := records.BackupsInFile.Get(records.In(state), ""); file != nil && len(file.Recipients) == 0 {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the full backups in %s hold no secrets, so no recovery key restores them: "+
+			"set backup.recipients in rootd.toml", file.Store.Where))
 	}
 	if !leaderKnown {
 		out.Warnings = append(out.Warnings, "no leader has answered: the copies outside the members are unknown")

@@ -264,18 +264,22 @@ func (s *story) restoreOn(m *machine) bool {
 	if err != nil {
 		return false
 	}
+	s.restoreMoment(m, moment)
+	return true
+}
+
+func (s *story) restoreMoment(m *machine, moment *Moment, givenUp ...records.Abandoned) {
 	s.switchOff(m)
 	state := moment.State()
 	m.log, m.index, m.image = moment.FSM, state.Index, nil
 	id := state.NextMemberID()
-	first := NoteParent(state, true)
+	first := NoteParent(state, true, givenUp...)
 	m.do(&fsm.NewEpoch{
 		Epoch: state.Cluster.Epoch.Next(time.Now()), ID: id, Name: m.name, Address: "192.0.2.1:9995", KeyHash: fsm.KeyHash{byte(id)},
 		Feature: fsm.RecordsLevel,
 	})
 	m.do(&fsm.Batch{Commands: first})
 	s.switchOn(m)
-	return true
 }
 
 func (s *story) lose(share float64, prefix string) {

@@ -103,11 +103,10 @@ func (c *checker) lastShared(s *inspection, foreign claim) (index uint64, at tim
 
 // judgeOthers decides which other histories have ended, and notes them in the head. The others have a second writer, or have had one.
 func (c *checker) judgeOthers(ctx context.Context, s *inspection, d depth) error {
-	s.own.head = &c.head
+	c.describeOwn()
+	s.own.head, s.own.epoch = &c.head, c.line.epoch
 	decisions := records.BackupHistory.Read(records.In(c.state()))
 	seen := map[string]*history{}
-	var others []admin.BackupHistory
-	var doomed []*history
 	for _, other := range s.histories {
 		if other == s.own {
 			continue
@@ -116,20 +115,28 @@ func (c *checker) judgeOthers(ctx context.Context, s *inspection, d depth) error
 			return err
 		}
 		seen[other.name] = other
+	}
+	var others []admin.BackupHistory
+	var doomed []*history
+	for _, other := range s.histories {
+		if other == s.own {
+			continue
+		}
 		c.noteBeginning(other)
 		if err := c.noteTrial(ctx, other); err != nil {
 			return err
 		}
 		decision := decisions.Of(other.name)
-		c.noteEnded(other, decision)
+		c.noteEnded(s, other, decision)
 		described := other.describe()
-		described.Ended = s.own.replaces(other)
+		described.Ended, described.Contained = s.own.replaces(other), s.contains(s.own, other)
 		others = append(others, described)
 		if other.claimsEndOf(s.own) {
 			c.archiver.Need(c.state().Index) // a new file shows that this history goes on, so that no restore passes over it
 		}
 		deleted := decision != nil && decision.Delete
-		expired := c.kind == admin.CopyDisk && time.Since(other.lastWritten()) > c.policy().History
+		dispensable := described.Contained || decision != nil
+		expired := c.kind == admin.CopyDisk && dispensable && time.Since(other.lastWritten()) > c.policy().History
 		if described.Ended && s.flaw == nil && (deleted || expired) {
 			doomed = append(doomed, other)
 		}
@@ -150,11 +157,11 @@ func (c *checker) readOtherHead(ctx context.Context, own, other *history, d dept
 	return other.readHead(ctx, c.Changes, c.key)
 }
 
-// noteEnded notes the end of another history if it was silent before this epoch began, or if the operator has decided so.
-func (c *checker) noteEnded(other *history, decision *records.Abandoned) {
+// noteEnded notes the end of another history if this one supersedes it, or if the operator has decided so.
+func (c *checker) noteEnded(s *inspection, other *history, decision *records.Abandoned) {
 	at, ended := c.head.Ended[other.name]
-	// Dates decide only at first sight. Afterwards any new file counts, whatever the clock of its writer shows.
-	if c.kind == admin.CopyDisk || !ended && other.endedBefore(c.line.epoch) {
+	// The lineage decides only at first sight. Afterwards any new file shows that the other history has a writer.
+	if c.kind == admin.CopyDisk || !ended && s.supersedes(s.own, other) {
 		at, ended = max(at, other.end()), true
 	}
 	if decision != nil {

@@ -32,6 +32,14 @@ var BackupsInFile = declareSingle(Bookkeeping, Collection[BackupPolicy]{
 // LastDrill is the result of the last drill.
 var LastDrill = declareSingle(Bookkeeping, Collection[admin.Drill]{Name: "backup.drill", Noun: "last drill", Level: asDocuments})
 
+// ConfirmedKeys are the recovery keys that an operator has shown from outside the cluster.
+var ConfirmedKeys = declareSingle(Bookkeeping, Collection[RecoveryKeys]{Name: "backup.keys", Noun: "list of confirmed recovery keys", Level: 6})
+
+// RecoveryKeys is a list of recovery keys.
+type RecoveryKeys struct {
+	Keys []admin.RecoveryKey `json:"keys"`
+}
+
 // BackupPolicy says whether, when and where a cluster makes backups.
 type BackupPolicy struct {
 	On         bool             `json:"on"`

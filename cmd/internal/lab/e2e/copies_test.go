@@ -43,10 +43,13 @@ func newCopyStory(t *testing.T) *copyStory {
 	s := &copyStory{T: t, alice: firstMember(t, "alice"), key: filepath.Join(t.TempDir(), "recovery.key")}
 	s.alice.must("network", "create", "hidden-home")
 	s.alice.says("recovery.key is still on this server", "status")
+	s.alice.refuses("lost with the server", "backup", "confirm-key", s.alice.recoveryKey())
 	if err := os.Rename(s.alice.recoveryKey(), s.key); err != nil {
 		t.Fatal(err)
 	}
-	if output := s.alice.must("status"); strings.Contains(output, "recovery.key") {
+	s.alice.says("no operator has shown a copy", "status")
+	s.alice.must("backup", "confirm-key", s.key)
+	if output := s.alice.must("status"); strings.Contains(output, "recovery.key") || strings.Contains(output, "recovery key") {
 		t.Errorf("status still asks for the key:\n%s", output)
 	}
 	return s

@@ -1,0 +1,60 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+)
+
+func TestFollow(t *testing.T) {
+	inRig(t, func(r *rig) {
+		disks := map[string]*memory{}
+		open := func(s *records.BackupStore, _ records.Key) (Place, error) {
+			disk := disks[s.Where]
+			return r.unsealed(Place{&folder{disk, "archives/"}, &folder{disk, "changes/"}}), nil
+		}
+		for _, where := range []string{"/first", "/second", "/third"} {
+			r.setPolicy(func(p *Policy) { p.On, p.Store = true, &records.BackupStore{Where: where} })
+			r.stop() // it sends that change to the former store
+			r.disk = &memory{files: map[string][]byte{}}
+			r.place, disks[where] = Place{&folder{r.disk, "archives/"}, &folder{r.disk, "changes/"}}, r.disk
+			r.startAndWait()
+			r.change(2 * time.Second)
+		}
+		r.stop()
+		want := func(from string, copies ...string) {
+			r.Helper()
+			place, _ := open(&records.BackupStore{Where: from}, records.Key{})
+			first, err := r.loadFrom(place, time.Time{})
+			if err != nil {
+				r.Fatal(err)
+			}
+			var got []string
+			for _, c := range follow(r.Context(), Request{}, first, open) {
+				switch {
+				case c.Err != nil:
+					got = append(got, c.Store.Where+" is unknown")
+				case c.HasChangesAfter(first.State()):
+					got = append(got, fmt.Sprintf("%s is later, whole: %t", c.Store.Where, c.Moment.State().Mark() == r.state().Mark()))
+				}
+			}
+			if !slices.Equal(got, copies) {
+				r.Errorf("from %s: %q, want %q", from, got, copies)
+			}
+		}
+		want("/first", "/second is later, whole: false", "/third is later, whole: true")
+		want("/third")
+		disks["/second"].failure = errors.New("no route to the store")
+		want("/first", "/second is unknown")
+		disks["/second"].failure, disks["/second"].hangs = nil, true
+		began := time.Now()
+		want("/first", "/second is unknown")
+		if took := time.Since(began); took > listWithin {
+			r.Errorf("a silent store has taken %v", took)
+		}
+	})
+}
