@@ -118,8 +118,8 @@ api-promise: api ## Promise the exported Go API as it is now, for a release
 
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
-	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode' ./cmd/rootd \
-		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h
+	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/rootd \
+		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h -world.deliveries 50
 
 .PHONY: damage
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]

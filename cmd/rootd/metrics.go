@@ -429,6 +429,13 @@ func networkMetrics(all *metrics) {
 	here("network_pushes_total", counter, "Messages pushed to devices after a change: a new configuration, the loss of authorization (shut_out), or revocations of other devices.", []string{"what"}, func(s *controller.Stats) []sample {
 		return list(value("configuration", s.Pushed), value("shut_out", s.ShutOut), value("revocations", s.Revoked))
 	})
+	add("network_push_reasons_total", counter, "Configurations and refusals pushed to devices, by reason. A push with several reasons counts for each; "+
+		"retry counts the repetitions of pushes that a device has not confirmed.", []string{"reason"}, func(m *member) (all []sample) {
+		for reason, n := range m.networks.PushReasons() {
+			all = append(all, value(reason, n))
+		}
+		return all
+	})
 	here("network_push_seconds", histogram, "Time from the log entry of a change until it was pushed to a device.", nil, func(s *controller.Stats) []sample {
 		d, buckets := &s.PushDelay, map[float64]uint64{}
 		for i, n := range d.Within {

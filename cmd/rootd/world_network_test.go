@@ -34,6 +34,7 @@ type laptop struct {
 	lowBandwidth     bool          // it asks only every 64 minutes
 	revision         uint64        // of the configuration
 	routes           kernelRoutes
+	watch            func(config vl2.Dictionary, isPush bool) // is called before a configuration is applied; may be nil
 }
 
 // heardError processes an ERROR from the controller.
@@ -46,8 +47,11 @@ func (l *laptop) heardError(code vl1.ErrorCode) {
 }
 
 // heard processes an answer or a push from the controller.
-func (l *laptop) heard(chunk []byte) {
+func (l *laptop) heard(chunk []byte, isPush bool) {
 	config := vl2.Dictionary(chunk[10 : 10+binary.BigEndian.Uint16(chunk[8:])])
+	if l.watch != nil {
+		l.watch(config, isPush)
+	}
 	l.membership.Configure(slices.Clone(config))
 	l.revision = config.Uint("r")
 	l.routes.configure(config)

@@ -122,7 +122,7 @@ func (f *follower) followTime(state *fsm.State) {
 	lead := f.clock.peek() - wait.Millis()
 	if lead-f.clockLead > largeStep {
 		for n := range state.Networks.Networks() {
-			f.spreader.add(n.ID, 0, nil)
+			f.deliveries.toNetwork(n.ID, reasonClock, 0, time.Now())
 		}
 	}
 	f.clockLead = lead

@@ -20,7 +20,7 @@ type recipient struct {
 	state  *fsm.State  // that has the record
 	plain  bool        // its software has no rules engine
 	checks []*why.Flow // that test it at the moment
-	routes *delivery   // nil: those of the network
+	routes *routeState // nil or [noGateways]: those of the network
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
@@ -42,7 +42,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network),
 		Membership: vl2.AppendMembership(nil, &membership, signer),
 	}
-	if to.routes != nil {
+	if to.routes != nil && to.routes != noGateways {
 		c.Routes = to.routes.routes
 	}
 	if !n.NoBroadcast {

@@ -4,16 +4,18 @@
 // address.
 //
 //	controller.go    queues and answers requests; refusal.go answers devices that are not in a network
+//	worker.go        the order in which requests, pushes and other messages are served
 //	config.go        builds the configuration of one device
 //	certificates.go  caches signed certificates
 //	membership.go    dates certificates of membership, so that every revocation covers them
 //	presented.go     checks the certificate that a device brings to a cut-off member
-//	follow.go        pushes changes to single devices
+//	follow.go        finds the devices that a change of the log concerns
+//	reasons.go       why devices get a push, and the priority and the retries of each reason
+//	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
 //	shutout.go       lists the devices whose certificates must be revoked
 //	revoke.go        sends and repeats revocations
-//	reroute.go       makes a running device take another gateway for a route
+//	reroute.go       makes a running device take another gateway for a route; route_history.go is for one whose routes are unknown
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
-//	spread.go        pushes changes to all devices of a network
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       the devices that ask this member; presence.go collects those of all members
 //	clones.go        finds two machines with one identity
@@ -31,6 +33,7 @@ package controller
 import (
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -81,11 +84,14 @@ type Controller struct {
 	clock   clock
 	known   chan *packetpath.NetworkRequest // from authorized devices
 	others  chan *packetpath.NetworkRequest // from all other devices, which must not delay authorized ones
-	pushes  chan push                       // to single devices
-	bulk    chan push                       // to all devices of a network
 	news    chan network.Asked
 	sources *packetpath.PrefixLimiter // limits unknown devices by source prefix
 	waiting packetpath.Bucket         // limits replacements in full lists of waiting devices
+
+	deliveries    *deliveries
+	confirmations chan confirmation
+	messages      messageQueue // for which somebody waits
+	calls         messageQueue // of the roll call
 
 	reminders  chan reminder
 	anyShutOut atomic.Bool // there are revocations to repeat
@@ -95,17 +101,15 @@ type Controller struct {
 	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this [wait.Millis]; 0: they were not
 	oldClients   oldClients
 
-	rerouter      rerouter
-	confirmations chan confirmation
-	repeats       chan push // from timers, which must not block
-	health        gateway.HealthCache
-	lans          lanTable
-	addressLists  chan pushedAddresses
+	rerouter     rerouter
+	history      routeHistory
+	health       gateway.HealthCache
+	lans         lanTable
+	addressLists chan pushedAddresses
 
 	devices  deviceTable
 	clones   cloneTable
 	probes   probeTable
-	spreader *spreader
 	counters counters
 }
 
@@ -135,13 +139,13 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluste
 	c := &Controller{
 		self: self, view: view, log: log, cluster: cl, out: out, clock: clock{view: view, opened: time.Now()},
 		known: make(chan *packetpath.NetworkRequest, knownQueue), others: make(chan *packetpath.NetworkRequest, otherQueue),
-		pushes: make(chan push, 64), bulk: make(chan push, 64), spreader: newSpreader(), news: make(chan network.Asked, newsQueue),
+		deliveries: newDeliveries(), messages: make(messageQueue, 64), calls: make(messageQueue, 64), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
-		confirmations: make(chan confirmation, knownQueue), repeats: make(chan push, otherQueue),
-		addressLists: make(chan pushedAddresses, addressListQueue),
+		confirmations: make(chan confirmation, knownQueue),
+		addressLists:  make(chan pushedAddresses, addressListQueue),
 	}
-	c.presence = &presence{view: view, cluster: cl, devices: &c.devices, clones: &c.clones, root: &c.root, pushes: c.pushes}
+	c.presence = &presence{view: view, cluster: cl, devices: &c.devices, clones: &c.clones, root: &c.root, messages: c.messages}
 	c.admin = netadmin.New(netadmin.Options{Root: self, View: view, Log: log, Cluster: cl, Presence: c.presence, Logger: out})
 	c.movedMethods = c.admin
 	return c
@@ -190,7 +194,6 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 		wg.Go(func() { w.run(ctx) })
 	}
 	wg.Go(func() { c.follow(ctx, root) })
-	wg.Go(func() { c.spread(ctx, root) })
 	wg.Go(func() { c.report(ctx) })
 	wg.Go(func() { c.rollCall(ctx) })
 	wg.Go(func() { c.readPresented(ctx) })
@@ -201,77 +204,6 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 		wg.Go(func() { c.monitor.Run(ctx, monitoredDevices{root, root.NewMessenger(), c}) })
 	}
 	wg.Wait()
-}
-
-// worker answers and pushes. It belongs to one goroutine.
-type worker struct {
-	*Controller
-	out *packetpath.Messenger
-}
-
-func (w *worker) run(ctx context.Context) {
-	for turn := 1; ; turn++ {
-		if turn%bulkShare == 0 && w.pushInBulk(ctx) {
-			continue
-		}
-		select { // known devices first
-		case q := <-w.known:
-			w.request(q)
-			continue
-		case p := <-w.pushes:
-			w.deliver(ctx, &p)
-			continue
-		case c := <-w.confirmations:
-			w.readConfirmation(c)
-			continue
-		default:
-		}
-		select { // the length of a queue would not tell whether this worker blocks: another one may empty it
-		case p := <-w.bulk:
-			w.deliver(ctx, &p)
-			continue
-		case p := <-w.repeats:
-			w.deliver(ctx, &p)
-			continue
-		case q := <-w.others:
-			w.request(q)
-			continue
-		default:
-		}
-		w.out.Flush() // only before blocking, because devices ask for all their networks at once
-		select {
-		case <-ctx.Done():
-			return
-		case q := <-w.known:
-			w.request(q)
-		case p := <-w.pushes:
-			w.deliver(ctx, &p)
-		case p := <-w.bulk:
-			w.deliver(ctx, &p)
-		case p := <-w.repeats:
-			w.deliver(ctx, &p)
-		case c := <-w.confirmations:
-			w.readConfirmation(c)
-		case q := <-w.others:
-			w.request(q)
-		}
-	}
-}
-
-// bulkShare gives changes of whole networks one turn in so many. Otherwise they would wait as long as requests keep coming.
-const bulkShare = 4
-
-// pushInBulk sends the next push of such a change, if one waits.
-func (w *worker) pushInBulk(ctx context.Context) bool {
-	select {
-	case p := <-w.bulk:
-		w.deliver(ctx, &p)
-	case p := <-w.repeats:
-		w.deliver(ctx, &p)
-	default:
-		return false
-	}
-	return true
 }
 
 func (w *worker) request(q *packetpath.NetworkRequest) {
@@ -300,6 +232,7 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
 	case d == nil || !d.HasAccess(now) || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
+		w.rerouter.forRefusal(seen, &q.Request)
 		w.deny(state, q)
 	case w.clock.doubtful(): // the device asks again in five seconds
 	case w.askForCertificate(state, q, seen):
@@ -314,11 +247,16 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 // answer sends a configuration to the device that has asked for it.
 func (w *worker) answer(q *packetpath.NetworkRequest, n *network.Entry, to *recipient, seen *device, signer *vl1.SecretIdentity) {
 	wanted, isOnsite := w.routesOf(to.state, n, to.record)
-	to.routes = w.rerouter.forAnswer(seen, &q.Request, n.Network, wanted)
-	chunks(to, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
+	key := deviceKey{n.ID, q.Device.Address}
+	to.routes = w.rerouter.forAnswer(seen, &q.Request, n.Network, wanted, func() [][]vl2.Route {
+		earlier, _ := w.earlierRoutes(to.state, key, wanted)
+		return earlier
+	})
+	update := to.routes.updateID(rand.Uint32() | 1)
+	vl2.Chunks(n.ID, update, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
-	if to.routes != nil && to.routes.interim { // devices confirm only pushes
-		w.pushUnlessConfirmed(deviceKey{n.ID, q.Device.Address}, seen, to.routes, 0)
+	if to.routes.interim { // devices confirm only pushes
+		w.deliveries.toDevice(key, reasonReroute, 0, time.Now())
 	}
 	if isOnsite {
 		w.askForAddresses(to.state, n, q.Device.Address)
@@ -358,11 +296,6 @@ func (c *Controller) issue(seen *device, d *network.Device, held int64) int64 {
 
 // maxHeld is how far in the future, in ms, a configuration from another member may be dated.
 const maxHeld = 5000
-
-// chunks signs and sends the configuration of a recipient.
-func chunks(to *recipient, config vl2.Dictionary, signer *vl1.SecretIdentity, send func(chunk []byte)) {
-	vl2.Chunks(to.record.Network, to.routes.updateID(), config, signer, send)
-}
 
 // report proposes the queued facts about devices, in batches.
 func (c *Controller) report(ctx context.Context) {

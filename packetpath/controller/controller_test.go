@@ -144,7 +144,7 @@ func BenchmarkRefresh(b *testing.B) {
 				if name == "new" {
 					held = 0
 				}
-				chunks(to, c.configure(&e, to, seen, held, self), self, func([]byte) {})
+				vl2.Chunks(id, 1, c.configure(&e, to, seen, held, self), self, func([]byte) {})
 			}
 		})
 	}

@@ -29,7 +29,10 @@ type device struct {
 	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
 	answered     atomic.Pointer[answered]     // its last request that named a configuration; nil: none
-	routes       atomic.Pointer[delivery]
+
+	routes       atomic.Pointer[routeState] // nil: unknown
+	unknownSince atomic.Int64               // ms, in steady time: since when this member has had it without knowing its routes; 0: not noted
+	confirmed    atomic.Uint64              // serial of the last push that it has confirmed: see [deliveries]
 }
 
 // issue returns t, or a later time if t is not after the last issue time.
@@ -168,7 +171,7 @@ func (t *deviceTable) expire(now int64) (online int) {
 			}
 			signatures += d.certificates.Load().size()
 			// A time in the future is from a start with a wrong clock.
-			if age := now - max(d.asked.Load(), d.configured.Load(), d.nextCall.Load()); age > forgetAfter || age < -forgetAfter {
+			if age := now - max(d.asked.Load(), d.configured.Load(), d.nextCall.Load(), d.unknownSince.Load()); age > forgetAfter || age < -forgetAfter {
 				delete(n.m, a)
 				t.count.Add(-1)
 			}

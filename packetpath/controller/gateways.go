@@ -2,7 +2,6 @@ package controller
 
 import (
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
@@ -56,28 +55,3 @@ func (m monitoredDevices) AskForCertificate(k gateway.Key) bool {
 }
 
 func (m monitoredDevices) ExpectCertificates() { m.controller.expectCertificates() }
-
-// gatewaySwitch is a recent change of health in a network.
-type gatewaySwitch struct {
-	began, next time.Time
-}
-
-// followGateways pushes the routes that follow from a change of health. It does so again with growing pauses, until each device has asked
-// by itself: one that is between two members misses a push, and a member often fails together with a gateway.
-func (f *follower) followGateways(state *fsm.State, now time.Time) {
-	next := f.health.Of(state)
-	for _, id := range next.ChangedSince(f.gateways) {
-		f.switches[id] = &gatewaySwitch{began: now, next: now}
-	}
-	f.gateways = next
-	for id, s := range f.switches {
-		age := now.Sub(s.began)
-		if !now.Before(s.next) {
-			f.spreader.addRoutes(id)
-			s.next = now.Add(max(time.Second, age/2))
-		}
-		if age > askEvery*time.Millisecond {
-			delete(f.switches, id)
-		}
-	}
-}

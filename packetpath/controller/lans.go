@@ -16,7 +16,7 @@ import (
 
 // A device in a LAN must not get the route to it. The public address of a gateway is no proof: a provider's NAT or a guest network shares
 // it. An address in the range is none either: many homes have the same. Both together are. A client lists the addresses of its interfaces
-// every two minutes, but only to nodes that it trusts. So a device at the site of a gateway gets the root's certificate with each answer.
+// every two minutes, but only to nodes that it trusts. So a device at the site of a gateway gets the root's certificate with each configuration.
 
 const (
 	maxOnsite        = 100_000
@@ -143,10 +143,7 @@ func (f *follower) checkLANs(state *fsm.State, now time.Time) {
 	}
 	f.lansChecked = now
 	for _, k := range f.lans.changed(state, now) {
-		select {
-		case f.Controller.repeats <- push{network: k.network, device: k.device}:
-		default: // it asks within a minute
-		}
+		f.deliveries.toDevice(k, reasonLAN, 0, now)
 	}
 }
 

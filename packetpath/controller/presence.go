@@ -28,12 +28,12 @@ import (
 
 // presence implements [netadmin.Presence]: it collects what the members have observed of devices.
 type presence struct {
-	view    *fsm.View
-	cluster *cluster.Cluster // nil: there are no other members
-	devices *deviceTable
-	clones  *cloneTable
-	root    *atomic.Pointer[packetpath.Root]
-	pushes  chan<- push
+	view     *fsm.View
+	cluster  *cluster.Cluster // nil: there are no other members
+	devices  *deviceTable
+	clones   *cloneTable
+	root     *atomic.Pointer[packetpath.Root]
+	messages messageQueue
 
 	upstream func(vl1.Address) *admin.UpstreamDevice // nil: none
 }
@@ -290,12 +290,8 @@ func (p *presence) runsHere(ctx context.Context, a vl1.Address) string {
 		before = max(before, at.HeardTick)
 	}
 	for i := 0; ; i++ {
-		if i%10 == 0 {
-			select {
-			case p.pushes <- push{device: a, ask: true}:
-			case <-ctx.Done():
-				return ""
-			}
+		if i%10 == 0 && !p.messages.send(ctx, func(w *worker) { w.out.Ask(a) }) {
+			return ""
 		}
 		if !wait.For(ctx, runsWithin/30) {
 			return ""

@@ -30,12 +30,11 @@ func (w *worker) deny(state *fsm.State, q *packetpath.NetworkRequest) {
 }
 
 // pushRefusal tells a device that it is no longer in a network.
-func (w *worker) pushRefusal(p *push) bool {
-	state := w.view.State()
-	if d, ok := state.Networks.Device(p.network, p.device); ok && d.Lapsed {
-		if page := w.signInPage(state, p.network, &vl1.Identity{Address: d.Address, Key: d.Key}); page != "" {
-			return w.out.PushSignIn(p.device, p.network, page)
+func (w *worker) pushRefusal(state *fsm.State, k deviceKey) bool {
+	if d, ok := state.Networks.Device(k.network, k.device); ok && d.Lapsed {
+		if page := w.signInPage(state, k.network, &vl1.Identity{Address: d.Address, Key: d.Key}); page != "" {
+			return w.out.PushSignIn(k.device, k.network, page)
 		}
 	}
-	return w.out.PushRefusal(p.device, p.network, p.refuse)
+	return w.out.PushRefusal(k.device, k.network, vl1.ErrorAccessDenied)
 }

@@ -2,15 +2,12 @@ package controller
 
 import (
 	"hash/crc32"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/gateway"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -28,26 +25,27 @@ import (
 // any member can tell whether the device needs an interim step.
 
 const (
-	removalTakes = time.Second          // for each route
-	repeatAfter  = 3 * removalTakes / 2 // doubles with each repetition
-	maxRepeats   = 5                    // after that, the next request of the device goes on
+	removalTakes = time.Second // for each route
 
 	maxEarlier    = 4 * vl2.MaxRoutes
 	maxKnownLists = 4096
 )
 
-// delivery is what a member knows of the routes that a device holds. It is immutable. nil stands for a device that may hold any.
-type delivery struct {
-	routes  []vl2.Route // of the last configuration
+// routeState is what a member knows of the routes that a device holds. It is immutable. nil stands for a device that may hold any.
+type routeState struct {
+	routes  []vl2.Route // of the last configuration; nil in [noGateways]
 	digest  uint32      // of routes; 0: none of them has a gateway
 	interim bool        // other routes must follow
 
 	// The following are set until the device has confirmed that configuration.
-	sent    int           // how often it was sent
+	pending bool
 	takes   time.Duration // for which the device may stand still
 	earlier []vl2.Route   // which the device may hold instead
 	unknown bool          // it may hold any instead
 }
+
+// noGateways is the state of all devices that hold no route through a gateway. So a network without gateways costs no memory.
+var noGateways = &routeState{}
 
 func digestOf(routes []vl2.Route) uint32 {
 	b := make([]byte, 0, 512)
@@ -59,25 +57,27 @@ func digestOf(routes []vl2.Route) uint32 {
 }
 
 // holding returns the state of a device that holds these routes.
-func holding(routes []vl2.Route) *delivery {
+func holding(routes []vl2.Route) *routeState {
 	if !slices.ContainsFunc(routes, gateway.HasGateway) {
-		return &delivery{routes: routes}
+		return &routeState{routes: routes}
 	}
-	return &delivery{routes: routes, digest: digestOf(routes)}
+	return &routeState{routes: routes, digest: digestOf(routes)}
 }
 
-func (d *delivery) isPending() bool { return d != nil && d.sent > 0 }
+// mayHold returns the state of a device that was sent these routes, and has not confirmed them.
+func mayHold(routes []vl2.Route) *routeState {
+	d := holding(routes)
+	d.pending = true
+	return d
+}
 
 // holds reports whether the device needs no configuration to have these routes.
-func (d *delivery) holds(routes []vl2.Route) bool {
-	if d == nil {
-		return !slices.ContainsFunc(routes, gateway.HasGateway)
-	}
-	return !d.isPending() && d.digest == holding(routes).digest
+func (d *routeState) holds(routes []vl2.Route) bool {
+	return d != nil && !d.pending && d.digest == holding(routes).digest
 }
 
 // conflicts reports whether the device would ignore a route, because it may have another way to the target.
-func (d *delivery) conflicts(r vl2.Route) bool {
+func (d *routeState) conflicts(r vl2.Route) bool {
 	if d == nil || d.unknown {
 		return gateway.HasGateway(r)
 	}
@@ -86,29 +86,25 @@ func (d *delivery) conflicts(r vl2.Route) bool {
 }
 
 // next returns the state after the next configuration on the way to the wanted routes.
-func (d *delivery) next(wanted []vl2.Route) *delivery {
-	next := holding(wanted)
-	if next.digest != 0 && d.holds(wanted) {
+func (d *routeState) next(wanted []vl2.Route) *routeState {
+	if d.holds(wanted) {
+		if d.digest == 0 {
+			return noGateways
+		}
 		return d
 	}
+	next := mayHold(wanted)
 	if slices.ContainsFunc(wanted, d.conflicts) {
 		routes := slices.DeleteFunc(slices.Clone(wanted), d.conflicts)
 		// Another member may get further with the device than this one, and give it the wanted routes.
-		next = &delivery{routes: routes, digest: digestOf(routes), interim: true, earlier: slices.Clone(wanted)}
+		next = &routeState{routes: routes, digest: digestOf(routes), interim: true, pending: true, earlier: slices.Clone(wanted)}
 	}
-	if next.digest == 0 && (d == nil || d.digest == 0 && !d.isPending()) {
-		return nil
-	}
-	if d != nil && d.digest == next.digest {
-		next.sent = d.sent
-	}
-	next.sent++
 	next.takes = d.timeToRemove(wanted, next.routes)
 	return next.orElse(d)
 }
 
 // orElse notes that the device may hold the routes of another state instead. d must not be shared yet.
-func (d *delivery) orElse(other *delivery) *delivery {
+func (d *routeState) orElse(other *routeState) *routeState {
 	if other == nil || other.unknown || len(d.earlier)+len(other.earlier) > maxEarlier {
 		d.earlier, d.unknown = nil, true
 		return d
@@ -122,7 +118,7 @@ func (d *delivery) orElse(other *delivery) *delivery {
 }
 
 // timeToRemove returns how long a device needs for the routes that the next configuration lacks. Without a state, it may have the wanted.
-func (d *delivery) timeToRemove(wanted, next []vl2.Route) (takes time.Duration) {
+func (d *routeState) timeToRemove(wanted, next []vl2.Route) (takes time.Duration) {
 	held := wanted
 	if d != nil && !d.unknown {
 		held = gateway.FirstOfEachTarget(slices.Concat(d.routes, d.earlier))
@@ -140,28 +136,22 @@ func (d *delivery) timeToRemove(wanted, next []vl2.Route) (takes time.Duration) 
 }
 
 // revision returns the revision of a configuration with these routes.
-func (d *delivery) revision(n *network.Network) uint64 {
+func (d *routeState) revision(n *network.Network) uint64 {
 	if d == nil || d.digest == 0 {
 		return n.Revision
 	}
 	return uint64(d.digest)<<32 | uint64(uint32(n.Revision))
 }
 
-// awaitedBit marks the ID of an update whose confirmation matters. The upper half of the ID is the digest.
-const awaitedBit = 2
-
-// updateID returns a new ID for a configuration with these routes. The device confirms a push with it.
-func (d *delivery) updateID() uint64 {
-	if !d.isPending() {
-		return rand.Uint64()&^awaitedBit | 1
-	}
-	return uint64(d.digest)<<32 | uint64(rand.Uint32()) | awaitedBit
+// updateID returns the ID of a configuration with these routes. The device confirms a push with it. The upper half is the digest.
+func (d *routeState) updateID(lowerHalf uint32) uint64 {
+	return uint64(d.digest)<<32 | uint64(lowerHalf)
 }
 
 // rerouter takes devices to their routes. Any goroutine may use it.
 type rerouter struct {
-	mu    sync.Mutex              // guards known, and all changes of [device.routes]
-	known map[routeList]*delivery // lists that devices hold; they share them
+	mu    sync.Mutex                // guards known, and changes of [device.routes] other than from nil
+	known map[routeList]*routeState // lists that devices hold; they share them
 }
 
 type routeList struct {
@@ -170,84 +160,113 @@ type routeList struct {
 }
 
 // settled returns the shared state of devices that hold the routes of d. It is called with mu held.
-func (r *rerouter) settled(id vl2.NetworkID, d *delivery) *delivery {
+func (r *rerouter) settled(id vl2.NetworkID, d *routeState) *routeState {
 	if d.digest == 0 {
-		return nil // so a network without gateways needs no state
+		return noGateways
 	}
 	key := routeList{id, d.digest}
 	if r.known[key] == nil {
 		if r.known == nil || len(r.known) >= maxKnownLists {
-			r.known = map[routeList]*delivery{}
+			r.known = map[routeList]*routeState{}
 		}
-		r.known[key] = &delivery{routes: d.routes, digest: d.digest}
+		r.known[key] = &routeState{routes: d.routes, digest: d.digest}
 	}
 	return r.known[key]
 }
 
-// heldBy returns the state that a request shows. It is called with mu held.
-func (r *rerouter) heldBy(q *vl2.Request, n *network.Network, last *delivery, wanted []vl2.Route) *delivery {
-	var held *delivery
+// named returns the state of a device whose request names the routes with a digest, or nil if they are unknown. It is called with mu held.
+func (r *rerouter) named(id vl2.NetworkID, digest uint32, candidates [][]vl2.Route) *routeState {
+	for _, routes := range candidates {
+		if digestOf(routes) == digest {
+			return r.settled(id, &routeState{routes: routes, digest: digest})
+		}
+	}
+	return r.known[routeList{id, digest}]
+}
+
+// withoutSomeGateways returns the lists that a device holds after an interim step, or in the LAN of a gateway.
+func withoutSomeGateways(wanted []vl2.Route) [][]vl2.Route {
+	lists := [][]vl2.Route{slices.DeleteFunc(slices.Clone(wanted), gateway.HasGateway)}
+	for i, route := range wanted {
+		if gateway.HasGateway(route) {
+			lists = append(lists, slices.Delete(slices.Clone(wanted), i, i+1))
+		}
+	}
+	return lists
+}
+
+// heldBy returns the state that a request shows. earlier returns other routes that the device may have. It is called with mu held.
+func (r *rerouter) heldBy(q *vl2.Request, n *network.Network, last *routeState, wanted []vl2.Route, earlier func() [][]vl2.Route) *routeState {
+	var held *routeState
 	switch digest := uint32(q.Revision >> 32); {
 	case q.Revision == 0: // it has no configuration
-		held = &delivery{}
+		held = noGateways
+	case last != nil && digest == last.digest:
+		return r.settled(n.ID, last)
 	case digest == 0 && q.Revision == n.Revision && len(n.GatewayRoutes) == 0: // from a version without digests
 		held = r.settled(n.ID, holding(wanted))
 	case digest == 0:
-	case last != nil && digest == last.digest:
-		return r.settled(n.ID, last)
 	case digest == digestOf(wanted):
-		held = r.settled(n.ID, holding(wanted))
+		held = r.named(n.ID, digest, [][]vl2.Route{wanted})
 	default:
-		held = r.known[routeList{n.ID, digest}]
+		held = r.named(n.ID, digest, append(earlier(), withoutSomeGateways(wanted)...))
 	}
-	if held == nil || last == nil {
+	if held == nil || last == nil || last == noGateways {
 		return held
 	}
-	unsure := &delivery{routes: held.routes, digest: held.digest, sent: 1} // a push may have overtaken the request
+	unsure := &routeState{routes: held.routes, digest: held.digest, pending: true} // a push may have overtaken the request
 	return unsure.orElse(last)
 }
 
 // forAnswer returns the routes that answer a request.
-func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, wanted []vl2.Route) *delivery {
-	if q.Revision>>32 == 0 && seen.routes.Load() == nil && !slices.ContainsFunc(wanted, gateway.HasGateway) {
-		return nil
+func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, wanted []vl2.Route, earlier func() [][]vl2.Route) *routeState {
+	seen.unknownSince.Store(0)
+	if q.Revision>>32 == 0 && !slices.ContainsFunc(wanted, gateway.HasGateway) {
+		if seen.routes.Load() == noGateways || seen.routes.CompareAndSwap(nil, noGateways) {
+			return noGateways // the usual case takes no lock
+		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := r.heldBy(q, n, seen.routes.Load(), wanted).next(wanted)
+	next := r.heldBy(q, n, seen.routes.Load(), wanted, earlier).next(wanted)
 	seen.routes.Store(next)
 	return next
 }
 
-// isInTouch reports whether a device has had its last configuration from this member, as far as that can tell.
-func (c *Controller) isInTouch(seen *device) bool {
-	return c.steady()-max(seen.asked.Load(), seen.configured.Load()) < onlineFor
-}
-
-// forPush returns the routes of a push. isCurrent is false if the device may have had configurations from another member meanwhile.
-func (r *rerouter) forPush(seen *device, wanted []vl2.Route, isCurrent bool) *delivery {
-	if seen.routes.Load() == nil && !slices.ContainsFunc(wanted, gateway.HasGateway) {
-		return nil
+// forRefusal notes the routes of a device that is refused. Its client keeps them, and misses every switch until it is let in again.
+func (r *rerouter) forRefusal(seen *device, q *vl2.Request) {
+	digest, last := uint32(q.Revision>>32), seen.routes.Load()
+	if digest == 0 || last != nil && (last.unknown || last.digest == digest) {
+		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	last := seen.routes.Load()
-	if !isCurrent {
-		last = nil
+	seen.routes.Store(&routeState{pending: true, unknown: true})
+}
+
+// forPush returns the routes of a push.
+func (r *rerouter) forPush(seen *device, held *knowledge, wanted []vl2.Route) *routeState {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := held.routes
+	if stored := seen.routes.Load(); stored != held.stored { // a request or a confirmation has come meanwhile
+		last = stored
 	}
 	next := last.next(wanted)
 	seen.routes.Store(next)
+	seen.unknownSince.Store(0)
 	return next
 }
 
 // forget is for a device that this member cannot tell of a change. Another member may do so.
 func (r *rerouter) forget(seen *device) {
-	if seen == nil || seen.routes.Load() == nil {
+	if seen == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	seen.routes.Store(nil)
+	seen.unknownSince.Store(0)
 }
 
 // confirm notes that a device has applied an update, and reports whether other routes must follow.
@@ -255,58 +274,9 @@ func (r *rerouter) confirm(seen *device, id vl2.NetworkID, update uint64) (more 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := seen.routes.Load()
-	if !last.isPending() || last.digest != uint32(update>>32) {
+	if last == nil || !last.pending || last.digest != uint32(update>>32) {
 		return false
 	}
 	seen.routes.Store(r.settled(id, last))
 	return last.interim
-}
-
-// confirmation is the answer of a device to a push.
-type confirmation struct {
-	deviceKey
-	update uint64
-}
-
-var _ packetpath.ReportReceiver = (*Controller)(nil)
-
-// Configured implements [packetpath.ReportReceiver].
-func (c *Controller) Configured(device vl1.Address, id vl2.NetworkID, update uint64) {
-	if update&awaitedBit == 0 {
-		return
-	}
-	select {
-	case c.confirmations <- confirmation{deviceKey{id, device}, update}:
-	default: // the push is repeated
-	}
-}
-
-// readConfirmation sends the wanted routes to a device that has confirmed an interim step.
-func (w *worker) readConfirmation(c confirmation) {
-	if seen := w.devices.find(c.deviceKey); seen != nil && w.rerouter.confirm(seen, c.network, c.update) {
-		w.push(&push{network: c.network, device: c.device})
-	}
-}
-
-// pushUnlessConfirmed pushes the configuration of a device after a pause, unless its routes have another state by then.
-func (c *Controller) pushUnlessConfirmed(k deviceKey, seen *device, d *delivery, pause time.Duration) {
-	time.AfterFunc(pause, func() {
-		if seen.routes.Load() != d {
-			return
-		}
-		select {
-		case c.repeats <- push{network: k.network, device: k.device}:
-		default: // the next request goes on
-		}
-	})
-}
-
-// awaitConfirmation plans the repetition of a push that changes routes.
-func (c *Controller) awaitConfirmation(k deviceKey, seen *device, d *delivery) {
-	if d.isPending() && d.sent == 1 && c.monitor != nil {
-		c.monitor.AllowSilence(k.device, d.takes)
-	}
-	if d.isPending() && d.sent <= maxRepeats {
-		c.pushUnlessConfirmed(k, seen, d, max(d.takes, repeatAfter<<(d.sent-1)))
-	}
 }

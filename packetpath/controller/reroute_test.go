@@ -52,9 +52,9 @@ type routingClient struct {
 	revision uint64
 }
 
-func (c *routingClient) configure(n *network.Network, d *delivery) {
+func (c *routingClient) configure(n *network.Network, d *routeState) {
 	routes := n.Routes
-	if d != nil {
+	if d != noGateways {
 		routes = d.routes
 	}
 	next := map[netip.Prefix]netip.Addr{}
@@ -78,13 +78,22 @@ func withRandomRoutes(t *testing.T, rnd *rand.Rand, n *network.Network) *network
 	return next
 }
 
+func noEarlierRoutes() [][]vl2.Route { return nil }
+
+type member struct {
+	rerouter
+	seen device
+}
+
+// push presumes nothing of a device whose routes are unknown.
+func (m *member) push(n *network.Network) *routeState {
+	stored := m.seen.routes.Load()
+	return m.forPush(&m.seen, &knowledge{routes: stored, stored: stored}, n.Routes)
+}
+
 // TestLostConfigurations changes routes while messages are lost, members restart, and the device moves between members. Once two requests
 // were answered, its kernel has the routes of the network.
 func TestLostConfigurations(t *testing.T) {
-	type member struct {
-		rerouter
-		seen device
-	}
 	for seed := range uint64(2000) {
 		rnd := rand.New(rand.NewPCG(seed, 56))
 		n, client, members := &network.Network{ID: 1}, &routingClient{}, []*member{{}, {}}
@@ -94,26 +103,26 @@ func TestLostConfigurations(t *testing.T) {
 		var push func()
 		push = func() {
 			m := members[home]
-			d := m.forPush(&m.seen, n.Routes, true)
+			d := m.push(n)
 			if !arrives() {
 				return
 			}
 			client.configure(n, d)
-			if update := d.updateID(); update&awaitedBit != 0 && arrives() && m.confirm(&m.seen, n.ID, update) {
+			if arrives() && m.confirm(&m.seen, n.ID, d.updateID(1)) {
 				push()
 			}
 		}
 		// The other member sees each change, too. Its push is lost, or it has no path.
 		missElsewhere := func() {
 			if m := members[1-home]; rnd.IntN(2) == 0 {
-				m.forPush(&m.seen, n.Routes, true)
+				m.push(n)
 			} else {
 				m.forget(&m.seen)
 			}
 		}
 		ask := func(answered bool) {
 			m := members[home]
-			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, n.Routes)
+			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, n.Routes, noEarlierRoutes)
 			if answered {
 				client.configure(n, d)
 			}
@@ -140,7 +149,7 @@ func TestLostConfigurations(t *testing.T) {
 				push()
 				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: before.Routes}
 				missElsewhere()
-				client.configure(n, m.forAnswer(&m.seen, late, n, n.Routes))
+				client.configure(n, m.forAnswer(&m.seen, late, n, n.Routes, noEarlierRoutes))
 			case event == 5:
 				history = append(history, "asks or is pushed to")
 				if ask(arrives()); arrives() {
@@ -164,7 +173,27 @@ func TestLostConfigurations(t *testing.T) {
 
 func TestUpgradeLeavesRoutesAlone(t *testing.T) {
 	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, "0.0.0.0/0 via 10.1.0.1")}
-	if d := new(rerouter).forAnswer(new(device), &vl2.Request{Revision: 7}, n, n.Routes); d.interim || d.isPending() {
+	if d := new(rerouter).forAnswer(new(device), &vl2.Request{Revision: 7}, n, n.Routes, noEarlierRoutes); d.interim || d.pending {
 		t.Errorf("a device with the configuration of an older version gets %+v", d)
+	}
+}
+
+// TestRequestNamesOtherRoutes: after a restart, a device that lacks one route keeps the others.
+func TestRequestNamesOtherRoutes(t *testing.T) {
+	const exit, lan = "0.0.0.0/0 via 10.1.0.1", "192.168.7.0/24 via 10.1.0.2"
+	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, exit+", "+lan)}
+	q := &vl2.Request{Revision: holding(routesOfText(t, exit)).revision(n)}
+	if d := new(rerouter).forAnswer(new(device), q, n, n.Routes, noEarlierRoutes); d.interim {
+		t.Errorf("the device gets an interim step with %v", d.routes)
+	}
+}
+
+// TestRefusedDeviceKeepsItsRoutes: a device that is let in again has missed every switch since it was shut out.
+func TestRefusedDeviceKeepsItsRoutes(t *testing.T) {
+	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, "0.0.0.0/0 via 10.1.0.1")}
+	var m member
+	m.forRefusal(&m.seen, &vl2.Request{Revision: holding(routesOfText(t, "0.0.0.0/0 via 10.1.0.2")).revision(n)})
+	if m.seen.routes.Load() == nil || !m.push(n).interim {
+		t.Error("the device gets the new gateway without an interim step")
 	}
 }

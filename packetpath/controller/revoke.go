@@ -202,11 +202,16 @@ func (f *follower) sendOutbox(to recipientOf, box *outbox) {
 			signed = append(signed, b)
 		}
 	}
-	if len(signed) > 0 {
-		id := vl2.MakeNetworkID(to.controller, 0)
-		f.enqueue(push{network: id, device: to.device, revocations: vl2.AppendRevocations(nil, signed), request: box.request, since: since})
-		box.sentMS = wait.Millis()
+	if len(signed) == 0 {
+		return
 	}
+	payload, request := vl2.AppendRevocations(nil, signed), box.request
+	f.messages.send(f.ctx, func(w *worker) {
+		if w.out.PushRevocations(to.controller, to.device, request, payload) {
+			w.countSince(since, &w.counters.Revoked)
+		}
+	})
+	box.sentMS = wait.Millis()
 }
 
 // sign returns a signed revocation, or nil if the cluster no longer controls the network. Devices pass a first one on to their peers. They

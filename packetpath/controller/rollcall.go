@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -80,32 +79,34 @@ func (c *Controller) callDevices(ctx context.Context, nets *network.Set, id vl2.
 		if !d.Authorized || !d.HasKey || !root.Reaches(d.Address) {
 			continue
 		}
-		seen := c.devices.get(deviceKey{id, d.Address})
+		k := deviceKey{id, d.Address}
+		seen := c.devices.get(k)
+		if seen.routes.Load() == nil {
+			seen.unknownSince.CompareAndSwap(0, now)
+		}
 		if !due(seen, now) {
 			continue
 		}
 		seen.calls.Add(1)
-		select {
-		case c.bulk <- push{network: id, device: d.Address, rollCall: true}:
-		case <-ctx.Done():
+		if !c.calls.send(ctx, func(w *worker) { w.call(k) }) {
 			return
 		}
 	}
 }
 
 // call asks a device for its certificate.
-func (w *worker) call(p *push) {
+func (w *worker) call(k deviceKey) {
 	w.expectCertificates()
-	if !w.out.PushRefusal(p.device, p.network, vl1.ErrorNeedMembership) {
-		w.devices.get(deviceKey{p.network, p.device}).calls.Store(0)
+	if !w.out.PushRefusal(k.device, k.network, vl1.ErrorNeedMembership) {
+		w.devices.get(k).calls.Store(0)
 	}
 }
 
 // callBeforePush calls a device early whose turn in the first roll call has not come. It may have a certificate from the future, which the
 // push would replace before this member has seen it.
-func (w *worker) callBeforePush(seen *device, p *push) {
+func (w *worker) callBeforePush(seen *device, k deviceKey) {
 	if time.Since(w.clock.opened) < rollCallFor && seen.asked.Load() == 0 && seen.calls.CompareAndSwap(0, 1) {
-		w.call(p)
+		w.call(k)
 	}
 }
 
@@ -125,15 +126,8 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	}
 	key := deviceKey{n.ID, record.Address}
 	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
-	oldest := c.clock.peek() - maxAge(n, record.Address)
-	if seen.routes.Load() == nil && gateway.HasRoutes(n.Network) {
-		oldest -= quietAfter // a push would have to interrupt its routes; a request tells which it has
-	}
-	if seen.needsRenewal(held, oldest) {
-		select {
-		case c.bulk <- push{network: n.ID, device: record.Address}:
-		default: // the next call is in a minute
-		}
+	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
+		c.deliveries.toDevice(key, reasonRenewal, 0, time.Now())
 	}
 }
 

@@ -41,6 +41,8 @@ var DelayBounds = [...]float64{0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10}
 type counters struct {
 	Counters
 	online     atomic.Int64
+	byReason   [reasonCount]atomic.Uint64 // pushes, without retries
+	retries    atomic.Uint64
 	delays     [len(DelayBounds) + 1]atomic.Uint64 // one per bound; the last counts delays above all bounds
 	delaySumMS atomic.Int64
 }
@@ -64,6 +66,16 @@ func (c *Controller) Stats() Stats {
 		}
 	}
 	return s
+}
+
+// PushReasons returns how many configurations and refusals were pushed for each reason since the start. A push with several reasons
+// counts for each of them. The reason "retry" counts the repetitions of pushes that a device has not confirmed.
+func (c *Controller) PushReasons() map[string]uint64 {
+	counts := map[string]uint64{"retry": c.counters.retries.Load()}
+	for r := range reasonCount {
+		counts[schedules[r].name] = c.counters.byReason[r].Load()
+	}
+	return counts
 }
 
 // Problems returns the problems of networks that the operator must fix, one sentence each.

@@ -39,11 +39,11 @@ type probeRequest struct {
 }
 
 const (
-	maxProbes    = 64 // at one member
-	probeFor     = observeWithin + time.Second
-	resendEvery  = 180 // ms; a client answers one ECHO in 166 ms
-	repushEvery  = 500 // ms
-	targetWithin = 1500 * time.Millisecond
+	maxProbes      = 64 // at one member
+	probeFor       = observeWithin + time.Second
+	resendEvery    = 180 // ms; a client answers one ECHO in 166 ms
+	rulesLostAfter = 500 // ms without an answer to a test packet
+	targetWithin   = 1500 * time.Millisecond
 )
 
 // probe watches one device for one check. It implements [packetpath.Watcher].
@@ -259,19 +259,21 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 	return p
 }
 
-// contact asks whether the device answers and has joined, and gives it the configuration until it confirms that.
+// contact asks whether the device answers and has joined, and plans the push of the rules of the check.
 func (c *Controller) contact(ctx context.Context, p *probe, isTesting, mayPush bool) {
 	seen, now := why.Seen(p.seen.Load()), wait.Millis()
-	echo := &testPacket{verb: vl1.VerbEcho, payload: p.flow.Echo(), doubt: !seen.Has(why.Alive) && p.sent.Load() != 0}
-	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: echo})
+	if lastWasUnanswered := !seen.Has(why.Alive) && p.sent.Load() != 0; lastWasUnanswered {
+		c.messages.send(ctx, func(w *worker) { w.out.Doubt(p.id.Address) })
+	}
+	c.sendProbe(ctx, p, vl1.VerbEcho, p.flow.Echo())
 	if seen.Has(why.Alive) && !seen.Has(why.Joined) {
 		c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Knock())
 	}
 	// An older configuration may have overtaken that of the check. Then the device drops the test packets.
-	needsRules := !seen.Has(why.Configured) || isTesting && !seen.Has(why.HasAddress)
-	if mayPush && needsRules && now-p.pushed.Load() >= repushEvery {
+	mayHaveLostRules := isTesting && !seen.Has(why.HasAddress) && now-p.pushed.Load() >= rulesLostAfter
+	if mayPush && (p.pushed.Load() == 0 || mayHaveLostRules) {
 		p.pushed.Store(now)
-		c.queuePush(ctx, &push{network: p.flow.Network, device: p.id.Address})
+		c.deliveries.toDevice(deviceKey{p.flow.Network, p.id.Address}, reasonCheck, 0, time.Now())
 	}
 }
 
@@ -293,32 +295,12 @@ func (c *Controller) sendFrames(ctx context.Context, p *probe, n *network.Networ
 	}
 }
 
+// sendProbe sends a packet from the root itself, not from a controller.
 func (c *Controller) sendProbe(ctx context.Context, p *probe, verb vl1.Verb, payload []byte) {
-	c.queuePush(ctx, &push{device: p.id.Address, key: p.id.Key, test: &testPacket{verb: verb, payload: payload}})
+	c.messages.send(ctx, func(w *worker) { w.out.ToDevice(&p.id, packetpath.ReturnPath{}, verb, payload) })
 }
 
-// testPacket is a packet from the root itself, not from a controller.
-type testPacket struct {
-	verb    vl1.Verb
-	payload []byte
-	doubt   bool // the last one got no answer
-}
-
-func (w *worker) sendTest(p *push) {
-	if p.test.doubt {
-		w.out.Doubt(p.device)
-	}
-	w.out.ToDevice(&vl1.Identity{Address: p.device, Key: p.key}, packetpath.ReturnPath{}, p.test.verb, p.test.payload)
-}
-
-func (c *Controller) queuePush(ctx context.Context, p *push) {
-	select {
-	case c.pushes <- *p:
-	case <-ctx.Done():
-	}
-}
-
-// endProbe takes the rules of the check away. If that push is lost, the next request of the device does it within a minute.
+// endProbe takes the rules of the check away.
 func (c *Controller) endProbe(ctx context.Context, key probeKey) {
 	p := c.probes.remove(key)
 	if p == nil {
@@ -328,14 +310,15 @@ func (c *Controller) endProbe(ctx context.Context, key probeKey) {
 	p.stop()
 	state := c.view.State()
 	n, _ := state.Networks.Network(p.flow.Network)
-	d, exists := state.Networks.Device(p.flow.Network, p.id.Address)
-	if !p.tests || !exists || c.pushInterrupts(state, n, d) {
+	_, exists := state.Networks.Device(p.flow.Network, p.id.Address)
+	if !p.tests || !exists || p.pushed.Load() == 0 {
 		return
 	}
 	if why.Seen(p.seen.Load()).Has(why.Open) && p.flow.Protocol == why.TCP {
 		c.sendFrames(ctx, p, n.Network, p.flow.Reset())
 	}
-	c.queuePush(ctx, &push{network: n.ID, device: p.id.Address})
+	// The queue of messages keeps the push behind the test packets, which need the rules.
+	c.messages.send(ctx, func(*worker) { c.deliveries.toDevice(deviceKey{n.ID, p.id.Address}, reasonCheck, 0, time.Now()) })
 }
 
 func (p *probe) report(root *packetpath.Root, r *why.Report) {

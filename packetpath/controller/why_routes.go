@@ -51,10 +51,11 @@ func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Devi
 	})
 }
 
-// pushInterrupts reports whether a push would take the routes of a device away for a moment, because this member does not know which it
+// pushInterrupts reports whether a push could take the routes of a device away for a moment, because this member does not know which it
 // holds. A check must not do that: the user of an exit node would send to the internet directly.
 func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *network.Device) bool {
-	wanted, _ := c.routesOf(state, n, d.At(c.date()))
-	seen := c.devices.get(deviceKey{n.ID, d.Address})
-	return slices.ContainsFunc(wanted, gateway.HasGateway) && (!c.isInTouch(seen) || seen.routes.Load() == nil)
+	record := d.At(c.date())
+	wanted, _ := c.routesOf(state, n, record)
+	held := c.heldRoutes(c.devices.get(deviceKey{n.ID, d.Address}), state, n, record, wanted)
+	return held.awaitsRequest || held.routes == nil
 }

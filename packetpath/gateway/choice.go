@@ -224,3 +224,29 @@ func FirstOfEachTarget(routes []vl2.Route) []vl2.Route {
 	}
 	return kept
 }
+
+// IsSettled reports whether every member has given the devices of a network the same gateways since a time, in ms since 1970, unless the
+// routes were changed. That is not so if a gateway has failed or returned, or if the choice depends on where a device is.
+func (c *Chooser) IsSettled(n *network.Entry, since int64) bool {
+	for i := range n.GatewayRoutes {
+		gateways := n.GatewayRoutes[i].Gateways()
+		if len(gateways) < 2 {
+			continue
+		}
+		var positions []geo.Unit
+		for _, a := range gateways {
+			if h := c.Health.Get(Key{n.ID, a}); h.Failures > 0 && h.Since > since {
+				return false
+			}
+			here := c.SiteOf(a).position
+			if !here.Known() {
+				continue
+			}
+			if slices.ContainsFunc(positions, func(other geo.Unit) bool { return geo.Km(here, other) > nearerKm }) {
+				return false
+			}
+			positions = append(positions, here)
+		}
+	}
+	return true
+}

@@ -1,6 +1,12 @@
 package gateway
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/transport/vl1"
+)
 
 func TestBestGateway(t *testing.T) {
 	in := func(state State, seconds int64) candidate {
@@ -32,6 +38,31 @@ func TestBestGateway(t *testing.T) {
 	} {
 		if all := []candidate{c.first, c.second}; best(all) != &all[c.want] {
 			t.Errorf("%s: gateway %d is not chosen", c.name, c.want)
+		}
+	}
+}
+
+func TestIsSettled(t *testing.T) {
+	const now, since = 5000, 1000
+	paris, versailles, tokyo := geo.Point{Lat: 48.86, Lon: 2.35}, geo.Point{Lat: 48.8, Lon: 2.13}, geo.Point{Lat: 35.68, Lon: 139.69}
+	for _, c := range []struct {
+		name     string
+		gateways []vl1.Address
+		first    Health
+		second   geo.Point
+		want     bool
+	}{
+		{"two that never failed", []vl1.Address{1, 2}, Health{State: Up, Since: now}, versailles, true},
+		{"one has failed", []vl1.Address{1, 2}, Health{State: Down, Since: now, Failures: 1}, versailles, false},
+		{"long ago", []vl1.Address{1, 2}, Health{State: Down, Since: since, Failures: 1}, versailles, true},
+		{"the only one has failed", []vl1.Address{1}, Health{State: Down, Since: now, Failures: 1}, versailles, true},
+		{"they are far apart", []vl1.Address{1, 2}, Health{State: Up}, tokyo, false},
+	} {
+		n := &network.Entry{Network: &network.Network{ID: 1, GatewayRoutes: []network.GatewayRoute{{Through: c.gateways}}}}
+		sites := map[vl1.Address]Site{1: {position: paris.Unit()}, 2: {position: c.second.Unit()}}
+		chooser := &Chooser{Health: &HealthTable{all: map[Key]Health{{1, 1}: c.first}}, SiteOf: func(a vl1.Address) Site { return sites[a] }}
+		if got := chooser.IsSettled(n, since); got != c.want {
+			t.Errorf("%s: settled: %t", c.name, got)
 		}
 	}
 }

@@ -8,7 +8,6 @@ package gateway
 
 import (
 	"encoding/json"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -119,14 +118,16 @@ type HealthTable struct {
 // Get returns the health of a gateway.
 func (t *HealthTable) Get(k Key) Health { return t.all[k] }
 
-// ChangedSince returns the networks in which the health of a gateway differs from that in an older table.
-func (t *HealthTable) ChangedSince(old *HealthTable) (networks []vl2.NetworkID) {
+// ChangedSince returns the networks in which the health of a gateway differs from that in an older table, each with the time of its last
+// change in ms since 1970.
+func (t *HealthTable) ChangedSince(old *HealthTable) map[vl2.NetworkID]int64 {
 	if t.version == old.version {
 		return nil
 	}
+	networks := map[vl2.NetworkID]int64{}
 	for k, h := range t.all {
-		if old.all[k] != h && !slices.Contains(networks, k.Network) {
-			networks = append(networks, k.Network)
+		if old.all[k] != h {
+			networks[k.Network] = max(networks[k.Network], h.Since)
 		}
 	}
 	return networks

@@ -24,22 +24,47 @@ func (c *Client) RequestConfig(e *Env, net vl2.NetworkID) {
 	c.send(e, vl1.Compress(pkt, e.unpack[:]), true)
 }
 
+// configChunk is a part of a configuration.
+type configChunk struct {
+	data         []byte
+	update       []byte // the ID of the configuration
+	index, total int
+}
+
+func (c *configChunk) isLast() bool { return c.index+len(c.data) == c.total }
+
+func decodeChunk(b []byte) (c configChunk, ok bool) {
+	if len(b) < vl2.ChunkOverhead {
+		return c, false
+	}
+	n := int(binary.BigEndian.Uint16(b[8:]))
+	if len(b) < n+vl2.ChunkOverhead {
+		return c, false
+	}
+	total, index := int(binary.BigEndian.Uint32(b[19+n:])), int(binary.BigEndian.Uint32(b[23+n:]))
+	return configChunk{data: b[10 : 10+n], update: b[11+n : 19+n], index: index, total: total}, true
+}
+
 // onConfig handles a chunk of a configuration. The first chunk has the revision and the time. The last one completes the configuration.
-func (c *Client) onConfig(e *Env, r *peer, chunk []byte) {
-	if len(chunk) < vl2.ChunkOverhead {
+func (c *Client) onConfig(e *Env, r *peer, b []byte) {
+	chunk, ok := decodeChunk(b)
+	if !ok {
 		return
 	}
-	n := int(binary.BigEndian.Uint16(chunk[8:]))
-	if len(chunk) < n+vl2.ChunkOverhead {
-		return
-	}
-	total, index := int(binary.BigEndian.Uint32(chunk[19+n:])), int(binary.BigEndian.Uint32(chunk[23+n:]))
-	if index == 0 {
-		d := vl2.Dictionary(chunk[10 : 10+n])
+	if chunk.index == 0 {
+		d := vl2.Dictionary(chunk.data)
 		c.config = held{d.Uint("r"), d.Uint("ts")}
 	}
-	if index+n == total {
-		e.notice(c, Notice{Kind: Configured, Peer: r.id.Address, Value: int64(total)})
+	if chunk.isLast() {
+		e.notice(c, Notice{Kind: Configured, Peer: r.id.Address, Value: int64(chunk.total)})
+	}
+}
+
+// confirmConfig answers the last chunk of a pushed configuration. Real clients call that message an answer to an ECHO.
+func (c *Client) confirmConfig(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	if chunk, ok := decodeChunk(pkt.Payload()); ok && chunk.isLast() {
+		body := slices.Concat(pkt.Payload()[:8], chunk.update)
+		c.reply(e, p, r, vl1.AppendOKEcho(c.begin(e, r.id.Address, vl1.VerbOK), pkt.ID(), body))
 	}
 }
 

@@ -87,6 +87,9 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		c.onRendezvous(e, p, r, pkt)
 	case vl1.VerbPushDirectPaths:
 		c.onPush(e, p, r, pkt)
+	case vl1.VerbNetworkConfig:
+		c.confirmConfig(e, p, r, pkt)
+		c.heard(e, p, r, pkt.Hops(), v)
 	case vl1.VerbFrame:
 		c.onFrame(e, p, r, pkt)
 	case vl1.VerbWhois:
