@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath/gateway"
-	"github.com/rootd/rootd/packetpath/vl1"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 func TestInLAN(t *testing.T) {

@@ -47,7 +47,8 @@ func (p *filePlan) build() (after *fsm.State, err error) {
 		}
 	}
 	n, _ := base.Networks.Network(p.id)
-	if p.merged, err = p.file.Merge(new(p.svc.DescribeNetwork(base, n)), loggedDevices(base.Networks, n), p.prune); err != nil {
+	p.merged, err = p.file.Merge(new(p.svc.DescribeNetwork(base, n)), loggedDevices(base.Networks, n), p.prune)
+	if err != nil {
 		return nil, badFile(err)
 	}
 	early, addressed, others, err := p.deviceSteps()

@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/packetpath/vl1"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 var _ admin.Controllers = (*Service)(nil)
@@ -82,7 +82,8 @@ func (svc *Service) hosting(secret string) (*fsm.Controller, error) {
 	}
 	command := &fsm.Controller{}
 	command.Identity = id.Identity
-	if command.Sealed, err = network.Seal(svc.self, id); err != nil {
+	command.Sealed, err = network.Seal(svc.self, id)
+	if err != nil {
 		return nil, err
 	}
 	if err := state.CheckCommand(command); err != nil {

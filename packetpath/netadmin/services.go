@@ -56,7 +56,8 @@ func (svc *Service) complete(n *network.Network, q *network.Change, services []a
 		}
 	}
 	if q.Set&network.NetworkServices != 0 {
-		if q.To.Services, err = svc.services(n, services); err != nil {
+		q.To.Services, err = svc.services(n, services)
+		if err != nil {
 			return err
 		}
 	} else if q.Set&addressing == 0 || len(n.Services) == 0 {
