@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,10 +25,10 @@ func newDoctor(e *env) *cobra.Command {
 		Use:   "doctor [PLANET|current|-]",
 		Short: "Find out why a root cannot be reached from here, and how to fix it",
 		Long: "doctor sends a HELLO to every endpoint in a planet, as a device on this machine would. It finds blocked UDP, ports that another program uses, " +
-			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows what " +
-			"is wrong with the cluster and its machines.\n\n" +
+			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows each " +
+			"problem that rootctl status lists, and what to do about it.\n\n" +
 			"Without PLANET it uses the planet of the rootd or ZeroTier client on this machine. It changes nothing.\n\n" +
-			"Exit codes for monitoring: 0 healthy, 3 only warnings, 4 problems. 1: the check could not run.",
+			"Exit codes for monitoring: 0 healthy or only notes, 3 only warnings, 4 problems. 1: the check could not run.",
 		Example: "  sudo rootctl doctor                     # on a member, or on a device with the ZeroTier client\n" +
 			"  rootctl doctor planet                   # on any machine, with a copy of the planet file\n" +
 			"  rootctl doctor planet -o json --ignore nat,clock",
@@ -39,18 +40,18 @@ func newDoctor(e *env) *cobra.Command {
 			return map[doctor.Severity]error{"": nil, doctor.Warning: exitCode(exitWarning), doctor.Problem: exitCode(exitProblem)}[r.Worst()]
 		},
 	}
-	c.Flags().StringSliceVar(&ignore, "ignore", nil, "kinds of findings to skip; each finding shows its kind in brackets")
-	_ = c.RegisterFlagCompletionFunc("ignore", cobra.FixedCompletions(doctor.Kinds, cobra.ShellCompDirectiveNoFileComp))
+	c.Flags().StringSliceVar(&ignore, "ignore", nil, "kinds or codes of findings to skip; each finding shows one in brackets")
+	_ = c.RegisterFlagCompletionFunc("ignore", cobra.FixedCompletions(doctor.Ignorable(), cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
 func (e *env) doctor(ctx context.Context, args, ignore []string) (*doctor.Report, error) {
 	for _, kind := range ignore {
-		if slices.Contains(doctor.Kinds, kind) {
+		if slices.Contains(doctor.Ignorable(), kind) {
 			continue
 		}
 		u := &userError{what: fmt.Sprintf("--ignore %s: there is no such kind of finding", kind), hint: "the kinds are " + strings.Join(doctor.Kinds, ", "), usage: true}
-		if s := input.Similar(kind, doctor.Kinds); s != "" {
+		if s := input.Similar(kind, doctor.Ignorable()); s != "" {
 			u.hint = "did you mean " + s + "?"
 		}
 		return nil, u
@@ -85,9 +86,16 @@ func (e *env) printDoctor(r *doctor.Report) {
 		e.printf("Everything works.\n")
 	}
 	for _, f := range r.Findings {
-		e.printf("%s: %s [%s]\n", strings.ToUpper(string(f.Severity)), f.Text, f.Kind)
+		e.printf("%s: %s [%s]\n", strings.ToUpper(string(f.Severity)), f.Text, cmp.Or(f.Code, f.Kind))
+		for detail := range strings.Lines(f.Details) {
+			e.printf("  also: %s\n", strings.TrimSpace(detail))
+		}
 		if f.Fix != "" {
 			e.printf("  fix: %s\n", f.Fix)
+		}
+		if f.Page != "" {
+			page, _, _ := strings.Cut(f.Page, "#")
+			e.printf("  see: rootctl help %s\n", page)
 		}
 	}
 	if r.Prediction != "" {

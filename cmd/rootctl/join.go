@@ -382,9 +382,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 	if err != nil {
 		return err
 	}
-	for _, notice := range slices.Concat(status.Notices, status.Backups) {
-		e.printf("! %s\n", notice)
-	}
+	e.printProblems(status.ListProblems())
 	e.printf("\nThis is the second cluster. For its further members, run rootctl token create here.\n")
 	return nil
 }

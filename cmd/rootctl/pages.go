@@ -61,14 +61,19 @@ func (e *env) printPages(s *admin.PagesStatus, err error) error {
 
 const notFetched = "not tried from this member: open the link of an invitation on a device"
 
-// refetchPages makes the member fetch its pages now. If it cannot, the status keeps the last result.
-func (e *env) refetchPages(ctx context.Context, s *admin.Status) {
-	if s.Pages == nil || s.Raft.Leader == "" { // without a leader, each request waits for one
-		return
+// withNewFetch makes the member fetch its pages now, and returns its status after that. If it cannot, it returns the old status.
+func (e *env) withNewFetch(ctx context.Context, old *admin.Status) *admin.Status {
+	if old.Pages == nil || old.Raft.Leader == "" { // without a leader, each request waits for one
+		return old
 	}
-	if pages, err := e.rootd().Pages(ctx); err == nil {
-		s.Pages = pages
+	if _, err := e.rootd().Pages(ctx); err != nil {
+		return old
 	}
+	s, err := e.rootd().Status(ctx)
+	if err != nil {
+		return old
+	}
+	return s
 }
 
 // describePages returns the line of rootctl status, or "".

@@ -3,25 +3,25 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func newStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of the member: log, devices, planet, traffic",
-		Long: "status prints the state of the running rootd on one screen, with problems and their fixes at the end.\n\n" +
-			"It also names members that are down, an upgrade that is not finished, and what is wrong with the backups or the second cluster. The exit code is 0 only if this member is ready.",
+		Long: "status prints the state of the running rootd on one screen, and then its problems and those of its cluster.\n\n" +
+			"Each problem has a code in brackets, which rootctl help problems.md explains. The exit code is 0 only if this member is ready.",
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Status(cmd.Context())
 			if err == nil {
-				e.refetchPages(cmd.Context(), s)
+				s = e.withNewFetch(cmd.Context(), s)
 			}
 			err = e.print(s, err, func() { e.printStatus(s) })
 			if err == nil && !s.Ready {
@@ -97,10 +97,19 @@ func (e *env) printStatus(s *admin.Status) {
 		"memory", memory,
 		"metrics", s.Metrics,
 	)
-	for _, p := range slices.Concat(s.Problems, s.Notices, s.Targets, s.Backups) {
-		e.printf("! %s\n", p)
-	}
-	if s.Pages != nil && s.Pages.Unreached != "" {
-		e.printf("! %s\n", s.Pages.Unreached)
+	e.printProblems(s.ListProblems())
+}
+
+// printProblems prints a line that begins with "!" for each problem, and its details below it.
+func (e *env) printProblems(all []problem.Problem) {
+	for _, p := range all {
+		if p.Code == "" {
+			e.printf("! %s\n", p.Text)
+		} else {
+			e.printf("! %s [%s]\n", p.Text, p.Code)
+		}
+		for _, detail := range p.Details {
+			e.printf("  also: %s\n", detail)
+		}
 	}
 }

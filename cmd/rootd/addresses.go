@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -21,7 +22,7 @@ type ownAddresses struct {
 	sockets  []udp.SourceSetter
 	record   datadir.Addresses
 	unsaved  bool // the record differs from its file
-	problems atomic.Pointer[[]string]
+	problems atomic.Pointer[[]problem.Problem]
 }
 
 // listenForClients opens a socket for clients, and keeps it for [ownAddresses.setSources].
@@ -152,24 +153,26 @@ func sourceAddresses(endpoints []netip.AddrPort, machine []netip.Addr) (sources 
 	return sources
 }
 
-// lostAddresses returns a sentence for each address of the endpoints that the machine has lost.
-func lostAddresses(d *datadir.Dir, record *datadir.Addresses, endpoints []netip.AddrPort, machine datadir.Interfaces) (all []string) {
+// lostAddresses returns a problem for each address of the endpoints that the machine has lost.
+func lostAddresses(d *datadir.Dir, record *datadir.Addresses, endpoints []netip.AddrPort, machine datadir.Interfaces) []problem.Problem {
+	var all []problem.Problem
 	for _, lost := range record.Lost(endpoints, machine) {
 		text := fmt.Sprintf("clients cannot reach %s: this machine no longer has that address", lost)
 		if successor, ok := machine.Successor(lost, endpoints); ok {
 			text += fmt.Sprintf(", but it has %s", successor)
 		}
-		all = append(all, text+fmt.Sprintf("; restore it, or set endpoints and publish the planet (rootctl planet prepare). "+
-			"If a router now forwards it to this machine, remove %s and restart rootd", filepath.Join(d.Path, datadir.FileAddresses)))
+		all = append(all, problem.AddressLost.Newf(lost.String(),
+			"%s; restore it, or set endpoints and publish the planet (rootctl planet prepare). "+
+				"If a router now forwards it to this machine, remove %s and restart rootd", text, filepath.Join(d.Path, datadir.FileAddresses)))
 	}
 	return all
 }
 
 // report stores the problems for the status, and logs those that are new.
-func (o *ownAddresses) report(problems []string) {
-	before := o.lost()
+func (o *ownAddresses) report(problems []problem.Problem) {
+	before := problem.Texts(o.lost())
 	o.problems.Store(&problems)
-	for _, p := range problems {
+	for _, p := range problem.Texts(problems) {
 		if !slices.Contains(before, p) {
 			o.m.log.Warn("configuration", "reason", p)
 		}
@@ -177,7 +180,7 @@ func (o *ownAddresses) report(problems []string) {
 }
 
 // lost returns the problems of the last check. Any goroutine may call it.
-func (o *ownAddresses) lost() []string {
+func (o *ownAddresses) lost() []problem.Problem {
 	if p := o.problems.Load(); p != nil {
 		return *p
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -40,8 +39,7 @@ type answers struct {
 	secondCluster
 	pages
 	admissions
-	m        *member
-	warnings []string // see [admin.Status]
+	m *member
 }
 
 // These are embedded under names that their methods do not have.
@@ -116,63 +114,10 @@ var _ interface {
 
 // answers assembles the admin API from the parts of the member.
 func (m *member) answers() answers {
-	a := answers{
+	return answers{
 		m.cluster, m.steering, m.backups, m.restores, m.networks.Admin(), m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
-		m.portal.Load(), m.portal.Load().Admission, m, append(m.cfg.risks(), m.cfg.portClashes()...),
+		m.portal.Load(), m.portal.Load().Admission, m,
 	}
-	if m.spare != nil { // nil in tests, where members share a machine
-		a.warnings = append(a.warnings, m.cfg.machineWarnings()...)
-	}
-	return a
-}
-
-// ready reports whether this member serves clients and has its place in the cluster, and what is wrong. If it is not ready, there is at
-// least one problem. An upgrade compares these texts before and after a turn, so a reworded one would count as a new problem.
-func (m *member) ready() (ready bool, problems []string) {
-	c := m.cluster
-	state := c.View().State()
-	if state.Halted != "" {
-		problems = append(problems, "the log is not applied any more: "+state.Halted)
-	}
-	if why := c.Consistency.Problem(); why != "" {
-		problems = append(problems, why)
-	}
-	switch {
-	case c.Behind():
-		problems = append(problems, "clients get no answers: this member began without a log and has not caught up yet")
-	case c.Outdated():
-		problems = append(problems, "clients get no answers: this member's log lacks entries that it has confirmed")
-	case c.Fenced():
-		problems = append(problems, "clients get no answers: the cluster has declared this member down or removed it")
-	case c.Replica.Stats().LeaderID == "":
-		problems = append(problems, "no leader: peers are served from the last known state, and nothing new is written; start the members that are down")
-	case c.Epoch() == 0:
-		problems = append(problems, "the cluster has not confirmed the start of this member yet")
-	}
-	if c.Network != nil {
-		problems = append(problems, c.Network.Link.Problems()...)
-	}
-	problems = append(problems, c.Problems()...)
-	problems = append(problems, m.networks.Problems()...)
-	if why := c.Authority.Problem(c.View().Clock().Now()); why != "" {
-		problems = append(problems, why)
-	}
-	if state.Planet == nil {
-		problems = append(problems, "no planet is published")
-	}
-	if why := m.backups.Problem(c.View().Clock().Now()); why != "" {
-		problems = append(problems, why)
-	}
-	if err := c.Replica.Stats().Trouble; err != nil {
-		problems = append(problems, fmt.Sprintf("the log cannot be written to the disk (%v): peers are served from memory; free some space, or repair the disk", err))
-	}
-	if m.dir.SigningKey == nil && m.dir.Created {
-		problems = append(problems, "the planet's signing key is missing")
-	}
-	if m.spare != nil { // nil in tests, where members share a machine
-		problems = slices.Concat(problems, missingAddresses(m.cfg.Listen), m.reachProblems())
-	}
-	return c.Epoch() != 0 && !c.Fenced() && state.Halted == "", problems
 }
 
 // Status implements [admin.Source].
@@ -202,28 +147,13 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	if self, ok := state.Member(a.ID()); ok {
 		st.Drain = cluster.DrainName(self.Drain)
 	}
-	st.Ready, st.Problems = m.ready()
-	st.Notices, st.MembersDown = memberNotices(state)
-	st.Notices = slices.Concat(m.repairNotices(), st.Notices, m.endpointNotices(state), m.upgradeNotices(state), m.networks.Admin().Flaws(), m.networks.CloneNotices(),
-		m.fleet.Notices(), m.portal.Load().Notices(), m.webhooks.Notices(), m.unreadable.Notices(state), m.limitNotices())
-	if st.Upstream = m.upstream.Status(); st.Upstream != nil {
-		st.Notices = append(st.Notices, st.Upstream.Problems...)
-	}
-	st.Notices = slices.Concat(st.Notices, m.returns.Notices(), m.cfg.Restore.Notices(), m.networks.Admin().GatewayNotices())
-	st.Pages, st.TCP = m.pagesStatus(), m.describeTCP()
+	st.Ready = m.isReady()
+	problems, restorable := m.problemsAndBackup(ctx)
+	setProblems(st, problems)
+	st.Restorable, st.Upstream = restorable, m.upstream.Status()
+	st.Pages, st.TCP, st.Prediction = m.pagesStatus(), m.describeTCP(), m.predictionState()
 	st.Partner, _ = m.fleet.Partner()
-	backups, restorable := m.copies.Summary(ctx)
-	st.Backups, st.Restorable = problem.Texts(backups), restorable
-	st.Targets = m.forwards.Problems()
-	st.Warnings = slices.DeleteFunc(slices.Clone(a.warnings), func(w string) bool { return slices.Contains(st.Problems, w) })
-	if m.hasMoons && (st.Upstream == nil || !st.Upstream.Forward) {
-		st.Warnings = append(st.Warnings, "a device whose nearest root is the moon of this cluster reaches no other device that only its planet knows: "+
-			"give that planet to rootctl upstream set --forward")
-	}
-	st.Prediction = m.predictionState()
-	var express []string
-	st.Express, express = m.expressState()
-	st.Warnings = append(st.Warnings, express...)
+	st.Express, _ = m.expressState()
 	var planet uint64
 	if p := state.Planet; p != nil {
 		st.Planet, planet = cluster.Summary(p), p.World.Timestamp

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // openBackups makes the parts that keep copies of the cluster, and the connection to the second cluster, which holds some of them.
@@ -26,7 +27,10 @@ func (m *member) openBackups(changes *fsm.Feed) error {
 	m.cluster.SparesFormer = backup.IsTrial
 	m.fleet = partner.New(partner.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Dial: m.platform.DialTCP, Logger: m.log,
-		Problems: func() []string { _, problems := m.ready(); return problems },
+		Problems: func() []string {
+			_, problems := m.Ready()
+			return problem.Texts(problems)
+		},
 	})
 	o := backup.Options{
 		Cluster: m.cluster, Changes: changes, Dir: m.dir, Server: m.backups, FileStore: file.Store, Partner: m.fleet.Copies, Logger: m.log,

@@ -25,6 +25,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -486,21 +487,24 @@ func checkEndpoints(list []netip.AddrPort) string {
 
 // Warnings returns what is allowed but probably unintended, one sentence each.
 func (c *Config) Warnings() []string {
-	return slices.Concat(datadir.EndpointWarnings(c.Endpoints), c.risks(), c.portClashes())
+	return slices.Concat(datadir.EndpointWarnings(c.Endpoints), problem.Texts(c.risks()), problem.Texts(c.portClashes()))
 }
 
 // risks returns what is allowed, but makes the root less safe.
-func (c *Config) risks() (ws []string) {
+func (c *Config) risks() (ws []problem.Problem) {
 	if a := c.HTTP.Listen; a.IsValid() && !a.Addr().IsLoopback() && !a.Addr().IsPrivate() {
-		ws = append(ws, fmt.Sprintf("metrics are served on %s without a password: keep it behind a firewall", a))
+		ws = append(ws, problem.MetricsExposed.Newf("", "metrics are served on %s without a password: keep it behind a firewall", a))
 	}
 	for _, a := range c.Frontends.Listen {
 		if !a.Addr().IsLoopback() {
-			ws = append(ws, fmt.Sprintf("the API for front ends listens on %s, and its token is sent without encryption: keep it in a network that you trust", a))
+			ws = append(ws, problem.FrontEndsExposed.Newf(a.String(),
+				"the API for front ends listens on %s, and its token is sent without encryption: keep it in a network that you trust", a))
 		}
 	}
 	if c.Backup.Store != "" && c.Backup.Recipients == "" {
-		ws = append(ws, "backups hold no secrets: the root's identity and the planet's signing key are not in them. To include them, set backup.recipients")
+		ws = append(ws, problem.BackupWithoutSecrets.New("",
+			"backups hold no secrets: the root's identity and the planet's signing key are not in them. "+
+				"To include them, set backup.recipients"))
 	}
 	return ws
 }

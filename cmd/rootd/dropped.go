@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -91,12 +91,13 @@ func (m *member) listening() []netip.AddrPort {
 	return all
 }
 
-// droppedNotices returns a sentence for each dropped endpoint that still has clients.
-func (m *member) droppedNotices() (all []string) {
+// droppedProblems returns a problem for each dropped endpoint that still has clients.
+func (m *member) droppedProblems() (all []problem.Problem) {
 	staying := m.steering.AtDropped()
 	for _, e := range slices.SortedFunc(maps.Keys(staying), netip.AddrPort.Compare) {
-		all = append(all, fmt.Sprintf("the dropped endpoint %s still has devices (%d): keep it open until they have moved; "+
-			"they need another endpoint of that address family in the planet", e, staying[e]))
+		all = append(all, problem.EndpointDropped.Newf(e.String(),
+			"the dropped endpoint %s still has devices (%d): keep it open until they have moved; "+
+				"they need another endpoint of that address family in the planet", e, staying[e]))
 	}
 	return all
 }

@@ -30,8 +30,8 @@ func enrollIfEmpty(ctx context.Context, process *handover.Process, inv *Invocati
 	}
 	d, err := datadir.Read(cfg.DataDir)
 	if err == nil {
-		for _, notice := range cfg.Restore.Notices() {
-			log.Warn("configuration", "reason", notice)
+		for _, p := range cfg.Restore.ListProblems() {
+			log.Warn("configuration", "reason", p.Text)
 		}
 		return cfg.Join.CheckOwnRoot(d)
 	}

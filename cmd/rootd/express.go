@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 const expressConversations = 1 << 16 // 8 MiB
@@ -43,10 +44,10 @@ func (m *member) withoutExpress(err error) {
 }
 
 // expressState reports which interfaces use the XDP program, and why the others do not.
-func (m *member) expressState() (works string, warnings []string) {
+func (m *member) expressState() (works string, warnings []problem.Problem) {
 	const failed = "does not work: see rootctl doctor"
 	if reason := m.notExpress.Load(); reason != nil {
-		return failed, []string{*reason}
+		return failed, problem.ExpressFailing.If("", *reason)
 	}
 	if m.express == nil {
 		return "", nil
@@ -54,7 +55,7 @@ func (m *member) expressState() (works string, warnings []string) {
 	var on []string
 	for _, i := range m.express.Interfaces() {
 		if i.Mode == "" {
-			warnings = append(warnings, fmt.Sprintf("relay.express does not work on %s: %s", i.Name, i.Reason))
+			warnings = append(warnings, problem.ExpressFailing.Newf(i.Name, "relay.express does not work on %s: %s", i.Name, i.Reason))
 		} else {
 			on = append(on, fmt.Sprintf("%s (%s)", i.Name, i.Mode))
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"runtime"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -21,18 +21,22 @@ import (
 // machineWarnings returns the settings that this machine cannot satisfy, each with its fix. rootd runs anyway, but not as it was
 // configured.
 func (c *Config) machineWarnings() []string {
-	ws := slices.Concat(missingAddresses(c.Listen), bufferWarnings(&c.UDP))
+	return problem.Texts(slices.Concat(missingAddresses(c.Listen), c.machineProblems()))
+}
+
+// machineProblems returns those of these settings that are checked only at the start.
+func (c *Config) machineProblems() []problem.Problem {
+	all := bufferProblems(&c.UDP)
 	if machine, err := datadir.ReadInterfaces(); err == nil {
-		ws = append(ws, machine.Warnings(c.Endpoints)...)
+		for _, text := range machine.Warnings(c.Endpoints) {
+			all = append(all, problem.EndpointUnsuitable.New("", text))
+		}
 	}
-	if w := c.Backup.unwritable(); w != "" {
-		ws = append(ws, w)
-	}
-	return ws
+	return append(all, problem.ConfiguredStoreUnwritable.If("", c.Backup.unwritable())...)
 }
 
 // missingAddresses names the addresses that no interface of this machine has now.
-func missingAddresses(listen []netip.AddrPort) (missing []string) {
+func missingAddresses(listen []netip.AddrPort) (missing []problem.Problem) {
 	for _, at := range listen {
 		if at.Addr().IsUnspecified() {
 			continue
@@ -41,7 +45,8 @@ func missingAddresses(listen []netip.AddrPort) (missing []string) {
 		if err == nil {
 			_ = s.Close()
 		} else if errors.Is(err, syscall.EADDRNOTAVAIL) {
-			missing = append(missing, fmt.Sprintf("listen address %s: no interface has it. rootd serves there as soon as one does; behind a NAT, listen on 0.0.0.0", at))
+			missing = append(missing, problem.ListenAddressMissing.Newf(at.String(),
+				"listen address %s: no interface has it. rootd serves there as soon as one does; behind a NAT, listen on 0.0.0.0", at))
 		}
 	}
 	return missing
@@ -52,9 +57,9 @@ const addressesEvery = 2 * time.Second
 
 // watchAddresses logs when addresses of the configuration are missing, and when they are back.
 func watchAddresses(ctx context.Context, listen []netip.AddrPort, log *slog.Logger) error {
-	logged := missingAddresses(listen) // the start has logged them
+	logged := problem.Texts(missingAddresses(listen)) // the start has logged them
 	for wait.Tick(ctx, addressesEvery) {
-		now := missingAddresses(listen)
+		now := problem.Texts(missingAddresses(listen))
 		if slices.Equal(now, logged) {
 			continue
 		}
@@ -69,8 +74,8 @@ func watchAddresses(ctx context.Context, listen []netip.AddrPort, log *slog.Logg
 	return nil
 }
 
-// bufferWarnings names the socket buffers that the kernel makes smaller than configured.
-func bufferWarnings(c *UDPConfig) (ws []string) {
+// bufferProblems names the socket buffers that the kernel makes smaller than configured.
+func bufferProblems(c *UDPConfig) (ws []problem.Problem) {
 	if runtime.GOOS != "linux" {
 		return nil // other systems do not report what they grant
 	}
@@ -89,7 +94,8 @@ func bufferWarnings(c *UDPConfig) (ws []string) {
 		{"udp.send_buffer", "net.core.wmem_max", c.SendBuffer, s.Stats().SendBuffer / doubled},
 	} {
 		if b.got < int(b.want) {
-			ws = append(ws, fmt.Sprintf("%s is %s, but the kernel grants only %s, and packets are lost in bursts: install the sysctl.conf of this release (see docs/install.md), or sudo sysctl -w %s=%d",
+			ws = append(ws, problem.BuffersSmall.Newf(b.key, "%s is %s, but the kernel grants only %s, and packets are lost in bursts: "+
+				"install the sysctl.conf of this release (see docs/install.md), or sudo sysctl -w %s=%d",
 				b.key, b.want, config.Bytes(b.got), b.sysctl, b.want))
 		}
 	}

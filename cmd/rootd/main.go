@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Exit codes, for service managers and scripts.
@@ -71,7 +72,7 @@ func mainExit(ctx context.Context, process *handover.Process, args []string, std
 	case inv.Check:
 		d, readErr := datadir.Read(inv.Config.DataDir) // without a data directory, some checks are skipped
 		isMember := !errors.Is(readErr, datadir.ErrMissing)
-		warnings := slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), inv.Config.reach(d).problems())
+		warnings := slices.Concat(inv.Config.Warnings(), inv.Config.machineWarnings(), problem.Texts(inv.Config.reach(d).problems()))
 		for _, w := range slices.Concat(inv.environmentWarnings(), warnings) {
 			fmt.Fprintln(stdout, "warning:", w)
 		}

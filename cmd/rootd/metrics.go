@@ -147,8 +147,7 @@ func memberMetrics() metrics {
 	backup := of(&all, func(m *member) *agent.Status { s := m.copies.Counters(); return &s })
 
 	add("ready", gauge, "1 if /readyz reports that devices are served.", nil, func(m *member) []sample {
-		ready, _ := m.ready()
-		return one(yes(ready))
+		return one(yes(m.isReady()))
 	})
 	add("start_time_seconds", gauge, "Start time of the process in seconds since 1970.", nil, func(m *member) []sample {
 		return one(float64(m.started.UnixMilli()) / 1000)

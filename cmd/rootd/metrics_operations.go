@@ -1,6 +1,7 @@
 package main
 
 import (
+	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
@@ -28,7 +29,7 @@ func operationMetrics(all *metrics) {
 	state("operation_step_timestamp_seconds", gauge, "Time of the last step of an upgrade or a rolling restart in seconds since 1970; 0: none.",
 		func(s *fsm.State) float64 { return float64(s.Operation.Last) / 1000 })
 	state("operation_failed", gauge, "1 if the cluster has taken back or given up its last upgrade or restart.",
-		func(s *fsm.State) float64 { return yes(lastFailure(s) != "") })
+		func(s *fsm.State) float64 { return yes(upgrade.LastFailure(s) != "") })
 	add("backup_scheduled", gauge, "1 if backups go to a store or to the second cluster.", nil, func(m *member) []sample {
 		return one(yes(m.copies.Scheduled()))
 	})
@@ -60,8 +61,5 @@ func operationMetrics(all *metrics) {
 		return one(float64(m.portal.Load().Guesses.Load()))
 	})
 	webhookMetrics(all)
-	add("problems", gauge, "Problems that rootctl status names at this member.", nil, func(m *member) []sample {
-		_, problems := m.ready()
-		return one(float64(len(problems)))
-	})
+	problemMetrics(all)
 }

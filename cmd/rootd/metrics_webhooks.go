@@ -7,6 +7,6 @@ func webhookMetrics(all *metrics) {
 			return list(value("taken", m.webhooks.Taken.Load()), value("failed", m.webhooks.Failed.Load()))
 		})
 	all.add("webhooks_failing", gauge, "Webhooks that do not take their events, or are disabled.", nil, func(m *member) []sample {
-		return one(float64(len(m.webhooks.Notices())))
+		return one(float64(len(m.webhooks.ListProblems())))
 	})
 }

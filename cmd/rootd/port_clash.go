@@ -1,13 +1,14 @@
 package main
 
 import (
-	"fmt"
 	"net/netip"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
-// portClashes returns a warning for each listener that takes the TCP port of the API for front ends. That port follows the UDP port by
+// portClashes returns a problem for each listener that takes the TCP port of the API for front ends. That port follows the UDP port by
 // default, so a root on port 9994 meets the default of http.listen.
-func (c *Config) portClashes() (warnings []string) {
+func (c *Config) portClashes() (all []problem.Problem) {
 	others := []struct {
 		key string
 		at  netip.AddrPort
@@ -19,11 +20,11 @@ func (c *Config) portClashes() (warnings []string) {
 			}
 			sameAddress := api.Addr() == other.at.Addr() || api.Addr().IsUnspecified() || other.at.Addr().IsUnspecified()
 			if api.Port() != 0 && api.Port() == other.at.Port() && sameAddress {
-				warnings = append(warnings, fmt.Sprintf(
+				all = append(all, problem.PortClash.Newf(other.key,
 					"%s and the API for front ends both need TCP %s: give %[1]s or frontends.listen another port", other.key, api))
 				break
 			}
 		}
 	}
-	return warnings
+	return all
 }

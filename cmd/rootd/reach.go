@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // reach holds the addresses that decide whether clients and other members can reach this one.
@@ -71,27 +72,28 @@ func wildcard(v4 bool, port uint16) netip.AddrPort {
 }
 
 // reachProblems returns why others cannot reach this running member.
-func (m *member) reachProblems() []string {
+func (m *member) reachProblems() []problem.Problem {
 	r := m.cfg.reach(m.dir)
 	r.endpoints, r.listen = m.cluster.Endpoints(), slices.Concat(m.cfg.Listen, m.further)
 	return slices.Concat(r.problems(), m.addresses.lost())
 }
 
-// problems returns why others cannot reach this member, one sentence each, with the setting that fixes it.
-func (r reach) problems() (all []string) {
+// problems returns why others cannot reach this member, each with the setting that fixes it.
+func (r reach) problems() (all []problem.Problem) {
 	var why string
 	if r.listen, why = served(r.listen); why != "" {
-		all = append(all, why)
+		all = append(all, problem.EndpointUnserved.New("listen", why))
 	}
 	for _, e := range r.endpoints {
 		if why := r.unserved(e); why != "" {
-			all = append(all, fmt.Sprintf("clients cannot reach the endpoint %s: %s", e, why))
+			all = append(all, problem.EndpointUnserved.Newf(e.String(), "clients cannot reach the endpoint %s: %s", e, why))
 		}
 	}
 	at, err := netip.ParseAddrPort(r.address)
 	oneAddress := r.cluster.IsValid() && !r.cluster.Addr().IsUnspecified()
 	if err == nil && oneAddress && at.Addr().Is4() != r.cluster.Addr().Is4() {
-		all = append(all, fmt.Sprintf("other members cannot reach this one at %s: cluster.listen = %q serves %s only; set cluster.listen = %q",
+		all = append(all, problem.EndpointUnserved.Newf("cluster.listen",
+			"other members cannot reach this one at %s: cluster.listen = %q serves %s only; set cluster.listen = %q",
 			at, r.cluster, "IP"+family(r.cluster), wildcard(at.Addr().Is4(), r.cluster.Port())))
 	}
 	return all

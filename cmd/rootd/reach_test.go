@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func TestReach(t *testing.T) {
@@ -41,7 +43,7 @@ func TestReach(t *testing.T) {
 		for s := range strings.FieldsSeq(c.machine) {
 			r.machine = append(r.machine, netip.MustParseAddr(s))
 		}
-		got := r.problems()
+		got := problem.Texts(r.problems())
 		if (c.want == "") != (len(got) == 0) || len(got) > 1 || c.want != "" && !strings.Contains(got[0], c.want) {
 			t.Errorf("%s: %q, expected %q", c.name, got, c.want)
 		}

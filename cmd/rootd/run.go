@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -46,6 +47,7 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/console"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1/probe"
 	"github.com/rootd/rootd/transport/wait"
@@ -110,7 +112,9 @@ type member struct {
 
 	portal atomic.Pointer[portal.Portal] // the relay and the console accept connections before it is there
 
-	unreadable records.Checker
+	unreadable     records.Checker
+	startProblems  []problem.Problem        // of the configuration and the machine, as they were at the start
+	stagedProblems func() []problem.Problem // nil except in tests: problems whose cause a test cannot make
 
 	listenBriefly udp.ListenFunc // opens sockets that a successor does not inherit
 
@@ -218,10 +222,14 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
 	m.webhooks = webhook.New(webhook.Options{
 		Cluster: m.cluster, Identity: m.dir.Identity, Backups: m.copies.Health, Transport: m.outgoing, Logger: m.log,
-		Expiring: func() []string { return m.portal.Load().ExpiringCertificates() },
+		Problems: m.listProblems,
 		Gateways: func() []netadmin.GatewayOf { return m.networks.Admin().Gateways() },
 	})
 	m.returns = enroll.NewReturns(m.cluster, cfg.Join, m.log)
+	m.startProblems = slices.Concat(cfg.risks(), cfg.portClashes())
+	if m.spare != nil { // nil in tests, where members share a machine
+		m.startProblems = append(m.startProblems, cfg.machineProblems()...)
+	}
 	m.listenConsole(ctx)
 	m.listenLinks(ctx)
 	m.listenForProxy(ctx)

@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // serve runs all parts until they have ended. Shutdown has five steps: hand over clients and leadership ([member.windDown]), stop the
@@ -193,7 +194,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 func (m *member) logStart() {
 	warnings := m.cfg.Warnings()
 	if m.spare != nil {
-		warnings = slices.Concat(warnings, m.cfg.machineWarnings(), m.reachProblems())
+		warnings = slices.Concat(warnings, m.cfg.machineWarnings(), problem.Texts(m.reachProblems()))
 	}
 	for _, w := range warnings {
 		m.log.Warn("configuration", "reason", w)
@@ -211,8 +212,8 @@ func (m *member) announce(ctx context.Context) error {
 
 // condition is one line for systemctl status.
 func (m *member) condition() string {
-	if _, problems := m.ready(); len(problems) > 0 {
-		return problems[0]
+	if _, problems := m.Ready(); len(problems) > 0 {
+		return problems[0].Text
 	}
 	return fmt.Sprintf("root %v serves devices", m.dir.Identity.Address)
 }

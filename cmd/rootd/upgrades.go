@@ -28,9 +28,6 @@ func (m *member) newUpgrades(source upgrade.Source) *upgrade.Agent {
 	return agent
 }
 
-// Ready implements [upgrade.Host].
-func (m *member) Ready() (bool, []string) { return m.ready() }
-
 // Traffic implements [upgrade.Host]. Anybody can send junk, so it must not make a version look bad.
 func (m *member) Traffic() selfcheck.Traffic {
 	c := m.root.Stats().Counters

@@ -32,6 +32,7 @@ import (
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/controllerapi"
 	"github.com/rootd/rootd/transport/install"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -314,12 +315,12 @@ func serveHTTP(ctx context.Context, m *member, registry *prometheus.Registry, l 
 	mux.Handle("GET /targets", serveTargets(m.cluster.View(), m.cluster.ID(), port))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		ready, problems := m.ready()
+		ready, problems := m.Ready()
 		if !ready {
-			http.Error(w, strings.Join(problems, "\n"), http.StatusServiceUnavailable)
+			http.Error(w, strings.Join(problem.Texts(problems), "\n"), http.StatusServiceUnavailable)
 			return
 		}
-		fmt.Fprintln(w, strings.Join(append([]string{"ok"}, problems...), "\n"))
+		fmt.Fprintln(w, strings.Join(append([]string{"ok"}, problem.Texts(problems)...), "\n"))
 	})
 	return admin.Serve(ctx, "metrics", &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}, l)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 const year = 365 * 24 * time.Hour
@@ -68,7 +69,8 @@ func (w *world) joinAndLeave() {
 }
 
 func (h *host) clockProblems() []string {
-	return slices.DeleteFunc(h.running().cluster.Problems(), func(p string) bool { return !strings.Contains(p, "clock") })
+	all := problem.Texts(h.running().cluster.ListProblems())
+	return slices.DeleteFunc(all, func(p string) bool { return !strings.Contains(p, "clock") })
 }
 
 func (w *world) follower() *host {

@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -240,8 +241,8 @@ func TestDamageInACluster(t *testing.T) {
 			d.allName(h, "is repaired")
 		}
 		d.until("the states are compared after "+what, time.Minute, func() bool { return h.running().cluster.Consistency.Latest() != nil })
-		if problem := h.running().cluster.Consistency.Problem(); problem != "" {
-			d.Fatalf("%s: %s", what, problem)
+		if differs := h.running().cluster.Consistency.ListProblems(); differs != nil {
+			d.Fatalf("%s: %s", what, differs)
 		}
 		d.removeOldFiles(h)
 		d.putBackOptionalKeys(intact, h)
@@ -270,7 +271,8 @@ func (w *world) allName(h *host, text string) {
 	w.Helper()
 	w.until(fmt.Sprintf("every status says that %s %s", h.name, text), time.Minute, func() bool {
 		return !slices.ContainsFunc(w.hosts, func(o *host) bool {
-			return o.running() != nil && !slices.ContainsFunc(o.running().repairNotices(), func(notice string) bool {
+			kinds := []*problem.Kind{problem.MemberRepairing, problem.MemberRepaired}
+			return o.running() != nil && !slices.ContainsFunc(o.running().problemTexts(kinds...), func(notice string) bool {
 				return strings.HasPrefix(notice, "member "+h.name+" ") && strings.Contains(notice, text)
 			})
 		})
@@ -287,6 +289,6 @@ func (w *world) removeOldFiles(h *host) {
 		}
 	}
 	w.until("no status names a repair", time.Minute, func() bool {
-		return !slices.ContainsFunc(w.hosts, func(o *host) bool { return len(o.running().repairNotices()) > 0 })
+		return !slices.ContainsFunc(w.hosts, func(o *host) bool { return len(o.running().cluster.Repairs()) > 0 })
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // withClients runs f with members of Alice, one of Bob, and clients of a current version behind NATs.
@@ -25,7 +26,10 @@ func withClients(t *testing.T, members int, ports []uint16, f func(*twoRoots)) {
 // notices returns what the status of a member says about endpoints.
 func (h *host) notices() string {
 	m := h.running()
-	return strings.Join(m.endpointNotices(m.cluster.View().State()), "\n")
+	return strings.Join(m.problemTexts(
+		problem.EndpointUnreached, problem.EndpointFiltered, problem.EndpointDeserted, problem.EndpointDropped,
+		problem.OtherRootSilent, problem.OtherRootNotRelaying, problem.CannotRelay,
+	), "\n")
 }
 
 // unreached returns the endpoints of a member that the leader lists as unreached.

@@ -26,6 +26,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/udp"
 )
 
@@ -269,6 +270,12 @@ func (l *incarnation) platform() *cluster.Platform {
 		ListenAdmin: func(string) (net.Listener, error) { return h.w.tcp.Host(h.v4).Listen(adminPort) },
 		Usage:       func() cluster.Usage { return cluster.Usage{} }, // real CPU time is meaningless in virtual time
 	}
+}
+
+// problemTexts returns the texts of the member's problems of some kinds.
+func (l *incarnation) problemTexts(kinds ...*problem.Kind) []string {
+	all := l.collect(l.ownProblems(), l.otherProblems())
+	return problem.Texts(problem.Select(all, func(k *problem.Kind) bool { return slices.Contains(kinds, k) }))
 }
 
 // dialed is a connected UDP socket.

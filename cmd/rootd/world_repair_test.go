@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,7 +55,7 @@ func (w *world) haveOneState() {
 	for _, h := range w.hosts {
 		c := h.running().cluster
 		w.until(h.name+" agrees with the others", time.Minute, func() bool {
-			return c.Consistency.Latest() != nil && c.Consistency.Problem() == ""
+			return c.Consistency.Latest() != nil && c.Consistency.ListProblems() == nil
 		})
 		if c.View().State().Settings.KeepAlive == 7*time.Hour {
 			w.Errorf("%s has the wrong state", h.name)
@@ -115,8 +116,8 @@ func TestTwoThatDiffer(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, h := range w.hosts {
 			c := h.running().cluster
-			if problem := c.Consistency.Problem(); !strings.Contains(problem, "rootctl member demote") || c.Fenced() {
-				w.Fatalf("%s: fenced %v, problem %q", h.name, c.Fenced(), problem)
+			if differs := fmt.Sprint(c.Consistency.ListProblems()); !strings.Contains(differs, "rootctl member demote") || c.Fenced() {
+				w.Fatalf("%s: fenced %v, problem %q", h.name, c.Fenced(), differs)
 			}
 		}
 		if _, err := w.leader().cluster.DemoteMember(w.Context(), odd.name, false); err != nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -26,7 +27,11 @@ type web struct {
 }
 
 func (w *web) RoundTrip(q *http.Request) (*http.Response, error) {
-	return (*w.server.Load()).RoundTrip(q)
+	server := w.server.Load()
+	if server == nil { // the data of a release has a webhook
+		return nil, errors.New("this world has no web server")
+	}
+	return (*server).RoundTrip(q)
 }
 
 // receiver is the web server of all webhooks on an earth.
@@ -66,7 +71,7 @@ func (r *receiver) got(want ...string) (tries int) {
 	return tries
 }
 
-// withWebhooks runs f with a webhook for all subjects, and one for members.
+// withWebhooks runs f with a webhook for all subjects but problems, and one for members.
 func withWebhooks(t *testing.T, members int, f func(*lan, *receiver)) {
 	t.Helper()
 	inWorld(t, 1, members, nil, func(w *world) {
@@ -75,7 +80,8 @@ func withWebhooks(t *testing.T, members int, f func(*lan, *receiver)) {
 		r := &receiver{t: w.T}
 		r.status.Store(http.StatusOK)
 		w.web.server.Store(new(http.RoundTripper(r)))
-		for name, subjects := range map[string][]string{"all": nil, "members": {admin.SubjectMember}} {
+		all := []string{admin.SubjectDevice, admin.SubjectMember, admin.SubjectBackup}
+		for name, subjects := range map[string][]string{"all": all, "members": {admin.SubjectMember}} {
 			q := &admin.NewWebhook{Name: name, URL: "https://hooks.example/" + name, Secret: hookSecret, Subjects: subjects}
 			if _, err := w.leader().webhooks.AddWebhook(ctx, q); err != nil {
 				w.Fatal(err)
@@ -119,7 +125,7 @@ func TestWebhooksOncePerCluster(t *testing.T) {
 		l.asks(l.id)
 		l.asks(l.id)
 		time.Sleep(90 * time.Second)
-		if notices := l.hosts[2].running().webhooks.Notices(); len(notices) != 1 || !strings.Contains(notices[0], "status 502") {
+		if notices := l.hosts[2].running().webhooks.ListProblems(); len(notices) != 1 || !strings.Contains(notices[0].Text, "status 502") {
 			l.Errorf("notices: %q", notices)
 		}
 		dead := l.leader().host
@@ -131,7 +137,7 @@ func TestWebhooksOncePerCluster(t *testing.T) {
 		l.settle()
 		time.Sleep(10 * time.Second)
 		r.got("/all member.up", "/members member.up")
-		if notices := dead.running().webhooks.Notices(); notices != nil {
+		if notices := dead.running().webhooks.ListProblems(); notices != nil {
 			l.Errorf("notices: %q", notices)
 		}
 	})
@@ -185,13 +191,13 @@ func TestRefusedEventHoldsUpNoOther(t *testing.T) {
 		l.asks(l.id)
 		time.Sleep(time.Minute)
 		r.got("/all device.waiting")
-		if notices := l.leader().webhooks.Notices(); len(notices) != 1 || !strings.Contains(notices[0], "status 400: invalid_payload") {
+		if notices := l.leader().webhooks.ListProblems(); len(notices) != 1 || !strings.Contains(notices[0].Text, "status 400: invalid_payload") {
 			l.Errorf("notices: %q", notices)
 		}
 		refusedID.Store(new(""))
 		time.Sleep(100 * time.Second)
 		r.got("/all device.waiting")
-		if notices := l.leader().webhooks.Notices(); notices != nil {
+		if notices := l.leader().webhooks.ListProblems(); notices != nil {
 			l.Errorf("notices: %q", notices)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/rpc"
 )
 
@@ -185,14 +186,19 @@ func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bun
 // renewalMargin is how long before its certificate expires a member reports that it cannot renew it.
 const renewalMargin = 5 * 24 * time.Hour
 
-// Problem explains that this member's certificate has expired or is about to, "" if neither.
-func (a *Authority) Problem(now time.Time) string {
+// ListProblems returns a problem if the CA is not valid, or if this member's certificate has expired or is about to.
+func (a *Authority) ListProblems(now time.Time) []problem.Problem {
 	if a.calls == nil {
-		return ""
+		return nil
 	}
 	if why := a.caProblem(now); why != "" {
-		return why
+		return problem.CAInvalid.If("", why)
 	}
+	return problem.MemberCertificate.If("", a.certificateProblem(now))
+}
+
+// certificateProblem explains that this member's certificate has expired or is about to, "" if neither.
+func (a *Authority) certificateProblem(now time.Time) string {
 	const hint = "start a member that has " + datadir.FileCAKey + " in its data directory, or copy that file to this member and restart it"
 	switch end := a.keychain.Load().Credential.Self().NotAfter; {
 	case now.After(end):

@@ -306,18 +306,6 @@ func nameOf(s *fsm.State, id table.MemberID, configured, created string) (name, 
 	return configured, ""
 }
 
-// Problems returns what is wrong between this member, its configuration and the others, and what to do.
-func (c *Cluster) Problems() []string {
-	all := append(c.Presence.Problems(), c.timekeeper.problems()...)
-	if c.nameProblem != "" {
-		all = append(all, c.nameProblem)
-	}
-	if why := c.Publisher.unpublished(); why != "" {
-		all = append(all, why)
-	}
-	return all
-}
-
 func (c *Cluster) makeParts() {
 	o, s := &c.o, c.self
 	p := &prober{hello: o.Prober, own: o.Listen}

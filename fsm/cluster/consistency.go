@@ -14,6 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -142,17 +143,18 @@ func (c *ConsistencyChecker) Latest() *Comparison {
 	return nil
 }
 
-// Problem describes a state that differs, "" if it does not.
-func (c *ConsistencyChecker) Problem() string {
+// ListProblems returns a problem if the state of this member differs from that of others.
+func (c *ConsistencyChecker) ListProblems() []problem.Problem {
 	v := c.latest.Load()
 	switch {
 	case v == nil || !v.Differs():
-		return ""
+		return nil
 	case v.outvoted:
-		return v.describe("the majority's") + "; this member restarts, and takes the state of the others"
+		return problem.StateDiffers.If("", v.describe("the majority's")+"; this member restarts, and takes the state of the others")
 	}
-	return v.describe("that of "+strings.Join(v.disputes, " and ")) + "; no majority of the voters agrees, so all go on serving: " +
+	const advice = "; no majority of the voters agrees, so all go on serving: " +
 		"start the voters that are down, or let the member with the wrong state take the other one: rootctl member demote NAME"
+	return problem.StateDiffers.If("", v.describe("that of "+strings.Join(v.disputes, " and "))+advice)
 }
 
 func (v *verdict) describe(theirs string) string {

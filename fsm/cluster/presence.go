@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"math"
@@ -22,6 +21,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/rpc"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
@@ -59,7 +59,7 @@ type Presence struct {
 	mayLag   bool                      // its log is an old copy, and the cluster has taken its vote
 	twin     string                    // where another machine runs as this member; "": none
 	yields   bool                      // the other machine takes part in Raft, so this one does not
-	problem  string                    // why this member is out of Raft, or finds no others
+	problem  problem.Problem           // why this member is out of Raft, or finds no others; the zero value: neither
 }
 
 // memberRecord is what this member remembers about a member, which may be itself. It is stored in a file, because all members may stop at
@@ -452,31 +452,35 @@ func (p *Presence) decide(ctx context.Context, others []*other, last uint64, wai
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before := p.problem
+	before := p.problem.Text
 	p.stale, p.mayLag, p.twin, p.yields = stale && !mayLag, mayLag, twin, yields
 	switch {
 	case yields:
-		p.problem = fmt.Sprintf("another machine, at %s, runs with a copy of this data directory: this one does not vote; stop it, or the other one", twin)
+		p.problem = problem.DataDirectoryCopied.Newf(p.name,
+			"another machine, at %s, runs with a copy of this data directory: this one does not vote; stop it, or the other one", twin)
 	case p.stale:
-		p.problem = fmt.Sprintf("the log ends at entry %d, but this member had confirmed entry %d: the data directory is an old copy, and this member does not vote; "+
-			readmitHint, last, confirmed, p.name)
+		p.problem = problem.DataDirectoryOld.Newf(p.name, "the log ends at entry %d, but this member had confirmed entry %d: "+
+			"the data directory is an old copy, and this member does not vote; "+readmitHint, last, confirmed, p.name)
 	case twin != "":
-		p.problem = fmt.Sprintf("another machine, at %s, runs with a copy of this data directory: stop it", twin)
+		p.problem = problem.DataDirectoryCopied.Newf(p.name,
+			"another machine, at %s, runs with a copy of this data directory: stop it", twin)
 	case alone && callBackFailed && reached == "":
-		p.problem = fmt.Sprintf("other members cannot connect to %s: open this TCP and UDP port, or set cluster.address to the host and port at which they reach this member",
+		p.problem = problem.ClusterPortClosed.Newf("", "other members cannot connect to %s: open this TCP and UDP port, "+
+			"or set cluster.address to the host and port at which they reach this member",
 			strings.Join(p.network.candidates(p.view.State()), " or "))
 	case alone && len(silent) > 0:
-		p.problem = fmt.Sprintf("no answer from %s; if members have new addresses, name one of them here: cluster.peers = \"HOST:PORT\" in the configuration, or rootd -cluster-peers HOST:PORT",
+		p.problem = problem.MembersNotFound.Newf("", "no answer from %s; if members have new addresses, name one of them here: "+
+			"cluster.peers = \"HOST:PORT\" in the configuration, or rootd -cluster-peers HOST:PORT",
 			strings.Join(silent, ", "))
 	default:
-		p.problem = ""
+		p.problem = problem.Problem{}
 	}
-	if p.problem != before && p.problem != "" {
+	if p.problem.Text != before && p.problem.Text != "" {
 		select {
 		case p.write <- struct{}{}: // a restart must not forget it
 		default:
 		}
-		p.logger.Warn("member is not well connected", "reason", p.problem)
+		p.logger.Warn("member is not well connected", "reason", p.problem.Text)
 	}
 	if may := !yields && !p.stale && (p.active || len(silent) == 0 || waited); may != p.active {
 		p.active = may
@@ -491,15 +495,15 @@ func (p *Presence) flag(field *bool) bool {
 	return *field
 }
 
-// Problems returns what is wrong with the addresses and the data directories of the members, and what to do.
-func (p *Presence) Problems() (all []string) {
+// ListProblems returns what is wrong with the addresses and the data directories of the members, and what to do.
+func (p *Presence) ListProblems() (all []problem.Problem) {
 	if p == nil {
 		return nil
 	}
 	s := p.view.State()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.problem != "" {
+	if p.problem.Text != "" {
 		all = append(all, p.problem)
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.known)) {
@@ -509,10 +513,13 @@ func (p *Presence) Problems() (all []string) {
 		}
 		name := s.MemberName(id)
 		if time.Since(k.copiesAt) < copyFor {
-			all = append(all, fmt.Sprintf("two machines run with copies of the data directory of member %s, at %s: stop one of them", name, strings.Join(k.copies, " and ")))
+			all = append(all, problem.DataDirectoryCopied.Newf(name,
+				"two machines run with copies of the data directory of member %s, at %s: stop one of them",
+				name, strings.Join(k.copies, " and ")))
 		}
 		if time.Since(k.staleAt) < copyFor {
-			all = append(all, fmt.Sprintf("member %s runs with an old copy of its data directory, and does not vote: "+readmitHint, name, name))
+			all = append(all, problem.DataDirectoryOld.Newf(name,
+				"member %s runs with an old copy of its data directory, and does not vote: "+readmitHint, name, name))
 		}
 	}
 	return all

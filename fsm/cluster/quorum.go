@@ -76,23 +76,23 @@ func IsOneOfTwoVoters(state *fsm.State, id table.MemberID) bool {
 	return len(voters) == 2 && slices.Contains(voters, id)
 }
 
-// QuorumNotices returns a warning if the cluster has two voters.
-func QuorumNotices(state *fsm.State) []string {
+// twoVotersWarning returns a warning if the cluster has two voters, else "".
+func twoVotersWarning(state *fsm.State) string {
 	voters := voterIDs(state)
 	if len(voters) != 2 {
-		return nil
+		return ""
 	}
 	warning := fmt.Sprintf("only two members vote, %s and %s, so losing either stops all changes: ",
 		knownName(state, voters[0]), knownName(state, voters[1]))
 	for _, id := range voters {
 		if state.IsRemoved(id) || state.StatusOf(id) == fsm.StatusDown {
-			return []string{warning + missingVoterHint(state, id)}
+			return warning + missingVoterHint(state, id)
 		}
 	}
 	if len(state.Members) > 2 {
-		return []string{warning + "let a third member vote (rootctl member promote, rootctl config set voters)"}
+		return warning + "let a third member vote (rootctl member promote, rootctl config set voters)"
 	}
-	return []string{warning + "add a third member (rootctl token create)"}
+	return warning + "add a third member (rootctl token create)"
 }
 
 // explainNoQuorum is [noQuorum], with the next step if this member is one of two voters.

@@ -107,7 +107,7 @@ func TestJudgeDemotion(t *testing.T) {
 	}
 }
 
-func TestQuorumNotices(t *testing.T) {
+func TestTwoVotersWarning(t *testing.T) {
 	for members, want := range map[string]string{
 		"V":   "",
 		"VN":  "",
@@ -117,7 +117,7 @@ func TestQuorumNotices(t *testing.T) {
 		"Vv":  "start rootd on m2 again; to remove it, leave it running",
 		"VR":  "m2 was removed but still has its vote",
 	} {
-		got := strings.Join(QuorumNotices(clusterOf(members)), "\n")
+		got := twoVotersWarning(clusterOf(members))
 		if !matches(got, want) {
 			t.Errorf("%s: %q, want %q", members, got, want)
 		}

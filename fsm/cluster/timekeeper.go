@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/rpc"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -270,7 +271,7 @@ func (p *clockPoll) wrong(moved time.Duration) clockErrors {
 }
 
 // problems names the machines whose clock is wrong.
-func (k *timekeeper) problems() (all []string) {
+func (k *timekeeper) problems() (all []problem.Problem) {
 	const fix = "turn on time synchronization there (timedatectl set-ntp true)"
 	clock, state := k.view.Clock(), k.view.State()
 	k.mu.Lock()
@@ -279,7 +280,8 @@ func (k *timekeeper) problems() (all []string) {
 	k.mu.Unlock()
 	delete(wrong, k.id)
 	if machine := clock.Machine(); !wasSet(machine) {
-		all = append(all, fmt.Sprintf("the clock of member %s was never set, it shows %d: %s", k.name, machine.UTC().Year(), fix))
+		all = append(all, problem.ClockWrong.Newf(k.name,
+			"the clock of member %s was never set, it shows %d: %s", k.name, machine.UTC().Year(), fix))
 	} else if own := machine.Sub(clock.Now()); own.Abs() > clockWrong {
 		wrong[k.id] = own
 	}
@@ -291,11 +293,11 @@ func (k *timekeeper) problems() (all []string) {
 			behind++
 		}
 		name, by := state.MemberName(id), roughly(wrong[id].Abs())
-		all = append(all, fmt.Sprintf("the clock of member %s is %s %s the cluster's time: %s", name, by, direction, fix))
+		all = append(all, problem.ClockWrong.Newf(name, "the clock of member %s is %s %s the cluster's time: %s", name, by, direction, fix))
 	}
 	if state.Feature() < fsm.ClockLevel && behind > len(state.Members)/2 {
 		const text = "the cluster's time, %s, is ahead of the members' clocks: if they are right, rootctl upgrade finalize corrects it"
-		return []string{fmt.Sprintf(text, clock.Now().UTC().Format(time.DateTime+"Z"))}
+		return []problem.Problem{problem.ClusterTimeAhead.Newf("", text, clock.Now().UTC().Format(time.DateTime+"Z"))}
 	}
 	return all
 }

@@ -10,10 +10,10 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -23,7 +23,7 @@ type Options struct {
 	Identity *vl1.SecretIdentity // sender of the HELLOs; nil: generate one
 	Member   Member              // nil: none
 	Machine  Machine
-	Ignore   []string // kinds of findings to leave out
+	Ignore   []string // kinds or codes of findings to leave out
 }
 
 // Severity is the urgency of a finding.
@@ -33,13 +33,32 @@ type Severity string
 const (
 	Problem Severity = "problem" // clients or members are cut off now
 	Warning Severity = "warning" // it works, but poorly or not for long
+	Note    Severity = "note"    // no action is needed
 )
 
 // Kinds lists the kinds of findings. The names are stable, for scripts.
-var Kinds = []string{
+var Kinds = withKindsOfProblems(
 	"backup", "client", "client-planet", "clock", "data", "disk", "down", "drained", "endpoint", "firewall", "hairpin", "ipv4", "ipv6",
 	"log-gone", "machine", "member", "memory", "mtu", "nat", "offline", "pages", "planet", "planet-key", "port", "port-taken", "proxy",
 	"quorum", "rootd", "silent", "target", "udp", "unreachable", "unstarted", "upstream",
+)
+
+func withKindsOfProblems(kinds ...string) []string {
+	for _, k := range problem.Kinds() {
+		kinds = append(kinds, k.DoctorKind())
+	}
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
+}
+
+// Ignorable returns what [Options.Ignore] may have: the kinds of findings, and the codes of problems.
+func Ignorable() []string {
+	all := slices.Clone(Kinds)
+	for _, k := range problem.Kinds() {
+		all = append(all, k.Code)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // Finding is something to fix.
@@ -48,6 +67,15 @@ type Finding struct {
 	Severity Severity `json:"severity"`
 	Text     string   `json:"text"`
 	Fix      string   `json:"fix,omitempty"` // "" = the text includes the fix
+
+	// A problem that a member reports also has the following fields.
+	Code    string `json:"code,omitempty"`
+	Page    string `json:"page,omitempty"`    // of the manual
+	Details string `json:"details,omitempty"` // further problems with the same cause, one line each
+}
+
+func finding(kind string, severity Severity, text, fix string) Finding {
+	return Finding{Kind: kind, Severity: severity, Text: text, Fix: fix}
 }
 
 // Endpoint is the result of a HELLO to one endpoint.
@@ -100,8 +128,9 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
 		found, status, all := examineMember(ctx, o.Member, r)
-		if members = all; members != nil {
-			if consequences = found; o.Machine.DataDir != "" {
+		if status != nil {
+			members, consequences = all, found
+			if o.Machine.DataDir != "" {
 				around.rootd = status
 				consequences = append(consequences, o.Machine.examineMemory()...)
 			}
@@ -136,7 +165,10 @@ func Examine(ctx context.Context, o Options) (*Report, error) {
 		consequences = slices.DeleteFunc(consequences, isProxy) // the member has seen the same proxy
 	}
 	r.Findings = append(r.Findings, consequences...)
-	r.Findings = slices.DeleteFunc(r.Findings, func(f Finding) bool { return slices.Contains(o.Ignore, f.Kind) })
-	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return strings.Compare(string(a.Severity), string(b.Severity)) })
+	r.Findings = slices.DeleteFunc(r.Findings, func(f Finding) bool {
+		return slices.Contains(o.Ignore, f.Kind) || f.Code != "" && slices.Contains(o.Ignore, f.Code)
+	})
+	order := []Severity{Problem, Warning, Note}
+	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return slices.Index(order, a.Severity) - slices.Index(order, b.Severity) })
 	return r, nil
 }

@@ -65,17 +65,18 @@ func (m *Machine) examineRootd(silence []Finding) []Finding {
 			hasPort = hasPort || h.held
 			continue
 		}
-		f := Finding{
-			"port-taken", Problem, fmt.Sprintf("%s has UDP port %d, so rootd cannot start.", h, port),
-			"stop it, or choose another port for rootd with the settings listen and endpoints",
-		}
+		f := finding(
+			"port-taken", Problem,
+			fmt.Sprintf("%s has UDP port %d, so rootd cannot start.", h, port),
+			"stop it, or choose another port for rootd with the settings listen and endpoints")
+
 		if strings.HasPrefix(h.program, clientName) {
 			f.Fix = "sudo systemctl disable --now zerotier-one. To run both, choose another port for rootd with the settings listen and endpoints"
 		}
 		return []Finding{f}
 	}
 	if !hasPort {
-		return []Finding{{"rootd", Problem, "rootd does not run on this machine.", "sudo systemctl start rootd. If it ends again, journalctl -u rootd shows why"}}
+		return []Finding{finding("rootd", Problem, "rootd does not run on this machine.", "sudo systemctl start rootd. If it ends again, journalctl -u rootd shows why")}
 	}
 	return silence
 }
@@ -96,10 +97,10 @@ func (m *Machine) examineMemory() []Finding {
 	if free == 0 || free >= all/memoryLeast {
 		return nil
 	}
-	return []Finding{{
-		"memory", Warning, fmt.Sprintf("This machine has only %d of its %d MiB of memory left. The kernel may end rootd.", free>>10, all>>10),
-		"stop other programs, or add memory: ps aux --sort -rss shows which programs use it",
-	}}
+	return []Finding{finding(
+		"memory", Warning,
+		fmt.Sprintf("This machine has only %d of its %d MiB of memory left. The kernel may end rootd.", free>>10, all>>10),
+		"stop other programs, or add memory: ps aux --sort -rss shows which programs use it")}
 }
 
 // examineClient checks whether the client runs, and whether it uses the planet. It returns the client's own planet, or nil if the client uses
@@ -113,25 +114,25 @@ func (m *Machine) examineClient(planet *vl1.World) (found []Finding, own *vl1.Wo
 	}
 	switch h := holderOf(uint16(port)); {
 	case !h.held && !hasControlPort(uint16(port)): // a client that is offline has no UDP socket
-		found = append(found, Finding{"client", Problem, "The ZeroTier client of this machine does not run.", "start it: rootctl help clients.md has the command"})
+		found = append(found, finding("client", Problem, "The ZeroTier client of this machine does not run.", "start it: rootctl help clients.md has the command"))
 	case h.held && h.program != "" && !strings.HasPrefix(h.program, clientName):
-		found = append(found, Finding{"port-taken", Problem, fmt.Sprintf("%s has UDP port %d, which the ZeroTier client of this machine needs.", h, port), "stop it, and start the client again"})
+		found = append(found, finding("port-taken", Problem, fmt.Sprintf("%s has UDP port %d, which the ZeroTier client of this machine needs.", h, port), "stop it, and start the client again"))
 	}
 	b, err := os.ReadFile(filepath.Join(m.Client, "planet"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return append(found, Finding{"client-planet", Warning, "The planet of the ZeroTier client cannot be read: " + err.Error() + ".", here.admin}), nil
+		return append(found, finding("client-planet", Warning, "The planet of the ZeroTier client cannot be read: "+err.Error()+".", here.admin)), nil
 	}
 	if err == nil {
 		if own, _, err = vl1.DecodeWorld(b); err != nil {
-			return append(found, Finding{"client-planet", Problem, "The planet file of the ZeroTier client is damaged: " + err.Error() + ".", "copy it again, as a binary file: rootctl help clients.md"}), nil
+			return append(found, finding("client-planet", Problem, "The planet file of the ZeroTier client is damaged: "+err.Error()+".", "copy it again, as a binary file: rootctl help clients.md")), nil
 		}
 	}
 	fix := "copy the planet of your root into " + m.Client + ", and restart the client"
 	switch {
 	case own == nil || own.ID == vl1.WorldIDEarth || own.ID == vl1.WorldIDMars:
-		return append(found, Finding{"client-planet", Problem, "The ZeroTier client of this machine uses ZeroTier's own roots, not yours.", fix}), nil
+		return append(found, finding("client-planet", Problem, "The ZeroTier client of this machine uses ZeroTier's own roots, not yours.", fix)), nil
 	case planet != nil && own.ID != planet.ID:
-		found = append(found, Finding{"client-planet", Problem, fmt.Sprintf("The ZeroTier client of this machine has another planet (%016x) than this one (%016x).", own.ID, planet.ID), fix})
+		found = append(found, finding("client-planet", Problem, fmt.Sprintf("The ZeroTier client of this machine has another planet (%016x) than this one (%016x).", own.ID, planet.ID), fix))
 	}
 	return found, own
 }

@@ -64,7 +64,7 @@ func (p *paths) judgeForwarded(silent, answered []*path) (found []Finding) {
 	}
 	if len(unreached) > 0 {
 		text := "Nothing answers at " + list(unreached) + " of this member, neither from here nor from other members."
-		found = append(found, Finding{"endpoint", Problem, text, p.forwardingFix(unreached, answered)})
+		found = append(found, finding("endpoint", Problem, text, p.forwardingFix(unreached, answered)))
 	}
 	if len(unknown) == 0 {
 		return found
@@ -76,12 +76,12 @@ func (p *paths) judgeForwarded(silent, answered []*path) (found []Finding) {
 	switch {
 	case peers.Confirmed > 0:
 		text += fmt.Sprintf(", and many routers do not forward from inside (hairpin). Devices that are served now: %d.", peers.Confirmed)
-		return append(found, Finding{"hairpin", Warning, text, outside})
+		return append(found, finding("hairpin", Warning, text, outside))
 	case peers.Known > 0 || moved:
-		return append(found, Finding{"endpoint", Problem, text + ", and no device is served.", p.forwardingFix(unknown, answered)})
+		return append(found, finding("endpoint", Problem, text+", and no device is served.", p.forwardingFix(unknown, answered)))
 	}
 	text += ", and many routers do not forward from inside (hairpin). No device has arrived yet."
-	return append(found, Finding{"hairpin", Warning, text, outside + ". If that fails, " + p.forwardingFix(unknown, answered)})
+	return append(found, finding("hairpin", Warning, text, outside+". If that fails, "+p.forwardingFix(unknown, answered)))
 }
 
 // reachOf returns the result of the other members' probes of an endpoint.
@@ -147,7 +147,7 @@ func (p *paths) judgeProxies(answered []*path) []Finding {
 		return nil
 	}
 	text := fmt.Sprintf("The root at %s sees this machine as %s.", list(proxied), proxied[0].answer.SeenAt.Addr())
-	return []Finding{{"proxy", Warning, text + proxyEffect, proxyFix}}
+	return []Finding{finding("proxy", Warning, text+proxyEffect, proxyFix)}
 }
 
 // peerLister is a [Member] that lists its peers, as [admin.Client] does.
@@ -180,7 +180,7 @@ func examineSources(ctx context.Context, m Member, status *admin.Status) []Findi
 		isPublic := func(e netip.AddrPort) bool { return e.Addr().Is4() == source.Is4() && datadir.IsPublic(e.Addr()) }
 		if n > 1 && !datadir.IsPublic(source) && isOnlySource(clients, source) && slices.ContainsFunc(status.Endpoints, isPublic) {
 			text := fmt.Sprintf("All devices of %s come from the private address %s.", status.Name, source)
-			return []Finding{{"proxy", Warning, text + proxyEffect, proxyFix}}
+			return []Finding{finding("proxy", Warning, text+proxyEffect, proxyFix)}
 		}
 	}
 	return nil

@@ -168,7 +168,7 @@ func (p *paths) judge() (found []Finding) {
 	case len(answered)+len(lost) == 0 && len(p.all) > 0:
 		return found
 	case len(p.all) == 0:
-		return []Finding{{"planet", Problem, "The planet names no endpoint of a root.", "make another one: rootctl planet make --help"}}
+		return []Finding{finding("planet", Problem, "The planet names no endpoint of a root.", "make another one: rootctl planet make --help")}
 	case len(answered) == 0 && len(forwarded) > 0: // the member on this machine runs, so not all roots are down
 		return append(found, p.judgeSilent(slices.DeleteFunc(lost, func(t *path) bool { return t.reason() == noRoute }), nil)...)
 	case len(answered) == 0:
@@ -190,10 +190,10 @@ func (p *paths) judge() (found []Finding) {
 	found = append(found, p.judgeSizes(answered)...)
 	found = append(found, judgeClocks(answered)...)
 	if len(p.mapped) == 2 && p.mapped[0] != p.mapped[1] {
-		found = append(found, Finding{
-			"nat", Warning, fmt.Sprintf("This network has a symmetric NAT: one port here is %s for one root and %s for another. Most devices reach this one through the root only, which is slower.", p.mapped[0], p.mapped[1]),
-			"switch on UPnP or NAT-PMP in the router, or forward UDP port 9993 to this machine",
-		})
+		found = append(found, finding(
+			"nat", Warning,
+			fmt.Sprintf("This network has a symmetric NAT: one port here is %s for one root and %s for another. Most devices reach this one through the root only, which is slower.", p.mapped[0], p.mapped[1]),
+			"switch on UPnP or NAT-PMP in the router, or forward UDP port 9993 to this machine"))
 	}
 	return found
 }
@@ -245,22 +245,24 @@ func (p *paths) explainNoAnswer(lost []*path) Finding {
 	alive, _ := pick(lost, func(t *path) bool { return t.alive })
 	switch {
 	case len(routed) == 0:
-		return Finding{"offline", Problem, "This machine has no route to a root.", "connect it to a network, or repair its default route: " + here.routes}
+		return finding("offline", Problem, "This machine has no route to a root.", "connect it to a network, or repair its default route: "+here.routes)
 	case len(by(denied)) > 0:
-		return Finding{"firewall", Problem, "The firewall of this machine refuses UDP to " + list(by(denied)) + ".", "allow outgoing UDP to " + ports(routed)}
+		return finding("firewall", Problem, "The firewall of this machine refuses UDP to "+list(by(denied))+".", "allow outgoing UDP to "+ports(routed))
 	case len(by(refused)) > 0:
-		return Finding{"down", Problem, "No root runs at " + list(by(refused)) + ": the machine answers, but nothing listens on UDP " + ports(by(refused)) + ".", "start rootd there: sudo systemctl start rootd"}
+		return finding("down", Problem, "No root runs at "+list(by(refused))+": the machine answers, but nothing listens on UDP "+ports(by(refused))+".", "start rootd there: sudo systemctl start rootd")
 	case len(alive) > 0:
-		return Finding{
-			"udp", Problem, "UDP is blocked: no root answers it, but TCP passes to " + list(alive) + ".",
-			"allow outgoing UDP to " + ports(routed) + " in the firewall of this network. If other networks do not reach the root either, open the port at the root",
-		}
+		return finding(
+			"udp", Problem,
+			"UDP is blocked: no root answers it, but TCP passes to "+list(alive)+".",
+			"allow outgoing UDP to "+ports(routed)+" in the firewall of this network. If other networks do not reach the root either, open the port at the root")
+
 	}
-	f := Finding{
-		"unreachable", Problem, "Nothing answers at " + list(routed) + ", neither UDP nor TCP.",
-		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its current planet " +
-			"to this machine. If the root is behind the same router, the router may not forward from inside (hairpin)",
-	}
+	f := finding(
+		"unreachable", Problem,
+		"Nothing answers at "+list(routed)+", neither UDP nor TCP.",
+		"check the internet connection here. If it works, the root is down, or has new addresses: then copy its current planet "+
+			"to this machine. If the root is behind the same router, the router may not forward from inside (hairpin)")
+
 	if w := datadir.EndpointWarnings([]netip.AddrPort{routed[0].at}); len(w) > 0 {
 		f.Fix = w[0]
 	}
@@ -274,15 +276,15 @@ func deadFamily(v4 bool, lost []*path) Finding {
 		name, kind, other = other, "ipv4", name
 	}
 	if alive, _ := pick(lost, func(t *path) bool { return t.alive }); len(alive) > 0 {
-		return Finding{
-			kind, Warning, fmt.Sprintf("UDP over %s is blocked: no root answers it, but TCP passes to %s.", name, list(alive)),
-			fmt.Sprintf("allow UDP over %s to %s, as over %s", name, ports(lost), other),
-		}
+		return finding(
+			kind, Warning,
+			fmt.Sprintf("UDP over %s is blocked: no root answers it, but TCP passes to %s.", name, list(alive)),
+			fmt.Sprintf("allow UDP over %s to %s, as over %s", name, ports(lost), other))
 	}
-	return Finding{
-		kind, Warning, fmt.Sprintf("%s is configured here, but does not work: nothing answers at %s. Devices lose time with it.", name, list(lost)),
-		fmt.Sprintf("repair %s in this network, or switch it off. If other networks do not reach these addresses either, repair it at the root", name),
-	}
+	return finding(
+		kind, Warning,
+		fmt.Sprintf("%s is configured here, but does not work: nothing answers at %s. Devices lose time with it.", name, list(lost)),
+		fmt.Sprintf("repair %s in this network, or switch it off. If other networks do not reach these addresses either, repair it at the root", name))
 }
 
 // judgeSilent explains why endpoints are silent while others of their family answer. Those with the same cause share a finding.
@@ -362,10 +364,10 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 			continue
 		}
 		if r.PlanetID != p.planet.ID {
-			return []Finding{{
-				"planet", Problem, fmt.Sprintf("The root at %s has another planet (%016x) than this one (%016x), so devices with this one never get an update.", t.at, r.PlanetID, p.planet.ID),
-				"copy the planet of the root to the devices again: rootctl help clients.md",
-			}}
+			return []Finding{finding(
+				"planet", Problem,
+				fmt.Sprintf("The root at %s has another planet (%016x) than this one (%016x), so devices with this one never get an update.", t.at, r.PlanetID, p.planet.ID),
+				"copy the planet of the root to the devices again: rootctl help clients.md")}
 		}
 		newest = max(newest, r.PlanetTimestamp)
 		if oldest == 0 || r.PlanetTimestamp < oldest {
@@ -377,15 +379,16 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 	case oldest == 0 || oldest == newest && p.planet.Timestamp == newest:
 		return nil
 	case oldest == newest:
-		return []Finding{{
-			"planet", Warning, fmt.Sprintf("This planet is from %s, the roots have one from %s.", date(p.planet.Timestamp), date(newest)),
-			"devices take the new one from the root within minutes. For new devices, copy it again",
-		}}
+		return []Finding{finding(
+			"planet", Warning,
+			fmt.Sprintf("This planet is from %s, the roots have one from %s.", date(p.planet.Timestamp), date(newest)),
+			"devices take the new one from the root within minutes. For new devices, copy it again")}
+
 	}
-	return []Finding{{
-		"planet", Warning, fmt.Sprintf("The members have different planets, from %s and from %s.", date(oldest), date(newest)),
-		"wait two minutes, as after a change; then see rootctl member list for members that are cut off",
-	}}
+	return []Finding{finding(
+		"planet", Warning,
+		fmt.Sprintf("The members have different planets, from %s and from %s.", date(oldest), date(newest)),
+		"wait two minutes, as after a change; then see rootctl member list for members that are cut off")}
 }
 
 // judgeSizes finds paths on which small datagrams pass and large ones do not.
@@ -400,10 +403,11 @@ func (p *paths) judgeSizes(answered []*path) []Finding {
 	if !t.at.Addr().Is4() {
 		headers = 48
 	}
-	f := Finding{
-		"mtu", Problem, fmt.Sprintf("Packets of more than %d bytes are lost on the way to %s. Pings pass, but transfers hang.", t.answer.Largest+headers, list(small)),
-		"lower the MTU of the network interface: " + fmt.Sprintf(here.mtu, interfaceOf(t.answer.Local.Addr()), t.answer.Largest+headers),
-	}
+	f := finding(
+		"mtu", Problem,
+		fmt.Sprintf("Packets of more than %d bytes are lost on the way to %s. Pings pass, but transfers hang.", t.answer.Largest+headers, list(small)),
+		"lower the MTU of the network interface: "+fmt.Sprintf(here.mtu, interfaceOf(t.answer.Local.Addr()), t.answer.Largest+headers))
+
 	if len(large) > 0 {
 		f.Fix = fmt.Sprintf("lower the MTU of the network interface at %s to %d, because other roots are reached with full packets", t.at.Addr(), t.answer.Largest+headers)
 	}
@@ -444,13 +448,13 @@ func judgeClocks(answered []*path) []Finding {
 	case len(wrong) == 0:
 		return nil
 	case len(wrong) == len(ahead) && len(wrong) > 1:
-		return []Finding{{"clock", Warning, fmt.Sprintf("The clock of this machine is wrong: it is %s of the members.", direction(-ahead[wrong[0]])), "switch on time synchronization here: " + here.clock}}
+		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of this machine is wrong: it is %s of the members.", direction(-ahead[wrong[0]])), "switch on time synchronization here: "+here.clock)}
 	case len(wrong) == len(ahead):
-		return []Finding{{"clock", Warning, fmt.Sprintf("The clock of member %s is %s of the one here. One of them is wrong.", strings.Fields(wrong[0])[1], direction(ahead[wrong[0]])), "switch on time synchronization on both machines. Here: " + here.clock}}
+		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of member %s is %s of the one here. One of them is wrong.", strings.Fields(wrong[0])[1], direction(ahead[wrong[0]])), "switch on time synchronization on both machines. Here: "+here.clock)}
 	}
 	var found []Finding
 	for _, who := range wrong {
-		found = append(found, Finding{"clock", Warning, fmt.Sprintf("The clock of member %s is wrong: it is %s.", strings.Fields(who)[1], direction(ahead[who])), fix})
+		found = append(found, finding("clock", Warning, fmt.Sprintf("The clock of member %s is wrong: it is %s.", strings.Fields(who)[1], direction(ahead[who])), fix))
 	}
 	return found
 }

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -116,8 +116,8 @@ func (t *cloneTable) sources(device vl1.Address) []netip.Addr {
 	return nil
 }
 
-// CloneNotices returns a sentence for each of the first identities that two machines use.
-func (c *Controller) CloneNotices() (all []string) {
+// cloneProblems returns a problem for each of the first identities that two machines use.
+func (c *Controller) cloneProblems() (all []problem.Problem) {
 	const most = 3
 	c.clones.mu.RLock()
 	devices := slices.Sorted(maps.Keys(c.clones.byDevice))
@@ -129,12 +129,13 @@ func (c *Controller) CloneNotices() (all []string) {
 		case len(all) == most:
 			more++
 		default:
-			all = append(all, fmt.Sprintf("two machines use the identity of device %s%s, %s, so neither is reached reliably: %s",
+			all = append(all, problem.IdentityCloned.Newf(a.String(),
+				"two machines use the identity of device %s%s, %s, so neither is reached reliably: %s",
 				a, c.nameInBrackets(a), admin.CloneText(sources), admin.CloneHint))
 		}
 	}
 	if more > 0 {
-		all = append(all, fmt.Sprintf("more identities that two machines use: %d; rootctl device list marks them", more))
+		all = append(all, problem.IdentityCloned.Newf("", "more identities that two machines use: %d; rootctl device list marks them", more))
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -64,7 +65,7 @@ func TestTwoMachinesAreNamed(t *testing.T) {
 					pause(time.Minute - offset)
 				}
 				for _, c := range []*Controller{here, there} {
-					if all := c.CloneNotices(); len(all) != 1 || !strings.Contains(all[0], "8a1b2c3d4e, at 192.0.2.1 and 192.0.2.2") {
+					if all := problem.Texts(c.ListProblems()); len(all) != 1 || !strings.Contains(all[0], "8a1b2c3d4e, at 192.0.2.1 and 192.0.2.2") {
 						t.Errorf("%d members, requests %s apart: notices %q, want one about both machines", members, offset, all)
 					}
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/controllerapi"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -50,8 +51,6 @@ type movedMethods interface {
 	Devices(ctx context.Context, id vl2.NetworkID, prefix string, yield func(*admin.Device) error) error
 	ExportNetwork(context.Context, vl2.NetworkID) (*admin.ExportedNetwork, error)
 	FindDevices(context.Context, *admin.DeviceQuery) (*admin.FoundDevices, error)
-	Flaws() []string
-	GatewayNotices() []string
 	Gateways() []netadmin.GatewayOf
 	ImportDevices(context.Context, *admin.DeviceImport) (*admin.ImportedDevices, error)
 	NetworkFlaws(context.Context, vl2.NetworkID) ([]admin.Effect, error)
@@ -109,3 +108,27 @@ func CheckGatewayTarget(n *network.Network, target netip.Prefix, more int) error
 //
 // Deprecated: use [netadmin.GroupsIn].
 func GroupsIn(n *network.Network) []string { return netadmin.GroupsIn(n) }
+
+// Problems returns the texts of those problems of [Controller.ListProblems] that stop an upgrade.
+//
+// Deprecated: use [Controller.ListProblems].
+func (c *Controller) Problems() (all []string) {
+	return problem.Texts(problem.In(c.ListProblems(), problem.StatusProblems))
+}
+
+// CloneNotices returns a sentence for each of the first identities that two machines use.
+//
+// Deprecated: use [Controller.ListProblems].
+func (c *Controller) CloneNotices() (all []string) { return problem.Texts(c.cloneProblems()) }
+
+// GatewayNotices returns a sentence for each of the first gateways that are down.
+//
+// Deprecated: use [Controller.ListProblems].
+func (c *Controller) GatewayNotices() (all []string) {
+	return problem.Texts(problem.Select(c.ListProblems(), func(k *problem.Kind) bool { return k == problem.GatewayDown }))
+}
+
+// Flaws returns a sentence for each of the first settings of networks that cannot work.
+//
+// Deprecated: use [netadmin.Service.ListFlaws].
+func (c *Controller) Flaws() []string { return problem.Texts(c.admin.ListFlaws()) }

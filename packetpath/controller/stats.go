@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/count"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Stats are the controller's statistics since its start.
@@ -78,10 +79,10 @@ func (c *Controller) PushReasons() map[string]uint64 {
 	return counts
 }
 
-// Problems returns the problems of networks that the operator must fix, one sentence each.
-func (c *Controller) Problems() (all []string) {
+// ListProblems returns the problems of the controller, its networks and their devices.
+func (c *Controller) ListProblems() (all []problem.Problem) {
 	if h := c.hosted.Load(); h != nil && h.closed != nil {
-		all = append(all, "the networks of a controller are not served: "+h.closed.Error())
+		all = append(all, problem.ControllerNotServed.Newf("", "the networks of a controller are not served: %v", h.closed))
 	}
-	return append(all, c.admin.Problems()...)
+	return slices.Concat(all, c.admin.ListProblems(), c.cloneProblems())
 }

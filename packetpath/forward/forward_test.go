@@ -310,15 +310,15 @@ func TestHealth(t *testing.T) {
 		eventually(t, "the target is checked", func() bool { return f.Stats().Targets == 1 })
 		_ = l.Close()
 		eventually(t, "the target is out", func() bool { return !f.Healthy(port(protocol)) })
-		if all := f.Problems(); len(all) != 1 || !strings.HasSuffix(all[0], "service web, port 80: this member does not reach the target "+addr+": connection refused") || f.Stats().Out != 1 {
+		if all := f.ListProblems(); len(all) != 1 || !strings.HasSuffix(all[0].Text, "service web, port 80: this member does not reach the target "+addr+": connection refused") || f.Stats().Out != 1 {
 			t.Errorf("%q", all)
 		}
 		l = open(addr)
-		eventually(t, "the target is back", func() bool { return f.Healthy(port(protocol)) && len(f.Problems()) == 0 })
+		eventually(t, "the target is back", func() bool { return f.Healthy(port(protocol)) && len(f.ListProblems()) == 0 })
 		_ = l.Close()
 		set(to(network.TCP, 0, addr), to(network.UDP, 0, addr))
 		eventually(t, "both are out", func() bool { return !f.Healthy(port(network.TCP)) && !f.Healthy(port(network.UDP)) })
-		if all := f.Problems(); len(all) != 1 || f.Stats().Out != 1 {
+		if all := f.ListProblems(); len(all) != 1 || f.Stats().Out != 1 {
 			t.Errorf("TCP and UDP to one target: %q", all)
 		}
 		set(to(protocol, 2, addr))

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // timing holds the intervals of health checks. A target is unhealthy after two failures in a row. It is healthy again after several successes
@@ -280,19 +282,22 @@ func (f *Forwarder) Out() map[Port]bool {
 	return all
 }
 
-// Problems returns the targets that do not answer, one sentence each.
-func (f *Forwarder) Problems() (all []string) {
+// ListProblems returns a problem for each of the first targets that do not answer.
+func (f *Forwarder) ListProblems() (all []problem.Problem) {
 	const most = 3
 	f.mu.Lock()
 	for _, c := range f.checks {
 		if why := c.failure.Load(); why != nil && !c.optional {
-			all = append(all, fmt.Sprintf("network %s: service %s, port %d: this member does not reach the target %s: %s", c.Network, c.Service, c.Port.Port, c.to, *why))
+			subject := fmt.Sprintf("%s/%s/%d", c.Network, c.Service, c.Port.Port)
+			all = append(all, problem.ServiceTargetDown.Newf(subject,
+				"network %s: service %s, port %d: this member does not reach the target %s: %s",
+				c.Network, c.Service, c.Port.Port, c.to, *why))
 		}
 	}
 	f.mu.Unlock()
-	slices.Sort(all)
+	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Text, b.Text) })
 	if more := len(all) - most; more > 0 {
-		all = append(all[:most], fmt.Sprintf("more targets of services that this member does not reach: %d", more))
+		all = append(all[:most], problem.ServiceTargetDown.Newf("", "more targets of services that this member does not reach: %d", more))
 	}
 	return all
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -35,7 +36,7 @@ func brokenIn(set *network.Set, n *network.Entry) []admin.Effect {
 		if !d.Authorized {
 			continue
 		}
-		for _, f := range withoutPool { // [Service.Problems] reports pools that give no addresses
+		for _, f := range withoutPool { // [Service.ListProblems] reports pools that give no addresses
 			if lacks(n.Network, d, f) && len(addressesIn(n.Network, d, f)) == 0 {
 				list.addDevice("no-address", d.Address, func() string {
 					return fmt.Sprintf("%s has no %s address: %s", d.Label(), f, f.whyNoAddress(n.Network))
@@ -60,38 +61,39 @@ func leftOver(n *network.Network, d *network.Device, ip netip.Addr) bool {
 	return getsAnother || len(n.Addresses(d)) > 0
 }
 
-// flawNotices are the sentences of [Service.Flaws] for one state.
-type flawNotices struct {
-	of    weak.Pointer[network.Set] // it must not keep an old state in memory
-	texts []string
+// flawCache has the result of [Service.ListFlaws] for one state.
+type flawCache struct {
+	of       weak.Pointer[network.Set] // it must not keep an old state in memory
+	problems []problem.Problem
 }
 
-// Flaws returns the first few settings of networks that cannot work, one sentence each. Front ends cannot show warnings, so this is where
-// their users learn of them. Unlike [Service.Problems], flaws do not stop an upgrade.
-func (svc *Service) Flaws() []string {
+// ListFlaws returns the first few settings of networks that cannot work. Front ends cannot show warnings, so this is where their users
+// learn of them. Unlike [Service.ListProblems], it reads all devices after each change.
+func (svc *Service) ListFlaws() []problem.Problem {
 	const most = 5
 	set := svc.view.State().Networks
 	if last := svc.flaws.Load(); last != nil && last.of == weak.Make(set) {
-		return slices.Clone(last.texts)
+		return slices.Clone(last.problems)
 	}
-	var texts []string
+	var all []problem.Problem
 	for n := range set.Networks() {
 		for _, e := range brokenIn(set, n) {
-			texts = append(texts, fmt.Sprintf("network %s (%s): %s", n.ID, n.Name, e.Text))
+			all = append(all, problem.NetworkSettingBroken.Newf(n.ID.String(), "network %s (%s): %s", n.ID, n.Name, e.Text))
 		}
-		if len(texts) > most {
-			texts = append(texts[:most], "more settings of networks cannot work: rootctl network show NETWORK lists them")
+		if len(all) > most {
+			const more = "more settings of networks cannot work: rootctl network show NETWORK lists them"
+			all = append(all[:most], problem.NetworkSettingBroken.New("", more))
 			break
 		}
 	}
-	svc.flaws.Store(&flawNotices{weak.Make(set), texts})
-	return slices.Clone(texts)
+	svc.flaws.Store(&flawCache{weak.Make(set), all})
+	return slices.Clone(all)
 }
 
-// Problems returns the problems of networks that the operator must fix, one sentence each.
-func (svc *Service) Problems() (all []string) {
-	if problem := svc.takeoverProblem.Load(); problem != nil {
-		all = append(all, *problem)
+// ListProblems returns the first few problems of networks that the operator must fix.
+func (svc *Service) ListProblems() (all []problem.Problem) {
+	if why := svc.takeoverProblem.Load(); why != nil {
+		all = append(all, problem.TakeoverFailing.New("", *why))
 	}
 	const most = 3
 	nets, more := svc.view.State().Networks, 0
@@ -99,7 +101,9 @@ func (svc *Service) Problems() (all []string) {
 		for i := range n.Services {
 			s := &n.Services[i]
 			if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 && len(all) <= most {
-				all = append(all, fmt.Sprintf("network %s (%s): no route covers %s of service %s: see rootctl network set --help", n.ID, n.Name, s.Addresses[lost], s.Name))
+				all = append(all, problem.ServiceWithoutRoute.Newf(n.ID.String()+"/"+s.Name,
+					"network %s (%s): no route covers %s of service %s: see rootctl network set --help",
+					n.ID, n.Name, s.Addresses[lost], s.Name))
 			}
 		}
 		devices, why := nets.Unassigned(n)
@@ -108,11 +112,13 @@ func (svc *Service) Problems() (all []string) {
 		case more > 0 || len(all) > most:
 			more++
 		default:
-			all = append(all, fmt.Sprintf("network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help", n.ID, n.Name, devices, why))
+			all = append(all, problem.DevicesWithoutAddress.Newf(n.ID.String(),
+				"network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help",
+				n.ID, n.Name, devices, why))
 		}
 	}
 	if more > 0 {
-		all = append(all, fmt.Sprintf("more networks with authorized devices without an address: %d", more))
+		all = append(all, problem.DevicesWithoutAddress.Newf("", "more networks with authorized devices without an address: %d", more))
 	}
-	return all
+	return append(all, svc.gatewayProblems()...)
 }

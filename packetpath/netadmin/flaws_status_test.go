@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // TestStatusNamesWhatFrontEndsBreak: each request succeeds. The status names the trouble until it is fixed.
@@ -30,7 +32,7 @@ func TestStatusNamesWhatFrontEndsBreak(t *testing.T) {
 		if status, answer := request(t, s, http.MethodPost, step.path, "{"+step.body+"}"); status != http.StatusOK {
 			t.Fatalf("%s: %d %s", step.body, status, answer)
 		}
-		if got := strings.Join(c.Flaws(), "\n"); !strings.Contains(got, step.want) || step.want == "" && got != "" {
+		if got := strings.Join(problem.Texts(c.ListFlaws()), "\n"); !strings.Contains(got, step.want) || step.want == "" && got != "" {
 			t.Errorf("after %s the status has %q, want %q", step.body, got, step.want)
 		}
 	}

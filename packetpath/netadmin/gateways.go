@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -112,16 +113,18 @@ func (svc *Service) Gateways() (all []GatewayOf) {
 	return all
 }
 
-// GatewayNotices returns a sentence for each of the first gateways that are down.
-func (svc *Service) GatewayNotices() (all []string) {
+// gatewayProblems returns a problem for each of the first gateways that are down.
+func (svc *Service) gatewayProblems() (all []problem.Problem) {
 	const most = 3
 	down := slices.DeleteFunc(svc.Gateways(), func(g GatewayOf) bool { return g.State != admin.GatewayDown })
 	for _, g := range down[:min(len(down), most)] {
-		all = append(all, fmt.Sprintf("network %s (%s): gateway %s is down since %s: start it, or remove it from the routes",
+		all = append(all, problem.GatewayDown.Newf(g.Network.ID.String()+"/"+g.Address.String(),
+			"network %s (%s): gateway %s is down since %s: start it, or remove it from the routes",
 			g.Network.ID, g.Network.Name, g.Name, g.Since.Format(time.RFC3339)))
 	}
 	if len(down) > most {
-		all = append(all, fmt.Sprintf("more gateways that are down: %d; rootctl network show NETWORK lists them", len(down)-most))
+		all = append(all, problem.GatewayDown.Newf("",
+			"more gateways that are down: %d; rootctl network show NETWORK lists them", len(down)-most))
 	}
 	return all
 }

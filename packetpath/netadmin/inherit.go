@@ -22,7 +22,7 @@ import (
 const FileNetworks = "known-networks"
 
 // inherit creates the networks in FileNetworks, and then removes the file. It retries until it succeeds. Meanwhile, devices keep their old
-// configuration, and [Service.Problems] has the reason.
+// configuration, and [Service.ListProblems] has the reason.
 func (svc *Service) inherit(ctx context.Context) {
 	file := filepath.Join(svc.cluster.DataDir(), FileNetworks)
 	b, err := safefs.ReadFile(file)

@@ -100,8 +100,8 @@ type Service struct {
 	fileTables []FileTable
 
 	health          gateway.HealthCache
-	takeoverProblem atomic.Pointer[string]      // nil: none
-	flaws           atomic.Pointer[flawNotices] // see [Service.Flaws]
+	takeoverProblem atomic.Pointer[string]    // nil: none
+	flaws           atomic.Pointer[flawCache] // see [Service.ListFlaws]
 }
 
 // New returns a service. It starts nothing.

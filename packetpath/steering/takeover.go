@@ -1,25 +1,26 @@
 package steering
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TakeoverNotices returns a sentence for each other root whose clients this member has taken over, and one if it gives up its own.
-func (s *Steering) TakeoverNotices() []string {
-	all := otherRootNotices(s.root.OtherRoots(), s.root.TakesOver())
+// ListProblems returns a problem for each other root whose clients this member has taken over, and one if it gives up its own.
+func (s *Steering) ListProblems() []problem.Problem {
+	all := otherRootProblems(s.root.OtherRoots(), s.root.TakesOver())
 	if s.root.StepsBack() {
-		all = append(all, "this member cannot relay to all devices, so its own prefer any other member or root: "+
-			"check its network and its firewall, and see rootctl member list")
+		all = append(all, problem.CannotRelay.New("",
+			"this member cannot relay to all devices, so its own prefer any other member or root: "+
+				"check its network and its firewall, and see rootctl member list"))
 	}
 	return all
 }
 
-func otherRootNotices(verdicts []packetpath.OtherRoot, takesOver bool) (all []string) {
+func otherRootProblems(verdicts []packetpath.OtherRoot, takesOver bool) (all []problem.Problem) {
 	consequence := "so this cluster calls its devices here"
 	if !takesOver {
 		consequence = "and its devices stay there for minutes, because rescue_rate is 0 here"
@@ -50,12 +51,15 @@ func otherRootNotices(verdicts []packetpath.OtherRoot, takesOver bool) (all []st
 		}
 		switch {
 		case len(silent) == addresses:
-			all = append(all, fmt.Sprintf("root %v answers at none of its addresses, %s: see rootctl status there", root, consequence))
+			all = append(all, problem.OtherRootSilent.Newf(root.String(),
+				"root %v answers at none of its addresses, %s: see rootctl status there", root, consequence))
 		case len(fellSilent) > 0:
-			all = append(all, fmt.Sprintf("root %v no longer answers at %s: see rootctl status there", root, strings.Join(fellSilent, ", ")))
+			all = append(all, problem.OtherRootSilent.Newf(root.String(),
+				"root %v no longer answers at %s: see rootctl status there", root, strings.Join(fellSilent, ", ")))
 		}
 		if len(notRelaying) > 0 {
-			all = append(all, fmt.Sprintf("root %v answers at %s, but does not relay, %s: check the firewall there",
+			all = append(all, problem.OtherRootNotRelaying.Newf(root.String(),
+				"root %v answers at %s, but does not relay, %s: check the firewall there",
 				root, strings.Join(notRelaying, ", "), consequence))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func TestOtherRootNotices(t *testing.T) {
@@ -31,7 +32,7 @@ func TestOtherRootNotices(t *testing.T) {
 	} {
 		c.first.Root, c.first.Endpoint = 0xb0b, netip.MustParseAddrPort("192.0.2.1:9993")
 		c.second.Root, c.second.Endpoint = 0xb0b, netip.MustParseAddrPort("192.0.2.2:9993")
-		got := otherRootNotices([]verdict{c.first, c.second}, true)
+		got := problem.Texts(otherRootProblems([]verdict{c.first, c.second}, true))
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -39,7 +40,7 @@ func TestOtherRootNotices(t *testing.T) {
 }
 
 func TestNoticeWithoutTakeover(t *testing.T) {
-	got := otherRootNotices([]packetpath.OtherRoot{{Root: 1, Verdict: packetpath.RootSilent}}, false)
+	got := problem.Texts(otherRootProblems([]packetpath.OtherRoot{{Root: 1, Verdict: packetpath.RootSilent}}, false))
 	if len(got) != 1 || !strings.Contains(got[0], "rescue_rate is 0") {
 		t.Errorf("notices %q do not say that nobody takes over", got)
 	}

@@ -231,13 +231,13 @@ groups:
           summary: "A foreign root knows an address of root {{ $labels.root }} with another key"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamcollision
 
-      - alert: RootdCertificateExpires
+      - alert: RootdPortalCertificateExpires
         expr: rootd_certificates_expiring > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} is about to expire"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdcertificateexpires
+          summary: "A certificate of the portal of {{ $labels.instance }} is about to expire"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdportalcertificateexpires
 
       - alert: RootdGatewayDown
         expr: max by (root) (rootd_network_gateways{state="down"}) > 0
@@ -254,3 +254,17 @@ groups:
         annotations:
           summary: "Devices cannot reach the portal of {{ $labels.instance }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpagesunreached
+
+      # All problems that have no alert above, also those of later versions.
+      - alert: RootdProblem
+        expr: >-
+          max by (root, code, severity) (rootd_problem{severity!="info",
+          code!~"catching-up|fenced|log-outdated|start-unconfirmed|no-leader|member-down|endpoint-unreached|log-halted|state-differs",
+          code!~"member-repairing|member-repaired|log-unwritable|member-certificate|backups-off|backup-overdue|backup-second-history",
+          code!~"backup-behind|second-cluster-down|second-cluster-unwell|second-cluster-differs|upgrade-unattended|upgrade-failed",
+          code!~"versions-differ|member-drained|link-blocked|service-target-down|upstream-silent|upstream-collision",
+          code!~"portal-certificate-expiring|gateway-down|portal-unreached"}) > 0
+        for: 15m
+        annotations:
+          summary: "Root {{ $labels.root }} has the problem {{ $labels.code }}"
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdproblem

@@ -22,7 +22,7 @@ tests:
         eval_time: 70m
         exp_samples: [{labels: '{alertname="RootdNotReady"}', value: 1}]
 
-  - name: RootdCertificateExpires
+  - name: RootdPortalCertificateExpires
     interval: 1m
     input_series:
       - series: 'rootd_certificates_expiring{job="rootd",root="r",instance="fra1"}'
@@ -30,7 +30,23 @@ tests:
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 70m
-        exp_samples: [{labels: '{alertname="RootdCertificateExpires"}', value: 1}]
+        exp_samples: [{labels: '{alertname="RootdPortalCertificateExpires"}', value: 1}]
+
+  - name: RootdProblem
+    interval: 1m
+    input_series:
+      - series: 'rootd_problem{code="webhook-failing",severity="warning",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+      - series: 'rootd_problem{code="webhook-failing",severity="warning",job="rootd",root="r",instance="ams1"}'
+        values: 1x400
+      - series: 'rootd_problem{code="member-down",severity="critical",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+      - series: 'rootd_problem{code="upgrade-running",severity="info",job="rootd",root="r",instance="fra1"}'
+        values: 1x400
+    promql_expr_test:
+      - expr: count by (alertname, code, severity) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="RootdProblem",code="webhook-failing",severity="warning"}', value: 1}]
 
   - name: RootdGatewayDown
     interval: 1m

@@ -7,9 +7,23 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
-// Problem is something to fix in a cluster.
+// ListProblems returns [Status.ProblemList]. For a member of feature level 5, it returns the sentences as problems without a code.
+func (s *Status) ListProblems() []problem.Problem {
+	if s.ProblemList != nil {
+		return s.ProblemList
+	}
+	texts := slices.Concat(s.Problems, s.Notices, s.Targets, s.Backups)
+	if s.Pages != nil && s.Pages.Unreached != "" {
+		texts = append(texts, s.Pages.Unreached)
+	}
+	return problem.FromTexts(texts)
+}
+
+// Problem is something to fix in a cluster, as [Problems] derives it.
 type Problem struct {
 	ID      string    // the kind of problem, one word
 	Bad     bool      // it affects clients or changes now
@@ -26,7 +40,8 @@ const (
 	ProblemDrained = "drained"  // [Drains.SetDrain]
 )
 
-// Problems returns what is wrong with a cluster and with the member that answered, the worst first.
+// Problems returns what is wrong with a cluster and with the member that answered, the worst first. It is for members of feature
+// level 5. Later ones send [Status.ProblemList], which is complete.
 func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	if m.Leader != "" && !m.Quorum {
 		all = append(all, Problem{ID: "quorum", Bad: true, Text: "The leader does not hear from most members. Devices are served, but nothing can be changed. Start the members that are down."})

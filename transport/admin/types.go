@@ -17,6 +17,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -35,7 +36,13 @@ type Status struct {
 	Started time.Time `json:"started"`
 	Uptime  int64     `json:"uptime_seconds"`
 
-	Ready    bool     `json:"ready"`             // serves clients
+	Ready bool `json:"ready"` // serves clients
+	// ProblemList has all problems of this member and its cluster, one for each cause, the worst first. The lists of sentences are made
+	// from the same problems. A member of feature level 5 leaves it out.
+	ProblemList []problem.Problem `json:"problem_list,omitzero"`
+	// UpgradeProblems is Problems with their codes, which an upgrade compares before and after a turn.
+	UpgradeProblems []problem.Problem `json:"upgrade_problems,omitzero"`
+
 	Problems []string `json:"problems,omitzero"` // for the operator to fix, one sentence each
 	Targets  []string `json:"targets,omitzero"`  // service targets that this member cannot reach; they do not stop an upgrade
 	Warnings []string `json:"warnings,omitzero"` // what the machine or the configuration lacked at the start, one sentence each

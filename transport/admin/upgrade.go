@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"time"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Upgrades is implemented by a [Source] whose members replace their own process, in an operation that the leader performs.
@@ -86,6 +88,9 @@ type MemberProgram struct {
 	Ready    bool     `json:"ready"`
 	Problems []string `json:"problems,omitempty"`
 	Follows  string   `json:"follows,omitempty"` // at the leader: what it does about the upgrade of another root
+
+	// UpgradeProblems is Problems with their codes. A member of feature level 5 leaves it out.
+	UpgradeProblems []problem.Problem `json:"upgrade_problems,omitempty"`
 
 	Turning bool        `json:"turning"` // it is changing to another process
 	Turn    *MemberTurn `json:"turn,omitempty"`

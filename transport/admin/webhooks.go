@@ -16,13 +16,16 @@ type Webhooks interface {
 
 // The subjects of webhooks. The type of an event begins with its subject.
 const (
-	SubjectDevice = "device" // device.waiting, device.ending, device.refused
-	SubjectMember = "member" // member.down, member.up, member.certificate
-	SubjectBackup = "backup" // backup.failed, backup.recovered
+	SubjectDevice  = "device"  // device.waiting, device.ending, device.refused
+	SubjectMember  = "member"  // member.down, member.up, member.certificate
+	SubjectBackup  = "backup"  // backup.failed, backup.recovered
+	SubjectProblem = "problem" // problem.began, problem.ended
 )
 
 // Subjects returns all subjects of webhooks.
-func Subjects() []string { return []string{SubjectDevice, SubjectMember, SubjectBackup} }
+func Subjects() []string {
+	return []string{SubjectDevice, SubjectMember, SubjectBackup, SubjectProblem}
+}
 
 // The formats of webhooks. All but the first are messages for a chat.
 const (

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -57,7 +58,9 @@ func (m *member) device(waiting bool) admin.Device {
 }
 
 func (m *member) Status(context.Context) (*admin.Status, error) {
-	return &admin.Status{Name: "m1", Problems: []string{"x" + m.name}}, nil
+	down := problem.MemberDown.New("m2", "x"+m.name)
+	down.Details = []string{"x" + m.name}
+	return &admin.Status{Name: "m1", ProblemList: []problem.Problem{down}}, nil
 }
 
 func (m *member) Members(context.Context) (*admin.Members, error) {

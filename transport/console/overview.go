@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // overview is the first page: what is wrong and how to fix it, then the state of the cluster.
@@ -59,8 +60,8 @@ func drain(on bool) func(*request) (string, error) {
 
 type overviewData struct {
 	Status      *admin.Status
-	Members     *admin.Members
-	Problems    []problem
+	Members     *admin.Members // nil: the member has no state yet
+	Problems    []banner
 	Waiting     []admin.FoundDevice
 	More        int             // waiting devices that are not listed
 	Adoption    *admin.Adoption // nil: no planet is published
@@ -75,9 +76,10 @@ type overviewData struct {
 	CanMove     bool // clients can move to another member
 }
 
-// problem is something to fix, with the button that does it.
-type problem struct {
-	admin.Problem
+// banner is a problem, with the button that fixes it.
+type banner struct {
+	problem.Problem
+	Class  string // of its box
 	Do     string // an action of this page
 	Button string
 }
@@ -92,10 +94,11 @@ func showOverview(q *request) (any, error) {
 	if d.Status, err = q.Status(ctx); err != nil {
 		return nil, err
 	}
-	if d.Members, err = q.Members(ctx); err != nil {
-		return nil, err
+	d.Members, err = q.Members(ctx)
+	if err != nil && len(d.Status.ListProblems()) > 0 { // a member without state has nothing else to show
+		d.Problems = banners(d.Status, new(admin.Members))
+		return d, nil
 	}
-	backups, err := q.Backups(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +113,7 @@ func showOverview(q *request) (any, error) {
 	d.Active = q.server.active.get(ctx)
 	d.Clients = sum(d.Active)
 	d.PacketsLine, d.ClientsLine = q.server.trends.lines()
-	d.Problems = problems(d, backups)
+	d.Problems = banners(d.Status, d.Members)
 	return d, d.networks(q)
 }
 
@@ -154,34 +157,22 @@ func sum(of map[string]int) (all int) {
 	return all
 }
 
-// problems lists what is wrong, the worst first.
-func problems(d *overviewData, backups *admin.Backups) (all []problem) {
-	voters := voterNames(d.Members)
-	for _, p := range admin.Problems(d.Status, d.Members, backups) {
-		if p.Bad && !p.Heard.IsZero() {
-			p.Text += " Last heard " + ago(p.Heard) + "."
+// banners returns a banner for each problem.
+func banners(status *admin.Status, members *admin.Members) (all []banner) {
+	classes := map[problem.Severity]string{problem.Critical: "bad", problem.Warning: "warn", problem.Info: "ask"}
+	voters := voterNames(members)
+	for _, p := range status.ListProblems() {
+		b := banner{Problem: p, Class: classes[p.Severity]}
+		isOneOfTwoVoters := len(voters) == 2 && slices.Contains(voters, p.Subject) // the other voter cannot remove it alone
+		switch {
+		case p.Is(problem.MemberLogLost):
+			b.Do, b.Button = "readmit", "Let it start"
+		case p.Is(problem.MemberDown) && !isOneOfTwoVoters:
+			b.Do, b.Button = "remove", "Remove "+p.Subject
+		case p.Is(problem.MemberDrained):
+			b.Do, b.Button = "undrain", "Take devices again"
 		}
-		with := problem{Problem: p}
-		switch p.ID {
-		case admin.ProblemLogGone:
-			with.Do, with.Button = "readmit", "Let it start"
-		case admin.ProblemDown:
-			if len(voters) != 2 || !slices.Contains(voters, p.Member) { // the other voter cannot remove it alone
-				with.Do, with.Button = "remove", "Remove "+p.Member
-			}
-		case admin.ProblemDrained:
-			with.Do, with.Button = "undrain", "Take devices again"
-		}
-		all = append(all, with)
-	}
-	if len(voters) == 2 {
-		text := fmt.Sprintf("Only %s and %s vote, so losing either stops all changes. Add a third voter.", voters[0], voters[1])
-		all = append(all, problem{Problem: admin.Problem{ID: "two-voters", Text: text}})
-	}
-	for _, text := range d.Members.Notices {
-		if !slices.Contains(d.Status.Problems, text) {
-			all = append(all, problem{Problem: admin.Problem{ID: "unfinished", Text: admin.Sentence(text)}})
-		}
+		all = append(all, b)
 	}
 	return all
 }

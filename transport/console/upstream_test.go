@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // guest is a member with an upstream, on whose planet its devices are.
 type guest struct{ member }
 
 func (*guest) Status(context.Context) (*admin.Status, error) {
-	return &admin.Status{Name: "m1", Upstream: &admin.Upstream{
+	collision := problem.UpstreamCollision.If("", "a root knows another key")
+	return &admin.Status{Name: "m1", ProblemList: collision, Upstream: &admin.Upstream{
 		Planet: &admin.PlanetSummary{WorldID: "0000000008eac90a"}, Speaker: "m2", Relayed: 1, Problems: []string{"a root knows another key"},
 		Roots: []admin.ForeignRoot{
 			{Address: 0x778cde7190, State: admin.RootAnswers, Endpoint: netip.MustParseAddrPort("192.0.2.1:9993"), RTTMillis: 12},

@@ -9,7 +9,7 @@
 //
 // Probes measure for each endpoint of a member whether datagrams arrive, how long they take and how large they may be.
 // While datagrams do not arrive, relayed packets use a TCP connection (see stream.go). [Link.Stats] and
-// [Link.Problems] report all of this.
+// [Link.ListProblems] report all of this.
 //
 // Invariants:
 //   - A datagram that is not authentic, or a replay, changes a counter and nothing else. It is never answered.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/count"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // counterSet holds the counters of one goroutine. Any goroutine may read them.
@@ -128,14 +129,12 @@ func (l *Link) Silence(member uint16) (time.Duration, bool) {
 	return time.Duration(l.now() - heard), heard > 0
 }
 
-// Problems returns a line for each member to or from which UDP is blocked: what is wrong, and how to fix it.
-func (l *Link) Problems() (all []string) {
+// ListProblems returns a problem for each member to or from which UDP is blocked: what is wrong, and how to fix it.
+func (l *Link) ListProblems() (all []problem.Problem) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, m := range l.members.Load().all {
-		if p := m.problem(); p != "" {
-			all = append(all, p)
-		}
+		all = append(all, problem.LinkBlocked.If(m.String(), m.problem())...)
 	}
 	return all
 }

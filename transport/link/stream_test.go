@@ -117,7 +117,7 @@ func TestBlockedUDP(t *testing.T) {
 				}
 				for i, n := range []*node{a, b} {
 					st := n.of(3 - n.id)
-					if st.TCP != tt.byTCP[i] || !st.Alive || st.Problem != tt.problems[i] || fmt.Sprint(n.Problems()) != "["+tt.problems[i]+"]" {
+					if st.TCP != tt.byTCP[i] || !st.Alive || st.Problem != tt.problems[i] || fmt.Sprint(n.ListProblems()) != "["+tt.problems[i]+"]" {
 						t.Errorf("%+v\nwant TCP %v, %q", st, tt.byTCP[i], tt.problems[i])
 					}
 					if silence, ok := n.Silence(3 - n.id); !ok || silence > 1500*time.Millisecond {

@@ -68,6 +68,14 @@ func Texts(all []Problem) (texts []string) {
 	return texts
 }
 
+// FromTexts returns problems without a code, for the sentences of a member of feature level 5.
+func FromTexts(texts []string) (all []Problem) {
+	for _, text := range texts {
+		all = append(all, Problem{Severity: Warning, Text: text})
+	}
+	return all
+}
+
 // Select returns the problems whose declaration matches.
 func Select(all []Problem, matches func(*Kind) bool) (selected []Problem) {
 	for _, p := range all {

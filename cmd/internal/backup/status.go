@@ -347,6 +347,9 @@ func lastDrill(state *fsm.State) *admin.Drill { return records.LastDrill.Get(rec
 
 // BackupStatus implements [admin.BackupEditor].
 func (s *Service) BackupStatus(ctx context.Context) (*admin.BackupStatus, error) {
+	if err := s.o.Cluster.CaughtUp("check the backups"); err != nil { // the empty state would say that backups are off
+		return nil, err
+	}
 	state := s.o.Cluster.View().State()
 	copies, leaderKnown := s.checkedCopies(ctx, state)
 	return s.describe(state, copies, leaderKnown), nil

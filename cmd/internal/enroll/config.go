@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/safefs"
 )
 
@@ -28,14 +29,16 @@ type RestoreConfig struct {
 	History        string `key:"history" help:"Name of the history, if the backup has several and none has replaced the others."`
 }
 
-// Notices returns what an operator should remove once the data directory holds a member.
-func (c *RestoreConfig) Notices() (all []string) {
+// ListProblems returns what an operator should remove once the data directory holds a member.
+func (c *RestoreConfig) ListProblems() (all []problem.Problem) {
 	if c.From != "" {
-		all = append(all, "restore.from is still set: remove it, or a lost data directory may replace the cluster with a backup")
+		all = append(all, problem.RestoreSettingsLeft.New("restore.from",
+			"restore.from is still set: remove it, or a lost data directory may replace the cluster with a backup"))
 	}
 	for _, file := range []string{c.KeyFile, c.PassphraseFile} {
 		if exists(file) {
-			all = append(all, file+" opens the backups to an intruder, and only a restore needs it: move it off this server")
+			all = append(all, problem.RestoreSettingsLeft.New(file,
+				file+" opens the backups to an intruder, and only a restore needs it: move it off this server"))
 		}
 	}
 	return all

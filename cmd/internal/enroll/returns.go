@@ -17,6 +17,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -38,7 +39,7 @@ type Returns struct {
 
 	own     *join.Token // of the return file; nil: none yet
 	written string      // the text of that file
-	problem atomic.Pointer[string]
+	failure atomic.Pointer[string]
 }
 
 // NewReturns returns a member's part. Call it before the cluster runs.
@@ -97,10 +98,10 @@ func (k *Returns) Reserve(ctx context.Context, lost *fsm.Member, successor fsm.K
 	})
 }
 
-// Notices returns why this member could not come back, if so.
-func (k *Returns) Notices() []string {
-	if problem := k.problem.Load(); problem != nil {
-		return []string{*problem}
+// ListProblems returns why this member could not come back, if so.
+func (k *Returns) ListProblems() []problem.Problem {
+	if why := k.failure.Load(); why != nil {
+		return problem.ReturnFileUnwritable.If("", *why)
 	}
 	return nil
 }
@@ -126,11 +127,11 @@ func (k *Returns) Run(ctx context.Context) error {
 
 func (k *Returns) note(err error) {
 	if err == nil {
-		k.problem.Store(nil)
+		k.failure.Store(nil)
 		return
 	}
-	problem := fmt.Sprintf("cannot write join.return_file: %v; make its directory writable for rootd", err)
-	if k.problem.Swap(&problem) == nil {
+	why := fmt.Sprintf("cannot write join.return_file: %v; make its directory writable for rootd", err)
+	if k.failure.Swap(&why) == nil {
 		k.log.Warn("cannot write join.return_file: make its directory writable for rootd", "error", err)
 	}
 }

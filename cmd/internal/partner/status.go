@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -70,16 +71,23 @@ func differences(s *fsm.State, theirs *report) (all []string) {
 	return all
 }
 
-// Notices returns what is wrong with the partner, one sentence each.
-func (f *Fleet) Notices() (all []string) {
+// ListProblems returns what is wrong with the partner, and what differs between the clusters.
+func (f *Fleet) ListProblems() (all []problem.Problem) {
 	h, differs := f.Partner()
 	if h == nil {
 		return nil
 	}
-	for _, why := range h.Wrong {
-		all = append(all, fmt.Sprintf("second cluster %s: %s", h.Name, why))
+	kind := problem.SecondClusterUnwell
+	if !h.Answers {
+		kind = problem.SecondClusterDown
 	}
-	return append(all, differs...)
+	for _, why := range h.Wrong {
+		all = append(all, kind.Newf(h.Root.String(), "second cluster %s: %s", h.Name, why))
+	}
+	for _, what := range differs {
+		all = append(all, problem.SecondClusterDiffers.New(h.Root.String(), what))
+	}
+	return all
 }
 
 // Fleet implements [admin.Fleet].

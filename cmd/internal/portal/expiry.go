@@ -3,10 +3,11 @@ package portal
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Where a certificate comes from.
@@ -49,10 +50,12 @@ func endsSoon(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) < min(c.NotAfter.Sub(c.NotBefore)/6, 30*24*time.Hour)
 }
 
-// ExpiringCertificates returns a sentence for each certificate that is about to end, or has ended.
-func (p *Portal) ExpiringCertificates() []string { return expiryNotices(p.Certificates(), p.now()) }
+// ExpiringCertificates returns a problem for each certificate that is about to end, or has ended.
+func (p *Portal) ExpiringCertificates() []problem.Problem {
+	return expiryProblems(p.Certificates(), p.now())
+}
 
-func expiryNotices(certificates map[string]*x509.Certificate, now time.Time) (all []string) {
+func expiryProblems(certificates map[string]*x509.Certificate, now time.Time) (all []problem.Problem) {
 	words := map[string]struct{ which, fix string }{
 		sourceACME:      {"of the portal", "see rootctl portal status"},
 		sourceFile:      {"in console.certificate", "replace the file"},
@@ -67,7 +70,8 @@ func expiryNotices(certificates map[string]*x509.Certificate, now time.Time) (al
 			verb = "has expired"
 		}
 		end := c.NotAfter.UTC().Format("2006-01-02 15:04Z")
-		all = append(all, fmt.Sprintf("the certificate %s %s at %s: %s", words[source].which, verb, end, words[source].fix))
+		all = append(all, problem.PortalCertificateExpiring.Newf(source,
+			"the certificate %s %s at %s: %s", words[source].which, verb, end, words[source].fix))
 	}
 	return all
 }

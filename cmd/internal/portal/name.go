@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Pages implements [admin.SignIn]. It fetches the pages as a device would.
@@ -37,16 +39,16 @@ func (p *Portal) LastStatus() *admin.PagesStatus {
 	if c := p.certificate.Current(); c != nil {
 		s.Expires = c.Leaf.NotAfter.UTC()
 	}
-	s.Expiring = strings.Join(p.ExpiringCertificates(), "; ")
+	s.Expiring = strings.Join(problem.Texts(p.ExpiringCertificates()), "; ")
 	return s
 }
 
-// Notices returns what an operator must know about the certificates of the pages.
-func (p *Portal) Notices() []string {
-	if problem := p.certificate.Problem(); problem != "" {
-		return append(p.ExpiringCertificates(), problem)
-	}
-	return p.ExpiringCertificates()
+// ListProblems returns the problems of the certificates, and of the last fetch of the pages.
+func (p *Portal) ListProblems() []problem.Problem {
+	last := p.LastStatus()
+	return slices.Concat(
+		p.ExpiringCertificates(), problem.PortalOrderFailing.If(sourceACME, last.Problem), problem.PortalUnreached.If("", last.Unreached),
+	)
 }
 
 // SetPages implements [admin.SignIn].

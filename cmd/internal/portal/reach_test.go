@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/install"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func TestFetchAsADevice(t *testing.T) {
@@ -95,7 +96,7 @@ func TestCertificateEndsSoon(t *testing.T) {
 	} {
 		now := time.Now()
 		leaf := &x509.Certificate{NotBefore: now.Add(c.left - c.life), NotAfter: now.Add(c.left)}
-		got := strings.Join(expiryNotices(map[string]*x509.Certificate{sourceACME: leaf}, now), "")
+		got := strings.Join(problem.Texts(expiryProblems(map[string]*x509.Certificate{sourceACME: leaf}, now)), "")
 		if !strings.Contains(got, c.notice) || (got == "") != (c.notice == "") {
 			t.Errorf("%+v: %q", c, got)
 		}

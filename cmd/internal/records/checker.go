@@ -2,13 +2,13 @@ package records
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Checker finds the records that this version cannot read. It reads each record once. Any goroutine may use it; the zero value is ready.
@@ -18,8 +18,8 @@ type Checker struct {
 	unreadable map[[2]string]error // by collection and key
 }
 
-// Notices returns a sentence if a state has records or documents that cannot be read.
-func (c *Checker) Notices(s *fsm.State) []string {
+// ListProblems returns a problem if a state has records or documents that cannot be read.
+func (c *Checker) ListProblems(s *fsm.State) []problem.Problem {
 	var causes []string
 	for _, err := range append(c.errorsIn(s.Records), s.UnreadableDocuments()...) {
 		causes = append(causes, err.Error())
@@ -28,7 +28,8 @@ func (c *Checker) Notices(s *fsm.State) []string {
 		return nil
 	}
 	slices.Sort(causes)
-	return []string{fmt.Sprintf("%s; that has no effect until you set it again, or run the version of rootd that wrote it", some(causes))}
+	return problem.RecordUnreadable.If("",
+		some(causes)+"; that has no effect until you set it again, or run the version of rootd that wrote it")
 }
 
 func (c *Checker) errorsIn(records *record.Set) []error {

@@ -91,11 +91,11 @@ func TestUnreadableRecordIsNotEmpty(t *testing.T) {
 	if err := Backups.Update(t.Context(), editor, "test", func(*BackupPolicy) error { return nil }); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("an edit: %v, want a refusal", err)
 	}
-	if notices := checker.Notices(editor.State()); len(notices) != 1 || !strings.Contains(notices[0], "schedule of backups") {
+	if notices := checker.ListProblems(editor.State()); len(notices) != 1 || !strings.Contains(notices[0].Text, "schedule of backups") {
 		t.Errorf("notices %q do not name it", notices)
 	}
-	if err := Backups.Set(t.Context(), editor, "test", &BackupPolicy{}); err != nil || checker.Notices(editor.State()) != nil {
-		t.Errorf("after it was set again: %v, notices %q", err, checker.Notices(editor.State()))
+	if err := Backups.Set(t.Context(), editor, "test", &BackupPolicy{}); err != nil || checker.ListProblems(editor.State()) != nil {
+		t.Errorf("after it was set again: %v, notices %q", err, checker.ListProblems(editor.State()))
 	}
 }
 

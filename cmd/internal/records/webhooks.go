@@ -30,6 +30,9 @@ type Webhook struct {
 	Target Sealed `json:"target"` // its URL and its secret
 
 	Parent admin.Credential `json:"parent,omitzero"` // that has added it
+	// OmitsProblems is set if the webhook was added with all subjects but "problem". It tells that choice apart from a webhook
+	// that was added for all subjects before this one existed.
+	OmitsProblems bool `json:"omits_problems,omitempty"`
 }
 
 // WebhookQueue has the events that a webhook has not taken yet.
@@ -58,4 +61,13 @@ type Told struct {
 	Down          []string `json:"down,omitempty"`          // members
 	GatewaysDown  []string `json:"gateways_down,omitempty"` // networks, each followed by a device
 	BackupsFailed bool     `json:"backups_failed,omitempty"`
+
+	Problems []ToldProblem `json:"problems,omitempty"` // those that have begun and not ended; from feature level 6 on
+}
+
+// ToldProblem identifies a problem.
+type ToldProblem struct {
+	Code    string `json:"code"`
+	Subject string `json:"subject,omitempty"`
+	Member  string `json:"member,omitempty"`
 }

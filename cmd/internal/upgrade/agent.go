@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -33,6 +34,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
 	"github.com/rootd/rootd/transport/vl2"
@@ -46,7 +48,8 @@ type Host interface {
 	Quit(why error)
 	// Traffic returns the totals of this process.
 	Traffic() selfcheck.Traffic
-	Ready() (ready bool, problems []string)
+	// Ready reports whether the member serves clients, and the problems that a turn must not add to.
+	Ready() (ready bool, problems []problem.Problem)
 }
 
 // Replacement describes a successor.
@@ -95,11 +98,11 @@ type Agent struct {
 	mu      sync.Mutex // guards the following. Only the goroutine of tend changes state.
 	state   state
 	turning bool
-	running *program.Program // nil: not identified yet
-	began   time.Time        // when this process took over
-	passes  bool             // see [admin.MemberTurn]
-	follows string           // see [admin.MemberProgram]
-	lagging string           // why a member cannot take the program of the cluster; "": none has to
+	running *program.Program  // nil: not identified yet
+	began   time.Time         // when this process took over
+	passes  bool              // see [admin.MemberTurn]
+	follows []problem.Problem // why this cluster has not followed the upgrades of other roots
+	lagging string            // why a member cannot take the program of the cluster; "": none has to
 }
 
 // plan is the plan of an operation in the log.
@@ -193,14 +196,15 @@ func ask[Q, A any](ctx context.Context, a *Agent, id table.MemberID, call cluste
 // report returns what this member reports about its program.
 func (a *Agent) report() admin.MemberProgram {
 	r := admin.MemberProgram{Name: a.Cluster.Name(), Version: build.Current().Version, Feature: build.FeatureLevel, Platform: program.Platform}
-	r.Ready, r.Problems = a.Host.Ready()
+	r.Ready, r.UpgradeProblems = a.Host.Ready()
+	r.Problems = problem.Texts(r.UpgradeProblems)
 	keys, err := a.keys()
 	if r.Keys = keys.IDs(); err != nil {
 		r.Refuses = err.Error()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	r.Turning, r.Follows = a.turning, a.follows
+	r.Turning, r.Follows = a.turning, strings.Join(problem.Texts(a.follows), "; ")
 	if a.state.Former != nil {
 		r.Former = a.state.Former.Version
 	}
@@ -235,24 +239,6 @@ func (a *Agent) reports(ctx context.Context) []admin.MemberProgram {
 		})
 	}
 	wg.Wait()
-	return all
-}
-
-// Notices returns what the status of this member should say about upgrades.
-func (a *Agent) Notices() (all []string) {
-	operation, _ := latest(a.Cluster.View().State())
-	secret := secretNotice(a.Cluster.View().State())
-	inHistory := rollout.Failure(operation, operation.ID) != ""
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if t := a.state.Turn; t != nil && t.failed() && (t.Operation == operation.ID && !inHistory || t.Local) {
-		all = append(all, describeFailure(a.Cluster.Name(), &t.MemberTurn))
-	}
-	for _, notice := range []string{a.follows, a.lagging, secret} {
-		if notice != "" {
-			all = append(all, notice)
-		}
-	}
 	return all
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -30,17 +31,17 @@ const (
 type watched struct {
 	due       time.Time
 	pause     time.Duration
-	looks     int       // selects the endpoint to ask
-	offer     string    // ID of its upgrade, while this cluster may follow it
-	wellSince time.Time // zero: it is not well
-	notice    string
+	looks     int               // selects the endpoint to ask
+	offer     string            // ID of its upgrade, while this cluster may follow it
+	wellSince time.Time         // zero: it is not well
+	problems  []problem.Problem // why this cluster has not followed its upgrade; at most one
 }
 
 // follow watches the other roots whenever this member leads, until ctx ends.
 func (a *Agent) follow(ctx context.Context) {
 	all := map[vl1.Address]*watched{}
 	for wait.Tick(ctx, watchEvery) {
-		var notices []string
+		var problems []problem.Problem
 		roots := a.planetRoots()
 		if !a.Cluster.IsLeader() || !a.Accept {
 			roots = nil
@@ -56,12 +57,10 @@ func (a *Agent) follow(ctx context.Context) {
 				a.watch(ctx, root, w)
 				w.due = time.Now().Add(w.pause)
 			}
-			if w.notice != "" {
-				notices = append(notices, w.notice)
-			}
+			problems = append(problems, w.problems...)
 		}
 		a.mu.Lock()
-		a.follows = strings.Join(notices, "; ")
+		a.follows = problems
 		a.mu.Unlock()
 	}
 }
@@ -81,7 +80,9 @@ func (a *Agent) watch(ctx context.Context, root vl1.Root, w *watched) {
 	}
 	if err := a.followNow(ctx, r); err != nil {
 		a.Logger.Warn("cannot follow the upgrade of another root", "root", root.Identity.Address.String(), "error", err)
-		w.pause, w.notice = min(retryAfter, max(r.Plan.Bake, lookEvery)), fmt.Sprintf("%v, but this cluster cannot follow: %v", r, err)
+		w.pause = min(retryAfter, max(r.Plan.Bake, lookEvery))
+		text := fmt.Sprintf("%v, but this cluster cannot follow: %v", r, err)
+		w.problems = problem.UpgradeNotFollowed.If(r.Identity.Address.String(), text)
 		return
 	}
 	*w = watched{pause: lookEvery}
@@ -100,7 +101,8 @@ func (w *watched) saw(r *otherRoot, wanted bool, now time.Time) (follow bool) {
 	w.pause = 0
 	// The first sight of an offer may come from one member. The time begins with a look at all of them.
 	if r.standing == nil || r.Trouble != "" || w.offer == "" || w.offer != r.Offer {
-		w.wellSince, w.notice = time.Time{}, r.String()+": this cluster does not follow its upgrade yet"
+		w.wellSince = time.Time{}
+		w.problems = problem.UpgradeWaiting.If(r.Identity.Address.String(), r.String()+": this cluster does not follow its upgrade yet")
 		if r.standing != nil {
 			w.offer = r.Offer
 		}
@@ -111,7 +113,9 @@ func (w *watched) saw(r *otherRoot, wanted bool, now time.Time) (follow bool) {
 	}
 	left := r.Plan.Bake - now.Sub(w.wellSince)
 	if left > 0 {
-		w.pause, w.notice = min(left, lookEvery), fmt.Sprintf("%v: this cluster follows in %v", r, left.Round(time.Second))
+		w.pause = min(left, lookEvery)
+		text := fmt.Sprintf("%v: this cluster follows in %v", r, left.Round(time.Second))
+		w.problems = problem.UpgradeWaiting.If(r.Identity.Address.String(), text)
 	}
 	return left <= 0
 }

@@ -56,7 +56,7 @@ func TestSilentRootIsAskedLessOften(t *testing.T) {
 			t.Fatalf("the pause after %v is %v, want a longer one, up to %v", before, w.pause, maxLookEvery)
 		}
 	}
-	if w.notice != "" {
-		t.Errorf("notice %q, want none: the root has offered nothing", w.notice)
+	if w.problems != nil {
+		t.Errorf("problems %q, want none: the root has offered nothing", w.problems)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -52,14 +53,14 @@ func noteOwnKeys(ctx context.Context, editor *records.Editor, own *records.Membe
 	})
 }
 
-// secretNotice returns a sentence if the key that signs upgrades may be lost, or would be lost with its machine.
-func secretNotice(s *fsm.State) string {
+// keyProblems returns a problem if the key that signs upgrades may be lost, or would be lost with its machine.
+func keyProblems(s *fsm.State) []problem.Problem {
 	reports := program.Reports(s)
-	if lost := program.SecretNotice(reports); lost != "" {
+	if lost := program.SecretProblems(reports); lost != nil {
 		return lost
 	}
 	if hasRecoveryKey := records.Backups.Read(records.In(s)).On; hasRecoveryKey {
-		return program.SpareNotice(reports)
+		return program.SpareProblems(reports)
 	}
-	return ""
+	return nil
 }

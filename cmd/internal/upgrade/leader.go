@@ -190,11 +190,11 @@ func (s *site) Observe(ctx context.Context, cluster string) (*rollout.Observatio
 		switch m := seen.Member(r.Name); {
 		case m == nil || m.Status != admin.StatusUp:
 		case r.Silent != "":
-			seen.AddReport(r.Name, false, []string{"it does not answer"})
+			seen.AddReport(r.Name, false, []string{"it does not answer"}, nil)
 		case r.Turning:
-			seen.AddReport(r.Name, false, []string{"it is changing to another process"})
+			seen.AddReport(r.Name, false, []string{"it is changing to another process"}, nil)
 		default:
-			seen.AddReport(r.Name, r.Ready, r.Problems)
+			seen.AddReport(r.Name, r.Ready, r.Problems, r.UpgradeProblems)
 		}
 	}
 	seen.Failure = failureIn(reports, seen.Operation.ID)

@@ -3,7 +3,6 @@ package upstream
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sync/atomic"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -60,10 +60,7 @@ func (n *Node) describe(s *settings) *admin.Upstream {
 		u.Planet, u.Moon = cluster.Summary(&fsm.Planet{World: planet, Raw: s.Planet}), n.moonFor(s).Raw
 	}
 	u.Speaker = state.MemberName(n.membersIn(state).speaker)
-	r := n.currentReport()
-	if r != nil && r.Changed != s.Changed {
-		r = nil
-	}
+	r := n.reportFor(s)
 	if r != nil {
 		u.SeenAt, u.BehindNAT = r.SeenAt, r.BehindNAT
 	}
@@ -72,16 +69,9 @@ func (n *Node) describe(s *settings) *admin.Upstream {
 		if f.Upstream = root.upstream; !f.Endpoint.IsValid() && len(root.Endpoints) > 0 {
 			f.Endpoint = root.Endpoints[0]
 		}
-		for _, a := range f.Collisions {
-			u.Problems = append(u.Problems, fmt.Sprintf("the foreign root %v knows the address %v with another key, so its devices cannot "+
-				"reach the networks of that address: give them the cluster's own planet, or move them to networks of another identity", f.Address, a))
-		}
 		u.Roots = append(u.Roots, f)
 	}
-	if r != nil && r.Deaf && u.Planet != nil {
-		u.Problems = append(u.Problems, fmt.Sprintf("no foreign root answers %s, so new devices of the foreign planet cannot join: "+
-			"let UDP out from every member, and check that the planet is current", state.MemberName(r.Speaker)))
-	}
+	u.Problems = problem.Texts(problemsOf(state, s, r))
 	n.eachDevice(func(d admin.UpstreamDevice) {
 		if d.Endpoint.IsValid() {
 			u.Direct++
@@ -90,6 +80,39 @@ func (n *Node) describe(s *settings) *admin.Upstream {
 		}
 	})
 	return u
+}
+
+// reportFor returns the last report of the speaker, or nil if it has none about these settings.
+func (n *Node) reportFor(s *settings) *report {
+	if r := n.currentReport(); r != nil && r.Changed == s.Changed {
+		return r
+	}
+	return nil
+}
+
+// ListProblems returns the problems with the foreign roots.
+func (n *Node) ListProblems() []problem.Problem {
+	s := n.settings()
+	if !s.On() {
+		return nil
+	}
+	return problemsOf(n.cluster.View().State(), s, n.reportFor(s))
+}
+
+// problemsOf returns the problems in a report of the speaker, which may be nil.
+func problemsOf(state *fsm.State, s *settings, r *report) (all []problem.Problem) {
+	for _, root := range foreignRoots(s, state.Planet) {
+		for _, a := range r.root(root.Identity.Address).Collisions {
+			all = append(all, problem.UpstreamCollision.Newf(a.String(),
+				"the foreign root %v knows the address %v with another key, so its devices cannot reach the networks of that address: "+
+					"give them the cluster's own planet, or move them to networks of another identity", root.Identity.Address, a))
+		}
+	}
+	if r != nil && r.Deaf && s.World() != nil {
+		all = append(all, problem.UpstreamSilent.Newf("", "no foreign root answers %s, so new devices of the foreign planet cannot join: "+
+			"let UDP out from every member, and check that the planet is current", state.MemberName(r.Speaker)))
+	}
+	return all
 }
 
 // Serving returns the roots of the foreign planet if its devices can join now, and otherwise none.

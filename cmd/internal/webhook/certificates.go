@@ -7,6 +7,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // certificateReminder is the time between two events while a certificate is about to end. A new leader sends one at once.
@@ -17,5 +18,5 @@ func certificateChanges(state *fsm.State, now time.Time, expiring []string, last
 	if len(expiring) == 0 || now.Sub(last).Abs() < certificateReminder {
 		return nil
 	}
-	return []records.Event{newEvent(state, now, "member.certificate", admin.Sentence(strings.Join(expiring, "; ")), nil)}
+	return []records.Event{newEvent(state, now, problem.EventCertificate, admin.Sentence(strings.Join(expiring, "; ")), nil)}
 }

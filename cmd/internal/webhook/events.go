@@ -22,10 +22,10 @@ import (
 )
 
 const (
-	downFor      = time.Minute      // a restart is no event
+	downFor      = time.Minute      // of a member or any other problem: a restart is no event
 	waitsFor     = 15 * time.Second // an invitation or a sign-in lets a device in sooner
 	waitingEvery = time.Minute      // anybody can ask for a network
-	backupsEvery = 30 * time.Second
+	lookEvery    = 15 * time.Second // at the problems of all members
 
 	// maxBook limits the bytes of all records. Feature level 4 has them in one document, which also needs room for problems.
 	maxBook = fsm.MaxDocument - 4096
@@ -35,8 +35,13 @@ const (
 	maxText   = 300 // bytes
 )
 
+// clip cuts a text to a number of bytes.
+func clip(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
+
 func newEvent(state *fsm.State, now time.Time, kind, text string, data any) records.Event {
-	now, text = now.UTC().Truncate(time.Second), strings.ToValidUTF8(text[:min(len(text), maxText)], "")
+	now, text = now.UTC().Truncate(time.Second), clip(text, maxText)
 	body, _ := json.Marshal(map[string]any{ // plain data
 		"type": kind, "timestamp": now, "root": state.Cluster.Root.Address, "cluster": state.Cluster.Name,
 		"text": fmt.Sprintf("rootd %s: %s", state.Cluster.Name, text), "data": data,
@@ -44,22 +49,34 @@ func newEvent(state *fsm.State, now time.Time, kind, text string, data any) reco
 	return records.Event{ID: "msg_" + rand.Text(), At: now, Type: kind, Body: body}
 }
 
-// enqueue adds an event for the hooks that want it. In a full queue it replaces the oldest about devices, or else the oldest.
-func (b *book) enqueue(e records.Event) {
-	subject, _, _ := strings.Cut(e.Type, ".")
+// enqueue adds an event for the hooks that want it.
+func (b *book) enqueue(e records.Event) { b.enqueueUnless(e, "") }
+
+// enqueueUnless adds an event for the hooks that want it, but not for those that want the events of another type. In a full queue it
+// replaces an older event.
+func (b *book) enqueueUnless(e records.Event, otherType string) {
 	for i := range b.Hooks {
-		if slices.Contains(b.Hooks[i].Subjects, subject) && !b.Hooks[i].Disabled {
-			e.For = append(e.For, b.Hooks[i].Name)
+		if h := &b.Hooks[i]; wants(h, e.Type) && !wants(h, otherType) {
+			e.For = append(e.For, h.Name)
 		}
 	}
 	if e.For == nil {
 		return
 	}
 	for b.Events = append(b.Events, e); len(b.Events) > maxQueue || len(b.Events) > 1 && b.size() > maxBook; {
-		older := b.Events[:len(b.Events)-1]
-		i := max(0, slices.IndexFunc(older, func(e records.Event) bool { return strings.HasPrefix(e.Type, admin.SubjectDevice) }))
+		i := leastImportant(b.Events[:len(b.Events)-1])
 		b.Events = slices.Delete(b.Events, i, i+1)
 	}
+}
+
+// leastImportant returns the index of the oldest event about devices, or else about problems, or else 0.
+func leastImportant(events []records.Event) int {
+	for _, subject := range []string{admin.SubjectDevice, admin.SubjectProblem} {
+		if i := slices.IndexFunc(events, func(e records.Event) bool { return strings.HasPrefix(e.Type, subject) }); i >= 0 {
+			return i
+		}
+	}
+	return 0
 }
 
 func (b *book) size() int {
@@ -76,14 +93,23 @@ type watcher struct {
 
 	expiringAt time.Time // the last event about certificates
 
-	backupsAt time.Time
-	backups   backup.Health
+	lookedAt time.Time
+	seen     *survey // the problems at that time
+	backups  backup.Health
+	problems problemTracker
+}
+
+// look collects the problems of all members, and the state of the backups.
+func (w *watcher) look(ctx context.Context) {
+	w.lookedAt, w.seen, w.backups = time.Now(), w.survey(ctx), w.o.Backups(ctx)
+	w.backups.Failures = w.seen.announcedBy(problem.EventBackupFailed) // also those that only another member knows
+	w.backups.Working = w.backups.Working && len(w.backups.Failures) == 0
 }
 
 // watch queues the events that have not been told.
 func (w *watcher) watch(ctx context.Context) error {
-	if time.Since(w.backupsAt) >= backupsEvery {
-		w.backupsAt, w.backups = time.Now(), w.o.Backups(ctx)
+	if time.Since(w.lookedAt) >= lookEvery {
+		w.look(ctx)
 	}
 	state := w.o.Cluster.View().State()
 	told := records.WebhookQueue.Read(records.In(state)).Told
@@ -95,12 +121,13 @@ func (w *watcher) watch(ctx context.Context) error {
 	if w.o.Gateways != nil {
 		events = append(events, gatewayChanges(state, w.now(), w.o.Gateways(), &next)...)
 	}
-	var expiring []records.Event
-	if w.o.Expiring != nil {
-		expiring = certificateChanges(state, w.now(), w.o.Expiring(), w.expiringAt)
-	}
+	expiring := certificateChanges(state, w.now(), problem.Texts(w.seen.announcedBy(problem.EventCertificate)), w.expiringAt)
 	events = append(events, expiring...)
-	if len(events) == 0 && len(next.GatewaysDown) == len(told.GatewaysDown) { // or one has left its routes
+	var changes []problemChange
+	if state.Feature() >= problemsLevel {
+		changes, next.Problems = w.problems.changes(w.lookedAt, w.seen, told.Problems)
+	}
+	if len(events)+len(changes) == 0 && len(next.GatewaysDown) == len(told.GatewaysDown) { // or one has left its routes
 		return nil
 	}
 	err := w.update(ctx, "queue events for webhooks", func(_ *records.Tx, b *book) error {
@@ -108,6 +135,9 @@ func (w *watcher) watch(ctx context.Context) error {
 			b.Told = next
 			for _, e := range events {
 				b.enqueue(e)
+			}
+			for _, c := range changes {
+				b.enqueueUnless(c.event(state, w.now()), c.kind.Event)
 			}
 		}
 		return nil
@@ -134,7 +164,8 @@ func (w *watcher) memberChanges(state *fsm.State, next *records.Told) (events []
 		case w.downSince[m.Name].IsZero():
 			w.downSince[m.Name] = time.Now()
 		case time.Since(w.downSince[m.Name]) >= downFor:
-			events = append(events, newEvent(state, w.now(), "member.down", "Member "+m.Name+" is down. Start it again, or replace it.", data))
+			text := "Member " + m.Name + " is down. Start it again, or replace it."
+			events = append(events, newEvent(state, w.now(), problem.EventMemberDown, text, data))
 			next.Down = append(next.Down, m.Name)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -57,7 +58,7 @@ func gatewayChanges(state *fsm.State, now time.Time, gateways []netadmin.Gateway
 		data := map[string]any{"count": len(all), "gateways": all[:min(len(all), maxListed)]}
 		events = append(events, newEvent(state, now, kind, text, data))
 	}
-	add("device.gateway_down", "down", down)
+	add(problem.EventGatewayDown, "down", down)
 	add("device.gateway_up", "up again", up)
 	return events
 }

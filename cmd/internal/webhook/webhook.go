@@ -1,7 +1,8 @@
 // Package webhook posts events of a cluster to the web servers of its operators, as the Standard Webhooks specification has it.
 //
-// The leader finds the events (events.go). One change of the log queues them and notes that they are known, so each is found once, whoever
-// leads. It stays there until its servers have taken it (deliver.go, schedule.go). Chats get it in their own form (format.go).
+// The leader finds the events (events.go, problems.go). One change of the log queues them and notes that they are known, so each is found
+// once, whoever leads. It stays there until its servers have taken it (deliver.go, schedule.go). Chats get it in
+// their own form (format.go).
 package webhook
 
 import (
@@ -21,6 +22,8 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pki"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -32,8 +35,8 @@ type Options struct {
 	Transport http.RoundTripper // nil: the usual one
 	Logger    *slog.Logger
 
-	Expiring func() []string             // a sentence for each certificate that is about to end; may be nil
-	Gateways func() []netadmin.GatewayOf // may be nil
+	Problems func(context.Context) []problem.Problem // of this member, not folded
+	Gateways func() []netadmin.GatewayOf             // may be nil
 }
 
 // Service is a member's part of the webhooks.
@@ -48,8 +51,11 @@ type Service struct {
 
 var _ admin.Webhooks = (*Service)(nil)
 
-// New returns a service. It sends nothing before [Service.Run].
+// New returns a service. Call it before the cluster runs. It sends nothing before [Service.Run].
 func New(o Options) *Service {
+	callProblems.Handle(o.Cluster.Calls, func(ctx context.Context, _ pki.Peer, _ cluster.None) ([]problem.Problem, error) {
+		return o.Problems(ctx), nil
+	})
 	return &Service{o: o, key: records.NewKey(o.Identity), records: records.NewEditor(o.Cluster)}
 }
 
@@ -95,6 +101,7 @@ func (b *book) index(name string) int {
 
 func (s *Service) describe(b *book, h *records.Webhook) *admin.Webhook {
 	described := h.Webhook
+	described.Subjects = subjectsOf(h)
 	if to, err := s.targetOf(h); err == nil {
 		described.Format, described.RetrySeconds = to.format(), uint32(to.retriesFor().Seconds())
 	}
@@ -104,6 +111,25 @@ func (s *Service) describe(b *book, h *records.Webhook) *admin.Webhook {
 		}
 	}
 	return &described
+}
+
+// subjectsOfLevel5 returns all subjects that feature level 5 knows.
+func subjectsOfLevel5() []string {
+	return []string{admin.SubjectDevice, admin.SubjectMember, admin.SubjectBackup}
+}
+
+// subjectsOf returns the subjects that a webhook gets. One that was added for all of them at feature level 5 also gets problems.
+func subjectsOf(h *records.Webhook) []string {
+	if slices.Equal(h.Subjects, subjectsOfLevel5()) && !h.OmitsProblems {
+		return append(subjectsOfLevel5(), admin.SubjectProblem)
+	}
+	return h.Subjects
+}
+
+// wants reports whether a webhook gets the events of a type.
+func wants(h *records.Webhook, eventType string) bool {
+	subject, _, _ := strings.Cut(eventType, ".")
+	return !h.Disabled && slices.Contains(subjectsOf(h), subject)
 }
 
 func notFound(name string) error {
@@ -119,16 +145,17 @@ func (s *Service) Webhooks(context.Context) ([]admin.Webhook, error) {
 	return all, nil
 }
 
-// Notices returns a sentence for each webhook that does not take its events.
-func (s *Service) Notices() (all []string) {
+// ListProblems returns a problem for each webhook that does not take its events.
+func (s *Service) ListProblems() (all []problem.Problem) {
 	b := s.book()
 	for i := range b.Hooks {
 		switch h := &b.Hooks[i]; {
 		case h.Disabled:
-			const notice = "webhook %s is disabled: %s; remove it, or enable it with rootctl webhook test %[1]s"
-			all = append(all, fmt.Sprintf(notice, h.Name, h.Problem))
+			const text = "webhook %s is disabled: %s; remove it, or enable it with rootctl webhook test %[1]s"
+			all = append(all, problem.WebhookDisabled.Newf(h.Name, text, h.Name, h.Problem))
 		case h.Problem != "":
-			all = append(all, fmt.Sprintf("webhook %s does not take its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
+			all = append(all, problem.WebhookFailing.Newf(h.Name,
+				"webhook %s does not take its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
 		}
 	}
 	return all
@@ -186,6 +213,7 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 		subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !slices.Contains(q.Subjects, subject) })
 	}
 	h := &records.Webhook{Row: records.Row{Key: strings.ToLower(q.Name)}, Webhook: admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}}
+	h.OmitsProblems = slices.Equal(subjects, subjectsOfLevel5())
 	s.seal(h, &target{URL: to.String(), Secret: q.Secret, Format: format, RetrySeconds: q.RetrySeconds})
 	return h, nil
 }

@@ -31,6 +31,9 @@ func TestAlertRules(t *testing.T) {
 	}
 	for _, alert := range alerts {
 		name := alert[1]
+		if strings.Count(rules, "- alert: "+name+"\n") > 1 {
+			t.Errorf("two alerts have the name %s", name)
+		}
 		if !strings.Contains(tests, `alertname="`+name+`"`) {
 			t.Errorf("%s fires in no test", name)
 		}

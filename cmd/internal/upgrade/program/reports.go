@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Report is a record of keys, with what has become of its member.
@@ -60,30 +61,31 @@ func Obsolete(all []Report) (keys []string) {
 	return keys
 }
 
-// SecretNotice returns a sentence if nobody may be able to sign an upgrade, or "".
-func SecretNotice(all []Report) string {
+// SecretProblems returns a problem if nobody may be able to sign an upgrade.
+func SecretProblems(all []Report) []problem.Problem {
 	lost := lostSecret(all)
 	if lost == nil {
-		return ""
+		return nil
 	}
 	fix := "rootctl upgrade trust --new on one member, and rootctl upgrade trust KEY on all others"
 	if len(lost.trust.Sealed) > 0 {
 		fix = "rootctl upgrade trust --recovery-key recovery.key on a member"
 	}
+	where := "is on member %s, which is down; if it is lost: run %s"
 	if lost.removed {
-		return fmt.Sprintf("the key that signs upgrades was on member %s, which is gone: run %s", lost.Member, fix)
+		where = "was on member %s, which is gone: run %s"
 	}
-	return fmt.Sprintf("the key that signs upgrades is on member %s, which is down; if it is lost: run %s", lost.Member, fix)
+	return []problem.Problem{problem.UpgradeKeyLost.Newf(lost.Member, "the key that signs upgrades "+where, lost.Member, fix)}
 }
 
-// SpareNotice returns a sentence if a member has the secret, and no recovery key would give it back. Otherwise it returns "".
-func SpareNotice(all []Report) string {
+// SpareProblems returns a problem if a member has the secret, and no recovery key would give it back.
+func SpareProblems(all []Report) []problem.Problem {
 	holder := slices.IndexFunc(all, func(r Report) bool { return r.HasSecret && !r.removed && !r.down })
 	if holder < 0 || slices.ContainsFunc(all, func(r Report) bool { return len(r.trust.Sealed) > 0 }) {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("no backup has the key that signs upgrades: on member %s, run rootctl upgrade trust --recovery-key recovery.key",
-		all[holder].Member)
+	const text = "no backup has the key that signs upgrades: on member %s, run rootctl upgrade trust --recovery-key recovery.key"
+	return []problem.Problem{problem.UpgradeKeyUnsaved.Newf("", text, all[holder].Member)}
 }
 
 // LoggedTrust returns the keys that the members of a cluster report, and the spares of all records.

@@ -10,6 +10,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 func newPair() (minisign.PublicKey, *minisign.PrivateKey) {
@@ -111,7 +112,7 @@ func TestLostSecret(t *testing.T) {
 		{"secret removed", "removed", "", ""},
 	} {
 		all := []Report{report("m1", c.m1), report("m2", c.m2)}
-		notice, obsolete := SecretNotice(all), strings.Join(Obsolete(all), " ")
+		notice, obsolete := strings.Join(problem.Texts(SecretProblems(all)), ""), strings.Join(Obsolete(all), " ")
 		if !strings.Contains(notice, c.notice) || (notice == "") != (c.notice == "") || obsolete != c.obsolete {
 			t.Errorf("%+v: notice %q, obsolete %q", c, notice, obsolete)
 		}
@@ -122,7 +123,7 @@ func TestLostSecret(t *testing.T) {
 		{"secret down", "", ""}, // the other notice tells of it
 		{"", "", ""},            // the key is off the servers
 	} {
-		notice := SpareNotice([]Report{report("m1", c.m1), report("m2", c.m2)})
+		notice := strings.Join(problem.Texts(SpareProblems([]Report{report("m1", c.m1), report("m2", c.m2)})), "")
 		if !strings.Contains(notice, c.notice) || (notice == "") != (c.notice == "") {
 			t.Errorf("%+v: notice %q", c, notice)
 		}

@@ -66,7 +66,7 @@ func (c *Clients) Observe(ctx context.Context, cluster string) (*Observation, er
 	admin.ReadsOf(ctx).Note(best.Stale)
 	for _, s := range c.statuses(ctx, cluster) {
 		if s != nil && best.Member(s.Name) != nil && best.Member(s.Name).Problems == nil { // the file may name a member twice
-			best.AddReport(s.Name, s.Ready, s.Problems)
+			best.AddReport(s.Name, s.Ready, s.Problems, s.UpgradeProblems)
 		}
 	}
 	c.Prober.Probe(ctx, best)

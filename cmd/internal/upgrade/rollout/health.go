@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // View is the observed state of a cluster.
@@ -21,9 +22,9 @@ type View struct {
 // Member is the observed state of a member.
 type Member struct {
 	admin.Member
-	Unanswered []string // endpoints that did not answer a HELLO
-	Problems   []string // problems that the member reports
-	NotReady   bool     // as the member reports it
+	Unanswered []string          // endpoints that did not answer a HELLO
+	Problems   []problem.Problem // problems that the member reports
+	NotReady   bool              // as the member reports it
 }
 
 // maxLag is the largest number of unapplied log entries of a healthy member.
@@ -52,17 +53,10 @@ func (m *Member) problems(all bool) (wrong []string) {
 	}
 	for _, p := range m.Problems {
 		if all || m.NotReady || endangersLog(p) {
-			wrong = append(wrong, fmt.Sprintf("member %s: %s", m.Name, p))
+			wrong = append(wrong, fmt.Sprintf("member %s: %s", m.Name, p.Text))
 		}
 	}
 	return wrong
-}
-
-// endangersLog reports whether a complaint means that the quorum cannot count on a member. Released versions report only text.
-func endangersLog(problem string) bool {
-	return slices.ContainsFunc([]string{"the log ", "state of", "data directory", "no leader"}, func(part string) bool {
-		return strings.Contains(problem, part)
-	})
 }
 
 // Problems returns all problems of a cluster. If there are none, it can lose a member.

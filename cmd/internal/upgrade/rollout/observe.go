@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
@@ -110,15 +111,19 @@ func (v *View) Member(name string) *Member {
 	return &v.Members[i]
 }
 
-// AddReport adds what a member reports about itself.
-func (s *Observation) AddReport(name string, ready bool, problems []string) {
+// AddReport adds what a member reports about itself. A member of feature level 5 sends only the texts of its problems.
+func (s *Observation) AddReport(name string, ready bool, texts []string, problems []problem.Problem) {
 	m := s.Member(name)
 	if m == nil {
 		return
 	}
+	if problems == nil {
+		problems = problem.FromTexts(texts)
+	}
 	m.Problems, m.NotReady = problems, !ready
 	for _, p := range problems {
-		s.Metrics.Problems = append(s.Metrics.Problems, name+": "+p)
+		p.Member = name
+		s.Metrics.Problems = append(s.Metrics.Problems, p)
 	}
 }
 

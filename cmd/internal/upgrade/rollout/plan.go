@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // Turn is one step of a plan: one member.
@@ -90,7 +90,7 @@ type Metrics struct {
 	Voters    int    // voters that are up
 	Answering int    // endpoints that answered a HELLO
 
-	Problems   []string                 // problems that members report
+	Problems   []problem.Problem        // problems that members report
 	RoundTrips map[string]time.Duration // of the HELLO, by endpoint
 }
 
@@ -115,9 +115,9 @@ func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 	if f := after.Failed - min(before.Failed, after.Failed); f > uint64(before.Peers/50)+5 {
 		why = append(why, fmt.Sprintf("%d handoffs failed", f))
 	}
-	for _, problem := range after.Problems {
-		if !slices.ContainsFunc(before.Problems, func(known string) bool { return sameProblem(known, problem) }) {
-			why = append(why, problem)
+	for _, reported := range after.Problems {
+		if !slices.ContainsFunc(before.Problems, func(known problem.Problem) bool { return sameProblem(known, reported) }) {
+			why = append(why, reported.Member+": "+reported.Text)
 		}
 	}
 	for _, at := range slices.Sorted(maps.Keys(after.RoundTrips)) {
@@ -126,12 +126,4 @@ func (p Pace) Gate(before, after Metrics, leader bool) (why []string) {
 		}
 	}
 	return why
-}
-
-// amount matches numbers and durations that stand alone, unlike the digits in the name of a member.
-var amount = regexp.MustCompile(`\b[0-9][0-9a-zµ.]*`)
-
-// sameProblem reports whether two complaints differ only in amounts, such as the age of a backup.
-func sameProblem(a, b string) bool {
-	return amount.ReplaceAllString(a, "") == amount.ReplaceAllString(b, "")
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 const file = `
@@ -161,7 +162,7 @@ func TestProblems(t *testing.T) {
 		"one voter alone":                   view("a", "lnn"),
 		"entries behind":                    change(func(v *rollout.View) { v.Members[2].Lag = 100_000 }),
 		"HELLO at 192.0.2.1:9993":           change(func(v *rollout.View) { v.Members[2].Unanswered = []string{"192.0.2.1:9993"} }),
-		"a: member a2: disk is nearly full": change(func(v *rollout.View) { v.Members[1].Problems = []string{"disk is nearly full"} }),
+		"a: member a2: disk is nearly full": change(func(v *rollout.View) { v.Members[1].Problems = problem.DiskLow.If("a2", "disk is nearly full") }),
 		"restart by joe since now":          change(func(v *rollout.View) { v.Busy = "restart by joe since now" }),
 	} {
 		wrong := v.Problems()
@@ -176,7 +177,7 @@ func TestProblems(t *testing.T) {
 func TestGate(t *testing.T) {
 	before := rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6}
 	pace := rollout.Pace{MaxLostPeers: 0.05, MaxElections: 1, MaxSlower: 20 * time.Millisecond}
-	before.Problems = []string{"m1: the backup is late"}
+	before.Problems = []problem.Problem{{Member: "m1", Text: "the backup is late"}}
 	before.RoundTrips = map[string]time.Duration{"192.0.2.1:9993": 10 * time.Millisecond}
 	for name, c := range map[string]struct {
 		after  rollout.Metrics
@@ -193,13 +194,66 @@ func TestGate(t *testing.T) {
 		"deaf":                    {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 5}, false, "5 endpoints"},
 		"handoffs fail":           {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Failed: 100}, false, "100 handoffs failed"},
 		"an old complaint":        {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: before.Problems}, false, ""},
-		"a new complaint":         {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: []string{"m2: the log is not applied any more"}}, false, "m2: the log is not"},
+		"a new complaint":         {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, Problems: []problem.Problem{{Member: "m2", Text: "the log is not applied any more"}}}, false, "m2: the log is not"},
 		"a little slower":         {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 40 * time.Millisecond, "192.0.2.2:9993": time.Second}}, false, ""},
 		"slow":                    {rollout.Metrics{Peers: 1000, Term: 5, Voters: 3, Answering: 6, RoundTrips: map[string]time.Duration{"192.0.2.1:9993": 41 * time.Millisecond}}, false, "192.0.2.1:9993 takes 41ms to answer a HELLO, 10ms before"},
 	} {
 		why := strings.Join(pace.Gate(before, c.after, c.leader), "; ")
 		if (c.want == "") != (why == "") || !strings.Contains(why, c.want) {
 			t.Errorf("%s: %q, want %q", name, why, c.want)
+		}
+	}
+}
+
+// A member of feature level 5 sends only texts. It may be the one before the turn, or the one after a rollback.
+func TestGateComparesCodes(t *testing.T) {
+	type report struct {
+		texts    []string
+		problems []problem.Problem
+	}
+	coded := func(k *problem.Kind, subject, text string) report { return report{[]string{text}, k.If(subject, text)} }
+	english := func(text string) report { return report{texts: []string{text}} }
+	metrics := func(r report) rollout.Metrics {
+		seen := rollout.Observation{View: rollout.View{Members: []rollout.Member{{Member: admin.Member{Name: "m1"}}}}}
+		seen.AddReport("m1", true, r.texts, r.problems)
+		return seen.Metrics
+	}
+	slow := coded(problem.ClockWrong, "m2", "the clock of m2 is 5m behind")
+	for name, c := range map[string]struct {
+		before, after report
+		stops         bool
+	}{
+		"reworded":                 {slow, coded(problem.ClockWrong, "m2", "m2 has a slow clock"), false},
+		"another subject":          {slow, coded(problem.ClockWrong, "m3", "the clock of m3 is 5m behind"), true},
+		"another code":             {slow, coded(problem.LinkBlocked, "m2", slow.texts[0]), true},
+		"from level 5":             {english("the clock of m2 is 4m behind"), slow, false},
+		"back to level 5":          {slow, english("the clock of m2 is 6m behind"), false},
+		"a new one after level 5":  {english("no planet is published"), slow, true},
+		"a new one within level 5": {report{}, english("no planet is published"), true},
+	} {
+		why := rollout.Pace{MaxElections: 1}.Gate(metrics(c.before), metrics(c.after), false)
+		if stops := len(why) > 0; stops != c.stops {
+			t.Errorf("%s: reasons to stop: %q", name, why)
+		}
+	}
+}
+
+func TestProblemOfTheLogBlocksATurn(t *testing.T) {
+	for _, c := range []struct {
+		reported problem.Problem
+		blocks   bool
+	}{
+		{problem.LogUnwritable.New("", "in other words"), true},
+		{problem.DevicesWithoutAddress.New("", "network the log (the log ): no address"), false},
+		{problem.Problem{Code: "of-a-later-version", EndangersLog: true}, true},
+		{problem.Problem{Text: "the log cannot be written to the disk"}, true},
+		{problem.Problem{Text: "the newest backup is 3h old"}, false},
+	} {
+		member := rollout.Member{Member: admin.Member{Name: "m1", Status: admin.StatusUp}, Problems: []problem.Problem{c.reported}}
+		seen := &rollout.Observation{View: rollout.View{Cluster: "a", Leader: "m1", Members: []rollout.Member{member}}}
+		why := new(rollout.Driver).Blockers([]*rollout.Observation{seen}, rollout.Turn{Cluster: "a", Member: "m1"})
+		if blocks := len(why) > 0; blocks != c.blocks {
+			t.Errorf("%+v: blockers %q", c.reported, why)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -78,15 +79,16 @@ func (m *member) limitHits() []packetpath.LimitHit {
 	return worthReporting(hits)
 }
 
-// limitNotices returns a sentence for each of these limits.
-func (m *member) limitNotices() (all []string) {
+// limitProblems returns a problem for each of these limits.
+func (m *member) limitProblems() (all []problem.Problem) {
 	for _, hit := range m.limitHits() {
-		all = append(all, fmt.Sprintf("member %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
+		all = append(all, problem.LimitReached.Newf(fmt.Sprint(hit.Limit),
+			"member %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
 	}
 	return all
 }
 
-// logLimits logs each limit when it begins to refuse, so that the cause can be found after the notice has gone.
+// logLimits logs each limit when it begins to refuse, so that the cause can be found after the problem has gone.
 func (m *member) logLimits(ctx context.Context) {
 	var before []packetpath.LimitHit
 	for wait.Tick(ctx, limitLogEvery) {

@@ -1,0 +1,8 @@
+package forward
+
+import "github.com/rootd/rootd/transport/problem"
+
+// Problems returns the texts of [Forwarder.ListProblems].
+//
+// Deprecated: Use [Forwarder.ListProblems].
+func (f *Forwarder) Problems() (all []string) { return problem.Texts(f.ListProblems()) }
