@@ -205,7 +205,7 @@ func (e *env) runEditor(ctx context.Context, text string) (string, error) {
 	}
 	editor := cmp.Or(e.getenv("VISUAL"), e.getenv("EDITOR"), "vi")
 	c := exec.CommandContext(ctx, "sh", "-c", editor+` "$1"`, "sh", f.Name()) // an editor may have arguments
-	c.Stdin, c.Stdout, c.Stderr = e.stdin, e.stdout, e.stderr
+	c.Stdin, c.Stdout, c.Stderr = e.stdin, unescaped(e.stdout), unescaped(e.stderr)
 	if err := c.Run(); err != nil {
 		return "", &userError{what: "editor " + editor, err: err, hint: "nothing was changed; choose another editor with EDITOR"}
 	}

@@ -100,7 +100,7 @@ func (e *env) drillAndRecord(ctx context.Context, where string, o drillOptions) 
 	if err != nil {
 		_, reason, _ := strings.Cut(said.String(), "rootctl: ")
 		reason, _, _ = strings.Cut(cmp.Or(reason, err.Error()), "\n")
-		result.Failure = reason[:min(len(reason), 500)]
+		result.Failure = input.ReplaceControls(reason[:min(len(reason), 500)], false)
 	}
 	_, unrecorded := e.rootd().NoteDrill(ctx, result)
 	return cmp.Or(err, unrecorded)
@@ -149,7 +149,8 @@ func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.W
 	cmd := exec.CommandContext(ctx, thisProgram, append(args, o.secretFlags()...)...)
 	cmd.Args[0] = os.Args[0]
 	cmd.Env = append(os.Environ(), passphraseVariable+"="+o.phrase)
-	if cmd.Stdin, cmd.Stdout, cmd.Stderr = e.stdin, e.stdout, e.stderr; o.record {
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = e.stdin, unescaped(e.stdout), unescaped(e.stderr) // the child is rootctl, too
+	if o.record {
 		cmd.Stderr = io.MultiWriter(e.stderr, said)
 	}
 	err = drill.Isolated(cmd)

@@ -108,6 +108,8 @@ func usageError(format string, a ...any) error {
 
 // run executes one command line and returns the exit code.
 func run(ctx context.Context, e *env, args []string) int {
+	restoreOutput := e.escapeOutput()
+	defer restoreOutput()
 	e.reads = admin.Reads{}
 	ctx = admin.WithReads(ctx, &e.reads)
 	defer e.noteStale()

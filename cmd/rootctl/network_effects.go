@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -131,8 +132,13 @@ func (e *env) printNetworkDiff(before, after *admin.Network) (differs bool) {
 			differs = true
 		}
 	}
-	if after.Policy == "" && !reflect.DeepEqual(rulesOf(before), rulesOf(after)) {
+	switch {
+	case after.Policy != "":
+	case !reflect.DeepEqual(rulesOf(before), rulesOf(after)):
 		e.printf("the rules, tags or capabilities differ\n")
+		differs = true
+	case before.RulesSource != after.RulesSource:
+		e.printf("the text of the rules differs, but not their effect\n")
 		differs = true
 	}
 	return differs
@@ -149,6 +155,15 @@ func networkDetails(n *admin.Network) (lines []string) {
 	}
 	for _, record := range n.Records {
 		lines = append(lines, "record "+record)
+	}
+	for _, t := range n.ServiceTags {
+		lines = append(lines, "tag of the services "+n.TagText(t))
+	}
+	for _, test := range n.Tests {
+		lines = append(lines, "test "+test)
+	}
+	if n.TraceTarget != 0 || n.TraceLevel != 0 {
+		lines = append(lines, fmt.Sprintf("traces to %s, level %d", n.TraceTarget, n.TraceLevel))
 	}
 	for line := range strings.Lines(n.Policy) {
 		if line = strings.TrimSpace(line); line != "" {
@@ -187,6 +202,9 @@ func deviceSummary(n *admin.Network, d *admin.Device) string {
 	}
 	if d.Name != "" {
 		text += ", called " + d.Name
+	}
+	if !d.Until.IsZero() {
+		text += ", until " + stamp(d.Until)
 	}
 	if d.NoAutoAssign {
 		text += ", no auto-assign"

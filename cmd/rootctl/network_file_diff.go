@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/rogpeppe/go-internal/diff"
 
@@ -60,13 +59,7 @@ func valueLines(v any) (lines []string) {
 		if number, ok := item.(float64); ok { // from JSON
 			item = int64(number)
 		}
-		visible := strings.Map(func(r rune) rune {
-			if unicode.IsControl(r) && r != '\n' && r != '\t' {
-				return unicode.ReplacementChar
-			}
-			return r
-		}, fmt.Sprint(item))
-		lines = append(lines, strings.Split(strings.TrimSuffix(visible, "\n"), "\n")...)
+		lines = append(lines, strings.Split(strings.TrimSuffix(fmt.Sprint(item), "\n"), "\n")...)
 	}
 	return lines
 }

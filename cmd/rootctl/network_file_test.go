@@ -63,7 +63,7 @@ func TestNetworkApply(t *testing.T) {
     multicast_limit: 32 -> 100000000
     routes: - -> 10.1.0.0/24, 10.2.0.0/24
     rules:
-      - # ` + "\ufffd" + `[2J
+      - # \u001b[2J
       + drop dport 23;
       +
         accept;

@@ -116,7 +116,7 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
 	e.printf("\nOn a phone:\n\n  %s\n\n", v.Link)
 	if code, err := qr.Encode(v.Link, qr.L); err == nil && isTerminal(e.stdout) {
-		e.printf("%s\n", qrText(code))
+		fmt.Fprintln(unescaped(e.stdout), qrText(code))
 	}
 	if v.LinkIPv6 != "" {
 		e.printf("On a phone that has only IPv6:\n\n  %s\n\n", v.LinkIPv6)

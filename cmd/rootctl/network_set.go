@@ -1,14 +1,13 @@
 package main
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/devicetable"
 )
 
 type networkSetOptions struct {
@@ -214,11 +213,7 @@ func describeDevice(n *admin.Network, d *admin.Device) string {
 		parts = append(parts, "tag "+n.TagText(t))
 	}
 	for _, id := range d.Capabilities {
-		for i := range n.Capabilities {
-			if k := &n.Capabilities[i]; k.ID == id {
-				parts = append(parts, "capability "+cmp.Or(k.Name, fmt.Sprint(k.ID)))
-			}
-		}
+		parts = append(parts, "capability "+devicetable.CapabilitiesText(n, []uint32{id}))
 	}
 	if d.Bridge {
 		parts = append(parts, "a bridge")

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 func (e *env) printJSON(v any) error {
@@ -55,7 +57,11 @@ func newTable(w io.Writer, header ...string) *table {
 }
 
 func (t *table) row(cells ...string) {
-	fmt.Fprintln(t.w, strings.Join(cells, "\t"))
+	escaped := make([]string, len(cells))
+	for i, cell := range cells {
+		escaped[i] = input.Escape(cell, false) // a line break would forge a row, and a later escape would shift the columns
+	}
+	fmt.Fprintln(t.w, strings.Join(escaped, "\t"))
 	if t.rows++; t.rows%blockRows == 0 {
 		_ = t.w.Flush() // see printf
 	}

@@ -105,7 +105,7 @@ func planetExport(e *env, w *vl1.World, raw []byte, format, out string) error {
 		}
 	}
 	if out == "" {
-		_, err := e.stdout.Write(content)
+		_, err := unescaped(e.stdout).Write(content)
 		return err
 	}
 	if _, err := safefs.Lstat(out); err == nil {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
 	"slices"
 	"time"
 
@@ -61,7 +62,7 @@ func printPhoneSteps(e *env, planet []byte) {
 	if code, err := qr.Encode(link, qr.L); err == nil {
 		picture = qrText(code)
 	}
-	e.printf(phoneSteps, picture, link, base64.StdEncoding.EncodeToString(planet))
+	fmt.Fprintf(unescaped(e.stdout), phoneSteps, picture, link, base64.StdEncoding.EncodeToString(planet))
 }
 
 func planetInstall(ctx context.Context, e *env, system, name string) error {

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -35,7 +35,7 @@ func newSignInTest(e *env) *cobra.Command {
 				return err
 			}
 			if report.Failure != "" {
-				return &userError{what: "the provider has confirmed nobody: " + printable(report.Failure), hint: "see rootctl help sign-in.md"}
+				return &userError{what: "the provider has confirmed nobody: " + report.Failure, hint: "see rootctl help sign-in.md"}
 			}
 			if err := e.printReport(ctx, report); err != nil {
 				return err
@@ -64,11 +64,11 @@ func (e *env) awaitReport(ctx context.Context, id string) (*admin.SignInReport, 
 func (e *env) printReport(ctx context.Context, r *admin.SignInReport) error {
 	networks, err := e.networksByID(ctx)
 	return e.print(r, err, func() {
-		e.fields("person", r.Person, "groups", printable(strings.Join(r.Groups, ", ")))
+		e.fields("person", r.Person, "groups", input.Escape(strings.Join(r.Groups, ", "), false))
 		e.printf("\n")
 		for name, row := range rows(e, slices.Sorted(maps.Keys(r.Claims)), "CLAIM", "VALUE") {
 			value, _ := json.Marshal(r.Claims[*name]) // it came as JSON
-			row(printable(*name), printable(string(value)))
+			row(*name, string(value))
 		}
 		if e.printf("\n"); len(r.Verdicts) == 0 {
 			e.note("there are no rules yet: see rootctl sign-in network --help")
@@ -82,20 +82,7 @@ func (e *env) printReport(ctx context.Context, r *admin.SignInReport) error {
 			}
 		}
 		for _, note := range r.Notes {
-			e.note("note: %s", printable(note))
+			e.note("note: %s", note)
 		}
 	})
-}
-
-// printable escapes what a terminal would obey in a text of others.
-func printable(text string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if strconv.IsPrint(r) {
-			b.WriteRune(r)
-		} else {
-			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return b.String()
 }

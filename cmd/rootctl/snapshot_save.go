@@ -129,7 +129,7 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	case isTerminal(e.stdout):
 		err = usageError("cannot write a backup to a terminal: redirect the output, or name a file")
 	default:
-		written, err = write(e.stdout)
+		written, err = write(unescaped(e.stdout))
 	}
 	if err != nil {
 		return err

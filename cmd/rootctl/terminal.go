@@ -10,12 +10,17 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/rootd/rootd/transport/input"
 )
 
 // terminal reports whether standard input and standard error are terminals.
 func (e *env) terminal() bool { return isTerminal(e.stdin) && isTerminal(e.stderr) }
 
 func isTerminal(v any) bool {
+	if w, isWriter := v.(io.Writer); isWriter {
+		v = unescaped(w)
+	}
 	f, ok := v.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
@@ -54,6 +59,8 @@ type statusLine struct {
 	shown bool
 }
 
+const clearLine = "\r\x1b[K"
+
 func (e *env) newStatusLine() *statusLine {
 	return &statusLine{w: e.stderr, live: isTerminal(e.stderr)}
 }
@@ -66,7 +73,7 @@ func (l *statusLine) set(text string) {
 	}
 	l.last = text
 	if l.live {
-		fmt.Fprintf(l.w, "\r\x1b[K%s", text)
+		fmt.Fprint(unescaped(l.w), clearLine+input.Escape(text, true))
 		l.shown = true
 		return
 	}
@@ -85,7 +92,7 @@ func (l *statusLine) done() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.shown {
-		fmt.Fprint(l.w, "\r\x1b[K")
+		fmt.Fprint(unescaped(l.w), clearLine)
 		l.shown = false
 	}
 }

@@ -13,11 +13,14 @@ type Difference struct {
 
 // Names of the fields that callers treat specially.
 const (
-	FieldState     = "state" // "waiting", "prepared", "authorized", "expired" or "shut out"; "" if the device does not exist
-	FieldName      = "name"
-	FieldIdentity  = "identity"
-	FieldRules     = "rules"
-	FieldRulesText = "text of the rules"
+	FieldState        = "state" // "waiting", "prepared", "authorized", "expired" or "shut out"; "" if the device does not exist
+	FieldName         = "name"
+	FieldIdentity     = "identity"
+	FieldAddresses    = "addresses"
+	FieldGrants       = "grants"
+	FieldAuthorizedBy = "authorized by"
+	FieldRules        = "rules"
+	FieldRulesText    = "text of the rules"
 )
 
 // DiffDevices returns the fields that differ between two states of a device. A state is nil if the device does not exist; its fields

@@ -232,7 +232,7 @@ var deviceFields = []field[Device]{
 	{DeviceName, 3, func(w *wire, d *Device) { w.text(&d.Name) }, shownAs(FieldName, func(d *Device) string { return d.Name })},
 	{
 		DeviceAddresses, 3, func(w *wire, d *Device) { list(w, &d.Addresses, (*wire).ip) },
-		shownAs("addresses", func(d *Device) string { return ipsText(d.Addresses) }),
+		shownAs(FieldAddresses, func(d *Device) string { return ipsText(d.Addresses) }),
 	},
 	{
 		DeviceTags, 3, func(w *wire, d *Device) { list(w, &d.Tags, (*wire).heldTag) },
@@ -269,10 +269,10 @@ var deviceFields = []field[Device]{
 		DeviceAccount, GrantsLevel, func(w *wire, d *Device) { w.text(&d.Account) },
 		shownAs("account", func(d *Device) string { return d.Account }),
 	},
-	{DeviceGrants, GrantsLevel, (*wire).grants, display[Device]{name: "grants", text: grantsText, brief: briefGrants}},
+	{DeviceGrants, GrantsLevel, (*wire).grants, display[Device]{name: FieldGrants, text: grantsText, brief: briefGrants}},
 	{
 		0, GrantsLevel, func(w *wire, d *Device) { w.text(&d.AuthorizedBy) },
-		shownAs("authorized by", func(d *Device) string { return d.AuthorizedBy }),
+		shownAs(FieldAuthorizedBy, func(d *Device) string { return d.AuthorizedBy }),
 	},
 }
 

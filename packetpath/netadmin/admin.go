@@ -90,16 +90,10 @@ func describeLoggedDevice(n *network.Entry, d *network.Device) admin.Device {
 		Address: d.Address, Created: time.UnixMilli(d.Created).UTC(), Revision: d.Revision, Waiting: d.Pending(),
 		NotKeptOut: n.Public && !d.Authorized, Prepared: d.Prepared(),
 		Groups: d.Groups(), Lapsed: d.Lapsed, Ephemeral: d.Ephemeral, Owner: d.Owner,
-		DeviceSettings: admin.DeviceSettings{
-			Name: d.Name, Authorized: d.Authorized, Bridge: d.Bridge, NoAutoAssign: d.NoAutoAssign,
-			Addresses: orEmpty(d.Addresses), Capabilities: orEmpty(d.Capabilities), Tags: []admin.DeviceTag{}, Extra: d.Extra,
-		},
+		DeviceSettings: describeDeviceSettings(d),
 	}
 	if d.Authorized {
 		a.IPs = n.Addresses(d)
-	}
-	for _, t := range d.Tags {
-		a.Tags = append(a.Tags, admin.DeviceTag(t))
 	}
 	if d.HasKey {
 		a.Identity = (&vl1.Identity{Address: d.Address, Key: d.Key}).String()

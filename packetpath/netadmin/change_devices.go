@@ -13,22 +13,6 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// deviceSettings maps the names in [admin.DeviceChange.Set] to fields of the log.
-var deviceSettings = func() map[string]network.Fields {
-	var d admin.DeviceChange
-	byName := map[string]network.Fields{}
-	for setting, field := range map[any]network.Fields{
-		&d.Name: network.DeviceName, &d.Authorized: network.DeviceAuthorized, &d.Bridge: network.DeviceBridge,
-		&d.NoAutoAssign: network.DeviceNoAutoAssign, &d.Addresses: network.DeviceAddresses, &d.Identity: network.DeviceKey,
-		&d.Tags: network.DeviceTags, &d.Capabilities: network.DeviceCapabilities,
-		&d.Extra: network.DeviceExtra, &d.ExtraPatch: network.DeviceExtraPatch, &d.ForSeconds: network.DeviceUntil,
-	} {
-		d.Mark(setting)
-		byName[d.Set[len(d.Set)-1]] = field
-	}
-	return byName
-}()
-
 func (svc *Service) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) ([]admin.Device, error) {
 	return svc.changeDevices(ctx, q, fromOperator)
 }
@@ -149,9 +133,6 @@ func (svc *Service) seenMeanwhile(ctx context.Context, q *admin.DeviceChanges, f
 
 // logDevices converts changes of devices to the form that the log stores.
 func logDevices(id vl2.NetworkID, all []admin.DeviceChange) (changes network.DeviceChanges, waiting network.AskedDevices, err error) {
-	if len(all) > admin.MaxDeviceChanges {
-		return nil, nil, fmt.Errorf("%d devices in one change, at most %d", len(all), admin.MaxDeviceChanges)
-	}
 	changes = make(network.DeviceChanges, 0, len(all))
 	for i := range all {
 		d := &all[i]
@@ -174,10 +155,10 @@ func logDevices(id vl2.NetworkID, all []admin.DeviceChange) (changes network.Dev
 }
 
 func logDevice(id vl2.NetworkID, d *admin.DeviceChange) (c network.DeviceChange, err error) {
-	c = network.DeviceChange{Forget: d.Forget, To: network.Device{
-		Network: id, Address: d.Address, Revision: d.Revision, Name: d.Name, Authorized: d.Authorized, Bridge: d.Bridge,
-		NoAutoAssign: d.NoAutoAssign, Addresses: d.Addresses, Capabilities: d.Capabilities,
-	}}
+	c = network.DeviceChange{Forget: d.Forget, To: network.Device{Network: id, Address: d.Address, Revision: d.Revision}}
+	for _, s := range plainDeviceSettings {
+		s.toLog(&d.DeviceSettings, &c.To)
+	}
 	for _, name := range d.Set {
 		field, ok := deviceSettings[name]
 		if !ok {

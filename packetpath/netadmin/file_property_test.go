@@ -51,7 +51,7 @@ func mustRead[T any](t *rapid.T, texts []string, read func(string) (T, error)) [
 // awkwardText has what TOML, editors and the reader of files treat specially.
 func awkwardText(t *rapid.T, label string) string {
 	pieces := []string{"a", "Z", " ", `"`, `'`, `'''`, `"""`, `\`, "#", "=", "[", ",", "ü", "“"}
-	pieces = append(pieces, "\ufeff", "\u2028", "\u00a0", "😀", "\U000e0001")
+	pieces = append(pieces, "\ufeff", "\u200b", "\u00a0", "😀", "\U000e0001")
 	return strings.Join(rapid.SliceOfN(rapid.SampledFrom(pieces), 0, 6).Draw(t, label), "")
 }
 

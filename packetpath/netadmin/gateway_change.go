@@ -48,9 +48,10 @@ func withGatewayAddresses(change *admin.Change, n *network.Network, devices iter
 		for i := range routes {
 			r := routes[i]
 			addressOf := func(name string) string {
-				if _, ok := found[name]; !ok {
+				if _, ok := found[name]; !ok && failure == nil { // each search reads all devices
 					a, err := findGateway(n, devices, name)
-					if found[name] = a.String(); err != nil && failure == nil {
+					found[name] = a.String()
+					if err != nil {
 						failure = routeError(&r, err)
 					}
 				}

@@ -124,35 +124,22 @@ func (p *tableImport) differences(old, d *network.Device) (all []string) {
 	case !known:
 		all = append(all, "not authorized")
 	}
-	for _, setting := range [...]struct {
-		name string
-		text func(*network.Device) string
-	}{
-		{"name", func(d *network.Device) string { return d.Name }},
-		{"ip", func(d *network.Device) string { return strings.Trim(fmt.Sprint(d.Addresses), "[]") }},
-		{"tags", p.tagsText},
-		{"capabilities", p.capabilitiesText},
-		{"bridge", func(d *network.Device) string { return yesOrEmpty(d.Bridge) }},
-		{"no_auto_assign", func(d *network.Device) string { return yesOrEmpty(d.NoAutoAssign) }},
-	} {
-		switch was, is := setting.text(old), setting.text(d); {
-		case was == is:
+	for _, field := range network.DiffDevices(p.network, old, d) {
+		name, was, is := field.Field, field.BriefBefore, field.BriefAfter
+		if name == network.FieldAddresses {
+			name = "ip" // in a table, "address" is the ZeroTier address
+		}
+		switch {
+		case name == network.FieldState, name == network.FieldGrants, name == network.FieldAuthorizedBy: // the words above cover them
 		case was == "":
-			all = append(all, setting.name+" "+is)
+			all = append(all, name+" "+is)
 		case is == "":
-			all = append(all, fmt.Sprintf("%s removed (was %s)", setting.name, was))
+			all = append(all, fmt.Sprintf("%s removed (was %s)", name, was))
 		default:
-			all = append(all, fmt.Sprintf("%s %s (was %s)", setting.name, is, was))
+			all = append(all, fmt.Sprintf("%s %s (was %s)", name, is, was))
 		}
 	}
 	return all
-}
-
-func yesOrEmpty(b bool) string {
-	if b {
-		return "yes"
-	}
-	return ""
 }
 
 // effects returns what the operator may not expect of this table. [effectsOf] adds what any change can do.

@@ -81,8 +81,8 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 	if e.To.NoAutoAssign = row.NoAutoAssign.Or(old.NoAutoAssign); e.To.NoAutoAssign != old.NoAutoAssign {
 		e.Set |= network.DeviceNoAutoAssign
 	}
-	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.To.Check())
-	err = errors.Join(err, e.pin(old))
+	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.pin(old))
+	err = errors.Join(err, cmp.Or(admin.CheckValue(&admin.DeviceSettings{Name: e.To.Name}, nil), e.To.Check()))
 	if e.Set != 0 && e.Set&network.DeviceAuthorized == 0 {
 		e.Set |= network.DeviceKeepAccess
 	}

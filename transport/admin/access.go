@@ -24,16 +24,16 @@ type Access struct {
 
 // AccessRule is the rule for one device.
 type AccessRule struct {
-	Address vl1.Address `json:"address"`
+	Address vl1.Address `json:"address" limit:"required"`
 	Verdict string      `json:"verdict"` // allow or deny; in a change also forget, which removes the rule
-	Note    string      `json:"note,omitempty"`
+	Note    string      `json:"note,omitempty" limit:"64"`
 	Since   time.Time   `json:"since,omitzero"`
 }
 
 // AccessChange changes the mode, unless it is "", and the rules of some devices.
 type AccessChange struct {
 	Mode   string       `json:"mode,omitempty"`
-	Rules  []AccessRule `json:"rules,omitempty"`
+	Rules  []AccessRule `json:"rules,omitempty" limit:"100000"`
 	DryRun bool         `json:"dry_run,omitempty"`
 }
 

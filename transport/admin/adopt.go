@@ -18,10 +18,10 @@ type Adopter interface {
 
 // NetworksAdoption has the networks of another controller.
 type NetworksAdoption struct {
-	Networks []Adopted `json:"networks"`
+	Networks []Adopted `json:"networks" limit:"100000"`
 	DryRun   bool      `json:"dry_run,omitempty"` // only check; the cluster need not serve their controller yet
 	// Identity is that of their controller, with the secret key, if the cluster does not serve it yet. It is taken over in the same change.
-	Identity string `json:"identity,omitempty"`
+	Identity string `json:"identity,omitempty" limit:"lines"`
 }
 
 func (q *NetworksAdoption) Detail() string {
@@ -42,7 +42,7 @@ func (c *Client) AdoptNetworks(ctx context.Context, q *NetworksAdoption) ([]vl2.
 // Adopted is a network with its devices, as another controller had it.
 type Adopted struct {
 	Change
-	Devices  []DeviceChange `json:"devices"`
+	Devices  []DeviceChange `json:"devices" limit:"250000"`
 	Warnings []string       `json:"-"` // differences from the original network
 }
 

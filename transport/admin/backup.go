@@ -127,7 +127,7 @@ const (
 // Drill is the result of a rehearsed restore.
 type Drill struct {
 	At      time.Time `json:"at"`
-	Failure string    `json:"failure,omitempty"` // "": it has passed
+	Failure string    `json:"failure,omitempty" limit:"4096,lines"` // "": it has passed
 }
 
 var (

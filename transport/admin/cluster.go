@@ -300,9 +300,9 @@ const (
 
 // TokenRequest describes the token to create.
 type TokenRequest struct {
-	Life int64  `json:"life_seconds"`   // 0 = a day
-	Note string `json:"note"`           // up to 64 bytes
-	Uses int    `json:"uses,omitempty"` // machines that may join with it; 0 = one
+	Life int64  `json:"life_seconds"`    // 0 = a day
+	Note string `json:"note" limit:"64"` // up to 64 bytes
+	Uses int    `json:"uses,omitempty"`  // machines that may join with it; 0 = one
 	// SecondCluster makes a token with which a machine founds an independent cluster on the same planet.
 	SecondCluster bool `json:"second_cluster,omitempty"`
 }

@@ -20,8 +20,8 @@ const (
 
 // ConsoleRequest describes the login to prepare.
 type ConsoleRequest struct {
-	Name string `json:"name"` // of the person; it is recorded with each change
-	Role string `json:"role"` // "" = everything
+	Name string `json:"name" limit:"64"` // of the person; it is recorded with each change
+	Role string `json:"role"`            // "" = everything
 }
 
 // ConsoleLink is a link that can be used for one login.

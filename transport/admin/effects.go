@@ -54,18 +54,18 @@ type ChangePreview struct {
 
 // NetworkItems are single elements of the lists of a network.
 type NetworkItems struct {
-	Routes     []NetworkRoute `json:"routes,omitempty"` // to remove a route, its target is enough
-	Pools      []AddressPool  `json:"pools,omitempty"`
-	DNSServers []netip.Addr   `json:"dns_servers,omitempty"`
+	Routes     []NetworkRoute `json:"routes,omitempty" limit:"128"` // to remove a route, its target is enough
+	Pools      []AddressPool  `json:"pools,omitempty" limit:"64"`
+	DNSServers []netip.Addr   `json:"dns_servers,omitempty" limit:"4"`
 	// GatewayRoutes add their gateways to the route with the same target and audience, or remove them from it.
-	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty"`
+	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty" limit:"128"`
 }
 
 // DeviceItems are single elements of the lists of a device.
 type DeviceItems struct {
-	Addresses    []netip.Addr `json:"addresses,omitempty"`
-	Tags         []DeviceTag  `json:"tags,omitempty"` // adding a tag replaces its value; removing one ignores the value
-	Capabilities []uint32     `json:"capabilities,omitempty"`
+	Addresses    []netip.Addr `json:"addresses,omitempty" limit:"30"`
+	Tags         []DeviceTag  `json:"tags,omitempty" limit:"128"` // adding a tag replaces its value; removing one ignores the value
+	Capabilities []uint32     `json:"capabilities,omitempty" limit:"128"`
 }
 
 // A preview has its own route, because an older rootd would ignore a field "dry_run" and make the change.

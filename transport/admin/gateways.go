@@ -15,9 +15,9 @@ import (
 type GatewayRoute struct {
 	Target netip.Prefix `json:"target"`
 	// Through are the gateways, by name or ZeroTier address. A device gets the nearest one, or the first of those that are equally near.
-	Through []string `json:"through"`
-	Else    []string `json:"else,omitempty"` // gateways for the time in which all of Through are down
-	For     []string `json:"for,omitempty"`  // names, tags and groups of the devices that get the route; none: all
+	Through []string `json:"through" limit:"16"`
+	Else    []string `json:"else,omitempty" limit:"16"`         // gateways for the time in which all of Through are down
+	For     []string `json:"for,omitempty" limit:"16,each=127"` // names, tags and groups of the devices that get the route; none: all
 }
 
 // Gateway is a device that a [GatewayRoute] names.

@@ -98,7 +98,7 @@ type DeviceOwners interface {
 type DeviceOwner struct {
 	Network vl2.NetworkID `json:"network"`
 	Device  vl1.Address   `json:"device"`
-	Owner   string        `json:"owner"` // "": nobody
+	Owner   string        `json:"owner" limit:"256"` // "": nobody
 	DryRun  bool          `json:"dry_run,omitempty"`
 }
 

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"reflect"
@@ -70,14 +69,10 @@ func (r *route) permit(req *http.Request) error {
 	return permitNamed(rights, head)
 }
 
-// permitBody refuses a large body before it is decoded, which can take hundreds of times its size.
+// permitBody refuses a large body for another network before it is decoded, which takes many times its size.
 func permitBody(rights *Rights, body []byte) error {
-	if rights.Includes(ConsoleEverything) || len(body) <= defaultMaxBody {
+	if len(body) <= defaultMaxBody {
 		return nil
-	}
-	if n := longestList(body); n > MaxDeviceChanges {
-		why := fmt.Sprintf("a list has %d elements, at most %d", n, MaxDeviceChanges)
-		return &Error{Status: http.StatusBadRequest, Why: why, Hint: "split the change"}
 	}
 	return permitNamed(rights, body)
 }
@@ -99,31 +94,6 @@ func permitNamed(rights *Rights, object []byte) error {
 		}
 	}
 	return nil
-}
-
-// longestList returns the number of elements in the longest array or object of a JSON text. An empty one counts as one.
-func longestList(text []byte) (longest int) {
-	const deepest = 64 // no request is deeper
-	var elements [deepest]int
-	depth, quoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case quoted && c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '[' || c == '{':
-			depth++
-			elements[min(depth, deepest-1)] = 1
-		case c == ']' || c == '}':
-			depth = max(depth-1, 0)
-		case c == ',':
-			elements[min(depth, deepest-1)]++
-		}
-		longest = max(longest, elements[min(depth, deepest-1)])
-	}
-	return longest
 }
 
 // authorize returns why the rights of a request do not extend to the networks that it names, or nil.
@@ -188,12 +158,17 @@ type narrower interface {
 type Route struct {
 	Method, Path string       // as in a pattern of [http.ServeMux]
 	Body         reflect.Type // that its JSON is decoded into; nil: it takes none
+	Answer       reflect.Type // that is sent as JSON; nil: the answer is a stream
 }
 
 // Routes returns all routes of the admin API.
 func Routes() (all []Route) {
 	for _, r := range routes {
-		described := Route{Method: r.method, Path: r.path}
+		described := Route{Method: r.method, Path: r.path, Answer: r.answerType}
+		if r.list != "" {
+			list := reflect.StructField{Name: "List", Type: r.answerType, Tag: reflect.StructTag(`json:"` + r.list + `"`)}
+			described.Answer = reflect.StructOf([]reflect.StructField{list})
+		}
 		if r.isBody() {
 			described.Body = r.request
 		}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"encoding/json"
 	"io"
 	"log/slog"
 	"net/http"
@@ -40,7 +39,7 @@ func (r *countedReader) Read(b []byte) (int, error) {
 func TestLargeBodyIsRefusedEarly(t *testing.T) {
 	const own, other = "0000000001000001", "0000000001000002"
 	many := `"devices":[` + strings.Repeat("{},", 2*MaxDeviceChanges) + "{}]"
-	some := `"devices":[` + strings.Repeat("{},", MaxDeviceChanges/2) + "{}]"
+	some := `"devices":[` + strings.Repeat(`{"address":"0000000001"},`, 1000) + "]"
 	server := NewServer(untouchable{}, slog.New(slog.DiscardHandler))
 	for _, c := range []struct {
 		role, request, body string
@@ -65,31 +64,7 @@ func TestLargeBodyIsRefusedEarly(t *testing.T) {
 	}
 }
 
-func FuzzLongestList(f *testing.F) {
-	for _, seed := range []string{`[1,[2,3,4],"5,\",6"]`, `{"a":[{},{}],"b":"]["}`, "]]", "[]"} {
-		f.Add([]byte(seed))
-	}
-	var longestOf func(v any) int
-	longestOf = func(v any) (longest int) {
-		switch v := v.(type) {
-		case []any:
-			longest = len(v)
-			for _, element := range v {
-				longest = max(longest, longestOf(element))
-			}
-		case map[string]any:
-			for _, element := range v {
-				longest = max(longest, longestOf(element))
-			}
-		}
-		return longest
-	}
-	f.Fuzz(func(t *testing.T, text []byte) {
-		got := longestList(text)
-		_ = permitNamed(&Rights{Networks: []vl2.NetworkID{1}}, text)
-		var v any
-		if json.Unmarshal(text, &v) == nil && strings.Count(string(text), "[")+strings.Count(string(text), "{") < 60 && got < longestOf(v) {
-			t.Errorf("longestList(%s) = %d, want %d at least", text, got, longestOf(v))
-		}
-	})
+func FuzzPermitNamed(f *testing.F) {
+	f.Add([]byte(`{"a":[{},{}],"network":"0000000000000001"}`))
+	f.Fuzz(func(_ *testing.T, text []byte) { _ = permitNamed(&Rights{Networks: []vl2.NetworkID{1}}, text) })
 }

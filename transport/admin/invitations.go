@@ -18,15 +18,15 @@ type Invitations interface {
 
 // InvitationTerms are what a device gets by an invitation.
 type InvitationTerms struct {
-	Name       string      `json:"name,omitempty"` // "": that of its host
-	Tags       []DeviceTag `json:"tags,omitempty"`
+	Name       string      `json:"name,omitempty" limit:"64"` // "": that of its host
+	Tags       []DeviceTag `json:"tags,omitempty" limit:"4"`
 	ForSeconds uint32      `json:"for_seconds,omitempty"` // after which its access ends; 0: never
 	Ephemeral  bool        `json:"ephemeral,omitempty"`
 
-	Capabilities []uint32 `json:"capabilities,omitempty"` // these need feature level 5
+	Capabilities []uint32 `json:"capabilities,omitempty" limit:"4"` // these need feature level 5
 	Bridge       bool     `json:"bridge,omitempty"`
 	// GatewayTo are ranges whose gateway the device becomes. It must run Linux: its line turns on forwarding and masquerading.
-	GatewayTo []netip.Prefix `json:"gateway_to,omitempty"`
+	GatewayTo []netip.Prefix `json:"gateway_to,omitempty" limit:"8"`
 
 	// MovesFrom is a network of another controller. The invitation then lets no device in: its line moves those that are authorized here
 	// from that network to this one, however many they are. It takes no other terms.
@@ -38,7 +38,7 @@ type InvitationRequest struct {
 	Network    vl2.NetworkID `json:"network"`
 	Uses       int           `json:"uses,omitempty"`        // 0: once
 	TTLSeconds uint32        `json:"ttl_seconds,omitempty"` // 0: a day
-	Note       string        `json:"note,omitempty"`
+	Note       string        `json:"note,omitempty" limit:"64"`
 	DryRun     bool          `json:"dry_run,omitempty"` // the answer has no ID and no secret
 	InvitationTerms
 }

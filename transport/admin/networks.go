@@ -42,35 +42,35 @@ type Network struct {
 
 // NetworkSettings are the properties of a network that operators can change.
 type NetworkSettings struct {
-	Name           string              `json:"name"`
+	Name           string              `json:"name" limit:"127"`
 	Public         bool                `json:"public"` // every device that joins is authorized
 	Broadcast      bool                `json:"broadcast"`
 	MTU            uint16              `json:"mtu"`
 	MulticastLimit uint32              `json:"multicast_limit"` // devices that one multicast reaches
 	Assign         Assign              `json:"assign"`
-	Routes         []NetworkRoute      `json:"routes"`
-	Pools          []AddressPool       `json:"pools"`
+	Routes         []NetworkRoute      `json:"routes" limit:"128"`
+	Pools          []AddressPool       `json:"pools" limit:"64"`
 	DNS            DNS                 `json:"dns"`
-	Rules          []vl2.Rule          `json:"rules"`
-	RulesSource    string              `json:"rules_source,omitempty"` // the text that they were made from
-	Policy         string              `json:"policy,omitempty"`       // sentences that take the place of Rules; needs feature level 5
-	Tests          []string            `json:"tests,omitempty"`        // such as "laptop reaches nas on tcp/445"
-	Tags           []NetworkTag        `json:"tags"`
-	Capabilities   []NetworkCapability `json:"capabilities"`
-	Services       []NetworkService    `json:"services"`
-	ServiceTags    []DeviceTag         `json:"service_tags,omitempty"` // of all services; a change of them needs feature level 4
-	Records        []string            `json:"records"`                // additional DNS records, as lines of a zone file
-	Resolvers      []netip.AddrPort    `json:"resolvers"`              // DNS servers that answer for names outside of the network; empty: such queries are refused
-	TraceTarget    vl1.Address         `json:"trace_target,omitzero"`  // gets traces of the devices, for debugging
+	Rules          []vl2.Rule          `json:"rules" limit:"1024"`
+	RulesSource    string              `json:"rules_source,omitempty" limit:"65536,lines"` // the text that they were made from
+	Policy         string              `json:"policy,omitempty" limit:"65536,lines"`       // sentences that take the place of Rules; needs feature level 5
+	Tests          []string            `json:"tests,omitempty" limit:"200,each=500"`       // such as "laptop reaches nas on tcp/445"
+	Tags           []NetworkTag        `json:"tags" limit:"128"`
+	Capabilities   []NetworkCapability `json:"capabilities" limit:"128"`
+	Services       []NetworkService    `json:"services" limit:"30"`
+	ServiceTags    []DeviceTag         `json:"service_tags,omitempty" limit:"128"` // of all services; a change of them needs feature level 4
+	Records        []string            `json:"records" limit:"1000,each=1024"`     // additional DNS records, as lines of a zone file
+	Resolvers      []netip.AddrPort    `json:"resolvers" limit:"8"`                // DNS servers that answer for names outside of the network; empty: such queries are refused
+	TraceTarget    vl1.Address         `json:"trace_target,omitzero"`              // gets traces of the devices, for debugging
 	TraceLevel     uint32              `json:"trace_level,omitempty"`
-	Extra          json.RawMessage     `json:"extra,omitempty"` // a JSON object that front ends store with the network
+	Extra          json.RawMessage     `json:"extra,omitempty" limit:"65536"` // a JSON object that front ends store with the network
 
 	// CertificateWindowSeconds is how far apart the certificates of two devices may be issued: 300 to 7,200. 0 in a change: the default.
 	CertificateWindowSeconds uint32        `json:"certificate_window_seconds,omitempty"`
-	Relays                   []vl1.Address `json:"relays,omitempty"` // nodes that clients from 1.16 on stay in contact with
+	Relays                   []vl1.Address `json:"relays,omitempty" limit:"256"` // nodes that clients from 1.16 on stay in contact with
 
 	// GatewayRoutes are the routes that name devices. Front ends neither see nor change them.
-	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty"`
+	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty" limit:"128"`
 }
 
 // Assign selects the IP addresses that devices get automatically.
@@ -95,8 +95,8 @@ type AddressPool struct {
 
 // DNS is the domain and the servers that devices use, if they allow managed DNS.
 type DNS struct {
-	Domain  string       `json:"domain,omitempty"`
-	Servers []netip.Addr `json:"servers,omitempty"`
+	Domain  string       `json:"domain,omitempty" limit:"127"`
+	Servers []netip.Addr `json:"servers,omitempty" limit:"4"`
 }
 
 // NetworkTag is a number that rules can compare between devices.
@@ -104,7 +104,7 @@ type NetworkTag struct {
 	ID      uint32     `json:"id"`
 	Name    string     `json:"name,omitempty"`
 	Default *uint32    `json:"default"` // of devices without a value of their own; nil: none
-	Values  []TagValue `json:"values,omitempty"`
+	Values  []TagValue `json:"values,omitempty" limit:"10000"`
 }
 
 // TagValue is the name of a tag's value in the rules language.
@@ -119,7 +119,7 @@ type NetworkCapability struct {
 	ID      uint32     `json:"id"`
 	Name    string     `json:"name,omitempty"`
 	Default bool       `json:"default"` // every device has it
-	Rules   []vl2.Rule `json:"rules"`
+	Rules   []vl2.Rule `json:"rules" limit:"64"`
 }
 
 // Change changes the settings that Set lists by their JSON names, such as "name", "routes" or "assign.ipv4". All others
@@ -132,7 +132,7 @@ type Change struct {
 	Revision uint64 `json:"revision,omitempty"`
 	NetworkSettings
 	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
-	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
+	ExtraPatch json.RawMessage `json:"extra_patch,omitempty" limit:"65536"`
 	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
 	Add    *NetworkItems `json:"add,omitempty"`
 	Remove *NetworkItems `json:"remove,omitempty"`
@@ -187,14 +187,14 @@ const (
 
 // DeviceSettings are the properties of a device that operators can change.
 type DeviceSettings struct {
-	Name         string          `json:"name"`
+	Name         string          `json:"name" limit:"127"`
 	Authorized   bool            `json:"authorized"`
 	Bridge       bool            `json:"bridge"` // it may send and receive frames for other hardware addresses
 	NoAutoAssign bool            `json:"no_auto_assign"`
-	Addresses    []netip.Addr    `json:"addresses"`
-	Tags         []DeviceTag     `json:"tags"`
-	Capabilities []uint32        `json:"capabilities"`
-	Extra        json.RawMessage `json:"extra,omitempty"` // a JSON object that front ends store with the device
+	Addresses    []netip.Addr    `json:"addresses" limit:"30"`
+	Tags         []DeviceTag     `json:"tags" limit:"128"`
+	Capabilities []uint32        `json:"capabilities" limit:"128"`
+	Extra        json.RawMessage `json:"extra,omitempty" limit:"65536"` // a JSON object that front ends store with the device
 }
 
 // DeviceTag is the value of a tag.
@@ -205,16 +205,16 @@ type DeviceTag struct {
 
 // DeviceChange changes the settings that Set lists, or removes the device. An unknown device is added.
 type DeviceChange struct {
-	Address vl1.Address `json:"address"`
+	Address vl1.Address `json:"address" limit:"required"`
 	Forget  bool        `json:"forget,omitempty"`
 	Set     []string    `json:"set"`
 	// Identity is the only identity that may use the address. If it is empty, the first device that proves the address gets it.
-	Identity string `json:"identity,omitempty"`
+	Identity string `json:"identity,omitempty" limit:"lines"`
 	// Waiting adds a device, with its Identity, that waited for authorization at another controller. It has no settings.
 	Waiting bool `json:"waiting,omitempty"`
 	DeviceSettings
 	// ExtraPatch is a JSON object with the keys of Extra to replace. A null removes a key.
-	ExtraPatch json.RawMessage `json:"extra_patch,omitempty"`
+	ExtraPatch json.RawMessage `json:"extra_patch,omitempty" limit:"65536"`
 	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
 	Add    *DeviceItems `json:"add,omitempty"`
 	Remove *DeviceItems `json:"remove,omitempty"`
@@ -227,7 +227,7 @@ type DeviceChange struct {
 // DeviceChanges are changes of several devices of a network.
 type DeviceChanges struct {
 	Network vl2.NetworkID  `json:"network"`
-	Devices []DeviceChange `json:"devices"`
+	Devices []DeviceChange `json:"devices" limit:"250000"`
 }
 
 // MaxDeviceChanges is the largest number of devices in one change.
@@ -360,8 +360,8 @@ type NetworkController struct {
 
 // NewController is an identity to take over.
 type NewController struct {
-	Identity string `json:"identity"`          // with the secret key, as in identity.secret
-	DryRun   bool   `json:"dry_run,omitempty"` // only check whether it can be taken over
+	Identity string `json:"identity" limit:"lines"` // with the secret key, as in identity.secret
+	DryRun   bool   `json:"dry_run,omitempty"`      // only check whether it can be taken over
 }
 
 var (

@@ -76,7 +76,7 @@ func (s *Server) change(r *route, w http.ResponseWriter, req *http.Request, q an
 		source = nil
 	}
 	once := NewOnce(source, req, caller, req.URL.RequestURI())
-	if bad := r.read(w, req, q); bad != nil {
+	if bad := r.read(s, w, req, q); bad != nil {
 		s.fail(w, bad)
 		return
 	}

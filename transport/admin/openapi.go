@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/rootd/rootd/transport/internal/limits"
 )
 
 // This file describes the routes in OpenAPI 3.0, which more generators read than 3.1.
@@ -24,6 +26,7 @@ var _ = stream("GET "+descriptionPath, "describe the API", "These routes and the
 
 const apiSummary = "Operates a cluster of rootd, and its networks. A change of a network or a device lists in `set` the names of the " +
 	"settings that it sets; all others stay. Fields and routes are added, never changed or removed: ignore fields that you do not know. " +
+	"maxLength counts bytes of UTF-8. Texts must not have control characters, except for tabs and line breaks with x-multiline. " +
 	"`rootctl help admin-api` explains the rest."
 
 type object = map[string]any
@@ -77,6 +80,9 @@ func (r *route) operation(types schemas) object {
 		o["parameters"] = parameters
 	}
 	if body := r.requestBody(types); body != nil {
+		if !r.long {
+			body["x-max-bytes"] = r.maxBody
+		}
 		o["requestBody"] = body
 	}
 	return o
@@ -102,21 +108,23 @@ func (r *route) requestFields() []reflect.StructField {
 
 // parameters describes what [route.decode] reads from the URL, and the header of [Once].
 func (r *route) parameters(types schemas) (all []object) {
-	add := func(in, name string, t reflect.Type) {
-		all = append(all, object{"name": name, "in": in, "required": in == "path", "schema": types.of(t, inRequest)})
+	add := func(in, name string, t reflect.Type, shape *limits.Shape) {
+		s := types.of(t, inRequest)
+		types.addLimits(s, shape)
+		all = append(all, object{"name": name, "in": in, "required": in == "path", "schema": s})
 	}
 	if r.request.Kind() != reflect.Struct {
-		add("path", variable.FindStringSubmatch(r.path)[1], r.request)
+		add("path", variable.FindStringSubmatch(r.path)[1], r.request, r.shape)
 	}
 	for _, f := range r.requestFields() {
 		for _, in := range []string{"path", "query"} {
 			if name := f.Tag.Get(in); name != "" {
-				add(in, name, f.Type)
+				add(in, name, f.Type, r.shape.Field(name).Shape)
 			}
 		}
 	}
 	if r.method != http.MethodGet && r.access != ownState {
-		add("header", IdempotencyHeader, reflect.TypeFor[string]())
+		add("header", IdempotencyHeader, reflect.TypeFor[string](), &limits.Shape{Kind: limits.Text, Max: maxKey})
 	}
 	return all
 }
@@ -124,7 +132,9 @@ func (r *route) parameters(types schemas) (all []object) {
 // requestBody returns nil if the route takes none.
 func (r *route) requestBody(types schemas) object {
 	if r.isBody() {
-		return object{"required": true, "content": jsonContent(types.of(r.request, inRequest))}
+		s := types.of(r.request, inRequest)
+		types.addLimits(s, r.shape)
+		return object{"required": true, "content": jsonContent(s)}
 	}
 	fields := r.requestFields()
 	at := slices.IndexFunc(fields, func(f reflect.StructField) bool { return f.Tag.Get("body") != "" })

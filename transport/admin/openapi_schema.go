@@ -27,6 +27,11 @@ type schema struct {
 	Properties  map[string]*schema `json:"properties,omitempty"`
 	Required    []string           `json:"required,omitempty"`
 	Additional  *schema            `json:"additionalProperties,omitempty"`
+
+	MaxLength int  `json:"maxLength,omitempty"`
+	MaxItems  int  `json:"maxItems,omitempty"`
+	MaxBytes  int  `json:"x-max-bytes,omitempty"` // of binary data, or of any JSON value
+	Multiline bool `json:"x-multiline,omitempty"`
 }
 
 // schemas are the exported structs, by their names.
@@ -97,7 +102,9 @@ func (all schemas) custom(t reflect.Type) *schema {
 	return nil
 }
 
-func schemaNamed(name string) *schema { return &schema{Ref: "#/components/schemas/" + name} }
+const schemaPath = "#/components/schemas/"
+
+func schemaNamed(name string) *schema { return &schema{Ref: schemaPath + name} }
 
 func (all schemas) ofStruct(t reflect.Type, use usage) *schema {
 	if all[t.Name()] != nil {

@@ -51,7 +51,7 @@ type OperationStep struct {
 	Phase string `json:"phase"` // "begin", "step", "end"
 	Kind  string `json:"kind,omitempty"`
 	By    string `json:"by,omitempty"`
-	Text  string `json:"text"`
+	Text  string `json:"text" limit:"4096,lines"`
 }
 
 // Phases of an operation.

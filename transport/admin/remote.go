@@ -33,8 +33,8 @@ type Operator struct {
 // OperatorRequest describes the certificate to sign.
 type OperatorRequest struct {
 	Name     string `json:"name"`
-	Request  []byte `json:"request"`      // certificate request (DER) of the operator's key
-	Life     int64  `json:"life_seconds"` // 0 = a day
+	Request  []byte `json:"request" limit:"4096"` // certificate request (DER) of the operator's key
+	Life     int64  `json:"life_seconds"`         // 0 = a day
 	ReadOnly bool   `json:"read_only"`
 }
 

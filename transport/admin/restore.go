@@ -27,7 +27,7 @@ type RestoreOptions struct {
 
 // NetworksRestoreOptions choose networks.
 type NetworksRestoreOptions struct {
-	Networks string `query:"networks"` // comma-separated IDs; empty: all networks in the archive
+	Networks string `query:"networks" limit:"65536"` // comma-separated IDs; empty: all networks in the archive
 	DryRun   bool   `query:"dry_run"`
 	Force    bool   `query:"force"`
 	Readmit  bool   `query:"readmit"`

@@ -18,12 +18,14 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/internal/limits"
 )
 
 // A route is declared once, as a package variable beside the interface that answers it: [declare] gives the server its handler,
 // the client its call and docs/admin-api.md its row. Q is the request. Its fields are parts of the URL, with the tags path:"NAME"
 // and query:"NAME", and at most one is the body, with the tag body:"...", which describes it. A Q whose fields have json tags is
-// the body itself. A Q that is not a struct is the variable in the path. A is the answer, in JSON.
+// the body itself. A Q that is not a struct is the variable in the path. The tag limit:"..." replaces the default limit of a
+// field: see gate.go. A is the answer, in JSON.
 //
 // Generic code is compiled again for each route, so it only converts types, and leaves the work to [route].
 type call[Q, A any] struct{ route *route }
@@ -31,15 +33,16 @@ type call[Q, A any] struct{ route *route }
 // route is the part of a [call] that does not depend on its types.
 type route struct {
 	method, path string
-	what, help   string       // what names the request in errors: "remove member {member}"
-	source       reflect.Type // S of [declare]
-	request      reflect.Type // Q
-	answer       string       // Markdown
-	answerType   reflect.Type // A; nil: the route is a [stream]
-	list         string       // the answer is an object with this one field, so that others can be added
-	maxBody      int64        // size limit in bytes
-	long         bool         // the body is an archive, which may take any time
-	access       stateAccess  // of a change
+	what, help   string        // what names the request in errors: "remove member {member}"
+	source       reflect.Type  // S of [declare]
+	request      reflect.Type  // Q
+	shape        *limits.Shape // the limits of the fields of Q
+	answer       string        // Markdown
+	answerType   reflect.Type  // A; nil: the route is a [stream]
+	list         string        // the answer is an object with this one field, so that others can be added
+	maxBody      int64         // size limit in bytes
+	long         bool          // the body is an archive, which may take any time
+	access       stateAccess   // of a change
 
 	// serve answers a request. q points to an empty Q.
 	serve func(s *Server, q any, w http.ResponseWriter, req *http.Request)
@@ -101,6 +104,7 @@ func stream[S, Q any](pattern, what, help, answer string, serve serveFunc[S, Q])
 func newRoute(pattern, what, help string, source, request reflect.Type) *route {
 	method, path, _ := strings.Cut(pattern, " ")
 	r := &route{method: method, path: path, what: what, help: help, source: source, request: request, maxBody: defaultMaxBody}
+	r.shape = limits.Of(request)
 	if r.request.Kind() == reflect.Struct {
 		r.long = slices.ContainsFunc(reflect.VisibleFields(r.request), func(f reflect.StructField) bool { return f.Type == reflect.TypeFor[io.Reader]() })
 	}
@@ -150,7 +154,7 @@ func (r *route) answerWith(answerType reflect.Type, answer func(ctx context.Cont
 // serveGet makes the route read the request, and pass it to serve, which is like a [serveFunc].
 func (r *route) serveGet(serve func(s *Server, q any, w http.ResponseWriter, req *http.Request) error) {
 	r.serve = func(s *Server, q any, w http.ResponseWriter, req *http.Request) {
-		if bad := r.read(w, req, q); bad != nil {
+		if bad := r.read(s, w, req, q); bad != nil {
 			s.fail(w, bad)
 		} else if err := serve(s, q, w, req); err != nil {
 			s.fail(w, errorFor(r.title(req.PathValue), err))
@@ -232,7 +236,7 @@ var variable = regexp.MustCompile(`\{(\w+)\}`)
 
 // title returns the name of a request for messages. value returns the variables of its path.
 func (r *route) title(value func(string) string) string {
-	return variable.ReplaceAllStringFunc(r.what, func(v string) string { return value(v[1 : len(v)-1]) })
+	return variable.ReplaceAllStringFunc(r.what, func(v string) string { return input.Clip(value(v[1 : len(v)-1])) })
 }
 
 // isBody reports whether the request as a whole is the body.
@@ -244,13 +248,16 @@ func (r *route) isBody() bool {
 	return ok
 }
 
-// read fills in q from the URL and the body of req, and checks that the caller may ask it.
-func (r *route) read(w http.ResponseWriter, req *http.Request, q any) *Error {
+// read fills in q from the URL and the body of req. It checks that the caller may ask it, and that it keeps its limits.
+func (r *route) read(s *Server, w http.ResponseWriter, req *http.Request, q any) *Error {
 	if bad := r.decode(w, req, q); bad != nil {
 		return bad
 	}
 	if err := authorize(req, q); err != nil {
 		return errorFor(req.Pattern, err)
+	}
+	if err := CheckRequest(req.Context(), s.source, q); err != nil {
+		return errorFor(r.title(req.PathValue), err)
 	}
 	return nil
 }
@@ -261,9 +268,9 @@ func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 	}
 	v := reflect.ValueOf(q).Elem()
 	if r.isBody() {
-		b, err := r.readBody(w, req)
+		b, err := r.readBody(w, req, r.shape.Read)
 		if err != nil {
-			return refuse(err.Error())
+			return errorFor(r.title(req.PathValue), refusalOf(err))
 		}
 		if err := permitBody(RightsOf(req.Context()), b); err != nil {
 			return errorFor(req.Pattern, err)
@@ -276,7 +283,7 @@ func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 	if v.Kind() != reflect.Struct {
 		name := variable.FindStringSubmatch(r.path)[1]
 		if err := parse(v, req.PathValue(name)); err != nil {
-			return refuse(fmt.Sprintf("%s %q %v", name, req.PathValue(name), err))
+			return refuse(fmt.Sprintf("%s %q %v", name, input.Clip(req.PathValue(name)), err))
 		}
 		return nil
 	}
@@ -293,7 +300,7 @@ func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 			field.Set(reflect.ValueOf(deadlineReader{req.Body, http.NewResponseController(w)}))
 			continue
 		case f.Tag.Get("body") != "":
-			b, err := r.readBody(w, req)
+			b, err := r.readBody(w, req, io.ReadAll)
 			if err != nil {
 				return refuse(err.Error())
 			}
@@ -306,16 +313,21 @@ func (r *route) decode(w http.ResponseWriter, req *http.Request, q any) *Error {
 			continue
 		}
 		if err := parse(v.FieldByIndex(f.Index), text); err != nil {
-			return refuse(fmt.Sprintf("%s %q %v", name, text, err))
+			return refuse(fmt.Sprintf("%s %q %v", name, input.Clip(text), err))
 		}
 	}
 	return nil
 }
 
-func (r *route) readBody(w http.ResponseWriter, req *http.Request) ([]byte, error) {
-	b, err := io.ReadAll(http.MaxBytesReader(w, req.Body, r.maxBody))
+// readBody passes the body to read, unless it is larger than the route allows.
+func (r *route) readBody(w http.ResponseWriter, req *http.Request, read func(io.Reader) ([]byte, error)) ([]byte, error) {
+	tooLarge := func() error { return fmt.Errorf("request body too large: at most %d bytes", r.maxBody) }
+	if req.ContentLength > r.maxBody {
+		return nil, tooLarge()
+	}
+	b, err := read(http.MaxBytesReader(w, req.Body, r.maxBody))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
-		return nil, fmt.Errorf("request body too large: at most %d bytes", r.maxBody)
+		return nil, tooLarge()
 	}
 	return b, err
 }
@@ -338,6 +350,9 @@ func (p deadlineReader) Read(b []byte) (int, error) {
 
 // parse sets a field from a part of the URL.
 func parse(field reflect.Value, text string) error {
+	if field.Kind() != reflect.String && len(text) > limits.DefaultBytes { // the error of a parser would quote all of it
+		return fmt.Errorf("is too long")
+	}
 	switch p := field.Addr().Interface().(type) {
 	case *string:
 		*p = text

@@ -14,11 +14,11 @@ import (
 
 // NetworkService is a service that every member offers at addresses in a network.
 type NetworkService struct {
-	Name      string           `json:"name"`           // a label of a DNS name
-	Addresses []netip.Addr     `json:"addresses"`      // empty in a change: keep the current ones, or choose free ones
-	DNS       bool             `json:"dns"`            // it answers DNS queries about the network
-	Proxy     bool             `json:"proxy_protocol"` // connections to targets begin with a PROXY header, which names the device
-	Forwards  []ServiceForward `json:"forwards"`
+	Name      string           `json:"name" limit:"63"`      // a label of a DNS name
+	Addresses []netip.Addr     `json:"addresses" limit:"30"` // empty in a change: keep the current ones, or choose free ones
+	DNS       bool             `json:"dns"`                  // it answers DNS queries about the network
+	Proxy     bool             `json:"proxy_protocol"`       // connections to targets begin with a PROXY header, which names the device
+	Forwards  []ServiceForward `json:"forwards" limit:"64"`
 	Down      []string         `json:"down,omitempty"` // targets that the answering member cannot reach
 }
 

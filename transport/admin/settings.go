@@ -35,7 +35,7 @@ type SettingsEditor interface {
 // SettingValue is the new value of a setting. An empty value restores the default.
 type SettingValue struct {
 	Key   string `json:"key"`
-	Value string `json:"value"`
+	Value string `json:"value" limit:"65536,lines"`
 }
 
 // SettingChange is the change of one setting. An empty value means the default.
@@ -48,12 +48,12 @@ type SettingChange struct {
 }
 
 type settingValues struct {
-	Settings []SettingValue `json:"settings"`
+	Settings []SettingValue `json:"settings" limit:"2400"`
 }
 
 type settingText struct {
 	Key   string `path:"key"`
-	Value string `body:"the value as text; empty restores the default"`
+	Value string `body:"the value as text; empty restores the default" limit:"4096,lines"`
 }
 
 var (

@@ -33,7 +33,7 @@ type Pages struct {
 type ACME struct {
 	Directory string `json:"directory,omitempty"` // "": Let's Encrypt
 	Email     string `json:"email,omitempty"`
-	Root      string `json:"root,omitempty"` // PEM, for a directory with a private certificate
+	Root      string `json:"root,omitempty" limit:"262144,lines"` // PEM, for a directory with a private certificate
 }
 
 // PagesStatus is the state of the public pages.
@@ -53,26 +53,26 @@ type PagesStatus struct {
 type Provider struct {
 	Issuer       string   `json:"issuer"`
 	ClientID     string   `json:"client_id"`
-	ClientSecret string   `json:"client_secret,omitempty"` // never in an answer
-	Scopes       []string `json:"scopes,omitempty"`        // besides openid, profile and email
-	GroupsClaim  string   `json:"groups_claim,omitempty"`  // "": groups
+	ClientSecret string   `json:"client_secret,omitempty" limit:"8192"` // never in an answer
+	Scopes       []string `json:"scopes,omitempty"`                     // besides openid, profile and email
+	GroupsClaim  string   `json:"groups_claim,omitempty"`               // "": groups
 	// TrustEmails takes addresses that the provider does not call verified. It is only safe if users cannot choose theirs.
 	TrustEmails bool `json:"trust_emails,omitempty"`
 	// DomainClaim names the organization of an account. Rules for a domain then need it, besides the address. "": hd, if the provider is
 	// Google or has sent that claim; "none": the address is enough.
 	DomainClaim string `json:"domain_claim,omitempty"`
-	CA          string `json:"ca,omitempty"` // PEM, for a provider with a private certificate
+	CA          string `json:"ca,omitempty" limit:"262144,lines"` // PEM, for a provider with a private certificate
 }
 
 // SignInPolicy says who may sign devices in to a network. One match is enough. A policy that matches nobody turns sign-in off.
 type SignInPolicy struct {
 	Network    vl2.NetworkID `json:"network"`
 	Anybody    bool          `json:"anybody,omitempty"` // who has an account at the provider
-	Emails     []string      `json:"emails,omitempty"`
-	Domains    []string      `json:"domains,omitempty"`
-	Groups     []string      `json:"groups,omitempty"`
-	ForSeconds uint32        `json:"for_seconds,omitempty"` // 0: 30 days
-	Tags       []GroupTag    `json:"tags,omitempty"`        // the first that fits a person sets a tag
+	Emails     []string      `json:"emails,omitempty" limit:"50000"`
+	Domains    []string      `json:"domains,omitempty" limit:"50000"`
+	Groups     []string      `json:"groups,omitempty" limit:"50000"`
+	ForSeconds uint32        `json:"for_seconds,omitempty"`        // 0: 30 days
+	Tags       []GroupTag    `json:"tags,omitempty" limit:"10000"` // the first that fits a person sets a tag
 }
 
 // GroupTag is a tag that the devices of a group get.
@@ -115,7 +115,7 @@ type Person struct {
 
 // PersonChange bars a person, or readmits them.
 type PersonChange struct {
-	Name   string `json:"name"`
+	Name   string `json:"name" limit:"256"`
 	Barred bool   `json:"barred"`
 	// InAdvance accepts an unknown address even if an account without a verified address might be that person.
 	InAdvance bool `json:"in_advance,omitempty"`

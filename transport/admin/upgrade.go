@@ -23,19 +23,19 @@ type Upgrades interface {
 type ProgramFile struct {
 	Digest    string `json:"digest"` // SHA-256, hexadecimal
 	Size      int64  `json:"size"`
-	Platform  string `json:"platform"`  // such as linux/amd64
-	Signature string `json:"signature"` // as in the file of minisign
+	Platform  string `json:"platform"`                      // such as linux/amd64
+	Signature string `json:"signature" limit:"16384,lines"` // as in the file of minisign
 }
 
 // UpgradeRequest describes an operation. Zero durations mean the defaults.
 type UpgradeRequest struct {
-	ID     string        `json:"id"`              // 16 hexadecimal digits, chosen by the caller; a repeated request begins nothing
-	Kind   string        `json:"kind"`            // "upgrade", "rollback", "restart"
-	By     string        `json:"by"`              // name of the operator
-	Files  []ProgramFile `json:"files,omitempty"` // of an upgrade: one for each platform
-	First  string        `json:"first,omitempty"` // the member to begin with
-	Force  bool          `json:"force,omitempty"` // skip members that are down, and ignore problems
-	Alone  bool          `json:"alone,omitempty"` // other roots of the planet do not follow
+	ID     string        `json:"id"`                        // 16 hexadecimal digits, chosen by the caller; a repeated request begins nothing
+	Kind   string        `json:"kind"`                      // "upgrade", "rollback", "restart"
+	By     string        `json:"by"`                        // name of the operator
+	Files  []ProgramFile `json:"files,omitempty" limit:"8"` // of an upgrade: one for each platform; all must fit into one packet
+	First  string        `json:"first,omitempty"`           // the member to begin with
+	Force  bool          `json:"force,omitempty"`           // skip members that are down, and ignore problems
+	Alone  bool          `json:"alone,omitempty"`           // other roots of the planet do not follow
 	DryRun bool          `json:"dry_run,omitempty"`
 
 	Watch  time.Duration `json:"watch_ns,omitempty"`  // trial of the first member
@@ -133,7 +133,7 @@ type Reload struct {
 }
 
 type programUpload struct {
-	Signature string    `query:"signature"`
+	Signature string    `query:"signature" limit:"16384,lines"`
 	File      io.Reader `body:"rootd, or a .tar.gz with it"`
 }
 

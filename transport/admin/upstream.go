@@ -18,7 +18,7 @@ type Upstreams interface {
 
 // UpstreamChange changes the fields that it has.
 type UpstreamChange struct {
-	Planet  []byte `json:"planet,omitempty"` // the file of a client; base64 in JSON
+	Planet  []byte `json:"planet,omitempty" limit:"16384"` // the file of a client; base64 in JSON
 	Forward *bool  `json:"forward,omitempty"`
 	DryRun  bool   `json:"dry_run,omitempty"`
 }

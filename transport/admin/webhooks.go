@@ -58,7 +58,7 @@ type Webhook struct {
 // NewWebhook describes the webhook to add.
 type NewWebhook struct {
 	Name     string   `json:"name"`
-	URL      string   `json:"url"`
+	URL      string   `json:"url" limit:"512"`
 	Secret   string   `json:"secret"`             // signs the events: "whsec_", then 24 to 64 random bytes in base64
 	Subjects []string `json:"subjects,omitempty"` // none: all
 

@@ -108,6 +108,9 @@ func giveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 		return "", err
 	}
 	give := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: strings.TrimSpace(q.PostForm.Get("owner"))}
+	if err := q.check(give); err != nil {
+		return "", err
+	}
 	given, err := source.GiveDevice(q.recordedAs("give device: "+give.Detail()), give)
 	if err != nil {
 		return "", err

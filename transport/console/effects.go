@@ -39,6 +39,9 @@ func (q *request) review(p *admin.Proposal) ([]string, error) {
 
 // saveChange changes a network, and returns the message for success with the warnings in the answer.
 func (q *request) saveChange(c *admin.Change, done string) (string, error) {
+	if err := q.check(c); err != nil {
+		return "", err
+	}
 	if err := admin.PermitChange(q.Context(), q.Source, c); err != nil {
 		return "", err
 	}
@@ -54,6 +57,9 @@ func (q *request) saveChange(c *admin.Change, done string) (string, error) {
 
 // saveDevices is [request.saveChange] for devices. The warnings come from the review, because the answer lacks forgotten devices.
 func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, error) {
+	if err := q.check(c); err != nil {
+		return "", err
+	}
 	warnings, err := q.review(&admin.Proposal{Devices: c})
 	if err != nil {
 		return "", err

@@ -134,6 +134,9 @@ func invite(q *request, n *admin.Network) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if err := q.check(r); err != nil {
+		return "", err
+	}
 	made, err := source.Invite(q.recordedAs("invite: "+r.Detail()), r)
 	if err != nil {
 		return "", err

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -90,8 +89,6 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	switch {
 	case !slices.Contains(roles, q.Role):
 		return nil, admin.Refuse(what, fmt.Sprintf("there is no role %q", q.Role), "choose one of "+strings.Join(roles, ", "))
-	case len(s.user) > 64 || strings.ContainsFunc(s.user, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return nil, admin.Refuse(what, "the name is longer than 64 bytes, or has characters that cannot be printed", "")
 	case s.user == "":
 		s.user = "operator"
 	}

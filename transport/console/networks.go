@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/rules"
@@ -47,6 +48,9 @@ func createNetwork(q *request) (string, error) {
 	}
 	c, err := admin.NewNetwork(name, strings.TrimSpace(f.Get("subnet")), f.Has("public"), all)
 	if err != nil {
+		return "", err
+	}
+	if err := q.check(c); err != nil {
 		return "", err
 	}
 	if _, err := q.review(&admin.Proposal{Create: c}); err != nil {
@@ -300,8 +304,8 @@ func showRules(q *request) (any, error) {
 	}
 	d := &networkData{Network: n, Part: "rules"}
 	r := &d.Rules
-	r.Text = n.RulesText()
-	if q.PostForm.Has("rules") { // the submitted rules were refused
+	r.Text = input.Escape(n.RulesText(), true) // an earlier release may have stored control characters
+	if q.PostForm.Has("rules") {               // the submitted rules were refused
 		r.show(n, strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
 		return d, nil
 	}

@@ -92,6 +92,9 @@ func barPerson(barred bool) func(*request) (string, error) {
 			return "", err
 		}
 		c := &admin.PersonChange{Name: q.PathValue("name"), Barred: barred}
+		if err := q.check(c); err != nil {
+			return "", err
+		}
 		p, err := source.BarPerson(q.recordedAs("change person: "+c.Detail()), c)
 		switch {
 		case err != nil:

@@ -379,6 +379,10 @@ func (s *Server) request(r *http.Request) *request {
 
 func (s *Server) show(w http.ResponseWriter, r *http.Request, p *page) {
 	q := s.request(r)
+	if err := checkQuery(r.URL.Query()); err != nil {
+		s.explain(w, q, err)
+		return
+	}
 	if p.every > 0 && r.Header.Get("Accept") == "text/event-stream" {
 		s.stream(w, q, p)
 		return
@@ -404,6 +408,10 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	q := s.request(r)
 	if err := q.session.permit(networks); err != nil && p.maxUpload > 0 { // before the upload takes memory
 		s.refuse(w, q, p, err)
+		return
+	}
+	if err := checkQuery(r.URL.Query()); err != nil { // a refusal shows the page again
+		s.explain(w, q, err)
 		return
 	}
 	if err := q.parseForm(w, p); err != nil {

@@ -81,6 +81,9 @@ func addWebhook(q *request, source webhookSource, name string) (string, error) {
 	if len(h.Subjects) == 0 {
 		return "", badInput(errors.New("choose at least one subject"))
 	}
+	if err := q.check(h); err != nil {
+		return "", err
+	}
 	if _, err := source.AddWebhook(q.recordedAs("add webhook: "+name), h); err != nil {
 		return "", err
 	}
@@ -89,6 +92,9 @@ func addWebhook(q *request, source webhookSource, name string) (string, error) {
 
 func rotateWebhook(q *request, source webhookSource, name string) (string, error) {
 	r := &admin.WebhookRotation{Name: name, Secret: newWebhookSecret()}
+	if err := q.check(r); err != nil {
+		return "", err
+	}
 	if _, err := source.RotateWebhook(q.recordedAs("rotate the secret of a webhook: "+name), r); err != nil {
 		return "", err
 	}

@@ -27,7 +27,11 @@ func TestWhy(t *testing.T) {
 		for to, want := range map[string]string{"printer": `/rules">Open the rules`, "nobody": "no device is called nobody"} {
 			query := url.Values{"from": {m.name}, "to": {to}}.Encode()
 			status, body := ask(t, c, http.MethodGet, web.URL+example(networkWhy())+"?"+query, nil)
-			if status != http.StatusOK || !strings.Contains(body, want) || !strings.Contains(body, `value="`+to+`"`) {
+			if admin.CheckValue(m.name, nil) != nil {
+				if status != http.StatusBadRequest {
+					t.Errorf("%.20q passes the gate: %d", m.name, status)
+				}
+			} else if status != http.StatusOK || !strings.Contains(body, want) || !strings.Contains(body, `value="`+to+`"`) {
 				t.Errorf("%s: %d\n%s", query, status, body)
 			}
 			if strings.Contains(body, "<script>alert") || strings.Contains(body, `" onmouseover="alert`) {

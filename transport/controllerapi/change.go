@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/internal/limits"
 	"github.com/rootd/rootd/transport/internal/rulejson"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -56,7 +57,14 @@ func readBody(w http.ResponseWriter, r *http.Request) (map[string]any, error) {
 	if r.Method == http.MethodDelete {
 		return nil, nil
 	}
-	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	shape := networkLimits
+	if r.PathValue("address") != "" {
+		shape = deviceLimits
+	}
+	b, err := shape.Read(http.MaxBytesReader(w, r.Body, maxBody))
+	if field, large := errors.AsType[*limits.Error](err); large {
+		return nil, refuseExcess([]string{field.Error()})
+	}
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		why := fmt.Sprintf("request body too large: at most %d bytes", maxBody)
 		return nil, &failure{status: http.StatusRequestEntityTooLarge, why: why}
@@ -112,6 +120,9 @@ func (s *Server) setNetwork(ctx context.Context, r *http.Request, body map[strin
 		}
 		if change.ID = id; was == nil {
 			write = s.source.CreateNetwork
+		}
+		if err := admin.CheckRequest(ctx, s.source, change); err != nil {
+			return nil, err
 		}
 		n, err := write(ctx, change)
 		if err == nil {
@@ -218,7 +229,11 @@ func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string
 	if change.Address, change.ExtraPatch = a, extra.patch(); change.ExtraPatch != nil {
 		change.Mark(&change.ExtraPatch)
 	}
-	changed, err := s.source.ChangeDevices(ctx, &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{*change}})
+	changes := &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{*change}}
+	if err := admin.CheckRequest(ctx, s.source, changes); err != nil {
+		return nil, err
+	}
+	changed, err := s.source.ChangeDevices(ctx, changes)
 	if err != nil {
 		return nil, err
 	}

@@ -3,22 +3,35 @@ package controllerapi
 import (
 	"fmt"
 	"net/http"
+	"reflect"
 	"strings"
 
-	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/internal/limits"
 	"github.com/rootd/rootd/transport/vl2/loose"
 )
+
+// The limits of a record are those of the admin API, under the keys of ZeroTier's controller.
+var (
+	networkLimits = renamed[admin.NetworkSettings](
+		"name", "name", "dns", "dns", "routes", "routes", "ipAssignmentPools", "pools", "relays", "relays",
+		"rules", "rules", "tags", "tags", "capabilities", "capabilities")
+	deviceLimits = renamed[admin.DeviceSettings]("name", "name", "ipAssignments", "addresses", "tags", "tags", "capabilities", "capabilities")
+)
+
+// renamed returns the limits of some fields of T. Each pair is a key of a record, and the name of its field in the admin API.
+func renamed[T any](pairs ...string) *limits.Shape {
+	settings, record := limits.Of(reflect.TypeFor[T]()), &limits.Shape{Kind: limits.Object}
+	for i := 0; i < len(pairs); i += 2 {
+		record.Fields = append(record.Fields, limits.Field{Name: pairs[i], Shape: settings.Field(pairs[i+1]).Shape})
+	}
+	return record
+}
 
 // NetworkExcess describes the parts of a network's record that are too large, each with its limit. [ReadNetwork] cuts them.
 func NetworkExcess(body map[string]any) []string {
 	var e excess
-	dns, _ := body["dns"].(map[string]any)
-	e.text("name", body["name"])
-	e.text("dns.domain", dns["domain"])
-	e.list("dns.servers", dns["servers"], vl2.MaxDNSServers)
-	e.list("routes", body["routes"], vl2.MaxRoutes)
-	e.list("ipAssignmentPools", body["ipAssignmentPools"], maxPools)
-	e.list("relays", body["relays"], vl2.MaxSpecialists)
+	e.record("", networkLimits, body)
 	e.extras(networkExtras(body))
 	return e
 }
@@ -26,10 +39,7 @@ func NetworkExcess(body map[string]any) []string {
 // DeviceExcess is [NetworkExcess] for a device and [ReadDevice].
 func DeviceExcess(body map[string]any) []string {
 	var e excess
-	e.text("name", body["name"])
-	e.list("ipAssignments", body["ipAssignments"], maxDeviceAddresses)
-	e.list("tags", body["tags"], vl2.MaxTags)
-	e.list("capabilities", body["capabilities"], vl2.MaxCapabilities)
+	e.record("", deviceLimits, body)
 	_, extra := readDevice(body)
 	e.extras(extra)
 	return e
@@ -43,13 +53,19 @@ func (e *excess) check(what string, size, most int, unit string) {
 	}
 }
 
-func (e *excess) text(key string, v any) {
-	e.check(key, len(loose.String(v, "")), vl2.MaxNameLen, "bytes")
-}
-
-func (e *excess) list(key string, v any, most int) {
-	l, _ := v.([]any)
-	e.check(key, len(l), most, "entries")
+func (e *excess) record(prefix string, shape *limits.Shape, body map[string]any) {
+	for _, f := range shape.Fields {
+		switch key, v := prefix+f.Name, body[f.Name]; f.Kind {
+		case limits.Text:
+			e.check(key, len(loose.String(v, "")), f.Max, "bytes")
+		case limits.List:
+			entries, _ := v.([]any)
+			e.check(key, len(entries), f.Max, "entries")
+		case limits.Object:
+			inner, _ := v.(map[string]any)
+			e.record(key+".", f.Shape, inner)
+		}
+	}
 }
 
 func (e *excess) extras(fields extras) {

@@ -10,10 +10,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/internal/rulejson"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -387,12 +387,7 @@ func addresses(v any, most int) []netip.Addr {
 
 // text reads a name. It removes control characters, and truncates it to what devices accept.
 func text(v any) string {
-	s := strings.Map(func(c rune) rune {
-		if unicode.IsControl(c) {
-			return ' '
-		}
-		return c
-	}, strings.ToValidUTF8(loose.String(v, ""), "\ufffd"))
+	s := input.ReplaceControls(loose.String(v, ""), false)
 	for len(s) > vl2.MaxNameLen {
 		_, size := utf8.DecodeLastRuneInString(s)
 		s = s[:len(s)-size]
@@ -400,18 +395,43 @@ func text(v any) string {
 	return s
 }
 
-// extras are fields that only front ends understand. They are stored and returned unchanged.
+// extras are fields that only front ends understand. They are stored and returned unchanged, except for control characters.
 type extras map[string]any
 
 // maxExtras is how many bytes of extras a network or a device can store. ZeroTier's controller stores none.
 const maxExtras = 16 << 10
+
+// withoutControls replaces control characters in all texts, as in names. The gate would refuse them, and some front ends crash on an error.
+func (e extras) withoutControls() extras {
+	cleaned := make(extras, len(e))
+	for key, v := range e {
+		cleaned[input.ReplaceControls(key, true)] = valueWithoutControls(v)
+	}
+	return cleaned
+}
+
+func valueWithoutControls(value any) any {
+	switch v := value.(type) {
+	case string:
+		return input.ReplaceControls(v, true)
+	case map[string]any:
+		return extras(v).withoutControls()
+	case []any:
+		cleaned := make([]any, len(v))
+		for i := range v {
+			cleaned[i] = valueWithoutControls(v[i])
+		}
+		return cleaned
+	}
+	return value
+}
 
 // patch returns the fields as a JSON object, or nil if there are none.
 func (e extras) patch() json.RawMessage {
 	if len(e) == 0 {
 		return nil
 	}
-	b, _ := json.Marshal(e) // they were read from JSON
+	b, _ := json.Marshal(e.withoutControls()) // they were read from JSON
 	return b
 }
 
@@ -424,8 +444,9 @@ func (e extras) add(was json.RawMessage) json.RawMessage {
 	d := json.NewDecoder(bytes.NewReader(was))
 	d.UseNumber()
 	_ = d.Decode(&m) // empty, or an earlier result of add
-	for key, v := range e {
-		if m[key] = v; v == nil {
+	for key, v := range e.withoutControls() {
+		m[key] = v
+		if v == nil {
 			delete(m, key)
 		}
 	}

@@ -138,3 +138,18 @@ func TestOvertakenChange(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordsPassTheGate(t *testing.T) {
+	var written *admin.Change
+	s := &oneNetwork{network: &admin.Network{}, write: func(c *admin.Change) error { written = c; return nil }}
+	status := s.status(http.MethodPost, networkPath, `{"name": "a\u202eb", "notes": [{"text": "c\u001b\nd"}]}`)
+	if status != http.StatusOK || written.Name != "a b" || string(written.ExtraPatch) != `{"notes":[{"text":"c \nd"}]}` {
+		t.Errorf("control characters: status %d, change %+v", status, written)
+	}
+
+	body := strings.NewReader(`{"rules": [` + strings.Repeat("{},", 500_000) + "{}]}")
+	answer := s.serve(httptest.NewRequest(http.MethodPost, networkPath+"?auth=token", body))
+	if read := body.Size() - int64(body.Len()); answer.Code != http.StatusBadRequest || read > 16<<10 {
+		t.Errorf("too many rules: status %d after %d bytes: %s", answer.Code, read, answer.Body)
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // trim removes blanks around a cell, and the invisible characters that come with text from a web page.
@@ -99,6 +100,9 @@ func appendIPs(ips []netip.Addr, cell string) ([]netip.Addr, error) {
 		}
 		if !slices.Contains(ips, ip) {
 			ips = append(ips, ip)
+		}
+		if len(ips) > vl2.MaxAddresses { // now, because the search for duplicates is quadratic
+			return nil, fmt.Errorf("it has more than %d IP addresses", vl2.MaxAddresses)
 		}
 	}
 	return ips, nil

@@ -21,6 +21,7 @@ import (
 	"io"
 	"iter"
 	"net/netip"
+	"reflect"
 	"slices"
 	"strings"
 	"unicode"
@@ -258,11 +259,11 @@ func (r *reader) checkSkipped(row *Row, cells []string) (err error) {
 	return err
 }
 
+// same reports whether two rows differ in nothing but their number.
 func (r *Row) same(o *Row) bool {
-	sameText := r.Name == o.Name && r.Tags == o.Tags && r.Capabilities == o.Capabilities
-	sameChoices := r.Authorized == o.Authorized && r.Bridge == o.Bridge && r.NoAutoAssign == o.NoAutoAssign
-	sameIdentity := r.Identity == o.Identity || r.Identity != nil && o.Identity != nil && *r.Identity == *o.Identity
-	return sameText && sameChoices && sameIdentity && slices.Equal(r.IPs, o.IPs)
+	renumbered := *o
+	renumbered.Number = r.Number
+	return reflect.DeepEqual(r, &renumbered)
 }
 
 func (r *reader) hasDevice(cells []string) bool {

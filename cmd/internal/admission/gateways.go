@@ -13,15 +13,11 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-const maxGatewayRanges = 8
-
 // checkGateway returns why an invitation cannot make gateways to its ranges.
 func checkGateway(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) error {
 	switch {
 	case !isFinalized(s):
 		return needsFinalize("an invitation for a gateway")
-	case len(q.GatewayTo) > maxGatewayRanges:
-		return admin.Refuse("", fmt.Sprintf("an invitation makes a gateway to at most %d ranges", maxGatewayRanges), "")
 	case q.Ephemeral:
 		return admin.Refuse("", "a gateway cannot be ephemeral: its routes would name a device that is gone", "")
 	}

@@ -18,7 +18,6 @@ import (
 )
 
 const (
-	maxTags = 4
 	maxUses = 1_000_000
 
 	defaultTTL = 24 * time.Hour
@@ -55,10 +54,6 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 	switch {
 	case q.Uses < 0 || q.Uses > maxUses:
 		why = fmt.Sprintf("an invitation has 1 to %d uses", maxUses)
-	case !isPrintable(q.Name, maxText) || !isPrintable(q.Note, maxText):
-		why = fmt.Sprintf("name and note must be one line of at most %d bytes", maxText)
-	case len(q.Tags) > maxTags || len(q.Capabilities) > maxTags:
-		why = fmt.Sprintf("an invitation has at most %d tags, and as many capabilities", maxTags)
 	case (len(q.Capabilities) > 0 || q.Bridge) && !isFinalized(s):
 		return needsFinalize("an invitation with a capability or a bridge")
 	case n.Public && q.ForSeconds != 0:

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -51,6 +52,9 @@ func (c *Collection[T]) fileTable() *netadmin.FileTable {
 		Set: func(s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error) {
 			value, tx := new(T), Begin(s)
 			if err := input.JSON(fields, value); err != nil {
+				return nil, err
+			}
+			if err := admin.CheckValue(value, c.Get(In(s), n.ID.String())); err != nil {
 				return nil, err
 			}
 			if err := c.Store(tx, n, value); err != nil {

@@ -52,11 +52,11 @@ var SignInPolicies = declare(GoesBack, Collection[Policy]{
 type Policy struct {
 	Row
 	Anybody    bool             `json:"anybody,omitempty"`
-	Emails     []string         `json:"emails,omitempty"`
-	Domains    []string         `json:"domains,omitempty"`
-	Groups     []string         `json:"groups,omitempty"`
+	Emails     []string         `json:"emails,omitempty" limit:"50000"`
+	Domains    []string         `json:"domains,omitempty" limit:"50000"`
+	Groups     []string         `json:"groups,omitempty" limit:"50000"`
 	ForSeconds uint32           `json:"for_seconds,omitempty"`
-	Tags       []admin.GroupTag `json:"tags,omitempty"`
+	Tags       []admin.GroupTag `json:"tags,omitempty" limit:"10000"`
 }
 
 // RowOf returns the row of the one record that a network has in a collection.

@@ -25,8 +25,7 @@ const (
 	defaultSettle = 20 * time.Second
 	defaultBake   = 10 * time.Minute
 
-	maxWait  = 24 * time.Hour
-	maxFiles = 8 // their descriptions must fit into one packet to another root
+	maxWait = 24 * time.Hour
 
 	prepareWithin = 10 * time.Minute
 )
@@ -82,8 +81,6 @@ func checkRequest(q *admin.UpgradeRequest, p *plan) string {
 		return fmt.Sprintf("there is no operation %q", q.Kind)
 	case (q.Kind == rollout.Upgrade) != (len(q.Files) > 0):
 		return "an upgrade needs files, and other operations take none"
-	case len(q.Files) > maxFiles:
-		return fmt.Sprintf("more than %d files", maxFiles)
 	case min(p.Watch, p.Settle, p.Bake) < 0 || max(p.Watch, p.Settle, p.Bake) > maxWait:
 		return fmt.Sprintf("a duration is negative, or longer than %v", maxWait)
 	}

@@ -9,11 +9,11 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 )
 
 // The paths of incoming webhooks. Mattermost runs under any host name, and a proxy may stand in front of the others.
@@ -85,14 +85,7 @@ func jsonMessage(body []byte) *message {
 }
 
 // oneLine removes what could begin a block of Markdown, or reverse the text after it.
-func oneLine(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
-			return ' '
-		}
-		return r
-	}, text)
-}
+func oneLine(text string) string { return input.ReplaceControls(text, false) }
 
 var (
 	slackEscapes = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")

@@ -91,8 +91,6 @@ func (s *Service) update(ctx context.Context, what string, change func(*records.
 	})
 }
 
-const maxURL = 512
-
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,31}$`)
 
 func (b *book) index(name string) int {
@@ -193,8 +191,6 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 		return nil, admin.Refuse(what, "a name has up to 32 letters, digits, dots, hyphens and underscores", "")
 	case err != nil || to.Hostname() == "" || to.Scheme != "https" && to.Scheme != "http":
 		return nil, admin.Refuse(what, "that is not a URL that begins with https:// or http://", "")
-	case len(q.URL) > maxURL:
-		return nil, admin.Refuse(what, fmt.Sprintf("the URL is longer than %d bytes", maxURL), "")
 	case format != "" && !slices.Contains(admin.WebhookFormats(), format):
 		return nil, admin.Refuse(what, fmt.Sprintf("there is no format %q", q.Format), "choose among "+strings.Join(admin.WebhookFormats(), ", "))
 	case float64(q.RetrySeconds) > latestGiveUp.Seconds():

@@ -22,7 +22,7 @@ func TestFullBookFitsTheLog(t *testing.T) {
 			Name: fmt.Sprintf("%032d", i), Host: strings.Repeat("h", 253), Subjects: admin.Subjects(), Delivered: time.Now(),
 			Problem: strings.Repeat("p", maxProblem),
 		}
-		b.Hooks = append(b.Hooks, records.Webhook{Webhook: described, Target: make([]byte, maxURL+200)})
+		b.Hooks = append(b.Hooks, records.Webhook{Webhook: described, Target: make([]byte, 512+200)})
 	}
 	state := &fsm.State{}
 	state.Cluster.Name = strings.Repeat("c", 64)

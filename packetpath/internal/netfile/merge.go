@@ -73,7 +73,8 @@ func (f *File) Merge(n *admin.Network, devices iter.Seq[*admin.Device], prune bo
 }
 
 // mergeKeys sets the keys of t from the table at path. It returns the keys that the table lacks and that pruning would reset.
-func mergeKeys[T any](m *merger, keys []key[T], t, plain *T, values table, path ...string) (kept []string) {
+// check applies the limits of the admin API to t. It runs after each key, so that a mistake has its line.
+func mergeKeys[T any](m *merger, keys []key[T], t, plain *T, check func() error, values table, path ...string) (kept []string) {
 	for _, k := range keys {
 		v, named := values[k.name]
 		if !named {
@@ -85,12 +86,20 @@ func mergeKeys[T any](m *merger, keys []key[T], t, plain *T, values table, path 
 				continue
 			}
 		}
-		if err := k.set(t, v); err != nil {
+		valid := *t
+		err := k.set(t, v)
+		if err == nil {
+			err = check()
+		}
+		if err != nil {
+			*t = valid // or the next key would be blamed, too
 			m.mistakes.add(err, append(slices.Clip(path), k.name)...)
 		}
 	}
 	return kept
 }
+
+func (m *merger) checkSettings() error { return admin.CheckValue(&m.next.NetworkSettings, m.was) }
 
 func (m *merger) mergeSettings() {
 	m.next = new(*m.was)
@@ -99,7 +108,7 @@ func (m *merger) mergeSettings() {
 		unused = keyRules
 	}
 	keys := slices.DeleteFunc(slices.Clone(networkKeys), func(k key[admin.Network]) bool { return k.name == unused })
-	kept := mergeKeys(m, keys, m.next, defaults(), m.top)
+	kept := mergeKeys(m, keys, m.next, defaults(), m.checkSettings, m.top)
 	for i, r := range m.next.Routes {
 		if r.Target != r.Target.Masked() { // the list is a copy: stored routes have no host bits
 			m.next.Routes[i].Target = r.Target.Masked()
@@ -150,7 +159,7 @@ func (m *merger) mergeRecords() {
 		records = slices.Clone(m.next.Records)
 	}
 	inFile := map[string]bool{}
-	for _, line := range records[:min(len(records), network.MaxRecords)] { // the log refuses more
+	for _, line := range records {
 		name, err := owner(line)
 		if inFile[name] = true; err != nil && !slices.Contains(m.was.Records, line) {
 			m.mistakes.add(&itemError{line, err}, keyRecords)
@@ -184,7 +193,8 @@ func (m *merger) mergeServices() {
 			s = *old
 		}
 		had := s.Addresses
-		for _, key := range mergeKeys(m, serviceKeys, &s, new(admin.NetworkService), m.services[name], keyServices, name) {
+		check := func() error { return admin.CheckValue(&s, m.was) }
+		for _, key := range mergeKeys(m, serviceKeys, &s, new(admin.NetworkService), check, m.services[name], keyServices, name) {
 			m.Kept.Settings = append(m.Kept.Settings, fmt.Sprintf("%s.%s.%s", keyServices, name, key))
 		}
 		if len(s.Addresses) == 0 {
@@ -197,6 +207,9 @@ func (m *merger) mergeServices() {
 	}
 	slices.SortFunc(all, func(a, b admin.NetworkService) int { return strings.Compare(a.Name, b.Name) })
 	m.next.Services = all
+	if len(m.mistakes.found) == 0 {
+		m.mistakes.add(m.checkSettings(), keyServices)
+	}
 }
 
 func (m *merger) mergeDevices(devices iter.Seq[*admin.Device]) {
@@ -230,7 +243,8 @@ func (m *merger) mergeDevice(t *deviceTable, old *admin.Device) {
 	}
 	undecided := old == nil || old.Waiting || old.Prepared
 	d.Prepared = false
-	if kept := mergeKeys(m, deviceKeys, d, m.plainDevice, t.values, keyDevices, t.written); len(kept) > 0 {
+	check := func() error { return admin.CheckValue(&d.DeviceSettings, old) }
+	if kept := mergeKeys(m, deviceKeys, d, m.plainDevice, check, t.values, keyDevices, t.written); len(kept) > 0 {
 		m.Kept.DeviceSettings++
 	}
 	if old != nil && t.values[KeyAddresses] != nil {

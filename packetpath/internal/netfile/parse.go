@@ -59,6 +59,9 @@ func Parse(b []byte, root vl1.Address, tables ...Table) (*File, error) {
 	if nesting(text) > maxNesting {
 		return nil, fmt.Errorf("more than %d brackets are open at once", maxNesting)
 	}
+	if devices := strings.Count(text, deviceHeader); devices > admin.MaxDeviceChanges { // before decoding, which takes seconds
+		return nil, tooManyDevices(devices)
+	}
 	f := &File{text: text, services: map[string]table{}}
 	if f.top, err = decode(text); err != nil {
 		return nil, syntaxError(text, err)
@@ -80,6 +83,10 @@ func Parse(b []byte, root vl1.Address, tables ...Table) (*File, error) {
 		return nil, errors.New(`the file names no network: begin it with a line such as name = "home"`)
 	}
 	return f, nil
+}
+
+func tooManyDevices(n int) error {
+	return fmt.Errorf("%d devices, at most %d in one file", n, admin.MaxDeviceChanges)
 }
 
 func nesting(text string) (deepest int) {
@@ -176,7 +183,7 @@ func (f *File) readServices(m *mistakes) {
 func (f *File) readDevices(m *mistakes) {
 	all := f.tables(m, keyDevices, "8a1b2c3d4e", keyNames(deviceKeys))
 	if len(all) > admin.MaxDeviceChanges {
-		m.add(fmt.Errorf("%d devices, at most %d in one file", len(all), admin.MaxDeviceChanges), keyDevices)
+		m.add(tooManyDevices(len(all)), keyDevices)
 	}
 	seen := make(map[vl1.Address]string, len(all))
 	f.devices = make([]deviceTable, 0, len(all))

@@ -12,6 +12,12 @@ import (
 	"github.com/rootd/rootd/transport/input"
 )
 
+// No larger value is parsed. The exact limit of a key is that of the admin API, which [mergeKeys] applies afterwards.
+const (
+	maxText  = 1 << 20 // bytes; rules that were stored as JSON become a long text in an export
+	maxItems = network.MaxRecords
+)
+
 // itemError is an error in one item of a list. The item leads to its line.
 type itemError struct {
 	item string
@@ -50,6 +56,9 @@ func parsed[T any](name string, format func(*T) string, parse func(*T, string) e
 		if !ok {
 			return fmt.Errorf("%s is not a text: write one in quotes", describe(v))
 		}
+		if len(s) > maxText {
+			return fmt.Errorf("the text has %d bytes, which is more than any key allows", len(s))
+		}
 		return parse(t, s)
 	}}
 }
@@ -86,6 +95,9 @@ func words[T any](name string, split func(...string) []string, format func(*T) [
 		var items []string
 		for _, s := range texts {
 			items = append(items, split(s)...)
+		}
+		if len(items) > maxItems {
+			return fmt.Errorf("the list has %d entries, which is more than any key allows", len(items))
 		}
 		return parse(t, items)
 	}}

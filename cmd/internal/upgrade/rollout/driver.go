@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 )
 
 // Site is a driver's access to the clusters.
@@ -310,7 +311,10 @@ func (d *Driver) optionsText() string {
 const MaxLine = 500
 
 // Shorten cuts a text to the length of a line.
-func Shorten(text string) string { return strings.ToValidUTF8(text[:min(len(text), MaxLine)], "") }
+func Shorten(text string) string {
+	text = input.ReplaceControls(text, true) // it may quote the colored output of a command
+	return strings.TrimSuffix(strings.ToValidUTF8(text[:min(len(text), MaxLine)], ""), "\r")
+}
 
 // Record adds a line to the history. It fails if this driver has lost the lease.
 func (d *Driver) Record(ctx context.Context, cluster, format string, a ...any) error {
