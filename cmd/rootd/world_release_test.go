@@ -13,20 +13,24 @@ import (
 	"testing/synctest"
 	"time"
 
+	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/snapshot"
-	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
 )
 
-const dataOfLevel4 = "testdata/level4.tar.gz"
+const (
+	dataOfLevel4 = "testdata/level4.tar.gz"
+	dataOfLevel5 = "testdata/level5.tar.gz"
+)
 
 // releaseData is what make release-data wrote: the directory of a killed member, and an archive of its last state.
 type releaseData struct {
@@ -58,7 +62,7 @@ func TestDataOfLevel4(t *testing.T) {
 		}
 	})
 	t.Run("log", func(t *testing.T) { unpackRelease(t, dataOfLevel4).checkLog(t) })
-	t.Run("backups", func(t *testing.T) { unpackRelease(t, dataOfLevel4).checkBackups(t) })
+	t.Run("backups", func(t *testing.T) { unpackRelease(t, dataOfLevel4).checkBackups(t, datadir.DirBackups) })
 	t.Run("start a minute later", func(t *testing.T) {
 		unpackRelease(t, dataOfLevel4).startAfter(t, time.Minute, func(h *host) {
 			h.checkLastingData()
@@ -78,6 +82,62 @@ func TestDataOfLevel4(t *testing.T) {
 		t.Run(fmt.Sprint("finalize, and kill the leader after ", killAfter), func(t *testing.T) {
 			unpackRelease(t, dataOfLevel4).startAfter(t, time.Minute, func(h *host) { h.w.finalizeAndKill(killAfter) })
 		})
+	}
+}
+
+// TestDataOfLevel5 opens all that a release of feature level 5 stored. That adds records, a policy, gateways, grants, accounts, and a
+// sealed store.
+func TestDataOfLevel5(t *testing.T) {
+	t.Parallel()
+	t.Run("archive", func(t *testing.T) {
+		data := unpackRelease(t, dataOfLevel5)
+		if level, format := data.state.Feature(), data.meta.StateFormat; level != 5 || format != 7 {
+			t.Errorf("feature level %d, state format %d; want 5 and 7", level, format)
+		}
+		if unreadable := new(records.Checker).Notices(data.state); len(unreadable) > 0 {
+			t.Errorf("records that this version cannot read: %v", unreadable)
+		}
+	})
+	t.Run("log", func(t *testing.T) { unpackRelease(t, dataOfLevel5).checkLog(t) })
+	t.Run("backups", func(t *testing.T) { unpackRelease(t, dataOfLevel5).checkBackups(t, datadir.DirBackups) })
+	t.Run("store", func(t *testing.T) { unpackRelease(t, dataOfLevel5).checkBackups(t, "../store") })
+	t.Run("start a minute later, finalize, and restart", func(t *testing.T) {
+		unpackRelease(t, dataOfLevel5).startAfter(t, time.Minute, func(h *host) {
+			check := func() {
+				h.checkLastingData()
+				h.checkExpiringData()
+				h.checkDataOfLevel5()
+			}
+			check()
+			h.mustPropose(&fsm.Set{Key: "feature_level", Value: fmt.Sprint(build.FeatureLevel)})
+			check()
+			h.kill()
+			h.start()
+			h.w.settle()
+			check()
+		})
+	})
+}
+
+func (h *host) checkDataOfLevel5() {
+	w := h.w
+	c := h.adminClient()
+	defer c.Close()
+	wantInAnswer(w, "policy", c.Networks, "staff reaches printer on tcp/9100", "tag role is staff or guest")
+	wantInAnswer(w, "gateways", c.Networks, "192.168.7.0/24", `"pi1"`, `"pi2"`)
+	wantInAnswer(w, "accounts", c.People, `"subject":"ann"`, `"subject":"ben"`, `"eve@example.net","devices":0,"authorized":0,"barred":true`)
+	for name, grant := range map[string]string{
+		"ann-laptop": `"kind":"sign-in","from":"ann@example.net"`, "ben-laptop": `"kind":"sign-in","from":"ben@example.net"`,
+		"phone": `"kind":"invitation"`, "desk": `"kind":"by-hand"`,
+	} {
+		find := func(ctx context.Context) (*admin.FoundDevices, error) {
+			named, err := c.FindDevices(ctx, &admin.DeviceQuery{Search: name})
+			if err != nil || len(named.Devices) != 1 {
+				return named, err
+			}
+			return c.FindDevices(ctx, &admin.DeviceQuery{Search: named.Devices[0].Address.String()}) // only this answer has grants
+		}
+		wantInAnswer(w, "device "+name, find, `"authorized":true`, grant)
 	}
 }
 
@@ -140,10 +200,11 @@ func (d *releaseData) checkLog(t *testing.T) {
 	}
 }
 
-// checkBackups loads the latest moment of the member's own backups: an archive, and the changes after it.
-func (d *releaseData) checkBackups(t *testing.T) {
+// checkBackups loads the latest moment of a copy: an archive, and the changes after it. The path is relative to the data directory.
+func (d *releaseData) checkBackups(t *testing.T, path string) {
+	keys := func() ([]age.Identity, error) { return d.key.Identities(), nil }
 	moment, err := backup.Load(t.Context(), backup.Request{
-		Place: backup.InStore(agent.NewDir(filepath.Join(d.dir, datadir.DirBackups))),
+		Place: backup.InDirectory(filepath.Join(d.dir, path), keys),
 		Note:  func(string) {},
 		Secrets: func(a *snapshot.Archive) (snapshot.Secrets, error) {
 			secrets, err := a.OpenSecrets(d.key)
@@ -164,6 +225,9 @@ func (d *releaseData) checkBackups(t *testing.T) {
 	}
 	if diff := cmp.Diff(d.state.Documents, moment.State().Documents); diff != "" {
 		t.Errorf("documents (-want +got):\n%s", diff)
+	}
+	if got, want := moment.State().Mark(), d.state.Mark(); got != want {
+		t.Errorf("networks, records or settings differ: mark %x, want %x", got, want)
 	}
 }
 
@@ -251,7 +315,7 @@ func (h *host) checkLastingData() {
 	wantInAnswer(w, "upstream", c.Upstream, `"planet"`)
 	wantInAnswer(w, "backups", c.BackupStatus, `"on":true`, `"last":9`, `"drill":{`)
 	wantInAnswer(w, "second cluster", c.Fleet, `"bob"`)
-	if _, err := c.SetSetting(w.Context(), "keep_alive", "6h"); err != nil {
+	if _, err := c.SetSetting(w.Context(), "max_peers", "123456"); err != nil {
 		w.Errorf("the member accepts no change: %v", err)
 	}
 }

@@ -11,15 +11,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oauth2-proxy/mockoidc"
+
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 // TestWriteReleaseData lets the programs of a release write the test data that later versions must open. The result is a tar file with
-// the data directory of a killed member, data/, and an archive of its last state, archive.rootd. TestDataOfLevel4 reads it.
+// the data directory of a killed member, data/, its store, store/, and an archive of its last state, archive.rootd. TestDataOfLevel4 and
+// TestDataOfLevel5 read such files.
 func TestWriteReleaseData(t *testing.T) {
 	release, file := os.Getenv("ROOTD_RELEASE"), os.Getenv("ROOTD_RELEASE_DATA")
 	if release == "" || file == "" {
@@ -36,8 +40,13 @@ func TestWriteReleaseData(t *testing.T) {
 	s.ctl("backup", "set", "--off") // for now: encrypted changes do not compress
 
 	// The snapshot gets the first changes. A restore is the only command that writes one.
-	s.fillNetwork()
-	s.fillDocuments()
+	hasLevel5 := s.featureLevel() >= fsm.RecordsLevel
+	waiting := s.fillNetwork()
+	provider := s.fillDocuments()
+	if hasLevel5 {
+		s.fillLab()
+		s.signIn(provider, waiting[0], "ann")
+	}
 	earlier := filepath.Join(t.TempDir(), "earlier.rootd")
 	s.ctl("snapshot", "save", earlier, "--no-secrets")
 	s.ctl("snapshot", "restore", earlier, "--yes", "--force")
@@ -50,7 +59,7 @@ func TestWriteReleaseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	recipient := s.backupRecipient()
-	member.Args = append(member.Args, "-backup-store", t.TempDir(), "-backup-recipients", recipient)
+	member.Args = append(member.Args, "-backup-store", filepath.Join(dir, "store"), "-backup-recipients", recipient)
 	startAndWait(t, member)
 
 	// The last changes are only in the journal.
@@ -60,6 +69,16 @@ func TestWriteReleaseData(t *testing.T) {
 	s.ctl("api-token", "create", "late")
 	s.ctl("network", "device", "deauthorize", "home", "8a00000002")
 	s.ctl("config", "set", "keep_alive", "5h")
+	if hasLevel5 {
+		s.signIn(provider, waiting[1], "ben")
+		_, invitation := s.invite("--note", "for the phone")
+		s.visitor(0).gets(http.StatusOK, "as phone", "POST "+invitation+"/redeem", deviceForm(s.asksAgain(waiting[2]), "host", "phone"))
+		s.ctl("person", "shut-out", "eve@example.net", "--in-advance")
+		s.ctl("network", "set", "lab", "--add-route", "internet through pi2 for staff", "--yes")
+	}
+	if t.Failed() {
+		return
+	}
 	s.waitForBackups()
 	archive, err := s.command("snapshot", "save", "-", "--recipient", recipient).Output() // a file would add an entry to the log
 	member.Kill()
@@ -70,14 +89,14 @@ func TestWriteReleaseData(t *testing.T) {
 		t.Fatal(err)
 	}
 	pack := exec.CommandContext(t.Context(), "tar", "--create", "--gzip", "--numeric-owner", "--file", file, "--directory", dir,
-		"data", "archive.rootd")
+		"data", "store", "archive.rootd")
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("pack the data: %v\n%s", err, out)
 	}
 }
 
 // fillNetwork creates the network home, with rules, services, and devices that are authorized or wait.
-func (s *site) fillNetwork() {
+func (s *site) fillNetwork() (waiting []*device) {
 	s.Helper()
 	s.home = s.createNetwork("home")
 	rules := filepath.Join(s.TempDir(), "rules")
@@ -89,16 +108,59 @@ func (s *site) fillNetwork() {
 	s.ctl("network", "record", "add", "home", "nas A 10.0.0.7", "--yes")
 	s.ctl("network", "device", "authorize", "home", "8a00000001", "8a00000002")
 	s.ctl("network", "device", "name", "home", "8a00000001", "laptop")
-	s.asking(s.home, 3)
+	waiting = s.asking(s.home, 4)
 	s.ctl("access", "deny", "8b00000001", "--yes")
 	s.ctl("token", "create", "--uses", "5", "--note", "five machines")
+	return waiting
+}
+
+func (s *site) featureLevel() uint16 {
+	s.Helper()
+	members, err := s.Admin(0).Members(s.Context())
+	if err != nil {
+		s.Fatal(err)
+	}
+	return members.Members[0].Feature
+}
+
+// fillLab creates the network lab, with a policy and two gateways.
+func (s *site) fillLab() {
+	s.Helper()
+	s.createNetwork("lab")
+	for name, address := range map[string]string{"pi1": "8c00000001", "pi2": "8c00000002", "desk": "8c00000003", "printer": "8c00000004"} {
+		s.ctl("network", "device", "authorize", "lab", address)
+		s.ctl("network", "device", "name", "lab", address, name)
+	}
+	s.ctl("network", "set", "lab", "--add-route", "192.168.7.0/24 through pi1 or pi2", "--yes")
+	policy := filepath.Join(s.TempDir(), "lab.policy")
+	const sentences = "tag role is staff or guest\nstaff reaches printer on tcp/9100\nstaff reaches 192.168.7.0/24 and internet\n"
+	if err := os.WriteFile(policy, []byte(sentences), 0o600); err != nil {
+		s.Fatal(err)
+	}
+	s.ctl("network", "rules", "set", "lab", policy, "--yes")
+	s.ctl("network", "device", "set", "lab", "desk", "--tag", "role=staff")
+}
+
+// asksAgain lets a device ask for the network home, also after a restart of the member.
+func (s *site) asksAgain(d *device) *device {
+	s.Helper()
+	d.hello(s.T)
+	d.join(s.T, s.home)
+	return d
+}
+
+// signIn gives a person an account, and their device a grant.
+func (s *site) signIn(provider *mockoidc.MockOIDC, d *device, person string) {
+	s.Helper()
+	provider.QueueUser(account(person))
+	s.visitor(0).gets(http.StatusOK, person+"-laptop", "POST "+s.signInPage(s.asksAgain(d)), form("name", person+"-laptop"))
 }
 
 // fillDocuments writes every kind of document, except those of the second cluster and of backup.store.
-func (s *site) fillDocuments() {
+func (s *site) fillDocuments() *mockoidc.MockOIDC {
 	s.Helper()
 	const certificateSeconds = 90 * 24 * 60 * 60
-	s.addProvider()
+	provider := s.addProvider()
 	s.ctl("sign-in", "network", "home", "--domain", "example.net")
 	authority := startAuthority(s.T, netip.MustParseAddrPort(s.Members[0].TCP).Port(), certificateSeconds)
 	s.ctl("pages", "set", siteName, "--acme-directory", authority.directory, "--acme-root", authority.root)
@@ -116,6 +178,7 @@ func (s *site) fillDocuments() {
 	if _, err := s.Admin(0).NoteDrill(s.Context(), admin.Drill{}); err != nil {
 		s.Fatal(err)
 	}
+	return provider
 }
 
 // backupRecipient returns the public half of the member's recovery key.
