@@ -121,8 +121,10 @@ type visitor struct {
 
 const siteName = "zt.example.test"
 
-func (s *site) visitor(member int) *visitor {
-	v := &visitor{t: s.T, at: s.Members[member].TCP}
+func (s *site) visitor(member int) *visitor { return newVisitor(s.T, s.Members[member].TCP) }
+
+func newVisitor(t *testing.T, at string) *visitor {
+	v := &visitor{t: t, at: at}
 	jar, _ := cookiejar.New(nil)
 	v.Client = &http.Client{Jar: jar, Transport: &http.Transport{
 		DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // other tests check the certificate

@@ -3,8 +3,10 @@ package e2e
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -16,6 +18,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -27,7 +30,9 @@ import (
 // seaweed is a SeaweedFS on loopback with the bucket "backups", behind a proxy that has faults.
 type seaweed struct {
 	client         *minio.Client
-	flags          []string // of rootctl, for the proxy
+	address        netip.AddrPort // of S3, without the proxy
+	keys           string         // the file of credentials
+	flags          []string       // of rootctl, for the proxy
 	away, cutsList atomic.Bool
 }
 
@@ -58,7 +63,7 @@ func startSeaweed(t *testing.T) *seaweed {
 	}
 	procs.StartTest(t, procs.Command{Path: program, Args: args})
 
-	s := new(seaweed)
+	s := &seaweed{address: address, keys: keys}
 	var err error
 	if s.client, err = minio.New(address.String(), &minio.Options{Creds: credentials.NewStaticV4(access, secret, ""), Region: "x"}); err != nil {
 		t.Fatal(err)
@@ -74,6 +79,48 @@ func startSeaweed(t *testing.T) *seaweed {
 	t.Cleanup(proxy.Close)
 	s.flags = []string{"--s3-endpoint", proxy.URL, "--s3-region", "x", "--s3-credentials", keys}
 	return s
+}
+
+// Bucket is a bucket with versions in a SeaweedFS, for the tests of package e2e_test.
+type Bucket struct {
+	Arguments string // of rootctl: the store and its flags
+	server    *seaweed
+}
+
+// StartBucket serves a bucket at an address of this machine, below a path. The server checks signatures with that path.
+func StartBucket(t *testing.T, ip string) *Bucket {
+	t.Helper()
+	const path = "/storage/s3"
+	s := startSeaweed(t)
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", net.JoinHostPort(ip, "0"))
+	if err := errors.Join(err, s.client.EnableVersioning(t.Context(), "backups")); err != nil {
+		t.Fatal(err)
+	}
+	proxy := s.proxyTo(s.address)
+	front := &httptest.Server{Listener: listener, Config: &http.Server{
+		ReadHeaderTimeout: time.Minute,
+		Handler: http.StripPrefix(path, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Header.Set("X-Forwarded-Prefix", path)
+			proxy.ServeHTTP(w, r)
+		})),
+	}}
+	front.Start()
+	t.Cleanup(front.Close)
+	return &Bucket{fmt.Sprintf("s3://backups/alice --s3-endpoint %s%s --s3-credentials %s", front.URL, path, s.keys), s}
+}
+
+// Versions returns the name of each version in the bucket, without the markers of deleted files.
+func (b *Bucket) Versions(t *testing.T) (names []string) {
+	t.Helper()
+	for o := range b.server.client.ListObjects(t.Context(), "backups", minio.ListObjectsOptions{WithVersions: true, Recursive: true}) {
+		if o.Err != nil {
+			t.Fatal(o.Err)
+		}
+		if !o.IsDeleteMarker {
+			names = append(names, o.Key)
+		}
+	}
+	return names
 }
 
 var allButTheFirstFile = regexp.MustCompile(`(?s)(</Contents>).*</Contents>`)
