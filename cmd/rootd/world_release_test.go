@@ -94,7 +94,7 @@ func TestDataOfLevel5(t *testing.T) {
 		if level, format := data.state.Feature(), data.meta.StateFormat; level != 5 || format != 7 {
 			t.Errorf("feature level %d, state format %d; want 5 and 7", level, format)
 		}
-		if unreadable := new(records.Checker).Notices(data.state); len(unreadable) > 0 {
+		if unreadable := new(records.Checker).ListProblems(data.state); len(unreadable) > 0 {
 			t.Errorf("records that this version cannot read: %v", unreadable)
 		}
 	})
