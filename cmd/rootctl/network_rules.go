@@ -49,7 +49,8 @@ func newRulesSet(e *env) *cobra.Command {
 		Use:   "set NETWORK FILE",
 		Short: "Give a network a policy, or rules with their tags and capabilities",
 		Long: "set reads a policy or rules from a file, or from standard input if FILE is -. They replace whichever the network has. " +
-			"Devices that are online use them within a second. For a policy, --dry-run shows who loses whom.\n\n" +
+			"Devices that are online use them within a second. For a policy, --dry-run shows who gains and who loses whom. " +
+			"A text that only declares tags adds them to a network with rules, so that devices can have them before its first policy.\n\n" +
 			"If the file has an error, set shows its line and column, and changes nothing.",
 		Example: "  echo 'laptop reaches printer on tcp/9100' | rootctl network rules set home - --dry-run\n" +
 			"  rootctl network rules set home home.rules\n  rootctl network rules set home home.rules --check",
@@ -58,7 +59,7 @@ func newRulesSet(e *env) *cobra.Command {
 			return rulesSet(cmd.Context(), e, args[0], args[1], check)
 		},
 	}
-	c.Flags().BoolVar(&check, "check", false, "only check the file for errors")
+	c.Flags().BoolVar(&check, "check", false, "only check the grammar of the file; --dry-run also checks its names")
 	return c
 }
 
@@ -100,7 +101,7 @@ func newRulesExplain(e *env) *cobra.Command {
 		Short: "Show what passes from one device or service to another, and which sentence or rule decides",
 		Long: "explain applies the rules of a network, and the tags and capabilities of two devices, to some frames. PROTOCOL is arp, icmp, tcp/PORT or udp/PORT; " +
 			"without one it shows common ones. A TCP frame is the one that opens a connection. " +
-			"With a policy, FROM or TO can also be the IP address of a machine behind a gateway.",
+			"With a policy, FROM or TO can also be the IP address of a machine behind a gateway, a range, or internet.",
 		Example:           "  rootctl network rules explain home laptop printer\n  rootctl network rules explain home laptop printer tcp/9100\n  rootctl network rules explain home laptop dns udp/53",
 		ValidArgsFunction: e.completeDevices(),
 		RunE:              func(cmd *cobra.Command, args []string) error { return rulesExplain(cmd.Context(), e, args) },

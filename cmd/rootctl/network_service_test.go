@@ -102,7 +102,7 @@ func TestServiceCommands(t *testing.T) {
 		{"service set home dns --tag role=server", "names in home.zt (tags role=server)", 1},
 		{"service add home dns --tag role=server", "already exists", 0},
 		{"service add home dns --tag role=2", "!service set home dns --tag role=2", 0},
-		{"service set home dns --tag team=lab", "!the rules have no tag team", 0},
+		{"service set home dns --tag team=lab", "!the network has no tag team", 0},
 		{"service set home dns --tag none", "names in home.zt\n", 1},
 		{"service install home", `domains='"~home.zt" "~0.20.10.in-addr.arpa"'`, 0},
 		{"service set home dns", "!name what to change", 0},

@@ -45,13 +45,15 @@ func TestPolicyPushesOnlyWhereItMust(t *testing.T) {
 			l.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceName, To: to}}})
 		}
 		policy := network.Network{ID: l.id, Policy: "everybody reaches nas", Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})}
+		policy.PolicyLevel = network.ClosedPolicyLevel
+		const fields = network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkRules
 		for _, step := range []struct {
 			what   string
 			change func()
 			want   []int // new tags are sent twice
 		}{
 			{"a policy", func() {
-				l.change(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkPolicy | network.NetworkRules, To: policy}})
+				l.change(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: fields, To: policy}})
 			}, []int{2, 2, 2, 2}},
 			{"a name that the policy has", func() { name(l.laptops[1], "nas") }, []int{0, 2, 0, 0}},
 			{"another name", func() { name(l.laptops[2], "tv") }, []int{0, 0, 1, 0}},

@@ -68,6 +68,8 @@ const (
 	NetworkTests
 	NetworkGatewayRoutes
 	NetworkPolicy
+	NetworkPolicyLevel
+	NetworkRetiredTags
 )
 
 // Fields of a device that operators set.
@@ -203,6 +205,14 @@ var networkFields = []field[Network]{
 	{
 		NetworkPolicy, PolicyLevel, func(w *wire, n *Network) { w.text(&n.Policy) },
 		shownAs("policy", func(n *Network) string { return n.Policy }).withBrief(briefPolicy),
+	},
+	{
+		NetworkPolicyLevel, ClosedPolicyLevel, func(w *wire, n *Network) { number(w, &n.PolicyLevel) },
+		shownAs("feature level of the policy", policyLevelText),
+	},
+	{
+		NetworkRetiredTags, ClosedPolicyLevel, func(w *wire, n *Network) { list(w, &n.RetiredTags, (*wire).tag) },
+		shownAs("removed values of tags", retiredTagsText).withBrief(briefRetiredTags),
 	},
 }
 

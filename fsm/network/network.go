@@ -63,6 +63,8 @@ type Network struct {
 	Window                                time.Duration // two devices accept each other if their certificates were issued within this time; 0: [DefaultWindow]
 	RulesSource                           string        // the text that Rules, Capabilities and Tags were made from
 	Policy                                string        // sentences that take the place of Rules; package controller compiles them
+	PolicyLevel                           uint16        // the feature level whose grammar and rules the policy has; 0: [PolicyLevel]
+	RetiredTags                           []Tag         // ascending by ID; removed tags and values, whose numbers no other one may get
 	Tests                                 []string      // who must reach whom, and who must not; package controller runs them
 	Services                              []Service
 	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address

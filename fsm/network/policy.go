@@ -2,6 +2,7 @@ package network
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"unicode/utf8"
 
@@ -11,10 +12,19 @@ import (
 // PolicyLevel is the first feature level at which a network can have a policy.
 const PolicyLevel = 5
 
+// ClosedPolicyLevel is the feature level of [Network.PolicyLevel] and [Network.RetiredTags]. From it on, policies have a closed grammar,
+// and each device gets rules of its own.
+const ClosedPolicyLevel = 6
+
+const maxRetiredTags = 1024
+
 // checkPolicy does not parse the policy: members of different versions must accept the same log entries. It makes sure that no change
 // leaves a network with rules that seem to apply, and do not.
 func (n *Network) checkPolicy() error {
 	switch {
+	case len(n.RetiredTags) > maxRetiredTags:
+		return fmt.Errorf("%w policy: more than %d tags have been removed over time: use the name of one of them again",
+			ErrInvalid, maxRetiredTags)
 	case n.Policy == "":
 		return nil
 	case len(n.Policy) > maxSource || !utf8.ValidString(n.Policy):
@@ -24,3 +34,14 @@ func (n *Network) checkPolicy() error {
 	}
 	return nil
 }
+
+func policyLevelText(n *Network) string {
+	if n.Policy == "" && n.PolicyLevel == 0 {
+		return ""
+	}
+	return fmt.Sprint(cmp.Or(n.PolicyLevel, PolicyLevel))
+}
+
+func retiredTagsText(n *Network) string { return tagsText(&Network{Tags: n.RetiredTags}) }
+
+func briefRetiredTags(n *Network) string { return joinTexts(n.RetiredTags, ", ", tagName) }

@@ -39,7 +39,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		Network: n.ID, Device: to.id.Address, Time: to.time, MaxDelta: window, Revision: to.routes.revision(n.Network),
 		TraceTarget: n.TraceTarget, TraceLevel: uint64(n.TraceLevel), MulticastLimit: uint64(n.EffectiveMulticastLimit()),
 		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses,
-		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network),
+		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network, d),
 		Membership: vl2.AppendMembership(nil, &membership, signer),
 	}
 	if to.routes != nil && to.routes != noGateways {

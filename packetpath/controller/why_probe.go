@@ -242,7 +242,7 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 		return p
 	}
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
-	_, fits := withChecks(reach.Rules(n.Network), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
+	_, fits := withChecks(reach.Rules(n.Network, d), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
 	p.tests = q.Test && fits
 	p.heard.Store(wait.Millis())
 	start := func() {

@@ -26,10 +26,11 @@ type found struct {
 	rrs    []dns.RR // of the type that was asked for, or an alias; the caller sets their names
 	exists bool
 	zone   string // the zone that the name belongs to; "": not ours
+	owner  owner
 }
 
-// reply returns the answer to a query, and the name that upstream resolvers must still look up, if any.
-func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
+// reply returns the answer to a query from an address, and the name that upstream resolvers must still look up, if any.
+func (z *zone) reply(q *dns.Msg, asker netip.Addr) (r *dns.Msg, elsewhere string) {
 	r = new(dns.Msg).SetReply(q)
 	r.Compress = true
 	if o := q.IsEdns0(); o != nil {
@@ -46,7 +47,7 @@ func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
 		r.Rcode = dns.RcodeRefused
 		return r, ""
 	}
-	outside := z.resolve(set, ix, r)
+	outside := z.resolve(set, ix, r, asker)
 	if r.RecursionAvailable = len(ix.resolvers) > 0; r.RecursionAvailable && outside != "" {
 		return r, outside
 	}
@@ -64,20 +65,23 @@ func (z *zone) reply(q *dns.Msg) (r *dns.Msg, elsewhere string) {
 
 // resolve adds the network's own records to a reply. If the name in the question, or the target of an alias, is outside the network, it
 // returns that name.
-func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string) {
+func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg, asker netip.Addr) (outside string) {
 	asked := r.Question[0]
-	owner := asked.Name // some devices compare the case
+	name := asked.Name // some devices compare the case
 	for range maxChain {
-		f := z.find(set, ix, canonical(owner), asked.Qtype)
+		f := z.find(set, ix, canonical(name), asked.Qtype)
 		if f.zone == "" {
-			return owner
+			return name
 		}
 		r.Authoritative = true
+		if !z.isVisible(set, ix.network, asker, f.owner) {
+			f, r.Answer = found{zone: f.zone}, nil // an alias would show the name, too
+		}
 		if asked.Qtype == dns.TypeANY && f.exists && len(f.rrs) == 0 {
 			f.rrs = []dns.RR{&dns.HINFO{Hdr: header(dns.TypeHINFO, ttl), Cpu: "RFC8482"}} // RFC 8482: the client must ask for a specific type
 		}
 		for _, rr := range f.rrs {
-			rr.Header().Name = owner
+			rr.Header().Name = name
 		}
 		r.Answer = append(r.Answer, f.rrs...)
 		if len(f.rrs) == 0 {
@@ -93,7 +97,7 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg) (outside string)
 		if !ok || asked.Qtype == dns.TypeCNAME || asked.Qtype == dns.TypeANY {
 			return ""
 		}
-		owner = alias.Target
+		name = alias.Target
 	}
 	r.Answer, r.Rcode = nil, dns.RcodeServerFailure // the aliases form a loop
 	return ""
@@ -140,7 +144,7 @@ func (z *zone) local(set *network.Set, ix *index, rel string, kind uint16) found
 			if child != rel && z.own(set, ix, child, dns.TypeNone).exists {
 				return f
 			}
-			return found{rrs: pick(rrs, kind), exists: true}
+			return found{rrs: pick(rrs, kind), exists: true, owner: ownerOfRecords(rrs)}
 		}
 	}
 	return f
@@ -157,7 +161,8 @@ func (z *zone) own(set *network.Set, ix *index, rel string, kind uint16) (f foun
 	}
 	if len(ix.records) > 0 {
 		rrs, ok := ix.records[rel+"."+ix.domain]
-		if f = (found{rrs: pick(rrs, kind), exists: ok}); len(f.rrs) > 0 {
+		f = found{rrs: pick(rrs, kind), exists: ok, owner: ownerOfRecords(rrs)}
+		if len(f.rrs) > 0 {
 			return f
 		}
 	}
@@ -166,10 +171,10 @@ func (z *zone) own(set *network.Set, ix *index, rel string, kind uint16) (f foun
 		return f
 	}
 	if s := ix.services[host]; s != nil {
-		return found{rrs: addresses(kind, s.Addresses), exists: true}
+		return found{rrs: addresses(kind, s.Addresses), exists: true, owner: owner{ips: s.Addresses}}
 	}
 	if d := z.device(set, ix, host); d != nil {
-		f.exists = true
+		f.exists, f.owner = true, owner{device: d}
 		if kind == dns.TypeA || kind == dns.TypeAAAA {
 			ps := ix.network.Addresses(d)
 			ips := make([]netip.Addr, len(ps))
@@ -204,8 +209,12 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 	if !ours {
 		top = p // outside our zones, a name that exists is its own zone
 	}
+	var holder owner
+	if p.IsSingleIP() {
+		holder.ips = []netip.Addr{p.Addr()}
+	}
 	if rrs, ok := ix.records[name]; ok {
-		return found{rrs: pick(rrs, kind), exists: true, zone: reverseName(top)}
+		return found{rrs: pick(rrs, kind), exists: true, zone: reverseName(top), owner: holder}
 	}
 	if p.IsSingleIP() && !more {
 		d, s := z.holder(set, ix.network, p.Addr())
@@ -217,7 +226,7 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 			target = z.nameOf(set, ix, d)
 		}
 		if target != "" {
-			f.exists = true
+			f.exists, f.owner = true, holder
 			if kind == dns.TypePTR {
 				f.rrs = []dns.RR{&dns.PTR{Hdr: header(kind, ttl), Ptr: target + "." + ix.domain}}
 			}

@@ -55,7 +55,7 @@ func (c *cluster) from(z *zone, name string, kind uint16, tcp bool) *dns.Msg {
 }
 
 func (c *cluster) answer(z *zone, q *dns.Msg, from string, tcp bool) *dns.Msg {
-	r, elsewhere := z.reply(q)
+	r, elsewhere := z.reply(q, netip.Addr{})
 	if elsewhere != "" {
 		z.forward(c.Context(), q, r, elsewhere, netip.MustParseAddr(from), tcp)
 	}

@@ -3,6 +3,7 @@
 //	names.go    entry points, counters, zones
 //	server.go   reads queries from sockets
 //	answer.go   answers from the network's own data
+//	visible.go  hides the names that a policy keeps the asker from
 //	forward.go  forwards other names to upstream resolvers
 //	label.go    converts display names to DNS names
 //	index.go    finds devices by name, and follows the log

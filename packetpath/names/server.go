@@ -149,7 +149,7 @@ func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte), 
 		atomic.AddUint64(&c.Limited, 1)
 		return false
 	}
-	r, elsewhere := s.reply(q)
+	r, elsewhere := s.reply(q, from)
 	if elsewhere == "" {
 		reply(r)
 		return true

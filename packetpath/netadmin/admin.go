@@ -120,6 +120,7 @@ func (svc *Service) DescribeNetwork(state *fsm.State, n *network.Entry) admin.Ne
 		ID: n.ID, Created: time.UnixMilli(n.Created).UTC(), Revision: n.Revision, Devices: n.Devices, Authorized: n.Authorized, Waiting: n.Pending,
 		NetworkSettings: describeSettings(n.Network),
 	}
+	describePolicy(n.Network, &a)
 	a.Services = svc.describeServices(state, n.Network)
 	a.GatewayRoutes, a.Gateways = namedGatewayRoutes(state.Networks, n.Network), svc.describeGateways(state, n.Network)
 	return a

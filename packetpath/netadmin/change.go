@@ -129,7 +129,7 @@ func (svc *Service) create(ctx context.Context, decide decider, change *admin.Ch
 		if from == fromOperator {
 			create.Set |= network.NetworkUniqueName
 		}
-		if err := svc.checkTests(state, &network.Network{ID: id}, &create.Change); err != nil {
+		if err := svc.checkAccess(state, &network.Network{ID: id}, &create.Change); err != nil {
 			return nil, err
 		}
 		commands := []fsm.Command{create}
@@ -168,7 +168,7 @@ func (svc *Service) creation(change *admin.Change, id vl2.NetworkID) (*fsm.Netwo
 	}
 	q.Op, q.To.ID = network.NetworkCreate, id
 	n := &network.Network{ID: id}
-	if err := settlePolicy(n, q); err != nil {
+	if err := svc.settlePolicy(n, q); err != nil {
 		return nil, err
 	}
 	if err := svc.complete(n, q, change.Services); err != nil {
@@ -219,7 +219,7 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 		if err != nil {
 			return nil, err
 		}
-		if err := svc.checkTests(state, n.Network, q); err != nil {
+		if err := svc.checkAccess(state, n.Network, q); err != nil {
 			return nil, err
 		}
 		planned, plannedFor = q, n.Network
@@ -230,9 +230,9 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 	}
 	review := func(effects []admin.Effect) []admin.Effect {
 		if old, ok := r.Before.Networks.Network(change.ID); ok {
-			return reviewRemovals(effects, old.Network, resolved)
+			effects = reviewRemovals(effects, old.Network, resolved)
 		}
-		return effects
+		return append(effects, svc.newOldClients(ctx, r.Before.Networks, r.After.Networks, change.ID)...)
 	}
 	return &outcome{id: change.ID, before: r.Before, after: r.After, review: review}, nil
 }
@@ -250,11 +250,11 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 	if err != nil {
 		return nil, err
 	}
-	if err := settlePolicy(n, q); err != nil {
+	if err := svc.settlePolicy(n, q); err != nil {
 		return nil, err
 	}
 	if q.Set&network.NetworkPolicy != 0 {
-		basis |= network.NetworkTags // it has kept their numbers
+		basis |= network.NetworkTags | q.Set&network.NetworkRetiredTags // it has kept their numbers
 	}
 	// The defaults have two forms. Sending one back must not count as a change.
 	if n.MTU == 0 && q.To.MTU == vl2.DefaultMTU {

@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
-// addPolicy names who loses whom, and the words of a policy that do not fit the devices. It reads all devices only if the change concerns
-// the policy.
+// addPolicy names who gains and who loses whom, and the words of a policy that do not fit the devices. It reads all devices only if
+// the change concerns the policy.
 func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry, changed []*network.Device) {
 	if old.Policy == "" && n.Policy == "" {
 		return
@@ -30,6 +30,12 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 		movesRights = movesRights || reach.ChangesTags(n.Network, was, d)
 		movesNames = movesNames || p != nil && p.Names(d.Name)
 	}
+	if differs || movesRights {
+		l.addReach(before, after, old, n)
+	}
+	if movesRights && !differs {
+		l.addUnfit(p, slices.Values(each(changed, reach.Device)))
+	}
 	if p != nil && (differs || movesRights || movesNames || n.Devices < old.Devices) {
 		known := misfits(before, old)
 		for _, e := range misfits(after, n) {
@@ -38,13 +44,9 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 			}
 		}
 	}
-	if differs || movesRights {
-		l.addLosses(before, after, old, n)
-	}
 }
 
-func (l *effectList) addLosses(before, after *network.Set, old, n *network.Entry) {
-	const most = 8
+func (l *effectList) addReach(before, after *network.Set, old, n *network.Entry) {
 	staying := func(yield func(was, is *network.Device) bool) {
 		for d := range after.Devices(n.ID) {
 			if was, known := before.Device(n.ID, d.Address); known && was.Authorized && d.Authorized && !yield(was, d) {
@@ -56,15 +58,21 @@ func (l *effectList) addLosses(before, after *network.Set, old, n *network.Entry
 		describe := func(d *network.Device) *admin.Device { return new(describeLoggedDevice(e, d)) }
 		return reach.Version{Stored: e.Network, Network: describeLogged(e.Network), Describe: describe}
 	}
-	losses, complete := reach.Losses(version(old), version(n), staying)
-	for _, loss := range losses[:min(len(losses), most)] {
-		l.add(admin.Effect{Kind: "reach-lost", Text: loss.Text, Device: loss.Device, Devices: loss.Devices})
+	found := reach.Compare(version(old), version(n), staying)
+	l.addChanges("reach-gained", "gains", found.Gains)
+	l.addChanges("reach-lost", "losses", found.Losses)
+	if !found.Complete {
+		l.addf("reach-lost", "", "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too")
 	}
-	if len(losses) > most {
-		l.addf("reach-lost", "", "there are %d more such losses", len(losses)-most)
+}
+
+func (l *effectList) addChanges(kind, noun string, changes []reach.Change) {
+	const most = 8
+	for _, c := range changes[:min(len(changes), most)] {
+		l.add(admin.Effect{Kind: kind, Text: c.Text, Device: c.Device, Devices: c.Devices})
 	}
-	if !complete {
-		l.addf("reach-lost", "", "the devices differ in too many ways to compare all pairs, so others may lose something, too")
+	if len(changes) > most {
+		l.addf(kind, "", "there are %d more such %s", len(changes)-most, noun)
 	}
 }
 
@@ -75,11 +83,12 @@ func misfits(set *network.Set, n *network.Entry) (all []admin.Effect) {
 		return nil
 	}
 	devices := takeCensus(set, n)
-	for line, w := range p.Words() {
+	for m := range p.Mentions {
+		line, w := m.Line, &m.Word
 		kind, text := devices.misfit(p.Network, w)
 		if text != "" && !slices.ContainsFunc(all, func(e admin.Effect) bool { return e.Subject == policy.Fold(w.Text) }) {
 			text = fmt.Sprintf("line %d of the policy: %s", line, text)
-			mayBeEmpty := kind == "policy-nobody" && (w.Kind == policy.Grouped || w.Kind == policy.Tagged)
+			mayBeEmpty := kind == "policy-nobody" && (w.Kind == policy.Grouped || w.Kind == policy.Tagged || p.Expects(w))
 			all = append(all, admin.Effect{Kind: kind, Subject: policy.Fold(w.Text), Text: text, Minor: mayBeEmpty})
 		}
 	}

@@ -17,7 +17,7 @@ func (l *effectList) addRules(before, after *network.Set, old, n *network.Networ
 	if bytes.Equal(old.Rules, n.Rules) && reflect.DeepEqual(old.Tags, n.Tags) && reflect.DeepEqual(old.Capabilities, n.Capabilities) {
 		return
 	}
-	described := &admin.Network{ID: n.ID, NetworkSettings: describeSettings(n)}
+	described := describeLogged(n)
 	for _, text := range ruleWarnings(before, described, &admin.Change{Set: []string{"rules"}}) {
 		l.add(admin.Effect{Kind: "rules", Text: text})
 	}

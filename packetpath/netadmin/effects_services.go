@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // addServices names the services whose address another machine may have, and what rules and tags do to services.
@@ -23,7 +24,7 @@ func (l *effectList) addServices(before, after *network.Set, old, n *network.Ent
 		l.add(admin.Effect{Kind: "service-tags", Text: "services share their tags, so this changes those of all: " + all, Minor: true})
 	}
 	const filtering = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities |
-		network.NetworkServices | network.NetworkServiceTags | network.NetworkPolicy
+		network.NetworkServices | network.NetworkServiceTags | network.NetworkPolicy | network.NetworkPolicyLevel
 	if old.BasisOf(filtering) != n.BasisOf(filtering) {
 		l.addFilteredNames(after, old.Network, n.Network)
 	}
@@ -70,7 +71,7 @@ func (l *effectList) addFilteredNames(set *network.Set, old, n *network.Network)
 		}
 		grants := fmt.Sprint(d.Tags, d.Capabilities)
 		if p != nil {
-			grants = fmt.Sprint(p.Roles(reach.Device(d)))
+			grants = p.Party(policy.Endpoint{Device: reach.Device(d)}).Roles()
 		}
 		if !d.Authorized || judged[grants] {
 			continue
@@ -102,8 +103,8 @@ func filtersNames(n *network.Network, service string, d *network.Device) bool {
 	if !ok || !s.Names {
 		return false
 	}
-	described := &admin.Network{ID: n.ID, NetworkSettings: describeSettings(n)}
-	described.Services, described.RulesSource = []admin.NetworkService{{Name: service, Addresses: s.Addresses}}, ""
+	described := describeLogged(n)
+	described.RulesSource = ""
 	// The root is not the controller of an adopted network, but rules that name its address are rare.
 	to, _ := described.ServiceDevice(service, n.ID.Controller())
 	from := &admin.Device{Address: d.Address, IPs: n.Addresses(d)}
@@ -111,6 +112,7 @@ func filtersNames(n *network.Network, service string, d *network.Device) bool {
 		return false // rules may match its static address, which is unknown
 	}
 	from.Authorized, from.Capabilities, from.Name, from.Groups = true, d.Capabilities, d.Name, d.Groups()
+	from.Owner = d.Owner
 	from.Tags = each(d.Tags, func(t vl2.Tag) admin.DeviceTag { return admin.DeviceTag(t) })
 	verdicts, err := described.ExplainRules(from, to, []string{"udp/53"})
 	return err == nil && !verdicts[0].Passes

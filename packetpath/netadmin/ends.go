@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"weak"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
@@ -59,13 +60,15 @@ type ends struct {
 	until   map[deviceKey]int64                       // ms
 	silence map[vl2.NetworkID]map[vl1.Address]float64 // of ephemeral devices, in rounds
 	counted time.Time                                 // the last round
+
+	upgraded weak.Pointer[network.Set] // the last state whose policies were upgraded
 }
 
 func newEnds(svc *Service) *ends {
 	return &ends{Service: svc, until: map[deviceKey]int64{}, silence: map[vl2.NetworkID]map[vl1.Address]float64{}, counted: time.Now()}
 }
 
-// watchEnds revokes and forgets devices while this member leads, until ctx ends.
+// watchEnds revokes and forgets devices, and upgrades policies, while this member leads, until ctx ends.
 func (svc *Service) watchEnds(ctx context.Context) {
 	var e *ends
 	for wait.Tick(ctx, e.period()) {
@@ -77,6 +80,7 @@ func (svc *Service) watchEnds(ctx context.Context) {
 			e = newEnds(svc)
 		}
 		e.step(ctx)
+		e.upgradePolicies(ctx)
 	}
 }
 

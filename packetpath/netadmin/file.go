@@ -57,6 +57,7 @@ func (svc *Service) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*ad
 			if p, err = svc.planFile(state, file, q, admin.RightsOf(ctx)); err != nil {
 				return nil, err
 			}
+			p.answer.Effects = append(p.answer.Effects, svc.newOldClients(ctx, state.Networks, p.after.Networks, p.id)...)
 		}
 		attempt := admin.AttemptOf(ctx)
 		repeated := attempt != nil && attempt.Repeated // the first attempt has made the differences
@@ -140,6 +141,11 @@ func (svc *Service) planFile(state *fsm.State, file *netfile.File, q *admin.Netw
 	}
 	if err := svc.permitCommands(rights, state, p.commands); err != nil { // so that a dry run is refused, too
 		return nil, err
+	}
+	p.after = after
+	old, existed := state.Networks.Network(id)
+	if err := checkPolicyFits(state.Networks, after.Networks, id, !existed || old.Policy != p.merged.Network.Policy); err != nil {
+		return nil, badFile(file.PolicyError(err))
 	}
 	if failures := failingTests(after.Networks, id); len(failures) > 0 {
 		const hint = "nothing was changed; the line of a rule counts from the start of the rules"

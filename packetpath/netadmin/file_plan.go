@@ -31,6 +31,7 @@ type filePlan struct {
 	id     vl2.NetworkID
 	before *fsm.State
 
+	after    *fsm.State
 	merged   *netfile.Merged
 	commands []fsm.Command // none: nothing differs
 	answer   *admin.AppliedNetwork

@@ -21,6 +21,7 @@ import (
 
 // notInFiles are the stored fields that a file does not carry, with the reason.
 var notInFiles = map[string]string{
+	"Network.PolicyLevel": "follows from the level of the cluster that saves the policy", "Network.RetiredTags": "history of the network",
 	"Network.Created": "history", "Network.Revision": "history", "Network.Changed": "history",
 	"Device.Created": "history", "Device.Revision": "history", "Device.Changed": "history", "Device.Edited": "history",
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
@@ -99,7 +100,7 @@ func drawSample(t *rapid.T) *sample {
 	n.ServiceTags = someOf(t, "service tags", tags[:2]...)
 	n.Tests = someOf(t, "tests", "role=person reaches role=printer on tcp/9100", "everybody  reaches everybody on icmp")
 	if rapid.IntRange(0, 3).Draw(t, "policy") == 0 {
-		n.Policy = "tag team is dev or ops\n# " + awkwardText(t, "remark") + "\ndevs reach dns, 192.168.1.0/24 on tcp/22\n"
+		n.Policy = "tag team is dev or ops\n# " + awkwardText(t, "remark") + "\ndevs reach ops, 192.168.1.0/24 on tcp/22\n"
 		n.Rules, n.RulesSource, n.Tags, n.Capabilities = []vl2.Rule{{Type: vl2.ActionDrop}}, "", nil, nil
 		n.ServiceTags, n.Tests = nil, nil
 	}

@@ -14,13 +14,13 @@ import (
 )
 
 // NetworkFlaws implements [admin.Previews].
-func (svc *Service) NetworkFlaws(_ context.Context, id vl2.NetworkID) ([]admin.Effect, error) {
+func (svc *Service) NetworkFlaws(ctx context.Context, id vl2.NetworkID) ([]admin.Effect, error) {
 	set := svc.view.State().Networks
 	n, ok := set.Network(id)
 	if !ok {
 		return nil, NotFound(id)
 	}
-	return orEmpty(brokenIn(set, n)), nil
+	return orEmpty(append(brokenIn(set, n), svc.oldClients(ctx, n)...)), nil
 }
 
 // brokenIn returns what cannot work in a network as it is now. It reads all devices.
@@ -31,6 +31,7 @@ func brokenIn(set *network.Set, n *network.Entry) []admin.Effect {
 			list.add(f.effect())
 		}
 	}
+	list.addStoredPolicy(set, n)
 	withoutPool := slices.DeleteFunc(slices.Clone(families[:]), func(f family) bool { return len(f.pools(n.Pools)) > 0 })
 	for d := range set.Devices(n.ID) {
 		if !d.Authorized {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
-	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
@@ -19,11 +18,11 @@ import (
 const ruleSettings = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkRulesSource
 
 // PolicyMeaning are the settings from which the rules and tags of a policy are made.
-const PolicyMeaning = network.NetworkPolicy | network.NetworkServices | network.NetworkServiceTags |
+const PolicyMeaning = network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkServices | network.NetworkServiceTags |
 	network.NetworkGatewayRoutes | addressing
 
 // settlePolicy keeps a network from having both a policy and rules. It adds to a change of the policy the settings that follow from it.
-func settlePolicy(n *network.Network, q *network.Change) error {
+func (svc *Service) settlePolicy(n *network.Network, q *network.Change) error {
 	next := n.With(q)
 	switch {
 	case n.Policy == "" && next.Policy == "":
@@ -32,6 +31,10 @@ func settlePolicy(n *network.Network, q *network.Change) error {
 	case next.Policy == "" && q.Set&network.NetworkRules == 0 && q.Set&network.NetworkRulesSource == 0:
 		return admin.Refuse("", "without its policy, the network needs rules", `set "rules" in the same change`)
 	case next.Policy == "":
+		described := describeLogged(n)
+		described.RetireTags()
+		described.PolicyLevel = 0
+		svc.setLevel6Fields(q, described)
 		return nil
 	case q.Set&network.NetworkPolicy == 0 && !sameRuleSettings(n, next):
 		const hint = "change the policy, or replace it by rules, with rootctl network rules set or in the console"
@@ -50,7 +53,44 @@ func settlePolicy(n *network.Network, q *network.Change) error {
 	}
 	q.Set |= ruleSettings
 	q.To.Policy, q.To.Rules, q.To.RulesSource = described.Policy, rules, ""
-	return tagsToLog(described.Tags, &q.To)
+	svc.setLevel6Fields(q, described)
+	if err := tagsToLog(described.Tags, &q.To); err != nil {
+		return err
+	}
+	return checkLevel5(n.With(q))
+}
+
+// setLevel6Fields adds the fields of a policy that members of feature level 5 lack, if the cluster has none of those.
+func (svc *Service) setLevel6Fields(q *network.Change, described *admin.Network) {
+	if svc.view.State().Feature() < network.ClosedPolicyLevel {
+		return
+	}
+	var retired network.Network
+	_ = tagsToLog(described.RetiredTags, &retired) // it never fails
+	q.Set |= network.NetworkPolicyLevel | network.NetworkRetiredTags
+	q.To.PolicyLevel, q.To.RetiredTags = described.PolicyLevel, retired.Tags
+}
+
+// checkLevel5 refuses a policy for feature level 5 that this level would read differently than it is written.
+func checkLevel5(n *network.Network) error {
+	if n.PolicyLevel >= network.ClosedPolicyLevel {
+		return nil
+	}
+	acl, err := reach.Policy(atLevel6(n))
+	if err == nil {
+		_, err = acl.CompareLevel5(n.Policy)
+	}
+	if err != nil {
+		return admin.Refuse("", "policy: "+err.Error(), "write it as that level needs it, or raise the level with rootctl upgrade finalize")
+	}
+	return nil
+}
+
+// atLevel6 returns a copy of a network whose policy is read with the closed grammar.
+func atLevel6(n *network.Network) *network.Network {
+	next := *n
+	next.PolicyLevel = network.ClosedPolicyLevel
+	return &next
 }
 
 func sameRuleSettings(a, b *network.Network) bool {
@@ -80,7 +120,7 @@ func GroupsIn(n *network.Network) (groups []string) {
 			}
 		}
 	}
-	if p, err := policy.Parse(n.Policy); err == nil {
+	if p, _ := reach.Policy(n); p != nil { // one with a mistake names no group
 		groups = append(groups, p.Groups()...)
 	}
 	return groups
@@ -89,10 +129,19 @@ func GroupsIn(n *network.Network) (groups []string) {
 // describeLogged converts what rules and policies depend on for the admin API.
 func describeLogged(n *network.Network) *admin.Network {
 	described := &admin.Network{ID: n.ID, NetworkSettings: describeSettings(n)}
+	describePolicy(n, described)
 	for _, s := range n.Services {
 		described.Services = append(described.Services, admin.NetworkService{Name: s.Name, Addresses: s.Addresses})
 	}
 	return described
+}
+
+// describePolicy adds what operators cannot set.
+func describePolicy(n *network.Network, described *admin.Network) {
+	described.PolicyLevel = n.PolicyLevel
+	if len(n.RetiredTags) > 0 {
+		described.RetiredTags = tagsFromLog(&network.Network{Tags: n.RetiredTags})
+	}
 }
 
 // policyFlaws returns what keeps a policy from working, whichever devices the network has.
@@ -104,11 +153,15 @@ func policyFlaws(n *network.Entry) (all []flaw) {
 	if p == nil {
 		return nil
 	}
-	for line, w := range p.Words() {
-		known := slices.ContainsFunc(all, func(f flaw) bool { return f.subject == w.Text })
-		if w.Routed() && !w.HasRoute() && !known {
+	known := map[string]bool{}
+	for m := range p.Mentions {
+		if !m.Routed() || known[m.Text] {
+			continue
+		}
+		known[m.Text] = true
+		if len(p.Hosts(&m.Word).Ranges()) == 0 {
 			const text = "line %d of the policy: no route leads to %s through a gateway; devices of the network go by their names"
-			all = append(all, newFlaw(doubtful, "policy-no-route", w.Text, text, line, w.Text))
+			all = append(all, newFlaw(doubtful, "policy-no-route", m.Text, text, m.Line, m.Text))
 		}
 	}
 	if len(n.Bridges) > 0 {

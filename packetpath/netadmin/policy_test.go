@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
@@ -48,8 +49,15 @@ addresses = ["10.1.0.4"]
 func newPolicyAPI(t *testing.T) *Service {
 	t.Helper()
 	c := newFileAPI(t)
-	raiseLevel(t, c)
+	setLevel(t, c, network.ClosedPolicyLevel)
 	return c
+}
+
+func setLevel(t *testing.T, c *Service, level int) {
+	t.Helper()
+	if _, err := c.log.Change(t.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: fmt.Sprint(level)}); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func officeWith(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(policyFile) }
@@ -91,7 +99,8 @@ func TestPolicyInFile(t *testing.T) {
 		`name = "office"`: "pruning would open the network",
 		officeWith("tests =", "rules = 'accept;'\ntests ="): "a policy or rules",
 		officeWith("policy =", "rules ="):                   "call the key policy",
-		officeWith("reaches dns", "reaches dns on 53"):      `line 6: policy: "53" is not understood`,
+		officeWith("reaches dns", "reaches dns on 53"):      `line 6: policy: "53" has no protocol`,
+		officeWith("reaches dns", "reaches dsn"):            `line 6: policy: nothing is called "dsn"`,
 		officeWith("staff reaches", "everybody reaches"):    `to printer passes (line 2: "everybody reaches printer on tcp/9100")`,
 		officeWith("laptop reaches", "staff reaches"):       "from phone to 192.168.7.0/24 passes",
 		officeWith("on tcp/9100\n", "on tcp/631\n"):         "no sentence lets laptop reach printer on tcp/9100",
@@ -131,21 +140,18 @@ func TestEffectsOfPolicy(t *testing.T) {
 		text string
 		want []string
 	}{
-		{officePolicy + "pi reaches everybody", nil},
-		{with("9100", "9000-9200"), nil},
-		{with("9100", "631"), []string{"laptop and phone lose printer on tcp/9100"}},
-		{with("staff reaches", "laptop reaches"), []string{"phone loses printer on tcp/9100"}},
-		{with("7.0/24", "7.0/24 on tcp/22, icmp"), []string{"laptop loses 192.168.7.0/24, except on tcp/22 and icmp"}},
+		{officePolicy + "pi reaches everybody", []string{"pi can now reach laptop, phone and printer on all ports"}},
+		{with("9100", "9000-9200"), []string{"laptop and phone can now reach printer on tcp/9000-9099 and tcp/9101-9200"}},
+		{with("9100", "631"), []string{
+			"laptop and phone can now reach printer on tcp/631", "laptop and phone can no longer reach printer on tcp/9100",
+		}},
+		{with("staff reaches", "laptop reaches"), []string{"phone can no longer reach printer on tcp/9100"}},
+		{with("7.0/24", "7.0/24 on tcp/22, icmp"), []string{"laptop can no longer reach 192.168.7.0/24, except on tcp/22 and icmp"}},
+		{with("7.0/24", "7.0/24 except 192.168.7.77"), []string{"laptop can no longer reach 192.168.7.77"}},
+		{officePolicy + "192.168.7.9 reaches pi on ssh", []string{"192.168.7.9 can now reach pi on tcp/22"}},
 		{with("everybody", "staff"), []string{
-			"printer and pi lose dns",
+			"printer and pi can no longer reach dns",
 			`the policy keeps devices such as device 0000000003 (printer) from the DNS service dns: add "everybody reaches dns"`,
-		}},
-		{with("printer", "pritner"), []string{
-			"line 2 of the policy: no device, service or value of a tag is called pritner; did you mean printer?",
-			"laptop and phone lose printer on tcp/9100",
-		}},
-		{with("guest", "pi") + "pi reaches laptop", []string{
-			"line 5 of the policy: pi does not mean the device with this name, because it has another meaning: write 0000000004 for that device",
 		}},
 		{officePolicy + "staff reaches internet", []string{
 			"line 5 of the policy: no route leads to internet through a gateway; devices of the network go by their names",
@@ -158,11 +164,12 @@ func TestEffectsOfPolicy(t *testing.T) {
 		}
 	}
 	byRules := preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, "accept ethertype arp or dport 53 or sport 53;")})
-	wantParts(t, fmt.Sprint(byRules.Effects), "the rules replace the policy", "laptop and phone lose printer on tcp/9100",
-		"laptop, phone, printer and pi lose dns, except on tcp/53 and udp/53")
+	wantParts(t, fmt.Sprint(byRules.Effects), "the rules replace the policy", "laptop and phone can no longer reach printer on tcp/9100",
+		"laptop, phone, printer and pi can no longer reach dns, except on tcp/53 and udp/53")
 	for name, want := range map[string]string{
-		"lp":      "no device, service or value of a tag is called laptop|laptop loses 192.168.7.0/24",
-		"Printer": "printer means 2 devices",
+		"lp":      "no device, service or value of a tag is called laptop|laptop can no longer reach 192.168.7.0/24",
+		"Printer": "printer means 2 devices|phone can now reach laptop on tcp/9100",
+		"DNS":     "dns does not mean the device with this name",
 	} {
 		rename := admin.DeviceChange{Address: 1, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: name}}
 		p := preview(t, c, &admin.Proposal{Devices: &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}})
@@ -175,11 +182,13 @@ func TestFirstPolicy(t *testing.T) {
 	c := newPolicyAPI(t)
 	id := applied(t, c, homeFile, false).ID
 	const text = "tag role is printer or guest\nlaptop reaches printers on tcp/9100\neverybody reaches dns"
+	wantParts(t, fmt.Sprint(setPolicy(t, c, id, text)), "fails: printer is ambiguous")
+	applied(t, c, "name = 'home'\ntests = []", false)
 	n, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, text))
 	if err != nil || len(n.Warnings) != 2 {
 		t.Fatalf("%+v, %v", n, err)
 	}
-	wantParts(t, fmt.Sprint(n.Warnings), "laptop loses printer, except on tcp/9100", "printer loses laptop")
+	wantParts(t, fmt.Sprint(n.Warnings), "laptop can no longer reach printer, except on tcp/9100", "printer can no longer reach laptop")
 	wantParts(t, exported(t, c, id), `tags = ["role=printer"]`)
 }
 
@@ -192,9 +201,12 @@ func TestLossesOfAnOpenNetwork(t *testing.T) {
 	id := applied(t, c, file, false).ID
 	for text, want := range map[string]string{
 		"everybody reaches everybody and 192.168.7.0/24": "",
-		"everybody reaches everybody on icmp; pc1 does":  "all 9 devices lose each other, except on icmp|all 9 devices lose 192.168.7.0/24",
-		"everybody reaches pc1":                          "all 9 devices lose pc2, pc3, pc4, 5 more devices and 192.168.7.0/24",
-		"pc1 reaches everybody and 192.168.7.0/24":       "pc2, pc3, pc4 and 5 more devices lose each other, pc1 and 192.168.7.0/24",
+		"everybody reaches everybody on icmp; pc1 does": "all 9 devices can no longer reach each other, except on icmp|" +
+			"all 9 devices can no longer reach 192.168.7.0/24",
+		"everybody reaches pc1": "all 9 devices can no longer reach pc2, " +
+			"pc3, pc4, 5 more devices and 192.168.7.0/24",
+		"pc1 reaches everybody and 192.168.7.0/24": "pc2, pc3, pc4 and 5 more devices can no longer reach each other, " +
+			"pc1 and 192.168.7.0/24",
 	} {
 		got := admin.Warnings(preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, text)}).Effects)
 		if strings.Join(got, "|") != want {
@@ -238,22 +250,27 @@ func TestPolicyIsNotOverwrittenInSilence(t *testing.T) {
 	}
 }
 
-// TestRouteThatOverflowsPolicy: the rules for a range come with its route.
-func TestRouteThatOverflowsPolicy(t *testing.T) {
+// TestChangesThatBreakPolicy: the rules for a range come with its route, and a new service must not take a word.
+func TestChangesThatBreakPolicy(t *testing.T) {
 	c := newPolicyAPI(t)
 	id := applied(t, c, policyFile, false).ID
-	text := officePolicy + strings.Repeat("staff reaches internet\n", 30)
+	text := officePolicy
+	for i := range 300 {
+		text += fmt.Sprintf("staff reaches 100.%d.%d.1 on tcp/%d\n", i/100, i%100, i+1)
+	}
 	if _, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, text)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := c.ChangeNetwork(t.Context(), networkChange(t, id, "add-routes=0.0.0.0/0 via 10.1.0.4"))
-	wantParts(t, fmt.Sprint(err), "policy: line 5", "costs most")
+	wantParts(t, fmt.Sprint(err), "policy: line", "needs more than the 1024 rules")
+	_, err = c.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte("name = 'office'\n[services.printer]\ndns = true")})
+	wantParts(t, fmt.Sprint(err), "printer is ambiguous")
 }
 
 // TestPolicyOfLaterVersion: a member that does not understand a policy opens nothing.
 func TestPolicyOfLaterVersion(t *testing.T) {
 	n := &network.Entry{Network: &network.Network{Policy: "staff whisper to printer"}}
-	if rules := rules(reach.Rules(n.Network)); len(rules) != 1 || rules[0].Type != vl2.ActionDrop {
+	if rules := rules(reach.Rules(n.Network, new(network.Device))); len(rules) != 1 || rules[0].Type != vl2.ActionDrop {
 		t.Errorf("rules %v", rules)
 	}
 	wantParts(t, fmt.Sprint(policyFlaws(n)), "no frame passes: line 1")
@@ -266,12 +283,112 @@ func TestPolicyNeedsLevel5(t *testing.T) {
 	for text, want := range map[string]uint16{"accept;": 4, "a reaches b": network.PolicyLevel} {
 		change, _ := new(admin.Network).ParseRulesOrPolicy([]byte(text))
 		change.Mark(&change.Policy)
-		q, err := new(Service).update(n, change, fromOperator)
+		q, err := newFileAPI(t).update(n, change, fromOperator)
 		if err != nil || q.Level() != want {
 			t.Fatalf("%q: %+v, %v, want level %d", text, q, err, want)
 		}
 		if want == 4 && q.Basis != n.BasisOf(network.NetworkServiceTags|network.NetworkTests) {
 			t.Error("the change depends on a field that members of level 4 do not know")
 		}
+	}
+}
+
+func setPolicy(t *testing.T, c *Service, id vl2.NetworkID, text string) error {
+	t.Helper()
+	_, err := c.ChangeNetwork(t.Context(), rulesChange(t, c, id, text))
+	return err
+}
+
+// TestRemovedValuesDoNotReturn: "finance" would get the bit of "guest". At level 5, only a device that has the bit prevents that.
+func TestRemovedValuesDoNotReturn(t *testing.T) {
+	for level, want := range map[int]string{network.PolicyLevel: "a number from a removed value", network.ClosedPolicyLevel: "<nil>"} {
+		c := newFileAPI(t)
+		setLevel(t, c, level)
+		file := officeWith("role is staff or guest", "team has guest and sales", "role=staff", "team=guest",
+			"staff reaches", "sales reaches", "tests =", "# ")
+		id := applied(t, c, file, false).ID
+		for _, text := range []string{"tag team has sales\nsales reach pi", "accept;", "tag team has sales\nsales reach pi"} {
+			if err := setPolicy(t, c, id, text); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantParts(t, fmt.Sprint(setPolicy(t, c, id, "tag team has sales and finance\nfinance reaches pi")), want)
+		n, _ := c.view.State().Networks.Network(id)
+		if laptop, _ := c.view.State().Networks.Device(id, 1); reach.Means(n.Network, "finance", laptop) {
+			t.Errorf("level %d: a former guest is in finance", level)
+		}
+	}
+}
+
+func TestTagsBeforeTheFirstPolicy(t *testing.T) {
+	c := newPolicyAPI(t)
+	id := applied(t, c, "name = 'n'\nroutes = ['10.1.0.0/24']\nrules = '''# open\naccept;'''", false).ID
+	const tags = "tag role is staff or guest\n"
+	for range 2 {
+		if err := setPolicy(t, c, id, tags); err != nil {
+			t.Fatal(err)
+		}
+	}
+	applied(t, c, "name = 'n'\n[devices.0000000001]\nauthorized = true\ntags = ['role=staff']\n"+
+		"[devices.0000000002]\nauthorized = true\ntags = ['role=staff']", false)
+	wantParts(t, exported(t, c, id), "# open", "accept;", "!policy")
+	if effects := preview(t, c, &admin.Proposal{Change: rulesChange(t, c, id, tags+"staff reach staff")}).Effects; len(effects) > 0 {
+		t.Errorf("the first policy has the effects %v", effects)
+	}
+}
+
+func TestLevel5RefusesWhatItWouldMisread(t *testing.T) {
+	c := newFileAPI(t)
+	setLevel(t, c, network.PolicyLevel)
+	id := applied(t, c, officeWith("tests =", "# "), false).ID
+	for text, want := range map[string]string{
+		"laptop reaches pi on tcp/22":        "<nil>",
+		"laptop reaches pi on tcp 22":        "feature level 5 reads the ports of this line as tcp, and not as tcp/22",
+		"laptop reaches everybody except pi": "feature level 5 gives the words of this line another meaning",
+		"laptop and pi seldom reach printer": `nothing is called "pi seldom"`,
+	} {
+		wantParts(t, fmt.Sprint(setPolicy(t, c, id, text)), want)
+	}
+	if n, _ := c.ShowNetwork(t.Context(), id); n.PolicyLevel != 0 {
+		t.Errorf("the policy has level %d", n.PolicyLevel)
+	}
+}
+
+func TestStoredPoliciesAreUpgraded(t *testing.T) {
+	for _, tc := range []struct {
+		text                  string
+		upgraded              bool
+		flawBefore, flawAfter string
+	}{
+		{"laptop reaches pi on tcp/22", true, "", ""},
+		{"laptop reaches pi on tcp 22", true, "reads the ports of this line as tcp,", ""},
+		{"laptop and phone may not reach pi", false, "line 1, column 22", "line 1, column 22"},
+		{"laptop reaches everybody except phone, pi", false, "another meaning", "another meaning"},
+		{"laptop reaches pi and scanner", false, "future device scanner", "future device scanner"},
+	} {
+		c := newFileAPI(t)
+		setLevel(t, c, network.PolicyLevel)
+		id := applied(t, c, officeWith("tests =", "# "), false).ID
+		store := network.Change{Op: network.NetworkSet, Set: network.NetworkPolicy, To: network.Network{ID: id, Policy: tc.text}}
+		if _, err := c.log.Change(t.Context(), "store", &fsm.Network{Change: store}); err != nil {
+			t.Fatal(err)
+		}
+		check := func(upgraded bool, flaw string) {
+			t.Helper()
+			newEnds(c).upgradePolicies(t.Context())
+			n, _ := c.ShowNetwork(t.Context(), id)
+			flaws, _ := c.NetworkFlaws(t.Context(), id)
+			if (n.PolicyLevel != 0) != upgraded || (len(flaws) == 0) != (flaw == "") || !strings.Contains(fmt.Sprint(flaws), flaw) {
+				t.Errorf("%q has level %d and the flaws %v, want %q", tc.text, n.PolicyLevel, flaws, flaw)
+			}
+			state := c.view.State()
+			verdicts, _ := n.ExplainRules(c.deviceIn(state, id, 1), c.deviceIn(state, id, 4), []string{"tcp/22"})
+			if !verdicts[0].Passes {
+				t.Errorf("%q: %v", tc.text, verdicts)
+			}
+		}
+		check(false, tc.flawBefore)
+		setLevel(t, c, network.ClosedPolicyLevel)
+		check(tc.upgraded, tc.flawAfter)
 	}
 }

@@ -123,8 +123,8 @@ type MoveState func(state *fsm.State, id vl2.NetworkID, a vl1.Address, seen time
 // SetMoves makes lists show the devices that have not moved. Call it before the first request.
 func (svc *Service) SetMoves(state MoveState) { svc.moves = state }
 
-// Run makes the changes that no request causes, until ctx ends: it imports inherited networks, and revokes access that has ended. It
-// needs [Options.Cluster].
+// Run makes the changes that no request causes, until ctx ends: it imports inherited networks, revokes access that has ended, and
+// upgrades stored policies. It needs [Options.Cluster].
 func (svc *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { svc.inherit(ctx) })

@@ -39,6 +39,8 @@ var networkSettings = []setting{
 	same(network.NetworkSixPlane, func(a inAPI, n inLog) (*bool, *bool) { return &a.Assign.SixPlane, &n.SixPlane }),
 	same(network.NetworkRulesSource, func(a inAPI, n inLog) (*string, *string) { return &a.RulesSource, &n.RulesSource }),
 	same(network.NetworkPolicy, func(a inAPI, n inLog) (*string, *string) { return &a.Policy, &n.Policy }),
+	// The member derives the level from the text, and refuses a text that the cluster's level lacks the grammar for.
+	converted(0, func(a inAPI) *uint16 { return &a.PolicyLevel }, func(uint16, inLog) error { return nil }, nil),
 	same(network.NetworkTests, func(a inAPI, n inLog) (*[]string, *[]string) { return &a.Tests, &n.Tests }),
 	same(network.NetworkRelays, func(a inAPI, n inLog) (*[]vl1.Address, *[]vl1.Address) { return &a.Relays, &n.Relays }),
 	converted(network.NetworkWindow, func(a inAPI) *uint32 { return &a.CertificateWindowSeconds }, windowToLog,

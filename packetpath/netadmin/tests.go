@@ -1,6 +1,7 @@
 package netadmin
 
 import (
+	"fmt"
 	"iter"
 	"slices"
 
@@ -19,15 +20,23 @@ import (
 const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkServiceTags | network.NetworkTests |
 	network.NetworkPolicy
 
-// checkTests refuses a change of the network n that breaks a test, or adds one that fails. A test that fails already does not hold up other
-// changes.
-func (svc *Service) checkTests(state *fsm.State, n *network.Network, q *network.Change) error {
-	if q.Set&tested == 0 || len(n.With(q).Tests) == 0 {
+// checkAccess refuses a change of the network n after which its policy does not fit its devices, or that breaks a test, or adds one that
+// fails. A test that fails already does not hold up other changes.
+func (svc *Service) checkAccess(state *fsm.State, n *network.Network, q *network.Change) error {
+	next := n.With(q)
+	runsTests := q.Set&tested != 0 && len(next.Tests) > 0
+	if !runsTests && (next.Policy == "" || q.Set&PolicyMeaning == 0) {
 		return nil
 	}
 	after, err := svc.tryCommands(state, &fsm.Network{Change: *q})
 	if err != nil {
 		return err
+	}
+	if err := checkPolicyFits(state.Networks, after.Networks, n.ID, q.Set&network.NetworkPolicy != 0); err != nil {
+		return fmt.Errorf("policy: %w", err)
+	}
+	if !runsTests {
+		return nil
 	}
 	if broken := brokenTests(state.Networks, after.Networks, n.ID); len(broken) > 0 {
 		const hint = "fix the rules, or change rules and tests together with rootctl network export and apply"

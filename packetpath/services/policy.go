@@ -12,7 +12,7 @@ import (
 
 // policyTags remembers the tags that a policy gives devices, so that they are not derived again for each frame.
 type policyTags struct {
-	policy *policy.Compiled
+	policy *policy.ACL
 
 	mu      sync.RWMutex // guards devices
 	devices map[vl1.Address]derivedTags
@@ -26,9 +26,10 @@ type derivedTags struct {
 // maxPolicyTags bounds the memory for devices that have left.
 const maxPolicyTags = 1 << 16
 
-func policyRules(n *network.Network, p *policy.Compiled) rules {
+func policyRules(n *network.Network, p *policy.ACL) rules {
+	all, _ := p.RulesOf(reach.Root(n)) // rules that do not fit are a flaw of the network
 	return rules{
-		all: p.Rules, rootTags: tagMap(p.TagsOf(reach.Root(n))),
+		all: all, rootTags: tagMap(p.TagsOf(reach.Root(n))),
 		derived: &policyTags{policy: p, devices: map[vl1.Address]derivedTags{}},
 	}
 }

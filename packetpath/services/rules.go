@@ -75,7 +75,7 @@ func (c *conf) pass(self vl1.Address, selfMAC mac, f flow, etherType uint16, con
 	}
 	v := vl2.Frame{
 		From: f.device.Address, To: self, FromTags: c.rules.deviceTags(f.device), ToTags: c.rules.rootTags,
-		MACFrom: [6]byte(c.ID.MAC(f.device.Address)), MACTo: selfMAC, EtherType: etherType, Size: len(content),
+		MACFrom: [6]byte(c.ID.MAC(f.device.Address)), MACTo: selfMAC, EtherType: etherType, Size: len(content), Content: content,
 	}
 	own := f.device.Capabilities
 	if !f.inbound {

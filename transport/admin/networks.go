@@ -34,6 +34,10 @@ type Network struct {
 	Devices    int `json:"devices"` // all that are known
 	Authorized int `json:"authorized"`
 	Waiting    int `json:"waiting"` // devices that wait for authorization
+	// PolicyLevel is the feature level whose grammar and rules the policy has. 0: level 5, or the network has no policy.
+	PolicyLevel uint16 `json:"policy_level,omitempty"`
+	// RetiredTags are the tags and values that policies have removed. No other one gets their numbers.
+	RetiredTags []NetworkTag `json:"retired_tags,omitempty"`
 	// Gateways are the devices that GatewayRoutes name, with their health.
 	Gateways []Gateway `json:"gateways,omitempty"`
 	// Warnings are effects of a change that its author may not have meant. Only the answer to that change has them.
@@ -136,6 +140,9 @@ type Change struct {
 	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
 	Add    *NetworkItems `json:"add,omitempty"`
 	Remove *NetworkItems `json:"remove,omitempty"`
+	// PolicyLevel is the feature level that the text of the policy needs. An older rootd, which would misread that text,
+	// refuses the change.
+	PolicyLevel uint16 `json:"policy_level,omitempty"`
 }
 
 // Device is a ZeroTier node in a network, or one that tries to join it.

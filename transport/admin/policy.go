@@ -28,12 +28,48 @@ func (n *Network) ParseRulesOrPolicy(b []byte) (*Change, error) {
 	if notText != nil || !policy.Resembles(text) && (n.Policy == "" || resemblesRules(text)) {
 		return nil, err
 	}
+	if declarations, ok := policy.ReadTags(text); ok && n.Policy == "" {
+		return n.withTags(declarations)
+	}
 	next := *n
-	if err := next.SetPolicy(text); err != nil {
+	acl, err := next.setPolicy(text)
+	if err != nil {
 		return nil, err
 	}
 	c = &Change{ID: n.ID, NetworkSettings: NetworkSettings{Policy: next.Policy}}
 	c.Mark(&c.Policy)
+	if relation, _ := acl.CompareLevel5(next.Policy); relation != policy.Same { // the error only says where they differ
+		c.PolicyLevel = policy.Level
+		c.Mark(&c.PolicyLevel)
+	}
+	return c, nil
+}
+
+// withTags returns the change that adds the tags of a policy to a network with rules. So devices can have them before the first policy.
+func (n *Network) withTags(declarations *policy.Document) (*Change, error) {
+	declared, err := declarations.Tags(n.knownTags())
+	if err != nil {
+		return nil, err
+	}
+	tags, added := n.program().Tags, new(rules.Program)
+	for _, t := range declared {
+		if i := slices.IndexFunc(tags, func(old rules.Tag) bool { return old.ID == t.ID }); i >= 0 {
+			tags[i].Values = policy.Known(tags[i:i+1], []rules.Tag{t})[0].Values // the rules may use the values that it has
+		} else {
+			tags, added.Tags = append(tags, t), append(added.Tags, t)
+		}
+	}
+	slices.SortFunc(tags, func(a, b rules.Tag) int { return cmp.Compare(a.ID, b.ID) })
+	c := &Change{ID: n.ID, NetworkSettings: NetworkSettings{Rules: n.Rules, Capabilities: n.Capabilities, Tags: describeTags(tags)}}
+	c.Mark(&c.Tags, &c.RulesSource)
+	if n.RulesSource == "" {
+		return c, nil
+	}
+	// The text keeps its comments unless an old tag gets new values, or the language of rules cannot express a name.
+	source := strings.TrimRight(strings.TrimRight(n.RulesSource, "\n")+"\n\n"+added.Format(), "\n") + "\n"
+	if again, err := ParseRules([]byte(source)); err == nil && c.hasRulesOf(&again.NetworkSettings) {
+		c.RulesSource = source
+	}
 	return c, nil
 }
 
@@ -41,22 +77,49 @@ func resemblesRules(text string) bool { return strings.ContainsAny(text, ";{[") 
 
 // SetPolicy gives the network a policy, with the tags that it declares. Its rules then drop everything: they are what a program shows that
 // knows no policies.
+// It checks the text, and not whether the devices that it names exist: rootd does that.
 func (n *Network) SetPolicy(text string) error {
+	_, err := n.setPolicy(text)
+	return err
+}
+
+func (n *Network) setPolicy(text string) (*policy.ACL, error) {
 	text = strings.TrimRight(strings.ReplaceAll(text, "\r\n", "\n"), "\n") + "\n"
-	p, err := policy.Parse(text)
+	document, err := policy.Read(text)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	words, known := n.Words(), n.knownTags()
+	if words.Tags, err = document.Tags(known); err != nil {
+		return nil, err
+	}
+	acl, err := document.Resolve(words)
+	if err != nil {
+		return nil, err
+	}
+	n.Policy, n.PolicyLevel, n.Rules, n.RulesSource = text, policy.Level, []vl2.Rule{{Type: vl2.ActionDrop}}, ""
+	n.Tags, n.RetiredTags, n.Capabilities = describeTags(words.Tags), describeTags(policy.Retire(known, words.Tags)), nil
+	return acl, nil
+}
+
+// RetireTags moves all tags to [Network.RetiredTags], as when rules replace a policy.
+func (n *Network) RetireTags() {
+	n.Tags, n.RetiredTags = nil, describeTags(policy.Retire(n.knownTags(), nil))
+}
+
+func (n *Network) knownTags() []rules.Tag {
+	retired := NetworkSettings{Tags: n.RetiredTags}
+	return policy.Known(n.program().Tags, retired.program().Tags)
+}
+
+// ACL returns the policy of the network with the meanings of its words. One that cannot be read comes with the error, and allows nothing.
+func (n *Network) ACL() (*policy.ACL, error) {
 	words := n.Words()
-	if words.Tags, err = p.Tags(words.Tags); err != nil {
-		return err
+	acl, err := policy.Load(n.Policy, n.PolicyLevel, words)
+	if err != nil {
+		return policy.DenyAll(words), err
 	}
-	if _, err := p.Compile(words); err != nil {
-		return err
-	}
-	n.Policy, n.Rules, n.RulesSource = text, []vl2.Rule{{Type: vl2.ActionDrop}}, ""
-	n.Tags, n.Capabilities = describeTags(words.Tags), nil
-	return nil
+	return acl, nil
 }
 
 func describeTags(tags []rules.Tag) (all []NetworkTag) {
@@ -76,21 +139,24 @@ func describeTags(tags []rules.Tag) (all []NetworkTag) {
 
 // PolicySummary returns "a policy of 3 sentences", or "" if the network has rules.
 func (n *NetworkSettings) PolicySummary() string {
-	switch p, err := policy.Parse(n.Policy); {
+	switch p, err := policy.Read(n.Policy); {
 	case n.Policy == "":
 		return ""
 	case err != nil:
 		return "a policy"
-	case len(p.Sentences) == 1:
+	case p.Sentences() == 1:
 		return "a policy of 1 sentence"
 	default:
-		return fmt.Sprintf("a policy of %d sentences", len(p.Sentences))
+		return fmt.Sprintf("a policy of %d sentences", p.Sentences())
 	}
 }
 
 // Words returns what gives the words of a policy their meaning in the network.
 func (n *Network) Words() *policy.Network {
 	words := &policy.Network{Tags: n.program().Tags}
+	for _, t := range n.ServiceTags {
+		words.ServiceTags = append(words.ServiceTags, vl2.Tag(t))
+	}
 	for i := range n.Services {
 		words.Services = append(words.Services, policy.Service{Name: n.Services[i].Name, Addresses: n.Services[i].Addresses})
 	}
@@ -98,7 +164,7 @@ func (n *Network) Words() *policy.Network {
 		words.AddRoute(r.Target, r.Via)
 	}
 	for _, r := range n.GatewayRoutes {
-		route := policy.Route{Target: r.Target}
+		route := policy.Route{Target: r.Target, Partial: len(r.For) > 0}
 		for _, name := range slices.Concat(r.Through, r.Else) {
 			if g := n.Gateway(name); g != nil {
 				route.Through = append(route.Through, g.Address)
@@ -115,22 +181,33 @@ func (n *Network) Words() *policy.Network {
 // routedPrefix begins the addresses that stand for machines behind gateways. No device can have one.
 const routedPrefix vl1.Address = 0xff << 32
 
-// RoutedDevice returns a machine behind a gateway as a device to explain a policy with. The text is its IP address, a range that has it,
-// or "internet". ok is false if no route leads there.
+// RoutedDevice returns machines behind gateways as a device to explain a policy with. The text is an IP address, a range, the name of a
+// range, or "internet". The device has one of the addresses of each IP version. ok is false if no route leads there.
 func (n *Network) RoutedDevice(text string) (_ *Device, ok bool) {
-	words := n.Words()
-	w, err := words.Word(text)
+	acl, _ := n.ACL() // without a policy, it still knows the routes
+	w, err := acl.Word(text)
 	if err != nil || !w.Routed() {
 		return nil, false
 	}
-	ip, ok := words.Example(&w)
-	if !ok {
+	d := &Device{DeviceSettings: DeviceSettings{Name: text, Authorized: true}, Routed: true}
+	for _, r := range acl.Hosts(&w).Ranges() {
+		ip := r.From()
+		if r.Contains(ip.Next()) {
+			ip = ip.Next()
+		}
+		if !d.hasVersionOf(ip) {
+			d.IPs = append(d.IPs, netip.PrefixFrom(ip, ip.BitLen()))
+		}
+	}
+	if len(d.IPs) == 0 {
 		return nil, false
 	}
-	return &Device{
-		Address: routedPrefix | vl1.Address(crc32.ChecksumIEEE(ip.AsSlice())), IPs: []netip.Prefix{netip.PrefixFrom(ip, ip.BitLen())},
-		DeviceSettings: DeviceSettings{Name: text, Authorized: true}, Routed: true,
-	}, true
+	d.Address = routedPrefix | vl1.Address(crc32.ChecksumIEEE(d.IPs[0].Addr().AsSlice()))
+	return d, true
+}
+
+func (d *Device) hasVersionOf(ip netip.Addr) bool {
+	return slices.ContainsFunc(d.IPs, func(p netip.Prefix) bool { return p.Addr().Is4() == ip.Is4() })
 }
 
 // behindAnyGateway is true for the result of [Network.RoutedDevice], which names no gateway.
@@ -138,7 +215,7 @@ func (d *Device) behindAnyGateway() bool { return d.Routed && d.Address&routedPr
 
 // Subject returns what the words of a policy can say about a device, also one from [Network.ServiceDevice].
 func (n *Network) Subject(d *Device) *policy.Device {
-	s := &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Groups: d.Groups}
+	s := &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Groups: d.Groups, Owner: d.Owner}
 	for _, t := range d.Tags {
 		s.Tags = append(s.Tags, vl2.Tag(t))
 	}
@@ -146,82 +223,6 @@ func (n *Network) Subject(d *Device) *policy.Device {
 		return slices.Contains(service.Addresses, d.IPs[0].Addr())
 	})
 	return s
-}
-
-// compiledPolicy judges frames by the rules and tags that devices get for a policy.
-type compiledPolicy struct {
-	*policy.Compiled
-	n       *Network
-	mistake error // why it drops everything
-}
-
-func compilePolicy(n *Network) *compiledPolicy {
-	c, err := policy.Compile(n.Policy, n.Words())
-	if err != nil {
-		c = policy.Closed(n.Words())
-	}
-	return &compiledPolicy{c, n, err}
-}
-
-func (p *compiledPolicy) tagsOf(d *Device) map[uint32]uint32 {
-	subject := p.n.Subject(d)
-	if d.behindAnyGateway() {
-		subject = p.Network.Behind(d.IPs[0].Addr())
-	}
-	tags := map[uint32]uint32{}
-	for _, t := range p.TagsOf(subject) {
-		tags[t.ID] = t.Value
-	}
-	return tags
-}
-
-// withNamedPorts adds to some frames those to the first ports that the sentences give one device at another.
-func (p *compiledPolicy) withNamedPorts(frames []string, from, to *Device) []string {
-	senders, receivers := p.rolesOf(from), p.rolesOf(to)
-	for i := range p.Sentences {
-		if senders[i]&policy.Sends == 0 || receivers[i]&policy.Receives == 0 {
-			continue
-		}
-		for _, ports := range p.Sentences[i].Ports {
-			if frame := fmt.Sprintf("%s/%d", ports.Protocol, ports.First); ports.First != 0 && !slices.Contains(frames, frame) {
-				frames = append(frames, frame)
-			}
-		}
-	}
-	return frames
-}
-
-func (p *compiledPolicy) rolesOf(d *Device) []policy.Role {
-	subject := p.n.Subject(d)
-	if subject.Root || d.Routed {
-		return p.RolesAt(subject, d.IPs[0].Addr())
-	}
-	return p.Roles(subject)
-}
-
-// verdict needs only the receiver: both ends have the same rules, and the sender is never the stricter one.
-func (p *compiledPolicy) verdict(f *vl2.Frame, from, to *Device, asked string) RuleVerdict {
-	const etherARP = 0x0806
-	owned := f.Traits&vl2.TraitSenderIPOwned != 0
-	if f.FromTags, f.ToTags = p.tagsOf(from), p.tagsOf(to); from.Routed && f.EtherType != etherARP { // the gateway answers ARP for itself
-		f.Traits &^= vl2.TraitSenderIPOwned
-	}
-	v := vl2.Evaluate(p.Rules, f, true)
-	origin := p.Origin(v.Rule) // the last rule drops
-	switch passes := v.Action == vl2.ActionAccept; {
-	case p.mistake != nil:
-		return RuleVerdict{Why: fmt.Sprintf("the policy cannot be used, so no frame passes: %v", p.mistake)}
-	case passes && origin.Sentence == nil:
-		return RuleVerdict{Passes: true, Why: "every policy lets it pass"}
-	case passes && origin.Answer:
-		return RuleVerdict{Passes: true, Why: "it can be an answer for " + origin.Sentence.String()}
-	case passes:
-		return RuleVerdict{Passes: true, Why: origin.Sentence.String()}
-	case !owned:
-		const why = "a policy needs addresses that the network has assigned, and %s and %s have no pair of one IP version"
-		return RuleVerdict{Why: fmt.Sprintf(why, from.label(), to.label())}
-	}
-	return RuleVerdict{Why: fmt.Sprintf("no sentence lets %s reach %s on %s", from.label(), to.label(), strings.ToLower(asked))}
 }
 
 func (d *Device) label() string {

@@ -1,6 +1,10 @@
 package admin
 
-import "github.com/rootd/rootd/transport/vl2"
+import (
+	"strings"
+
+	"github.com/rootd/rootd/transport/vl2"
+)
 
 // ExplainAnswer is [Network.ExplainRules] for the frame that comes back: the ARP reply, the echo reply, the SYN-ACK, or a UDP datagram to
 // the port of the sender. Rules have no state, so they may drop the answer to a frame that they pass.
@@ -11,6 +15,13 @@ func (n *Network) ExplainAnswer(from, to *Device, frame string) (RuleVerdict, er
 // Answer is [Network.ExplainAnswer].
 func (x *Explainer) Answer(from, to *Device, frame string) (RuleVerdict, error) {
 	const tcpACK, echoReply4, echoReply6 = 1 << 4, 0, 129
+	if x.policy != nil && !strings.EqualFold(frame, "arp") { // a sentence allows its answers
+		asked, err := x.Explain(from, to, []string{frame})
+		if err != nil {
+			return RuleVerdict{}, err
+		}
+		return asked[0], nil
+	}
 	f, err := frameOf(x.n, to, from, frame)
 	if err != nil {
 		return RuleVerdict{}, err
@@ -25,11 +36,6 @@ func (x *Explainer) Answer(from, to *Device, frame string) (RuleVerdict, error) 
 		f.Traits |= tcpACK
 	case 58:
 		f.ICMPType = echoReply6
-	}
-	if x.policy != nil { // if it is dropped, the sentence that is missing is that for the question
-		if asked, _ := x.Explain(from, to, []string{frame}); !asked[0].Passes && !x.verdict(new(*f), to, from, frame).Passes {
-			return asked[0], nil
-		}
 	}
 	return x.verdict(f, to, from, frame), nil
 }

@@ -31,14 +31,14 @@ func (n *Network) ExplainRules(from, to *Device, frames []string) ([]RuleVerdict
 // Explainer judges many frames in one network, and compiles its rules or its policy only once.
 type Explainer struct {
 	n      *Network
-	places *rulePlaces     // nil: the network has a policy
-	policy *compiledPolicy // nil: it has rules
+	places *rulePlaces      // nil: the network has a policy
+	policy *policyExplainer // nil: it has rules
 }
 
 // Explainer returns an [Explainer] for the network as it is now.
 func (n *Network) Explainer() *Explainer {
 	if n.Policy != "" {
-		return &Explainer{n: n, policy: compilePolicy(n)}
+		return &Explainer{n: n, policy: newPolicyExplainer(n)}
 	}
 	return &Explainer{n: n, places: newRulePlaces(n)}
 }

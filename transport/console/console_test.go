@@ -362,7 +362,7 @@ func TestServices(t *testing.T) {
 		{url.Values{"do": {"add"}, "service": {"web"}, "to": {"10.0.0.5:1"}}, "!service web already exists"},
 		{url.Values{"do": {"add"}, "service": {"dns"}, "address": {" 10.20.0.53 "}}, "dns at [10.20.0.53]"},
 		{url.Values{"do": {"tags"}, "revision": {"0"}, "tags": {"x=3"}}, "tags [{1 3}]"},
-		{url.Values{"do": {"tags"}, "revision": {"0"}, "tags": {"team=3"}}, "!the rules have no tag team"},
+		{url.Values{"do": {"tags"}, "revision": {"0"}, "tags": {"team=3"}}, "!the network has no tag team"},
 		{url.Values{"do": {"remove web"}}, "[] []"},
 		{url.Values{"do": {"save"}, "revision": {"0"}, "records": {"a A 10.0.0.1\r\n\r\nb\tA 10.0.0.2"}, "resolvers": {"9.9.9.9"}}, "[a A 10.0.0.1 b A 10.0.0.2] [9.9.9.9:53]"},
 		{url.Values{"do": {"save"}, "revision": {"1"}}, "!another user has changed"},

@@ -21,6 +21,7 @@ type Frame struct {
 	ICMPCode         uint8
 	Size             int
 	Traits           uint64 // without TraitInbound, which Evaluate adds
+	Content          []byte // what follows the Ethernet header; nil: matches of an integer are not decided
 }
 
 // Verdict is what a set of rules does with a frame.
@@ -103,9 +104,33 @@ func (f *Frame) match(r *Rule, inbound bool) (matches, concerned bool) {
 	case MatchRandom:
 		return r.Value > 0, true
 	case MatchInteger:
-		return false, true
+		return f.Content != nil && in(r.integerIn(f.Content)), true
 	}
 	return f.compareTags(r)
+}
+
+// integerIn returns the integer that a rule compares, as clients read it. They look for a big-endian one at the end of eight bytes, and
+// take one that lies outside the frame for 0.
+func (r *Rule) integerIn(content []byte) (n uint64) {
+	bits := uint((r.Bits-1)&63) + 1
+	size, at := int(bits+7)/8, int(r.Position)
+	if !r.LittleEnd {
+		at += 8 - size
+	}
+	if at+size > len(content) {
+		return 0
+	}
+	for _, b := range content[at : at+size] {
+		if r.LittleEnd {
+			n = n>>8 | uint64(b)<<56
+		} else {
+			n = n<<8 | uint64(b)
+		}
+	}
+	if r.LittleEnd {
+		return n >> (64 - bits)
+	}
+	return n << (64 - bits) >> (64 - bits)
 }
 
 // MatchesNoAddress reports whether the rule has an IPv6 range with bits after its prefix, such as fd00::1/64. Clients ignore such bits in

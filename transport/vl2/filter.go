@@ -65,7 +65,7 @@ func (c Filter) match(r *Rule, f *Frame, isTarget bool) (matches, assumed bool) 
 		return !c.Before114 || !r.Not, true
 	}
 	matches, concerned := f.match(r, c.Inbound)
-	if undecided := r.Type == MatchInteger || r.Type == MatchRandom && r.Value > 0 && r.Value < math.MaxUint32; undecided {
+	if r.Type == MatchInteger && f.Content == nil || r.Type == MatchRandom && r.Value > 0 && r.Value < math.MaxUint32 {
 		matches = matches != c.OtherGuess
 	}
 	if !c.Before114 {

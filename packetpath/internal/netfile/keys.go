@@ -257,7 +257,7 @@ func setPolicy(n *admin.Network, text string) error {
 
 func setTests(n *admin.Network, lines []string) error {
 	for _, line := range lines {
-		if _, err := reach.Parse(line); err != nil {
+		if err := reach.Check(n, line); err != nil {
 			return &itemError{line, err}
 		}
 	}

@@ -328,6 +328,16 @@ func (f *File) NamesAddresses(service string) bool {
 	return len(admin.SplitWords(texts...)) > 0
 }
 
+// PolicyError returns an error in the policy with its line in the file.
+func (f *File) PolicyError(err error) error {
+	if !f.Names(keyPolicy) {
+		return fmt.Errorf("policy: %w", err)
+	}
+	m := &mistakes{file: f}
+	m.add(err, keyPolicy)
+	return m.err()
+}
+
 // TestErrors returns one error with the lines of tests that fail. A test that is not in the file has no line.
 func (f *File) TestErrors(failures []reach.Failure) error {
 	if !f.Names(KeyTests) {

@@ -19,19 +19,25 @@ func Means(n *network.Network, word string, d *network.Device) bool {
 }
 
 // Word returns the meaning of a word in a network, or why it has none.
-func Word(n *network.Network, word string) (policy.Word, error) { return derive(n).words.Word(word) }
+func Word(n *network.Network, word string) (policy.Word, error) {
+	d := derive(n)
+	if d.policy != nil {
+		return d.policy.Word(word)
+	}
+	return d.words.Word(word)
+}
 
 // Device returns what words can say about a device.
 func Device(d *network.Device) *policy.Device {
-	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups()}
+	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups(), Owner: d.Owner}
 }
 
 // Root returns the root, which has the services of a network, as a device.
 func Root(n *network.Network) *policy.Device { return &policy.Device{Root: true, Tags: n.ServiceTags} }
 
-// Policy returns the compiled policy of a network, or nil if it has rules. One that cannot be compiled, such as that of a later version,
+// Policy returns the policy of a network, or nil if it has rules. One that cannot be compiled, such as that of a later version,
 // comes with the error, and drops every frame.
-func Policy(n *network.Network) (*policy.Compiled, error) {
+func Policy(n *network.Network) (*policy.ACL, error) {
 	if n.Policy == "" {
 		return nil, nil //nolint:nilnil // most networks have none
 	}
@@ -39,20 +45,20 @@ func Policy(n *network.Network) (*policy.Compiled, error) {
 	return d.policy, d.mistake
 }
 
-// Rules returns the rules that the devices of a network get.
-func Rules(n *network.Network) []byte {
+// Rules returns the rules that a device gets.
+func Rules(n *network.Network, d *network.Device) []byte {
 	if n.Policy == "" {
 		return n.Rules
 	}
-	return derive(n).rules
+	rules, _ := derive(n).policy.RulesOf(Device(d)) // rules that do not fit are a flaw of the network
+	return vl2.AppendRules(nil, rules)
 }
 
 // derived is what follows from the settings of a network.
 type derived struct {
 	words   *policy.Network
-	policy  *policy.Compiled // nil: the network has rules
-	mistake error            // of the policy
-	rules   []byte
+	policy  *policy.ACL // nil: the network has rules
+	mistake error       // of the policy
 }
 
 // known has a *derived for each weak.Pointer to a network, for as long as the network is in memory. Networks are immutable.
@@ -74,22 +80,27 @@ func newDerived(n *network.Network) *derived {
 	if n.Policy == "" {
 		return d
 	}
-	if d.policy, d.mistake = policy.Compile(n.Policy, d.words); d.mistake != nil {
-		d.policy = policy.Closed(d.words)
+	d.policy, d.mistake = policy.Load(n.Policy, n.PolicyLevel, d.words)
+	if d.mistake != nil {
+		d.policy = policy.DenyAll(d.words)
 	}
-	d.rules = vl2.AppendRules(nil, d.policy.Rules)
 	return d
 }
 
-func wordsOf(n *network.Network) *policy.Network {
-	words := new(policy.Network)
-	for _, t := range n.Tags {
+// Tags converts the tags of a network for package policy.
+func Tags(stored []network.Tag) (all []rules.Tag) {
+	for _, t := range stored {
 		tag := rules.Tag{ID: t.ID, Name: t.Name, HasDefault: t.HasDefault, Default: t.Default}
 		for _, v := range t.Values {
 			tag.Values = append(tag.Values, rules.Value{Name: v.Name, Value: v.Value, Flag: v.Flag})
 		}
-		words.Tags = append(words.Tags, tag)
+		all = append(all, tag)
 	}
+	return all
+}
+
+func wordsOf(n *network.Network) *policy.Network {
+	words := &policy.Network{Tags: Tags(n.Tags), ServiceTags: n.ServiceTags}
 	for i := range n.Services {
 		words.Services = append(words.Services, policy.Service{Name: n.Services[i].Name, Addresses: n.Services[i].Addresses})
 	}
@@ -97,7 +108,8 @@ func wordsOf(n *network.Network) *policy.Network {
 		words.AddRoute(r.Target, r.Via)
 	}
 	for i := range n.GatewayRoutes {
-		words.Routes = append(words.Routes, policy.Route{Target: n.GatewayRoutes[i].Target, Through: n.GatewayRoutes[i].Gateways()})
+		r := &n.GatewayRoutes[i]
+		words.Routes = append(words.Routes, policy.Route{Target: r.Target, Through: r.Gateways(), Partial: len(r.For) > 0})
 	}
 	words.AddComputed(n.ID, n.RFC4193, n.SixPlane)
 	return words

@@ -67,7 +67,8 @@ func TestRun(t *testing.T) {
 		{noGuests, "twin reaches printer on tcp/80", "twin is ambiguous"},
 		{noGuests, "phone does not reach 0000000003 on tcp/80", "the same device"},
 		{noGuests, "phone reaches printer", "is not understood"},
-		{noGuests, "phone reaches printer on 80", "tcp/PORT"},
+		{noGuests, "phone reaches printer on 80", "has no protocol"},
+		{"accept dport 22;", "phone does not reach printer on tcp 1-1000", "tcp/22 from phone to printer passes"},
 		{noGuests, "guests do not", "is not understood"},
 	} {
 		failures := Run(networkWith(t, tc.rules, tc.test), slices.Values(devices), 0x8056c2e21c)

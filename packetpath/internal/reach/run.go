@@ -34,7 +34,7 @@ func Join(all []Failure) error {
 	return errors.Join(errs...)
 }
 
-// run judges the tests of one state of a network.
+// run judges the tests of one state of a network with rules.
 type run struct {
 	n         *admin.Network
 	explainer *admin.Explainer
@@ -46,6 +46,9 @@ type run struct {
 func Run(n *admin.Network, devices iter.Seq[*admin.Device], root vl1.Address) (failures []Failure) {
 	if len(n.Tests) == 0 {
 		return nil
+	}
+	if n.Policy != "" {
+		return runAgainstPolicy(n, devices)
 	}
 	claims, unread := make([][]Claim, len(n.Tests)), make([]error, len(n.Tests))
 	for i, test := range n.Tests {
@@ -83,9 +86,11 @@ func (r *run) judge(c *Claim) error {
 			return fmt.Errorf("%s and %s are the same device, and rules apply only between two", c.From, c.To)
 		}
 	}
+	c.Frames = slices.Concat(c.Frames, framesIn(c.Ports, portRanges(r.n)))
 	for _, from := range senders.devices {
 		for _, to := range receivers.devices {
-			if r.frames += len(c.Frames); r.frames > maxFrames {
+			r.frames += len(c.Frames)
+			if r.frames > maxFrames {
 				return fmt.Errorf("the tests need more than %d frames: test smaller groups, or fewer ports", maxFrames)
 			}
 			if from.Address == to.Address {

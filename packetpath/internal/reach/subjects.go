@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
-// subjects finds the devices that the words of tests stand for.
+// subjects finds the devices that the words of tests stand for, in a network with rules.
 type subjects struct {
 	n     *admin.Network
 	words *policy.Network
@@ -32,7 +32,6 @@ func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Devi
 		}
 	}
 	selective, kinds := selectiveRules(n), map[string]int{}
-	compiled, _ := policy.Compile(n.Policy, s.words) // nil if it has rules
 	for d := range devices {
 		for _, word := range slices.Compact([]string{policy.Fold(d.Name), d.Address.String()}) {
 			if found, wanted := s.named[word]; wanted {
@@ -43,9 +42,6 @@ func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Devi
 			continue
 		}
 		kind := kindOf(n, d, selective)
-		if compiled != nil {
-			kind += fmt.Sprint(compiled.Roles(n.Subject(d)))
-		}
 		if kinds[kind] < 2 {
 			kinds[kind]++
 			s.samples = append(s.samples, d)
@@ -54,13 +50,18 @@ func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Devi
 	return s
 }
 
-// selectiveRules returns the matches that depend on the addresses of a device.
-func selectiveRules(n *admin.Network) []vl2.Rule {
+// allRules returns the rules of a network and of its capabilities.
+func allRules(n *admin.Network) []vl2.Rule {
 	all := slices.Clone(n.Rules)
 	for i := range n.Capabilities {
 		all = append(all, n.Capabilities[i].Rules...)
 	}
-	return slices.DeleteFunc(all, func(r vl2.Rule) bool {
+	return all
+}
+
+// selectiveRules returns the matches that depend on the addresses of a device.
+func selectiveRules(n *admin.Network) []vl2.Rule {
+	return slices.DeleteFunc(allRules(n), func(r vl2.Rule) bool {
 		return r.Address == 0 && r.MAC == [6]byte{} && !r.Prefix.IsValid() && r.Type != vl2.MatchInteger
 	})
 }
@@ -107,23 +108,14 @@ func (s *subjects) find(text string) (subject, error) {
 	return whole, nil
 }
 
-// findWord returns the meaning of a word. In a network with a policy, that is the one that it has there.
+// findWord returns the meaning of a word.
 func (s *subjects) findWord(text string) (subject, error) {
 	w, _ := s.words.Word(text) // findName has the errors
-	hasPolicy := s.n.Policy != ""
 	switch {
 	case w.Kind == policy.Grouped:
 		return s.groupOf(&w), nil
-	case w.Kind == policy.Everybody && (hasPolicy || len(s.named[policy.Fold(text)]) == 0):
+	case w.Kind == policy.Everybody && len(s.named[policy.Fold(text)]) == 0:
 		return s.group(nil), nil
-	case w.Kind == policy.Tagged && hasPolicy:
-		return s.findName(policy.Fold(w.Name))
-	case w.Routed() && hasPolicy:
-		d, ok := s.n.RoutedDevice(text)
-		if !ok {
-			return subject{}, fmt.Errorf("no route leads to %s through a gateway", text)
-		}
-		return subject{devices: []*admin.Device{d}}, nil
 	}
 	return s.findName(policy.Fold(text))
 }

@@ -1,12 +1,15 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
+	"go4.org/netipx"
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/rootd/rootd/transport/input"
@@ -21,6 +24,10 @@ type Network struct {
 	Services []Service
 	Subnets  []netip.Prefix // in which devices have their addresses
 	Routes   []Route
+	// ServiceTags are the tags of the root, which all services share.
+	ServiceTags []vl2.Tag
+
+	computed []func(vl1.Address) netip.Prefix // return the IPv6 addresses that follow from the address of a device
 }
 
 // AddRoute adds a route with the IP address of its gateway, or a subnet if it has none.
@@ -36,9 +43,11 @@ func (n *Network) AddRoute(target netip.Prefix, via netip.Addr) {
 func (n *Network) AddComputed(id vl2.NetworkID, rfc4193, sixPlane bool) {
 	if rfc4193 {
 		n.Subnets = append(n.Subnets, id.RFC4193(0).Masked())
+		n.computed = append(n.computed, id.RFC4193)
 	}
 	if sixPlane {
 		n.Subnets = append(n.Subnets, id.SixPlane(0).Masked())
+		n.computed = append(n.computed, id.SixPlane)
 	}
 }
 
@@ -53,6 +62,7 @@ type Route struct {
 	Target  netip.Prefix
 	Via     netip.Addr    // the IP address of the gateway, or invalid
 	Through []vl1.Address // the gateways, if the route names devices
+	Partial bool          // only some devices get the route
 }
 
 // Device is what words can say about a device.
@@ -62,7 +72,16 @@ type Device struct {
 	Addresses []netip.Addr
 	Tags      []vl2.Tag // its own; the defaults of the network count, too
 	Groups    []string  // of the person who has signed it in
+	Owner     string    // the person whom it belongs to, as the network stores the name
 	Root      bool      // it is the root, which has all services
+}
+
+// String returns the name of the device, or else its address.
+func (d *Device) String() string {
+	if d.Root {
+		return "the root"
+	}
+	return cmp.Or(strings.TrimSpace(d.Name), d.Address.String())
 }
 
 // Kind is what a word stands for.
@@ -78,25 +97,40 @@ const (
 	Served                // a service
 	Ranged                // the machines in an IP range behind gateways
 	Internet              // the public addresses behind exit nodes
+	Owned                 // the devices of a person
+	Listed                // the devices of the people in a group that the policy declares
+	Own                   // for each sender, the devices that have its owner
 )
 
 // Word is a word of a sentence with its meaning.
 type Word struct {
 	Text string // as it was written
 	Kind Kind
-	// Name is the folded name of a device, the name of a service or a group, or TAG=VALUE.
+	// Name is the folded name of a device, the name of a service, a group or a person, or TAG=VALUE.
 	Name  string
 	Range netip.Prefix
 
 	address vl1.Address
 	tag     *rules.Tag
 	value   rules.Value
-	ips     []netip.Addr // of a service
-	routes  []Route      // that lead to a range
+	ips     []netip.Addr    // of a service
+	routes  []Route         // that lead to a range, at feature level 5
+	hosts   *netipx.IPSet   // of a range
+	people  map[string]bool // of a declared group
 }
 
 // Fold returns a name as words compare it.
 func Fold(name string) string { return strings.ToLower(norm.NFC.String(singleSpaced(name))) }
+
+// personOf returns the name of a person as words compare it. A person without an e-mail address is called "id:SUBJECT (LOGIN)". The
+// subject keeps its case, and the login does not count, because people can often choose it.
+func personOf(owner string) string {
+	if strings.HasPrefix(owner, "id:") {
+		subject, _, _ := strings.Cut(owner, " (")
+		return subject
+	}
+	return strings.ToLower(owner)
+}
 
 const groupPrefix = "group"
 
@@ -226,6 +260,9 @@ func covers(outer, inner netip.Prefix) bool {
 	return outer.Bits() <= inner.Bits() && outer.Overlaps(inner)
 }
 
+// IsName reports whether the word is the name or the address of a device.
+func (w *Word) IsName() bool { return w.Kind == Named || w.Kind == Addressed }
+
 // Routed reports whether the word stands for machines behind gateways.
 func (w *Word) Routed() bool { return w.Kind == Ranged || w.Kind == Internet }
 
@@ -243,6 +280,10 @@ func (w *Word) means(d *Device, foldedName string) bool {
 		return !d.Root && d.Address == w.address
 	case Grouped:
 		return slices.Contains(d.Groups, w.Name)
+	case Owned:
+		return personOf(d.Owner) == w.Name
+	case Listed:
+		return w.people[personOf(d.Owner)]
 	case Everybody:
 		return !d.Root
 	case Tagged:
@@ -253,6 +294,27 @@ func (w *Word) means(d *Device, foldedName string) bool {
 		return has && (value == w.value.Value || w.value.Flag && value&w.value.Value == w.value.Value)
 	}
 	return false
+}
+
+// Newcomer returns a device that the word would mean, and that has nothing else. It is nil if the word is not one for devices.
+func (w *Word) Newcomer() *Device {
+	switch w.Kind {
+	case Named:
+		return &Device{Name: w.Name}
+	case Addressed:
+		return &Device{Address: w.address}
+	case Tagged:
+		return &Device{Tags: []vl2.Tag{{ID: w.tag.ID, Value: w.value.Value}}}
+	case Grouped:
+		return &Device{Groups: []string{w.Name}}
+	case Owned:
+		return &Device{Owner: w.Name}
+	case Listed:
+		return &Device{Owner: slices.Min(slices.Collect(maps.Keys(w.people)))}
+	case Everybody:
+		return new(Device)
+	}
+	return nil
 }
 
 // Carries reports whether a device is a gateway for the machines that the word stands for.

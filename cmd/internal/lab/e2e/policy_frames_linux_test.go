@@ -71,36 +71,8 @@ func (t *frameTap) await(ctx context.Context, frame []byte) bool {
 	return wait.Until(ctx, 20*time.Millisecond, func() bool { return !t.lacks(frame) })
 }
 
-// frame returns a frame that ends with a random number. It has no checksums, so the kernel ignores it.
+// frame returns a frame that ends with a random number.
 func (t *frameTap) frame(to *frameTap, p *model.Packet) []byte {
-	const size = 80
-	be, payload := binary.BigEndian, make([]byte, size)
-	be.PutUint64(payload[size-8:], rand.Uint64())
-	source, destination := p.Source.Addr(), p.Destination.Addr()
-	if p.Kind == model.ARP { // with an unknown kind of hardware and operation, for the same reason
-		copy(payload, slices.Concat([]byte{0, 99, 8, 0, 6, 4, 0, 99}, t.mac, source.AsSlice(), to.mac, destination.AsSlice()))
-		return slices.Concat(to.mac, t.mac, []byte{8, 6}, payload)
-	}
-	protocol, header := transportHeader(p)
-	etherType, ip := []byte{8, 0}, []byte{0x45, 0, 0, size, 0, 0, 0, 0, 64, protocol, 0, 0}
-	if source.Is6() {
-		etherType, ip = []byte{0x86, 0xdd}, []byte{0x60, 0, 0, 0, 0xff, 0xff, protocol, 64} // longer than the frame
-	}
-	copy(payload, slices.Concat(ip, source.AsSlice(), destination.AsSlice(), header))
-	return slices.Concat(to.mac, t.mac, etherType, payload)
-}
-
-func transportHeader(p *model.Packet) (protocol byte, header []byte) {
-	ports := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(nil, p.Source.Port()), p.Destination.Port())
-	switch flags := (map[model.Kind]byte{model.SYN: 0x02, model.SYNACK: 0x12, model.ACK: 0x10, model.RST: 0x04})[p.Kind]; {
-	case flags != 0:
-		return unix.IPPROTO_TCP, append(ports, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags)
-	case p.Kind == model.UDP:
-		return unix.IPPROTO_UDP, ports
-	case p.Kind == model.GRE:
-		return unix.IPPROTO_GRE, ports
-	case p.Source.Addr().Is4():
-		return unix.IPPROTO_ICMP, map[model.Kind][]byte{model.Ping: {8}, model.PingAnswer: {0}, model.TooBig: {3, 4}}[p.Kind]
-	}
-	return unix.IPPROTO_ICMPV6, map[model.Kind][]byte{model.Ping: {128}, model.PingAnswer: {129}, model.TooBig: {2}}[p.Kind]
+	etherType, content := p.Bytes(rand.Uint64())
+	return slices.Concat(to.mac, t.mac, binary.BigEndian.AppendUint16(nil, etherType), content)
 }

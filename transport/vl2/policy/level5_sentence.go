@@ -1,19 +1,3 @@
-// Package policy turns sentences about who reaches whom into the rules and tags of a network:
-//
-//	tag role is staff or guest
-//	staff reaches printer on tcp/9100
-//	everybody reaches dns
-//	group=admins reach 192.168.7.0/24
-//
-// All else is dropped. The rules depend on the sentences, and on the routes and services that they name, but on no device. What the
-// sentences say about a device is in its tags. So a device that comes or changes needs no configuration but its own.
-//
-//	sentence.go  the grammar, which the tests of a network share
-//	ports.go     what stands after "on"
-//	parse.go     reads a policy, and numbers its tags
-//	words.go     whom a word means
-//	compile.go   makes the rules
-//	tags.go      makes the tags of a device
 package policy
 
 import (

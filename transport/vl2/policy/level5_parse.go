@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -16,7 +15,8 @@ import (
 // MaxText is the largest size of a policy, in bytes.
 const MaxText = 64 << 10
 
-// Policy is a text that was read. What its words mean depends on the network: see [Policy.Compile].
+// Policy is a text as feature level 5 reads it. New policies are a [Document]. What its words mean depends on the network:
+// see [Policy.Compile].
 type Policy struct {
 	Sentences []Sentence
 	declared  []declaration
@@ -38,14 +38,6 @@ func (s *Sentence) Allows(p Ports) bool {
 // String returns `line 3: "staff reaches printer"`.
 func (s *Sentence) String() string { return fmt.Sprintf("line %d: %q", s.Line, s.Text) }
 
-// declaration is a line that names the values of a tag.
-type declaration struct {
-	line   int
-	name   string
-	values []string
-	flags  bool // a device can have several
-}
-
 var (
 	tagLine = regexp.MustCompile(`(?i)^tag (\S+) (is|has) (.+?)\.?$`)
 	tagWord = regexp.MustCompile(`^\pL[\pL\pM\pN_.-]*$`)
@@ -64,21 +56,12 @@ func statements(text string) func(yield func(int, string) bool) {
 	}
 }
 
-// Resembles reports whether a text was probably meant as a policy, and not as rules.
-func Resembles(text string) bool {
-	for _, line := range statements(text) {
-		if _, err := Clauses(line); err == nil || tagLine.MatchString(line) {
-			return true
-		}
-	}
-	return false
-}
-
 func mistake(line int, err error) error {
 	return &rules.Error{Place: rules.Place{Line: line, Column: 1}, Text: err.Error()}
 }
 
-// Parse reads a policy. A mistake in a line is a [rules.Error].
+// Parse reads a policy as feature level 5 does, which takes any unknown word for the name of a device.
+// A mistake in a line is a [rules.Error].
 func Parse(text string) (*Policy, error) {
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("the policy has %d bytes, at most %d", len(text), MaxText)
@@ -169,63 +152,11 @@ func (p *Policy) Groups() (all []string) {
 // Tags returns the tags that the policy declares, ascending by ID. Devices store numbers, so a name that the network has already keeps its
 // number. Other numbers come from the names: a value that was removed then never returns as another one.
 func (p *Policy) Tags(old []rules.Tag) ([]rules.Tag, error) {
-	var tags []rules.Tag
-	for _, d := range p.declared {
-		was := rules.Tag{ID: numberOf(d.name)}
-		if i := slices.IndexFunc(old, func(t rules.Tag) bool { return Fold(t.Name) == d.name }); i >= 0 {
-			was = old[i]
-		}
-		tag, err := d.numbered(&was)
-		if err == nil && slices.ContainsFunc(tags, func(t rules.Tag) bool { return t.ID == tag.ID }) {
-			err = fmt.Errorf("tag %s gets the number of another one: choose another name", d.name)
-		}
-		if err != nil {
-			return nil, mistake(d.line, err)
-		}
-		tags = append(tags, tag)
+	tags, err := numberTags(p.declared, old)
+	if err != nil {
+		return nil, err
 	}
-	slices.SortFunc(tags, func(a, b rules.Tag) int { return cmp.Compare(a.ID, b.ID) })
 	return tags, p.checkUndeclared(old, tags)
-}
-
-// numberOf has 31 bits, because front ends may read it as a signed number.
-func numberOf(name string) uint32 { return max(digest(name)>>1, 1) }
-
-func (d *declaration) numbered(was *rules.Tag) (rules.Tag, error) {
-	if len(was.Values) > 0 && was.Values[0].Flag != d.flags {
-		return rules.Tag{}, fmt.Errorf(`devices may have numbers of tag %s, so it cannot change between "is" and "has": rename it`, d.name)
-	}
-	tag, usedBits := rules.Tag{ID: was.ID, Name: d.name}, uint32(0)
-	for _, v := range was.Values {
-		usedBits |= v.Value
-	}
-	for _, name := range d.values {
-		v := rules.Value{Name: name, Flag: d.flags, Value: numberOf(name)}
-		if i := slices.IndexFunc(was.Values, func(old rules.Value) bool { return Fold(old.Name) == name }); i >= 0 {
-			v.Value = was.Values[i].Value
-		} else if d.flags {
-			v.Value = freeBit(usedBits, v.Value)
-			usedBits |= v.Value
-		}
-		switch {
-		case d.flags && v.Value == 0:
-			return rules.Tag{}, fmt.Errorf("tag %s has more than 32 values, with those that it had before: add another tag", d.name)
-		case slices.ContainsFunc(tag.Values, func(other rules.Value) bool { return other.Value == v.Value }):
-			return rules.Tag{}, fmt.Errorf("value %s gets the number of another one: choose another name", name)
-		}
-		tag.Values = append(tag.Values, v)
-	}
-	return tag, nil
-}
-
-// freeBit returns a bit that is not used, or 0. The search begins at a place that depends on the name.
-func freeBit(used, start uint32) uint32 {
-	for i := range uint32(32) {
-		if bit := uint32(1) << ((start + i) % 32); used&bit == 0 {
-			return bit
-		}
-	}
-	return 0
 }
 
 // checkUndeclared refuses a word that is the value of a tag now, and would become the name of a device.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -39,7 +40,7 @@ func office() *Network {
 	return n
 }
 
-func TestParse(t *testing.T) {
+func TestLevel5Parse(t *testing.T) {
 	for text, want := range map[string]string{
 		"staff reaches printer":                               "1 [staff] [printer] []",
 		"# a comment\r\n\r\n  Staff  REACH\tnas. # and one\r": "3 [Staff] [nas] []",
@@ -71,7 +72,7 @@ func lines(count int, format string) string {
 	return b.String()
 }
 
-func TestMistakes(t *testing.T) {
+func TestLevel5Mistakes(t *testing.T) {
 	const dear = "a, b, c reach d, e, f on tcp/1, 2, 3, 4\n"
 	for _, tc := range []struct{ text, want string }{
 		{"", "no sentence"},
@@ -110,9 +111,42 @@ func TestMistakes(t *testing.T) {
 	}
 }
 
-// TestLargestPolicy holds the figure of the manual.
-func TestLargestPolicy(t *testing.T) {
-	compile(t, lines(100, "pc%d reaches nas%[1]d on tcp/22"), office())
+// TestLevel5RulesNeverChange has the digest of what the release of feature level 5 compiles, with all its misreadings.
+func TestLevel5RulesNeverChange(t *testing.T) {
+	n := office()
+	n.AddRoute(netip.MustParsePrefix("0.0.0.0/0"), netip.MustParseAddr("10.9.0.11"))
+	n.AddRoute(netip.MustParsePrefix("fd00:9::/64"), netip.Addr{})
+	const text = "tag role is staff or guest\ntag may has print\n" +
+		"staff, print and group=ops reach nas, 1000000000 and dns on tcp 22, udp/53, icmp\n" +
+		"everybody reaches internet and 192.168.7.9\n192.168.7.0/24 and interns never reach guests on tcp/80, 443\n"
+	compile(t, text, n)
+	acl, err := Load(text, 0, n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &Device{Name: "nas", Groups: []string{"ops"}}
+	all, _ := acl.RulesOf(d)
+	const want = "393157a0223ec2aa2256f1b024e78930aae1adddc3ba26d70770fd5d2586a9bb"
+	if got := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(vl2.AppendRules(nil, all), acl.TagsOf(d)))); got != want {
+		t.Errorf("the rules and tags have the digest %s: members of level 5 would send others", got)
+	}
+}
+
+func TestCompareLevel5(t *testing.T) {
+	for text, want := range map[string]Relation{
+		"tag role is staff\nstaff and Ann's phone reach dns, 192.168.7.9 and internet on tcp/80, 443, udp/1-65535, icmp; b does": Same,
+		"a reaches b on tcp 22":        Narrower,
+		"a reaches b on ssh":           Different,
+		"a reaches everybody except b": Different,
+		"a reaches their own devices":  Different,
+		"ann@example.com reaches b":    Different,
+		`a reaches "b"`:                Different,
+		"future device b\na reaches b": Different,
+	} {
+		if got, err := resolve(t, text, office()).CompareLevel5(text); got != want || (err == nil) != (want == Same) {
+			t.Errorf("%q: %d, %v, want %d", text, got, err, want)
+		}
+	}
 }
 
 func TestTagsKeepTheirNumbers(t *testing.T) {

@@ -2,14 +2,15 @@ package policy
 
 import (
 	"fmt"
-	"math"
 	"net/netip"
 	"slices"
 
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Compiled is a policy in a network. It is immutable.
+// Compiled is a policy in a network, with the rules that all devices get for it at feature level 5. It is immutable.
+//
+// Members of both levels must give a device the same rules, so the output of this compiler never changes. [Load] wraps it in an [ACL].
 type Compiled struct {
 	Network   *Network
 	Sentences []Resolved
@@ -17,6 +18,7 @@ type Compiled struct {
 
 	origins []Origin // of each rule
 	marked  []marked
+	known   map[string]Word // by their texts, so that a repeated word shares its routes
 }
 
 // Resolved is a sentence with the meanings of its words.
@@ -50,7 +52,7 @@ func Compile(text string, n *Network) (*Compiled, error) {
 
 // Compile makes the rules. Its errors are [rules.Error].
 func (p *Policy) Compile(n *Network) (*Compiled, error) {
-	c := &Compiled{Network: n, Sentences: make([]Resolved, len(p.Sentences))}
+	c := &Compiled{Network: n, Sentences: make([]Resolved, len(p.Sentences)), known: map[string]Word{}}
 	for i := range p.Sentences {
 		if err := c.resolve(&c.Sentences[i], &p.Sentences[i]); err != nil {
 			return nil, mistake(p.Sentences[i].Line, err)
@@ -58,7 +60,12 @@ func (p *Policy) Compile(n *Network) (*Compiled, error) {
 	}
 	var blocks []block
 	for i := range c.Sentences {
-		blocks = append(blocks, n.blocksOf(&c.Sentences[i])...)
+		s := &c.Sentences[i]
+		if len(blocks)+n.countBlocks(s) > vl2.MaxRules { // each needs a rule at least
+			const why = "with this line, the policy needs more than the %d rules that clients take"
+			return nil, mistake(s.Line, fmt.Errorf(why, vl2.MaxRules))
+		}
+		blocks = append(blocks, n.blocksOf(s)...)
 	}
 	if err := checkSize(blocks, len(n.assemble(nil, c.hasGateways()).Rules)); err != nil {
 		return nil, err
@@ -93,12 +100,16 @@ func (c *Compiled) resolve(r *Resolved, s *Sentence) (err error) {
 func (c *Compiled) words(texts []string) ([]Word, error) {
 	all := make([]Word, len(texts))
 	for i, text := range texts {
-		w, err := c.Network.Word(text)
-		if err == nil {
-			err = c.addMark(&w)
-		}
-		if err != nil {
-			return nil, err
+		w, ok := c.known[text]
+		if !ok {
+			var err error
+			if w, err = c.Network.Word(text); err != nil {
+				return nil, err
+			}
+			if err := c.addMark(&w); err != nil {
+				return nil, err
+			}
+			c.known[text] = w
 		}
 		all[i] = w
 	}
@@ -176,14 +187,6 @@ func (b *block) rules() (all []vl2.Rule) {
 	return all
 }
 
-func either(matches ...vl2.Rule) []vl2.Rule {
-	joined := slices.Clone(matches)
-	for i := range joined {
-		joined[i].Or = i > 0
-	}
-	return joined
-}
-
 // checkSize refuses more rules than clients take. fixed is the number of those that no sentence causes.
 func checkSize(blocks []block, fixed int) error {
 	total, costs := fixed, map[int]int{}
@@ -201,44 +204,6 @@ func checkSize(blocks []block, fixed int) error {
 	const why = "the policy needs %d rules, and clients take %d. This line costs most, %d: " +
 		"give the devices of a list one tag, or join ports to a range"
 	return mistake(dearest.Line, fmt.Errorf(why, total, vl2.MaxRules, costs[dearest.Line]))
-}
-
-// Matches and actions without variables.
-var (
-	accept     = vl2.Rule{Type: vl2.ActionAccept}
-	drop       = vl2.Rule{Type: vl2.ActionDrop}
-	ownsSource = vl2.Rule{Type: vl2.MatchTraits, Mask: vl2.TraitSenderIPOwned}
-	multicast  = vl2.Rule{Type: vl2.MatchTraits, Mask: vl2.TraitMulticast}
-	// continuesTCP is true for every segment but one that can open a connection. Only TCP has these traits.
-	continuesTCP = vl2.Rule{Type: vl2.MatchTraits, Mask: 1<<4 | 1<<2} // ACK or RST
-	isTCP        = vl2.Rule{Type: vl2.MatchProtocol, Value: 6}
-	isUDP        = vl2.Rule{Type: vl2.MatchProtocol, Value: 17}
-	// toClientPort keeps what looks like an answer away from the ports of the usual servers.
-	toClientPort = vl2.Rule{Type: vl2.MatchDestPort, From: 1024, To: math.MaxUint16}
-
-	// A match of a type applies to ICMP and ICMPv6. Each of these has no other meaning in the other one.
-	pings       = icmp(8, 128)
-	pingAnswers = icmp(0, 129)
-	icmpErrors  = icmp(1, 2, 3, 11) // unreachable, too big, time exceeded
-)
-
-const (
-	etherIPv4, etherARP, etherIPv6 = 0x0800, 0x0806, 0x86dd
-	solicitation, advertisement    = 135, 136
-)
-
-func icmp(types ...uint32) (all []vl2.Rule) {
-	for _, t := range types {
-		all = append(all, vl2.Rule{Type: vl2.MatchICMP, Value: t})
-	}
-	return all
-}
-
-func etherType(number uint32) vl2.Rule { return vl2.Rule{Type: vl2.MatchEtherType, Value: number} }
-
-func not(r vl2.Rule) vl2.Rule {
-	r.Not = true
-	return r
 }
 
 // assemble puts the blocks between the rules that every policy has. It ends with a drop, because clients would go on with the capabilities
@@ -283,23 +248,6 @@ func (n *Network) dropLeaving(version uint32) []vl2.Rule {
 		}
 	}
 	return append(list, drop)
-}
-
-// end has the matches for one end of a frame.
-type end struct{ tag, address, ipv4, ipv6, port vl2.RuleType }
-
-var (
-	sender   = end{vl2.MatchTagSender, vl2.MatchSource, vl2.MatchIPv4Source, vl2.MatchIPv6Source, vl2.MatchSourcePort}
-	receiver = end{vl2.MatchTagReceiver, vl2.MatchDest, vl2.MatchIPv4Dest, vl2.MatchIPv6Dest, vl2.MatchDestPort}
-)
-
-func (e end) has(m mark) vl2.Rule { return vl2.Rule{Type: e.tag, ID: m.ID, Value: m.Value} }
-
-func (e end) in(p netip.Prefix) vl2.Rule {
-	if p.Addr().Is4() {
-		return vl2.Rule{Type: e.ipv4, Prefix: p}
-	}
-	return vl2.Rule{Type: e.ipv6, Prefix: p}
 }
 
 // party is a condition on one end of a frame.
@@ -376,6 +324,12 @@ func (e end) ports(list []Ports, protocol string) (matches []vl2.Rule, named boo
 	return matches, len(matches) > 0
 }
 
+// countBlocks returns the length of [Network.blocksOf] without building the blocks.
+func (n *Network) countBlocks(s *Resolved) int {
+	questions, answers := contents(s.Ports)
+	return len(n.parties(s.Senders, sender)) * len(n.parties(s.Receivers, receiver)) * (len(questions) + len(answers))
+}
+
 func (n *Network) blocksOf(s *Resolved) []block {
 	questions, answers := contents(s.Ports)
 	return slices.Concat(
@@ -395,7 +349,8 @@ func combine(senders, receivers []party, contents []condition, origin Origin) (a
 			case from.routed:
 				b.stage = fromRange
 			}
-			for _, b.conditions[2] = range contents {
+			for _, content := range contents {
+				b.conditions[2] = content
 				all = append(all, b)
 			}
 		}

@@ -1,0 +1,152 @@
+package reach
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"go4.org/netipx"
+
+	"github.com/rootd/rootd/transport/vl2/policy"
+)
+
+// group is one sentence about gains or losses. Its kinds are ascending by number.
+type group struct {
+	senders, targets []*kind
+	ports            string // what follows the names
+}
+
+func (g *group) key() string {
+	key := []byte(g.ports)
+	for _, k := range g.senders {
+		key = fmt.Append(key, " #", k.number)
+	}
+	return string(key)
+}
+
+// withTarget returns the group with its target among the senders. That is as true, because no device reaches itself through the network.
+func (g *group) withTarget() *group {
+	to := g.targets[0]
+	if to.count > 1 || to.first == 0 {
+		return g
+	}
+	senders := append(slices.Clone(g.senders), to)
+	slices.SortFunc(senders, func(a, b *kind) int { return a.number - b.number })
+	return &group{senders, g.targets, g.ports}
+}
+
+// merge joins the groups that have the same senders and ports.
+func merge(groups []*group) (merged []*group) {
+	alike := map[string]int{}
+	for _, g := range groups {
+		alike[g.withTarget().key()]++
+	}
+	byKey := map[string]*group{}
+	for _, g := range groups {
+		if wider := g.withTarget(); alike[wider.key()] > 1 {
+			g = wider
+		}
+		if first := byKey[g.key()]; first != nil {
+			first.targets = append(first.targets, g.targets...)
+		} else {
+			byKey[g.key()], merged = g, append(merged, g)
+		}
+	}
+	return merged
+}
+
+func (c *comparison) describe(groups []*group, verb string) (all []Change) {
+	for _, g := range merge(groups) {
+		change := Change{Device: g.senders[0].first}
+		for _, k := range g.senders {
+			change.Devices += k.count
+		}
+		whom := c.names(g.targets)
+		others := slices.DeleteFunc(slices.Clone(g.targets), func(k *kind) bool { return slices.Contains(g.senders, k) })
+		if len(g.targets)-len(others) == len(g.senders) {
+			whom = append([]string{"each other"}, c.names(others)...)
+		}
+		who := c.names(g.senders)
+		change.Text = fmt.Sprintf("%s %s %s%s", enumerate(who, len(who)), verb, enumerate(whom, len(whom)), g.ports)
+		all = append(all, change)
+	}
+	return all
+}
+
+// names returns the first few devices of some kinds, and then all services and ranges.
+func (c *comparison) names(kinds []*kind) []string {
+	var devices, machines []string
+	count, hosts := 0, map[string]*netipx.IPSetBuilder{}
+	for _, k := range kinds {
+		switch {
+		case k.hosts != nil:
+			if hosts[k.through] == nil {
+				hosts[k.through] = new(netipx.IPSetBuilder)
+			}
+			hosts[k.through].AddSet(k.hosts)
+		case k.first == 0:
+			machines = append(machines, k.names...)
+		default:
+			devices, count = append(devices, k.names...), count+k.count
+		}
+	}
+	for _, gateway := range slices.Sorted(maps.Keys(hosts)) {
+		set, _ := hosts[gateway].IPSet() // sets add no invalid range
+		text := c.versions[1].words.HostsText(set)
+		if gateway != "" {
+			text += " through " + gateway
+		}
+		machines = append(machines, text)
+	}
+	switch {
+	case count == c.devices && count > namedPerChange:
+		devices = []string{fmt.Sprintf("all %d devices", count)}
+	case count > namedPerChange:
+		devices = append(devices[:namedPerChange-1], fmt.Sprintf("%d more devices", count-namedPerChange+1))
+	}
+	return append(devices, machines...)
+}
+
+// gainText returns what follows the name of a target that is gained, or nil.
+func (c *comparison) gainText(had, has policy.PortSet) *string {
+	switch gained := has.Minus(had); {
+	case gained.Empty():
+		return nil
+	case has.Contains(c.all):
+		return new(" on all ports")
+	default:
+		return new(" on " + portsText(gained))
+	}
+}
+
+// lossText returns what follows the name of a target that is lost, or nil.
+func (c *comparison) lossText(had, has policy.PortSet) *string {
+	switch lost := had.Minus(has); {
+	case lost.Empty():
+		return nil
+	case lost.Contains(c.all):
+		return new("")
+	case had.Contains(c.all):
+		return new(", except on " + portsText(has))
+	default:
+		return new(" on " + portsText(lost))
+	}
+}
+
+func portsText(ports policy.PortSet) string {
+	const most = 6
+	texts := ports.Texts()
+	return enumerate(texts[:min(len(texts), most)], len(texts))
+}
+
+// enumerate returns "a, b and c", or "a, b and 5 more" if there are more than it has.
+func enumerate(some []string, count int) string {
+	if count > len(some) {
+		some = append(slices.Clip(some), fmt.Sprintf("%d more", count-len(some)))
+	}
+	if last := len(some) - 1; last > 0 {
+		return strings.Join(some[:last], ", ") + " and " + some[last]
+	}
+	return some[0]
+}
