@@ -106,7 +106,8 @@ func (d *disk) do(f func() error) error {
 		d.writes = slices.DeleteFunc(d.writes, func(x *write) bool { return x == w })
 		d.worst = max(d.worst, time.Since(w.began))
 	}()
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	backoff := wait.Backoff{First: firstRetry, Max: lastRetry}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		err := f()
 		if err == nil || !d.runs.Load() {
 			return err

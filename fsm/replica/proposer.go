@@ -344,7 +344,7 @@ func (p *Proposer) finish(l entryResult) {
 		return
 	}
 	p.count.failed.Add(1)
-	p.backoff = min(max(2*p.backoff, firstBackoff), lastBackoff)
+	p.backoff = wait.Backoff{First: firstBackoff, Max: lastBackoff}.Next(p.backoff)
 	p.retryAt = time.Now().Add(p.backoff)
 	p.log.Debug("entry not applied", "error", l.err, "retry_in", p.backoff)
 	for a, f := range l.facts {

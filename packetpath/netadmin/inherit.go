@@ -41,7 +41,8 @@ func (svc *Service) inherit(ctx context.Context) {
 	if !wait.Until(ctx, 200*time.Millisecond, func() bool { return svc.view.State().Feature() >= fsm.KindNetwork.Level() }) {
 		return
 	}
-	for pause := 200 * time.Millisecond; ; pause = min(2*pause, maxInheritPause) {
+	backoff := wait.Backoff{First: 200 * time.Millisecond, Max: maxInheritPause}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		err := svc.createInherited(ctx, all)
 		if err == nil {
 			break

@@ -387,7 +387,9 @@ func (f *flows) maintain() {
 			}
 		}
 		if (len(own) > 0 || d.nonEmpty) && f.now-d.sentAt >= d.wait {
-			d.sentAt, d.wait, d.nonEmpty = f.now, min(max(2*d.wait, maintainEvery.Milliseconds()), announceFlowsEvery), len(own) > 0
+			backoff := wait.Backoff{First: maintainEvery, Max: announceFlowsEvery * time.Millisecond}
+			d.wait = backoff.Next(time.Duration(d.wait) * time.Millisecond).Milliseconds()
+			d.sentAt, d.nonEmpty = f.now, len(own) > 0
 			f.list(device, own)
 		}
 		if len(d.all) == 0 && !d.nonEmpty {

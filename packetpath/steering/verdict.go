@@ -6,6 +6,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // evidence is what one check has found out about an endpoint.
@@ -89,7 +90,7 @@ func (f *finding) close(verdict fsm.Verdict, survivors int, now time.Time) {
 	if now.Sub(f.since) > relapseAfter {
 		f.hold = 0
 	}
-	f.hold = min(max(firstHold, 2*f.hold), longestHold)
+	f.hold = wait.Backoff{First: firstHold, Max: longestHold}.Next(f.hold)
 	f.survivors, f.goodSince = survivors, time.Time{}
 	f.set(verdict, now)
 }

@@ -136,10 +136,12 @@ func (a *Agent) Run(ctx context.Context) error {
 
 func (a *Agent) schedule(ctx context.Context) {
 	var due time.Time // zero: unknown
-	retry := a.firstRetry()
+	first := min(firstRetry, a.o.Every)
+	backoff := wait.Backoff{First: first, Max: max(first, a.o.Every/4)}
+	var retry time.Duration // 0: the last backup has not failed
 	for wait.Tick(ctx, checkEvery) {
 		if !a.o.Leads() {
-			due, retry, a.pending = time.Time{}, a.firstRetry(), nil // another member makes the backups
+			due, retry, a.pending = time.Time{}, 0, nil // another member makes the backups
 			a.update(func(s *Status) { s.Problem, a.needed = "", 0 })
 			continue
 		}
@@ -163,15 +165,13 @@ func (a *Agent) schedule(ctx context.Context) {
 			a.fail(err)
 		case err != nil:
 			a.fail(err)
+			retry = backoff.Next(retry)
 			due = a.o.Now().Add(retry)
-			retry = min(2*retry, max(a.firstRetry(), a.o.Every/4))
 			continue
 		}
-		due, retry = a.o.Now().Add(a.o.Every), a.firstRetry()
+		due, retry = a.o.Now().Add(a.o.Every), 0
 	}
 }
-
-func (a *Agent) firstRetry() time.Duration { return min(firstRetry, a.o.Every) }
 
 var errNotLeading = errors.New("this member does not lead any more")
 

@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // Two members agree on keys by an offer and an answer, see [hello]. These travel over a channel that authenticates both sides, so they
@@ -529,8 +531,8 @@ func (l *Link) exchanged(m *member, err error) (failures int, wait time.Duration
 
 // retryAfter returns the pause after one failure and the given number before it.
 func retryAfter(failures int) time.Duration {
-	wait := min(firstRetry<<min(failures, 8), maxRetry)
-	return wait + mathrand.N(wait/4)
+	pause := wait.Backoff{First: firstRetry, Max: maxRetry}.After(failures + 1)
+	return pause + mathrand.N(pause/4)
 }
 
 // offer makes one exchange.

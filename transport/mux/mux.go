@@ -111,8 +111,8 @@ func (m *Mux) Run(ctx context.Context) error {
 			m.Recheck()
 		}
 	})
-	const pauseMin, pauseMax = 5 * time.Millisecond, time.Second
-	pause := pauseMin
+	backoff := wait.Backoff{First: 5 * time.Millisecond, Max: time.Second}
+	var pause time.Duration
 	for {
 		raw, err := m.o.Listener.Accept()
 		switch {
@@ -124,14 +124,14 @@ func (m *Mux) Run(ctx context.Context) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept connections on %v: %w", m.Addr(), err)
 		case err != nil: // probably out of file descriptors, which is temporary
-			if pause == pauseMin {
+			if pause == 0 {
 				m.o.Logger.Warn("connection not accepted", "error", err)
 			}
+			pause = backoff.Next(pause)
 			wait.For(ctx, pause)
-			pause = min(2*pause, pauseMax)
 			continue
 		}
-		pause = pauseMin
+		pause = 0
 		m.count.accepted.Add(1)
 		source := host(raw.RemoteAddr())
 		if !m.handshakes.take(source) {

@@ -69,7 +69,7 @@ func (r *Renewer) Run(ctx context.Context) error {
 			if time.Since(logged) < retry {
 				continue
 			}
-			retry, logged = min(max(2*retry, renewRetryMin), renewRetryMax), time.Now()
+			retry, logged = wait.Backoff{First: renewRetryMin, Max: renewRetryMax}.Next(retry), time.Now()
 			r.o.Logger.Warn("certificate not renewed", "error", err, "expires", old.self.NotAfter)
 		default:
 			retry = 0

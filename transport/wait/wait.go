@@ -1,4 +1,4 @@
-// Package wait provides pauses that end early when a context ends.
+// Package wait provides pauses that end early when a context ends, and the backoff for retries.
 package wait
 
 import (

@@ -148,7 +148,8 @@ func (e *statusError) Hint() string {
 
 // get adds an answer. It tries again while Central is busy or out of reach.
 func (api *CentralAPI) get(ctx context.Context, address string, to *CentralFiles) error {
-	pause := time.Second
+	backoff := wait.Backoff{First: time.Second, Max: longestPause}
+	pause := backoff.First
 	for try := 1; ; try++ {
 		body, err := api.request(ctx, address)
 		if err == nil {
@@ -160,10 +161,10 @@ func (api *CentralAPI) get(ctx context.Context, address string, to *CentralFiles
 			}
 			pause = max(pause, refused.retryAfter)
 		}
-		if try == triesPerRequest || !wait.For(ctx, min(pause, longestPause)) {
+		if try == triesPerRequest || !wait.For(ctx, pause) {
 			return err
 		}
-		pause *= 2
+		pause = backoff.Next(pause)
 	}
 }
 

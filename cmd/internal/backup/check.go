@@ -168,7 +168,7 @@ func (c *checker) checkAndNote(ctx context.Context, d depth) (whole bool) {
 		c.hurryArchiver(d)
 		c.retry, c.redoAfter = 0, 0
 	} else {
-		c.retry = min(max(2*c.retry, shipEvery), recheckUpTo)
+		c.retry = wait.Backoff{First: shipEvery, Max: recheckUpTo}.Next(c.retry)
 	}
 	if errors.Is(err, errNoArchiveYet) {
 		err = nil
@@ -266,7 +266,7 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 // redo asks for a new archive, with which the chain begins again, and returns the problem until then.
 func (c *checker) redo(s *inspection) error {
 	if time.Since(c.redone) >= c.redoAfter {
-		c.redone, c.redoAfter = time.Now(), min(max(2*c.redoAfter, redoFirst), redoUpTo)
+		c.redone, c.redoAfter = time.Now(), wait.Backoff{First: redoFirst, Max: redoUpTo}.Next(c.redoAfter)
 		c.archiver.Redo(c.state().Index)
 	}
 	if s.chain == nil {

@@ -54,7 +54,7 @@ func (s *shipper) run(ctx context.Context) {
 		if err := s.step(ctx); err == nil {
 			pause = 0
 		} else {
-			pause = min(max(2*pause, shipEvery), retryUpTo)
+			pause = wait.Backoff{First: shipEvery, Max: retryUpTo}.Next(pause)
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastShipment)

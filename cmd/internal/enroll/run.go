@@ -29,7 +29,8 @@ const (
 // Run fills an empty data directory by a join or a restore. It tries until one succeeds or ctx ends, and passes each failure to waiting.
 // If it returns nil and the directory is still empty, nothing names a cluster, and the caller may found a root.
 func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why string)) error {
-	for pause := firstRetry; ; pause = min(2*pause, retryUpTo) {
+	backoff := wait.Backoff{First: firstRetry, Max: retryUpTo}
+	for pause := backoff.First; ; pause = backoff.Next(pause) {
 		steps, err := m.plan() // in each round: an operator may replace a file
 		if err != nil || len(steps) == 0 {
 			return err

@@ -92,7 +92,7 @@ func (a *Agent) watch(ctx context.Context, root vl1.Root, w *watched) {
 func (w *watched) saw(r *otherRoot, wanted bool, now time.Time) (follow bool) {
 	switch {
 	case r.standing == nil && w.offer == "":
-		w.pause = min(max(2*w.pause, watchEvery), maxLookEvery)
+		w.pause = wait.Backoff{First: watchEvery, Max: maxLookEvery}.Next(w.pause)
 		return false
 	case r.standing != nil && !wanted:
 		*w = watched{pause: lookEvery, looks: w.looks}

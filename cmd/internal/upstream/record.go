@@ -103,7 +103,7 @@ func (r *recorder) nameSpeaker(ctx context.Context, state *fsm.State) error {
 	case len(report.via) > 0:
 		r.reliefPause = 0
 	case report.Deaf && time.Now().After(r.reliefAt):
-		r.reliefPause = min(max(firstRelief, 2*r.reliefPause), longestRelief)
+		r.reliefPause = wait.Backoff{First: firstRelief, Max: longestRelief}.Next(r.reliefPause)
 		r.reliefAt, next = time.Now().Add(r.reliefPause), members.after(next)
 	}
 	if next == named.Speaker {

@@ -5,8 +5,10 @@ import (
 	"net/netip"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -145,8 +147,9 @@ func (l *loop) sayHello(t *talk) {
 	}
 	id := l.sendToRoot(t, vl1.AppendHello(l.w.Packet(t.identity.Address, root, vl1.VerbHello), &h, t.root.keys[t.identity.Address]))
 	t.open = append(t.open[max(0, len(t.open)-1):], id)
-	t.sent, t.due = l.now, l.now+min(int64(firstRetry)<<min(t.misses, 4), helloEvery)
 	t.misses++
+	backoff := wait.Backoff{First: firstRetry * time.Millisecond, Max: helloEvery * time.Millisecond}
+	t.sent, t.due = l.now, l.now+backoff.After(t.misses).Milliseconds()
 	l.speaking.pauseTo[root] = l.now + helloGap
 	if !t.answered && t.misses > 1 {
 		l.speaking.pauseTo[root] = l.now + newIdentityGap

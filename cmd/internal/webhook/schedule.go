@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -25,7 +26,7 @@ type backoff struct {
 
 // after returns the backoff after another failure. The jitter keeps many clusters from calling a recovering server at once.
 func (b backoff) after(now time.Time, atLeast time.Duration) backoff {
-	pause := min(max(firstRetry, 2*b.pause), longestRetry)
+	pause := wait.Backoff{First: firstRetry, Max: longestRetry}.Next(b.pause)
 	jitter := rand.N(pause / 10) //nolint:gosec // not a secret
 	return backoff{now.Add(max(pause, atLeast) + jitter), pause}
 }

@@ -223,7 +223,7 @@ func (s *schedule) allows(order Order) bool {
 
 // note doubles the pause after each attempt, until the certificate is no longer due. A wrong clock makes even a new one due.
 func (s *schedule) note() {
-	s.retry = min(max(2*s.retry, firstRetry), retryUpTo)
+	s.retry = wait.Backoff{First: firstRetry, Max: retryUpTo}.Next(s.retry)
 	s.notBefore = time.Now().Add(s.retry)
 }
 
