@@ -6,9 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/internal/limits"
 	"github.com/rootd/rootd/transport/internal/rulejson"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/rules"
@@ -41,6 +43,9 @@ func ParseRules(b []byte) (*Change, error) {
 		}
 		c.Rules, c.Tags, c.Capabilities = f.Rules, f.Tags, f.Capabilities
 		return c, nil
+	}
+	if most := limits.Of(reflect.TypeFor[NetworkSettings]()).Field("rules_source").Max; len(text) > most { // compiling it would take seconds
+		return nil, fmt.Errorf("the rules have %d bytes, at most %d", len(text), most)
 	}
 	p, err := rules.Compile(text)
 	if err != nil {
