@@ -75,12 +75,7 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 	if row.Name != "" && row.Name != devicetable.CleanName(old.Name) {
 		e.Set, e.To.Name = e.Set|network.DeviceName, row.Name
 	}
-	if e.To.Bridge = row.Bridge.Or(old.Bridge); e.To.Bridge != old.Bridge {
-		e.Set |= network.DeviceBridge
-	}
-	if e.To.NoAutoAssign = row.NoAutoAssign.Or(old.NoAutoAssign); e.To.NoAutoAssign != old.NoAutoAssign {
-		e.Set |= network.DeviceNoAutoAssign
-	}
+	e.setSwitches(old)
 	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.pin(old))
 	err = errors.Join(err, cmp.Or(admin.CheckValue(&admin.DeviceSettings{Name: e.To.Name}, nil), e.To.Check()))
 	if e.Set != 0 && e.Set&network.DeviceAuthorized == 0 {
@@ -92,6 +87,19 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 		p.keptRights = append(p.keptRights, row)
 	}
 	return e, err
+}
+
+// setSwitches applies the columns of yes and no.
+func (e *edit) setSwitches(old *network.Device) {
+	change := admin.DeviceChange{DeviceSettings: describeDeviceSettings(old)}
+	e.row.ApplySwitches(&change)
+	e.To.NoAutoAssign = change.NoAutoAssign // the order of the commands depends on it, even if it stays
+	for _, s := range plainDeviceSettings {
+		if slices.Contains(change.Set, s.name) {
+			s.toLog(&change.DeviceSettings, &e.To)
+			e.Set |= s.field
+		}
+	}
 }
 
 // pin gives the device the identity of its row, if that has one.

@@ -10,47 +10,6 @@ import (
 	"github.com/rootd/rootd/transport/input"
 )
 
-// column is a kind of column.
-type column int
-
-const (
-	columnAddress column = iota
-	columnName
-	columnIP
-	columnIPv4
-	columnIPv6
-	columnAuthorized
-	columnTags
-	columnCapabilities
-	columnBridge
-	columnNoAutoAssign
-	columnKinds
-)
-
-// titles are the headers of each kind of column, as [titleKey] returns them. If a table has several of one kind, the first in this list
-// wins: beside "node id", "address" is a street or an IP address.
-var titles = [columnKinds][]string{
-	columnAddress: {
-		"nodeid", "nodeaddress", "zerotieraddress", "zerotierid", "zerotiernodeid", "ztaddress", "ztid", "memberid", "memberaddress",
-		"address", "addr", "deviceaddress", "deviceid", "id", "node", "member", "device",
-	},
-	columnName: {"name", "devicename", "membername", "nodename", "hostname", "computername", "host", "computer", "device", "label"},
-	columnIP: {
-		"managedips", "managedip", "zerotierip", "ztip", "ipassignments", "assignedips", "assignedip", "staticip",
-		"ip", "ips", "ipaddress", "ipaddresses", "ipaddr",
-	},
-	columnIPv4: {"ipv4", "ipv4address", "ip4"},
-	columnIPv6: {"ipv6", "ipv6address", "ip6"},
-	columnAuthorized: {
-		"authorized", "authorised", "authorize", "authorise", "isauthorized", "configauthorized", "authorization", "authorisation",
-		"auth", "approved", "allowed", "enabled",
-	},
-	columnTags:         {"tags", "tag"},
-	columnCapabilities: {"capabilities", "capability", "caps"},
-	columnBridge:       {"bridge", "activebridge"},
-	columnNoAutoAssign: {"noautoassign", "noautoassignips"},
-}
-
 // titleKey reduces a header to its letters and digits. A remark in brackets does not count: "Name (optional)".
 func titleKey(title string) string {
 	title, _, _ = strings.Cut(title, "(")

@@ -1,6 +1,7 @@
 // Package devicetable reads and writes the devices of a network as a table for spreadsheets. See docs/device-tables.md.
 //
 //	read.go     splits a file into rows
+//	columns.go  the columns, and their settings
 //	header.go   finds the separator, the header and the columns
 //	cell.go     reads one cell
 //	refusal.go  finds a refusal in what is not imported
@@ -20,7 +21,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -39,19 +39,6 @@ type Table struct {
 	Warnings []string // about parts of the file that were skipped
 	// HasAuthorized, HasTags and HasCapabilities are true if the table has that column.
 	HasAuthorized, HasTags, HasCapabilities bool
-}
-
-// Row is one device. A zero value stands for an empty cell.
-type Row struct {
-	Number  int // as a spreadsheet shows it
-	Address vl1.Address
-	Name    string
-	IPs     []netip.Addr
-	// Identity is the only one that may use the address. Tables from ZeroTier Central have it.
-	Identity *vl1.Identity
-	// Tags and Capabilities stay text, because only the rules of a network give them a meaning.
-	Tags, Capabilities               string
-	Authorized, Bridge, NoAutoAssign Choice
 }
 
 // Choice is a cell that has yes, no or nothing.
@@ -314,7 +301,10 @@ func (r *reader) row(rec record) (row Row, err error) {
 	row.Tags, row.Capabilities = unprotect(h.cell(rec.cells, columnTags)), unprotect(h.cell(rec.cells, columnCapabilities))
 	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
 	note(wrong)
-	row.Authorized, row.Bridge, row.NoAutoAssign = access, choice(columnBridge), choice(columnNoAutoAssign)
+	row.Authorized = access
+	for _, s := range switches {
+		*s.cell(&row) = choice(s.column)
+	}
 	if h.central != nil {
 		note(h.central.read(&row, h, rec.cells))
 	}

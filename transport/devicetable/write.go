@@ -12,12 +12,6 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// written are the headers of the columns that [Writer] writes.
-var written = [columnKinds]string{
-	columnAddress: "address", columnName: "name", columnIP: "ip", columnAuthorized: "authorized",
-	columnTags: "tags", columnCapabilities: "capabilities", columnBridge: "bridge", columnNoAutoAssign: "no_auto_assign",
-}
-
 // Writer writes the devices of a network as CSV. It belongs to one goroutine.
 type Writer struct {
 	csv     *csv.Writer
@@ -41,10 +35,14 @@ func (w *Writer) Write(d *admin.Device) error {
 	for i, ip := range d.Addresses {
 		ips[i] = ip.String()
 	}
-	return w.csv.Write([]string{
+	cells := []string{
 		protectAddress(d.Address.String()), protect(trim(d.Name)), strings.Join(ips, " "), authorized,
-		protect(TagsText(w.network, d.Tags)), protect(CapabilitiesText(w.network, d.Capabilities)), yesNo(d.Bridge), yesNo(d.NoAutoAssign),
-	})
+		protect(TagsText(w.network, d.Tags)), protect(CapabilitiesText(w.network, d.Capabilities)),
+	}
+	for _, s := range switches {
+		cells = append(cells, yesNo(*s.setting(&d.DeviceSettings)))
+	}
+	return w.csv.Write(cells)
 }
 
 // Flush writes the buffered rows.
