@@ -42,6 +42,8 @@ type host struct {
 	logs   *tail
 	isDown func() // ends the recorded fault "down"; nil while the member is up
 
+	prepare func(*member) // changes each member that starts here, before it is opened; may be nil
+
 	router *router // in front of its IPv4 port for clients; nil: none
 
 	clockError atomic.Int64 // by how many ms the machine's clock is ahead
@@ -94,8 +96,17 @@ func (w *world) hostAt(n int) *host {
 	}
 }
 
-// addMember creates a host in a city and starts its member. The first member creates the cluster; later ones join with a token.
+// addMember creates a host in a city and starts its member.
 func (w *world) addMember(city int) *host {
+	w.Helper()
+	h := w.addHost(city)
+	h.start()
+	w.until(h.name+" is up", time.Minute, func() bool { return h.current.cluster.Epoch() != 0 })
+	return h
+}
+
+// addHost creates a host in a city, with a data directory. The first member creates the cluster; later ones join with a token.
+func (w *world) addHost(city int) *host {
 	w.Helper()
 	n := len(w.hosts) + 1
 	h := w.hostAt(n)
@@ -115,8 +126,6 @@ func (w *world) addMember(city int) *host {
 		w.join(h)
 	}
 	w.hosts = append(w.hosts, h)
-	h.start()
-	w.until(h.name+" is up", time.Minute, func() bool { return h.current.cluster.Epoch() != 0 })
 	return h
 }
 
@@ -195,6 +204,9 @@ func (h *host) tryStart(limit time.Duration) error {
 	h.starts++
 	l.member = newMember(&cfg, l.platform(), log)
 	l.outgoing = &w.web
+	if h.prepare != nil {
+		h.prepare(l.member)
+	}
 	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/doctor"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // stopped is a member that does not run.
@@ -33,6 +34,7 @@ func (m *member) Status(context.Context) (*admin.Status, error)   { return &m.st
 func (m *member) Members(context.Context) (*admin.Members, error) { return &m.members, nil }
 func (m *member) Backups(context.Context) (*admin.Backups, error) { return &m.backups, nil }
 
+// A member of feature level 5 sends no list of problems.
 func TestMember(t *testing.T) {
 	full := filepath.Join(t.TempDir(), "meminfo")
 	if err := os.WriteFile(full, []byte("MemTotal:        4096000 kB\nMemFree:           50000 kB\nMemAvailable:     102400 kB\n"), 0o600); err != nil {
@@ -77,6 +79,36 @@ func TestMember(t *testing.T) {
 		r, err = doctor.Examine(t.Context(), doctor.Options{Member: m, Machine: m.machine, Ignore: []string{kind}})
 		if err != nil || len(r.Findings) > 0 {
 			t.Errorf("%q is ignored: found %+v, %v", kind, r, err)
+		}
+	}
+}
+
+func TestListOfProblems(t *testing.T) {
+	m := &member{status: admin.Status{ProblemList: problem.Fold([]problem.Problem{
+		problem.UpgradeRunning.New("", "an upgrade runs"),
+		problem.BackupsOff.New("", "backups are off"),
+		problem.LinkBlocked.New("m2", "UDP to m2 is blocked"),
+		problem.MemberDown.New("m2", "member m2 is down"),
+	})}}
+	for _, c := range []struct {
+		ignore []string
+		worst  doctor.Severity
+		want   string
+	}{
+		{nil, doctor.Problem, "down/member-down backup/backups-off upgrade-running/upgrade-running"},
+		{[]string{"member-down"}, doctor.Warning, "backup/backups-off upgrade-running/upgrade-running"},
+		{[]string{"down", "backup"}, doctor.Note, "upgrade-running/upgrade-running"},
+	} {
+		r, err := doctor.Examine(t.Context(), doctor.Options{Member: m, Ignore: c.ignore})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var names []string
+		for _, f := range r.Findings {
+			names = append(names, f.Kind+"/"+f.Code)
+		}
+		if got := strings.Join(names, " "); got != c.want || r.Worst() != c.worst {
+			t.Errorf("ignoring %q: %s, the worst is %q; want %s, %q", c.ignore, got, r.Worst(), c.want, c.worst)
 		}
 	}
 }

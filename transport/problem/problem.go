@@ -92,7 +92,7 @@ func In(all []Problem, field Field) []Problem {
 }
 
 // Fold returns the list as operators see it: one problem for each cause, the worst first. A problem that is part of another one
-// ([Kind.PartOf]) becomes one of its details.
+// ([Kind.PartOf]) becomes one of its details. So does a problem that has the code and the subject of an earlier one.
 func Fold(all []Problem) []Problem {
 	details := make([][]string, len(all))
 	for i, p := range all {
@@ -120,7 +120,7 @@ func causeOf(all []Problem, i int) int {
 		return slices.ContainsFunc(kind.PartOf, other.Is) || sameSubject && slices.ContainsFunc(kind.PartOfSame, other.Is)
 	})
 	if whole < 0 {
-		return i
+		return slices.IndexFunc(all, func(other Problem) bool { return other.Code == part.Code && other.Subject == part.Subject })
 	}
 	return causeOf(all, whole)
 }

@@ -49,6 +49,7 @@ func TestFold(t *testing.T) {
 		{"none", nil, nil},
 		{"the worst first", []problem.Problem{running, unknown, bDown}, []string{"b is down", "unknown", "an upgrade runs"}},
 		{"only the same subject", []problem.Problem{bBlocked, cBlocked, bDown}, []string{"b is down + b is blocked", "c is blocked"}},
+		{"said twice", []problem.Problem{bDown, problem.MemberDown.New("b", "b is gone")}, []string{"b is down + b is gone"}},
 		{"a chain", []problem.Problem{bBlocked, bDown, noLeader}, []string{"no leader + b is blocked + b is down"}},
 	} {
 		var got []string
