@@ -48,6 +48,7 @@ type Service struct {
 	turns   turns
 	started time.Time
 	copies  atomic.Pointer[[]*copier] // those that run
+	planned atomic.Pointer[string]    // the text of the policy by which they run; nil: none has run yet
 }
 
 // plan describes a copy. If it changes, the copier is replaced.
@@ -158,6 +159,18 @@ func (s *Service) replan(ctx context.Context, state *fsm.State, running map[plan
 		all = append(all, running[p])
 	}
 	s.copies.Store(&all)
+	s.planned.Store(&text)
+}
+
+// awaitPlan waits a moment until the copiers follow the present policy. A check right after a change would otherwise ask those that are
+// about to be replaced.
+func (s *Service) awaitPlan(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, planEvery+lastShipment)
+	defer cancel()
+	wait.Until(ctx, planEvery/10, func() bool {
+		planned := s.planned.Load()
+		return planned == nil || *planned == PolicyOf(s.o.Cluster.View().State()).Text()
+	})
 }
 
 func stopAll(all []*copier) {

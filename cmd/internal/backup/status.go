@@ -59,6 +59,9 @@ func (s *Service) Copies() (all []admin.BackupCopy) {
 
 // checkCopies is [Service.Copies] after a new check of each.
 func (s *Service) checkCopies(ctx context.Context) []admin.BackupCopy {
+	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	defer cancel()
+	s.awaitPlan(ctx)
 	copiers := s.leading()
 	all := make([]admin.BackupCopy, len(copiers))
 	var wg sync.WaitGroup

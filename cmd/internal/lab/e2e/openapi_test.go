@@ -177,7 +177,11 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 	} {
 		d.send(http.StatusOK, change[0], change[1])
 	}
-	d.send(http.StatusOK, "POST /v1/backups/keys", `{"recipient": "`+s.backupRecipient()+`"}`)
+	backups, err := s.Admin(0).BackupStatus(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.send(http.StatusOK, "POST /v1/backups/keys", `{"recipient": "`+backups.Recipients[0]+`"}`)
 	d.send(http.StatusOK, "GET /v1/devices?search={address}", "") // only this answer has grants
 	d.send(http.StatusConflict, "POST /v1/api-tokens", `{"name": "other", "role": "look"}`)
 	const query = "?max_format=1000&from={address}&to=aa00000001" // for the snapshot, and for why

@@ -191,4 +191,10 @@ func TestNewRecoveryKey(t *testing.T) {
 	next.awaitSuccess(restore(bob.Cluster.String(), key)...)
 	next.must(restore(store, key)...)
 	next.refuses("key", restore(store, alice.recoveryKey())...)
+
+	// The status right after a new key waits for the full backups that it opens.
+	third := filepath.Join(t.TempDir(), "third.key")
+	alice.must("backup", "set", "--new-key", third)
+	alice.says("confirm-key", "backup", "status")
+	next.must(restore(store, third)...)
 }
