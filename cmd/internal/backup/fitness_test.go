@@ -110,7 +110,7 @@ func TestRestartForgetsNoDueArchive(t *testing.T) {
 				change(r, &key)
 				r.start()
 				r.wantNoWarning() // it waits for the archive
-				r.pass(r.every / 2)
+				r.pass(metered.idle)
 				m, authority := r.loadWith(key)
 				if members := len(m.State().Members); authority != r.authority() || members != len(r.state().Members) {
 					r.Errorf("the restore has the CA %q and %d members", authority, members)
@@ -125,6 +125,8 @@ func TestRestartForgetsNoDueArchive(t *testing.T) {
 
 func TestMemberWithoutTheKeyOfTheCA(t *testing.T) {
 	inRig(t, func(r *rig) {
+		r.every = time.Minute
+		r.setPolicy(func(p *Policy) { p.History = 2 * r.every })
 		key := r.newKey()
 		r.newCA()
 		r.startAndWait()
@@ -133,7 +135,7 @@ func TestMemberWithoutTheKeyOfTheCA(t *testing.T) {
 		r.startAndWait()
 		r.wantNoWarning() // the archive in the store still has the key
 
-		r.change(3 * day) // longer than the history
+		r.change(10*r.every + r.every/2) // longer than the history
 		status := r.copier().checkNow(r.Context())
 		if !strings.Contains(status.Problem, "ca.key") || len(r.reported()) == 0 || bestOf([]admin.BackupCopy{status}) != nil {
 			r.Errorf("the status is %+v, and the member reports %q", status, r.reported())

@@ -36,6 +36,9 @@ func TestHistoryEndsWhereItWasLeft(t *testing.T) {
 				s := newStory(r, 1)
 				defer s.end()
 				old, next := s.machines[0], s.machines[1]
+				s.switchOff(old)
+				old.every = 2 * time.Minute
+				s.switchOn(old)
 				old.change(time.Minute)
 				moment, first := old.latest(), HistoryOf(old.state())
 				c.afterwards(old)
@@ -87,7 +90,7 @@ func TestOwnDiskKeepsChangesThatTheClusterLacks(t *testing.T) {
 					m.change(time.Minute)
 				}
 				s.restoreMoment(m, moment)
-				r.pass(time.Hour) // longer than the history of a story
+				r.pass(35 * time.Minute) // the history of a story, and a check
 				if status := m.copier().checkNow(r.Context()); (len(status.OtherHistories()) > 0) != lacks {
 					r.Errorf("the disk has the other histories %+v", status.OtherHistories())
 				}
