@@ -1,18 +1,39 @@
 gateway_ranges='@GATEWAY_RANGES@'
+gateway_two_way='@TWO_WAY@'
+gateway_routed='@ROUTED@'
+gateway_hops='@HOPS@'
+gateway_probers='@PROBERS@'
 gateway_file=/etc/zerotier-gateway/$network
 gateway_unit=/etc/systemd/system/zerotier-gateway-$network.service
 gateway_local=/etc/local.d/zerotier-gateway-$network.start
 
-# gateway_script INTERFACE RANGES prints the program that turns forwarding on at each boot.
+# merged SETTING WORDS [REPLACED] prints the words, and those that an earlier line has given the setting, except for the replaced ones.
+merged() {
+  {
+    for word in $(printf '%s\n' "$former_gateway" | sed -n "s/^$1='\(.*\)'\$/\1/p"); do
+      case " ${3:-} " in *" $word "*) ;; *) echo "$word" ;; esac
+    done
+    for word in $2; do echo "$word"; done
+  } | sort -u | xargs
+}
+
+# gateway_script prints the program that makes this machine a gateway at each boot. The ranges of earlier invitations stay.
 gateway_script() {
   cat <<END_OF_SETTINGS
 #!/bin/sh
-# Makes this machine a gateway of ZeroTier network $network. Usage: sh $gateway_file start|stop|check|remove
-interface='$1'
-ranges='$2'
+# Makes this machine a gateway of ZeroTier network $network. Usage: sh $gateway_file start|stop|check|watch|remove
+interface='$(row_of "$network" | cut -d ' ' -f 3)'
+ranges='$(merged ranges "$gateway_ranges")'
+# The ranges whose hosts may open connections into the network, and those without masquerading.
+two_way='$(merged two_way "$gateway_two_way" "$gateway_ranges")'
+routed='$(merged routed "$gateway_routed" "$gateway_ranges")'
+# The virtual next hops of the routes, and the addresses from which the cluster tests the gateway.
+hops='$(merged hops "$gateway_hops")'
+probers='$(merged probers "$gateway_probers")'
 chain='zt_$network'
 unit='$gateway_unit'
 local_start='$gateway_local'
+
 END_OF_SETTINGS
   cat <<'END_OF_GATEWAY'
 @FORWARD@END_OF_GATEWAY
@@ -23,58 +44,72 @@ may_be_gateway() {
   [ "$(uname -s)" = Linux ] || fail 'This invitation makes a gateway, and only Linux can be one by this line. Nothing was changed.'
   command -v iptables >/dev/null || command -v nft >/dev/null ||
     fail 'A gateway needs iptables or nftables: install one, and run the line again. Nothing was changed.'
+  command -v ip >/dev/null || fail 'A gateway needs the command ip: install iproute2, and run the line again. Nothing was changed.'
 }
 
-write_gateway() {
-  mkdir -p "${gateway_file%/*}" && gateway_script "$gateway_interface" "$1" >"$gateway_file.new" && mv -f "$gateway_file.new" "$gateway_file"
-}
+write_gateway() { mkdir -p "${gateway_file%/*}" && cat >"$gateway_file.new" && mv -f "$gateway_file.new" "$gateway_file"; }
 
-# keep_gateway has forwarding turned on at each boot. It fails if it knows no way.
-keep_gateway() {
-  if [ -d /run/systemd/system ]; then
-    cat >"$gateway_unit" <<END_OF_UNIT
+# The unit starts after Docker, which sets its own FORWARD DROP only if it finds forwarding off.
+gateway_unit_text() {
+  firewalls='nftables.service iptables.service netfilter-persistent.service'
+  cat <<END_OF_UNIT
 [Unit]
 Description=Gateway of ZeroTier network $network
-After=network.target nftables.service iptables.service netfilter-persistent.service ufw.service
-PartOf=nftables.service iptables.service netfilter-persistent.service
-ReloadPropagatedFrom=nftables.service iptables.service netfilter-persistent.service
+After=network.target $firewalls ufw.service firewalld.service docker.service
+PartOf=$firewalls
+ReloadPropagatedFrom=$firewalls
 
 [Service]
-Type=oneshot
-RemainAfterExit=yes
-ExecStart=/bin/sh $gateway_file start
+ExecStartPre=/bin/sh $gateway_file start
+ExecStart=/bin/sh $gateway_file watch
 ExecReload=/bin/sh $gateway_file start
+ExecStopPost=/bin/sh $gateway_file stop
+Restart=on-failure
+RestartSec=5
 
 [Install]
 WantedBy=multi-user.target
 END_OF_UNIT
-    systemctl daemon-reload && systemctl enable --now --quiet "${gateway_unit##*/}"
+}
+
+# start_at_boot fails if it knows no way.
+start_at_boot() {
+  if [ -d /run/systemd/system ]; then
+    name=${gateway_unit##*/}
+    gateway_unit_text >"$gateway_unit" && systemctl daemon-reload && systemctl enable --quiet "$name" || return
+    # The unit of an older line is active without a process.
+    if [ "$(systemctl show --property SubState "$name")" = SubState=exited ]; then systemctl restart "$name"; else systemctl start "$name"; fi
   elif [ -d "${gateway_local%/*}" ]; then
-    printf '#!/bin/sh\nsh %s start\n' "$gateway_file" >"$gateway_local" && chmod 755 "$gateway_local"
+    is_watched=$(grep -s watch "$gateway_local")
+    printf '#!/bin/sh\nsh %s start && { sh %s watch >/dev/null 2>&1 & }\n' "$gateway_file" "$gateway_file" >"$gateway_local" &&
+      chmod 755 "$gateway_local" && { [ -n "$is_watched" ] || "$gateway_local"; }
   else
     false
   fi
 }
 
-# become_gateway turns on forwarding and masquerading, or calls give_up. The ranges of earlier invitations stay.
+# become_gateway turns on forwarding, or calls give_up. It sets $subnets, which the cluster needs to tell who is in the LAN.
 become_gateway() {
-  gateway_interface=$(row_of "$network" | cut -d ' ' -f 3)
-  former_ranges=$(sed -n "s/^ranges='\(.*\)'\$/\1/p" "$gateway_file" 2>/dev/null)
+  former_gateway=$(cat "$gateway_file" 2>/dev/null)
   is_gateway=1
-  # shellcheck disable=SC2086 # both are lists
-  write_gateway "$(printf '%s\n' $former_ranges $gateway_ranges | sort -u | xargs)" || give_up "Cannot write $gateway_file."
+  gateway_script | write_gateway || give_up "Cannot write $gateway_file."
   said=$(sh "$gateway_file" start 2>&1 && sh "$gateway_file" check 2>&1) || give_up "This device cannot forward packets: $said"
   [ -z "$said" ] || printf '%s\n' "$said" >&2
-  keep_gateway || echo "Forwarding ends with the next reboot. To keep it, run this at each start: sh $gateway_file start" >&2
+  subnets=$(sh "$gateway_file" subnets | head -n 64 | xargs | tr ' ' ,)
+}
+
+keep_gateway() {
+  start_at_boot ||
+    echo "Forwarding ends with the next reboot. To keep it, run this at each start: sh $gateway_file start && sh $gateway_file watch &" >&2
 }
 
 # resign_gateway takes back what become_gateway has done.
 resign_gateway() {
-  if [ -z "$is_gateway" ]; then
-    return 0
-  elif [ -n "$former_ranges" ]; then
-    write_gateway "$former_ranges" && sh "$gateway_file" start
+  [ -n "$is_gateway" ] && [ -e "$gateway_file" ] || return 0
+  sh "$gateway_file" stop
+  if [ -n "$former_gateway" ]; then
+    printf '%s\n' "$former_gateway" | write_gateway && sh "$gateway_file" start
   else
-    [ ! -e "$gateway_file" ] || sh "$gateway_file" remove
+    sh "$gateway_file" remove
   fi
 }

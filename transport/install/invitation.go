@@ -19,14 +19,6 @@ var invitationShell string
 //go:embed invitation.ps1
 var invitationPowerShell string
 
-// gatewayShell is the part of an invitation that makes a gateway. It installs forwardShell.
-var (
-	//go:embed gateway.sh
-	gatewayShell string
-	//go:embed forward.sh
-	forwardShell string
-)
-
 //go:embed move.sh
 var moveShell string
 
@@ -133,7 +125,10 @@ type Invitation struct {
 	ForeignRoots []vl1.Address
 	// MovesFrom is the network that the device leaves for this one. It goes back there if this one does not come up. 0: none.
 	MovesFrom vl2.NetworkID
-	GatewayTo []netip.Prefix // ranges to which the device forwards packets
+
+	GatewayTo    []netip.Prefix // ranges to which the device forwards packets
+	SiteToSite   bool           // hosts in those ranges may open connections into the network
+	NoMasquerade bool           // packets from and to those ranges keep their source address; those to the internet never do
 }
 
 func (v *Invitation) fill(script, names string) string {
@@ -175,21 +170,6 @@ func (v *Invitation) Shell() string {
 	}
 	return v.fill(fillShell(strings.Replace(script, "@JOIN@", joinShell, 1), v.Planet), names)
 }
-
-// gatewayShell returns the functions that make a gateway, or some that do nothing.
-func (v *Invitation) gatewayShell() string {
-	if len(v.GatewayTo) == 0 {
-		return "may_be_gateway() { :; }\nbecome_gateway() { :; }\nresign_gateway() { :; }\n"
-	}
-	var ranges []string
-	for _, p := range v.GatewayTo {
-		ranges = append(ranges, p.String())
-	}
-	return strings.NewReplacer("@GATEWAY_RANGES@", strings.Join(ranges, " "), "@FORWARD@", forwardShell).Replace(gatewayShell)
-}
-
-// OnlyLinux is why a device with another system cannot use an invitation for a gateway.
-const OnlyLinux = "This invitation makes a gateway, and only Linux can be one by this line."
 
 // PowerShell returns the script for Windows.
 func (v *Invitation) PowerShell() string {

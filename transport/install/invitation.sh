@@ -39,6 +39,7 @@ and run the line again. The invitation is not used yet."
   become_gateway # first, because devices use it as soon as it is let in
   ask redeem || give_up "$answer"
   trap - INT TERM
+  keep_gateway
   await 30 is_configured "$network" || echo "The device is let in, but ZeroTier has not set up the network: see $shown_cli listnetworks" >&2
   undo_names=''
   ! @HAS_NAMES@ || turn_on_names
