@@ -67,9 +67,8 @@ func newNetworkInvite(e *env) *cobra.Command {
 				return err
 			}
 			made, err := e.rootd().Invite(cmd.Context(), &q)
-			if err == nil && len(made.GatewayTo) < len(q.GatewayTo) {
-				why := fmt.Errorf("this rootd is too old for gateways, and has made the ordinary invitation %s", made.ID)
-				return &userError{err: why, hint: "revoke that, and upgrade rootd"}
+			if err == nil {
+				err = checkGatewayTerms(&q.InvitationTerms, made)
 			}
 			return e.print(made, err, func() { e.printInvitation(n, made) })
 		}),
@@ -83,11 +82,28 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
 	f.StringArrayVar(&ranges, "gateway", nil,
 		"make the Linux device a gateway to a range, or with \"internet\" an exit node; may be repeated")
+	f.BoolVar(&q.SiteToSite, "site-to-site", false, "let the hosts behind the gateway open connections into the network, too")
+	f.BoolVar(&q.NoMasquerade, "no-masquerade", false, "keep the source addresses; the hosts behind the gateway need a route to the network")
+	f.BoolVar(&q.SameLAN, "same-lan", false, "confirm that a further gateway is in the same LAN, although it has another public address")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
 	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device some minutes after it has gone, and free its address")
 	return c
+}
+
+// checkGatewayTerms fails if an older rootd has ignored some of the terms of a gateway.
+func checkGatewayTerms(asked *admin.InvitationTerms, made *admin.NewInvitation) error {
+	var why error
+	switch {
+	case len(made.GatewayTo) < len(asked.GatewayTo):
+		why = fmt.Errorf("this rootd is too old for gateways, and has made the ordinary invitation %s", made.ID)
+	case made.SiteToSite != asked.SiteToSite, made.NoMasquerade != asked.NoMasquerade, made.SameLAN != asked.SameLAN:
+		why = fmt.Errorf("this rootd is too old for the options of gateways, and has made invitation %s without them", made.ID)
+	default:
+		return nil
+	}
+	return &userError{err: why, hint: "revoke that, and upgrade rootd"}
 }
 
 func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
@@ -99,6 +115,12 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	terms := fmt.Sprintf("%s into %s, until %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
 	if len(v.GatewayTo) > 0 {
 		terms += ", as a gateway to " + joined(v.GatewayTo, " and ")
+	}
+	if v.SiteToSite {
+		terms += ", in both directions"
+	}
+	if v.NoMasquerade {
+		terms += ", without masquerading"
 	}
 	if v.ID == "" {
 		e.printf("It would let %s.\nNothing was changed (--dry-run).\n", terms)

@@ -76,11 +76,20 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if err == nil && c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
 		return &userError{what: "this rootd is too old for routes through devices, and has ignored them", hint: "upgrade it first"}
 	}
+	if err == nil && asksForLANOptions(c) && !slices.ContainsFunc(after.GatewayRoutes, hasLANOptions) {
+		return &userError{what: "this rootd is too old for lan, inside and outside, and has ignored them", hint: "upgrade it first"}
+	}
 	return e.print(after, err, func() {
 		if !e.printNetworkDiff(before, after) {
 			e.printf("nothing changed\n")
 		}
 	})
+}
+
+func hasLANOptions(r admin.GatewayRoute) bool { return r.HasLANOptions() }
+
+func asksForLANOptions(c *admin.Change) bool {
+	return slices.ContainsFunc(c.GatewayRoutes, hasLANOptions) || c.Add != nil && slices.ContainsFunc(c.Add.GatewayRoutes, hasLANOptions)
 }
 
 // flagSetting is a flag, and a pointer to the setting that it sets in a change.

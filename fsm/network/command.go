@@ -66,7 +66,13 @@ func (n *Network) BasisOf(set Fields) Basis {
 }
 
 // Level returns the feature level that the fields of the change need.
-func (c *Change) Level() uint16 { return levelOf(changeFields, c.Set) }
+func (c *Change) Level() uint16 {
+	level := levelOf(changeFields, c.Set)
+	if c.Set&NetworkGatewayRoutes != 0 {
+		level = max(level, c.To.gatewayRoutesLevel())
+	}
+	return level
+}
 
 func (c *Change) code(w *wire) {
 	octet(w, &c.Op)

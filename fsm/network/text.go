@@ -191,6 +191,15 @@ func gatewayRoutesText(n *Network) string {
 		if len(r.For) > 0 {
 			text += " for " + strings.Join(r.For, " and ")
 		}
+		if len(r.LANs) > 0 {
+			text += " lan " + joinTexts(r.LANs, " and ", netip.Prefix.String)
+		}
+		if len(r.Inside) > 0 {
+			text += " inside " + strings.Join(r.Inside, " and ")
+		}
+		if len(r.Outside) > 0 {
+			text += " outside " + strings.Join(r.Outside, " and ")
+		}
 		return text
 	})
 }

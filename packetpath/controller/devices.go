@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -21,6 +22,7 @@ type device struct {
 	plain   atomic.Bool // it has no rules engine
 	in      atomic.Bool // it was authorized when it asked
 	android atomic.Bool
+	removal atomic.Uint32 // a [gateway.Removal]
 
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
 	nextCall   atomic.Int64 // the same: when the roll call may call it again
@@ -138,6 +140,7 @@ func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d.version.Store(uint64(q.Major)<<32 | uint64(q.Minor)<<16 | uint64(q.Patch))
 	d.plain.Store(!q.RulesEngine)
 	d.android.Store(strings.HasPrefix(q.System, "android/"))
+	d.removal.Store(uint32(gateway.RemovalOn(q.System)))
 	return d
 }
 

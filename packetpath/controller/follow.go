@@ -181,7 +181,7 @@ func (f *follower) networkChanged(was, n *network.Entry) {
 	}
 	f.deliveries.toNetwork(n.ID, r, f.changedAt(), time.Now())
 
-	hasAudience := slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool { return len(r.For) > 0 })
+	hasAudience := slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool { return len(r.Words()) > 0 })
 	hasNewAudiences := hasAudience && differs(network.NetworkPolicy|network.NetworkTags)
 	hasNewGatewayAddresses := len(n.GatewayRoutes) > 0 && differs(network.NetworkAssign|network.NetworkAssignParts)
 	if gateway.HasRoutes(was.Network) && (hasNewRoutes || hasNewAudiences || hasNewGatewayAddresses) {

@@ -14,15 +14,20 @@ import (
 // chooser returns what chooses the gateways of devices in a state.
 func (c *Controller) chooser(state *fsm.State) *gateway.Chooser {
 	siteOf := func(device vl1.Address) gateway.Site { return gateway.SiteOf(state, device) }
-	return &gateway.Chooser{Networks: state.Networks, Health: c.health.Of(state), SiteOf: siteOf, IsInLAN: c.lans.isIn}
+	return &gateway.Chooser{
+		Networks: state.Networks, Health: c.health.Of(state), Level: state.Feature(), SiteOf: siteOf, IsInLAN: c.lans.isIn,
+		RemovalOf: c.removalOf,
+	}
 }
 
-// routesOf returns the routes that a device should have, and whether it is at the site of a gateway.
+// routesOf returns the routes that a device should have, and whether they depend on the addresses of its interfaces.
 func (c *Controller) routesOf(state *fsm.State, n *network.Entry, d *network.Device) (routes []vl2.Route, isOnsite bool) {
-	if !gateway.HasRoutes(n.Network) { // most networks: they allocate nothing
-		return n.Routes, false
+	routes = n.Routes
+	if gateway.HasRoutes(n.Network) { // the other networks allocate nothing
+		routes, isOnsite = c.chooser(state).Routes(n, d)
 	}
-	return c.chooser(state).Routes(n, d)
+	routes, needsAddresses := c.keepOwnSubnets(state, deviceKey{n.ID, d.Address}, routes)
+	return routes, isOnsite || needsAddresses
 }
 
 // OffersExitNode reports whether a device gets a default route. Clients use it only after their owner has allowed that.

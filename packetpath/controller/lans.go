@@ -15,7 +15,7 @@ import (
 )
 
 // A device in a LAN must not get the route to it. The public address of a gateway is no proof: a provider's NAT or a guest network shares
-// it. An address in the range is none either: many homes have the same. Both together are. A client lists the addresses of its interfaces
+// it. An address in its subnet is none either: many homes have the same. Both together are. A client lists the addresses of its interfaces
 // every two minutes, but only to nodes that it trusts. So a device at the site of a gateway gets the root's certificate with each configuration.
 
 const (
@@ -114,6 +114,38 @@ func (t *lanTable) isIn(device vl1.Address, where gateway.Site, target netip.Pre
 	defer t.mu.Unlock()
 	d := t.devices[device]
 	return d != nil && d.where.IsBeside(where) && slices.ContainsFunc(d.addresses, target.Contains)
+}
+
+// mayBeIn is [lanTable.isIn], but also true for a device that has not told its addresses.
+func (t *lanTable) mayBeIn(device vl1.Address, where gateway.Site, target netip.Prefix) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d := t.devices[device]
+	return d == nil || len(d.addresses) == 0 || !d.where.IsBeside(where) || slices.ContainsFunc(d.addresses, target.Contains)
+}
+
+// removalOf returns how a device removes routes.
+func (c *Controller) removalOf(k gateway.Key) gateway.Removal {
+	if seen := c.devices.find(deviceKey{k.Network, k.Device}); seen != nil {
+		return gateway.Removal(seen.removal.Load())
+	}
+	return gateway.RemovalUnknown
+}
+
+// keepOwnSubnets returns the routes for a device that should have the wanted ones, and whether that depends on its addresses. A Mac keeps
+// a route as it is while its own LAN may have the same range, wherever that is: see [gateway.RemovalByRange].
+func (c *Controller) keepOwnSubnets(state *fsm.State, k deviceKey, wanted []vl2.Route) (routes []vl2.Route, needsAddresses bool) {
+	seen := c.devices.find(k)
+	if seen == nil || gateway.Removal(seen.removal.Load()) != gateway.RemovalByRange || state.Feature() < network.RangesLevel {
+		return wanted, false
+	}
+	var held []vl2.Route
+	if last := seen.routes.Load(); last != nil {
+		held = last.routes
+	}
+	here := gateway.SiteOf(state, k.device)
+	routes = gateway.KeepOwnSubnets(held, wanted, func(target netip.Prefix) bool { return c.lans.mayBeIn(k.device, here, target) })
+	return routes, slices.ContainsFunc(routes, gateway.MayBeOwnSubnet)
 }
 
 // changed returns the devices that have new addresses, or have left the site. It forgets the latter.

@@ -29,7 +29,8 @@ func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 		all = append(all, route)
 	}
 	reasons := map[gateway.LeftOut]why.LeftOut{
-		gateway.LeftOutAsGateway: why.IsGateway, gateway.LeftOutByAudience: why.ForOthers, gateway.LeftOutInLAN: why.IsInLAN, gateway.LeftOutWithoutGateway: why.NoGateway,
+		gateway.LeftOutAsGateway: why.IsGateway, gateway.LeftOutByAudience: why.ForOthers, gateway.LeftOutInLAN: why.IsInLAN,
+		gateway.LeftOutWithoutGateway: why.NoGateway, gateway.LeftOutAsCovering: why.CoversOwn,
 	}
 	for _, c := range choices {
 		if !c.Via.IsValid() {

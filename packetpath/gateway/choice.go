@@ -111,6 +111,7 @@ const (
 	LeftOutByAudience
 	LeftOutInLAN
 	LeftOutWithoutGateway // no gateway is authorized and has an address
+	LeftOutAsCovering     // the range has one of which the device is a gateway
 )
 
 // Choice is what becomes of a route at one device.
@@ -125,10 +126,13 @@ type Choice struct {
 type Chooser struct {
 	Networks *network.Set
 	Health   *HealthTable
+	Level    uint16 // the feature level of the cluster
 	// SiteOf returns where a device is now.
 	SiteOf func(device vl1.Address) Site
-	// IsInLAN reports whether a device at the site of a gateway has an address in the range of a route.
-	IsInLAN func(device vl1.Address, site Site, target netip.Prefix) bool
+	// IsInLAN reports whether a device at the site of a gateway has an address in a subnet.
+	IsInLAN func(device vl1.Address, site Site, subnet netip.Prefix) bool
+	// RemovalOf returns how a device removes routes. It is called only from [network.RangesLevel] on.
+	RemovalOf func(device Key) Removal
 }
 
 // Choose decides each route through gateways for a device. Routes for some devices come before those for all.
@@ -147,6 +151,10 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 			choice.LeftOut = LeftOutByAudience
 			continue
 		}
+		if c.coversOwnRange(n.Network, d.Address, r.Target) {
+			choice.LeftOut = LeftOutAsCovering
+			continue
+		}
 		var candidates []candidate
 		for rank, a := range r.Gateways() {
 			via := AddressFor(c.Networks, n.Network, a, r.Target)
@@ -163,7 +171,7 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 		switch {
 		case len(candidates) == 0:
 			choice.LeftOut = LeftOutWithoutGateway
-		case choice.IsOnsite && c.IsInLAN(d.Address, here, r.Target):
+		case choice.IsOnsite && c.needsNoRoute(n.Network, d, here, r):
 			choice.LeftOut = LeftOutInLAN
 		default:
 			choice.Via = best(candidates).via
@@ -183,7 +191,7 @@ func (c *Chooser) Routes(n *network.Entry, d *network.Device) (routes []vl2.Rout
 	if !HasRoutes(n.Network) {
 		return n.Routes, false
 	}
-	routes = slices.Clone(n.Routes)
+	routes = c.routesByAddress(n.Network, d.Address)
 	choices := c.Choose(n, d)
 	for _, choice := range choices {
 		isOnsite = isOnsite || choice.IsOnsite

@@ -2,6 +2,7 @@
 //
 //	health.go   the health of a gateway, as the log stores it
 //	choice.go   chooses the gateways of a device, from the log alone
+//	ranges.go   leaves out the routes that would take a device away from its own LAN
 //	monitor.go  probes gateways, and suspects those that do not answer
 //	confirm.go  asks the other members about a suspect, and logs its new health
 package gateway

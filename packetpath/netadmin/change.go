@@ -79,7 +79,7 @@ type outcome struct {
 }
 
 func (o *outcome) effects() []admin.Effect {
-	effects := effectsOf(o.before.Networks, o.after.Networks, o.id)
+	effects := effectsBetween(o.before, o.after, o.id)
 	if o.review != nil {
 		return o.review(effects)
 	}

@@ -163,7 +163,7 @@ func (svc *Service) planFile(state *fsm.State, file *netfile.File, q *admin.Netw
 	if err := state.CheckCommand(&fsm.Batch{Commands: p.commands}); err != nil { // an older log could stop half way
 		return nil, err
 	}
-	p.answer.Effects = append(effectsOf(state.Networks, after.Networks, id), p.undecidedEffects(after)...)
+	p.answer.Effects = append(effectsBetween(state, after, id), p.undecidedEffects(after)...)
 	return p, nil
 }
 

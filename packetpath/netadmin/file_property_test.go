@@ -87,7 +87,8 @@ func drawSample(t *rapid.T) *sample {
 	routes := append(someOf(t, "routes", "fd00::/64", "192.168.1.0/24 via 10.1.0.5", "0.0.0.0/0 via 10.1.0.5"), "10.1.0.0/24")
 	n.Routes = mustRead(t, routes, admin.ParseRoute)
 	_, n.GatewayRoutes, _ = admin.ParseRoutes(someOf(t, "gateways",
-		"192.168.7.0/24 through 0000000123 or 1234567890 else abcdef0123 for person", "::/0 through 12345e6789")...)
+		"192.168.7.0/24 through 0000000123 or 1234567890 else abcdef0123 for person",
+		"10.64.0.0/16 through 0000000123 lan 10.64.1.0/24 inside person outside group=ops", "::/0 through 12345e6789")...)
 	n.Pools = mustRead(t, someOf(t, "pools", "10.1.0.100-10.1.0.200", "fd00::100-fd00::200"), admin.ParsePool)
 	n.DNS.Domain = rapid.SampledFrom([]string{"", "home.arpa"}).Draw(t, "domain")
 	n.DNS.Servers = mustRead(t, someOf(t, "servers", "10.1.0.53", "fd00::53"), admin.ParseIP)
@@ -134,7 +135,7 @@ func drawSample(t *rapid.T) *sample {
 // create makes the sample in a new cluster. It acts as a front end, which may store more than an operator.
 func (s *sample) create(t *testing.T, fail func(...any)) (*Service, vl2.NetworkID) {
 	c := newFileAPI(t)
-	raiseLevel(t, c)
+	allowRanges(t, c)
 	s.change.ID = vl2.MakeNetworkID(c.self.Address, 1)
 	if _, err := c.createNetwork(t.Context(), &s.change, fromFrontEnd); err != nil {
 		fail(err)
@@ -171,7 +172,7 @@ func TestFileRoundTrip(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		first, id := drawSample(r).create(t, r.Fatal)
 		file, second := exported(t, first, id), newFileAPI(t)
-		raiseLevel(t, second)
+		allowRanges(t, second)
 		if _, err := second.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(file)}); err != nil {
 			r.Fatalf("%v\n%s", err, file)
 		}

@@ -90,18 +90,25 @@ func isSameAudience(a, b []string) bool {
 }
 
 // editedGatewayRoutes returns routes with gateways added and removed. A route to add joins the one with its target and its audience. A
-// route to remove takes only its gateways along, and a bare target all routes to it.
+// route to remove takes only its gateways along, or only its options if it has some. A bare target takes all routes to it.
 func editedGatewayRoutes(routes []admin.GatewayRoute, add, remove *admin.NetworkItems) []admin.GatewayRoute {
 	next := admin.WithoutGateways(routes, func(r *admin.GatewayRoute, gateway string) bool {
 		namesTarget := func(unwanted admin.NetworkRoute) bool {
 			return sameRoute(admin.NetworkRoute{Target: r.Target}, unwanted)
 		}
 		namesGateway := func(unwanted admin.GatewayRoute) bool {
-			isMeant := unwanted.Target == r.Target && (len(unwanted.For) == 0 || isSameAudience(unwanted.For, r.For))
+			isMeant := meansRoute(&unwanted, r) && !unwanted.HasLANOptions()
 			return isMeant && slices.Contains(slices.Concat(unwanted.Through, unwanted.Else), gateway)
 		}
 		return slices.ContainsFunc(remove.Routes, namesTarget) || slices.ContainsFunc(remove.GatewayRoutes, namesGateway)
 	})
+	for i := range next {
+		for _, unwanted := range remove.GatewayRoutes {
+			if meansRoute(&unwanted, &next[i]) {
+				editLANOptions(&next[i], &admin.GatewayRoute{}, &unwanted)
+			}
+		}
+	}
 	for _, r := range add.GatewayRoutes {
 		i := slices.IndexFunc(next, func(have admin.GatewayRoute) bool { return have.Target == r.Target && isSameAudience(have.For, r.For) })
 		if i < 0 {
@@ -110,8 +117,20 @@ func editedGatewayRoutes(routes []admin.GatewayRoute, add, remove *admin.Network
 		}
 		have := &next[i] // a gateway that it has already moves to the new place
 		have.Through, have.Else = edited(have.Through, r.Through, r.Else, equal), edited(have.Else, r.Else, r.Through, equal)
+		editLANOptions(have, &r, &admin.GatewayRoute{Inside: r.Outside, Outside: r.Inside})
 	}
 	return next
+}
+
+// meansRoute reports whether a route to remove is about another one.
+func meansRoute(unwanted, r *admin.GatewayRoute) bool {
+	return unwanted.Target == r.Target && (len(unwanted.For) == 0 || isSameAudience(unwanted.For, r.For))
+}
+
+func editLANOptions(r, add, remove *admin.GatewayRoute) {
+	r.LANs = edited(r.LANs, add.LANs, remove.LANs, equal)
+	r.Inside = edited(r.Inside, add.Inside, remove.Inside, strings.EqualFold)
+	r.Outside = edited(r.Outside, add.Outside, remove.Outside, strings.EqualFold)
 }
 
 // hasGatewayRoute reports whether one of the routes has the target and a gateway of another one.
@@ -124,6 +143,11 @@ func hasGatewayRoute(have, unwanted admin.GatewayRoute) bool {
 // WithGateway returns the command that makes a device a gateway to some ranges, beside those that they have. The log refuses it with
 // [network.ErrChanged] if the routes have changed since.
 func WithGateway(n *network.Network, device vl1.Address, targets []netip.Prefix) fsm.Command {
+	return WithGatewayIn(n, device, targets, nil)
+}
+
+// WithGatewayIn is [WithGateway] for a device whose subnets are known. These need [network.RangesLevel].
+func WithGatewayIn(n *network.Network, device vl1.Address, targets, subnets []netip.Prefix) fsm.Command {
 	routes := slices.Clone(n.GatewayRoutes)
 	for i := range routes {
 		if r := &routes[i]; slices.Contains(targets, r.Target) && !r.HasGateway(device) {
@@ -133,6 +157,11 @@ func WithGateway(n *network.Network, device vl1.Address, targets []netip.Prefix)
 	for _, target := range targets {
 		if !n.HasGatewayRoute(target) {
 			routes = append(routes, network.GatewayRoute{Target: target, Through: []vl1.Address{device}})
+		}
+	}
+	for i := range routes {
+		if slices.Contains(targets, routes[i].Target) {
+			routes[i].AddSubnets(subnets)
 		}
 	}
 	return setGateways(n, routes)

@@ -33,7 +33,7 @@ func gatewayRouteFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 			all = append(all, newFlaw(broken, "route-twice", r.Target,
 				"devices ignore route %s: they use only the first route to that range; remove one of them", text))
 		}
-		for _, word := range r.For {
+		for _, word := range r.Words() {
 			if why := audienceFlaw(n.Network, word); why != "" {
 				all = append(all, newFlaw(broken, "route-audience", word, "route %s: %s", text, why))
 			}
@@ -61,11 +61,15 @@ func audienceFlaw(n *network.Network, word string) string {
 // addUnknownAudience names the new words after "for" that are taken for the name of a device that does not exist.
 func (l *effectList) addUnknownAudience(set *network.Set, old, n *network.Network) {
 	for i := range n.GatewayRoutes {
-		for _, word := range n.GatewayRoutes[i].For {
-			isOld := slices.ContainsFunc(old.GatewayRoutes, func(r network.GatewayRoute) bool { return slices.Contains(r.For, word) })
+		for _, word := range n.GatewayRoutes[i].Words() {
+			isOld := slices.ContainsFunc(old.GatewayRoutes, func(r network.GatewayRoute) bool { return slices.Contains(r.Words(), word) })
 			if w, err := reach.Word(n, word); !isOld && err == nil && w.Kind == policy.Named && !meansAny(set, n, word) {
-				l.addf("route-audience", word, "the route to %s is for %s, but no device or value of a tag is called so; "+
-					"for a group of the sign-in, write group=%[2]s", n.GatewayRoutes[i].Target, word)
+				relation := "names"
+				if slices.Contains(n.GatewayRoutes[i].For, word) {
+					relation = "is for"
+				}
+				l.addf("route-audience", word, "the route to %s %s %s, but no device or value of a tag is called so; "+
+					"for a group of the sign-in, write group=%[3]s", n.GatewayRoutes[i].Target, relation, word)
 			}
 		}
 	}

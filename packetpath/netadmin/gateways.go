@@ -26,7 +26,10 @@ func gatewayRoutesToLog(all []admin.GatewayRoute, n *network.Network) error {
 		if err := errors.Join(badThrough, badSpare); err != nil {
 			return fmt.Errorf("route %s: %w", r, err)
 		}
-		n.GatewayRoutes = append(n.GatewayRoutes, network.GatewayRoute{Target: r.Target.Masked(), Through: through, Else: spare, For: r.For})
+		n.GatewayRoutes = append(n.GatewayRoutes, network.GatewayRoute{
+			Target: r.Target.Masked(), Through: through, Else: spare, For: r.For,
+			LANs: r.LANs, Inside: r.Inside, Outside: r.Outside,
+		})
 	}
 	return nil
 }
@@ -40,6 +43,7 @@ func gatewayRoutesWith(n *network.Network, nameOf func(vl1.Address) string) (all
 	for i := range n.GatewayRoutes {
 		r := &n.GatewayRoutes[i]
 		route := admin.GatewayRoute{Target: r.Target, Through: each(r.Through, nameOf), For: r.For}
+		route.LANs, route.Inside, route.Outside = r.LANs, r.Inside, r.Outside
 		if len(r.Else) > 0 {
 			route.Else = each(r.Else, nameOf)
 		}

@@ -91,7 +91,7 @@ func routesAt(c *Service, id vl2.NetworkID, a vl1.Address) string {
 	state := c.view.State()
 	n, _ := state.Networks.Network(id)
 	nowhere := func(vl1.Address) gateway.Site { return gateway.Site{} }
-	chooser := &gateway.Chooser{Networks: state.Networks, Health: c.health.Of(state), SiteOf: nowhere}
+	chooser := &gateway.Chooser{Networks: state.Networks, Health: c.health.Of(state), Level: state.Feature(), SiteOf: nowhere}
 	routes, _ := chooser.Routes(n, state.Networks.DeviceOrEmpty(id, a))
 	return strings.Join(each(routes[1:], func(r vl2.Route) string { return fmt.Sprint(r.Target, " ", r.Via) }), ", ")
 }

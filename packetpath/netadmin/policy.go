@@ -114,7 +114,7 @@ func checkPolicy(n *network.Network, q *network.Change) error {
 // GroupsIn returns the groups of the sign-in that the settings of a network name. Of a person's groups, only those in use are stored.
 func GroupsIn(n *network.Network) (groups []string) {
 	for i := range n.GatewayRoutes {
-		for _, word := range n.GatewayRoutes[i].For {
+		for _, word := range n.GatewayRoutes[i].Words() {
 			if group, ok := policy.GroupOf(word); ok {
 				groups = append(groups, group)
 			}

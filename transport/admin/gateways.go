@@ -18,7 +18,17 @@ type GatewayRoute struct {
 	Through []string `json:"through" limit:"16"`
 	Else    []string `json:"else,omitempty" limit:"16"`         // gateways for the time in which all of Through are down
 	For     []string `json:"for,omitempty" limit:"16,each=127"` // names, tags and groups of the devices that get the route; none: all
+
+	// LANs are the subnets of the gateways. A device at their site with an address in one gets no route. They need feature level 6.
+	LANs []netip.Prefix `json:"lans,omitempty" limit:"16"`
+	// Inside are names, tags and groups of devices that count as in the LAN whenever they are at its site. They need feature level 6.
+	Inside []string `json:"inside,omitempty" limit:"16,each=127"`
+	// Outside are names, tags and groups of devices that never count as in the LAN. They need feature level 6.
+	Outside []string `json:"outside,omitempty" limit:"16,each=127"`
 }
+
+// HasLANOptions reports whether the route has LANs, Inside or Outside.
+func (r *GatewayRoute) HasLANOptions() bool { return len(r.LANs)+len(r.Inside)+len(r.Outside) > 0 }
 
 // Gateway is a device that a [GatewayRoute] names.
 type Gateway struct {
@@ -69,6 +79,20 @@ func (r *GatewayRoute) String() string {
 	if len(r.For) > 0 {
 		text += " for " + strings.Join(r.For, " and ")
 	}
+	return text + r.LANOptions()
+}
+
+// LANOptions returns " lan 192.168.7.0/24 inside phones outside laptop", or "".
+func (r *GatewayRoute) LANOptions() (text string) {
+	var lans []string
+	for _, p := range r.LANs {
+		lans = append(lans, p.String())
+	}
+	for i, list := range [][]string{lans, r.Inside, r.Outside} {
+		if len(list) > 0 {
+			text += " " + lanWords[i] + " " + strings.Join(list, " and ")
+		}
+	}
 	return text
 }
 
@@ -90,6 +114,19 @@ func WithoutGateways(routes []GatewayRoute, isGone func(r *GatewayRoute, gateway
 // routeWords divide the names in a route.
 var routeWords = []string{"through", "via", "else", "for", "or", "and", ","}
 
+// lanWords begin the options of a route. Devices may be called so, too: see [beginsLANOption].
+var lanWords = []string{"lan", "inside", "outside"}
+
+func isLANWord(word string) bool { return slices.Contains(lanWords, strings.ToLower(word)) }
+
+// beginsLANOption reports whether the words after a name begin an option. Otherwise they belong to the name.
+func beginsLANOption(words []string) bool {
+	if len(words) < 2 || !isLANWord(words[0]) || slices.Contains(routeWords, strings.ToLower(words[1])) {
+		return false
+	}
+	return !strings.EqualFold(words[0], "lan") || looksLikeIP(words[1])
+}
+
 // quotes may stand around a name.
 const quotes = "\"'`“”‘’"
 
@@ -99,7 +136,7 @@ func FitsRoute(name string) bool {
 	isRouteWord := func(word string) bool { return slices.Contains(routeWords, strings.ToLower(word)) }
 	return name != "" && strings.Join(words, " ") == name && !strings.ContainsAny(name, ",;\ufeff") &&
 		strings.Trim(name, quotes) == name &&
-		!slices.ContainsFunc(words, isRouteWord) && !beginsRoute(name)
+		!slices.ContainsFunc(words, isRouteWord) && !slices.ContainsFunc(words[1:], isLANWord) && !beginsRoute(name)
 }
 
 // ParseRange reads a range such as 192.168.7.0/24. "internet" is the default route of IPv4.
@@ -181,8 +218,18 @@ func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
 		}
 		name = nil
 	}
-	for _, word := range words[2:] {
+	var lans []string
+	options := map[string]*[]string{"lan": &lans, "inside": &r.Inside, "outside": &r.Outside}
+	for i, word := range words[2:] {
 		lower := strings.ToLower(word)
+		if len(name) > 0 && beginsLANOption(words[2+i:]) {
+			endName()
+			if len(*list) == 0 {
+				return r, refuse(fmt.Sprintf("a name is missing before %q", word))
+			}
+			list = options[lower]
+			continue
+		}
 		if !slices.Contains(routeWords, lower) {
 			name = append(name, word)
 			continue
@@ -202,6 +249,13 @@ func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
 	}
 	if endName(); len(*list) == 0 {
 		return r, refuse("a name is missing at the end")
+	}
+	for _, lan := range lans {
+		p, err := netip.ParsePrefix(lan)
+		if err != nil {
+			return r, fmt.Errorf("route %q: %q after lan is not a subnet such as 192.168.7.0/24", text, lan)
+		}
+		r.LANs = append(r.LANs, p.Masked())
 	}
 	return r, nil
 }

@@ -21,6 +21,11 @@ func TestParseRoutes(t *testing.T) {
 		"fd00:7::/64 through 10.1.0.5":                             "fd00:7::/64 through 10.1.0.5",
 		"10.1.0.0/16, ::/0 through a, b, 10.2.0.0/16 via 10.1.0.5": "10.1.0.0/16; 10.2.0.0/16 via 10.1.0.5; ::/0 through a or b",
 
+		"10.5.0.0/16 via a Outside b, c lan 10.5.1.9/24":            "10.5.0.0/16 through a lan 10.5.1.0/24 outside b and c",
+		"10.5.0.0/16 through lan or home lan box for outside sales": "10.5.0.0/16 through lan or home lan box for outside sales",
+		"10.5.0.0/16 through a lan 10.5.1.0":                        "!after lan is not a subnet",
+		"10.5.0.0/16 through a inside b for c":                      "10.5.0.0/16 through a for c inside b",
+
 		"192.168.7.0/24 through":                "!a name is missing at the end",
 		"192.168.7.0/24 through pi1 for":        "!a name is missing at the end",
 		"192.168.7.0/24 through for staff":      `!a name is missing before "for"`,
@@ -54,6 +59,7 @@ func checkReadBack(t *testing.T, r *GatewayRoute) {
 func TestNamesThatFitARouteAreReadBack(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 56))
 	parts := []string{"pi", "1", " ", " ", "or", "For", "else", ",", ";", "'", "“", "é", "10.0.0.1", "internet", "=", "\t", "via"}
+	parts = append(parts, lanWords...)
 	names := func(least int) (all []string) {
 		for n := least + rnd.IntN(3); len(all) < n; {
 			name := ""
@@ -67,7 +73,9 @@ func TestNamesThatFitARouteAreReadBack(t *testing.T) {
 		return all
 	}
 	for range 5000 {
-		checkReadBack(t, &GatewayRoute{Target: netip.MustParsePrefix("192.168.7.0/24"), Through: names(1), Else: names(0), For: names(0)})
+		r := &GatewayRoute{Target: netip.MustParsePrefix("192.168.7.0/24"), Through: names(1), Else: names(0), For: names(0)}
+		r.Inside, r.Outside = names(0), names(0)
+		checkReadBack(t, r)
 	}
 }
 
@@ -79,7 +87,7 @@ func FuzzParseGatewayRoute(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, list := range [][]string{r.Through, r.Else, r.For} {
+		for _, list := range [][]string{r.Through, r.Else, r.For, r.Inside, r.Outside} {
 			for _, name := range list {
 				if !FitsRoute(name) {
 					return

@@ -27,6 +27,12 @@ type InvitationTerms struct {
 	Bridge       bool     `json:"bridge,omitempty"`
 	// GatewayTo are ranges whose gateway the device becomes. It must run Linux: its line turns on forwarding and masquerading.
 	GatewayTo []netip.Prefix `json:"gateway_to,omitempty" limit:"8"`
+	// SiteToSite lets the hosts in those ranges open connections into the network. It needs feature level 6, as do the next two.
+	SiteToSite bool `json:"site_to_site,omitempty"`
+	// NoMasquerade keeps the source addresses of packets from and to those ranges. Their hosts then need a route to the network.
+	NoMasquerade bool `json:"no_masquerade,omitempty"`
+	// SameLAN confirms that the device is in the LAN of the other gateways to those ranges, even if it has another public address.
+	SameLAN bool `json:"same_lan,omitempty"`
 
 	// MovesFrom is a network of another controller. The invitation then lets no device in: its line moves those that are authorized here
 	// from that network to this one, however many they are. It takes no other terms.

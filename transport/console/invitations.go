@@ -119,6 +119,7 @@ func invite(q *request, n *admin.Network) (string, error) {
 	f := q.PostForm
 	r := &admin.InvitationRequest{Network: n.ID, Note: strings.TrimSpace(f.Get("note"))}
 	r.Name, r.Ephemeral = strings.TrimSpace(f.Get("name")), f.Has("ephemeral")
+	r.SiteToSite, r.NoMasquerade, r.SameLAN = f.Has("site-to-site"), f.Has("no-masquerade"), f.Has("same-lan")
 	var usesErr, ttlErr, forErr, tagsErr, gatewayErr error
 	if r.Uses, usesErr = strconv.Atoi(strings.TrimSpace(f.Get("uses"))); usesErr != nil || r.Uses < 1 {
 		usesErr = errors.New("the number of devices must be 1 or more")

@@ -29,6 +29,7 @@ type gatewayRow struct {
 	For     string
 	IsSpare bool
 	Route   string // with this gateway alone
+	Options string // which devices are in the LAN
 }
 
 // networkRoutes is the page with the subnets of a network, and those behind its devices.
@@ -65,7 +66,7 @@ func gatewayRows(n *admin.Network) (rows []gatewayRow) {
 		for i, name := range slices.Concat(r.Through, r.Else) {
 			alone := admin.GatewayRoute{Target: r.Target, Through: []string{name}, For: r.For}
 			if g := n.Gateway(name); g != nil {
-				rows = append(rows, gatewayRow{g, r.Target, strings.Join(r.For, ", "), i >= len(r.Through), alone.String()})
+				rows = append(rows, gatewayRow{g, r.Target, strings.Join(r.For, ", "), i >= len(r.Through), alone.String(), r.LANOptions()})
 			}
 		}
 	}

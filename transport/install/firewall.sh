@@ -61,7 +61,8 @@ unload_iptables() {
   delete_chain "$1" nat POSTROUTING "$2"
 }
 
-# load VERSION NAME RULES replaces the rules with that name in one step. It prefers nftables, because firewalld empties iptables at a reload.
+# load VERSION NAME RULES replaces the rules with that name in one step.
+# It prefers nftables, because firewalld empties iptables at a reload.
 load() {
   if refusal=$(echo "$3" | nftables_text "$1" "$2" | nft -f - 2>&1); then
     unload_iptables "$1" "$2"
@@ -80,7 +81,8 @@ unload() {
 }
 
 is_loaded() {
-  nft list chain "ip${1#4}" "$2" forward | grep -q drop || { xt "$1" -t mangle -C FORWARD -j "$2" && xt "$1" -t nat -C POSTROUTING -j "$2"; }
+  nft list chain "ip${1#4}" "$2" forward | grep -q drop ||
+    { xt "$1" -t mangle -C FORWARD -j "$2" && xt "$1" -t nat -C POSTROUTING -j "$2"; }
 } >/dev/null 2>&1
 
 # accept_marked VERSION CHAIN MARK lets marked packets through the FORWARD chain of iptables, where Docker and ufw drop by default.

@@ -188,7 +188,8 @@ stop() {
 # firewalld_hint prints commands that open only the way through this machine. The zone "trusted" would open all its ports, too.
 firewalld_hint() {
   firewall-cmd --state >/dev/null 2>&1 && ! firewall-cmd --info-policy="$interface-out" >/dev/null 2>&1 || return 0
-  echo "firewalld rejects forwarded packets. These commands allow them. Devices then reach only the ports that you add to the zone $interface."
+  echo "firewalld rejects forwarded packets. These commands allow them."
+  echo "On this machine itself, devices then reach only the ports that you add to the zone $interface."
   echo "  firewall-cmd --permanent --new-zone=$interface"
   echo "  firewall-cmd --permanent --zone=$interface --add-interface=$interface"
   firewalld_policy "$interface-out" "$interface" ANY
@@ -219,10 +220,11 @@ check() {
     echo 'arp_ignore is not 0, so this gateway cannot answer for the next hop. Devices will lose it while the cluster is away.'
   accepting='^table ip6\{0,1\} filter '
   xt 4 -S FORWARD >/dev/null 2>&1 || accepting='^$'
-  nft list chains 2>/dev/null | sed -n '/^table /h; /hook forward.*policy drop/{x;p;x;}' | grep -v "$accepting" | sort -u | while read -r table; do
-    echo "The firewall (nftables, ${table% \{}) drops forwarded packets by default. Add this rule to its forward chain:"
-    echo "  meta mark and $to_accept != 0 accept"
-  done
+  nft list chains 2>/dev/null | sed -n '/^table /h; /hook forward.*policy drop/{x;p;x;}' | grep -v "$accepting" | sort -u |
+    while read -r table; do
+      echo "The firewall (nftables, ${table% \{}) drops forwarded packets by default. Add this rule to its forward chain:"
+      echo "  meta mark and $to_accept != 0 accept"
+    done
   firewalld_hint
 }
 

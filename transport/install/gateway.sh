@@ -78,7 +78,9 @@ start_at_boot() {
     name=${gateway_unit##*/}
     gateway_unit_text >"$gateway_unit" && systemctl daemon-reload && systemctl enable --quiet "$name" || return
     # The unit of an older line is active without a process.
-    if [ "$(systemctl show --property SubState "$name")" = SubState=exited ]; then systemctl restart "$name"; else systemctl start "$name"; fi
+    action=start
+    [ "$(systemctl show --property SubState "$name")" != SubState=exited ] || action=restart
+    systemctl $action "$name"
   elif [ -d "${gateway_local%/*}" ]; then
     is_watched=$(grep -s watch "$gateway_local")
     printf '#!/bin/sh\nsh %s start && { sh %s watch >/dev/null 2>&1 & }\n' "$gateway_file" "$gateway_file" >"$gateway_local" &&

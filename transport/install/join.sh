@@ -6,14 +6,14 @@ foreign_roots='@FOREIGN_ROOTS@' # a device with one of these keeps its planet
 @CLIENT@
 # These post the device to a URL, after the options that verify its server. They set $status and $answer.
 post_by_curl() {
-  reply=$(curl -gsS --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "device=$address${subnets:+&subnets=$subnets}" --data-urlencode "host=$(uname -n)" "$@" 2>&1)
+  reply=$(curl -gsS --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "$form" --data-urlencode "host=$(uname -n)" "$@" 2>&1)
   answer=$(printf '%s\n' "$reply" | sed '$d')
   status=$(printf '%s\n' "$reply" | tail -n 1)
 }
 
 post_by_wget() {
   ! wget --help 2>&1 | grep -q content-on-error || set -- --content-on-error --connect-timeout=4 "$@" # not that of BusyBox
-  reply=$(wget -qSO- -t 1 -T 40 --post-data "device=$address${subnets:+&subnets=$subnets}&host=$(uname -n | tr -cd 'A-Za-z0-9._-')" "$@" 2>&1)
+  reply=$(wget -qSO- -t 1 -T 40 --post-data "$form&host=$(uname -n | tr -cd 'A-Za-z0-9._-')" "$@" 2>&1)
   code=$?
   status=$(printf '%s\n' "$reply" | sed -n 's|^  HTTP/[^ ]* \([0-9]*\).*|\1|p' | tail -n 1)
   answer=$(printf '%s\n' "$reply" | grep -v '^  ') || answer="wget has failed with exit code $code."
@@ -21,6 +21,7 @@ post_by_wget() {
 
 # ask ACTION posts to the first member that can answer, and sets $answer. It fails if the answer is a refusal, or if none comes.
 ask() {
+  form="device=$address${subnets:+&subnets=$subnets}"
   post=post_by_curl servers=$links
   command -v curl >/dev/null || post=post_by_wget servers=$wget_links
   for _ in 1 2 3 4 5; do

@@ -20,9 +20,10 @@ import (
 // Applicant is a device that wants to get in.
 type Applicant struct {
 	Address  vl1.Address
-	Name     string        // that it suggests; any text
-	From     netip.Addr    // of the request, for the audit log
-	Patience time.Duration // how long the request waits until the device asks for the network
+	Name     string         // that it suggests; any text
+	From     netip.Addr     // of the request, for the audit log
+	Patience time.Duration  // how long the request waits until the device asks for the network
+	Subnets  []netip.Prefix // of its interfaces, as the line of a gateway reports them
 }
 
 var (

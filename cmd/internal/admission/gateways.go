@@ -2,12 +2,14 @@ package admission
 
 import (
 	"fmt"
+	"net/http"
 	"net/netip"
 	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -18,6 +20,9 @@ func checkGateway(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) er
 	switch {
 	case !isFinalized(s):
 		return needsFinalize("an invitation for a gateway")
+	case hasGatewayOptions(&q.InvitationTerms) && s.Feature() < network.RangesLevel: // an older member would ignore them
+		why := fmt.Sprintf("--site-to-site, --no-masquerade and --same-lan need feature level %d", network.RangesLevel)
+		return admin.Refuse("", why, "rootctl upgrade finalize")
 	case q.Ephemeral:
 		return admin.Refuse("", "a gateway cannot be ephemeral: its routes would name a device that is gone", "")
 	}
@@ -32,6 +37,55 @@ func checkGateway(s *fsm.State, q *admin.InvitationRequest, n *network.Entry) er
 	return nil
 }
 
+func hasGatewayOptions(t *admin.InvitationTerms) bool {
+	return t.SiteToSite || t.NoMasquerade || t.SameLAN
+}
+
+// checkGatewayOptions refuses options that would have no effect.
+func checkGatewayOptions(t *admin.InvitationTerms) error {
+	hasLAN := slices.ContainsFunc(t.GatewayTo, func(p netip.Prefix) bool { return p.Bits() > 0 })
+	if hasGatewayOptions(t) && !hasLAN {
+		return admin.Refuse("", "--site-to-site, --no-masquerade and --same-lan are for a gateway to a LAN", "add --gateway 192.168.7.0/24")
+	}
+	return nil
+}
+
+// gatewayNotes tells the operator which ranges of an invitation have a gateway already, and which routes a new one would not get.
+func gatewayNotes(s *fsm.State, n *network.Network, t *admin.InvitationTerms) (notes []string) {
+	for _, target := range t.GatewayTo {
+		others := netadmin.GatewaysElsewhere(s, n, target, 0, gateway.Site{})
+		switch {
+		case others == "" || t.SameLAN:
+		case s.Feature() < network.RangesLevel:
+			notes = append(notes, fmt.Sprintf("%s has a gateway already: %s. The new one must be in the same LAN", target, others))
+		default:
+			notes = append(notes, fmt.Sprintf("%s has a gateway already: %s. A device at another public address is refused; "+
+				"if it is in the same LAN, add --same-lan", target, others))
+		}
+	}
+	return append(notes, netadmin.CoveringNotes(s, n, t.GatewayTo)...)
+}
+
+// checkSite refuses a gateway that may be in another LAN with the same range. After a failover, an address would mean another machine.
+func checkSite(s *fsm.State, v *records.Invitation, who Applicant) error {
+	n, ok := s.Networks.Network(v.Network)
+	if !ok || v.SameLAN || s.Feature() < network.RangesLevel {
+		return nil
+	}
+	site := gateway.SiteOf(s, who.Address)
+	if !site.IsKnown() { // the log does not have the device yet, or it is a device of an upstream
+		site = gateway.SiteAt(who.From)
+	}
+	for _, target := range v.GatewayTo {
+		if netadmin.GatewaysElsewhere(s, n.Network, target, who.Address, site) != "" {
+			const text = "%s has a gateway already, which is not known to have the public address of this device. " +
+				"If both are in the same LAN, ask for an invitation with --same-lan. Two different LANs need different ranges."
+			return &Rejection{http.StatusConflict, fmt.Sprintf(text, target)}
+		}
+	}
+	return nil
+}
+
 // gainsRoute reports whether an invitation would make a device the gateway of a further route.
 func gainsRoute(s *fsm.State, v *records.Invitation, device vl1.Address) bool {
 	n, ok := s.Networks.Network(v.Network)
@@ -41,10 +95,15 @@ func gainsRoute(s *fsm.State, v *records.Invitation, device vl1.Address) bool {
 }
 
 // addGateway makes the device of an invitation a gateway, if that is among its terms.
-func addGateway(tx *records.Tx, v *records.Invitation, device vl1.Address) {
-	if n, ok := tx.State.Networks.Network(v.Network); ok && gainsRoute(tx.State, v, device) {
-		tx.Add(netadmin.WithGateway(n.Network, device, v.GatewayTo))
+func addGateway(tx *records.Tx, v *records.Invitation, who Applicant) {
+	n, ok := tx.State.Networks.Network(v.Network)
+	if !ok || !gainsRoute(tx.State, v, who.Address) {
+		return
 	}
+	if tx.State.Feature() < network.RangesLevel {
+		who.Subnets = nil
+	}
+	tx.Add(netadmin.WithGatewayIn(n.Network, who.Address, v.GatewayTo, who.Subnets))
 }
 
 // removeGateways takes the devices of an invitation out of the routes that it has put them in.

@@ -67,6 +67,9 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 	if why != "" {
 		return admin.Refuse("", why, "")
 	}
+	if err := checkGatewayOptions(&q.InvitationTerms); err != nil {
+		return err
+	}
 	if q.MovesFrom != 0 {
 		return checkMove(s, q)
 	}
@@ -145,6 +148,7 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		if getsNames(n, q) {
 			made.Notes = []string{"the network gets the service dns, so that devices have names"}
 		}
+		made.Notes = append(made.Notes, gatewayNotes(a.state(), n.Network, &q.InvitationTerms)...)
 		return made, nil
 	}
 	made.Shell, made.PowerShell, made.Link, made.Notes = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL, a.addNames(ctx, n, q)
@@ -154,6 +158,7 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 	}
 	if len(v.GatewayTo) > 0 {
 		made.PowerShell, made.Link, made.LinkIPv6 = "", "", ""
+		made.Notes = append(made.Notes, gatewayNotes(a.state(), n.Network, &q.InvitationTerms)...)
 	}
 	admin.Expect(ctx, made)
 	if attempt := admin.AttemptOf(ctx); attempt != nil {

@@ -123,6 +123,9 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 	if err != nil {
 		return err
 	}
+	if err := checkSite(tx.State, v, who); err != nil {
+		return err
+	}
 	v.Used++
 	v.Last = who.Address
 	if isFinalized(tx.State) {
@@ -133,6 +136,6 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
 		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge, Vouched: v.Name != "",
 	})
-	addGateway(tx, v, who.Address)
+	addGateway(tx, v, who)
 	return nil
 }

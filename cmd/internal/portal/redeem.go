@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -41,11 +42,22 @@ func (p *Portal) applicationOf(r *http.Request) (*records.Invitation, vl1.Addres
 	return v, a, err
 }
 
+// subnetsOf returns the subnets that the line of a gateway reports. They are optional, so it skips what it cannot read.
+func subnetsOf(r *http.Request) (subnets []netip.Prefix) {
+	for text := range strings.SplitSeq(r.PostFormValue("subnets"), ",") {
+		if p, err := netip.ParsePrefix(text); err == nil && !p.IsSingleIP() {
+			subnets = append(subnets, p.Masked())
+		}
+	}
+	return subnets
+}
+
 // redeem lets the device of a request in, and returns a sentence about it.
 func (p *Portal) redeem(r *http.Request, name string, patience time.Duration) (string, error) {
 	v, a, err := p.applicationOf(r)
 	if err == nil {
-		err = p.Admission.Redeem(r.Context(), codeOf(r), admission.Applicant{Address: a, Name: name, From: sourceOf(r), Patience: patience})
+		who := admission.Applicant{Address: a, Name: name, From: sourceOf(r), Patience: patience, Subnets: subnetsOf(r)}
+		err = p.Admission.Redeem(r.Context(), codeOf(r), who)
 	}
 	switch {
 	case errors.Is(err, admission.ErrIsIn):
@@ -111,7 +123,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	}
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
-	script.GatewayTo = v.GatewayTo
+	script.GatewayTo, script.SiteToSite, script.NoMasquerade = v.GatewayTo, v.SiteToSite, v.NoMasquerade
 	if at := p.o.Listens(); at.Addr().Is4() {
 		script.TCP = at
 	}

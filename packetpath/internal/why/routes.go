@@ -28,6 +28,7 @@ const (
 	IsInLAN
 	ForOthers
 	NoGateway // none is authorized and has an address
+	CoversOwn // the sender is a gateway to a part of the range
 )
 
 // routeTo returns the most specific route for an address that the sender gets, and the same of those that are left out. Either may be nil.
@@ -82,6 +83,10 @@ func (d *diagnosis) withoutRoute(leftOut *Route) *cause {
 	case leftOut.LeftOut == ForOthers:
 		c.finding += fmt.Sprintf(": the route to %s is only for %s", leftOut.Target, strings.Join(leftOut.For, " and "))
 		c.hint = "add the device to the route, or give it such a tag or group"
+	case leftOut.LeftOut == CoversOwn:
+		c.finding += fmt.Sprintf(": it is a gateway to a part of %s, and would send its own range there", leftOut.Target)
+		c.hint = "add a narrower route that leaves out the range of this gateway"
+		c.command = d.command(`set NETWORK --add-route "RANGE through DEVICE"`)
 	default:
 		c.kind, c.hint = admin.CauseGateway, "authorize a gateway, and give it an address in this IP version"
 		c.finding += fmt.Sprintf(": no gateway of the route to %s can be used%s", leftOut.Target, d.otherGateways(leftOut))
@@ -96,6 +101,9 @@ func (d *diagnosis) outside(r *Route) bool {
 		relation = "is in"
 	}
 	why := fmt.Sprintf("%s %s %s itself, so this connection does not cross the network", d.Sender, relation, r.Target)
+	if r.LeftOut == IsInLAN {
+		why += `; if that is wrong, add "outside DEVICE" to the route`
+	}
 	d.note("route", admin.CheckNotMade, why)
 	d.out.Cause, d.out.Finding = admin.CauseUnknown, why
 	return false

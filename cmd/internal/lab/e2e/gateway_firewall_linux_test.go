@@ -43,9 +43,9 @@ var (
 	throughGateway = []string{"device reaches lan as 192.168.7.11", "device reaches lan6 as 2001:db8:7::11"}
 	throughExit    = []string{"device reaches beyond-internet as 192.168.7.11", "device reaches beyond-internet6 as 2001:db8:7::11"}
 	throughDocker  = []string{
-		"container reaches lan as 192.168.7.11", "container reaches camera as 192.168.50.1", "container reaches beyond-internet as 192.168.7.11",
-		"container reaches beyond-private as 192.168.7.11", "container reaches beyond-link-local as 192.168.7.11",
-		"device reaches published-in-network as 10.20.0.2",
+		"container reaches lan as 192.168.7.11", "container reaches camera as 192.168.50.1",
+		"container reaches beyond-internet as 192.168.7.11", "container reaches beyond-private as 192.168.7.11",
+		"container reaches beyond-link-local as 192.168.7.11", "device reaches published-in-network as 10.20.0.2",
 	}
 	throughDockerAlone = []string{"container reaches device as 10.20.0.1", "device reaches published-in-lan as 10.20.0.2"}
 )
@@ -195,7 +195,8 @@ func TestGatewayDirections(t *testing.T) {
 			m.finds("after a refused line", gatewayAsDevice, throughExit, routed)
 
 			m.invite(install.Invitation{}, slices.Concat(gatewayLANs, []string{"192.168.7.11/32"})...)
-			m.sh("nft flush ruleset || iptables -t mangle -F; until %s check; do sleep 1; done; systemctl reload %s", gatewayProgram, gatewayUnit)
+			m.sh("nft flush ruleset || iptables -t mangle -F; until %s check; do sleep 1; done", gatewayProgram)
+			m.sh("systemctl reload " + gatewayUnit) // it waits until the watcher has restored all rules
 			m.finds("one direction again, with its own address", gatewayAsDevice, throughExit, throughGateway, gatewayAsHost[:1])
 
 			m.sh("%s", m.undo)

@@ -63,7 +63,8 @@ prepare() {
 start_container() {
   # shellcheck disable=SC2046 # a list of libraries
   tar -chf - /bin/busybox $(ldd /bin/busybox | grep -o '/[^ ]*') /srv/www 2>/dev/null | docker import - web
-  docker run --detach --name web --publish 8080:80 web /bin/busybox sh -c "/bin/busybox httpd -p 81 -h /srv/www; /bin/busybox httpd -f -h /srv/www"
+  docker run --detach --name web --publish 8080:80 web \
+    /bin/busybox sh -c "/bin/busybox httpd -p 81 -h /srv/www; /bin/busybox httpd -f -h /srv/www"
   docker inspect --format '{{.NetworkSettings.SandboxKey}}' web >/run/container
 }
 
