@@ -95,7 +95,9 @@ func leaves(v reflect.Value, path string) map[string]reflect.Value {
 }
 
 // checkEveryField changes each field of T by itself. The log must store the change, and the diff must show it in its text.
-func checkEveryField[T any](t *testing.T, prepare func(*T), encode func([]byte, *T) []byte, diff func(a, b *T) []Difference, hidden ...string) {
+func checkEveryField[T any](
+	t *testing.T, prepare func(*T), encode func([]byte, *T) []byte, diff func(a, b *T) []Difference, hidden ...string,
+) {
 	filled := func() *T {
 		v := new(T)
 		fill(reflect.ValueOf(v).Elem())

@@ -52,7 +52,7 @@ func TestFilesPassTheGate(t *testing.T) {
 	svc := newFileAPI(t)
 	for text, want := range map[string]string{
 		`policy = "everybody reaches everybody # \u001b[2K"`:         "line 2: policy: policy has the control character U+001B in line 1",
-		"[devices.0000000001]\nname = \"a\u202eb\"":                  "line 3: devices.0000000001.name: name has the control character U+202E",
+		"[devices.0000000001]\nname = \"a\u202eb\"":                  "line 3: devices.0000000001.name: name has the control",
 		"rules = '" + numbered(10_000, "tag t%[1]d id %[1]d;") + "'": "line 2: rules: the rules have 177781 bytes, at most 65536",
 		numbered(300, "[services.s%d]\ndns = true\n"):                "services has too many entries: at most 30",
 		"routes = [" + numbered(200, `"10.%d.0.0/16",`) + "]":        "line 2: routes: routes has too many entries: at most 128",

@@ -251,7 +251,8 @@ func raceDetector() bool {
 
 func TestEmptyDevicesAreNotDecoded(t *testing.T) {
 	for _, empty := range []string{"{},", "null,"} {
-		p := probe{route: changeDevices.route, target: "/v1/networks/devices", head: `{"devices":[`, unit: empty, count: MaxDeviceChanges, tail: "]}"}
+		p := probe{route: changeDevices.route, target: "/v1/networks/devices"}
+		p.head, p.unit, p.count, p.tail = `{"devices":[`, empty, MaxDeviceChanges, "]}"
 		o := p.send(t.Context())
 		if o.refusal == nil || o.refusal.Why != "devices[0].address is missing" || o.read > 1024 {
 			t.Errorf("%s: got %v after %d bytes", empty, o.refusal, o.read)

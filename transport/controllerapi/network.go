@@ -401,7 +401,8 @@ type extras map[string]any
 // maxExtras is how many bytes of extras a network or a device can store. ZeroTier's controller stores none.
 const maxExtras = 16 << 10
 
-// withoutControls replaces control characters in all texts, as in names. The gate would refuse them, and some front ends crash on an error.
+// withoutControls replaces control characters in all texts, as in names. The gate would refuse them, and some front ends crash on
+// an error.
 func (e extras) withoutControls() extras {
 	cleaned := make(extras, len(e))
 	for key, v := range e {
