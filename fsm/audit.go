@@ -9,7 +9,7 @@ import (
 )
 
 // Audit adds at most [MaxAuditEntry] records to the audit log. A record is proposed after the change that it describes,
-// unless the change has carried it in its [Proposal].
+// unless the change has carried it in its [Proposal]. A record with the ID of an earlier one corrects it.
 type Audit struct{ Records []AuditRecord }
 
 // AuditRecord is a change that a person or a tool made.
@@ -18,6 +18,13 @@ type AuditRecord struct {
 	By     string // at most 64 bytes
 	Member string // the member that made the change; at most 64 bytes
 	What   string // at most 255 bytes
+
+	// The following need [AuditDetailsLevel].
+
+	ID string // from [NewAuditID]; "": the record has none
+	// Details has at most [MaxAuditDetails] bytes, and needs an ID. The state machine does not read it. It is set only in entries: the
+	// state keeps it apart, in [AuditDetailsCollection].
+	Details string
 }
 
 // AuditLog has the last records, the oldest first. From [RecordsLevel] on, earlier ones move to [AuditCollection].
@@ -44,6 +51,7 @@ func (c *Audit) payload(w *wire) {
 
 func (r *AuditRecord) wire(w *wire) {
 	w.time(&r.Time)
+	r.wireDetails(w)
 	text := func(p *string, most int) {
 		w.string(1, p)
 		w.need(len(*p) <= most && !strings.ContainsFunc(*p, unicode.IsControl) && utf8.ValidString(*p), "invalid text")
@@ -78,7 +86,9 @@ func NewAuditRecord(ms int64, by, member, what string) AuditRecord {
 // apply adds records in the order of their times. Repetitions are left out, so an entry may be proposed twice.
 func (c *Audit) apply(f *FSM) error {
 	for _, r := range c.Records {
-		f.record(r)
+		if !f.correctRecord(r) {
+			f.record(r)
+		}
 	}
 	return nil
 }
@@ -87,25 +97,41 @@ func (f *FSM) record(r AuditRecord) {
 	if r.Time == 0 || r.Time > f.st.Time {
 		r.Time = f.st.Time
 	}
+	if r.Details == "" && f.st.Audit.repeats(r) {
+		return
+	}
+	f.storeDetails(r)
+	r.Details = ""
 	if oldest := f.st.Audit.add(r); oldest != nil && f.st.Feature() >= RecordsLevel {
 		f.st.Records = f.st.Records.With(oldest.archived())
 	}
 }
 
-// add leaves the records that earlier states show as they are. It copies them only to insert a record that arrives late. It returns
-// the record for which there is no room any more, or nil.
-func (a *AuditLog) add(r AuditRecord) (oldest *AuditRecord) {
-	at, _ := slices.BinarySearchFunc(a.Records, r.Time+1, func(r AuditRecord, t int64) int { return cmp.Compare(r.Time, t) })
-	for i := at - 1; i >= 0 && r.Time-a.Records[i].Time < auditRepeat; i-- {
+// positionAfter returns the index behind the records up to a time.
+func (a *AuditLog) positionAfter(ms int64) int {
+	at, _ := slices.BinarySearchFunc(a.Records, ms+1, func(r AuditRecord, t int64) int { return cmp.Compare(r.Time, t) })
+	return at
+}
+
+// repeats reports whether the previous record of the same author has the same text, and is less than [auditRepeat] older.
+func (a *AuditLog) repeats(r AuditRecord) bool {
+	for i := a.positionAfter(r.Time) - 1; i >= 0 && r.Time-a.Records[i].Time < auditRepeat; i-- {
 		if was := &a.Records[i]; was.By == r.By && was.Member == r.Member {
 			if was.What == r.What {
-				return nil
+				return true
 			}
 			if was.Time != r.Time {
 				break
 			}
 		}
 	}
+	return false
+}
+
+// add leaves the records that earlier states show as they are. It copies them only to insert a record that arrives late. It returns
+// the record for which there is no room any more, or nil.
+func (a *AuditLog) add(r AuditRecord) (oldest *AuditRecord) {
+	at := a.positionAfter(r.Time)
 	if len(a.Records) == MaxAudit {
 		if at == 0 {
 			return &r // older than all stored records

@@ -3,10 +3,10 @@ package fsm
 import (
 	"cmp"
 	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +17,8 @@ import (
 // AuditCollection holds the audit records that are older than those in the [AuditLog]. The state machine only adds to it, and the leader
 // removes from it: see [State.ExpiredAudit].
 //
-// A key is the time in 15 decimal digits, a hyphen and a hash of the value. A value is a JSON object with by, member and what.
+// A key is the time in 15 decimal digits, a hyphen, and the ID of the record or else a hash of the value. A value is a JSON object with
+// by, member and what.
 const AuditCollection = "changes"
 
 // MaxArchivedAudit is the number of records to which the leader reduces [AuditCollection].
@@ -30,7 +31,16 @@ func (r *AuditRecord) archived() record.Record {
 	quote := func(text string) string { return `"` + jsonEscaper.Replace(text) + `"` }
 	value := `{"by":` + quote(r.By) + `,"member":` + quote(r.Member) + `,"what":` + quote(r.What) + `}`
 	hash := sha256.Sum256([]byte(value))
-	return record.Record{Collection: AuditCollection, Key: fmt.Sprintf("%015d-%x", r.Time, hash[:4]), Value: value}
+	key := fmt.Sprintf("%015d-%s", r.Time, cmp.Or(r.ID, hex.EncodeToString(hash[:4])))
+	return record.Record{Collection: AuditCollection, Key: key, Value: value}
+}
+
+// auditIDIn returns the ID in the key of an archived record, or "".
+func auditIDIn(key string) string {
+	if _, id, _ := strings.Cut(key, "-"); isAuditID(id) {
+		return id
+	}
+	return ""
 }
 
 // auditRecordOf returns as much of a record as can be read. Without its time, it expires.
@@ -43,7 +53,7 @@ func auditRecordOf(stored *record.Record) AuditRecord {
 	_ = json.Unmarshal([]byte(stored.Value), &texts)
 	digits, _, _ := strings.Cut(stored.Key, "-")
 	ms, _ := strconv.ParseInt(digits, 10, 64)
-	return AuditRecord{Time: ms, By: texts.By, Member: texts.Member, What: texts.What}
+	return AuditRecord{Time: ms, By: texts.By, Member: texts.Member, What: texts.What, ID: auditIDIn(stored.Key)}
 }
 
 // AuditRecords yields all audit records, the latest first.
@@ -77,23 +87,53 @@ func (s *State) ExpiredAudit(now int64, limit int) (deletions []record.Record) {
 		if remaining <= limit {
 			return deletions
 		}
-		keys[r.By] = append(keys[r.By], stored.Key)
+		holder := shareHolder(r.By)
+		keys[holder] = append(keys[holder], stored.Key)
 	}
-	for _, key := range beyondFairShare(keys, limit) {
+	for _, key := range beyondFairShare(keys, limit, func(string) int { return 1 }) {
 		deletions = append(deletions, record.Record{Collection: AuditCollection, Key: key})
 	}
 	return deletions
 }
 
-// beyondFairShare divides room among authors. Each gets an equal share, and what one does not need goes to the others.
-func beyondFairShare(keys map[string][]string, room int) (beyond []string) {
-	lists := slices.SortedFunc(maps.Values(keys), func(a, b []string) int {
-		return cmp.Or(len(a)-len(b), strings.Compare(a[0], b[0])) // a share is rounded down, so the first loses more
+// InvitationAuthor, followed by the ID of an invitation, is the author of the records of its uses.
+const InvitationAuthor = "invitation "
+
+// shareHolder returns whose share of the audit log an author uses. All invitations have one share: a script can make any number of them,
+// and each would otherwise get as much room as an operator.
+func shareHolder(author string) string {
+	if strings.HasPrefix(author, InvitationAuthor) {
+		return InvitationAuthor
+	}
+	return author
+}
+
+// beyondFairShare divides room among authors, and returns the keys that do not fit. Each author gets an equal share for its latest keys,
+// and what one does not need goes to the others. keys are by author, the oldest first.
+func beyondFairShare(keys map[string][]string, room int, sizeOf func(key string) int) (beyond []string) {
+	type claim struct {
+		keys []string
+		size int
+	}
+	claims := make([]claim, 0, len(keys))
+	for _, list := range keys {
+		c := claim{keys: list}
+		for _, key := range list {
+			c.size += sizeOf(key)
+		}
+		claims = append(claims, c)
+	}
+	slices.SortFunc(claims, func(a, b claim) int {
+		return cmp.Or(a.size-b.size, strings.Compare(a.keys[0], b.keys[0])) // a share is rounded down, so the first loses more
 	})
-	for i, list := range lists {
-		kept := min(len(list), room/(len(lists)-i))
-		beyond = append(beyond, list[:len(list)-kept]...)
-		room -= kept
+	for i, c := range claims {
+		share := room / (len(claims) - i)
+		for c.size > share {
+			beyond = append(beyond, c.keys[0])
+			c.size -= sizeOf(c.keys[0])
+			c.keys = c.keys[1:]
+		}
+		room -= c.size
 	}
 	return beyond
 }

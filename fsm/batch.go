@@ -61,7 +61,10 @@ func applyInBatch(f *FSM, c Command) error {
 
 // Try returns the state as it would be after a batch, or why the batch would be refused. It runs the code that applies the log, so a dry
 // run and the real one cannot disagree. Any goroutine.
-func (s *State) Try(c *Batch, now time.Time) (*State, error) {
+func (s *State) Try(c *Batch, now time.Time) (*State, error) { return s.TryAs("", c, now) }
+
+// TryAs is [State.Try] for a batch whose [Proposal] has an audit record by an author.
+func (s *State) TryAs(author string, c *Batch, now time.Time) (*State, error) {
 	body, err := (&Proposal{Command: c}).encode()
 	if err != nil {
 		return nil, err
@@ -72,6 +75,7 @@ func (s *State) Try(c *Batch, now time.Time) (*State, error) {
 	}
 	scratch := &FSM{st: *s, at: s.Index + 1, nets: network.NewWriter(s.Networks)}
 	scratch.st.Time = max(s.Time, now.UnixMilli())
+	scratch.nets.SetAuthor(author)
 	scratch.nets.SetLevel(s.Feature())
 	scratch.nets.SetCertificateLead(s.CertificateTime() - s.Time)
 	if err := p.Command.apply(scratch); err != nil {

@@ -289,8 +289,8 @@ func (s *State) putPeers(all []table.Record) error {
 }
 
 // KeepFrom gives the state of a past moment what must not go back, from a later state of the same cluster: the planet, because clients
-// refuse an older one; the time of certificates, for the same reason; the records, as far as their networks exist; and the index. It is
-// for a state machine without a log. [FSM.Amend] then takes back the records that should go back.
+// refuse an older one; the time of certificates, for the same reason; the records, as far as their networks exist; the audit log; and
+// the index. It is for a state machine without a log. [FSM.Amend] then takes back the records that should go back.
 func (f *FSM) KeepFrom(later *State) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -298,7 +298,8 @@ func (f *FSM) KeepFrom(later *State) {
 	if later.Feature() > f.st.Feature() { // the records need it
 		f.st.Settings, _ = f.st.Settings.With(levelKey, later.Settings.ExplicitValue(levelKey)) // the log has taken that value
 	}
-	f.st.Records = later.Records
+	f.st.Records, f.st.Audit = later.Records, later.Audit
+	f.st.Audit.Records = slices.Clip(later.Audit.Records) // each state appends to a list of its own
 	for n := range later.Networks.Networks() {
 		if _, exists := f.st.Networks.Network(n.ID); !exists {
 			f.st.Records = f.st.Records.WithoutNetwork(n.ID)

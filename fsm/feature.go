@@ -42,7 +42,7 @@ func (s *State) CheckLevel(entry []byte) error {
 		return nil // the cluster uses everything that this binary can write
 	}
 	switch k {
-	case KindSetting, KindSettings, KindNetwork, KindDevices, KindBatch, KindPlanet:
+	case KindSetting, KindSettings, KindAudit, KindNetwork, KindDevices, KindBatch, KindPlanet:
 		e, err := Decode(entry)
 		if err != nil {
 			return err

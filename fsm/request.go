@@ -183,6 +183,9 @@ func (f *FSM) applyProposal(body []byte) error {
 	if err := f.st.CheckCommand(p.Command); err != nil {
 		return err
 	}
+	if p.Audit != nil && p.Audit.level() > f.st.Feature() {
+		return f.st.levelTooLow("an audit record with an ID", p.Audit.level())
+	}
 	if p.Key != nil && f.st.keyTaken(p.Key) {
 		return ErrRepeated
 	}

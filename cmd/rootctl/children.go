@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-const cascadeHelp = "It lists the open invitations, join tokens and webhooks that were made with it. They go on working, unless you add " +
-	"--cascade, now or later."
+const cascadeHelp = "It lists what was opened with it: invitations, join tokens, webhooks, public networks and entries of sign-in rules. " +
+	"They go on working, unless you add --cascade, now or later. The devices that it has let in and its other changes are only listed."
 
 const (
 	noParents     = "what was made with it goes on: only feature level 5 records that"
@@ -19,7 +19,7 @@ const (
 )
 
 func addCascade(c *cobra.Command, cascade *bool) {
-	c.Flags().BoolVar(cascade, "cascade", false, "also revoke the invitations, join tokens and webhooks that were made with it")
+	c.Flags().BoolVar(cascade, "cascade", false, "also end its invitations, join tokens, webhooks, sign-in entries and public access")
 }
 
 // childrenOf lists what a revoked credential has made, or revokes that too. revokeErr is the result of its own revocation. A credential

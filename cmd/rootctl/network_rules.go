@@ -19,18 +19,23 @@ func newNetworkRules(e *env) *cobra.Command {
 			"  tag role is staff or guest\n  staff reaches printer on tcp/9100\n  everybody reaches dns\n"+
 			"  group=admins reach 192.168.7.0/24\n\n"+
 			"Rules are written in the language of ZeroTier's rules editor, or as JSON of the API of ZeroTier's controller.",
-		newRulesShow(e), newRulesSet(e), newRulesExplain(e))
+		newRulesShow(e), newRulesSet(e), newRulesHistory(e), newRulesExplain(e))
 	c.Aliases = []string{"policy"}
 	return c
 }
 
 func newRulesShow(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use:               "show NETWORK",
-		Short:             "Print the policy or the rules of a network, as they were written",
-		Example:           "  rootctl network rules show home > home.rules\n  rootctl network rules show home -o json",
+	var beforeID, afterID string
+	c := &cobra.Command{
+		Use:   "show NETWORK",
+		Short: "Print the policy or the rules of a network, as they were written",
+		Example: "  rootctl network rules show home > home.rules\n  rootctl network rules show home -o json\n" +
+			"  rootctl network rules show home --before 3f9a1c2e77b0",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
+			if cmd.Flags().Changed("before") || cmd.Flags().Changed("after") {
+				return e.showEarlierRules(cmd.Context(), n, beforeID, afterID)
+			}
 			if text := cmp.Or(n.Policy, n.RulesSource); e.output != "json" && text != "" {
 				e.printf("%s\n", strings.TrimRight(text, "\n"))
 				return nil
@@ -41,6 +46,10 @@ func newRulesShow(e *env) *cobra.Command {
 			return e.printJSON(admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities})
 		}),
 	}
+	c.Flags().StringVar(&beforeID, "before", "", "print the text from before the change with this `ID`; see rules history")
+	c.Flags().StringVar(&afterID, "after", "", "print the text that the change with this `ID` has set")
+	c.MarkFlagsMutuallyExclusive("before", "after")
+	return c
 }
 
 func newRulesSet(e *env) *cobra.Command {

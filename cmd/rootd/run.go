@@ -18,7 +18,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/changes"
 	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/host/config"
@@ -192,7 +194,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	o := cluster.Options{
 		Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
 		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers),
-		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting,
+		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting, DescribeChange: changes.Describe,
 		Places: cluster.LocatorOptions{
 			Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database, Shared: filepath.Join(cfg.DataDir, datadir.FileGeo),
 		},
@@ -205,8 +207,8 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if err := m.openDir(stderr); err != nil {
 		return err
 	}
-	var changes *fsm.Feed
-	o.Dir, o.Endpoints, o.Follow = m.dir, m.startEndpoints(), func(feed *fsm.Feed) { changes = feed }
+	var feed *fsm.Feed
+	o.Dir, o.Endpoints, o.Follow = m.dir, m.startEndpoints(), func(f *fsm.Feed) { feed = f }
 	o.BackedUp = backup.Reached(ctx, m.dir)
 	if m.cluster, err = cluster.Open(ctx, o); err != nil {
 		return err
@@ -216,7 +218,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if m.admin, err = m.platform.ListenAdmin(cfg.AdminSocket()); err != nil {
 		return err
 	}
-	if err := m.openBackups(changes); err != nil {
+	if err := m.openBackups(feed); err != nil {
 		return err
 	}
 	m.geo = geodb.New(m.cluster, m.dir.Identity, m.log)
@@ -390,6 +392,7 @@ func (m *member) wire() error {
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
 	m.networks.Admin().SetFileTables(records.FileTables())
+	m.networks.Admin().SetHolders(admission.Holders{})
 	m.root.SetController(m.networks)
 	m.upstream = upstream.New(c, m.root, m.prober, m.log)
 	m.networks.SetForeignDevices(m.upstream.Device)

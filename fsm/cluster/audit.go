@@ -12,7 +12,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/safefs"
 	"github.com/rootd/rootd/transport/wait"
@@ -131,7 +130,7 @@ func describeAudit(all []fsm.AuditRecord) []admin.ChangeRecord {
 }
 
 func describeAuditRecord(r fsm.AuditRecord) admin.ChangeRecord {
-	return admin.ChangeRecord{At: time.UnixMilli(r.Time).UTC(), By: r.By, Member: r.Member, What: r.What}
+	return admin.ChangeRecord{At: time.UnixMilli(r.Time).UTC(), By: r.By, Member: r.Member, What: r.What, ID: r.ID}
 }
 
 // Changes implements [admin.Recorder].
@@ -146,8 +145,13 @@ func (a *Auditor) FindChanges(_ context.Context, q *admin.ChangeQuery) ([]admin.
 	a.mu.Unlock()
 	slices.Reverse(pending)
 	logged := func(yield func(admin.ChangeRecord) bool) {
-		for r := range a.view.State().AuditRecords() {
-			if !yield(describeAuditRecord(r)) {
+		state := a.view.State()
+		for r := range state.AuditRecords() {
+			described := describeAuditRecord(r)
+			if q.MaySelect(&described) {
+				described.Details = detailsOf(state, r.ID)
+			}
+			if !yield(described) {
 				return
 			}
 		}
@@ -159,17 +163,11 @@ func (a *Auditor) FindChanges(_ context.Context, q *admin.ChangeQuery) ([]admin.
 
 // expire removes the records that are too old or too many. It runs at the leader.
 func (a *Auditor) expire(ctx context.Context) {
-	deletions := a.view.State().ExpiredAudit(a.now().UnixMilli(), fsm.MaxArchivedAudit)
-	if len(deletions) == 0 {
-		return
-	}
-	_, err := a.log.Change(ctx, "expire records of changes", &fsm.SetRecords{Edit: record.Edit{Changes: deletions}})
-	if err != nil && ctx.Err() == nil {
-		a.logger.Warn("old records of changes are still in the log; retrying", "error", err)
-	}
+	a.log.removeFromAudit(ctx, a.view.State().ExpiredAudit(a.now().UnixMilli(), fsm.MaxArchivedAudit))
+	a.log.expireDetails(ctx)
 }
 
 // logChange writes a record to the server's log, too. A collector of logs keeps it out of the reach of operators.
 func logChange(logger *slog.Logger, r *fsm.AuditRecord, outcome string) {
-	logger.Info("change", "by", r.By, "what", r.What, "outcome", outcome)
+	logger.Info("change", "by", r.By, "what", r.What, "outcome", outcome, "id", r.ID)
 }

@@ -46,19 +46,7 @@ func (l *Log) change(ctx context.Context, what string, p *fsm.Proposal) (fsm.Res
 		r, err = l.changeWithoutRequests(ctx, what, p.Command, attempt)
 	} else {
 		p.Key = keyOf(ctx)
-		if attempt.What != "" && !attempt.Recorded {
-			p.Audit = new(fsm.NewAuditRecord(0, attempt.By, l.name, attempt.What))
-		}
-		if r, err = l.replica.Submit(ctx, p); err == nil {
-			attempt.Made, attempt.Recorded = true, true
-		}
-		switch {
-		case p.Audit == nil:
-		case err == nil:
-			logChange(l.logger, p.Audit, admin.OutcomeMade)
-		case errors.Is(err, replica.ErrOutcomeUnknown):
-			logChange(l.logger, p.Audit, admin.OutcomeUnknown)
-		}
+		r, err = l.submitWithRecord(ctx, what, p, attempt)
 	}
 	return r, changeError(what, r, err)
 }

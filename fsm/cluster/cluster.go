@@ -68,6 +68,8 @@ type Options struct {
 	Follow func(*fsm.Feed)
 	// BackedUp is the index of the last change in this member's own backups, 0 if there are none. The log must reach it.
 	BackedUp uint64
+	// DescribeChange, if set, gives the records of changes their details.
+	DescribeChange DescribeFunc
 }
 
 // Predecessor is what a process inherits from the one that it replaces. The link waits for the keys of that process: see
@@ -155,6 +157,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
+	c.Log.describe = o.DescribeChange
 	c.self.log = c.Log
 	c.timekeeper = &timekeeper{self: &c.self, reading: make(chan struct{}, 1)}
 	var transport raft.Transport

@@ -44,7 +44,7 @@ type keyedAttemptKey struct{}
 func keyOf(ctx context.Context) *fsm.Key {
 	k, ok := ctx.Value(keyedAttemptKey{}).(*keyedAttempt)
 	attempt := admin.AttemptOf(ctx)
-	if !ok || attempt == nil {
+	if !ok || attempt == nil || attempt.IsStep {
 		return nil
 	}
 	key := k.Key

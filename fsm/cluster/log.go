@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -24,7 +25,11 @@ type Log struct {
 
 	timekeeper *timekeeper
 
-	name    string        // of this member, for the records of changes
+	name     string       // of this member, for the records of changes
+	describe DescribeFunc // may be nil
+	// newDetails counts the bytes of details that this member has added to the audit log since it last removed some.
+	newDetails atomic.Int64
+
 	merging chan struct{} // a lock: see [Log.changeWithoutRequests]
 }
 

@@ -122,8 +122,14 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 	if otherRevision || c.Set&NetworkBasis != 0 && c.Basis != next.BasisOf(c.Basis.fields) {
 		return fmt.Errorf("network %s: %w", id, ErrChanged)
 	}
-	nameBefore := next.Name
+	nameBefore, wasPublic := next.Name, next.Public
 	next = next.With(c)
+	switch {
+	case !next.Public:
+		next.PublicBy = ""
+	case !wasPublic && w.level >= AuthorsLevel:
+		next.PublicBy = w.author
+	}
 	if c.Set&NetworkUniqueName != 0 && next.Name != nameBefore {
 		if err := w.checkNameFree(next); err != nil {
 			return err
@@ -186,12 +192,16 @@ func (cs *DeviceChanges) code(w *wire) {
 }
 
 // Level returns the feature level that the fields of the changes need.
-func (cs DeviceChanges) Level() uint16 {
+func (cs DeviceChanges) Level() (level uint16) {
 	var all Fields
 	for i := range cs {
 		all |= cs[i].Set
+		hasRuleAuthor := slices.ContainsFunc(cs[i].To.Grants, func(g Grant) bool { return g.RuleAuthor != "" })
+		if hasRuleAuthor && cs[i].Set&DeviceGrants != 0 {
+			level = AuthorsLevel
+		}
 	}
-	return levelOf(deviceChangeFields, all)
+	return max(level, levelOf(deviceChangeFields, all))
 }
 
 // several encodes or decodes a count (2 bytes) and that many elements.
@@ -349,7 +359,7 @@ func (w *Writer) asked(a *Asked) {
 	}
 	d.Key, d.HasKey = a.Device.Key, true
 	if n.Public && !d.Authorized && !d.Edited {
-		d.Authorized, d.AuthorizedAt = true, w.now
+		d.Authorized, d.AuthorizedAt, d.AuthorizedBy = true, w.now, n.PublicBy
 	}
 	if d.Pending() {
 		d.Seen = w.now

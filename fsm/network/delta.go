@@ -3,6 +3,7 @@ package network
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/rootd/rootd/transport/vl2"
@@ -109,6 +110,48 @@ func (d *Delta) dropDevices(id vl2.NetworkID) {
 		if _, stays := d.next.Device(id, dev.Address); !stays {
 			d.sum.remove(dev.hash())
 			d.goneDevices = append(d.goneDevices, dev)
+		}
+	}
+}
+
+// ChangedNetworks yields each network of the delta before and after. It is nil where it does not exist.
+func (d *Delta) ChangedNetworks() iter.Seq2[*Network, *Network] {
+	return func(yield func(before, after *Network) bool) {
+		for _, id := range d.goneNetworks {
+			gone, _ := d.old.Network(id)
+			if !yield(gone.Network, nil) {
+				return
+			}
+		}
+		for _, after := range d.networks {
+			var before *Network
+			if old, existed := d.old.Network(after.ID); existed {
+				before = old.Network
+			}
+			if !yield(before, after) {
+				return
+			}
+		}
+	}
+}
+
+// ChangedDevices is [Delta.ChangedNetworks] for devices. It includes those of a deleted network.
+func (d *Delta) ChangedDevices() iter.Seq2[*Device, *Device] {
+	return func(yield func(before, after *Device) bool) {
+		for _, after := range d.Devices {
+			before, _ := d.old.Device(after.Network, after.Address)
+			if !yield(before, after) {
+				return
+			}
+		}
+		gone := slices.Clip(d.goneDevices)
+		for _, id := range d.goneNetworks {
+			gone = slices.AppendSeq(gone, d.old.Devices(id))
+		}
+		for _, before := range gone {
+			if !yield(before, nil) {
+				return
+			}
 		}
 	}
 }

@@ -21,6 +21,8 @@ const (
 	FieldAuthorizedBy = "authorized by"
 	FieldRules        = "rules"
 	FieldRulesText    = "text of the rules"
+	FieldPolicy       = "policy"
+	FieldExtra        = "fields of other programs"
 )
 
 // DiffDevices returns the fields that differ between two states of a device. A state is nil if the device does not exist; its fields

@@ -131,7 +131,7 @@ func TestEveryFieldOfADeviceIsCompared(t *testing.T) {
 
 func TestEveryFieldOfANetworkIsCompared(t *testing.T) {
 	prepare := func(n *Network) { n.Services[0].Forwards[0].Protocol = TCP }
-	checkEveryField(t, prepare, appendNetwork, DiffNetworks, "ID", "Created", "Revision", "Changed")
+	checkEveryField(t, prepare, appendNetwork, DiffNetworks, "ID", "Created", "Revision", "Changed", "PublicBy")
 }
 
 func TestStatesOfADevice(t *testing.T) {

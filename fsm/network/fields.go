@@ -70,6 +70,7 @@ const (
 	NetworkPolicy
 	NetworkPolicyLevel
 	NetworkRetiredTags
+	_ // the number of PublicBy, which only the log sets
 )
 
 // Fields of a device that operators set.
@@ -169,7 +170,7 @@ var networkFields = []field[Network]{
 	{NetworkTrace, 3, (*wire).trace, shownAs("trace", traceText)},
 	{
 		NetworkExtra, 3, func(w *wire, n *Network) { w.object(&n.Extra) },
-		shownAs("fields of other programs", func(n *Network) string { return string(n.Extra) }),
+		shownAs(FieldExtra, func(n *Network) string { return string(n.Extra) }),
 	},
 	{0, 3, func(w *wire, n *Network) { number(w, &n.Created) }, hiddenNetworkField},
 	{NetworkRevision, 3, func(w *wire, n *Network) { number(w, &n.Revision) }, hiddenNetworkField},
@@ -204,7 +205,7 @@ var networkFields = []field[Network]{
 	},
 	{
 		NetworkPolicy, PolicyLevel, func(w *wire, n *Network) { w.text(&n.Policy) },
-		shownAs("policy", func(n *Network) string { return n.Policy }).withBrief(briefPolicy),
+		shownAs(FieldPolicy, func(n *Network) string { return n.Policy }).withBrief(briefPolicy),
 	},
 	{
 		NetworkPolicyLevel, ClosedPolicyLevel, func(w *wire, n *Network) { number(w, &n.PolicyLevel) },
@@ -214,6 +215,7 @@ var networkFields = []field[Network]{
 		NetworkRetiredTags, ClosedPolicyLevel, func(w *wire, n *Network) { list(w, &n.RetiredTags, (*wire).tag) },
 		shownAs("removed values of tags", retiredTagsText).withBrief(briefRetiredTags),
 	},
+	{0, AuthorsLevel, func(w *wire, n *Network) { w.text(&n.PublicBy) }, hiddenNetworkField},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{
@@ -254,7 +256,7 @@ var deviceFields = []field[Device]{
 	},
 	{
 		DeviceExtra, 3, func(w *wire, d *Device) { w.object(&d.Extra) },
-		shownAs("fields of other programs", func(d *Device) string { return string(d.Extra) }),
+		shownAs(FieldExtra, func(d *Device) string { return string(d.Extra) }),
 	},
 	{DeviceKey, 3, (*wire).key, shownAs(FieldIdentity, identityText).withBrief(briefIdentity)},
 	{0, 3, func(w *wire, d *Device) { number(w, &d.Created) }, hiddenDeviceField},

@@ -10,6 +10,9 @@ import (
 // GrantsLevel is the first feature level at which devices have grants.
 const GrantsLevel = 5
 
+// AuthorsLevel is the first feature level that records who has made a network public, and whose rule has admitted a sign-in.
+const AuthorsLevel = 6
+
 // MaxGrants is the largest length of [Device.Grants].
 const MaxGrants = 32
 
@@ -37,6 +40,7 @@ type Grant struct {
 	Capabilities []uint32
 	Bridge       bool
 	Groups       []string // of the person who has signed in, as far as any setting names them
+	RuleAuthor   string   // who has added the part of the sign-in rule that admitted the person; "": not recorded
 }
 
 // Ended reports whether the grant has ended at a time, in ms.
@@ -140,7 +144,7 @@ func withoutTag(tags []vl2.Tag, id uint32) []vl2.Tag {
 	return slices.DeleteFunc(slices.Clone(tags), func(t vl2.Tag) bool { return t.ID == id })
 }
 
-// SetAuthor sets who makes the next changes. It is recorded for the devices that they authorize.
+// SetAuthor sets who makes the next changes. It is recorded for the devices that they authorize, and the networks that they make public.
 func (w *Writer) SetAuthor(name string) { w.author = name }
 
 // settleGrants makes the grants and the settings of a device agree, after a change has set some fields.
@@ -243,16 +247,22 @@ func (w *wire) grants(d *Device) {
 	}
 }
 
-// withGroups is set in the kind of a grant if groups follow it.
-const withGroups GrantKind = 0x80
+// Flags in the kind of a grant. Each is set if its optional field follows.
+const (
+	withGroups     GrantKind = 0x80
+	withRuleAuthor GrantKind = 0x40
+)
 
 func (w *wire) grant(g *Grant) {
 	kind := g.Kind
 	if len(g.Groups) > 0 {
 		kind |= withGroups
 	}
+	if g.RuleAuthor != "" {
+		kind |= withRuleAuthor
+	}
 	if octet(w, &kind); !w.put {
-		g.Kind = kind &^ withGroups
+		g.Kind = kind &^ (withGroups | withRuleAuthor)
 	}
 	w.string(&g.From)
 	uvarint(w, &g.Since)
@@ -264,6 +274,12 @@ func (w *wire) grant(g *Grant) {
 	if kind&withGroups != 0 {
 		if counted(w, &g.Groups, (*wire).string); len(g.Groups) == 0 {
 			w.fail("grant without its groups")
+		}
+	}
+	if kind&withRuleAuthor != 0 {
+		w.string(&g.RuleAuthor)
+		if g.RuleAuthor == "" {
+			w.fail("grant without the author of its rule")
 		}
 	}
 }

@@ -46,7 +46,8 @@ type Network struct {
 	Changed  uint64 // index of the log entry that changed it last
 
 	Name           string
-	Public         bool // every device that asks is authorized
+	Public         bool   // every device that asks is authorized
+	PublicBy       string // who has made it public; "": it is private, or that was not recorded
 	NoBroadcast    bool
 	MTU            uint16 // 0: 2800
 	MulticastLimit uint32 // recipients of one multicast; 0: 32; see [NoMulticast]

@@ -140,6 +140,7 @@ func (n *Network) grantText(g Grant) string {
 	add("tags", n.heldTagsText(g.Tags))
 	add("capabilities", n.heldCapabilitiesText(g.Capabilities))
 	add("groups", strings.Join(g.Groups, ", "))
+	add("rule by", g.RuleAuthor)
 	if g.Bridge {
 		details = append(details, "bridge")
 	}

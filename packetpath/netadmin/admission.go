@@ -32,6 +32,7 @@ type Admission struct {
 	Capabilities []uint32
 	Bridge       bool
 	Groups       []string // of the Owner
+	RuleAuthor   string   // see [network.Grant]; it needs [network.AuthorsLevel]
 	// Granted are the tags of the device that came with an access for which it has no grant, because that began below the level.
 	Granted []vl2.Tag
 }
@@ -45,7 +46,7 @@ func (svc *Service) Admit(state *fsm.State, d *network.Device, a *Admission) fsm
 func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.Command {
 	grant := network.Grant{Kind: a.Kind, From: a.From, Since: now, Ephemeral: a.Ephemeral, Capabilities: a.Capabilities, Bridge: a.Bridge}
 	grant.Tags = each(a.Tags, func(t admin.DeviceTag) vl2.Tag { return vl2.Tag(t) })
-	grant.Groups = a.Groups
+	grant.Groups, grant.RuleAuthor = a.Groups, a.RuleAuthor
 	if a.For != 0 {
 		grant.Until = now + a.For.Milliseconds()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -341,8 +342,12 @@ func (svc *Service) delete(ctx context.Context, decide decider, id vl2.NetworkID
 			return nil, err
 		}
 		admin.Expect(ctx, was)
-		return []fsm.Command{&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: id}}}}, nil
-	}, nil)
+		var commands []fsm.Command
+		if svc.holders != nil {
+			commands, err = svc.holders.EndRights(state, id)
+		}
+		return append(commands, &fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: id}}}), err
+	}, func(r fsm.Response) bool { return errors.Is(r.Err, record.ErrChanged) })
 	if err != nil {
 		return nil, orNotFound(id, r, err)
 	}

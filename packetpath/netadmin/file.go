@@ -54,7 +54,7 @@ func (svc *Service) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*ad
 	var p *filePlan
 	plan := func(state *fsm.State) (_ []fsm.Command, err error) {
 		if p == nil || p.before.Networks != state.Networks || p.before.Records != state.Records {
-			if p, err = svc.planFile(state, file, q, admin.RightsOf(ctx)); err != nil {
+			if p, err = svc.planFile(ctx, state, file, q); err != nil {
 				return nil, err
 			}
 			p.answer.Effects = append(p.answer.Effects, svc.newOldClients(ctx, state.Networks, p.after.Networks, p.id)...)
@@ -126,12 +126,13 @@ func fileRecord(what string, a *admin.AppliedNetwork) string {
 }
 
 // planFile returns what a file does to a state. It tries the commands, so the differences are those that the log will make.
-func (svc *Service) planFile(state *fsm.State, file *netfile.File, q *admin.NetworkFile, rights *admin.Rights) (*filePlan, error) {
+func (svc *Service) planFile(ctx context.Context, state *fsm.State, file *netfile.File, q *admin.NetworkFile) (*filePlan, error) {
+	rights := admin.RightsOf(ctx)
 	id, err := svc.networkOfFile(state, file, q.Plan, rights)
 	if err != nil {
 		return nil, err
 	}
-	p := &filePlan{svc: svc, file: file, prune: q.Prune, id: id, before: state}
+	p := &filePlan{author: admin.AuthorOf(ctx), svc: svc, file: file, prune: q.Prune, id: id, before: state}
 	after, err := p.build()
 	if errors.Is(err, network.ErrPublic) {
 		return nil, admin.Refuse("", err.Error(), "write public = false, or leave the device authorized")

@@ -30,6 +30,7 @@ type filePlan struct {
 	prune  bool
 	id     vl2.NetworkID
 	before *fsm.State
+	author string // of the change
 
 	after    *fsm.State
 	merged   *netfile.Merged

@@ -22,7 +22,7 @@ import (
 // notInFiles are the stored fields that a file does not carry, with the reason.
 var notInFiles = map[string]string{
 	"Network.PolicyLevel": "follows from the level of the cluster that saves the policy", "Network.RetiredTags": "history of the network",
-	"Network.Created": "history", "Network.Revision": "history", "Network.Changed": "history",
+	"Network.Created": "history", "Network.Revision": "history", "Network.Changed": "history", "Network.PublicBy": "history",
 	"Device.Created": "history", "Device.Revision": "history", "Device.Changed": "history", "Device.Edited": "history",
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
 	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "only a sign-in sets it",

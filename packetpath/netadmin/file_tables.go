@@ -20,6 +20,15 @@ type FileTable struct {
 	Keys       []string
 	// Set returns the commands that give a network a record with the values of a file, or none if they ask for that.
 	Set func(s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error)
+	// SetAs is used in place of Set if it is not nil. It also gets the author of the change.
+	SetAs func(author string, s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error)
+}
+
+func (t *FileTable) set(author string, s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error) {
+	if t.SetAs != nil {
+		return t.SetAs(author, s, n, fields)
+	}
+	return t.Set(s, n, fields)
 }
 
 // SetFileTables adds tables to network files. Call it before the admin API runs.
@@ -58,7 +67,7 @@ func (p *filePlan) tableSteps(after *fsm.State) (all []fsm.Command, err error) {
 		case after.Feature() < fsm.RecordsLevel:
 			return nil, admin.Refuse("", fmt.Sprintf("[%s] needs feature level %d", t.Name, fsm.RecordsLevel), "rootctl upgrade finalize")
 		}
-		commands, err := t.Set(after, n, fields)
+		commands, err := t.set(p.author, after, n, fields)
 		if refused, ok := errors.AsType[*admin.Error](err); ok {
 			return nil, admin.Refuse("", p.file.TableError(t.Name, errors.New(refused.Why)).Error(), refused.Hint)
 		} else if err != nil {

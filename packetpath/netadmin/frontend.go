@@ -91,7 +91,8 @@ func (f *FrontEnds) ChangeDevices(ctx context.Context, q *admin.DeviceChanges) (
 // recorded makes a change, and adds it to the record of changes unless detail is "".
 func recorded[A any](ctx context.Context, f *FrontEnds, what, detail string, change func(context.Context) (A, error)) (A, error) {
 	attempt := cmp.Or(admin.AttemptOf(ctx), new(admin.Attempt))
-	if attempt.By, attempt.What = "a front end", ""; detail != "" {
+	attempt.By, attempt.What, attempt.FromRequest = "a front end", "", true
+	if detail != "" {
 		attempt.What = what + ": " + detail
 	}
 	answer, err := change(admin.WithRights(admin.WithAttempt(ctx, attempt), &admin.Rights{Role: admin.ConsoleNetworks}))

@@ -65,7 +65,7 @@ func announceImport(ctx context.Context, q *admin.DeviceImport, counts *admin.Im
 	if attempt == nil || q.DryRun {
 		return
 	}
-	attempt.What = ""
+	attempt.What, attempt.FromRequest = "", false // the counts tell more than the first devices
 	if counts.Added+counts.Changed > 0 {
 		attempt.What = fmt.Sprintf("import devices into network %s: %s", q.Network, counts.Summary())
 	}

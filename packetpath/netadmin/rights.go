@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"strings"
 
@@ -37,9 +38,39 @@ func (svc *Service) permitCommands(rights *admin.Rights, state *fsm.State, comma
 			err = cmp.Or(err, rights.PermitNetwork(command.To.ID), svc.permitTargets(rights, state, &command.Change))
 		case fsm.Devices:
 			err = cmp.Or(err, rights.PermitNetwork(command.DeviceChanges[0].To.Network)) // a plan is for one network
+			err = cmp.Or(err, svc.permitReadmissions(rights, state, command.DeviceChanges))
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// Holders connects networks with the people and the credentials that have rights in them.
+type Holders interface {
+	// IsOwnerShutOut reports whether the owner of a device is a person who is shut out.
+	IsOwnerShutOut(*fsm.State, *network.Device) bool
+	// EndRights returns the commands that end all rights for a network. They apply in one batch with its deletion.
+	EndRights(*fsm.State, vl2.NetworkID) ([]fsm.Command, error)
+}
+
+// SetHolders must be called before the admin API runs. Without it, the service knows no people and no credentials.
+func (svc *Service) SetHolders(h Holders) { svc.holders = h }
+
+// permitReadmissions refuses to authorize a device that was shut out with its owner. That would undo a decision of the role everything.
+func (svc *Service) permitReadmissions(rights *admin.Rights, state *fsm.State, changes network.DeviceChanges) error {
+	for i := range changes {
+		change := &changes[i]
+		d, known := state.Networks.Device(change.To.Network, change.To.Address)
+		authorizes := change.Set&network.DeviceAuthorized != 0 && change.To.Authorized
+		switch {
+		case svc.holders == nil || !authorizes || !known || d.Owner == "":
+		case d.Barred() && svc.holders.IsOwnerShutOut(state, d):
+			action := fmt.Sprintf("authorizing device %s, whose owner is shut out,", d.Address)
+			return rights.PermitRole(admin.ConsoleEverything, action)
+		case !d.ShutOut():
+			change.Set |= network.DeviceKeepOut // the state may be old, and the owner shut out meanwhile
 		}
 	}
 	return nil

@@ -98,6 +98,7 @@ type Service struct {
 	member     uint16             // the ID of this member
 	moves      MoveState          // may be nil
 	fileTables []FileTable
+	holders    Holders // may be nil
 
 	health          gateway.HealthCache
 	takeoverProblem atomic.Pointer[string]    // nil: none

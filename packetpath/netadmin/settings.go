@@ -251,3 +251,14 @@ func capabilitiesFromLog(n *network.Network) []admin.NetworkCapability {
 		return admin.NetworkCapability{ID: c.ID, Name: c.Name, Default: c.Default, Rules: rules(c.Rules)}
 	})
 }
+
+// RulesText returns the policy or the rules of a network, in a form that [admin.Network.ParseRulesOrPolicy] accepts. Rules that were not
+// written as text are JSON.
+func RulesText(n *network.Network) string {
+	if text := cmp.Or(n.Policy, n.RulesSource); text != "" {
+		return text
+	}
+	file := admin.RuleFile{Rules: orEmpty(rules(n.Rules)), Tags: orEmpty(tagsFromLog(n)), Capabilities: orEmpty(capabilitiesFromLog(n))}
+	text, _ := json.Marshal(file) // plain data
+	return string(text)
+}

@@ -49,6 +49,11 @@ func (r Reply) Send(w http.ResponseWriter) {
 // Attempt follows one request for a change from the API to the log. Only one goroutine may use it.
 type Attempt struct {
 	By, What string // the record that the log stores with the change; What "": none
+	// FromRequest is true if What only repeats the request, in the words of one API or page. If the log can describe the change from its
+	// states, that description takes the place of What. So a change has the same record, however it was requested.
+	FromRequest bool
+	// IsStep is true for the attempt of [WithStep].
+	IsStep bool
 
 	Made     bool // the log has the change
 	Recorded bool // and its record
@@ -65,6 +70,24 @@ type attemptKey struct{}
 // recorded, and do not use up its key.
 func WithAttempt(ctx context.Context, a *Attempt) context.Context {
 	return context.WithValue(ctx, attemptKey{}, a)
+}
+
+// WithStep returns a context for commands that come before the change of a request, and need a record of their own. They have the author
+// of the request, but do not use up its key.
+func WithStep(ctx context.Context, what string) context.Context {
+	a := AttemptOf(ctx)
+	if a == nil {
+		return ctx
+	}
+	return WithAttempt(ctx, &Attempt{By: a.By, What: what, FromRequest: true, IsStep: true, Repeated: a.Repeated})
+}
+
+// AuthorOf returns who makes the change of a context, or "".
+func AuthorOf(ctx context.Context) string {
+	if a := AttemptOf(ctx); a != nil {
+		return a.By
+	}
+	return ""
 }
 
 // AttemptOf returns the attempt of a context, or nil.

@@ -25,6 +25,9 @@ type ChangeRecord struct {
 	By     string    `json:"by"`
 	Member string    `json:"member"` // the member that received the request
 	What   string    `json:"what"`
+	ID     string    `json:"id,omitempty"` // "": the record is from before feature level 6, or not of a change of the state
+	// Details is nil if the change has no values to show, or if they were removed to make room.
+	Details *ChangeDetails `json:"details,omitempty"`
 }
 
 // detailer is a request that describes itself further in the record of changes.

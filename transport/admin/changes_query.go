@@ -18,7 +18,8 @@ type ChangeFinder interface {
 // ChangeQuery selects records of changes. Texts match in any case.
 type ChangeQuery struct {
 	By            string `query:"by"`     // a part of the author
-	What          string `query:"what"`   // a part of the description
+	What          string `query:"what"`   // a part of the description, or of a name, an ID or a value in the details
+	ID            string `query:"id"`     // the whole ID of one record
 	WithinSeconds int    `query:"within"` // the greatest age; 0: any
 	Limit         int    `query:"limit"`  // 0: 1,000
 }
@@ -27,16 +28,26 @@ const defaultChanges = 1000
 
 // Select returns the records that the query selects at a time. They must come with the latest first.
 func (q *ChangeQuery) Select(all iter.Seq[ChangeRecord], now time.Time) []ChangeRecord {
-	by, what, found := strings.ToLower(q.By), strings.ToLower(q.What), []ChangeRecord{}
+	what, found := strings.ToLower(q.What), []ChangeRecord{}
 	for r := range all {
 		if len(found) == cmp.Or(q.Limit, defaultChanges) || q.WithinSeconds > 0 && now.Sub(r.At).Seconds() > float64(q.WithinSeconds) {
 			break
 		}
-		if strings.Contains(strings.ToLower(r.By), by) && strings.Contains(strings.ToLower(r.What), what) {
+		if q.MaySelect(&r) && (containsLower(r.What, what) || r.Details.mention(what)) {
 			found = append(found, r)
 		}
 	}
 	return found
+}
+
+// MaySelect reports whether the author and the ID of a record fit. If they do not, there is no need to read its details.
+func (q *ChangeQuery) MaySelect(r *ChangeRecord) bool {
+	return containsLower(r.By, strings.ToLower(q.By)) && (q.ID == "" || strings.EqualFold(r.ID, q.ID))
+}
+
+// containsLower reports whether a text, in any case, has a part that is given in lower case.
+func containsLower(text, part string) bool {
+	return part == "" || strings.Contains(strings.ToLower(text), part)
 }
 
 // FindChanges asks any recorder for the records that a query selects.

@@ -58,7 +58,7 @@ type Child struct {
 	Network vl2.NetworkID `json:"network,omitzero"`
 	Detail  string        `json:"detail"` // for people
 	Revoked bool          `json:"revoked"`
-	// Command takes back what revoking the child cannot: devices, or a member.
+	// Command takes back or shows what revoking the child cannot end, such as devices or a member.
 	Command string `json:"command,omitempty"`
 }
 
@@ -70,13 +70,17 @@ const (
 	ChildDevices        = "devices"        // that an invitation has let in; they are never revoked with their parent
 	ChildAuthorizations = "authorizations" // that it has given to the devices of a network; they are never revoked with their parent
 	ChildMember         = "member"         // that has joined with a token; it is never removed with its parent
+	ChildPublicNetwork  = "public-network" // that it has made public; revoking makes it private
+	ChildSignInRule     = "sign-in-rule"   // the people that it has added to the rule of a network; revoking removes them from it
+	ChildSignIns        = "sign-ins"       // the devices that these people have signed in; they are never revoked with their parent
+	ChildChanges        = "changes"        // its lines in the audit log, such as of a policy; they are never undone with their parent
 )
 
 var (
 	children = declare("GET /v1/credentials/{kind}/{name}/children", "list what {kind} {name} has made",
 		"What an `api-token`, an `operator` or a `person` has made, and still works", Credentials.Children).in("children")
 	revokeChildren = declare("DELETE /v1/credentials/{kind}/{name}/children", "revoke what {kind} {name} has made",
-		"Revoke these invitations, join tokens and webhooks", Credentials.RevokeChildren).in("children")
+		"Revoke those that have no `command`", Credentials.RevokeChildren).in("children")
 
 	_ Credentials = (*Client)(nil)
 )

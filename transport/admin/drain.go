@@ -68,7 +68,7 @@ var (
 		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, true, q.DrainOptions)
 		})
-	drainOff = declare("DELETE /v1/members/{member}/drain", "drain of member {member}", "End a drain",
+	drainOff = declare("DELETE /v1/members/{member}/drain", "end drain of member {member}", "End a drain",
 		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, false, q.DrainOptions)
 		})

@@ -50,6 +50,9 @@ func (g *Grant) reason(right string) Reason {
 		why = "sign-in of " + g.From
 	case GrantPublic:
 		why = "the network was public when it joined"
+		if g.From != "" {
+			why += "; " + g.From + " had made it public"
+		}
 	}
 	if g.Ephemeral {
 		why += ", while it runs"

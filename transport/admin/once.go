@@ -85,7 +85,7 @@ func (s *Server) change(r *route, w http.ResponseWriter, req *http.Request, q an
 	}
 	reply, err := once.Run(req.Context(), what, func(ctx context.Context) Reply {
 		attempt := AttemptOf(ctx)
-		attempt.By, attempt.What = author(req), recordOf(what, q)
+		attempt.By, attempt.What, attempt.FromRequest = author(req), recordOf(what, q), true
 		var body any
 		var err error
 		if committer, ok := source.(Committer); ok && r.access == confirmedState {

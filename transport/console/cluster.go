@@ -55,7 +55,7 @@ func revokeJoinToken(q *request) (string, error) {
 	}
 	id := q.PostForm.Get("token")
 	done := "Join token " + id + " revoked"
-	_, err = source.RevokeToken(q.recordedAs(done), id)
+	_, err = source.RevokeToken(q.recordedAs("revoke token "+id), id)
 	return done, err
 }
 

@@ -48,7 +48,7 @@ func (q *request) saveChange(c *admin.Change, done string) (string, error) {
 	if _, err := q.review(&admin.Proposal{Change: c}); err != nil {
 		return "", err
 	}
-	n, err := q.ChangeNetwork(q.recordedAs(done), c)
+	n, err := q.ChangeNetwork(q.recordedAs("change network: "+c.Detail()), c)
 	if err != nil || n == nil {
 		return done, err
 	}
@@ -64,7 +64,7 @@ func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	changed, err := q.ChangeDevices(q.recordedAs(done), c)
+	changed, err := q.ChangeDevices(q.recordedAs("change devices: "+c.Detail()), c)
 	for i := range changed {
 		for _, w := range changed[i].Warnings {
 			if !slices.Contains(warnings, w) {

@@ -57,7 +57,7 @@ func createNetwork(q *request) (string, error) {
 		return "", err
 	}
 	done := "Network " + name + " created"
-	n, err := q.CreateNetwork(q.recordedAs(done), c)
+	n, err := q.CreateNetwork(q.recordedAs("create network: "+c.Detail()), c)
 	if err != nil {
 		return "", err
 	}
@@ -202,7 +202,7 @@ func networkSettings() *page {
 					return "", badInput(errors.New("to delete the network, write its ID"))
 				}
 				done := "Network " + n.Name + " deleted"
-				_, err := q.DeleteNetwork(q.recordedAs(done), n.ID)
+				_, err := q.DeleteNetwork(q.recordedAs("delete network "+n.ID.String()), n.ID)
 				q.next = "/networks"
 				return done, err
 			})},

@@ -21,17 +21,18 @@ func overview() *page {
 			"drain":     {everything, drain(true)},
 			"undrain":   {everything, drain(false)},
 			"lead": {everything, func(q *request) (string, error) {
-				m, err := q.TransferLeadership(q.Context(), q.PostForm.Get("member"))
+				m, err := q.TransferLeadership(q.recordedAs("transfer leadership"), q.PostForm.Get("member"))
 				return done("%s is the leader now", err, func() any { return m.Name })
 			}},
 			"readmit": {everything, func(q *request) (string, error) {
-				m, err := q.ReadmitMember(q.Context(), q.PostForm.Get("member"))
+				member := q.PostForm.Get("member")
+				m, err := q.ReadmitMember(q.recordedAs("readmit member "+member), member)
 				return done("%s starts with an empty log, and catches up", err, func() any { return m.Name })
 			}},
 			"remove": {everything, func(q *request) (string, error) {
 				member := q.PostForm.Get("member")
 				done := member + " is removed from the cluster"
-				_, err := q.RemoveMember(q.recordedAs(done), member, admin.RemoveOptions{})
+				_, err := q.RemoveMember(q.recordedAs("remove member "+member), member, admin.RemoveOptions{})
 				return done, err
 			}},
 		},
@@ -49,11 +50,11 @@ func done(format string, err error, what func() any) (string, error) {
 func drain(on bool) func(*request) (string, error) {
 	return func(q *request) (string, error) {
 		member := q.PostForm.Get("member")
-		done := member + " takes devices again"
+		what, done := "end drain of member "+member, member+" takes devices again"
 		if on {
-			done = member + " hands its devices to other members"
+			what, done = "drain of member "+member, member+" hands its devices to other members"
 		}
-		_, err := q.SetDrain(q.recordedAs(done), member, on, admin.DrainOptions{})
+		_, err := q.SetDrain(q.recordedAs(what), member, on, admin.DrainOptions{})
 		return done, err
 	}
 }
@@ -193,6 +194,7 @@ func changeList() *page {
 		show: func(q *request) (_ any, err error) {
 			d := new(changesData)
 			d.By, d.What = strings.TrimSpace(q.FormValue("by")), strings.TrimSpace(q.FormValue("what"))
+			d.ID = q.FormValue("id")
 			d.Found, err = admin.FindChanges(q.Context(), q.Source, &d.ChangeQuery)
 			return d, err
 		},

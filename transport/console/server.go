@@ -207,9 +207,10 @@ func (q *request) run(a action) (done string, err error) {
 	return a.run(q)
 }
 
-// recordedAs returns the context for a change that the log stores together with its record.
+// recordedAs returns the context for a change that the log stores together with its record. what is used only if the log cannot
+// describe the change, and has the words that the admin API uses for the same request.
 func (q *request) recordedAs(what string) context.Context {
-	q.attempt.By, q.attempt.What = q.session.user, what
+	q.attempt.By, q.attempt.What, q.attempt.FromRequest = q.session.user, what, true
 	return admin.WithAttempt(q.Context(), &q.attempt)
 }
 
@@ -443,7 +444,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 	}
 	q.session.setNotice(done)
 	if !q.attempt.Recorded {
-		s.source.Record(r.Context(), q.session.user, done)
+		s.source.Record(r.Context(), q.session.user, cmp.Or(q.attempt.What, done))
 	}
 	http.Redirect(w, r, cmp.Or(q.next, r.URL.RequestURI()), http.StatusSeeOther)
 }

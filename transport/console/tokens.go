@@ -52,7 +52,7 @@ func revokeAPIToken(q *request) (string, error) {
 	}
 	name := q.PathValue("name")
 	done := "API token " + name + " revoked"
-	_, err = source.RevokeAPIToken(q.recordedAs(done), name)
+	_, err = source.RevokeAPIToken(q.recordedAs("revoke API token "+name), name)
 	return done, err
 }
 
@@ -86,8 +86,8 @@ func revokeMade(kind string) func(*request) (string, error) {
 			return "", err
 		}
 		parent := &admin.CredentialName{Kind: kind, Name: q.PathValue("name")}
-		done := "The invitations, join tokens and webhooks of " + kind + " " + parent.Name + " are revoked"
-		_, err = source.RevokeChildren(q.recordedAs(done), parent)
+		done := "The invitations, join tokens, webhooks and other ways in of " + kind + " " + parent.Name + " are revoked"
+		_, err = source.RevokeChildren(q.recordedAs("revoke what "+kind+" "+parent.Name+" has made"), parent)
 		return done, err
 	}
 }

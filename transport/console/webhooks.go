@@ -108,6 +108,6 @@ func testWebhook(q *request, source webhookSource, name string) (string, error) 
 
 func removeWebhook(q *request, source webhookSource, name string) (string, error) {
 	done := "Webhook " + name + " removed"
-	_, err := source.RemoveWebhook(q.recordedAs(done), name)
+	_, err := source.RemoveWebhook(q.recordedAs("remove webhook "+name), name)
 	return done, err
 }

@@ -52,7 +52,7 @@ func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) 
 			}
 		}
 		records.APITokens.Put(tx, &records.APIToken{Row: records.Row{Key: hashOf(made.Token)}, APIToken: made.APIToken})
-		return nil
+		return requireNetworks(tx, &q.Rights)
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -82,7 +81,11 @@ func (p *parents) authors() []string {
 	for _, account := range p.accounts {
 		names = append(append(names, account.Name), account.FormerNames...)
 	}
-	return names
+	for _, name := range names {
+		names = append(names, fsm.NewAuditRecord(0, name, "", "").By) // the log shortens a long name
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // children is what some credentials have made.
@@ -91,9 +94,11 @@ type children struct {
 	invitations []string // keys of the open ones
 	webhooks    []string // keys
 	joinTokens  []fsm.TokenID
+	authors     []string        // the names under which the credentials have made changes
+	opened      []vl2.NetworkID // networks that they have made public, or whose sign-in rule they have extended
 }
 
-func (a *Service) childrenOf(s *fsm.State, q *admin.CredentialName) (*children, error) {
+func (a *Service) childrenOf(ctx context.Context, s *fsm.State, q *admin.CredentialName) (*children, error) {
 	if !isFinalized(s) {
 		return nil, needsFinalize("a list of what a credential has made")
 	}
@@ -101,9 +106,12 @@ func (a *Service) childrenOf(s *fsm.State, q *admin.CredentialName) (*children, 
 	if err != nil {
 		return nil, err
 	}
-	c, isParent := &children{listed: []admin.Child{}}, parents.include
+	c, isParent := &children{listed: []admin.Child{}, authors: parents.authors()}, parents.include
 	c.addInvitations(s, isParent, a.now())
-	c.addAuthorizations(s, parents.authors())
+	for n := range s.Networks.Networks() {
+		c.addOpenings(s, n.Network)
+		c.addAdmittedDevices(s, n.ID)
+	}
 	c.addJoinTokens(s, isParent, a.now())
 	for h := range records.Webhooks.All(records.In(s)) {
 		if isParent(h.Parent) {
@@ -111,7 +119,7 @@ func (a *Service) childrenOf(s *fsm.State, q *admin.CredentialName) (*children, 
 			c.listed = append(c.listed, admin.Child{Kind: admin.ChildWebhook, ID: h.Name, Detail: "posts events to " + h.Host})
 		}
 	}
-	return c, nil
+	return c, c.addChanges(ctx, a.o.Audit)
 }
 
 func (c *children) addInvitations(s *fsm.State, isParent func(admin.Credential) bool, now time.Time) {
@@ -149,34 +157,6 @@ func countInvited(s *fsm.State, id vl2.NetworkID) map[string]int {
 	return counts
 }
 
-// maxNamed is the number of devices in one command. Running the revocation again names the next ones.
-const maxNamed = 50
-
-// addAuthorizations lists the devices that some authors have let in by hand, the latest first.
-func (c *children) addAuthorizations(s *fsm.State, authors []string) {
-	byAuthor := func(g network.Grant) bool { return g.Kind == network.FromOperator && slices.Contains(authors, g.From) }
-	for n := range s.Networks.Networks() {
-		var found []*network.Device
-		for d := range s.Networks.Devices(n.ID) {
-			if slices.ContainsFunc(d.Reasons(), byAuthor) {
-				found = append(found, d)
-			}
-		}
-		if len(found) == 0 {
-			continue
-		}
-		slices.SortStableFunc(found, func(x, y *network.Device) int { return cmp.Compare(y.AuthorizedAt, x.AuthorizedAt) })
-		command := []string{"rootctl network device deauthorize", n.ID.String()}
-		for _, d := range found[:min(len(found), maxNamed)] {
-			command = append(command, d.Address.String())
-		}
-		c.listed = append(c.listed, admin.Child{
-			Kind: admin.ChildAuthorizations, ID: n.ID.String(), Network: n.ID, Command: strings.Join(command, " "),
-			Detail: fmt.Sprintf("%d in, the latest since %s", len(found), time.UnixMilli(found[0].AuthorizedAt).UTC().Format(TimeFormat)),
-		})
-	}
-}
-
 func (c *children) addJoinTokens(s *fsm.State, isParent func(admin.Credential) bool, now time.Time) {
 	for p := range records.JoinTokenParents.All(records.In(s)) {
 		t := joinToken(s, p.Key)
@@ -198,8 +178,8 @@ func (c *children) addJoinTokens(s *fsm.State, isParent func(admin.Credential) b
 }
 
 // Children implements [admin.Credentials].
-func (a *Service) Children(_ context.Context, q *admin.CredentialName) ([]admin.Child, error) {
-	c, err := a.childrenOf(a.state(), q)
+func (a *Service) Children(ctx context.Context, q *admin.CredentialName) ([]admin.Child, error) {
+	c, err := a.childrenOf(ctx, a.state(), q)
 	if err != nil {
 		return nil, err
 	}
@@ -208,8 +188,8 @@ func (a *Service) Children(_ context.Context, q *admin.CredentialName) ([]admin.
 
 // RevokeChildren implements [admin.Credentials]. If it stops half way, running it again revokes the rest.
 func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) ([]admin.Child, error) {
-	const what = "revoke what a credential has made"
-	c, err := a.childrenOf(a.state(), q)
+	what := fmt.Sprintf("revoke what %s %s has made", q.Kind, q.Name)
+	c, err := a.childrenOf(ctx, a.state(), q)
 	if err != nil {
 		return nil, err
 	}
@@ -223,16 +203,29 @@ func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) (
 		c.listed[i].Revoked = c.listed[i].Command == ""
 	}
 	admin.Expect(ctx, c.listed)
-	return c.listed, a.records.Edit(ctx, what, func(tx *records.Tx) error {
-		for _, key := range c.invitations {
-			if v := records.Invitations.Get(tx, key); v != nil {
-				v.Revoked = true
-				records.Invitations.Put(tx, v)
-			}
+	if err := a.records.Edit(ctx, what, c.revoke); err != nil {
+		return nil, err
+	}
+	remaining, err := a.childrenOf(ctx, a.state(), q) // a device may have got in meanwhile
+	if err != nil {
+		return nil, err
+	}
+	revoked := slices.DeleteFunc(c.listed, func(child admin.Child) bool { return !child.Revoked })
+	return append(revoked, remaining.listed...), nil
+}
+
+func (c *children) revoke(tx *records.Tx) error {
+	for _, key := range c.invitations {
+		if v := records.Invitations.Get(tx, key); v != nil {
+			v.Revoked = true
+			records.Invitations.Put(tx, v)
 		}
-		for _, key := range c.webhooks {
-			records.Webhooks.Delete(tx, key)
-		}
-		return nil
-	})
+	}
+	for _, key := range c.webhooks {
+		records.Webhooks.Delete(tx, key)
+	}
+	for _, id := range c.opened {
+		c.closeOpenings(tx, id)
+	}
+	return nil
 }

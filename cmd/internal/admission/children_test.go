@@ -74,11 +74,7 @@ func TestDevicesOfATokenAreListedAfterWeeks(t *testing.T) {
 	r.age(path.Base(made.Link))
 	for address, author := range map[vl1.Address]string{2: credential.Author(), 3: "ci"} {
 		change := network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: home, Address: address, Authorized: true}}
-		proposal := fsm.Proposal{Command: fsm.Devices{DeviceChanges: network.DeviceChanges{change}}, Audit: &fsm.AuditRecord{By: author}}
-		_, request, err := proposal.Entries()
-		r.must(err)
-		request.Seen = r.state().RequestsSeen()
-		r.log.Must(request)
+		r.applyAs(author, fsm.Devices{DeviceChanges: network.DeviceChanges{change}})
 	}
 
 	var commands []string

@@ -181,7 +181,7 @@ func (a *Service) addNames(ctx context.Context, n *network.Entry, q *admin.Invit
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
 	c.Mark(&c.Services)
 	c.Services = []admin.NetworkService{{Name: "dns", DNS: true}}
-	changed, err := a.o.Networks.ChangeNetwork(admin.WithAttempt(ctx, nil), c)
+	changed, err := a.o.Networks.ChangeNetwork(admin.WithStep(ctx, "change network: "+c.Detail()), c)
 	if err != nil {
 		return []string{"devices get no names, because the service dns was not added: " + err.Error()}
 	}

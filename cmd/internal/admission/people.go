@@ -189,10 +189,7 @@ func (n *named) checkNoAccountRemains(s *fsm.State) error {
 	if len(candidates) == 0 || strings.HasPrefix(n.name, subjectPrefix) {
 		return nil
 	}
-	listed := strings.Join(candidates[:min(len(candidates), mostListed)], ", ")
-	if more := len(candidates) - mostListed; more > 0 {
-		listed += fmt.Sprintf(" and %d more", more)
-	}
+	listed := listFirst(candidates, mostListed)
 	why := fmt.Sprintf("%s is refused from now on, but this person may have an account without a verified address: %s", n.name, listed)
 	return admin.Refuse("", why, "find that account with rootctl person list, and shut it out; if there is none, add --in-advance")
 }
@@ -223,9 +220,17 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 		return nil
 	}
 	// A device may sign in while the first change is on its way. None can after it, so the second one finds them all.
-	err = a.records.Edit(admin.WithAttempt(ctx, nil), "change person", change)
+	what := "readmit " + who.name
+	if q.Barred {
+		what = "shut out " + who.name
+	}
+	first := admin.WithStep(ctx, "change person: "+q.Detail())
+	err = a.records.Edit(first, what, change)
+	if attempt := admin.AttemptOf(ctx); attempt != nil {
+		attempt.Recorded = admin.AttemptOf(first).Recorded // the second change then has a record only if it finds a device
+	}
 	if err == nil {
-		err = a.records.Edit(ctx, "change person", change)
+		err = a.records.Edit(ctx, what, change)
 	}
 	if err == nil && mayMissAccount {
 		err = who.checkNoAccountRemains(a.state())
@@ -288,7 +293,8 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 		}
 		const fields = network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess
 		change := network.DeviceChange{Set: fields, To: *d}
-		if change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner, admin.RightsOf(ctx)); err != nil {
+		change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner, admin.RightsOf(ctx))
+		if err != nil {
 			return err
 		}
 		if given.Owner = change.To.Owner; given.Owner == d.Owner && change.To.Account == d.Account {
@@ -339,15 +345,20 @@ func ownerOf(tx *records.Tx, typed string, rights *admin.Rights) (name, account 
 	return titleOf(&owner.Profile), account, nil
 }
 
-// Run keeps out the people who are shut out, until ctx ends. A restore can bring their devices back, such as with a deleted network.
+// Run ends the rights that have lost their reason, until ctx ends. A restore can bring back the devices of people who are shut out, such
+// as with a deleted network. A restore or an older version can remove a network without ending the rights for it.
 func (a *Service) Run(ctx context.Context, isLeader func() bool) {
-	const unchecked = -1
-	for checked := int64(unchecked); wait.Tick(ctx, time.Second); {
-		switch restored := a.state().Cluster.Restored; {
+	type occasion struct {
+		restored int64
+		level    uint16
+	}
+	var checked occasion // no cluster has level 0
+	for wait.Tick(ctx, time.Second) {
+		switch now := (occasion{a.state().Cluster.Restored, a.state().Feature()}); {
 		case !isLeader():
-			checked = unchecked
-		case restored != checked && a.keepOut(ctx) == nil:
-			checked = restored
+			checked = occasion{}
+		case now != checked && a.keepOut(ctx) == nil && a.endOrphanedRights(ctx) == nil:
+			checked = now
 		}
 	}
 }

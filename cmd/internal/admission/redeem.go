@@ -89,7 +89,7 @@ func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error 
 		return err
 	}
 	what := fmt.Sprintf("device %s let into network %s, from %s", who.Address, v.Network, who.From)
-	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "invitation " + v.ID(), What: what})
+	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: fsm.InvitationAuthor + v.ID(), What: what})
 	switch err := a.records.Edit(ctx, "redeem invitation "+v.ID(), func(tx *records.Tx) error { return a.use(tx, code, who) }); {
 	case err == nil:
 		a.Admitted.Add(1)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/network"
@@ -100,9 +102,30 @@ func (a *Service) signIn(tx *records.Tx, who *Person, id vl2.NetworkID, device A
 	if isFinalized(tx.State) {
 		terms.Owner, terms.Account = titleOf(&who.Profile), accountKey(&who.Profile)
 		terms.From, terms.Groups = terms.Account, groupsOf(tx, who)
+		terms.RuleAuthor = ruleAuthorFor(tx, policy, who)
 	}
 	a.admit(tx, d, terms)
 	return nil
+}
+
+// ruleAuthorFor returns who is responsible for the sign-in of a person, or "" if that is not recorded. If the entries of several authors
+// admit the person, each is a sufficient reason. The author of "anybody" then comes last.
+func ruleAuthorFor(from records.Source, policy *records.Policy, who *Person) (author string) {
+	byAuthor := records.RuleAuthorsOf(from, policy.Network)
+	for _, name := range slices.Sorted(maps.Keys(byAuthor)) {
+		entries := byAuthor[name]
+		admits, admitsAnybody := allowsBy(policy, &entries, who), entries.Anybody
+		if admits && (author == "" || !admitsAnybody) {
+			author = name
+		}
+	}
+	return author
+}
+
+// allowsBy reports whether some entries of a rule admit a person. An entry for a domain depends on the other domains of the whole rule.
+func allowsBy(policy, entries *records.Policy, who *Person) bool {
+	isAt := func(domain string) bool { return who.whyNotAt(domain, policy.Domains) == "" }
+	return allows(entries, who) || slices.ContainsFunc(entries.Domains, isAt)
 }
 
 // HasConsole reports whether anybody can sign in to the console.

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"net/url"
@@ -104,7 +105,7 @@ func (a *Service) SetSignInPolicy(ctx context.Context, next *admin.SignInPolicy)
 		if err != nil {
 			return err
 		}
-		return records.SignInPolicies.Store(tx, n, policy)
+		return records.SignInPolicies.Store(tx, n, policy, admin.AuthorOf(ctx))
 	})
 }
 
@@ -124,6 +125,6 @@ func (a *Service) SetGroupRole(ctx context.Context, next *admin.GroupRole) (*adm
 			return admin.Refuse("", "the name of the group is empty", "")
 		}
 		records.ConsoleRoles.Put(tx, &records.Role{Row: records.Row{Key: next.Group}, GroupRole: *next})
-		return next.Check()
+		return cmp.Or(next.Check(), requireNetworks(tx, &next.Rights))
 	})
 }

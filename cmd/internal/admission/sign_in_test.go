@@ -52,14 +52,14 @@ func TestClaims(t *testing.T) {
 func TestRightsOfSeveralGroups(t *testing.T) {
 	r := newRig(t, fsm.RecordsLevel)
 	for group, rights := range map[string]admin.Rights{
-		"all": {Role: "look"}, "a": {Role: "networks", Networks: []vl2.NetworkID{1}},
-		"b": {Role: "networks", Networks: []vl2.NetworkID{2}}, "c": {Role: "look", Networks: []vl2.NetworkID{3}},
+		"all": {Role: "look"}, "a": {Role: "networks", Networks: []vl2.NetworkID{home}},
+		"b": {Role: "networks", Networks: []vl2.NetworkID{office}}, "c": {Role: "look", Networks: []vl2.NetworkID{home}},
 	} {
 		_, err := r.SetGroupRole(t.Context(), &admin.GroupRole{Group: group, Rights: rights})
 		r.must(err)
 	}
 	got := r.RightsOf(person("1", "a@b", "all", "a", "b", "c"))
-	if got.Role != "networks" || !slices.Equal(got.Networks, []vl2.NetworkID{1, 2}) {
+	if got.Role != "networks" || !slices.Equal(got.Networks, []vl2.NetworkID{home, office}) {
 		t.Errorf("%+v", got)
 	}
 	if got := r.RightsOf(person("1", "a@b", "c", "all")); len(got.Networks) > 0 || r.RightsOf(&Person{}) != nil {

@@ -12,3 +12,11 @@ type archivedChange struct {
 	Row
 	What string `json:"what"`
 }
+
+// The values before and after a change stay with its line. Their size is limited in bytes: see [fsm.State.ExpiredAuditDetails].
+var _ = declare(Bookkeeping, Collection[changeDetails]{
+	Name: fsm.AuditDetailsCollection, Noun: "details of a change", Level: fsm.AuditDetailsLevel, Limit: fsm.MaxArchivedAudit + fsm.MaxAudit,
+})
+
+// changeDetails is read by package cluster. Its key is the ID of the change.
+type changeDetails struct{ Row }

@@ -36,6 +36,8 @@ type Collection[T any] struct {
 	Opens func(now, next *T) string
 	// File puts the record of a network into network files. Its key must be the network's ID.
 	File *FileTable[T]
+	// Audit says which changes of a record the audit log shows. It shows none of a collection with the rule [Bookkeeping].
+	Audit AuditScope
 
 	rule Rule
 }
@@ -68,6 +70,7 @@ type declared interface {
 	describe(*record.Record) string
 	merge(now, then *record.Record) *record.Record
 	opens(now, next *record.Record) string
+	auditedChange(before, after *record.Record) *admin.ChangedObject
 	fileTable() *netadmin.FileTable
 }
 

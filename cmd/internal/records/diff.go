@@ -115,11 +115,13 @@ func collectionOf(r *record.Record) declared {
 	}
 }
 
-func (c *Collection[T]) title(r *record.Record) string {
+func (c *Collection[T]) title(r *record.Record) string { return joinWords(c.Noun, c.label(r)) }
+
+func (c *Collection[T]) label(r *record.Record) string {
 	if value, err := c.decode(r); err == nil && c.Label != nil {
-		return joinWords(c.Noun, c.Label(value))
+		return c.Label(value)
 	}
-	return joinWords(c.Noun, r.Key)
+	return r.Key
 }
 
 func (c *Collection[T]) describe(r *record.Record) string {

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // FileTable is the table that the record of a network has in network files. Its keys are the record's JSON fields.
@@ -19,18 +20,34 @@ type FileTable[T any] struct {
 	Name string
 	// Prepare brings a value into the form in which it is stored, and checks it. If stored is false, the network gets no record.
 	Prepare func(s *fsm.State, n *network.Entry, value *T) (stored bool, err error)
+	// NoteAuthor, if set, is called with each change. before and after are nil if the network has no record.
+	NoteAuthor func(tx *Tx, id vl2.NetworkID, before, after *T, author string)
 }
 
 // Store sets the record of a network, in a collection that has a [FileTable]. So commands and files check it in the same way.
-func (c *Collection[T]) Store(tx *Tx, n *network.Entry, value *T) error {
+func (c *Collection[T]) Store(tx *Tx, n *network.Entry, value *T, author string) error {
 	*rowOf(value) = RowOf(n.ID)
 	stored, err := c.File.Prepare(tx.State, n, value)
-	if stored {
-		c.Put(tx, value)
-	} else {
-		c.Delete(tx, n.ID.String())
+	if err != nil {
+		return err
 	}
-	return err
+	if !stored {
+		value = nil
+	}
+	c.replace(tx, n.ID, value, author)
+	return nil
+}
+
+// replace is [Collection.Store] without its checks. A value of nil removes the record.
+func (c *Collection[T]) replace(tx *Tx, id vl2.NetworkID, value *T, author string) {
+	if note := c.File.NoteAuthor; note != nil && tx.State.Feature() >= network.AuthorsLevel {
+		note(tx, id, c.Get(tx, id.String()), value, author)
+	}
+	if value == nil {
+		c.Delete(tx, id.String())
+	} else {
+		c.Put(tx, value)
+	}
 }
 
 // FileTables returns the tables that network files have for records.
@@ -49,7 +66,7 @@ func (c *Collection[T]) fileTable() *netadmin.FileTable {
 	}
 	return &netadmin.FileTable{
 		Name: c.File.Name, Collection: c.Name, Keys: jsonFields(reflect.TypeFor[T]()),
-		Set: func(s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error) {
+		SetAs: func(author string, s *fsm.State, n *network.Entry, fields json.RawMessage) ([]fsm.Command, error) {
 			value, tx := new(T), Begin(s)
 			if err := input.JSON(fields, value); err != nil {
 				return nil, err
@@ -57,7 +74,7 @@ func (c *Collection[T]) fileTable() *netadmin.FileTable {
 			if err := admin.CheckValue(value, c.Get(In(s), n.ID.String())); err != nil {
 				return nil, err
 			}
-			if err := c.Store(tx, n, value); err != nil {
+			if err := c.Store(tx, n, value, author); err != nil {
 				return nil, err
 			}
 			return tx.Commands()

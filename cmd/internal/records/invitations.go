@@ -12,7 +12,7 @@ import (
 // Invitations let devices into a network. A restore takes back neither a use nor a revocation.
 var Invitations = declare(Narrows, Collection[Invitation]{
 	Name: record.Invitations, Noun: "invitation", Level: asDocuments, PerNetwork: true, Limit: 200_000,
-	Label: (*Invitation).ID,
+	Label: (*Invitation).ID, Audit: AuditExceptRemovals,
 	Describe: func(v *Invitation) string {
 		return parts(when(v.Revoked, "revoked"), fmt.Sprintf("used %d of %d times", v.Used, v.Uses), "until "+v.Expires.Format(timeFormat))
 	},

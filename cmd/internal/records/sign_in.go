@@ -41,11 +41,11 @@ var SignInPolicies = declare(GoesBack, Collection[Policy]{
 	Describe: (*Policy).describe,
 	Opens: func(now, next *Policy) string {
 		if added := next.beyond(cmp.Or(now, &Policy{})); added.MatchesAnybody() {
-			return "may sign in again: " + added.who()
+			return "may sign in again: " + added.Who()
 		}
 		return ""
 	},
-	File: &FileTable[Policy]{Name: "sign_in", Prepare: preparePolicy},
+	File: &FileTable[Policy]{Name: "sign_in", Prepare: preparePolicy, NoteAuthor: noteRuleAuthor},
 })
 
 // Policy is an [admin.SignInPolicy]. Its key is the ID of its network.
@@ -67,13 +67,14 @@ func (p *Policy) MatchesAnybody() bool {
 	return p.Anybody || len(p.Emails)+len(p.Domains)+len(p.Groups) > 0
 }
 
-func (p *Policy) who() string {
+// Who describes in a line who may sign in.
+func (p *Policy) Who() string {
 	return parts(when(p.Anybody, "anybody"), some(p.Emails), labelled("domain", p.Domains), labelled("group", p.Groups))
 }
 
 func (p *Policy) describe() string {
 	lasts := time.Duration(p.ForSeconds) * time.Second
-	return parts(p.who(), fmt.Sprintf("for %gh", lasts.Hours()), when(len(p.Tags) > 0, "with tags"))
+	return parts(p.Who(), fmt.Sprintf("for %gh", lasts.Hours()), when(len(p.Tags) > 0, "with tags"))
 }
 
 // beyond returns whom p names, and other does not.
@@ -81,6 +82,11 @@ func (p *Policy) beyond(other *Policy) *Policy {
 	if other.Anybody {
 		return &Policy{}
 	}
+	return p.minus(other)
+}
+
+// minus returns the entries of p that other does not have, without the terms of p.
+func (p *Policy) minus(other *Policy) *Policy {
 	without := func(names, known []string) []string {
 		known = slices.Sorted(slices.Values(known))
 		return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
@@ -89,7 +95,7 @@ func (p *Policy) beyond(other *Policy) *Policy {
 		})
 	}
 	return &Policy{
-		Anybody: p.Anybody, Emails: without(p.Emails, other.Emails),
+		Anybody: p.Anybody && !other.Anybody, Emails: without(p.Emails, other.Emails),
 		Domains: without(p.Domains, other.Domains), Groups: without(p.Groups, other.Groups),
 	}
 }

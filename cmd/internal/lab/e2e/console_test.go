@@ -114,7 +114,9 @@ func TestConsole(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		"/": "m2", "/networks": "10.9.0.0/24", "/devices": d.id.Address.String(), "/devices?search=" + d.id.Address.String()[:4]: d.id.Address.String(),
-		"/devices?search=alert": d.id.Address.String(), "/devices/" + d.id.Address.String(): "10.9.0.77", "/planet": "var/lib/zerotier-one", "/changes": "alert(1)&lt;/script&gt; created", "/planet/file": "\x01",
+		"/devices?search=alert": d.id.Address.String(), "/devices/" + d.id.Address.String(): "10.9.0.77",
+		"/planet":  "var/lib/zerotier-one",
+		"/changes": "alert(1)&lt;/script&gt; (", "/planet/file": "\x01",
 	} {
 		eventually(t, path+" shows "+want, func() bool {
 			status, _, body := get(base+path, nil)
@@ -127,7 +129,7 @@ func TestConsole(t *testing.T) {
 	eventually(t, "the other member records the author of the change", func() bool {
 		changes, err := f.Admin(0).Changes(deadline(t))
 		return err == nil && slices.ContainsFunc(changes, func(c admin.ChangeRecord) bool {
-			return c.By == "ann" && c.Member == "m2" && c.What == "Network "+hostile+" created"
+			return c.By == "ann" && c.Member == "m2" && strings.HasPrefix(c.What, "create network: network "+hostile)
 		})
 	})
 	if status, _, body := get(network+"/rules", url.Values{"do": {"save"}, "rules": {"accept\n  ethertype ipv4;\ndrop wrong;\n"}}); status != http.StatusBadRequest || !strings.Contains(body, "line 3") || !strings.Contains(body, "drop wrong") {

@@ -307,7 +307,7 @@ func TestWeekInBrowser(t *testing.T) {
 	if events.Load() == 0 {
 		t.Error("the webhook has got no event")
 	}
-	s.says("add webhook: chat", "changes", "--by", "ann")
+	s.says("webhook chat: added", "changes", "--by", "ann")
 
 	s.backUpToBucket()
 	b.job("see that backups are good", func() {

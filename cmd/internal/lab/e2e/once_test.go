@@ -66,7 +66,8 @@ func TestOnceAndWhole(t *testing.T) {
 	t.Run("first answer", f.retriesGetTheFirstAnswer)
 	t.Run("listed", func(t *testing.T) {
 		list := b.ctl(t, f.Members[1], "changes", "--limit", "3")
-		if lines := strings.Split(strings.TrimSpace(list), "\n"); len(lines) != 4 || !strings.Contains(lines[1], "6677889900 forgotten") {
+		lines := strings.Split(strings.TrimSpace(list), "\n")
+		if len(lines) != 4 || !strings.Contains(lines[1], "device 6677889900: removed") {
 			t.Errorf("rootctl changes --limit 3:\n%s\nwant a header and three changes, the latest first", list)
 		}
 	})

@@ -52,7 +52,7 @@ func TestPolicyCommands(t *testing.T) {
 	says("network rules explain home laptop printer", `line 4: "staff reaches printer on tcp/9100"`, "no sentence lets laptop reach printer")
 	says("network rules explain home laptop 192.168.7.9 icmp", "no sentence lets laptop reach 192.168.7.9 on icmp")
 	says("network device name home printer lp --dry-run", "laptop loses printer on tcp/9100")
-	says("changes", "(policy)")
+	says("changes", "policy changed")
 
 	says("snapshot save --no-secrets DIR/with-policy")
 	says("network rules set home DIR/open.rules", "the rules replace the policy")

@@ -258,7 +258,7 @@ func TestFloodErasesNoChange(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s.says("create network: home", "changes", "--what", "create network")
+	s.says("create network: network home", "changes", "--what", "create network")
 	s.says("nobody0@example.net", "changes", "--by", "ann", "--since", "yesterday", "--what", "nobody0@")
 }
 
