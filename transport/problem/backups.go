@@ -20,7 +20,7 @@ var (
 	})
 	RecoveryKeyOnServer = declare(Kind{
 		Code: "recovery-key-on-server", Severity: Warning, Title: "The recovery key is still on this server",
-		Fix:  "Copy it to a safe place, then delete it here.",
+		Fix:  "Copy it to a safe place, show the copy to rootctl backup confirm-key, then delete it here.",
 		Page: "backups.md", Local: true, WithoutState: true, Fields: StatusBackups,
 	})
 	RecoveryKeyUnconfirmed = declare(Kind{

@@ -41,6 +41,7 @@ var (
 		Code: "cannot-relay", Severity: Warning, Title: "This member cannot relay to all devices",
 		Fix:  "Check its network and its firewall.",
 		Page: "steering.md#when-one-path-breaks", Local: true,
+		PartOf: []*Kind{NoLeader},
 	})
 	LimitReached = declare(Kind{
 		Code: "limit-reached", Severity: Warning, Title: "A limit refuses traffic",
