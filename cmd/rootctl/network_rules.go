@@ -108,7 +108,8 @@ func newRulesExplain(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "explain NETWORK FROM TO [PROTOCOL...]",
 		Short: "Show what passes from one device or service to another, and which sentence or rule decides",
-		Long: "explain applies the rules of a network, and the tags and capabilities of two devices, to some frames. PROTOCOL is arp, icmp, tcp/PORT or udp/PORT; " +
+		Long: "explain applies the rules of a network, and the tags and capabilities of two devices, to some frames. " +
+			"PROTOCOL is arp, ndp, icmp, tcp/PORT or udp/PORT; " +
 			"without one it shows common ones. A TCP frame is the one that opens a connection. " +
 			"With a policy, FROM or TO can also be the IP address of a machine behind a gateway, a range, or internet.",
 		Example:           "  rootctl network rules explain home laptop printer\n  rootctl network rules explain home laptop printer tcp/9100\n  rootctl network rules explain home laptop dns udp/53",

@@ -279,6 +279,14 @@ func (q *deliveries) confirm(k deviceKey, update uint32) (serial uint64, ok bool
 	return d.built, true
 }
 
+// isOverdue reports whether a device has not confirmed a change even though it was sent again. The rules of a check are not a change.
+func (q *deliveries) isOverdue(k deviceKey) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	d := q.pending[k]
+	return d != nil && d.retries > 1 && !d.reasons.has(reasonCheck)
+}
+
 // timer is the end of the pause of a delivery, or the time of a round.
 type timer struct {
 	due      time.Time

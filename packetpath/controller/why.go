@@ -76,19 +76,20 @@ func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
 	}
 	return &why.Question{
 		Traffic: traffic, Network: &in.described, Root: in.self.Address,
-		Sender: from.device, Device: to.device, Service: to.service, IP: to.ip,
+		Sender: from.device, Device: to.device, Service: to.service, IP: to.ip, Internet: to.internet,
 		Routes: in.routes(from.device.Address), OtherRoots: in.state.Planet != nil && len(in.state.Planet.World.Roots) > 1,
 	}, nil
 }
 
 // end is one end of a connection. With a device or a service, ip is set only if the question has named it.
 type end struct {
-	device  *why.Party
-	service *admin.NetworkService
-	ip      netip.Addr
+	device   *why.Party
+	service  *admin.NetworkService
+	ip       netip.Addr
+	internet bool
 }
 
-// resolve reads the name of a service or a device, the address of a device, or an IP address.
+// resolve reads the name of a service or a device, the address of a device, an IP address, or "internet".
 func (in *inquiry) resolve(text string) (end, error) {
 	trimmed := strings.TrimSpace(text)
 	ip, notIP := netip.ParseAddr(strings.Trim(trimmed, "[]"))
@@ -100,6 +101,9 @@ func (in *inquiry) resolve(text string) (end, error) {
 	}
 	if notIP != nil {
 		a, err := in.match(text)
+		if err != nil && slices.Contains([]string{"internet", "the internet"}, strings.ToLower(trimmed)) {
+			return end{internet: true}, nil
+		}
 		if err != nil {
 			return end{}, err
 		}

@@ -20,10 +20,11 @@ import (
 
 // The member that was asked polls all members about both devices. Those with a path to one send the packets: see why_probe.go.
 const (
-	pollEvery     = 100 * time.Millisecond
-	answerWithin  = 1900 * time.Millisecond // for a device to confirm its configuration; an older member needs [runsWithin]
-	directWithin  = 2 * time.Second         // for two devices to find a direct path
-	observeWithin = 3400 * time.Millisecond // for everything; a gateway reports a missing host after 3 s
+	farthestMember = 400 * time.Millisecond // a round trip that is still usual
+	pollEvery      = 100 * time.Millisecond
+	answerWithin   = 1900 * time.Millisecond // for a device to confirm its configuration; an older member needs [runsWithin]
+	directWithin   = 2 * time.Second         // for two devices to find a direct path
+	observeWithin  = 3400 * time.Millisecond // for everything; a gateway reports a missing host after 3 s
 )
 
 // polling is the state of [inquiry.Observe].
@@ -37,7 +38,8 @@ type polling struct {
 	mu      sync.Mutex // guards the following
 	reports map[vl1.Address]map[table.MemberID]datedReport
 	targets []why.Target
-	trying  int // members that have not yet answered about the target of a service
+	late    time.Duration // see [why.Observation.Late]
+	trying  int           // members that have not yet answered about the target of a service
 }
 
 type datedReport struct {
@@ -55,11 +57,19 @@ func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 	defer cancel()
 	p.start(ctx, &polls)
 	for began := time.Now(); ; {
+		due := time.Now().Add(pollEvery / 4)
 		running := wait.For(ctx, pollEvery/4)
+		p.noteDelay(time.Since(due))
 		if o, busy := p.observation(); !running || p.finished(&o, busy, time.Since(began)) {
 			return o
 		}
 	}
+}
+
+func (p *polling) noteDelay(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.late = max(p.late, d)
 }
 
 func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
@@ -136,7 +146,7 @@ func (p *polling) observation() (o why.Observation, busy bool) {
 		}
 		return why.Merge(all)
 	}
-	o = why.Observation{Sender: merged(p.flow.Sender), Receiver: merged(p.flow.Receiver), Targets: slices.Clone(p.targets)}
+	o = why.Observation{Sender: merged(p.flow.Sender), Receiver: merged(p.flow.Receiver), Targets: slices.Clone(p.targets), Late: p.late}
 	answered := slices.ContainsFunc(p.targets, func(t why.Target) bool { return t.To != "" && t.Failure == "" })
 	return o, p.trying > 0 && !answered
 }
@@ -173,7 +183,11 @@ func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 	needsEnd := p.mayServe(m, device)
 	for {
 		q.Send = p.sending.Load()
+		asked := time.Now()
 		r, err := p.askMember(ctx, m, &q)
+		if r.Reaches {
+			p.noteDelay(time.Since(asked) - farthestMember)
+		}
 		switch {
 		case rpc.CodeOf(err) == rpc.CodeUnknownCall:
 			p.askOlderMember(ctx, m, device)

@@ -51,6 +51,7 @@ type probe struct {
 	id     vl1.Identity
 	flow   why.Flow
 	tests  bool // the configuration of the device has the rules of the check
+	missed bool // see [why.Report.Missed]
 	stop   func()
 	expiry *time.Timer
 
@@ -243,7 +244,7 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 	}
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
 	_, fits := withChecks(reach.Rules(n.Network, d), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
-	p.tests = q.Test && fits
+	p.tests, p.missed = q.Test && fits, c.deliveries.isOverdue(deviceKey{n.ID, d.Address})
 	p.heard.Store(wait.Millis())
 	start := func() {
 		p.stop = c.root.Load().Watch(d.Address, p)
@@ -328,7 +329,7 @@ func (p *probe) report(root *packetpath.Root, r *why.Report) {
 		}
 		return time.Duration(1+wait.Millis()-t.Load()) * time.Millisecond
 	}
-	r.Seen = why.Seen(p.seen.Load())
+	r.Seen, r.Missed = why.Seen(p.seen.Load()), p.missed
 	r.Arrived, r.Relayed, r.Quiet = since(&p.arrived), since(&p.relayed), since(&p.heard)
 	r.NAT = root.NAT(p.id.Address)
 	peer, _ := root.Peer(p.id.Address)

@@ -87,6 +87,8 @@ func (p *policyExplainer) verdict(f *vl2.Frame, from, to *Device, asked string) 
 		return RuleVerdict{Why: fmt.Sprintf(why, from.label(), to.label())}
 	case f.EtherType == etherARP:
 		return RuleVerdict{Passes: true, Why: "every policy lets it pass"}
+	case f.ICMPType == solicitation:
+		return p.solicitationVerdict(f, from, to)
 	}
 	v := RuleVerdict{Why: fmt.Sprintf("no sentence lets %s reach %s on %s", from.label(), to.label(), strings.ToLower(asked))}
 	var reached netipx.IPSetBuilder
@@ -113,6 +115,20 @@ func (p *policyExplainer) verdict(f *vl2.Frame, from, to *Device, asked string) 
 		v.Why = fmt.Sprintf("only for %s: %s", p.acl.Network.HostsText(hosts), v.Why)
 	}
 	return v
+}
+
+// solicitationVerdict applies the rules of the receiver, because a gateway also takes the solicitations of those who reach its ranges.
+func (p *policyExplainer) solicitationVerdict(f *vl2.Frame, from, to *Device) RuleVerdict {
+	const nextHeader = 6
+	f.Content, f.FromTags = make([]byte, f.Size), map[uint32]uint32{}
+	f.Content[nextHeader] = f.Protocol
+	for _, t := range p.acl.TagsOf(p.n.Subject(from)) {
+		f.FromTags[t.ID] = t.Value
+	}
+	if rules, _ := p.acl.RulesOf(p.n.Subject(to)); vl2.Evaluate(rules, f, true).Action == vl2.ActionAccept { // the rules say what fits
+		return RuleVerdict{Passes: true, Why: "it passes between devices that a sentence connects"}
+	}
+	return RuleVerdict{Why: fmt.Sprintf("no sentence connects %s and %s in IPv6", from.label(), to.label())}
 }
 
 // lacksRules returns the name of an end whose rules leave out a sentence, or "".

@@ -6,8 +6,9 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// ExplainAnswer is [Network.ExplainRules] for the frame that comes back: the ARP reply, the echo reply, the SYN-ACK, or a UDP datagram to
-// the port of the sender. Rules have no state, so they may drop the answer to a frame that they pass.
+// ExplainAnswer is [Network.ExplainRules] for the frame that comes back: the ARP reply, the neighbour advertisement, the echo reply,
+// the SYN-ACK, or a UDP datagram to the port of the sender.
+// Rules have no state, so they may drop the answer to a frame that they pass.
 func (n *Network) ExplainAnswer(from, to *Device, frame string) (RuleVerdict, error) {
 	return n.Explainer().Answer(from, to, frame)
 }
@@ -35,7 +36,11 @@ func (x *Explainer) Answer(from, to *Device, frame string) (RuleVerdict, error) 
 	case 6:
 		f.Traits |= tcpACK
 	case 58:
-		f.ICMPType = echoReply6
+		if f.ICMPType == solicitation {
+			f.ICMPType, f.Dest = advertisement, from.ipv6Address()
+		} else {
+			f.ICMPType = echoReply6
+		}
 	}
 	return x.verdict(f, to, from, frame), nil
 }

@@ -22,8 +22,8 @@ type RuleVerdict struct {
 	FirstDiffers bool `json:"first_differs,omitempty"`
 }
 
-// ExplainRules applies the rules of the network to frames from one device to another: arp, icmp, tcp/PORT or udp/PORT. If frames is empty, it
-// uses common ones.
+// ExplainRules applies the rules of the network to frames from one device to another: arp, ndp, icmp, tcp/PORT or udp/PORT. If
+// frames is empty, it uses common ones.
 func (n *Network) ExplainRules(from, to *Device, frames []string) ([]RuleVerdict, error) {
 	return n.Explainer().Explain(from, to, frames)
 }
@@ -102,6 +102,9 @@ func frameOf(n *Network, from, to *Device, text string) (*vl2.Frame, error) {
 		}
 		return f, nil
 	}
+	if protocol == "ndp" && !hasPort {
+		return asSolicitation(f, from, to), nil
+	}
 	for _, a := range from.IPs { // a pair of one family
 		for _, b := range to.IPs {
 			if !f.Source.IsValid() && a.Addr().Is4() == b.Addr().Is4() {
@@ -131,9 +134,31 @@ func frameOf(n *Network, from, to *Device, text string) (*vl2.Frame, error) {
 	case protocol == "udp" && f.HasPorts:
 		f.Protocol = 17
 	default:
-		return nil, fmt.Errorf("%s: write arp, icmp, tcp/PORT or udp/PORT", text)
+		return nil, fmt.Errorf("%s: write arp, ndp, icmp, tcp/PORT or udp/PORT", text)
 	}
 	return f, nil
+}
+
+// Types of ICMPv6 for neighbour discovery.
+const solicitation, advertisement = 135, 136
+
+// asSolicitation makes a frame the multicast by which one device looks for the IPv6 address of another.
+func asSolicitation(f *vl2.Frame, from, to *Device) *vl2.Frame {
+	group := netip.MustParseAddr("ff02::1:ff00:0").As16()
+	target := to.ipv6Address().As16()
+	copy(group[13:], target[13:])
+	f.EtherType, f.Protocol, f.ICMPType, f.Size = 0x86dd, 58, solicitation, 72
+	f.Source, f.Dest, f.MACTo = from.ipv6Address(), netip.AddrFrom16(group), [6]byte(append([]byte{0x33, 0x33}, group[12:]...))
+	f.Traits = vl2.TraitMulticast | vl2.TraitSenderIPOwned
+	return f
+}
+
+// ipv6Address returns "::" for a device without one.
+func (d *Device) ipv6Address() netip.Addr {
+	if i := slices.IndexFunc(d.IPs, func(p netip.Prefix) bool { return p.Addr().Is6() }); i >= 0 {
+		return d.IPs[i].Addr()
+	}
+	return netip.IPv6Unspecified()
 }
 
 // rulePlaces maps the rules of a network to the lines of their source text.
@@ -194,14 +219,18 @@ func (x *exchange) judge(f *vl2.Frame) (passes bool, why string) {
 
 // send reports whether the sender sends the frame to the receiver.
 func (x *exchange) send(f *vl2.Frame) (leaves bool, why string) {
-	if f.Traits&vl2.TraitBroadcast != 0 {
+	if f.Traits&vl2.TraitMulticast != 0 {
 		unaddressed := *f
 		unaddressed.To, unaddressed.ToTags = 0, nil
 		switch d := x.filter(x.sender, &unaddressed, x.from); {
 		case slices.Contains(d.targets, f.To):
 			return true, ""
 		case !d.passes:
-			return false, ", for a broadcast without a receiver: " + d.why
+			kind := "multicast"
+			if f.Traits&vl2.TraitBroadcast != 0 {
+				kind = "broadcast"
+			}
+			return false, ", for a " + kind + " without a receiver: " + d.why
 		}
 	}
 	addressed := *f

@@ -18,7 +18,7 @@ type Diagnoser interface {
 type WhyQuery struct {
 	Network  vl2.NetworkID `path:"id"`
 	From     string        `query:"from"`     // a device: its name, its address, or one of its IP addresses
-	To       string        `query:"to"`       // the same, or a service, or any IP address
+	To       string        `query:"to"`       // the same, or a service, any IP address, or "internet"
 	Protocol string        `query:"protocol"` // tcp/PORT, udp/PORT or icmp; empty: icmp
 }
 

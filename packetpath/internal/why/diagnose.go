@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -21,6 +22,8 @@ type Question struct {
 	Device  *Party
 	Service *admin.NetworkService
 	IP      netip.Addr
+	// Internet stands for any public address. The check then ends at the exit node.
+	Internet bool
 
 	Routes     []Route // of the sender
 	OtherRoots bool    // the planet has roots beside this cluster
@@ -46,6 +49,7 @@ func Diagnose(q *Question, world World) *admin.Diagnosis {
 	d := &diagnosis{Question: q, world: world, receiver: q.Device}
 	d.out = &admin.Diagnosis{From: q.Sender.String(), To: q.destination(), Protocol: q.Traffic.String(), Checks: []admin.WhyCheck{}}
 	d.flow = Flow{Traffic: q.Traffic, Network: q.Network.ID, Root: q.Root, Sender: q.Sender.Address, Receiver: q.Root}
+	d.flow.EndsAtGateway = q.Internet
 	for _, check := range []func() bool{d.access, d.addresses, d.routes, d.devices, d.rules, d.packets} {
 		if !check() {
 			return d.out
@@ -67,6 +71,8 @@ func (q *Question) destination() string {
 		return q.Device.String()
 	case q.Service != nil:
 		return q.Service.Name
+	case q.Internet:
+		return "the internet"
 	}
 	return q.IP.String()
 }
@@ -87,9 +93,17 @@ func (d *diagnosis) pass(what, format string, args ...any) bool {
 	return true
 }
 
+// mostLate is the delay beyond which an answer that is missing may only be slow.
+const mostLate = 500 * time.Millisecond
+
 func (d *diagnosis) fail(what string, c *cause) bool {
 	if c.at != nil && !c.at.Unlisted {
 		d.out.Device = c.at.Address
+	}
+	if late := d.seen.Late; late > mostLate && what != "rules" { // all other checks after the observation wait for packets
+		const text = "not certain, because the timers of this check were late by %.1f s: it seems that %s"
+		c = &cause{kind: admin.CauseUnknown, finding: fmt.Sprintf(text, late.Seconds(), c.finding)}
+		c.hint = "ask again when the members are less busy"
 	}
 	d.note(what, admin.CheckFailed, c.finding)
 	d.out.Cause, d.out.Finding, d.out.Hint, d.out.Command = c.kind, c.finding, c.hint, c.command
@@ -206,6 +220,8 @@ func (d *diagnosis) withoutAddress(p *Party) *cause {
 
 func (d *diagnosis) destinations() (all []netip.Addr) {
 	switch {
+	case d.Internet: // addresses for documentation, which no host has
+		return []netip.Addr{netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("2001:db8::1")}
 	case d.IP.IsValid():
 		return []netip.Addr{d.IP}
 	case d.Service != nil:
@@ -237,23 +253,67 @@ func pair(sources []netip.Prefix, dests []netip.Addr) (source, dest netip.Addr) 
 	return source, dest
 }
 
+// ends returns the sender, the destination and the receiver of the frames, each with its one address of the flow.
+func (d *diagnosis) ends() (from, dest, hop *admin.Device) {
+	var receiver *admin.Device
+	if d.receiver != nil {
+		receiver = &d.receiver.Device
+	} else {
+		receiver, _ = d.Network.ServiceDevice(d.Service.Name, d.Root)
+	}
+	dest = only(receiver, d.flow.Dest)
+	dest.Routed = d.route != nil
+	return only(&d.Sender.Device, d.flow.Source), dest, only(receiver, d.flow.Hop)
+}
+
+// discovery returns the frame by which the sender finds the receiver, or "" if its client computes the answer.
+func (d *diagnosis) discovery() string {
+	id, assign, hop := d.Network.ID, d.Network.Assign, d.flow.Hop
+	switch {
+	case hop.Is4():
+		return "arp"
+	case assign.RFC4193 && id.RFC4193(0).Contains(hop), assign.SixPlane && id.SixPlane(0).Contains(hop):
+		return ""
+	}
+	return "ndp"
+}
+
+// chooseSenderTests leaves out the test packets for the sender that the rules forbid.
+func (d *diagnosis) chooseSenderTests() {
+	from, dest, hop := d.ends()
+	rules := d.Network.Explainer()
+	mayPing := func(other *admin.Device) bool {
+		verdicts, err := rules.Explain(other, from, []string{"icmp"})
+		return err == nil && verdicts[0].Passes
+	}
+	d.flow.NoPing, d.flow.NoHopPing = !mayPing(dest), !mayPing(hop)
+	if !d.flow.NoPing || d.Protocol == TCP {
+		return
+	}
+	verdicts, _ := rules.Explain(from, dest, nil) // the common frames are valid
+	for _, v := range verdicts {
+		traffic, err := ParseTraffic(v.Frame)
+		if err != nil || traffic.Protocol != TCP || !v.Passes {
+			continue
+		}
+		if answer, err := rules.Answer(from, dest, v.Frame); err == nil && answer.Passes {
+			d.flow.StrayPort = traffic.Port
+			return
+		}
+	}
+}
+
 // judge applies the rules to all that the connection needs, and returns why they drop it. passed is the rule that accepts it.
 func (d *diagnosis) judge() (dropped, passed string) {
-	receiver := d.receiver
-	if receiver == nil {
-		service, _ := d.Network.ServiceDevice(d.Service.Name, d.Root)
-		receiver = &Party{Device: *service}
-	}
+	from, dest, hop := d.ends()
 	frames := []string{d.Traffic.String()}
-	if d.flow.Source.Is4() {
-		frames = append(frames, "arp")
+	if discovery := d.discovery(); discovery != "" {
+		frames = append(frames, discovery)
 	}
-	from := only(&d.Sender.Device, d.flow.Source)
-	for _, frame := range frames {
-		to, name := only(&receiver.Device, d.flow.Dest), d.out.To
-		to.Routed = d.route != nil
-		if frame == "arp" {
-			to, name = only(&receiver.Device, d.flow.Hop), receiver.String()
+	for i, frame := range frames {
+		to, name := dest, d.out.To
+		if i > 0 {
+			to, name = hop, (&Party{Device: *hop}).String()
 		}
 		there, err := d.Network.ExplainRules(from, to, []string{frame})
 		if err != nil {

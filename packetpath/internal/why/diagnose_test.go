@@ -17,6 +17,7 @@ type scene struct {
 	Question
 	Observation
 	laptop, printer *Party
+	flow            Flow
 	tested          bool // test packets were asked for
 }
 
@@ -46,6 +47,19 @@ func (s *scene) setRules(t *testing.T, text string) {
 	s.Network.Rules, s.Network.RulesSource = change.Rules, change.RulesSource
 }
 
+func (s *scene) setPolicy(t *testing.T, text string) {
+	for _, ip := range s.laptop.IPs {
+		s.Network.Routes = append(s.Network.Routes, admin.NetworkRoute{Target: ip.Masked()})
+	}
+	if err := s.Network.SetPolicy(text); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (s *scene) overIPv6() {
+	s.laptop.IPs[0], s.printer.IPs[0] = netip.MustParsePrefix("fd55::1/64"), netip.MustParsePrefix("fd55::2/64")
+}
+
 func (s *scene) Holder(ip netip.Addr) *Party {
 	if ip == netip.MustParseAddr("10.0.0.2") {
 		return s.printer
@@ -53,8 +67,8 @@ func (s *scene) Holder(ip netip.Addr) *Party {
 	return nil
 }
 
-func (s *scene) Observe(_ *Flow, test bool) Observation {
-	s.tested = test
+func (s *scene) Observe(f *Flow, test bool) Observation {
+	s.tested, s.flow = test, *f
 	return s.Observation
 }
 
@@ -127,6 +141,24 @@ func TestDiagnose(t *testing.T) {
 		{well, "192.168.7.0/24 through printer", (*scene).lan},
 		{well, "10.0.0.0/24, without a gateway", func(s *scene) { s.route("0.0.0.0/0", "10.0.0.7", "10.0.0.2"); s.Device = s.printer }},
 		{well, "nas:80 answers member m2", func(s *scene) { s.service(dead, alive) }},
+
+		{admin.CauseRule, "ndp from laptop to printer is dropped (sender, for a multicast", func(s *scene) {
+			s.overIPv6()
+			s.setRules(t, "drop chr multicast and ethertype ipv6; accept;")
+		}},
+		{admin.CauseRule, "the multicast limit of the network is 0", func(s *scene) { s.overIPv6(); s.Network.Revision = 1 }},
+		{admin.CauseRule, "ndp passes, but the answer", func(s *scene) { s.overIPv6(); s.setRules(t, "drop icmp 136 -1; accept;") }},
+		{well, "line 1", func(s *scene) { s.overIPv6(); s.setPolicy(t, "laptop reaches printer on tcp/9100") }},
+		{admin.CauseUnknown, "not certain, because the timers of this check were late by 0.9 s: it seems that a firewall", func(s *scene) {
+			s.Receiver.Seen, s.Late = wellAny, 900*time.Millisecond
+		}},
+		{admin.CauseRule, "is dropped", func(s *scene) { s.setRules(t, "drop;"); s.Late = time.Second }},
+		{admin.CauseUnknown, "printer had missed its last configuration", func(s *scene) { s.Receiver.Missed = true }},
+		{admin.CauseUnknown, "the exit node printer forwards", func(s *scene) {
+			s.exitNode()
+			s.IP, s.Internet, s.Receiver.Seen = netip.Addr{}, true, wellAny|Forwards
+		}},
+		{admin.CauseSilent, "rp_filter=2", func(s *scene) { s.exitNode(); sender(s).Seen = 0 }},
 
 		{admin.CauseNotAuthorized, "device authorize home aa00000002", func(s *scene) { s.printer.Authorized = false }},
 		{admin.CauseNotAuthorized, "and waits", func(s *scene) { s.printer.Authorized, s.printer.Waiting = false, true }},
@@ -247,5 +279,31 @@ func TestMerge(t *testing.T) {
 	v4, v6 := Report{Member: "m3", Seen: Alive | Configured, Relayed: 5}, Report{Member: "m4", Seen: Alive, Arrived: 3, Relayed: 9}
 	if r := Merge([]Report{lost, idle, v6, v4}); r.Failure != "" || r.Member != "m3" || r.Arrived != 3 || r.Relayed != 5 {
 		t.Errorf("a device at two members: %+v", r)
+	}
+}
+
+// TestSenderGetsOnlyWhatTheRulesAllow lists the IP packets with the address of the printer that the root hands the laptop.
+func TestSenderGetsOnlyWhatTheRulesAllow(t *testing.T) {
+	for text, want := range map[string]string{
+		"everybody reaches everybody":              "[ping]",
+		"laptop reaches printer":                   "[segment from 22]",
+		"laptop reaches printer on tcp/9100, icmp": "[segment from 9100]",
+		"laptop reaches printer on icmp":           "[]",
+	} {
+		s := newScene(t)
+		s.Traffic = Traffic{Protocol: ICMP}
+		s.setPolicy(t, text)
+		Diagnose(&s.Question, s)
+		var got []string
+		for _, frame := range s.flow.Frames(s.laptop.Address, 0, false) {
+			if p, ok := parseIP(frame.EtherType, frame.Content); ok && p.protocol == TCP {
+				got = append(got, fmt.Sprint("segment from ", p.mark()))
+			} else if ok {
+				got = append(got, "ping")
+			}
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("%s: %v, want %s", text, got, want)
+		}
 	}
 }

@@ -55,6 +55,8 @@ type Report struct {
 	Behind  bool   `json:"behind,omitempty"` // it lacks a change of the network or the device
 	Ahead   bool   `json:"ahead,omitempty"`  // it has a change that the asking member lacks
 	InLAN   bool   `json:"in_lan,omitempty"` // it gets no route, because it is in the LAN of the destination
+	// Missed is true if the device had not confirmed its last configuration when the check began. The check then delivers it.
+	Missed bool `json:"missed,omitempty"`
 	// Failure is why the member could not ask the device. Untestable is why the device cannot get test packets.
 	Failure    string `json:"failure,omitempty"`
 	Untestable string `json:"untestable,omitempty"`
@@ -89,7 +91,7 @@ func Merge(reports []Report) (all Report) {
 	for i := range serving[1:] {
 		r := &serving[1+i]
 		all.Seen |= r.Seen
-		all.Ahead = all.Ahead || r.Ahead
+		all.Ahead, all.Missed = all.Ahead || r.Ahead, all.Missed || r.Missed
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
 		all.Quiet = min(all.Quiet, r.Quiet)
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
@@ -117,16 +119,19 @@ type Target struct {
 type Observation struct {
 	Sender, Receiver Report
 	Targets          []Target // of a service; members that did not answer are missing
+	// Late is the longest delay of the timers of the check, or of the answer of a member that serves one of the devices.
+	Late time.Duration
 }
 
 // Complete reports whether further test packets can add nothing. With patient, it also waits for relayed devices to find a direct path.
 func (o *Observation) Complete(f *Flow, patient bool) bool {
 	sender, receiver := o.Sender.Seen, o.Receiver.Seen
-	senderDone := o.Sender.LinkOnly || sender.HasAny(ResetsDest|RoutesElsewhere) || sender.Has(PingsDest) && f.Protocol != TCP
+	senderDone := o.Sender.LinkOnly || !f.testsSender() ||
+		sender.HasAny(ResetsDest|RoutesElsewhere) || sender.Has(PingsDest) && f.Protocol != TCP
 	if !senderDone || !sender.Has(HasAddress) || f.Receiver == f.Root {
 		return senderDone && sender.Has(HasAddress)
 	}
-	answered := o.Receiver.LinkOnly || receiver.HasAny(Answers) && sender.Has(GetsAnswer)
+	answered := o.Receiver.LinkOnly || receiver.HasAny(Answers) && sender.Has(GetsAnswer) || f.EndsAtGateway && receiver.Has(Forwards)
 	mayChange := patient && (o.Sender.relayed() || o.Receiver.relayed())
 	return answered && (sender & receiver).Has(HasAddress|HearsPeer) && !mayChange
 }

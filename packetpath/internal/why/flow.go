@@ -81,6 +81,13 @@ type Flow struct {
 	Dest     netip.Addr    `json:"dest"`
 	// Mark tells the packets of this check from all others. It is the port of the sender, or the ID of a ping.
 	Mark uint16 `json:"mark"`
+
+	// The sender gets only test packets that the rules would let the other end send.
+	NoPing    bool   `json:"no_ping,omitempty"`     // from Dest
+	NoHopPing bool   `json:"no_hop_ping,omitempty"` // from Hop
+	StrayPort uint16 `json:"stray_port,omitempty"`  // of Dest, for a TCP segment in place of the ping; 0: none
+	// EndsAtGateway keeps test packets from going beyond the gateway. Dest then only stands for any address behind it.
+	EndsAtGateway bool `json:"ends_at_gateway,omitempty"`
 }
 
 // Marks lie in the range from which Linux, Windows and macOS all choose their ports, so rules and firewalls treat them as usual.
@@ -92,6 +99,17 @@ func (f *Flow) Valid() bool {
 }
 
 func (f *Flow) routed() bool { return f.Dest != f.Hop }
+
+// segmentPort returns the port of the destination from which the sender gets a TCP segment, or 0.
+func (f *Flow) segmentPort() uint16 {
+	if f.Protocol == TCP {
+		return f.Port
+	}
+	return f.StrayPort
+}
+
+// testsSender reports whether the rules allow any packet that makes the sender answer the destination.
+func (f *Flow) testsSender() bool { return !f.NoPing || f.segmentPort() != 0 }
 
 // Peer returns the other one of the two devices.
 func (f *Flow) Peer(device vl1.Address) vl1.Address {

@@ -79,6 +79,9 @@ func (f *Flow) Frames(device vl1.Address, seen Seen, linkOnly bool) []Frame {
 	case f.routed() && !seen.HasAny(Forwards|Answers):
 		all = append(all, f.ping(f.Source, f.Dest, f.senderMark(), 1))
 	}
+	if f.EndsAtGateway {
+		return all
+	}
 	return append(all, f.request())
 }
 
@@ -94,13 +97,13 @@ func (f *Flow) rootAddress() netip.Addr {
 
 // senderFrames make the sender answer the destination, which shows its routes and its firewall.
 func (f *Flow) senderFrames(seen Seen) (all []Frame) {
-	if !seen.HasAny(PingsDest | ResetsDest) {
+	if !f.NoPing && !seen.HasAny(PingsDest|ResetsDest) {
 		all = append(all, f.ping(f.Dest, f.Source, f.senderMark(), hopLimit))
 	}
-	if f.Protocol == TCP && !seen.Has(ResetsDest) {
-		all = append(all, segment(f.Dest, f.Source, f.Port, f.senderMark(), 1, header.TCPFlagSyn|header.TCPFlagAck))
+	if port := f.segmentPort(); port != 0 && !seen.Has(ResetsDest) {
+		all = append(all, segment(f.Dest, f.Source, port, f.senderMark(), 1, header.TCPFlagSyn|header.TCPFlagAck))
 	}
-	if f.routed() && !seen.Has(PingsHop) {
+	if f.routed() && !f.NoHopPing && !seen.Has(PingsHop) {
 		all = append(all, f.ping(f.Hop, f.Source, f.senderMark(), hopLimit))
 	}
 	return all

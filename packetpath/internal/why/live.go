@@ -22,6 +22,7 @@ func (d *diagnosis) reportOf(p *Party) *Report {
 // devices asks both devices. Test packets go out only if the rules pass the connection: the root must not open what they close.
 func (d *diagnosis) devices() bool {
 	d.dropped, d.passed = d.judge()
+	d.chooseSenderTests()
 	d.seen = d.world.Observe(&d.flow, d.dropped == "")
 	if d.route != nil && d.seen.Sender.InLAN {
 		return d.outside(&Route{Target: d.route.Target, LeftOut: IsInLAN})
@@ -36,6 +37,9 @@ func (d *diagnosis) devices() bool {
 			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), askAgain)
 		case r.Failure != "":
 			d.skip("device", fmt.Sprintf("%s was not reached: %s", p, r.Failure), askAgain)
+		case r.Missed:
+			why := fmt.Sprintf("%s had missed its last configuration, and got it from this check", p)
+			d.skip("device", why, "try the connection again; if devices often miss configurations, their paths lose large UDP packets")
 		case r.Ahead:
 			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask that member")
 		default:
@@ -63,6 +67,9 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 			c.finding += fmt.Sprintf("; its last member, %s, is down", p.DownMember)
 		}
 		c.hint = "check that it is on and online, that ZeroTier runs there, and that it still has the planet of this root"
+		if p == d.Sender && slices.ContainsFunc(d.Routes, func(r Route) bool { return r.Target.Bits() == 0 && r.LeftOut == Given }) {
+			c.hint += "; on Linux with allowDefault=1, rp_filter=1 drops all packets from the root, so set net.ipv4.conf.all.rp_filter=2"
+		}
 		c.command = "zerotier-cli peers"
 	case r.Behind:
 		c.kind = admin.CauseOldConfig
@@ -233,6 +240,9 @@ func (d *diagnosis) answer() bool {
 	switch {
 	case d.seen.Receiver.LinkOnly:
 		return d.skip("answer", fmt.Sprintf("%s runs Android, whose app cannot take test packets", d.receiver), d.tryIt())
+	case d.Internet && seen.Has(Forwards):
+		why := fmt.Sprintf("the exit node %s forwards, but no packet was sent beyond it", d.receiver)
+		return d.skip("answer", why, "name a public IP address to test the whole way")
 	case seen.Has(Open) && d.seen.Sender.Seen.Has(GetsAnswer):
 		return d.pass("answer", "%s answers %s from %s, and the answer arrives", d.out.To, d.Traffic, d.flow.Source)
 	case seen.Has(Open):
@@ -322,7 +332,13 @@ func (d *diagnosis) service() bool {
 // senderFirewall is last, because its failure proves nothing: a firewall that ignores strangers still lets its own connections out.
 func (d *diagnosis) senderFirewall() bool {
 	hint := fmt.Sprintf("if the connection fails, the cause is on %s: its firewall, or another route to %s", d.Sender, d.flow.Dest)
+	if d.route != nil {
+		hint += "; to use the route, it needs " + d.setting(d.route.Target)
+	}
 	switch seen := d.seen.Sender.Seen; {
+	case !d.flow.testsSender():
+		why := fmt.Sprintf("the rules allow no packet that %s would answer, so its firewall and its routes are unknown", d.Sender)
+		return d.skip("sender", why, hint)
 	case d.seen.Sender.LinkOnly:
 		return d.skip("sender", fmt.Sprintf("%s runs Android, whose app cannot take test packets", d.Sender), hint)
 	case !seen.HasAny(PingsDest | ResetsDest):
@@ -331,6 +347,8 @@ func (d *diagnosis) senderFirewall() bool {
 		return d.skip("sender", fmt.Sprintf("%s answers a ping, but its firewall drops a test packet of %s", d.Sender, d.Traffic), hint)
 	}
 	d.pass("sender", "%s routes %s into this network", d.Sender, d.flow.Dest)
-	d.note("other", admin.CheckNotMade, fmt.Sprintf("large packets; a firewall on %s that stops only what it starts itself", d.Sender))
+	const unseen = "large packets; a firewall on %s that stops only what it starts itself; whether its programs choose another source " +
+		"address than %s or another route, as with a second address or another VPN; old tags, which the check has renewed"
+	d.note("other", admin.CheckNotMade, fmt.Sprintf(unseen, d.Sender, d.flow.Source))
 	return true
 }
