@@ -196,9 +196,9 @@ func TestNoMulticast(t *testing.T) {
 
 // BenchmarkPolicy measures one core from a new policy of 20 sentences to the signed configurations of all devices.
 func BenchmarkPolicy(b *testing.B) {
-	text := "tag role is staff or guest\neverybody reaches dns\ngroup=admins reach everybody\n"
+	text := "tag role is staff or guest\neverybody reaches server0 on dns\ngroup=admins reach everybody\n"
 	for i := range 18 {
-		text += fmt.Sprintf("staff reaches server%d on tcp/443\n", i)
+		text += fmt.Sprintf("future device server%d\nstaff reaches server%[1]d on tcp/443\n", i)
 	}
 	c := withLog(b)
 	if _, err := c.log.Propose(b.Context(), &fsm.Set{Key: "feature_level", Value: strconv.Itoa(build.FeatureLevel)}); err != nil {

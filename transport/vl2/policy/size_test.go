@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	model "github.com/rootd/rootd/transport/vl2/policy/policytest"
 )
 
 // sitesPolicy has the shape of the largest of six public policies of users of Tailscale and Headscale.
@@ -66,31 +67,14 @@ func TestSitesFitTenTimes(t *testing.T) {
 
 // TestFirmFits has 500 people with two devices each, in 25 departments, with 40 servers and 100 sentences.
 func TestFirmFits(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 0))
-	devices, departments := []*Device{{Address: gatewayAddress}}, make([][]string, 25)
-	for i := range 500 {
-		person := fmt.Sprintf("person%d@example.com", i)
-		departments[i%25] = append(departments[i%25], person)
-		devices = append(devices, &Device{Owner: person}, &Device{Owner: person})
+	devices := []*Device{{Address: gatewayAddress}}
+	for i := range model.People {
+		devices = append(devices, &Device{Owner: model.Person(i)}, &Device{Owner: model.Person(i)})
 	}
-	var text strings.Builder
-	for i, people := range departments {
-		fmt.Fprintf(&text, "group team%d is %s\n", i, strings.Join(people, ", "))
-	}
-	for i := range 40 {
+	for i := range model.Servers {
 		devices = append(devices, &Device{Name: fmt.Sprint("server", i)})
 	}
-	text.WriteString("everybody reaches their own devices\nteam0 reaches everybody on ssh, icmp\n" +
-		"everybody reaches internet on http, https\n")
-	for i := range 97 {
-		target := fmt.Sprintf("server%d and server%d", r.IntN(40), r.IntN(40))
-		if i%2 == 0 {
-			target = fmt.Sprintf("10.%d.%d.0/24 and 10.%d.%[2]d.0/24", r.IntN(8), i, 8+r.IntN(8))
-		}
-		fmt.Fprintf(&text, "team0, team%d and team%d reach %s on https, tcp/%d, icmp\n", r.IntN(25), r.IntN(25), target, 2000+2*i)
-	}
-	n := sitesNetwork()
-	acl, err := save(text.String(), n, devices)
+	acl, err := save(model.Firm(rand.New(rand.NewPCG(1, 0))), sitesNetwork(), devices)
 	if err != nil {
 		t.Fatal(err)
 	}

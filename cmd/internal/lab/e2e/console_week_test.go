@@ -275,7 +275,7 @@ func TestWeekInBrowser(t *testing.T) {
 		b.evaluate(`document.querySelector("textarea").value = ""`)
 		b.do(chromedp.SendKeys("textarea", "tag role is staff or guest"+kb.Enter+"staff reaches printer on tcp/9100"))
 		b.click("button[value=save]")
-		b.shows("lose each other", "no device has the tag role=staff yet")
+		b.shows("can no longer reach each other", "no device has the tag role=staff yet")
 		b.inspect("who-loses-whom")
 		b.click("#held button")
 		b.shows("Policy saved")

@@ -41,12 +41,13 @@ type policyLab struct {
 	id      vl2.NetworkID
 	clients []*policyClient
 
-	frames, passed, connections, opened int
+	frames, passed, connections, opened, explained, diagnosed int
 }
 
 type policyClient struct {
 	*internet.Home
 	address vl1.Address
+	owner   string
 	dir     string
 	tap     *frameTap
 }
@@ -70,12 +71,14 @@ func TestPolicyOnRealClients(t *testing.T) {
 	for _, c := range l.clients {
 		addresses = append(addresses, c.address.String())
 	}
+	l.apply(0, namedCase(addresses, model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}}))
 	for seed := range policies {
 		r := rand.New(rand.NewPCG(seed, 0))
 		c := model.Random(r, addresses, false)
 		l.apply(seed, c)
 		l.compareFrames(r, c)
 		l.compareConnections(r, c)
+		l.compareAnswers(r, c)
 		if t.Failed() {
 			t.Fatalf("seed %d:\n%s%+v", seed, c.Text(), c)
 		}
@@ -83,17 +86,24 @@ func TestPolicyOnRealClients(t *testing.T) {
 	}
 	t.Logf("figure: %d policies: %d of %d frames have passed, and %d of %d connections were opened, all as the sentences say",
 		policies, l.passed, l.frames, l.opened, l.connections)
+	t.Logf("figure: explain, tests and the preview have agreed on %d pairs, and why on %d", l.explained, l.diagnosed)
 	l.askWhy(addresses)
+	l.changeUnderTraffic(addresses)
+}
+
+// namedCase calls the devices pc0, pc1 and so on.
+func namedCase(addresses []string, sentences ...model.Sentence) *model.Case {
+	c := &model.Case{Sentences: sentences}
+	for i, address := range addresses {
+		c.Devices = append(c.Devices, model.Device{Address: address, Name: fmt.Sprint("pc", i)})
+	}
+	return c
 }
 
 // askWhy checks that the probes of rootctl network why work under a policy, and that its answer names the sentence.
 func (l *policyLab) askWhy(addresses []string) {
 	sentence := model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}, On: []model.Ports{{Protocol: "tcp", First: 22, Last: 22}}}
-	c := &model.Case{Sentences: []model.Sentence{sentence}}
-	for i, address := range addresses {
-		c.Devices = append(c.Devices, model.Device{Address: address, Name: fmt.Sprint("pc", i)})
-	}
-	l.apply(0, c)
+	l.apply(0, namedCase(addresses, sentence))
 	for _, tc := range []struct{ from, to, want string }{
 		{"pc0", "pc1", `(?s)pc0 reach pc1 on tcp/22.*all is well`}, {"pc1", "pc0", "no sentence lets pc1 reach pc0 on tcp/22"},
 	} {
@@ -225,6 +235,13 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 		file += fmt.Sprintf("[devices.%s]\nname = %q\nauthorized = true\naddresses = ['%s', '%s']\ntags = [%s]\n",
 			d.Address, d.Name, model.IPv4(i), model.IPv6(i), strings.Join(tags, ", "))
 	}
+	for i, d := range c.Devices {
+		if client := l.clients[i]; client.owner != d.Owner {
+			_, err := l.api.GiveDevice(l.Context(), &admin.DeviceOwner{Network: l.id, Device: client.address, Owner: d.Owner})
+			l.must(err)
+			client.owner = d.Owner
+		}
+	}
 	_, err := l.api.ApplyNetwork(l.Context(), &admin.NetworkFile{File: []byte(file)})
 	l.must(err)
 	n, err := l.api.ShowNetwork(l.Context(), l.id)
@@ -281,27 +298,26 @@ func (l *policyLab) pairs(prepare func(from, to int) func()) {
 	all.Wait()
 }
 
+// compareFrames sends frames that bypass ARP, so a receiver need not send anything.
 func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
 	l.pairs(func(from, to int) func() {
 		sender, receiver := l.clients[from].tap, l.clients[to].tap
-		packets := c.Packets(r, from, to, 40)
+		packets := slices.DeleteFunc(c.Packets(r, from, to, 60), func(p model.Packet) bool { return !c.Decides(&p) })
 		var frames, due [][]byte
 		for i := range packets {
-			if frames = append(frames, sender.frame(receiver, &packets[i])); c.Passes(&packets[i]) {
+			frames = append(frames, sender.frame(receiver, &packets[i]))
+			if c.Passes(&packets[i]) {
 				due = append(due, frames[i])
 			}
 		}
 		l.frames, l.passed = l.frames+len(frames), l.passed+len(due)
 		marker := &model.Packet{Source: netip.AddrPortFrom(model.IPv4(from), 0), Destination: netip.AddrPortFrom(model.IPv4(to), 0)}
 		marker.Kind = model.TooBig // every policy lets it pass
-		answer := &model.Packet{Source: marker.Destination, Destination: marker.Source, Kind: marker.Kind}
 		return func() {
 			// All are sent twice, or more often if a frame is lost. Clients keep the order, so those before a marker have arrived.
 			ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
 			defer cancel()
 			for rounds := 0; ctx.Err() == nil && (rounds < 2 || slices.ContainsFunc(due, receiver.lacks)); {
-				// A client shows its tags only with a frame. These frames bypass ARP, whose answer would bring those of the receiver.
-				receiver.send([][]byte{receiver.frame(sender, answer)})
 				last := sender.frame(receiver, marker)
 				sender.send(append(slices.Clip(frames), last))
 				if receiver.await(ctx, last) {

@@ -40,9 +40,9 @@ func (b binaries) pushPolicy(t *testing.T, count int) {
 	defer a.Close()
 	n := b.networkOfSwarm(t, m, a, count)
 
-	text := "tag role is staff or guest\ngroup=admins reach everybody\neverybody reaches pc0 on udp/53\n"
+	text := "tag role is staff or guest\ngroup=admins reach everybody\neverybody reaches pc0 on udp/53\nfuture device pc0\n"
 	for i := range 18 {
-		text += fmt.Sprintf("staff reaches pc%d on tcp/443\n", i+1)
+		text += fmt.Sprintf("future device pc%d\nstaff reaches pc%[1]d on tcp/443\n", i+1)
 	}
 	change, err := n.ParseRulesOrPolicy([]byte(text))
 	if err != nil {
