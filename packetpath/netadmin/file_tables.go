@@ -48,7 +48,11 @@ func (t *FileTable) fieldsIn(s *fsm.State, id vl2.NetworkID) map[string]any {
 func (svc *Service) formatTables(s *fsm.State, id vl2.NetworkID) (text string) {
 	for _, t := range svc.fileTables {
 		if s.Feature() >= fsm.RecordsLevel {
-			text += t.syntax().Format(t.fieldsIn(s, id))
+			fields := t.fieldsIn(s, id)
+			if n, _ := s.Networks.Network(id); s.Feature() >= network.ClosedPolicyLevel { // older members read only numbers
+				nameTags(fields, describeLogged(n.Network))
+			}
+			text += t.syntax().Format(fields)
 		}
 	}
 	return text
@@ -59,6 +63,9 @@ func (p *filePlan) tableSteps(after *fsm.State) (all []fsm.Command, err error) {
 	n, _ := after.Networks.Network(p.id)
 	for _, t := range p.svc.fileTables {
 		fields, err := p.file.Table(t.Name)
+		if err == nil && fields != nil {
+			fields, err = numberTags(fields, describeLogged(n.Network))
+		}
 		switch {
 		case err != nil:
 			return nil, badFile(p.file.TableError(t.Name, err))
@@ -76,4 +83,55 @@ func (p *filePlan) tableSteps(after *fsm.State) (all []fsm.Command, err error) {
 		all = append(all, commands...)
 	}
 	return all, nil
+}
+
+// A record stores the tags that it gives as numbers. A file has their names, because a new network may number the same values differently.
+
+// tagItems returns the objects in the list "tags" of a table.
+func tagItems(fields map[string]any) (all []map[string]any) {
+	list, _ := fields[netfile.KeyTags].([]any)
+	for _, item := range list {
+		if object, ok := item.(map[string]any); ok {
+			all = append(all, object)
+		}
+	}
+	return all
+}
+
+// nameTags replaces "id" and "value" by "tag", such as "role=staff", where that text reads back as the same numbers.
+func nameTags(fields map[string]any, n *admin.Network) {
+	for _, item := range tagItems(fields) {
+		var tag admin.DeviceTag
+		b, _ := json.Marshal(item) // it was read from JSON
+		if json.Unmarshal(b, &tag) != nil {
+			continue
+		}
+		text := n.TagNames(tag)
+		if again, err := n.ParseTag(text); err == nil && again == tag {
+			delete(item, "id")
+			delete(item, "value")
+			item["tag"] = text
+		}
+	}
+}
+
+// numberTags is the inverse of [nameTags].
+func numberTags(table json.RawMessage, n *admin.Network) (json.RawMessage, error) {
+	fields := netfile.Fields(string(table))
+	for _, item := range tagItems(fields) {
+		text, isNamed := item["tag"].(string)
+		if !isNamed {
+			continue
+		}
+		if item["id"] != nil || item["value"] != nil {
+			return nil, fmt.Errorf("tag %s: write its name or its numbers, not both", text)
+		}
+		tag, err := n.ParseTag(text)
+		if err != nil {
+			return nil, err
+		}
+		delete(item, "tag")
+		item["id"], item["value"] = tag.ID, tag.Value
+	}
+	return json.Marshal(fields)
 }

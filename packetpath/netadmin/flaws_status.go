@@ -79,7 +79,11 @@ func (svc *Service) ListFlaws() []problem.Problem {
 	var all []problem.Problem
 	for n := range set.Networks() {
 		for _, e := range brokenIn(set, n) {
-			all = append(all, problem.NetworkSettingBroken.Newf(n.ID.String(), "network %s (%s): %s", n.ID, n.Name, e.Text))
+			kind := problem.NetworkSettingBroken
+			if e.Kind == problem.PolicyOutdated.Code {
+				kind = problem.PolicyOutdated
+			}
+			all = append(all, kind.Newf(n.ID.String(), "network %s (%s): %s", n.ID, n.Name, e.Text))
 		}
 		if len(all) > most {
 			const more = "more settings of networks cannot work: rootctl network show NETWORK lists them"

@@ -1,6 +1,8 @@
 package netadmin
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -9,9 +11,11 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/netfile"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/controllerapi"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -92,6 +96,9 @@ func TestPolicyInFile(t *testing.T) {
 	if other := newPolicyAPI(t); exported(t, other, applied(t, other, file, false).ID) != file {
 		t.Error("the export gives another network in another cluster")
 	}
+	flags := officeWith("tag role is staff or guest", "tag role has staff and guest", "role=staff", "role=staff,guest", "tests =", "# ")
+	other := newPolicyAPI(t)
+	wantParts(t, exported(t, other, applied(t, other, flags, false).ID), `tags = ["role=staff,guest"]`)
 	if kept := applied(t, c, `name = "office"`, false); kept.Applied || !strings.Contains(fmt.Sprint(kept.NotInFile), "policy") {
 		t.Errorf("a file without the policy: %+v", kept)
 	}
@@ -381,6 +388,9 @@ func TestStoredPoliciesAreUpgraded(t *testing.T) {
 			if (n.PolicyLevel != 0) != upgraded || (len(flaws) == 0) != (flaw == "") || !strings.Contains(fmt.Sprint(flaws), flaw) {
 				t.Errorf("%q has level %d and the flaws %v, want %q", tc.text, n.PolicyLevel, flaws, flaw)
 			}
+			if listed := c.ListFlaws(); len(listed) != len(flaws) || flaw != "" && listed[0].Code != problem.PolicyOutdated.Code {
+				t.Errorf("%q causes the problems %v", tc.text, listed)
+			}
 			state := c.view.State()
 			verdicts, _ := n.ExplainRules(c.deviceIn(state, id, 1), c.deviceIn(state, id, 4), []string{"tcp/22"})
 			if !verdicts[0].Passes {
@@ -390,5 +400,25 @@ func TestStoredPoliciesAreUpgraded(t *testing.T) {
 		check(false, tc.flawBefore)
 		setLevel(t, c, network.ClosedPolicyLevel)
 		check(tc.upgraded, tc.flawAfter)
+	}
+}
+
+// TestTablesNameTags: a network in which "finance" has another bit, because it never had "guest", must not read the numbers of the first.
+func TestTablesNameTags(t *testing.T) {
+	first, second := new(admin.Network), new(admin.Network)
+	const text = "tag team has finance and sales\nsales reach finance"
+	const earlier = "tag team has guest\nguest reaches guest"
+	if err := errors.Join(first.SetPolicy(earlier), first.SetPolicy(text), second.SetPolicy(text)); err != nil {
+		t.Fatal(err)
+	}
+	table := func(n *admin.Network) string {
+		tag, _ := n.ParseTag("team=finance")
+		return fmt.Sprintf(`{"tags":[{"group":"a","id":%d,"value":%d},{"group":"b","id":7,"value":1}]}`, tag.ID, tag.Value)
+	}
+	fields := netfile.Fields(table(first))
+	nameTags(fields, first)
+	exported, _ := json.Marshal(fields)
+	if got, err := numberTags(exported, second); err != nil || string(got) != table(second) || table(first) == table(second) {
+		t.Errorf("%s is exported as %s, and read as %s, %v", table(first), exported, got, err)
 	}
 }

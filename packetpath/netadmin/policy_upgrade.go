@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
@@ -83,9 +84,7 @@ func (l *effectList) addStoredPolicy(set *network.Set, n *network.Entry) {
 		l.addUnfit(acl, policyDevices(set, n.ID))
 	default:
 		if _, difference := reviewLevel5Policy(set, n.Network); difference != nil {
-			const text = "the policy keeps its rules of feature level 5, and may allow more than it says: %v; " +
-				"correct it, and save it again with rootctl network rules set"
-			l.addf("policy-outdated", "", text, difference)
+			l.addf(problem.PolicyOutdated.Code, "", "the policy keeps its rules of feature level 5 until it is saved again: %v", difference)
 		}
 	}
 }

@@ -247,6 +247,25 @@ func (n *Network) TagText(t DeviceTag) string {
 	return fmt.Sprintf("%d=%d", t.ID, t.Value)
 }
 
+// TagNames is [Network.TagText], but lists the names of several flags in place of their sum, as in "may=print,scan".
+func (n *Network) TagNames(t DeviceTag) string {
+	i := slices.IndexFunc(n.Tags, func(k NetworkTag) bool { return k.ID == t.ID })
+	if i < 0 {
+		return n.TagText(t)
+	}
+	var names []string
+	var sum uint32
+	for _, v := range n.Tags[i].Values {
+		if v.Flag && v.Value&t.Value == v.Value {
+			names, sum = append(names, v.Name), sum|v.Value
+		}
+	}
+	if len(names) < 2 || sum != t.Value {
+		return n.TagText(t)
+	}
+	return orID(n.Tags[i].Name, t.ID) + "=" + strings.Join(names, ",")
+}
+
 // ParseCapability returns the number of a capability that the rules of the network name.
 func (n *Network) ParseCapability(text string) (uint32, error) {
 	for i := range n.Capabilities {

@@ -27,6 +27,11 @@ var (
 		Fix:  "rootctl network show NETWORK lists these settings.",
 		Page: "networks.md#addresses-routes-dns", Fields: StatusNotices | MembersNotices,
 	})
+	PolicyOutdated = declare(Kind{
+		Code: "policy-outdated", Severity: Warning, Title: "A stored policy may allow more than it says",
+		Fix:  "Correct the line, and save the policy again with rootctl network rules set.",
+		Page: "policy.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
+	})
 	IdentityCloned = declare(Kind{
 		Code: "identity-cloned", Severity: Warning, Title: "Two machines use one identity",
 		Fix:  "Give the copy a new identity.",

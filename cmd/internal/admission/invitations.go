@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -143,15 +144,17 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		return nil, err
 	}
 	made := &admin.NewInvitation{Invitation: describe(v, a.now())}
+	made.Notes = nameNotes(a.state(), n, q)
 	if q.DryRun {
 		made.ID = ""
 		if getsNames(n, q) {
-			made.Notes = []string{"the network gets the service dns, so that devices have names"}
+			made.Notes = append(made.Notes, "the network gets the service dns, so that devices have names")
 		}
 		made.Notes = append(made.Notes, gatewayNotes(a.state(), n.Network, &q.InvitationTerms)...)
 		return made, nil
 	}
-	made.Shell, made.PowerShell, made.Link, made.Notes = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL, a.addNames(ctx, n, q)
+	made.Shell, made.PowerShell, made.Link = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL
+	made.Notes = append(made.Notes, a.addNames(ctx, n, q)...)
 	if links[0].Pin != "" {
 		made.LinkIPv6 = links[0].IPv6URL()
 		made.Notes = append(made.Notes, a.o.Pages.AddressNotes()...)
@@ -254,4 +257,15 @@ func revokeInvitation(tx *records.Tx, q *admin.InvitationName) (revoked *records
 	}
 	forgotten.Uses, forgotten.Used, forgotten.Granted = devices, devices, devices
 	return forgotten
+}
+
+// nameNotes warns if a device has the name of an invitation already. A new device would then lack what a policy gives that name.
+func nameNotes(s *fsm.State, n *network.Entry, q *admin.InvitationRequest) []string {
+	terms := &netadmin.Admission{Name: q.Name, Vouched: true}
+	name, _ := terms.FreeName(s.Networks, n.Network)
+	if q.Name == "" || name == q.Name {
+		return nil
+	}
+	const note = "another device is called %s, so a new one will be called %s: to replace that device, first rename or forget it"
+	return []string{fmt.Sprintf(note, q.Name, name)}
 }

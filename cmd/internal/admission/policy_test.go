@@ -1,7 +1,9 @@
 package admission
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
@@ -24,6 +26,10 @@ func TestOnlyOperatorsGiveNamesOfThePolicy(t *testing.T) {
 	r.must(r.SignIn(t.Context(), person("1", "eve@example.net"), home, Applicant{Address: 2, Name: "boss"}))
 	r.must(r.redeemNew(admin.InvitationTerms{Name: "boss"}, Applicant{Address: 3}))
 	r.must(r.redeemNew(admin.InvitationTerms{Name: "boss"}, Applicant{Address: 4}))
+	made, err := r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Name: "boss"}})
+	if err != nil || !strings.Contains(fmt.Sprint(made.Notes), "a new one will be called boss-6") {
+		t.Errorf("an invitation for a name that is taken: %+v, %v", made, err)
+	}
 	for i, want := range []string{"BOSS-3", "boss-4", "boss", "boss-5"} {
 		if got := r.device(vl1.Address(i + 1)).Name; got != want {
 			t.Errorf("device %d is called %q, want %q", i+1, got, want)

@@ -280,6 +280,8 @@ func tagWords(n *admin.Network, tags []admin.DeviceTag) (all []string) {
 		word := n.TagText(t)
 		if back, err := readTag(n, word); err != nil || back != t || !isOneWord(word) {
 			word = fmt.Sprintf("%d=%d", t.ID, t.Value)
+		} else if hasPolicy(n) { // the same policy may give its flags other bits in a new network
+			word = n.TagNames(t)
 		}
 		all = append(all, word)
 	}
