@@ -91,8 +91,10 @@ accept_marked() {
   xt "$1" -S FORWARD >/dev/null 2>&1 || return 0
   printf '*filter\n:%s - [0:0]\n-A %s -m mark --mark %s/%s -j ACCEPT\nCOMMIT\n' "$2" "$2" "$3" "$3" |
     "$(iptables_of "$1")-restore" -w --noflush || return
-  while xt "$1" -D FORWARD -j "$2" 2>/dev/null; do :; done
   refuses_all='^-A FORWARD -j (DROP|REJECT|ufw6?-after-logging-forward)'
-  place=$(xt "$1" -S FORWARD 2>/dev/null | grep '^-A' | grep -nE "$refuses_all" | head -n 1 | cut -d : -f 1)
+  forward_rules=$(xt "$1" -S FORWARD 2>/dev/null | grep '^-A')
+  place=$(echo "$forward_rules" | grep -vx -- "-A FORWARD -j $2" | grep -nE "$refuses_all" | head -n 1 | cut -d : -f 1)
+  [ "$(echo "$forward_rules" | sed -n "${place:-\$}p")" != "-A FORWARD -j $2" ] || return 0 # moving it would drop some packets
+  while xt "$1" -D FORWARD -j "$2" 2>/dev/null; do :; done
   if [ -n "$place" ]; then xt "$1" -I FORWARD "$place" -j "$2"; else xt "$1" -A FORWARD -j "$2"; fi
 }

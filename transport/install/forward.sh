@@ -105,33 +105,31 @@ release_hops() {
   done
 } 2>/dev/null
 
-# wanted_state and found_state print all that makes refresh load the rules again when it changes.
-wanted_state() {
+# inputs prints what the rules depend on, and outputs what apply has set up. They start few programs, because they run every few seconds.
+inputs() {
   for version in $versions; do
-    gateway_rules "$version"
-    wanted_closing "$version"
-  done
+    ip -o "-$version" route show table all
+    ! owner_forwards "$version" || echo 'the owner forwards'
+  done | sed '/ dev veth/d; / dev lo /d; s/ expires [^ ]*//' # these change with each container or router advertisement
 }
 
-found_state() {
+outputs() {
   for version in $versions; do
     for name in "$chain" $closing; do is_loaded "$version" "$name" || echo "no $name"; done
     xt "$version" -S FORWARD
+    if [ "$version" = 4 ]; then ip -o -4 addr show dev lo; else ip -6 neigh show proxy; fi
   done
-  ip -o -4 addr show dev lo
-  ip -6 neigh show proxy
-  ip -o link show dev "$interface" | cut -d : -f 1
 } 2>/dev/null
 
 apply() {
-  wanted=$(wanted_state)
+  used_inputs=$(inputs) # first, so that refresh does not miss a change in between
   : >"$applied"
   for version in $versions; do
     load "$version" "$chain" "$(gateway_rules "$version")" && update_closing "$version" && accept_marked "$version" "$chain" $to_accept ||
       fail 'the firewall has refused the rules.'
   done
   hold_hops || fail 'cannot add the address of the next hop.'
-  printf '%s\n' "$wanted" "$(found_state)" >"$applied"
+  printf '%s\n' "$used_inputs" "$(outputs)" >"$applied"
 }
 
 start() {
@@ -140,7 +138,7 @@ start() {
 }
 
 refresh() {
-  [ ! -e "$applied" ] || [ "$(printf '%s\n' "$(wanted_state)" "$(found_state)")" = "$(cat "$applied")" ] || apply
+  [ ! -e "$applied" ] || [ "$(printf '%s\n' "$(inputs)" "$(outputs)")" = "$(cat "$applied")" ] || apply
 }
 
 # watch follows the routes and interfaces of the machine, and restores rules that were removed. A later line may replace this file.
@@ -228,12 +226,16 @@ check() {
   firewalld_hint
 }
 
+ignore_probes() {
+  ignored_probers=$probers
+  for version in $versions; do load "$version" "$chain" "$(gateway_rules "$version")"; done
+}
+
 # drain fails the probes of the cluster, and forwards for devices until the cluster has moved them to another gateway.
 drain() {
   [ -e "$applied" ] || return 0
   echo "Waiting $drain_for seconds, so that devices can switch to another gateway..."
-  ignored_probers=$probers
-  for version in $versions; do load "$version" "$chain" "$(gateway_rules "$version")"; done
+  locked ignore_probes
   sleep $drain_for
 }
 
