@@ -310,6 +310,16 @@ func TestExitNodeAndLAN(t *testing.T) {
 
 		const hasRoute = "ip route | grep '^" + officeLAN + " via'"
 		desk.until("! " + hasRoute)
+		// The gateway's subnet decides, and later addresses count, also those of a device that is never idle.
+		var home admin.Network
+		if err := json.Unmarshal([]byte(o.ctl("network show home -o json 2>/dev/null")), &home); err != nil {
+			t.Fatal(err)
+		}
+		procs.StartTest(t, desk.command(fmt.Sprint("exec ping -q ", home.DNS.Servers[0])))
+		o.ctl(`network set home --yes --add-route "` + officeLAN + ` through pi1 lan 192.168.7.128/25"`)
+		desk.until(hasRoute)
+		desk.must("ip addr add 192.168.7.200/25 dev eth0")
+		desk.until("! " + hasRoute)
 		o.pi1.must("! " + hasRoute)
 		o.pi2.must("! " + hasRoute)
 		o.ctl(`network set home --yes --remove-route ` + officeLAN + ` --add-route "` + officeLAN + ` through pi1 or pi2 for laptop"`)
