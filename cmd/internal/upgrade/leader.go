@@ -24,6 +24,7 @@ const (
 func (a *Agent) lead(ctx context.Context) {
 	var tidied fsm.Operation // the last one after which no network was left
 	var noted fsm.Operation  // the last one whose program is in the log
+	var restored int64       // the last restore after which no network was left; a backup may have one from a lost operation
 	var examined string      // the last versions for which no late failure had to be taken back
 	view := a.Cluster.View()
 	for state := view.State(); view.Poll(ctx, state, leadEvery); {
@@ -37,7 +38,7 @@ func (a *Agent) lead(ctx context.Context) {
 		if state.Operation != noted && a.noteProgram(ctx) {
 			noted = state.Operation
 		}
-		if state.Operation == tidied {
+		if state.Operation == tidied && state.Cluster.Restored == restored {
 			continue
 		}
 		if operation, p := latest(state); operation.Running && p != nil {
@@ -46,7 +47,7 @@ func (a *Agent) lead(ctx context.Context) {
 			}
 		}
 		if a.removeNetworks(ctx) {
-			tidied = state.Operation
+			tidied, restored = state.Operation, state.Cluster.Restored
 		}
 	}
 }
