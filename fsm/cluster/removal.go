@@ -128,7 +128,7 @@ func judgeRemoval(state *fsm.State, id table.MemberID, others voterCount, older 
 		problem := fmt.Sprintf("it is %v and serves devices; do not stop it, because the quorum needs it until it is removed", status)
 		return []string{problem}, nil
 	}
-	return []string{fmt.Sprintf("it is %v and serves devices: stop it first", status)}, nil
+	return []string{fmt.Sprintf("it is %v and serves devices; leave it running, and drain it first", status)}, nil
 }
 
 // olderMembers returns the names of those members that lack [callRemoval].
